@@ -49,7 +49,7 @@ test test-long mutants race sim sim-fixed sim-cover: export GOGC ?= 400
 # Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
 # first, or they would end up running alone. "make check" runs vet.
 GO_TEST := $(GO) test -vet=off -timeout 20m -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
-TEST_PACKAGES := ./sim/world ./prod/internal/cli ./prod/internal/daemon ./sim/campaign ./...
+TEST_PACKAGES := ./sim/world ./prod/internal/cli ./prod/internal/datadir ./sim/campaign ./...
 
 # A slow test runs only if -run selects it; see sim/testtier.
 test: ## Run the quick Go tests of every package; ALL=1 adds the slow ones
@@ -72,6 +72,7 @@ check: ## Run gofmt, vet, the determinism analyzer, staticcheck and the vulnerab
 	@! gofmt -l $(filter-out $(BIN)/,$(wildcard */)) | grep . || { echo "run gofmt -w on these"; exit 1; }
 	@! git grep -nE '^(<<<<<<<|>>>>>>>) ' || { echo "finish merging these"; exit 1; }
 	$(GO) vet ./...
+	$(GO) vet -tags damage ./prod/cmd/granary
 	$(GO) build -o $(BIN)/detlint ./sim/tools/detlint
 	$(GO) vet -vettool=$(CURDIR)/$(BIN)/detlint ./...
 	$(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
@@ -160,7 +161,7 @@ NO_RACE := $(NO_RACE)|DamageFailsTheStore|MassDeletionFromTree|CheckpointBatches
 race: ## Run the race detector on the tests of prod and on three nodes under load
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
 	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -run . -skip '^Test($(NO_RACE))$$' \
-		./prod/internal/cli ./prod/internal/daemon ./prod/...
+		./prod/internal/cli ./prod/internal/datadir ./prod/...
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
 clients: ## Run third-party clients and test suites (ONLY selects some)
@@ -168,7 +169,7 @@ clients: ## Run third-party clients and test suites (ONLY selects some)
 	$(GO) run ./bench clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
 
 test-failpoints: ## Test crashes between the durable steps of the real stores
-	$(GO) test -tags failpoints -run . ./prod/internal/bolt ./prod/internal/diskfs ./prod/internal/tcp ./prod/internal/daemon
+	$(GO) test -tags failpoints -run . ./prod/internal/bolt ./prod/internal/diskfs ./prod/internal/tcp ./prod/internal/datadir
 
 crash: ## Kill real processes and cut their power N times, freeze one, fill a disk, drop packets, use NAT
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan

@@ -97,7 +97,7 @@ func TestSetHome(t *testing.T) {
 		"docs/research.md":                           "-require MODULE@v0.0.0 -replace MODULE=../granary",
 		"core/lib/crdt/testdata/encodings.txt":       "[MODULE/core/rt.NodeID,MODULE/core/",
 		"core/lib/rpc/frame.go":                      `= "granary"`, // the protocol's magic must not change
-		"prod/internal/cli/version.go":               `"MODULE/prod/internal/daemon"`,
+		"prod/internal/cli/version.go":               `"MODULE/prod/internal/datadir"`,
 		"prod/internal/openapi/comments_test.go":     `module = "MODULE"`,
 		"prod/package/helm/granary/Chart.yaml":       "home: https://MODULE/files\n",
 		"sim/tools/internal/lint/tree.go":            `Module = "MODULE"`,

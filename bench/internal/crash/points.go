@@ -31,8 +31,8 @@ var Failpoints = []Failpoint{
 	{"diskfs", "sync-before", 20}, {"diskfs", "sync-after", 20},
 	{"diskfs", "rename-before", 20}, {"diskfs", "rename-after", 20},
 	{"diskfs", "folder-before", 20}, {"diskfs", "folder-after", 20},
-	{"daemon", "snapshot-written", 1}, {"daemon", "snapshot-synced", 1}, {"daemon", "snapshot-renamed", 1},
-	{"daemon", "snapshot-linked", 1}, {"daemon", "snapshot-unlisted", 1},
+	{"datadir", "snapshot-written", 1}, {"datadir", "snapshot-synced", 1}, {"datadir", "snapshot-renamed", 1},
+	{"datadir", "snapshot-linked", 1}, {"datadir", "snapshot-unlisted", 1},
 	{"tcp", "write", 200}, {"tcp", "write-after", 200}, {"tcp", "read", 200},
 }
 

@@ -32,7 +32,7 @@ const (
 
 // firstStartFailpoints lists the failpoints that a node reaches while it creates its data directory.
 var firstStartFailpoints = []Failpoint{
-	{"daemon", "file-created", 3}, {"daemon", "file-synced", 3}, {"daemon", "file-renamed", 3},
+	{"datadir", "file-created", 3}, {"datadir", "file-synced", 3}, {"datadir", "file-renamed", 3},
 	{"tcp", "key-synced", 1}, {"tcp", "key-renamed", 1}, {"bolt", "commit-before", 1}, {"bolt", "commit-after", 1},
 	{"diskfs", "folder-before", 250}, {"diskfs", "sync-before", 1}, {"diskfs", "rename-after", 1},
 	{"wal", "written", 1},

@@ -12,7 +12,8 @@ import (
 	"regexp"
 )
 
-// Setting one of these environment variables lowers a threshold of the test binary.
+// Setting one of these environment variables lowers a threshold of the test binary: see
+// prod/cmd/granary/damage.go, which also has its timers for snapshots.
 const (
 	verifyThresholdVar   = "DAMAGE_ABOVE_VERIFY_SIZE"
 	snapshotThresholdVar = "DAMAGE_ABOVE_SNAPSHOT_SIZE"
@@ -27,39 +28,11 @@ var constantEdits = []struct{ dir, pattern, value string }{
 		value: "rt.Backoff{Min: time.Second, Max: 4 * time.Second}"},
 	{dir: "core/internal/store/object/reclaim", pattern: `(\bOrphanStartDelay += ).*`, value: "time.Second"},
 	{dir: "prod/internal/config", pattern: `(\brequestTimeMin += ).*`, value: "time.Second"},
-	{dir: "prod/internal/daemon", pattern: `(\bsnapshotRetry += ).*`, value: "time.Second"},
-	{dir: "prod/internal/daemon", pattern: `(\blargeSnapshotInterval += ).*`, value: "1500 * time.Millisecond"},
-	{dir: "prod/internal/daemon", pattern: `()const diskSnapshotInterval = .*`,
-		value: `var diskSnapshotInterval = lowerIfSet("` + diskSnapshotVar + `", 24*time.Hour, 3*time.Second)`},
-	{dir: "prod/internal/daemon", pattern: `(\brecheckInterval += ).*`, value: "2 * time.Second"},
-	{dir: "prod/internal/daemon", pattern: `(\bdiskReportInterval += ).*`, value: "time.Second"},
-	{dir: "prod/internal/daemon", pattern: `(\blargeBytes: )largeSnapshotBytes`,
-		value: `lowerIfSet[int64]("` + snapshotThresholdVar + `", largeSnapshotBytes, 4096)`},
-	{dir: "prod/internal/bolt", pattern: `(\bVerifyBytes: )64 << 20`,
-		value: `lowerIfSet[int64]("` + verifyThresholdVar + `", 64<<20, 4096)`},
 }
 
-// thresholdSource is added to the packages that have such a threshold.
-const thresholdSource = `package %s
-
-import "os"
-
-func lowerIfSet[T any](variable string, normal, low T) T {
-	if os.Getenv(variable) != "" {
-		return low
-	}
-	return normal
-}
-`
-
-// editSources returns the content of the files that the test binary adds to the repository in root, or
-// replaces.
+// editSources returns the content of the files that the test binary replaces in the repository in root.
 func editSources(root string) (map[string][]byte, error) {
 	edited := map[string][]byte{}
-	for _, name := range []string{"bolt", "daemon"} {
-		path := filepath.Join(root, "prod/internal", name, "damagethreshold.go")
-		edited[path] = fmt.Appendf(nil, thresholdSource, name)
-	}
 	for _, e := range constantEdits {
 		paths, err := filepath.Glob(filepath.Join(root, e.dir, "*.go"))
 		if err != nil {
@@ -102,7 +75,8 @@ func buildGranary(ctx context.Context, binary, tempDir string) error {
 	if err := writeJSON(overlay, map[string]any{"Replace": replace}); err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-overlay", overlay, "-o", binary, "./prod/cmd/granary")
+	cmd := exec.CommandContext(ctx, "go", "build", "-tags", "damage", "-overlay", overlay, "-o", binary,
+		"./prod/cmd/granary")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	return cmd.Run()
 }

@@ -9,9 +9,13 @@ import (
 	_ "golang.org/x/crypto/x509roots/fallback"
 
 	"granary/prod/internal/cli"
+	"granary/prod/internal/datadir"
 )
+
+// tuning selects the defaults, except in a build for tests; see damage.go.
+var tuning datadir.Tuning
 
 func main() {
 	os.Exit(cli.Main(context.Background(), cli.Invocation{Args: os.Args[1:], Program: os.Args[0],
-		Env: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr}))
+		Env: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Tuning: tuning}))
 }

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/datadir"
 )
 
 // Exit codes.
@@ -28,6 +29,8 @@ type Invocation struct {
 	In      io.Reader
 	Out     io.Writer
 	Err     io.Writer
+	// Tuning lets a build for tests lower the timers and thresholds of a node's storage.
+	Tuning datadir.Tuning
 }
 
 // exitPanic carries an exit code from kong's exit hook to Main, so that --help returns instead of terminating

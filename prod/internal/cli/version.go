@@ -6,7 +6,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/daemon"
+	"granary/prod/internal/datadir"
 )
 
 // Release is the number of the latest release. See docs/internals/releasing.md.
@@ -30,7 +30,7 @@ type buildDescription struct {
 }
 
 func currentBuild() buildDescription {
-	b := buildDescription{Version: version, Commit: commit, DataFormat: daemon.DataFormat,
+	b := buildDescription{Version: version, Commit: commit, DataFormat: datadir.DataFormat,
 		ProtocolMin: rpc.VersionLowest, ProtocolMax: rpc.VersionHighest, FeatureLevel: int(membership.LevelMax)}
 	if b.Version != "" {
 		return b

@@ -50,10 +50,10 @@ func TestProbeFindsLostDisks(t *testing.T) {
 		}
 	}
 	// Only the marker moves, as if the directories were empty mount points.
-	aside, key := filepath.Join(base, "aside"), d.dir.filePath(keyName)
+	aside, key := filepath.Join(base, "aside"), filepath.Join(d.DataDir(), "node.key")
 	move(filepath.Join(a, "DISK"), aside, a)
 	move(aside, filepath.Join(a, "DISK"))
-	move(key, aside, d.dir.path)
+	move(key, aside, d.DataDir())
 	move(aside, key)
 	move(filepath.Join(b, "DISK"), aside, b)
 	move(filepath.Join(a, "DISK"), aside, a, b)

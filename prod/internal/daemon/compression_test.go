@@ -16,6 +16,8 @@ import (
 
 	"granary/core/service/health"
 	"granary/core/store/block"
+	"granary/prod/internal/config"
+	"granary/prod/internal/datadir"
 )
 
 // textOfSize returns compressible content in which no two blocks are equal.
@@ -28,7 +30,7 @@ func textOfSize(size int) (text []byte) {
 
 // blockFileBytes returns the number and the total size of the block files in a data directory.
 func blockFileBytes(t *testing.T, dir string) (files int, size int64) {
-	paths, err := filepath.Glob(filepath.Join(dir, blocksName, blocksName, "*", "*"))
+	paths, err := filepath.Glob(filepath.Join(dir, "blocks", "blocks", "*", "*"))
 	mustSucceed(t, err)
 	for _, path := range paths {
 		info, err := os.Stat(path)
@@ -141,4 +143,15 @@ func TestCompression(t *testing.T) {
 			t.Errorf("the offline check found %q", faults)
 		}
 	})
+}
+
+// faultsOf checks a stopped node.
+func faultsOf(t *testing.T, c config.Config) []string {
+	t.Helper()
+	dir, err := datadir.Inspect(t.Context(), datadir.Options{Config: c})
+	mustSucceed(t, err)
+	defer dir.Close()
+	found, err := dir.Check(t.Context(), datadir.CheckOptions{Content: true, Leaks: true})
+	mustSucceed(t, err)
+	return found.Faults
 }

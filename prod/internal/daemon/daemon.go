@@ -12,11 +12,8 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/crypto/argon2"
@@ -33,24 +30,17 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
-	"granary/core/service/health"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/prod/internal/acme"
-	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
-	"granary/prod/internal/congestion"
-	"granary/prod/internal/daemon/internal/formatfile"
-	"granary/prod/internal/daemon/internal/freespace"
-	"granary/prod/internal/daemon/internal/fscheck"
 	"granary/prod/internal/daemon/internal/profiling"
-	"granary/prod/internal/daemon/internal/provision"
+	"granary/prod/internal/datadir"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/notify"
 	"granary/prod/internal/openapi"
 	"granary/prod/internal/outbound"
-	"granary/prod/internal/refusal"
 	"granary/prod/internal/sched"
 	"granary/prod/internal/tcp"
 	"granary/prod/internal/telemetry"
@@ -67,12 +57,14 @@ type Options struct {
 	Config config.Config
 	// Dev runs a single-node store for local experiments, with a ready-made access key and bucket.
 	Dev bool
-	// FromDev runs an existing --dev store as a cluster node. ConvertDevDataDir makes the conversion permanent.
+	// FromDev runs an existing --dev store as a cluster node. datadir.ConvertDevDataDir makes that permanent.
 	FromDev bool
 	// Init describes the store to create if the data directory is empty. It cannot be combined with Dev.
 	Init config.Init
 	// Version is the program version shown in the status.
 	Version string
+	// Tuning lets tests lower the timers and thresholds of the storage.
+	Tuning datadir.Tuning
 	// Log receives the log. If nil, standard error is used.
 	Log io.Writer
 	// Exit terminates the process. If nil, os.Exit is used.
@@ -96,43 +88,23 @@ type Daemon struct {
 	startTime time.Time
 	dev       DevCredentials
 
-	log       *telemetry.Log
-	meter     *telemetry.Meter
-	dir       *dataDir
-	listeners *listeners
-	acme      *acme.CertManager // nil if no listener uses ACME
-	env       *sched.Env
-	transport *tcp.Transport
-	kv        *bolt.Store
-	ballast   *freespace.Ballast
-	snapshots *snapshotSpace
-	space     freespace.MetadataChecker
-	disk      *blockDisks
-	dirProbe  *diskfs.Probe
-	node      *node.Node
-	servers   []*http.Server
-	mail      *mailService
+	log        *telemetry.Log
+	meter      *telemetry.Meter
+	inspection *datadir.Inspection // holds the lock of the data directory
+	storage    *datadir.Storage
+	listeners  *listeners
+	acme       *acme.CertManager // nil if no listener uses ACME
+	env        *sched.Env
+	transport  *tcp.Transport
+	node       *node.Node
+	servers    []*http.Server
+	mail       *mailService
 
-	takeSnapshot func(context.Context) (name string, err error) // nil if snapshots are disabled
-
-	snapshotFailure lastError
-	compactionError lastError
-
-	hold              *recoveryHold
-	holdNeedsOperator atomic.Bool
-	rowsMissing       atomic.Bool   // see countRows
-	storeChanged      chan struct{} // wakes watchStoreLoop
-	watchMu           sync.Mutex    // guards the next two fields
-	recorder          *runRecorder  // nil until the store is open
-	isDamaged         bool          // the last result of hasKnownDamage
-
-	audit          *telemetry.AuditLog // nil if disabled
-	recent         *audit.RecentRequests
-	keyWarnings    health.Warnings // about an unfinished key rotation; constant after Start
-	stopping       atomic.Bool
-	metadataFaults atomic.Int64 // faults found by the last check of the metadata store
-	failed         chan error
-	stopOnce       sync.Once
+	audit    *telemetry.AuditLog // nil if disabled
+	recent   *audit.RecentRequests
+	stopping atomic.Bool
+	failed   chan error
+	stopOnce sync.Once
 }
 
 // Start opens the data directory and starts serving. On error, it releases everything that it opened.
@@ -146,8 +118,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 		opts.Log = os.Stderr
 	}
 
-	d = &Daemon{opts: opts, startTime: time.Now(), failed: make(chan error, 4),
-		storeChanged: make(chan struct{}, 1)}
+	d = &Daemon{opts: opts, startTime: time.Now(), failed: make(chan error, 4)}
 	d.log, err = telemetry.NewLog(telemetry.LogOptions{Out: opts.Log, Level: opts.Config.Log.Level,
 		JSON: opts.Config.Log.Format == "json"})
 	if err != nil {
@@ -162,8 +133,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 			d.node.Stop(ended)
 		}
 		d.close()
-		err = fscheck.ExplainError(err, opts.Config.Data.Dir, listBlockDirs(opts.Config.Data))
-		return nil, explainError(ctx, opts.Config, err)
+		return nil, datadir.ExplainStartError(ctx, opts.dataDirOptions(), err)
 	}
 
 	d.startServers()
@@ -173,27 +143,16 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 }
 
 func (d *Daemon) openComponents(ctx context.Context) (err error) {
-	c, kind := d.opts.Config, formatfile.KindNode
-	if d.opts.Dev || d.opts.FromDev {
-		kind = formatfile.KindDev
-	}
+	c := d.opts.Config
 	if err := checkDevSettings(d.opts); err != nil {
 		return err
 	}
 
-	found, err := openDataDir(ctx, c, kind, d.opts.Init)
-	if err != nil {
+	if d.inspection, err = datadir.Inspect(ctx, d.opts.dataDirOptions()); err != nil {
 		return err
 	}
-
-	d.dir, d.hold = found.dataDir, loadHold(c.Data)
-	for _, r := range found.listRepairs() {
-		d.log.Warn("rebuilt a lost or damaged file; check the disk", "file", r.name, "from", r.source, "cause", r.cause)
-	}
-
-	d.ballast = freespace.NewBallast(d.dir.path, d.log)
-	d.ballast.ReleaseIfDiskFull()
-	rotating, err := d.dir.loadOrCreateDataKey(c.Encryption)
+	d.storage, err = d.inspection.Open(ctx, datadir.StartOptions{Dev: d.opts.Dev || d.opts.FromDev, Init: d.opts.Init,
+		Log: d.log, Failed: d.onStoreFailure, Stop: d.requestStop, Restart: d.restartFunc()})
 	if err != nil {
 		return err
 	}
@@ -201,24 +160,11 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := d.openAuditLog(); err != nil {
 		return err
 	}
-	if d.listeners, err = openListeners(d.dir, c, d.log, d.meter); err != nil {
+	if d.listeners, err = openListeners(c, d.log, d.meter); err != nil {
 		return err
 	}
 
-	if err := d.dir.restrictKeyFiles(d.log); err != nil {
-		return err
-	}
-
-	// The data key comes before the node key, which it encrypts. The runtime and the transport need the node
-	// key.
-	identity, err := tcp.LoadOrCreateNodeKey(d.dir.filePath(keyName), d.dir.key)
-	if err != nil {
-		return err
-	}
-	if err := d.dir.saveSpareKey(); err != nil {
-		d.log.Warn("cannot keep a spare copy of the node key", "err", err)
-	}
-
+	identity := d.storage.Identity()
 	d.env = sched.New(tcp.NodeIDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.onBrokenInvariant})
 	d.recent = audit.NewRecentRequests(d.env)
 
@@ -230,22 +176,28 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		return fmt.Errorf("%w; set peers.listen to choose another address", err)
 	}
 
-	if err := d.openStores(); err != nil {
+	if err := d.storage.OpenStores(ctx, d.env); err != nil {
 		return err
 	}
-	if err := d.dir.admitStore(d.kv); err != nil {
+	if err := d.openNode(ctx); err != nil {
 		return err
 	}
-	if err := d.reportKeyRotation(rotating); err != nil {
+	if err := d.openACME(); err != nil {
 		return err
 	}
-	d.dirProbe = diskfs.NewProbe(d.dir.filePath(keyName))
+	if err := d.openMail(); err != nil {
+		return err
+	}
+	return d.startComponents(ctx)
+}
 
-	// The snapshot must precede node.Open, which writes to the store.
-	if err := d.snapshotBeforeUpgrade(ctx); err != nil {
-		return err
-	}
+func (o Options) dataDirOptions() datadir.Options {
+	return datadir.Options{Config: o.Config, Version: o.Version, Tuning: o.Tuning}
+}
 
+// openNode assembles the core on top of the storage and the transport.
+func (d *Daemon) openNode(ctx context.Context) error {
+	c := d.opts.Config
 	sigV2, err := auth.ParseSigV2(c.S3.SignatureV2)
 	if err != nil {
 		return fmt.Errorf("s3.signature_v2: %w", err)
@@ -256,57 +208,39 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	}
 
 	gc := table.GCForRequestMax(c.GC.MaxRequestDuration)
-	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk,
-		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(), Scan: d.opts.scan,
+	nodeConfig := node.Config{Env: d.env, Transport: d.transport, Name: d.nodeName(), Addr: d.transport.Addr(),
 		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
 		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.MaxValueSize),
-		CheckFreeSpace: d.space.Check, CheckRepairSpace: d.space.CheckRepair, Compress: c.Data.Compress,
-		GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval), KeepUnreferenced: d.hold.isActive,
-		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
+		Compress: c.Data.Compress, Scan: d.opts.scan, GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval),
+		Audit: d.recordAudit, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
-		BucketsMax: c.S3.MaxBuckets, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
-		IsCongested: d.kv.IsCongested,
+		BucketsMax: c.S3.MaxBuckets, Outbound: outbound.NewHTTPClient(),
 		AlertSender: notify.NewSender(), ProcessInfo: d.collectProcessInfo, PasswordKDF: argon2.IDKey,
 		Restart:      d.restartFunc(),
 		CheckRestart: d.checkRestart,
-		RecordLevel:  d.dir.raiseLevel,
 		SlowRequest:  c.Log.SlowRequest,
 		LifecycleDay: lifecycle.DayLength(c.Dev.LifecycleDay),
-		OnRollback:   func(err error) { d.failed <- err }})
+		OnRollback:   func(err error) { d.failed <- err }}
+	d.storage.FillNodeConfig(&nodeConfig)
+	n, err := node.Open(ctx, nodeConfig)
 	if err != nil {
 		return err
 	}
 	d.node = n
-
-	if err := d.openACME(); err != nil {
-		return err
-	}
-	if err := d.openMail(); err != nil {
-		return err
-	}
-	if err := d.checkMetadataAtStart(ctx, found.isChecked); err != nil {
-		return err
-	}
-	return d.startComponents(ctx)
+	return nil
 }
 
 // startComponents starts the node and the daemon's background tasks, and creates a --dev store or a
 // requested one.
 func (d *Daemon) startComponents(ctx context.Context) (err error) {
-	_ = d.watchStore() // a hold must precede the removal of blocks; the loop reports errors
-	rt.NewGroup(d.env, d.env.Background()).Keep("store state", d.watchStoreLoop)
-	d.node.Start()
-	// This precedes the snapshots, because the one on a block disk includes the FORMAT file.
-	if err := d.finishCreation(ctx); err != nil {
+	if err := d.storage.Attach(ctx, d.node); err != nil {
 		return err
 	}
-	d.startDiskSnapshots()
-	d.startSnapshots()
-	d.startCompaction()
-	d.ballast.CreateIfRoom()
-	rt.NewGroup(d.env, d.env.Background()).Keep("ballast", d.restoreBallastLoop)
-	rt.NewGroup(d.env, d.env.Background()).Keep("disk watch", d.watchDisksLoop)
-	rt.NewGroup(d.env, d.env.Background()).Keep("upgrade state", d.watchUpgradeLoop)
+	d.node.Start()
+	if err := d.storage.FinishCreation(ctx, d.collectProcessInfo); err != nil {
+		return err
+	}
+	d.storage.StartJobs()
 	if err := applyJobSpeeds(d.node.Jobs(), d.opts.Config.Jobs); err != nil { // all jobs are registered by now
 		return err
 	}
@@ -315,90 +249,21 @@ func (d *Daemon) startComponents(ctx context.Context) (err error) {
 		rt.NewGroup(d.env, d.env.Background()).Keep("disk state", d.publishDiskHealthLoop)
 		return nil
 	}
-	if d.dev, err = loadOrCreateDevCredentials(d.dir); err != nil {
+	if d.dev, err = d.loadOrCreateDevCredentials(); err != nil {
 		return err
 	}
-	defer d.wakeStoreWatcher()
+	defer d.storage.NoteChange()
 	return bootstrapDevStore(ctx, d.node, d.dev, d.collectProcessInfo(ctx).Capacity)
 }
-
-// finishCreation completes the store that Options.Init describes, or abandons one that is no longer requested.
-func (d *Daemon) finishCreation(ctx context.Context) error {
-	defer d.wakeStoreWatcher()
-	return provision.Request{Init: d.opts.Init, Config: d.opts.Config}.Finish(ctx, provision.Node{Env: d.env,
-		Cluster: d.node.Cluster(), Identities: d.node.Identities(), Buckets: d.node.Buckets(),
-		Process: d.collectProcessInfo, IsRecovering: d.hold.isActive()})
-}
-
-// diskReportInterval is how often a node publishes the health of its disks.
-const diskReportInterval = 5 * time.Second
 
 // publishDiskHealthLoop periodically probes this node's disks, and publishes their health to the cluster.
 func (d *Daemon) publishDiskHealthLoop(ctx context.Context) error {
 	for {
 		d.collectProcessInfo(ctx)
-		if d.env.Sleep(ctx, diskReportInterval) != nil {
+		if d.env.Sleep(ctx, d.opts.Tuning.WithDefaults().ReportInterval) != nil {
 			return nil
 		}
 	}
-}
-
-// openStores opens the metadata store and the disks concurrently, because either may take long.
-func (d *Daemon) openStores() error {
-	c := d.opts.Config
-	d.snapshots = &snapshotSpace{env: d.env, dataDir: d.dir.path, hold: d.hold, free: func() (int64, error) {
-		return measureSpareSpace(findSnapshotDevice(d.dir.path), int64(c.Data.Reserve))
-	}}
-
-	if err := removeSnapshotLeftovers(d.dir.path); err != nil {
-		d.log.Warn("cannot remove the remains of an interrupted snapshot", "err", err)
-	}
-	d.space = freespace.MetadataChecker{Path: d.dir.path, Reserve: int64(c.Data.Reserve),
-		MakeRoom: d.snapshots.makeRoom}
-	var disk error
-	var wg sync.WaitGroup
-	wg.Go(func() { disk = d.openBlockDisks() })
-	opts := bolt.DefaultOptions()
-	opts.Encryption = d.dir.key
-	opts.Fsync, opts.Failed = c.Metadata.Fsync, d.onStoreFailure
-	opts.SlowDisk = opts.Fsync && congestion.ProbeDisk(d.dir.filePath(metadataName)+".probe")
-	opts.LogAdvanced = d.wakeStoreWatcher
-	opts.FreeSpace, opts.IsBookkeeping = d.space.MeasureFreeSpace, node.IsBookkeepingKey
-	kv, err := bolt.Open(d.env, d.dir.filePath(metadataName), opts)
-	if err == nil {
-		d.kv, d.space.FreePageBytes, d.snapshots.removedValueFiles = kv, kv.FreePageBytes, kv.RemovedValueFiles
-		d.recorder = &runRecorder{path: d.dir.filePath(lastRunName), store: kv}
-	}
-	wg.Wait()
-	return errors.Join(err, disk)
-}
-
-// openBlockDisks opens the block disks and verifies that they are the ones used at the last start.
-func (d *Daemon) openBlockDisks() (err error) {
-	disk, err := d.dir.openDisks(d.env, d.opts.Config.Data, d.onStoreFailure, false)
-	if err == nil {
-		d.disk = disk
-		disk.shareSpaceWith(d.snapshots)
-	}
-	return err
-}
-
-// singleDiskOptions returns the options for a node with a single block disk. The ID is the one recorded at the last
-// start, or zero on the first start.
-func (dd *dataDir) singleDiskOptions(c config.Data) (diskfs.Options, error) {
-	opts := diskfs.Options{Root: c.BlockDir, Reserve: int64(c.Reserve), NoSync: !c.Fsync}
-	opts.Root = cmp.Or(opts.Root, dd.filePath(blocksName))
-	raw, err := os.ReadFile(dd.filePath(diskName))
-	if errors.Is(err, os.ErrNotExist) {
-		return opts, nil
-	}
-	if err == nil {
-		opts.ID, err = diskfs.ParseID(strings.TrimSpace(string(raw)))
-	}
-	if err != nil {
-		return opts, fmt.Errorf("%w: file %s: %w", errDiskRecord, dd.filePath(diskName), err)
-	}
-	return opts, nil
 }
 
 func (d *Daemon) nodeName() string {
@@ -414,7 +279,7 @@ func (d *Daemon) startServers() {
 	h := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady, OnJoin: d.opts.Joined,
 		Metrics: d.meter.Handler, Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
 		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3(), OpenAPI: openapi.Document,
-		TakeSnapshot: d.takeSnapshot, AllowHTTPPasswords: d.opts.Config.Admin.AllowHTTPPasswords})
+		TakeSnapshot: d.storage.SnapshotFunc(), AllowHTTPPasswords: d.opts.Config.Admin.AllowHTTPPasswords})
 	d.registerGauges()
 	d.registerHealthGauges()
 	limits := d.opts.Config.S3
@@ -493,7 +358,7 @@ func (d *Daemon) registerGauges() {
 	})
 
 	g("encrypted", "1 if encryption at rest is enabled, otherwise 0.", func() float64 {
-		if d.dir.key == nil {
+		if !d.storage.IsEncrypted() {
 			return 0
 		}
 		return 1
@@ -504,17 +369,17 @@ func (d *Daemon) registerGauges() {
 	g("block_buffers", "Number of block buffers in use.",
 		func() float64 { return float64(d.node.Blocks().BuffersUsed()) })
 	g("metadata_bytes", "Size of the metadata store, in bytes.",
-		func() float64 { return float64(d.kv.Stats().SizeBytes) })
+		func() float64 { return float64(d.storage.MetadataStats().SizeBytes) })
 	g("metadata_snapshot_bytes", "Total size of the metadata snapshots, in bytes.",
-		func() float64 { return float64(d.snapshots.totalBytes()) })
+		func() float64 { return float64(d.storage.SnapshotBytes()) })
 	g("metadata_free_bytes", "Unused space inside the metadata store, in bytes.",
-		func() float64 { return float64(d.kv.Stats().FreeBytes) })
+		func() float64 { return float64(d.storage.MetadataStats().FreeBytes) })
 	g("metadata_queued_updates", "Number of metadata updates waiting for the next commit.",
-		func() float64 { return float64(d.kv.Stats().Queued) })
+		func() float64 { return float64(d.storage.MetadataStats().Queued) })
 	d.meter.RegisterCounterFunc("metadata_commits_total", "Number of metadata commits since the node started.",
-		func() float64 { return float64(d.kv.Stats().Commits) })
+		func() float64 { return float64(d.storage.MetadataStats().Commits) })
 	d.meter.RegisterCounterFunc("metadata_updates_total", "Number of metadata updates since the node started.",
-		func() float64 { return float64(d.kv.Stats().Updates) })
+		func() float64 { return float64(d.storage.MetadataStats().Updates) })
 	g("disk_total_bytes", "Total size of the block disks, in bytes.",
 		func() float64 { return float64(d.collectProcessInfo(d.env.Background()).DiskTotal) })
 	g("disk_free_bytes", "Free space available for blocks, in bytes.",
@@ -567,33 +432,25 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) nodeinfo.Process {
 		S3Plain:  d.allowsPlainHTTP(d.listeners.s3),
 		S3Region: c.S3.Region, S3Domains: c.S3.Domains,
 		PeersAdvertise: d.transport.Addr(), MetadataFsync: c.Metadata.Fsync, BlocksFsync: c.Data.Fsync,
-		Encrypted: d.dir.key != nil, MetadataBytes: d.kv.Stats().SizeBytes,
-		SnapshotBytes: d.snapshots.totalBytes(),
-		Zone:          c.Node.Zone, Capacity: uint64(c.Node.Capacity),
+		Zone: c.Node.Zone, Capacity: uint64(c.Node.Capacity),
 	}
 
 	if d.listeners.k2v != nil {
 		f.K2VListen, f.K2VPlain = dialAddress(d.listeners.k2v.Addr()), d.allowsPlainHTTP(d.listeners.k2v)
 	}
-	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.MailSettings(), d.countMetadataFaults()
+	f.Web, f.Mail = d.WebURL(), d.MailSettings()
 	f.Certificates = d.listeners.describeCertificates()
 	if !d.opts.Dev {
 		f.PeersListen = c.PeerListenAddr()
 	}
-	if err := d.space.Check(); err != nil {
-		f.MetadataFull = err.Error()
-	}
 
-	f.SnapshotsStarved = d.snapshots.starved.Load()
-	congested, slowState := d.checkCongestion()
-	f.Warnings = slices.Concat(d.snapshotWarnings(), d.holdWarnings(), d.compactionWarnings(), congested, d.keyWarnings)
-	d.describeDisks(ctx, &f)
+	diskState := d.storage.Describe(ctx, &f)
 	if f.Capacity == 0 {
 		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(f.DiskTotal))
 		f.Capacity = uint64(max(f.DiskTotal-reserve, 0))
 	}
 	if !d.opts.Dev {
-		d.node.Cluster().SetDiskState(d.env.Self(), f.DiskState()|slowState)
+		d.node.Cluster().SetDiskState(d.env.Self(), diskState)
 	}
 	return f
 }
@@ -632,25 +489,7 @@ func (d *Daemon) onStoreFailure(err error) {
 		return
 	}
 
-	advice := "The disk failed to store data, so later reads from it cannot be trusted. Check the disk before " +
-		"restarting the node."
-	if denied := explainPermissionError(d.opts.Config, err); denied != nil {
-		d.exitFatal("granary stopped immediately: " + denied.Error())
-		return
-	}
-	if isMetadataDamage(err) {
-		err = refusal.New(codeMetadataDamaged, err, "The metadata of this node is damaged, so check its disk. This "+
-			"names the way back, "+sameFlags+":", "granary check")
-		d.exitFatal("granary stopped immediately: " + err.Error())
-		return
-	}
-	if errors.Is(err, syscall.EROFS) {
-		advice = fscheck.ReadOnlyAdvice
-	} else if errors.Is(err, syscall.ENOSPC) {
-		advice = "The disk is full. Stop whatever is filling it, and start the node again: see " +
-			"docs/how-to/disk-space.md."
-	}
-	d.exitFatal("granary stopped immediately: " + err.Error() + "\n" + advice)
+	d.exitFatal("granary stopped immediately: " + datadir.ExplainFailure(d.opts.Config, err).Error())
 }
 
 func (d *Daemon) exitFatal(text string) {
@@ -693,6 +532,9 @@ func (d *Daemon) DataDir() string {
 	}
 	return path
 }
+
+// Storage returns the open data directory and block disks.
+func (d *Daemon) Storage() *datadir.Storage { return d.storage }
 
 // DevCredentials returns the access key of a --dev store.
 func (d *Daemon) DevCredentials() DevCredentials { return d.dev }
@@ -743,15 +585,11 @@ func (d *Daemon) close() error {
 		errs = append(errs, errors.New("some background tasks did not stop in time"))
 	}
 
-	// Closing the store deletes its log by name. In a directory that was mounted since, that is another store's log.
-	if d.kv != nil && !d.dir.isReplaced() {
-		errs = append(errs, d.kv.Close())
+	if d.storage != nil {
+		errs = append(errs, d.storage.Close())
 	}
-	if d.disk != nil {
-		errs = append(errs, d.disk.Close())
-	}
-	if d.dir != nil {
-		errs = append(errs, d.dir.close())
+	if d.inspection != nil {
+		errs = append(errs, d.inspection.Close())
 	}
 	if d.audit != nil {
 		errs = append(errs, d.audit.Close())

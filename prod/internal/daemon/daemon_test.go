@@ -19,10 +19,12 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"granary/core/lib/kv/keysum"
 	"granary/core/rt"
 	"granary/core/store/identity"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon/internal/edge"
+	"granary/prod/internal/datadir/adminsock"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )
@@ -60,8 +62,7 @@ func options(folder string) Options {
 // start starts a daemon that the end of the test stops.
 func start(t testing.TB, opts Options) *Daemon {
 	t.Helper()
-	testtier.SkipSlow(t, "TestDev", "TestDataDirIsPrivate", "TestStopFinishesRequests", "TestSeveralDisks",
-		"TestEncryption", "TestSnapshots")
+	testtier.SkipSlow(t, "TestDev", "TestDataDirIsPrivate", "TestStopFinishesRequests")
 	d, err := Start(context.Background(), opts)
 	if err != nil {
 		t.Fatalf("%v\n%v", err, opts.Log)
@@ -170,9 +171,8 @@ func TestDataDirIsPrivate(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := start(t, options(folder))
-	for name, want := range map[string]os.FileMode{".": 0o700, socketName: 0o600, keyName: 0o600,
-		devName:  0o600,
-		lockName: 0o600, formatName: 0o600, metadataName: 0o600} {
+	for name, want := range map[string]os.FileMode{".": 0o700, adminsock.Name: 0o600, "node.key": 0o600,
+		"dev.json": 0o600, "LOCK": 0o600, "FORMAT": 0o600, "metadata.db": 0o600} {
 		info, err := os.Stat(filepath.Join(d.DataDir(), name))
 		if err != nil {
 			t.Fatal(err)
@@ -193,7 +193,7 @@ func TestLongSocketPath(t *testing.T) {
 	if err := d.StopWithShortTimeout(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(d.dir.filePath(socketName)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(folder, adminsock.Name)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the socket is still there: %v", err)
 	}
 }
@@ -467,4 +467,39 @@ func TestStartFails(t *testing.T) {
 		}
 	}
 	start(t, options(folder)) // nothing holds the folder
+}
+
+func mustSucceed(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// keyFile writes a file of master keys, and returns its path.
+func keyFile(t testing.TB, keys ...string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(path, []byte(strings.Join(keys, "\n")+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func expectStatusText(t *testing.T, d *Daemon, text string, want bool) {
+	t.Helper()
+	if _, status := get(t, overSocket(d), "http://x/v1/status"); strings.Contains(status, text) != want {
+		t.Errorf("the status contains %q: %v, want %v:\n%s", text, !want, want, status)
+	}
+}
+
+// A damaged key ends the process with a code after which systemd starts it again.
+func TestDamagedKeyEndsWithRestart(t *testing.T) {
+	code := 0
+	opts := options(t.TempDir())
+	opts.Exit = func(c int) { code = c }
+	start(t, opts).onStoreFailure(fmt.Errorf("a row: %w", keysum.ErrDamaged))
+	if code != 1 {
+		t.Errorf("exit code %d", code)
+	}
 }

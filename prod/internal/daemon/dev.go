@@ -16,8 +16,9 @@ import (
 	"granary/core/node"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
-	"granary/prod/internal/daemon/internal/formatfile"
-	"granary/prod/internal/daemon/internal/provision"
+	"granary/prod/internal/datadir"
+	"granary/prod/internal/datadir/provision"
+	"granary/prod/internal/refusal"
 )
 
 // DevBucket is the bucket created in a new --dev store.
@@ -25,6 +26,8 @@ const DevBucket = "demo"
 
 // DevMailAddress is the address of the mail user of a --dev store.
 const DevMailAddress = "demo@localhost"
+
+const codeDevCredentials refusal.Code = "dev-credentials-damaged"
 
 var errDevCredentials = errors.New("the credentials are corrupt: delete the file to generate new ones")
 
@@ -40,36 +43,27 @@ func (c DevCredentials) MailPassword() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// IsDevDataDir reports whether a data directory holds a --dev store.
-func IsDevDataDir(data string) bool {
-	kind, err := formatfile.ReadKind(data)
-	return err == nil && kind == formatfile.KindDev
-}
-
-// ConvertDevDataDir permanently converts the data directory of a store started with Options.FromDev into a cluster
-// node's.
-func ConvertDevDataDir(data string) error {
-	return formatfile.Update(data, func(f *formatfile.File) { f.Kind = formatfile.KindNode })
-}
-
 // LoadDevCredentials reads the credentials of the --dev store in a data directory.
 //
 // Errors: fs.ErrNotExist if the directory has no such credentials.
 func LoadDevCredentials(data string) (DevCredentials, error) {
 	var c DevCredentials
-	raw, err := os.ReadFile(filepath.Join(data, devName))
+	raw, err := os.ReadFile(filepath.Join(data, datadir.DevCredentialsName))
 	if err != nil {
 		return c, err
 	}
 	if err := json.Unmarshal(raw, &c); err != nil || c.KeyID == "" || c.Secret == "" {
-		return c, fmt.Errorf("%s: %w", filepath.Join(data, devName), errDevCredentials)
+		return c, fmt.Errorf("%s: %w", filepath.Join(data, datadir.DevCredentialsName), errDevCredentials)
 	}
 	return c, nil
 }
 
 // loadOrCreateDevCredentials returns the credentials of a --dev store. The first start creates them.
-func loadOrCreateDevCredentials(f *dataDir) (DevCredentials, error) {
-	c, err := LoadDevCredentials(f.path)
+func (d *Daemon) loadOrCreateDevCredentials() (DevCredentials, error) {
+	c, err := LoadDevCredentials(d.opts.Config.Data.Dir)
+	if errors.Is(err, errDevCredentials) {
+		return c, refusal.New(codeDevCredentials, err)
+	}
 	if !errors.Is(err, os.ErrNotExist) {
 		return c, err
 	}
@@ -81,7 +75,7 @@ func loadOrCreateDevCredentials(f *dataDir) (DevCredentials, error) {
 	if err != nil {
 		return c, err
 	}
-	return c, writeDurable(f.filePath(devName), string(text)+"\n")
+	return c, d.storage.SaveDevCredentials(string(text) + "\n")
 }
 
 // bootstrapDevStore creates a single-node cluster, an access key and a bucket, unless they already exist.

@@ -20,9 +20,9 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/prod/internal/acme"
 	"granary/prod/internal/config"
-	"granary/prod/internal/daemon/internal/adminsock"
 	"granary/prod/internal/daemon/internal/certfile"
 	"granary/prod/internal/daemon/internal/edge"
+	"granary/prod/internal/datadir/adminsock"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/telemetry"
 )
@@ -69,8 +69,7 @@ func (l *listeners) close() {
 }
 
 // openListeners binds all configured listeners but does not start serving.
-func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telemetry.Meter) (
-	l *listeners, err error) {
+func openListeners(c config.Config, log *telemetry.Log, meter *telemetry.Meter) (l *listeners, err error) {
 	l = &listeners{log: log, meter: meter}
 	defer func() {
 		if err != nil {
@@ -109,13 +108,14 @@ func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telem
 		return l, err
 	}
 
-	socket, err := listenSocket(f.filePath(socketName))
+	socketPath := filepath.Join(c.Data.Dir, adminsock.Name)
+	socket, err := listenSocket(socketPath)
 	if err != nil {
 		return l, err
 	}
 
 	l.socket = &inbound.Listener{Listener: socket, Limiter: l.newConnLimiter("socket", adminConnectionsMax)}
-	l.cleanup = func() { os.Remove(f.filePath(socketName)) }
+	l.cleanup = func() { os.Remove(socketPath) }
 	return l, nil
 }
 
@@ -212,7 +212,7 @@ func listenSocket(path string) (net.Listener, error) {
 
 // DialAdmin connects to the admin socket in a data directory.
 func DialAdmin(ctx context.Context, data string) (c net.Conn, err error) {
-	err = adminsock.WithShortPath(filepath.Join(data, socketName), func(short string) (err error) {
+	err = adminsock.WithShortPath(filepath.Join(data, adminsock.Name), func(short string) (err error) {
 		var d net.Dialer
 		c, err = d.DialContext(ctx, "unix", short)
 		return err

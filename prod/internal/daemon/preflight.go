@@ -1,11 +1,9 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -13,18 +11,18 @@ import (
 	"strconv"
 	"syscall"
 
-	"granary/core/store/block/local"
 	"granary/prod/internal/acme"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon/internal/certfile"
-	"granary/prod/internal/diskfs"
+	"granary/prod/internal/datadir"
 	"granary/prod/internal/telemetry"
 )
 
 // CheckConfigFiles checks the files and directories that a valid configuration names, as Start would, and reports all
 // problems at once. It takes no lock and modifies nothing, so the node may be running. Permissions are checked for the
 // calling user.
-func CheckConfigFiles(c config.Config) error {
+func CheckConfigFiles(ctx context.Context, opts datadir.Options) error {
+	c := opts.Config
 	var errs []error
 	add := func(key string, err error) {
 		if err != nil {
@@ -59,7 +57,7 @@ func CheckConfigFiles(c config.Config) error {
 
 	_, rootErr := acme.LoadRoots(c.ACME.CAFile)
 	_, relayErr := loadRelay(c.Mail)
-	return errors.Join(append(errs, rootErr, relayErr, checkDataDirUsable(c))...)
+	return errors.Join(append(errs, rootErr, relayErr, checkDataDir(ctx, opts))...)
 }
 
 // accessWrite is W_OK of access(2).
@@ -85,62 +83,16 @@ func checkWritableFile(path, dataDir string) error {
 	return nil
 }
 
-// checkWritableDir checks that a directory can be written to, or created together with its missing parents.
-func checkWritableDir(path string) error {
-	err := syscall.Access(path, accessWrite)
-	if parent := filepath.Dir(path); errors.Is(err, os.ErrNotExist) && parent != path {
-		if err := checkCreatableDir(parent); err != nil {
-			// The error names this directory, because a remedy must not touch the rest of its parent.
-			return &fs.PathError{Op: "create", Path: path, Err: err}
-		}
-		return nil
-	}
-	if err != nil {
-		return &fs.PathError{Op: "cannot write to", Path: path, Err: err}
-	}
-	return nil
-}
-
-// checkCreatableDir creates and removes a directory in the nearest existing ancestor of parent. Permissions alone
-// are no proof, because root has them even where a file system cannot create directories.
-func checkCreatableDir(parent string) error {
-	probe, err := os.MkdirTemp(parent, diskfs.ScratchPrefix)
-	if err == nil {
-		return os.Remove(probe)
-	}
-	if _, statErr := os.Stat(parent); errors.Is(statErr, os.ErrNotExist) && filepath.Dir(parent) != parent {
-		return checkCreatableDir(filepath.Dir(parent))
-	}
-	return fmt.Errorf("cannot write to %s: %w", parent, errors.Unwrap(err))
-}
-
-// checkDataDirUsable makes the decision of Start about the data directory, without looking into the metadata store,
-// which a running node has locked.
-func checkDataDirUsable(c config.Config) error {
-	in, err := inspectFiles(c)
-	if err == nil && (in.kind != "" || in.problem != nil) { // the disks of a new node may not be prepared yet
-		// A start would wait for the disks, but a configuration that names none of them is probably a mistake.
-		err = in.checkStart(false)
-	}
-	return explainError(context.Background(), c, err)
-}
-
-// checkDisksUsable returns the errors with which openDisks would fail, without opening a disk. mayBeLate is as for
-// checkAnyDiskUsable.
-func (dd *dataDir) checkDisksUsable(c config.Data, mayBeLate bool) error {
-	slots, _, err := dd.planDisks(c)
+// checkDataDir makes the decision of Start about the data directory, without looking into the metadata store, which a
+// running node has locked.
+func checkDataDir(ctx context.Context, opts datadir.Options) error {
+	opts.Depth = datadir.WithoutStore
+	in, err := datadir.Inspect(ctx, opts)
 	if err != nil {
 		return err
 	}
-	var parts []local.MemberDisk
-	for _, s := range slots {
-		part := local.MemberDisk{Name: s.opts.Root, Failed: diskfs.Check(s.opts)}
-		if s.isNew() {
-			err = errors.Join(err, part.Failed, checkWritableDir(s.opts.Root))
-		}
-		parts = append(parts, part)
-	}
-	return cmp.Or(err, checkAnyDiskUsable(parts, mayBeLate))
+	defer in.Close()
+	return in.CheckNextStart(ctx)
 }
 
 // checkRestart returns an error if the next process would fail to start, or would not be this node.
@@ -153,13 +105,13 @@ func (d *Daemon) checkRestart(ctx context.Context) error {
 		return err
 	}
 
-	now, err := os.Stat(d.dir.path)
+	now, err := os.Stat(d.opts.Config.Data.Dir)
 	if err != nil {
 		return err
 	}
 	if then, err := os.Stat(next.Data.Dir); err != nil || !os.SameFile(now, then) {
 		return fmt.Errorf("data.dir is %s, but this node's data is in %s: to move the data, stop the node first",
-			next.Data.Dir, d.dir.path)
+			next.Data.Dir, d.opts.Config.Data.Dir)
 	}
 
 	running := d.opts.Config

@@ -16,19 +16,22 @@ import (
 // wait for its only block disk.
 func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 	testtier.SkipSlow(t)
-	opts, dir := newPopulatedStore(t), t.TempDir()
+	opts, dir := options(t.TempDir()), t.TempDir()
+	first := start(t, opts)
+	mustSucceed(t, putContent(t, first, "large", make([]byte, 1<<20)), first.StopWithShortTimeout())
 	missing, junk, key := filepath.Join(dir, "missing", "file"), filepath.Join(dir, "junk"), filepath.Join(dir, "key")
 	for path, text := range map[string]string{junk: "junk", key: strings.Repeat("ab", 32) + "\n"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	mistyped := opts.Config
-	mistyped.Data.BlockDir = missing
-	if err := CheckConfigFiles(mistyped); err == nil || !strings.Contains(err.Error(), "check that it is mounted") {
+	mistyped := opts
+	mistyped.Config.Data.BlockDir = missing
+	err := CheckConfigFiles(t.Context(), mistyped.dataDirOptions())
+	if err == nil || !strings.Contains(err.Error(), "check that it is mounted") {
 		t.Errorf("without any block disk: %v", err)
 	}
-	blocks := filepath.Join(opts.Config.Data.Dir, blocksName)
+	blocks := filepath.Join(opts.Config.Data.Dir, "blocks")
 	for _, tt := range []struct {
 		want   string // in the error; empty for none
 		change func(*config.Config)
@@ -51,7 +54,7 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 	} {
 		next := opts
 		tt.change(&next.Config)
-		checked := CheckConfigFiles(next.Config)
+		checked := CheckConfigFiles(t.Context(), next.dataDirOptions())
 		d, err := Start(t.Context(), next)
 		if err == nil {
 			d.StopWithShortTimeout()
@@ -76,7 +79,7 @@ func TestCheckRestart(t *testing.T) {
 	}
 	foreign := strings.Replace(ports[0], "127.0.0.1", "192.0.2.1", 1) // not an address of this machine
 	d := &Daemon{opts: options(t.TempDir()), listeners: &listeners{}}
-	d.dir, d.opts.Config.Peers.Listen = &dataDir{path: d.opts.Config.Data.Dir}, ports[0]
+	d.opts.Config.Peers.Listen = ports[0]
 	for want, change := range map[string]func(*config.Config){
 		"":             func(*config.Config) {},
 		"data.dir":     func(c *config.Config) { c.Data.Dir = t.TempDir() },

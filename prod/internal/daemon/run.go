@@ -21,11 +21,14 @@ func (d *Daemon) restartFunc() func() {
 	if d.opts.Dev {
 		return nil
 	}
-	return func() {
-		select {
-		case d.failed <- ErrRestart:
-		default: // the node is already stopping
-		}
+	return func() { d.requestStop(ErrRestart) }
+}
+
+// requestStop makes Run stop the node and return cause.
+func (d *Daemon) requestStop(cause error) {
+	select {
+	case d.failed <- cause:
+	default: // the node is already stopping
 	}
 }
 

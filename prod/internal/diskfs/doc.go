@@ -6,7 +6,7 @@
 //	  LOCK            locked by the process that uses the disk
 //	  tmp/            files being written; Open removes them, but no files of other programs
 //	  blocks/00..ff/  block files, named by their hash in hexadecimal and grouped by its first byte
-//	  snapshot/       a copy of the node's metadata, if package daemon keeps one here
+//	  snapshot/       a copy of the node's metadata, if package datadir keeps one here
 //
 // With Options.Encryption, a file consists of separately encrypted 64 KiB pieces (see package encryption).
 //

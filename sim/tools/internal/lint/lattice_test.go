@@ -92,7 +92,7 @@ func TestLatticeRejectsImports(t *testing.T) {
 		{from: "core/lib/kv", imp: "granary/core/lib/crdt", wantReason: ""},
 		{from: "core/lib/kv", imp: "granary/core/lib/rpc", wantReason: "lower ranks only"},
 		{from: "core/lib/kv", imp: "granary/core/lib/rpc", test: true, wantReason: "lower ranks only"},
-		{from: "core/rt", imp: "granary/core/node", wantReason: "only sim/world, prod/internal/daemon may"},
+		{from: "core/rt", imp: "granary/core/node", wantReason: "only sim/world, prod/internal/daemon"},
 		{from: "core/cluster/quorum", imp: "granary/core/store/table", wantReason: "higher layer"},
 		{from: "core/store/object", imp: "granary/core/store/k2v", wantReason: "lower ranks only"},
 		{from: "core/lib/codec", imp: "granary/core/lib/hlc", wantReason: "lower ranks only"},

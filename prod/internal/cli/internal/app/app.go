@@ -17,6 +17,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
+	"granary/prod/internal/datadir"
 	"granary/prod/internal/refusal"
 )
 
@@ -31,6 +32,8 @@ type Invocation struct {
 	In      io.Reader
 	Out     io.Writer
 	Err     io.Writer
+	// Tuning lets a build for tests lower the timers and thresholds of a node's storage.
+	Tuning datadir.Tuning
 }
 
 // App holds the state of one command invocation.
@@ -187,4 +190,9 @@ func (a *App) FormatDataDirFlag() string {
 		return " --data " + display.ShellQuoteIfNeeded(a.Data)
 	}
 	return ""
+}
+
+// DataDirOptions returns the options with which this program inspects the data directory of a configuration.
+func (a *App) DataDirOptions(c config.Config) datadir.Options {
+	return datadir.Options{Config: c, Version: a.Version, Tuning: a.Tuning}
 }

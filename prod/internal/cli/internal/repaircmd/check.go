@@ -6,7 +6,7 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
-	"granary/prod/internal/daemon"
+	"granary/prod/internal/datadir"
 )
 
 // Check is the command granary check.
@@ -38,7 +38,12 @@ func (c Check) Run(a *app.App) error {
 		return err
 	}
 
-	found, err := daemon.CheckDataDir(a.Ctx, loaded.Config, daemon.CheckOptions{Content: c.Blocks, Leaks: c.Leaks})
+	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	found, err := dir.Check(a.Ctx, datadir.CheckOptions{Content: c.Blocks, Leaks: c.Leaks})
 	if err != nil {
 		return err
 	}
@@ -64,7 +69,7 @@ func (c Check) Run(a *app.App) error {
 }
 
 // printCheckReport prints the result of granary check as text.
-func printCheckReport(a *app.App, found *daemon.CheckResult, blocksRead bool) {
+func printCheckReport(a *app.App, found *datadir.CheckResult, blocksRead bool) {
 	a.Printf("metadata  %s, %d records", config.Size(found.Metadata.FileBytes).FormatRounded(), found.Records)
 	for i, t := range found.Rows {
 		sep := ", "

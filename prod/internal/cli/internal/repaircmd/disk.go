@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/daemon"
+	"granary/prod/internal/datadir"
 )
 
 type diskAdoptCmd struct {
@@ -23,7 +23,13 @@ func (c diskAdoptCmd) Run(a *app.App) error {
 	if !c.Yes && !a.AskToContinue(warning) {
 		return fmt.Errorf("%s; nothing was changed: confirm with --yes", warning)
 	}
-	if err := daemon.AdoptDisk(loaded.Config, c.Path); err != nil {
+
+	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := dir.AdoptDisk(c.Path); err != nil {
 		return err
 	}
 	return a.PrintResult(map[string]string{"adopted": c.Path}, func() {

@@ -5,7 +5,7 @@ import (
 
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/config"
-	"granary/prod/internal/daemon"
+	"granary/prod/internal/datadir"
 )
 
 // NodeReset is the command granary node reset.
@@ -19,7 +19,13 @@ func (r NodeReset) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	done, err := daemon.ResetNode(a.Ctx, loaded.Config, r.Yes)
+	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+
+	done, err := dir.ResetNode(a.Ctx, r.Yes)
 	if err != nil {
 		return err
 	}
@@ -44,7 +50,15 @@ func (c snapshotReleaseCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	released, err := daemon.ReleaseHold(a.Ctx, loaded.Config, c.Yes)
+	opts := a.DataDirOptions(loaded.Config)
+	opts.Depth = datadir.RecordsOnly
+	dir, err := datadir.Inspect(a.Ctx, opts)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+
+	released, err := dir.ReleaseHold(a.Ctx, c.Yes)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/statuscmd"
 	"granary/prod/internal/config"
-	"granary/prod/internal/daemon"
+	"granary/prod/internal/datadir"
 )
 
 type snapshotCreateCmd struct{}
@@ -40,7 +40,12 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 		return err
 	}
 	folder := loaded.Config.Data.Dir
-	done, err := daemon.RestoreSnapshot(a.Ctx, loaded.Config, c.Snapshot)
+	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	done, err := dir.RestoreSnapshot(a.Ctx, c.Snapshot)
 	if err != nil {
 		return err
 	}
@@ -93,7 +98,7 @@ func (snapshotListCmd) Run(a *app.App) error {
 	}
 
 	folder := loaded.Config.Data.Dir
-	list, err := daemon.ListRestorableSnapshots(loaded.Config.Data)
+	list, err := datadir.ListRestorableSnapshots(loaded.Config.Data)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
-	"granary/prod/internal/daemon"
+	"granary/prod/internal/datadir"
 	"granary/prod/internal/salvage"
 )
 
@@ -50,7 +50,7 @@ func (sal Salvage) Run(a *app.App) error {
 		}
 	}
 
-	s, err := daemon.Salvage(a.Ctx, sal.Dirs, sal.KeyFile, opts)
+	s, err := datadir.Salvage(a.Ctx, sal.Dirs, sal.KeyFile, opts)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ func (c configCheckCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	if err := daemon.CheckConfigFiles(loaded.Config); err != nil {
+	if err := daemon.CheckConfigFiles(a.Ctx, a.DataDirOptions(loaded.Config)); err != nil {
 		return app.UsageError(err)
 	}
 	return a.PrintResult(map[string]any{"ok": true, "file": loaded.File}, func() {

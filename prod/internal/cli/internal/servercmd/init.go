@@ -27,7 +27,7 @@ import (
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/statuscmd"
 	"granary/prod/internal/config"
-	"granary/prod/internal/daemon"
+	"granary/prod/internal/datadir"
 	"granary/prod/internal/durable"
 )
 
@@ -55,7 +55,7 @@ func (i Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 			return s, errors.Join(err, admin.StageRevert.Call(a.Ctx, server, layoutapi.RevertRequest{}, nil))
 		}
 
-		err = errors.Join(saveConfig(a, loaded), daemon.ConvertDevDataDir(loaded.Config.Data.Dir),
+		err = errors.Join(saveConfig(a, loaded), datadir.ConvertDevDataDir(loaded.Config.Data.Dir),
 			admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s))
 		if err != nil {
 			return s, err
@@ -99,7 +99,7 @@ func (i Init) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	isDevStore := daemon.IsDevDataDir(loaded.Config.Data.Dir)
+	isDevStore := datadir.IsDevDataDir(loaded.Config.Data.Dir)
 	if coded.HasCode() && (isDevStore || i.From != "" ||
 		i.Replicas != coded.Replicas && i.Replicas != layout.DefaultParams().Replicas) {
 		return app.UsageError(

@@ -120,7 +120,7 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 	}
 
 	return daemon.Start(a.Ctx, daemon.Options{Config: c, Dev: dev, Version: a.Version, Log: a.Err,
-		Init: loaded.Init, FromDev: a.FromDev, Signals: a.Signals,
+		Init: loaded.Init, FromDev: a.FromDev, Signals: a.Signals, Tuning: a.Tuning,
 		Joined: func() error { return saveConfig(a, loaded) }, CheckRestart: next.checkRestart})
 }
 

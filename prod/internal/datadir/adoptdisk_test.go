@@ -1,0 +1,93 @@
+package datadir
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/prod/internal/diskfs"
+	"granary/sim/testtier"
+)
+
+// After damage to any file that identifies the disks, adopting them brings back every block.
+func TestAdoptDisk(t *testing.T) {
+	testtier.SkipSlow(t)
+	base := t.TempDir()
+	data, a, b, key := filepath.Join(base, "data"), filepath.Join(base, "a"), filepath.Join(base, "b"), base+"/key"
+	mustSucceed(t, os.WriteFile(key, []byte(strings.Repeat("ab", 32)+"\n"), 0o600))
+	s := &multiDiskStore{t: t, opts: options(data), data: make([]byte, 100_000)}
+	rand.Read(s.data)
+	s.opts.Config.Encryption.KeyFile, s.opts.Config.Data.BlockDir = key, a
+	s.run(s.put)
+
+	changeDigitAfter := func(prefix string) func(string) error {
+		return func(path string) error {
+			raw, err := os.ReadFile(path)
+			digit := &raw[bytes.Index(raw, []byte(prefix))+len(prefix)]
+			*digit = map[bool]byte{true: '1', false: '0'}[*digit == '0']
+			return errors.Join(err, os.WriteFile(path, raw, 0o600))
+		}
+	}
+	truncate := func(path string) error { return os.Truncate(path, 5) }
+	for _, test := range []struct {
+		file   string
+		damage func(string) error
+		adopt  []string
+	}{
+		{file: "a/DISK", damage: os.Remove, adopt: []string{a}},
+		{file: "a/DISK", damage: changeDigitAfter("\nid "), adopt: []string{a}},
+		{file: "a/DISK", damage: changeDigitAfter("key-check "), adopt: []string{a}},
+		{file: "data/DISK", damage: changeDigitAfter(""), adopt: []string{a}},
+		{file: "data/DISK", damage: truncate, adopt: []string{a, b}}, // the node gets a second disk
+		{file: "data/DISKS", damage: truncate, adopt: []string{a, b}},
+	} {
+		if len(test.adopt) > 1 {
+			s.opts.Config.Data.BlockDir, s.opts.Config.Data.Disks = "", test.adopt
+		}
+		if mustSucceed(t, test.damage(filepath.Join(base, test.file))); runConfigCheck(t.Context(), s.opts) == nil {
+			t.Errorf("%s: the damage has no effect", test.file)
+		}
+		for _, path := range test.adopt {
+			mustSucceed(t, runAdopt(s.opts.Config, path))
+		}
+		s.run(func(ctx context.Context, d *testNode, c *minio.Client) {
+			if s.want(ctx, d, c); len(d.describe(ctx).DiskFaults) > 0 {
+				t.Errorf("%s: %+v", test.file, d.describe(ctx).DiskFaults)
+			}
+		})
+	}
+
+	if !loadHold(s.opts.Config.Data).isActive() {
+		t.Error("blocks of unknown origin were adopted without a hold")
+	}
+	s.run(func(context.Context, *testNode, *minio.Client) {
+		other := options(t.TempDir())
+		mustSucceed(t, start(t, other).StopWithShortTimeout())
+		other.Config.Data.BlockDir = a
+		if err := runAdopt(other.Config, a); !errors.Is(err, diskfs.ErrInUse) {
+			t.Errorf("the disk of a running node: %v", err)
+		}
+	})
+
+	// An empty replacement is a new disk, and a disk with another key is refused.
+	old, err := diskfs.ReadDiskID(b)
+	mustSucceed(t, err, os.RemoveAll(b), runAdopt(s.opts.Config, b))
+	if id, err := diskfs.ReadDiskID(b); err != nil || id == old {
+		t.Errorf("the replacement of disk %s is %s, %v", old, id, err)
+	}
+	foreign := "granary disk 2\nid " + old.String() + "\nkey-check " + strings.Repeat("00", 64) + "\n"
+	mustSucceed(t, os.WriteFile(filepath.Join(b, "DISK"), []byte(foreign), 0o600))
+	if err := runAdopt(s.opts.Config, b); !errors.Is(err, diskfs.ErrWrongDisk) {
+		t.Errorf("a disk with another key: %v", err)
+	}
+	if err := runAdopt(s.opts.Config, base); err == nil {
+		t.Error("a directory that is not configured was adopted")
+	}
+}

@@ -1,0 +1,27 @@
+package datadir
+
+import (
+	"granary/core/cluster/membership"
+	"granary/core/service/health"
+	"granary/prod/internal/config"
+)
+
+// checkCongestion returns a warning if the metadata disk is the bottleneck, and the disk state that tells other nodes
+// of it.
+func (st *Storage) checkCongestion() (list health.Warnings, state membership.DiskState) {
+	if !st.kv.IsBottleneck() {
+		return nil, 0
+	}
+	remedy := "move the data directory to an SSD, and keep the blocks on the hard disk with data.block_dir"
+	if st.kv.ExceedsMemory() {
+		size, _ := st.kv.FileBytes()
+		remedy += ", or add memory, because " + metadataName + " (" + config.Size(size).FormatRounded() +
+			") does not fit into the page cache"
+	}
+	list.Add("metadata-disk-slow", "", "the metadata disk is the bottleneck, so writes wait or get SlowDown, or this "+
+		"replica falls behind: %s; see docs/reference/sizing.md", remedy)
+	if st.node.Cluster().RequireFeature(membership.FeatureCongestion) == nil {
+		state = membership.MetadataSlow
+	}
+	return list, state
+}

@@ -1,0 +1,202 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/store/block"
+	"granary/core/store/block/array"
+	"granary/core/store/block/local"
+	"granary/core/store/block/transfer"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/sched"
+)
+
+// blockDisks combines the block disks into one array.
+type blockDisks struct {
+	*array.Array
+	slots []*diskSlot // in the order of the array
+	// snapshots is nil unless a disk shares its file system with the metadata snapshots.
+	snapshots *snapshotSpace
+	// snapshotter is nil until the node has started.
+	snapshotter atomic.Pointer[diskSnapshotter]
+}
+
+// shareSpaceWith lets blocks displace snapshots, if a disk that receives blocks is on their file system.
+func (b *blockDisks) shareSpaceWith(s *snapshotSpace) {
+	for _, d := range b.MemberDisks() {
+		var disk, data syscall.Stat_t
+		if d.Weight > 0 && syscall.Stat(d.Name, &disk) == nil && syscall.Stat(s.dataDir, &data) == nil &&
+			disk.Dev == data.Dev {
+			b.snapshots = s
+		}
+	}
+}
+
+// Write implements local.Disk. If all disks are full, it deletes snapshots to make room.
+func (b *blockDisks) Write(ctx context.Context, h block.Hash, data []byte) error {
+	// Concurrent writes can take the freed space. The attempts are bounded because a disk can also be full in
+	// ways that snapshots do not help with, such as a quota.
+	const attemptsMax = 8
+	for attempt := 1; ; attempt++ {
+		evictable := b.diskSnapshotBytes() > 0 // read first, because a concurrent write may evict the snapshot
+		err := b.Array.Write(ctx, h, data)
+		switch {
+		case !errors.Is(err, block.ErrDiskFull) || errors.Is(err, diskfs.ErrNoInodes) || attempt == attemptsMax:
+			return err
+		case b.snapshots != nil && b.snapshots.makeRoom(int64(len(data))):
+		case evictable:
+			b.snapshotter.Load().evict()
+		default:
+			return err
+		}
+	}
+}
+
+func (b *blockDisks) diskSnapshotBytes() int64 {
+	if s := b.snapshotter.Load(); s != nil {
+		return s.evictableBytes()
+	}
+	return 0
+}
+
+// Usage implements local.Disk. The space of snapshots that Write would delete counts as free.
+func (b *blockDisks) Usage(ctx context.Context) (local.DiskUsage, error) {
+	usage, err := b.Array.Usage(ctx)
+	if err != nil || usage.ReadOnly != nil || usage.Free == 0 && slices.ContainsFunc(b.MemberDisks(), lacksInodes) {
+		return usage, err
+	}
+	if b.snapshots != nil {
+		usage.Free += b.snapshots.expendableBytes()
+	}
+	usage.Free += b.diskSnapshotBytes()
+	return usage, nil
+}
+
+// lacksInodes reports whether a disk would accept blocks if it had inodes left.
+func lacksInodes(m local.MemberDisk) bool {
+	disk, open := m.Disk.(*diskfs.Disk)
+	return open && m.Failed == nil && m.ReadOnly == nil && m.Weight > 0 && disk.CheckInodes() != nil
+}
+
+// Close closes all block disks.
+func (b *blockDisks) Close() error {
+	var errs []error
+	for _, s := range b.slots {
+		errs = append(errs, s.close())
+	}
+	return errors.Join(errs...)
+}
+
+// Spool implements transfer.SpoolFileFactory on the first disk with enough free space.
+func (b *blockDisks) Spool() (f transfer.SpoolFile, err error) {
+	err = fmt.Errorf("%w: every disk is offline: see granary status", block.ErrDisk)
+	for _, m := range b.MemberDisks() {
+		if m.Failed != nil {
+			continue
+		}
+		if f, err = m.Disk.(*diskfs.Disk).Spool(); err == nil {
+			return f, nil
+		}
+	}
+	return nil, err
+}
+
+// openDisks opens the block disks and verifies that they are the ones used at the last start. A node starts without
+// those that are missing or mismatched; see checkAnyDiskUsable. failed is called when a sync fails on the last disk in
+// use. If readOnly is set, no disk is modified.
+func (in *Inspection) openDisks(env *sched.Env, failed func(error), readOnly bool) (*blockDisks, error) {
+	if in.disks.err != nil {
+		return nil, in.disks.err
+	}
+	c, slots, known := in.opts.Config.Data, in.newDiskSlots(), in.disks.known
+	place := diskSnapshot(slots[0].opts.Root)
+	if len(c.Disks) == 0 && len(known) == 0 && !readOnly && place.exists() && !place.wasWrittenBy(env.Self()) {
+		// This node references none of the disk's blocks, so its scrub would delete them.
+		return nil, place.foreignError()
+	}
+
+	b := &blockDisks{slots: slots}
+	parts, errs := make([]local.MemberDisk, len(slots)), make([]error, len(slots))
+	// Open the disks concurrently, so that their delays do not add up.
+	var wg sync.WaitGroup
+	for i, s := range slots {
+		s.opts.ReadOnly = readOnly
+		s.opts.Failed = func(cause error) { // Open itself calls this for a new disk, before there is an array
+			if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {
+				failed(cause)
+			}
+		}
+		wg.Go(func() { parts[i], errs[i] = s.openAtStart(env) })
+	}
+	wg.Wait()
+
+	err := errors.Join(errs...)
+	if err == nil {
+		err = checkAnyDiskUsable(parts, !readOnly)
+	}
+	if err == nil {
+		b.Array, err = array.New(env, parts)
+	}
+	if err == nil && !readOnly {
+		err = in.recordOpenDisks(c, known, parts)
+	}
+	if err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	return b, nil
+}
+
+// newDiskSlots returns a slot for each configured disk.
+func (in *Inspection) newDiskSlots() (slots []*diskSlot) {
+	for _, d := range in.disks.configured {
+		slots = append(slots, &diskSlot{opts: in.diskOptions(d.knownDisk), capacity: d.capacity})
+	}
+	return slots
+}
+
+func (in *Inspection) diskOptions(disk knownDisk) diskfs.Options {
+	c := in.opts.Config.Data
+	return diskfs.Options{Root: disk.path, ID: disk.id, Reserve: int64(c.Reserve), NoSync: !c.Fsync,
+		Encryption: in.key, WrappedKey: in.wrappedKey}
+}
+
+// checkAnyDiskUsable returns an error if all disks have failed. If mayBeLate is set, it accepts that all are merely
+// absent, since they may yet be mounted. A directory that has blocks needs the operator instead.
+func checkAnyDiskUsable(parts []local.MemberDisk, mayBeLate bool) error {
+	errs := local.OfflineDiskErrors(parts)
+	isPresent := func(m local.MemberDisk) bool { found, err := diskfs.HasBlocks(m.Name); return found || err != nil }
+	if len(errs) < len(parts) || mayBeLate && !slices.ContainsFunc(parts, isPresent) {
+		return nil
+	}
+	return fmt.Errorf("no block disk is usable: %w", errors.Join(errs...))
+}
+
+// diskStatuses returns the status of each block disk, or nil if there is only one.
+func (b *blockDisks) diskStatuses(ctx context.Context) (list []nodeinfo.Disk) {
+	parts := b.MemberDisks()
+	if len(parts) == 1 {
+		return nil // the node's totals already describe a single disk
+	}
+
+	for _, p := range parts {
+		d := nodeinfo.Disk{ID: p.ID, Path: p.Name, Share: p.Weight, ReadOnly: p.ReadOnly != nil}
+		err := p.Failed
+		if err == nil {
+			var u local.DiskUsage
+			u, err = p.Disk.Usage(ctx)
+			d.Total, d.Free = u.Total, u.Free
+		}
+		if err != nil {
+			d.Error = err.Error()
+		}
+		list = append(list, d)
+	}
+	return list
+}

@@ -1,0 +1,88 @@
+package datadir
+
+import (
+	"errors"
+	"sync"
+
+	"granary/core/store/block/local"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/sched"
+)
+
+// diskSlot is a configured block directory, whose disk may appear and disappear while the node runs. Its methods are
+// safe for concurrent use, except that open and close must not overlap.
+type diskSlot struct {
+	opts     diskfs.Options // the ID is zero until a new disk has been created
+	capacity int64          // the disk's weight; if negative, its size is used
+
+	mu      sync.Mutex
+	disk    *diskfs.Disk  // nil unless it is open
+	probe   *diskfs.Probe // of the disk that was opened last; nil if there was none
+	absence error         // why the disk must be opened again, or nil
+}
+
+func (s *diskSlot) isNew() bool { return s.opts.ID == diskfs.ID{} }
+
+// openAtStart opens or creates the disk. If a previously used disk is missing or mismatched, the failure is recorded
+// in the result. Failing to create a disk is an error.
+func (s *diskSlot) openAtStart(env *sched.Env) (local.MemberDisk, error) {
+	disk, weight, err := s.open(env)
+	switch {
+	case err == nil:
+		s.opts.ID = disk.ID()
+		return local.MemberDisk{ID: disk.ID().String(), Name: s.opts.Root, Disk: disk, Weight: weight}, nil
+	case s.isNew() || errors.Is(err, diskfs.ErrInUse):
+		return local.MemberDisk{}, err
+	}
+	env.Error("a disk is unusable; it will be used as soon as that changes", "at", s.opts.Root, "cause", err)
+	return local.MemberDisk{ID: s.opts.ID.String(), Name: s.opts.Root, Failed: err}, nil
+}
+
+// open opens the disk, closing it first if it is open, and returns its weight.
+func (s *diskSlot) open(env *sched.Env) (disk *diskfs.Disk, weight int64, err error) {
+	_ = s.close() // an error could only concern the lock file of a disk that is gone
+
+	// The file system of a detached device can still be opened, from the kernel's caches.
+	if s.probe != nil {
+		err = s.probe.CheckDevice()
+	}
+	weight = s.capacity
+	if err == nil {
+		disk, err = diskfs.Open(env, s.opts)
+	}
+	if err == nil && weight < 0 {
+		if weight, _, err = diskfs.UsableSpace(s.opts.Root, -1); err != nil {
+			err = errors.Join(err, disk.Close())
+		}
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.absence = err
+	if err != nil {
+		return nil, 0, err
+	}
+	s.disk, s.probe = disk, disk.Probe()
+	return disk, weight, nil
+}
+
+func (s *diskSlot) close() error {
+	s.mu.Lock()
+	disk := s.disk
+	s.disk = nil
+	s.mu.Unlock()
+	if disk == nil {
+		return nil
+	}
+	return disk.Close()
+}
+
+// checkPresence returns an error if the disk is not open, or has been missing at any time since it was opened.
+func (s *diskSlot) checkPresence() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.absence == nil {
+		s.absence = s.probe.Check()
+	}
+	return s.absence
+}

@@ -1,0 +1,235 @@
+package datadir
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"granary/core/lib/job"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/diskfs"
+)
+
+var errSnapshotEvicted = fmt.Errorf("%w: it was deleted to make room for blocks", block.ErrDiskFull)
+
+// diskSnapshotter maintains the disk snapshot: a copy of the metadata on one of the block disks, which survives the
+// loss of the data directory's device. It is safe for concurrent use.
+type diskSnapshotter struct {
+	*Storage
+	job     *job.Job
+	failure lastError
+	bytes   atomic.Int64                            // the space that evict would free
+	place   atomic.Pointer[diskSnapshot]            // where that space is; nil if there was never any
+	abort   atomic.Pointer[context.CancelCauseFunc] // ends the latest update
+
+	mu    sync.Mutex                     // held during an update or an eviction; guards the fields below
+	owner string                         // see diskSnapshot.isForeign
+	due   map[diskSnapshot]time.Duration // on the monotonic clock
+
+	attemptErr error // why the snapshot is missing or outdated
+}
+
+// startDiskSnapshots starts to maintain the disk snapshot, and deletes it from disks that should not have it.
+func (st *Storage) startDiskSnapshots() {
+	s := &diskSnapshotter{Storage: st, job: st.node.Jobs().NewJob("disk-snapshot", "bytes"),
+		due: map[diskSnapshot]time.Duration{}}
+	_, err := s.reconcileDisks()
+	s.failure.set(err)
+	st.disk.snapshotter.Store(s)
+	retry := func() time.Duration { return st.dir.tuning.SnapshotRetry }
+	s.job.StartEvery(rt.NewGroup(st.env, st.env.Background()), retry,
+		func(ctx context.Context) error { return s.update(ctx, false) })
+}
+
+// isOnSameDevice reports whether two paths are on one file system.
+func isOnSameDevice(a, b string) (bool, error) {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	if err := errors.Join(errA, errB); err != nil {
+		return false, err
+	}
+	return x.Sys().(*syscall.Stat_t).Dev == y.Sys().(*syscall.Stat_t).Dev, nil
+}
+
+// reconcileDisks returns the places that may hold the snapshot, even if it also returns an error. It refreshes the
+// node's files there, and deletes the snapshot from all other disks.
+func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
+	cluster := s.node.Cluster().Status().ID
+	s.owner = fmt.Sprintf("cluster %x\nnode %s\n", cluster, s.env.Self())
+	for _, disk := range s.disk.MemberDisks() {
+		// Ask about a file in the data directory, because an empty mount point is on another file system.
+		sameDevice, statErr := isOnSameDevice(disk.Name, s.dir.filePath(formatName))
+		switch place := diskSnapshot(disk.Name); {
+		case disk.Failed != nil || disk.ReadOnly != nil:
+		case !s.opts.Config.Metadata.DiskSnapshot:
+			err = errors.Join(err, place.remove())
+		case place.isForeign(s.owner):
+			err = errors.Join(err, place.foreignError())
+		case statErr != nil: // the metadata's device may have failed, which is when the snapshot is needed
+			err = errors.Join(err, statErr)
+		case disk.Weight == 0 || sameDevice:
+			err = errors.Join(err, place.remove())
+		case len(cluster) > 0:
+			places = append(places, place)
+			if place.exists() {
+				err = errors.Join(err, place.saveNodeFiles(s.dir.dataDir))
+			}
+		}
+	}
+
+	if len(places) != len(s.due) { // the node has started or joined, or a disk has failed
+		known := s.due
+		s.due = map[diskSnapshot]time.Duration{}
+		for _, place := range places {
+			s.due[place] = known[place]
+			if known[place] == 0 {
+				s.due[place] = s.env.Now() + place.untilDue(s.dir.tuning.DiskSnapshotInterval)
+			}
+		}
+		s.measure()
+	}
+	return places, err
+}
+
+// measure updates s.bytes.
+func (s *diskSnapshotter) measure() {
+	var bytes int64
+	for place := range s.due {
+		if size := place.size(); size > 0 {
+			bytes += size
+			s.place.Store(&place)
+		}
+	}
+	s.bytes.Store(bytes)
+}
+
+// evictableBytes returns the space that evict would add to that outside the reserve.
+func (s *diskSnapshotter) evictableBytes() int64 {
+	bytes, place := s.bytes.Load(), s.place.Load()
+	if bytes == 0 || place == nil || s.hold.isActive() {
+		return 0
+	}
+	free, _ := measureSpareSpace(string(*place), int64(s.opts.Config.Data.Reserve)) // 0 if it is unknown
+	return max(0, bytes+min(0, free))
+}
+
+// update replaces the snapshot if it is due or if the operator has requested it. Between attempts, it keeps returning
+// the error of the last one.
+func (s *diskSnapshotter) update(ctx context.Context, requested bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	s.abort.Store(&cancel)
+
+	places, err := s.reconcileDisks()
+	early := slices.ContainsFunc(places, func(p diskSnapshot) bool { return s.env.Now() < s.due[p] })
+	switch {
+	case len(places) == 0:
+		s.attemptErr = nil
+	case s.hold.protects(diskSnapshotEntry) && slices.ContainsFunc(places, diskSnapshot.exists):
+		s.attemptErr = nil // the hold has its own warning
+	case requested || !early:
+		s.attemptErr = s.replaceSnapshot(ctx, places)
+		if s.attemptErr != nil {
+			s.attemptErr = cmp.Or(context.Cause(ctx), s.attemptErr)
+		}
+	case s.attemptErr == nil && !slices.ContainsFunc(places, diskSnapshot.exists):
+		s.attemptErr = errors.New("it was deleted or interrupted, and the next attempt is within a day")
+	}
+	err = errors.Join(err, s.attemptErr)
+	s.failure.set(err)
+	return err
+}
+
+// replaceSnapshot writes a snapshot to one of the places, and then deletes those in the others.
+func (s *diskSnapshotter) replaceSnapshot(ctx context.Context, places []diskSnapshot) error {
+	target, err := s.choosePlace(places)
+	if err != nil {
+		return err
+	}
+	defer s.measure()
+
+	s.place.Store(&target)
+	s.due[target] = s.env.Now() + s.dir.tuning.DiskSnapshotInterval
+	w := diskSnapshotWriter{diskSnapshotter: s, ctx: ctx, target: target, sizes: map[string]int64{}}
+	if err := w.writeSnapshot(); err != nil {
+		return err
+	}
+
+	s.env.Info("wrote a metadata snapshot to a block disk", "directory", target.dir())
+	for _, place := range places {
+		if place != target {
+			err = errors.Join(err, place.remove())
+		}
+	}
+	return err
+}
+
+// choosePlace returns a disk on which a new snapshot fits beside the old one and leaves 5 % free. It prefers the disk
+// of the old snapshot, whose value files need no copying, and then the one with the most room.
+//
+// Errors: block.ErrDiskFull.
+func (s *diskSnapshotter) choosePlace(places []diskSnapshot) (best diskSnapshot, err error) {
+	files, err := bolt.ValueFilePaths(s.dir.filePath(metadataName))
+	if err != nil {
+		return "", err
+	}
+
+	var most int64
+	for _, place := range places {
+		total, free, err := diskfs.UsableSpace(string(place), int64(s.opts.Config.Data.Reserve))
+		spare := free - max(total/20, snapshotHeadroom) - s.kv.Stats().SizeBytes
+		for _, file := range files {
+			if info, err := os.Stat(place.valuePath(file)); err == nil {
+				spare += info.Size()
+			}
+		}
+		switch {
+		case err != nil || spare <= 0:
+		case place.exists():
+			return place, nil
+		case spare > most:
+			best, most = place, spare
+		}
+	}
+
+	if best == "" {
+		return "", fmt.Errorf("%w: no block disk has room to spare", block.ErrDiskFull)
+	}
+	return best, nil
+}
+
+// evict deletes the snapshot, and any that is being written, because blocks need the space.
+func (s *diskSnapshotter) evict() {
+	for !s.mu.TryLock() { // Lock could wait for a whole update that has not yet published its abort function
+		if abort := s.abort.Load(); abort != nil {
+			(*abort)(errSnapshotEvicted)
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	defer s.mu.Unlock()
+
+	if s.bytes.Load() == 0 {
+		return
+	}
+	s.attemptErr = errSnapshotEvicted
+	for _, disk := range s.disk.MemberDisks() {
+		if _, ours := s.due[diskSnapshot(disk.Name)]; ours && disk.Failed == nil {
+			s.attemptErr = errors.Join(s.attemptErr, diskSnapshot(disk.Name).removeContent())
+		}
+	}
+
+	s.env.Warn("the block disks have no metadata snapshot any more: free up space", "cause", s.attemptErr)
+	s.failure.set(s.attemptErr)
+	s.bytes.Store(0)
+}

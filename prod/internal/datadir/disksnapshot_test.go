@@ -1,0 +1,218 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"granary/core/store/block"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/encryption"
+)
+
+// diskSnapshotOptions returns the options of a node with 32 MiB for blocks on the file system of onSmallDisk.
+func diskSnapshotOptions(t *testing.T, mount string) (NodeOptions, diskSnapshot) {
+	opts, root := options(filepath.Join(t.TempDir(), "data")), filepath.Join(mount, "a")
+	opts.Config.Data.BlockDir, opts.Config.Data.Reserve = root, smallDiskSize-32<<20
+	return opts, diskSnapshot(root)
+}
+
+func updateDiskSnapshot(t *testing.T, d *testNode, requested bool) error {
+	return d.disk.snapshotter.Load().update(t.Context(), requested)
+}
+
+func expectIntactSnapshot(t *testing.T, d *testNode, place diskSnapshot) {
+	t.Helper()
+	if lost, err := d.dir.verifySnapshot(t.Context(), d.env, place.storePath()); err != nil || lost > 0 {
+		t.Fatalf("%d lost values, %v", lost, err)
+	}
+}
+
+// expectReplacement checks whether f replaces an existing file.
+func expectReplacement(t *testing.T, path string, want bool, f func()) {
+	t.Helper()
+	before, err := os.Stat(path)
+	f()
+	after, afterErr := os.Stat(path)
+	if mustSucceed(t, err, afterErr); os.SameFile(before, after) == want {
+		t.Errorf("%s was replaced: %v, want %v", path, !want, want)
+	}
+}
+
+// Value files are copied once, healed and collected, and damage in the store never reaches the snapshot (invariant 9).
+func TestDiskSnapshotContent(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		opts.Config.Encryption.KeyFile = keyFile(t, encryption.GenerateMasterKey())
+		d := start(t, opts)
+		update := func() { mustSucceed(t, updateDiskSnapshot(t, d, true)); expectIntactSnapshot(t, d, place) }
+		flipBit := func(path string) {
+			content, err := os.ReadFile(path)
+			mustSucceed(t, err)
+			content[len(content)/2] ^= 1
+			mustSucceed(t, os.WriteFile(path, content, 0o600))
+		}
+		putInline(t, d, "a")
+		update()
+		if found := findPlaintextSecrets(t, mount, map[string][]byte{"object": []byte(inlineContent),
+			"access key": []byte(d.Secret), "node key": []byte("BEGIN PRIVATE KEY")}); len(found) > 0 {
+			t.Errorf("the disk shows %v", found)
+		}
+		copies, _ := listDirPaths(place.valueDir())
+		expectReplacement(t, copies[0], false, update)
+		flipBit(copies[0])
+		expectReplacement(t, copies[0], true, update)
+
+		original := filepath.Join(d.disk.snapshotter.Load().liveValueDir(), filepath.Base(copies[0]))
+		flipBit(original)
+		putInline(t, d, "b")
+		size := place.size()
+		expectReplacement(t, place.storePath(), false, func() {
+			if err := updateDiskSnapshot(t, d, true); !errors.Is(err, ErrSnapshotDamaged) || place.size() != size {
+				t.Errorf("a damaged store: %v; %d bytes became %d", err, size, place.size())
+			}
+		})
+		expectIntactSnapshot(t, d, place)
+		expectStatusText(t, d, "snapshot on a block disk", true)
+
+		flipBit(original)
+		deleteAndCompact(t, d, "a")
+		update()
+		expectStatusText(t, d, "snapshot on a block disk", false)
+		if _, err := os.Stat(copies[0]); err == nil {
+			t.Error("an obsolete value file is kept")
+		}
+
+		check := bolt.Options{ValueDirs: []string{t.TempDir(), place.valueDir()}}
+		if report, err := bolt.CheckFile(place.storePath(), check, nil); err != nil || report.DamagedValues > 0 {
+			t.Errorf("a check after the originals have vanished: %+v, %v", report, err)
+		}
+		check.Interrupt = func() error { return context.Canceled }
+		if _, err := bolt.CheckFile(place.storePath(), check, nil); !errors.Is(err, context.Canceled) {
+			t.Errorf("an interrupted check: %v", err)
+		}
+	})
+}
+
+func TestDiskSnapshotScheduleAndPlacement(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, a := diskSnapshotOptions(t, mount)
+		run := func() {
+			d := start(t, opts)
+			mustSucceed(t, updateDiskSnapshot(t, d, false), d.StopWithShortTimeout())
+		}
+		setAge := func(age time.Duration) {
+			mustSucceed(t, os.Chtimes(a.ownerPath(), time.Time{}, time.Now().Add(-age)))
+		}
+		d := start(t, opts)
+		tick := func() { mustSucceed(t, updateDiskSnapshot(t, d, false)) }
+		tick()
+		setAge(1000 * time.Hour) // as if the wall clock had jumped
+		expectReplacement(t, a.storePath(), false, tick)
+		d.disk.snapshotter.Load().due[a] -= d.dir.tuning.DiskSnapshotInterval
+		expectReplacement(t, a.storePath(), true, tick)
+		d.StopWithShortTimeout()
+		for _, hours := range []time.Duration{23, 25, -100_000} {
+			setAge(hours * time.Hour)
+			expectReplacement(t, a.storePath(), hours > 24, run)
+		}
+		if info, err := os.Stat(a.ownerPath()); err != nil || time.Until(info.ModTime()) > time.Hour {
+			t.Errorf("a date in the future was not reset: %v", err)
+		}
+
+		b, sameDevice := diskSnapshot(filepath.Join(mount, "b")), diskSnapshot(t.TempDir())
+		opts.Config.Data.Disks = []string{string(sameDevice), string(a) + "=0", string(b)}
+		for _, enabled := range []bool{true, false} {
+			opts.Config.Metadata.DiskSnapshot = enabled
+			run()
+			for _, place := range []diskSnapshot{a, b, sameDevice} {
+				if _, err := os.Stat(place.dir()); (err == nil) != (enabled && place == b) {
+					t.Errorf("enabled %v: %s: %v", enabled, place.dir(), err)
+				}
+			}
+		}
+	})
+}
+
+func TestDiskSnapshotYieldsToBlocks(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d := start(t, opts)
+		putInline(t, d, "a", "b", "c")
+		mustSucceed(t, updateDiskSnapshot(t, d, true))
+		usage, err := d.disk.Usage(t.Context())
+		large := make([]byte, usage.Free) // fits only without the snapshot
+		if mustSucceed(t, err, d.disk.Write(t.Context(), block.Hash{1}, large)); place.size() > 0 {
+			t.Errorf("the snapshot still has %d bytes", place.size())
+		}
+		expectStatusText(t, d, "to make room for blocks", true)
+
+		mustSucceed(t, d.disk.Write(t.Context(), block.Hash{1}, large[:20<<20]))
+		if err := updateDiskSnapshot(t, d, true); !errors.Is(err, block.ErrDiskFull) {
+			t.Errorf("without room to spare: %v", err)
+		}
+		mustSucceed(t, d.disk.Remove(t.Context(), block.Hash{1}), updateDiskSnapshot(t, d, true))
+		expectIntactSnapshot(t, d, place)
+	})
+}
+
+// A node that restarts without its store or its data directory neither uses nor destroys the snapshot (invariant 9).
+func TestDiskSnapshotSurvivesEmptyDataDir(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d := start(t, opts)
+		self := d.env.Self()
+		putInline(t, d, "a")
+		mustSucceed(t, updateDiskSnapshot(t, d, true), d.StopWithShortTimeout(),
+			bolt.RemoveFiles(d.dir.filePath(metadataName)))
+		if _, err := tryStart(t.Context(), options(place.dir())); !errors.Is(err, ErrNotDataDir) {
+			t.Errorf("a start in the snapshot's directory: %v", err)
+		}
+
+		expectRefusal(t, opts, codeMetadataLost)
+		mustSucceed(t, os.RemoveAll(d.dir.path))
+		followAdvice(t, opts, expectRefusal(t, opts, codeDataDirMissing))
+		d = start(t, opts)
+		if mustSucceed(t, readInline(t, d, "a"), updateDiskSnapshot(t, d, true)); d.env.Self() != self {
+			t.Error("the node has a new identity")
+		}
+	})
+}
+
+// A node whose data directory becomes inaccessible while it runs keeps the snapshot (invariant 9).
+func TestDiskSnapshotSurvivesFailingDataDir(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d := start(t, opts)
+		mustSucceed(t, updateDiskSnapshot(t, d, true), os.Rename(d.dir.path, d.dir.path+".gone"))
+		err := updateDiskSnapshot(t, d, false)
+		if mustSucceed(t, os.Rename(d.dir.path+".gone", d.dir.path)); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("an update without the data directory: %v", err)
+		}
+		expectIntactSnapshot(t, d, place)
+	})
+}
+
+// Even without a snapshot, an empty data directory takes over existing blocks only through a reset.
+func TestNewNodeRefusesUsedBlockDir(t *testing.T) {
+	opts := options(filepath.Join(t.TempDir(), "data"))
+	opts.Config.Data.BlockDir, opts.Config.Metadata.DiskSnapshot = t.TempDir(), false
+	d := start(t, opts)
+	mustSucceed(t, d.disk.Write(t.Context(), block.Hash{255}, []byte("content")), d.StopWithShortTimeout())
+
+	opts.Config.Data.Dir = t.TempDir()
+	for attempt := range 2 {
+		expectRefusal(t, opts, codeDataDirMissing)
+		if attempt == 0 {
+			mustSucceed(t, os.Rename(d.dir.filePath(keyName), filepath.Join(opts.Config.Data.Dir, keyName)))
+		}
+	}
+	_, err := runReset(t.Context(), opts.Config, true)
+	mustSucceed(t, err)
+	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0"
+	_, err = start(t, opts).disk.Read(t.Context(), block.Hash{255}, nil)
+	mustSucceed(t, err)
+}

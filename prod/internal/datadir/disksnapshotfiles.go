@@ -1,0 +1,225 @@
+package datadir
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"granary/core/rt"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/config"
+	"granary/prod/internal/datadir/internal/formatfile"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/durable"
+)
+
+// diskSnapshot is the place for a metadata snapshot on a block disk, identified by the disk's root directory:
+//
+//	snapshot/
+//	  OWNER                 the IDs of the cluster and the node; modified when an attempt begins
+//	  metadata.db           the bbolt file; created last and removed first
+//	  metadata.db-values/   its value files, and possibly others
+//	  node/                 copies of nodeFileNames
+//
+// FORMAT is not beside metadata.db, so a node refuses to use the snapshot as its data directory.
+type diskSnapshot string
+
+// nodeFileNames lists the other files that are needed to rebuild a data directory, in the order of their restoration.
+// ENCRYPTION is rebuilt from the disk's own DISK file, so that a key rotation has no further copy to update.
+var nodeFileNames = []string{formatName, keyName, diskName, disksName, versionName, configName}
+
+func (ds diskSnapshot) storePath() string { return diskfs.SnapshotPath(string(ds)) }
+func (ds diskSnapshot) tempPath() string  { return ds.storePath() + ".tmp" }
+func (ds diskSnapshot) valueDir() string  { return ds.storePath() + bolt.ValueDirSuffix }
+func (ds diskSnapshot) dir() string       { return filepath.Dir(ds.storePath()) }
+func (ds diskSnapshot) nodeDir() string   { return filepath.Join(ds.dir(), "node") }
+func (ds diskSnapshot) ownerPath() string { return filepath.Join(ds.dir(), "OWNER") }
+
+// valuePath returns the path for the copy of one of the store's value files.
+func (ds diskSnapshot) valuePath(original string) string {
+	return filepath.Join(ds.valueDir(), filepath.Base(original))
+}
+
+// exists reports whether the disk has a complete snapshot.
+func (ds diskSnapshot) exists() bool {
+	_, err := os.Stat(ds.storePath())
+	return err == nil
+}
+
+// isForeign reports whether the disk has a snapshot of another node or cluster. After the loss of its metadata store,
+// a machine may well restart with an empty one, and must not then destroy the snapshot that was kept for this case.
+// Later versions may append lines to the OWNER file.
+func (ds diskSnapshot) isForeign(owner string) bool {
+	raw, _ := os.ReadFile(ds.ownerPath()) // if in doubt, the snapshot is kept
+	return ds.exists() && !strings.HasPrefix(string(raw), owner)
+}
+
+// wasWrittenBy reports whether the OWNER file names the given node.
+func (ds diskSnapshot) wasWrittenBy(node rt.NodeID) bool {
+	raw, _ := os.ReadFile(ds.ownerPath())
+	return strings.Contains(string(raw), "\nnode "+node.String()+"\n")
+}
+
+func (ds diskSnapshot) foreignError() error {
+	return fmt.Errorf("%w: %s is from an earlier data directory, and may be the only copy of its metadata: restore "+
+		"it (see \"Lost data directory\" in docs/how-to/recover.md), or delete it", diskfs.ErrWrongDisk, ds.dir())
+}
+
+// untilDue returns the rest of the interval since the last attempt. It is the schedule's only use of the wall
+// clock. A date in the future is reset, or else a node that restarts daily would wait until that date.
+func (ds diskSnapshot) untilDue(interval time.Duration) time.Duration {
+	info, err := os.Stat(ds.ownerPath())
+	if err != nil {
+		return 0
+	}
+	age := time.Since(info.ModTime())
+	if age < 0 {
+		_ = os.Chtimes(ds.ownerPath(), time.Time{}, time.Now()) // the next start tries again
+	}
+	return interval - min(max(age, 0), interval)
+}
+
+// size returns the size of the snapshot and of the remains of an interrupted attempt, in bytes.
+func (ds diskSnapshot) size() (bytes int64) {
+	paths, _ := ds.listValueFiles()
+	for _, path := range append(paths, ds.storePath(), ds.tempPath()) {
+		if info, err := os.Stat(path); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
+}
+
+// removeContent deletes the snapshot, but neither the OWNER file, which keeps the schedule, nor the files of other
+// programs.
+func (ds diskSnapshot) removeContent() error {
+	if _, err := os.Lstat(ds.dir()); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err := errors.Join(os.RemoveAll(ds.storePath()), durable.SyncDir(ds.dir())); err != nil {
+		return err
+	}
+	paths, err := ds.listValueFiles()
+	for _, name := range nodeFileNames {
+		paths = append(paths, filepath.Join(ds.nodeDir(), name), filepath.Join(ds.nodeDir(), name+".tmp"))
+	}
+	return errors.Join(err, removeOwnEntries(append(paths, ds.tempPath(), ds.valueDir(), ds.nodeDir())...),
+		durable.SyncDir(ds.dir()))
+}
+
+// valueFileName matches the copy of a value file, and the remains of an interrupted one.
+var valueFileName = regexp.MustCompile(`^[0-9a-f]{16}(\.tmp)?$`)
+
+func (ds diskSnapshot) listValueFiles() ([]string, error) {
+	paths, err := listDirPaths(ds.valueDir())
+	return slices.DeleteFunc(paths, func(s string) bool { return !valueFileName.MatchString(filepath.Base(s)) }), err
+}
+
+// removeOwnEntries removes those of the paths that exist, in order. It keeps a directory that is not empty by then.
+func removeOwnEntries(paths ...string) (err error) {
+	for _, path := range paths {
+		if e := os.Remove(path); !errors.Is(e, os.ErrNotExist) && !errors.Is(e, syscall.ENOTEMPTY) {
+			err = errors.Join(err, e)
+		}
+	}
+	return err
+}
+
+func (ds diskSnapshot) remove() error {
+	if err := ds.removeContent(); err != nil {
+		return err
+	}
+	return removeOwnEntries(ds.ownerPath(), ds.ownerPath()+".tmp", ds.dir())
+}
+
+// saveNodeFiles copies those of nodeFileNames that have changed. They may be newer than the snapshot, and should be:
+// a restore has to know the disks that were added since.
+func (ds diskSnapshot) saveNodeFiles(from *dataDir) error {
+	for _, name := range nodeFileNames {
+		content, err := os.ReadFile(from.filePath(name))
+		if errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		to := filepath.Join(ds.nodeDir(), name)
+		if old, _ := os.ReadFile(to); err == nil && !bytes.Equal(old, content) {
+			err = writeDurable(to, string(content))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rebuildFrom creates the data directory, or completes one of the same node, with everything but the metadata store and
+// the configuration. It overwrites nothing, and can be repeated after a crash. It then renews the inspection.
+func (in *Inspection) rebuildFrom(ctx context.Context, ds diskSnapshot) error {
+	_, savedErr := formatfile.ReadKind(ds.nodeDir())
+	savedKey, keyErr := os.ReadFile(filepath.Join(ds.nodeDir(), keyName))
+	wrapped, diskErr := diskfs.ReadWrappedKey(string(ds))
+	if err := errors.Join(savedErr, keyErr, diskErr); err != nil {
+		return err
+	}
+	if err := in.claim(ctx); err != nil {
+		return err
+	}
+
+	// Another node key means that this directory belongs to a different node.
+	if key, err := os.ReadFile(in.filePath(keyName)); err == nil && !bytes.Equal(key, savedKey) {
+		return fmt.Errorf("its %s differs from that of the snapshot: move everything but %s out of the directory",
+			keyName, configName)
+	}
+
+	lacks := func(name string) bool {
+		_, err := os.Lstat(in.filePath(name))
+		return errors.Is(err, os.ErrNotExist)
+	}
+	for _, name := range nodeFileNames {
+		content, err := os.ReadFile(filepath.Join(ds.nodeDir(), name))
+		if err == nil && name != configName && lacks(name) {
+			err = writeDurable(in.filePath(name), string(content))
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+
+	if wrapped != nil && lacks(dataKeyName) {
+		if err := in.writeDataKey(wrapped); err != nil {
+			return err
+		}
+	}
+	if err := createPrivateDir(in.filePath(snapshotsName)); err != nil {
+		return err
+	}
+	return in.lockAndInspect(ctx)
+}
+
+// listDiskSnapshots lists the snapshots on the configured block disks. There are several only if a node was
+// interrupted while it moved its snapshot, or if a disk has returned.
+func listDiskSnapshots(c config.Data) (list []MetadataSnapshot) {
+	for _, root := range listBlockDirs(c) {
+		place := diskSnapshot(root)
+		if info, err := os.Stat(place.storePath()); err == nil {
+			snap := MetadataSnapshot{Time: info.ModTime().UTC(), Bytes: place.size(), prefix: "disk-", disk: place}
+			snap.Name = snap.formatName()
+			list = append(list, snap)
+		}
+	}
+	return list
+}
+
+// ListRestorableSnapshots returns the result of ListSnapshots, followed by the snapshots on the block disks. The data
+// directory need not exist.
+func ListRestorableSnapshots(c config.Data) ([]MetadataSnapshot, error) {
+	list, err := ListSnapshots(c.Dir)
+	return append(list, listDiskSnapshots(c)...), err
+}

@@ -1,0 +1,180 @@
+package datadir
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"granary/core/lib/kv"
+	"granary/core/node"
+	"granary/core/store/block"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/point"
+)
+
+// diskSnapshotWriter is the state of one attempt to replace a disk snapshot.
+type diskSnapshotWriter struct {
+	*diskSnapshotter
+	ctx    context.Context
+	target diskSnapshot
+	sizes  map[string]int64 // of the copies of value files that this attempt has verified
+	added  []string         // the copies that did not exist before
+}
+
+func (s *diskSnapshotter) liveValueDir() string {
+	return s.dir.filePath(metadataName) + bolt.ValueDirSuffix
+}
+
+// writeSnapshot atomically replaces the target's snapshot. Value files with the same name have the same content, so
+// one directory serves the old and the new snapshot until the rename of the bbolt file decides between them.
+func (w *diskSnapshotWriter) writeSnapshot() error {
+	needed, err := w.copyStore()
+	if err == nil {
+		err = w.verifyCopy()
+	}
+	if err == nil {
+		// After the copy, so that FORMAT has at least the feature level of the snapshot.
+		err = errors.Join(w.target.saveNodeFiles(w.dir.dataDir), point.Pass("datadir/disk-snapshot-verified"))
+	}
+	if err == nil {
+		err = os.Rename(w.target.tempPath(), w.target.storePath())
+	}
+	if err != nil {
+		if w.ctx.Err() != nil {
+			w.added = nil // the next attempt continues with these files
+		}
+		for _, path := range append(w.added, w.target.tempPath()) {
+			err = errors.Join(err, os.RemoveAll(path))
+		}
+		return err
+	}
+
+	if err := errors.Join(point.Pass("datadir/disk-snapshot-renamed"), durable.SyncDir(w.target.dir())); err != nil {
+		return err
+	}
+	paths, err := w.target.listValueFiles()
+	for _, path := range paths {
+		if !needed[path] {
+			err = errors.Join(err, os.Remove(path))
+		}
+	}
+	return err
+}
+
+// copyStore durably writes the temporary bbolt file and its value files, and returns the paths of the latter.
+func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
+	files, err := bolt.ValueFilePaths(w.dir.filePath(metadataName))
+	for _, dir := range []string{w.target.dir(), w.target.valueDir(), w.target.nodeDir()} {
+		err = errors.Join(err, createPrivateDir(dir))
+	}
+	if err = errors.Join(err, writeDurable(w.target.ownerPath(), w.owner)); err != nil {
+		return nil, err
+	}
+
+	// The store cannot reuse space while a snapshot is open, so most of the work is done before. A file may vanish
+	// or still be growing now, which the second round corrects.
+	w.job.BeginPass(w.kv.Stats().SizeBytes)
+	for _, file := range files {
+		if err := w.copyValueFile(file); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, err
+		}
+	}
+
+	f, err := os.OpenFile(w.target.tempPath(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	needed = map[string]bool{}
+	paced := &pacedSnapshotWriter{env: w.env, job: w.job, pause: snapshotPause, ctx: w.ctx, file: f}
+	err = w.kv.WriteSnapshot(paced, func(treeBytes int64, files []string) error {
+		for _, file := range files {
+			needed[w.target.valuePath(file)] = true
+			if err := w.copyValueFile(file); err != nil {
+				return err
+			}
+		}
+		return w.claimSpace(treeBytes)
+	})
+	err = errors.Join(err, durable.SyncFile(f), f.Close())
+	return needed, errors.Join(err, durable.SyncDir(w.target.valueDir()))
+}
+
+// claimSpace accounts for a file that is about to be written, unless it would use the disk's reserve.
+func (w *diskSnapshotWriter) claimSpace(size int64) error {
+	_, free, err := diskfs.UsableSpace(string(w.target), int64(w.opts.Config.Data.Reserve))
+	if err == nil && free < size {
+		return fmt.Errorf("%w: the snapshot was abandoned to leave room for blocks", block.ErrDiskFull)
+	}
+	w.bytes.Add(size)
+	return err
+}
+
+// copyValueFile ensures that the target has a good copy of a value file. An existing copy is judged by its own
+// checksums rather than by comparison, so that a damaged original never overwrites it.
+func (w *diskSnapshotWriter) copyValueFile(from string) error {
+	to := w.target.valuePath(from)
+	info, err := os.Stat(from)
+	if err != nil || w.sizes[to] == info.Size() {
+		return err
+	}
+
+	content, readErr := os.ReadFile(to)
+	if readErr != nil || int64(len(content)) < info.Size() || !bolt.IsValueFileIntact(content) {
+		if errors.Is(readErr, os.ErrNotExist) {
+			w.added = append(w.added, to)
+		}
+		if content, err = os.ReadFile(from); err == nil {
+			err = w.writeAndReadBack(to, content)
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	w.sizes[to] = int64(len(content))
+	w.job.AddDone(info.Size())
+	return w.env.Sleep(w.ctx, snapshotPause*time.Duration(len(content))/snapshotStep)
+}
+
+func (w *diskSnapshotWriter) writeAndReadBack(path string, content []byte) error {
+	if err := w.claimSpace(int64(len(content))); err != nil {
+		return err
+	}
+	if err := durable.WriteFile(path, content, func(string) error { return nil }); err != nil {
+		return err
+	}
+	stored, err := os.ReadFile(path)
+	if err == nil && !bytes.Equal(stored, content) {
+		err = fmt.Errorf("%w: %s differs from the data that was written", ErrSnapshotDamaged, path)
+	}
+	return err
+}
+
+// verifyCopy checks the new snapshot as granary check would, and tolerates no fault.
+//
+// The check reads values in key order, which would take a seek for every small object on a hard disk. The copies of
+// the value files have been verified sequentially, so it reads the originals instead, as far as they still exist.
+func (w *diskSnapshotWriter) verifyCopy() error {
+	opts := bolt.Options{Encryption: w.dir.key, Interrupt: w.ctx.Err,
+		ValueDirs: []string{w.liveValueDir(), w.target.valueDir()}}
+	files, err := bolt.CheckFile(w.target.tempPath(), opts, func(r kv.Reader) error {
+		report, err := node.OfflineChecker{Env: w.env, KV: r}.Check(w.ctx)
+		if err == nil && report.Faulty > 0 {
+			err = fmt.Errorf("%d faults, the first: %s", report.Faulty, report.Faults[0])
+		}
+		return err
+	})
+	if err == nil && files.DamagedValues > 0 {
+		err = fmt.Errorf("%d values are unreadable", files.DamagedValues)
+	}
+	if err != nil && w.ctx.Err() == nil {
+		w.node.Tables().Repairer.StartScrub() // the damage probably comes from the store
+		return fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
+	}
+	return err
+}

@@ -1,0 +1,236 @@
+package datadir
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"granary/core/node"
+	"granary/core/service/health"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/config"
+)
+
+// diskSnapshotEntry stands for the snapshot on a block disk among the names of held snapshots. Any hold keeps it
+// from being evicted, but only this entry keeps it from being replaced.
+const diskSnapshotEntry = "disk"
+
+// recoveryHold keeps what could still be recovered after damage, a restore or a reset: the snapshots of that moment,
+// and all unreferenced blocks. They are kept even on a full disk.
+//
+// The hold lasts as long as the file HOLD exists. ReleaseHold removes it, and so does a node that is intact and in sync
+// with other replicas that have had the data all along. It is safe for concurrent use.
+type recoveryHold struct {
+	data config.Data
+
+	mu        sync.Mutex
+	active    bool
+	unsaved   bool   // the file could not be written yet
+	cluster   string // whose replicas have the data, in hexadecimal; empty if only an operator may end the hold
+	snapshots []string
+}
+
+func (h *recoveryHold) path() string { return filepath.Join(h.data.Dir, holdName) }
+
+// loadHold reads the hold of a data directory. If the file is damaged, all snapshots are held.
+func loadHold(c config.Data) *recoveryHold {
+	h := &recoveryHold{data: c, active: hasAnyEntry(c.Dir, holdName)}
+	text, intact := readChecksummedFile(h.path())
+	if h.active && !intact {
+		h.addSnapshots(true)
+		h.unsaved = true
+	}
+	for line := range strings.Lines(text) {
+		switch name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " "); name {
+		case "cluster":
+			h.cluster = value
+		case "snapshot":
+			h.snapshots = append(h.snapshots, value)
+		}
+	}
+	return h
+}
+
+func (h *recoveryHold) addSnapshots(withDiskSnapshot bool) {
+	for _, s := range listCandidateSnapshots(h.data) {
+		name := s.Name
+		if s.disk != "" {
+			name = diskSnapshotEntry
+		}
+		if (s.disk == "" || withDiskSnapshot) && !slices.Contains(h.snapshots, name) {
+			h.snapshots = append(h.snapshots, name)
+		}
+	}
+}
+
+// begin holds the present snapshots of a cluster, in addition to those that are held already. After an error, the hold
+// is in force for this process.
+func (h *recoveryHold) begin(cluster []byte, withDiskSnapshot bool) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	id := hex.EncodeToString(cluster)
+	if !h.active {
+		h.cluster = id
+	} else if h.cluster != id {
+		h.cluster = "" // the replicas of neither cluster have all of the data
+	}
+	h.active = true
+	h.addSnapshots(withDiskSnapshot)
+	return h.save()
+}
+
+func (h *recoveryHold) save() error {
+	text := "cluster " + h.cluster + "\n"
+	for _, name := range h.snapshots {
+		text += "snapshot " + name + "\n"
+	}
+	err := writeChecksummedFile(h.path(), text)
+	h.unsaved = err != nil
+	if h.unsaved {
+		// An empty file needs no space, and holds everything.
+		if f, err := os.OpenFile(h.path(), os.O_WRONLY|os.O_CREATE, 0o600); err == nil {
+			f.Close()
+			h.unsaved = false
+		}
+	}
+	return err
+}
+
+// requireOperator records that no replica is known to have the data, so that the hold will not end by itself.
+func (h *recoveryHold) requireOperator() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.active || h.cluster == "" {
+		return nil
+	}
+	h.cluster = ""
+	return h.save()
+}
+
+// refresh notices that an operator has released the hold, and retries a failed write.
+func (h *recoveryHold) refresh() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.unsaved {
+		return h.save()
+	}
+	// The files of a directory that has been unmounted are missing too.
+	if _, err := os.Lstat(h.path()); errors.Is(err, os.ErrNotExist) && hasAnyEntry(h.data.Dir, lockName) {
+		h.active, h.snapshots = false, nil
+	}
+	return nil
+}
+
+func (h *recoveryHold) release() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err := os.RemoveAll(h.path()); err != nil {
+		return err
+	}
+	h.active, h.unsaved, h.snapshots = false, false, nil
+	return nil // not synced, since a hold that returns after a power failure does no harm
+}
+
+func (h *recoveryHold) isActive() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.active
+}
+
+// protects reports whether a snapshot must be neither deleted nor replaced.
+func (h *recoveryHold) protects(name string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Contains(h.snapshots, name)
+}
+
+// isCoveredByReplicas reports whether the other replicas of a store have the data that the hold is about.
+func (h *recoveryHold) isCoveredByReplicas(s node.StoreSummary) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return s.HasReplicas && h.cluster == hex.EncodeToString(s.Cluster)
+}
+
+// ReleaseHold ends the recovery hold of a node, which may be running, and reports whether there was one. Old snapshots
+// then expire, and unreferenced blocks are deleted. The depth RecordsOnly is enough.
+//
+// Errors: ErrNotConfirmed unless confirmed is set; ErrNotDataDir and file system errors.
+func (in *Inspection) ReleaseHold(ctx context.Context, confirmed bool) (released bool, err error) {
+	defer func() { err = explainError(ctx, in.opts, err) }()
+	if _, err := os.Lstat(in.filePath(formatName)); errors.Is(err, os.ErrNotExist) {
+		return false, fmt.Errorf("%w: %s has no %s file", ErrNotDataDir, in.path, formatName)
+	} else if err != nil {
+		return false, err
+	}
+	if !in.isHeld {
+		return false, nil
+	}
+	if !confirmed {
+		return false, fmt.Errorf("the held snapshots would expire and unreferenced blocks would be deleted, after "+
+			"which granary salvage can no longer recover the objects that the metadata has lost: %w", ErrNotConfirmed)
+	}
+	return true, loadHold(in.opts.Config.Data).release()
+}
+
+// hasKnownDamage reports whether the node knows of damage to its metadata that has not been repaired.
+func (st *Storage) hasKnownDamage(s node.StoreSummary) bool {
+	if err := st.snapshotFailure.get(); st.countMetadataFaults() > 0 || errors.Is(err, bolt.ErrValueFileMissing) {
+		return true
+	}
+	corrupt, _ := st.node.Tables().Repairer.CorruptRows() // includes repaired rows, of which a single replica has none
+	return corrupt > 0 && !s.HasReplicas
+}
+
+// mayHaveOnlyCopy reports whether the other replicas may lack data that this node has lost. The node can still get in
+// sync with them later, through a merge or because the cluster grows, but that brings none of this data back.
+func (st *Storage) mayHaveOnlyCopy(s node.StoreSummary) bool {
+	if len(s.Cluster) == 0 {
+		return false // a node that has been reset may yet rejoin
+	}
+	routing := st.node.Cluster().Routing()
+	lost, _ := st.node.Cluster().DepartedNodes()
+	hasLostReplica := routing.Layout != nil && slices.ContainsFunc(lost, routing.Layout.IsStorageNode)
+	return !s.HasReplicas || hasLostReplica || routing.HasDeadlock() || st.node.Merger().CheckConfirmed() != nil
+}
+
+// updateHold begins the hold when damage appears, and ends it when other replicas have made up for the damage. After
+// an operator's release, the same damage begins no other hold until the next start. The caller holds st.watchMu.
+func (st *Storage) updateHold(s node.StoreSummary) error {
+	err, wasDamaged := st.hold.refresh(), st.isDamaged
+	st.isDamaged = st.hasKnownDamage(s)
+	if st.isDamaged && !wasDamaged && !st.hold.isActive() {
+		st.log.Warn("the metadata is damaged; keeping the present snapshots and all unreferenced blocks")
+		err = st.hold.begin(s.Cluster, false) // only a snapshot without faults replaces that on a block disk
+	}
+	if st.hold.isActive() && st.mayHaveOnlyCopy(s) {
+		err = errors.Join(err, st.hold.requireOperator())
+	}
+
+	endsByItself := st.hold.isCoveredByReplicas(s) && !st.isDamaged
+	if st.hold.isActive() && endsByItself && s.InSync {
+		st.log.Info("the node is in sync with the other replicas; old snapshots and unreferenced blocks may be deleted")
+		err = st.hold.release()
+	}
+
+	// The node searches for lost references when it gets in sync, but only the hold outlasts a restart.
+	needsOperator := st.hold.isActive() && !endsByItself && len(s.Cluster) > 0
+	neededOperator := st.holdNeedsOperator.Swap(needsOperator)
+	if needsOperator && !neededOperator && st.mayHaveOnlyCopy(s) {
+		st.node.RestoreReferences()
+	}
+	return err
+}
+
+// holdWarnings reports a hold that will not end by itself.
+func (st *Storage) holdWarnings() (list health.Warnings) {
+	list.AddIf(st.holdNeedsOperator.Load() && hasAnyEntry(st.dir.path, holdName), "recovery-hold", "", "after "+
+		"damage, a restore, a reset or the adoption of a disk, this node keeps its snapshots and frees no blocks; "+
+		"once you have recovered what you need (see docs/how-to/recover.md), run granary snapshot release --yes on it")
+	return list
+}

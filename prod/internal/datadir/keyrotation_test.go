@@ -1,0 +1,88 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/encryption"
+)
+
+func mustSucceed(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func expectStatusText(t *testing.T, d *testNode, text string, want bool) {
+	t.Helper()
+	if _, status := get(t, overSocket(d), "http://x/v1/status"); strings.Contains(status, text) != want {
+		t.Errorf("the status contains %q: %v, want %v:\n%s", text, !want, want, status)
+	}
+}
+
+// opensDisk reports whether a master key alone yields the data key of a block disk.
+func opensDisk(t *testing.T, master, root string) bool {
+	masters, err := encryption.ReadKeyFile(keyFile(t, master))
+	mustSucceed(t, err)
+	key, err := diskfs.ReadDataKey(root, masters)
+	return err == nil && diskfs.Check(diskfs.Options{Root: root, Encryption: key}) == nil
+}
+
+// A rotation is reported as finished only once the new master key opens every disk (invariant 8).
+func TestKeyRotationWaitsForEveryDisk(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, a, b := options(t.TempDir()), t.TempDir(), filepath.Join(mount, "b")
+		opts.Config.Data.Disks = []string{a, b}
+		restart := func(wantLog, wantWarning bool, keys ...string) {
+			t.Helper()
+			opts.Log, opts.Config.Encryption.KeyFile = &logBuffer{}, keyFile(t, keys...)
+			d := start(t, opts)
+			defer d.StopWithShortTimeout()
+			expectStatusText(t, d, "key rotation is not finished", wantWarning)
+			if strings.Contains(fmt.Sprint(opts.Log), "older keys can be removed") != wantLog {
+				t.Errorf("want the end of the rotation in the log: %v\n%v", wantLog, opts.Log)
+			}
+			if !opensDisk(t, keys[0], a) || opensDisk(t, keys[0], b) == wantWarning {
+				t.Errorf("the newest key opens a: %v, b: %v", opensDisk(t, keys[0], a), opensDisk(t, keys[0], b))
+			}
+		}
+		remount := func(options string) {
+			out, err := exec.Command("mount", "-t", "tmpfs", "-o", "remount,"+options, "none", mount).CombinedOutput()
+			if err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+		}
+		first, second := encryption.GenerateMasterKey(), encryption.GenerateMasterKey()
+		restart(false, false, first)
+		const futureLine = "color dark blue\n"
+		marker, err := os.ReadFile(filepath.Join(b, "DISK"))
+		mustSucceed(t, err, os.WriteFile(filepath.Join(b, "DISK"), append(marker, futureLine...), 0o600))
+
+		remount("ro")
+		restart(false, true, second, first)
+		remount("rw,size=1") // the DISK file takes the only page
+		restart(false, true, second, first)
+		restart(false, true, second)
+		remount("size=1m")
+		restart(true, false, second, first)
+		if opensDisk(t, first, a) || opensDisk(t, first, b) {
+			t.Error("the old key still opens a disk")
+		}
+
+		// An absent disk catches up even if it returns after its master key was discarded.
+		mustSucceed(t, os.Rename(b, b+".absent"))
+		restart(false, true, first, second)
+		mustSucceed(t, os.Rename(b+".absent", b))
+		restart(false, false, first)
+		if marker, _ = os.ReadFile(filepath.Join(b, "DISK")); !strings.HasSuffix(string(marker), futureLine) {
+			t.Errorf("the unknown line is lost: %q", marker)
+		}
+	})
+}

@@ -1,0 +1,141 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"granary/core/lib/kv"
+	"granary/core/node"
+	"granary/prod/internal/bolt"
+)
+
+// lastRun is the content of the file LASTRUN: a state that the metadata store has durably reached. It reveals an older
+// copy of the store and a lost log, and gives the size of the cluster when the store is unreadable.
+//
+// The file may lag behind the store, but is never ahead of it. Version 0.1.0 can therefore ignore it, and a missing or
+// damaged file merely reads as the zero value.
+type lastRun struct {
+	cluster []byte // the cluster's ID
+	store   []byte // the store's ID
+	boot    uint64 // the number of its starts
+	log     bolt.LogState
+
+	hasPeers, hasReplicas bool // see membership.StoreMembership
+}
+
+const lastRunFormat = "cluster %x\nstore %x\nboot %d\nlog %d %d %d %d\npeers %t\nreplicas %t\n"
+
+func (r lastRun) isInCluster() bool { return len(r.cluster) > 0 }
+
+func (r lastRun) encode() string {
+	return fmt.Sprintf(lastRunFormat, r.cluster, r.store, r.boot, r.log.ID, r.log.Segment, r.log.Sizes[0],
+		r.log.Sizes[1], r.hasPeers, r.hasReplicas)
+}
+
+func readLastRun(dir string) (r lastRun) {
+	text, _ := readChecksummedFile(filepath.Join(dir, lastRunName))
+	_, err := fmt.Sscanf(text, lastRunFormat, &r.cluster, &r.store, &r.boot, &r.log.ID, &r.log.Segment,
+		&r.log.Sizes[0], &r.log.Sizes[1], &r.hasPeers, &r.hasReplicas)
+	if err != nil {
+		return lastRun{}
+	}
+	return r
+}
+
+func formatChecksum(text string) string {
+	return fmt.Sprintf("checksum %08x\n", crc32.ChecksumIEEE([]byte(text)))
+}
+
+// writeChecksummedFile durably writes a text after a line with its checksum.
+func writeChecksummedFile(path, text string) error {
+	return writeDurable(path, formatChecksum(text)+text)
+}
+
+// readChecksummedFile returns the text that writeChecksummedFile has written, unless the file is missing or damaged.
+func readChecksummedFile(path string) (text string, ok bool) {
+	raw, err := os.ReadFile(path)
+	sum, text, _ := strings.Cut(string(raw), "\n")
+	if err != nil || sum+"\n" != formatChecksum(text) {
+		return "", false
+	}
+	return text, true
+}
+
+// runRecorder keeps the file LASTRUN up to date. It is not safe for concurrent use.
+type runRecorder struct {
+	path  string
+	store *bolt.Store
+	saved lastRun
+}
+
+// readState returns the current state of the store.
+func (r *runRecorder) readState() (now lastRun, summary node.StoreSummary, err error) {
+	now.log = r.store.LogState()
+	err = r.store.View(func(reader kv.Reader) (err error) {
+		summary, err = node.ReadStoreSummary(reader)
+		return err
+	})
+	if len(summary.Cluster) > 0 {
+		now.cluster, now.store, now.boot = summary.Cluster, summary.Store, summary.Boot
+		now.hasPeers, now.hasReplicas = summary.HasPeers, summary.HasReplicas
+	}
+	return now, summary, err
+}
+
+// saveIfChanged writes the file. A node without a cluster has nothing to lose, and writes nothing.
+func (r *runRecorder) saveIfChanged(now lastRun) error {
+	if !now.isInCluster() || r.saved.encode() == now.encode() {
+		return nil
+	}
+	err := writeChecksummedFile(r.path, now.encode())
+	if err == nil {
+		r.saved = now
+	}
+	return err
+}
+
+// NoteChange has LASTRUN and the recovery hold updated now, instead of at the next interval. It does not block.
+func (st *Storage) NoteChange() {
+	select {
+	case st.storeChanged <- struct{}{}:
+	default:
+	}
+}
+
+// watchStoreLoop keeps LASTRUN and the recovery hold in step with the store.
+func (st *Storage) watchStoreLoop(ctx context.Context) error {
+	tick := time.NewTicker(st.dir.tuning.ReportInterval)
+	defer tick.Stop()
+	for failing := false; ; {
+		err := st.watchStore()
+		if err != nil && !failing && ctx.Err() == nil {
+			st.log.Warn("cannot record the state of the metadata store", "err", err)
+		}
+		failing = err != nil
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		case <-st.storeChanged:
+		}
+	}
+}
+
+func (st *Storage) watchStore() error {
+	st.watchMu.Lock()
+	defer st.watchMu.Unlock()
+	if st.dir.isReplaced() { // the files at the path belong to another store
+		return nil
+	}
+	now, summary, err := st.recorder.readState()
+	if err != nil {
+		return err
+	}
+	return errors.Join(st.updateHold(summary), st.recorder.saveIfChanged(now))
+}

@@ -1,0 +1,127 @@
+package datadir
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/core/api/admin/statusapi"
+	"granary/core/service/health"
+	"granary/sim/testtier"
+)
+
+// runCommand runs a command that must succeed.
+func runCommand(t *testing.T, args ...string) {
+	t.Helper()
+	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v: %s", args, err, out)
+	}
+}
+
+// awaitDiskWarning waits until the node has exactly the given warning about the disk at path, or none if kind is
+// empty. The node must then be healthy if, and only if, there is none.
+func awaitDiskWarning(ctx context.Context, t *testing.T, d *testNode, path, kind string) {
+	t.Helper()
+	for {
+		var s statusapi.Status
+		_, text := get(t, overSocket(d), "http://x/v1/status")
+		mustSucceed(t, json.Unmarshal([]byte(text), &s))
+		list := slices.DeleteFunc(s.Warnings, func(w health.Warning) bool { return w.Subject != path })
+		if kind == "" && len(list) == 0 || len(list) == 1 && list[0].Kind == kind {
+			if (s.Health.State == statusapi.Healthy) != (kind == "") || strings.Contains(list.String(), "other nodes") {
+				t.Errorf("the health is %+v with the warning %q", s.Health, list)
+			}
+			return
+		}
+		if d.env.Sleep(ctx, 20*time.Millisecond) != nil {
+			t.Fatalf("warnings %+v, want %q", list, kind)
+		}
+	}
+}
+
+// TestOnlyDiskIsLateReadOnlyAndOutOfInodes takes a running node's only block disk through all three states and back.
+func TestOnlyDiskIsLateReadOnlyAndOutOfInodes(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		base := t.TempDir()
+		path := filepath.Join(base, "disk")
+		attach := func(options string) { runCommand(t, "mount", "-o", "bind,"+options, mount, path) }
+		mustSucceed(t, os.Mkdir(path, 0o700))
+		attach("rw")
+		defer runCommand(t, "umount", "-l", path)
+		s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 100_000)}
+		s.opts.Config.Data.BlockDir, s.opts.Config.Data.Reserve = path, 1<<20
+		s.opts.Config.Metadata.DiskSnapshot = false
+		rand.Read(s.data)
+		s.run(s.put)
+		runCommand(t, "umount", path)
+
+		s.run(func(ctx context.Context, d *testNode, c *minio.Client) {
+			expectState := func(kind, writeErr string) {
+				t.Helper()
+				awaitDiskWarning(ctx, t, d, path, kind)
+				err := d.disk.Write(ctx, [32]byte{1}, []byte("content"))
+				if (err == nil) != (writeErr == "") || !strings.Contains(fmt.Sprint(err), writeErr) {
+					t.Errorf("a write with the warning %q: %v, want %q", kind, err, writeErr)
+				}
+			}
+			expectState("disk-failed", "check that it is mounted")
+			if left, err := os.ReadDir(path); err != nil || len(left) > 0 {
+				t.Errorf("the bare mount point was written to: %v, %v", left, err)
+			}
+
+			attach("ro")
+			expectState("disk-read-only", "read-only file system")
+			s.want(ctx, d, c)
+			runCommand(t, "mount", "-o", "remount,bind,rw", path)
+			expectState("", "")
+			runCommand(t, "mount", "-o", "remount,bind,ro", path)
+			expectState("disk-read-only", "read-only file system")
+			runCommand(t, "umount", "-l", path)
+			expectState("disk-failed", "disk")
+			attach("rw")
+			expectState("", "")
+
+			runCommand(t, "mount", "-o", "remount,nr_inodes=400", mount)
+			var err error
+			for i := 0; err == nil; i++ {
+				err = os.WriteFile(filepath.Join(path, fmt.Sprint("other", i)), nil, 0o600)
+			}
+			expectState("disk-out-of-inodes", "out of inodes")
+			s.want(ctx, d, c)
+			runCommand(t, "mount", "-o", "remount,nr_inodes=4000", mount)
+			expectState("", "")
+		})
+	})
+}
+
+// A node without a cluster restarts when a data directory appears at its path, and changes none of its files.
+func TestLateDataDir(t *testing.T) {
+	testtier.SkipSlow(t)
+	base := t.TempDir()
+	path, late := filepath.Join(base, "data"), filepath.Join(base, "late")
+	opts := options(path)
+	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0"
+	d := start(t, opts)
+
+	// The late directory is that of a killed node, whose log has acknowledged writes.
+	mustSucceed(t, copyRunningNode(d, late))
+	logs, err := filepath.Glob(filepath.Join(late, metadataName+"-log*"))
+	mustSucceed(t, err, os.Rename(path, path+".hidden"), os.Rename(late, path))
+
+	if err := d.awaitStop(t); !strings.Contains(fmt.Sprint(err), "asked to restart") {
+		t.Errorf("Run: %v, want a restart", err)
+	}
+	if left, _ := filepath.Glob(filepath.Join(path, metadataName+"-log*")); len(logs) == 0 || len(left) != len(logs) {
+		t.Errorf("of the log files %v, %v are left", logs, left)
+	}
+}

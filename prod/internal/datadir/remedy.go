@@ -1,0 +1,398 @@
+package datadir
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
+	"granary/core/node"
+	"granary/core/store/table/merkle"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/config"
+	"granary/prod/internal/datadir/internal/formatfile"
+	"granary/prod/internal/datadir/internal/fscheck"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/encryption"
+	"granary/prod/internal/refusal"
+	"granary/prod/internal/sched"
+)
+
+// The codes of refusals. docs/how-to/recover.md lists them.
+const (
+	codeAnotherNode      refusal.Code = "another-node"
+	codeDataDirMissing   refusal.Code = "data-dir-missing"
+	codeDiskMissing      refusal.Code = "disk-missing"
+	codeDiskUnrecognized refusal.Code = "disk-unrecognized"
+	codeEncryptionKey    refusal.Code = "encryption-key"
+	codeFormat           refusal.Code = "format-unsupported"
+	codeInUse            refusal.Code = "in-use"
+	codeMetadataDamaged  refusal.Code = "metadata-damaged"
+	codeMetadataLost     refusal.Code = "metadata-lost"
+	codeMetadataOutdated refusal.Code = "metadata-outdated"
+	codeNodeKeyLost      refusal.Code = "node-key-lost"
+	codeNotDataDir       refusal.Code = "not-a-data-dir"
+	codePermission       refusal.Code = "permission-denied"
+	codeRowsMissing      refusal.Code = "rows-missing"
+	codeUpgradeSnapshot  refusal.Code = "upgrade-snapshot-failed"
+	codeWrongKind        refusal.Code = "wrong-kind"
+)
+
+// isMetadataDamage reports whether err was caused by a damaged metadata store, which no restart repairs.
+func isMetadataDamage(err error) bool {
+	return errors.Is(err, bolt.ErrDamaged) || errors.Is(err, codec.ErrCorrupt)
+}
+
+// classifyProblem returns the code for an error from using a data directory, or "" if it has none.
+func classifyProblem(err error) refusal.Code {
+	for _, c := range []struct {
+		cause error
+		code  refusal.Code
+	}{
+		{ErrInUse, codeInUse}, {diskfs.ErrInUse, codeInUse}, {ErrWrongOwner, codePermission},
+		{ErrNotDataDir, codeNotDataDir}, {ErrWrongDataDirKind, codeWrongKind},
+		{ErrWrongEncryptionKey, codeEncryptionKey}, {encryption.ErrKeyFile, codeEncryptionKey},
+		{errDataDirMissing, codeDataDirMissing}, {errMetadataLost, codeMetadataLost},
+		{errAnotherNode, codeAnotherNode}, {errNodeKeyLost, codeNodeKeyLost},
+		{bolt.ErrOutdated, codeMetadataOutdated}, {merkle.ErrRowsMissing, codeRowsMissing},
+		{bolt.ErrDamaged, codeMetadataDamaged}, {codec.ErrCorrupt, codeMetadataDamaged}, {ErrFormat, codeFormat},
+		{ErrDisksMissing, codeDiskMissing}, {errDiskRecord, codeDiskUnrecognized},
+		{diskfs.ErrWrongDisk, codeDiskUnrecognized}, {diskfs.ErrNotEmpty, codeDiskUnrecognized},
+	} {
+		if errors.Is(err, c.cause) {
+			return c.code
+		}
+	}
+	return ""
+}
+
+// ExplainStartError adds the remedy and the code to the error of a failed start, whose Storage must be closed again.
+// Errors that do not concern the data directory or the block disks are returned unchanged.
+func ExplainStartError(ctx context.Context, opts Options, err error) error {
+	err = fscheck.ExplainError(err, opts.Config.Data.Dir, listBlockDirs(opts.Config.Data))
+	return explainError(ctx, opts, err)
+}
+
+// ExplainFailure adds the remedy to an error that was passed to StartOptions.Failed.
+func ExplainFailure(c config.Config, err error) error {
+	if denied := explainPermissionError(c, err); denied != nil {
+		return denied
+	}
+	advice := "The disk failed to store data, so later reads from it cannot be trusted. Check the disk before " +
+		"restarting the node."
+	switch {
+	case isMetadataDamage(err):
+		return refusal.New(codeMetadataDamaged, err, "The metadata of this node is damaged, so check its disk. This "+
+			"names the way back, "+sameFlags+":", "granary check")
+	case errors.Is(err, syscall.EROFS):
+		advice = fscheck.ReadOnlyAdvice
+	case errors.Is(err, syscall.ENOSPC):
+		advice = "The disk is full. Stop whatever is filling it, and start the node again: see " +
+			"docs/how-to/disk-space.md."
+	}
+	return fmt.Errorf("%w\n%s", err, advice)
+}
+
+// explainError adds the remedy and the code to an error from using a data directory, whose store must be closed again.
+// Other errors, and nil, are returned unchanged.
+func explainError(ctx context.Context, opts Options, err error) error {
+	if err == nil || refusal.CodeOf(err) != "" {
+		return err
+	}
+	if denied := explainPermissionError(opts.Config, err); denied != nil {
+		return denied
+	}
+
+	switch code := classifyProblem(err); code {
+	case "":
+		return err
+	case codeInUse, codePermission, codeNotDataDir, codeWrongKind, codeDiskMissing:
+		return refusal.New(code, err) // these errors name their own remedy
+	case codeDiskUnrecognized:
+		return refusal.New(code, err, adviseAdoption(opts.Config.Data)...)
+	case codeEncryptionKey:
+		return refusal.New(code, err, "Check the configuration and the key file. If one of them or the file "+
+			dataKeyName+" is lost or damaged, copy it back from a backup.")
+	case codeFormat:
+		return refusal.New(code, err, "If no other version has used this directory, its "+formatName+" file is "+
+			"damaged. Delete that file, and the node rebuilds it from the metadata store.")
+	default:
+		// Damaged pages can hide rows too, and a start does not verify those of a large file. Such a store cannot
+		// be accepted as it is.
+		a := newAdvisor(ctx, opts)
+		if (code == codeRowsMissing || code == codeMetadataOutdated) && a.hasDamagedPages() {
+			code = codeMetadataDamaged
+		}
+		return refusal.New(code, err, a.adviseOn(code)...)
+	}
+}
+
+// adviseAdoption returns the steps for the configured disks that have been used, but are not recorded as this node's.
+func adviseAdoption(c config.Data) (steps []string) {
+	dir := &dataDir{path: c.Dir}
+	if !hasAnyEntry(c.Dir, metadataName) {
+		return []string{"A new node needs empty directories for its blocks."}
+	}
+
+	record := dir.readDiskRecord()
+	known := append(record.listed, knownDisk{id: record.single})
+	var recorded []string
+	for _, root := range listBlockDirs(c) {
+		id, _ := diskfs.ReadDiskID(root)
+		isKnown := id != diskfs.ID{} && slices.ContainsFunc(known, func(k knownDisk) bool { return k.id == id })
+		if hasAnyEntry(root, blocksName) && (!isKnown || record.err() != nil) {
+			steps = append(steps, "granary disk adopt "+quoteForShell(root)+" --yes")
+		} else if isKnown {
+			recorded = append(recorded, "granary disk adopt "+quoteForShell(root)+" --yes")
+		}
+	}
+
+	if len(steps) == 0 { // the IDs are right, so the damage is in the rest of a marker
+		steps = recorded
+	}
+	if len(steps) == 0 {
+		return nil
+	}
+	return slices.Insert(steps, 0, "Check that the right disks are mounted. If they are this node's, and only a "+
+		diskName+" or "+disksName+" file is lost or damaged, adopt them, "+sameFlags+":")
+}
+
+// explainPermissionError returns the refusal for a file that this process may not use, or nil for any other error.
+func explainPermissionError(c config.Config, err error) error {
+	denied, ok := errors.AsType[*fs.PathError](err)
+	if link, isLink := errors.AsType[*os.LinkError](err); isLink && !ok {
+		denied, ok = &fs.PathError{Path: link.Old, Err: link.Err}, true
+	}
+	if !ok || !errors.Is(denied, fs.ErrPermission) {
+		return nil
+	}
+
+	// Files are usually copied back together, so the advice covers the whole directory.
+	path := denied.Path
+	for _, root := range append(listBlockDirs(c.Data), c.Data.Dir) {
+		if strings.HasPrefix(filepath.Clean(denied.Path)+"/", filepath.Clean(root)+"/") {
+			path = root
+		}
+	}
+	name, container := lookUpUserName(os.Geteuid()), ""
+	if owner := findOwner(path); owner != nil && int(owner.Uid) != os.Geteuid() {
+		container = "; " + adviseContainerUser(owner)
+	}
+	runAsOwner := fmt.Sprintf("This process runs as %s. If that is not the node's user, run it as that user%s.", name,
+		container)
+	if _, statErr := os.Stat(path); errors.Is(statErr, fs.ErrNotExist) {
+		return refusal.New(codePermission, err, runAsOwner, "Otherwise check that its disk is mounted, and create the "+
+			"directory:", "sudo install -d -o "+name+" "+quoteForShell(path))
+	}
+	return refusal.New(codePermission, err, runAsOwner,
+		"Otherwise give the files back to it, as is necessary after root has copied them:",
+		"sudo chown -R "+name+" "+quoteForShell(path), "sudo chmod -R u+rwX "+quoteForShell(path))
+}
+
+// findOwner returns the owner of a path or, if it is missing or out of reach, of its nearest ancestor that is not.
+func findOwner(path string) *syscall.Stat_t {
+	var owner syscall.Stat_t
+	if syscall.Stat(path, &owner) == nil {
+		return &owner
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return findOwner(parent)
+	}
+	return nil
+}
+
+// adviseContainerUser names the settings that run a container as the owner of its volume.
+func adviseContainerUser(owner *syscall.Stat_t) string {
+	return fmt.Sprintf(`in a container, set user: "%d:%d" (docker run --user, or runAsUser in Kubernetes)`, owner.Uid,
+		owner.Gid)
+}
+
+// lookUpUserName returns the name of a user, or the number if it has none.
+func lookUpUserName(uid int) string {
+	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {
+		return u.Username
+	}
+	return strconv.Itoa(uid)
+}
+
+var shellWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+func quoteForShell(word string) string {
+	if shellWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// advisor chooses the way back for a node whose store or identity is unusable.
+type advisor struct {
+	*Inspection
+	snapshot        string // the newest one that can be restored, if any
+	snapshotPath    string
+	snapshotSummary *node.StoreSummary // nil without a snapshot
+
+	isSizeKnown, hasPeers, hasReplicas bool
+}
+
+// newAdvisor collects what has survived. It verifies the snapshots, newest first, until one is intact.
+func newAdvisor(ctx context.Context, opts Options) *advisor {
+	in, err := inspectFiles(opts)
+	if err != nil { // the directory has changed since the failure
+		in = readRecords(opts)
+	}
+	a := &advisor{Inspection: in}
+	a.store = in.peekAtStore(in.filePath(metadataName))
+	for _, s := range listCandidateSnapshots(opts.Config.Data) {
+		path := s.path(in.path)
+		summary := in.peekAtStore(path)
+		if in.isOwnStore(summary) && in.isRestorable(ctx, path) {
+			a.snapshot, a.snapshotPath, a.snapshotSummary = s.Name, path, summary
+			break
+		}
+	}
+
+	a.isSizeKnown, a.hasPeers, a.hasReplicas = a.lastRun.isInCluster(), a.lastRun.hasPeers, a.lastRun.hasReplicas
+	for _, s := range []*node.StoreSummary{a.store, a.snapshotSummary} {
+		if s != nil && !a.isSizeKnown {
+			a.isSizeKnown, a.hasPeers, a.hasReplicas = true, s.HasPeers, s.HasReplicas
+		}
+	}
+	return a
+}
+
+// isRestorable applies the checks of RestoreSnapshot, so that the advice names no snapshot that it would refuse. Those
+// of a new snapshot are quicker, and miss a digest with a wrong sum.
+func (in *Inspection) isRestorable(ctx context.Context, path string) bool {
+	env := sched.New([32]byte{}, sched.Options{})
+	defer env.Stop(taskTimeout)
+	_, err := in.verifySnapshot(ctx, env, path)
+	return err == nil
+}
+
+// hasDamagedPages verifies the links between the pages of the store, whatever its size.
+func (in *Inspection) hasDamagedPages() bool {
+	opts := in.viewOptions()
+	opts.VerifyBytes = math.MaxInt64
+	err := bolt.ViewFile(in.filePath(metadataName), opts, func(kv.Reader) error { return nil })
+	return errors.Is(err, bolt.ErrDamaged)
+}
+
+const sameFlags = "with the same --data or --config as the server"
+
+// adviseOn returns the steps of the remedy for a problem with the store or the node key.
+func (a *advisor) adviseOn(code refusal.Code) (steps []string) {
+	const lostKey = "If you have a backup of this node's " + keyName + ", copy it back and start the node. Otherwise:"
+	restore := a.snapshot
+	switch code {
+	case codeDataDirMissing:
+		steps = []string{"Check that the data directory is mounted and configured correctly. Only if it is lost:"}
+	case codeNodeKeyLost:
+		steps, restore = []string{lostKey}, ""
+	case codeAnotherNode:
+		steps = []string{lostKey}
+	case codeMetadataDamaged:
+		steps = []string{"The metadata of this node is damaged, so check its disk."}
+	case codeMetadataOutdated, codeRowsMissing:
+		// The store has more than an older snapshot, which matters unless other nodes have the rest.
+		if a.store != nil && !a.isSnapshotNewer() && (restore == "" || !a.hasReplicas || code != codeRowsMissing) {
+			restore = metadataName
+		}
+	}
+
+	steps = append(steps, a.adviseSalvage(code)...)
+	if restore == "" {
+		return append(steps, a.adviseReset()...)
+	}
+	return append(steps, a.adviseRestore(restore)...)
+}
+
+func (a *advisor) isSnapshotNewer() bool {
+	s := a.snapshotSummary
+	return s != nil && bytes.Equal(s.Cluster, a.store.Cluster) && s.Seq > a.store.Seq &&
+		(isLaterState(s, a.store) || bytes.Equal(s.Store, a.lastRun.store))
+}
+
+// adviseSalvage returns no steps if no metadata is left, without which salvage finds nothing.
+func (a *advisor) adviseSalvage(code refusal.Code) []string {
+	if !hasStoreFiles(a.filePath(metadataName)) && len(listCandidateSnapshots(a.opts.Config.Data)) == 0 {
+		return nil
+	}
+	command := "granary salvage"
+	dir, _ := realPath(a.path)
+	if looksLikeDataDir(a.path) {
+		command += " " + quoteForShell(a.path)
+	}
+
+	for _, root := range listBlockDirs(a.opts.Config.Data) {
+		if hasAnyEntry(root, blocksName) && root != a.filePath(blocksName) && (dir == "" || filepath.Dir(root) != dir) {
+			command += " " + quoteForShell(root)
+		}
+	}
+
+	// Once a node has rewritten the damaged page, salvage finds no gap and would not turn to a snapshot by itself.
+	if code == codeRowsMissing && a.snapshot != "" {
+		command += " " + quoteForShell(a.snapshotPath)
+	}
+	if a.key != nil {
+		command += " --key-file " + quoteForShell(a.opts.Config.Encryption.KeyFile)
+	}
+
+	when := "No other node is known to have this data. First"
+	if a.hasReplicas {
+		when = "Skip this step if granary status on another node shows that the other replicas are intact. If not,"
+	}
+	return []string{when + " copy the objects that can still be read to a new folder on another disk, from which " +
+		"granary import can load any that are missing later:", command + " --to FOLDER"}
+}
+
+func (a *advisor) adviseRestore(name string) []string {
+	what, outcome := "Restore the newest intact snapshot", "Changes made after the snapshot are lost."
+	if name == metadataName {
+		what, outcome = "Accept the store as it is", "What the store lacks is lost."
+		if a.snapshot != "" {
+			outcome += " To go back to an earlier state instead, restore the snapshot " + a.snapshot + "."
+		}
+	}
+	if a.hasReplicas {
+		outcome = "It fetches what it lacks from the other nodes."
+	}
+	return []string{what + ", " + sameFlags + ". The present files are kept:", "granary snapshot restore " + name,
+		"Then start the node. " + outcome}
+}
+
+func (a *advisor) adviseReset() []string {
+	zone := ""
+	if a.opts.Config.Node.Zone == "" {
+		zone = " --zone ZONE"
+	}
+
+	steps := []string{"No snapshot can bring this node back. Give it an empty metadata store, " + sameFlags +
+		". Its blocks and the present files are kept:", "granary node reset --yes"}
+	switch {
+	case a.kind == formatfile.KindDev:
+		return append(steps, "granary server --dev")
+	case a.isSizeKnown && !a.hasPeers:
+		return append(steps, "granary init --replicas 1"+zone,
+			"The new cluster has no buckets or access keys. To get them from a backup, add --from FILE.")
+	}
+
+	steps = append(steps, "granary join TOKEN"+zone, "Run granary node invite on another node for the token. If "+
+		keyName+" is lost, this machine joins as a new node and must replace the old one: see "+
+		"docs/how-to/change-layout.md.")
+	if !a.isSizeKnown {
+		steps = append(steps, "If there is no other node, create a new cluster with granary init instead of joining.")
+	}
+	return steps
+}

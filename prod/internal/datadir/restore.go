@@ -1,0 +1,317 @@
+package datadir
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
+	"granary/core/node"
+	"granary/core/store/block/local"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/config"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/point"
+	"granary/prod/internal/sched"
+	"granary/prod/internal/wal"
+)
+
+// ErrNoSnapshot means that the data directory has no snapshot with the requested name.
+var ErrNoSnapshot = errors.New("no such snapshot")
+
+// ErrDisksMissing means that some of the node's block disks are missing.
+var ErrDisksMissing = errors.New("disks are missing")
+
+// ErrSnapshotDamaged means that a snapshot failed its integrity check.
+var ErrSnapshotDamaged = errors.New("damaged snapshot")
+
+// ErrForeignSnapshot means that a snapshot was taken by a node with another key.
+var ErrForeignSnapshot = errors.New("the snapshot belongs to another node")
+
+// RestoreResult describes a completed restore.
+type RestoreResult struct {
+	Snapshot      MetadataSnapshot
+	Replaced      string // path of the preserved previous store; empty if there was none
+	MissingBlocks int    // blocks recorded in the snapshot but no longer on disk
+	DamagedValues int64  // rows whose values are lost, and must be repaired from other nodes
+
+	IsCurrentStore bool // the present store was accepted in place of a snapshot
+	OnlyReplica    bool // no other node has the writes that the restored store lacks
+}
+
+// RestoreSnapshot replaces the metadata store of a stopped node with a snapshot, and preserves the previous store in
+// the snapshots directory. The restored store gets a new identity, because it lacks the writes that the node
+// acknowledged after the snapshot. A crash at any point leaves one of the two stores in place. A snapshot on a
+// block disk can also be restored into an empty data directory. The restore begins a recovery hold.
+//
+// The name metadata.db stands for the present store, which is accepted although it has lost rows or its log.
+//
+// Errors: ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrDisksMissing;
+// ErrSnapshotDamaged if granary check would reject the snapshot for more than its value files; context and file system
+// errors.
+func (in *Inspection) RestoreSnapshot(ctx context.Context, name string) (result RestoreResult, err error) {
+	defer func() {
+		if !errors.Is(err, ErrSnapshotDamaged) { // which says nothing about the present store
+			err = explainError(ctx, in.opts, err)
+		}
+	}()
+
+	for _, snap := range listDiskSnapshots(in.opts.Config.Data) {
+		if snap.Name != name {
+			continue
+		}
+		if err := in.rebuildFrom(ctx, snap.disk); err != nil {
+			return result, fmt.Errorf("rebuild the data directory from %s: %w", snap.disk.dir(), err)
+		}
+	}
+
+	if err := in.requireDataDir(); err != nil {
+		return result, err
+	}
+	if err := in.rebuildFiles(); err != nil {
+		return result, err
+	}
+	return in.restoreSnapshot(ctx, name)
+}
+
+func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result RestoreResult, err error) {
+	c := in.opts.Config.Data
+	result.IsCurrentStore, result.Snapshot.Name = name == metadataName, name
+	from := in.filePath(metadataName)
+	if !result.IsCurrentStore {
+		if result.Snapshot, err = findSnapshot(c, name); err != nil {
+			return result, err
+		}
+		from = result.Snapshot.path(in.path)
+	}
+
+	// All checks and changes apply to a copy. The current store stays in place until the last step.
+	fresh := in.filePath(restoredName)
+	defer removeRestoreLeftovers(in.path)
+	if err := copyMetadataStore(fresh, from); err != nil {
+		return result, err
+	}
+
+	env := sched.New([32]byte{}, sched.Options{})
+	defer env.Stop(taskTimeout)
+	disk, err := in.openDisksReadOnly(env)
+	if err != nil {
+		return result, err
+	}
+	defer disk.Close()
+	if absent := local.OfflineDiskErrors(disk.MemberDisks()); len(absent) > 0 {
+		return result, fmt.Errorf("%w: %w: the restored store would treat their blocks as lost; mount the "+
+			"disks, or remove them from data.disks", ErrDisksMissing, errors.Join(absent...))
+	}
+
+	needsDigests := false
+	if result.IsCurrentStore {
+		result.DamagedValues, needsDigests, err = in.verifyCurrentStore(ctx, env, fresh)
+	} else {
+		result.DamagedValues, err = in.verifySnapshot(ctx, env, fresh)
+	}
+	if err != nil {
+		return result, err
+	}
+
+	summary := in.peekAtStore(fresh)
+	if summary == nil {
+		return result, fmt.Errorf("%w: it belongs to no cluster, so it holds no data", ErrSnapshotDamaged)
+	}
+	if !in.isOwnStore(summary) {
+		return result, fmt.Errorf("%w: nothing was changed; if this machine is meant to become that node, copy its %s "+
+			"here first", ErrForeignSnapshot, keyName)
+	}
+	result.OnlyReplica = !summary.HasReplicas
+
+	store, err := bolt.Open(env, fresh, in.storeOptions())
+	if err != nil {
+		return result, err
+	}
+	if err = in.admitStore(store); err == nil && needsDigests {
+		err = node.RebuildDigests(ctx, store)
+	}
+	if err == nil {
+		result.MissingBlocks, err = node.RenewStoreIdentity(ctx, env, store, disk)
+	}
+	if err = errors.Join(err, store.Close()); err != nil {
+		return result, err
+	}
+
+	// A held disk snapshot is not brought up to date, so it is held only if it has more than the restored store.
+	isNewer := func(s MetadataSnapshot) bool { return s.Time.After(result.Snapshot.Time) }
+	if err := loadHold(c).begin(summary.Cluster, slices.ContainsFunc(listDiskSnapshots(c), isNewer)); err != nil {
+		return result, err
+	}
+	result.Replaced, err = in.replaceMetadataStore(fresh)
+	return result, err
+}
+
+// findSnapshot looks up a snapshot by name.
+func findSnapshot(c config.Data, name string) (MetadataSnapshot, error) {
+	list, err := ListRestorableSnapshots(c)
+	if err != nil {
+		return MetadataSnapshot{}, err
+	}
+	var names []string
+	for _, s := range list {
+		if s.Name == name {
+			return s, nil
+		}
+		names = append(names, s.Name)
+	}
+	return MetadataSnapshot{}, fmt.Errorf("%w: %.80q; available snapshots: %s", ErrNoSnapshot, name,
+		cmp.Or(strings.Join(names, ", "), "none"))
+}
+
+// verifySnapshot checks the integrity of a copy of the metadata store, and returns ErrSnapshotDamaged if it is
+// corrupt.
+//
+// Snapshots share their value files, so rejecting damage in those would let one bad sector spoil every snapshot.
+// Such a snapshot is accepted if its faults are confined to rows, which the node can repair.
+func (dd *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path string) (damagedValues int64, _ error) {
+	report, damagedValues, err := dd.checkStoreCopy(ctx, env, path)
+	if err == nil && report.Faulty > 0 && (damagedValues == 0 || report.RowsMissing) {
+		err = errSnapshotFaults(report)
+	}
+	return damagedValues, err
+}
+
+// verifyCurrentStore is like verifySnapshot, but accepts any fault in the rows, and drops a damaged log from the copy.
+// needsDigests is set if the digests may count rows that are gone for good.
+func (dd *dataDir) verifyCurrentStore(ctx context.Context, env *sched.Env, path string) (damagedValues int64,
+	needsDigests bool, _ error) {
+	report, damagedValues, err := dd.checkStoreCopy(ctx, env, path)
+	if errors.Is(err, wal.ErrDamaged) {
+		if err = wal.RemoveFiles(path); err == nil {
+			report, damagedValues, err = dd.checkStoreCopy(ctx, env, path)
+		}
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	return damagedValues, report.RowsMissing || report.Faulty > 0 && damagedValues == 0, nil
+}
+
+func errSnapshotFaults(report *node.CheckReport) error {
+	return fmt.Errorf("%w: %d faults, the first: %s", ErrSnapshotDamaged, report.Faulty, report.Faults[0])
+}
+
+// checkStoreCopy checks a copy of the metadata store, and fails if it has faults outside its rows.
+func (dd *dataDir) checkStoreCopy(ctx context.Context, env *sched.Env, path string) (report *node.CheckReport,
+	damagedValues int64, _ error) {
+	var failed error
+	files, err := bolt.CheckFile(path, bolt.Options{Encryption: dd.key}, func(r kv.Reader) error {
+		report, failed = node.OfflineChecker{Env: env, KV: r}.Check(ctx)
+		return nil
+	})
+
+	switch {
+	case failed != nil:
+		return nil, 0, failed
+	case err != nil:
+		return nil, 0, fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
+	case report.Unsupported > 0:
+		return nil, 0, fmt.Errorf("%d records of the snapshot have an %w: restore it with the version of granary "+
+			"that wrote it", report.Unsupported, codec.ErrUnsupported)
+	case report.LocalStateDamaged:
+		return nil, 0, errSnapshotFaults(report)
+	}
+	return report, files.DamagedValues, nil
+}
+
+// replaceMetadataStore installs the file fresh as the metadata store, and preserves the previous store at the path
+// kept, which is empty if nothing was left of it.
+func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
+	if err := point.Pass("datadir/restore-ready"); err != nil {
+		return "", err
+	}
+	if hasStoreFiles(dd.filePath(metadataName)) {
+		kept = snapshotPath(dd.path, replacedPrefix+time.Now().UTC().Format(snapshotTimeFormat))
+		err = dd.preserveCurrentStore(kept)
+	}
+	if err == nil {
+		err = point.Pass("datadir/restore-kept")
+	}
+
+	// Value files with the same name have the same content, so the directory can serve both stores until the
+	// rename decides between them. After a crash, the next start clears away the files of the other one.
+	restored := map[string]bool{}
+	if err == nil {
+		err = transferValueFiles(dd.filePath(metadataName), fresh, func(to, from string) error {
+			restored[to] = true
+			return os.Rename(from, to)
+		})
+	}
+	if err == nil {
+		err = point.Pass("datadir/restore-values")
+	}
+	if err == nil {
+		err = os.Rename(fresh, dd.filePath(metadataName))
+	}
+	if err == nil {
+		err = point.Pass("datadir/restore-renamed")
+	}
+	if err != nil {
+		return kept, err
+	}
+	if err := durable.SyncDir(dd.path); err != nil {
+		return kept, err
+	}
+
+	// The other files have been preserved with the previous store.
+	files, err := bolt.ValueFilePaths(dd.filePath(metadataName))
+	for _, file := range files {
+		if !restored[file] {
+			err = errors.Join(err, os.Remove(file))
+		}
+	}
+	return kept, err
+}
+
+// copyMetadataStore copies the files of a metadata store. Unlike a snapshot, a replaced store may have log files.
+func copyMetadataStore(to, from string) error {
+	if err := bolt.RemoveFiles(to); err != nil { // leftovers from a crash
+		return err
+	}
+	copies := bolt.FilePaths(to)
+	for i, name := range bolt.FilePaths(from) {
+		if err := copyAndSyncFile(copies[i], name); err != nil && (i == 0 || !errors.Is(err, os.ErrNotExist)) {
+			return err
+		}
+	}
+	return transferValueFiles(to, from, linkOrCopyFile)
+}
+
+// preserveCurrentStore links or copies the files of the current metadata store to the path kept. The bbolt file
+// comes last, so that a store is never listed without its other files. If it is lost, an empty file takes its place, by
+// which salvage finds the others.
+func (dd *dataDir) preserveCurrentStore(kept string) error {
+	if err := createPrivateDir(dd.filePath(snapshotsName)); err != nil {
+		return err
+	}
+	if err := transferValueFiles(kept, dd.filePath(metadataName), linkOrCopyFile); err != nil {
+		return err
+	}
+
+	to := bolt.FilePaths(kept)
+	for i, from := range slices.Backward(bolt.FilePaths(dd.filePath(metadataName))) {
+		err := linkOrCopyFile(to[i], from)
+		if errors.Is(err, os.ErrNotExist) {
+			err = nil
+			if i == 0 {
+				err = os.WriteFile(kept, nil, 0o600)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return durable.SyncDir(dd.filePath(snapshotsName))
+}

@@ -1,0 +1,89 @@
+package datadir
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/sim/testtier"
+)
+
+// smallDiskSize is the size of the file system of onSmallDisk, in bytes.
+const smallDiskSize = 192 << 20
+
+// onSmallDisk calls f with an empty tmpfs. To mount one, it runs the test again in a private namespace.
+func onSmallDisk(t *testing.T, f func(dir string)) {
+	const variable = "TEST_SMALL_DISK"
+	if dir := os.Getenv(variable); dir != "" {
+		f(dir)
+		return
+	}
+	testtier.SkipSlow(t)
+	dir := t.TempDir()
+	mount := fmt.Sprintf(`mount -t tmpfs -o size=%d none "$0" && exec "$@"`, smallDiskSize)
+	if out, err := exec.Command("unshare", "-rm", "sh", "-c", mount, dir, "true").CombinedOutput(); err != nil {
+		t.Skipf("cannot mount a private file system: %v: %s", err, out)
+	}
+	cmd := exec.Command("unshare", "-rm", "sh", "-c", mount, dir, os.Args[0], "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), variable+"="+dir)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v:\n%s", err, out)
+	}
+}
+
+// TestSnapshotsYieldToWrites fills a disk that has snapshots. By the first 507, they must be gone.
+func TestSnapshotsYieldToWrites(t *testing.T) {
+	const inline = 30 << 10
+	for name, size := range map[string]int64{"inline": inline, "blocks": 4 << 20} {
+		t.Run(name, func(t *testing.T) {
+			onSmallDisk(t, func(dir string) {
+				opts := options(filepath.Join(dir, "data"))
+				opts.Config.Data.Reserve = 56 << 20
+				d := start(t, opts)
+				ctx, client := context.Background(), s3Client(t, d)
+				var lastKey string
+				put := func(size int64) error {
+					content := make([]byte, size)
+					rand.Read(content)
+					lastKey = rand.Text()
+					_, err := client.PutObject(ctx, devBucket, lastKey, bytes.NewReader(content), size,
+						minio.PutObjectOptions{DisableContentSha256: true})
+					return err
+				}
+
+				var err error
+				var keys []string
+				for i := 0; i < 680 && err == nil; i++ {
+					err = put(inline)
+					keys = append(keys, lastKey)
+				}
+				for i := 0; i < 3 && err == nil; i++ {
+					err = newTestSnapshotter(d).takeSnapshot(ctx)
+				}
+				deleteAndCompact(t, d, keys...) // only the snapshots hold the values now
+				if held := snapshotBytes(d.dir.path); err != nil || held < smallDiskSize/10 {
+					t.Fatalf("only %d bytes of snapshots before the disk is filled: %v", held, err)
+				}
+
+				for err == nil {
+					err = put(size)
+				}
+				if held := snapshotBytes(d.dir.path); held > size {
+					t.Errorf("snapshots hold %d bytes at the first refusal: %v", held, err)
+				}
+				if _, status := get(t, overSocket(d), "http://x/v1/status"); !strings.Contains(status,
+					"no room for a metadata snapshot") {
+					t.Errorf("no warning in the status: %.300s", status)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,125 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/service/health"
+	"granary/core/store/block"
+)
+
+// startSnapshots enables snapshots on request and starts the periodic ones, as far as they are configured.
+func (st *Storage) startSnapshots() {
+	if st.opts.Config.Metadata.Snapshots == 0 {
+		return
+	}
+	s := st.newSnapshotter(st.node.Jobs())
+	s.onDamage = st.onDamagedSnapshot
+	tasks := rt.NewGroup(st.env, st.env.Background())
+	st.takeSnapshot = func(ctx context.Context) (string, error) {
+		return s.takeRequestedSnapshot(ctx, tasks, st.disk.snapshotter.Load())
+	}
+	if s.interval > 0 {
+		s.job.StartEvery(tasks, s.nextDelay, s.takeSnapshotIfDue)
+	}
+}
+
+// takeRequestedSnapshot takes a snapshot and updates the disk snapshot, regardless of their schedules. It continues
+// if ctx ends first.
+func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group,
+	disk *diskSnapshotter) (name string, err error) {
+	if !s.isInCluster() {
+		return "", errors.New("this node belongs to no cluster, so it has no metadata to take a snapshot of")
+	}
+	if s.requested.Swap(true) {
+		return "", errors.New("the snapshot of an earlier request is still being written: see granary job list")
+	}
+
+	return rt.Await(ctx, tasks, "requested snapshot", func() (string, error) {
+		defer s.requested.Store(false)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		err := s.takeSnapshot(s.env.Background())
+		name := s.lastName
+		s.job.SetError(err)
+		if err != nil {
+			return "", err
+		}
+		if err := disk.update(s.env.Background(), true); err != nil {
+			return name, fmt.Errorf("%s is complete, but the snapshot on a block disk is not: %w", name, err)
+		}
+		return name, nil
+	})
+}
+
+// untilDue returns the time until the next periodic snapshot. The caller holds s.mu.
+func (s *snapshotter) untilDue() time.Duration {
+	list, err := s.listSnapshots()
+	age := time.Since(s.lastSkip)
+	if err == nil && len(list) > 0 {
+		if newest := time.Since(list[len(list)-1].Time); newest >= 0 { // otherwise the clock was set back
+			age = min(age, newest)
+		}
+	}
+	interval := s.interval
+	if tree, _ := s.kv.FileBytes(); tree+s.copiedValueBytes() > s.tuning.LargeSnapshotBytes {
+		interval = max(interval, s.tuning.LargeSnapshotInterval)
+	}
+	return interval - age
+}
+
+// nextDelay returns the time until the schedule is looked at again. That is at most the configured interval,
+// because a large store may shrink meanwhile.
+func (s *snapshotter) nextDelay() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return min(max(s.tuning.SnapshotRetry, s.untilDue()), s.interval)
+}
+
+// takeSnapshotIfDue takes a periodic snapshot, unless it is too early or the newest snapshot is still current.
+//
+// A skipped snapshot displaces the oldest one, as if it had been taken. Otherwise an idle node would keep its old
+// snapshots for ever, and with them the deleted values that they link.
+func (s *snapshotter) takeSnapshotIfDue(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.untilDue() > 0 || !s.isInCluster() {
+		return nil
+	}
+	list, err := s.listSnapshots()
+	if err != nil || len(list) == 0 || list[len(list)-1].Name != s.lastName || s.kv.Revision() != s.lastRevision {
+		return s.takeSnapshot(ctx)
+	}
+	s.skips++
+	s.lastSkip = time.Now()
+	return s.removeOldSnapshots(max(1, s.keep-s.skips))
+}
+
+// lastError holds the result of the latest attempt at something. It is safe for concurrent use.
+type lastError struct{ err atomic.Pointer[error] }
+
+func (l *lastError) set(err error) { l.err.Store(&err) }
+
+func (l *lastError) get() error {
+	if err := l.err.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// snapshotWarnings reports failed snapshots. A lack of space in the data directory has its own warning.
+func (st *Storage) snapshotWarnings() (list health.Warnings) {
+	err := st.snapshotFailure.get()
+	list.AddIf(err != nil && !errors.Is(err, block.ErrDiskFull), "snapshot-failed", "",
+		"the last metadata snapshot failed: %v; see docs/how-to/recover.md", err)
+	if s := st.disk.snapshotter.Load(); s != nil {
+		err := s.failure.get()
+		list.AddIf(err != nil, "snapshot-failed", "disk", "the metadata snapshot on a block disk needs attention: "+
+			"%v; see docs/how-to/backup.md", err)
+	}
+	return list
+}

@@ -1,0 +1,246 @@
+package datadir
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/durable"
+)
+
+// snapshotHeadroom is the free space that a periodic snapshot must leave, in bytes. A checkpoint can write
+// about this much, so a snapshot that left less would soon be deleted again.
+const snapshotHeadroom = 16 << 20
+
+// snapshotSpace decides which snapshots give up their disk space to clients' data, or to a newer snapshot. It is
+// safe for concurrent use, and does not call the node, because it runs inside metadata transactions.
+type snapshotSpace struct {
+	env     rt.Env
+	dataDir string
+	hold    *recoveryHold
+	// free returns the result of measureSpareSpace for the file system of the snapshots.
+	free func() (int64, error)
+	// removedValueFiles counts the files that the store has removed, each of which may now belong to snapshots alone.
+	removedValueFiles func() uint64
+
+	// upgradeFinished makes the pre-upgrade snapshots expendable.
+	upgradeFinished atomic.Bool
+	// starved is set while the newest snapshot is missing or outdated for lack of space.
+	starved atomic.Bool
+
+	mu      sync.Mutex
+	partial *os.File // the snapshot that is being written, if any
+
+	sizesMu sync.Mutex
+	sizes   snapshotSizes
+}
+
+// snapshotSizes caches the sizes of the snapshots, since measuring them takes a system call for every link.
+type snapshotSizes struct {
+	listed    []MetadataSnapshot // the input of addValueBytes
+	measured  []MetadataSnapshot // its result
+	removed   uint64             // removedValueFiles before the measurement
+	notBefore time.Time          // limits the share of time spent on measuring while the store keeps removing files
+}
+
+// measureSnapshots returns the space that all snapshots take in addition to the store, and the parts of it that
+// deleting the spare and then the newest snapshots would free (see listExpendable).
+func (s *snapshotSpace) measureSnapshots() (total, spareBytes, newestBytes int64) {
+	s.sizesMu.Lock()
+	defer s.sizesMu.Unlock()
+	spare, newest, protected := s.listExpendable()
+	list, removed, began := slices.Concat(spare, newest, protected), s.removedValueFiles(), time.Now()
+	if !slices.Equal(list, s.sizes.listed) || removed != s.sizes.removed && began.After(s.sizes.notBefore) {
+		measured := slices.Clone(list)
+		addValueBytes(s.dataDir, measured)
+		s.sizes = snapshotSizes{list, measured, removed, began.Add(100 * time.Since(began))}
+	}
+	list = s.sizes.measured
+	return totalSize(list), totalSize(list[:len(spare)]), totalSize(list[len(spare):][:len(newest)])
+}
+
+// totalBytes returns the space that the snapshots take in addition to the store.
+func (s *snapshotSpace) totalBytes() int64 {
+	total, _, _ := s.measureSnapshots()
+	return total
+}
+
+// listExpendable returns the snapshots that may be deleted: spare ones in the order of their deletion, and the
+// newest periodic snapshot, if there is one. The others are protected.
+func (s *snapshotSpace) listExpendable() (spare, newest, protected []MetadataSnapshot) {
+	all, _ := listSnapshotFiles(s.dataDir) // snapshots that cannot be listed cannot be deleted either
+	var upgrades []MetadataSnapshot
+	for _, snap := range all {
+		switch {
+		case s.hold.protects(snap.Name):
+			protected = append(protected, snap)
+		case snap.prefix == "":
+			spare, newest = append(spare, newest...), []MetadataSnapshot{snap}
+		case snap.prefix == upgradePrefix && s.upgradeFinished.Load():
+			upgrades = append(upgrades, snap)
+		default:
+			protected = append(protected, snap)
+		}
+	}
+	return append(spare, upgrades...), newest, protected
+}
+
+// measureSpareSpace returns the free space outside the reserve, in bytes. It is negative if the reserve is partly used.
+func measureSpareSpace(path string, reserve int64) (int64, error) {
+	total, free, err := diskfs.UsableSpace(path, -1)
+	return free - max(0, cmp.Or(reserve, diskfs.DefaultReserve(total))), err
+}
+
+// findSnapshotDevice returns a directory on the file system that holds the snapshots.
+func findSnapshotDevice(data string) string {
+	dir := filepath.Join(data, snapshotsName)
+	if _, err := os.Stat(dir); err != nil {
+		return data
+	}
+	return dir
+}
+
+// expendableBytes returns the space that makeRoom can add to that outside the reserve.
+func (s *snapshotSpace) expendableBytes() int64 {
+	free, _ := s.free() // 0 if it is unknown
+	return max(0, s.deletableBytes()+min(0, free))
+}
+
+// deletableBytes returns the space on the data directory's file system that is taken by expendable snapshots.
+func (s *snapshotSpace) deletableBytes() int64 {
+	if same, _ := isOnSameDevice(s.dataDir, findSnapshotDevice(s.dataDir)); !same {
+		return 0
+	}
+	_, spare, newest := s.measureSnapshots()
+	bytes := spare + newest
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.partial != nil {
+		if info, err := s.partial.Stat(); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
+}
+
+func totalSize(list []MetadataSnapshot) (bytes int64) {
+	for _, snap := range list {
+		bytes += snap.Bytes
+	}
+	return bytes
+}
+
+// lacks reports whether less than the given space is known to be free.
+func (s *snapshotSpace) lacks(bytes int64) bool {
+	free, err := s.free()
+	return err == nil && free < bytes
+}
+
+// makeRoom deletes snapshots until the given number of bytes is free, and reports whether it succeeded. It deletes
+// none if that cannot succeed.
+func (s *snapshotSpace) makeRoom(bytes int64) bool {
+	if deletable := s.deletableBytes(); deletable == 0 || s.lacks(bytes-deletable) {
+		same, _ := isOnSameDevice(s.dataDir, findSnapshotDevice(s.dataDir))
+		return same && !s.lacks(bytes) // a concurrent call may have made room
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	spare, newest, _ := s.listExpendable()
+	s.deleteUntilFree(spare, bytes)
+
+	// Closing the file makes its writer fail and remove it, but the caller needs the space now.
+	if s.partial != nil && s.lacks(bytes) {
+		err := errors.Join(s.partial.Truncate(0), s.partial.Close())
+		s.env.Info("abandoned a metadata snapshot to free up space", "err", err)
+		s.partial = nil
+		s.starved.Store(true)
+	}
+
+	if len(newest) > 0 && s.lacks(bytes) {
+		s.env.Warn("the disk is nearly full, so the last metadata snapshot is deleted: free up space")
+		s.starved.Store(true)
+		s.deleteUntilFree(newest, bytes)
+	}
+	return !s.lacks(bytes)
+}
+
+// deleteUntilFree deletes snapshots in the given order until enough bytes are free. The caller must hold s.mu.
+func (s *snapshotSpace) deleteUntilFree(list []MetadataSnapshot, bytes int64) {
+	dir := filepath.Join(s.dataDir, snapshotsName)
+	for ; len(list) > 0 && s.lacks(bytes); list = list[1:] {
+		err := removeSnapshot(s.dataDir, list[0].Name)
+		if err == nil {
+			s.env.Info("deleted a metadata snapshot to free up space", "snapshot", list[0].Name)
+			err = durable.SyncDir(dir) // some file systems reuse the space only after a commit
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			s.env.Warn("cannot delete a metadata snapshot", "err", err)
+		}
+	}
+}
+
+// wouldDisplaceNewest reports whether admitSnapshot might have to delete the newest periodic snapshot.
+func (s *snapshotSpace) wouldDisplaceNewest(bytes int64, required bool) bool {
+	_, spareBytes, newestBytes := s.measureSnapshots()
+	return newestBytes > 0 && (required || newestBytes > bytes) && s.lacks(bytes+snapshotHeadroom-spareBytes)
+}
+
+// admitSnapshot makes room for writing a snapshot of the given size to f, which must then be closed with
+// closeSnapshot. It deletes nothing unless the snapshot then fits.
+//
+// The newest snapshot is normally spared, since a failure would leave neither. It gives way to a snapshot without
+// which the node cannot start, and to a much smaller one: after a mass deletion, the values that it holds could
+// otherwise prevent its own replacement for ever.
+//
+// Errors: block.ErrDiskFull.
+func (s *snapshotSpace) admitSnapshot(f *os.File, bytes int64, required bool) error {
+	_, spareBytes, newestBytes := s.measureSnapshots()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	spare, newest, _ := s.listExpendable()
+	if !required {
+		bytes += snapshotHeadroom
+	}
+	if required || newestBytes > bytes {
+		spare, spareBytes = append(spare, newest...), spareBytes+newestBytes
+	}
+
+	free, err := s.free()
+	if err == nil && free+spareBytes >= bytes {
+		s.deleteUntilFree(spare, bytes)
+		free, err = s.free()
+	}
+	if err != nil {
+		return err
+	}
+	s.starved.Store(free < bytes)
+	if free < bytes {
+		return fmt.Errorf("%w: a snapshot needs %d bytes, but only %d are free outside the reserve", block.ErrDiskFull,
+			bytes, max(0, free))
+	}
+	s.partial = f
+	return nil
+}
+
+// closeSnapshot closes the file of a snapshot.
+//
+// Errors: block.ErrDiskFull if makeRoom has abandoned the snapshot.
+func (s *snapshotSpace) closeSnapshot(f *os.File) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.partial = nil
+	err := f.Close()
+	if errors.Is(err, os.ErrClosed) {
+		return fmt.Errorf("%w: the snapshot was abandoned to make room for data", block.ErrDiskFull)
+	}
+	return err
+}

@@ -1,0 +1,91 @@
+package datadir
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/prod/internal/sched"
+)
+
+// TestSnapshotEvictionOrder takes more and more space from a full disk with five snapshots of one size.
+func TestSnapshotEvictionOrder(t *testing.T) {
+	const size = 2 * snapshotHeadroom
+	data := t.TempDir()
+	create := func(name string) *os.File {
+		createPrivateDir(filepath.Join(data, snapshotsName))
+		f, err := os.Create(filepath.Join(data, snapshotsName, name))
+		if err != nil || f.Truncate(size) != nil {
+			t.Fatal(name, err)
+		}
+		return f
+	}
+	for day, prefix := range []string{replacedPrefix, upgradePrefix, "", "", ""} {
+		create(prefix + time.Date(2020, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(snapshotTimeFormat) + ".db").Close()
+	}
+	total := int64(5 * size)
+	s := &snapshotSpace{env: sched.New(rt.NodeID{1}, sched.Options{}), dataDir: data, hold: &recoveryHold{},
+		removedValueFiles: func() uint64 { return 0 },
+		free:              func() (int64, error) { return total - snapshotBytes(data), nil }}
+	expect := func(step string, ok bool, days string, starved bool) {
+		t.Helper()
+		var left strings.Builder
+		list, _ := ListSnapshots(data)
+		for _, snap := range list {
+			left.WriteString(snap.Time.Format("2"))
+		}
+		if !ok || left.String() != days || s.starved.Load() != starved {
+			t.Fatalf("%s: ok %v, starved %v, days %s, want %s", step, ok, s.starved.Load(), &left, days)
+		}
+	}
+
+	f := create("new.tmp")
+	expect("a snapshot that cannot fit", errors.Is(s.admitSnapshot(f, 2*size, false), block.ErrDiskFull), "34512", true)
+	expect("a snapshot that fits", s.admitSnapshot(f, 1, false) == nil, "4512", false)
+	expect("a write", s.makeRoom(2*size), "512", false)
+	expect("expendable space", s.expendableBytes() == 2*size, "512", false)
+
+	s.free = func() (int64, error) {
+		info, err := os.Stat(f.Name())
+		return total - snapshotBytes(data) - info.Size(), err
+	}
+	expect("the partial snapshot", s.makeRoom(2*size) && errors.Is(s.closeSnapshot(f), block.ErrDiskFull), "512", true)
+	expect("a write that cannot fit", !s.makeRoom(3*size+1), "512", true)
+	s.hold.snapshots = listSnapshotNames(t, data)
+	expect("a hold", !s.makeRoom(3*size) && s.expendableBytes() == 0, "512", true)
+	s.hold.snapshots = nil
+	expect("the newest snapshot", s.makeRoom(3*size), "12", true)
+	expect("an unfinished upgrade", !s.makeRoom(4*size), "12", true)
+	s.upgradeFinished.Store(true)
+	expect("a finished upgrade", s.makeRoom(4*size), "1", true)
+
+	create("2020-01-06T00-00-00.000Z.db").Close()
+	total = 2*size + snapshotHeadroom
+	expect("a successor of the same size", s.admitSnapshot(f, size, false) != nil, "61", true)
+	expect("a successor after a mass deletion", s.admitSnapshot(f, 1, false) == nil, "1", false)
+}
+
+func TestIsUpgradeFinished(t *testing.T) {
+	own := membership.BuildInfo{Version: "new", Level: 2}
+	for name, c := range map[string]struct {
+		level membership.FeatureLevel
+		peer  *membership.BuildInfo
+		want  bool
+	}{
+		"finished":         {level: 2, peer: &own, want: true},
+		"level not raised": {level: 1, peer: &own, want: false},
+		"older peer":       {level: 2, peer: &membership.BuildInfo{Version: "old", Level: 2}, want: false},
+		"unknown peer":     {level: 2, peer: nil, want: false},
+	} {
+		status := membership.Status{Level: c.level, Nodes: []membership.NodeStatus{{Program: &own}, {Program: c.peer}}}
+		if got := isUpgradeFinished(status, own); got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}

@@ -1,0 +1,170 @@
+package datadir
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"granary/core/store/block/local"
+	"granary/prod/internal/config"
+	"granary/prod/internal/datadir/internal/formatfile"
+	"granary/prod/internal/datadir/internal/freespace"
+	"granary/prod/internal/datadir/provision"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/telemetry"
+)
+
+// StartOptions configures Inspection.Open.
+type StartOptions struct {
+	// Dev is set if the directory is that of a --dev store.
+	Dev bool
+	// Init describes the store to create if the directory is new.
+	Init config.Init
+	Log  *telemetry.Log
+
+	// Failed must terminate the process. It is called after a failed sync, or a read of damaged metadata.
+	Failed func(error)
+	// Stop asks for an orderly shutdown with the given cause, and must not block.
+	Stop func(cause error)
+	// Restart is like Stop, but asks for a new start afterwards. It is nil if that is not possible.
+	Restart func()
+}
+
+// Open decides whether a node may start in the directory. Only then does it initialize a new directory, or rebuild the
+// small files of an existing one, and load or create the keys. The inspection must stay open as long as the result.
+//
+// Errors: the caller passes them to ExplainStartError.
+func (in *Inspection) Open(ctx context.Context, opts StartOptions) (*Storage, error) {
+	// A refusal must not even create the directory, which may be a mount point. Another process can get there first,
+	// so the decision is repeated under the lock.
+	if in.lock == nil {
+		if err := in.checkStartWith(opts); err != nil {
+			return nil, err
+		}
+		if err := in.claim(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := in.checkStartWith(opts); err != nil {
+		return nil, err
+	}
+
+	if err := in.claim(ctx); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(in.initialize(opts.kind(), opts.Init.Requested), in.rebuildFiles()); err != nil {
+		return nil, err
+	}
+	for _, r := range in.listRepairs() {
+		opts.Log.Warn("rebuilt a lost or damaged file; check the disk", "file", r.name, "from", r.source,
+			"cause", r.cause)
+	}
+
+	st := &Storage{opts: in.opts, start: opts, log: opts.Log, dir: in, hold: loadHold(in.opts.Config.Data),
+		ballast: freespace.NewBallast(in.path, opts.Log), storeChanged: make(chan struct{}, 1)}
+	st.ballast.ReleaseIfDiskFull()
+	if err := st.loadKeys(); err != nil {
+		return nil, err
+	}
+	return st, nil
+}
+
+func (o StartOptions) kind() string {
+	if o.Dev {
+		return formatfile.KindDev
+	}
+	return formatfile.KindNode
+}
+
+// checkStartWith returns the reason why this particular start must be refused, if there is one.
+func (in *Inspection) checkStartWith(opts StartOptions) error {
+	if in.kind != "" {
+		if err := checkDataDirKind(in.kind, opts.kind()); err != nil {
+			return fmt.Errorf("open data directory %s: %w", in.path, err)
+		}
+	}
+	if err := in.checkStart(true); err != nil || in.kind != "" || !opts.Init.Requested {
+		return err
+	}
+	return provision.Request{Init: opts.Init, Config: in.opts.Config}.CheckCanBegin(listBlockDirs(in.opts.Config.Data))
+}
+
+// CheckNextStart returns the refusal with which the next start would fail, as far as it is known without the content of
+// the metadata store. It needs the depth WithoutStore, so the node may be running. Permissions are checked for the
+// calling user.
+func (in *Inspection) CheckNextStart(ctx context.Context) error {
+	if in.kind == "" && in.problem == nil {
+		return nil // the disks of a new node may not be prepared yet
+	}
+	// A start would wait for the disks, but a configuration that names none of them is probably a mistake.
+	return explainError(ctx, in.opts, in.checkStart(false))
+}
+
+// checkStart returns the reason why no node can start in the directory, if there is one. mayBeLate is as for
+// checkAnyDiskUsable.
+func (in *Inspection) checkStart(mayBeLate bool) error {
+	if err := cmp.Or(in.problem, in.disks.err); err != nil {
+		return err
+	}
+
+	// Find the errors with which openDisks would fail, without opening a disk.
+	var err error
+	var parts []local.MemberDisk
+	for _, s := range in.newDiskSlots() {
+		if in.key == nil && in.opts.Config.Encryption.KeyFile != "" {
+			s.opts.Encryption = newDataKey() // like the one that the first start will create, it fits no existing disk
+		}
+		part := local.MemberDisk{Name: s.opts.Root, Failed: diskfs.Check(s.opts)}
+		if s.isNew() {
+			err = errors.Join(err, part.Failed, checkWritableDir(s.opts.Root))
+		}
+		parts = append(parts, part)
+	}
+	return cmp.Or(err, checkAnyDiskUsable(parts, mayBeLate))
+}
+
+func checkDataDirKind(have, want string) error {
+	switch {
+	case have == want:
+		return nil
+	case have == formatfile.KindDev:
+		return fmt.Errorf("%w: it holds a --dev store; start it with granary server --dev, make it the first "+
+			"node of a cluster with granary init, or choose another directory with --data", ErrWrongDataDirKind)
+	}
+	return fmt.Errorf("%w: it belongs to a cluster node; start it without --dev, or choose another directory "+
+		"with --data", ErrWrongDataDirKind)
+}
+
+// checkWritableDir checks that a directory can be written to, or created together with its missing parents.
+func checkWritableDir(path string) error {
+	err := syscall.Access(path, accessWrite)
+	if parent := filepath.Dir(path); errors.Is(err, os.ErrNotExist) && parent != path {
+		if err := checkCreatableDir(parent); err != nil {
+			// The error names this directory, because a remedy must not touch the rest of its parent.
+			return &fs.PathError{Op: "create", Path: path, Err: err}
+		}
+		return nil
+	}
+	if err != nil {
+		return &fs.PathError{Op: "cannot write to", Path: path, Err: err}
+	}
+	return nil
+}
+
+// checkCreatableDir creates and removes a directory in the nearest existing ancestor of parent. Permissions alone
+// are no proof, because root has them even where a file system cannot create directories.
+func checkCreatableDir(parent string) error {
+	probe, err := os.MkdirTemp(parent, diskfs.ScratchPrefix)
+	if err == nil {
+		return os.Remove(probe)
+	}
+	if _, statErr := os.Stat(parent); errors.Is(statErr, os.ErrNotExist) && filepath.Dir(parent) != parent {
+		return checkCreatableDir(filepath.Dir(parent))
+	}
+	return fmt.Errorf("cannot write to %s: %w", parent, errors.Unwrap(err))
+}

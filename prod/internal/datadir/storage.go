@@ -1,0 +1,223 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/cluster/membership"
+	"granary/core/lib/kv"
+	"granary/core/lib/rpc"
+	"granary/core/node"
+	"granary/core/rt"
+	"granary/core/service/health"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/congestion"
+	"granary/prod/internal/datadir/internal/freespace"
+	"granary/prod/internal/datadir/provision"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/sched"
+	"granary/prod/internal/tcp"
+	"granary/prod/internal/telemetry"
+)
+
+// Storage is the data directory and the block disks of a running node. Inspection.Open returns it, and the node's start
+// then calls OpenStores, FillNodeConfig, Attach, FinishCreation and StartJobs, in this order. The other methods are
+// safe for concurrent use.
+type Storage struct {
+	opts  Options
+	start StartOptions
+	log   *telemetry.Log
+	dir   *Inspection // as the start has found it
+
+	identity   rpc.Identity
+	isRotating bool // the key file has older master keys
+	ballast    *freespace.Ballast
+	hold       *recoveryHold
+
+	// These are set by OpenStores.
+	env         *sched.Env
+	kv          *bolt.Store
+	disk        *blockDisks
+	snapshots   *snapshotSpace
+	space       freespace.MetadataChecker
+	dirProbe    *diskfs.Probe
+	keyWarnings health.Warnings // about an unfinished key rotation
+
+	node         *node.Node                                     // set by Attach
+	takeSnapshot func(context.Context) (name string, err error) // set by StartJobs, unless snapshots are disabled
+
+	snapshotFailure   lastError
+	compactionError   lastError
+	metadataFaults    atomic.Int64 // faults found by the last check of the metadata store
+	rowsMissing       atomic.Bool  // see countRows
+	holdNeedsOperator atomic.Bool
+
+	storeChanged chan struct{} // wakes watchStoreLoop
+	watchMu      sync.Mutex    // guards the next two fields
+	recorder     *runRecorder  // nil until the store is open
+	isDamaged    bool          // the last result of hasKnownDamage
+}
+
+// loadKeys loads or creates the data key, and then the node key, which it encrypts.
+func (st *Storage) loadKeys() (err error) {
+	if st.isRotating, err = st.dir.loadOrCreateDataKey(st.opts.Config.Encryption); err != nil {
+		return err
+	}
+	if err := st.dir.restrictKeyFiles(st.log); err != nil {
+		return err
+	}
+	if st.identity, err = tcp.LoadOrCreateNodeKey(st.dir.filePath(keyName), st.dir.key); err != nil {
+		return err
+	}
+	if err := st.dir.saveSpareKey(); err != nil {
+		st.log.Warn("cannot keep a spare copy of the node key", "err", err)
+	}
+	return nil
+}
+
+// OpenStores opens the metadata store and the block disks, and takes a snapshot if the version has changed. Close must
+// be called even after an error.
+func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
+	c := st.opts.Config
+	st.env = env
+	st.snapshots = &snapshotSpace{env: env, dataDir: st.dir.path, hold: st.hold, free: func() (int64, error) {
+		return measureSpareSpace(findSnapshotDevice(st.dir.path), int64(c.Data.Reserve))
+	}}
+	st.space = freespace.MetadataChecker{Path: st.dir.path, Reserve: int64(c.Data.Reserve),
+		MakeRoom: st.snapshots.makeRoom}
+	if err := removeSnapshotLeftovers(st.dir.path); err != nil {
+		st.log.Warn("cannot remove the remains of an interrupted snapshot", "err", err)
+	}
+
+	// Either may take long, so they are opened concurrently.
+	var diskErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { st.disk, diskErr = st.dir.openDisks(env, st.start.Failed, false) })
+	storeErr := st.openMetadataStore()
+	wg.Wait()
+	if err := errors.Join(storeErr, diskErr); err != nil {
+		return err
+	}
+	st.disk.shareSpaceWith(st.snapshots)
+
+	if err := st.dir.admitStore(st.kv); err != nil {
+		return err
+	}
+	st.reportKeyRotation()
+	st.dirProbe = diskfs.NewProbe(st.dir.filePath(keyName))
+
+	// The snapshot must precede node.Open, which writes to the store.
+	return st.snapshotBeforeUpgrade(ctx)
+}
+
+func (st *Storage) openMetadataStore() error {
+	path, opts := st.dir.filePath(metadataName), st.dir.storeOptions()
+	opts.Fsync, opts.Failed = st.opts.Config.Metadata.Fsync, st.start.Failed
+	opts.SlowDisk = opts.Fsync && congestion.ProbeDisk(path+".probe")
+	opts.LogAdvanced = st.NoteChange
+	opts.FreeSpace, opts.IsBookkeeping = st.space.MeasureFreeSpace, node.IsBookkeepingKey
+	store, err := bolt.Open(st.env, path, opts)
+	if err != nil {
+		return err
+	}
+	st.kv, st.space.FreePageBytes, st.snapshots.removedValueFiles = store, store.FreePageBytes, store.RemovedValueFiles
+	st.recorder = &runRecorder{path: st.dir.filePath(lastRunName), store: store}
+	return nil
+}
+
+// FillNodeConfig sets the fields of a node's configuration that concern its storage.
+func (st *Storage) FillNodeConfig(c *node.Config) {
+	c.Identity, c.Encrypted = st.identity, st.IsEncrypted()
+	c.KV, c.IsCongested = st.kv, st.kv.IsCongested
+	c.Disk, c.Spool = st.disk, st.disk.Spool
+	c.CheckFreeSpace, c.CheckRepairSpace = st.space.Check, st.space.CheckRepair
+	c.KeepUnreferenced = st.hold.isActive
+	c.Program, c.RecordLevel = st.programInfo(), st.dir.raiseLevel
+}
+
+// Attach checks the records in the store of a node that is open, and begins to watch that store. It must precede the
+// start of the node, because a hold must precede the removal of blocks.
+func (st *Storage) Attach(ctx context.Context, n *node.Node) error {
+	st.node = n
+	if err := st.checkMetadataAtStart(ctx); err != nil {
+		return err
+	}
+	_ = st.watchStore() // the loop reports errors
+	rt.NewGroup(st.env, st.env.Background()).Keep("store state", st.watchStoreLoop)
+	return nil
+}
+
+// FinishCreation completes the store that StartOptions.Init describes, or abandons one that is no longer requested. It
+// must precede StartJobs, because the snapshot on a block disk includes the FORMAT file.
+func (st *Storage) FinishCreation(ctx context.Context, process func(context.Context) nodeinfo.Process) error {
+	defer st.NoteChange()
+	return provision.Request{Init: st.start.Init, Config: st.opts.Config}.Finish(ctx, provision.Node{Env: st.env,
+		Cluster: st.node.Cluster(), Identities: st.node.Identities(), Buckets: st.node.Buckets(),
+		Process: process, IsRecovering: st.hold.isActive()})
+}
+
+// StartJobs starts the snapshots, the compaction and the watch over the disks. They end with the environment.
+func (st *Storage) StartJobs() {
+	st.startDiskSnapshots()
+	st.startSnapshots()
+	st.startCompaction()
+	st.ballast.CreateIfRoom()
+	rt.NewGroup(st.env, st.env.Background()).Keep("ballast", st.restoreBallastLoop)
+	rt.NewGroup(st.env, st.env.Background()).Keep("disk watch", st.watchDisksLoop)
+	rt.NewGroup(st.env, st.env.Background()).Keep("upgrade state", st.watchUpgradeLoop)
+}
+
+// Identity returns the node key.
+func (st *Storage) Identity() rpc.Identity { return st.identity }
+
+// IsEncrypted reports whether encryption at rest is enabled.
+func (st *Storage) IsEncrypted() bool { return st.dir.key != nil }
+
+// MetadataStats returns the statistics of the metadata store.
+func (st *Storage) MetadataStats() kv.Stats { return st.kv.Stats() }
+
+// SnapshotBytes returns the space that the snapshots in the data directory take in addition to the store.
+func (st *Storage) SnapshotBytes() int64 { return st.snapshots.totalBytes() }
+
+// SnapshotFunc returns the function that takes a snapshot on request, or nil if snapshots are disabled.
+func (st *Storage) SnapshotFunc() func(context.Context) (name string, err error) {
+	return st.takeSnapshot
+}
+
+// SaveDevCredentials durably writes the file DevCredentialsName.
+func (st *Storage) SaveDevCredentials(text string) error {
+	return writeDurable(st.dir.filePath(devName), text)
+}
+
+// Describe fills in the fields of a node's status that concern its storage, and returns the state of its disks that the
+// other nodes should know.
+func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership.DiskState {
+	f.Encrypted = st.IsEncrypted()
+	f.MetadataBytes, f.MetadataFaults = st.kv.Stats().SizeBytes, st.countMetadataFaults()
+	if err := st.space.Check(); err != nil {
+		f.MetadataFull = err.Error()
+	}
+	f.SnapshotBytes, f.SnapshotsStarved = st.SnapshotBytes(), st.snapshots.starved.Load()
+
+	congested, slowState := st.checkCongestion()
+	f.Warnings = slices.Concat(st.snapshotWarnings(), st.holdWarnings(), st.compactionWarnings(), congested,
+		st.keyWarnings)
+	st.describeDisks(ctx, f)
+	return f.DiskState() | slowState
+}
+
+// Close closes the metadata store and the block disks. The tasks of the environment must have ended.
+func (st *Storage) Close() (err error) {
+	// Closing the store deletes its log by name. In a directory that was mounted since, that is another store's log.
+	if st.kv != nil && !st.dir.isReplaced() {
+		err = st.kv.Close()
+	}
+	if st.disk != nil {
+		err = errors.Join(err, st.disk.Close())
+	}
+	return err
+}

@@ -1,0 +1,70 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/lib/job"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/refusal"
+)
+
+// upgradesKept is the number of pre-upgrade snapshots to keep. It is two so that a downgrade does not delete
+// the snapshot taken before the upgrade.
+const upgradesKept = 2
+
+func (st *Storage) programInfo() membership.BuildInfo {
+	return membership.BuildInfo{Version: st.opts.Version, Level: membership.LevelMax}
+}
+
+// snapshotBeforeUpgrade takes a snapshot if a different version last used the data directory. It runs before
+// this version modifies any record.
+func (st *Storage) snapshotBeforeUpgrade(ctx context.Context) error {
+	now := fmt.Sprintf("%s, feature level %d\n", st.opts.Version, membership.LevelMax)
+	last, err := os.ReadFile(st.dir.filePath(versionName))
+	if string(last) == now || err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+
+	state, _, err := st.recorder.readState()
+	if err != nil {
+		return err
+	}
+
+	if state.isInCluster() && st.opts.Config.Metadata.Snapshots > 0 {
+		st.log.Info("version changed since the last start; taking a metadata snapshot")
+		s := st.newSnapshotter(job.NewRegistry(st.env))
+		s.prefix, s.keep, s.pause = upgradePrefix, upgradesKept, 0
+		switch err := s.takeSnapshot(ctx); {
+		case errors.Is(err, ErrSnapshotDamaged), errors.Is(err, bolt.ErrValueFileMissing):
+			// The node must run to be repaired. The failure begins a hold, which keeps the earlier snapshots.
+		case errors.Is(err, fs.ErrPermission):
+			return err
+		case err != nil:
+			return refusal.New(codeUpgradeSnapshot, fmt.Errorf("take a snapshot before the upgrade: %w", err),
+				"Remove the cause, or start once without a snapshot:", "granary server --set metadata.snapshots=0")
+		}
+	}
+	return writeDurable(st.dir.filePath(versionName), now)
+}
+
+// watchUpgradeLoop protects the pre-upgrade snapshots from a full disk while an upgrade is unfinished.
+func (st *Storage) watchUpgradeLoop(ctx context.Context) error {
+	for st.env.Sleep(ctx, time.Minute) == nil {
+		st.snapshots.upgradeFinished.Store(isUpgradeFinished(st.node.Cluster().Status(), st.programInfo()))
+	}
+	return nil
+}
+
+// isUpgradeFinished reports whether all members are known to run the given program, at its feature level.
+func isUpgradeFinished(c membership.Status, program membership.BuildInfo) bool {
+	return c.Level >= program.Level && !slices.ContainsFunc(c.Nodes, func(n membership.NodeStatus) bool {
+		return !n.Removed && !n.Lost && (n.Program == nil || n.Program.Version != program.Version)
+	})
+}
