@@ -4,10 +4,15 @@ package datadir
 
 import (
 	"context"
+	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
 	"github.com/minio/minio-go/v7"
 	"github.com/pingcap/failpoint"
 
@@ -160,4 +165,59 @@ func TestInterruptedDiskSnapshot(t *testing.T) {
 			expectIntactSnapshot(t, d, place)
 		}
 	})
+}
+
+// RunCLI runs a command of granary and returns its output. commands_test.go sets it; see StartDaemon.
+var RunCLI func(ctx context.Context, env, args []string) string
+
+// Every command is stopped as its inspection returns, in directories that it would otherwise change. It must have come
+// that far, and have written nothing but the lock file (invariant 1).
+func TestNoCommandWritesBeforeInspection(t *testing.T) {
+	root := t.TempDir()
+	data, disk := filepath.Join(root, "data"), filepath.Join(root, "disk")
+	opts := options(data)
+	opts.Config.Data.BlockDir, opts.Config.Encryption.KeyFile = disk, keyFile(t, encryption.GenerateMasterKey())
+	d := start(t, opts)
+	w := diskSnapshotWriter{diskSnapshotter: d.disk.snapshotter.Load(), ctx: t.Context(), sizes: map[string]int64{},
+		target: diskSnapshot(disk)}
+	mustSucceed(t, w.writeSnapshot(), d.StopWithShortTimeout(), d.hold.begin(nil, true))
+
+	env := []string{"GRANARY_DATA_DIR=" + data, "GRANARY_DATA_BLOCK_DIR=" + disk, "GRANARY_S3_LISTEN=127.0.0.1:0",
+		"GRANARY_ENCRYPTION_KEY_FILE=" + opts.Config.Encryption.KeyFile}
+	commands := []string{"server", "server --dev", "check", "config check", "node reset --yes",
+		"snapshot release --yes", "disk adopt --yes " + disk,
+		"snapshot restore " + listDiskSnapshots(opts.Config.Data)[0].Name}
+	describeFiles := func() map[string]string {
+		files := map[string]string{}
+		mustSucceed(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+			if err == nil && path != filepath.Join(data, lockName) {
+				files[path] = fmt.Sprint(info.Mode(), info.Size(), info.ModTime())
+			}
+			return err
+		}))
+		return files
+	}
+	expectNoWrites := func(state string, others ...string) {
+		before := describeFiles()
+		for _, command := range slices.Concat(commands, others) {
+			off := enable(t, "inspected")
+			out := RunCLI(t.Context(), env, strings.Fields(command))
+			off()
+			if !strings.Contains(out, "datadir/inspected: here") {
+				t.Errorf("%s: granary %s has not inspected it: %s", state, command, out)
+			}
+			if diff := cmp.Diff(before, describeFiles()); diff != "" {
+				t.Fatalf("%s: granary %s has written:\n%s", state, command, diff)
+			}
+		}
+	}
+
+	mustSucceed(t, os.Chmod(data, 0o755), os.Remove(d.dir.filePath(formatName)), os.Remove(d.dir.filePath(keyName)),
+		os.Remove(d.dir.filePath(dataKeyName)), os.WriteFile(d.dir.filePath(restoredName), nil, 0o600))
+	expectNoWrites("a directory that needs repairs",
+		"salvage "+data+" --key-file "+opts.Config.Encryption.KeyFile+" --to "+filepath.Join(root, "salvaged"))
+	mustSucceed(t, os.RemoveAll(data))
+	expectNoWrites("a lost directory", "init --zone a")
+	mustSucceed(t, os.RemoveAll(disk), os.Mkdir(data, 0o755))
+	expectNoWrites("a new directory", "init --zone a")
 }
