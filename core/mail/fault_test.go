@@ -216,6 +216,16 @@ func TestSuspendedGCKeepsMovedMessage(t *testing.T) {
 	})
 }
 
+// After a restore, the store may have lost the references to messages, so nothing is collected during the pause.
+func TestPauseStopsGC(t *testing.T) {
+	play(t, func(s *scene) {
+		c, paused := s.MailConfig(s.Env, 0, s.Key), errors.New("paused")
+		c.CheckResumed = func() error { return paused }
+		a := must(mail.New(s.Env, c).Login(s.ctx, world.MailAddress, world.MailPassword))
+		s.want("the sweep is refused", errors.Is(a.Sweep(s.ctx), paused), true)
+	})
+}
+
 // TestListingFallback checks that a mailbox is still read and watched, across checkpoints, when K2V rejects
 // polls.
 func TestListingFallback(t *testing.T) {

@@ -55,6 +55,12 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 // collectGarbage purges expired deleted mailboxes and then deletes the objects that no mailbox references.
 // Recent objects are kept, because the log rows that reference them may still be in flight.
 func (a *Account) collectGarbage(ctx context.Context) error {
+	if a.config.CheckResumed != nil {
+		if err := a.config.CheckResumed(); err != nil {
+			return err
+		}
+	}
+
 	began := a.env.Wall()
 	before := a.config.ConfirmedDate().Add(-a.config.KeepDeleted - clockSkewMax)
 	t, err := a.purgeMailboxes(ctx, before)

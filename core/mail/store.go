@@ -46,6 +46,8 @@ type Config struct {
 	// ConfirmedDate returns a time that is not ahead of the true time, by which deleted mail is purged. Nil means
 	// the wall clock.
 	ConfirmedDate func() time.Time
+	// CheckResumed, if not nil, returns the reason why no garbage may be collected at present, or nil.
+	CheckResumed func() error
 }
 
 // Store is one server's handle on the mail of all users. It is safe for concurrent use.

@@ -5,6 +5,7 @@ import (
 	"granary/core/api/admin/peer"
 	"granary/core/api/s3"
 	"granary/core/internal/service/merge"
+	"granary/core/internal/service/pause"
 	"granary/core/service/health"
 	"granary/core/service/loss"
 	"granary/core/service/restart"
@@ -55,6 +56,7 @@ func (n *Node) adminComponents() admin.Components {
 		Buckets: n.buckets, Objects: n.objects, Usage: n.quotas, Previews: n.lifecycle, Lifecycle: n.expirer,
 		Webhooks: n.notifier, Replicator: n.replicator, Health: n.health, Verifier: n.verifier, Losses: losses,
 		Alerts: n.alerts, Permits: n.permits, Merger: n.merger, Passwords: n.passwords, OIDC: n.oidc, Jobs: n.jobs,
+		Pause:  n.pause,
 		Tracer: n.tracer, Peers: n.adminPeers, CodeEnabled: n.blocks.CodeEnabled,
 		GarbageBytes: n.reclaimer.GarbageBytes, CheckPort: n.transport.CheckPort, MailKey: mailReservation.Owner}
 }
@@ -70,3 +72,6 @@ func (n *Node) Verifier() *verify.Verifier { return n.verifier }
 
 // Merger returns the component with which an operator merges the replicas of a rolled-back cluster.
 func (n *Node) Merger() *merge.Merger { return n.merger }
+
+// Pause returns the component that holds back destructive jobs until an operator has confirmed a recovery.
+func (n *Node) Pause() *pause.Gate { return n.pause }

@@ -30,6 +30,7 @@ import (
 	"granary/core/internal/service/expiration"
 	"granary/core/internal/service/merge"
 	"granary/core/internal/service/notification"
+	"granary/core/internal/service/pause"
 	"granary/core/internal/service/quota"
 	"granary/core/internal/store/object/changefeed"
 	"granary/core/internal/store/object/expiry"
@@ -181,6 +182,7 @@ type Node struct {
 	registers  *paxos.Registers
 	rebalancer *rebalance.Migrator
 	merger     *merge.Merger
+	pause      *pause.Gate
 	blocks     *block.Store
 	repair     *repair.Service
 	identities *identity.Store
@@ -320,15 +322,18 @@ func (n *Node) createComponents(c Config) error {
 	n.passwords = password.NewHasher(env, c.PasswordKDF)
 	n.createIdentitiesAndBuckets(rows)
 
-	n.merger = merge.New(merge.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Buckets: n.buckets,
+	n.pause = pause.New(pause.Config{Env: env, Cluster: n.cluster, Tables: n.tables, Buckets: n.buckets,
+		Changes: n.changes, Lifecycle: n.lifecycle})
+	n.merger = merge.New(merge.Config{Env: c.Env, Cluster: n.cluster, Pause: n.pause,
 		EndSessions: n.identities.EndSessionsAfterRollback, Endpoint: n.endpoint, Group: n.group})
 	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Merger: n.merger,
 		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
-		EndSessions: n.identities.EndSessionsAfterRollback, RestoreReferences: n.RestoreReferences})
+		EndSessions: n.identities.EndSessionsAfterRollback, RestoreReferences: n.RestoreReferences,
+		PauseJobs: n.pause.BeginAfterRestore})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
 	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: c.KV,
 		Objects: n.lifecycle, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay,
-		CheckResumed: n.merger.CheckConfirmed})
+		CheckResumed: n.pause.Check})
 	n.createFeedConsumers(c, rows)
 
 	n.oidc = oidc.NewClient(env, c.Outbound)
@@ -400,7 +405,7 @@ func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
 	n.replicator = replication.New(replication.Config{Env: wallClockEnv{c.Env, n.clock.Estimate}, KV: n.kv,
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
 		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env), DepartedNodes: n.cluster.DepartedNodes,
-		Changes: n.changes, Watcher: signals, CheckResumed: n.merger.CheckConfirmed})
+		Changes: n.changes, Watcher: signals, CheckResumed: n.pause.CheckReplication})
 }
 
 // RestoreReferences starts a search for block references that this node has lost although other nodes still have their

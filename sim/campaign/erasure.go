@@ -232,6 +232,10 @@ func (sim *simulation) checkErasure() error {
 // awaitPlacement checks that transitions, trims and repairs finish, so that every node holds exactly what the
 // layout assigns to it. It returns the number of blocks that are stored as fragments.
 func (sim *simulation) awaitPlacement() (coded int, err error) {
+	if err := sim.confirmRecovery(); err != nil { // a pause also stops transitions
+		return 0, err
+	}
+
 	// A reference that reaches a former replica after it has dropped the partition stays until the next sweep.
 	err = sim.pollUntilCleanWithin(2*livenessLimit, func() (left []check.Violation, err error) {
 		left, coded = sim.blocks.CheckPlacement()

@@ -294,7 +294,7 @@ func (rr *rollbackRun) followAdvice(ctx context.Context) (approved bool, err err
 // confirmMerge checks that every node waits for the operator's confirmation, and gives it.
 func (rr *rollbackRun) confirmMerge(ctx context.Context) error {
 	for _, m := range rr.w.Machines {
-		if !strings.Contains(rr.warningOn(ctx, m, "merge-unconfirmed"), "granary node confirm-merge") {
+		if !strings.Contains(rr.warningOn(ctx, m, "merge-unconfirmed"), "granary node confirm-recovery") {
 			rr.report(check.MergedUnsafely, "%s does not wait for a confirmation", m.Name)
 		}
 	}

@@ -301,6 +301,17 @@ func (sim *simulation) healAll() error {
 		return fmt.Errorf("the layout change does not complete after the healing:%s\n%w",
 			sim.w.DescribeMigration(), err)
 	}
+	return sim.confirmRecovery()
+}
+
+// confirmRecovery resumes lifecycle rules and replication if a restore or the loss of a node has paused them.
+func (sim *simulation) confirmRecovery() error {
+	if !sim.w.AwaitsConfirmation() {
+		return nil
+	}
+	if err := sim.w.Do(phaseTimeout, sim.w.ConfirmRecovery); err != nil {
+		return fmt.Errorf("confirm the recovery: %w", err)
+	}
 	return nil
 }
 

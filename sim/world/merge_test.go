@@ -309,7 +309,7 @@ func TestMergeIsRefusedUnlessItIsSafe(t *testing.T) {
 	c.expectMerge("the disk is full")
 	failure = nil
 	c.expectMerge(`"started":false`)
-	if w.Machines[0].Node.Merger().CheckConfirmed() != nil || !w.Machines[0].Node.Cluster().Status().Deadlocked {
+	if w.Machines[0].Node.Pause().Check() != nil || !w.Machines[0].Node.Cluster().Status().Deadlocked {
 		t.Error("the merge has begun before all snapshots were complete")
 	}
 	if c.mergeReplicas(); started != 2 {

@@ -8,14 +8,20 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/route"
 	"granary/core/node"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 )
 
 // After a node is declared lost, the destination may hold the last copy of objects and items. It receives no request
-// until the operator sets it again.
+// until the operator confirms the recovery, or sets the destination again.
 func TestLossSuspendsReplication(t *testing.T) {
+	t.Run("confirm", func(t *testing.T) { testLossSuspendsReplication(t, true) })
+	t.Run("set again", func(t *testing.T) { testLossSuspendsReplication(t, false) })
+}
+
+func testLossSuspendsReplication(t *testing.T, confirms bool) {
 	w, c, e := newReplicatedBucket(t, 1, true, func(*World) {})
 	itemRequests := 0
 	w.Outside["k2v.example.org"] = http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
@@ -60,11 +66,22 @@ func TestLossSuspendsReplication(t *testing.T) {
 		t.Errorf("status %+v; %d K2V requests; S3 requests: %q", s, itemRequests, e.log)
 	}
 
-	onNode(func(ctx context.Context, n *node.Node, b bucket.Bucket, to bucket.ReplicationTarget) error {
-		to.K2VEndpoint = ""
-		return n.Replicator().SetDestination(ctx, b, &to)
-	})
+	if !hasWarning(t, w, 0, "confirming would overwrite or delete up to 1 object") {
+		t.Error("the status does not announce the deletion")
+	}
+
+	if confirms {
+		answerOf[route.EmptyResponse](c, "POST", "/v1/merge/confirm", "")
+	} else {
+		onNode(func(ctx context.Context, n *node.Node, b bucket.Bucket, to bucket.ReplicationTarget) error {
+			to.K2VEndpoint = ""
+			return n.Replicator().SetDestination(ctx, b, &to)
+		})
+	}
 	if e.settle(t); len(w.describeObjects(t, "there")) > 0 {
 		t.Errorf("replication has not resumed: the destination has %q", w.describeObjects(t, "there"))
+	}
+	if paused := w.AwaitsConfirmation(); paused == confirms {
+		t.Errorf("lifecycle rules are paused: %t", paused)
 	}
 }

@@ -2,10 +2,12 @@ package world
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"granary/core/lib/kv/memkv"
+	"granary/core/node"
 	"granary/sim/disk"
 	"granary/sim/machine"
 )
@@ -23,6 +25,30 @@ func (w *World) RestoreSnapshot(m *Machine, snapshot machine.Backup) error {
 	w.RollBackToSnapshot(m, snapshot)
 	w.Boot(m)
 	return w.Sched.RunUntil(time.Minute, func() bool { return !m.Down() })
+}
+
+// AwaitsConfirmation reports whether a running node has paused its destructive jobs after a recovery.
+func (w *World) AwaitsConfirmation() bool {
+	return slices.ContainsFunc(w.Machines, (*Machine).isPaused)
+}
+
+func (m *Machine) isPaused() bool { return !m.Down() && m.Node.Pause().Check() != nil }
+
+// ConfirmRecovery is "granary node confirm-recovery", repeated until no running node is paused or ctx is done. It must
+// be called from a task outside the cluster. A restored node begins its pause only shortly before it is in sync.
+func (w *World) ConfirmRecovery(ctx context.Context) error {
+	for {
+		i := slices.IndexFunc(w.Machines, (*Machine).isPaused)
+		if i < 0 {
+			return nil
+		}
+		failure := w.RunOn(ctx, w.Machines[i], func(ctx context.Context, n *node.Node) error {
+			return n.Pause().Confirm(ctx)
+		})
+		if err := w.Env.Sleep(ctx, time.Second); err != nil {
+			return errors.Join(failure, err)
+		}
+	}
 }
 
 // metadataSnapshot is the snapshot of a restore step. The zero value means that the node could not take one.

@@ -42,14 +42,15 @@ var configCodes = []string{"config-invalid", "encryption-key", "disk-failed", "d
 
 // warningCommands maps the kinds of warnings to the commands that their texts must name.
 var warningCommands = map[string][]string{
-	"disk-corruption":     {"scrub start"},
-	"metadata-corruption": {"scrub start"},
-	"disk-failed":         {"disk adopt"},
-	"replicas-deadlocked": {"node merge-replicas"},
-	"merge-unconfirmed":   {"node confirm-merge"},
-	"recovery-hold":       {"snapshot release"},
-	"node-offline":        {"layout remove", "layout apply"},
-	"duplicate-name":      {"node remove"},
+	"disk-corruption":      {"scrub start"},
+	"metadata-corruption":  {"scrub start"},
+	"disk-failed":          {"disk adopt"},
+	"replicas-deadlocked":  {"node merge-replicas"},
+	"merge-unconfirmed":    {"node confirm-recovery"},
+	"recovery-unconfirmed": {"node confirm-recovery"},
+	"recovery-hold":        {"snapshot release"},
+	"node-offline":         {"layout remove", "layout apply"},
+	"duplicate-name":       {"node remove"},
 }
 
 // chooseRemedy returns what the operator does about a piece of advice, or nil if it gives them nothing to do

@@ -21,6 +21,7 @@ import (
 	"granary/core/internal/service/expiration"
 	"granary/core/internal/service/merge"
 	"granary/core/internal/service/notification"
+	"granary/core/internal/service/pause"
 	"granary/core/internal/service/quota"
 	"granary/core/internal/store/object/expiry"
 	"granary/core/lib/job"
@@ -58,6 +59,7 @@ type Components struct {
 	Alerts     *alert.Worker
 	Permits    *restart.Coordinator
 	Merger     *merge.Merger
+	Pause      *pause.Gate
 	Passwords  *password.Hasher
 	OIDC       *oidc.Client
 	Jobs       *job.Registry

@@ -62,7 +62,7 @@ var (
 	// MergeReplicas merges the replicas of a cluster in which too many nodes were rolled back or emptied for any of
 	// them to catch up.
 	MergeReplicas = route.JSON(route.ScopeAdmin, "POST /v1/merge", (*clusterapi.Handler).MergeReplicas)
-	// ConfirmMerge resumes lifecycle rules and bucket replication after a merge.
+	// ConfirmMerge resumes lifecycle rules and bucket replication after a merge, a restore or a declared loss.
 	ConfirmMerge = route.JSON(route.ScopeAdmin, "POST /v1/merge/confirm", (*clusterapi.Handler).ConfirmMerge)
 	// RestartNode restarts a node if it can stop without failing requests.
 	RestartNode = route.Resource(route.ScopeAdmin, "POST /v1/nodes/{node}/restart", (*clusterapi.Handler).RestartNode)

@@ -58,6 +58,7 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Keys: n.Keys, ProcessInfo: c.ProcessInfo,
 		Ready: c.Ready, Blocks: n.Blocks, Tables: n.Tables, Usage: n.Usage, Webhooks: n.Webhooks,
 		Replicator: n.Replicator, Health: n.Health, Verifier: n.Verifier, Alerts: n.Alerts, Merger: n.Merger,
+		Pause:        n.Pause,
 		GarbageBytes: n.GarbageBytes, Jobs: n.Jobs, Console: c.Console, Delays: s.lock, BucketInfo: s.buckets,
 		Passwords: n.Passwords,
 	}
@@ -65,6 +66,7 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 	s.cluster = &clusterapi.Handler{
 		Env: n.Env, Cluster: n.Cluster, ProcessInfo: c.ProcessInfo, Health: n.Health, Permits: n.Permits,
 		Merger: n.Merger, CheckPort: n.CheckPort, OnJoin: c.OnJoin, Delays: s.lock, Status: s.status,
+		Pause: n.Pause,
 	}
 
 	s.people = &peopleapi.Handler{

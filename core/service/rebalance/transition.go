@@ -74,6 +74,8 @@ type Config struct {
 	Jobs      *job.Registry
 	// EndSessions is identity.Store.EndSessionsAfterRollback.
 	EndSessions func(context.Context) error
+	// PauseJobs is pause.Gate.BeginAfterRestore.
+	PauseJobs func(context.Context) error
 	// RestoreReferences is node.Node.RestoreReferences.
 	RestoreReferences func()
 }
@@ -94,6 +96,7 @@ type Migrator struct {
 	dropAt       time.Duration                        // when to check those partitions for late rows
 	dropAborted  bool                                 // whether a deletion may have left parts without their rows
 	signedOut    bool                                 // whether EndSessions has succeeded
+	pausedJobs   bool                                 // whether PauseJobs has succeeded
 	mayMerge     bool                                 // whether the current attempt may merge deadlocked partitions
 	merged       bool                                 // whether an attempt has done so since the node was last in sync
 	lock         rt.Locker                            // guards the fields below
@@ -169,7 +172,7 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	// People cannot sign in until the sessions are ended. In a deadlock they could not anyway, and the rows should stay
 	// as they are until an operator has decided on a merge.
 	if !m.Cluster.Routing().HasDeadlock() {
-		if err := m.endSessionsIfUncorrectable(ctx); err != nil {
+		if err := m.guardAgainstLostWrites(ctx); err != nil {
 			return err
 		}
 	}
@@ -249,9 +252,9 @@ func (m *Migrator) markOnlyReplicaSynced(ctx context.Context, pending migration.
 }
 
 // markSynced records that the store is in sync with a version. After that, nothing shows that the store was restored,
-// so any sessions must have ended before. Its sources may have been declared lost since the copy began.
+// so guardAgainstLostWrites comes first. Its sources may have been declared lost since the copy began.
 func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
-	if err := m.endSessionsIfUncorrectable(ctx); err != nil {
+	if err := m.guardAgainstLostWrites(ctx); err != nil {
 		return err
 	}
 	if m.pending.Lost {
@@ -280,6 +283,30 @@ func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
 // lacksFullSource reports whether no other node is certain to have all acknowledged rows of a partition.
 func (m *Migrator) lacksFullSource(p partitionToCopy) bool {
 	return !p.global && (p.Set.Salvage || slices.Equal(p.Set.Nodes, []rt.NodeID{m.Env.Self()}))
+}
+
+// guardAgainstLostWrites takes the precautions that are due if this store has lost writes that no replica may have.
+func (m *Migrator) guardAgainstLostWrites(ctx context.Context) error {
+	if err := m.endSessionsIfUncorrectable(ctx); err != nil {
+		return err
+	}
+	return m.pauseJobsIfUncorrectable(ctx)
+}
+
+// pauseJobsIfUncorrectable pauses the destructive jobs once if this store replaces a lost one, and some of its rows
+// have no complete source. The approval of a merge has paused them already, and must not be replaced.
+func (m *Migrator) pauseJobsIfUncorrectable(ctx context.Context) error {
+	if !m.pending.Lost || m.pausedJobs || m.merged {
+		return nil
+	}
+	pending, _ := m.Cluster.PendingMigration()
+	isUncorrectable := pending.Uncorrectable || slices.ContainsFunc(m.partitionsToCopy(), m.lacksFullSource)
+	if !isUncorrectable || m.Merger.IsApproved() {
+		return nil
+	}
+	err := m.PauseJobs(ctx)
+	m.pausedJobs = err == nil
+	return err
 }
 
 // endSessionsIfUncorrectable ends all sessions once if no replica can tell this store which of them it has revived.

@@ -183,7 +183,7 @@ func (br *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket
 		return nil, err
 	}
 
-	if err := br.w.checkNotSuspended(*b.Replication); err != nil {
+	if err := br.w.CheckResumed(ctx, *b.Replication); err != nil {
 		return nil, err
 	}
 	return &b, br.probeDestination(ctx, &b)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"granary/core/rt"
+	"granary/core/rt/outbound"
 	s3client "granary/core/s3/client"
 	"granary/core/store/bucket"
 )
@@ -79,9 +80,10 @@ const (
 )
 
 // probe checks that a destination bucket exists, and determines whether it supports versioning and object lock.
-func (w *Worker) probe(ctx context.Context, to bucket.ReplicationTarget, source sourceFeatures) (*destination, error) {
+func (w *Worker) probe(ctx context.Context, client outbound.Client, to bucket.ReplicationTarget,
+	source sourceFeatures) (*destination, error) {
 	dest := &destination{target: to, source: source, probedAt: w.Env.Now(),
-		Bucket: s3client.Bucket{Env: w.Env, HTTP: suspendableClient{w, to}, Endpoint: to.Endpoint, Name: to.Bucket,
+		Bucket: s3client.Bucket{Env: w.Env, HTTP: client, Endpoint: to.Endpoint, Name: to.Bucket,
 			Region: to.Region,
 			Key:    to.Key, Secret: to.Secret, RefuseDotSegments: !to.AllowDotSegments},
 		observations: &observations{lock: w.Env.NewLock(), keyProbes: rt.NewSemaphore(w.Env, 1),
@@ -113,7 +115,7 @@ func (br *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Buck
 		return nil
 	}
 
-	dest, err := br.w.probe(ctx, *b.Replication, featuresOf(b))
+	dest, err := br.w.probe(ctx, suspendableClient{br.w, *b.Replication}, *b.Replication, featuresOf(b))
 	if err != nil {
 		return err
 	}
@@ -134,7 +136,8 @@ var errSameBucket = errors.New("it is the source bucket itself")
 func (w *Worker) checkDestination(ctx context.Context, b *bucket.Bucket, to bucket.ReplicationTarget) error {
 	ctx, cancel := w.Env.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	dest, err := w.probe(ctx, to, featuresOf(b))
+	// The test destroys nothing, so it also works during a pause, when an operator may want to change the destination.
+	dest, err := w.probe(ctx, w.HTTP, to, featuresOf(b))
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"strings"
@@ -34,7 +35,8 @@ func TestCapabilitiesFollowSourceSettings(t *testing.T) {
 	t.Cleanup(s.Stop)
 	env, remote := s.NewEnv(rt.NodeID{1}, "a"), &lockedDestination{}
 	none := func() (lost, removed []rt.NodeID) { return nil, nil }
-	config := Config{Env: env, HTTP: remote, DepartedNodes: none, CheckResumed: func() error { return nil }}
+	resumed := func(context.Context, bucket.ReplicationTarget) error { return nil }
+	config := Config{Env: env, HTTP: remote, DepartedNodes: none, CheckResumed: resumed}
 	c := &bucketReplicator{w: &Worker{Config: config}, lock: env.NewLock()}
 	b := bucket.Bucket{Replication: &bucket.ReplicationTarget{Endpoint: "https://s3.example.org", Bucket: "backup"}}
 	check := func(step string, probed, versions, locks bool) {

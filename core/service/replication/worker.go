@@ -73,8 +73,8 @@ type Config struct {
 	DialItems func(bucket.ReplicationTarget, outbound.Client) RemoteItems
 	// DepartedNodes returns the nodes that were declared lost, and the other removed nodes.
 	DepartedNodes func() (lost, removed []rt.NodeID)
-	// CheckResumed returns the reason why no bucket may be replicated at present, or nil.
-	CheckResumed func() error
+	// CheckResumed returns the reason why nothing may be sent to a target at present, or nil.
+	CheckResumed func(context.Context, bucket.ReplicationTarget) error
 }
 
 // Worker replicates the buckets assigned to one node.
@@ -115,7 +115,8 @@ func (w *Worker) Start(g *rt.Group) {
 }
 
 // SetDestination sets a bucket's replication destination, or disables replication if to is nil. All existing
-// objects are then compared with the destination. It also resumes replication that a loss of nodes has suspended.
+// objects are then compared with the destination. For this bucket, it also ends a pause that only the loss of nodes
+// has caused.
 //
 // Errors: bucket.ErrInvalidReplication, including when the destination fails a test; any error from storing the
 // bucket's setting or starting the backfill.

@@ -23,7 +23,7 @@ type ReplicationTarget struct {
 	// K2VEndpoint is the K2V endpoint of the same store. If it is empty, K2V items are not replicated.
 	K2VEndpoint string `cbor:"9,keyasint,omitempty"`
 	// DepartedNodes holds the short IDs of the nodes that were already lost or removed when the target was set,
-	// separated by spaces. The loss of any other node suspends replication.
+	// separated by spaces. The loss of any other node pauses replication until it is confirmed.
 	DepartedNodes string `cbor:"10,keyasint,omitempty"`
 }
 

@@ -156,7 +156,8 @@ func TestStatusAdvice(t *testing.T) {
 		"granary bucket versioning vault --enable", "granary bucket policy vault", "granary verify",
 		"granary clock confirm "+time.Now().UTC().Format(time.DateOnly))
 	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {
-		return strings.Contains(command, "merge") // see TestMergeAfterAllNodesWereRestored
+		// TestMergeAfterAllNodesWereRestored runs these.
+		return strings.Contains(command, "merge") || strings.Contains(command, "confirm-recovery")
 	})
 	needsStoppedNode := []string{"granary check", "granary salvage"}
 	for _, command := range all {

@@ -263,7 +263,8 @@ var guides = map[string]guide{
 		s.awaitStatus(func(status statusapi.Status) bool { return status.Ready })
 		s.startNode("delta", "granary join TOKEN --zone lyon")
 		s.startNode("epsilon", "granary join TOKEN --zone lille")
-	}}, skip: map[string]string{"merge": "TestMergeAfterAllNodesWereRestored runs it"}},
+	}}, skip: map[string]string{"merge": "TestMergeAfterAllNodesWereRestored runs it",
+		"confirm-recovery": "TestMergeAfterAllNodesWereRestored runs it"}},
 	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
 	"restart-nodes": {start: (*sandbox).startCluster},
 	"run-at-home":   {start: noNodes},

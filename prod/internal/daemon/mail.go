@@ -150,6 +150,7 @@ func (d *Daemon) serveMail() {
 	store := mail.NewStoreConfig(env, d.mail.Gateway)
 	store.MessageMax, store.KeepDeleted = int64(c.MaxMessageSize), c.KeepDeleted
 	store.ConfirmedDate = d.node.Clock().Confirmed
+	store.CheckResumed = d.node.Pause().Check
 	d.mail.config.Store = coremail.New(env, store)
 	d.mail.server = mail.New(d.mail.config)
 	for protocol, l := range d.listeners.mail {

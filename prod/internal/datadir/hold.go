@@ -196,7 +196,8 @@ func (st *Storage) mayHaveOnlyCopy(s node.StoreSummary) bool {
 	routing := st.node.Cluster().Routing()
 	lost, _ := st.node.Cluster().DepartedNodes()
 	hasLostReplica := routing.Layout != nil && slices.ContainsFunc(lost, routing.Layout.IsStorageNode)
-	return !s.HasReplicas || hasLostReplica || routing.HasDeadlock() || st.node.Merger().CheckConfirmed() != nil
+	paused, err := st.node.Pause().Causes()
+	return !s.HasReplicas || hasLostReplica || routing.HasDeadlock() || paused.Merged || err != nil
 }
 
 // updateHold begins the hold when damage appears, and ends it when other replicas have made up for the damage. After

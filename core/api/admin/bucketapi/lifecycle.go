@@ -78,7 +78,7 @@ func (h *Handler) PreviewLifecycleRule(r route.Request, in lifecycle.Rule) (out 
 	}
 
 	// The preview runs twice: for today, and for the time by which the rule has reached every object.
-	b.Lifecycle = lifecycle.Rules{rule}
+	b.Lifecycle, b.Trash = lifecycle.Rules{rule}, false // the trash expires its versions with or without the rule
 	due, err := h.Previews.PreviewExpiration(r.Ctx, &b, h.Env.Wall(), nil)
 	if err != nil {
 		return out, err

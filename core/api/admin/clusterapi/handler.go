@@ -9,6 +9,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/internal/cluster/nat"
 	"granary/core/internal/service/merge"
+	"granary/core/internal/service/pause"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/restart"
@@ -22,6 +23,7 @@ type Handler struct {
 	Health      *health.Monitor
 	Permits     *restart.Coordinator
 	Merger      *merge.Merger
+	Pause       *pause.Gate
 	ProcessInfo func(context.Context) nodeinfo.Process
 	Delays      *lockapi.Handler
 	Status      *statusapi.Handler

@@ -29,8 +29,8 @@ type MergeResult struct {
 // MergeReplicas serves POST /v1/merge.
 func (h *Handler) MergeReplicas(r route.Request, in MergeRequest) (out MergeResult, err error) {
 	if !in.Yes {
-		e := route.BadRequest("%s that no node has any more would be lost permanently: confirmation is required",
-			statusapi.MergeLosses)
+		e := route.BadRequest("%s that no node has any more would be lost permanently: confirmation is required%s",
+			statusapi.MergeLosses, statusapi.CodedMergeCaveat(h.Cluster.Status()))
 		e.Hint = "if a node has a newer copy of its data, restore that instead; otherwise repeat with --yes"
 		return out, e
 	}
@@ -57,6 +57,6 @@ func (h *Handler) MergeReplicas(r route.Request, in MergeRequest) (out MergeResu
 
 // ConfirmMerge serves POST /v1/merge/confirm.
 func (h *Handler) ConfirmMerge(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.Delays.RunProtected(r, lockapi.Operation{Text: "resume expiration after a merge"},
-		func() error { return h.Merger.Confirm(r.Ctx) })
+	return route.EmptyResponse{}, h.Delays.RunProtected(r, lockapi.Operation{Text: "resume expiration"},
+		func() error { return h.Pause.Confirm(r.Ctx) })
 }

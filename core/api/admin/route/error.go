@@ -12,6 +12,7 @@ import (
 	"granary/core/internal/lib/oidc"
 	"granary/core/internal/lib/password"
 	"granary/core/internal/service/merge"
+	"granary/core/internal/service/pause"
 	"granary/core/layout"
 	"granary/core/layout/plan"
 	"granary/core/lib/hlc"
@@ -91,7 +92,8 @@ var errorKinds = []struct {
 		"the node is still running: correct its configuration or installation, and try again"},
 	{merge.ErrNotNeeded, http.StatusConflict, "merge_not_needed", "see granary status"},
 	{merge.ErrBlocked, http.StatusConflict, "merge_blocked", ""},
-	{merge.ErrUnfinished, http.StatusConflict, "merge_unfinished", ""},
+	{pause.ErrNotPaused, http.StatusConflict, "merge_not_needed", "see granary status"},
+	{pause.ErrDeadlocked, http.StatusConflict, "merge_unfinished", ""},
 	{merge.ErrLayoutConflict, http.StatusConflict, "layout_conflict", "the nodes have continued separately since " +
 		"the rollback: stop those of one side, and declare them lost with granary node accept-loss"},
 	{merge.ErrSnapshot, http.StatusConflict, "snapshot_failed",

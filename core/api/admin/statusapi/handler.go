@@ -11,6 +11,7 @@ import (
 	"granary/core/internal/lib/password"
 	"granary/core/internal/service/merge"
 	"granary/core/internal/service/notification"
+	"granary/core/internal/service/pause"
 	"granary/core/internal/service/quota"
 	"granary/core/lib/job"
 	"granary/core/rt"
@@ -40,6 +41,7 @@ type Handler struct {
 	Verifier     *verify.Verifier
 	Alerts       *alert.Worker
 	Merger       *merge.Merger
+	Pause        *pause.Gate
 	Passwords    *password.Hasher
 	Jobs         *job.Registry
 	ProcessInfo  func(context.Context) nodeinfo.Process

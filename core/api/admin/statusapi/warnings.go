@@ -21,7 +21,7 @@ import (
 func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c membership.Status,
 	s *Status) (health.Warnings, error) {
 	local, err := h.localWarnings(f, c)
-	list := slices.Concat(local, mergeWarnings(h.Merger, c), layoutWarnings(f, c), h.peerWarnings(c),
+	list := slices.Concat(local, h.rollbackWarnings(ctx, c), layoutWarnings(f, c), h.peerWarnings(c),
 		DuplicateNameWarnings(s.Nodes), h.Delays.DelayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
 		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.Alerts.Warnings())
 	if s.Space != nil {

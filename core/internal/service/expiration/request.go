@@ -52,6 +52,9 @@ func (w *Worker) scanRequestedPage(ctx context.Context) (worked bool, err error)
 		return true, nil
 	}
 	if err == nil {
+		err = w.CheckResumed() // a pause may have begun during the lookup
+	}
+	if err == nil {
 		r.next, err = w.scanPage(ctx, &b, r.next)
 	}
 	if err != nil {

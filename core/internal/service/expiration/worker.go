@@ -110,6 +110,9 @@ type scanCursor struct {
 func New(c Config) *Worker {
 	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "buckets scanned"), done: map[bucket.BucketID]bool{},
 		lock: c.Env.NewLock()}
+	if w.CheckResumed == nil {
+		w.CheckResumed = func() error { return nil }
+	}
 	w.job.SetSpeedLimit(defaultSpeed)
 	return w
 }
@@ -132,10 +135,8 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 	if err := w.Buckets.AwaitLease(ctx); err != nil { // the rules may have changed
 		return 0, err
 	}
-	if w.CheckResumed != nil {
-		if err := w.CheckResumed(); err != nil {
-			return min(w.pollInterval(), time.Minute), err
-		}
+	if err := w.CheckResumed(); err != nil {
+		return min(w.pollInterval(), time.Minute), err
 	}
 
 	if worked, err := w.scanRequestedPage(ctx); worked {
@@ -159,6 +160,11 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		failed := w.lastErr
 		w.lastErr, w.cursor.Bucket = nil, bucket.BucketID{}
 		return w.pollInterval(), failed
+	}
+
+	// A restored store may have begun a pause and got in sync since the first check.
+	if err := w.CheckResumed(); err != nil {
+		return 0, err
 	}
 
 	if b.ID != w.cursor.Bucket {

@@ -59,7 +59,7 @@ func (m *Merger) Approve(ctx context.Context, skipSnapshots bool) (waitingFor []
 	}
 	raw, err := codec.Marshal(state)
 	if err == nil {
-		err = m.config.Buckets.WriteLocalFile(ctx, approvalFile, raw)
+		err = m.config.Pause.BeginMerge(ctx, raw)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("record the approval: %w", err)

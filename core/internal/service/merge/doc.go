@@ -9,6 +9,6 @@
 //  2. The approval is one durable write, after which the merge finishes by itself, whichever nodes crash.
 //  3. An approval covers only the stores and the layout for which it was given. A further rollback needs a new one.
 //  4. Before a merged store serves requests, every member knows of the merge. Lifecycle expiration and bucket
-//     replication are then paused until Merger.Confirm is called.
+//     replication are then paused until an operator confirms; see package pause.
 //  5. A merge stores nothing that version 0.1 cannot read, so it needs no feature level.
 package merge

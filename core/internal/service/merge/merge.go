@@ -8,18 +8,15 @@ import (
 	"slices"
 
 	"granary/core/cluster/membership"
-	"granary/core/cluster/migration"
+	"granary/core/internal/service/pause"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/bucket"
-	"granary/core/store/table"
-	"granary/core/store/table/repair"
 )
 
 // Sentinel errors for use with errors.Is.
 var (
-	// ErrNotNeeded means that there is no deadlock to resolve, or no merge to confirm.
+	// ErrNotNeeded means that there is no deadlock to resolve.
 	ErrNotNeeded = errors.New("no merge is needed")
 	// ErrBlocked means that a member is not ready for a merge. The call can be repeated once it is.
 	ErrBlocked = errors.New("the replicas cannot be merged yet")
@@ -27,15 +24,7 @@ var (
 	ErrLayoutConflict = errors.New("the nodes have conflicting layouts")
 	// ErrSnapshot means that a member could not take its snapshot.
 	ErrSnapshot = errors.New("a snapshot before the merge failed")
-	// ErrUnfinished means that a merge cannot be confirmed, because partitions are still deadlocked.
-	ErrUnfinished = errors.New("the merge has not finished: see granary status")
-	// ErrUnconfirmed is the reason why jobs that delete or overwrite data are paused.
-	ErrUnconfirmed = errors.New("paused because the replicas were merged, which may have undone recent changes: " +
-		"see granary status, and resume with granary node confirm-merge")
 )
-
-// approvalFile is the replicated file that holds the approval, from Approve until Confirm.
-const approvalFile = "merge/approval"
 
 // memberConcurrency is the number of members that are contacted at a time.
 const memberConcurrency = 64
@@ -58,8 +47,7 @@ func (a approval) covers(now approval) bool {
 type Config struct {
 	Env      rt.Env
 	Cluster  *membership.Cluster
-	Tables   *table.Tables
-	Buckets  *bucket.Store
+	Pause    *pause.Gate // stores the approval
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group // the node's task group, which runs the snapshot
 	// EndSessions is identity.Store.EndSessionsAfterRollback.
@@ -92,20 +80,8 @@ func (m *Merger) currentState() approval {
 // node's copy of the global tables.
 func (m *Merger) IsApproved() bool {
 	var a approval
-	raw, err := m.config.Buckets.LocalFile(approvalFile)
+	raw, err := m.config.Pause.MergeApproval()
 	return err == nil && raw != nil && codec.Unmarshal(raw, &a) == nil && a.covers(m.currentState())
-}
-
-// CheckConfirmed returns nil unless a merge awaits the operator's confirmation. Jobs that destroy data on their own
-// initiative must call it before each step.
-//
-// Errors: ErrUnconfirmed; store errors.
-func (m *Merger) CheckConfirmed() error {
-	raw, err := m.config.Buckets.LocalFile(approvalFile)
-	if raw != nil {
-		return ErrUnconfirmed
-	}
-	return err
 }
 
 // BeforeServing must succeed after a node has merged rows, and before it reports that it is in sync. It ends the
@@ -119,32 +95,9 @@ func (m *Merger) BeforeServing(ctx context.Context) error {
 	return m.syncGlobalTables(ctx)
 }
 
-// Confirm resumes the jobs that a merge has paused. Other nodes follow within table.LeaseDuration.
-//
-// Errors: ErrNotNeeded, ErrUnfinished; *quorum.Error.
-func (m *Merger) Confirm(ctx context.Context) error {
-	switch {
-	case m.CheckConfirmed() == nil:
-		return fmt.Errorf("%w: no merge awaits confirmation", ErrNotNeeded)
-	case m.config.Cluster.Routing().HasDeadlock():
-		return ErrUnfinished
-	}
-	return m.config.Buckets.WriteFile(ctx, approvalFile, nil)
-}
-
 // syncGlobalTables exchanges the rows of the global tables with every other member. It needs no quorum.
 func (m *Merger) syncGlobalTables(ctx context.Context) error {
-	t := m.config.Tables
-	return m.callMembers(ctx, func(ctx context.Context, id rt.NodeID) (err error) {
-		if id != m.config.Env.Self() {
-			_, err = t.Repairer.Sync(ctx, id, t.Store.GlobalRanges(), migration.SourceRequirement{},
-				func(context.Context, int) error { return nil })
-		}
-		if _, damaged := errors.AsType[*repair.SkippedRowsError](err); damaged {
-			return nil // rows are repaired only after the merge
-		}
-		return err
-	})
+	return m.callMembers(ctx, m.config.Pause.Announce)
 }
 
 // callMembers calls f for every member that is not lost, including this node.

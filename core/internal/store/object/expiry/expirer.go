@@ -193,6 +193,9 @@ func (expirer *Expirer) PreviewExpiration(ctx context.Context, b *bucket.Bucket,
 	failed := &quorum.Error{Op: "preview", Subject: fmt.Sprintf("lifecycle of bucket %q", b.Name)}
 	req := &previewRequest{Bucket: b.ID, Versioning: b.Versioning, Rules: b.Lifecycle, Now: now.UnixMilli(),
 		From: from, Plan: plan}
+	if b.Trash {
+		req.Rules = b.Lifecycle.WithTrash()
+	}
 	for _, node := range expirer.topology.Nearest(nodes) {
 		resp, err := methodPreviewExpiration.Call(ctx, expirer.endpoint, node, req)
 		if err == nil {

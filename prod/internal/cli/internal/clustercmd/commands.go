@@ -14,7 +14,8 @@ type Node struct {
 	AcceptLoss nodeAcceptLossCmd   `cmd:"" help:"Declare a node's data permanently lost."`
 
 	MergeReplicas nodeMergeReplicasCmd `cmd:"" help:"Merge the replicas after most nodes were rolled back."`
-	ConfirmMerge  nodeConfirmMergeCmd  `cmd:"" help:"Resume lifecycle rules and replication after a merge."`
+
+	ConfirmRecovery nodeConfirmCmd `cmd:"" aliases:"confirm-merge" help:"Resume lifecycle rules and replication."`
 }
 
 // Upgrade holds the subcommands of granary upgrade.

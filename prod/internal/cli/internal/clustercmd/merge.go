@@ -33,13 +33,14 @@ func (c nodeMergeReplicasCmd) Run(a *app.App) error {
 const mergeStartedNotice = `The replicas are being merged. Keep all nodes running.
 granary status shows when they serve again.
 Recent writes, deletions, legal holds and extensions of retention may have been lost: repeat them.
-Lifecycle rules and bucket replication are paused until you run granary node confirm-merge.
+Lifecycle rules and bucket replication are paused until you run granary node confirm-recovery.
 Find objects whose blocks did not survive with granary verify --full --wait.
 `
 
-type nodeConfirmMergeCmd struct{}
+type nodeConfirmCmd struct{}
 
-// Run resumes the jobs that a merge has paused.
-func (nodeConfirmMergeCmd) Run(a *app.App) error {
-	return app.CallAndPrintSuccess(a, admin.ConfirmMerge, nil, "lifecycle rules and bucket replication are resumed\n")
+// Run resumes the jobs that a merge, a restore or the loss of a node has paused.
+func (nodeConfirmCmd) Run(a *app.App) error {
+	return app.CallAndPrintSuccess(a, admin.ConfirmMerge, nil, "lifecycle rules and bucket replication are resumed\n"+
+		"Replication sends only changes. To compare all objects, repeat the command that set each destination\n")
 }

@@ -70,6 +70,7 @@ func (c nodeAcceptLossCmd) Run(a *app.App) error {
 	return app.CallAndPrintSuccess(a, admin.AcceptNodeLoss.For(c.Node), clusterapi.AcceptLossRequest{Yes: c.Yes},
 		"node %s is marked as lost and is excluded from quorums\n"+
 			"Recent writes, deletions and revocations may be undone: check your access keys and users\n"+
+			"Lifecycle rules and bucket replication are paused until you run granary node confirm-recovery\n"+
 			"The other nodes accept this within two minutes. Never start the lost node again\n"+
 			"Replace its replicas with granary layout plan and granary layout apply\n", c.Node)
 }

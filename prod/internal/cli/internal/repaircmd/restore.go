@@ -64,7 +64,8 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 		if done.OnlyReplica {
 			outcome = "No other node has them."
 			a.Printf("The node keeps its present snapshots and frees no blocks until you run granary snapshot " +
-				"release.\n")
+				"release.\nLifecycle rules and bucket replication are paused until you run granary node " +
+				"confirm-recovery.\n")
 		}
 		if done.DamagedValues > 0 {
 			a.Printf("The value files of the snapshot are damaged or missing for %s. %s\n",
