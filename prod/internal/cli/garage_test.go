@@ -1,50 +1,251 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
-	"net/http/httptest"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/statusapi"
+	k2v "granary/core/api/k2v/client"
+	"granary/core/rt"
+	"granary/core/s3/auth"
+	s3client "granary/core/s3/client"
+	"granary/prod/internal/sched"
 )
 
-// TestImportGarageKeys checks that imported keys receive their grants on a renamed bucket. An expired key
-// receives none, and neither does a key whose own, different bucket has the same name. The import benchmark
-// covers a real Garage cluster.
-func TestImportGarageKeys(t *testing.T) {
-	here := t.TempDir()
-	from, _ := startDevStore(t, t.TempDir(), "demo")
-	to, _ := startDevStore(t, here, "moved")
-	const demo = `"buckets":[{"id":"1","globalAliases":["demo"],"permissions":{"read":true}}]`
-	keys := map[string]string{from.Key: demo, "GKreader": `"expiration":null,` + demo,
-		"GKexpired":  `"expiration":"2001-01-01T00:00:00Z",` + demo,
-		"GKstranger": `"buckets":[{"id":"2","localAliases":["demo"],"permissions":{"read":true}}]`}
-	garage := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch id := r.FormValue("id"); {
-		case r.Header.Get("Authorization") != "Bearer token":
-			w.WriteHeader(http.StatusForbidden)
-		case r.URL.Path == "/v2/ListKeys":
-			fmt.Fprintf(w, `[{"id":%q},{"id":"GKreader"},{"id":"GKexpired"},{"id":"GKstranger"}]`, from.Key)
-		default:
-			fmt.Fprintf(w, `{"accessKeyId":%q,"secretAccessKey":%q,%s}`, id, from.Secret, keys[id])
-		}
-	}))
-	defer garage.Close()
-	t.Setenv("GARAGE_ADMIN_TOKEN", "token")
-	code, text := startGranaryWithInput(t, here, from.Secret+"\n", "import", from.Endpoint, "demo:moved", "--key",
-		from.Key, "--garage-admin", garage.URL).awaitExit()
-	want := regexp.MustCompile(`"demo" was imported as moved\n.*GKexpired.*skipped.*\n.*GKstranger.*skipped`)
-	if code != 0 || !want.MatchString(text) || strings.Contains(text, from.Secret) {
-		t.Fatalf("exit %d: %s", code, text)
+// garageCase is a move from a fakeGarage to a new cluster.
+type garageCase struct {
+	*sandbox
+	garage *fakeGarage
+	status statusapi.Status
+}
+
+func startGarageCase(t *testing.T) garageCase {
+	c := garageCase{sandbox: newSandbox(t), garage: startFakeGarage(t)}
+	c.startSingleNode("oak")
+	c.status = c.awaitStatus(func(statusapi.Status) bool { return true })
+	return c
+}
+
+// expectImport runs the import, and checks its exit code and that its output matches each pattern. args may
+// start with another source. The environment names Garage, as it does for someone who has been using it.
+func (c garageCase) expectImport(code int, args string, patterns ...string) {
+	c.t.Helper()
+	if !strings.HasPrefix(args, "http") {
+		args = c.garage.url + " --garage-k2v " + c.garage.url + " " + args
 	}
-	for key := range keys {
-		to.Key, to.Secret = key, from.Secret
-		if _, err := to.List(t.Context(), "", ""); (err == nil) != (key == "GKreader" || key == from.Key) {
-			t.Errorf("%s lists: %v", key, err)
+	var out strings.Builder
+	got := Main(c.t.Context(), Invocation{Out: &out, Err: &out, In: strings.NewReader(""),
+		Args: strings.Fields("import --garage-admin " + c.garage.url + " " + args),
+		Env: append(slices.Clip(c.env), "GRANARY_DATA_DIR="+filepath.Join(c.dir, c.at), "GARAGE_ADMIN_TOKEN=token",
+			"AWS_ENDPOINT_URL="+c.garage.url, "AWS_ACCESS_KEY_ID="+garageKeyID(garageApp), "AWS_SECRET_ACCESS_KEY=s")})
+
+	text := out.String()
+	missing := slices.DeleteFunc(patterns, func(p string) bool { return regexp.MustCompile(p).MatchString(text) })
+	if got != code || len(missing) > 0 || strings.Contains(text, strings.Repeat("0", 63)) {
+		c.t.Fatalf("%s: exit %d:\n%s\nwant %d, no secret, and %q", args, got, text, code, missing)
+	}
+}
+
+// expectBuckets checks the name, owner, grants and quota of every bucket.
+func (c garageCase) expectBuckets(want ...string) {
+	c.t.Helper()
+	var all []bucketapi.Bucket
+	if err := json.Unmarshal([]byte(c.run("granary bucket list --json")), &all); err != nil {
+		c.t.Fatal(err)
+	}
+	letter := func(set bool, text string) string { return map[bool]string{true: text}[set] }
+	var got []string
+	for _, b := range all {
+		var grants []string
+		for _, g := range b.Grants {
+			grants = append(grants, g.KeyName+":"+letter(g.Read, "r")+letter(g.Write, "w")+letter(g.Owner, "o"))
 		}
-		if to.Delete(t.Context(), "k", "") == nil {
-			t.Errorf("%s may write", key)
+		slices.Sort(grants)
+		got = append(got, fmt.Sprint(b.Name, " ", b.OwnerName, " ", grants, b.Quota))
+	}
+	if !slices.Equal(got, want) {
+		c.t.Errorf("buckets:\n%q\nwant:\n%q", got, want)
+	}
+}
+
+// expectOrigin checks, with a key's secret from Garage, that a bucket has only the object of the given original.
+func (c garageCase) expectOrigin(key int, name string, original *fakeGarageBucket) {
+	c.t.Helper()
+	b := s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: http.DefaultClient, Name: name,
+		Endpoint: c.status.S3.Endpoint, Key: garageKeyID(key), Secret: fmt.Sprintf("%064d", key)}
+	if content, err := b.Get(c.t.Context(), "id", 100); string(content) != original.ID || err != nil {
+		c.t.Errorf("%s has the object of %s, %v; want that of %s", name, content, err, original.ID)
+	}
+}
+
+func (c garageCase) k2vClient(key int, bucket string) *k2v.Client {
+	return &k2v.Client{HTTP: http.DefaultClient, Endpoint: c.status.K2V, Bucket: bucket, Region: c.status.S3.Region,
+		Key: auth.KeyID(garageKeyID(key)), Secret: auth.Secret(fmt.Sprintf("%064d", key)), Now: time.Now}
+}
+
+// expectItem checks the concurrent values of an item.
+func (c garageCase) expectItem(in *k2v.Client, pk, sk string, want ...string) {
+	c.t.Helper()
+	item, err := in.Read(c.t.Context(), pk, sk)
+	if got := fmt.Sprintf("%q", item.LiveValues()); got != fmt.Sprintf("%q", want) || err != nil {
+		c.t.Errorf("item %s %s: %s, %v; want %q", pk, sk, got, err, want)
+	}
+}
+
+// expectWebsite checks the status of a page of blog.example.org, and returns its content.
+func (c garageCase) expectWebsite(path string, status int) string {
+	c.t.Helper()
+	port := regexp.MustCompile(`:\d+`).FindString(c.status.Web)
+	r, _ := http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://127.0.0.1"+port+path, nil)
+	r.Host = "blog.example.org"
+	resp, err := http.DefaultClient.Do(r)
+	if err != nil || resp.StatusCode != status {
+		c.t.Fatalf("%s: %v, %v; want status %d", path, resp, err, status)
+	}
+	defer resp.Body.Close()
+	content, _ := io.ReadAll(resp.Body)
+	return string(content)
+}
+
+// TestImportFromGarage moves all of a Garage to a new cluster, and resolves what the receipts name. "bench import
+// -garage" does the same with a real Garage.
+func TestImportFromGarage(t *testing.T) {
+	c := startGarageCase(t)
+	g := c.garage
+	photos, notes, blog := g.bucket(garageApp, "photos"), g.bucket(garageApp, "notes"), g.bucket(garageApp, "blog")
+	cloudData, wikiData, wikiPhotos := g.bucket(garageCloud, "data"), g.bucket(garageWiki, "data"),
+		g.bucket(garageWiki, "photos")
+	blog.objects.versions = append(blog.objects.versions,
+		fakeVersion{key: "index.html", content: "hello", day: 1, latest: true},
+		fakeVersion{key: "404.html", content: "sorry", day: 1, latest: true})
+	notes.objects.settings = map[string]string{"cors": "<CORSConfiguration><CORSRule><AllowedMethod>GET" +
+		"</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule></CORSConfiguration>"}
+	g.setItem(notes, "p", "concurrent", "", "2")
+
+	c.expectImport(1, "", `key GK0*5 "expired": skipped: expired`,
+		`data: not imported: buckets: Garage's bucket `+cloudData.ID[:16]+`: its name collides .* `+wikiData.ID[:16],
+		`data: not imported: buckets: Garage's bucket `+wikiData.ID[:16],
+		`photos: not imported: buckets: Garage's bucket `+wikiPhotos.ID[:16],
+		`orphan: not imported: buckets: .*no key may read it`,
+		`photos: note: .*stop using pictures`, `notes: imported settings: cors`, `notes: compared 1 K2V item`,
+		`notes: note: the owner is .*gets all permissions \(in Garage: owner\)`,
+		`blog.example.org: not imported: website: .*--apply-rules`, `blog.example.org: note: .*anonymous S3 reads`,
+		`blog.example.org: not imported: cors: .*garage bucket allow`)
+	c.expectWebsite("/", http.StatusNotFound)
+
+	c.expectImport(2, "data", "the local name of 2 buckets")
+	c.expectImport(2, "photos pictures", "listed already")
+	c.expectImport(1, wikiPhotos.ID[:16]+":photos", "its name collides")
+	c.expectImport(0, fmt.Sprintf("pictures %.16s:wiki-photos %.16s:wiki-data %.16s", wikiPhotos.ID, wikiData.ID,
+		cloudData.ID))
+	for range 2 { // the names that were chosen are found again
+		c.expectImport(0, "--apply-rules --skip buckets,cors", `blog.example.org: imported settings: website, policy`,
+			`orphan: note: .* was left out`, `photos: imported settings: quota`)
+	}
+
+	c.expectBuckets("blog.example.org imported-buckets [app:rw imported-buckets:rwo] {0 0}",
+		"data cloud [cloud:rwo] {0 0}", "files cloud [cloud:rwo] {0 0}", "notes app [app:rwo reader:r] {0 0}",
+		"photos app [app:rwo reader:r] {1000000 100}", "wiki-data wiki [wiki:rwo] {0 0}",
+		"wiki-photos wiki [wiki:rwo] {0 0}")
+	c.expectOrigin(garageReader, "photos", photos)
+	c.expectOrigin(garageCloud, "files", g.bucket(garageCloud, "files"))
+	c.expectOrigin(garageReader, "notes", notes) // which in Garage has no name for this key
+	c.expectOrigin(garageCloud, "data", cloudData)
+	c.expectOrigin(garageWiki, "wiki-data", wikiData)
+	c.expectOrigin(garageWiki, "wiki-photos", wikiPhotos)
+	c.expectItem(c.k2vClient(garageReader, "notes"), "p", "concurrent", "", "2")
+	if got := c.expectWebsite("/", http.StatusOK) + c.expectWebsite("/none", http.StatusNotFound); got != "hellosorry" {
+		t.Errorf("the website serves %q", got)
+	}
+	if keys := c.run("granary key list"); !strings.Contains(keys, garageKeyID(garageUnused)) ||
+		strings.Contains(keys, garageKeyID(garageExpired)) {
+		t.Errorf("want all keys but the expired one:\n%s", keys)
+	}
+
+	// Neither a rotated key nor a raised quota is undone.
+	c.run("granary key rotate reader")
+	c.run("granary bucket quota photos --size 1G")
+	c.expectImport(1, "photos", "not imported: keys: .*different secret", "not imported: quota: .*different one")
+}
+
+// TestImportFromGarageIntoExistingBuckets checks that a bucket which the cluster already has is used only on request,
+// or if an interrupted import has created it.
+func TestImportFromGarageIntoExistingBuckets(t *testing.T) {
+	c := startGarageCase(t)
+	c.garage.admin["GetNodeStatistics?node=*"] = c.garage.admin["GetNodeStatistics without items"]
+	c.run("granary key create me")
+	c.run("granary bucket create photos --owner me")
+	c.expectImport(0, c.garage.url+" "+c.garage.bucket(garageCloud, "data").ID) // K2V is not needed
+	c.run("granary bucket create files --owner cloud")
+
+	c.expectImport(1, "--owner me", "photos: not imported: buckets: .*collides with that of a bucket here",
+		`files +1 .*all found`, `blog.example.org: note: the owner is \w+ "me"`)
+	if grants := c.run("granary bucket info photos"); strings.Contains(grants, "reader") {
+		t.Errorf("the keys of Garage got access to an unrelated bucket:\n%s", grants)
+	}
+	c.expectImport(0, "photos", `photos +1 .*all found`)
+	c.expectImport(1, c.status.S3.Endpoint+" photos", "is granary, and not Garage")
+}
+
+// TestImportGarageItems checks that K2V items are copied or named, and that later runs keep the writes of clients.
+func TestImportGarageItems(t *testing.T) {
+	c := startGarageCase(t)
+	g, files, here := c.garage, c.garage.bucket(garageCloud, "files"), c.k2vClient(garageCloud, "files")
+	write := func(sk string, v k2v.Value) {
+		t.Helper()
+		old, _ := here.Read(t.Context(), "p", sk)
+		if _, err := here.Insert(t.Context(), "p", sk, old.Token, v); err != nil {
+			t.Fatal(err)
 		}
 	}
+	for _, sk := range []string{"changed", "client's", "deleted", "gone"} {
+		g.setItem(files, "p", sk, "old")
+	}
+	g.setItem(files, "p", "half", "1", "2")
+	c.expectImport(1, g.url+" files --garage-k2v "+c.status.K2V, "not imported: k2v: .*--garage-k2v.*not Garage")
+	c.expectImport(1, g.url+" files --read-through --garage-k2v "+c.status.K2V, "needs all K2V items first")
+	c.env = append(c.env, "K2V_ENDPOINT="+g.url)
+	c.expectImport(1, "files", "not imported: k2v: .*does not identify itself as granary")
+	c.env = c.env[:len(c.env)-1]
+	c.expectImport(0, "files", "compared 5 K2V items")
+
+	write("client's", k2v.Value("mine"))
+	write("deleted", nil)
+	write("half", k2v.Value("1")) // as after an interruption
+	g.setItemAt(files, "p", "changed", time.Now().Add(time.Hour), "new")
+	delete(files.items["p"], "gone")
+	c.expectImport(1, "files", `files +1 +64 B +all but 2 keys +1\n`, `K2V item "p" "client's": newer in the dest`,
+		`K2V item "p" "deleted": newer`)
+	c.expectItem(here, "p", "changed", "new")
+	c.expectItem(here, "p", "client's", "mine")
+	c.expectItem(here, "p", "deleted")
+	c.expectItem(here, "p", "half", "1", "2")
+	c.expectImport(0, "files --replace")
+	c.expectItem(here, "p", "client's", "old")
+
+	for n := range 250 {
+		g.setItem(files, "many", fmt.Sprintf("%03d", n), fmt.Sprint(n))
+	}
+	g.setItem(files, "many", "100 large", strings.Repeat("x", 1<<20+1))
+	g.setItem(files, "many", "", "v")
+	g.setItem(files, "", "s", "v")
+	c.expectImport(1, "files --read-through", "compared 257 K2V items", "all but 3 keys", `item "many" "100 large"`,
+		`item "many" "": .*empty`, `item "" "s": .*empty`, "read-through remains enabled")
+	if items, _, err := here.ReadPage(t.Context(), "many", ""); len(items) != 250 || err != nil {
+		t.Errorf("%d items, %v; want 250", len(items), err)
+	}
+
+	// Once clients use the bucket, their writes are kept regardless of Garage's clock.
+	write("changed", k2v.Value("mine"))
+	c.expectImport(1, "files --read-through --replace", `"changed": newer`)
+	c.expectItem(here, "p", "changed", "mine")
 }

@@ -149,6 +149,9 @@ func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
 	if err == nil {
 		err = i.importSettings(ctx, m, afterComparison, afterConfirmation, never)
 	}
+	if err == nil && m.garage != nil {
+		err = i.finishGarageBucket(ctx, m)
+	}
 	m.report.Complete = i.objectsMatch(&m.report) && len(m.report.NotImported) == 0
 	return err
 }

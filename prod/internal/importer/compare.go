@@ -265,10 +265,7 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	if cause := i.errorsByKey[m.To.Name+"/"+p.key]; cause != "" && !strings.HasSuffix(reason, cause) && !plan.newer {
 		reason += ": " + cause
 	}
-	r.Different++
-	if len(r.Listed) < listedMax {
-		r.Listed = append(r.Listed, Difference{p.key, reason})
-	}
+	r.addDifference(Difference{Key: p.key, Reason: reason})
 	return nil
 }
 

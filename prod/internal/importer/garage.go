@@ -1,102 +1,395 @@
 package importer
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
+	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/rt/outbound"
+	s3client "granary/core/s3/client"
 )
 
-// Limits of a request to Garage's admin API.
-const (
-	garageTimeout     = time.Minute
-	garageResponseMax = 32 << 20
-	garageKeysMax     = 10_000 // Garage truncates its key list at this length
-)
+// fallbackOwnerName is the name of the access key that is created for buckets without an owner in Garage.
+const fallbackOwnerName = "imported-buckets"
 
-// GarageAdminClient is a read-only client for the admin API of Garage 2.
-type GarageAdminClient struct {
-	HTTP  outbound.Client
-	URL   string
-	Token string // needs permission for ListKeys and GetKeyInfo
+// GarageMove imports what Garage keeps outside the S3 API: keys, grants, owners, local bucket names, quotas and K2V
+// items. It sends only reads to Garage.
+type GarageMove struct {
+	Garage GarageAdminClient
+	// From has the endpoint and region of Garage's S3 API. Each bucket is read with one of its own keys.
+	From s3client.Bucket
+	// FromK2V is the URL of Garage's K2V API. It is not used if Garage reports that it has no items.
+	FromK2V string
+
+	Cluster route.Client    // the destination's admin API
+	To      s3client.Bucket // sends the operator's S3 requests to the destination
+	ToK2V   string          // the URL of the destination's K2V API; empty for the address that Cluster reports
+
+	// Buckets selects buckets as OLD or OLD:NEW, where OLD is a name or an ID. Empty means all buckets and all keys.
+	Buckets []string
+	// Key, if not empty, is the ID of the Garage key whose local names Buckets uses. It presumably exists for the
+	// import, so it owns only the buckets that have no other owner.
+	Key string
+	// Owner, if not empty, is the destination's key that owns the buckets without an owner in Garage.
+	Owner string
+	// Log receives a line about each key that is skipped.
+	Log func(line string)
+
+	importer   *Importer
+	status     statusapi.Status
+	buckets    []*garageBucket
+	keys       map[string]*garageKey // by ID; without those that have expired
+	keyResults map[string]error      // of the keys that were to be imported
+	noItems    bool                  // there are no K2V items to import
+	fallback   string                // the ID of the owner of buckets that have none, once it is known
 }
 
-// GarageKey is an access key, as returned by GetKeyInfo.
-type GarageKey struct {
-	ID          string `json:"accessKeyId"`
-	Secret      string `json:"secretAccessKey"`
-	Name        string
-	Expiration  time.Time // zero if the key never expires
-	Permissions struct{ CreateBucket bool }
-	Buckets     []GarageGrant
+// garageTask is the part of a BucketTask that is specific to Garage.
+type garageTask struct {
+	move *GarageMove
+	placement
+	asOwner *Bucket // reads the settings that need the owner permission; nil if no key has it
+	report  Report  // the findings before the run
+	// hadItems is set unless the destination is known to have had no K2V items before the run.
+	hadItems bool
 }
 
-// GarageGrant holds an access key's permissions on one bucket.
-type GarageGrant struct {
-	ID string // bucket ID
-	// GlobalAliases are the bucket's names for all access keys, and LocalAliases its names for this key only.
-	GlobalAliases, LocalAliases []string
-	Permissions                 struct{ Read, Write, Owner bool }
-}
-
-// BucketID resolves a bucket name for this access key, preferring local aliases. It returns "" if the key has
-// no such bucket.
-func (k GarageKey) BucketID(name string) (id string) {
-	for _, b := range k.Buckets {
-		if slices.Contains(b.LocalAliases, name) {
-			return b.ID
-		}
-		if slices.Contains(b.GlobalAliases, name) {
-			id = b.ID
-		}
-	}
-	return id
-}
-
-// Keys returns all access keys, with their secrets and grants.
-func (g GarageAdminClient) Keys(ctx context.Context) ([]GarageKey, error) {
-	var list []struct{ ID string }
-	err := g.get(ctx, "ListKeys", &list)
-	if len(list) >= garageKeysMax {
-		err = fmt.Errorf("the key list is truncated at %d keys: copy the keys with granary key import", garageKeysMax)
-	}
-	keys := make([]GarageKey, len(list))
-	for n := 0; n < len(list) && err == nil; n++ {
-		err = g.get(ctx, "GetKeyInfo?showSecretKey=true&id="+url.QueryEscape(list[n].ID), &keys[n])
-	}
+// Prepare creates the keys and buckets in the destination, and returns the tasks that i must run to fill them.
+// leftOut has a report for each bucket that cannot be imported. Prepare can be repeated.
+//
+// Errors: ErrBucketArgument; the errors of both admin APIs.
+func (g *GarageMove) Prepare(ctx context.Context, i *Importer) (tasks []BucketTask, leftOut []Report, err error) {
+	g.importer = i
+	placements, keys, err := g.survey(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("query the Garage 2 admin API at %s: %w", g.URL, err)
+		return nil, nil, err
 	}
-	return keys, nil
+	if err := g.importKeys(ctx, keys, placements); err != nil {
+		return nil, nil, err
+	}
+
+	for _, p := range placements {
+		var task BucketTask
+		if p.problem == "" {
+			task, err = g.prepareTask(ctx, p)
+		} else {
+			err = permanentError{errors.New(p.problem)}
+		}
+
+		r := Report{Bucket: cmp.Or(p.name, p.shortID()), LeftOut: true}
+		switch {
+		case err == nil:
+			tasks = append(tasks, task)
+			continue
+		case !IsPermanentError(err):
+			return nil, nil, fmt.Errorf("bucket %s: %w", r.Bucket, err)
+		case i.skips(propertyBuckets):
+			r.Skipped = []string{propertyBuckets}
+			r.addNote("Garage's bucket %s was left out: %s", p.shortID(), oneLine(err))
+		default:
+			r.addOmission(propertyBuckets, "Garage's bucket %s: %s", p.shortID(), oneLine(err))
+		}
+		leftOut = append(leftOut, r)
+	}
+	return tasks, leftOut, nil
 }
 
-func (g GarageAdminClient) get(ctx context.Context, call string, out any) error {
-	ctx, cancel := context.WithTimeout(ctx, garageTimeout)
-	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(g.URL, "/")+"/v2/"+call, nil)
+// oneLine returns the text of an error of the admin API, whose hint is on a line of its own.
+func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", ": ") }
+
+// survey reads both clusters, and decides which buckets are imported under which names. It changes nothing.
+func (g *GarageMove) survey(ctx context.Context) (placements []placement, keys []*garageKey, err error) {
+	keys, err = readGarageList[garageKey](ctx, g.Garage, "ListKeys", "GetKeyInfo?showSecretKey=true&id=")
 	if err != nil {
+		return nil, nil, err
+	}
+	if g.Key != "" && !slices.ContainsFunc(keys, func(k *garageKey) bool { return k.ID == g.Key }) {
+		return nil, nil, fmt.Errorf("the Garage cluster at %s has no key %s: --garage-admin must be the admin API of "+
+			"the source", g.Garage.URL, g.Key)
+	}
+	g.keys = map[string]*garageKey{}
+	for _, k := range keys {
+		if !k.Expired {
+			g.keys[k.ID] = k
+		}
+	}
+
+	g.buckets, err = readGarageList[garageBucket](ctx, g.Garage, "ListBuckets", "GetBucketInfo?id=")
+	if err != nil {
+		return nil, nil, err
+	}
+	placements, err = selectGarageBuckets(g.buckets, g.Buckets, g.Key)
+	if err != nil {
+		return nil, nil, err
+	}
+	g.noItems = g.importer.skips(propertyItems) || g.Garage.hasNoItems(ctx)
+
+	var existing []bucketapi.Bucket
+	if err := admin.ListBuckets.Call(ctx, g.Cluster, nil, &existing); err != nil {
+		return nil, nil, err
+	}
+	assignNames(placements, existing)
+	return placements, keys, admin.GetStatus.Call(ctx, g.Cluster, statusapi.StatusQuery{Brief: true}, &g.status)
+}
+
+// importKeys imports all keys or, if buckets were selected, those with permissions on them. A key that the
+// destination refuses does not stop the others.
+func (g *GarageMove) importKeys(ctx context.Context, keys []*garageKey, placements []placement) error {
+	g.keyResults = map[string]error{}
+	if g.importer.skips(propertyKeys) {
+		return nil
+	}
+	needed := map[string]bool{}
+	for _, p := range placements {
+		for _, grant := range p.Keys {
+			needed[grant.Key] = needed[grant.Key] || grant.Permissions != garagePermissions{}
+		}
+	}
+
+	for _, k := range keys {
+		var reason string
+		switch {
+		case k.Expired:
+			reason = "expired"
+		case len(g.Buckets) > 0 && !needed[k.ID]:
+			reason = "no permissions on the imported buckets"
+		default:
+			err := g.importKey(ctx, k)
+			g.keyResults[k.ID] = err
+			if err == nil {
+				continue
+			} else if !IsPermanentError(err) {
+				return fmt.Errorf("import key %s: %w", k.ID, err)
+			}
+			reason = oneLine(err)
+		}
+		g.Log(fmt.Sprintf("key %s %q: skipped: %s", k.ID, k.Name, reason))
+	}
+	return nil
+}
+
+func (g *GarageMove) importKey(ctx context.Context, k *garageKey) error {
+	// A repeated import keeps the permissions that Garage does not have.
+	var here accessapi.Key
+	if err := admin.GetKey.For(k.ID).Call(ctx, g.Cluster, nil, &here); err != nil && !IsPermanentError(err) {
 		return err
 	}
+	in := accessapi.CreateKeyRequest{ID: k.ID, Secret: k.Secret, Name: k.Name,
+		CreateBuckets: k.Permissions.CreateBucket, EnableObjectLock: here.EnableObjectLock, SetDates: here.SetDates}
+	if !k.Expiration.IsZero() {
+		in.ValidSeconds = max(int64(time.Until(k.Expiration).Seconds()), 1)
+	}
+	return admin.ImportKey.Call(ctx, g.Cluster, in, nil)
+}
 
-	r.Header.Set("Authorization", "Bearer "+g.Token)
-	resp, err := g.HTTP.Do(r)
+// isImported reports whether a key of Garage exists in the destination, with the same secret.
+func (g *GarageMove) isImported(key string) bool {
+	err, attempted := g.keyResults[key]
+	return attempted && err == nil
+}
+
+// chooseKey returns the key that is most likely to be the bucket's true owner among those that are eligible, or nil.
+func (g *GarageMove) chooseKey(b *garageBucket, eligible func(garageGrant) bool) *garageKey {
+	var best *garageKey
+	bestRank := -1
+	for _, grant := range b.Keys {
+		rank, p := 0, grant.Permissions
+		// The key that creates a bucket over S3 gets a local name for it.
+		for _, merit := range []bool{p.Owner, grant.Key != g.Key, b.aliasOf(grant.Key) != "", p.Write, p.Read} {
+			rank *= 2
+			if merit {
+				rank++
+			}
+		}
+		if k := g.keys[grant.Key]; k != nil && eligible(grant) && rank > bestRank {
+			best, bestRank = k, rank
+		}
+	}
+	return best
+}
+
+// openSource returns a client that reads a bucket with a key of Garage.
+func (g *GarageMove) openSource(b *garageBucket, k *garageKey) *Bucket {
+	from := g.From
+	from.Name, from.Key, from.Secret = b.nameForKey(g.buckets, k.ID), k.ID, k.Secret
+	from.HTTP = serverCheck{from.HTTP, false}
+	return &Bucket{Bucket: from}
+}
+
+// prepareTask creates a bucket with its grants, and returns the task that fills it. After a permanent error, the
+// bucket must be left out.
+func (g *GarageMove) prepareTask(ctx context.Context, p placement) (task BucketTask, err error) {
+	reader := g.chooseKey(p.garageBucket, func(grant garageGrant) bool { return grant.Permissions.Read })
+	if reader == nil {
+		return task, permanentError{fmt.Errorf("no key may read it: run garage bucket allow %s --read --owner "+
+			"--key KEY", p.shortID())}
+	}
+	t := &garageTask{move: g, placement: p}
+	owner := g.chooseKey(p.garageBucket, func(grant garageGrant) bool { return grant.Permissions.Owner })
+	if owner != nil {
+		t.asOwner = g.openSource(p.garageBucket, owner)
+	}
+
+	here, err := t.createBucket(ctx)
+	if err == nil {
+		here, err = t.importGrants(ctx, here)
+	}
 	if err != nil {
-		return err
+		return task, err
 	}
-	defer resp.Body.Close()
 
-	body := json.NewDecoder(io.LimitReader(resp.Body, garageResponseMax))
-	if resp.StatusCode != http.StatusOK {
-		var errorBody struct{ Message string }
-		_ = body.Decode(&errorBody) // on failure, only the status is reported
-		return fmt.Errorf("%s: %s: %.200q", call, resp.Status, errorBody.Message)
+	t.report.Bucket = p.name
+	to := &Bucket{Bucket: g.To}
+	to.Name = p.name
+	from := g.openSource(p.garageBucket, reader)
+	task = BucketTask{From: from, To: to, garage: t}
+	if !g.noItems {
+		task.items, err = t.openItemStores(ctx, from, here)
 	}
-	return body.Decode(out)
+	return task, err
+}
+
+// createBucket returns the destination bucket, which it creates and tags if necessary.
+func (t *garageTask) createBucket(ctx context.Context) (here bucketapi.Bucket, err error) {
+	g := t.move
+	err = admin.GetBucket.For(t.name).Call(ctx, g.Cluster, nil, &here)
+	missing := hasAdminCode(err, "no_such_bucket")
+	t.hadItems = !missing && (here.Usage == nil || here.Usage.Items > 0)
+	if err != nil && !missing || here.Tags[garageBucketTag] == t.ID {
+		return here, err
+	}
+
+	if missing || !t.requested {
+		owner, err := t.chooseOwner(ctx)
+		if err != nil {
+			return here, err
+		}
+		if missing {
+			in := bucketapi.CreateBucketRequest{Name: t.name, Owner: owner}
+			if err := admin.CreateBucket.Call(ctx, g.Cluster, in, &here); IsPermanentError(err) {
+				return here, fmt.Errorf("%w; to rename it, %s", err, t.renameAdvice())
+			} else if err != nil {
+				return here, err
+			}
+		} else if here.Owner != owner || !isEmptyBucket(here) { // otherwise a run was interrupted before the tag
+			return here, permanentError{fmt.Errorf("its name collides with that of a bucket here: %s, or as %s:%s to "+
+				"merge the two", t.renameAdvice(), t.shortID(), t.name)}
+		}
+	}
+
+	tag := bucketapi.ChangeTagsRequest{Set: map[string]string{garageBucketTag: t.ID}}
+	return here, admin.ChangeTags.For(t.name).Call(ctx, g.Cluster, tag, nil)
+}
+
+func isEmptyBucket(b bucketapi.Bucket) bool {
+	return b.Usage != nil && b.Usage.Objects+b.Usage.Versions+b.Usage.Uploads+b.Usage.Items == 0
+}
+
+func hasAdminCode(err error, code string) bool {
+	e, ok := errors.AsType[*route.Error](err)
+	return ok && e.Code == code
+}
+
+// chooseOwner returns the ID of the destination's key that is to own the bucket.
+func (t *garageTask) chooseOwner(ctx context.Context) (string, error) {
+	g := t.move
+	isOwner := func(grant garageGrant) bool { return grant.Permissions.Owner && g.isImported(grant.Key) }
+	if k := g.chooseKey(t.garageBucket, isOwner); k != nil {
+		return k.ID, nil
+	}
+
+	if strings.Contains(g.Owner, "/") { // a user, whose name is its ID
+		return g.Owner, nil
+	} else if g.fallback != "" {
+		return g.fallback, nil
+	}
+
+	var k accessapi.Key
+	err := admin.GetKey.For(cmp.Or(g.Owner, fallbackOwnerName)).Call(ctx, g.Cluster, nil, &k)
+	if g.Owner == "" && hasAdminCode(err, "no_such_key") {
+		err = admin.CreateKey.Call(ctx, g.Cluster, accessapi.CreateKeyRequest{Name: fallbackOwnerName}, &k)
+	}
+	g.fallback = k.ID
+	return k.ID, err
+}
+
+// importGrants adds the grants of the imported keys to the bucket, and returns its new state.
+func (t *garageTask) importGrants(ctx context.Context, here bucketapi.Bucket) (bucketapi.Bucket, error) {
+	g := t.move
+	var granted []string
+	for _, grant := range t.Keys {
+		p := grant.Permissions
+		if p == (garagePermissions{}) {
+			continue
+		}
+		if err := g.keyResults[grant.Key]; err != nil {
+			t.report.addOmission(propertyKeys, "the key %s: %s", grant.Key, oneLine(err))
+		}
+		if !g.isImported(grant.Key) {
+			continue
+		}
+
+		in := bucketapi.Grant{Key: grant.Key, Read: p.Read, Write: p.Write, Owner: p.Owner}
+		if !slices.ContainsFunc(here.Grants, func(has bucketapi.Grant) bool { return includesGrant(has, in) }) {
+			if err := admin.GrantPermissions.For(t.name).Call(ctx, g.Cluster, in, &here); err != nil {
+				return here, err
+			}
+		}
+		granted = append(granted, fmt.Sprintf("%s %q (%s)", grant.Key, g.keys[grant.Key].Name, p))
+	}
+
+	owner := fmt.Sprintf("%s %q", here.Owner, here.OwnerName)
+	if p := t.grantOf(here.Owner).Permissions; p != (garagePermissions{true, true, true}) {
+		owner += ", which gets all permissions (in Garage: " + p.String() + ")"
+	}
+	t.report.addNote("the owner is %s", owner)
+	if len(granted) > 0 {
+		t.report.addNote("granted to %s", strings.Join(granted, ", "))
+	}
+	return here, nil
+}
+
+func includesGrant(has, want bucketapi.Grant) bool {
+	return has.Key == want.Key && (has.Read || !want.Read) && (has.Write || !want.Write) && (has.Owner || !want.Owner)
+}
+
+// String lists the permissions.
+func (p garagePermissions) String() string {
+	var names []string
+	for n, has := range []bool{p.Read, p.Write, p.Owner} {
+		if has {
+			names = append(names, []string{"read", "write", "owner"}[n])
+		}
+	}
+	return cmp.Or(strings.Join(names, ", "), "none")
+}
+
+// serverCheck is an HTTP client that verifies which of the two stores answers. They use the same ports, and after
+// the import of the keys both accept the same requests, so a mistaken URL would compare a store with itself.
+type serverCheck struct {
+	client  outbound.Client
+	granary bool
+}
+
+// Do implements outbound.Client.
+func (c serverCheck) Do(r *http.Request) (*http.Response, error) {
+	resp, err := c.client.Do(r)
+	if err != nil || resp.StatusCode >= 500 || (resp.Header.Get("Server") == "granary") == c.granary {
+		return resp, err
+	}
+	resp.Body.Close()
+	if c.granary {
+		return nil, permanentError{fmt.Errorf("the server at %s does not identify itself as granary", r.URL.Host)}
+	}
+	return nil, permanentError{fmt.Errorf("the server at %s is granary, and not Garage", r.URL.Host)}
 }

@@ -6,6 +6,8 @@
 // interrupted multipart uploads of large objects. Finally, it compares both sides again, imports the bucket's
 // settings, and states in a [Report] what differs, what was omitted and what it could not verify.
 //
+// A [GarageMove] prepares the tasks for a whole Garage cluster, and adds its keys, owners, quotas and K2V items.
+//
 // An object that a client has written to the destination in the meantime is left unchanged. DESIGN.md lists the
 // invariants.
 package importer
@@ -19,6 +21,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/api/admin/route"
+	k2v "granary/core/api/k2v/client"
 	"granary/core/lib/job"
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
@@ -53,6 +57,9 @@ type BucketTask struct {
 	// the first copy, and again after the comparison.
 	ExtraKeys func() ([]string, error)
 
+	garage *garageTask // nil unless a GarageMove has prepared the task
+	items  *itemStores // nil if no K2V items are imported
+
 	remote     *Bucket // From, or nil if that is a directory
 	server     string  // the source's Server header
 	versioning string  // the source's versioning status
@@ -68,6 +75,14 @@ type BucketTask struct {
 	compared map[string]bool // the extra keys that have been compared
 	tally    tally
 	report   Report
+}
+
+// SourceName returns the name by which another run selects the task's source bucket.
+func (t *BucketTask) SourceName() string {
+	if t.garage != nil {
+		return t.garage.shortID()
+	}
+	return t.From.(*Bucket).Name
 }
 
 // Importer copies buckets and verifies the result. Create it with New.
@@ -113,8 +128,18 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		m := &tasks[n]
 		m.job, m.compared, m.tally, m.report = i.job, map[string]bool{}, tally{}, Report{Bucket: m.To.Name}
 		m.unreadable = new(sync.Map)
+		if m.garage != nil {
+			m.report = m.garage.report
+		}
 		if err := i.prepareBucket(ctx, m); err != nil {
 			return nil, fmt.Errorf("bucket %s: %w", m.To.Name, err)
+		}
+	}
+
+	// Read-through does not serve K2V items, so they must be complete before clients arrive.
+	for n := range tasks {
+		if err := i.importItems(ctx, &tasks[n]); err != nil {
+			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
 		}
 	}
 
@@ -225,9 +250,18 @@ func (p permanentError) Unwrap() error { return p.error }
 
 // IsPermanentError reports whether repeating an import, or one of its requests, would produce the same error.
 func IsPermanentError(err error) bool {
+	if errors.As(err, new(permanentError)) {
+		return true
+	}
+
+	// The admin API and K2V use the statuses of S3.
+	if e, ok := errors.AsType[*route.Error](err); ok {
+		err = &s3client.Error{Status: e.Status}
+	} else if e, ok := errors.AsType[*k2v.Error](err); ok {
+		err = &s3client.Error{Status: e.Status, Code: e.Code}
+	}
 	return s3client.IsPermanentError(err) || s3client.IsUnsupported(err) || errors.Is(err, s3client.ErrNoMarker) ||
-		errors.Is(err, s3client.ErrUnexpectedDocument) || errors.As(err, new(*fs.PathError)) ||
-		errors.As(err, new(permanentError)) || isDataLost(err)
+		errors.Is(err, s3client.ErrUnexpectedDocument) || errors.As(err, new(*fs.PathError)) || isDataLost(err)
 }
 
 // partialProgressError wraps an error that occurred after some progress, which resets the retry backoff.

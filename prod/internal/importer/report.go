@@ -20,10 +20,19 @@ const (
 	propertyVersioning = "versioning"
 )
 
+// The properties that only a GarageMove imports.
+const (
+	propertyItems = "k2v"
+	propertyKeys  = "keys"
+	propertyQuota = "quota"
+	// propertyBuckets stands for the buckets that cannot be imported at all.
+	propertyBuckets = "buckets"
+)
+
 // Properties returns the valid elements of Importer.Skip.
 func Properties() []string {
 	names := []string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount, propertyReadback,
-		propertySettings, propertyVersioning}
+		propertyItems, propertyKeys, propertyBuckets, propertySettings, propertyVersioning, propertyQuota}
 	for _, s := range settings {
 		names = append(names, s.name)
 	}
@@ -40,10 +49,14 @@ type Report struct {
 	// Complete is set if no key differs and nothing was omitted. If clients use the destination
 	// (Importer.Shared), the keys that they have overwritten do not count.
 	Complete bool `json:"complete"`
+	// LeftOut is set if the bucket was not imported at all.
+	LeftOut bool `json:"left_out,omitempty"`
 	// Objects and Bytes are the totals that were found in the source. Every version and delete marker counts
 	// as an object.
 	Objects int64 `json:"objects"`
 	Bytes   int64 `json:"bytes"`
+	// Items counts the K2V items that were found in the source. In the following fields, each counts as a key.
+	Items int64 `json:"items,omitempty"`
 	// Different counts the keys that differ from the source. Listed has up to listedMax of them.
 	Different int64        `json:"different"`
 	Listed    []Difference `json:"listed,omitempty"`
@@ -63,12 +76,16 @@ type Report struct {
 	Skipped []string `json:"skipped,omitempty"`
 	// Unverified describes what the comparison could not establish.
 	Unverified []string `json:"unverified,omitempty"`
+	// Notes describes the access to a bucket from Garage, and what works differently here.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Difference describes a key that differs between the source and the destination.
 type Difference struct {
-	Key    string `json:"key"`
-	Reason string `json:"reason"`
+	// PartitionKey is set only for a K2V item, and Key is then its sort key.
+	PartitionKey *string `json:"partition_key,omitempty"`
+	Key          string  `json:"key"`
+	Reason       string  `json:"reason"`
 }
 
 // Omission describes a property of the source that the destination lacks.
@@ -81,6 +98,17 @@ func (r *Report) addOmission(property, format string, args ...any) {
 	r.NotImported = append(r.NotImported, Omission{property, fmt.Sprintf(format, args...)})
 }
 
+func (r *Report) addDifference(d Difference) {
+	r.Different++
+	if len(r.Listed) < listedMax {
+		r.Listed = append(r.Listed, d)
+	}
+}
+
+func (r *Report) addNote(format string, args ...any) {
+	r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
+}
+
 func (r *Report) addUnverified(format string, args ...any) {
 	r.Unverified = append(r.Unverified, fmt.Sprintf(format, args...))
 }
@@ -91,8 +119,8 @@ func (i *Importer) objectsMatch(r *Report) bool {
 		return false
 	}
 	return !slices.ContainsFunc(r.NotImported, func(o Omission) bool {
-		return slices.Contains([]string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount},
-			o.Property)
+		return slices.Contains([]string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount,
+			propertyItems}, o.Property)
 	})
 }
 
@@ -152,9 +180,11 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 		r.addUnverified("that the objects which this run did not copy are readable: %d", earlier)
 	}
 
-	if m.remote != nil {
+	if m.garage != nil {
+		r.addUnverified("additional checksums and K2V causality tokens, which are never imported")
+	} else if m.remote != nil {
 		r.addUnverified("object ACLs, additional checksums, version IDs, incomplete uploads, K2V items, and settings " +
-			"outside the S3 API such as quotas, which are never imported")
+			"outside the S3 API such as quotas, which are not imported")
 	}
 	if t.unlistedKeys > 0 && m.versions {
 		r.addUnverified("old versions of the keys that the source does not list: %d", t.unlistedKeys)

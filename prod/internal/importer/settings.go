@@ -35,17 +35,19 @@ var lifecycleSetting = bucketSetting{"lifecycle", "lifecycle", afterConfirmation
 const (
 	settingRetention = "default-retention"
 	settingPolicy    = "policy"
+	settingCORS      = "cors"
+	settingWebsite   = "website"
 )
 
 // settings lists the bucket settings that an import looks for, in the order of application.
 var settings = []bucketSetting{
-	{"cors", "cors", beforeCopy},
+	{settingCORS, "cors", beforeCopy},
 	{"bucket-tags", "tagging", beforeCopy},
 	{"public-access-block", "publicAccessBlock", beforeCopy},
 	{"ownership", "ownershipControls", beforeCopy},
 	{"encryption", "encryption", beforeCopy},
 	{settingRetention, "object-lock", afterComparison},
-	{"website", "website", afterConfirmation},
+	{settingWebsite, "website", afterConfirmation},
 	lifecycleSetting,
 	{"acl", "acl", never},
 	{"notification", "notification", never},
@@ -66,7 +68,7 @@ func (i *Importer) importSettings(ctx context.Context, m *BucketTask, stages ...
 
 		var want settingDocument
 		err := retry(ctx, i.env, func() (err error) {
-			if want, err = readSetting(ctx, m.remote, &s); err != nil {
+			if want, err = m.readSourceSetting(ctx, &s); err != nil {
 				return fmt.Errorf("could not be read: %w", err)
 			} else if want.canonical == "" {
 				return nil
@@ -82,6 +84,13 @@ func (i *Importer) importSettings(ctx context.Context, m *BucketTask, stages ...
 		}
 	}
 	return nil
+}
+
+func (t *BucketTask) readSourceSetting(ctx context.Context, s *bucketSetting) (settingDocument, error) {
+	if t.garage != nil {
+		return t.garage.readSetting(ctx, t.remote, s)
+	}
+	return readSetting(ctx, t.remote, s)
 }
 
 // recordSetting records the result of importing a setting, or returns the error if it is transient.
@@ -100,7 +109,6 @@ func (r *Report) recordSetting(name string, err error) error {
 // applySetting gives the destination a setting of the source, or returns a permanent error with the reason
 // why it must not.
 func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSetting, want settingDocument) error {
-	refuse := func(reason string) error { return permanentError{errors.New(reason)} }
 	if s.stage == never {
 		return refuse("it refers to accounts or services of the source: configure it here by hand")
 	}
@@ -120,18 +128,30 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 	}
 
 	have, err := readSetting(ctx, m.To, &s)
-	switch {
-	case err != nil || have.canonical == want.canonical:
+	if err != nil || have.canonical == want.canonical {
 		return err
-	case have.canonical != "" && !i.Replace:
-		return refuse("the destination has a different one, which --replace overwrites")
-	case s.stage != beforeCopy && !i.objectsMatch(&m.report):
-		return refuse("it is applied only when all objects match")
-	case s.stage == afterConfirmation && !i.ApplyRules:
-		return refuse("it deletes or publishes objects: review it in the source, and confirm with --apply-rules")
+	}
+	if err := i.checkSettingMayChange(m, s.stage, have.canonical != ""); err != nil {
+		return err
 	}
 	_, err = m.To.PutSubresource(ctx, s.subresource, want.raw)
 	return err
+}
+
+func refuse(reason string) error { return permanentError{errors.New(reason)} }
+
+// checkSettingMayChange returns a permanent error with the reason why a setting of the given stage must not be
+// applied now. exists is set if the destination has another value for it.
+func (i *Importer) checkSettingMayChange(m *BucketTask, stage settingStage, exists bool) error {
+	switch {
+	case exists && !i.Replace:
+		return refuse("the destination has a different one, which --replace overwrites")
+	case stage != beforeCopy && !i.objectsMatch(&m.report):
+		return refuse("it is applied only when all objects match")
+	case stage == afterConfirmation && !i.ApplyRules:
+		return refuse("it deletes or publishes objects: review it in the source, and confirm with --apply-rules")
+	}
+	return nil
 }
 
 // renamePolicyBucket replaces a bucket's name in the resources of a policy.

@@ -51,25 +51,35 @@ func (i *Importer) forEachKey(ctx context.Context, tasks []BucketTask, visit key
 
 // visitKeys resolves and visits keys concurrently. It stops at the first error.
 func (i *Importer) visitKeys(ctx context.Context, keys iter.Seq2[keyWork, error], visit keyVisitor) error {
+	return runWorkers(ctx, keys, func(ctx context.Context, w keyWork) error {
+		err := i.resolveKey(ctx, w.m, &w.keyVersions)
+		if err == nil {
+			err = visit(ctx, w.m, w.keyVersions)
+		}
+		if err != nil {
+			return fmt.Errorf("%s/%s: %w", w.m.To.Name, w.key, err)
+		}
+		return nil
+	})
+}
+
+// runWorkers calls process for the elements of a sequence concurrently. It stops at the first error.
+func runWorkers[T any](ctx context.Context, all iter.Seq2[T, error], process func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	next := make(chan keyWork)
+	next := make(chan T)
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
 			for w := range next {
-				err := i.resolveKey(ctx, w.m, &w.keyVersions)
-				if err == nil {
-					err = visit(ctx, w.m, w.keyVersions)
-				}
-				if err != nil {
-					cancel(fmt.Errorf("%s/%s: %w", w.m.To.Name, w.key, err))
+				if err := process(ctx, w); err != nil {
+					cancel(err)
 				}
 			}
 		})
 	}
 
-	for w, err := range keys {
+	for w, err := range all {
 		if err != nil {
 			cancel(err)
 		}

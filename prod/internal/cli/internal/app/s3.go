@@ -25,20 +25,22 @@ import (
 // env prints. Without them, it sends its requests through the admin API, as the operator. owner is the access key
 // that owns the buckets that an operator creates. It defaults to the key of a --dev store, or to the only key.
 func (a *App) NewS3Client(bucket, owner string) (*s3client.Bucket, error) {
-	client := outbound.NewHTTPClient()
-	b := &s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: client, Name: bucket,
-		Endpoint: a.Getenv("AWS_ENDPOINT_URL"), Key: a.Getenv("AWS_ACCESS_KEY_ID"),
+	b := &s3client.Bucket{Name: bucket, Endpoint: a.Getenv("AWS_ENDPOINT_URL"), Key: a.Getenv("AWS_ACCESS_KEY_ID"),
 		Secret: a.Getenv("AWS_SECRET_ACCESS_KEY"),
 		Region: cmp.Or(a.Getenv("AWS_REGION"), a.Getenv("AWS_DEFAULT_REGION"))}
-	if b.Endpoint != "" && b.Key != "" && b.Secret != "" {
-		if owner != "" {
-			return nil, UsageError(errors.New("--owner cannot be combined with the access key in the environment, " +
-				"which would own new buckets: unset AWS_ACCESS_KEY_ID"))
-		}
-		return b, nil
+	if b.Endpoint == "" || b.Key == "" || b.Secret == "" {
+		return a.NewOperatorS3Client(bucket, owner)
 	}
+	if owner != "" {
+		return nil, UsageError(errors.New("--owner cannot be combined with the access key in the environment, " +
+			"which would own new buckets: unset AWS_ACCESS_KEY_ID"))
+	}
+	b.Env, b.HTTP = sched.New(rt.NodeID{}, sched.Options{}), outbound.NewHTTPClient()
+	return b, nil
+}
 
-	// Without complete credentials in the environment, the requests go through the admin API.
+// NewOperatorS3Client is like NewS3Client, but always sends its requests through the admin API.
+func (a *App) NewOperatorS3Client(bucket, owner string) (*s3client.Bucket, error) {
 	server, err := a.NewAdminClient()
 	if err != nil {
 		return nil, err
@@ -56,13 +58,14 @@ func (a *App) NewS3Client(bucket, owner string) (*s3client.Bucket, error) {
 	}
 
 	// Unlike the admin client's own, this HTTP client has no timeout and does not decompress objects.
+	client := outbound.NewHTTPClient()
 	if socket, ok := server.HTTP.Transport.(*http.Transport); ok {
 		t := client.Transport.(*http.Transport)
 		t.DialContext, t.Proxy = socket.DialContext, nil
 	}
 	server.HTTP = client
-	return &s3client.Bucket{Env: b.Env, HTTP: operatorTransport{server, owner}, Name: bucket,
-		Endpoint: "http://granary", Region: s.S3.Region}, nil
+	return &s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: operatorTransport{server, owner},
+		Name: bucket, Endpoint: "http://granary", Region: s.S3.Region}, nil
 }
 
 // operatorTransport sends unsigned S3 requests through the admin API.

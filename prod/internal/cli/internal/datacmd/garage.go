@@ -1,98 +1,60 @@
 package datacmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
+	"net"
+	"net/url"
+	"strconv"
 
-	"granary/core/api/admin"
-	"granary/core/api/admin/accessapi"
-	"granary/core/api/admin/bucketapi"
+	"granary/core/rt/outbound"
+	s3client "granary/core/s3/client"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/cli/internal/bucketcmd"
 	"granary/prod/internal/importer"
-	"granary/prod/internal/outbound"
+	prodoutbound "granary/prod/internal/outbound"
 )
 
-// importGarageKeys imports the Garage access keys that have permissions on the imported buckets, together
-// with those permissions.
-func (imp Import) importGarageKeys(a *app.App, moves []importer.BucketTask) error {
-	if imp.GarageAdmin == "" {
-		return nil
-	}
-	g := importer.GarageAdminClient{HTTP: outbound.NewHTTPClient(), URL: imp.GarageAdmin,
-		Token: a.Getenv("GARAGE_ADMIN_TOKEN")}
-	if g.Token == "" {
-		return app.UsageError(errors.New("--garage-admin requires a Garage admin token in GARAGE_ADMIN_TOKEN"))
-	}
+// garageAdminPort is the port of the admin API in Garage's documentation, which puts K2V on the next one.
+const garageAdminPort = 3903
 
-	keys, err := g.Keys(a.Ctx)
-	if err != nil {
-		return err
-	}
-
-	own := slices.IndexFunc(keys, func(k importer.GarageKey) bool { return k.ID == imp.Key })
-	if own < 0 {
-		return fmt.Errorf("the Garage cluster at %s has no key %s: --garage-admin must be the admin API of the source",
-			g.URL, imp.Key)
-	}
-
-	bucketNames := map[string][]string{}
-	for _, m := range moves {
-		id := keys[own].BucketID(m.From.(*importer.Bucket).Name)
-		bucketNames[id] = append(bucketNames[id], m.To.Name)
-	}
-
-	for _, k := range keys {
-		if err := importGarageKey(a, k, bucketNames); err != nil {
-			return fmt.Errorf("import key %s: %w", k.ID, err)
+// prepareGarageMove imports Garage's keys and creates its buckets. It returns the tasks that fill them, and a report
+// for each bucket that is left out.
+func (imp Import) prepareGarageMove(a *app.App, i *importer.Importer, to *s3client.Bucket) ([]importer.BucketTask,
+	[]importer.Report, error) {
+	for _, address := range []string{imp.Source, imp.GarageAdmin, cmp.Or(imp.GarageK2V, imp.Source)} {
+		if _, err := outbound.ParseURL(address); err != nil {
+			return nil, nil, app.UsageError(fmt.Errorf("--garage-admin requires the URLs of Garage's APIs: %w", err))
 		}
 	}
-	return nil
+	token := a.Getenv("GARAGE_ADMIN_TOKEN")
+	if token == "" {
+		return nil, nil, app.UsageError(errors.New("--garage-admin requires an admin token in GARAGE_ADMIN_TOKEN"))
+	}
+	cluster, err := a.NewAdminClient()
+	if err != nil {
+		return nil, nil, err
+	}
+
+	client := prodoutbound.NewHTTPClient()
+	move := &importer.GarageMove{
+		Garage:  importer.GarageAdminClient{HTTP: client, URL: imp.GarageAdmin, Token: token},
+		From:    s3client.Bucket{Env: to.Env, HTTP: client, Endpoint: imp.Source, Region: imp.Region},
+		FromK2V: cmp.Or(imp.GarageK2V, defaultGarageK2V(imp.GarageAdmin)),
+		Cluster: cluster, To: *to, ToK2V: a.Getenv("K2V_ENDPOINT"),
+		Buckets: imp.Buckets, Key: imp.Key, Owner: imp.Owner,
+		Log: func(line string) { fmt.Fprintln(a.Err, app.EscapeTerminalLine(line)) },
+	}
+	tasks, leftOut, err := move.Prepare(a.Ctx, i)
+	if errors.Is(err, importer.ErrBucketArgument) {
+		err = app.UsageError(err)
+	}
+	return tasks, leftOut, err
 }
 
-// importGarageKey imports one access key and its grants. bucketNames maps a Garage bucket ID to the names
-// under which that bucket is imported.
-func importGarageKey(a *app.App, k importer.GarageKey, bucketNames map[string][]string) error {
-	report := func(format string, args ...any) {
-		fmt.Fprintf(a.Err, "key %s %q: %s\n", k.ID, k.Name, fmt.Sprintf(format, args...))
-	}
-	in := accessapi.CreateKeyRequest{ID: k.ID, Secret: k.Secret, Name: k.Name,
-		CreateBuckets: k.Permissions.CreateBucket}
-	if !k.Expiration.IsZero() {
-		in.ValidSeconds = int64(time.Until(k.Expiration).Seconds())
-		if in.ValidSeconds <= 0 {
-			report("skipped: expired")
-			return nil
-		}
-	}
-
-	grants := slices.DeleteFunc(slices.Clone(k.Buckets), func(b importer.GarageGrant) bool {
-		return bucketNames[b.ID] == nil || !b.Permissions.Read && !b.Permissions.Write && !b.Permissions.Owner
-	})
-	if len(grants) == 0 {
-		report("skipped: no permissions on the imported buckets")
-		return nil
-	}
-
-	if err := app.Call(a, admin.ImportKey, in, nil); err != nil {
-		return err
-	}
-	for _, b := range grants {
-		p := b.Permissions
-		grant := bucketapi.Grant{Key: k.ID, Read: p.Read, Write: p.Write, Owner: p.Owner}
-		for _, name := range bucketNames[b.ID] {
-			if err := app.Call(a, admin.GrantPermissions.For(name), grant, nil); err != nil {
-				return err
-			}
-			report("granted on %s: %s", name, bucketcmd.FormatPermissions(grant))
-		}
-		for _, alias := range slices.Concat(b.GlobalAliases, b.LocalAliases) {
-			if !slices.Contains(bucketNames[b.ID], alias) {
-				report("bucket %q was imported as %s", alias, bucketNames[b.ID][0])
-			}
-		}
-	}
-	return nil
+// defaultGarageK2V returns the usual address of Garage's K2V API, given the valid URL of its admin API.
+func defaultGarageK2V(adminURL string) string {
+	u, _ := url.Parse(adminURL)
+	port, _ := strconv.Atoi(u.Port())
+	return u.Scheme + "://" + net.JoinHostPort(u.Hostname(), strconv.Itoa(cmp.Or(port, garageAdminPort)+1))
 }

@@ -37,7 +37,8 @@ type Import struct {
 	Skip       []string `placeholder:"WHAT" help:"Do not import these properties, such as dates, locks or settings."`
 
 	ReadThrough bool   `help:"Serve objects from the source until they are imported."`
-	GarageAdmin string `placeholder:"URL" help:"Import keys and grants from Garage (set GARAGE_ADMIN_TOKEN)."`
+	GarageAdmin string `placeholder:"URL" help:"Import all of a Garage cluster (set GARAGE_ADMIN_TOKEN)."`
+	GarageK2V   string `name:"garage-k2v" placeholder:"URL" help:"Garage's K2V API (default: the admin port + 1)."`
 
 	AllowDotSegments bool `help:"With --read-through, also forward keys with . or .. segments."`
 }
@@ -47,6 +48,9 @@ type Import struct {
 func (imp Import) Run(a *app.App) error {
 	if imp.AllowDotSegments && !imp.ReadThrough {
 		return app.UsageError(errors.New("--allow-dot-segments requires --read-through"))
+	}
+	if imp.GarageK2V != "" && imp.GarageAdmin == "" {
+		return app.UsageError(errors.New("--garage-k2v requires --garage-admin"))
 	}
 	for _, name := range imp.Skip {
 		if !slices.Contains(importer.Properties(), name) {
@@ -63,12 +67,27 @@ func (imp Import) Run(a *app.App) error {
 		}
 	}
 
-	to, err := a.NewS3Client("", imp.Owner)
+	newClient := a.NewS3Client
+	if imp.GarageAdmin != "" { // the environment may well name Garage, and the keys need the admin API anyway
+		newClient = a.NewOperatorS3Client
+	}
+	to, err := newClient("", imp.Owner)
 	if err != nil {
 		return err
 	}
 	to.NoReadThrough = true
-	moves, err := imp.buildImportTasks(a, to)
+
+	i := importer.New(to.Env, int64(rate))
+	i.Latest, i.Replace, i.Shared = imp.Latest, imp.Replace, imp.ReadThrough
+	i.ApplyRules, i.SyncTags, i.Skip = imp.ApplyRules, imp.SyncTags, imp.Skip
+
+	var moves []importer.BucketTask
+	var leftOut []importer.Report
+	if imp.GarageAdmin != "" {
+		moves, leftOut, err = imp.prepareGarageMove(a, i, to)
+	} else {
+		moves, err = imp.buildImportTasks(a, to)
+	}
 	if err == nil {
 		err = imp.addExtraKeys(a, moves)
 	}
@@ -76,16 +95,7 @@ func (imp Import) Run(a *app.App) error {
 		return err
 	}
 
-	i := importer.New(to.Env, int64(rate))
-	i.Latest, i.Replace, i.Shared = imp.Latest, imp.Replace, imp.ReadThrough
-	i.ApplyRules, i.SyncTags, i.Skip = imp.ApplyRules, imp.SyncTags, imp.Skip
-	i.Prepared = func() error {
-		if err := imp.importGarageKeys(a, moves); err != nil {
-			return err
-		}
-		return imp.enableReadThrough(a, moves)
-	}
-
+	i.Prepared = func() error { return imp.enableReadThrough(a, moves) }
 	stop := a.ShowProgress(i.ProgressLine)
 	receipts, err := i.Run(a.Ctx, moves)
 	stop()
@@ -97,6 +107,7 @@ func (imp Import) Run(a *app.App) error {
 	} else if err != nil {
 		return err
 	}
+	receipts = append(receipts, leftOut...)
 	return errors.Join(a.PrintResult(receipts, func() { imp.printImportReports(a, receipts) }),
 		imp.disableCompletedReadThrough(a, moves, receipts), imp.checkReceipts(receipts))
 }
@@ -162,10 +173,8 @@ func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.
 		return &importer.Bucket{Bucket: of}
 	}
 	if !strings.HasPrefix(imp.Source, "http://") && !strings.HasPrefix(imp.Source, "https://") {
-		if imp.ReadThrough || imp.GarageAdmin != "" || imp.Keys != "" {
-			return nil, app.UsageError(
-				errors.New("--read-through, --garage-admin and --keys require an S3 endpoint as " +
-					"the source"))
+		if imp.ReadThrough || imp.Keys != "" {
+			return nil, app.UsageError(errors.New("--read-through and --keys require an S3 endpoint as the source"))
 		}
 		if len(imp.Buckets) != 1 {
 			return nil, app.UsageError(fmt.Errorf("specify exactly one destination bucket for the files in %s",
@@ -207,11 +216,14 @@ func (imp Import) printImportReports(a *app.App, all []importer.Report) {
 	t := a.NewTable("BUCKET", "OBJECTS", "SIZE", "MATCHING", "NOT IN SOURCE")
 	for _, r := range all {
 		equal := "all found, by checksum"
-		if slices.Contains(r.Skipped, "readback") {
-			equal = "all found, by ETag"
-		}
-		if r.Different > 0 {
+		switch {
+		case r.LeftOut:
+			t.AddRow(r.Bucket, "", "", "not imported", "")
+			continue
+		case r.Different > 0:
 			equal = fmt.Sprintf("all but %s", display.Count(int(r.Different), "key"))
+		case slices.Contains(r.Skipped, "readback"):
+			equal = "all found, by ETag"
 		}
 		t.AddRow(r.Bucket, r.Objects, config.Size(r.Bytes).FormatRounded(), equal, r.OnlyInDestination)
 	}
@@ -232,12 +244,19 @@ func (imp Import) printImportReports(a *app.App, all []importer.Report) {
 // printReceiptDetails prints everything in a receipt but its totals.
 func printReceiptDetails(a *app.App, r importer.Report) {
 	line := func(format string, args ...any) {
-		a.Printf("%s: %s\n", r.Bucket, app.EscapeTerminalLine(fmt.Sprintf(format, args...)))
+		a.Printf("%s: %s\n", app.EscapeTerminalLine(r.Bucket), app.EscapeTerminalLine(fmt.Sprintf(format, args...)))
 	}
 	for _, d := range r.Listed {
-		a.Printf("%s/%s: %s\n", r.Bucket, app.EscapeTerminalLine(d.Key), app.EscapeTerminalLine(d.Reason))
+		if d.PartitionKey != nil {
+			line("K2V item %q %q: %s", *d.PartitionKey, d.Key, d.Reason)
+		} else {
+			a.Printf("%s/%s: %s\n", r.Bucket, app.EscapeTerminalLine(d.Key), app.EscapeTerminalLine(d.Reason))
+		}
 	}
 
+	if r.Items > 0 {
+		line("compared %s", display.Count(int(r.Items), "K2V item"))
+	}
 	if r.Recovered > 0 {
 		line("copied %s again", display.Count(int(r.Recovered), "lost object"))
 	}
@@ -256,6 +275,9 @@ func printReceiptDetails(a *app.App, r importer.Report) {
 	}
 	for _, text := range r.Unverified {
 		line("not verified: %s", text)
+	}
+	for _, text := range r.Notes {
+		line("note: %s", text)
 	}
 }
 
@@ -295,10 +317,10 @@ func (imp Import) disableCompletedReadThrough(a *app.App, moves []importer.Bucke
 	if !imp.ReadThrough {
 		return nil
 	}
-	for n, r := range receipts {
+	for n, r := range receipts[:len(moves)] {
 		if !r.Complete {
 			fmt.Fprintf(a.Err, "%s: read-through remains enabled: run the import again for bucket %s:%[1]s only, or "+
-				"run granary bucket read-through %[1]s --disable\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
+				"run granary bucket read-through %[1]s --disable\n", r.Bucket, moves[n].SourceName())
 			continue
 		}
 		if err := app.Call(a, admin.DisableReadThrough.For(r.Bucket), nil, nil); err != nil {
