@@ -28,6 +28,8 @@ type Options struct {
 	LogFolder string
 	// GarageNoSync keeps Garage's default of acknowledging writes without an fsync.
 	GarageNoSync bool
+	// GarageK2V enables Garage's K2V API, which not every build has.
+	GarageK2V bool
 }
 
 // AccessKey is an access key that may create buckets.

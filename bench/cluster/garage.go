@@ -43,14 +43,14 @@ type GarageCluster struct {
 // StartGarage starts Garage nodes, each in its own zone and with a full replica of the data, and creates an
 // access key. o.Binary is the path of the garage binary.
 func StartGarage(ctx context.Context, o Options, nodes int) (*GarageCluster, error) {
-	ports, err := loopback.Reserve(2 * nodes)
+	ports, err := loopback.Reserve(3 * nodes)
 	if err != nil {
 		return nil, err
 	}
 	var specs []NodeSpec
 	for i := range nodes {
 		name := fmt.Sprint("garage", i+1)
-		specs = append(specs, NodeSpec{Name: name, Zone: name, S3: ports[2*i], Peers: ports[2*i+1]})
+		specs = append(specs, NodeSpec{Name: name, Zone: name, S3: ports[3*i], Peers: ports[3*i+1], K2V: ports[3*i+2]})
 	}
 	return startGarageFromSpecs(ctx, o, specs, nil)
 }
@@ -100,6 +100,9 @@ func (g *GarageCluster) startNode(o Options, n *Node, replicas int) error {
 	g.Admin = "http://" + ports[0]
 	config := fmt.Appendf(nil, garageConfig, n.DataDir, replicas, n.Peers, g.Token, Region, n.S3, ports[0],
 		!o.GarageNoSync)
+	if o.GarageK2V {
+		config = fmt.Appendf(config, "\n[k2v_api]\napi_bind_addr = %q\n", n.K2V)
+	}
 	if err := os.WriteFile(n.DataDir+".toml", config, 0o600); err != nil {
 		return err
 	}

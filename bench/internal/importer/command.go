@@ -3,7 +3,8 @@
 // source and reads back every object, and it fails on any difference.
 //
 // The source is another granary, or a real Garage if -garage is given. In that case the objects are read with
-// an access key that was imported from Garage.
+// an access key that was imported from Garage, and one more command moves the rest of it: a bucket with only a
+// local name, K2V items, a quota and a website.
 package importer
 
 import (
@@ -22,6 +23,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/internal/harness"
+	"granary/netsim/loopback"
 )
 
 const bucket = "photos"
@@ -37,6 +39,7 @@ type importRun struct {
 	destinationCluster *cluster.Cluster
 	source             *minio.Core
 	destination        *minio.Core
+	web                string // the destination's website endpoint
 }
 
 // Main runs the import subcommand.
@@ -49,7 +52,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	source := cluster.Options{Binary: cmp.Or(garage, granary), Folder: filepath.Join(h.Dir, "source")}
+	source := cluster.Options{Binary: cmp.Or(garage, granary), Folder: filepath.Join(h.Dir, "source"), GarageK2V: true}
 	if garage == "" {
 		m.sourceCluster, _, err = cluster.StartDev(ctx, source)
 	} else if m.garage, err = cluster.StartGarage(ctx, source, 1); err == nil {
@@ -59,8 +62,13 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		return err
 	}
 	defer m.sourceCluster.Close()
-	if m.destinationCluster, _, err = cluster.StartDev(ctx, cluster.Options{Binary: granary,
-		Folder: h.Dir}); err != nil {
+	ports, err := loopback.Reserve(1)
+	if err != nil {
+		return err
+	}
+	m.web = ports[0]
+	if m.destinationCluster, _, err = cluster.StartDev(ctx, cluster.Options{Binary: granary, Folder: h.Dir,
+		Env: []string{"GRANARY_WEB_LISTEN=" + m.web}}); err != nil {
 		return err
 	}
 	defer m.destinationCluster.Close()
@@ -77,21 +85,26 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 }
 
 func (ir *importRun) runSteps(ctx context.Context) error {
-	for _, step := range []struct {
+	type step struct {
 		name string
 		do   func() error
-	}{
+	}
+	steps := []step{
 		{fmt.Sprint("the source has ", ir.objects, " objects"), func() error { return ir.fillSource(ctx) }},
 		{"the import is killed", func() error { return ir.killImportAt(ctx, ir.objects/3) }},
 		{"read-through shows all objects", func() error { return ir.checkReadThrough(ctx) }},
 		{"the import is killed again", func() error { return ir.killImportAt(ctx, ir.objects*2/3) }},
 		{"read-through shows all objects", func() error { return ir.checkReadThrough(ctx) }},
-		{"the import ends", func() error { return ir.importCommand(ctx).Run() }},
-		{"without the source, each object has its SHA-256, type and metadata", func() error {
-			return errors.Join(ir.sourceCluster.Close(), ir.forEachObject(ctx, ir.verifyObject))
-		}},
-		{"all are listed", func() error { return ir.checkListing(ctx) }},
-	} {
+		{"the import ends", func() error { return ir.importCommand(ctx, "--read-through", bucket).Run() }},
+	}
+	if ir.garage != nil {
+		steps = append(steps, step{"the rest of Garage is moved", func() error { return ir.moveGarage(ctx) }})
+	}
+	steps = append(steps, step{"without the source, each object has its SHA-256, type and metadata", func() error {
+		return errors.Join(ir.sourceCluster.Close(), ir.forEachObject(ctx, ir.verifyObject))
+	}}, step{"all are listed", func() error { return ir.checkListing(ctx) }})
+
+	for _, step := range steps {
 		began := time.Now()
 		if err := step.do(); err != nil {
 			return fmt.Errorf("%s: %w", step.name, err)
@@ -102,12 +115,14 @@ func (ir *importRun) runSteps(ctx context.Context) error {
 }
 
 // importCommand returns the granary import command, which is killed with SIGKILL when ctx ends.
-func (ir *importRun) importCommand(ctx context.Context) *exec.Cmd {
+func (ir *importRun) importCommand(ctx context.Context, args ...string) *exec.Cmd {
 	n := ir.destinationCluster.Nodes[0]
-	cmd := exec.CommandContext(ctx, n.Binary(), "import", "http://"+ir.sourceCluster.Nodes[0].S3, "--key",
-		ir.sourceCluster.Key.ID, "--read-through", bucket)
-	if cmd.Env = n.Env(); ir.garage != nil {
-		cmd.Args = append(cmd.Args, "--garage-admin", ir.garage.Admin)
+	cmd := exec.CommandContext(ctx, n.Binary(), "import", "http://"+ir.sourceCluster.Nodes[0].S3)
+	cmd.Args, cmd.Env = append(cmd.Args, args...), n.Env()
+	if ir.garage == nil {
+		cmd.Args = append(cmd.Args, "--key", ir.sourceCluster.Key.ID)
+	} else {
+		cmd.Args = append(cmd.Args, "--garage-admin", ir.garage.Admin, "--garage-k2v", "http://"+ir.garage.Nodes[0].K2V)
 		cmd.Env = append(cmd.Env, "GARAGE_ADMIN_TOKEN="+ir.garage.Token)
 	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(ir.sourceCluster.Key.Secret+"\n"), os.Stdout, os.Stderr
@@ -120,7 +135,7 @@ func (ir *importRun) killImportAt(ctx context.Context, objects int) error {
 	defer kill()
 	ended := make(chan error, 1)
 	go func() {
-		ended <- ir.importCommand(ctx).Run()
+		ended <- ir.importCommand(ctx, "--read-through", bucket).Run()
 		kill()
 	}()
 	var info struct{ Usage struct{ Objects int } }
