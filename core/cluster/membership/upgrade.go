@@ -62,6 +62,9 @@ const FeatureUnmarkedProposals Feature = 3
 // FeatureFormerVersions records in a renamed or restored file of a place which versions it has replaced.
 const FeatureFormerVersions Feature = 3
 
+// FeatureDatedDeletions describes a deleted version that had an explicit date in the change feed of bucket replication.
+const FeatureDatedDeletions Feature = 3
+
 // FeatureCompressionSaving adds the saving to the presence record of a compressed block.
 const FeatureCompressionSaving Feature = 2
 

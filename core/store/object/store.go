@@ -120,6 +120,7 @@ func New(c Config) *Store {
 	}
 	s.rows.ReadClocks = s.retention.readClocks
 	s.rows.OrdersByWrite = func() bool { return c.HasFeature(membership.FeatureNullVersionOrder) }
+	s.rows.DescribesDeletions = func() bool { return c.HasFeature(membership.FeatureDatedDeletions) }
 
 	server := model.NewQueryServer(c.Rows, c.Tables.Store)
 	c.Tables.RegisterFetch(model.QueryObject, server.FetchObject)

@@ -77,16 +77,19 @@ type ChangeRow struct {
 	// Retracted is the timestamp of the retry that gave the version a new ID, or 0 if there was no retry.
 	Retracted hlc.Stamp `cbor:"11,keyasint,omitempty"`
 	Cause     Cause     `cbor:"12,keyasint,omitempty"`
+	// Modified is the explicit date of a deleted version in Unix seconds, or 0. It is set only for bucket replication,
+	// together with Size and ETag. The destination knows an imported version by these, and not by its ID.
+	Modified int64 `cbor:"13,keyasint,omitempty"`
 }
 
 var kindChange = codec.Register(0x35, 1, "change row")
 
 // Join implements crdt.Lattice. Two rows for the same change have equal descriptions, unless one of them
-// carries only delivery timestamps.
+// carries only delivery timestamps, or was written before the feature level allowed Modified.
 func (c ChangeRow) Join(o ChangeRow) ChangeRow {
 	j := c
 	if cmp.Or(cmp.Compare(c.Kind, o.Kind), bytes.Compare(c.Key, o.Key),
-		bytes.Compare(c.Sequence, o.Sequence), cmp.Compare(c.Cause, o.Cause)) < 0 {
+		bytes.Compare(c.Sequence, o.Sequence), cmp.Compare(c.Cause, o.Cause), cmp.Compare(c.Modified, o.Modified)) < 0 {
 		j = o
 	}
 	j.Acked, j.Published = max(c.Acked, o.Acked), max(c.Published, o.Published)
@@ -161,7 +164,11 @@ func (t *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 	}
 
 	for _, consumer := range consumers.Split() {
-		if err := t.Changes.Merge(tx, ChangeSortKey(consumer, c.Stamp, head.ID), c); err != nil {
+		row := c
+		if consumer == bucket.Replicator && c.Kind == VersionDeleted && now.Modified != 0 && t.DescribesDeletions() {
+			row.Size, row.ETag, row.Modified = now.Size, now.ETag, now.Modified
+		}
+		if err := t.Changes.Merge(tx, ChangeSortKey(consumer, c.Stamp, head.ID), row); err != nil {
 			return err
 		}
 	}

@@ -369,6 +369,8 @@ type Tables struct {
 	// OrdersByWrite reports whether the cluster's feature level orders the row of a null version like the object row;
 	// see ../DESIGN.md, "The null version". object.New sets it. It is always true for offline tools.
 	OrdersByWrite func() bool
+	// DescribesDeletions reports whether the cluster's feature level allows ChangeRow.Modified.
+	DescribesDeletions func() bool
 }
 
 // WriteLocks returns the tables with the rows that govern the writes to each bucket.
@@ -390,7 +392,8 @@ func BucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket
 // RegisterTables adds this package's tables to a node's registry. Replicas check every write to a bucket
 // against that bucket's write lock in writeLocks.
 func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
-	rows := &Tables{writeLocks: writeLocks, OrdersByWrite: func() bool { return true }}
+	always := func() bool { return true }
+	rows := &Tables{writeLocks: writeLocks, OrdersByWrite: always, DescribesDeletions: always}
 	rows.Garbage = replica.Register(r, replica.TableDef[GarbageRow]{ID: replica.Garbage, Name: "garbage",
 		Kind: kindGarbage, Version: 1, Derived: true, PKLen: pkLen, Join: GarbageRow.Join, Index: indexGarbage,
 		GCHooks: replica.GCHooks[GarbageRow]{

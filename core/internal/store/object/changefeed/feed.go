@@ -45,7 +45,7 @@ type Change struct {
 	Kind     model.ChangeKind
 	Cause    model.Cause
 	Version  string // client-visible version ID; see Info.VersionName
-	Size     int64  // in bytes; after a deletion Size is 0 and ETag is empty
+	Size     int64  // in bytes; after a deletion Size is 0 and ETag is empty, unless ExplicitDate is set
 	ETag     string
 	At       time.Time
 	Position []byte // position in the feed, 24 bytes
@@ -55,6 +55,9 @@ type Change struct {
 	// Provisional is true if the version ID may still change because the write may be retried with a higher
 	// timestamp. A consumer must call MarkPublished before publishing such an ID.
 	Provisional bool
+	// ExplicitDate is the modification date that the writer of a deleted version specified, in Unix seconds, or 0.
+	// Only bucket replication receives it.
+	ExplicitDate int64
 
 	row model.ChangeRow // the stored row, as read from the feed
 }
@@ -89,7 +92,7 @@ func (f *Feed) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 		change := Change{Key: model.Key(row.Key), Kind: row.Kind, Cause: row.Cause, Version: row.Version,
 			Size: row.Size,
 			At:   row.Stamp.Time(), Position: item.Sort[1:], Sequence: row.Sequence, Provisional: row.Provisional,
-			row: row}
+			ExplicitDate: row.Modified, row: row}
 		if row.ETag != nil {
 			change.ETag = row.ETag.String()
 		}
