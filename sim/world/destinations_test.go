@@ -185,13 +185,27 @@ func TestMergedKeysAreReported(t *testing.T) {
 	}
 }
 
-// TestOmittedHeadersAreReported checks that the status names a header that the destination drops without an error.
+// TestOmittedHeadersAreReported checks that the status names a header that the destination drops without an error,
+// and that every node warns. A date that is dropped counts too, also if the object has no other headers.
 func TestOmittedHeadersAreReported(t *testing.T) {
 	w, c, e := newReplicatedBucket(t, 7, true, func(*World) {})
 	e.respond = func(rec *httptest.ResponseRecorder) { rec.Header().Del("Cache-Control") }
 	c.do("PUT", "/photos/a", content(1), "Cache-Control", "no-store", "Content-Language", "fr")
 	if e.settle(t); !slices.Equal(w.replicationBacklog(t).Unsupported, []string{"Cache-Control"}) {
 		t.Errorf("%+v", w.replicationBacklog(t))
+	}
+	for at := range w.Machines {
+		if !hasWarning(t, w, at, "photos is incomplete, because the destination drops Cache-Control") {
+			t.Errorf("node %d does not warn", at)
+		}
+	}
+
+	w, c, e = newSingleSource(t, false)
+	e.respond = func(rec *httptest.ResponseRecorder) { delete(rec.Header(), "x-amz-meta-granary-modified") }
+	c.expect(200, "PUT", "/photos/a", content(1))
+	c.setDestination(e.target())
+	if !hasWarning(t, w, 0, "the destination drops dates") {
+		t.Errorf("no warning: %+v", w.replicationBacklog(t))
 	}
 }
 
@@ -206,7 +220,8 @@ func TestIgnoredTaggingLeavesCopiesIntact(t *testing.T) {
 		if got, want := w.describeObjects(t, "there"), w.describeObjects(t, "photos"); !slices.Equal(got, want) {
 			t.Errorf("%s: the destination has %q, want %q", text, got, want)
 		}
-		if s := w.replicationBacklog(t); !slices.Equal(s.Unsupported, []string{"tags"}) {
+		if s := w.replicationBacklog(t); !slices.Equal(s.Unsupported, []string{"tags"}) ||
+			hasWarning(t, w, 0, "replication") {
 			t.Errorf("%s: %+v", text, s)
 		}
 	}

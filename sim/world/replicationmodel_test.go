@@ -58,7 +58,7 @@ func describeVersion(ctx context.Context, s *object.Store, b bucket.BucketID, v 
 	data, err := io.ReadAll(r)
 	var headers []string
 	for _, h := range info.Headers {
-		if h.Name != "x-amz-meta-granary-version" && h.Value != "binary/octet-stream" {
+		if !strings.HasPrefix(h.Name, "x-amz-meta-granary-") && h.Value != "binary/octet-stream" {
 			headers = append(headers, fmt.Sprintf("%s=%.30s(%d)", h.Name, h.Value, len(h.Value)))
 		}
 	}

@@ -74,6 +74,16 @@ const HeaderReadThrough = "X-Granary-Read-Through"
 // format. Responses have it for the objects and delete markers that were written that way.
 const HeaderModified = "X-Granary-Last-Modified"
 
+// HeaderOriginalDate is the user metadata field in which bucket replication records the modification date of an object,
+// in RFC 3339 format, if the destination does not accept HeaderModified.
+const HeaderOriginalDate = "X-Amz-Meta-Granary-Modified"
+
+// OriginalDate returns the date in HeaderOriginalDate. ok is false if that is absent or invalid.
+func OriginalDate(h http.Header) (date time.Time, ok bool) {
+	date, err := time.Parse(time.RFC3339, h.Get(HeaderOriginalDate))
+	return date, err == nil
+}
+
 // HeaderTrash is "true" in a granary endpoint's response to GetBucketVersioning if the bucket is a place with a trash.
 // Renames leave no version there, so the history of a key also consists of the FormerVersions of other keys.
 const HeaderTrash = "X-Granary-Trash"

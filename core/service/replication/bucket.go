@@ -36,6 +36,8 @@ type bucketReplicator struct {
 	id    bucket.BucketID
 	name  string
 	slots *rt.Semaphore
+	// copies is used to postpone deletions.
+	copies *copyIndex
 	// mustProbe makes the next probeDestination ignore its cached result. Only the bucket's own task uses it.
 	mustProbe bool
 	// wakeObjects and wakeItems end the waits of run and replicateItems for changes.
@@ -61,6 +63,10 @@ type bucketReplicator struct {
 	itemsSince time.Time
 	// nextItemPass is set when the next pass over the items ends. It is nil unless that pass awaits wakeItems.
 	nextItemPass *rt.Future[struct{}]
+	// postponed holds the retry state of the postponed changes, by their position, and skipped the versions that the
+	// feed is known to record as skipped. See postpone.go.
+	postponed map[string]*keyFailure
+	skipped   map[skippedVersion]bool
 }
 
 // wake makes the replicator reread the bucket's settings and look for changes.
@@ -69,11 +75,20 @@ func (br *bucketReplicator) wake() {
 	br.wakeItems.Unpark()
 }
 
-// keyFailure is the retry state of a key that could not be replicated.
+// keyFailure is the retry state of a key that could not be replicated, or of a postponed change.
 type keyFailure struct {
 	tries   int
 	retryAt time.Duration // earliest time of the next attempt
 	err     error
+}
+
+// backOff returns the state that follows f after an attempt that has failed with err. f may be nil.
+func (f *keyFailure) backOff(now time.Duration, err error) *keyFailure {
+	tries := 0
+	if f != nil {
+		tries = f.tries
+	}
+	return &keyFailure{tries: tries + 1, retryAt: now + retryBackoff.Delay(tries), err: err}
 }
 
 // run replicates the bucket for as long as it is assigned to this node and has a destination.
@@ -274,7 +289,18 @@ func (br *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.G
 	tasks.Go("copy object", func(ctx context.Context) error {
 		defer br.slots.Release(1)
 		defer br.w.nodeSlots.Release(1)
-		br.recordResult(it, rt.Guard(br.w.Env, "copy object", func() error { return br.syncKey(ctx, it) }))
+		err := rt.Guard(br.w.Env, "copy object", func() error {
+			it.changes = br.postponeSkippedVersions(ctx, it.changes)
+			if len(it.changes) == 0 {
+				return nil
+			}
+			return br.syncKey(ctx, it)
+		})
+		if len(it.changes) == 0 || errors.Is(err, errCopyPending) {
+			br.postponeKey(it, err)
+		} else {
+			br.recordResult(it, err)
+		}
 		return nil
 	})
 	return nil
@@ -311,7 +337,7 @@ func (br *bucketReplicator) checkCircuitBreaker() error {
 	return fmt.Errorf("the last %d attempts failed: %w", keysPerBucketMax, br.lastErr)
 }
 
-// groupByKey groups a page of changes by key, skipping keys that are in progress or backing off.
+// groupByKey groups a page of changes by key, skipping postponed changes and keys that are in progress or backing off.
 func (br *bucketReplicator) groupByKey(page []changefeed.Change) (items []keyChanges) {
 	br.lock.Lock()
 	defer br.lock.Unlock()
@@ -320,6 +346,9 @@ func (br *bucketReplicator) groupByKey(page []changefeed.Change) (items []keyCha
 		if change.Kind == model.BackfillCursor {
 			br.backfilling, br.backfilled = true, change.Size
 			items = append(items, keyChanges{changes: []changefeed.Change{change}})
+			continue
+		}
+		if p := br.postponed[string(change.Position)]; p != nil && br.w.Env.Now() < p.retryAt {
 			continue
 		}
 		i := at[change.Key]
@@ -371,14 +400,7 @@ func (br *bucketReplicator) recordResult(it keyChanges, err error) {
 	if !isUnsendable(err) {
 		br.failureStreak, br.lastErr = br.failureStreak+1, err
 	}
-
-	f := br.failed[it.key]
-	if f == nil {
-		f = &keyFailure{}
-		br.failed[it.key] = f
-	}
-	f.retryAt, f.err = br.w.Env.Now()+retryBackoff.Delay(f.tries), err
-	f.tries++
+	br.failed[it.key] = br.failed[it.key].backOff(br.w.Env.Now(), err)
 }
 
 // ackCompleted acknowledges the changes of the keys that have been replicated.
@@ -397,10 +419,13 @@ func (br *bucketReplicator) ackCompleted(ctx context.Context) error {
 		}
 	}
 
+	br.copies.forget(ctx, done)
 	br.lock.Lock()
 	defer br.lock.Unlock()
 	for _, change := range done {
 		delete(br.busy, change.Key)
+		delete(br.postponed, string(change.Position))
+		delete(br.skipped, skippedVersion{change.Key, change.Version})
 	}
 	return nil
 }
@@ -412,11 +437,12 @@ func (br *bucketReplicator) setError(err error) {
 	br.err = err
 }
 
-// isUpToDate reports whether the replicator has neither a known backlog nor an error.
+// isUpToDate reports whether the replicator has no known backlog, error or unexpected omission.
 func (br *bucketReplicator) isUpToDate() bool {
 	br.lock.Lock()
 	defer br.lock.Unlock()
-	return br.err == nil && br.oldest.IsZero() && br.itemsSince.IsZero()
+	return br.err == nil && br.oldest.IsZero() && br.itemsSince.IsZero() &&
+		(br.dest == nil || len(br.dest.listUnexpectedOmissions()) == 0)
 }
 
 // jobError returns the error to show in the job's status, or nil if replication is healthy. It contains no

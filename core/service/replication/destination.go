@@ -31,6 +31,8 @@ type destination struct {
 	// As a precaution it receives only the most ordinary requests: an interrupted upload is never inspected or
 	// resumed, and no request has a version ID that it did not issue or a key with an empty segment.
 	plain bool
+	// setsDates is set if the destination lets the access key set the modification dates of objects.
+	setsDates bool
 	// noTags is set once the destination has rejected or ignored a request for tags.
 	noTags atomic.Bool
 }
@@ -40,6 +42,8 @@ type destination struct {
 type observations struct {
 	// opaqueETags is set once an ETag of the destination has differed from that of the source.
 	opaqueETags atomic.Bool
+	// confirmed is set once an object has been read back from the destination.
+	confirmed atomic.Bool
 
 	lock    rt.Locker
 	omitted []string // the features and headers that the destination has failed to store, sorted
@@ -64,6 +68,11 @@ func (o *observations) listOmitted() []string {
 	return slices.Clone(o.omitted)
 }
 
+// listUnexpectedOmissions is like listOmitted, but leaves out tags. Many stores have none, as the guide says.
+func (o *observations) listUnexpectedOmissions() []string {
+	return slices.DeleteFunc(o.listOmitted(), func(what string) bool { return what == "tags" })
+}
+
 // sourceFeatures records whether the source bucket has versioning and object lock. The destination is probed
 // again when either changes.
 type sourceFeatures struct{ versions, locks bool }
@@ -79,7 +88,8 @@ const (
 	checkTimeout = 20 * time.Second
 )
 
-// probe checks that a destination bucket exists, and determines whether it supports versioning and object lock.
+// probe checks that a destination bucket exists, and determines whether it supports versioning, object lock and
+// explicit dates.
 func (w *Worker) probe(ctx context.Context, client outbound.Client, to bucket.ReplicationTarget,
 	source sourceFeatures) (*destination, error) {
 	dest := &destination{target: to, source: source, probedAt: w.Env.Now(),
@@ -99,7 +109,20 @@ func (w *Worker) probe(ctx context.Context, client outbound.Client, to bucket.Re
 		dest.requiresMD5, err = dest.ObjectLockEnabled(ctx)
 		dest.locks = dest.requiresMD5 && dest.versions && source.locks
 	}
+	if err == nil && server == "granary" {
+		dest.setsDates, err = dest.acceptsDates(ctx)
+	}
 	return dest, err
+}
+
+// acceptsDates reports whether the access key may set modification dates. It sends an invalid date, because a valid
+// one would also pass if the header were ignored. A key without the permission is denied before the date is parsed.
+func (d *destination) acceptsDates(ctx context.Context) (bool, error) {
+	_, err := d.HeadBucket(ctx, http.Header{s3client.HeaderModified: {"probe"}})
+	if refusal := new(s3client.Error); errors.As(err, &refusal) && s3client.IsPermanentError(err) {
+		return refusal.Status == http.StatusBadRequest, nil
+	}
+	return false, err
 }
 
 // probeDestination probes the bucket's destination, unless a recent result for the same target and source features

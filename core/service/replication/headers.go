@@ -5,7 +5,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
+	s3client "granary/core/s3/client"
 	"granary/core/store/object"
 )
 
@@ -26,8 +28,12 @@ var standardHeaders = []string{"Cache-Control", "Content-Disposition", "Content-
 
 // isReplicatedHeader reports whether a header, given by its canonical name, must be equal on both sides.
 func isReplicatedHeader(name string) bool {
-	return strings.HasPrefix(name, metadataPrefix) && name != headerSourceVersion ||
-		slices.Contains(standardHeaders, name)
+	return isUserMetadata(name) || slices.Contains(standardHeaders, name)
+}
+
+// isUserMetadata reports whether a header is a metadata field other than those that replication adds.
+func isUserMetadata(name string) bool {
+	return strings.HasPrefix(name, metadataPrefix) && name != headerSourceVersion && name != s3client.HeaderOriginalDate
 }
 
 // sourceVersionID returns the string that identifies a source version in the metadata of its replica.
@@ -52,15 +58,19 @@ func replicatedHeaders(info *object.Info) http.Header {
 }
 
 // hasRoomForSourceVersion reports whether headerSourceVersion can be added to the user metadata in h without
-// exceeding S3's limit. The names count with their prefix, as in the strictest stores.
-func hasRoomForSourceVersion(h http.Header) bool {
+// exceeding S3's limit.
+func hasRoomForSourceVersion(h http.Header) bool { return spareMetadataBytes(h) >= 0 }
+
+// spareMetadataBytes returns the room that is left beside the user metadata in h and headerSourceVersion. The names
+// count with their prefix, as in the strictest stores.
+func spareMetadataBytes(h http.Header) int {
 	size := len(headerSourceVersion) + sourceVersionIDMax
 	for name := range h { //det:ok sums
-		if strings.HasPrefix(name, metadataPrefix) && name != headerSourceVersion {
+		if isUserMetadata(name) {
 			size += len(name) + len(h.Get(name))
 		}
 	}
-	return size <= object.MetaMax
+	return object.MetaMax - size
 }
 
 // recordSourceVersion adds headerSourceVersion to the headers of a new replica, if the replica could not be
@@ -71,11 +81,24 @@ func (d *destination) recordSourceVersion(h http.Header, info *object.Info) {
 	}
 }
 
+// recordDate adds a modification date to the headers of a new replica. If the destination does not accept dates, it
+// is recorded as metadata, provided that there is room.
+func (d *destination) recordDate(h http.Header, modified time.Time) {
+	modified = time.Unix(max(modified.Unix(), 1), 0).UTC() // the range that granary accepts
+	value := modified.Format(time.RFC3339)
+	if d.setsDates {
+		h.Set(s3client.HeaderModified, modified.Format(http.TimeFormat))
+	} else if spareMetadataBytes(h) >= len(s3client.HeaderOriginalDate)+len(value) {
+		h.Set(s3client.HeaderOriginalDate, value)
+	}
+}
+
 // hasSameContent reports whether a destination object with headers h and the given size is known to have the
-// content of the source object, by its ETag or by the source version that it records.
+// content of the source object, by its ETag or by the source version that it records, or because the source object
+// was imported from it.
 func hasSameContent(info *object.Info, h http.Header, size int64) bool {
 	return size == info.Size && (strings.Trim(h.Get("Etag"), `"`) == info.ETag ||
-		h.Get(headerSourceVersion) == sourceVersionID(info.VersionName, info.Version))
+		h.Get(headerSourceVersion) == sourceVersionID(info.VersionName, info.Version) || isImportedFrom(info, h))
 }
 
 // hasSameHeaders reports whether a destination object with headers h has the replicated headers of the source

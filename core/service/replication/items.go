@@ -253,7 +253,7 @@ func (br *bucketReplicator) awaitObjects(ctx context.Context, until time.Time) e
 	for {
 		page, _, err := br.w.Changes.ListChanges(ctx, br.id, bucket.Replicator, nil)
 		if err != nil || !slices.ContainsFunc(page, func(change changefeed.Change) bool {
-			return change.Kind == model.BackfillCursor || !change.At.After(until) && br.keyError(change.Key) == ""
+			return change.Kind == model.BackfillCursor || !change.At.After(until) && br.changeError(change) == ""
 		}) {
 			return err
 		}

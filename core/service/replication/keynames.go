@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	s3client "granary/core/s3/client"
-	"granary/core/store/object"
 )
 
 // errMergedKey means that a key was not sent, because the destination would store it under another name, where it
@@ -17,10 +16,10 @@ import (
 var errMergedKey = errors.New("the destination does not keep leading or repeated slashes in keys, and would confuse " +
 	"this key with another: rename or delete the object")
 
-// isUnsendable reports whether err means that a key was not sent because of its name or its encryption. Such an
+// isUnsendable reports whether err means that a key was not sent because of its name or its content. Such an
 // error is no sign of trouble at the destination.
 func isUnsendable(err error) bool {
-	return errors.Is(err, errMergedKey) || errors.Is(err, s3client.ErrDotSegment) || errors.Is(err, object.ErrEncrypted)
+	return errors.Is(err, errMergedKey) || errors.Is(err, s3client.ErrDotSegment) || isUnreadable(err)
 }
 
 // checkKeyName returns errMergedKey if a destination key has an empty segment, as in "/a" or "a//b", and the

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 
 	"granary/core/internal/store/object/changefeed"
 	"granary/core/lib/rpc"
@@ -81,7 +80,7 @@ func (br *bucketReplicator) syncCurrent(ctx context.Context, dest *destination, 
 	if (headErr == nil || errors.Is(headErr, object.ErrNoSuchKey)) && now.Version == copied {
 		return err
 	}
-	return errors.Join(err, br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, k))
+	return errors.Join(err, br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, k, ""))
 }
 
 // copyCurrent makes one attempt to replicate the current state of a key. If it tried to write or delete the
@@ -100,6 +99,9 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 	case errors.Is(err, object.ErrNoSuchKey) && (!found || !dest.target.Deletions):
 		return copied, false, nil
 	case errors.Is(err, object.ErrNoSuchKey):
+		if err := br.checkNoPendingCopy(ctx, h, size); err != nil {
+			return copied, false, err
+		}
 		return copied, true, dest.Delete(ctx, key, "")
 	case err != nil:
 		return copied, false, err
@@ -119,15 +121,17 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 	return o.Info().Version, true, br.putObject(ctx, dest, o)
 }
 
-// putObject writes an object to the destination with its headers, tags and lock.
+// putObject writes an object to the destination with its headers, date, tags and lock.
 func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o *object.Object) error {
 	info := o.Info()
 	h := replicatedHeaders(&info)
 	tags := object.TaggingOf(info.Headers)
 
-	// Only content and a type: the response to the upload confirms the whole object.
-	simple := len(h) == 1 && tags == "" && info.Parts == 0 && info.Lock == object.LockState{}
+	// Only content and a type: the response to the upload confirms the whole object, once an earlier object has shown
+	// what becomes of the date.
+	simple := len(h) == 1 && tags == "" && info.Parts == 0 && info.Lock == object.LockState{} && dest.confirmed.Load()
 	dest.recordSourceVersion(h, &info)
+	dest.recordDate(h, info.Modified())
 	if tags != "" && !dest.noTags.Load() {
 		h.Set(object.HeaderTagging, tags)
 	}
@@ -148,14 +152,15 @@ func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o 
 	if simple {
 		return nil
 	}
-	return br.confirmObject(ctx, dest, &info)
+	return br.confirmObject(ctx, dest, &info, h)
 }
 
 var errNotStored = errors.New("the destination returns other content than was just written")
 
 // confirmObject reads back the metadata of an object that has just been written. Some stores ignore headers or
 // tags without an error, and a resumed multipart upload has the tags and lock with which it started.
-func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination, info *object.Info) error {
+func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination, info *object.Info,
+	sent http.Header) error {
 	h, size, err := dest.Head(ctx, dest.target.Prefix+string(info.Key), "")
 	if err != nil {
 		return err
@@ -169,15 +174,7 @@ func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination
 		dest.opaqueETags.Store(true)
 	}
 
-	for name, values := range replicatedHeaders(info) { //det:ok noteOmitted sorts
-		if h.Get(name) != "" || values[0] == "" {
-			continue
-		}
-		if strings.HasPrefix(name, metadataPrefix) {
-			name = "user metadata"
-		}
-		dest.noteOmitted(name)
-	}
+	dest.noteDroppedHeaders(sent, h)
 
 	var id string
 	if dest.versions {
@@ -187,6 +184,24 @@ func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination
 		return br.syncLock(ctx, dest, info, id, h)
 	}
 	return br.syncMetadata(ctx, dest, info, id, h)
+}
+
+// noteDroppedHeaders records the headers of a new object that the destination does not return, or returns with another
+// value.
+func (d *destination) noteDroppedHeaders(sent, stored http.Header) {
+	for name := range sent { //det:ok noteOmitted sorts
+		value := sent.Get(name)
+		switch {
+		case isSameValue(stored.Get(name), value), name == "Content-Type" && value == defaultContentType:
+		case name == s3client.HeaderOriginalDate:
+			d.noteOmitted("dates")
+		case isUserMetadata(name):
+			d.noteOmitted("user metadata")
+		case isReplicatedHeader(name):
+			d.noteOmitted(name)
+		}
+	}
+	d.confirmed.Store(true)
 }
 
 // uploadObject sends an object's content in a single request, or as a multipart upload if the source has
@@ -208,9 +223,31 @@ func (br *bucketReplicator) uploadObject(ctx context.Context, dest *destination,
 	defer body.Close()
 
 	key := dest.target.Prefix + string(info.Key)
-	stored, err := dest.Put(ctx, key, h, br.w.paceBody(ctx, body), info.Size)
+	source := &sourceReader{Reader: body}
+	stored, err := dest.Put(ctx, key, h, br.w.paceBody(ctx, source), info.Size)
 	if err == nil && stored.ETag != info.ETag {
 		dest.opaqueETags.Store(true)
+	}
+	return source.explain(err)
+}
+
+// sourceReader is the body of an upload. It remembers why the source could not be read, which the HTTP client may
+// report as a broken connection.
+type sourceReader struct {
+	io.Reader
+	err error
+}
+
+// Read implements io.Reader.
+func (r *sourceReader) Read(p []byte) (n int, err error) {
+	n, r.err = r.Reader.Read(p)
+	return n, r.err
+}
+
+// explain returns the error of an upload that has ended, or its cause if the source is unreadable.
+func (r *sourceReader) explain(err error) error {
+	if isUnreadable(r.err) {
+		return r.err
 	}
 	return err
 }

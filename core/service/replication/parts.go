@@ -119,7 +119,9 @@ func (br *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o
 	}
 	defer body.Close()
 	key := dest.target.Prefix + string(o.Info().Key)
-	return dest.PutPart(ctx, key, up.ID, n, h, br.w.paceBody(ctx, body), size)
+	source := &sourceReader{Reader: body}
+	part, err = dest.PutPart(ctx, key, up.ID, n, h, br.w.paceBody(ctx, source), size)
+	return part, source.explain(err)
 }
 
 // resumeUpload returns the interrupted upload of an object version, or nil if there is none. It aborts an upload

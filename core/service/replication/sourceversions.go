@@ -15,6 +15,9 @@ type sourceVersion struct {
 	ID      object.VersionID
 	Size    int64
 	Marker  bool
+	// Date is the modification date in Unix seconds, and Dated is set if the writer has specified it.
+	Date  int64
+	Dated bool
 }
 
 // sourceVersionList is a window on a key's versions in the source bucket, newest first. It grows page by page at its
@@ -41,7 +44,8 @@ func (l *sourceVersionList) readPage(ctx context.Context) error {
 		return err
 	}
 	for _, v := range page.Versions {
-		l.versions = append(l.versions, sourceVersion{v.Version, v.ID, v.Size, v.Marker})
+		l.versions = append(l.versions, sourceVersion{Version: v.Version, ID: v.ID, Size: v.Size, Marker: v.Marker,
+			Date: v.Modified.Unix(), Dated: !v.Modified.Equal(v.Written)})
 		l.reached = cmp.Or(object.VersionRank(v.Version), l.reached)
 	}
 	l.complete = !page.Truncated

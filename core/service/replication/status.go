@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -29,7 +30,7 @@ type Status struct {
 	Failed      int    `cbor:"6,keyasint,omitempty"` // keys that failed to replicate and will be retried
 	Error       string `cbor:"7,keyasint,omitempty"` // error that blocks the whole bucket
 	// Unsupported lists the features that the destination does not preserve: "versions", "locks", "tags",
-	// "user metadata" or the name of a standard header.
+	// "dates", "user metadata" or the name of a standard header.
 	Unsupported []string   `cbor:"8,keyasint,omitempty"`
 	Items       ItemStatus `cbor:"9,keyasint,omitzero"`
 }
@@ -96,7 +97,7 @@ func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest
 		seen[change.Key] = true
 		pending := PendingKey{Key: change.Key, Since: change.At.UnixMilli()}
 		if c := w.replicatorFor(q.Bucket); c != nil {
-			pending.Error = c.keyError(change.Key)
+			pending.Error = c.changeError(change)
 		}
 		s.Pending = append(s.Pending, pending)
 	}
@@ -127,11 +128,11 @@ func (br *bucketReplicator) localStatus() *Status {
 	return s
 }
 
-// keyError returns the last replication error of a key, or "" if it has none.
-func (br *bucketReplicator) keyError(k object.Key) string {
+// changeError returns the last error of a change's key, or else the reason why the change is postponed, or "".
+func (br *bucketReplicator) changeError(change changefeed.Change) string {
 	br.lock.Lock()
 	defer br.lock.Unlock()
-	if f := br.failed[k]; f != nil {
+	if f := cmp.Or(br.failed[change.Key], br.postponed[string(change.Position)]); f != nil {
 		return f.err.Error()
 	}
 	return ""
@@ -180,15 +181,18 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) 
 		if !c.itemsSince.IsZero() {
 			lag.Age = max(lag.Age, w.Env.Wall().Sub(c.itemsSince))
 		}
+		if c.dest != nil {
+			lag.Omitted = c.dest.listUnexpectedOmissions()
+		}
 		c.lock.Unlock()
-		if lag.Stopped || lag.Age >= assignment.LagThreshold {
+		if lag.Stopped || len(lag.Omitted) > 0 || lag.Age >= assignment.LagThreshold {
 			report.Lags = append(report.Lags, lag)
 		}
 	}
 	return report, nil
 }
 
-// Lags returns the buckets whose replication on the given nodes is behind or has stopped.
+// Lags returns the buckets whose replication on the given nodes is behind, has stopped or omits data.
 //
 // Cost: one call to each node.
 func (w *Worker) Lags(ctx context.Context, nodes []rt.NodeID) []assignment.Lag {

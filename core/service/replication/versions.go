@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"granary/core/internal/store/object/changefeed"
 	s3client "granary/core/s3/client"
 	"granary/core/store/object"
 	"granary/core/store/object/model"
@@ -37,6 +39,10 @@ type versionReconciler struct {
 	// the source lacks is kept: it may be the last copy of an object whose source was lost.
 	deleted  bool
 	fullScan bool // compare every destination version instead of stopping early
+	// resumed is set if a change was postponed before. The destination may then have several null versions.
+	resumed bool
+	// deletedImports holds the deletions of versions that had an explicit date, as imported ones do.
+	deletedImports []changefeed.Change
 	// targets holds the IDs in changed, other than that of the null version, newest first. See nextTarget.
 	targets []string
 	since   time.Time // time of the oldest change
@@ -53,13 +59,18 @@ type versionReconciler struct {
 	// refused is the first change of an existing version that the destination has refused. It does not keep newer
 	// versions from being replicated.
 	refused error
+	// postponed is set if a deletion waits for a copy of the same content.
+	postponed error
+	// unreadable holds the missing versions that could not be read since the last one that could.
+	unreadable []sourceVersion
 }
 
 // syncVersions replicates a key's missing versions, oldest first. It first applies deletions and metadata
 // changes to the versions that the destination already has.
 func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
 	s := &versionReconciler{c: br, dest: dest, key: dest.target.Prefix + string(it.key),
-		source: br.newSourceVersionList(it.key), changed: map[string]bool{}, since: it.changes[0].At}
+		source: br.newSourceVersionList(it.key), changed: map[string]bool{}, since: it.changes[0].At,
+		resumed: slices.ContainsFunc(it.changes, br.wasPostponed)}
 	for _, change := range it.changes {
 		if change.Kind == model.BackfillKey {
 			s.fullScan = true
@@ -76,6 +87,9 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 				s.targets = append(s.targets, name)
 			}
 		}
+		if removes && change.ExplicitDate != 0 {
+			s.deletedImports = append(s.deletedImports, change)
+		}
 		s.deleted = s.deleted || removes
 	}
 
@@ -86,12 +100,38 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 		return err
 	}
 
-	for _, v := range slices.Backward(s.missing) {
-		if err := s.replicateVersion(ctx, v); err != nil {
+	if err := s.replicateMissing(ctx); err != nil {
+		return err
+	}
+	return cmp.Or(s.refused, s.postponed)
+}
+
+// replicateMissing replicates the missing versions, oldest first. It skips an unreadable version if a newer one can be
+// sent, and otherwise fails, so that the version is tried again.
+func (r *versionReconciler) replicateMissing(ctx context.Context) error {
+	var cause error
+	for _, v := range slices.Backward(r.missing) {
+		if err := r.replicateVersion(ctx, v); isUnreadable(err) {
+			r.unreadable, cause = append(r.unreadable, v), fmt.Errorf("version %s: %w", v.Version, err)
+		} else if err != nil {
 			return err
 		}
 	}
-	return s.refused
+	if len(r.unreadable) == 0 {
+		return nil
+	}
+	return cause
+}
+
+// skipUnreadable must be called before a version is sent, because older ones cannot be added afterwards.
+func (r *versionReconciler) skipUnreadable(ctx context.Context) error {
+	for _, v := range r.unreadable {
+		if err := r.c.recordSkippedVersion(ctx, r.source.key, sourceVersionID(v.Version, v.ID)); err != nil {
+			return err
+		}
+	}
+	r.unreadable = nil
+	return nil
 }
 
 // deferRefusal records a permanent error in r.refused, and returns any other error.
@@ -231,11 +271,17 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	}
 
 	at, err := r.source.findVersion(ctx, sourceID)
+	if err == nil && at < 0 {
+		sourceID, at, err = r.findImportedVersion(ctx, v)
+	}
 	if err != nil {
 		return err
 	}
 	if name, _, _ := strings.Cut(sourceID, "."); r.changed[name] || r.fullScan && at >= 0 {
-		delete(r.changed, name)
+		// A null version whose deletion was postponed lies below its successors.
+		if name != object.NullVersion || !r.deleted || at < 0 && !r.resumed {
+			delete(r.changed, name)
+		}
 		err = r.applyVersionChange(ctx, v, sourceID)
 	} else if at < 0 {
 		err = r.applyLaterDeletion(ctx, v, sourceID)
@@ -289,7 +335,7 @@ func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header)
 			}
 		case r.deleted || v.header == nil && r.dest.target.Deletions:
-			err = r.dest.Delete(ctx, r.key, v.id)
+			err = r.deleteVersion(ctx, v)
 		}
 		if err := r.deferRefusal(err); err != nil {
 			return err
@@ -323,7 +369,8 @@ func (r *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion
 			}
 		}
 
-		if adjacent && (!c.Marker || r.dest.target.Deletions) {
+		skipped := r.c.isSkipped(r.source.key, sourceVersionID(c.Version, c.ID))
+		if adjacent && !skipped && (!c.Marker || r.dest.target.Deletions) {
 			break
 		}
 	}
@@ -349,7 +396,17 @@ func (r *versionReconciler) applyVersionChange(ctx context.Context, v remoteVers
 	return r.deleteVersion(ctx, v)
 }
 
+// deleteVersion permanently deletes a version or delete marker at the destination, or sets r.postponed.
 func (r *versionReconciler) deleteVersion(ctx context.Context, v remoteVersion) error {
+	if v.header != nil {
+		if err := r.c.checkNoPendingCopy(ctx, v.header, v.size); errors.Is(err, errCopyPending) {
+			r.postponed = err
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+
 	if v.header.Get(headerHold) == "ON" && r.dest.locks { // the source released its hold before the deletion
 		if err := r.dest.SetLegalHold(ctx, r.key, v.id, false); err != nil {
 			return err
@@ -375,7 +432,14 @@ func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 		if !r.dest.target.Deletions {
 			return nil
 		}
-		return r.dest.Delete(ctx, r.key, "")
+		if err := r.skipUnreadable(ctx); err != nil {
+			return err
+		}
+		h := http.Header{}
+		if r.dest.setsDates { // a delete marker has no metadata
+			r.dest.recordDate(h, time.Unix(v.Date, 0))
+		}
+		return r.dest.PutDeleteMarker(ctx, r.key, h)
 	}
 
 	o, err := r.c.w.Objects.Get(ctx, r.c.id, r.source.key, object.GetOptions{Version: v.Version})
@@ -396,6 +460,10 @@ func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 		} else if err != nil && !s3client.IsPermanentError(err) {
 			return err
 		}
+	}
+
+	if err := r.skipUnreadable(ctx); err != nil {
+		return err
 	}
 	return r.c.putObject(ctx, r.dest, o)
 }

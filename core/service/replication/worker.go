@@ -11,7 +11,8 @@
 // its source version ID in its user metadata, so that it can be matched later.
 //
 // The comparison covers the whole state of an object: content, headers, tags and lock. Anything that the
-// destination cannot store is reported, either as a failed key or in Status.Unsupported.
+// destination cannot store is reported, either as a failed key or in Status.Unsupported. DESIGN.md describes how
+// renames, unreadable versions and a recovery from the destination are handled.
 //
 // K2V items are replicated too if the destination has a K2V endpoint; see items.go.
 //
@@ -242,6 +243,7 @@ func (w *Worker) replicatorFor(b bucket.BucketID) *bucketReplicator {
 func (w *Worker) startReplicator(b bucket.Bucket) {
 	c := &bucketReplicator{w: w, id: b.ID, name: b.Name, slots: rt.NewSemaphore(w.Env, keysPerBucketMax),
 		lock: w.Env.NewLock(), busy: map[object.Key]bool{}, failed: map[object.Key]*keyFailure{},
+		postponed: map[string]*keyFailure{}, skipped: map[skippedVersion]bool{}, copies: newCopyIndex(w.Env),
 		wakeObjects: w.Env.NewWaiter(), wakeItems: w.Env.NewWaiter()}
 	w.lock.Lock()
 	w.replicators[b.ID] = c

@@ -3,6 +3,7 @@ package statusapi
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"granary/core/internal/service/assignment"
@@ -41,6 +42,8 @@ func describeLags(lags []assignment.Lag, command string) (warnings health.Warnin
 		state := fmt.Sprintf("is %v behind", l.Age.Truncate(time.Second))
 		if l.Stopped {
 			state = "has stopped"
+		} else if len(l.Omitted) > 0 && l.Age < assignment.LagThreshold {
+			state = "is incomplete, because the destination drops " + strings.Join(l.Omitted, ", ")
 		}
 		warnings.Add("bucket-lagging", l.Bucket+": "+l.Consumer, "%s of bucket %s %s: see granary bucket %s %[2]s",
 			l.Consumer, l.Bucket, state, command)

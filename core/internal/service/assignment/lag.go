@@ -14,13 +14,15 @@ const LagThreshold = 5 * time.Minute
 // lagTimeout bounds the time that CollectLags waits for other nodes.
 const lagTimeout = 2 * time.Second
 
-// Lag describes a consumer of a bucket's changes that is behind or has stopped. It contains no URLs, object keys
-// or error messages, so that every operator may see it.
+// Lag describes a consumer of a bucket's changes that is behind, has stopped or omits data. It contains no URLs,
+// object keys or error messages, so that every operator may see it.
 type Lag struct {
 	Bucket   string        `cbor:"1,keyasint"`
 	Consumer string        `cbor:"2,keyasint,omitempty"` // a phrase such as "webhook thumbnails"
 	Age      time.Duration `cbor:"3,keyasint,omitempty"` // of the oldest pending change; 0 if there is none
 	Stopped  bool          `cbor:"4,keyasint,omitempty"` // an error prevents all progress
+	// Omitted lists the properties of objects that the destination has dropped unexpectedly.
+	Omitted []string `cbor:"5,keyasint,omitempty"`
 }
 
 // LagRequest asks a node for its LagReport.

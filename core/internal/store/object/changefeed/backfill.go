@@ -58,15 +58,18 @@ func (f *Feed) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucket
 	return n, more, f.appendChanges(ctx, b, c, rows)
 }
 
-// QueueKey appends a BackfillKey change to a consumer's feed, so that the consumer examines the key again.
+// QueueKey appends a BackfillKey change to a consumer's feed, so that the consumer examines the key again. version
+// may be empty, and is returned in Change.Version.
 //
 // Errors: *quorum.Error. Cost: 1 round trip.
-func (f *Feed) QueueKey(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, k model.Key) error {
+func (f *Feed) QueueKey(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, k model.Key,
+	version string) error {
 	now, err := f.clock.Now(ctx)
 	if err != nil {
 		return err
 	}
-	return f.appendChanges(ctx, b, c, []model.ChangeRow{{Key: []byte(k), Kind: model.BackfillKey, Stamp: now}})
+	row := model.ChangeRow{Key: []byte(k), Kind: model.BackfillKey, Version: version, Stamp: now}
+	return f.appendChanges(ctx, b, c, []model.ChangeRow{row})
 }
 
 // appendChanges writes change rows to a consumer's feed.

@@ -1,0 +1,112 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"granary/core/internal/store/object/changefeed"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/core/store/object/model"
+	"granary/core/store/table/replica"
+)
+
+// A postponed change stays in the feed and is retried with backoff, like that of a failed key. Unlike that, it has
+// nothing left to upload, and does not delay the other changes of its key. See DESIGN.md.
+
+// postponeKey ends the work on a key, and postpones its changes for the given reason.
+func (br *bucketReplicator) postponeKey(it keyChanges, reason error) {
+	for _, change := range it.changes {
+		br.postponeChange(change, reason)
+	}
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	delete(br.busy, it.key)
+	if len(it.changes) > 0 {
+		delete(br.failed, it.key)
+	}
+}
+
+func (br *bucketReplicator) postponeChange(change changefeed.Change, reason error) {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	at := string(change.Position)
+	br.postponed[at] = br.postponed[at].backOff(br.w.Env.Now(), reason)
+}
+
+func (br *bucketReplicator) wasPostponed(change changefeed.Change) bool {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	return br.postponed[string(change.Position)] != nil
+}
+
+// isUnreadable reports whether err means that the content of a source version cannot be read until an operator acts, if
+// ever. A node that is merely offline causes other errors.
+func isUnreadable(err error) bool {
+	return errors.Is(err, object.ErrEncrypted) || errors.Is(err, block.ErrLost) || errors.Is(err, replica.ErrLost)
+}
+
+// skippedVersion is an unreadable version that the destination lacks, although it has a newer one.
+type skippedVersion struct {
+	key      object.Key
+	sourceID string
+}
+
+// recordSkippedVersion appends a change to the feed that stands for a skipped version, unless there already is one.
+func (br *bucketReplicator) recordSkippedVersion(ctx context.Context, k object.Key, sourceID string) error {
+	if br.isSkipped(k, sourceID) {
+		return nil
+	}
+	if err := br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, k, sourceID); err != nil {
+		return err
+	}
+	br.markSkipped(k, sourceID)
+	return nil
+}
+
+func (br *bucketReplicator) markSkipped(k object.Key, sourceID string) {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	br.skipped[skippedVersion{k, sourceID}] = true
+}
+
+func (br *bucketReplicator) isSkipped(k object.Key, sourceID string) bool {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	return br.skipped[skippedVersion{k, sourceID}]
+}
+
+// isSkipRecord reports whether recordSkippedVersion has appended a change.
+func isSkipRecord(c changefeed.Change) bool { return c.Kind == model.BackfillKey && c.Version != "" }
+
+// postponeSkippedVersions postpones the changes that stand for skipped versions, so that the status names these for as
+// long as they exist. It returns the remaining changes.
+func (br *bucketReplicator) postponeSkippedVersions(ctx context.Context,
+	changes []changefeed.Change) []changefeed.Change {
+	return slices.DeleteFunc(changes, func(change changefeed.Change) bool {
+		if !isSkipRecord(change) {
+			return false
+		}
+		info, found, err := br.newSourceVersionList(change.Key).readVersion(ctx, change.Version)
+		if err == nil && !found {
+			return false
+		}
+
+		name, _, _ := strings.Cut(change.Version, ".")
+		cause := "its data was lost"
+		if info.Encrypted {
+			cause = "it is encrypted with SSE-C"
+		}
+		if err == nil {
+			err = fmt.Errorf("version %s was skipped because %s: it stays in the backlog until it is deleted", name,
+				cause)
+		}
+		br.markSkipped(change.Key, change.Version)
+		br.postponeChange(change, err)
+		return true
+	})
+}

@@ -1,0 +1,68 @@
+package replication
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"granary/core/internal/store/object/changefeed"
+	s3client "granary/core/s3/client"
+	"granary/core/store/object"
+)
+
+// A version that was imported from the destination has a new ID, while the destination still records the ID of the lost
+// original. The two are therefore matched by what an import preserves. See "Recovery" in DESIGN.md.
+
+// importedDate returns the date, in Unix seconds, that an import gives to a destination object with headers h.
+func importedDate(h http.Header) int64 {
+	date, ok := s3client.OriginalDate(h)
+	if !ok {
+		date, _ = http.ParseTime(h.Get("Last-Modified"))
+	}
+	return date.Unix()
+}
+
+// isImportedFrom reports whether a source object was imported from the destination object with headers h. Clients copy
+// the recorded version along with other metadata, even onto different content, but they cannot set the date.
+func isImportedFrom(info *object.Info, h http.Header) bool {
+	original := replicatedFrom(info)
+	return original != "" && original == h.Get(headerSourceVersion) && info.ExplicitDate != 0 &&
+		info.ExplicitDate == importedDate(h)
+}
+
+// mayHaveETag reports whether a destination object with headers h may be the replica of content with the given ETag.
+// Encryption and other part sizes give equal content different ETags.
+func mayHaveETag(h http.Header, etag string) bool {
+	got := strings.Trim(h.Get("Etag"), `"`)
+	return got == etag || strings.Contains(got, "-") || s3client.HasOpaqueETag(h)
+}
+
+// findImportedVersion returns the ID of the source version that was imported from v, and its index in the source list,
+// which is -1 if a pending change has deleted it. If there is no such version, it returns the ID that v records and -1.
+//
+// findVersion must have searched for the recorded ID. An import is newer than its original, so the list includes it.
+func (r *versionReconciler) findImportedVersion(ctx context.Context, v remoteVersion) (sourceID string, at int,
+	err error) {
+	date := importedDate(v.header)
+	for i, c := range r.source.versions {
+		if !c.Dated || c.Marker || c.Date != date || c.Size != v.size {
+			continue
+		}
+		id := sourceVersionID(c.Version, c.ID)
+		info, found, err := r.source.readVersion(ctx, id)
+		if err != nil || found && isImportedFrom(&info, v.header) {
+			return id, i, err
+		}
+	}
+
+	recorded := v.header.Get(headerSourceVersion)
+	i := slices.IndexFunc(r.deletedImports, func(c changefeed.Change) bool {
+		hadContent := c.ETag != "" && c.Size == v.size && mayHaveETag(v.header, c.ETag)
+		return r.changed[c.Version] && c.ExplicitDate == date && hadContent
+	})
+	if i < 0 || r.changed[recorded] {
+		return recorded, -1, nil
+	}
+	return r.deletedImports[i].Version, -1, nil
+}
