@@ -36,7 +36,13 @@ func (t *BucketTask) addDate(h http.Header, v *s3client.Version) http.Header {
 // addAttributes adds a version's date, tags and lock to the headers of its copy, so that the copy never
 // exists without them. It removes a storage class that cannot be kept.
 func (i *Importer) addAttributes(ctx context.Context, m *BucketTask, v *s3client.Version, h http.Header) error {
-	m.addDate(h, v)
+	dated := *v
+	if date, ok := s3client.OriginalDate(h); ok && m.dates {
+		dated.LastModified = date
+		h.Del(s3client.HeaderOriginalDate)
+	}
+	m.addDate(h, &dated)
+
 	class := h.Get(headerClass)
 	if i.skips(propertyClass) {
 		h.Del(headerClass)

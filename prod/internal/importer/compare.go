@@ -59,6 +59,9 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 		return plan, nil
 	}
 
+	if err := m.restoreOriginalDates(ctx, p); err != nil {
+		return plan, err
+	}
 	k := keyMatcher{keyVersions: p, m: m, replace: replace, imported: map[int]bool{}, lost: map[int]bool{},
 		sums: map[*s3client.Version]string{}, headers: map[*s3client.Version]map[string]string{},
 		sourceTwins: countTwins(p.from), destinationTwins: countTwins(p.to)}

@@ -82,7 +82,7 @@ func normalizeHeaders(h http.Header) map[string]string {
 		}
 		isDefaultType := name == "Content-Type" &&
 			(value == "binary/octet-stream" || value == "application/octet-stream")
-		if value != "" && name != headerClass && !isDefaultType {
+		if value != "" && name != headerClass && name != s3client.HeaderOriginalDate && !isDefaultType {
 			normal[name] = value
 		}
 	}
