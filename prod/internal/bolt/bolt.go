@@ -130,6 +130,7 @@ func openBucket(tx *bbolt.Tx) (*bbolt.Bucket, error) {
 type Store struct {
 	env     rt.Env
 	opts    Options
+	dir     durable.Dir // all files are reached through it; see invariant 15
 	path    string
 	key     *encryption.Key // encrypts values; nil if encryption is disabled
 	values  *valueFileCache
@@ -182,8 +183,12 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
 	}
+	dir, err := durable.OpenDir(filepath.Dir(path))
+	if err != nil {
+		return nil, fmt.Errorf("kv: open %s: %w", path, err)
+	}
 	s := &Store{env: env, opts: opts, key: opts.valueKey(), checkpointTask: rt.NewGroup(env, env.Background()),
-		path: path, values: newValueFileCache(path), unmovable: liveBytes{}, batchSize: batchInitial,
+		dir: dir, path: path, values: newValueFileCache(dir, path), unmovable: liveBytes{}, batchSize: batchInitial,
 		pacer: newCheckpointPacer()}
 	if opts.SlowDisk {
 		s.monitor = congestion.NewMonitor(env.Now)
@@ -194,6 +199,7 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 			s.warmer.Stop()
 		}
 		s.markIfDamaged(path, err)
+		dir.Close()
 		return nil, fmt.Errorf("kv: open %s: %w", path, err)
 	}
 
@@ -207,14 +213,14 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 }
 
 func (s *Store) openFile(path string) (err error) {
-	_, err = os.Stat(path + markerSuffix)
+	_, err = s.dir.Stat(path + markerSuffix)
 	marked := err == nil
-	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
+	if _, err := s.dir.Stat(path); errors.Is(err, os.ErrNotExist) && !s.dir.IsSymlink(path) {
 		if err := s.createFile(); err != nil {
 			return err
 		}
 	}
-	size, err := fileSize(path)
+	size, err := fileSize(s.dir, path)
 	if err == nil && size > 0 {
 		err = s.restoreFreelist()
 	}
@@ -238,7 +244,7 @@ func (s *Store) openFile(path string) (err error) {
 	})
 
 	// Leftovers are removed before the replay, which may need their space.
-	err = os.RemoveAll(path + compactSuffix)
+	err = s.dir.RemoveAll(path + compactSuffix)
 	if err == nil && s.opts.Fsync {
 		// A killed process may have left its last transaction in the page cache only. It must be durable before the
 		// pages and value files that it freed are reused or removed.
@@ -248,11 +254,11 @@ func (s *Store) openFile(path string) (err error) {
 		err = s.ensureRecordsBucket(path)
 	}
 	if err == nil && s.opts.Fsync {
-		err = durable.SyncDir(filepath.Dir(path)) // the file may be new, or just renamed by a killed process
+		err = s.dir.SyncDir(filepath.Dir(path)) // the file may be new, or just renamed by a killed process
 	}
 	var logged *overlay.Layer
 	if err == nil {
-		logged, err = readUnappliedWrites(s.db, path) // no value file is removed if the log is damaged
+		logged, err = readUnappliedWrites(s.db, s.dir, path) // no value file is removed if the log is damaged
 	}
 	if err == nil {
 		err = s.loadUsage(marked)
@@ -279,7 +285,7 @@ func (s *Store) openFile(path string) (err error) {
 // has left empty or torn could not be told from a damaged store.
 func (s *Store) createFile() (err error) {
 	temp := s.path + compactSuffix
-	if err := os.RemoveAll(temp); err != nil {
+	if err := s.dir.RemoveAll(temp); err != nil {
 		return err
 	}
 	if s.db, err = s.openBolt(temp, 0); err != nil {
@@ -288,13 +294,14 @@ func (s *Store) createFile() (err error) {
 	if err := errors.Join(s.ensureRecordsBucket(temp), s.db.Close()); err != nil {
 		return err
 	}
-	return os.Rename(temp, s.path)
+	return s.dir.Rename(temp, s.path)
 }
 
 // openBolt opens a bbolt file for writing, with a memory map that suits the given size.
 func (s *Store) openBolt(path string, size int64) (*bbolt.DB, error) {
 	mapped := int(max(mmapBytes, 4*size))
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
+		OpenFile:        s.dir.OpenFile,
 		Timeout:         s.opts.LockTimeout,
 		NoSync:          !s.opts.Fsync,
 		FreelistType:    s.opts.freelistType(),
@@ -324,7 +331,7 @@ func (s *Store) ensureRecordsBucket(path string) error {
 		return err
 	}
 
-	ids, err := listValueFiles(s.values.dir)
+	ids, err := listValueFiles(s.dir, s.values.dir)
 	if err == nil {
 		err = s.setAsideValueFiles(ids)
 	}
@@ -424,7 +431,8 @@ func (s *Store) RemovedValueFiles() uint64 { return s.removedFiles.Load() }
 // It first calls begin with the size of the copy and the paths of the value files that the copy references. begin
 // must link or copy these into the copy's own directory (see ValueDirSuffix), or abort by returning an error.
 //
-// Errors: ErrValueFileMissing, errors of w and begin, or the failure of the store.
+// Errors: ErrValueFileMissing, errors of w and begin, or the failure of the store. It also fails if the store's
+// directory has left its path, since the caller would then link, write and delete files in another one.
 func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []string) error) error {
 	if err := s.commits.Err(); err != nil {
 		return err
@@ -459,6 +467,9 @@ func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []
 	if _, err := snap.tx.WriteTo(w); err != nil {
 		return fmt.Errorf("kv: snapshot: %w", err)
 	}
+	if !s.dir.IsAtPath() {
+		return fmt.Errorf("kv: snapshot: %s was moved, unmounted or replaced", filepath.Dir(s.path))
+	}
 	return nil
 }
 
@@ -487,9 +498,9 @@ func (s *Store) Close() error {
 		err = s.finishValueFileRemovals()
 	}
 	if err == nil {
-		err = wal.RemoveFiles(s.path) // while the file lock is still held
+		err = s.log.RemoveFiles() // while the file lock is still held
 	}
-	return errors.Join(err, s.closeFiles())
+	return errors.Join(err, s.closeFiles(), s.dir.Close())
 }
 
 func (s *Store) closeFiles() error {

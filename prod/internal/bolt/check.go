@@ -13,9 +13,13 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/wal"
 	"granary/prod/internal/warmup"
 )
+
+// byPath finds the files of a store that is not open, and so has no open directory.
+var byPath durable.Dir
 
 // CheckReport holds the statistics that Check collects from an intact file.
 type CheckReport struct {
@@ -35,7 +39,7 @@ type CheckReport struct {
 // Errors: up to faultsMax faults, joined. Each corruption error wraps kv.ErrFailed.
 func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckReport, error) {
 	var report CheckReport
-	size, err := fileSize(path)
+	size, err := fileSize(byPath, path)
 	if err == nil && size == 0 {
 		err = fs.ErrNotExist
 	}
@@ -43,8 +47,8 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 		return report, fmt.Errorf("kv: check %s: %w", path, err)
 	}
 	report.FileBytes = size
-	err = withReadOnlyDB(path, opts.LockTimeout, func(db *bbolt.DB) error {
-		log, err := readUnappliedWrites(db, path)
+	err = withReadOnlyDB(byPath, path, opts.LockTimeout, func(db *bbolt.DB) error {
+		log, err := readUnappliedWrites(db, byPath, path)
 		if err != nil {
 			return err
 		}
@@ -53,14 +57,15 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 			if err != nil {
 				return err
 			}
-			hasFreelist, err := checkPageLinks(tx)
+			hasFreelist, err := checkPageLinks(byPath, tx)
 			if err != nil {
 				return err
 			}
 			var inaccessible error
 			var damaged int64
 			tree := interruptibleReader{&verifyingReader{bucket: bucket}, opts.Interrupt}
-			r := &decodingReader{base: log.ReaderOver(tree), files: newValueFileCache(path), onError: func(err error) {
+			files := newValueFileCache(byPath, path)
+			r := &decodingReader{base: log.ReaderOver(tree), files: files, onError: func(err error) {
 				damaged++
 				if !errors.Is(err, errValueDamaged) {
 					inaccessible = err
@@ -131,8 +136,8 @@ func checkUsage(tx *bbolt.Tx, tree kv.Reader, report *CheckReport) error {
 }
 
 // checkPageLinks verifies that the pages form trees, and reports whether the file has a freelist.
-func checkPageLinks(tx *bbolt.Tx) (hasFreelist bool, err error) {
-	p, err := openPageFile(tx, os.O_RDONLY)
+func checkPageLinks(dir durable.Dir, tx *bbolt.Tx) (hasFreelist bool, err error) {
+	p, err := openPageFile(dir, tx, os.O_RDONLY)
 	if err != nil {
 		return false, err
 	}
@@ -160,7 +165,7 @@ func checkPages(tx *bbolt.Tx, hasFreelist bool) error {
 	return errors.Join(faults...)
 }
 
-func withReadOnlyDB(path string, lockTimeout time.Duration, f func(db *bbolt.DB) error) (err error) {
+func withReadOnlyDB(dir durable.Dir, path string, lockTimeout time.Duration, f func(db *bbolt.DB) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		switch v := recover().(type) {
@@ -172,14 +177,14 @@ func withReadOnlyDB(path string, lockTimeout time.Duration, f func(db *bbolt.DB)
 		}
 	}()
 
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{OpenFile: dir.OpenFile, ReadOnly: true, Timeout: lockTimeout})
 	if err != nil {
 		return explainOpenError(err)
 	}
 	defer db.Close()
 	defer warmup.Start(path, nil).Stop() // most callers read all pages, in the order of their keys
 
-	if err := db.View(checkRootPage); err != nil {
+	if err := db.View(func(tx *bbolt.Tx) error { return checkRootPage(dir, tx) }); err != nil {
 		return err
 	}
 	return f(db)
@@ -187,8 +192,8 @@ func withReadOnlyDB(path string, lockTimeout time.Duration, f func(db *bbolt.DB)
 
 // checkRootPage verifies that the page which lists the buckets is a leaf. If a write of it was lost, it may still be a
 // page of another type, which bbolt's cursor would follow in circles until the memory is exhausted.
-func checkRootPage(tx *bbolt.Tx) error {
-	p, err := openPageFile(tx, os.O_RDONLY)
+func checkRootPage(dir durable.Dir, tx *bbolt.Tx) error {
+	p, err := openPageFile(dir, tx, os.O_RDONLY)
 	if err != nil {
 		return err
 	}
@@ -235,13 +240,10 @@ func RemoveFiles(path string) error {
 }
 
 // fileSize returns the size of a file, or 0 if it does not exist.
-func fileSize(path string) (int64, error) {
-	info, err := os.Stat(path)
+func fileSize(dir durable.Dir, path string) (int64, error) {
+	stat, err := dir.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
-	if err != nil {
-		return 0, err
-	}
-	return info.Size(), nil
+	return stat.Size, err
 }

@@ -40,7 +40,7 @@ func (e *commitEngine) replayLog(path string, writes *overlay.Layer) (err error)
 		e.env.Info("replayed the write-ahead log of the metadata store", "writes", n)
 	}
 	e.position = at
-	e.log, err = wal.Create(path, at.log, e.opts.Fsync)
+	e.log, err = wal.Create(e.dir, path, at.log, e.opts.Fsync)
 	return err
 }
 

@@ -138,8 +138,8 @@ func (c compaction) compactValues() error {
 	if c.urgent {
 		// Rewriting a file that a snapshot shares frees nothing, so the reserve would not get its space back.
 		files = slices.DeleteFunc(files, func(f candidate) bool {
-			var stat syscall.Stat_t
-			return syscall.Stat(f.id.pathIn(c.values.dir), &stat) == nil && stat.Nlink > 1
+			stat, err := c.dir.Stat(f.id.pathIn(c.values.dir))
+			return err == nil && stat.Nlink > 1
 		})
 	}
 
@@ -192,7 +192,7 @@ func (c compaction) readLiveEntries(sources []fileID) (live []liveEntry, err err
 	for _, id := range sources {
 		// The file may have become obsolete since it was picked. If it is unreadable instead, it keeps its
 		// references, and mergeValueFiles reports it.
-		content, err := os.ReadFile(id.pathIn(c.values.dir))
+		content, err := c.dir.ReadFile(id.pathIn(c.values.dir))
 		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM) ||
 			errors.Is(err, os.ErrPermission) {
 			return nil, err // no evidence of damage

@@ -114,9 +114,9 @@ func TestMassDeletionFromTree(t *testing.T) {
 
 	closed := m.store.path
 	m.reopen(m.crash())
-	m.must(withReadOnlyDB(closed, 0, func(db *bbolt.DB) error {
+	m.must(withReadOnlyDB(byPath, closed, 0, func(db *bbolt.DB) error {
 		return db.View(func(tx *bbolt.Tx) error {
-			hasFreelist, err := checkPageLinks(tx)
+			hasFreelist, err := checkPageLinks(byPath, tx)
 			if !hasFreelist {
 				t.Error("the next start must read the whole file, although it was closed")
 			}
@@ -128,7 +128,7 @@ func TestMassDeletionFromTree(t *testing.T) {
 	m.expectCompaction("a full disk", false, ErrNoRoom)
 	spare = 1 << 30
 	m.expectCompaction("after the deletion", true, nil)
-	if size, err := fileSize(m.store.path); err != nil || size > 2*growthBytes {
+	if size, err := fileSize(byPath, m.store.path); err != nil || size > 2*growthBytes {
 		t.Errorf("the file still has %d bytes: %v", size, err)
 	}
 	m.expectCompaction("once more", false, nil)

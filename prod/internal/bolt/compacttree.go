@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
@@ -92,12 +91,12 @@ func (c compaction) compactTree() (err error) {
 		return err
 	}
 	path := c.path + compactSuffix
-	if err := os.RemoveAll(path); err != nil {
+	if err := c.dir.RemoveAll(path); err != nil {
 		return err
 	}
 	db, err := c.openBolt(path, before)
 	if err != nil {
-		return errors.Join(err, os.RemoveAll(path))
+		return errors.Join(err, c.dir.RemoveAll(path))
 	}
 	db.NoSync = true
 	target := &treeCopy{db: db, path: path, fill: float64(c.opts.FillPercent) / 100}
@@ -107,7 +106,7 @@ func (c compaction) compactTree() (err error) {
 		installed := c.db == db
 		c.treeMu.Unlock()
 		if !installed {
-			err = errors.Join(err, db.Close(), os.RemoveAll(path))
+			err = errors.Join(err, db.Close(), c.dir.RemoveAll(path))
 		}
 	}()
 
@@ -174,7 +173,7 @@ func (c compaction) installCopy(target *treeCopy) error {
 	})
 	target.err = cmp.Or(target.err, point.Pass("bolt/tree-synced"))
 	if target.err == nil {
-		target.err = os.Rename(c.path+compactSuffix, c.path)
+		target.err = c.dir.Rename(c.path+compactSuffix, c.path)
 	}
 	if target.err != nil {
 		return nil
@@ -185,7 +184,7 @@ func (c compaction) installCopy(target *treeCopy) error {
 	c.revision.Add(1)
 	err := point.Pass("bolt/tree-renamed")
 	if err == nil && c.opts.Fsync {
-		err = durable.SyncDir(filepath.Dir(c.path))
+		err = c.dir.SyncDir(filepath.Dir(c.path))
 	}
 	return cmp.Or(err, c.views.publishSnapshot(c.db, nil))
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"granary/prod/internal/durable"
 )
 
 const (
@@ -23,6 +25,7 @@ var errValueDamaged = errors.New("damaged value")
 
 // valueFileCache reads value files through a bounded set of descriptors. It is safe for concurrent use.
 type valueFileCache struct {
+	storeDir  durable.Dir // holds dir and the fallbacks
 	dir       string
 	fallbacks []string // directories for the files that dir lacks
 
@@ -30,8 +33,8 @@ type valueFileCache struct {
 	files map[fileID]*os.File
 }
 
-func newValueFileCache(storePath string) *valueFileCache {
-	return &valueFileCache{dir: storePath + ValueDirSuffix, files: map[fileID]*os.File{}}
+func newValueFileCache(storeDir durable.Dir, storePath string) *valueFileCache {
+	return &valueFileCache{storeDir: storeDir, dir: storePath + ValueDirSuffix, files: map[fileID]*os.File{}}
 }
 
 // readValue reads and verifies the value of key. buf must have the size of the entry.
@@ -75,10 +78,10 @@ func (c *valueFileCache) openFile(id fileID) (*os.File, error) {
 	if f != nil {
 		return f, nil
 	}
-	f, err := os.Open(id.pathIn(c.dir))
+	f, err := c.storeDir.Open(id.pathIn(c.dir))
 	for _, dir := range c.fallbacks {
 		if errors.Is(err, fs.ErrNotExist) {
-			f, err = os.Open(id.pathIn(dir))
+			f, err = c.storeDir.Open(id.pathIn(dir))
 		}
 	}
 	if err != nil {
@@ -119,7 +122,7 @@ func (c *valueFileCache) closeVanishedFiles() (found bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id := range c.files {
-		if _, err := os.Stat(id.pathIn(c.dir)); errors.Is(err, fs.ErrNotExist) {
+		if _, err := c.storeDir.Stat(id.pathIn(c.dir)); errors.Is(err, fs.ErrNotExist) {
 			c.closeLocked(id)
 			found = true
 		}
@@ -132,5 +135,5 @@ func (c *valueFileCache) removeFile(id fileID) error {
 	c.mu.Lock()
 	c.closeLocked(id)
 	c.mu.Unlock()
-	return os.RemoveAll(id.pathIn(c.dir))
+	return c.storeDir.RemoveAll(id.pathIn(c.dir))
 }

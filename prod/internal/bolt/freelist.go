@@ -71,8 +71,8 @@ type pageFile struct {
 	meta     []byte // the meta page of tx
 }
 
-func openPageFile(tx *bbolt.Tx, flag int) (*pageFile, error) {
-	f, err := os.OpenFile(tx.DB().Path(), flag, 0)
+func openPageFile(dir durable.Dir, tx *bbolt.Tx, flag int) (*pageFile, error) {
+	f, err := dir.OpenFile(tx.DB().Path(), flag, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -220,9 +220,9 @@ func (p *pageFile) writePage(page []byte) error {
 
 // restoreFreelist reconstructs the freelist of the store's file, if it has none.
 func (s *Store) restoreFreelist() error {
-	return withReadOnlyDB(s.path, s.opts.LockTimeout, func(db *bbolt.DB) error {
+	return withReadOnlyDB(s.dir, s.path, s.opts.LockTimeout, func(db *bbolt.DB) error {
 		return db.View(func(tx *bbolt.Tx) error {
-			p, err := openPageFile(tx, os.O_RDWR)
+			p, err := openPageFile(s.dir, tx, os.O_RDWR)
 			if err != nil {
 				return err
 			}

@@ -180,9 +180,9 @@ func benchmarkLargeFreelist(b *testing.B, opts Options) {
 // addScatteredFreePages extends a closed store by a hole of 2·count pages, and makes about half of them its freelist.
 // The others stand for pages that are in use, although nothing refers to them.
 func addScatteredFreePages(b *testing.B, path string, count int) {
-	err := withReadOnlyDB(path, 0, func(db *bbolt.DB) error {
+	err := withReadOnlyDB(byPath, path, 0, func(db *bbolt.DB) error {
 		return db.View(func(tx *bbolt.Tx) error {
-			p, err := openPageFile(tx, os.O_RDWR)
+			p, err := openPageFile(byPath, tx, os.O_RDWR)
 			if err != nil {
 				return err
 			}

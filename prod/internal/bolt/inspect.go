@@ -29,7 +29,7 @@ func (s *Store) LogState() LogState {
 	defer s.commitMu.Unlock()
 	state := LogState{ID: s.position.log, Segment: s.loggedSegment}
 	for i, path := range wal.FilePaths(s.path) {
-		state.Sizes[i], _ = fileSize(path) // an unknown size is 0, which promises nothing
+		state.Sizes[i], _ = fileSize(s.dir, path) // an unknown size is 0, which promises nothing
 	}
 	return state
 }
@@ -44,7 +44,7 @@ func (s LogState) checkFiles(path string, at logPosition) error {
 	}
 	for n := at.applied + 1; n <= s.Segment; n++ {
 		file := wal.FilePaths(path)[n%2]
-		size, err := fileSize(file)
+		size, err := fileSize(byPath, file)
 		if err != nil {
 			return err
 		}
@@ -72,12 +72,12 @@ type ViewOptions struct {
 //
 // Errors: ErrDamaged, errors of visit and the file system; otherwise ErrOutdated, after visit has been called.
 func ViewFile(path string, opts ViewOptions, visit func(kv.Reader) error) error {
-	size, err := fileSize(path)
+	size, err := fileSize(byPath, path)
 	if err != nil || size == 0 {
 		return err
 	}
-	return withReadOnlyDB(path, opts.LockTimeout, func(db *bbolt.DB) error {
-		log, logErr := readUnappliedWrites(db, path)
+	return withReadOnlyDB(byPath, path, opts.LockTimeout, func(db *bbolt.DB) error {
+		log, logErr := readUnappliedWrites(db, byPath, path)
 		if errors.Is(logErr, wal.ErrDamaged) {
 			log, logErr = overlay.NewLayer(), fmt.Errorf("%w: %v", ErrOutdated, logErr)
 		} else if logErr != nil {
@@ -92,14 +92,14 @@ func ViewFile(path string, opts ViewOptions, visit func(kv.Reader) error) error 
 			}
 			bucket, err := openBucket(tx)
 			if err == nil && size <= opts.VerifyBytes {
-				_, err = checkPageLinks(tx)
+				_, err = checkPageLinks(byPath, tx)
 			}
 			if err != nil {
 				return err
 			}
 
 			base := log.ReaderOver(interruptibleReader{&verifyingReader{bucket: bucket}, opts.Interrupt})
-			r := &decodingReader{base: base, key: opts.valueKey(), files: newValueFileCache(path),
+			r := &decodingReader{base: base, key: opts.valueKey(), files: newValueFileCache(byPath, path),
 				onError: func(error) {}, skipReferences: opts.SkipValueFiles}
 			defer r.files.closeAll()
 			if len(opts.ValueDirs) > 0 {
@@ -119,7 +119,7 @@ func ViewFile(path string, opts ViewOptions, visit func(kv.Reader) error) error 
 
 // ValueFilePaths returns the paths of the value files beside the store at path, without the files of other programs.
 func ValueFilePaths(path string) (paths []string, err error) {
-	ids, err := listValueFiles(path + ValueDirSuffix)
+	ids, err := listValueFiles(byPath, path+ValueDirSuffix)
 	for _, id := range ids {
 		paths = append(paths, id.pathIn(path+ValueDirSuffix))
 	}

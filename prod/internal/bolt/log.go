@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/wal"
 )
 
@@ -43,7 +44,7 @@ func readPosition(tx *bbolt.Tx) (p logPosition, err error) {
 }
 
 // readUnappliedWrites returns the logged writes that have not been applied to the file.
-func readUnappliedWrites(db *bbolt.DB, path string) (*overlay.Layer, error) {
+func readUnappliedWrites(db *bbolt.DB, dir durable.Dir, path string) (*overlay.Layer, error) {
 	var at logPosition
 	err := db.View(func(tx *bbolt.Tx) (err error) {
 		at, err = readPosition(tx)
@@ -55,7 +56,7 @@ func readUnappliedWrites(db *bbolt.DB, path string) (*overlay.Layer, error) {
 		return writes, err
 	}
 
-	err = wal.Replay(path, at.log, at.applied, func(record []byte) error {
+	err = wal.Replay(dir, path, at.log, at.applied, func(record []byte) error {
 		for len(record) > 0 {
 			var w overlay.Write
 			w, record = decodeWrite(record)

@@ -121,7 +121,7 @@ func (m *model) verifyUsage() {
 	m.t.Helper()
 	s := m.store
 	s.runCleanups()
-	files, err := listValueFiles(s.values.dir)
+	files, err := listValueFiles(s.dir, s.values.dir)
 	m.must(errors.Join(err, s.viewTree(func(tree *verifyingReader, _ pendingWrites) error {
 		live := liveBytes{}
 		tree.Ascend(nil, nil, func(k, stored []byte) bool { live.count(k, stored, 1); return true })

@@ -38,7 +38,7 @@ type SalvageReader struct {
 // Cost: reads the bbolt file once, and the value files too if it is damaged. Memory is 9 bytes for each intact page,
 // two keys for each leaf in a gap, and a key for each large value whose leaf is lost.
 func OpenForSalvage(path string, dataKeys []*encryption.Key) (*SalvageReader, error) {
-	size, err := fileSize(path)
+	size, err := fileSize(byPath, path)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func OpenForSalvage(path string, dataKeys []*encryption.Key) (*SalvageReader, er
 	if err != nil {
 		return nil, err
 	}
-	r := &SalvageReader{file: file, tree: newSalvageTree(file, size), values: newValueFileCache(path)}
+	r := &SalvageReader{file: file, tree: newSalvageTree(file, size), values: newValueFileCache(byPath, path)}
 	for _, key := range dataKeys {
 		r.keys = append(r.keys, Options{Encryption: key}.valueKey())
 	}
@@ -106,12 +106,12 @@ func (r *SalvageReader) readLog(path string) {
 		r.LogErr = errors.New("the position in the log is lost")
 	} else {
 		at = *r.tree.position
-		r.LogErr = errors.Join(r.LogErr, wal.Replay(path, at.log, at.applied, collect))
+		r.LogErr = errors.Join(r.LogErr, wal.Replay(byPath, path, at.log, at.applied, collect))
 	}
 	empty := 0
 	for _, name := range wal.FilePaths(path) {
 		// A log file grows by whole sectors and never shrinks. One may be unused despite checkpoints.
-		size, err := fileSize(name)
+		size, err := fileSize(byPath, name)
 		if size == 0 {
 			empty++
 		}
@@ -133,7 +133,7 @@ func (r *SalvageReader) readLog(path string) {
 // ignores errors, because these keys are already reported as a gap.
 func (r *SalvageReader) findUnlinkedValues() {
 	var found []overlay.Write
-	ids, _ := listValueFiles(r.values.dir)
+	ids, _ := listValueFiles(byPath, r.values.dir)
 	for _, id := range ids {
 		content, _ := os.ReadFile(id.pathIn(r.values.dir))
 		forEachIntactEntry(id, content, func(e overlay.Write, ref valueRef) {

@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv/keysum"
-	"granary/prod/internal/durable"
 	"granary/prod/internal/point"
 	"granary/prod/internal/wal"
 )
@@ -93,7 +92,7 @@ func (s *Store) updateUsage(tx *bbolt.Tx, changes liveBytes) error {
 			return newDamageError(fmt.Sprintf("value file %016x has more references than recorded", id))
 		}
 		if !known {
-			size, _ := fileSize(id.pathIn(s.values.dir)) // only guides compaction
+			size, _ := fileSize(s.dir, id.pathIn(s.values.dir)) // only guides compaction
 			u.size = max(size-int64(len(valueFileMagic)), u.live)
 		}
 		s.usage[id] = u
@@ -151,7 +150,7 @@ func (s *Store) loadUsage(recount bool) error {
 
 // removeUnreferencedFiles deletes the value files that a crash has left behind, and reports missing ones.
 func (s *Store) removeUnreferencedFiles() error {
-	ids, err := listValueFiles(s.values.dir)
+	ids, err := listValueFiles(s.dir, s.values.dir)
 	if err != nil {
 		return err
 	}
@@ -171,7 +170,7 @@ func (s *Store) removeUnreferencedFiles() error {
 
 	// A crash leaves a log and loses no file. Otherwise the tree may be older than the directory, because bbolt
 	// fell back to its previous meta page or the file was replaced, and the surplus may be the only copy of rows.
-	if _, err := os.Stat(wal.FilePaths(s.path)[0]); err != nil || missing > 0 {
+	if _, err := s.dir.Stat(wal.FilePaths(s.path)[0]); err != nil || missing > 0 {
 		return s.setAsideValueFiles(ids)
 	}
 
@@ -187,7 +186,7 @@ func (s *Store) finishValueFileRemovals() error {
 	if !s.opts.Fsync {
 		return nil
 	}
-	if err := durable.SyncDir(s.values.dir); !errors.Is(err, os.ErrNotExist) {
+	if err := s.dir.SyncDir(s.values.dir); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -201,18 +200,18 @@ func (s *Store) setAsideValueFiles(ids []fileID) error {
 	aside := fmt.Sprintf("%s.orphaned-%d", s.values.dir, s.env.Wall().UnixMilli())
 	s.env.Error("found value files that do not belong to this state of the metadata store; delete them once the "+
 		"node has recovered", "directory", aside)
-	if err := durable.MkdirAll(aside); err != nil {
+	if err := s.dir.MkdirAll(aside); err != nil {
 		return err
 	}
 
 	for _, id := range ids {
-		if err := os.Rename(id.pathIn(s.values.dir), id.pathIn(aside)); err != nil {
+		if err := s.dir.Rename(id.pathIn(s.values.dir), id.pathIn(aside)); err != nil {
 			return err
 		}
 	}
 
-	if err := durable.SyncDir(aside); err != nil {
+	if err := s.dir.SyncDir(aside); err != nil {
 		return err
 	}
-	return durable.SyncDir(s.values.dir)
+	return s.dir.SyncDir(s.values.dir)
 }

@@ -58,13 +58,13 @@ func (id fileID) pathIn(dir string) string {
 }
 
 // listValueFiles returns the value files in a directory, which need not exist.
-func listValueFiles(dir string) (ids []fileID, err error) {
-	entries, err := os.ReadDir(dir)
+func listValueFiles(storeDir durable.Dir, dir string) (ids []fileID, err error) {
+	names, err := storeDir.ListNames(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	for _, e := range entries {
-		if id, err := strconv.ParseUint(e.Name(), 16, 64); err == nil && fileID(id).pathIn("") == e.Name() {
+	for _, name := range names {
+		if id, err := strconv.ParseUint(name, 16, 64); err == nil && fileID(id).pathIn("") == name {
 			ids = append(ids, fileID(id))
 		}
 	}
@@ -80,7 +80,7 @@ var ErrValueFileMissing = errors.New("a value file of the metadata store is miss
 func (s *Store) checkValueFilesExist(paths []string) (err error) {
 	var missing int64
 	for _, path := range paths {
-		if _, statErr := os.Stat(path); errors.Is(statErr, fs.ErrNotExist) {
+		if _, statErr := s.dir.Stat(path); errors.Is(statErr, fs.ErrNotExist) {
 			missing++
 			err = fmt.Errorf("%w: %s (%d in all)", ErrValueFileMissing, path, missing)
 		}
@@ -171,16 +171,16 @@ func IsValueFileIntact(content []byte) bool {
 // store is unchanged and remains usable.
 func (s *Store) writeValueFile(entries []overlay.Write) (refs []valueRef, err error) {
 	dir, id := s.values.dir, fileID(rand.Uint64())
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := s.dir.Mkdir(dir); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
-	f, err := os.OpenFile(id.pathIn(dir), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := s.dir.OpenFile(id.pathIn(dir), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err = errors.Join(err, f.Close()); err != nil {
-			err = errors.Join(err, os.Remove(f.Name()))
+			err = errors.Join(err, s.dir.Remove(f.Name()))
 		}
 	}()
 
@@ -200,8 +200,8 @@ func (s *Store) writeValueFile(entries []overlay.Write) (refs []valueRef, err er
 	if s.opts.Fsync {
 		if err := errors.Join(
 			durable.SyncFile(f),
-			durable.SyncDir(dir),
-			durable.SyncDir(filepath.Dir(dir)),
+			s.dir.SyncDir(dir),
+			s.dir.SyncDir(filepath.Dir(dir)),
 		); err != nil {
 			return nil, err
 		}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -30,7 +29,11 @@ func (s *Store) markIfDamaged(path string, err error) {
 	if !errors.Is(err, ErrDamaged) {
 		return
 	}
-	if err := os.WriteFile(path+markerSuffix, nil, 0o600); err != nil {
+	marker, err := s.dir.OpenFile(path+markerSuffix, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err == nil {
+		err = marker.Close()
+	}
+	if err != nil {
 		s.env.Error("cannot mark the metadata store for verification at the next start", "err", err)
 	}
 }
@@ -41,7 +44,7 @@ func (s *Store) markIfDamaged(path string, err error) {
 // Errors: kv.ErrFailed if the corruption cannot be corrected.
 func (s *Store) verifyFile(path string, size int64, marked bool) error {
 	if size > 0 && (marked || size <= s.opts.VerifyBytes) {
-		err := withReadOnlyDB(path, s.opts.LockTimeout, func(db *bbolt.DB) error {
+		err := withReadOnlyDB(s.dir, path, s.opts.LockTimeout, func(db *bbolt.DB) error {
 			return db.View(func(tx *bbolt.Tx) error { return s.verifyOrRepair(tx, path) })
 		})
 		if err != nil {
@@ -49,7 +52,7 @@ func (s *Store) verifyFile(path string, size int64, marked bool) error {
 		}
 	}
 	if marked {
-		return os.Remove(path + markerSuffix)
+		return s.dir.Remove(path + markerSuffix)
 	}
 	return nil
 }
@@ -58,7 +61,7 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	if first, _ := tx.Cursor().First(); first == nil {
 		return nil // the file's creation was interrupted
 	}
-	if _, err := checkPageLinks(tx); err != nil { // a cursor would not survive a cycle
+	if _, err := checkPageLinks(s.dir, tx); err != nil { // a cursor would not survive a cycle
 		return err
 	}
 
@@ -112,22 +115,23 @@ func forEachCorrectedRecord(tx *bbolt.Tx, f func(key, value []byte) error) (corr
 // changes the store, so an interrupted repair starts over at the next Open.
 func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
 	fresh := path + repairSuffix
-	if err := os.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := s.dir.Remove(fresh); err != nil {
 		return err
 	}
-	defer os.Remove(fresh) // a no-op after the rename
-	db, err := bbolt.Open(fresh, 0o600, &bbolt.Options{NoSync: true, FreelistType: bbolt.FreelistMapType})
+	defer s.dir.Remove(fresh) // a no-op after the rename
+	db, err := bbolt.Open(fresh, 0o600, &bbolt.Options{OpenFile: s.dir.OpenFile, NoSync: true,
+		FreelistType: bbolt.FreelistMapType})
 	if err != nil {
 		return err
 	}
 	err = errors.Join(s.copyCorrected(tx, db), durable.SyncWith(fresh, db.Sync), db.Close())
 	if err == nil {
-		err = os.Rename(fresh, path)
+		err = s.dir.Rename(fresh, path)
 	}
 	if err != nil {
 		return err
 	}
-	return durable.SyncDir(filepath.Dir(path)) // before the marker is removed
+	return s.dir.SyncDir(filepath.Dir(path)) // before the marker is removed
 }
 
 func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {

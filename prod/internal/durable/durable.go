@@ -66,17 +66,22 @@ func replaceFile(path string, temp *os.File, step func(name string) error, write
 }
 
 // MkdirAll durably creates a directory and its missing parents, with mode 0700. It does nothing if path exists.
-func MkdirAll(path string) error {
+func MkdirAll(path string) error { return Dir{}.MkdirAll(path) }
+
+// MkdirAll is like the function MkdirAll, for a path below d.
+func (d Dir) MkdirAll(path string) error {
 	path = filepath.Clean(path)
 	parent := filepath.Dir(path)
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || parent == path {
+	if _, err := d.Stat(path); !errors.Is(err, fs.ErrNotExist) || parent == path {
 		return err
 	}
-	if err := MkdirAll(parent); err != nil {
+	if err := d.MkdirAll(parent); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(path, 0o700); err != nil { // unlike Mkdir, it tolerates a concurrent call
-		return err
+	if err := d.Mkdir(path); err != nil {
+		if _, statErr := d.Stat(path); statErr != nil { // otherwise a concurrent call has created it
+			return err
+		}
 	}
-	return SyncDir(parent)
+	return d.SyncDir(parent)
 }

@@ -17,12 +17,16 @@ func SyncData(f *os.File) error {
 }
 
 // SyncDir makes the entries of a directory durable.
-func SyncDir(path string) error {
-	dir, err := os.Open(path)
+func SyncDir(path string) error { return syncAndClose(os.Open(path)) }
+
+// SyncDir makes the entries of d, or of a directory below it, durable.
+func (d Dir) SyncDir(path string) error { return syncAndClose(d.Open(path)) }
+
+func syncAndClose(dir *os.File, err error) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(run(Op{Path: path}, dir.Sync), dir.Close())
+	return errors.Join(run(Op{Path: dir.Name()}, dir.Sync), dir.Close())
 }
 
 // SyncFileSystem flushes the file system that holds f, which is far cheaper than syncing millions of files. On

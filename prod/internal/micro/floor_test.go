@@ -18,6 +18,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/sched"
 	"granary/prod/internal/tcp"
 	"granary/prod/internal/wal"
@@ -34,7 +35,7 @@ func BenchmarkFloor(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer disk.Close()
-	log, err := wal.Create(filepath.Join(b.TempDir(), "log"), 1, true)
+	log, err := wal.Create(durable.Dir{}, filepath.Join(b.TempDir(), "log"), 1, true)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
+
+	"granary/prod/internal/durable"
 )
 
 // ErrDamaged means that durable records of a log are corrupt or missing.
@@ -15,10 +17,10 @@ var ErrDamaged = errors.New("damaged log")
 // If the files are missing or belong to another log, there are no records. Replay does not modify the files.
 //
 // Errors: ErrDamaged, errors from f, and file system errors.
-func Replay(path string, id, applied uint64, f func(record []byte) error) error {
+func Replay(dir durable.Dir, path string, id, applied uint64, f func(record []byte) error) error {
 	var end int64 // size of the previous segment, in bytes
 	for n := applied + 1; n <= applied+2; n++ {
-		b, err := os.ReadFile(segmentPath(path, n))
+		b, err := dir.ReadFile(segmentPath(path, n))
 		if errors.Is(err, os.ErrNotExist) {
 			continue
 		}

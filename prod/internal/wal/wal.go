@@ -65,6 +65,8 @@ func FilePaths(path string) []string { return []string{segmentPath(path, 0), seg
 // Log is a write-ahead log that is open for appending. It is not safe for concurrent use.
 type Log struct {
 	segmentID
+	dir      durable.Dir
+	path     string
 	sync     bool
 	files    [2]*os.File // indexed by segment number modulo 2
 	sizes    [2]int64    // file sizes, in bytes
@@ -77,14 +79,14 @@ type Log struct {
 const bufferMax = 1 << 20
 
 // Create starts an empty log with the given id, which must not have been used before. It replaces any
-// existing log files for path. If sync is false, Append does not wait for the disk.
-func Create(path string, id uint64, sync bool) (*Log, error) {
-	if err := RemoveFiles(path); err != nil {
+// existing log files for path, which is in dir. If sync is false, Append does not wait for the disk.
+func Create(dir durable.Dir, path string, id uint64, sync bool) (*Log, error) {
+	l := &Log{segmentID: segmentID{id, 1}, dir: dir, path: path, sync: sync}
+	if err := l.RemoveFiles(); err != nil {
 		return nil, err
 	}
-	l := &Log{segmentID: segmentID{id, 1}, sync: sync}
 	for i, name := range FilePaths(path) {
-		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		f, err := dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
@@ -94,7 +96,7 @@ func Create(path string, id uint64, sync bool) (*Log, error) {
 	if !sync {
 		return l, nil
 	}
-	if err := durable.SyncDir(filepath.Dir(path)); err != nil {
+	if err := dir.SyncDir(filepath.Dir(path)); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
@@ -170,12 +172,15 @@ func (l *Log) Close() (err error) {
 	return err
 }
 
-// RemoveFiles deletes the files of a log. It ignores missing files.
-func RemoveFiles(path string) (err error) {
+// RemoveFiles deletes the files of the log. The caller must not append afterwards.
+func (l *Log) RemoveFiles() error { return removeFiles(l.dir, l.path) }
+
+// RemoveFiles deletes the files of a log that is not open. It ignores missing files.
+func RemoveFiles(path string) error { return removeFiles(durable.Dir{}, path) }
+
+func removeFiles(dir durable.Dir, path string) (err error) {
 	for _, name := range FilePaths(path) {
-		if e := os.Remove(name); e != nil && !errors.Is(e, os.ErrNotExist) {
-			err = errors.Join(err, e)
-		}
+		err = errors.Join(err, dir.Remove(name))
 	}
 	return err
 }

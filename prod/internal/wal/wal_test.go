@@ -13,6 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"granary/prod/internal/durable"
 	"granary/sim/testtier"
 )
 
@@ -20,7 +21,7 @@ import (
 func create(t testing.TB, id uint64) (path string, l *Log) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "store")
-	l, err := Create(path, id, true)
+	l, err := Create(durable.Dir{}, path, id, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +40,7 @@ func add(t testing.TB, l *Log, records ...string) {
 
 func replay(path string, id, applied uint64) (all string, err error) {
 	var list []string
-	err = Replay(path, id, applied, func(r []byte) error {
+	err = Replay(durable.Dir{}, path, id, applied, func(r []byte) error {
 		list = append(list, string(r))
 		return nil
 	})
@@ -140,7 +141,7 @@ func TestStaleRecordsAreIgnored(t *testing.T) {
 	if got, err := replay(path, 8, 0); err != nil || got != "" {
 		t.Errorf("another log: %q, %v", got, err)
 	}
-	next, err := Create(path, 8, true)
+	next, err := Create(durable.Dir{}, path, 8, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,7 +174,7 @@ func TestModel(t *testing.T) {
 		}
 		defer os.RemoveAll(dir)
 		path := filepath.Join(dir, "store")
-		l, err := Create(path, 1, false)
+		l, err := Create(durable.Dir{}, path, 1, false)
 		if err != nil {
 			t.Fatal(err)
 		}
