@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -424,54 +423,6 @@ func (s *Store) TakeDamageReport() bool { return s.damageFound.Swap(false) }
 
 // RemovedValueFiles returns the number of value files removed since Open.
 func (s *Store) RemovedValueFiles() uint64 { return s.removedFiles.Load() }
-
-// WriteSnapshot writes a consistent copy of the bbolt file. Commits and views continue meanwhile, and the store's
-// file grows because pages replaced by checkpoints cannot be reused.
-//
-// It first calls begin with the size of the copy and the paths of the value files that the copy references. begin
-// must link or copy these into the copy's own directory (see ValueDirSuffix), or abort by returning an error.
-//
-// Errors: ErrValueFileMissing, errors of w and begin, or the failure of the store. It also fails if the store's
-// directory has left its path, since the caller would then link, write and delete files in another one.
-func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []string) error) error {
-	if err := s.commits.Err(); err != nil {
-		return err
-	}
-	if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
-		return err
-	}
-
-	var files []string
-	var snap *sharedReadTx
-	s.treeMu.Lock() // the usage table must match the view
-	for id := range s.usage {
-		files = append(files, id.pathIn(s.values.dir))
-	}
-
-	err := s.treeErr
-	if err == nil {
-		snap, _, err = s.views.acquire()
-	}
-	s.treeMu.Unlock()
-	if err != nil {
-		return err
-	}
-	defer s.views.release(snap)
-
-	if err := s.checkValueFilesExist(files); err != nil {
-		return err
-	}
-	if err := begin(snap.tx.Size(), files); err != nil {
-		return err
-	}
-	if _, err := snap.tx.WriteTo(w); err != nil {
-		return fmt.Errorf("kv: snapshot: %w", err)
-	}
-	if !s.dir.IsAtPath() {
-		return fmt.Errorf("kv: snapshot: %s was moved, unmounted or replaced", filepath.Dir(s.path))
-	}
-	return nil
-}
 
 // Close implements kv.Store. It checkpoints and removes the log, and writes the freelist.
 func (s *Store) Close() error {

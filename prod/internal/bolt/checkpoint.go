@@ -70,11 +70,28 @@ func (e *commitEngine) applyWrites(writes []overlay.Write, at logPosition) error
 			return nil
 		}
 		e.pacer.setRemaining(float64(len(writes)) / float64(total))
+		if err := e.releasePagesIfLowOnSpace(); err != nil {
+			return err
+		}
 
 		// Pages with large values are bigger, by an amount known only after the commit. Adapt the batch size
 		// to it.
 		e.batchSize = int(max(1, min(int64(n)*dirtyBytesMax/max(changed, 1), int64(min(2*e.batchSize, batchMax)))))
 	}
+}
+
+// releasePagesIfLowOnSpace lets a checkpoint reuse the pages that its transactions have replaced so far.
+//
+// The views' read transaction pins those pages, so the file grows by a page for every scattered write: sixty times
+// the size of the log for deletions. Moving the views to the partly updated tree is safe, because the sealed layer
+// hides every key that the checkpoint changes. But reusing pages at once scatters the writes over the file, which is
+// slow on a hard disk, so it is done only to save the reserve.
+func (e *commitEngine) releasePagesIfLowOnSpace() error {
+	if spare, _ := e.opts.freeSpace(); spare >= lowSpaceBytes || !e.views.isOpen() { // a replay has no views
+		return nil
+	}
+	(*Store)(e).updateSizes()
+	return e.views.publishSnapshot(e.db, nil)
 }
 
 // checkpointIfDue starts a checkpoint if the pending writes are large or old enough. Their age alone is no

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// lowSpaceBytes is the free space outside the reserve below which compaction becomes urgent.
+	// lowSpaceBytes is the free space outside the reserve below which compaction becomes urgent, and
+	// checkpoints reuse pages as early as they can.
 	lowSpaceBytes = 64 << 20
 	// Value files below smallFileBytes are merged once there are smallFilesMax of them.
 	smallFileBytes, smallFilesMax = 1 << 20, 16

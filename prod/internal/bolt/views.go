@@ -14,9 +14,8 @@ import (
 // viewManager provides views of the state after the last durable commit, each consisting of a snapshot of the
 // file and the writes not yet checkpointed.
 //
-// All views between two checkpoints share one reference-counted bbolt read transaction. Besides being cheap,
-// this is necessary: bbolt exposes a transaction to new readers before its fsync, and a checkpoint consists
-// of several transactions.
+// All views between two calls of publishSnapshot share one reference-counted bbolt read transaction. Besides being
+// cheap, this is necessary: bbolt exposes a transaction to new readers before its fsync.
 type viewManager struct {
 	mu      sync.Mutex
 	changed sync.Cond // signaled when a snapshot is released
@@ -119,8 +118,15 @@ func (v *viewManager) init(db *bbolt.DB) error {
 	return v.publishSnapshot(db, nil)
 }
 
+// isOpen reports whether init has been called, and close has not.
+func (v *viewManager) isOpen() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.current != nil
+}
+
 // publishSnapshot switches new views to the current state of db. applied is the sealed layer if db now
-// contains its writes, and otherwise nil.
+// contains all of its writes, and otherwise nil.
 func (v *viewManager) publishSnapshot(db *bbolt.DB, applied *overlay.Layer) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
