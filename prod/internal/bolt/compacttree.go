@@ -82,9 +82,22 @@ func (c compaction) isTreeSparse() bool {
 	return c.forced || unused >= max(freeBytesMin, size/2)
 }
 
+// checkTreeReplaceable returns an error if the bbolt file is a symbolic link. Renaming a copy over it would move the
+// tree to another disk, and leave an outdated one at the link's target.
+func (s *Store) checkTreeReplaceable() error {
+	if s.dir.IsSymlink(s.path) {
+		return fmt.Errorf("%s cannot be rewritten, because it is a symbolic link: stop the node, and move the file "+
+			"to the place of the link", s.path)
+	}
+	return nil
+}
+
 // compactTree replaces the bbolt file with a copy that has no free pages. Steps alternate with checkpoints, and
 // no read transaction spans them, so the old file does not grow however long the compaction takes.
 func (c compaction) compactTree() (err error) {
+	if err := c.checkTreeReplaceable(); err != nil {
+		return err
+	}
 	before := c.treeBytes.Load()
 	used := before - c.FreePageBytes()
 	if err := c.checkRoom(used + used/4 + 2*dirtyBytesMax); err != nil {

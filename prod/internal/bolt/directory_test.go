@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -63,5 +64,28 @@ func TestDirectoryLeavesItsPath(t *testing.T) {
 			m.must(errors.Join(os.RemoveAll(dir), os.Rename(moved, dir)))
 			m.reopen(m.store.path)
 		})
+	}
+}
+
+// Files that were moved elsewhere and linked stay where they are.
+func TestSymbolicLinksAreKept(t *testing.T) {
+	m, _ := withOneValueFile(t)
+	m.must(m.store.Close())
+	links := []string{m.store.path, m.store.values.dir}
+	for _, link := range links {
+		target := filepath.Join(t.TempDir(), "target")
+		m.must(errors.Join(os.Rename(link, target), os.Symlink(target, link)))
+	}
+
+	m.reopen(m.store.path)
+	if err := compactAll(m.store, nil); err == nil || !strings.Contains(err.Error(), "symbolic link") {
+		t.Errorf("compaction: %v", err)
+	}
+	m.write(20)
+	m.reopen(m.store.path)
+	for _, link := range links {
+		if !byPath.IsSymlink(link) {
+			t.Errorf("%s is no longer a link", link)
+		}
 	}
 }

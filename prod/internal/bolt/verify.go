@@ -114,6 +114,9 @@ func forEachCorrectedRecord(tx *bbolt.Tx, f func(key, value []byte) error) (corr
 // delete it. The copy has the same log position, and Open recomputes its usage table. Only the final rename
 // changes the store, so an interrupted repair starts over at the next Open.
 func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
+	if err := s.checkTreeReplaceable(); err != nil {
+		return err
+	}
 	fresh := path + repairSuffix
 	if err := s.dir.Remove(fresh); err != nil {
 		return err
