@@ -8,8 +8,9 @@
 //
 //  1. Replay returns, in order, every record whose Append returned nil. It may also return the complete
 //     record of an Append that a crash interrupted.
-//  2. Only the last record may be torn. Any other corruption is an error, and never silently truncates the
-//     log.
+//  2. Corruption is an error if an intact record follows it. Otherwise it cannot be told from an interrupted
+//     Append, and ends the log. A crash tears only the last record, but a disk that loses the last block of the log
+//     silently takes all records in it.
 //  3. Records of another log, or of an earlier segment in the same file, are ignored.
 //
 // A record is a header followed by the payload, padded to 4 bytes. The header holds the payload's length, its

@@ -109,6 +109,12 @@ func TestOnlyLastRecordMayBeTorn(t *testing.T) {
 			t.Fatalf("byte %d is damaged: %q, %v", at, got, err)
 		}
 	}
+	if err := os.WriteFile(file, slices.Concat(whole[:before-align], make([]byte, 512)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := replay(path, 7, 0); err != nil || got != "first" {
+		t.Errorf("the last two records are lost, which cannot be detected: %q, %v", got, err)
+	}
 	if err := os.WriteFile(file, whole, 0o600); err != nil {
 		t.Fatal(err)
 	}
