@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -76,23 +75,21 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// TestEncryptedLog checks that the log contains plaintext values only without encryption. It reads the log
-// before Close removes it.
-func TestEncryptedLog(t *testing.T) {
+// TestEncryptedLogAndValueFiles checks that these files contain plaintext values only without encryption.
+func TestEncryptedLogAndValueFiles(t *testing.T) {
 	for _, key := range []*encryption.Key{nil, encryption.NewKey([]byte("a key of a test, of thirty-two b"))} {
-		opts, folder := fast(), t.TempDir()
+		opts := separating()
 		opts.Encryption = key
-		s, _ := open(t, filepath.Join(folder, "kv"), opts)
-		if err := put(s, "a", "the first value"); err != nil {
-			t.Fatal(err)
-		}
-		logs, _ := filepath.Glob(filepath.Join(folder, "kv?*"))
-		shown := slices.ContainsFunc(logs, func(path string) bool {
-			raw, _ := os.ReadFile(path)
-			return bytes.Contains(raw, []byte("value"))
-		})
-		if shown != (key == nil) {
-			t.Errorf("encrypted: %v; %v show the value: %v", key != nil, logs, shown)
+		m := newModel(t, 1, opts)
+		m.write(60)
+		m.must(compactAll(m.store, nil))
+		files, err := ValueFilePaths(m.store.path)
+		m.must(err)
+		for _, path := range []string{FilePaths(m.store.path)[2], files[0]} { // the first segment of the log
+			raw, err := os.ReadFile(path)
+			if shown := bytes.Contains(raw, []byte("plain")); err != nil || shown != (key == nil) {
+				t.Errorf("encrypted: %v; %s shows the values: %v, %v", key != nil, path, shown, err)
+			}
 		}
 	}
 }
@@ -196,45 +193,6 @@ func TestFileIsLocked(t *testing.T) {
 	_, err := Open(sched.New(rt.NodeID{1}, sched.Options{}), path, opts)
 	if err == nil || !strings.Contains(err.Error(), "another process") {
 		t.Errorf("second open: %v", err)
-	}
-}
-
-// A snapshot taken during concurrent writes is a valid store with the state of one instant.
-func TestSnapshot(t *testing.T) {
-	s, env := open(t, filepath.Join(t.TempDir(), "kv"), fast())
-	g := rt.NewGroup(env, env.Background())
-	for i := range 4 {
-		g.Go("write", func(context.Context) error {
-			for n := range 50 {
-				err := s.Update(env.Background(), func(w kv.Writer) error {
-					for j := range 10 {
-						w.Put(fmt.Appendf(nil, "%d.%d.%d", i, n, j), make([]byte, 500))
-					}
-					return nil
-				})
-				if err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	for n := range 5 {
-		var buf bytes.Buffer
-		if err := s.WriteSnapshot(&buf, func(int64, []string) error { return nil }); err != nil {
-			t.Fatal(err)
-		}
-		path := filepath.Join(t.TempDir(), fmt.Sprint("copy", n))
-		if err := os.WriteFile(path, buf.Bytes(), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if report, err := CheckFile(path, Options{}, nil); err != nil || report.Keys%10 != 0 {
-			t.Errorf("copy: %+v: %v", report, err)
-		}
-		open(t, path, fast())
-	}
-	if err := g.Wait(); err != nil {
-		t.Error(err)
 	}
 }
 

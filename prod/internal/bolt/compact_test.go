@@ -65,7 +65,8 @@ func TestValueCompactionPolicy(t *testing.T) {
 	spare = 0
 	m.expectCompaction("no reserve left", false, ErrNoRoom)
 	borrowable = 1 << 20
-	snapshot := m.snapshot(func() {})
+	snapshot := filepath.Join(t.TempDir(), "kv")
+	m.must(writeLinkedSnapshot(m.store, snapshot, func() {}))
 	m.expectCompaction("a full disk with a snapshot", false, nil)
 	m.must(RemoveFiles(snapshot))
 	m.expectCompaction("a full disk", true, nil)

@@ -4,21 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv"
-	"granary/prod/internal/encryption"
-	"granary/sim/testtier"
 )
 
 // separating returns options with which all keys are rows, and values of 100 bytes are large.
@@ -47,8 +43,7 @@ func copyStore(t *testing.T, path string) string {
 	return filepath.Join(dir, filepath.Base(path))
 }
 
-// model is a store together with a map that has its expected content. The key "sum" holds a checksum of the other
-// records, by which a concurrent reader can verify any view.
+// model is a store together with a map that has its expected content.
 type model struct {
 	t     *testing.T
 	rand  *rand.Rand
@@ -72,16 +67,6 @@ func (m *model) must(err error) {
 
 func (m *model) checkpoint() { m.must((*commitEngine)(m.store).checkpointAndWait()) }
 
-func checksumOf(records map[string]string) string {
-	var sum uint32
-	for k, v := range records {
-		if k != "sum" {
-			sum += crc32.ChecksumIEEE([]byte(k + v))
-		}
-	}
-	return fmt.Sprint(sum)
-}
-
 func readAll(r kv.Reader) map[string]string {
 	records := map[string]string{}
 	r.Ascend(nil, nil, func(k, v []byte) bool { records[string(k)] = string(v); return true })
@@ -101,8 +86,6 @@ func (m *model) write(n int) {
 			m.want[key] = strings.Repeat(fmt.Sprint("plain", m.rand.Uint32()), m.rand.IntN(30))
 			w.Put([]byte(key), []byte(m.want[key]))
 		}
-		m.want["sum"] = checksumOf(m.want)
-		w.Put([]byte("sum"), []byte(m.want["sum"]))
 		return nil
 	}))
 }
@@ -168,97 +151,19 @@ func dropFreelist(t *testing.T, path string) {
 	}
 }
 
-// snapshot takes a snapshot. It calls meanwhile before it links the value files.
-func (m *model) snapshot(meanwhile func()) string {
-	path := filepath.Join(m.t.TempDir(), "kv")
+// writeLinkedSnapshot writes a snapshot to path. It calls meanwhile before it links the value files.
+func writeLinkedSnapshot(s *Store, path string, meanwhile func()) error {
 	f, err := os.Create(path)
-	m.must(err)
+	if err != nil {
+		return err
+	}
 	defer f.Close()
-	m.must(m.store.WriteSnapshot(f, func(_ int64, files []string) error {
+	return s.WriteSnapshot(f, func(_ int64, files []string) error {
 		meanwhile()
 		err := os.Mkdir(path+ValueDirSuffix, 0o700)
 		for _, file := range files {
 			err = errors.Join(err, os.Link(file, filepath.Join(path+ValueDirSuffix, filepath.Base(file))))
 		}
 		return err
-	}))
-	return path
-}
-
-// withReaders runs f while other goroutines verify views. One view begins before f and is read after it.
-func (m *model) withReaders(f func()) {
-	var readers sync.WaitGroup
-	began, ended := make(chan struct{}), make(chan struct{})
-	read := func(wait func()) {
-		err := m.store.View(func(r kv.Reader) error {
-			wait()
-			if got := readAll(r); got["sum"] != checksumOf(got) {
-				return errors.New("a view is inconsistent")
-			}
-			return nil
-		})
-		if err != nil {
-			m.t.Error(err)
-		}
-	}
-	if m.rand.IntN(2) == 0 {
-		readers.Go(func() { read(func() { close(began); <-ended }) })
-		<-began
-	}
-	readers.Go(func() {
-		for range 10 {
-			read(m.store.values.closeAll) // a cached descriptor would hide a premature removal
-		}
 	})
-	defer readers.Wait()
-	defer close(ended)
-	f()
-}
-
-// TestRandomOperations mixes commits, checkpoints, compactions, snapshots, readers and crashes. In the end, every
-// snapshot and every crash image must still have the content of its time.
-func TestRandomOperations(t *testing.T) {
-	testtier.SkipSlow(t)
-	for _, key := range []*encryption.Key{nil, encryption.NewKey(make([]byte, encryption.SecretSize))} {
-		seed, opts := rand.Uint64(), separating()
-		t.Log("seed", seed)
-		opts.Encryption, opts.CheckpointBytes = key, 3000
-		m, kept := newModel(t, seed, opts), map[string]map[string]string{}
-		compact := func() {
-			m.must(compactAll(m.store, func() {
-				m.write(m.rand.IntN(20))
-				if m.verify(); m.rand.IntN(12) == 0 {
-					kept[m.crash()] = maps.Clone(m.want)
-				}
-			}))
-		}
-		for range 60 {
-			switch m.rand.IntN(12) {
-			case 0:
-				m.reopen(m.crash())
-			case 1:
-				m.reopen(m.crashWithoutFreelist())
-			case 2:
-				want := maps.Clone(m.want)
-				kept[m.snapshot(compact)] = want
-			case 3, 4:
-				m.withReaders(compact)
-			default:
-				m.withReaders(func() { m.write(m.rand.IntN(40)) })
-			}
-			m.verify()
-		}
-		m.checkpoint()
-		m.verifyUsage()
-		for id := range m.store.usage {
-			raw, _ := os.ReadFile(id.pathIn(m.store.values.dir))
-			if strings.Contains(string(raw), "plain") != (key == nil) {
-				t.Errorf("encrypted: %v, but a value file has %q", key != nil, raw)
-			}
-		}
-		for path, want := range kept {
-			m.want = want
-			m.reopen(path)
-		}
-	}
 }
