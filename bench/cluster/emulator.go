@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"time"
 
+	"granary/bench/report"
 	"granary/netsim/wan"
 )
 
@@ -107,4 +108,22 @@ func wanSpecs(wanBinary, network string, nodes []wan.NodeInfo) (specs []NodeSpec
 			Prefix: []string{wanBinary, "exec", "-name", network, p.Name, "--"}})
 	}
 	return specs
+}
+
+// StartSystem starts a system on the network's three nodes, and waits until it is ready.
+func (e *Emulator) StartSystem(ctx context.Context, system report.System, o Options) (*Cluster, error) {
+	switch system {
+	case report.Garage:
+		return e.StartGarage(ctx, o)
+	case report.MinIO:
+		return e.StartMinIO(ctx, o)
+	}
+	c, err := e.StartGranary(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(c.WaitConnected(ctx), c.WaitLayoutStable(ctx)); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
 }

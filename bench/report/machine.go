@@ -1,4 +1,7 @@
-// Package report writes the results of benchmarks, and describes the machine that they ran on.
+// Package report holds the results of benchmarks, checks them against targets, and writes their reports.
+//
+// A [Trial] runs one scenario on one [System], and records its measurements in [Results], which are saved as a CSV
+// file. A [Target] bounds a measurement of the current build. Reports are generated from the results alone.
 //
 // This package is not public API, and may change at any time.
 package report

@@ -138,7 +138,7 @@ func FormatTable(rows []Row) string {
 			over = fmt.Sprintf("%.3f", r.RatioToBound())
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%v\t%d\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.2f\t%.1f\t%s\t\n",
-			r.Source, r.System, r.Operation, formatSize(r.Size), r.Idle, r.Count, report.Millis(r.Mean),
+			r.Source, r.System, r.Operation, FormatSize(r.Size), r.Idle, r.Count, report.Millis(r.Mean),
 			report.Millis(r.Min), report.Millis(r.Max), report.Millis(r.P50), report.Millis(r.P99), r.RoundTrips(),
 			report.Millis(r.Bound), over)
 	}
@@ -146,7 +146,8 @@ func FormatTable(rows []Row) string {
 	return text.String()
 }
 
-func formatSize(n int64) string {
+// FormatSize formats an object size in the largest unit that divides it.
+func FormatSize(n int64) string {
 	switch {
 	case n == 0:
 		return "-"

@@ -26,23 +26,11 @@ import (
 	"granary/netsim/wan"
 )
 
-// Names of the systems in the data.
-const (
-	current = "granary"
-	before  = "before"
-	garage  = "garage"
-	minIO   = "minio"
-)
-
-// system is a store under test.
-type system struct{ name, binary string }
-
 // experiment holds the options and results of one invocation.
 type experiment struct {
-	systems    []system
+	*cluster.Selection
 	wan        string // path of the binary
-	only       []string
-	rates      []int // of the sweep, in Mbit/s
+	rates      []int  // of the sweep, in Mbit/s
 	runs       int
 	parallel   int
 	idle       time.Duration
@@ -50,14 +38,14 @@ type experiment struct {
 	keep       bool
 	out        string
 
-	mu      sync.Mutex
-	results results
+	putRatio, sourcesRatio float64 // see formatResults
+	results                report.Results
 }
 
 // trial is one run of a scenario, on a new cluster.
 type trial struct {
 	scenario
-	system system
+	system report.System
 	mbit   int // rate of every zone's uplink
 }
 
@@ -75,15 +63,12 @@ func main() {
 }
 
 func parseFlags() (e *experiment, err error) {
-	e = &experiment{results: results{}}
-	systems := []system{{name: current}, {name: before}, {name: garage}, {name: minIO}}
-	flag.StringVar(&systems[0].binary, current, "bin/granary", "`binary` under test; empty omits it")
-	flag.StringVar(&systems[1].binary, before, "", "earlier granary `binary` to compare with")
-	flag.StringVar(&systems[2].binary, garage, "", "Garage 2 `binary` to compare with")
-	flag.StringVar(&systems[3].binary, minIO, "", "MinIO `binary` to compare with, in all scenarios but repair")
-	flag.StringVar(&e.wan, "wan", "bin/wan", "path of the `binary`")
-	only := flag.String("only", "", "comma-separated `scenarios` to run, of "+strings.Join(scenarioNames(), ", ")+
-		"; their results are only printed")
+	var names []string
+	for _, s := range scenarios {
+		names = append(names, s.name)
+	}
+	e = &experiment{Selection: cluster.SelectionFlags(flag.CommandLine, report.AllSystems, names)}
+	cluster.ProgramFlag(flag.CommandLine, &e.wan, "wan", "bin/wan", "path of the `binary`")
 	rates := flag.String("rates", "5,50,100,300,1000", "uplink rates of the sweep, in `Mbit/s`")
 	flag.IntVar(&e.runs, "runs", 3, "repetitions of the scenarios upload and sources")
 	flag.IntVar(&e.parallel, "parallel", 2*runtime.NumCPU(),
@@ -93,22 +78,15 @@ func parseFlags() (e *experiment, err error) {
 		"`name` of the nodes' TCP congestion control, from net.ipv4.tcp_allowed_congestion_control")
 	flag.BoolVar(&e.keep, "keep", false, "keep data directories and logs")
 	flag.StringVar(&e.out, "out", "experiments/uplink", "`directory` for the results of a complete run")
-	ratio := flag.Float64("ratio", 0.5, "target for the time of the PUT relative to -before; 1.05 checks for a "+
-		"regression")
-	sourcesRatio := flag.Float64("sources-ratio", 0.25, "like -ratio, for the PUT of Go sources")
+	flag.Float64Var(&e.putRatio, "ratio", 0.5,
+		"target for the time of the PUT relative to -before; 1.05 checks for a regression")
+	flag.Float64Var(&e.sourcesRatio, "sources-ratio", 0.25, "like -ratio, for the PUT of Go sources")
 	flag.Parse()
-	setLimitRelativeToBefore(putTime, *ratio)
-	setLimitRelativeToBefore(sourcesSeconds, *sourcesRatio)
 	if e.runs < 1 || e.parallel < 1 || e.idle <= 0 || flag.NArg() > 0 {
 		return nil, errors.New("-runs, -parallel and -idle must be positive, and there are no arguments")
 	}
-	if e.only = scenarioNames(); *only != "" {
-		e.only, e.out = strings.Split(*only, ","), ""
-	}
-	for _, name := range e.only {
-		if !slices.Contains(scenarioNames(), name) {
-			return nil, fmt.Errorf("unknown scenario %q: want one of %v", name, scenarioNames())
-		}
+	if len(e.Scenarios) < len(names) {
+		e.out = ""
 	}
 	for text := range strings.SplitSeq(*rates, ",") {
 		rate, err := strconv.Atoi(text)
@@ -117,16 +95,7 @@ func parseFlags() (e *experiment, err error) {
 		}
 		e.rates = append(e.rates, rate)
 	}
-	for _, s := range systems {
-		if s.binary != "" {
-			if s.binary, err = filepath.Abs(s.binary); err != nil {
-				return nil, err
-			}
-			e.systems = append(e.systems, s)
-		}
-	}
-	e.wan, err = filepath.Abs(e.wan)
-	return e, err
+	return e, nil
 }
 
 // run runs all trials, prints and stores the results, and checks the targets. A failed trial does not stop
@@ -135,6 +104,12 @@ func (e *experiment) run(ctx context.Context) error {
 	if err := wan.CheckPrivileges(); err != nil {
 		return err
 	}
+	machine, err := report.DescribeMachine(ctx, os.TempDir())
+	if err != nil {
+		return err
+	}
+	report.Trial{Results: &e.results}.Notef("%s; TCP congestion control: %s", machine, e.congestion)
+
 	var slow, fast []trial
 	for _, t := range e.listTrials() {
 		if t.mbit <= homeMbit {
@@ -144,32 +119,28 @@ func (e *experiment) run(ctx context.Context) error {
 		}
 	}
 	// A fast link needs all of the machine's CPUs.
-	err := errors.Join(e.runTrials(ctx, slow, e.parallel), e.runTrials(ctx, fast, 1))
-	tables, missed := e.results.format(e.systems)
-	fmt.Print("\n", tables)
+	err = errors.Join(e.runTrials(ctx, slow, e.parallel), e.runTrials(ctx, fast, 1))
+	page, missed := formatResults(&e.results, e.putRatio, e.sourcesRatio)
+	fmt.Print("\n", page)
 	if err == nil && e.out != "" {
-		err = e.writeResults(ctx, tables)
+		err = errors.Join(e.results.Save(filepath.Join(e.out, "data.csv")),
+			os.WriteFile(filepath.Join(e.out, "results.md"), []byte(page), 0o644))
 	}
-	if len(missed) > 0 {
-		err = errors.Join(err, fmt.Errorf("missed targets: %s", strings.Join(missed, "; ")))
-	}
-	return err
+	return errors.Join(err, missed)
 }
 
 func (e *experiment) listTrials() (trials []trial) {
 	for _, s := range scenarios {
 		rates := []int{s.mbit}
 		switch {
-		case !slices.Contains(e.only, s.name):
-			continue
 		case s.name == "sweep":
 			rates = e.rates
 		case s.name == "upload", s.name == "sources":
 			rates = slices.Repeat(rates, e.runs)
 		}
 		for _, mbit := range rates {
-			for _, system := range e.systems {
-				if system.name != minIO || s.name != "repair" {
+			for _, system := range report.AllSystems {
+				if e.Includes(s.name, system) && (system != report.MinIO || s.name != "repair") {
 					trials = append(trials, trial{scenario: s, system: system, mbit: mbit})
 				}
 			}
@@ -188,17 +159,11 @@ func (e *experiment) runTrials(ctx context.Context, trials []trial, limit int) e
 		}
 		running.Go(func() {
 			defer func() { <-slots }()
-			name := fmt.Sprintf("%s, %s, %d Mbit/s", t.name, t.system.name, t.mbit)
-			values, err := e.runTrial(ctx, t)
+			err := cluster.WithTempFolder(e.keep, func(folder string) error { return e.runTrial(ctx, t, folder) })
 			if err != nil {
-				errs[i] = fmt.Errorf("%s: %w", name, err)
+				errs[i] = fmt.Errorf("%s, %s, %d Mbit/s: %w", t.name, t.system, t.mbit, err)
 				fmt.Println(errs[i])
-				return
 			}
-			fmt.Printf("%s: %v\n", name, values)
-			e.mu.Lock()
-			defer e.mu.Unlock()
-			e.results.add(t.system.name, t.mbit, values)
 		})
 	}
 	running.Wait()
@@ -208,41 +173,20 @@ func (e *experiment) runTrials(ctx context.Context, trials []trial, limit int) e
 // trialTimeout bounds a trial, apart from its idle time.
 const trialTimeout = 6 * time.Minute
 
-func (e *experiment) runTrial(ctx context.Context, t trial) (_ values, err error) {
+func (e *experiment) runTrial(ctx context.Context, t trial, folder string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout+e.idle)
 	defer cancel()
-	folder, err := os.MkdirTemp("", "granary-uplink-")
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if e.keep {
-			fmt.Printf("%s, %s: kept %s\n", t.name, t.system.name, folder)
-			return
-		}
-		err = errors.Join(err, os.RemoveAll(folder))
-	}()
 	b, err := e.startTestbed(ctx, t, folder)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { err = errors.Join(err, b.close()) }()
 	measured, err := t.measure(b, ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	stats, err := b.network.Stats(false)
 	measured[routerLateness] = report.Millis(stats.Errors.Quantile(990))
-	return measured, err
-}
-
-func (e *experiment) writeResults(ctx context.Context, tables string) error {
-	machine, err := report.DescribeMachine(ctx, os.TempDir())
-	if err != nil {
-		return err
-	}
-	page := "# Results of the uplink experiment\n\nWritten by `make uplink`; see [README.md](README.md).\n\n" +
-		machine + "\n\nTCP congestion control: " + e.congestion + ".\n\n" + tables
-	return errors.Join(e.results.writeCSV(filepath.Join(e.out, "data.csv")),
-		os.WriteFile(filepath.Join(e.out, "results.md"), []byte(page), 0o644))
+	report.Trial{Results: &e.results, Scenario: nameRate(t.mbit), System: t.system, Size: t.mbit}.RecordAll(measured)
+	return err
 }

@@ -54,7 +54,7 @@ func startProbe(interval time.Duration, operation func(number uint64) error) *pr
 func (p *probe) finish() (float64, error) {
 	close(p.stop)
 	p.running.Wait()
-	return median(p.millis), p.err
+	return report.Median(p.millis), p.err
 }
 
 const (

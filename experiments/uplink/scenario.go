@@ -17,6 +17,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/content"
+	"granary/bench/report"
 )
 
 // homeMbit is the uplink rate for which the targets are set, and awsMbit the rate of the AWS CLI's upload.
@@ -26,7 +27,7 @@ const homeMbit, awsMbit = 20, 10
 type scenario struct {
 	name    string
 	mbit    int
-	measure func(*testbed, context.Context) (values, error)
+	measure func(*testbed, context.Context) (report.Values, error)
 }
 
 // scenarios lists the longest first, so that parallel trials end at about the same time.
@@ -40,13 +41,6 @@ var scenarios = []scenario{
 	{"sweep", 0, (*testbed).measureUpload},
 }
 
-func scenarioNames() (names []string) {
-	for _, s := range scenarios {
-		names = append(names, s.name)
-	}
-	return names
-}
-
 // objectSize returns the size of the object for an uplink rate: 24 MiB at 20 Mbit/s and in proportion at other
 // rates, so that one copy takes 10 s, but from 8 to 256 MiB.
 func objectSize(mbit int) int64 { return int64(min(max(mbit*24/homeMbit, 8), 256)) << 20 }
@@ -58,7 +52,7 @@ const (
 
 // measureUpload times one large PUT, and pings and small PUTs from the same zone during it. It counts the
 // zone's bytes until every node has a copy.
-func (t *testbed) measureUpload(ctx context.Context) (values, error) {
+func (t *testbed) measureUpload(ctx context.Context) (report.Values, error) {
 	smallPut := func(number uint64) error {
 		_, err := t.put(ctx, fmt.Sprint("small/", number), newContent(smallSize))
 		return err
@@ -67,7 +61,7 @@ func (t *testbed) measureUpload(ctx context.Context) (values, error) {
 		return nil, err
 	}
 	object := newContent(objectSize(t.mbit))
-	var measured values
+	var measured report.Values
 	sent, err := t.countSent(zones[:1], func() (err error) {
 		measured, err = t.timeUpload(ctx, object, smallPut)
 		return err
@@ -80,7 +74,8 @@ func (t *testbed) measureUpload(ctx context.Context) (values, error) {
 }
 
 // timeUpload uploads the object while it runs the probes, and returns once the network is quiet.
-func (t *testbed) timeUpload(ctx context.Context, object content.Content, smallPut func(uint64) error) (values, error) {
+func (t *testbed) timeUpload(ctx context.Context, object content.Content,
+	smallPut func(uint64) error) (report.Values, error) {
 	usageBefore, err := t.Usage()
 	if err != nil {
 		return nil, err
@@ -106,14 +101,14 @@ func (t *testbed) timeUpload(ctx context.Context, object content.Content, smallP
 		return nil, err
 	}
 	bound := float64(8*object.Size) / float64(t.mbit*1_000_000)
-	return values{
+	return report.Values{
 		putSeconds: took.Seconds(), putTime: took.Seconds() / bound, copiesTime: copied.Seconds() / bound,
 		uploadPing: pingMillis, smallPutLatency: putMillis, putCPU: (usage.CPU - usageBefore.CPU).Seconds(),
 	}, nil
 }
 
 // measureSources times one PUT of real, compressible files, and measures the space that they take.
-func (t *testbed) measureSources(ctx context.Context) (values, error) {
+func (t *testbed) measureSources(ctx context.Context) (report.Values, error) {
 	archive, err := content.GoSources(ctx, int(objectSize(t.mbit)))
 	if err != nil {
 		return nil, err
@@ -129,7 +124,7 @@ func (t *testbed) measureSources(ctx context.Context) (values, error) {
 		return nil, err
 	}
 
-	measured, size := values{}, int64(len(archive))
+	measured, size := report.Values{}, int64(len(archive))
 	sent, err := t.countSent(zones[:1], func() error {
 		usageBefore, beforeErr := t.Usage()
 		took, err := t.putBody(ctx, "sources.tar", bytes.NewReader(archive), size)
@@ -160,18 +155,18 @@ func (t *testbed) measureSources(ctx context.Context) (values, error) {
 }
 
 // measureAgain counts the bytes of an upload whose content the bucket already holds.
-func (t *testbed) measureAgain(ctx context.Context) (values, error) {
+func (t *testbed) measureAgain(ctx context.Context) (report.Values, error) {
 	object := newContent(objectSize(t.mbit))
 	if err := t.store(ctx, "first", object); err != nil {
 		return nil, err
 	}
 	sent, err := t.countSent(zones[:1], func() error { return t.store(ctx, "second", object) })
-	return values{againBytes: sent / float64(object.Size)}, err
+	return report.Values{againBytes: sent / float64(object.Size)}, err
 }
 
 // measureRepair deletes the last node's blocks, and pings from both other zones from the first repaired
 // block to the last. It reports the worse of the two zones.
-func (t *testbed) measureRepair(ctx context.Context) (values, error) {
+func (t *testbed) measureRepair(ctx context.Context) (report.Values, error) {
 	object := newContent(objectSize(t.mbit))
 	if err := t.store(ctx, "large", object); err != nil {
 		return nil, err
@@ -194,7 +189,7 @@ func (t *testbed) measureRepair(ctx context.Context) (values, error) {
 	if err == nil {
 		err = awaitFiles(ctx, folder, object.Size)
 	}
-	measured := values{repairSeconds: time.Since(began).Seconds()}
+	measured := report.Values{repairSeconds: time.Since(began).Seconds()}
 	for _, p := range pings {
 		millis, pingErr := p.finish()
 		measured[repairPing], err = max(measured[repairPing], millis), errors.Join(err, pingErr)
@@ -204,7 +199,7 @@ func (t *testbed) measureRepair(ctx context.Context) (values, error) {
 
 // loseBlocks deletes a node's blocks and starts their repair. It returns the directory that receives them.
 func (t *testbed) loseBlocks(ctx context.Context, n *cluster.Node) (string, error) {
-	if t.system != garage {
+	if t.system != report.Garage {
 		return n.DataDir + "-new-disk", n.ReplaceDisk(ctx, n.DataDir+"-new-disk")
 	}
 	prefixes, err := filepath.Glob(filepath.Join(t.blockFolder(n), "[0-9a-f][0-9a-f]"))
@@ -221,18 +216,18 @@ func (t *testbed) loseBlocks(ctx context.Context, n *cluster.Node) (string, erro
 const idleSettleTime = 20 * time.Second
 
 // measureIdle extrapolates the mean traffic of an idle node to a day.
-func (t *testbed) measureIdle(ctx context.Context) (values, error) {
+func (t *testbed) measureIdle(ctx context.Context) (report.Values, error) {
 	if err := errors.Join(t.store(ctx, "object", newContent(4<<20)), sleep(ctx, idleSettleTime)); err != nil {
 		return nil, err
 	}
 	sent, err := t.countSent(zones, func() error { return sleep(ctx, t.idle) })
-	return values{idleMegabytes: sent / 1e6 / float64(len(zones)) * 24 / t.idle.Hours()}, err
+	return report.Values{idleMegabytes: sent / 1e6 / float64(len(zones)) * 24 / t.idle.Hours()}, err
 }
 
 const awsSize = 100_000_000
 
 // measureAWS uploads a file with the AWS CLI's default settings. It stops the CLI at its first retry.
-func (t *testbed) measureAWS(ctx context.Context) (values, error) {
+func (t *testbed) measureAWS(ctx context.Context) (report.Values, error) {
 	file := filepath.Join(t.folder, "file")
 	if err := os.WriteFile(file, newContent(awsSize).Bytes(), 0o600); err != nil {
 		return nil, err
@@ -257,11 +252,11 @@ func (t *testbed) measureAWS(ctx context.Context) (values, error) {
 		if last = lines.Text(); strings.Contains(last, "Retry needed") {
 			cmd.Process.Kill()
 			cmd.Wait()
-			return values{awsRetried: 1}, nil
+			return report.Values{awsRetried: 1}, nil
 		}
 	}
 	if err := errors.Join(lines.Err(), cmd.Wait()); err != nil {
 		return nil, fmt.Errorf("aws s3 cp: %w: %s", err, last)
 	}
-	return values{awsRetried: 0, awsSeconds: time.Since(began).Seconds()}, nil
+	return report.Values{awsRetried: 0, awsSeconds: time.Since(began).Seconds()}, nil
 }

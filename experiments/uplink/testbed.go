@@ -18,6 +18,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/content"
+	"granary/bench/report"
 	"granary/netsim"
 	"granary/netsim/wan"
 )
@@ -32,7 +33,7 @@ type testbed struct {
 	*cluster.Cluster
 	network  *cluster.Emulator
 	internet wan.NodeInfo // the host that answers pings
-	system   string
+	system   report.System
 	mbit     int
 	idle     time.Duration
 	folder   string
@@ -43,7 +44,7 @@ type testbed struct {
 var topology []byte
 
 func (e *experiment) startTestbed(ctx context.Context, t trial, folder string) (_ *testbed, err error) {
-	b := &testbed{system: t.system.name, mbit: t.mbit, idle: e.idle, folder: folder}
+	b := &testbed{system: t.system, mbit: t.mbit, idle: e.idle, folder: folder}
 	file := filepath.Join(folder, "topology.toml")
 	if err := os.WriteFile(file, topology, 0o600); err != nil {
 		return nil, err
@@ -63,17 +64,8 @@ func (e *experiment) startTestbed(ctx context.Context, t trial, folder string) (
 			return nil, err
 		}
 	}
-	o := cluster.Options{Binary: t.system.binary, Folder: folder}
-	switch b.system {
-	case garage:
-		b.Cluster, err = b.network.StartGarage(ctx, o)
-	case minIO:
-		b.Cluster, err = b.network.StartMinIO(ctx, o)
-	default:
-		if b.Cluster, err = b.network.StartGranary(ctx, o); err == nil {
-			err = errors.Join(b.WaitConnected(ctx), b.WaitLayoutStable(ctx))
-		}
-	}
+	o := cluster.Options{Binary: *e.Binaries[t.system], Folder: folder}
+	b.Cluster, err = b.network.StartSystem(ctx, t.system, o)
 	if err != nil {
 		return nil, err
 	}
@@ -134,9 +126,9 @@ func (t *testbed) countSent(zones []string, f func() error) (sent float64, err e
 // blockFolder returns the directory in which a node stores its blocks.
 func (t *testbed) blockFolder(n *cluster.Node) string {
 	switch t.system {
-	case garage:
+	case report.Garage:
 		return filepath.Join(n.DataDir, "data")
-	case minIO:
+	case report.MinIO:
 		return filepath.Join(n.DataDir, bucket)
 	}
 	return filepath.Join(n.DataDir, "blocks")
@@ -144,7 +136,7 @@ func (t *testbed) blockFolder(n *cluster.Node) string {
 
 // awaitCopies waits until every node stores its share of size bytes of incompressible content.
 func (t *testbed) awaitCopies(ctx context.Context, size int64) error {
-	if t.system == minIO {
+	if t.system == report.MinIO {
 		size /= 2 // a fragment of the code 2+1
 	}
 	for _, n := range t.Nodes {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"granary/bench/cluster"
+	"granary/bench/report"
 )
 
 // peerStore is another S3 store, used as the source of an import or the destination of bucket replication.
@@ -25,11 +26,7 @@ var (
 )
 
 func startGarageNode(ctx context.Context, o cluster.Options) (*cluster.Cluster, error) {
-	g, err := cluster.StartGarage(ctx, o, 1)
-	if err != nil {
-		return nil, err
-	}
-	return &g.Cluster, nil
+	return cluster.StartSystem(ctx, report.Garage, o, 1)
 }
 
 // startPeer installs a store if necessary, and starts it with its data in folder. The caller must close it.

@@ -37,7 +37,7 @@ func (t *trial) measureColdStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.record("start, s", took.Seconds())
+	t.Record("start, s", took.Seconds())
 
 	counted, countErr := t.disk.ReadCounters()
 	used, usageErr := t.cluster.Usage()
@@ -52,20 +52,20 @@ func (t *trial) measureColdStore(ctx context.Context) error {
 		return err
 	}
 	t.recordPuts(o)
-	t.record(lateLatency, o.latencyAfter(t.coldTime/3, 0.99))
-	t.record("longest PUT, s", o.latencyAfter(0, 1))
+	t.Record(lateLatency, o.latencyAfter(t.coldTime/3, 0.99))
+	t.Record("longest PUT, s", o.latencyAfter(0, 1))
 	counters, puts := counters.Since(counted), float64(len(o.list))
-	t.record("CPU time per PUT, ms", (usage.CPU-used.CPU).Seconds()*1000/puts)
-	t.record("seeks per 1,000 PUTs", float64(counters.Seeks)*1000/puts)
-	t.record("seeks per MiB written", float64(counters.Seeks)/(float64(counters.WrittenBytes)/(1<<20)))
-	t.record("flushes per 1,000 PUTs", float64(counters.Flushes)*1000/puts)
-	if t.system.isGranary() {
+	t.Record("CPU time per PUT, ms", (usage.CPU-used.CPU).Seconds()*1000/puts)
+	t.Record("seeks per 1,000 PUTs", float64(counters.Seeks)*1000/puts)
+	t.Record("seeks per MiB written", float64(counters.Seeks)/(float64(counters.WrittenBytes)/(1<<20)))
+	t.Record("flushes per 1,000 PUTs", float64(counters.Flushes)*1000/puts)
+	if t.isGranary() {
 		status, err := t.cluster.Nodes[0].RunCommand(ctx, "status")
-		t.logf("status:\n%s", cmp.Or(status, fmt.Sprint(err)))
+		t.Logf("status:\n%s", cmp.Or(status, fmt.Sprint(err)))
 	}
 
 	if took, err = t.restartCold(ctx); err == nil {
-		t.record("start after a kill, s", took.Seconds())
+		t.Record("start after a kill, s", took.Seconds())
 	}
 	return err
 }
@@ -73,18 +73,18 @@ func (t *trial) measureColdStore(ctx context.Context) error {
 func (t *trial) recordPuts(o outcomes) {
 	failed, first := o.countFailures("")
 	slowed, _ := o.countFailures("<Code>SlowDown<")
-	t.record(putRate, o.successRate())
-	t.record(failedPuts, float64(failed))
-	t.record("of those, SlowDown", float64(slowed))
+	t.Record(putRate, o.successRate())
+	t.Record(failedPuts, float64(failed))
+	t.Record("of those, SlowDown", float64(slowed))
 	if first != nil {
-		t.logf("the first failure: %v", first)
+		t.Logf("the first failure: %v", first)
 	}
 }
 
 // mountFilledDisk mounts a copy of the system's filled image, which it creates if necessary.
 func (t *trial) mountFilledDisk(ctx context.Context) error {
-	stores := cmp.Or(t.stores, t.dir)
-	filled := filepath.Join(stores, fmt.Sprintf("%s-%d.img", t.system, t.objects))
+	stores := cmp.Or(t.stores, t.options.LogFolder)
+	filled := filepath.Join(stores, fmt.Sprintf("%s-%d.img", t.System, t.objects))
 	_, err := os.Stat(filled)
 	if errors.Is(err, os.ErrNotExist) {
 		if err := errors.Join(os.MkdirAll(stores, 0o700), t.fillImage(ctx)); err != nil {
@@ -111,7 +111,7 @@ func (t *trial) mountFilledDisk(ctx context.Context) error {
 
 // fillImage writes the objects to a new store in the trial's image, stops the node cleanly, and unmounts the image.
 func (t *trial) fillImage(ctx context.Context) error {
-	t.logf("filling a store with %d objects", t.objects)
+	t.Logf("filling a store with %d objects", t.objects)
 	if err := t.mountEmptyDisk(ctx, 0); err != nil {
 		return err
 	}

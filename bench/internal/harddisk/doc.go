@@ -10,6 +10,8 @@
 //	split    the same, with the metadata on the disk of -folder and only the blocks on the hard disk
 //	replica  three nodes: small PUTs through a fast node, with and without one replica on a very slow disk
 //
+// A trial replaces the earlier rows of its scenario and system in harddisk.csv, from which harddisk.md is generated.
+//
 // Restarts and GETs begin with an empty page cache. No request is retried.
 //
 // The scenario cold fills its store without the disk's delays. With -stores, it keeps the filled image for later

@@ -44,7 +44,7 @@ func (t *trial) measureDisk(ctx context.Context) error {
 				return err
 			}
 		}
-		t.record(name, float64(count)*unit/time.Since(began).Seconds())
+		t.Record(name, float64(count)*unit/time.Since(began).Seconds())
 		return nil
 	}
 	return errors.Join(
@@ -86,7 +86,7 @@ func (t *trial) measureSplitDisks(ctx context.Context) error {
 	if err := t.mountEmptyDisk(ctx, t.slowdown); err != nil {
 		return err
 	}
-	t.options.Folder = filepath.Join(t.dir, "ssd")
+	t.options.Folder = filepath.Join(t.options.LogFolder, "ssd")
 	t.options.Env = append(t.options.Env, "GRANARY_DATA_BLOCK_DIR="+filepath.Join(t.disk.Dir, "blocks"))
 	return t.measureTransfers(ctx)
 }
@@ -104,7 +104,7 @@ func (t *trial) measureTransfers(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			t.record(fmt.Sprintf("%s of %s, MB/s", method, s.name), o.successRate()*float64(s.size)/1e6)
+			t.Record(fmt.Sprintf("%s of %s, MB/s", method, s.name), o.successRate()*float64(s.size)/1e6)
 			count = len(o.list)
 
 			// A clean stop keeps the recovery from a crash out of the next measurement.
@@ -116,7 +116,7 @@ func (t *trial) measureTransfers(ctx context.Context) error {
 			}
 		}
 	}
-	if !t.system.isGranary() {
+	if !t.isGranary() {
 		return nil
 	}
 	if err := t.measureScrub(ctx); err != nil {
@@ -134,7 +134,7 @@ func (t *trial) measureCrashRecovery(ctx context.Context) error {
 	}
 	took, err := t.restartCold(ctx)
 	if err == nil {
-		t.record("start after a kill, s", took.Seconds())
+		t.Record("start after a kill, s", took.Seconds())
 	}
 	return err
 }
@@ -159,8 +159,8 @@ func (t *trial) measureScrub(ctx context.Context) error {
 			return errors.New("the scrub has not finished")
 		}
 		seconds := pass.Ended.Sub(pass.Started).Seconds()
-		t.record("scrub, MB/s", float64(pass.Disks[0].Bytes)/1e6/seconds)
-		t.record("scrub, blocks a second", float64(pass.Disks[0].Checked)/seconds)
+		t.Record("scrub, MB/s", float64(pass.Disks[0].Bytes)/1e6/seconds)
+		t.Record("scrub, blocks a second", float64(pass.Disks[0].Checked)/seconds)
 		return nil
 	})
 }
@@ -170,16 +170,17 @@ func (t *trial) measureSlowReplica(ctx context.Context) error {
 	if err := t.mountEmptyDisk(ctx, t.laggard); err != nil {
 		return err
 	}
-	fast, err := t.loadThreeNodes(ctx, filepath.Join(t.dir, "fast"), filepath.Join(t.dir, "fast"))
+	ssd := filepath.Join(t.options.LogFolder, "fast")
+	fast, err := t.loadThreeNodes(ctx, ssd, ssd)
 	if err != nil {
 		return err
 	}
-	mixed, err := t.loadThreeNodes(ctx, filepath.Join(t.dir, "mixed"), t.disk.Dir)
+	mixed, err := t.loadThreeNodes(ctx, filepath.Join(t.options.LogFolder, "mixed"), t.disk.Dir)
 	if err != nil {
 		return err
 	}
 	t.recordPuts(mixed)
-	t.record(rateRatio, mixed.successRate()/fast.successRate())
+	t.Record(rateRatio, mixed.successRate()/fast.successRate())
 	return nil
 }
 

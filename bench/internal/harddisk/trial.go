@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"granary/bench/cluster"
@@ -24,43 +23,17 @@ const startTimeout = 15 * time.Minute
 // trial is the run of one scenario on one system.
 type trial struct {
 	*benchmark
-	scenario scenario
-	system   system
+	report.Trial
 
-	dir     string
-	options cluster.Options
+	options cluster.Options  // LogFolder is the trial's directory, which is not on the hard disk
 	disk    *diskmodel.Disk  // nil unless mounted
 	cluster *cluster.Cluster // nil unless running
 	key     cluster.AccessKey
 }
 
-func (t *trial) run(ctx context.Context) (err error) {
-	if t.dir, err = os.MkdirTemp(t.harness.Dir, t.scenario.name); err != nil {
-		return err
-	}
-	// The empty GOGC leaves garbage collection at the node's own default.
-	t.options = cluster.Options{Binary: *t.binaries[t.system], LogFolder: t.dir, Env: []string{"GOGC="}}
-	t.logf("starting")
-	err = t.scenario.measure(t, ctx)
-	if err = errors.Join(err, t.unmountDisk()); err != nil {
-		t.logf("failed: %v", err)
-		err = fmt.Errorf("%s, %s: %w", t.scenario.name, t.system, err)
-	}
-	return errors.Join(err, t.harness.RemoveUnlessKept(t.dir))
-}
+func (t *trial) isGranary() bool { return t.System == report.Current || t.System == report.Before }
 
-func (t *trial) logf(format string, args ...any) {
-	fmt.Printf("%s %s, %s: %s\n", time.Now().Format(time.TimeOnly), t.scenario.name, t.system,
-		fmt.Sprintf(format, args...))
-}
-
-// record prints and saves a measured value.
-func (t *trial) record(name string, value float64) {
-	t.logf("%s: %s", name, report.FormatNumber(value))
-	t.results.add(measurement{t.scenario.name, name}, t.system, value)
-}
-
-func (t *trial) imagePath() string { return filepath.Join(t.dir, "image") }
+func (t *trial) imagePath() string { return filepath.Join(t.options.LogFolder, "image") }
 
 // mountEmptyDisk formats and mounts the trial's image. For slowdown, see mountDisk.
 func (t *trial) mountEmptyDisk(ctx context.Context, slowdown int) error {
@@ -83,7 +56,7 @@ func (t *trial) mountDisk(ctx context.Context, slowdown int) error {
 	if slowdown == 0 {
 		server = nil
 	}
-	if t.disk, err = diskmodel.Mount(ctx, t.imagePath(), t.dir, server); err != nil {
+	if t.disk, err = diskmodel.Mount(ctx, t.imagePath(), t.options.LogFolder, server); err != nil {
 		return err
 	}
 	t.options.Folder = t.disk.Dir
@@ -110,20 +83,7 @@ func (t *trial) killNodes() (err error) {
 
 // startEmptyNode starts a cluster of one node with an empty bucket.
 func (t *trial) startEmptyNode(ctx context.Context) (err error) {
-	switch t.system {
-	case garage:
-		var g *cluster.GarageCluster
-		if g, err = cluster.StartGarage(ctx, t.options, 1); err == nil {
-			t.cluster = &g.Cluster
-		}
-	case minIO:
-		t.cluster, err = cluster.StartMinIO(ctx, t.options)
-	default:
-		if t.cluster, err = cluster.StartFirstNode(ctx, t.options, 1); err == nil {
-			err = t.cluster.CreateDefaultKey(ctx)
-		}
-	}
-	if err != nil {
+	if t.cluster, err = cluster.StartSystem(ctx, t.System, t.options, 1); err != nil {
 		return err
 	}
 	t.key = t.cluster.Key
@@ -137,10 +97,10 @@ func (t *trial) restartCold(ctx context.Context) (took time.Duration, err error)
 		return 0, err
 	}
 	began := time.Now()
-	switch t.system {
-	case garage:
+	switch t.System {
+	case report.Garage:
 		t.cluster, err = cluster.ResumeGarage(t.options, t.key)
-	case minIO:
+	case report.MinIO:
 		t.cluster, err = cluster.StartMinIO(ctx, t.options)
 	default:
 		t.cluster, err = cluster.Resume(t.options, t.key)
@@ -166,23 +126,4 @@ func (t *trial) sendOnce(r lights3.Request) error {
 	defer c.Close()
 	_, err := c.Send(r)
 	return err
-}
-
-// measurement identifies a row of the report.
-type measurement struct{ scenario, name string }
-
-// results holds the measured values, in the order of their first appearance.
-type results struct {
-	order  []measurement
-	values map[measurement]map[system]float64
-}
-
-func (r *results) add(m measurement, s system, value float64) {
-	if r.values == nil {
-		r.values = map[measurement]map[system]float64{}
-	}
-	if !slices.Contains(r.order, m) {
-		r.order, r.values[m] = append(r.order, m), map[system]float64{}
-	}
-	r.values[m][s] = value
 }

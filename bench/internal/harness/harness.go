@@ -11,7 +11,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"syscall"
@@ -61,16 +60,13 @@ type Harness struct {
 	// KeepOnFailure preserves Dir if the subcommand fails.
 	KeepOnFailure bool
 
-	args     []string
-	programs []*string // the values of the flags declared by ProgramFlag
-	keep     bool
+	args []string
+	keep bool
 }
 
-// ProgramFlag declares a flag that names an executable, either by its path or by a name in $PATH. Parsing
-// makes a non-empty value absolute, because child processes may run in other directories.
+// ProgramFlag declares a flag that names an executable; see cluster.ProgramFlag.
 func (h *Harness) ProgramFlag(path *string, name, value, usage string) {
-	h.Flags.StringVar(path, name, value, usage)
-	h.programs = append(h.programs, path)
+	cluster.ProgramFlag(h.Flags, path, name, value, usage)
 }
 
 // GranaryFlag declares -granary, the binary under test.
@@ -90,26 +86,7 @@ func (h *Harness) ResultsFlag() {
 
 // ParseFlags parses the command line, and exits if it is invalid or asks for help. Only subcommands that need no
 // temporary directory call it directly; the others call Setup.
-func (h *Harness) ParseFlags() error {
-	err := h.Flags.Parse(h.args)
-	for _, path := range h.programs {
-		if err == nil && *path != "" {
-			*path, err = resolveProgram(*path)
-		}
-	}
-	return err
-}
-
-// resolveProgram returns the absolute path of an executable. A missing one is not an error here, because a
-// run may not need every program that has a default path.
-func resolveProgram(path string) (string, error) {
-	if _, err := os.Stat(path); err != nil {
-		if found, err := exec.LookPath(path); err == nil {
-			path = found
-		}
-	}
-	return filepath.Abs(path)
-}
+func (h *Harness) ParseFlags() error { return h.Flags.Parse(h.args) }
 
 // Setup declares -folder and -keep, parses the command line, creates Dir, and prints MachineInfo.
 func (h *Harness) Setup(ctx context.Context) (err error) {

@@ -52,12 +52,11 @@ func (b *benchmark) measureOperation(what string, clients, maxOps int, op func(k
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	slices.Sort(took)
-	at := func(percent int) string {
-		return fmt.Sprintf("%.2f", report.Millis(took[min(len(took)*percent/100, len(took)-1)]))
-	}
-	b.addRow(b.name, what, fmt.Sprint(clients), fmt.Sprint(len(took)),
-		report.FormatNumber(report.Millis(after.CPU-before.CPU)/float64(len(took))),
-		report.FormatNumber(float64(len(took))/all.Seconds()), at(50), at(99))
+	count, name := float64(len(took)), fmt.Sprintf("%s, %s, %d", b.name, what, clients)
+	report.Trial{Results: b.results, Scenario: name, System: report.Current}.RecordAll(report.Values{
+		operations: count, cpuPerOperation: report.Millis(after.CPU-before.CPU) / count,
+		operationRate: count / all.Seconds(),
+		p50:           report.Millis(took[len(took)/2]), p99: report.Millis(took[len(took)*99/100])})
 	return nil
 }
 
@@ -142,9 +141,9 @@ func (b *benchmark) measureIndex(ctx context.Context) error {
 			start = page.NextStart
 		}
 		if found == b.partitions/batch*batch {
-			b.addMetric(fmt.Sprintf("%d partition keys (%s): listed by one client", found, b.name),
+			b.notef(fmt.Sprintf("%d partition keys (%s): listed by one client", found, b.name),
 				"%.2f s, in %d pages", time.Since(began).Seconds(), pages+1)
-			b.addMetric(fmt.Sprintf("%d partition keys (%s): in the index after the last insert", found,
+			b.notef(fmt.Sprintf("%d partition keys (%s): in the index after the last insert", found,
 				b.name), "%.1f s", began.Sub(from).Seconds())
 			return nil
 		}
@@ -191,9 +190,9 @@ func (b *benchmark) measurePolls(ctx context.Context) error {
 	}
 	slices.SortFunc(woken, time.Time.Compare)
 	name := fmt.Sprintf("%d polls on one partition (%s)", b.polls, b.name)
-	b.addMetric(name+": memory of each, in all processes together", "%.0f KB",
+	b.notef(name+": memory of each, in all processes together", "%.0f KB",
 		float64(after.Anon-before.Anon)/float64(b.polls)/1e3)
-	b.addMetric(name+": woken by one batch", "the first after %.0f ms, the last after %.0f ms",
+	b.notef(name+": woken by one batch", "the first after %.0f ms, the last after %.0f ms",
 		report.Millis(woken[0].Sub(from)), report.Millis(woken[len(woken)-1].Sub(from)))
 	return nil
 }

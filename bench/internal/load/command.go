@@ -9,9 +9,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
-	"strings"
+	"slices"
 	"time"
 
 	"granary/bench/cluster"
@@ -42,29 +41,26 @@ var (
 type benchmark struct {
 	config
 	harness  *harness.Harness
-	binary   string
+	binaries map[report.System]*string
 	unsigned bool // bodies are not covered by the signature
 	only     string
-	results  results
+	results  *report.Results
+	failed   error // the first failure of each workload
 
 	concurrency []int // the numbers of concurrent clients
 
-	workloadsOnly bool   // skip the memory and startup measurements
-	system        system // the kind of binary
-	sources       []byte // the archive from which compressible objects are cut
+	workloadsOnly bool          // skip the memory and startup measurements
+	system        report.System // the one that is being measured
+	sources       []byte        // the archive from which compressible objects are cut
 }
 
 // Main runs the load subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
-	b := &benchmark{config: fullConfig, harness: h, concurrency: []int{1, 16}}
+	b := &benchmark{config: fullConfig, harness: h, concurrency: []int{1, 16}, system: report.Current,
+		results: &report.Results{}, binaries: cluster.SelectionFlags(h.Flags, report.AllSystems, nil).Binaries}
 	quick := h.Flags.Bool("quick", false, "measure for about a minute only, with rough results")
-	h.GranaryFlag(&b.binary)
 	h.ResultsFlag()
 	h.Flags.StringVar(&b.only, "only", "", "measure only what contains one of these: three PUT 4 KiB,one GET")
-	others := make([]string, len(comparedSystems))
-	for i, s := range comparedSystems {
-		h.ProgramFlag(&others[i], s.name, "", "`path` of the binary of "+s.title+", to compare with")
-	}
 	rounds := h.Flags.Int("rounds", 3, "in a comparison: turns of each binary")
 	clients := h.Flags.Int("clients", 0, "number of concurrent clients; 0: 1, then 16")
 	perCell := h.Flags.Duration("time", 0, "duration of one measurement (5s)")
@@ -79,66 +75,50 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	if *clients > 0 {
 		b.concurrency = []int{*clients}
 	}
-	b.results.quick, b.results.machine = *quick, h.MachineInfo
 	if b.sources, err = content.GoSources(ctx, sourcesSize); err != nil {
 		return err
 	}
-	if strings.Join(others, "") != "" {
-		return b.compareBinaries(ctx, others, *rounds)
+	others := slices.DeleteFunc(slices.Clone(report.AllSystems[1:]), func(s report.System) bool {
+		return *b.binaries[s] == ""
+	})
+	if len(others) > 0 {
+		return b.compareSystems(ctx, others, *rounds)
 	}
-	for _, part := range []func(context.Context) error{b.measureOneNode, b.measureThreeNodes, b.measureStartup,
-		b.measureSimulator} {
+
+	b.notef("machine", "%s", h.MachineInfo)
+	b.notef("duration of a workload", "%v", b.duration)
+	for _, part := range []func(context.Context) error{b.measureClusters, b.measureStartup, b.measureSimulator} {
 		if err := part(ctx); err != nil {
 			return err
 		}
 	}
 	if h.ResultsDir != "" {
-		err = b.results.write(h.ResultsDir)
+		err = b.results.Save(filepath.Join(h.ResultsDir, "load.csv"))
 	}
-	if n := b.results.failed; n > 0 {
-		err = errors.Join(err, fmt.Errorf("%d operations failed", n))
-	}
-	return err
+	return errors.Join(err, h.WriteReport("load.md", formatPage(b.results, b.concurrency)), b.failed)
 }
 
-// measureOneNode measures a single node.
-func (b *benchmark) measureOneNode(ctx context.Context) error {
-	return b.measureCluster(ctx, "one", func(o cluster.Options) (*cluster.Cluster, error) {
-		if b.system.start != nil {
-			return b.system.start(ctx, o, 1)
-		}
-		c, took, err := cluster.StartDev(ctx, o)
-		if err == nil {
-			b.results.addMetric("start-up of one node, new folder", "%.0f ms", report.Millis(took))
-		}
-		return c, err
-	})
+// measureClusters measures a single node, and then three nodes in three zones of this machine.
+func (b *benchmark) measureClusters(ctx context.Context) error {
+	return errors.Join(b.measureCluster(ctx, "one", 1), b.measureCluster(ctx, "three", 3))
 }
-
-// measureThreeNodes measures three nodes in three zones of this machine.
-func (b *benchmark) measureThreeNodes(ctx context.Context) error {
-	return b.measureCluster(ctx, "three", func(o cluster.Options) (*cluster.Cluster, error) {
-		if b.system.start != nil {
-			return b.system.start(ctx, o, 3)
-		}
-		return cluster.StartThreeNodes(ctx, o)
-	})
-}
-
-// startClusterFunc starts a cluster to be measured.
-type startClusterFunc func(cluster.Options) (*cluster.Cluster, error)
 
 // measureCluster starts a cluster, runs all measurements on it, and removes it.
-func (b *benchmark) measureCluster(ctx context.Context, name string, start startClusterFunc) error {
+func (b *benchmark) measureCluster(ctx context.Context, name string, nodes int) (err error) {
 	if !b.isSelected(name) {
 		return nil
 	}
-	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, name)}
-	c, err := start(o)
+	o := cluster.Options{Binary: *b.binaries[b.system], Folder: filepath.Join(b.harness.Dir, name)}
+	s := &clusterBenchmark{benchmark: b, name: name}
+	if nodes == 1 && (b.system == report.Current || b.system == report.Before) {
+		var took time.Duration
+		s.cluster, took, err = cluster.StartDev(ctx, o)
+		b.notef("start-up of one node, new folder", "%.0f ms", report.Millis(took))
+	} else {
+		s.cluster, err = cluster.StartSystem(ctx, b.system, o, nodes)
+	}
 	if err != nil {
 		return err
 	}
-	s := &clusterBenchmark{benchmark: b, name: name, cluster: c}
-	err = s.measureAll(ctx)
-	return errors.Join(err, c.Close(), b.harness.RemoveUnlessKept(o.Folder))
+	return errors.Join(s.measureAll(ctx), s.cluster.Close(), b.harness.RemoveUnlessKept(o.Folder))
 }

@@ -28,7 +28,7 @@ func (b *clusterBenchmark) measureIdleMemory(ctx context.Context, when string) e
 		if err != nil {
 			return err
 		}
-		b.results.addMetric(fmt.Sprintf("memory of %s (%s), %s and %v idle", n.Name, b.name, when, b.idle),
+		b.notef(fmt.Sprintf("memory of %s (%s), %s and %v idle", n.Name, b.name, when, b.idle),
 			"%s resident (%s without mapped files), %s at most", formatMegabytes(u.RSS), formatMegabytes(u.Anon),
 			formatMegabytes(u.PeakRSS))
 	}
@@ -51,7 +51,7 @@ func (b *clusterBenchmark) measureUploadMemory(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.results.addMetric(fmt.Sprintf("memory of %s (%s), 16 uploads of 64 MiB at a time", n.Name, b.name),
+		b.notef(fmt.Sprintf("memory of %s (%s), 16 uploads of 64 MiB at a time", n.Name, b.name),
 			"%s at most (aim: 128 MB)", formatMegabytes(u.PeakRSS))
 	}
 	return nil
@@ -62,7 +62,7 @@ func (b *benchmark) measureStartup(ctx context.Context) (err error) {
 	if !b.isSelected("start-up") {
 		return nil
 	}
-	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, "start")}
+	o := cluster.Options{Binary: *b.binaries[b.system], Folder: filepath.Join(b.harness.Dir, "start")}
 	c, _, err := cluster.StartDev(ctx, o)
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func (b *benchmark) measureStartup(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.results.addMetric("start-up on an empty store", "%.0f ms", report.Millis(took))
+	b.notef("start-up on an empty store", "%.0f ms", report.Millis(took))
 	s := &clusterBenchmark{benchmark: b, name: "start-up", cluster: c}
 	if err := s.writeTombstones(ctx); err != nil {
 		return err
@@ -90,10 +90,10 @@ func (b *benchmark) measureStartup(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.results.addMetric(fmt.Sprintf("start-up on %d rows after SIGKILL", b.batches*listPageSize),
+	b.notef(fmt.Sprintf("start-up on %d rows after SIGKILL", b.batches*listPageSize),
 		"%.0f ms (%s of metadata)", report.Millis(took), formatMegabytes(info.Size()))
 	u, err := c.Nodes[0].Usage()
-	b.results.addMetric("memory after that start", "%s resident (%s without mapped files)", formatMegabytes(u.RSS),
+	b.notef("memory after that start", "%s resident (%s without mapped files)", formatMegabytes(u.RSS),
 		formatMegabytes(u.Anon))
 	return err
 }
@@ -120,7 +120,7 @@ func (b *clusterBenchmark) writeTombstones(ctx context.Context) error {
 		return ctx.Err()
 	})
 	rows := float64(b.batches * listPageSize)
-	b.results.addMetric("tombstones written by DeleteObjects", "%.0f a second",
+	b.notef("tombstones written by DeleteObjects", "%.0f a second",
 		rows/time.Since(began).Seconds())
 	return err
 }

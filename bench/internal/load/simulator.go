@@ -23,7 +23,7 @@ func (b *benchmark) measureSimulator(ctx context.Context) error {
 	}
 	for line := range strings.Lines(string(out)) {
 		if name, metrics, ok := parseBenchLine(line); ok {
-			b.results.addMetric("simulator, "+name, "%s", metrics)
+			b.notef("simulator, "+name, "%s", metrics)
 		}
 	}
 	return nil

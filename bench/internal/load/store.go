@@ -2,6 +2,7 @@ package load
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"granary/bench/content"
 	"granary/bench/internal/harness"
 	"granary/bench/parallel"
+	"granary/bench/report"
 )
 
 const bucket = "load"
@@ -247,7 +249,7 @@ func (b *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 		return err
 	}
 	var next atomic.Int64
-	failed := failureCounter{mu: new(sync.Mutex)}
+	failed := make([][]error, c.clients)
 	took := make([][]time.Duration, c.clients)
 	began := time.Now()
 	err = b.runParallel(c.clients, func(w int, client *minio.Core) error {
@@ -258,7 +260,7 @@ func (b *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 			}
 			from := time.Now()
 			if err := f(i, client); err != nil {
-				failed.record(err)
+				failed[w] = append(failed[w], err)
 				continue
 			}
 			took[w] = append(took[w], time.Since(from))
@@ -273,29 +275,23 @@ func (b *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	if err != nil {
 		return err
 	}
-	all := slices.Sorted(slices.Values(slices.Concat(took...)))
+	all, errs := slices.Sorted(slices.Values(slices.Concat(took...))), slices.Concat(failed...)
+	name := fmt.Sprintf("%s, %s, %s, %d", b.name, c.op, c.size, c.clients)
 	if len(all) == 0 {
-		return fmt.Errorf("%s %s with %d clients: nothing succeeded: %w", c.op, c.size, c.clients, failed.first)
+		return fmt.Errorf("%s: nothing succeeded: %w", name, cmp.Or(errs...))
+	} else if len(errs) > 0 {
+		b.failed = errors.Join(b.failed, fmt.Errorf("%s: %d operations failed, such as: %w", name, len(errs), errs[0]))
 	}
-	b.results.addRow(workloadResult{store: b.name, workload: c, ops: len(all), failures: failed,
-		cpu:     after.CPU - before.CPU,
-		elapsed: elapsed, p50: all[len(all)/2], p99: all[len(all)*99/100]})
+
+	count := float64(len(all))
+	values := report.Values{operations: count, failures: float64(len(errs)), operationRate: count / elapsed.Seconds(),
+		cpuPerOperation: report.Millis(after.CPU-before.CPU) / count,
+		p50:             report.Millis(all[len(all)/2]), p99: report.Millis(all[len(all)*99/100])}
+	if c.bytes > 0 {
+		values[dataRate] = values[operationRate] * float64(c.bytes) / 1e6
+	}
+	report.Trial{Results: b.results, Scenario: name, System: b.system}.RecordAll(values)
 	return nil
-}
-
-// failureCounter counts failed operations and keeps the first error. It is safe for concurrent use.
-type failureCounter struct {
-	mu    *sync.Mutex
-	count int
-	first error
-}
-
-func (f *failureCounter) record(err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.count++; f.first == nil {
-		f.first = err
-	}
 }
 
 // settledUsage pauses for the servers' background work to finish, and returns their resource usage.

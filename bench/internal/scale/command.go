@@ -8,71 +8,50 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
+	"granary/bench/cluster"
 	"granary/bench/internal/harness"
-)
-
-// system names one of the stores that are compared.
-type system string
-
-const (
-	current system = "granary"
-	before  system = "before"
-	garage  system = "Garage"
+	"granary/bench/report"
 )
 
 // benchmark holds the options and the shared state of one run.
 type benchmark struct {
-	harness  *harness.Harness
-	binaries map[system]*string
-	wan      string
-	loop     bool
+	*harness.Comparison[*trial]
+	wan  string
+	loop bool
 
 	smallObjects, tinyObjects, steps, clients  int
 	jobObjects, jobObjectBytes, versionsPerKey int
 	purge                                      bool
 	limit, fillLimit, idle, idleAfter          time.Duration
 
-	results resultsDir
 	// machine holds a token while a trial is working. Unlike a mutex, it serves waiting trials in order.
 	machine chan struct{}
 }
 
 // Main runs the scale subcommand.
-func Main(ctx context.Context, h *harness.Harness) error {
-	b := &benchmark{harness: h, machine: make(chan struct{}, 1),
-		binaries: map[system]*string{current: new(""), before: new(""), garage: new("")}}
-	b.declareFlags()
-	only := h.Flags.String("only", strings.Join(scenarioNames(), ","), "comma-separated `scenarios`")
-	if err := h.Setup(ctx); err != nil {
+func Main(ctx context.Context, h *harness.Harness) (err error) {
+	b := &benchmark{machine: make(chan struct{}, 1)}
+	b.declareFlags(h)
+	if b.Comparison, err = harness.SetupComparison(ctx, h, allSystems, scenarios, "scale/data.csv"); err != nil {
 		return err
 	}
-	selected := strings.Split(*only, ",")
-	if err := b.validateFlags(selected); err != nil {
+	if err := b.validateFlags(); err != nil {
 		return err
 	}
-	b.results.path = filepath.Join(h.ResultsDir, "scale")
-	if h.ResultsDir == "" {
-		b.results.path = h.Dir
+	err = b.runTrials(ctx)
+	page, figures := formatPage(b.Results)
+	if h.ResultsDir != "" {
+		err = errors.Join(err, os.WriteFile(filepath.Join(h.ResultsDir, "scale/figures.toml"), []byte(figures), 0o644))
 	}
-	if err := os.MkdirAll(b.results.path, 0o755); err != nil {
-		return err
-	}
-	failed := b.runTrials(ctx, selected)
-	return errors.Join(failed, b.results.writePage(selected))
+	return errors.Join(err, h.WriteReport("scale/README.md", page), b.CheckTargets())
 }
 
-func (b *benchmark) declareFlags() {
-	h, f := b.harness, b.harness.Flags
-	h.GranaryFlag(b.binaries[current])
-	h.ProgramFlag(b.binaries[before], "before", "", "`path` of an earlier granary binary to compare with")
-	h.ProgramFlag(b.binaries[garage], "garage", "", "`path` of a Garage 2 binary to compare with")
+func (b *benchmark) declareFlags(h *harness.Harness) {
+	f := h.Flags
 	h.WANFlag(&b.wan)
-	h.ResultsFlag()
 	f.BoolVar(&b.loop, "loop", true, "count writes on a loop device, and not on the device of -folder")
 	f.IntVar(&b.smallObjects, "small", 150_000, "objects in the scenario small")
 	f.IntVar(&b.tinyObjects, "millions", 5_000_000, "objects in the scenario millions")
@@ -89,13 +68,8 @@ func (b *benchmark) declareFlags() {
 	f.DurationVar(&b.idleAfter, "idle-after", 90*time.Second, "time between the last request and that observation")
 }
 
-func (b *benchmark) validateFlags(selected []string) error {
+func (b *benchmark) validateFlags() error {
 	var errs []error
-	for _, name := range selected {
-		if !slices.Contains(scenarioNames(), name) {
-			errs = append(errs, fmt.Errorf("-only: unknown scenario %q, want one of %v", name, scenarioNames()))
-		}
-	}
 	if min(b.steps, b.clients, b.versionsPerKey) < 1 || min(b.limit, b.fillLimit, b.idle) <= 0 {
 		errs = append(errs, errors.New("-steps, -clients, -versions, -limit, -fill-limit and -idle must be positive"))
 	}
@@ -109,11 +83,11 @@ func (b *benchmark) validateFlags(selected []string) error {
 }
 
 // runTrials runs the selected scenarios on every system that has a binary. A failure does not stop the others.
-func (b *benchmark) runTrials(ctx context.Context, selected []string) (failed error) {
+func (b *benchmark) runTrials(ctx context.Context) (failed error) {
 	var running sync.WaitGroup
 	for _, s := range scenarios {
-		for _, sys := range s.systems {
-			if !slices.Contains(selected, s.name) || *b.binaries[sys] == "" {
+		for _, sys := range s.Systems {
+			if !b.Includes(s.Name, sys) {
 				continue
 			}
 			b.machine <- struct{}{}
@@ -122,11 +96,10 @@ func (b *benchmark) runTrials(ctx context.Context, selected []string) (failed er
 				if ctx.Err() != nil {
 					return // an interrupted run must not replace the results of trials that it never began
 				}
-				t := &trial{benchmark: b, scenario: s, system: sys}
-				if err := t.run(ctx); err != nil {
-					t.logf("failed: %v", err)
-					failed = errors.Join(failed, fmt.Errorf("%s, %s: %w", s.name, sys, err))
-				}
+				err := b.RunTrial(s, sys, func(recorder report.Trial, o cluster.Options) error {
+					return (&trial{benchmark: b, Trial: recorder, options: o}).run(ctx, s)
+				})
+				failed = errors.Join(failed, err) // only now, since other trials change it during RunTrial
 			})
 		}
 	}

@@ -19,7 +19,6 @@
 // others proceed while it waits for a purge delay or observes idle nodes. One run of several scenarios is
 // therefore much shorter than separate runs.
 //
-// Each scenario has a CSV file in the directory "scale" of the results. A trial replaces the earlier rows of
-// its system, and saves each value at once, so that an interrupted run keeps what it has measured. README.md
-// and the description of the figures are generated from all of these files.
+// The results are in the directory "scale". A trial replaces the earlier rows of its scenario and system in data.csv,
+// from which README.md and the description of the figures are generated.
 package scale

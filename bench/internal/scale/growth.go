@@ -13,6 +13,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/internal/harness"
+	"granary/bench/report"
 )
 
 const (
@@ -32,7 +33,7 @@ func (t *trial) measureSmall(ctx context.Context) error {
 	if err := t.startOneNode(ctx); err != nil {
 		return err
 	}
-	if t.system != garage {
+	if t.System != report.Garage {
 		if err := t.setJobsPaused(ctx, true, "gc", snapshotJob); err != nil {
 			return err
 		}
@@ -41,7 +42,7 @@ func (t *trial) measureSmall(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	purge := t.purge && t.system == current
+	purge := t.purge && t.System == report.Current
 	if purge { // a store in service always has a snapshot, which holds on to the deleted contents
 		if err := t.takeSnapshot(ctx); err != nil {
 			return err
@@ -147,8 +148,8 @@ func (t *trial) measureGrowth(ctx context.Context, total, size int) (fillBytes f
 			return 0, err
 		}
 		t.record("peak memory so far, MB", float64(t.peakMemory)/1e6)
-		if t.system != current && t.objects < total && time.Since(began) > t.fillLimit {
-			t.notef("the time limit ended the PUTs at %d of %d objects", t.objects, total)
+		if t.System != report.Current && t.objects < total && time.Since(began) > t.fillLimit {
+			t.Notef("the time limit ended the PUTs at %d of %d objects", t.objects, total)
 			break
 		}
 	}
@@ -193,10 +194,10 @@ func (t *trial) measureDeletion(ctx context.Context, fillBytes float64) (peakByt
 		return 0, err
 	}
 	fullBytes, limit, interval := size, t.limit, 250*time.Millisecond
-	switch t.system {
-	case current:
+	switch t.System {
+	case report.Current:
 		limit = 0
-	case garage:
+	case report.Garage:
 		interval = time.Hour // walking one file per object would slow the deletion down
 	}
 	var cost phaseCost
@@ -247,7 +248,7 @@ func (t *trial) takeSnapshot(ctx context.Context) error {
 	}
 	var result struct{ Complete bool }
 	if err = json.Unmarshal([]byte(out), &result); err == nil && !result.Complete {
-		t.notef("a snapshot outlasted its command, and may have overlapped with the next phase")
+		t.Notef("a snapshot outlasted its command, and may have overlapped with the next phase")
 		return t.awaitQuiet(ctx)
 	}
 	return err
@@ -269,7 +270,7 @@ func (t *trial) measurePurge(ctx context.Context, peakBytes int64) error {
 		}
 		previous = purged
 	}
-	t.logf("waiting for the next compaction")
+	t.Logf("waiting for the next compaction")
 	err := t.yieldMachine(func() error { return harness.Sleep(ctx, compactionInterval) })
 	if err := errors.Join(err, t.awaitQuiet(ctx)); err != nil {
 		return err

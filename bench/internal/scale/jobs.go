@@ -23,7 +23,7 @@ const distantClients = 96
 
 // startJobCluster starts three zones and, for a scenario with clients, measures their latency while idle.
 func (t *trial) startJobCluster(ctx context.Context) (err error) {
-	if err := t.startThreeZones(ctx); err != nil || !t.scenario.withClients {
+	if err := t.startThreeZones(ctx); err != nil || !t.hasClients() {
 		return err
 	}
 	if err := t.createBucket(ctx, probeBucket); err != nil {
@@ -35,7 +35,7 @@ func (t *trial) startJobCluster(ctx context.Context) (err error) {
 
 // removeSpeedLimits lets jobs run at full speed, unless the scenario measures the default settings.
 func (t *trial) removeSpeedLimits(ctx context.Context, jobs ...string) (err error) {
-	if t.scenario.withClients {
+	if t.hasClients() {
 		return nil
 	}
 	for _, n := range t.cluster.Nodes {

@@ -74,7 +74,7 @@ func (t *trial) followJob(ctx context.Context, name string, read counter, total 
 		return err
 	}
 	var err error
-	if t.scenario.withClients {
+	if t.hasClients() {
 		err = t.measureSlowdown(name, follow)
 	} else {
 		err = follow()
@@ -83,7 +83,7 @@ func (t *trial) followJob(ctx context.Context, name string, read counter, total 
 		return 0, 0, fmt.Errorf("%s: %w", name, err)
 	}
 	if done < total {
-		t.notef("the time limit ended %s at %d of %d", name, done, total)
+		t.Notef("the time limit ended %s at %d of %d", name, done, total)
 	}
 	return done, float64(done) / elapsed.Seconds(), nil
 }

@@ -5,11 +5,9 @@ package scale
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -26,8 +24,7 @@ import (
 // trial is the run of one scenario on one system.
 type trial struct {
 	*benchmark
-	scenario scenario
-	system   system
+	report.Trial
 
 	options  cluster.Options
 	cluster  *cluster.Cluster
@@ -40,58 +37,21 @@ type trial struct {
 	idlePuts   []time.Duration // median PUT latency through each node, before a job starts
 	failedPuts atomic.Int64
 	written    int64 // the device's counter at the last call of takeWrittenBytes
-	rows       []row
-	saveErr    error
 }
 
-func (t *trial) run(ctx context.Context) error {
-	dir, err := os.MkdirTemp(t.harness.Dir, t.scenario.name)
-	if err != nil {
-		return err
-	}
-	// The empty GOGC leaves garbage collection at the node's own default.
-	t.options = cluster.Options{Binary: *t.binaries[t.system], Folder: dir, LogFolder: dir, GarageNoSync: true,
-		Env: []string{"GOGC="}}
-	t.logf("starting")
-	t.rows = []row{{t.system, 0, noteRow, t.harness.MachineInfo}, {t.system, 0, noteRow, t.describeFlags()}}
-	if err = t.scenario.measure(t, ctx); err != nil {
-		t.notef("the trial did not finish")
-	}
+func (t *trial) run(ctx context.Context, s scenario) error {
+	t.options.GarageNoSync = true
+	err := s.Measure(t, ctx)
 	for _, cleanup := range slices.Backward(t.cleanups) {
 		err = errors.Join(err, cleanup())
 	}
-	return errors.Join(err, t.saveErr, t.harness.RemoveUnlessKept(dir))
+	return err
 }
 
-// describeFlags returns the values of the flags that affect the scenario.
-func (t *trial) describeFlags() string {
-	text := "`bench scale -only " + t.scenario.name
-	for _, name := range t.scenario.flags {
-		text += fmt.Sprintf(" -%s=%s", name, t.harness.Flags.Lookup(name).Value)
-	}
-	return text + "`"
-}
-
-func (t *trial) logf(format string, args ...any) {
-	fmt.Printf("%s %s, %s: %s\n", time.Now().Format(time.TimeOnly), t.scenario.name, t.system,
-		fmt.Sprintf(format, args...))
-}
-
-// record prints and saves a value that was measured at the current number of objects.
+// record records a value that was measured at the current number of objects.
 func (t *trial) record(name string, value float64) {
-	t.logf("%d objects: %s: %s", t.objects, name, report.FormatNumber(value))
-	t.saveRow(name, strconv.FormatFloat(value, 'g', 6, 64))
-}
-
-// notef prints and saves a remark that a reader needs in order to interpret the values.
-func (t *trial) notef(format string, args ...any) {
-	t.logf(format, args...)
-	t.saveRow(noteRow, fmt.Sprintf(format, args...))
-}
-
-func (t *trial) saveRow(name, value string) {
-	t.rows = append(t.rows, row{t.system, t.objects, name, value})
-	t.saveErr = t.results.replaceRows(t.scenario.name, t.system, t.rows)
+	t.Size = t.objects
+	t.Record(name, value)
 }
 
 // yieldMachine lets other trials work while wait runs. The trial's nodes must be nearly idle until yieldMachine
@@ -108,13 +68,13 @@ func (t *trial) useDevice(ctx context.Context) (err error) {
 	if t.loop {
 		dir := filepath.Join(t.options.Folder, "m")
 		if unmount, err := mountLoopDevice(ctx, dir); err != nil {
-			t.logf("cannot use a loop device: %v", err)
+			t.Logf("cannot use a loop device: %v", err)
 		} else {
 			t.options.Folder, t.cleanups = dir, append(t.cleanups, unmount)
 			where = "the data is on a loop device of its own, with ext4 without a journal"
 		}
 	}
-	t.notef("%s", where)
+	t.Notef("%s", where)
 	t.device, err = findDevice(t.options.Folder)
 	return err
 }
@@ -124,21 +84,10 @@ func (t *trial) startOneNode(ctx context.Context) (err error) {
 	if err := t.useDevice(ctx); err != nil {
 		return err
 	}
-	if t.system == garage {
-		g, err := cluster.StartGarage(ctx, t.options, 1)
-		if err != nil {
-			return err
-		}
-		t.cluster = &g.Cluster
-	} else if t.cluster, err = cluster.StartFirstNode(ctx, t.options, 1); err != nil {
+	if t.cluster, err = cluster.StartSystem(ctx, t.System, t.options, 1); err != nil {
 		return err
 	}
 	t.cleanups = append(t.cleanups, t.cluster.Close)
-	if t.system != garage {
-		if err := t.cluster.CreateDefaultKey(ctx); err != nil {
-			return err
-		}
-	}
 	return t.createBucket(ctx, dataBucket)
 }
 
@@ -158,20 +107,11 @@ func (t *trial) startThreeZones(ctx context.Context) (err error) {
 		return err
 	}
 	t.cleanups = append(t.cleanups, t.network.Shutdown)
-	start := t.network.StartGranary
-	if t.system == garage {
-		start = t.network.StartGarage
-	}
-	if t.cluster, err = start(ctx, t.options); err != nil {
+	if t.cluster, err = t.network.StartSystem(ctx, t.System, t.options); err != nil {
 		return err
 	}
 	t.cleanups = append(t.cleanups, t.cluster.Close)
-	if t.system != garage {
-		if err := errors.Join(t.cluster.WaitConnected(ctx), t.cluster.WaitLayoutStable(ctx)); err != nil {
-			return err
-		}
-	}
-	t.logf("the cluster is ready")
+	t.Logf("the cluster is ready")
 	return t.createBucket(ctx, dataBucket)
 }
 
@@ -207,7 +147,7 @@ const shortPurgeDelay = "GRANARY_GC_MAX_REQUEST_DURATION=1m"
 // A GC round is due 75 s after a deletion, and the purge 60 s after the round. The job stays paused except
 // for that round, so that one round covers all deletions and the purge cannot disturb another trial.
 func (t *trial) awaitPurge(ctx context.Context) error {
-	t.logf("waiting for the purge delay")
+	t.Logf("waiting for the purge delay")
 	err := t.yieldMachine(func() error {
 		return errors.Join(harness.Sleep(ctx, 76*time.Second), t.setJobsPaused(ctx, false, "gc"),
 			harness.Sleep(ctx, 15*time.Second), t.setJobsPaused(ctx, true, "gc"), harness.Sleep(ctx, time.Minute))

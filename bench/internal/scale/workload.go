@@ -158,7 +158,7 @@ func (t *trial) sendRequests(ctx context.Context, clients, count int, send func(
 		})
 	}
 	return sampleDuring(30*time.Second,
-		func() error { t.logf("%d of %d requests", min(int(next.Load()), count), count); return nil },
+		func() error { t.Logf("%d of %d requests", min(int(next.Load()), count), count); return nil },
 		func() error { workers.Wait(); return context.Cause(ctx) })
 }
 
@@ -186,7 +186,7 @@ func (t *trial) fillBucket(ctx context.Context, clients, total, size int) error 
 			if err = c.putObject(dataBucket, nthObject(t.objects+i), size, ""); !errors.Is(err, lights3.ErrServer) {
 				break
 			}
-			t.logf("%v", err)
+			t.Logf("%v", err)
 			t.failedPuts.Add(1)
 		}
 		return err
@@ -209,7 +209,7 @@ func (t *trial) deleteObjects(ctx context.Context, limit time.Duration) (failed 
 		}
 		err := c.deleteBatch(batches[i])
 		if errors.Is(err, lights3.ErrServer) {
-			t.logf("%v", err)
+			t.Logf("%v", err)
 			failures.Add(1)
 			return nil
 		}

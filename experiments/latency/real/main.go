@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/report"
 	"granary/bench/s3lat"
 	"granary/netsim/wan"
 )
@@ -41,7 +41,7 @@ type experiment struct {
 	keep         bool
 	rows         []s3lat.Row
 	discarded    []string // names of measurements discarded because the emulation was inaccurate
-	loads        loadAverageRange
+	machine      string
 }
 
 func main() {
@@ -53,8 +53,8 @@ func main() {
 
 func realMain() (err error) {
 	r := &experiment{}
-	flag.StringVar(&r.granary, "granary", "bin/granary", "path of the `binary`")
-	flag.StringVar(&r.wan, "wan", "bin/wan", "path of the `binary`")
+	binaries := cluster.SelectionFlags(flag.CommandLine, report.AllSystems[:2], nil).Binaries
+	cluster.ProgramFlag(flag.CommandLine, &r.wan, "wan", "bin/wan", "path of the `binary`")
 	flag.IntVar(&r.count, "n", 100, "requests per operation")
 	flag.IntVar(&r.idleCount, "rest-n", 5, "requests per operation in the measurements with idle periods")
 	flag.IntVar(&r.bigCount, "big-n", 5, "requests per operation on 64 MiB objects")
@@ -66,8 +66,7 @@ func realMain() (err error) {
 	flag.DurationVar(&r.queue, "queue", 100*time.Millisecond, "maximum queueing delay of a link")
 	flag.IntVar(&r.resyncSpeed, "resync-speed", 8, "resync rate limit in MiB/s; a higher limit needs more test data")
 	flag.TextVar(&r.only, "only", regexp.MustCompile(""), "run only the measurements whose names match this `regexp`")
-	before := flag.String("before", "", "earlier `binary` to compare with; the results are only printed")
-	rounds := flag.Int("rounds", 3, "with -before: turns of each binary")
+	rounds := flag.Int("rounds", 3, "with -before: turns of each binary; the results are only printed")
 	flag.BoolVar(&r.keep, "keep", false, "keep data directories and logs")
 	out := flag.String("out", "experiments/latency", "`directory` of the experiment; if empty, results are only "+
 		"printed")
@@ -75,18 +74,14 @@ func realMain() (err error) {
 	if err := wan.CheckPrivileges(); err != nil {
 		return err
 	}
-	for _, path := range []*string{&r.granary, &r.wan} {
-		if *path, err = filepath.Abs(*path); err != nil {
-			return err
-		}
-	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if *before != "" {
-		if *before, err = filepath.Abs(*before); err != nil {
-			return err
-		}
-		return r.compareWith(ctx, *before, *rounds)
+	if *binaries[report.Before] != "" {
+		return r.compareBuilds(ctx, binaries, *rounds)
+	}
+	r.granary = *binaries[report.Current]
+	if r.machine, err = report.DescribeMachine(ctx, os.TempDir()); err != nil {
+		return err
 	}
 	err = r.runScenarios(ctx)
 	fmt.Print(s3lat.FormatTable(r.rows))
@@ -95,6 +90,28 @@ func realMain() (err error) {
 		err = errors.Join(err, r.publishResults(*out))
 	}
 	return errors.Join(err, r.checkDiscarded())
+}
+
+// compareBuilds runs the selected measurements with the binary under test and an earlier one in turn, each time on a
+// new cluster, and prints the ratios of their medians. It stores nothing.
+func (e *experiment) compareBuilds(ctx context.Context, binaries map[report.System]*string, rounds int) error {
+	results := &report.Results{}
+	for round := range rounds {
+		for _, system := range report.AllSystems[:2] {
+			fmt.Printf("round %d: %s\n", round+1, system)
+			e.granary, e.rows = *binaries[system], nil
+			if err := e.runScenarios(ctx); err != nil {
+				return err
+			}
+			for _, row := range e.rows {
+				t := report.Trial{Results: results, Scenario: nameScenario(row), System: system}
+				t.Add(median, report.Millis(row.P50))
+			}
+		}
+	}
+	fmt.Print("\n", results.FormatOverview(report.Overview{Title: scenarioTitle, Columns: []string{median},
+		Others: results.ListOthers()}))
+	return e.checkDiscarded()
 }
 
 func (e *experiment) checkDiscarded() error {
@@ -114,7 +131,8 @@ func (e *experiment) runScenarios(ctx context.Context) error {
 		if len(s.measurements) == 0 {
 			continue
 		}
-		if err := e.runScenario(ctx, s); err != nil {
+		err := cluster.WithTempFolder(e.keep, func(folder string) error { return e.runScenario(ctx, s, folder) })
+		if err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
@@ -122,18 +140,7 @@ func (e *experiment) runScenarios(ctx context.Context) error {
 }
 
 // runScenario starts the network and cluster of a scenario, runs its measurements, and stops both.
-func (e *experiment) runScenario(ctx context.Context, s scenario) (err error) {
-	folder, err := os.MkdirTemp("", "granary-latency-")
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if e.keep {
-			fmt.Println("kept:", folder)
-			return
-		}
-		err = errors.Join(err, os.RemoveAll(folder))
-	}()
+func (e *experiment) runScenario(ctx context.Context, s scenario, folder string) (err error) {
 	w, err := e.startTestbed(ctx, s, folder)
 	if err != nil {
 		return err

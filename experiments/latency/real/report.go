@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -46,7 +47,7 @@ func (e *experiment) publishResults(folder string) error {
 	if err != nil {
 		return err
 	}
-	fresh, err := replaceTable(string(text), formatReport(append(rows, simulated...), e.loads))
+	fresh, err := replaceTable(string(text), formatReport(append(rows, simulated...), e.machine))
 	if err != nil {
 		return fmt.Errorf("%s: %w", readme, err)
 	}
@@ -94,99 +95,68 @@ func readSimulatedThroughput(name string) ([]s3lat.Row, error) {
 	return rows, nil
 }
 
-// latencyTarget is an upper limit on mean latency, either as a ratio to the row's lower bound or as an absolute
-// duration.
-type latencyTarget struct {
-	ratio    float64
-	absolute time.Duration
-}
+// The measurements, in milliseconds unless they are counts or ratios.
+const (
+	count, mean, median, least, most = "count", "mean ms", "median", "least", "greatest"
+	overBound, simulated, difference = "over its bound", "simulated mean", "difference"
+)
 
-// targetFor returns the latency target of a row, or the zero target if it has none.
-func targetFor(b s3lat.RowKey) latencyTarget {
+// targetFor returns the latency target of a measurement, if it has one.
+func targetFor(b s3lat.RowKey) (_ report.Target, ok bool) {
 	switch {
 	case b.Size == largeSize:
-		return latencyTarget{ratio: 1 / 0.8} // 80 % of the link's bandwidth
+		return report.AtMost(overBound, 1/0.8), true // 80 % of the link's bandwidth
 	case b.Operation == s3lat.ListBuckets:
-		return latencyTarget{absolute: 3 * time.Millisecond}
+		return report.AtMost(mean, 3), true
 	case b.Size == smallSize && (b.Operation == s3lat.GetObject || b.Operation == s3lat.PutObject ||
 		b.Operation == s3lat.ListObjects || b.Operation == s3lat.RemoveObject),
 		b.Operation == s3lat.GetFirstByte:
-		return latencyTarget{ratio: 1.10}
-	case b.Operation == s3lat.PutLastByte && b.Size == mediumSize:
-		return latencyTarget{absolute: 220 * time.Millisecond}
+		return report.AtMost(overBound, 1.10), true
 	}
-	return latencyTarget{}
+	return report.AtMost(mean, 220), b.Operation == s3lat.PutLastByte && b.Size == mediumSize
+}
+
+const scenarioTitle = "request, object, rest or stress"
+
+func nameScenario(row s3lat.Row) string {
+	name := fmt.Sprintf("%s, %s", row.Operation, s3lat.FormatSize(row.Size))
+	if row.Idle > 0 {
+		name += fmt.Sprintf(", %v", row.Idle)
+	}
+	if _, stress, ok := strings.Cut(row.Topology, stressSeparator); ok {
+		name += ", " + stress
+	}
+	return name
 }
 
 // formatReport returns a Markdown table of granary's real-process results next to the simulated ones.
-func formatReport(rows []s3lat.Row, l loadAverageRange) string {
-	simulated := map[s3lat.RowKey]time.Duration{}
-	for _, row := range rows {
-		if row.Source == s3lat.Simulated {
-			b := row.RowKey
-			b.Source = s3lat.Real
-			simulated[b] = row.Mean
-		}
-	}
-	var text strings.Builder
-	fmt.Fprintf(&text, "Load averages of the machine were between %.1f and %.1f.\n\n", l.min, l.max)
-	text.WriteString("| request | object, rest | count | mean, ms (median, least to greatest) | over its " +
-		"bound | aim | simulated, ms | difference |\n|---|---|---|---|---|---|---|---|\n")
+func formatReport(rows []s3lat.Row, machine string) string {
+	results, targets := &report.Results{}, map[string]report.Target{}
 	for _, row := range rows {
 		if row.Source != s3lat.Real || row.System != "granary" {
 			continue
 		}
-		over := ""
+		t := report.Trial{Results: results, Scenario: nameScenario(row), System: report.Current}
+		t.Add(count, float64(row.Count))
+		for name, d := range map[string]time.Duration{mean: row.Mean, median: row.P50, least: row.Min, most: row.Max} {
+			t.Add(name, report.Millis(d))
+		}
 		if row.Bound > 0 {
-			over = fmt.Sprintf("%.2f", row.RatioToBound())
+			t.Add(overBound, row.RatioToBound())
 		}
-		object := formatSize(row.Size)
-		if row.Idle > 0 {
-			object += fmt.Sprintf(", %v", row.Idle)
+		twin := row.RowKey
+		twin.Source = s3lat.Simulated
+		if i := slices.IndexFunc(rows, func(r s3lat.Row) bool { return r.RowKey == twin }); i >= 0 && rows[i].Mean > 0 {
+			t.Add(simulated, report.Millis(rows[i].Mean))
+			t.Add(difference, report.Millis(row.Mean-rows[i].Mean))
 		}
-		if _, stress, ok := strings.Cut(row.Topology, stressSeparator); ok {
-			object += ", " + stress
+		if target, ok := targetFor(row.RowKey); ok {
+			targets[t.Scenario] = target
 		}
-		fmt.Fprintf(&text, "| %s | %s | %d | %.1f (%.1f, %.1f to %.1f) | %s | %s | %s |\n", row.Operation,
-			object, row.Count, report.Millis(row.Mean), report.Millis(row.P50), report.Millis(row.Min),
-			report.Millis(row.Max), over, targetFor(row.RowKey).formatMarkdown(row),
-			formatComparison(row.Mean, simulated[row.RowKey]))
 	}
-	return text.String()
-}
-
-func formatSize(bytes int64) string {
-	if bytes >= mediumSize {
-		return fmt.Sprintf("%d MiB", bytes>>20)
-	}
-	return fmt.Sprintf("%d B", bytes)
-}
-
-// formatMarkdown returns the target as Markdown, in bold if the row missed it.
-func (t latencyTarget) formatMarkdown(row s3lat.Row) string {
-	text, missed := "", false
-	switch {
-	case t.ratio > 0:
-		text, missed = fmt.Sprintf("%.2f", t.ratio), row.RatioToBound() > t.ratio
-	case t.absolute > 0:
-		text, missed = fmt.Sprint(t.absolute), row.Mean > t.absolute
-	}
-	if missed {
-		text = "**" + text + "**"
-	}
-	return text
-}
-
-// formatComparison returns two table cells: the simulated mean and the real mean's difference from it. The
-// difference is bold if it exceeds both 10 % and 5 ms.
-func formatComparison(real, simulated time.Duration) string {
-	if simulated == 0 {
-		return "|" // no simulated result: two empty cells
-	}
-	diff := real - simulated
-	text := fmt.Sprintf("%+.1f ms", report.Millis(diff))
-	if max(diff, -diff) > max(simulated/10, 5*time.Millisecond) {
-		text = "**" + text + "**"
-	}
-	return fmt.Sprintf("%.1f | %s", report.Millis(simulated), text)
+	return "The last run had " + machine + ".\n\n" +
+		results.FormatOverview(report.Overview{Title: scenarioTitle, Targets: targets,
+			Columns: []string{count, mean, median, least, most, overBound, simulated, difference},
+			Formats: map[string]string{mean: "%.1f", median: "%.1f", least: "%.1f", most: "%.1f",
+				overBound: "%.2f", simulated: "%.1f", difference: "%+.1f"}})
 }

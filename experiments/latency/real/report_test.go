@@ -12,38 +12,6 @@ import (
 	"granary/bench/s3lat"
 )
 
-// The table compares every row with its target and with the simulated result.
-func TestReport(t *testing.T) {
-	const ms = time.Millisecond
-	row := func(world string, op s3lat.Operation, size int64, mean, bound time.Duration) s3lat.Row {
-		b := s3lat.RowKey{Source: world, System: "granary", Topology: "t", Operation: op, Size: size}
-		return s3lat.Summarize(b, []time.Duration{mean}, 100*ms, bound)
-	}
-	for name, tt := range map[string]struct {
-		real, sim s3lat.Row
-		want      string
-	}{
-		"good": {real: row("real", s3lat.GetObject, smallSize, 100*ms, 95*ms),
-			sim: row("sim", s3lat.GetObject, smallSize, 96*ms, 0), want: "| 1.05 | 1.10 | 96.0 | +4.0 ms |"},
-		"slow": {real: row("real", s3lat.GetObject, smallSize, 107*ms, 95*ms),
-			sim: row("sim", s3lat.GetObject, smallSize, 96*ms, 0), want: "| 1.13 | **1.10** | 96.0 | **+11.0 ms** |"},
-		"absolute": {real: row("real", s3lat.PutLastByte, mediumSize, 221*ms, 190*ms),
-			sim: row("sim", s3lat.PutLastByte, mediumSize, 215*ms, 0), want: "| 1.16 | **220ms** | 215.0 | +6.0 ms |"},
-		"no bound": {real: row("real", s3lat.ListBuckets, smallSize, ms, 0),
-			sim: row("sim", s3lat.ListBuckets, smallSize, 0, 0), want: "|  | 3ms | | |"},
-		"no aim": {real: row("real", s3lat.GetObject, mediumSize, 100*ms, 95*ms),
-			sim: row("sim", s3lat.GetObject, mediumSize, 100*ms, 0), want: "| 1.05 |  | 100.0 | +0.0 ms |"},
-		"large": {real: row("real", s3lat.PutObject, largeSize, 4000*ms, 3000*ms),
-			sim:  row("sim", s3lat.PutObject, largeSize, 3000*ms, 0),
-			want: "| 1.33 | **1.25** | 3000.0 | **+1000.0 ms** |"},
-	} {
-		got := formatReport([]s3lat.Row{tt.real, tt.sim}, loadAverageRange{1, 2})
-		if !strings.Contains(got, tt.want) {
-			t.Errorf("%s: want %q in\n%s", name, tt.want, got)
-		}
-	}
-}
-
 // publishResults changes only the rows in the data file and the marked table in README.md, and the committed
 // files have the format that it expects.
 func TestPublish(t *testing.T) {
@@ -74,7 +42,8 @@ func TestPublish(t *testing.T) {
 		page := read(filepath.Join(folder, "real", "README.md"))
 		head, _, _ := strings.Cut(read("README.md"), tableBegins)
 		if !strings.HasPrefix(page, head) ||
-			strings.Count(page, "| 4321.0 (4321.0, 4321.0 to 4321.0) |") != 1 {
+			strings.Count(page, "| 4321.0 | 4.32 |") != 1 ||
+			!strings.Contains(page, "| over its bound at most 1.25: **missed** |") {
 			t.Errorf("the page is\n%s", page)
 		}
 		data := read(filepath.Join(folder, "data.csv"))

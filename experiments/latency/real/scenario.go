@@ -36,10 +36,7 @@ type measurement struct {
 
 // measurementName returns the name that is printed for a measurement and matched by -only.
 func (s scenario) measurementName(m measurement) string {
-	size := fmt.Sprintf("%d B", m.plan.Size)
-	if m.plan.Size >= mediumSize {
-		size = fmt.Sprintf("%d MiB", m.plan.Size>>20)
-	}
+	size := s3lat.FormatSize(m.plan.Size)
 	if m.plan.Idle > 0 {
 		size += " after a rest"
 	}

@@ -110,14 +110,8 @@ func (e *experiment) measureOnce(ctx context.Context, w *testbed, m measurement)
 	if _, err := w.network.Stats(true); err != nil {
 		return nil, false, err
 	}
-	if err := e.loads.sampleLoad(); err != nil {
-		return nil, false, err
-	}
 	times, err := s3lat.Measure(ctx, store, s3lat.RealSleep, m.plan)
 	if err != nil {
-		return nil, false, err
-	}
-	if err := e.loads.sampleLoad(); err != nil {
 		return nil, false, err
 	}
 	if exact, err = w.checkNetworkAccuracy(m); err != nil {
