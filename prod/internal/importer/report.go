@@ -181,10 +181,11 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	}
 
 	if m.garage != nil {
-		r.addUnverified("additional checksums and K2V causality tokens, which are never imported")
+		r.addUnverified("additional checksums, irregular parts, incomplete uploads and K2V causality tokens, which " +
+			"are never imported")
 	} else if m.remote != nil {
-		r.addUnverified("object ACLs, additional checksums, version IDs, incomplete uploads, K2V items, and settings " +
-			"outside the S3 API such as quotas, which are not imported")
+		r.addUnverified("object ACLs, additional checksums, version IDs, irregular parts, rename records, " +
+			"incomplete uploads, K2V items, and settings outside the S3 API such as quotas, which are not imported")
 	}
 	if t.unlistedKeys > 0 && m.versions {
 		r.addUnverified("old versions of the keys that the source does not list: %d", t.unlistedKeys)

@@ -44,7 +44,8 @@ func (backup Backup) Run(a *app.App) error {
 
 	counts := CountBackupEntries(b.Entries)
 	return a.PrintResult(counts, func() {
-		a.Printf("%s contains %v, including secrets and settings but no objects.\n"+
+		a.Printf("%s contains %v, including secrets and settings.\n"+
+			"Left out: objects, K2V items and admin API tokens.\n"+
 			"Store it outside the cluster, separately from the passphrase. To restore: granary init --from %s\n",
 			backup.File, counts, display.ShellQuoteIfNeeded(backup.File))
 	})

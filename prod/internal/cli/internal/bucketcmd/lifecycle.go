@@ -25,7 +25,7 @@ type LifecycleRuleSpec struct {
 	Expire *app.Days `toml:"expire" placeholder:"DAYS" help:"Delete objects at this age, such as 90d; 0 never does."`
 
 	ExpireNoncurrent *app.Days `toml:"expire_noncurrent" placeholder:"DAYS" help:"Delete old versions after this time."`
-	KeepNoncurrent   *int      `toml:"keep_noncurrent" placeholder:"N" help:"But keep this many, counting delete markers."`
+	KeepNoncurrent   *int      `toml:"keep_noncurrent" placeholder:"N" help:"But keep N, counting delete markers."`
 	AbortUploads     *app.Days `toml:"abort_uploads" placeholder:"DAYS" help:"Abort incomplete uploads at this age."`
 
 	ExpireDeleteMarkers *bool `toml:"expire_delete_markers" help:"Remove delete markers that hide no version."`

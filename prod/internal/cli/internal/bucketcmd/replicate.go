@@ -71,6 +71,12 @@ func printReplication(a *app.App, name string, to bucketapi.ReplicationTarget) {
 	if to.K2VEndpoint != "" {
 		a.Printf("K2V items     %s, always with deletions\n", to.K2VEndpoint)
 	}
+	a.Printf("left out      bucket settings, incomplete uploads, ACLs, storage classes, checksums, version IDs,\n")
+	if to.K2VEndpoint != "" {
+		a.Printf("              rename records and K2V causality tokens\n")
+	} else {
+		a.Printf("              rename records and K2V items\n")
+	}
 
 	s := to.State
 	if s == nil {

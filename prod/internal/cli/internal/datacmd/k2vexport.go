@@ -50,6 +50,8 @@ func (c k2vExportCmd) Run(a *app.App) error {
 
 	return a.PrintResult(map[string]int{"items": n}, func() {
 		a.Printf("Exported %s to %s.\n", display.Count(n, "item"), c.File)
+		a.Printf("Left out: objects, deleted items, causality tokens, and any partition key that is only a few " +
+			"seconds old.\n")
 	})
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 // restoreOmissions lists the properties that a restored object does not take from the version that it copies.
-const restoreOmissions = "dates, ACLs, locks, and the checksums and parts of multipart uploads"
+const restoreOmissions = "dates, version IDs, ACLs, locks, and composite checksums with their parts and ETags"
 
 type objectRestoreCmd struct {
 	Bucket string `arg:"" help:"Bucket with versioning enabled."`

@@ -54,7 +54,7 @@ func (sal Salvage) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	if err = a.PrintResult(s, func() { printSalvageSummary(a, s, sal.To) }); err == nil && !s.Complete() {
+	if err = a.PrintResult(s, func() { sal.printSummary(a, s) }); err == nil && !s.Complete() {
 		err = errors.New("some objects may be missing: keep the disks, and see docs/how-to/salvage.md")
 	}
 	return err
@@ -65,8 +65,8 @@ func describeSalvagedFiles(s salvage.Summary) string {
 		config.Size(s.Bytes).FormatRounded())
 }
 
-func printSalvageSummary(a *app.App, s salvage.Summary, folder string) {
-	a.Printf("written    %s in %s\n", describeSalvagedFiles(s), folder)
+func (sal Salvage) printSummary(a *app.App, s salvage.Summary) {
+	a.Printf("written    %s in %s\n", describeSalvagedFiles(s), sal.To)
 	for _, line := range []struct {
 		n            int64
 		noun, format string
@@ -82,5 +82,10 @@ func printSalvageSummary(a *app.App, s salvage.Summary, folder string) {
 			a.Printf(line.format, display.Count(int(line.n), line.noun))
 		}
 	}
-	a.Printf("manifest   %s\n", filepath.Join(folder, salvage.ManifestName))
+	a.Printf("left out   locks, checksums, parts, delete markers, rename records, incomplete uploads,\n" +
+		"           access keys and bucket settings\n")
+	if !sal.Versions {
+		a.Printf("           noncurrent versions, unless you add --versions\n")
+	}
+	a.Printf("manifest   %s\n", filepath.Join(sal.To, salvage.ManifestName))
 }
