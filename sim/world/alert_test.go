@@ -196,6 +196,9 @@ func TestAlertsAreSentOnce(t *testing.T) {
 		c.call(1, "DELETE", "/v1/alerts/phone", "")
 		c.setDiskLost(nodes[2], false)
 		c.run(20 * time.Second)
+		if strings.Contains(c.w.Sched.DescribeTasks(), "/alerts#") {
+			c.faultf("a task is still running without a destination")
+		}
 		c.call(1, "PUT", "/v1/alerts/phone", `{"url":"`+alertURL+`"}`)
 		c.expectTitles(90 * time.Second)
 		c.finish(mutant)

@@ -202,6 +202,21 @@ func TestConcurrentApplies(t *testing.T) {
 	}
 }
 
+// TestBroadcastsAreBounded checks that a silent peer cannot make gossip exchanges pile up (invariant 7).
+func TestBroadcastsAreBounded(t *testing.T) {
+	w := newTestCluster(t, 1, 3)
+	w.form(3)
+	w.machines[2].env.Kill()
+	m := w.machines[0]
+	w.must(m, func(_ context.Context, c *Cluster) error {
+		c.startGossip(slices.Repeat([]rt.NodeID{w.machines[2].env.Self()}, 2*broadcastsMax), true)
+		return nil
+	})
+	if n := strings.Count(w.s.DescribeTasks(), m.name+"/cluster exchange"); n != broadcastsMax {
+		t.Errorf("%d concurrent exchanges, want %d", n, broadcastsMax)
+	}
+}
+
 // TestClockOffset checks that each node reports its clock's offset from the median (invariant 5).
 func TestClockOffset(t *testing.T) {
 	w := newTestCluster(t, 5, 5)

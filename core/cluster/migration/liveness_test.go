@@ -57,14 +57,17 @@ func (m migrationModel) routing(s modelState) *RoutingState {
 	}, nil)
 }
 
+// servesReads reports whether a node is in sync with the anchor of a plan, and has no read fence for it.
+func servesReads(r *RoutingState, id rt.NodeID, plan Plan) bool {
+	return r.Guard(id, nil).checkReadFence(plan) == nil && r.Node(id).holdsData(plan.Anchor, plan.Step)
+}
+
 // canSync reports whether enough sources admit a node for each of its partitions.
 func canSync(r *RoutingState, self rt.NodeID, work PendingWork) bool {
 	for view := range r.allViews() {
 		target, needed := work.SyncTargetFor(self, view)
 		plan := Plan{Newest: work.Newest, Anchor: target.Set.Version, Step: view.Step}
-		admits := func(id rt.NodeID) bool {
-			return r.Guard(id, nil).checkReadFence(plan) == nil && r.Node(id).holdsData(plan.Anchor, plan.Step)
-		}
+		admits := func(id rt.NodeID) bool { return servesReads(r, id, plan) }
 		if needed && !target.HasEnoughSources(admits) {
 			return false
 		}
@@ -124,8 +127,22 @@ func (m migrationModel) successors(s modelState) (steps, faults []modelState) {
 	return steps, faults
 }
 
-// finalStates returns the reachable states in which no step is possible without a fault.
-func (m migrationModel) finalStates() (final []modelState) {
+// isReadable reports whether every partition has a live set in which a read quorum is in sync and has no read fence.
+func isReadable(r *RoutingState) bool {
+	for view := range r.allViews() {
+		if !slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool {
+			plan := Plan{Newest: view.Layout, Anchor: set.Version, Step: view.Step}
+			return set.HasReadQuorum(func(id rt.NodeID) bool { return servesReads(r, id, plan) })
+		}) {
+			return false
+		}
+	}
+	return true
+}
+
+// finalStates returns the reachable states in which no step is possible without a fault. It checks invariant 4 in all
+// reachable states.
+func (m migrationModel) finalStates(t *testing.T) (final []modelState) {
 	first := modelState{stable: 1}
 	for i := range m.nodes {
 		if first.nodes[i].generation = 1; m.before.IsStorageNode(modelNodeID(i)) {
@@ -135,6 +152,9 @@ func (m migrationModel) finalStates() (final []modelState) {
 
 	seen := map[modelState]bool{first: true}
 	for queue := []modelState{first}; len(queue) > 0; queue = queue[1:] {
+		if s := queue[0]; s.lostStores == 0 && !isReadable(m.routing(s)) {
+			t.Fatalf("no read quorum: %+v", s.nodes[:m.nodes])
+		}
 		steps, faults := m.successors(queue[0])
 		if len(steps) == 0 {
 			final = append(final, queue[0])
@@ -186,7 +206,7 @@ func TestEveryMigrationEnds(t *testing.T) {
 				lostStoresMax: testtier.Repetitions(2, 3)}
 			m.after = change[1].assign(t, m.before)
 			tolerated := max(1, min(m.before.QuorumSet(0).Write, m.after.QuorumSet(0).Write)-1)
-			for _, s := range m.finalStates() {
+			for _, s := range m.finalStates(t) {
 				r := m.routing(s)
 				if s.lostStores > tolerated {
 					if r.HasDeadlock() {

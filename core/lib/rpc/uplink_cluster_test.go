@@ -25,6 +25,7 @@ var (
 	methodUpload   = rpc.NewMethod[number, number]("uplinktest.upload", rpc.Bulk)
 	methodDownload = rpc.NewMethod[number, number]("uplinktest.download", rpc.Bulk)
 	methodForward  = rpc.NewMethod[number, number]("uplinktest.forward", rpc.Bulk) // uploads its body to b1
+	methodLookUp   = rpc.NewMethod[[]byte, number]("uplinktest.look_up", rpc.Meta)
 )
 
 // homesSpec describes three zones with three nodes each. The third node of a zone does not pace, and stands
@@ -127,6 +128,7 @@ func newHomes(t *testing.T, spec homesSpec, names ...string) *homes {
 }
 
 func (h *homes) registerHandlers(ep *rpc.Endpoint) {
+	rpc.Handle(ep, methodLookUp, func(context.Context, rt.NodeID, *[]byte) (*number, error) { return &number{}, nil })
 	rpc.HandleBody(ep, methodForward, func(ctx context.Context, _ rt.NodeID, flow *number,
 		body io.Reader) (*number, rpc.Body, error) {
 		_, _, err := methodUpload.CallBody(ctx, ep, h.nodes["b1"].Self(), flow, rpc.ReaderBody(body))

@@ -314,3 +314,35 @@ func TestPacingSendsNothingWhileIdle(t *testing.T) {
 		t.Errorf("an idle node sends %d bytes with pacing, and %d without", paced, plain)
 	}
 }
+
+// A Meta call takes one round trip although Bulk calls are waiting at the gate (invariant 2 of package pace).
+func TestMetaCallsAreNotPaced(t *testing.T) {
+	spec := dsl
+	spec.tune = func(_ string, cfg *rpc.Config) { cfg.UploadLimit = mustParseTimetable(t, fmt.Sprint(mbit)) }
+	h := newHomes(t, spec, "a1", "b1")
+	h.upload("a1", "b1", 16, rpc.Foreground)
+	h.pass(10 * second)
+	h.run("a1", func() {
+		a1, request := h.nodes["a1"], make([]byte, 4<<10) // no small message of either class waits
+		for range 10 {
+			start := a1.Now()
+			_, err := methodLookUp.Call(a1.Background(), a1.ep, h.nodes["b1"].Self(), &request)
+			if took := a1.Now() - start; err != nil || took > 3*spec.path.Delay {
+				t.Errorf("a Meta call took %v: %v", took, err)
+			}
+		}
+	})
+}
+
+// A node that does not pace queues its pings behind many seconds of data, so their answers are late. Its connection
+// must survive, and the flow fails the test if it does not (invariant 8).
+func TestBacklogIsNotSilence(t *testing.T) {
+	spec := dsl
+	spec.up = 20_000
+	h := newHomes(t, spec, "a3", "b1")
+	f := h.upload("a3", "b1", 1, rpc.Foreground)
+	h.pass(time.Minute)
+	if f.bytes < mebibyte/2 {
+		t.Errorf("only %d bytes have arrived", f.bytes)
+	}
+}

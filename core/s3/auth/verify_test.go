@@ -219,7 +219,12 @@ func testBad(t *testing.T, good func(testing.TB) *Request, cases []badCase) {
 		t.Run(c.name, func(t *testing.T) {
 			r := good(t)
 			c.spoil(r)
-			v, err := docVerifier().Verify(r, docTime, docLookup)
+			v, err := docVerifier().Verify(r, docTime, func(id KeyID, token string) ([]Secret, error) {
+				if c.kind != ErrSignature && c.kind != ErrUnknownKey && c.kind != ErrSessionToken {
+					t.Error("the key was looked up for a request that can be rejected without it")
+				}
+				return docLookup(id, token)
+			})
 			var e *Error
 			if !errors.Is(err, c.kind) || !errors.As(err, &e) || e.Code() != c.code {
 				t.Fatalf("got %v, want kind %q, code %s", err, c.kind, c.code)

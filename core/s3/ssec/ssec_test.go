@@ -90,3 +90,20 @@ func BenchmarkOpen(b *testing.B) {
 		}
 	}
 }
+
+// TestDerivedSalts checks that a derived salt depends on the key, the context and the message, and on nothing else.
+func TestDerivedSalts(t *testing.T) {
+	salt := func(k *Key, context, message string) string {
+		return string(k.DeriveSalt([]byte(context), []byte(message)))
+	}
+	first := salt(testKey, "ab", "c")
+	for what, other := range map[string]string{
+		"nothing": salt(testKey, "ab", "c"), "the key": salt(NewKey([KeySize]byte{}), "ab", "c"),
+		"the context": salt(testKey, "aB", "c"), "the message": salt(testKey, "ab", "C"),
+		"the boundary": salt(testKey, "a", "bc"),
+	} {
+		if same := other == first; same != (what == "nothing") {
+			t.Errorf("%s has changed, and the salt is the same: %v", what, same)
+		}
+	}
+}

@@ -298,3 +298,22 @@ func TestEncryptedTampering(t *testing.T) {
 func legibleSum(name string) string {
 	return base64.StdEncoding.EncodeToString([]byte("sum of " + name))
 }
+
+// TestEncryptedBlocksHaveDistinctSalts checks that no two blocks share a message key, even if their content, position
+// and customer key are equal.
+func TestEncryptedBlocksHaveDistinctSalts(t *testing.T) {
+	c := newTestCluster(t, 1, 4*kib)
+	a, key := c.nodes[0], ssec.NewKey([32]byte{1})
+	for range 2 {
+		a.must(func(ctx context.Context, s *Store) error { return putSecret(ctx, s, "k", make([]byte, 40*kib), key) })
+	}
+	c.Run(time.Second)
+	files, salts := a.disk.Files(), map[string]bool{}
+	for _, h := range files {
+		stored := a.disk.Peek(h)
+		salts[string(stored[len(stored)-17:len(stored)-1])] = true // the salt precedes the trailer of one byte
+	}
+	if len(files) < 20 || len(salts) != len(files) {
+		t.Errorf("%d blocks have %d salts", len(files), len(salts))
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/sim/check"
 )
@@ -237,4 +238,44 @@ func TestCollectNow(t *testing.T) {
 			t.Errorf("%d references at %s, a quarter of an hour after all garbage was to go", left, n.Name)
 		}
 	}
+}
+
+// TestUndecidedWriteKeepsGarbage checks that the garbage of a key is not collected while a conditional write of that
+// key is pending, although that of another key is (invariant 10).
+func TestUndecidedWriteKeepsGarbage(t *testing.T) {
+	c := reclaimCluster(t, 1)
+	a := c.nodes[0]
+	for _, k := range []Key{"pending", "other"} {
+		a.writes(k, string(content(1, 50*kib)))
+		a.writes(k, "small")
+	}
+	c.Run(time.Second)
+
+	// Only a's own replica accepts the proposal, and no replica can recover it.
+	ends := []func(){c.inject(requestFault{from: a, to: "bc", method: paxosMethod})}
+	for _, n := range c.nodes[1:] {
+		ends = append(ends, c.inject(requestFault{from: n, to: "abc", method: paxosMethod}))
+	}
+	err := a.do(func(ctx context.Context, s *Store) error {
+		_, err := putWith(ctx, s, plainBucket, "pending", []byte("x"),
+			WriteOptions{Condition: Condition{ETag: tagOf([]byte("small"))}})
+		return err
+	})
+	if err == nil {
+		t.Fatal("the write was decided")
+	}
+	c.Run(8 * time.Minute)
+	var keys []Key
+	for sort := range a.rows().garbage {
+		keys = append(keys, model.ObjectKeyOf([]byte(sort)))
+	}
+	if len(keys) != 1 || keys[0] != "pending" {
+		t.Errorf("the keys %q have garbage, want only the one with the pending write", keys)
+	}
+
+	for _, end := range ends {
+		end()
+	}
+	c.Run(8 * time.Minute)
+	c.clean()
 }

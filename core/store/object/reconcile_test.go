@@ -173,6 +173,38 @@ func TestLateVersion(t *testing.T) {
 	c.checkContentRows()
 }
 
+// TestLateVersionIsDeletedDuringRepair: a client deletes a late version after the job has read it, and before the job
+// makes it the object. The replicas notice that, and restore the older version within seconds.
+func TestLateVersionIsDeletedDuringRepair(t *testing.T) {
+	c := newTestCluster(t, 63, 0)
+	c.setVersioning(bucket.Versioned)
+	a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
+	a.writes("k", "1")
+	c.Run(time.Second)
+	c.isolate(late)
+	hidden := late.storeUnacknowledged("22")
+	c.Run(time.Second)
+	a.removes("k", a.writes("k", "333"))
+	c.heal()
+
+	release := c.inject(requestFault{from: a, to: "abc", method: paxosMethod, holds: true})
+	a.start()
+	if err := c.Sched.RunUntil(20*time.Minute, func() bool { return len(c.faults[0].seen) > 0 }); err != nil {
+		t.Fatal(err)
+	}
+	b.removes("k", hidden.S3VersionID())
+	c.Run(time.Second)
+	b.expect("k", "", "1")
+
+	b.start()
+	late.start()
+	release()
+	c.Run(5 * versionJobInterval)
+	b.expect("k", "", "1")
+	b.lists("k:1*")
+	c.checkContentRows()
+}
+
 // TestLateVersionArrivesInCopy is like TestLateVersion, but every replica receives the version while it copies the
 // partition from another, as in a layout change.
 func TestLateVersionArrivesInCopy(t *testing.T) {

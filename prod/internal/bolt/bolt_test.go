@@ -480,3 +480,36 @@ func TestFileOutgrowsMmap(t *testing.T) {
 		t.Errorf("%d keys, %d were answered", got, answered)
 	}
 }
+
+// A store that was closed has no log, and its file does not replay the log of a later Open (invariants 3 and 7).
+func TestOlderTreeIgnoresLog(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	path, restored := filepath.Join(t.TempDir(), "kv"), filepath.Join(t.TempDir(), "kv")
+	copyFile := func(i int) {
+		content, err := os.ReadFile(FilePaths(path)[i])
+		must(errors.Join(err, os.WriteFile(FilePaths(restored)[i], content, 0o600)))
+	}
+	s, _ := open(t, path, fast())
+	must(errors.Join(put(s, "old", ""), s.Close()))
+	for _, log := range FilePaths(path)[1:] {
+		if _, err := os.Stat(log); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%s after Close: %v", log, err)
+		}
+	}
+	copyFile(0)
+
+	// The second segment has the number that the restored file would replay next.
+	s, _ = open(t, path, fast())
+	must(errors.Join(put(s, "new", ""), (*commitEngine)(s).checkpointAndWait(), put(s, "newer", "")))
+	copyFile(1)
+	copyFile(2)
+	s, _ = open(t, restored, fast())
+	if keys(s) != "old" {
+		t.Errorf("the restored file has the keys %q", keys(s))
+	}
+}

@@ -288,6 +288,9 @@ func testImportLocks(c importCase, f *fakeSource) {
 	c.expectImport(0, "imported settings: versioning, default-retention")
 	expectLock("a", s3client.VersionLock{Mode: "GOVERNANCE", RetainUntilDate: until})
 	expectLock("expired", s3client.VersionLock{})
+	f.update(func() { f.versions[0].retention = retention("GOVERNANCE", until.Add(-time.Minute)) })
+	c.expectImport(0, "all found")
+	expectLock("a", s3client.VersionLock{Mode: "GOVERNANCE", RetainUntilDate: until})
 	until = until.Add(time.Hour)
 	f.update(func() {
 		f.versions[0].retention, f.versions[0].hold = retention("COMPLIANCE", until), "<Status>ON</Status>"

@@ -160,6 +160,32 @@ func TestRelayedDataIsLimited(t *testing.T) {
 	}
 }
 
+// Invariant 4: a member can make a node neither dial it nor keep tunnels with it without bound.
+func TestCallbacksAndTunnelsAreBounded(t *testing.T) {
+	c := newCluster(t, 1, "on", 1)
+	open, closed := c.hosts[0], c.hosts[1]
+	open.do(func(context.Context) {
+		for range 2 * callbacksMax {
+			open.nat.OnCallback(closed.id)
+		}
+	})
+	if n := open.nat.peers[closed.id].callbacks; n != callbacksMax {
+		t.Errorf("%d callbacks in progress, want %d", n, callbacksMax)
+	}
+
+	for range tunnelsMax + 10 {
+		closed.env.Go("silent tunnel", func() {
+			to := rpc.Target{Addr: open.addr, Peer: open.id, Class: rpc.Tunnel}
+			_, _ = closed.direct.Dial(closed.env.Background(), to)
+		})
+		c.run(time.Millisecond)
+	}
+	c.run(time.Second)
+	if n := open.nat.peers[closed.id].tunnels; n != tunnelsMax {
+		t.Errorf("%d tunnels, want %d", n, tunnelsMax)
+	}
+}
+
 func TestCheckPort(t *testing.T) {
 	c := newCluster(t, 1, "oon", 1)
 	check := func(h *host, want string) {

@@ -220,7 +220,14 @@ func testLocalCall(e *testEnv) {
 }
 
 func testEnvelope(e *testEnv) {
-	p := e.newPair(func(p *endpointPair) { rpc.Handle(p.b, methodEcho, echo) }, nil)
+	p := e.newPair(func(p *endpointPair) {
+		rpc.Handle(p.b, methodEcho, func(_ context.Context, _ rt.NodeID, req *testMessage) (*testMessage, error) {
+			if clock, layout := p.clocks[1].Last(), p.seen[1].Load(); clock < 5000 || layout != 7 {
+				e.Errorf("the handler ran before the envelope was merged: clock %d, layout %d", clock, layout)
+			}
+			return req, nil
+		})
+	}, nil)
 	p.clocks[0].last.Store(5000)
 	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("Call: %v", err)

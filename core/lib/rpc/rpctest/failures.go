@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"granary/core/lib/rpc"
@@ -137,12 +138,18 @@ func testSilentPeer(e *testEnv) {
 }
 
 // testStress makes calls of every kind in both directions while contexts expire and connections break.
-// Successful calls must return correct results, and no resources may be leaked.
+// Successful calls must return correct results, and no resources may be leaked. A call that
+// fails with ErrUnsent must never be executed.
 func testStress(e *testEnv) {
+	const tasks, calls = 16, 25
+	var executed, unsent [tasks * 100]atomic.Bool // by the number of the call
 	p := e.newPair(func(p *endpointPair) {
 		for i, ep := range []*rpc.Endpoint{p.a, p.b} {
 			env := e.w.Nodes[i].Env
-			rpc.Handle(ep, methodEcho, echo)
+			rpc.Handle(ep, methodEcho, func(_ context.Context, _ rt.NodeID, req *testMessage) (*testMessage, error) {
+				executed[req.N].Store(true)
+				return req, nil
+			})
 			rpc.HandleBody(ep, methodBulk, echoBody)
 			rpc.Handle(ep, methodWait, func(ctx context.Context, _ rt.NodeID, _ *testMessage) (*testMessage, error) {
 				return nil, env.NewWaiter().Park(ctx)
@@ -155,11 +162,12 @@ func testStress(e *testEnv) {
 	})
 
 	var fs []func()
-	for i := range 16 {
+	for i := range tasks {
 		fs = append(fs, func() {
 			r := rand.New(rand.NewPCG(uint64(i), 1))
-			for n := range 25 {
-				e.makeRandomCall(p, r, i*100+n)
+			for n := range calls {
+				err := e.makeRandomCall(p, r, i*100+n)
+				unsent[i*100+n].Store(errors.Is(err, rpc.ErrUnsent))
 			}
 		})
 	}
@@ -169,9 +177,14 @@ func testStress(e *testEnv) {
 		e.Errorf("not one call of the storm succeeded")
 	}
 	e.closePair(p)
+	for n := range unsent {
+		if unsent[n].Load() && executed[n].Load() {
+			e.Errorf("call %d failed with ErrUnsent, but was executed", n)
+		}
+	}
 }
 
-func (e *testEnv) makeRandomCall(p *endpointPair, r *rand.Rand, n int) {
+func (e *testEnv) makeRandomCall(p *endpointPair, r *rand.Rand, n int) error {
 	ep, to := p.a, p.idb
 	if r.IntN(2) == 0 {
 		ep, to = p.b, p.ida
@@ -182,18 +195,18 @@ func (e *testEnv) makeRandomCall(p *endpointPair, r *rand.Rand, n int) {
 	defer cancel()
 	data := testData(n, r.IntN(1<<r.IntN(20)))
 	var err error
-	switch n := r.IntN(80); {
-	case n == 0:
+	switch kind := r.IntN(80); {
+	case kind == 0:
 		ep.Disconnect(to)
-	case n < 4:
+	case kind < 4:
 		if _, err = methodWait.Call(ctx, ep, to, &testMessage{}); err == nil {
 			e.Errorf("a call that waits for ever succeeded")
 		}
-	case n < 44:
+	case kind < 44:
 		err = e.makeRandomBodyCall(ctx, ep, to, r, data)
 	default:
 		var resp *testMessage
-		resp, err = methodEcho.Call(ctx, ep, to, &testMessage{Data: data})
+		resp, err = methodEcho.Call(ctx, ep, to, &testMessage{N: n, Data: data})
 		if err == nil && !bytes.Equal(resp.Data, data) {
 			e.Errorf("call %d: the answer differs", n)
 		}
@@ -205,6 +218,7 @@ func (e *testEnv) makeRandomCall(p *endpointPair, r *rand.Rand, n int) {
 	if k := (*rpc.Error)(nil); err != nil && !errors.As(err, &k) {
 		e.Errorf("call %d: an error of another type: %v", n, err)
 	}
+	return err
 }
 
 func (e *testEnv) makeRandomBodyCall(

@@ -9,6 +9,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/rt"
 	"granary/core/store/table/merkle"
 	"granary/sim/testtier"
 )
@@ -52,10 +53,14 @@ func newDigestFixture() *digestFixture {
 // partOf returns the sort key of the part that a live mark has.
 func partOf(sort []byte, m mark) []byte { return fmt.Appendf(nil, "%s/%d", sort, m.Stamp) }
 
+func (d *digestFixture) newTx(w kv.Writer, pk []byte) *Tx {
+	return &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
+}
+
 // merge writes a row of one table, with its part if with is set.
 func (d *digestFixture) merge(t *testing.T, w kv.Writer, tab *typedTable[mark], pk, sort []byte, m mark, with bool) {
 	t.Helper()
-	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
+	tx := d.newTx(w, pk)
 	if with && tab == d.first {
 		if err := d.parts.Merge(tx, partOf(sort, m), mark{Stamp: m.Stamp}); err != nil {
 			t.Fatal(err)
@@ -158,7 +163,7 @@ func TestDigestsAfterCorruption(t *testing.T) {
 func TestRepairRowWithCorruptPart(t *testing.T) {
 	d, w, pk, sort, m := newDigestFixture(), newWriter(), []byte{0}, []byte("k"), mark{Stamp: 5}
 	d.merge(t, w, d.first, pk, sort, m, true)
-	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
+	tx := d.newTx(w, pk)
 	key := tx.KeyOf(d.first.def.ID, sort)
 	part := tx.KeyOf(d.parts.def.ID, partOf(sort, m))
 	for _, k := range [][]byte{key, part} {
@@ -183,7 +188,7 @@ func TestRepairRowWithCorruptPart(t *testing.T) {
 // or as Remove does.
 func (d *digestFixture) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort []byte, m mark) {
 	t.Helper()
-	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
+	tx := d.newTx(w, pk)
 	key := tx.KeyOf(d.last.def.ID, sort)
 	value, err := codec.Marshal(m)
 	switch {
@@ -213,4 +218,44 @@ func (d *digestFixture) remove(w kv.Writer, tab *typedTable[mark], pk, sort []by
 // registerTyped is Register for tests that need the table's unexported fields and methods.
 func registerTyped(r *Registry, def TableDef[mark]) *typedTable[mark] {
 	return Register(r, def).(*typedTable[mark])
+}
+
+// A derived row has no digest of its own, but the digest of its owner shows whether it is present (invariants 3 and 5
+// of package repair).
+func TestDerivedRowsCountOnlyThroughTheirOwner(t *testing.T) {
+	digestsOf := func(withOwner, withPart bool) (digests []merkle.Digest) {
+		d, w := newDigestFixture(), newWriter()
+		pk, sort, m := []byte{0}, []byte("k"), mark{Stamp: 1}
+		if withOwner {
+			d.merge(t, w, d.first, pk, sort, m, withPart)
+		} else if err := d.parts.Merge(d.newTx(w, pk), partOf(sort, m), m); err != nil {
+			t.Fatal(err)
+		}
+		for _, key := range [][]byte{NewReader(w, pk).KeyOf(d.first.def.ID, sort),
+			NewReader(w, pk).KeyOf(d.parts.def.ID, partOf(sort, m))} {
+			if stored := w.Get(key); stored != nil {
+				digests = append(digests, d.registry.rowDigest(key, stored))
+			}
+		}
+		return digests
+	}
+	if part := digestsOf(false, true); len(part) != 1 || part[0] != (merkle.Digest{}) {
+		t.Errorf("the digest of a derived row is %v", part)
+	}
+	if complete, incomplete := digestsOf(true, true)[0], digestsOf(true, false)[0]; complete == incomplete {
+		t.Errorf("a row has the digest %v with and without its part", complete)
+	}
+}
+
+// A row that anti-entropy compares would return if it were dropped (invariant 6 of package repair).
+func TestOnlyDerivedRowsCanBeDropped(t *testing.T) {
+	d := newDigestFixture()
+	tx := d.newTx(newWriter(), []byte{0})
+	d.parts.Drop(tx, []byte("k"))
+	defer func() {
+		if _, ok := recover().(rt.Broken); !ok {
+			t.Error("a row was dropped without a tombstone")
+		}
+	}()
+	d.first.Drop(tx, []byte("k"))
 }
