@@ -216,6 +216,8 @@ func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n in
 		return err
 	}
 
+	// An entry is written only after its blob. It is visible as soon as the row is, so a crash would otherwise
+	// leave a message without content. The wait is bounded because readers wait for a pending claim too.
 	waitCtx, cancel := a.env.WithTimeout(ctx, blobWait)
 	defer cancel()
 	firsts := make([]UID, len(batch))
@@ -238,6 +240,7 @@ func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n in
 	}
 	a.lock.Unlock()
 
+	// Only now may the senders be told. Until the row is rewritten, a crash leaves a claim without messages.
 	for i, req := range batch {
 		req.done.Set(firsts[i], nil)
 	}

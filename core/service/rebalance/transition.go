@@ -462,6 +462,9 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 		}
 	}
 
+	// The copy follows the announcement. Otherwise a node could count the source's read fence together with that of
+	// the lost store, and retire a set that this store is about to serve. It also follows the source's write fence,
+	// before which the source could acknowledge a write that bypasses this node, in a range that is already copied.
 	source := batch[0].sourceRequirement()
 	source.Fenced = m.pending.Newest
 	var ranges []rowkey.Range

@@ -252,6 +252,9 @@ func (s *Store) AcceptInvitation(ctx context.Context, token, secret string) (Log
 		return Login{}, err
 	}
 
+	// The register decides among the callers before any of them writes the user's row. That row is merged by
+	// timestamp, so two callers that wrote it directly would both succeed. The claim contains the hash, which lets
+	// any later caller finish the work of a winner that crashed here.
 	winner, err := s.claimInvitation(ctx, row, hash)
 	if errors.Is(err, quorum.ErrUnknown) { // typically, a rival has completed this node's proposal
 		winner, err = s.claimInvitation(ctx, row, hash)
@@ -265,6 +268,8 @@ func (s *Store) AcceptInvitation(ctx context.Context, token, secret string) (Log
 		return Login{}, cmp.Or(s.completeClaim(ctx, &row, winner.Hash), ErrInvitationUsed)
 	}
 
+	// The password is stored before the session starts. Otherwise a crash could leave a person signed in with a
+	// password that does not work yet.
 	if err := s.completeClaim(ctx, &row, hash); err != nil {
 		return Login{}, err
 	}

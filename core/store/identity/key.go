@@ -483,6 +483,10 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 		found = claimant != nil
 	}
 
+	// The tombstone is written first, because it alone revokes the key, and with it the keys and links that depend
+	// on it. If the cleanup came first, a crash would leave a key that still works, and that can create further
+	// ones. The cleanup also runs for a key that is already deleted, so repeating the call finishes an interrupted
+	// one.
 	if found {
 		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1, Born: row.Born}
 	}

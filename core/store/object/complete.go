@@ -108,6 +108,9 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 		return Info{}, err
 	}
 
+	// An earlier completion is recognized before the parts are assembled. A retry that went on to commit would
+	// give the object a new timestamp, and so undo an overwrite or a deletion that was acknowledged since the
+	// first completion.
 	final, err := c.isCompletionFinal(ctx, up)
 	if err != nil {
 		return Info{}, err

@@ -69,6 +69,8 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 		return Info{}, err
 	}
 	defer source.Close()
+
+	// The source's lock is checked before anything is written, so that a move that cannot finish leaves no copy.
 	if err := source.version.Lock.CheckDelete(s.retention.readClocks(), false); err != nil {
 		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.From), err)
 	}
@@ -96,6 +98,9 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 		return Info{}, err
 	}
 
+	// The source is deleted only now that the target is durable, so a crash leaves both objects rather than neither.
+	// Its references also had to keep the blocks alive until the copy had added its own.
+	//
 	// The ETag would not do as the condition: it survives a change of the tags, and a rewrite of the same bytes.
 	unchanged := Condition{ETag: "*", expectedHead: source.version.Head()}
 	removal := RemoveRequest{Key: m.From, Condition: unchanged, renamed: renames}

@@ -157,6 +157,8 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 			currentRead: currentReads[r.Key]}
 	}
 
+	// All deletions are decided before any object row changes. A refusal, for example because of a lock, then
+	// leaves the object as it was, and no version is made current that this same request is about to delete.
 	_ = rt.Each(ctx, s.env, "delete version", versionDeletesMax, len(indexes), func(ctx context.Context, n int) error {
 		i := indexes[n]
 		edits[i], results[i] = s.removeVersion(ctx, startEdit(removals[i]), removals[i])
@@ -182,6 +184,8 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		return nil
 	})
 
+	// A deletion stays pending unless its object row is up to date. Without the mark it counts as a tombstone, and
+	// could be purged while the object row still holds the deleted version.
 	var applied []*versionEdit
 	for n, k := range keys {
 		for _, i := range pending[k] {

@@ -173,6 +173,9 @@ func (s *Store) applyEditToObjectRow(ctx context.Context, e *versionEdit) error 
 //
 // Errors: as decideVersionEdit; *DeleteMarkerError. Cost: 3 round trips.
 func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*model.Version)) error {
+	// The version row decides the edit, and the object row follows. Every version has a row of its own, whereas
+	// the object row may pass to another version at any time. The decision also marks the row as pending, so a
+	// crash after it leaves a record from which readers and the background job finish the edit.
 	err := s.decideVersionEdit(ctx, e, func(v *model.Version) error {
 		if !v.Exists() {
 			return notFoundError(*v, e.key, e.name)
@@ -187,11 +190,15 @@ func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*mo
 		return err
 	}
 
+	// Both writes must end before the client is answered. Without the first, a read by key would return the old
+	// state. Without the second, a late write of the version could erase a lock that was acknowledged.
 	err = s.inParallel(ctx, func(ctx context.Context) error { return s.applyEditToObjectRow(ctx, e) },
 		func(ctx context.Context) error { return s.saveLockedVersion(ctx, e) })
 	if err != nil {
 		return quorum.WrapPartialFailure("version of object "+model.QuoteKey(e.key), err)
 	}
+
+	// The mark is cleared last, because nothing finishes an edit that has lost it.
 	s.clearPendingLater(e.bucket, []*versionEdit{e})
 	return nil
 }

@@ -99,6 +99,8 @@ func (j *versionRepairJob) finishPendingVersionEdit(ctx context.Context, at repl
 		return err
 	}
 
+	// The local row only shows that there is work to do. It may be outdated, so the state to apply comes from a
+	// quorum.
 	e := &versionEdit{bucket: model.BucketOf(at.PK), key: model.ObjectKeyOf(at.Sort)}
 	if e.result, err = j.s.readVersion(ctx, e.bucket, e.key, local.Winner.RowVersionID()); err != nil {
 		return err
@@ -106,6 +108,9 @@ func (j *versionRepairJob) finishPendingVersionEdit(ctx context.Context, at repl
 	if e.result.State == 0 { // anti-entropy will either copy the row to the other replicas or remove it here
 		return nil
 	}
+
+	// The object row is updated before the mark is cleared. In the opposite order, a crash between the two would
+	// leave readers by version ID seeing an edit that readers by key do not, with no mark to make them finish it.
 	if err := j.s.reconcileObjectRow(ctx, e.bucket, e.key, e.result.Version); err != nil {
 		return err
 	}
@@ -128,6 +133,8 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 		return err
 	}
 
+	// An unfinished edit of the current version also makes the rows differ. It is finished first, so that the
+	// steps below have to deal only with late writes.
 	if err := j.s.FinishVersionChanges(ctx, b, k); err != nil {
 		return err
 	}
@@ -145,6 +152,10 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 		}
 	}
 
+	// The versions are read after the object row, on whose state the replacement is conditional. In the opposite
+	// order, the newest version could be deleted and an older one restored between the two reads. The condition
+	// would then hold, and the deleted version would return. An edit of a version that is not current leaves the
+	// object row alone, and so is not excluded; see "Changes of versions" in DESIGN.md.
 	newest, err := j.s.newestVersion(ctx, b, k, model.NullSortKey(k))
 	if err == nil && now.MissedWriteOf(newest.Version) {
 		return j.restoreMissingObjectRow(ctx, at, now, newest.Version)

@@ -128,6 +128,10 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	if req.origin() == replica.Coordinator { // any other write repairs what a read has found
 		t.noteRequest(ctx)
 	}
+
+	// The next two steps may call other nodes, so they cannot run in the transaction, and after it they would be
+	// too late. A node that is gaining the partition without knowing it would acknowledge the rows and then drop
+	// them. A node that is not in sync would store, and later spread, an object whose blocks have been freed.
 	if err := t.LearnLayout(ctx, from, req.PK, req.Plan); err != nil {
 		return nil, err
 	}
@@ -135,6 +139,8 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 		return nil, err
 	}
 
+	// The fence and the closed timestamp are checked in the transaction of the merge. If they were checked here, a
+	// migration or a GC round could raise them and copy this replica's rows before the write is stored.
 	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
 		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor)}
 	answers, err := t.mergeDespiteLoss(ctx, b)

@@ -426,6 +426,7 @@ func (s *Store) RemovedValueFiles() uint64 { return s.removedFiles.Load() }
 
 // Close implements kv.Store. It checkpoints and removes the log, and writes the freelist.
 func (s *Store) Close() error {
+	// Commits are stopped before commitMu is taken, because the one in progress needs that lock to finish.
 	err := s.commits.Close()
 	s.compactMu.Lock() // a compaction stops after its current step
 	defer s.compactMu.Unlock()
@@ -448,6 +449,9 @@ func (s *Store) Close() error {
 	if err == nil {
 		err = s.finishValueFileRemovals()
 	}
+
+	// The log goes last, and only if every step has succeeded. Its absence tells the next Open that the file is
+	// complete, so after a failure or a crash above it must still be there to be replayed.
 	if err == nil {
 		err = s.log.RemoveFiles() // while the file lock is still held
 	}

@@ -119,6 +119,9 @@ func (e *commitEngine) checkpointIfDue() error {
 // startCheckpoint waits for the previous checkpoint, and then starts moving all committed writes into the
 // file in the background. The caller holds commitMu.
 func (e *commitEngine) startCheckpoint() error {
+	// The previous checkpoint must be durable before the segment is sealed. The log has two files, and the next
+	// segment overwrites the one that the previous checkpoint applies. Until it ends, that segment is the only
+	// durable copy of its commits.
 	if err := e.checkpointTask.Wait(); err != nil {
 		return err
 	}

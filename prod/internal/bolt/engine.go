@@ -82,6 +82,9 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 	e.commitMu.Lock()
 	defer e.commitMu.Unlock()
 
+	// A checkpoint seals the log segment and the layer together, so they must hold the same commits. It therefore
+	// cannot start between the append and addWrites: it would record the segment as applied without having seen
+	// this commit, and a crash would lose it.
 	if err := e.checkpointIfDue(); err != nil {
 		return err
 	}
@@ -96,6 +99,8 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 		return fmt.Errorf("kv: commit: %w", err)
 	}
 
+	// The writes become visible only after the sync. Otherwise a reader could act on a commit that a power failure
+	// undoes.
 	e.views.addWrites(stored)
 	e.classifyWrites(stored)
 	if err := point.Pass("bolt/published"); err != nil {

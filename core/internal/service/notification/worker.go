@@ -344,6 +344,9 @@ func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []change
 	if err != nil {
 		return err
 	}
+
+	// The mark precedes the first message. If the node crashed after a message but before the mark, a retry of the
+	// write could withdraw a version ID that the webhook has seen, and no deletion event would follow.
 	if err := w.Changes.MarkPublished(ctx, h.id, h.feed, page); err != nil {
 		return err
 	}
@@ -357,6 +360,9 @@ func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []change
 		if err == nil && body != nil {
 			err = w.postMessage(ctx, to, body)
 		}
+
+		// A change is acknowledged only after its message. A crash in between repeats an event, whereas the
+		// opposite order would lose it.
 		if err == nil {
 			err = w.ackChanges(ctx, h, page[:n])
 		}

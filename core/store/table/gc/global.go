@@ -112,6 +112,10 @@ func (c *Collector) runGlobalRound(ctx context.Context, members []rt.NodeID, req
 			return errDeletionsDiffer
 		}
 	}
+
+	// No member stores a range until all have confirmed it. Anti-entropy spreads a range from a single member, and
+	// it removes every row born in it, so it would destroy a live key that only a member which had yet to answer
+	// knows.
 	_, err = callMembers(ctx, c, methodDeleteRanges, members, req)
 	return err
 }

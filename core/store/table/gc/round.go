@@ -61,6 +61,10 @@ func (c *Collector) handleCloseTimestamp(ctx context.Context, _ rt.NodeID, req *
 	if req.At > c.Clock.Present() {
 		return nil, fmt.Errorf("GC round up to %v: %w", req.At, hlc.ErrAhead)
 	}
+
+	// The timestamp is closed before the pending proposals are examined, so that no further old one can be accepted.
+	// In the opposite order, one could arrive between the two steps, and its value would later appear below the
+	// watermark.
 	err := c.Rows.ChangeGCStates(ctx, req.Version, req.Prefixes, func(s *replica.GCState) error {
 		s.Closed, s.Round = max(s.Closed, req.At), req.Round
 		return nil

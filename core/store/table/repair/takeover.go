@@ -176,6 +176,10 @@ func (r *Repairer) takeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey
 	source migration.SourceRequirement, pace ThrottleFunc, readableOnly bool) (done SyncStats, err error) {
 	states, err := r.fetchGCStates(ctx, peer, ranges, source)
 	for err == nil {
+		// The closed timestamps are adopted before the first row. The lost store may have closed one for a round
+		// that is still running, and this store must not accept a write that the round takes for impossible. The
+		// watermarks come last. They state that a missing row below them was deleted, so after a crash in mid-copy
+		// this store would take the rows that it has yet to copy for deleted ones.
 		if err = r.adoptGCStates(ctx, states, false); err != nil {
 			break
 		}

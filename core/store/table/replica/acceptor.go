@@ -418,6 +418,9 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 		return p, err
 	}
 
+	// The fence is checked in the transaction that records the vote. A new replica has this one resolve its pending
+	// writes once the fence is raised, so a proposal that was accepted between an earlier check and this commit could
+	// be decided without the new replica ever learning of it.
 	var after []func()
 	err = s.kv.Update(ctx, func(w kv.Writer) (err error) {
 		after = after[:0]
@@ -434,6 +437,10 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 		if err = d.run(&p); err != nil {
 			return err
 		}
+
+		// The row is read in the transaction of the promise. If it were read earlier, a competing write could be
+		// decided and merged in between, which deletes its acceptor. The reply would then show that write neither
+		// as a proposal nor in the row.
 		return read(&tx.Reader)
 	})
 	return p, runAfterCommit(after, err)

@@ -240,6 +240,9 @@ func (s *Store) AdoptPurgeMark(ctx context.Context, p layout.Prefix, at hlc.Stam
 		return err
 	})
 
+	// The tombstones are removed only now that the marks are durable, because the marks take over their task of
+	// keeping out late copies of the deleted rows. A crash at this point merely leaves tombstones for the next
+	// purge.
 	for next := (PurgeCursor{Prefixes: []layout.Prefix{p}}); err == nil && len(next.Prefixes) > 0; {
 		next, _, err = s.PurgeTombstones(ctx, next)
 	}
