@@ -114,9 +114,7 @@ func (g guide) follow(s *sandbox, page string) {
 	} else {
 		s.startSingleNode("oak")
 	}
-	for line := range strings.Lines(g.setup) {
-		s.run(strings.TrimSpace(line))
-	}
+	s.runLines(g.setup)
 
 	variables := "" // each command has its own shell, so the assignments are repeated
 	for i, command := range commands {
@@ -134,7 +132,7 @@ func (g guide) follow(s *sandbox, page string) {
 		case strings.HasPrefix(command, "granary trace"):
 			runUntilInterrupted(s, command)
 		default:
-			s.run(variables + strings.Replace(command, "curl ", "curl --fail ", 1))
+			s.runForBuckets(variables + strings.Replace(command, "curl ", "curl --fail ", 1))
 		}
 	}
 	if g.check != nil {

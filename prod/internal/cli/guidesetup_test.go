@@ -128,18 +128,7 @@ var guides = map[string]guide{
 	"alerts": {before: hooks{"alert add": func(s *sandbox) {
 		s.define("ntfy.example.org/my-secret-topic", startReceiver(s)+"/topic?scheme=http")
 	}}},
-	"backup": {
-		start: withRemoteStore(withBuckets("photos-copy")),
-		setup: withBuckets("photos notes") + withObjects + "granary mail user add alice@example.org",
-		before: hooks{
-			"init --from":    func(s *sandbox) { s.stopNode("oak"); s.at = "" },
-			"granary import": useOwnKey,
-			"granary snapshot list": func(s *sandbox) {
-				s.stopNode(s.at)
-				s.run("cd " + s.at + "; mkdir -p snapshots; cp metadata.db snapshots/2026-11-26T23-00-13.120Z.db")
-			},
-		},
-	},
+	"backup":    backupGuide,
 	"household": {skip: map[string]string{"rclone ": "make e2e runs it, with a person's key"}},
 	"places": {before: hooks{"user delete": func(s *sandbox) {
 		s.find(`quota +20.0 GB.*\nplace +bucket anna, with a quota of 200`, "granary user info anna")
@@ -253,29 +242,20 @@ var guides = map[string]guide{
 			"assign eve":       (*sandbox).awaitSettled,
 		},
 	},
-	"quotas": {setup: withBuckets("photos"), before: hooks{"key quota": defines("KEY", "me")}},
-	"recover": {start: (*sandbox).startCluster, before: hooks{"connect": moveCluster, "accept-loss": func(s *sandbox) {
-		s.awaitSettled()
-		loseNode(s, "beta")
-		loseNode(s, "gamma")
-		s.run("granary node accept-loss beta --yes")
-		s.define("NODE", "gamma")
-	}, "layout plan": func(s *sandbox) {
-		s.awaitStatus(func(status statusapi.Status) bool { return status.Ready })
-		s.startNode("delta", "granary join TOKEN --zone lyon")
-		s.startNode("epsilon", "granary join TOKEN --zone lille")
-	}}, skip: map[string]string{"merge": "TestMergeAfterAllNodesWereRestored runs it",
-		"confirm-recovery": "TestMergeAfterAllNodesWereRestored runs it"}},
+	"quotas":        {setup: withBuckets("photos"), before: hooks{"key quota": defines("KEY", "me")}},
+	"recover":       recoverGuide,
 	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
 	"restart-nodes": {start: (*sandbox).startCluster},
 	"run-at-home":   {start: noNodes},
-	"salvage": {setup: withBuckets("photos") + withObjects, before: hooks{"granary salvage": func(s *sandbox) {
+	"salvage": {start: withReplica(startOak), before: hooks{"granary salvage": func(s *sandbox) {
+		s.run("granary bucket create archive --owner me; granary import files archive; granary backup granary.backup")
 		s.nodes["oak"].signal(syscall.SIGKILL)
 		s.nodes["oak"].awaitExit()
 		defines("/mnt/old", "oak", "/mnt/new/", "")(s)
 	}}, check: func(s *sandbox) {
-		s.run("diff -r files rescued/objects/photos")
+		s.run("diff -r files rescued/objects/archive")
 		s.find("may be missing", "rm oak/metadata.db-log0; ! granary salvage oak --to again")
+		loadSalvagedFiles(s)
 	}},
 	"security-incidents": {
 		start:  (*sandbox).startCluster,

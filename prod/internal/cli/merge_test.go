@@ -10,11 +10,12 @@ import (
 )
 
 // TestMergeAfterAllNodesWereRestored restores three nodes from snapshots of different times, and follows the status
-// until the cluster serves the newest state that any of them had.
+// until the cluster serves the newest state that any of them had. The guide then brings back the later changes,
+// which only the replication destination has.
 func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 	t.Parallel()
 	f := &adviceFollower{sandbox: newSandbox(t)}
-	f.startCluster()
+	withReplica((*sandbox).startCluster)(f.sandbox)
 	addresses, snapshots := map[string]string{}, map[string]string{}
 	for _, n := range f.awaitStatus(func(statusapi.Status) bool { return true }).Nodes {
 		addresses[n.Name] = n.Address
@@ -28,13 +29,15 @@ func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 			"GRANARY_K2V_LISTEN=127.0.0.1:0", "GRANARY_WEB_LISTEN=127.0.0.1:0")
 	}
 
-	f.run(withBuckets("photos") + withObjects + "granary key create revoked")
+	f.run("granary bucket create archive --owner me; granary import files archive; granary key create revoked")
 	f.find("no merge is needed", "! granary node merge-replicas --yes")
 	takeSnapshot("beta")
-	f.run("head -c 100000 /dev/urandom > files/late; granary key delete revoked; " + withObjects)
+	f.run("head -c 100000 /dev/urandom > files/late; granary key delete revoked; granary import files archive")
+	changeData(f.sandbox)
 	takeSnapshot("alpha") // a write quorum includes alpha or gamma
 	takeSnapshot("gamma")
 	f.run("granary bucket create lost --owner me")
+	changeAndReplicate(f.sandbox) // only the replica keeps this round
 	for name, snapshot := range snapshots {
 		f.nodes[name].signal(syscall.SIGKILL)
 		f.nodes[name].awaitExit()
@@ -53,7 +56,9 @@ func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 	f.follow(advice...)
 	f.awaitSettled()
 
-	f.follow(f.awaitAdvice("merge-unconfirmed")...)
+	f.awaitAdvice("merge-unconfirmed")
+	confirmRecovery(f.sandbox)
+	checkRecovered(f.sandbox)
 	f.awaitStatus(func(s statusapi.Status) bool { return !strings.Contains(s.Warnings.String(), "merge") })
 	if text := f.run("granary key list; granary bucket list"); strings.Contains(text, "revoked") ||
 		strings.Contains(text, "lost") {
@@ -62,6 +67,6 @@ func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 	f.awaitAdvice("recovery-hold") // no replica has the blocks of the lost bucket's objects
 	f.run("granary verify --full --wait")
 	f.stopNode("beta")
-	f.run("granary salvage beta --to rescued; diff -r files rescued/objects/photos")
+	f.run("granary salvage beta --to rescued; diff -r files rescued/objects/archive")
 	f.find(`(?s)\dZ.*\dZ`, "GRANARY_DATA_DIR=beta granary snapshot list") // the merge has taken another
 }

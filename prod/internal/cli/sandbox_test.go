@@ -31,6 +31,11 @@ type sandbox struct {
 	secret string
 	// values holds pairs of a placeholder or example and the text that replaces it. Earlier pairs take precedence.
 	values []string
+
+	// The remaining fields describe the store of withReplica.
+	buckets     []string // the buckets for which a guide's bucket photos stands
+	rounds      int      // the number of calls of changeData
+	historyLost bool     // only the current objects were recovered
 }
 
 func newSandbox(t *testing.T) *sandbox {
@@ -79,6 +84,14 @@ func (s *sandbox) run(command string) string {
 		s.t.Errorf("%s: exit %d:\n%s", command, code, text)
 	}
 	return text
+}
+
+// runLines runs each line of a script as a command of its own.
+func (s *sandbox) runLines(script string) {
+	s.t.Helper()
+	for line := range strings.Lines(script) {
+		s.run(strings.TrimSpace(line))
+	}
 }
 
 // find runs a shell command, and returns the last submatch of a pattern in its output.
