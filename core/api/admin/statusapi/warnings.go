@@ -190,7 +190,24 @@ func underReplicationRemedy(c membership.Status) string {
 	if c.Deadlocked {
 		return "they stay unavailable until the replicas have been merged"
 	}
-	return "the syncing nodes are creating more replicas: see granary job list on those nodes"
+	return "the syncing nodes are creating more replicas: see granary job list on those nodes" + stalledSyncRemedy(c)
+}
+
+// stalledSyncRemedy returns advice on the offline members, if there are any. A syncing node may need one that has no
+// partitions: as a replica of the previous layout, or because it may know a newer layout than a restored store.
+func stalledSyncRemedy(c membership.Status) string {
+	var offline []string
+	for _, n := range c.Nodes {
+		if !n.Connected && !n.Lost {
+			offline = append(offline, members.DisplayName(n))
+		}
+	}
+	if len(offline) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; if they make no progress, bring %s back online; if that is impossible, granary node "+
+		"accept-loss NODE --yes lets them finish without a node and the data that only it held",
+		phrase.JoinNames(offline)) + lossCaveat
 }
 
 // newAddressRemedy returns the advice for an offline node that may only have moved. A node with a quorum needs none,

@@ -34,6 +34,9 @@ func TestWarnings(t *testing.T) {
 		"if that is impossible, granary node accept-loss": func() {
 			c.Copies, c.Nodes[1].Connected, c.Undecided = []int{0, 8}, false, undecided
 		},
+		"if they make no progress, bring lyon-2 back online; if that is impossible, granary node accept-loss": func() {
+			c.Copies, c.Nodes[1].Connected, c.Nodes[1].Partitions = []int{0, 8}, false, 0 // it is being drained
+		},
 		"add replacements for the nodes that are marked lost": func() { c.Copies, c.Nodes[1].Lost = []int{0, 8}, true },
 		"lyon-2 (zone lyon) is offline: bring it back online; if it is permanently lost, add a new node with " +
 			"granary node invite, then run granary layout remove aiaaaaaa and granary layout apply": func() {
