@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/rt"
@@ -16,8 +17,11 @@ import (
 // the original, which acknowledged writes that the copy lacks. It also deletes the records of blocks that are
 // missing from the disk, and returns their number. The node must be stopped.
 //
+// known describes the node's other stores, such as the one that is being replaced. The store learns of their members.
+//
 // Errors: errors from the store and the disk, after which the store must not be used.
-func RenewStoreIdentity(ctx context.Context, env rt.Env, store kv.Store, disk block.Disk) (dropped int, err error) {
+func RenewStoreIdentity(ctx context.Context, env rt.Env, store kv.Store, disk block.Disk,
+	known ...membership.StoreMembership) (dropped int, err error) {
 	if dropped, err = local.QueueMissingForRepair(ctx, store, disk); err != nil {
 		return dropped, fmt.Errorf("compare the store with the blocks on the disk: %w", err)
 	}
@@ -26,6 +30,11 @@ func RenewStoreIdentity(ctx context.Context, env rt.Env, store kv.Store, disk bl
 		err = store.Update(ctx, func(w kv.Writer) error {
 			w.Put(keyStoreIdentity, sealed)
 			replica.DeleteAllAcceptors(w)
+			for _, other := range known {
+				if err := other.CopyMembersTo(w); err != nil {
+					return err
+				}
+			}
 			return nil
 		})
 	}

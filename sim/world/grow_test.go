@@ -15,11 +15,13 @@ import (
 )
 
 // newUnjoinedMachines returns machines in as many zones, which run a program and are in no cluster.
-func newUnjoinedMachines(t *testing.T, seed uint64, machines int, p membership.BuildInfo) *World {
+func newUnjoinedMachines(t *testing.T, seed uint64, machines int, p membership.BuildInfo, mutants ...string) *World {
 	t.Helper()
 	testtier.SkipSlow(t)
-	w, err := New(DefaultOptions(seed,
-		netsim.UniformTopology("sites", machines, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})))
+	opts := DefaultOptions(seed,
+		netsim.UniformTopology("sites", machines, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{}))
+	opts.Sched.Mutants = mutants
+	w, err := New(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,9 +67,9 @@ func hasWarning(t *testing.T, w *World, at int, text string) bool {
 }
 
 // newSingleNode returns three machines, the first of which is a cluster of its own with some objects.
-func newSingleNode(t *testing.T, seed uint64) (*World, *bucketProbe) {
+func newSingleNode(t *testing.T, seed uint64, mutants ...string) (*World, *bucketProbe) {
 	t.Helper()
-	w := newUnjoinedMachines(t, seed, 3, membership.BuildInfo{Level: membership.LevelMax})
+	w := newUnjoinedMachines(t, seed, 3, membership.BuildInfo{Level: membership.LevelMax}, mutants...)
 	first, params := w.Machines[0], layout.DefaultParams()
 	params.Replicas = 1
 	w.runAsClient(t, func(ctx context.Context) error {

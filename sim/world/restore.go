@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/kv/memkv"
 	"granary/core/node"
 	"granary/sim/disk"
@@ -15,8 +16,16 @@ import (
 // RollBackToSnapshot is like RollBack, but the store gets a new identity before the node starts, as with "granary
 // snapshot restore".
 func (w *World) RollBackToSnapshot(m *Machine, b machine.Backup) {
+	m.noteReplacedStore()
 	w.RollBack(m, b)
 	m.restoredSnapshot = m.KV
+}
+
+// noteReplacedStore reads the members from a store that a snapshot is about to replace. A damaged store has none.
+func (m *Machine) noteReplacedStore() {
+	if m.restoredSnapshot != m.KV { // otherwise the previous restore has not taken effect yet
+		m.replacedStore, _ = membership.ReadStoreMembership(m.KV.Reader(), nil)
+	}
 }
 
 // RestoreSnapshot stops a machine, calls RollBackToSnapshot, and runs the simulation until the node has started again.
@@ -97,6 +106,7 @@ func (f *Faults) restoreMetadata(m *Machine, s metadataSnapshot) {
 	f.w.Env.Sometimes("a snapshot was restored", true)
 	f.w.Env.Sometimes("the snapshot of an only replica was restored", isOnlyReplica)
 	f.w.Kill(m)
+	m.noteReplacedStore()
 	f.w.RollBackMetadata(m, s.kv)
 	f.recovering, m.restoredSnapshot = m, m.KV
 	m.RecoveryHold, m.awaitsRelease = true, isOnlyReplica

@@ -133,6 +133,8 @@ type Machine struct {
 	// restoredSnapshot is the store that RollBackToSnapshot installed, until it has been given a new identity. A fault
 	// may replace the store before that.
 	restoredSnapshot *memkv.DiskImage
+	// replacedStore describes the store that restoredSnapshot has replaced.
+	replacedStore membership.StoreMembership
 	// awaitsRelease is set while the recovery hold of a restore step does not end by itself.
 	awaitsRelease bool
 }
@@ -244,7 +246,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		store = w.opts.wrapStore(env, store)
 	}
 	if m.restoredSnapshot == m.KV {
-		if _, err := node.RenewStoreIdentity(env.Background(), env, store, d); err != nil {
+		if _, err := node.RenewStoreIdentity(env.Background(), env, store, d, m.replacedStore); err != nil {
 			return nil, err
 		}
 		m.restoredSnapshot = nil

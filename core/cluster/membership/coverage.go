@@ -69,7 +69,8 @@ type StoreMembership struct {
 	HasPeers, HasReplicas bool
 	InSync                bool // see StoreCoverage.InSync
 
-	owners []rt.NodeID // the member that has announced the store, or else all members
+	owners  []rt.NodeID // the member that has announced the store, or else all members
+	members memberMap
 }
 
 // ReadStoreMembership reads the membership of the store with the given ID.
@@ -85,7 +86,7 @@ func ReadStoreMembership(r kv.Reader, storeID []byte) (StoreMembership, error) {
 	}
 
 	coverage := doc.coverageOf(r, storeID)
-	m := StoreMembership{Cluster: doc.ID, InSync: coverage.InSync()}
+	m := StoreMembership{Cluster: doc.ID, InSync: coverage.InSync(), members: doc.Members}
 	members := 0
 	for id := range doc.Members.All() {
 		if coverage.node == (rt.NodeID{}) || coverage.node == id {
@@ -105,4 +106,42 @@ func ReadStoreMembership(r kv.Reader, storeID []byte) (StoreMembership, error) {
 // MayBelongTo reports whether the store can be that of a node. A store without a cluster can be anyone's.
 func (m StoreMembership) MayBelongTo(id rt.NodeID) bool {
 	return len(m.Cluster) == 0 || slices.Contains(m.owners, id)
+}
+
+// CopyMembersTo tells a store that is being restored which members have joined, moved or left, as far as m knows. The
+// store would otherwise reject the nodes that joined after its snapshot, although they may be the only ones to know the
+// current layout. It does nothing if the store belongs to another cluster.
+//
+// The storage nodes of the store's own layout stay as they are. If they counted as lost, the store would serve in their
+// place before it has heard of a newer layout.
+//
+// Errors: codec errors if the store's cluster document is damaged.
+func (m StoreMembership) CopyMembersTo(w kv.Writer) error {
+	if w.Get(keyDocument) == nil {
+		return nil
+	}
+	doc, err := codec.Load[document](w.Get(keyDocument), kindDocument)
+	if err != nil {
+		return fmt.Errorf("cluster document: %w", err)
+	}
+	if !bytes.Equal(doc.ID, m.Cluster) {
+		return nil
+	}
+
+	storageNodes := doc.rollbackWitnesses(rt.NodeID{})
+	others := m.members.FilterMap(func(id rt.NodeID, entry memberEntry) (memberEntry, bool) {
+		entry.Progress = migration.NodeProgress{Lost: entry.Progress.Lost}
+		return entry, !slices.Contains(storageNodes, id)
+	})
+	merged := encodeDocument(doc.Join(document{Members: others}))
+	if merged.digest == encodeDocument(doc).digest {
+		return nil
+	}
+
+	sealed, err := codec.Seal(kindDocument, 1, merged.raw)
+	if err != nil {
+		return err
+	}
+	w.Put(keyDocument, sealed)
+	return nil
 }

@@ -99,13 +99,13 @@ func (d document) withoutUnsignedFences(theirs document) document {
 	return d
 }
 
-// UnheardStorageNodes returns the other storage nodes of the live versions, except lost ones, whose documents this node
-// has not fetched since it started.
-func (c *Cluster) UnheardStorageNodes() []rt.NodeID {
+// UnheardMembers returns the other members, except lost ones, whose documents this node has not fetched since it
+// started.
+func (c *Cluster) UnheardMembers() []rt.NodeID {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return slices.DeleteFunc(c.doc.rollbackWitnesses(c.env.Self()),
-		func(id rt.NodeID) bool { return c.incarnations.compared[id] })
+	return slices.DeleteFunc(c.otherMembers(),
+		func(id rt.NodeID) bool { return c.incarnations.compared[id] || c.doc.progressOf(id).Lost })
 }
 
 // AnnounceStore makes sure that a peer's document lists this node's store. A replacement store calls it before it

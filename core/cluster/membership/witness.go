@@ -18,7 +18,7 @@ type unconfirmedClaims struct {
 
 // witnessQuorum returns the quorum set whose majority this node trusts about the removal of node, or about a
 // layout if node is zero. It consists of the voters other than this node and the ones unreachable for
-// lossTimeout.
+// lossTimeout. If that leaves none, it consists of all voters.
 func (c *Cluster) witnessQuorum(ours document, node rt.NodeID) layout.QuorumSet {
 	return ours.votersExcept(node).WithoutLostNodes(func(id rt.NodeID) bool {
 		return id == c.env.Self() || c.unreachableFor(id, lossTimeout)
@@ -33,7 +33,7 @@ func (c *Cluster) witnessQuorum(ours document, node rt.NodeID) layout.QuorumSet 
 //   - The direct successor of the current layout may come from any member, since an operator can apply it on
 //     any node. It must retain a majority of the voters, or this node must have accepted it as a voter. Any
 //     other layout requires confirmation by a majority, because either this node has missed versions or the
-//     peer is lying.
+//     peer is lying. A voter that has no other voter left to ask believes the peer.
 //
 // If a claim is unconfirmed, this node immediately gossips with the other voters.
 func (c *Cluster) confirmIrreversibleChanges(from rt.NodeID, ours, theirs document) (removed map[rt.NodeID]bool,
@@ -62,10 +62,8 @@ func (c *Cluster) confirmIrreversibleChanges(from rt.NodeID, ours, theirs docume
 			unconfirmed = unconfirmed || !removed[id] && !before.removed[id]
 		}
 	}
-	newLayout = claims.number > 0 && (c.isSafeSuccessor(ours, theirs.Layout, claims.layout) ||
-		c.witnessQuorum(ours, rt.NodeID{}).HasWriteQuorum(func(judge rt.NodeID) bool {
-			return all[judge].layout == claims.layout || all[judge].number > claims.number
-		}))
+	newLayout = claims.number > 0 &&
+		(c.isSafeSuccessor(ours, theirs.Layout, claims.layout) || c.isLayoutConfirmed(ours, from, all))
 	unconfirmed = unconfirmed || claims.number > 0 && !newLayout && before.layout != claims.layout
 	if unconfirmed {
 		others := slices.DeleteFunc(slices.Clone(c.witnessQuorum(ours, rt.NodeID{}).Nodes),
@@ -73,6 +71,22 @@ func (c *Cluster) confirmIrreversibleChanges(from rt.NodeID, ours, theirs docume
 		c.startGossip(others, false)
 	}
 	return removed, newLayout
+}
+
+// isLayoutConfirmed reports whether a majority of the witnesses confirms the layout that a peer claims, or whether this
+// node is a voter without witnesses. Such a node may have chosen that layout itself, and lost the vote with its store.
+//
+// A liar gains nothing from the exception. It could as well forge a successor that adds itself to the voters, and would
+// then be the only witness.
+func (c *Cluster) isLayoutConfirmed(ours document, from rt.NodeID, all map[rt.NodeID]unconfirmedClaims) bool {
+	quorum, claimed := c.witnessQuorum(ours, rt.NodeID{}), all[from]
+	isOnlyVoterLeft := slices.Contains(quorum.Nodes, c.env.Self()) && !slices.Contains(quorum.Nodes, from)
+	if isOnlyVoterLeft && !ours.progressOf(from).Lost {
+		return true
+	}
+	return quorum.HasWriteQuorum(func(judge rt.NodeID) bool {
+		return all[judge].layout == claimed.layout || all[judge].number > claimed.number
+	})
 }
 
 // isRemovalConfirmed reports whether a majority of the witnesses claims that node was removed. Because this

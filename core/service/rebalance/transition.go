@@ -169,17 +169,18 @@ func (m *Migrator) advanceMigration(ctx context.Context, pending migration.Pendi
 // syncWithLayout brings this node in sync with a layout version: it copies the rows, checks that their blocks
 // have arrived, and reports the result to the cluster.
 func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.PendingWork) error {
+	// This node is the only replica, so no data needs copying. Whether it has lost writes is known only once it has
+	// heard the other members.
+	if s := m.partitionsToCopy(); len(s) > 0 && len(sourceNodesOf(s, m.Env.Self())) == 0 {
+		return m.markOnlyReplicaSynced(ctx, pending)
+	}
+
 	// People cannot sign in until the sessions are ended. In a deadlock they could not anyway, and the rows should stay
 	// as they are until an operator has decided on a merge.
 	if !m.Cluster.Routing().HasDeadlock() {
 		if err := m.guardAgainstLostWrites(ctx); err != nil {
 			return err
 		}
-	}
-
-	// this node is the only replica, so no data needs copying
-	if s := m.partitionsToCopy(); len(s) > 0 && len(sourceNodesOf(s, m.Env.Self())) == 0 {
-		return m.markOnlyReplicaSynced(ctx, pending)
 	}
 
 	// A write in progress may count an acknowledgement of the lost store, and reach the other replicas only
@@ -234,16 +235,15 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 }
 
 // markOnlyReplicaSynced is markSynced for a node that has no source to copy from. The document of a replacement store
-// may be as old as its snapshot. If it shows a migration, any other storage node may know that the data has moved on.
+// may be as old as its snapshot. Any other member may have been given a role since, and may have the data by now.
 func (m *Migrator) markOnlyReplicaSynced(ctx context.Context, pending migration.PendingWork) error {
 	if !pending.Lost {
 		return m.markSynced(ctx, pending.Version)
 	}
 
-	unheard := m.Cluster.UnheardStorageNodes()
-	if len(unheard) > 0 && m.Cluster.Layouts().Migrating() {
-		return fmt.Errorf("this store was restored during a layout change, and %s may have newer data: bring the "+
-			"node online or, if it is permanently lost, run granary node accept-loss", m.Cluster.Describe(unheard[0]))
+	if unheard := m.Cluster.UnheardMembers(); len(unheard) > 0 {
+		return fmt.Errorf("this store was restored, and %s may know a newer layout: bring the node online or, if it "+
+			"is permanently lost, run granary node accept-loss", m.Cluster.Describe(unheard[0]))
 	}
 	if len(sourceNodesOf(m.partitionsToCopy(), m.Env.Self())) > 0 { // an answer has arrived since the caller looked
 		return fmt.Errorf("the data has moved to other nodes: %w", membership.ErrChanged)

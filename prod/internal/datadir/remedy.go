@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -309,6 +310,10 @@ func (a *advisor) adviseOn(code refusal.Code) (steps []string) {
 		if a.store != nil && !a.isSnapshotNewer() && (restore == "" || !a.hasReplicas || code != codeRowsMissing) {
 			restore = metadataName
 		}
+	}
+
+	if s := cmp.Or(a.snapshotSummary, a.store); s != nil && a.wouldForgetPeers(s) {
+		restore = ""
 	}
 
 	steps = append(steps, a.adviseSalvage(code)...)

@@ -52,7 +52,7 @@ type RestoreResult struct {
 //
 // The name metadata.db stands for the present store, which is accepted although it has lost rows or its log.
 //
-// Errors: ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrDisksMissing;
+// Errors: ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrSnapshotPredatesPeers, ErrDisksMissing;
 // ErrSnapshotDamaged if granary check would reject the snapshot for more than its value files; context and file system
 // errors.
 func (in *Inspection) RestoreSnapshot(ctx context.Context, name string) (result RestoreResult, err error) {
@@ -128,7 +128,12 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 		return result, fmt.Errorf("%w: nothing was changed; if this machine is meant to become that node, copy its %s "+
 			"here first", ErrForeignSnapshot, keyName)
 	}
-	result.OnlyReplica = !summary.HasReplicas
+	if in.wouldForgetPeers(summary) {
+		return result, fmt.Errorf("%w, so this node would serve old data on its own: nothing was changed; run granary "+
+			"node reset --yes and granary join TOKEN instead; if all other nodes are permanently lost, delete %s and "+
+			"repeat the restore", ErrSnapshotPredatesPeers, in.filePath(lastRunName))
+	}
+	result.OnlyReplica = !summary.HasReplicas && !in.hadReplicas(summary)
 
 	store, err := bolt.Open(env, fresh, in.storeOptions())
 	if err != nil {
@@ -138,7 +143,7 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 		err = node.RebuildDigests(ctx, store)
 	}
 	if err == nil {
-		result.MissingBlocks, err = node.RenewStoreIdentity(ctx, env, store, disk)
+		result.MissingBlocks, err = node.RenewStoreIdentity(ctx, env, store, disk, in.readMemberships()...)
 	}
 	if err = errors.Join(err, store.Close()); err != nil {
 		return result, err

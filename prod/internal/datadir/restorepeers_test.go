@@ -1,0 +1,47 @@
+package datadir
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"granary/core/layout"
+)
+
+// A snapshot from before the second node joined learns of that node from the store that it replaces. If that store is
+// lost, the snapshot is refused, and the advice is to rejoin.
+func TestRestoreOfSnapshotWithoutPeers(t *testing.T) {
+	ctx, params := t.Context(), layout.DefaultParams()
+	params.Replicas = 2
+	startUnjoined := func() *testNode {
+		opts := options(t.TempDir())
+		opts.Dev, opts.Config.Peers.Listen, opts.Config.Metadata.SnapshotEvery = false, "127.0.0.1:0", 0
+		return start(t, opts)
+	}
+	first, second := startUnjoined(), startUnjoined()
+	mustSucceed(t, first.node.Cluster().Bootstrap(ctx, params, layout.Role{Zone: "a", Capacity: 1 << 40}))
+	name, err := first.takeSnapshot(ctx)
+	mustSucceed(t, err)
+	token, err := first.node.Cluster().NewJoinToken(ctx)
+	mustSucceed(t, err, second.node.Cluster().JoinWith(ctx, token, layout.Role{Zone: "b", Capacity: 1 << 40}),
+		first.watchStore(), first.StopWithShortTimeout())
+
+	store := first.dir.filePath(metadataName)
+	mustSucceed(t, os.Rename(store, store+".away"))
+	if _, err := runRestore(ctx, first.opts.Config, name); !errors.Is(err, ErrSnapshotPredatesPeers) {
+		t.Fatalf("restore without the present store: %v", err)
+	}
+	if _, err := tryStart(ctx, first.opts); err == nil || !strings.Contains(err.Error(), "granary join TOKEN") {
+		t.Fatalf("start without the present store: %v", err)
+	}
+
+	mustSucceed(t, os.Rename(store+".away", store))
+	result, err := runRestore(ctx, first.opts.Config, name)
+	if err != nil || result.OnlyReplica {
+		t.Fatalf("restore: %+v, %v", result, err)
+	}
+	if !first.dir.peekAtStore(store).HasPeers {
+		t.Error("the restored store does not know the second node")
+	}
+}
