@@ -34,7 +34,8 @@ type TransferResult struct {
 	// Problems describes the errors. If Snapshot is set, they concern only single messages, mailboxes or
 	// aliases, or the removal of old snapshots.
 	Problems []string
-	// Notes describes what a restore did and did not do for a user whose account exists.
+	// Notes describes what a restore did and did not do for a user whose account exists, and names the messages
+	// that a backup found incomplete because they were still being stored.
 	Notes []string
 	// AddressRestored reports that a restore has added the user's address to the directory.
 	AddressRestored bool
@@ -53,7 +54,7 @@ func isDamaged(err error) bool { return errors.Is(err, ErrDamaged) }
 // removes all but that many snapshots of each user. With Config.Bucket, it backs up only that user.
 //
 // A snapshot contains every message and change that was acknowledged before the call. A user whose backup
-// fails keeps the earlier snapshots, and does not hold up the others.
+// fails, or has Problems, keeps the earlier snapshots, and does not hold up the others.
 //
 // Source: DESIGN.md, "Backup and restore".
 func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]TransferResult, error) {
@@ -72,6 +73,7 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 		at = earlier[n-1].Add(time.Millisecond)
 	}
 
+	hasProblems := false
 	for i := range users {
 		r := &users[i]
 		err := s.newBucket(r.Bucket).backUpUser(ctx, archive, at, r)
@@ -79,13 +81,16 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 			err = s.pruneSnapshots(ctx, archive, r.Bucket, keep)
 		}
 		r.addProblem(err)
+		hasProblems = hasProblems || len(r.Problems) > 0
 	}
 
 	if directory == nil {
 		return users, nil
 	}
+
+	// A user's older snapshot can be restored only with a snapshot of the directory that is at least as old.
 	name := snapshotFile(DirectoryBucket, at)
-	if err = archive.Put(ctx, name, directory.encode(name)); err == nil && keep > 0 {
+	if err = archive.Put(ctx, name, directory.encode(name)); err == nil && keep > 0 && !hasProblems {
 		err = s.pruneSnapshots(ctx, archive, DirectoryBucket, keep)
 	}
 	return users, err
@@ -235,7 +240,8 @@ func (b *bucketClient) listMessageObjects(ctx context.Context) (map[string]int64
 	return sizes, nil
 }
 
-// copyMessages adds all messages of the bucket to the snapshot f, and uploads those that the archive lacks.
+// copyMessages adds all messages of the bucket to the snapshot f, and uploads those that the archive lacks. It
+// reports damaged messages in r.
 func (b *bucketClient) copyMessages(ctx context.Context, archive Archive, f *archiveFile, r *TransferResult) error {
 	sizes, err := b.listMessageObjects(ctx)
 	if err != nil {
@@ -243,6 +249,11 @@ func (b *bucketClient) copyMessages(ctx context.Context, archive Archive, f *arc
 	}
 
 	archived, err := archive.List(ctx, b.name+messagesFolder)
+	if err != nil {
+		return err
+	}
+
+	suspects, err := b.findSuspectMessages(ctx, sizes, archived)
 	if err != nil {
 		return err
 	}
@@ -255,25 +266,36 @@ func (b *bucketClient) copyMessages(ctx context.Context, archive Archive, f *arc
 	}
 
 	missing := slices.Sorted(maps.Keys(sizes))
-	copied := make([]bool, len(missing))
+	copied, losses := make([]bool, len(missing)), make([]error, len(missing))
 	err = b.transferEach(ctx, len(missing), func(ctx context.Context, i int) (err error) {
 		copied[i], err = b.copyMessage(ctx, archive, missing[i], sizes[missing[i]])
+		if hasErrorCode(err, "BlockLost") || hasErrorCode(err, "DataLost") { // must not hold back the other messages
+			losses[i], err = err, nil
+		}
 		return err
 	})
 
 	for i, blob := range missing {
-		if copied[i] {
+		switch {
+		case copied[i]:
 			f.messages, r.Copied = append(f.messages, blob), r.Copied+1
+		case losses[i] != nil:
+			r.addProblem(fmt.Errorf("the message %s is lost, and the backup has no copy: %w", blob, losses[i]))
+		default:
+			suspects = append(suspects, blob)
 		}
+	}
+	if err == nil {
+		err = b.reportDamagedMessages(ctx, suspects, archived, f, r)
 	}
 
 	slices.Sort(f.messages)
+	f.messages = slices.Compact(f.messages)
 	r.Messages = len(f.messages)
 	return err
 }
 
-// copyMessage uploads a message to the archive. It skips one whose summary or object is missing: that message
-// is still being stored or is being garbage collected, so the mailboxes that were read earlier do not have it.
+// copyMessage uploads a message to the archive. It returns false if the summary or the object is missing.
 func (b *bucketClient) copyMessage(ctx context.Context, archive Archive, blob string, size int64) (bool, error) {
 	summary, err := b.readImmutable(ctx, []client.Search{itemSearch(summaryPartition(blob), blob)})
 	if err != nil || summary[0] == nil {

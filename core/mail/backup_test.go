@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/k2v/client"
 	"granary/core/mail"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -263,6 +264,63 @@ func TestBackupLifecycle(t *testing.T) {
 		r = must(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{}))[0]
 		got, _ = s.readAllMail(s.loginAtNewServer())
 		s.want("damaged", []any{len(r.Problems), got}, []any{1, []string{"(gone) ", "two "}})
+	})
+}
+
+// TestBackupNamesDamagedMessages checks that a backup reports each message that the store has partly lost, and keeps
+// every copy that it has of them.
+func TestBackupNamesDamagedMessages(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		archive, a, c := memoryArchive{}, s.login(0), s.MailConfig(s.Env, 0, s.Key)
+		s.add(a, mail.Inbox, "archived")
+		bucket := onlyResult(s.newServer().BackUp(s.ctx, archive, 1)).Bucket
+		for _, text := range []string{"no object", "no summary", "lost block", "whole"} {
+			s.add(a, mail.Inbox, text)
+		}
+		inbox := s.open(a, mail.Inbox)
+		inbox.Close()
+		blob := func(i int) string { return inbox.View().Messages.At(i).Blob.String() }
+
+		objects, items := c.S3, c.K2V
+		objects.Name, items.Bucket = bucket, bucket
+		deleteSummary := func(i int) {
+			must(items.DeleteBatch(s.ctx, []client.DeleteRange{{PK: "summary/" + blob(i)[30:], Start: blob(i),
+				SingleItem: true}}))
+		}
+		check(errors.Join(objects.Delete(s.ctx, "raw/"+blob(0), ""), objects.Delete(s.ctx, "raw/"+blob(1), "")))
+		deleteSummary(2)
+		s.sleep(time.Minute) // for the index
+
+		r := must(mail.New(s.Env, c).BackUp(s.ctx, maps.Clone(archive), 1))[0]
+		s.want("while a delivery may be running", []int{len(r.Problems), len(r.Notes)}, []int{2, 1})
+
+		c.ConfirmedDate = func() time.Time { return s.Env.Wall().Add(2 * time.Hour) }
+		c.S3.HTTP = doer(func(r *http.Request) (*http.Response, error) {
+			if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, blob(3)) {
+				return &http.Response{StatusCode: 500,
+					Body: io.NopCloser(strings.NewReader("<Error><Code>BlockLost</Code></Error>"))}, nil
+			}
+			return objects.HTTP.Do(r)
+		})
+		r = must(mail.New(s.Env, c).BackUp(s.ctx, archive, 1))[0]
+		for i := range 5 {
+			s.want(fmt.Sprint("message ", i, " is named"), strings.Contains(fmt.Sprint(r.Problems), blob(i)), i < 4)
+		}
+		s.want("messages in the snapshot", r.Messages, 2)
+		for _, name := range []string{bucket, mail.DirectoryBucket} {
+			s.want("snapshots of "+name, len(must(mail.ListSnapshots(s.ctx, archive, name))), 2)
+		}
+
+		// Deleting the remains accepts the loss.
+		deleteSummary(0)
+		deleteSummary(1)
+		check(objects.Delete(s.ctx, "raw/"+blob(2), ""))
+		onlyResult(s.newServer().BackUp(s.ctx, maps.Clone(archive), 1))
+
+		check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
+		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{}))
+		got, _ := s.readAllMail(s.loginAtNewServer())
+		s.want("restored", slices.Compact(got), []string{"(gone) ", "archived ", "whole "})
 	})
 }
 
