@@ -81,6 +81,7 @@ func TestPresignRefuses(t *testing.T) {
 	for _, query := range []string{"op=delete", "op=put", "op=post&object=a", "op=delete&object=a/..",
 		"op=get&object=./a", "op=list&seconds=-1", "op=list&seconds=604801", "op=list&limit=1001",
 		"op=delete-many", "op=restore&object=a", "op=restore&version=1", "op=put&object=a&version=1",
+		"op=put&object=a&redirect=/b", "op=upload&object=a&storage_class=GLACIER",
 		"op=move&object=a&source=b&source_bucket=photos/c", "op=abort-upload&object=a", "op=start-upload",
 		"op=upload-part&object=a&part=1", "op=upload-part&object=a&upload_id=1", "op=upload&object=a&mtime=today"} {
 		if got := w.ask("GET", "/v1/buckets/photos/presign?key=GKA&"+query, w.tokens["keys"]).Code; got != 400 {

@@ -191,7 +191,7 @@ func TestConsoleUploads(t *testing.T) {
 		t.Helper()
 		header, _ := send(200, "op=head&object="+object, "")
 		exposed := header.Get("Access-Control-Expose-Headers")
-		if header.Get("X-Amz-Meta-Mtime") != want || exposed != "etag, x-amz-meta-mtime" {
+		if header.Get("X-Amz-Meta-Mtime") != want || !strings.HasPrefix(exposed, "etag, x-amz-meta-mtime") {
 			t.Errorf("%s: %v, want the date %s", object, header, want)
 		}
 	}
@@ -238,12 +238,26 @@ func TestConsoleVersions(t *testing.T) {
 	if header, text := send(200, "op=image&"+object, ""); text != "first" || header.Get("Content-Type") != "image/png" {
 		t.Errorf("the restored object: %q %v", text, header)
 	}
+
+	// The console reads these two from the version, since a copy does not inherit them.
+	send(200, "op=put&object=page", "old")
+	header, _ = send(200, "op=head&object=page", "")
+	send(200, "op=restore&object=page&storage_class=GLACIER&redirect=/a%2Bb%20c&version="+
+		header.Get("X-Amz-Version-Id"), "")
+	header, _ = send(200, "op=head&object=page", "")
+	for name, want := range map[string]string{"x-amz-storage-class": "GLACIER",
+		"x-amz-website-redirect-location": "/a+b c"} {
+		if header.Get(name) != want || !strings.Contains(header.Get("Access-Control-Expose-Headers"), name) {
+			t.Errorf("the console cannot read %s: %s in %v", name, want, header)
+		}
+	}
+
 	batch := "<Delete><Object><Key>f/a+ ?b</Key></Object></Delete>"
 	sum := sha256.Sum256([]byte(batch))
 	query := "op=delete-many&sha256=" + url.QueryEscape(base64.StdEncoding.EncodeToString(sum[:]))
 	send(400, query, strings.Replace(batch, "f/", "g/", 1))
 	send(200, query, batch)
-	if _, text := send(200, "op=versions&recursive=true", ""); strings.Count(text, "<Version>") != 3 ||
+	if _, text := send(200, "op=versions&object=f/", ""); strings.Count(text, "<Version>") != 3 ||
 		strings.Count(text, "<DeleteMarker>") != 1 {
 		t.Errorf("want three versions and a delete marker: %s", text)
 	}

@@ -54,6 +54,10 @@ type PresignQuery struct {
 	Mtime    string `query:"mtime" json:"-"`
 	UploadID string `query:"upload_id" json:"-"` // ID of a multipart upload, from the response to start-upload
 	Part     uint32 `query:"part" json:"-"`      // part number of upload-part, from 1
+	// StorageClass is the storage class that restore gives the object. A copy does not inherit the version's.
+	StorageClass string `query:"storage_class" json:"-"`
+	// Redirect is the website redirect location that restore gives the object. A copy does not inherit the version's.
+	Redirect string `query:"redirect" json:"-"`
 	// Seconds is how long the URL stays valid, at most seven days, or 15 minutes for a ZIP file.
 	// 0 means one minute.
 	Seconds uint32 `query:"seconds" json:"-"`
@@ -122,6 +126,9 @@ const (
 // request that changes the bucket or accesses its settings.
 func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 	r := auth.Request{Method: http.MethodGet, Path: "/" + name + "/"}
+	if q.Op != "restore" && q.StorageClass+q.Redirect != "" {
+		return r, route.BadRequest("only op=restore takes storage_class and redirect")
+	}
 	switch q.Op {
 	case "list", "versions":
 		if q.Limit > listingMax {
@@ -183,12 +190,16 @@ func buildObjectRequest(name string, q PresignQuery) (auth.Request, error) {
 			return r, err
 		}
 	case "put", "restore":
-		if restores := q.Op == "restore"; restores != (q.Version != "") {
+		restores := q.Op == "restore"
+		if restores != (q.Version != "") {
 			return r, route.BadRequest("op=restore requires a version, and op=put does not take one")
-		} else if restores {
-			r.Header = http.Header{headerCopySource: {r.Path + auth.EscapePath(q.Object) + "?" + encodeQuery(params)}}
 		}
-		r.Method, params = http.MethodPut, nil
+		r.Method = http.MethodPut
+		if restores {
+			r.Header = http.Header{headerCopySource: {r.Path + auth.EscapePath(q.Object) + "?" + encodeQuery(params)}}
+			params = url.Values{"x-amz-storage-class": {q.StorageClass},
+				"x-amz-website-redirect-location": {q.Redirect}}
+		}
 	default:
 		return r, route.BadRequest("op=%.40q: want list, versions, get, head, download, image, put, upload, "+
 			"start-upload, upload-part, complete-upload, abort-upload, restore, move, delete, delete-many, zip or "+

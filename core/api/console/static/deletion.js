@@ -156,7 +156,7 @@ export async function confirmUndeletion(s3, entries) {
   const restorable = histories.filter(history => history.some(v => !v.deleted)),
     expired = histories.length - restorable.length;
   if (!restorable.length) throw new Error(`There is nothing to undelete: no deleted ${s3.noun} has a version left.`);
-  const deletedAt = history => Date.parse(history[0].time),
+  const deletedAt = history => Date.parse(history.find(v => !v.renamed).time), // a later rename was another file's
     since = time => restorable.filter(history => deletedAt(history) >= time);
   const choices = deletionBursts(restorable.map(deletedAt)),
     list = h("div");
@@ -213,7 +213,7 @@ async function undelete(s3, histories) {
       { key, version } = history[newest];
     // The null version is replaced by every write while versioning is suspended, so it may no longer be a marker.
     if (history.slice(0, newest).some(v => v.version === "null")) {
-      await s3.send("restore", key, { version }).catch(({ message }) => failures.push({ key, message }));
+      await s3.restore(key, version).catch(({ message }) => failures.push({ key, message }));
     } else markers.push(...history.slice(0, newest));
   }
   const progress = done => showStatus(`Undeleting: ${formatNumber(done)} of ${formatNumber(markers.length)}`);
@@ -258,7 +258,7 @@ const confirmRestore = (s3, bucket, v) =>
       cliCommand: () => s3.key && command`granary object restore ${s3.bucket} ${v.key} --at ${v.time}`,
       async run() {
         if (bucket.trash_days) throwFailures(await restoreFiles(s3, [v], true), "restored");
-        else await s3.send("restore", v.key, { version: v.version });
+        else await s3.restore(v.key, v.version);
       },
     },
   );

@@ -134,6 +134,16 @@ export class BucketClient {
     return entry?.key === key ? entry : undefined;
   }
 
+  // restore copies a version over its object. A copy has the storage class and the redirect only if it names them.
+  async restore(key, version) {
+    const head = await this.send("head", key, { version });
+    return this.send("restore", key, {
+      version,
+      storage_class: head.getResponseHeader("x-amz-storage-class"),
+      redirect: head.getResponseHeader("x-amz-website-redirect-location"),
+    });
+  }
+
   // deleteAll deletes the given {key, version} entries in order, and returns a {key, message} for each failure.
   // An entry without a version deletes the object, and one with a version removes that version permanently.
   async deleteAll(entries, progress = () => {}) {
