@@ -196,6 +196,24 @@ func TestImportFromGarageIntoExistingBuckets(t *testing.T) {
 	c.expectImport(1, c.status.S3.Endpoint+" photos", "is granary, and not Garage")
 }
 
+// TestImportFromGarageNeverGuessesBucket checks that Garage's data and keys reach no bucket that only looks like the
+// right one.
+func TestImportFromGarageNeverGuessesBucket(t *testing.T) {
+	c := startGarageCase(t)
+	c.expectImport(0, "files:first", `first +1 .*all found`)
+	c.expectImport(0, "files:second", `second +1 .*all found`)
+	c.run("granary bucket create data --owner cloud")
+	c.run("granary key create me")
+	c.run("granary bucket allow data --key me --read")
+	c.run("granary bucket create notes --owner me")
+
+	c.expectImport(1, "files", "not imported: buckets: .*first, second")
+
+	// An ID does not name the bucket here, and an interrupted import leaves none that others can read.
+	c.expectImport(1, c.garage.bucket(garageApp, "notes").ID, "notes: not imported: buckets: .*bucket here")
+	c.expectImport(1, c.garage.bucket(garageCloud, "data").ID, "data: not imported: buckets: .*bucket here")
+}
+
 // TestImportGarageItems checks that K2V items are copied or named, and that later runs keep the writes of clients.
 func TestImportGarageItems(t *testing.T) {
 	c := startGarageCase(t)
@@ -229,6 +247,7 @@ func TestImportGarageItems(t *testing.T) {
 	c.expectItem(here, "p", "client's", "mine")
 	c.expectItem(here, "p", "deleted")
 	c.expectItem(here, "p", "half", "1", "2")
+	c.expectImport(1, "files --read-through", "needs all K2V items first.*newer here: 2") // they may be stale copies
 	c.expectImport(0, "files --replace")
 	c.expectItem(here, "p", "client's", "old")
 

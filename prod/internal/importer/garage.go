@@ -281,7 +281,7 @@ func (t *garageTask) createBucket(ctx context.Context) (here bucketapi.Bucket, e
 			} else if err != nil {
 				return here, err
 			}
-		} else if here.Owner != owner || !isEmptyBucket(here) { // otherwise a run was interrupted before the tag
+		} else if here.Owner != owner || !isNewBucket(here) { // otherwise a run was interrupted before the tag
 			return here, permanentError{fmt.Errorf("its name collides with that of a bucket here: %s, or as %s:%s to "+
 				"merge the two", t.renameAdvice(), t.shortID(), t.name)}
 		}
@@ -291,8 +291,11 @@ func (t *garageTask) createBucket(ctx context.Context) (here bucketapi.Bucket, e
 	return here, admin.ChangeTags.For(t.name).Call(ctx, g.Cluster, tag, nil)
 }
 
-func isEmptyBucket(b bucketapi.Bucket) bool {
-	return b.Usage != nil && b.Usage.Objects+b.Usage.Versions+b.Usage.Uploads+b.Usage.Items == 0
+// isNewBucket reports whether a bucket is empty, and would pass its future content to nobody but its owner.
+func isNewBucket(b bucketapi.Bucket) bool {
+	isShared := len(b.Policy) > 0 || b.PublicList || b.Replication != nil || len(b.Notifications) > 0 ||
+		slices.ContainsFunc(b.Grants, func(g bucketapi.Grant) bool { return g.Key != b.Owner })
+	return !isShared && b.Usage != nil && b.Usage.Objects+b.Usage.Versions+b.Usage.Uploads+b.Usage.Items == 0
 }
 
 func hasAdminCode(err error, code string) bool {

@@ -25,7 +25,7 @@ type placement struct {
 	*garageBucket
 	name      string // empty if the bucket has none
 	alias     string // the name by which the operator has selected the bucket, or empty
-	requested bool   // the operator has named the bucket, so it may go into one that exists
+	requested bool   // the operator has given the destination's name, so a bucket that exists may be used
 	problem   string // the reason why the bucket cannot be imported, or empty
 }
 
@@ -52,10 +52,11 @@ func selectGarageBuckets(all []*garageBucket, args []string, key string) (select
 		case slices.ContainsFunc(selected, func(p placement) bool { return p.garageBucket == found[0] }):
 			return nil, fmt.Errorf("%w: %q names a bucket that is listed already", ErrBucketArgument, old)
 		}
-		p := placement{garageBucket: found[0], name: name, requested: true}
+		p := placement{garageBucket: found[0], name: name}
 		if slices.Contains(p.aliases(), old) {
 			p.alias = old
 		}
+		p.requested = p.name != "" || p.alias != ""
 		selected = append(selected, p)
 	}
 	return selected, nil
@@ -80,17 +81,24 @@ func findGarageBuckets(all []*garageBucket, name, key string) []*garageBucket {
 // assignNames gives each bucket its name in the destination, which has the given buckets, and records a problem for
 // those that would be merged with another bucket of Garage. It sorts the placements by name.
 func assignNames(all []placement, existing []bucketapi.Bucket) {
-	origins, earlier := map[string]string{}, map[string]string{} // by name, and by Garage's ID
+	origins, earlier := map[string]string{}, map[string][]string{} // by name, and by Garage's ID
 	for _, b := range existing {
 		if id := b.Tags[garageBucketTag]; id != "" {
-			origins[b.Name], earlier[id] = id, cmp.Or(earlier[id], b.Name)
+			origins[b.Name], earlier[id] = id, append(earlier[id], b.Name)
 		}
 	}
 
 	claims := map[string][]*garageBucket{}
 	for n := range all {
 		p := &all[n]
-		p.name = cmp.Or(p.name, earlier[p.ID], p.alias, p.preferredName())
+		if copies := earlier[p.ID]; p.name == "" && len(copies) > 0 {
+			p.name = copies[0]
+			if len(copies) > 1 { // a trial run, or an import of the copy, has left the tag on another bucket
+				p.problem = fmt.Sprintf("several buckets here have its ID in the tag %s (%s): remove the tag from "+
+					"the others, or import it as %s:NAME", garageBucketTag, strings.Join(copies, ", "), p.shortID())
+			}
+		}
+		p.name = cmp.Or(p.name, p.alias, p.preferredName())
 		claims[p.name] = append(claims[p.name], p.garageBucket)
 	}
 

@@ -87,6 +87,13 @@ func (i *Importer) importItems(ctx context.Context, m *BucketTask) error {
 		}, func(ctx context.Context, pk string) error { return i.syncPartition(ctx, m, pk) })
 	}
 
+	// Once read-through has started, a newer item counts as a client's. Until then it may be a stale copy, which was
+	// written just after the item had changed in Garage, or by a clock that is ahead.
+	if err == nil && i.Shared && !m.items.shared && m.report.Newer > 0 {
+		err = permanentError{fmt.Errorf("items that differ and are newer here: %d. An import without --read-through "+
+			"lists them, and --replace overwrites them", m.report.Newer)}
+	}
+
 	if err == nil || !IsPermanentError(err) {
 		return err
 	} else if i.Shared {
