@@ -30,8 +30,8 @@ import (
 
 const (
 	// responseDocumentMax limits a response body that is read into memory. It is enough for a listing of
-	// 1,000 long keys.
-	responseDocumentMax = 8 << 20
+	// 1,000 versions that each have the longest key and four former keys, all three times as long in URL encoding.
+	responseDocumentMax = 20 << 20
 	// The timeout of a request is requestTimeoutBase plus the time to transfer its content at
 	// transferRateMin.
 	requestTimeoutBase = 2 * time.Minute

@@ -112,6 +112,13 @@ func TestRestoreFollowsRenames(t *testing.T) {
 		"object restore family docs/ --prefix --at 2021-01-01 --delete-newer")
 	expectFiles(map[string]string{"docs/a +%": "final docs/a +%", "docs/b": "final docs/b", "docs/c": "final docs/c",
 		"docs/d": "final d", "8": "final docs/b"})
+
+	// A repetition needs no further quota, but equal content does not hide a change of the headers or the tags.
+	const again = "object restore family docs/ --prefix --at 2021-01-01"
+	s.run(0, "\n0 restored, 0 deleted, 5 unchanged", again)
+	put(member, "docs/b", "final docs/b", http.Header{"X-Amz-Meta-Owner": {"other"}})
+	put(member, "docs/c", "final docs/c", http.Header{"X-Amz-Tagging": {"a=b"}})
+	s.run(0, "\n2 restored", again)
 }
 
 // TestRestoreFailures checks that failed copies are reported, including errors after status 200, while the

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +18,9 @@ import (
 
 // restoreOmissions lists the properties that a restored object does not take from the version that it copies.
 const restoreOmissions = "dates, version IDs, ACLs, locks, and composite checksums with their parts and ETags"
+
+// uninheritedHeaders lists the headers that CopyObject does not take from its source.
+var uninheritedHeaders = []string{"X-Amz-Storage-Class", "X-Amz-Website-Redirect-Location"}
 
 type objectRestoreCmd struct {
 	Bucket string `arg:"" help:"Bucket with versioning enabled."`
@@ -61,7 +65,12 @@ func (c objectRestoreCmd) Run(a *app.App) error {
 		return scope.noVersionsError(c.Bucket)
 	}
 
-	result, err := c.execute(a.Ctx, b, planRestore(histories, at))
+	plan := planRestore(histories, at)
+	restored, err := findRestoredKeys(a.Ctx, b, plan, histories)
+	if err != nil {
+		return err
+	}
+	result, err := c.execute(a.Ctx, b, plan, restored)
 	if err != nil {
 		return err
 	}
@@ -96,9 +105,52 @@ func listVersionsAndRenames(ctx context.Context, b *s3client.Bucket, scope keySc
 	return all, err
 }
 
-// execute carries out a plan. The failure of one object does not stop the others.
-func (c objectRestoreCmd) execute(ctx context.Context, b *s3client.Bucket, p restorePlan) (restoreResult, error) {
-	result := restoreResult{Unchanged: p.unchanged, Failed: maps.Clone(p.unknown)}
+// findRestoredKeys returns the keys in p.copies whose current version already equals the one to be copied, as it does
+// after an earlier run. Otherwise a command that ran out of quota would spend any new quota on the same objects.
+func findRestoredKeys(ctx context.Context, b *s3client.Bucket, p restorePlan, histories map[string]keyHistory) (
+	map[string]bool, error) {
+	candidates := slices.DeleteFunc(slices.Sorted(maps.Keys(p.copies)), func(key string) bool {
+		then, now := p.copies[key], histories[key].current
+		return now == nil || now.ETag == "" || now.ETag != then.ETag || now.Size != then.Size
+	})
+
+	restored := map[string]bool{}
+	var mu sync.Mutex
+	err := forEachKeyConcurrently(ctx, candidates, func(ctx context.Context, key string) error {
+		want, wantErr := readCopiedProperties(ctx, b, p.copies[key])
+		have, haveErr := readCopiedProperties(ctx, b, histories[key].current)
+		if wantErr == nil && haveErr == nil && maps.Equal(want, have) { // after an error, the copy is attempted
+			mu.Lock()
+			defer mu.Unlock()
+			restored[key] = true
+		}
+		return nil
+	})
+	return restored, err
+}
+
+// readCopiedProperties returns the headers, metadata and tags that copyVersion takes from a version.
+func readCopiedProperties(ctx context.Context, b *s3client.Bucket, v *s3client.Version) (map[string]string, error) {
+	h, _, err := b.Head(ctx, v.Key, v.VersionId)
+	if err != nil {
+		return nil, err
+	}
+	tags, err := b.Tags(ctx, v.Key, v.VersionId)
+	properties := map[string]string{"X-Amz-Tagging": tags.String()}
+	for name, values := range h {
+		if strings.HasPrefix(name, "Content-") || strings.HasPrefix(name, "X-Amz-Meta-") ||
+			name == "Cache-Control" || name == "Expires" || slices.Contains(uninheritedHeaders, name) {
+			properties[name] = strings.Join(values, ",")
+		}
+	}
+	return properties, err
+}
+
+// execute carries out a plan, except for the copies to keys that are restored already. The failure of one object does
+// not stop the others.
+func (c objectRestoreCmd) execute(ctx context.Context, b *s3client.Bucket, p restorePlan,
+	restored map[string]bool) (restoreResult, error) {
+	result := restoreResult{Unchanged: p.unchanged + len(restored), Failed: maps.Clone(p.unknown)}
 	var mu sync.Mutex
 	changeEach := func(keys []string, succeeded *int, change func(context.Context, string) error) error {
 		return forEachKeyConcurrently(ctx, keys, func(ctx context.Context, key string) error {
@@ -117,7 +169,8 @@ func (c objectRestoreCmd) execute(ctx context.Context, b *s3client.Bucket, p res
 		})
 	}
 
-	err := changeEach(slices.Sorted(maps.Keys(p.copies)), &result.Restored,
+	copies := slices.DeleteFunc(slices.Sorted(maps.Keys(p.copies)), func(key string) bool { return restored[key] })
+	err := changeEach(copies, &result.Restored,
 		func(ctx context.Context, key string) error { return copyVersion(ctx, b, key, p.copies[key]) })
 	if err != nil {
 		return result, err
@@ -150,9 +203,8 @@ func copyVersion(ctx context.Context, b *s3client.Bucket, key string, v *s3clien
 		return err
 	}
 
-	// CopyObject does not take these headers from its source.
 	h := http.Header{}
-	for _, name := range []string{"X-Amz-Storage-Class", "X-Amz-Website-Redirect-Location"} {
+	for _, name := range uninheritedHeaders {
 		if value := source.Get(name); value != "" {
 			h.Set(name, value)
 		}

@@ -4,12 +4,18 @@ import (
 	"encoding/base64"
 	"encoding/xml"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/core/rt"
 	s3client "granary/core/s3/client"
+	"granary/core/store/object/model"
+	"granary/prod/internal/sched"
+	"granary/sim/testtier"
 )
 
 // parseListing returns a version listing from entries such as "b@5<a@3". That is a version of the key b, which was
@@ -91,5 +97,33 @@ func TestSelectHidingMarkers(t *testing.T) {
 	if len(markers) != 2 || len(markers["deleted"]) != 2 || len(markers["reused"]) != 2 ||
 		fmt.Sprint(skipped) != "{[renamed] [lone]}" {
 		t.Errorf("the markers are %v, and %v were skipped", markers, skipped)
+	}
+
+	// Another file had the name for a while. Its rename is not the date of the deletion, and its marker must not be
+	// the one that an interrupted command leaves.
+	all = parseListing("earlier@22r earlier@11x earlier@10 recent@23x recent@22r recent@20x recent@10")
+	markers, _ = selectHidingMarkers(all, time.Unix(2, 0))
+	want := []string{all[4].VersionId, all[5].VersionId, all[3].VersionId}
+	if len(markers) != 1 || !slices.Equal(markers["recent"], want) {
+		t.Errorf("the markers are %v, want only %v", markers, want)
+	}
+}
+
+// TestListingWithLongFormerKeys checks that members cannot make a place unlistable by renaming its files.
+func TestListingWithLongFormerKeys(t *testing.T) {
+	testtier.SkipSlow(t)
+	key := strings.Repeat("%01", 1024)
+	former := "<FormerVersion><FormerKey>" + key + "</FormerKey></FormerVersion>"
+	entry := "<Version><Key>" + key + "</Key>" + strings.Repeat(" ", 2<<10) + "<FormerVersions>" +
+		strings.Repeat(former, model.FormerVersionsMax) + "</FormerVersions></Version>"
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "<ListVersionsResult>", strings.Repeat(entry, 1000), "</ListVersionsResult>")
+	}))
+	defer server.Close()
+
+	b := s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: server.Client(), Endpoint: server.URL,
+		Name: "place"}
+	if all, err := listVersions(t.Context(), &b, keyScope{isPrefix: true}); len(all) != 1000 || err != nil {
+		t.Errorf("%d versions, %v", len(all), err)
 	}
 }

@@ -58,7 +58,7 @@ func (c objectUndeleteCmd) Run(a *app.App) error {
 	keys := slices.Sorted(maps.Keys(markers))
 	if !c.DryRun {
 		err = forEachKeyConcurrently(a.Ctx, keys, func(ctx context.Context, key string) error {
-			for _, version := range slices.Backward(markers[key]) { // newest last, so that a rerun finds the same date
+			for _, version := range markers[key] {
 				if err := b.Delete(ctx, key, version); err != nil {
 					return err
 				}
@@ -84,26 +84,37 @@ func (c objectUndeleteCmd) Run(a *app.App) error {
 }
 
 // selectHidingMarkers returns, for each object that was deleted at or after since and still has a version, the IDs
-// of the delete markers above that version, newest first. all must be grouped by key, newest version first.
+// of the delete markers above that version. all must be grouped by key, newest version first.
+//
+// The IDs are in the order of removal. The latest deletion is last, so that a repetition after an interruption
+// selects the object again.
 func selectHidingMarkers(all []s3client.Version, since time.Time) (markers map[string][]string, skipped skippedKeys) {
 	markers = map[string][]string{}
 	for key, history := range groupByKey(all) {
-		var ids []string
-		for _, v := range history {
-			if !v.IsDeleteMarker() {
-				break
+		var renames, deletions []string
+		var deletedAt time.Time // a rename above a deletion concerns another file that had the name afterwards
+		n := 0
+		for ; n < len(history) && history[n].IsDeleteMarker(); n++ {
+			if history[n].IsRenamed {
+				renames = append(renames, history[n].VersionId)
+				continue
 			}
-			ids = append(ids, v.VersionId)
+			if len(deletions) == 0 {
+				deletedAt = history[n].LastModified
+			}
+			deletions = append(deletions, history[n].VersionId)
 		}
 
 		switch {
-		case len(ids) == 0 || history[0].LastModified.Before(since):
-		case history[len(ids)-1].IsRenamed: // the newest version has moved away, and any that is left is outdated
+		case n == 0 || history[0].LastModified.Before(since):
+		case history[n-1].IsRenamed: // the newest version has moved away, and any that is left is outdated
 			skipped.Renamed = append(skipped.Renamed, key)
-		case len(ids) == len(history):
+		case deletedAt.Before(since):
+		case n == len(history):
 			skipped.NoVersion = append(skipped.NoVersion, key)
 		default:
-			markers[key] = ids
+			slices.Reverse(deletions)
+			markers[key] = append(renames, deletions...)
 		}
 	}
 	return markers, skipped
