@@ -226,6 +226,26 @@ func TestPauseStopsGC(t *testing.T) {
 	})
 }
 
+// A node may be restored while a collection is running. The references that it has lost must not count as garbage.
+func TestPauseStopsRunningGC(t *testing.T) {
+	play(t, func(s *scene) {
+		c, paused := s.MailConfig(s.Env, 0, s.Key), errors.New("paused")
+		var sweeping bool
+		var pause error
+		c.CheckResumed = func() error { return pause }
+		next := c.K2V.HTTP
+		c.K2V.HTTP = doer(func(r *http.Request) (*http.Response, error) {
+			if sweeping && strings.Contains(r.URL.Path, "/box/") {
+				pause = paused
+			}
+			return next.Do(r)
+		})
+		a := must(mail.New(s.Env, c).Login(s.ctx, world.MailAddress, world.MailPassword))
+		sweeping = true
+		s.want("the sweep is stopped", errors.Is(a.Sweep(s.ctx), paused), true)
+	})
+}
+
 // TestListingFallback checks that a mailbox is still read and watched, across checkpoints, when K2V rejects
 // polls.
 func TestListingFallback(t *testing.T) {

@@ -52,13 +52,19 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	return err
 }
 
+// checkResumed returns the reason why no garbage may be collected at present, or nil.
+func (a *Account) checkResumed() error {
+	if a.config.CheckResumed == nil {
+		return nil
+	}
+	return a.config.CheckResumed()
+}
+
 // collectGarbage purges expired deleted mailboxes and then deletes the objects that no mailbox references.
 // Recent objects are kept, because the log rows that reference them may still be in flight.
 func (a *Account) collectGarbage(ctx context.Context) error {
-	if a.config.CheckResumed != nil {
-		if err := a.config.CheckResumed(); err != nil {
-			return err
-		}
+	if err := a.checkResumed(); err != nil {
+		return err
 	}
 
 	began := a.env.Wall()
@@ -83,6 +89,11 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 	// no monotonic reading.
 	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
 		return fmt.Errorf("the wall clock moved by %v during garbage collection", elapsed)
+	}
+
+	// A node that was restored since the first check may have served mailboxes that lack some references.
+	if err := a.checkResumed(); err != nil {
+		return err
 	}
 
 	return a.bucket.eachObjectOlderThan(ctx, "", before, func(ctx context.Context, key string) error {
