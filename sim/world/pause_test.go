@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/node"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -120,5 +121,29 @@ func TestRestorePausesAllNodes(t *testing.T) {
 			snapshot = m.Backup()
 			c.ok(w.Do(time.Minute, w.ConfirmRecovery))
 		}
+	}
+}
+
+// A member that was offline may know a lost node only as removed. A confirmation on that member must not withdraw the
+// earlier one, or the other members would pause again.
+func TestConfirmationKeepsEarlierLosses(t *testing.T) {
+	testtier.SkipSlow(t)
+	const file, unknown = "merge/confirmed-losses", "0123456789abcdef"
+	w, c := withBucket(t, threeSites(1))
+	c.withStore(func(ctx context.Context, s *bucket.Store) error { return s.WriteFile(ctx, file, []byte(unknown)) })
+	lost := w.Machines[2]
+	w.Destroy(lost)
+	w.mustRun(t, time.Minute)
+	w.runAsClient(t, func(ctx context.Context) error {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+			return n.Cluster().MarkNodeLost(ctx, lost.ID)
+		})
+	})
+	w.mustRun(t, 2*time.Minute)
+	c.ok(w.Do(time.Minute, w.ConfirmRecovery))
+
+	got, err := w.Machines[0].Node.Buckets().LocalFile(file)
+	if want := unknown + " " + lost.ID.Short(); err != nil || string(got) != want {
+		t.Errorf("the confirmed losses are %q, %v; want %q", got, err, want)
 	}
 }

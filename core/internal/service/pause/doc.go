@@ -14,6 +14,10 @@
 //     change of its quorums. It lasts until a confirmation lists the node.
 //
 // Pauses and confirmations are replicated files. They survive restarts, are independent of the recovery hold, and are
-// not part of a configuration backup. They need no feature level, which a cluster that is down could not raise: older
-// versions ignore the list of confirmed losses, and at worst keep replication paused.
+// not part of a configuration backup. They need no feature level, because an operator must be able to end a pause
+// without giving up the rollback of an upgrade. Older versions ignore the list of confirmed losses, and at worst keep
+// replication paused.
+//
+// The cluster document does not say when a node was declared lost, so a loss under version 0.1 or 0.2 also needs a
+// confirmation after the upgrade. A replication target that has been set since the loss is not paused.
 package pause

@@ -227,7 +227,6 @@ func (g *Gate) Announce(ctx context.Context, member rt.NodeID) error {
 //
 // Errors: ErrNotPaused, ErrDeadlocked; *quorum.Error.
 func (g *Gate) Confirm(ctx context.Context) error {
-	lost := g.lostNodes()
 	c, err := g.Causes()
 	switch {
 	case err != nil:
@@ -239,7 +238,7 @@ func (g *Gate) Confirm(ctx context.Context) error {
 	}
 
 	if len(c.Lost) > 0 {
-		if err := g.config.Buckets.WriteFile(ctx, confirmedLossesFile, []byte(strings.Join(lost, " "))); err != nil {
+		if err := g.confirmLosses(ctx, c.Lost); err != nil {
 			return err
 		}
 	}
@@ -247,4 +246,15 @@ func (g *Gate) Confirm(ctx context.Context) error {
 		return nil
 	}
 	return g.config.Buckets.WriteFile(ctx, recordFile, nil)
+}
+
+// confirmLosses adds nodes to the list of confirmed losses. The earlier entries stay, because this node may know one of
+// them only as removed while other members know it as lost.
+func (g *Gate) confirmLosses(ctx context.Context, lost []string) error {
+	confirmed, err := g.config.Buckets.LocalFile(confirmedLossesFile)
+	if err != nil {
+		return err
+	}
+	all := append(strings.Fields(string(confirmed)), lost...)
+	return g.config.Buckets.WriteFile(ctx, confirmedLossesFile, []byte(strings.Join(all, " ")))
 }
