@@ -4,12 +4,14 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/object"
 	"granary/sim/sched"
 )
 
@@ -58,5 +60,23 @@ func TestCapabilitiesFollowSourceSettings(t *testing.T) {
 	})
 	if err := s.Run(time.Minute); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// Keys that can never be sent count towards failedKeysMax too, so the status must say when they stop the other keys.
+func TestStatusReportsTooManyFailedKeys(t *testing.T) {
+	s := sched.New(sched.Options{Seed: 1})
+	t.Cleanup(s.Stop)
+	env := s.NewEnv(rt.NodeID{1}, "a")
+	br := &bucketReplicator{w: &Worker{Config: Config{Env: env}}, lock: env.NewLock(),
+		failed: map[object.Key]*keyFailure{}}
+	for i := range failedKeysMax {
+		if br.mustKeyWait("plain") || br.localStatus().Error != "" {
+			t.Fatalf("replication has stopped after %d failed keys", i)
+		}
+		br.recordResult(keyChanges{key: object.Key(strconv.Itoa(i))}, object.ErrEncrypted)
+	}
+	if got := br.localStatus().Error; !br.mustKeyWait("plain") || !strings.Contains(got, "no other keys") {
+		t.Errorf("other keys wait: %t; the status reports %q", br.mustKeyWait("plain"), got)
 	}
 }

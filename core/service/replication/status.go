@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"granary/core/internal/service/assignment"
@@ -111,6 +112,9 @@ func (br *bucketReplicator) localStatus() *Status {
 	s := &Status{Backfilling: br.backfilling, Backfilled: br.backfilled, Failed: len(br.failed), Items: br.items}
 	if br.err != nil {
 		s.Error = br.err.Error()
+	} else if len(br.failed) >= failedKeysMax {
+		s.Error = fmt.Sprintf("no other keys are attempted while %d keys have failed: correct the cause, or delete "+
+			"those objects", failedKeysMax)
 	}
 
 	if br.dest != nil {
