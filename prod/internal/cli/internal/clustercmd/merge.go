@@ -42,5 +42,6 @@ type nodeConfirmCmd struct{}
 // Run resumes the jobs that a merge, a restore or the loss of a node has paused.
 func (nodeConfirmCmd) Run(a *app.App) error {
 	return app.CallAndPrintSuccess(a, admin.ConfirmMerge, nil, "lifecycle rules and bucket replication are resumed\n"+
-		"Replication sends only changes. To compare all objects, repeat the command that set each destination\n")
+		"Replication sends only changes. To compare all objects, repeat the command that set each destination\n"+
+		"That can overwrite newer objects there, so first copy those back with granary import\n")
 }
