@@ -38,7 +38,7 @@ var obstacleCodes = []string{"permission-denied", "data-dir-read-only", "data-di
 var obstacleErrors = regexp.MustCompile(`permission denied|no space left on device|read-only file system`)
 
 // configCodes are the refusals and warnings that show the operator a setting or a path that they did not choose.
-var configCodes = []string{"config-invalid", "encryption-key", "disk-failed", "disk-unrecognized"}
+var configCodes = []string{"config-invalid", "encryption-key", "disk-failed", "disk-unrecognized", "disk-unlisted"}
 
 // warningCommands maps the kinds of warnings to the commands that their texts must name.
 var warningCommands = map[string][]string{

@@ -28,10 +28,16 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 	mistyped := opts
 	mistyped.Config.Data.BlockDir = missing
 	err := CheckConfigFiles(t.Context(), mistyped.dataDirOptions())
+	if err == nil || !strings.Contains(err.Error(), "Correct data.block_dir") {
+		t.Errorf("with a mistyped block directory: %v", err)
+	}
+	blocks := filepath.Join(opts.Config.Data.Dir, "blocks")
+	mustSucceed(t, os.Rename(blocks, blocks+".away"))
+	err = CheckConfigFiles(t.Context(), opts.dataDirOptions())
 	if err == nil || !strings.Contains(err.Error(), "check that it is mounted") {
 		t.Errorf("without any block disk: %v", err)
 	}
-	blocks := filepath.Join(opts.Config.Data.Dir, "blocks")
+	mustSucceed(t, os.Rename(blocks+".away", blocks))
 	for _, tt := range []struct {
 		want   string // in the error; empty for none
 		change func(*config.Config)

@@ -12,6 +12,7 @@ import (
 	"granary/core/store/block/local"
 	"granary/prod/internal/config"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/refusal"
 )
 
 // disksName is the file that records the block disks of a node with several, one "id path" line per disk.
@@ -86,6 +87,7 @@ func (dd *dataDir) readListedDisks() (known []knownDisk, err error) {
 type diskPlan struct {
 	configured []configuredDisk
 	known      []knownDisk
+	unlisted   []unlistedDisk
 	err        error // why the disks must not be opened
 }
 
@@ -103,16 +105,23 @@ func singleDiskPath(c config.Data) string {
 func (in *Inspection) planDisks() diskPlan {
 	c := in.opts.Config.Data
 	list, listErr := c.BlockDisks()
-	plan := diskPlan{known: in.recorded.listDisks(singleDiskPath(c)), err: errors.Join(in.recorded.err(), listErr)}
+	singlePath := singleDiskPath(c)
+	if len(list) > 0 {
+		singlePath = in.lastSingleDiskPath() // data.block_dir has probably been removed in favor of data.disks
+	}
+	plan := diskPlan{known: in.recorded.listDisks(singlePath), err: errors.Join(in.recorded.err(), listErr)}
 	switch {
 	case plan.err != nil:
 		return plan
 	case len(list) == 0 && len(in.recorded.listed) > 0:
-		plan.err = fmt.Errorf("data.disks is empty, but this node has blocks on %d disks: list them in data.disks, "+
-			"using PATH=0 to drain a disk (see %s)", len(plan.known), in.filePath(disksName))
+		plan.err = refusal.New(codeDiskUnlisted, fmt.Errorf("data.disks is empty, but this node has blocks on %d "+
+			"disks: list them in data.disks, using PATH=0 to drain a disk (see %s)", len(plan.known),
+			in.filePath(disksName)))
 		return plan
 	case len(list) == 0:
 		plan.configured = []configuredDisk{{knownDisk{in.recorded.single, singleDiskPath(c)}, 1}}
+		plan.err = in.checkSingleDiskIsConfigured()
+		return plan
 	}
 
 	for _, d := range list {
@@ -128,6 +137,10 @@ func (in *Inspection) planDisks() diskPlan {
 			plan.err = errors.Join(plan.err, errForeignDisk(d.Path, found))
 		}
 		plan.configured = append(plan.configured, configuredDisk{knownDisk{expected, d.Path}, int64(d.Capacity)})
+	}
+	plan.unlisted = in.findUnlistedDisks(plan)
+	if plan.err == nil {
+		plan.err = refuseUnlistedDisks(plan.unlisted)
 	}
 	return plan
 }

@@ -185,7 +185,7 @@ func TestNoCommandWritesBeforeInspection(t *testing.T) {
 	env := []string{"GRANARY_DATA_DIR=" + data, "GRANARY_DATA_BLOCK_DIR=" + disk, "GRANARY_S3_LISTEN=127.0.0.1:0",
 		"GRANARY_ENCRYPTION_KEY_FILE=" + opts.Config.Encryption.KeyFile}
 	commands := []string{"server", "server --dev", "check", "config check", "node reset --yes",
-		"snapshot release --yes", "disk adopt --yes " + disk,
+		"snapshot release --yes", "disk adopt --yes " + disk, "disk forget --yes " + disk,
 		"snapshot restore " + listDiskSnapshots(opts.Config.Data)[0].Name}
 	describeFiles := func() map[string]string {
 		files := map[string]string{}

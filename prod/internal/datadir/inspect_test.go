@@ -80,6 +80,9 @@ func followAdvice(t *testing.T, opts NodeOptions, advice string) (salvaged strin
 			_, err = runRestore(t.Context(), opts.Config, args[2])
 		case args[0] == "disk" && args[1] == "adopt":
 			err = runAdopt(opts.Config, args[2])
+		case args[0] == "disk" && args[1] == "forget":
+			_, err = runOffline(t.Context(), Options{Config: opts.Config},
+				func(in *Inspection) (any, error) { return nil, in.ForgetDisk(args[2]) })
 		case m[1] == "node reset --yes":
 			_, err = runReset(t.Context(), opts.Config, true)
 		case m[1] != "server --dev":

@@ -27,15 +27,21 @@ type lastRun struct {
 	log     bolt.LogState
 
 	hasPeers, hasReplicas bool // see membership.StoreMembership
+
+	// blockDir is the directory of a single block disk, absolute or relative to the data directory. It is empty if the
+	// node used data.disks, or a version up to 0.2.0, which ignores this last line.
+	blockDir string
 }
 
 const lastRunFormat = "cluster %x\nstore %x\nboot %d\nlog %d %d %d %d\npeers %t\nreplicas %t\n"
+
+const blockDirPrefix = "block-dir "
 
 func (r lastRun) isInCluster() bool { return len(r.cluster) > 0 }
 
 func (r lastRun) encode() string {
 	return fmt.Sprintf(lastRunFormat, r.cluster, r.store, r.boot, r.log.ID, r.log.Segment, r.log.Sizes[0],
-		r.log.Sizes[1], r.hasPeers, r.hasReplicas)
+		r.log.Sizes[1], r.hasPeers, r.hasReplicas) + blockDirPrefix + r.blockDir + "\n"
 }
 
 func readLastRun(dir string) (r lastRun) {
@@ -45,6 +51,8 @@ func readLastRun(dir string) (r lastRun) {
 	if err != nil {
 		return lastRun{}
 	}
+	_, rest, _ := strings.Cut(text, "\n"+blockDirPrefix)
+	r.blockDir, _, _ = strings.Cut(rest, "\n")
 	return r
 }
 
@@ -69,14 +77,15 @@ func readChecksummedFile(path string) (text string, ok bool) {
 
 // runRecorder keeps the file LASTRUN up to date. It is not safe for concurrent use.
 type runRecorder struct {
-	path  string
-	store *bolt.Store
-	saved lastRun
+	path     string
+	store    *bolt.Store
+	blockDir string // see lastRun
+	saved    lastRun
 }
 
 // readState returns the current state of the store.
 func (r *runRecorder) readState() (now lastRun, summary node.StoreSummary, err error) {
-	now.log = r.store.LogState()
+	now.log, now.blockDir = r.store.LogState(), r.blockDir
 	err = r.store.View(func(reader kv.Reader) (err error) {
 		summary, err = node.ReadStoreSummary(reader)
 		return err

@@ -36,6 +36,7 @@ const (
 	codeAnotherNode      refusal.Code = "another-node"
 	codeDataDirMissing   refusal.Code = "data-dir-missing"
 	codeDiskMissing      refusal.Code = "disk-missing"
+	codeDiskUnlisted     refusal.Code = "disk-unlisted"
 	codeDiskUnrecognized refusal.Code = "disk-unrecognized"
 	codeEncryptionKey    refusal.Code = "encryption-key"
 	codeFormat           refusal.Code = "format-unsupported"

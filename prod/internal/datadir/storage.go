@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -108,6 +109,7 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 		return err
 	}
 	st.reportKeyRotation()
+	st.logUnlistedDisks()
 	st.dirProbe = diskfs.NewProbe(st.dir.filePath(keyName))
 
 	// The snapshot must precede node.Open, which writes to the store.
@@ -126,6 +128,9 @@ func (st *Storage) openMetadataStore() error {
 	}
 	st.kv, st.space.FreePageBytes, st.snapshots.removedValueFiles = store, store.FreePageBytes, store.RemovedValueFiles
 	st.recorder = &runRecorder{path: st.dir.filePath(lastRunName), store: store}
+	if c := st.opts.Config.Data; len(c.Disks) == 0 {
+		st.recorder.blockDir = cmp.Or(c.BlockDir, blocksName)
+	}
 	return nil
 }
 
@@ -205,7 +210,7 @@ func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership
 
 	congested, slowState := st.checkCongestion()
 	f.Warnings = slices.Concat(st.snapshotWarnings(), st.holdWarnings(), st.compactionWarnings(), congested,
-		st.keyWarnings)
+		st.keyWarnings, st.unlistedDiskWarnings())
 	st.describeDisks(ctx, f)
 	return f.DiskState() | slowState
 }

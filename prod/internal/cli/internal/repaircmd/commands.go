@@ -16,7 +16,8 @@ type Snapshot struct {
 
 // Disk holds the subcommands of granary disk.
 type Disk struct {
-	Adopt diskAdoptCmd `cmd:"" help:"Make a configured directory a block disk of this stopped node."`
+	Adopt  diskAdoptCmd  `cmd:"" help:"Make a configured directory a block disk of this stopped node."`
+	Forget diskForgetCmd `cmd:"" help:"Let this stopped node go on without a disk that data.disks leaves out."`
 }
 
 // Lost holds the subcommands of granary lost.

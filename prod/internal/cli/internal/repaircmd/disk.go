@@ -36,3 +36,32 @@ func (c diskAdoptCmd) Run(a *app.App) error {
 		a.Printf("%s is a block disk of this node. Start the node; it then checks which blocks it lacks.\n", c.Path)
 	})
 }
+
+type diskForgetCmd struct {
+	Path string `arg:"" help:"Directory of the former disk."`
+	Yes  bool   `help:"Confirm that this node gives up the blocks on that disk."`
+}
+
+// Run removes a disk that is no longer configured from the records of the stopped node.
+func (c diskForgetCmd) Run(a *app.App) error {
+	loaded, err := loadLocalConfig(a)
+	if err != nil {
+		return err
+	}
+	warning := fmt.Sprintf("objects with blocks in %s become unreadable, unless other disks or nodes have them", c.Path)
+	if !c.Yes && !a.AskToContinue(warning) {
+		return fmt.Errorf("%s; nothing was changed: confirm with --yes", warning)
+	}
+
+	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := dir.ForgetDisk(c.Path); err != nil {
+		return err
+	}
+	return a.PrintResult(map[string]string{"forgotten": c.Path}, func() {
+		a.Printf("%s is no longer a block disk of this node. Its files are unchanged.\n", c.Path)
+	})
+}

@@ -1,0 +1,150 @@
+package datadir
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"granary/core/service/health"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/refusal"
+)
+
+// unlistedDisk is a disk that the node has used, but that the configuration no longer names. That is the end of a drain
+// or of a failed disk, but also an easy mistake: data.disks replaces the default block directory.
+type unlistedDisk struct {
+	knownDisk      // if the disk is present, the path is where it was found
+	isPresent bool // it was recognized by its DISK file
+	hasBlocks bool
+}
+
+// lastSingleDiskPath returns where a node without data.disks last had its blocks. If that is unknown, it assumes that
+// data.block_dir has not changed.
+func (in *Inspection) lastSingleDiskPath() string {
+	switch dir := in.lastRun.blockDir; {
+	case dir == "":
+		return singleDiskPath(in.opts.Config.Data)
+	case filepath.IsAbs(dir):
+		return dir
+	default:
+		return in.filePath(dir)
+	}
+}
+
+// locateDisk looks for a disk where it was last used, and in the default place, which moves with the data directory.
+func (in *Inspection) locateDisk(k knownDisk) unlistedDisk {
+	for _, path := range []string{k.path, in.filePath(blocksName)} {
+		if found, _ := diskfs.ReadDiskID(path); found == k.id {
+			hasBlocks, _ := diskfs.HasBlocks(path) // a failed disk must not prevent a start
+			return unlistedDisk{knownDisk: knownDisk{k.id, path}, isPresent: true, hasBlocks: hasBlocks}
+		}
+	}
+	return unlistedDisk{knownDisk: k}
+}
+
+func (in *Inspection) findUnlistedDisks(plan diskPlan) (unlisted []unlistedDisk) {
+	for _, k := range plan.known {
+		if !slices.ContainsFunc(plan.configured, func(d configuredDisk) bool { return d.id == k.id }) {
+			unlisted = append(unlisted, in.locateDisk(k))
+		}
+	}
+	return unlisted
+}
+
+// refuseUnlistedDisks returns a refusal if one of the disks is known to have blocks.
+func refuseUnlistedDisks(unlisted []unlistedDisk) error {
+	var paths []string
+	steps := []string{"Add it to data.disks. To move its blocks to the other disks, list it as PATH=0. Only to go on " +
+		"without these blocks, run this, " + sameFlags + ":"}
+	for _, d := range unlisted {
+		if d.hasBlocks {
+			paths = append(paths, d.path)
+			steps = append(steps, "granary disk forget "+quoteForShell(d.path)+" --yes")
+		}
+	}
+	if len(paths) == 0 {
+		return nil
+	}
+	return refusal.New(codeDiskUnlisted, fmt.Errorf("data.disks leaves out %s, which holds blocks of this node",
+		strings.Join(paths, " and ")), steps...)
+}
+
+// checkSingleDiskIsConfigured returns a refusal if data.block_dir has changed, but the blocks have stayed where they
+// were. If it has not changed, a copy of the disk elsewhere means nothing: the disk may just be mounted late.
+func (in *Inspection) checkSingleDiskIsConfigured() error {
+	id, configured, last := in.recorded.single, singleDiskPath(in.opts.Config.Data), in.lastSingleDiskPath()
+	found, _ := diskfs.ReadDiskID(configured)
+	if id == (diskfs.ID{}) || found == id || last == configured {
+		return nil
+	}
+	old := in.locateDisk(knownDisk{id, last})
+	if !old.hasBlocks {
+		return nil
+	}
+	return refusal.New(codeDiskUnlisted, fmt.Errorf("the block directory is now %s, but the blocks of this node are "+
+		"in %s", configured, old.path), "Correct data.block_dir, or list both directories in data.disks. Only to go "+
+		"on without these blocks, run this, "+sameFlags+":", "granary disk adopt "+quoteForShell(configured)+" --yes")
+}
+
+// ForgetDisk removes a disk that data.disks leaves out from the records of the stopped node, which then starts without
+// it. The disk is not changed, and AdoptDisk can bring it back.
+//
+// Errors: path is no such disk, ErrNotDataDir, and file system errors.
+func (in *Inspection) ForgetDisk(path string) error {
+	if err := cmp.Or(in.requireDataDir(), in.recorded.err()); err != nil {
+		return err
+	}
+	want, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	var paths []string
+	kept := slices.Clone(in.disks.known)
+	for _, d := range in.disks.unlisted {
+		paths = append(paths, d.path)
+		if absolute, _ := filepath.Abs(d.path); absolute == want {
+			kept = slices.DeleteFunc(kept, func(k knownDisk) bool { return k.id == d.id })
+		}
+	}
+	if len(kept) == len(in.disks.known) {
+		return fmt.Errorf("%s is not among the former disks that data.disks leaves out, %q", path, paths)
+	}
+
+	// DISK names either this disk or one that DISKS repeats. It goes first, because it counts again without DISKS. The
+	// removals are not synced, since a record that returns only repeats the refusal.
+	if err := os.RemoveAll(in.filePath(diskName)); err != nil {
+		return err
+	}
+	if len(kept) == 0 {
+		return os.RemoveAll(in.filePath(disksName))
+	}
+	return in.recordDisks(kept)
+}
+
+// logUnlistedDisks warns of the unlisted disks that cannot be seen to be empty.
+func (st *Storage) logUnlistedDisks() {
+	for _, d := range st.dir.disks.unlisted {
+		if !d.isPresent {
+			st.log.Warn("a former disk is absent and not in data.disks; list it again if it has blocks, or else run "+
+				"granary disk forget", "disk", d.path)
+		}
+	}
+}
+
+// unlistedDiskWarnings names the disks on which unavailable blocks may be, before the operator gives those up. Without
+// such blocks it is silent, because a drained disk that was taken away looks the same.
+func (st *Storage) unlistedDiskWarnings() (list health.Warnings) {
+	for _, d := range st.dir.disks.unlisted {
+		if d.isPresent {
+			continue
+		}
+		unavailable, _ := st.node.BlockRepair().CountUnavailable() // the status reports the error
+		list.AddIf(unavailable > 0, "disk-unlisted", d.path, "the unavailable blocks may be on the disk that was at "+
+			"%s, which data.disks leaves out: before you delete any object, mount and list it, and restart the node",
+			d.path)
+	}
+	return list
+}
