@@ -88,14 +88,9 @@ func (ds diskSnapshot) untilDue(interval time.Duration) time.Duration {
 }
 
 // size returns the size of the snapshot and of the remains of an interrupted attempt, in bytes.
-func (ds diskSnapshot) size() (bytes int64) {
+func (ds diskSnapshot) size() int64 {
 	paths, _ := ds.listValueFiles()
-	for _, path := range append(paths, ds.storePath(), ds.tempPath()) {
-		if info, err := os.Stat(path); err == nil {
-			bytes += info.Size()
-		}
-	}
-	return bytes
+	return sumFileSizes(append(paths, ds.storePath(), ds.tempPath())...)
 }
 
 // removeContent deletes the snapshot, but neither the OWNER file, which keeps the schedule, nor the files of other

@@ -87,6 +87,16 @@ func listDirPaths(dir string) (paths []string, err error) {
 	return paths, err
 }
 
+// sumFileSizes returns the total size of those of the files that exist.
+func sumFileSizes(paths ...string) (bytes int64) {
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
+}
+
 // linkProbeName is the temporary link of canLinkSnapshots.
 const linkProbeName = "link.tmp"
 

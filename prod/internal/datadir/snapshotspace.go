@@ -44,6 +44,14 @@ type snapshotSpace struct {
 	sizes   snapshotSizes
 }
 
+// newSnapshotSpace returns a snapshotSpace that can measure. To delete snapshots, it also needs an environment.
+func (in *Inspection) newSnapshotSpace(hold *recoveryHold) *snapshotSpace {
+	free := func() (int64, error) {
+		return measureSpareSpace(findSnapshotDevice(in.path), int64(in.opts.Config.Data.Reserve))
+	}
+	return &snapshotSpace{dataDir: in.path, hold: hold, free: free, removedValueFiles: func() uint64 { return 0 }}
+}
+
 // snapshotSizes caches the sizes of the snapshots, since measuring them takes a system call for every link.
 type snapshotSizes struct {
 	listed    []MetadataSnapshot // the input of addValueBytes
@@ -224,11 +232,15 @@ func (s *snapshotSpace) admitSnapshot(f *os.File, bytes int64, required bool) er
 	}
 	s.starved.Store(free < bytes)
 	if free < bytes {
-		return fmt.Errorf("%w: a snapshot needs %d bytes, but only %d are free outside the reserve", block.ErrDiskFull,
-			bytes, max(0, free))
+		return errNoRoomForSnapshot(bytes, free)
 	}
 	s.partial = f
 	return nil
+}
+
+func errNoRoomForSnapshot(bytes, free int64) error {
+	return fmt.Errorf("%w: a snapshot needs %d bytes, but only %d are free outside the reserve", block.ErrDiskFull,
+		bytes, max(0, free))
 }
 
 // closeSnapshot closes the file of a snapshot.

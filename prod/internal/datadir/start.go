@@ -102,7 +102,11 @@ func (in *Inspection) CheckNextStart(ctx context.Context) error {
 		return nil // the disks of a new node may not be prepared yet
 	}
 	// A start would wait for the disks, but a configuration that names none of them is probably a mistake.
-	return explainError(ctx, in.opts, in.checkStart(false))
+	err := in.checkStart(false)
+	if err == nil {
+		err = in.checkUpgradeSnapshot()
+	}
+	return explainError(ctx, in.opts, err)
 }
 
 // checkStart returns the reason why no node can start in the directory, if there is one. mayBeLate is as for

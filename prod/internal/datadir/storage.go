@@ -85,9 +85,8 @@ func (st *Storage) loadKeys() (err error) {
 func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	c := st.opts.Config
 	st.env = env
-	st.snapshots = &snapshotSpace{env: env, dataDir: st.dir.path, hold: st.hold, free: func() (int64, error) {
-		return measureSpareSpace(findSnapshotDevice(st.dir.path), int64(c.Data.Reserve))
-	}}
+	st.snapshots = st.dir.newSnapshotSpace(st.hold)
+	st.snapshots.env = env
 	st.space = freespace.MetadataChecker{Path: st.dir.path, Reserve: int64(c.Data.Reserve),
 		MakeRoom: st.snapshots.makeRoom}
 	if err := removeSnapshotLeftovers(st.dir.path); err != nil {

@@ -26,7 +26,7 @@ func (st *Storage) programInfo() membership.BuildInfo {
 // snapshotBeforeUpgrade takes a snapshot if a different version last used the data directory. It runs before
 // this version modifies any record.
 func (st *Storage) snapshotBeforeUpgrade(ctx context.Context) error {
-	now := fmt.Sprintf("%s, feature level %d\n", st.opts.Version, membership.LevelMax)
+	now := st.opts.versionText()
 	last, err := os.ReadFile(st.dir.filePath(versionName))
 	if string(last) == now || err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -47,11 +47,52 @@ func (st *Storage) snapshotBeforeUpgrade(ctx context.Context) error {
 		case errors.Is(err, fs.ErrPermission):
 			return err
 		case err != nil:
-			return refusal.New(codeUpgradeSnapshot, fmt.Errorf("take a snapshot before the upgrade: %w", err),
-				"Remove the cause, or start once without a snapshot:", "granary server --set metadata.snapshots=0")
+			return refuseUpgrade(err)
 		}
 	}
 	return writeDurable(st.dir.filePath(versionName), now)
+}
+
+// versionText returns the content of the file VERSION after a start of this program.
+func (o Options) versionText() string {
+	return fmt.Sprintf("%s, feature level %d\n", o.Version, membership.LevelMax)
+}
+
+func refuseUpgrade(cause error) error {
+	return refusal.New(codeUpgradeSnapshot, fmt.Errorf("take a snapshot before the upgrade: %w", cause),
+		"Remove the cause, or start once without a snapshot:", "granary server --set metadata.snapshots=0")
+}
+
+// checkUpgradeSnapshot predicts whether snapshotBeforeUpgrade would find room. It takes the size of the store's file,
+// which can exceed that of the snapshot by the unused end of the file.
+func (in *Inspection) checkUpgradeSnapshot() error {
+	c, store := in.opts.Config, in.filePath(metadataName)
+	last, _ := os.ReadFile(in.filePath(versionName))
+	if string(last) == in.opts.versionText() || c.Metadata.Snapshots == 0 || !hasAnyEntry(in.path, metadataName) {
+		return nil
+	}
+
+	device := findSnapshotDevice(in.path)
+	if err := checkWritableDir(device); err != nil {
+		return err
+	}
+	files := []string{store}
+	if canLink, _ := isOnSameDevice(in.path, device); !canLink {
+		values, _ := bolt.ValueFilePaths(store) // the inspection has checked the permissions
+		files = append(files, values...)
+	}
+
+	space := in.newSnapshotSpace(loadHold(c.Data))
+	_, spareBytes, newestBytes := space.measureSnapshots()
+	needed := sumFileSizes(files...)
+	free, err := space.free()
+	if err == nil && free+spareBytes+newestBytes < needed {
+		err = errNoRoomForSnapshot(needed, free+spareBytes+newestBytes)
+	}
+	if err != nil {
+		return refuseUpgrade(err)
+	}
+	return nil
 }
 
 // watchUpgradeLoop protects the pre-upgrade snapshots from a full disk while an upgrade is unfinished.

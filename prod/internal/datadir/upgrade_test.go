@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/minio/minio-go/v7"
+
+	"granary/prod/internal/config"
+	"granary/prod/internal/refusal"
 )
 
 // TestSnapshotBeforeUpgrade checks that the first start of a different version takes a snapshot, that the
@@ -39,6 +42,36 @@ func TestSnapshotBeforeUpgrade(t *testing.T) {
 	for name, want := range map[string]bool{"third": true, "fourth": false} {
 		if got, err := client.BucketExists(t.Context(), name); got != want || err != nil {
 			t.Errorf("bucket %s exists: %v, %v", name, got, err)
+		}
+	}
+}
+
+// The check before a restart runs beside the old process, and must predict whether the new one finds room for its
+// snapshot.
+func TestRestartCheckKnowsUpgradeSnapshot(t *testing.T) {
+	const noRoom = 1 << 60
+	for name, tt := range map[string]struct {
+		version   string
+		reserve   config.Size
+		snapshots int
+		want      refusal.Code
+	}{
+		"an upgrade":              {version: "new", snapshots: 1},
+		"an upgrade without room": {version: "new", reserve: noRoom, snapshots: 1, want: codeUpgradeSnapshot},
+		"the same, as advised":    {version: "new", reserve: noRoom},
+		"a restart without room":  {version: "test", reserve: noRoom, snapshots: 1},
+	} {
+		d := start(t, options(t.TempDir()))
+		next := d.opts
+		next.Version, next.Config.Data.Reserve, next.Config.Metadata.Snapshots = tt.version, tt.reserve, tt.snapshots
+		checked := runConfigCheck(t.Context(), next)
+		mustSucceed(t, d.StopWithShortTimeout())
+		d, err := tryStart(t.Context(), next)
+		if err == nil {
+			mustSucceed(t, d.StopWithShortTimeout())
+		}
+		if refusal.CodeOf(checked) != tt.want || refusal.CodeOf(err) != tt.want || (checked == nil) != (err == nil) {
+			t.Errorf("%s: check: %v\nstart: %v", name, checked, err)
 		}
 	}
 }
