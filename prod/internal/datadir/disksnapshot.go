@@ -65,6 +65,7 @@ func isOnSameDevice(a, b string) (bool, error) {
 func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 	cluster := s.node.Cluster().Status().ID
 	s.owner = fmt.Sprintf("cluster %x\nnode %s\n", cluster, s.env.Self())
+	s.refreshNodeFiles()
 	for _, disk := range s.disk.MemberDisks() {
 		// Ask about a file in the data directory, because an empty mount point is on another file system.
 		sameDevice, statErr := isOnSameDevice(disk.Name, s.dir.filePath(formatName))
@@ -81,7 +82,7 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 		case len(cluster) > 0:
 			places = append(places, place)
 			if place.exists() {
-				err = errors.Join(err, place.saveNodeFiles(s.dir.dataDir))
+				err = errors.Join(err, place.saveNodeFiles(s.nodeFiles))
 			}
 		}
 	}

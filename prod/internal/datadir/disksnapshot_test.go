@@ -3,6 +3,7 @@ package datadir
 import (
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -215,4 +216,33 @@ func TestNewNodeRefusesUsedBlockDir(t *testing.T) {
 	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0"
 	_, err = start(t, opts).disk.Read(t.Context(), block.Hash{255}, nil)
 	mustSucceed(t, err)
+}
+
+// A device often damages files before it fails. None of that reaches the snapshot on a block disk (invariant 9).
+func TestDiskSnapshotIgnoresDamagedNodeFiles(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		mustSucceed(t, start(t, opts).StopWithShortTimeout())
+		opts.Config.Data.Disks = []string{string(place)} // so that the node has both DISK and DISKS
+		d := start(t, opts)
+		putInline(t, d, "a")
+		mustSucceed(t, os.WriteFile(d.dir.filePath(configName), []byte("[node]\nzone = \"a\"\n"), 0o600),
+			updateDiskSnapshot(t, d, true))
+		saved := checksumFiles(t, place.nodeDir())
+		if len(saved) != len(nodeFileNames) {
+			t.Fatalf("the snapshot has %d of %v", len(saved), nodeFileNames)
+		}
+
+		for _, name := range nodeFileNames {
+			mustSucceed(t, os.WriteFile(d.dir.filePath(name), make([]byte, 40), 0o600))
+		}
+		mustSucceed(t, os.Truncate(filepath.Join(place.nodeDir(), keyName), 0), updateDiskSnapshot(t, d, true))
+		if !maps.Equal(saved, checksumFiles(t, place.nodeDir())) {
+			t.Error("the copies have changed, or the damaged one has not been repaired")
+		}
+
+		mustSucceed(t, d.StopWithShortTimeout(), os.RemoveAll(d.dir.path))
+		followAdvice(t, opts, expectRefusal(t, opts, codeDataDirMissing))
+		mustSucceed(t, readInline(t, start(t, opts), "a"))
+	})
 }

@@ -135,19 +135,41 @@ func (ds diskSnapshot) remove() error {
 	return removeOwnEntries(ds.ownerPath(), ds.ownerPath()+".tmp", ds.dir())
 }
 
-// saveNodeFiles copies those of nodeFileNames that have changed. They may be newer than the snapshot, and should be:
-// a restore has to know the disks that were added since.
-func (ds diskSnapshot) saveNodeFiles(from *dataDir) error {
+// keepNodeFiles remembers files that the start has just validated or written, for the snapshot on a block disk. To read
+// them again later would copy the damage of a failing device into the snapshot that is meant to survive it.
+func (st *Storage) keepNodeFiles(names ...string) error {
+	for _, name := range names {
+		content, err := os.ReadFile(st.dir.filePath(name))
+		if err == nil {
+			st.nodeFiles[name] = string(content)
+		} else if !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// refreshNodeFiles takes up the two valid changes that occur while a node runs. FORMAT changes, but never to a lower
+// level. The configuration file appears when the node joins a cluster; edits to it count from the next start.
+func (st *Storage) refreshNodeFiles() {
+	if format, err := formatfile.Read(st.dir.path); err == nil && format.Level >= st.savedLevel {
+		st.nodeFiles[formatName], st.savedLevel = format.Encode(), format.Level
+	}
+	if st.nodeFiles[configName] == "" && len(config.ReadFileSettings(st.dir.filePath(configName))) > 0 {
+		_ = st.keepNodeFiles(configName) // the next call tries again
+	}
+}
+
+// saveNodeFiles writes those of nodeFileNames that differ. They may be newer than the snapshot, and should be: a
+// restore has to know the disks that were added since.
+func (ds diskSnapshot) saveNodeFiles(files map[string]string) error {
 	for _, name := range nodeFileNames {
-		content, err := os.ReadFile(from.filePath(name))
-		if errors.Is(err, os.ErrNotExist) {
+		to := filepath.Join(ds.nodeDir(), name)
+		content, ok := files[name]
+		if old, _ := os.ReadFile(to); !ok || string(old) == content {
 			continue
 		}
-		to := filepath.Join(ds.nodeDir(), name)
-		if old, _ := os.ReadFile(to); err == nil && !bytes.Equal(old, content) {
-			err = writeDurable(to, string(content))
-		}
-		if err != nil {
+		if err := writeDurable(to, content); err != nil {
 			return err
 		}
 	}

@@ -39,7 +39,8 @@ func (w *diskSnapshotWriter) writeSnapshot() error {
 	}
 	if err == nil {
 		// After the copy, so that FORMAT has at least the feature level of the snapshot.
-		err = errors.Join(w.target.saveNodeFiles(w.dir.dataDir), point.Pass("datadir/disk-snapshot-verified"))
+		w.refreshNodeFiles()
+		err = errors.Join(w.target.saveNodeFiles(w.nodeFiles), point.Pass("datadir/disk-snapshot-verified"))
 	}
 	if err == nil {
 		err = os.Rename(w.target.tempPath(), w.target.storePath())

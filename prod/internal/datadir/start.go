@@ -66,7 +66,8 @@ func (in *Inspection) Open(ctx context.Context, opts StartOptions) (*Storage, er
 	}
 
 	st := &Storage{opts: in.opts, start: opts, log: opts.Log, dir: in, hold: loadHold(in.opts.Config.Data),
-		ballast: freespace.NewBallast(in.path, opts.Log), storeChanged: make(chan struct{}, 1)}
+		ballast: freespace.NewBallast(in.path, opts.Log), nodeFiles: map[string]string{},
+		storeChanged: make(chan struct{}, 1)}
 	st.ballast.ReleaseIfDiskFull()
 	if err := st.loadKeys(); err != nil {
 		return nil, err

@@ -51,6 +51,11 @@ type Storage struct {
 	node         *node.Node                                     // set by Attach
 	takeSnapshot func(context.Context) (name string, err error) // set by StartJobs, unless snapshots are disabled
 
+	// nodeFiles holds the validated content of nodeFileNames, and savedLevel the level in that of FORMAT. After the
+	// start, diskSnapshotter.mu guards them.
+	nodeFiles  map[string]string
+	savedLevel membership.FeatureLevel
+
 	snapshotFailure   lastError
 	compactionError   lastError
 	metadataFaults    atomic.Int64 // faults found by the last check of the metadata store
@@ -77,7 +82,7 @@ func (st *Storage) loadKeys() (err error) {
 	if err := st.dir.saveSpareKey(); err != nil {
 		st.log.Warn("cannot keep a spare copy of the node key", "err", err)
 	}
-	return nil
+	return st.keepNodeFiles(keyName)
 }
 
 // OpenStores opens the metadata store and the block disks, and takes a snapshot if the version has changed. Close must
@@ -104,9 +109,11 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	}
 	st.disk.shareSpaceWith(st.snapshots)
 
-	if err := st.dir.admitStore(st.kv); err != nil {
+	if err := errors.Join(st.dir.admitStore(st.kv), st.keepNodeFiles(diskName, disksName)); err != nil {
 		return err
 	}
+	st.nodeFiles[versionName] = st.opts.versionText()
+	st.refreshNodeFiles()
 	st.reportKeyRotation()
 	st.logUnlistedDisks()
 	st.dirProbe = diskfs.NewProbe(st.dir.filePath(keyName))
