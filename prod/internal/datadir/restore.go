@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -319,4 +320,51 @@ func (dd *dataDir) preserveCurrentStore(kept string) error {
 		}
 	}
 	return durable.SyncDir(dd.filePath(snapshotsName))
+}
+
+// detachReplacedStores cleans up after a restore or a reset that was interrupted just before its last rename. The store
+// that it has preserved is still hard-linked to the present one, and would change with it. The store must be closed.
+func (st *Storage) detachReplacedStores() error {
+	live := st.dir.filePath(metadataName)
+	list, err := listSnapshotFiles(st.dir.path)
+	for _, s := range list {
+		kept := s.path(st.dir.path)
+		if s.prefix != replacedPrefix || !isSameFile(kept, live) {
+			continue
+		}
+		// Without room for a copy it is deleted, which loses nothing that the present store lacks.
+		if st.snapshots.lacks(sumFileSizes(bolt.FilePaths(live)...)) || replaceLinksByCopies(kept, live) != nil {
+			err = errors.Join(err, removeSnapshot(st.dir.path, s.Name))
+		}
+	}
+	return err
+}
+
+// replaceLinksByCopies gives the store kept its own copies of the mutable files that it shares with the store live. The
+// bbolt file comes last, because its link shows that the work is unfinished.
+func replaceLinksByCopies(kept, live string) error {
+	to := bolt.FilePaths(kept)
+	for i, from := range slices.Backward(bolt.FilePaths(live)) {
+		if !isSameFile(to[i], from) {
+			continue
+		}
+		source, err := os.Open(from)
+		if err != nil {
+			return err
+		}
+		err = durable.WriteStream(to[i], func(w io.Writer) error {
+			_, err := io.Copy(w, source)
+			return err
+		})
+		if err = errors.Join(err, source.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func isSameFile(a, b string) bool {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(x, y)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -289,5 +290,35 @@ func TestRestoreForgetsBlocks(t *testing.T) {
 	}
 	if !bytes.Equal(readNodeKey(t, data), before) {
 		t.Error("the store was replaced by a damaged one")
+	}
+}
+
+// A restore that dies before its last rename has already listed the present store as a replaced one. That must not
+// change with the node, whose value files it would then lack (invariant 4).
+func TestStartAfterInterruptedRestore(t *testing.T) {
+	const name = replacedPrefix + "2020-01-01T00-00-00.000Z"
+	first := start(t, options(t.TempDir()))
+	putInline(t, first, "old")
+	mustSucceed(t, first.watchStore())
+	for _, hasRoom := range []bool{true, false} {
+		opts := options(copyDataDir(t, first.dir.path)) // as after a kill, with a log
+		dir := &dataDir{path: opts.Config.Data.Dir}
+		mustSucceed(t, dir.preserveCurrentStore(snapshotPath(dir.path, name)))
+		before := checksumFiles(t, dir.filePath(snapshotsName))
+		if !hasRoom {
+			opts.Config.Data.Reserve, before = 1<<60, nil
+		}
+
+		d := start(t, opts)
+		mustSucceed(t, readInline(t, d, "old"))
+		deleteAndCompact(t, d, "old")
+		mustSucceed(t, d.StopWithShortTimeout())
+		if !maps.Equal(before, checksumFiles(t, dir.filePath(snapshotsName))) {
+			t.Errorf("with room: %v: the replaced store has changed with the node", hasRoom)
+		}
+		if hasRoom {
+			_, err := runRestore(t.Context(), opts.Config, name)
+			mustSucceed(t, err, readInline(t, start(t, opts), "old"))
+		}
 	}
 }

@@ -51,7 +51,10 @@ func removeSnapshotLeftovers(data string) error {
 		owner, isValueDir := strings.CutSuffix(path, bolt.ValueDirSuffix)
 		name, _, _ := strings.Cut(filepath.Base(path), snapshotSuffix)
 		snap, isOurs := parseSnapshotName(name)
-		if !isOurs && name != linkProbeName || snap.prefix == replacedPrefix {
+		if !isOurs && name != linkProbeName {
+			continue
+		}
+		if isValueDir && snap.prefix == replacedPrefix {
 			continue // the values may be all that is left of a replaced store
 		}
 		if strings.HasSuffix(path, ".tmp") {
