@@ -34,6 +34,8 @@ type diskSnapshotter struct {
 	mu    sync.Mutex                     // held during an update or an eviction; guards the fields below
 	owner string                         // see diskSnapshot.isForeign
 	due   map[diskSnapshot]time.Duration // on the monotonic clock
+	// retired lists the places that get no new snapshot: drained disks, and those on the device of the data directory.
+	retired []diskSnapshot
 
 	attemptErr error // why the snapshot is missing or outdated
 }
@@ -61,29 +63,43 @@ func isOnSameDevice(a, b string) (bool, error) {
 }
 
 // reconcileDisks returns the places that may hold the snapshot, even if it also returns an error. It refreshes the
-// node's files there, and deletes the snapshot from all other disks.
+// node's files in every snapshot, and deletes those that are neither wanted nor waiting for a successor.
 func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 	cluster := s.node.Cluster().Status().ID
 	s.owner = fmt.Sprintf("cluster %x\nnode %s\n", cluster, s.env.Self())
 	s.refreshNodeFiles()
+
+	s.retired = nil
+	isEnabled, isDiskAway := s.opts.Config.Metadata.DiskSnapshot, false
 	for _, disk := range s.disk.MemberDisks() {
 		// Ask about a file in the data directory, because an empty mount point is on another file system.
 		sameDevice, statErr := isOnSameDevice(disk.Name, s.dir.filePath(formatName))
 		switch place := diskSnapshot(disk.Name); {
 		case disk.Failed != nil || disk.ReadOnly != nil:
-		case !s.opts.Config.Metadata.DiskSnapshot:
-			err = errors.Join(err, place.remove())
+			isDiskAway = true
+		case !isEnabled:
+			s.retired = append(s.retired, place)
 		case place.isForeign(s.owner):
 			err = errors.Join(err, place.foreignError())
 		case statErr != nil: // the metadata's device may have failed, which is when the snapshot is needed
 			err = errors.Join(err, statErr)
 		case disk.Weight == 0 || sameDevice:
-			err = errors.Join(err, place.remove())
+			s.retired = append(s.retired, place)
 		case len(cluster) > 0:
 			places = append(places, place)
-			if place.exists() {
-				err = errors.Join(err, place.saveNodeFiles(s.nodeFiles))
-			}
+		}
+	}
+
+	// A retired snapshot may be the only one, so it is left to replaceSnapshot if a successor can be expected.
+	keepRetired := s.hold.isActive() || isEnabled && (len(places) > 0 || isDiskAway)
+	for _, place := range s.retired {
+		if !keepRetired || !place.exists() {
+			err = errors.Join(err, place.remove())
+		}
+	}
+	for _, place := range slices.Concat(places, s.retired) {
+		if place.exists() && !place.isForeign(s.owner) {
+			err = errors.Join(err, place.saveNodeFiles(s.nodeFiles))
 		}
 	}
 
@@ -152,7 +168,7 @@ func (s *diskSnapshotter) update(ctx context.Context, requested bool) error {
 	return err
 }
 
-// replaceSnapshot writes a snapshot to one of the places, and then deletes those in the others.
+// replaceSnapshot writes a snapshot to one of the places, and then deletes all others unless they are held.
 func (s *diskSnapshotter) replaceSnapshot(ctx context.Context, places []diskSnapshot) error {
 	target, err := s.choosePlace(places)
 	if err != nil {
@@ -168,7 +184,10 @@ func (s *diskSnapshotter) replaceSnapshot(ctx context.Context, places []diskSnap
 	}
 
 	s.env.Info("wrote a metadata snapshot to a block disk", "directory", target.dir())
-	for _, place := range places {
+	if s.hold.protects(diskSnapshotEntry) {
+		return nil
+	}
+	for _, place := range slices.Concat(places, s.retired) {
 		if place != target {
 			err = errors.Join(err, place.remove())
 		}

@@ -246,3 +246,35 @@ func TestDiskSnapshotIgnoresDamagedNodeFiles(t *testing.T) {
 		mustSucceed(t, readInline(t, start(t, opts), "a"))
 	})
 }
+
+// A drain leaves the snapshot until it has a successor, and no setting deletes one that is held (invariant 6).
+func TestDrainKeepsDiskSnapshot(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, a := diskSnapshotOptions(t, mount)
+		b := diskSnapshot(filepath.Join(mount, "b"))
+		run := func(update, wantA, wantB bool, disks ...string) {
+			t.Helper()
+			opts.Config.Data.Disks = disks
+			d := start(t, opts)
+			if update {
+				mustSucceed(t, updateDiskSnapshot(t, d, true))
+			}
+			if a.exists() != wantA || b.exists() != wantB {
+				t.Fatalf("a has a snapshot: %v, b: %v", a.exists(), b.exists())
+			}
+			mustSucceed(t, d.StopWithShortTimeout())
+		}
+		run(true, true, false, string(a))
+		run(false, true, false, string(a)+"=0", string(b))
+
+		hold := loadHold(opts.Config.Data)
+		mustSucceed(t, hold.begin(nil, true))
+		run(true, true, true, string(a)+"=0", string(b))
+		opts.Config.Metadata.DiskSnapshot = false
+		run(true, true, true, string(a)+"=0", string(b))
+
+		opts.Config.Metadata.DiskSnapshot = true
+		mustSucceed(t, hold.release())
+		run(true, false, true, string(a)+"=0", string(b))
+	})
+}
