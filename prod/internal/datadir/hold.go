@@ -200,12 +200,13 @@ func (st *Storage) mayHaveOnlyCopy(s node.StoreSummary) bool {
 	return !s.HasReplicas || hasLostReplica || routing.HasDeadlock() || paused.Merged || err != nil
 }
 
-// updateHold begins the hold when damage appears, and ends it when other replicas have made up for the damage. After
-// an operator's release, the same damage begins no other hold until the next start. The caller holds st.watchMu.
+// updateHold begins or extends the hold when damage appears, and ends it when other replicas have made up for the
+// damage. After an operator's release, the same damage begins no other hold until the next start. The caller holds
+// st.watchMu.
 func (st *Storage) updateHold(s node.StoreSummary) error {
 	err, wasDamaged := st.hold.refresh(), st.isDamaged
 	st.isDamaged = st.hasKnownDamage(s)
-	if st.isDamaged && !wasDamaged && !st.hold.isActive() {
+	if st.isDamaged && !wasDamaged {
 		st.log.Warn("the metadata is damaged; keeping the present snapshots and all unreferenced blocks")
 		err = st.hold.begin(s.Cluster, false) // only a snapshot without faults replaces that on a block disk
 	}

@@ -131,3 +131,17 @@ func TestSnapshotsElsewhereAreNotEvicted(t *testing.T) {
 		}
 	})
 }
+
+// A single node's hold can last for months. New damage must add the snapshots that were taken meanwhile.
+func TestDamageExtendsHold(t *testing.T) {
+	d := start(t, options(t.TempDir()))
+	mustSucceed(t, d.hold.begin(nil, true))
+	putKeys(t, d, "vanishing")
+	good, err := d.takeSnapshot(t.Context())
+	mustSucceed(t, err)
+	deleteRowsOf(t, d, "vanishing")
+	mustSucceed(t, d.countRows(t.Context()))
+	if !loadHold(d.opts.Config.Data).protects(good) {
+		t.Error("the last good snapshot is not held")
+	}
+}
