@@ -289,7 +289,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		if !s.canLink {
 			copiedValues = path + bolt.ValueDirSuffix
 		}
-		err = s.verify(ctx, temp, copiedValues)
+		err = s.space.checkPartial(ctx, func(ctx context.Context) error { return s.verify(ctx, temp, copiedValues) })
 	}
 
 	err = cmp.Or(s.space.closeSnapshot(f), err) // an abandoned snapshot is truncated, which is no sign of damage

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -37,8 +38,9 @@ type snapshotSpace struct {
 	// starved is set while the newest snapshot is missing or outdated for lack of space.
 	starved atomic.Bool
 
-	mu      sync.Mutex
-	partial *os.File // the snapshot that is being written, if any
+	mu        sync.Mutex
+	partial   *os.File // the snapshot that is being written, if any
+	stopCheck func()   // if not nil, ends the check of partial and waits for that
 
 	sizesMu sync.Mutex
 	sizes   snapshotSizes
@@ -167,6 +169,9 @@ func (s *snapshotSpace) makeRoom(bytes int64) bool {
 
 	// Closing the file makes its writer fail and remove it, but the caller needs the space now.
 	if s.partial != nil && s.lacks(bytes) {
+		if s.stopCheck != nil {
+			s.stopCheck()
+		}
 		err := errors.Join(s.partial.Truncate(0), s.partial.Close())
 		s.env.Info("abandoned a metadata snapshot to free up space", "err", err)
 		s.partial = nil
@@ -243,13 +248,30 @@ func errNoRoomForSnapshot(bytes, free int64) error {
 		bytes, max(0, free))
 }
 
+// checkPartial runs the check of the admitted snapshot, which must end soon after its context and must not call s. The
+// check maps the file, and a truncation would make it fault at any point, even while bbolt holds a lock.
+func (s *snapshotSpace) checkPartial(ctx context.Context, check func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := make(chan struct{})
+	defer close(done)
+
+	s.mu.Lock()
+	s.stopCheck = func() {
+		cancel()
+		<-done
+	}
+	s.mu.Unlock()
+	return check(ctx)
+}
+
 // closeSnapshot closes the file of a snapshot.
 //
 // Errors: block.ErrDiskFull if makeRoom has abandoned the snapshot.
 func (s *snapshotSpace) closeSnapshot(f *os.File) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.partial = nil
+	s.partial, s.stopCheck = nil, nil
 	err := f.Close()
 	if errors.Is(err, os.ErrClosed) {
 		return fmt.Errorf("%w: the snapshot was abandoned to make room for data", block.ErrDiskFull)

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -88,4 +89,31 @@ func TestIsUpgradeFinished(t *testing.T) {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
+}
+
+// A write that needs the space of a snapshot ends its check before it truncates the file, which the check has mapped.
+func TestEvictionWaitsForSnapshotCheck(t *testing.T) {
+	d := start(t, options(t.TempDir()))
+	s := newTestSnapshotter(d)
+	s.space = d.dir.newSnapshotSpace(d.hold)
+	s.space.env = d.env
+	evicted := make(chan bool, 1)
+	s.verify = func(ctx context.Context, path, _ string) error {
+		size := sumFileSizes(path)
+		s.space.free = func() (int64, error) { return size - sumFileSizes(path), nil }
+		go func() { evicted <- s.space.makeRoom(size) }()
+		select {
+		case <-ctx.Done():
+		case ok := <-evicted:
+			evicted <- ok
+		}
+		if sumFileSizes(path) != size {
+			t.Error("the file was truncated during its check")
+		}
+		return ctx.Err()
+	}
+	if err := s.takeSnapshot(t.Context()); !errors.Is(err, block.ErrDiskFull) {
+		t.Errorf("the abandoned snapshot: %v", err)
+	}
+	<-evicted
 }
