@@ -240,6 +240,9 @@ const DataFormat = node.DataFormat
 
 // raiseLevel locks the programs that do not support a feature level out of the directory.
 func (dd *dataDir) raiseLevel(level membership.FeatureLevel) error {
+	if err := dd.checkPresence(); err != nil {
+		return err
+	}
 	return formatfile.Update(dd.path, func(file *formatfile.File) { file.Level = max(file.Level, level) })
 }
 

@@ -65,17 +65,20 @@ func isOnSameDevice(a, b string) (bool, error) {
 // reconcileDisks returns the places that may hold the snapshot, even if it also returns an error. It refreshes the
 // node's files in every snapshot, and deletes those that are neither wanted nor waiting for a successor.
 func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
+	if err := s.dir.checkPresence(); err != nil {
+		return nil, err
+	}
 	cluster := s.node.Cluster().Status().ID
 	s.owner = fmt.Sprintf("cluster %x\nnode %s\n", cluster, s.env.Self())
 	s.refreshNodeFiles()
 
 	s.retired = nil
 	isEnabled, isDiskAway := s.opts.Config.Metadata.DiskSnapshot, false
-	for _, disk := range s.disk.MemberDisks() {
+	for i, disk := range s.disk.MemberDisks() {
 		// Ask about a file in the data directory, because an empty mount point is on another file system.
 		sameDevice, statErr := isOnSameDevice(disk.Name, s.dir.filePath(formatName))
 		switch place := diskSnapshot(disk.Name); {
-		case disk.Failed != nil || disk.ReadOnly != nil:
+		case disk.Failed != nil || disk.ReadOnly != nil || s.disk.slots[i].checkPresence() != nil:
 			isDiskAway = true
 		case !isEnabled:
 			s.retired = append(s.retired, place)

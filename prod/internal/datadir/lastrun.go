@@ -139,8 +139,8 @@ func (st *Storage) watchStoreLoop(ctx context.Context) error {
 func (st *Storage) watchStore() error {
 	st.watchMu.Lock()
 	defer st.watchMu.Unlock()
-	if st.dir.isReplaced() { // the files at the path belong to another store
-		return nil
+	if err := st.dir.checkPresence(); err != nil {
+		return err
 	}
 	now, summary, err := st.recorder.readState()
 	if err != nil {

@@ -3,6 +3,7 @@ package datadir
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"syscall"
@@ -12,19 +13,18 @@ import (
 	"granary/core/store/block"
 	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/refusal"
 )
 
 // diskWatchInterval is how often a node looks for disks that have appeared or disappeared.
 const diskWatchInterval = time.Second
 
-// watchDisksLoop takes block disks offline when they disappear, and back online when they appear. It asks for a
-// restart if a data directory appears in place of one that belongs to no cluster.
+// watchDisksLoop takes block disks offline when they disappear, and back online when they appear. It stops the node if
+// the data directory leaves its path.
 func (st *Storage) watchDisksLoop(ctx context.Context) error {
 	for st.env.Sleep(ctx, diskWatchInterval) == nil {
-		// A mount point whose file system is late looks like the directory of a first start.
-		if st.dir.isReplaced() && len(st.node.Cluster().Status().ID) == 0 && st.start.Restart != nil {
-			st.log.Warn("the data directory has been mounted or replaced; restarting", "data", st.dir.path)
-			st.start.Restart()
+		if err := st.dir.checkPresence(); err != nil {
+			st.stopWithoutDataDir(err)
 			return nil
 		}
 		st.reopenAbsentDisks()
@@ -32,12 +32,32 @@ func (st *Storage) watchDisksLoop(ctx context.Context) error {
 	return nil
 }
 
-// isReplaced reports whether the path now leads to another directory than the locked one.
-func (dd *dataDir) isReplaced() bool {
-	held, heldErr := dd.lock.Stat()
-	_, dirErr := os.Stat(dd.path)
+func (st *Storage) stopWithoutDataDir(cause error) {
+	// A mount point whose file system is late looks like the directory of a first start.
+	if !st.node.Cluster().IsInCluster() && st.start.Restart != nil {
+		st.log.Warn("the data directory has been mounted or replaced; restarting", "data", st.dir.path)
+		st.start.Restart()
+		return
+	}
+	st.log.Error("the data directory is gone, so the node stops", "err", cause)
+	st.start.Stop(refusal.New(codeDataDirMissing, cause, "Mount it or put it back, and start the node. If it is lost, "+
+		"see \"Lost data directory\" in docs/how-to/recover.md."))
+}
+
+// checkPresence returns an error if the path no longer leads to the locked directory. It goes by the lock file, so that
+// it also notices a directory that was emptied. Jobs call it before they write by path.
+func (dd *dataDir) checkPresence() error {
+	if dd.lock == nil {
+		return nil
+	}
 	now, err := os.Stat(dd.filePath(lockName))
-	return heldErr == nil && dirErr == nil && (errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(held, now))
+	held, heldErr := dd.lock.Stat()
+	if err == nil && heldErr == nil && !os.SameFile(held, now) {
+		err = fmt.Errorf("it has another %s file", lockName)
+	} else if !errors.Is(err, os.ErrNotExist) {
+		return nil // other errors prove nothing, and the probe reports them
+	}
+	return fmt.Errorf("the data directory %s has been unmounted, moved or emptied: %w", dd.path, err)
 }
 
 // reopenAbsentDisks tries to open each disk that is or was absent. A disk that went offline because of I/O errors
@@ -103,7 +123,9 @@ func (st *Storage) describeDisks(ctx context.Context, f *nodeinfo.Process) {
 // restoreBallastLoop creates the ballast again once the disk has room for it.
 func (st *Storage) restoreBallastLoop(ctx context.Context) error {
 	for st.env.Sleep(ctx, freespace.BallastInterval) == nil {
-		st.ballast.CreateIfRoom()
+		if st.dir.checkPresence() == nil {
+			st.ballast.CreateIfRoom()
+		}
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
+	"granary/prod/internal/refusal"
 	"granary/sim/testtier"
 )
 
@@ -124,4 +125,46 @@ func TestLateDataDir(t *testing.T) {
 	if left, _ := filepath.Glob(filepath.Join(path, metadataName+"-log*")); len(logs) == 0 || len(left) != len(logs) {
 		t.Errorf("of the log files %v, %v are left", logs, left)
 	}
+}
+
+// A node whose directory is unmounted stops, and none of its jobs writes to the bare mount point (invariant 11).
+func TestDataDirLeavesItsPath(t *testing.T) {
+	for _, isBare := range []bool{true, false} {
+		opts := options(filepath.Join(t.TempDir(), "data"))
+		d, path := start(t, opts), opts.Config.Data.Dir
+		putInline(t, d, "before")
+		mustSucceed(t, os.Rename(path, path+".away"))
+		if isBare {
+			mustSucceed(t, os.Mkdir(path, 0o700))
+		}
+
+		_, snapshotErr := d.takeSnapshot(t.Context())
+		for name, err := range map[string]error{"snapshot": snapshotErr, "watcher": d.watchStore(),
+			"level": d.dir.raiseLevel(1), "block": d.disk.Write(t.Context(), [32]byte{1}, []byte("content"))} {
+			if err == nil {
+				t.Errorf("the %s was written", name)
+			}
+		}
+		if err := d.awaitStop(t); refusal.CodeOf(err) != codeDataDirMissing {
+			t.Errorf("the node stops with %v", err)
+		}
+		if left, _ := listDirPaths(path); len(left) > 0 {
+			t.Errorf("the mount point has %v", left)
+		}
+
+		mustSucceed(t, os.RemoveAll(path), os.Rename(path+".away", path))
+		mustSucceed(t, readInline(t, start(t, opts), "before"))
+	}
+}
+
+// The snapshot has secrets, and must not be written in the second before the node notices that its disk is gone.
+func TestDiskSnapshotSparesBareMountPoint(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d, root := start(t, opts), string(place)
+		mustSucceed(t, os.Rename(root, root+".away"), os.Mkdir(root, 0o700), updateDiskSnapshot(t, d, true))
+		if left, _ := listDirPaths(root); len(left) > 0 {
+			t.Errorf("the mount point has %v", left)
+		}
+	})
 }

@@ -128,7 +128,8 @@ type snapshotter struct {
 	noSync   bool
 	failure  *lastError
 	// verify checks a new snapshot; see checkSnapshotQuickly.
-	verify func(ctx context.Context, path, valueDir string) error
+	verify        func(ctx context.Context, path, valueDir string) error
+	checkPresence func() error // see dataDir.checkPresence
 	// isInCluster prevents snapshots of an empty store, which would displace those with data.
 	isInCluster func() bool
 	onDamage    func(context.Context) // called after a new snapshot was found damaged; may be nil
@@ -157,7 +158,7 @@ func (st *Storage) newSnapshotter(jobs *job.Registry) *snapshotter {
 		dataDir: st.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
 		pause: snapshotPause, space: st.snapshots, noSync: !c.Metadata.Fsync, tuning: st.dir.tuning,
 		canLink: canLinkSnapshots(st.dir.path), failure: &st.snapshotFailure,
-		verify:      st.dir.checkSnapshotQuickly,
+		verify: st.dir.checkSnapshotQuickly, checkPresence: st.dir.checkPresence,
 		isInCluster: func() bool { return st.node.Cluster().IsInCluster() }}
 }
 
@@ -203,6 +204,11 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 			s.onDamage(ctx)
 		}
 	}()
+
+	// All later writes are below the directory of the snapshots, so they fail in a bare mount point.
+	if err := s.checkPresence(); err != nil {
+		return err
+	}
 	dir := filepath.Join(s.dataDir, snapshotsName)
 	if err := createPrivateDir(dir); err != nil {
 		return err

@@ -49,6 +49,9 @@ type snapshotSpace struct {
 // newSnapshotSpace returns a snapshotSpace that can measure. To delete snapshots, it also needs an environment.
 func (in *Inspection) newSnapshotSpace(hold *recoveryHold) *snapshotSpace {
 	free := func() (int64, error) {
+		if err := in.checkPresence(); err != nil {
+			return 0, err // so that no snapshot is deleted from another directory
+		}
 		return measureSpareSpace(findSnapshotDevice(in.path), int64(in.opts.Config.Data.Reserve))
 	}
 	return &snapshotSpace{dataDir: in.path, hold: hold, free: free, removedValueFiles: func() uint64 { return 0 }}

@@ -223,8 +223,7 @@ func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership
 
 // Close closes the metadata store and the block disks. The tasks of the environment must have ended.
 func (st *Storage) Close() (err error) {
-	// Closing the store deletes its log by name. In a directory that was mounted since, that is another store's log.
-	if st.kv != nil && !st.dir.isReplaced() {
+	if st.kv != nil {
 		err = st.kv.Close()
 	}
 	if st.disk != nil {
