@@ -14,6 +14,9 @@
 // three. The targets are the kinds of files and folders that real nodes have written, so a new kind is tested
 // without being listed here. The settings of the cells are drawn so that every pair of values occurs.
 //
+// Most kinds of damage strike a stopped node. Those named "live" strike a running one (live.go), and four are edits of
+// its disk settings (disksettings.go).
+//
 // Each cell runs in a process with its own user, mount and network namespaces. It can therefore mount file
 // systems, and start a copy of a prepared cluster under the original paths and ports. Its nodes are subject
 // to file modes even if root runs the command. The binary is built with shorter intervals, so that snapshots

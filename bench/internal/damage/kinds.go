@@ -16,9 +16,11 @@ import (
 
 // victim is the file or folder that a cell damages on one node.
 type victim struct {
-	path   string
-	older  string   // the same path in an older image of the machine
-	mounts []string // the mount points of the machine
+	path    string
+	older   string   // the same path in an older image of the machine
+	mounts  []string // the mount points of the machine
+	disks   []string // its block directories
+	machine *machine // nil while the matrix is planned
 
 	// undo removes the cause of a lossless damage, as an operator would.
 	undo func() error
@@ -28,11 +30,13 @@ type victim struct {
 
 func (v *victim) isMountPoint() bool { return slices.Contains(v.mounts, v.path) }
 
-// damageKind is a way to damage a file or folder of a stopped node.
+// damageKind is a way to damage a file or folder of a node.
 type damageKind struct {
 	name string
 	// lossless is set if the damage leaves all bytes as they were.
 	lossless bool
+	// live is set if the damage strikes while the node runs.
+	live bool
 	// obstacle returns the reason why the damage is physically impossible, or "". Nil means that it is always
 	// possible.
 	obstacle func(*victim) string
@@ -41,12 +45,15 @@ type damageKind struct {
 
 // The kinds of damage that the rules treat specially.
 const (
-	damageOlder    = "older"
-	damageReadOnly = "read-only"
-	damageFull     = "full"
-	damageNoInodes = "no-inodes"
-	damageLate     = "late"
-	damageForeign  = "foreign"
+	damageOlder     = "older"
+	damageReadOnly  = "read-only"
+	damageFull      = "full"
+	damageNoInodes  = "no-inodes"
+	damageLate      = "late"
+	damageForeign   = "foreign"
+	damageUnmounted = "live-unmounted"
+	damageAdded     = "added-disk"
+	damageDrained   = "drained"
 )
 
 var damageKinds = []damageKind{
@@ -64,6 +71,12 @@ var damageKinds = []damageKind{
 	{name: damageNoInodes, lossless: true, obstacle: needsFileSystem, apply: fillInodes},
 	{name: damageLate, lossless: true, obstacle: needsFileSystem, apply: delayMount},
 	{name: damageForeign, lossless: true, apply: addForeignFiles},
+	{name: "live-zeroed", live: true, obstacle: needsFileInUse, apply: zeroBytes},
+	{name: damageUnmounted, lossless: true, live: true, obstacle: needsFileSystem, apply: delayMount},
+	{name: damageAdded, lossless: true, obstacle: needsBlockDisk, apply: addDisk},
+	{name: damageDrained, lossless: true, obstacle: needsBlockDisk, apply: drainDisk},
+	{name: "unlisted", lossless: true, obstacle: needsBlockDisk, apply: omitDisk},
+	{name: "new-block-dir", lossless: true, obstacle: needsBlockDisk, apply: redirectBlockDir},
 }
 
 func findDamageKind(name string) damageKind {
@@ -76,7 +89,10 @@ func (k damageKind) chooseVictim(machine, older string, s settings, paths []stri
 	obstacle = "the node has no such file"
 	for _, path := range paths {
 		v = &victim{path: filepath.Join(machine, path), older: filepath.Join(older, path),
-			mounts: mountPoints(machine, s)}
+			mounts: mountPoints(machine, s), disks: blockDisks(machine, s)}
+		if len(v.disks) == 0 {
+			v.disks = []string{filepath.Join(machine, "data", "blocks")}
+		}
 		switch {
 		case path == "." && k.name != damageOlder:
 			return nil, "a machine is not a file; it can only be restored from an older image"

@@ -43,6 +43,7 @@ func (c *cell) name() string { return string(c.Scope) + ":" + c.Target + ":" + c
 // The targets that the rules treat specially.
 const (
 	targetMachine = "machine/"
+	targetDataDir = "data/"
 	targetConfig  = "data/granary.toml"
 	targetDisk    = "disk/"
 )
@@ -160,7 +161,8 @@ func planMatrix(templateFor func(settings) template) (m matrix, err error) {
 // sampleCore selects the cells that are in every sample, because nodes have once mishandled them.
 var sampleCore = regexp.MustCompile(`^(single|one-of-three):` +
 	`(data/metadata\.db:(missing|empty|hidden-rows|emptied-leaf)|` +
-	`(data|disk)/:(late|read-only|no-inodes))$|^single:data/metadata\.db-values/ID:missing$|:machine/:`)
+	`(data|disk)/:(late|read-only|no-inodes))$|^single:data/metadata\.db-values/ID:missing$|:machine/:|` +
+	`^single:(data/:live-unmounted|data/node\.key:live-zeroed|disk/:unlisted)$`)
 
 // isInSample reports whether a cell is in the fixed sample. New kinds of files do not change the answer for
 // others.

@@ -29,10 +29,11 @@ type operator struct {
 
 var commandLine = regexp.MustCompile(`(?m)^  granary (.*)$`)
 
-// obstacleCodes are the refusals and warnings whose remedy is to free space, or to fix a mount or permissions.
+// obstacleCodes are the refusals and warnings whose remedy is to free space, or to fix a mount, permissions or
+// the list of disks.
 var obstacleCodes = []string{"permission-denied", "data-dir-read-only", "data-dir-full", "upgrade-snapshot-failed",
 	"disk-full", "disk-nearly-full", "disk-out-of-inodes", "disk-read-only", "disk-failed", "disk-corruption",
-	"node-nearly-full"}
+	"node-nearly-full", "disk-unlisted"}
 
 // obstacleErrors are the system's errors that reveal the same causes in any message.
 var obstacleErrors = regexp.MustCompile(`permission denied|no space left on device|read-only file system`)

@@ -54,6 +54,8 @@ type trial struct {
 	// served is the result of the last reading, and recovered is set if nothing has been wrong since.
 	served    objects
 	recovered bool
+	// liveProbes are the acknowledged writes just before and after a live damage.
+	liveProbes []write
 	operator
 }
 
@@ -87,10 +89,13 @@ func (t *trial) run(ctx context.Context) error {
 	if err := t.copyTemplate(t.template); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{
-		t.applyDamage, t.startNodes, t.leaveRunning, t.checkUnaidedRecovery, t.checkTruth, t.checkNoHarm,
-		t.followAdvice, t.checkForeignFiles,
-	} {
+	steps := []func(context.Context) error{t.applyDamage, t.startNodes}
+	if t.kind.live {
+		steps = []func(context.Context) error{t.startBeforeDamage, t.applyDamage, t.watchLiveDamage}
+	}
+	steps = append(steps, t.leaveRunning, t.checkUnaidedRecovery, t.checkTruth, t.checkNoHarm, t.followAdvice,
+		t.checkForeignFiles, t.checkLiveProbes)
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -133,6 +138,7 @@ func (t *trial) copyTemplate(from template) error {
 		if v == nil {
 			return fmt.Errorf("cannot damage %s: %s", m.Name, obstacle)
 		}
+		v.machine = m
 		t.victims = append(t.victims, v)
 	}
 	return nil
@@ -186,13 +192,17 @@ func (t *trial) pollNodes(ctx context.Context) (err error) {
 	return err
 }
 
-// startNodes returns when each node is ready, has refused to start, or has had enough time for either.
 func (t *trial) startNodes(ctx context.Context) error {
 	for _, m := range t.machines {
 		if err := m.start(); err != nil {
 			return err
 		}
 	}
+	return t.awaitStarts(ctx)
+}
+
+// awaitStarts returns when each node is ready, has refused to start, or has had enough time for either.
+func (t *trial) awaitStarts(ctx context.Context) error {
 	awaitAll := func(limit time.Duration, done func(*machine) bool) error {
 		return t.await(ctx, limit, func() error {
 			for _, m := range t.machines {
@@ -236,17 +246,17 @@ func (t *trial) leaveRunning(ctx context.Context) error {
 // checkUnaidedRecovery checks rule 4.
 func (t *trial) checkUnaidedRecovery(ctx context.Context) error {
 	switch damage, target := t.cell.Damage, t.cell.Target; {
-	case damage == damageLate:
+	case damage == damageLate, damage == damageUnmounted:
 		for _, m := range t.damaged {
 			if err := t.undoDamage(m); err != nil {
 				return err
 			}
-			if m.refusal != "" && m.isRestartable() {
+			if m.refusal == "" || m.isRestartable() { // a start that is under way may still fail for the old reason
 				m.exits, m.refusal = 0, ""
 			}
 		}
 		fallthrough
-	case damage == damageForeign:
+	case damage == damageForeign, damage == damageAdded, damage == damageDrained:
 		if err := t.awaitUnlessRefused(ctx, func() error { return t.checkRecovered(ctx) }); err != nil {
 			t.violate(4, "nothing is lost, but %v", err)
 		}
