@@ -387,7 +387,7 @@ func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
 	objects := object.BucketDeleter{Env: env, Tables: n.tables, Rows: rows.objects, Clock: n.clock}
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets, Registers: n.registers,
 		Clock: n.clock, Group: n.group, Identities: n.identities, RequireFeature: n.cluster.RequireFeature,
-		Reservations: []bucket.Reservation{mailReservation},
+		Reservations: []bucket.Reservation{mailReservation}, FinishConditionalWrites: objects.FinishConditionalWrites,
 		// Uploads are aborted last, so that a bucket that is not empty keeps them.
 		DeletionSteps: []bucket.DeletionStep{objects.CheckNoObjects, objects.CheckNoVersions,
 			n.items.CheckNoItems, objects.AbortUploads}})

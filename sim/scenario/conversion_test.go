@@ -151,6 +151,34 @@ func TestLayoutChangeKeepsNullVersion(t *testing.T) {
 	}
 }
 
+// c acknowledges a conditional write, and fails before the other replicas have learned of the decision.
+func TestEnablingVersioningKeepsProposedObject(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: enabling leaves conditional writes pending") {
+		got := readNullVersionAfter(t, 0, mutant, func(r *conversionRun) {
+			proposals := 0
+			r.onCall = func(from string, to *world.Machine, method string) {
+				if from != "c" || to.Name == "c" || method != "table.paxos" {
+					return
+				}
+				if proposals++; proposals == 3 {
+					r.play("lose 100% of requests of table.paxos c>ab")
+				}
+			}
+			resp, _, err := r.s3.Fetch(2, wire.Request{Method: http.MethodPut, Target: "/" + bucketName + "/k",
+				Header: http.Header{"If-None-Match": {"*"}}, Body: strings.NewReader("first"), Length: 5})
+			if resp == nil || resp.Status != http.StatusOK {
+				t.Errorf("the conditional write: %+v, error %v", resp, err)
+			}
+			r.play("wipe c")
+			r.enableVersioning()
+			r.send(http.MethodPut, "/k", "new")
+		})
+		if (got == "first") != (mutant == "") {
+			t.Errorf("mutant %q: the null version is %q", mutant, got)
+		}
+	}
+}
+
 // c is restored from before an object was purged, and its copy brings a later version of the key.
 func TestCopiedVersionRevivesNoObject(t *testing.T) {
 	got := readNullVersionAfter(t, 0, "", func(r *conversionRun) {

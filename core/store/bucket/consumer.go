@@ -47,10 +47,11 @@ func (c ChangeConsumers) firstAfter(last ChangeConsumers) ChangeConsumers {
 // suspended; *quorum.Error.
 // Cost: the same as SetVersioning.
 func (s *Store) SetConsumers(ctx context.Context, b Bucket, change func(ChangeConsumers) ChangeConsumers) error {
-	return s.setWriteRules(ctx, b, func(now *nameRecord) error {
+	_, err := s.setWriteRules(ctx, b, func(now *nameRecord) error {
 		now.Consumers = change(now.Consumers)
 		return s.checkNoPendingSuspension(ctx, b.Name, *now)
 	})
+	return err
 }
 
 // ConsumersOf returns the consumers of a bucket's object changes, according to this node's copy.

@@ -68,7 +68,7 @@ func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error
 		return err
 	}
 	if b.ObjectLock == nil {
-		err := s.setWriteRules(ctx, b, func(now *nameRecord) error {
+		_, err := s.setWriteRules(ctx, b, func(now *nameRecord) error {
 			if now.Versioning != Versioned {
 				return fmt.Errorf("bucket %q: %w: enable versioning first", b.Name, ErrVersioningRequired)
 			}

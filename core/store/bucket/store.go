@@ -38,6 +38,9 @@ type Config struct {
 	Reservations []Reservation
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
 	DeletionSteps []DeletionStep
+	// FinishConditionalWrites has the replicas store every conditional write of a bucket's objects that was decided
+	// before the barrier.
+	FinishConditionalWrites func(context.Context, BucketID, *table.Barrier) error
 }
 
 // Store is a node's interface to buckets and grants. It is safe for concurrent use.
@@ -53,6 +56,7 @@ type Store struct {
 	requireFeature func(membership.Feature) error
 	reservations   []Reservation
 	deletion       []DeletionStep
+	finishWrites   func(context.Context, BucketID, *table.Barrier) error
 
 	buckets    *global.RowCache[bucketRow]
 	policies   *global.PolicyCache
@@ -67,7 +71,8 @@ type Store struct {
 func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, registers: c.Registers, clock: c.Clock, group: c.Group,
 		identities: c.Identities, requireFeature: c.RequireFeature, reservations: c.Reservations,
-		deletion: c.DeletionSteps, global: global.NewClient(c.Env, c.Tables, c.Clock),
+		deletion: c.DeletionSteps, finishWrites: c.FinishConditionalWrites,
+		global:  global.NewClient(c.Env, c.Tables, c.Clock),
 		buckets: global.NewRowCache[bucketRow](c.Env), policies: global.NewPolicyCache(c.Env),
 		editQueues: editQueues{lock: c.Env.NewLock(), byName: map[string]*editQueue{}},
 		running:    runningRequests{lock: c.Env.NewLock()},

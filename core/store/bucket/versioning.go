@@ -35,7 +35,7 @@ var versionings = [...]string{"Unversioned", "Enabled", "Suspended"}
 func (v Versioning) String() string { return versionings[min(int(v), len(versionings)-1)] }
 
 // SetVersioning enables or suspends versioning on a bucket. No write that starts after it returns is
-// acknowledged under the previous state.
+// acknowledged under the previous state, or replaces an acknowledged object without keeping it if v is Versioned.
 //
 // Errors: ErrNoSuchBucket; ErrVersioningRequired if the bucket has object lock; ErrTrashNeedsVersioning;
 // quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error, after which some writes may already use
@@ -45,7 +45,7 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 	if v != Versioned && v != Suspended {
 		return fmt.Errorf("bucket %q: %w: versioning cannot become %v", b.Name, ErrInvalidVersioning, v)
 	}
-	return s.setWriteRules(ctx, b, func(now *nameRecord) error {
+	barrier, err := s.setWriteRules(ctx, b, func(now *nameRecord) error {
 		if v == Suspended {
 			if err := s.checkMaySuspend(ctx, b.Name, *now); err != nil {
 				return err
@@ -54,6 +54,15 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 		now.Versioning = v
 		return nil
 	})
+	if err != nil || v != Versioned {
+		return err
+	}
+
+	// In an unversioned bucket, a conditional write is acknowledged while the replicas have only its proposal. A plain
+	// write discards that, and would then keep the wrong object as the null version. The state may have been enabled
+	// by a request that failed here, so this step does not depend on the previous state.
+	err = s.finishWrites(ctx, b.ID, barrier)
+	return quorum.WrapPartialFailure(fmt.Sprintf("versioning of bucket %q", b.Name), err)
 }
 
 // checkMaySuspend returns an error if a bucket needs versioning. The caller's copy of the bucket may predate its

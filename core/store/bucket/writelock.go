@@ -172,19 +172,20 @@ func (s *Store) publishWriteRules(ctx context.Context, name string, n nameRecord
 }
 
 // setWriteRules changes the settings that govern writes to a bucket, as changeWriteRules does, and publishes them.
+// It returns the barrier for reads that rely on them.
 //
 // Errors: quorum.ErrUnavailable if the bucket is locked for deletion; those of changeWriteRules.
-func (s *Store) setWriteRules(ctx context.Context, b Bucket, f func(*nameRecord) error) error {
+func (s *Store) setWriteRules(ctx context.Context, b Bucket, f func(*nameRecord) error) (*table.Barrier, error) {
 	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		if now.Locked {
 			return fmt.Errorf("bucket %q: %w: it is being deleted", b.Name, quorum.ErrUnavailable)
 		}
 		return f(now)
 	})
-	if err == nil {
-		_, err = s.publishWriteRules(ctx, b.Name, n)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	return s.publishWriteRules(ctx, b.Name, n)
 }
 
 // lockWrites locks a bucket against writes on a write quorum of every partition. It returns the record with the
