@@ -97,8 +97,9 @@ func (d *destination) recordDate(h http.Header, modified time.Time) {
 // content of the source object, by its ETag or by the source version that it records, or because the source object
 // was imported from it.
 func hasSameContent(info *object.Info, h http.Header, size int64) bool {
+	recorded := h.Get(headerSourceVersion)
 	return size == info.Size && (strings.Trim(h.Get("Etag"), `"`) == info.ETag ||
-		h.Get(headerSourceVersion) == sourceVersionID(info.VersionName, info.Version) || isImportedFrom(info, h))
+		recorded == sourceVersionID(info.VersionName, info.Version) || recorded != "" && isImportedFrom(info, h))
 }
 
 // hasSameHeaders reports whether a destination object with headers h has the replicated headers of the source

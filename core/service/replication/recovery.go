@@ -26,9 +26,8 @@ func importedDate(h http.Header) int64 {
 // isImportedFrom reports whether a source object was imported from the destination object with headers h. Clients copy
 // the recorded version along with other metadata, even onto different content, but they cannot set the date.
 func isImportedFrom(info *object.Info, h http.Header) bool {
-	original := replicatedFrom(info)
-	return original != "" && original == h.Get(headerSourceVersion) && info.ExplicitDate != 0 &&
-		info.ExplicitDate == importedDate(h)
+	return info.ExplicitDate != 0 && info.ExplicitDate == importedDate(h) &&
+		replicatedFrom(info) == h.Get(headerSourceVersion) && mayHaveETag(h, info.ETag)
 }
 
 // mayHaveETag reports whether a destination object with headers h may be the replica of content with the given ETag.
@@ -38,13 +37,28 @@ func mayHaveETag(h http.Header, etag string) bool {
 	return got == etag || strings.Contains(got, "-") || s3client.HasOpaqueETag(h)
 }
 
+// findSourceVersion returns the ID of the source version that corresponds to v, and its index in the source list or -1.
+// The ID is empty if v was not replicated as a version, and has not been imported either.
+func (r *versionReconciler) findSourceVersion(ctx context.Context, v remoteVersion) (sourceID string, at int,
+	err error) {
+	sourceID = v.header.Get(headerSourceVersion)
+	if sourceID != "" {
+		at, err = r.source.findVersion(ctx, sourceID)
+		if err != nil || at >= 0 {
+			return sourceID, at, err
+		}
+	}
+	return r.findImportedVersion(ctx, v)
+}
+
 // findImportedVersion returns the ID of the source version that was imported from v, and its index in the source list,
 // which is -1 if a pending change has deleted it. If there is no such version, it returns the ID that v records and -1.
-//
-// findVersion must have searched for the recorded ID. An import is newer than its original, so the list includes it.
 func (r *versionReconciler) findImportedVersion(ctx context.Context, v remoteVersion) (sourceID string, at int,
 	err error) {
 	date := importedDate(v.header)
+	if err := r.source.readWrittenSince(ctx, date); err != nil { // an import is written after the date that it keeps
+		return "", -1, err
+	}
 	for i, c := range r.source.versions {
 		if !c.Dated || c.Marker || c.Date != date || c.Size != v.size {
 			continue

@@ -29,6 +29,8 @@ type sourceVersionList struct {
 	reached  string // rank of the oldest version that has been read or passed; "" if there is none
 	next     object.VersionsQuery
 	complete bool
+	// oldestWrite is when the oldest version that has been read was written, in Unix seconds, or 0 if there is none.
+	oldestWrite int64
 }
 
 func (br *bucketReplicator) newSourceVersionList(key object.Key) *sourceVersionList {
@@ -47,6 +49,7 @@ func (l *sourceVersionList) readPage(ctx context.Context) error {
 		l.versions = append(l.versions, sourceVersion{Version: v.Version, ID: v.ID, Size: v.Size, Marker: v.Marker,
 			Date: v.Modified.Unix(), Dated: !v.Modified.Equal(v.Written)})
 		l.reached = cmp.Or(object.VersionRank(v.Version), l.reached)
+		l.oldestWrite = v.Written.Unix()
 	}
 	l.complete = !page.Truncated
 	l.next.KeyMarker, l.next.VersionMarker = page.NextKey, page.NextVersion
@@ -56,6 +59,16 @@ func (l *sourceVersionList) readPage(ctx context.Context) error {
 // readAll reads the remaining pages.
 func (l *sourceVersionList) readAll(ctx context.Context) error {
 	for !l.complete {
+		if err := l.readPage(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readWrittenSince reads pages until it has all versions that were written at or after a time in Unix seconds.
+func (l *sourceVersionList) readWrittenSince(ctx context.Context, since int64) error {
+	for !l.complete && (l.oldestWrite == 0 || l.oldestWrite >= since) {
 		if err := l.readPage(ctx); err != nil {
 			return err
 		}

@@ -39,8 +39,11 @@ type versionReconciler struct {
 	// the source lacks is kept: it may be the last copy of an object whose source was lost.
 	deleted  bool
 	fullScan bool // compare every destination version instead of stopping early
-	// resumed is set if a change was postponed before. The destination may then have several null versions.
-	resumed bool
+	resumed  bool // a change was postponed before
+	// nullRemovedAt is the time of the newest change that may have removed a null version, or zero. foundOldNull is set
+	// once the scan has met a null version that the source no longer has.
+	nullRemovedAt time.Time
+	foundOldNull  bool
 	// deletedImports holds the deletions of versions that had an explicit date, as imported ones do.
 	deletedImports []changefeed.Change
 	// targets holds the IDs in changed, other than that of the null version, newest first. See nextTarget.
@@ -86,6 +89,9 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 			if name != object.NullVersion {
 				s.targets = append(s.targets, name)
 			}
+		}
+		if removes && name == object.NullVersion {
+			s.nullRemovedAt = change.At
 		}
 		if removes && change.ExplicitDate != 0 {
 			s.deletedImports = append(s.deletedImports, change)
@@ -262,24 +268,26 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 		return err
 	}
 
-	sourceID := v.header.Get(headerSourceVersion)
-	if sourceID == "" {
-		if !hasRoomForSourceVersion(v.header) {
-			r.anonymous = append(r.anonymous, v)
-		}
+	if v.header.Get(headerSourceVersion) == "" && !hasRoomForSourceVersion(v.header) {
+		r.anonymous = append(r.anonymous, v)
 		return nil
 	}
-
-	at, err := r.source.findVersion(ctx, sourceID)
-	if err == nil && at < 0 {
-		sourceID, at, err = r.findImportedVersion(ctx, v)
-	}
-	if err != nil {
+	sourceID, at, err := r.findSourceVersion(ctx, v)
+	if err != nil || sourceID == "" {
 		return err
 	}
-	if name, _, _ := strings.Cut(sourceID, "."); r.changed[name] || r.fullScan && at >= 0 {
-		// A null version whose deletion was postponed lies below its successors.
-		if name != object.NullVersion || !r.deleted || at < 0 && !r.resumed {
+
+	// Replaced null versions can pile up while their deletions wait. The search ends at the first version below
+	// them, unless a deletion has waited for so long that versioning may have changed.
+	name, _, _ := strings.Cut(sourceID, ".")
+	isNull := name == object.NullVersion
+	r.foundOldNull = r.foundOldNull || isNull && at < 0
+	if r.foundOldNull && !isNull && !r.resumed {
+		delete(r.changed, object.NullVersion)
+	}
+
+	if r.changed[name] || r.fullScan && at >= 0 {
+		if !isNull || r.nullRemovedAt.IsZero() {
 			delete(r.changed, name)
 		}
 		err = r.applyVersionChange(ctx, v, sourceID)
@@ -390,10 +398,18 @@ func (r *versionReconciler) applyVersionChange(ctx context.Context, v remoteVers
 		return err
 	case found:
 		return r.c.syncMetadata(ctx, r.dest, &info, v.id, v.header)
-	case !r.deleted:
+	case !r.deleted, strings.HasPrefix(sourceID, object.NullVersion+".") && !r.mayHaveRemovedNull(v):
 		return nil
 	}
 	return r.deleteVersion(ctx, v)
+}
+
+// mayHaveRemovedNull reports whether one of the changes can have removed the null version of which v is the replica.
+// All null versions have the same ID, but a change from a restored snapshot must not be applied to a later one. Without
+// a recorded date, only the time of v's arrival is known, which may be later than its removal.
+func (r *versionReconciler) mayHaveRemovedNull(v remoteVersion) bool {
+	hasDate := v.header.Get(s3client.HeaderOriginalDate) != "" || v.header.Get(s3client.HeaderModified) != ""
+	return !r.nullRemovedAt.IsZero() && (!hasDate || importedDate(v.header) <= r.nullRemovedAt.Unix())
 }
 
 // deleteVersion permanently deletes a version or delete marker at the destination, or sets r.postponed.
