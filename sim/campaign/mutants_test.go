@@ -74,6 +74,11 @@ var mutants = []mutant{
 	rollbackMutant("merge: no approval is needed", check.MergedUnsafely),
 	rollbackMutant("merge: no snapshots", check.MergedUnsafely),
 	rollbackMutant("gc: a rolled-back store joins", check.Undone),
+	ledgerMutant("pause: a restore pauses nothing", check.LastCopyLost),
+	ledgerMutant("replication: a deletion overtakes its copy", check.ReplicaCopyLost),
+	ledgerMutant("replication: imported versions are not recognized", check.ReplicaDiffers),
+	{"replication: an old change removes a later null version", 0, Options{},
+		[]check.ViolationKind{check.LastCopyLost}, ""},
 	{"mail: no look after the claim", 20, Options{Mail: true}, []check.ViolationKind{check.MailUIDReused}, ""},
 	{"mail: entry before raw", 20, Options{Mail: true}, []check.ViolationKind{check.MailUnreadable}, ""},
 	{"mail: the pointer is not read again", 20, Options{Mail: true}, []check.ViolationKind{check.MailLost}, ""},
@@ -91,6 +96,10 @@ func householdMutant(name string, by check.ViolationKind) mutant {
 
 func rollbackMutant(name string, by check.ViolationKind) mutant {
 	return mutant{name: name, seeds: 80, o: Options{Focus: "rollback"}, by: []check.ViolationKind{by}}
+}
+
+func ledgerMutant(name string, by check.ViolationKind) mutant {
+	return mutant{name: name, seeds: 80, o: Options{Focus: ledgerTopic}, by: []check.ViolationKind{by}}
 }
 
 // campaignOptions returns the options of a mutant's campaign.

@@ -49,6 +49,8 @@ type Plan struct {
 	Mail []messages.Step
 	// Steps are the requests of the model topic, whose plans have no other clients.
 	Steps []generator.Step
+	// LedgerSteps are the steps of the ledger topic, whose plans have no other clients or faults.
+	LedgerSteps []LedgerStep
 }
 
 // Config describes the cluster and its environment.
@@ -70,7 +72,7 @@ type Config struct {
 
 	// Focused marks a plan of swarm testing; see Options.Swarm. It has K2V pollers only if it has K2V steps.
 	Focused bool `json:"focused,omitempty"`
-	// Topic is the value of Options.Focus with which the plan was drawn. Only the model topic depends on it.
+	// Topic is the value of Options.Focus with which the plan was drawn. Only the model and ledger topics use it.
 	Topic string `json:"topic,omitempty"`
 	// Credentials is not empty in plans of the identity topic, which have no other clients.
 	Credentials []Credential `json:"credentials,omitempty"`
@@ -78,6 +80,8 @@ type Config struct {
 	Household Household `json:"household,omitzero"`
 	// Rollback is the zero value except in plans of the rollback topic, which have no other clients.
 	Rollback Rollback `json:"rollback,omitzero"`
+	// Ledger is the zero value outside the ledger topic.
+	Ledger Ledger `json:"ledger,omitzero"`
 	// Span is the time after which temporary faults heal even if clients are still waiting; 0 means that they
 	// heal when all clients have finished.
 	Span time.Duration `json:"span,omitempty"`
@@ -176,6 +180,9 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	if len(p.Expiring) > 0 {
 		w.LifecycleDay = shortDay
 	}
+	if c.Topic == ledgerTopic && !c.Ledger.Place {
+		w.LifecycleDay = ledgerDay
+	}
 	c.Erasure.applyTo(&w)
 	p.applyModelTo(&w)
 	c.Operators.applyTo(&w)
@@ -253,6 +260,9 @@ func (p *Plan) Write(w io.Writer) error {
 	for _, s := range p.Steps {
 		line("step", s)
 	}
+	for _, s := range p.LedgerSteps {
+		line("ledger", s)
+	}
 	for _, s := range p.Items {
 		fmt.Fprintf(b, "item %d %d %v\n", s.Client, s.Number, s.Pause)
 	}
@@ -323,6 +333,10 @@ func (p *Plan) parseLine(word, rest string) (err error) {
 		var s generator.Step
 		err = decodeStrict(rest, &s)
 		p.Steps = append(p.Steps, s)
+	case "ledger":
+		var s LedgerStep
+		err = decodeStrict(rest, &s)
+		p.LedgerSteps = append(p.LedgerSteps, s)
 	case "item":
 		var s items.Step
 		var pause string
@@ -361,5 +375,6 @@ func (p *Plan) clone() *Plan {
 	q.Config.Victims, q.Config.Gateways = slices.Clone(p.Config.Victims), slices.Clone(p.Config.Gateways)
 	q.Config.Homes, q.Steps = slices.Clone(p.Config.Homes), slices.Clone(p.Steps)
 	q.Archive, q.Config.Erasure.Changes = slices.Clone(p.Archive), slices.Clone(p.Config.Erasure.Changes)
+	q.LedgerSteps = slices.Clone(p.LedgerSteps)
 	return &q
 }

@@ -74,7 +74,7 @@ type Options struct {
 	// shape plans are ignored.
 	Focus string
 	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
-	// mail, identities, households and rollbacks have none.
+	// mail, identities, households, rollbacks and ledgers have none.
 	Disaster bool
 	// TinyLimits sets Config.TinyLimits in every plan, not just some. It can be combined with all other options.
 	TinyLimits bool
@@ -210,6 +210,9 @@ func (sim *simulation) runPhases() error {
 	}
 	if sim.plan.Config.Topic == modelTopic {
 		return sim.runModel()
+	}
+	if sim.plan.Config.Topic == ledgerTopic {
+		return sim.runLedger()
 	}
 	if sim.plan.Config.Mail {
 		return sim.runMail()

@@ -47,7 +47,7 @@ func Shrink(p *Plan, runs int, report func(string)) (*Plan, error) {
 // operationCount returns the number of operations of all clients.
 func (p *Plan) operationCount() int {
 	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Expiring) + len(p.Mail) +
-		len(p.Archive) + len(p.Steps)
+		len(p.Archive) + len(p.Steps) + len(p.LedgerSteps)
 }
 
 // dropOperations removes as many client operations as it can. The pause before a removed operation is added to
@@ -68,6 +68,12 @@ func dropOperations(s *shrinker) {
 			if i := slices.IndexFunc(later, func(s generator.Step) bool { return s.Lane == removed.Lane }); i >= 0 {
 				later[i].Pause += removed.Pause
 				later[i].Races = later[i].Races && removed.Races
+			}
+		})
+	explore.MinimizeList(s, "ledger steps", func(p *Plan) *[]LedgerStep { return &p.LedgerSteps },
+		func(removed LedgerStep, later []LedgerStep) {
+			if len(later) > 0 {
+				later[0].Pause += removed.Pause
 			}
 		})
 	explore.MinimizeList(s, "mail steps", func(p *Plan) *[]messages.Step { return &p.Mail }, nil)

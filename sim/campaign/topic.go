@@ -22,6 +22,7 @@ var topics = []topic{
 	{"household", (*Plan).drawHousehold, householdRareStates},
 	{"rollback", (*Plan).drawRollback, rollbackRareStates},
 	{modelTopic, (*Plan).drawModel, modelRareStates},
+	{ledgerTopic, (*Plan).drawLedger, ledgerRareStates},
 }
 
 // Topics returns the valid values of Options.Focus.
