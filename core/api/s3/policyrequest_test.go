@@ -144,3 +144,8 @@ func TestPolicyOnLockInBody(t *testing.T) {
 		}
 	}
 }
+
+func TestPolicyWithKeyOfAnotherActionIsRefused(t *testing.T) {
+	newWorld(t).refused(400, "MalformedPolicy", ask{method: "PUT", target: "/bucket?policy",
+		body: `{"Statement":` + denyIf("s3:GetObject", `"StringEquals":{"s3:RequestObjectTag/secret":"yes"}`) + `}`})
+}

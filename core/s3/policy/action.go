@@ -197,10 +197,13 @@ var laterActions = []actionInfo{
 	{"s3:ListObjectVersionAnnotations", onObject, Read},
 }
 
-// actionByName indexes actionTable and laterActions by action name.
+// governedActions lists the actions of both actionTable and laterActions.
+var governedActions = slices.Concat(actionTable, laterActions)
+
+// actionByName indexes governedActions by action name.
 var actionByName = func() map[Action]actionInfo {
 	m := make(map[Action]actionInfo, len(actionTable))
-	for _, r := range slices.Concat(actionTable, laterActions) {
+	for _, r := range governedActions {
 		m[r.name] = r
 	}
 	return m

@@ -88,8 +88,9 @@ var typeNames = [...]string{stringType: "a string", numberType: "a number", bool
 type conditionKey struct {
 	name        string
 	typ         valueType
-	listingOnly bool // present only in list requests, even if others send it
-	ofUpload    bool // read from Request.UploadHeaders, if present
+	actions     []Action // the actions whose requests can have the key; see Policy.CheckConditionKeys
+	listingOnly bool     // present only in list requests, even if others send it
+	ofUpload    bool     // read from Request.UploadHeaders, if present
 	value       func(*Request) (string, bool)
 	values      func(*Request) []string // used instead of value for a multivalued key
 }
@@ -97,16 +98,17 @@ type conditionKey struct {
 // tagKeys lists the prefixes of condition keys that end with a tag key.
 var tagKeys = []struct {
 	name     string
+	actions  []Action
 	ofUpload bool
 	of       func(*Request) tagging.Set
 }{
-	{"s3:ExistingObjectTag/", false, func(r *Request) tagging.Set {
+	{"s3:ExistingObjectTag/", objectActions, false, func(r *Request) tagging.Set {
 		if r.Tags == nil || r.Object == "" {
 			return nil
 		}
 		return r.Tags()
 	}},
-	{"s3:RequestObjectTag/", true, requestTags},
+	{"s3:RequestObjectTag/", requestTagActions, true, requestTags},
 }
 
 // requestTags returns the tags in a request's x-amz-tagging header. A malformed header is rejected elsewhere.
@@ -133,7 +135,7 @@ func findConditionKey(name string) *conditionKey {
 	for _, k := range tagKeys {
 		if n := len(k.name); len(name) > n && strings.EqualFold(name[:n], k.name) {
 			of := func(r *Request) (string, bool) { return k.of(r).Get(name[n:]) }
-			return &conditionKey{name: name, ofUpload: k.ofUpload, value: of}
+			return &conditionKey{name: name, actions: k.actions, ofUpload: k.ofUpload, value: of}
 		}
 	}
 	return nil
@@ -143,57 +145,60 @@ func findConditionKey(name string) *conditionKey {
 //
 // Source: "Actions, resources, and condition keys for Amazon S3" in the AWS service authorization reference.
 var conditionKeys = []conditionKey{
-	{name: "aws:SourceIp", typ: addressType, value: func(r *Request) (string, bool) {
+	{name: "aws:SourceIp", typ: addressType, actions: allActions, value: func(r *Request) (string, bool) {
 		return r.Peer.String(), r.Peer.IsValid()
 	}},
-	{name: "aws:SecureTransport", typ: boolType, value: func(r *Request) (string, bool) {
+	{name: "aws:SecureTransport", typ: boolType, actions: allActions, value: func(r *Request) (string, bool) {
 		return strconv.FormatBool(r.TLS), true
 	}},
-	{name: "s3:TlsVersion", typ: numberType, value: func(r *Request) (string, bool) {
+	{name: "s3:TlsVersion", typ: numberType, actions: s3Actions, value: func(r *Request) (string, bool) {
 		return r.TLSVersion, r.TLSVersion != ""
 	}},
-	{name: "aws:CurrentTime", typ: dateType, value: currentTime},
-	{name: "aws:EpochTime", typ: dateType, value: currentTime},
-	{name: "aws:Referer", value: headerGetter("Referer")},
-	{name: "aws:UserAgent", value: headerGetter("User-Agent")},
-	{name: "aws:userid", value: principalID},
-	{name: "aws:username", value: userName},
-	{name: "aws:PrincipalIsAWSService", typ: boolType, value: func(r *Request) (string, bool) {
+	{name: "aws:CurrentTime", typ: dateType, actions: allActions, value: currentTime},
+	{name: "aws:EpochTime", typ: dateType, actions: allActions, value: currentTime},
+	{name: "aws:Referer", actions: allActions, value: headerGetter("Referer")},
+	{name: "aws:UserAgent", actions: allActions, value: headerGetter("User-Agent")},
+	{name: "aws:userid", actions: allActions, value: principalID},
+	{name: "aws:username", actions: allActions, value: userName},
+	{name: "aws:PrincipalIsAWSService", typ: boolType, actions: allActions, value: func(r *Request) (string, bool) {
 		return "false", r.Key != ""
 	}},
-	{name: "s3:authType", value: func(r *Request) (string, bool) {
+	{name: "s3:authType", actions: s3Actions, value: func(r *Request) (string, bool) {
 		return r.Signature.AuthType, r.Signature.AuthType != ""
 	}},
-	{name: "s3:signatureversion", value: func(r *Request) (string, bool) {
+	{name: "s3:signatureversion", actions: s3Actions, value: func(r *Request) (string, bool) {
 		return r.Signature.Version, r.Signature.Version != ""
 	}},
-	{name: "s3:signatureAge", typ: numberType, value: func(r *Request) (string, bool) {
+	{name: "s3:signatureAge", typ: numberType, actions: s3Actions, value: func(r *Request) (string, bool) {
 		return strconv.FormatInt(r.Signature.Age.Milliseconds(), 10), r.Signature.HasAge
 	}},
-	{name: "s3:x-amz-content-sha256", value: func(r *Request) (string, bool) {
+	{name: "s3:x-amz-content-sha256", actions: s3Actions, value: func(r *Request) (string, bool) {
 		return r.Signature.Payload, r.Signature.Payload != ""
 	}},
-	{name: "s3:prefix", listingOnly: true, value: paramGetter("prefix")},
-	{name: "s3:delimiter", listingOnly: true, value: paramGetter("delimiter")},
-	{name: "s3:max-keys", typ: numberType, listingOnly: true, value: paramGetter("max-keys")},
-	{name: "s3:if-match", value: etagGetter("If-Match")},
-	{name: "s3:if-none-match", value: etagGetter("If-None-Match")},
-	{name: "s3:ObjectCreationOperation", typ: boolType, value: func(r *Request) (string, bool) {
-		return strconv.FormatBool(!r.PreparesUpload), r.Action == "s3:PutObject" || r.PreparesUpload
-	}},
-	{name: "s3:x-amz-copy-source", value: copySource},
-	{name: "s3:x-amz-metadata-directive", value: headerGetter("X-Amz-Metadata-Directive")},
-	objectHeaderKey("s3:x-amz-acl", "X-Amz-Acl"),
-	objectHeaderKey("s3:x-amz-server-side-encryption", "X-Amz-Server-Side-Encryption"),
-	objectHeaderKey("s3:x-amz-server-side-encryption-customer-algorithm",
+	listingKey("s3:prefix", stringType, "prefix"),
+	listingKey("s3:delimiter", stringType, "delimiter"),
+	listingKey("s3:max-keys", numberType, "max-keys"),
+	{name: "s3:if-match", actions: ifMatchActions, value: etagGetter("If-Match")},
+	{name: "s3:if-none-match", actions: ifNoneMatchActions, value: etagGetter("If-None-Match")},
+	{name: "s3:ObjectCreationOperation", typ: boolType, actions: []Action{"s3:PutObject"},
+		value: func(r *Request) (string, bool) {
+			return strconv.FormatBool(!r.PreparesUpload), r.Action == "s3:PutObject" || r.PreparesUpload
+		}},
+	{name: "s3:x-amz-copy-source", actions: uploadActions, value: copySource},
+	{name: "s3:x-amz-metadata-directive", actions: uploadActions, value: headerGetter("X-Amz-Metadata-Directive")},
+	objectHeaderKey("s3:x-amz-acl", aclActions, "X-Amz-Acl"),
+	objectHeaderKey("s3:x-amz-server-side-encryption", uploadActions, "X-Amz-Server-Side-Encryption"),
+	objectHeaderKey("s3:x-amz-server-side-encryption-customer-algorithm", ssecActions,
 		"X-Amz-Server-Side-Encryption-Customer-Algorithm"),
-	objectHeaderKey("s3:x-amz-storage-class", "X-Amz-Storage-Class"),
-	objectHeaderKey("s3:x-amz-website-redirect-location", "X-Amz-Website-Redirect-Location"),
-	objectHeaderKey("s3:object-lock-mode", "X-Amz-Object-Lock-Mode"),
-	objectHeaderKey("s3:object-lock-legal-hold", "X-Amz-Object-Lock-Legal-Hold"),
-	{name: "s3:object-lock-retain-until-date", typ: dateType, ofUpload: true, value: retainUntilDate},
-	{name: "s3:object-lock-remaining-retention-days", typ: numberType, ofUpload: true, value: remainingRetentionDays},
-	{name: "s3:RequestObjectTagKeys", ofUpload: true, values: requestTagKeys},
+	objectHeaderKey("s3:x-amz-storage-class", uploadActions, "X-Amz-Storage-Class"),
+	objectHeaderKey("s3:x-amz-website-redirect-location", uploadActions, "X-Amz-Website-Redirect-Location"),
+	objectHeaderKey("s3:object-lock-mode", uploadActions, "X-Amz-Object-Lock-Mode"),
+	objectHeaderKey("s3:object-lock-legal-hold", uploadActions, "X-Amz-Object-Lock-Legal-Hold"),
+	{name: "s3:object-lock-retain-until-date", typ: dateType, actions: uploadActions, ofUpload: true,
+		value: retainUntilDate},
+	{name: "s3:object-lock-remaining-retention-days", typ: numberType, actions: uploadActions, ofUpload: true,
+		value: remainingRetentionDays},
+	{name: "s3:RequestObjectTagKeys", actions: requestTagActions, ofUpload: true, values: requestTagKeys},
 }
 
 // currentTime returns the time of a request in seconds since the Unix epoch.
@@ -223,8 +228,8 @@ func etagGetter(name string) func(*Request) (string, bool) {
 }
 
 // objectHeaderKey returns the condition key for one of UploadHeaderNames.
-func objectHeaderKey(name, header string) conditionKey {
-	return conditionKey{name: name, ofUpload: true, value: func(r *Request) (string, bool) {
+func objectHeaderKey(name string, actions []Action, header string) conditionKey {
+	return conditionKey{name: name, actions: actions, ofUpload: true, value: func(r *Request) (string, bool) {
 		return firstValue(r.objectHeaders(), header)
 	}}
 }
@@ -237,14 +242,15 @@ func copySource(r *Request) (string, bool) {
 	return strings.TrimPrefix(source, "/"), ok && err == nil
 }
 
-// paramGetter returns a function that reads the named query parameter from a request.
-func paramGetter(name string) func(*Request) (string, bool) {
-	return func(r *Request) (string, bool) {
+// listingKey returns the condition key for a query parameter of listings.
+func listingKey(name string, typ valueType, param string) conditionKey {
+	value := func(r *Request) (string, bool) {
 		if r.Param == nil {
 			return "", false
 		}
-		return r.Param(name)
+		return r.Param(param)
 	}
+	return conditionKey{name: name, typ: typ, actions: listingActions, listingOnly: true, value: value}
 }
 
 // operator is a condition operator, such as StringEquals.

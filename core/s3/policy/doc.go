@@ -2,7 +2,7 @@
 // allow or deny actions on a bucket to access keys, subject to conditions.
 //
 //  1. [Parse] validates a document when it is written. It rejects and names any unsupported element, so every
-//     part of a stored policy is enforced.
+//     part of a stored policy is enforced. [Policy.CheckConditionKeys] adds a check for new statements only.
 //  2. [Policy.Evaluate] returns whether the policy allows, denies or does not apply to a request, and the
 //     deciding statement. An explicit Deny overrides every Allow.
 //  3. [Policy.IsPublic] reports whether the policy grants public access.

@@ -178,8 +178,11 @@ func compactSessionPolicy(document string) (string, error) {
 				len(document), SessionPolicyMax)
 		}
 	}
-	_, err := policy.ParseIdentity(document)
-	return document, err
+	p, err := policy.ParseIdentity(document)
+	if err != nil {
+		return "", err
+	}
+	return document, p.CheckConditionKeys(nil)
 }
 
 // parseSession decodes a token that has not been verified yet. It does not parse the session policy.

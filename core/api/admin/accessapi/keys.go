@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )
@@ -130,6 +131,9 @@ func (h *Handler) CreateKey(r route.Request, in CreateKeyRequest) (Key, error) {
 		return Key{}, err
 	}
 
+	if err := in.checkNewLimit(); err != nil {
+		return Key{}, err
+	}
 	k, err := h.Keys.PutKey(r.Ctx, identity.Key{Name: in.Name, CreateBuckets: in.CreateBuckets,
 		Expires: expires, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates, Parent: in.parent(),
 		Limit: in.Limit, Disabled: in.Disabled})
@@ -137,6 +141,11 @@ func (h *Handler) CreateKey(r route.Request, in CreateKeyRequest) (Key, error) {
 		return Key{}, err
 	}
 	return h.DescribeKeyWithSecret(k), nil
+}
+
+// checkNewLimit applies the checks that only new policies must pass. The store reports a limit that does not parse.
+func (r CreateKeyRequest) checkNewLimit() error {
+	return policy.ParseIdentityOrDenyAll(r.Limit).CheckConditionKeys(nil)
 }
 
 // parent returns the ID of the user that a new key belongs to, or "".
@@ -182,6 +191,9 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 		return h.DescribeKey(old), err
 	}
 
+	if err := in.checkNewLimit(); err != nil {
+		return Key{}, err
+	}
 	k, err := h.Keys.PutKey(r.Ctx, identity.Key{ID: identity.KeyID(in.ID), Secret: in.Secret, Name: in.Name,
 		CreateBuckets: in.CreateBuckets, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates,
 		Parent: in.parent(), Limit: in.Limit, Disabled: in.Disabled, Expires: expires})

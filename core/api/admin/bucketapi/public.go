@@ -281,6 +281,9 @@ func (h *Handler) SetPolicy(r route.Request, in SetPolicyRequest) (Bucket, error
 				return err
 			}
 		}
+		if err := p.CheckConditionKeys(b.Policy); err != nil {
+			return err
+		}
 		err = h.Buckets.SetPolicy(r.Ctx, *b, p)
 		b.Policy = p
 		return err

@@ -1,6 +1,7 @@
 package peopleapi
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -347,7 +348,8 @@ func (h *Handler) applyIdentityChange(r route.Request, k *identity.Key, in Ident
 	k.Groups = slices.Compact(k.Groups)
 
 	if in.Policy != nil && *in.Policy != "" && *in.Policy != k.Policy {
-		if err := policy.ParseIdentityOrDenyAll(*in.Policy).CheckOwnActions(); err != nil {
+		p, previous := policy.ParseIdentityOrDenyAll(*in.Policy), policy.ParseIdentityOrDenyAll(k.Policy)
+		if err := cmp.Or(p.CheckOwnActions(), p.CheckConditionKeys(previous)); err != nil {
 			return err
 		}
 	}

@@ -51,5 +51,6 @@ type Handler struct {
 	Ready        func() error            // returns the reason why S3 requests are not served, or nil
 	Console      nodeinfo.ConsoleOrigins // an empty URL means that no console is served
 
-	garbage atomic.Pointer[garbageSample]
+	garbage    atomic.Pointer[garbageSample]
+	policyScan atomic.Pointer[policyScan]
 }

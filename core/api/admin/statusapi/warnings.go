@@ -23,7 +23,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 	local, err := h.localWarnings(f, c)
 	list := slices.Concat(local, h.rollbackWarnings(ctx, c), layoutWarnings(f, c), h.peerWarnings(c),
 		DuplicateNameWarnings(s.Nodes), h.Delays.DelayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
-		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.Alerts.Warnings())
+		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.conditionWarnings(), h.Alerts.Warnings())
 	if s.Space != nil {
 		list = slices.Concat(list, spaceWarnings(s.Space.Nodes), s.Integrity.unreadableWarnings())
 	}

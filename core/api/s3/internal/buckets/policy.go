@@ -36,6 +36,9 @@ func (h *Handlers) putPolicy(w *response.Writer, r *request.Request, a *access.A
 	if err != nil {
 		return err
 	}
+	if err := p.CheckConditionKeys(a.Bucket.Policy); err != nil {
+		return err
+	}
 	if err := h.Buckets.SetPolicy(r.Context, a.Bucket, p); err != nil {
 		return err
 	}
