@@ -6,7 +6,7 @@ import "time"
 const (
 	// SkewMax is the largest difference between a request's time and the server's, in either direction.
 	SkewMax = 15 * time.Minute
-	// ExpiresMax is the maximum lifetime of a presigned URL.
+	// ExpiresMax is the maximum lifetime of a presigned URL or a form.
 	ExpiresMax = 7 * 24 * time.Hour
 
 	// authorizationMax is the maximum length of the Authorization header, in bytes.

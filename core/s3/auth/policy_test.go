@@ -82,6 +82,32 @@ func TestPost(t *testing.T) {
 	}
 }
 
+// A form lasts at most seven days, whatever the expiration of its policy is.
+func TestFormLifetime(t *testing.T) {
+	expiration := postTime.AddDate(1, 0, 0)
+	v4 := postForm(strings.Replace(postPolicy, "2015-12-30T12:00:00.000Z", expiration.Format(time.RFC3339), 1))
+	document := base64.StdEncoding.EncodeToString([]byte(`{"expiration":"` + expiration.Format(time.RFC3339) +
+		`","conditions":[{"bucket":"sigv4examplebucket"},["starts-with","$key",""]]}`))
+	v2 := Form{{"key", "k"}, {"policy", document}, {"AWSAccessKeyId", string(docKey)}, {"signature", signV2(document)}}
+	for _, tt := range []struct {
+		form Form
+		now  time.Time
+		want error
+	}{
+		{form: v4, now: postTime.Add(ExpiresMax)},
+		{form: v4, now: postTime.Add(ExpiresMax + time.Second), want: ErrExpired},
+		{form: v4, now: postTime.Add(-SkewMax)},
+		{form: v4, now: postTime.Add(-SkewMax - time.Second), want: ErrNotYetValid},
+		{form: v2, now: expiration.Add(-ExpiresMax)},
+		{form: v2, now: expiration.Add(-ExpiresMax - time.Second), want: ErrMalformedPolicy},
+	} {
+		_, err := v2Verifier(SigV2Links).VerifyPost(tt.form, "sigv4examplebucket", "user/user1/a", tt.now, docLookup)
+		if !errors.Is(err, tt.want) {
+			t.Errorf("at %v: %v, want %v", tt.now, err, tt.want)
+		}
+	}
+}
+
 func TestBadPosts(t *testing.T) {
 	set := func(name, value string) func(*Form) {
 		return func(f *Form) {

@@ -32,13 +32,13 @@ type VerifiedPost struct {
 	Policy PostPolicy
 }
 
-// VerifyPost verifies the signature of a form's policy, the policy's expiration, and its conditions on the
+// VerifyPost verifies the signature of a form's policy, the form's lifetime, and the policy's conditions on the
 // form. bucket is the target bucket, and key is the object key with ${filename} substituted.
 //
 // A form without a signature is Anonymous, regardless of its policy. The caller must check the file size with
 // [PostPolicy.CheckSize] once it is known.
 //
-// Errors: as Verify, and ErrMalformedPolicy, ErrPolicyViolated, ErrExpired.
+// Errors: as Verify, and ErrMalformedPolicy, ErrPolicyViolated, ErrExpired, ErrNotYetValid.
 // Source: "Browser-Based Uploads Using POST" in the S3 API reference.
 func (v *Verifier) VerifyPost(
 	f Form, bucket, key string, now time.Time, lookup SecretLookup,
@@ -63,10 +63,32 @@ func (v *Verifier) VerifyPost(
 	if err != nil {
 		return VerifiedPost{}, err
 	}
+	if err := checkFormLifetime(&signer, policy.Expiration, now); err != nil {
+		return VerifiedPost{}, err
+	}
 	if err := policy.Check(f, bucket, key, now); err != nil {
 		return VerifiedPost{}, err
 	}
 	return VerifiedPost{signer, policy}, nil
+}
+
+// checkFormLifetime limits a form to ExpiresMax, like a presigned URL, whatever the expiration of its policy is.
+func checkFormLifetime(form *Verified, expiration, now time.Time) error {
+	if form.V2 { // it has no signing time
+		if expiration.After(now.Add(ExpiresMax)) {
+			return policyError("expiration", "a form may be valid for at most 7 days")
+		}
+		return nil
+	}
+
+	// A date in the future would extend the lifetime.
+	if form.At.Sub(now) > SkewMax {
+		return verifyError(ErrNotYetValid, "x-amz-date="+form.At.Format(amzLayout), "")
+	}
+	if end := form.At.Add(ExpiresMax); now.After(end) {
+		return verifyError(ErrExpired, "form", "expired at "+end.Format(time.RFC3339)+", 7 days after it was signed")
+	}
+	return nil
 }
 
 // verifyForm verifies the SigV4 signature of a form and returns the signed policy, in base64.
