@@ -114,6 +114,28 @@ func TestLaterStartsRecreateNothing(t *testing.T) {
 	mustSucceed(t, checkContent(start(t, opts)))
 }
 
+func TestChangedSecretRaisesWarning(t *testing.T) {
+	const warning = "old secret is still valid"
+	opts := initOptions(t.TempDir())
+	for range 2 {
+		d := start(t, opts)
+		expectStatusText(t, d, warning, false)
+		mustSucceed(t, d.StopWithShortTimeout())
+	}
+
+	opts.Init.Secret.Text = otherSecret
+	d := start(t, opts)
+	mustSucceed(t, checkContent(d, "app:"+firstSecret, "app/files"))
+	expectStatusText(t, d, warning, true)
+	if log := fmt.Sprint(opts.Log); !strings.Contains(log, warning) || strings.Contains(log, "secret-key") {
+		t.Errorf("want the warning in the log, without a secret:\n%s", log)
+	}
+
+	_, err := d.node.Identities().RotateKey(t.Context(), "app", 0)
+	mustSucceed(t, err)
+	expectStatusText(t, d, warning, false)
+}
+
 func TestInterruptedCreationWithOtherVariables(t *testing.T) {
 	opts := initOptions(t.TempDir())
 	mustSucceed(t, start(t, opts).StopWithShortTimeout())

@@ -61,6 +61,7 @@ type Storage struct {
 	metadataFaults    atomic.Int64 // faults found by the last check of the metadata store
 	rowsMissing       atomic.Bool  // see countRows
 	holdNeedsOperator atomic.Bool
+	ignoredSecret     atomic.Pointer[provision.IgnoredSecret]
 
 	storeChanged chan struct{} // wakes watchStoreLoop
 	watchMu      sync.Mutex    // guards the next two fields
@@ -154,6 +155,10 @@ func (st *Storage) FillNodeConfig(c *node.Config) {
 // start of the node, because a hold must precede the removal of blocks.
 func (st *Storage) Attach(ctx context.Context, n *node.Node) error {
 	st.node = n
+	st.ignoredSecret.Store(provision.FindIgnoredSecret(st.start.Init, n.Identities()))
+	for _, w := range st.ignoredSecret.Load().Warnings() {
+		st.log.Warn(w.Text)
+	}
 	if err := st.checkMetadataAtStart(ctx); err != nil {
 		return err
 	}
@@ -216,7 +221,7 @@ func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership
 
 	congested, slowState := st.checkCongestion()
 	f.Warnings = slices.Concat(st.snapshotWarnings(), st.holdWarnings(), st.compactionWarnings(), congested,
-		st.keyWarnings, st.unlistedDiskWarnings())
+		st.keyWarnings, st.unlistedDiskWarnings(), st.ignoredSecret.Load().Warnings())
 	st.describeDisks(ctx, f)
 	return f.DiskState() | slowState
 }
