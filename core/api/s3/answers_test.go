@@ -208,6 +208,7 @@ func answersUploads(s *transcript) {
 	complete(part(1, first)+part(3, "2345"), "X-Amz-Mp-Object-Size: 5242884",
 		"X-Amz-Checksum-Type: FULL_OBJECT",
 		"X-Amz-Checksum-Crc64nvme: "+checksum(auth.CRC64NVME, first+"2345"))
+	s.ask(ask{method: "GET", target: "/bucket/big?partNumber=2"})
 	s.ask(ask{method: "GET", target: "/bucket/big?partNumber=3"})
 	s.ask(ask{method: "HEAD", target: "/bucket/big?partNumber=1"})
 	s.ask(ask{method: "GET", target: u})

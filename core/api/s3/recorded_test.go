@@ -120,3 +120,25 @@ func TestFilenameInEveryFormField(t *testing.T) {
 		t.Errorf("Content-Disposition: %s", got)
 	}
 }
+
+func TestLegalHoldThatWasNeverSet(t *testing.T) {
+	w := newWorld(t)
+	w.enableObjectLock()
+	read := ask{method: "GET", target: "/bucket/k?legal-hold"}
+	w.must(200, ask{method: "PUT", target: "/bucket/k", body: "x"})
+	w.refused(404, "NoSuchObjectLockConfiguration", read)
+
+	const off = "X-Amz-Object-Lock-Legal-Hold: OFF"
+	expectOff := func(write ask) {
+		t.Helper()
+		w.must(200, write)
+		if _, body := w.must(200, read); !strings.Contains(body, "<Status>OFF<") {
+			t.Errorf("after %s: %s", write.target, body)
+		}
+	}
+	expectOff(ask{method: "PUT", target: read.target, body: "<LegalHold><Status>OFF</Status></LegalHold>"})
+	expectOff(ask{method: "PUT", target: "/bucket/k", body: "x", headers: []string{off}})
+	part, complete := w.beginUpload(off)
+	w.must(200, part)
+	expectOff(complete)
+}

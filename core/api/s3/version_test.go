@@ -45,9 +45,9 @@ func TestVersions(t *testing.T) {
 	composite(s.w)
 	s.ask(ask{method: "GET", target: "/bucket/parts?attributes", headers: []string{all}})
 	s.ask(ask{method: "GET", target: "/bucket/parts?attributes", headers: []string{
-		"X-Amz-Object-Attributes: ObjectParts", "X-Amz-Max-Parts: 1", "X-Amz-Part-Number-Marker: 2"}})
+		"X-Amz-Object-Attributes: ObjectParts", "X-Amz-Max-Parts: 1", "X-Amz-Part-Number-Marker: 1"}})
 	s.comment("The checksum of a part.")
-	for _, n := range []int{1, 5} {
+	for _, n := range []int{2, 5} {
 		s.ask(ask{method: "HEAD", target: fmt.Sprintf("/bucket/parts?partNumber=%d", n),
 			headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
 	}

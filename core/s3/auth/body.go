@@ -254,10 +254,9 @@ func (b *BodyVerifier) verifyDigests(sums *Sums) error {
 func StripChunkedEncoding(encoding string) string {
 	var kept []string
 	for piece := range strings.SplitSeq(encoding, ",") {
-		piece = strings.TrimSpace(piece)
-		if piece != "" && !strings.EqualFold(piece, "aws-chunked") {
-			kept = append(kept, piece)
+		if coding := strings.TrimSpace(piece); coding != "" && !strings.EqualFold(coding, "aws-chunked") {
+			kept = append(kept, piece) // with its spaces, as in S3
 		}
 	}
-	return strings.Join(kept, ",")
+	return strings.TrimSpace(strings.Join(kept, ","))
 }

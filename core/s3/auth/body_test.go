@@ -189,7 +189,7 @@ func TestBodySpec(t *testing.T) {
 func TestStripChunked(t *testing.T) {
 	for in, want := range map[string]string{
 		"aws-chunked": "", "aws-chunked,gzip": "gzip", "gzip, AWS-Chunked": "gzip",
-		"gzip, br": "gzip,br", "": "",
+		"gzip, br": "gzip, br", "aws-chunked, gzip, br": "gzip, br", "gzip,br": "gzip,br", "": "",
 	} {
 		if got := StripChunkedEncoding(in); got != want {
 			t.Errorf("%q: %q, want %q", in, got, want)

@@ -33,6 +33,7 @@ func head(lines ...string) http.Header {
 
 func TestPreflight(t *testing.T) {
 	const vary = "Vary: Origin, Access-Control-Request-Headers, Access-Control-Request-Method"
+	const expose = "Access-Control-Expose-Headers: ETag, X-Garage-Causality-Token"
 	origin := func(s string) string { return "Origin: " + s }
 	method := func(s string) string { return "Access-Control-Request-Method: " + s }
 	headers := func(s string) string { return "Access-Control-Request-Headers: " + s }
@@ -45,14 +46,14 @@ func TestPreflight(t *testing.T) {
 		{name: "a named origin", in: []string{origin("https://shop.example"), method("PUT")},
 			out: []string{vary, "Access-Control-Allow-Origin: https://shop.example",
 				"Access-Control-Allow-Credentials: true", "Access-Control-Allow-Methods: GET, PUT",
-				"Access-Control-Max-Age: 600"}},
+				"Access-Control-Max-Age: 600", expose}},
 		{name: "an origin of a pattern, with headers in any case",
 			in: []string{origin("https://a.shop.example"), method("PUT"),
 				headers("x-amz-date, AUTHORIZATION"), headers("Content-Type,")},
 			out: []string{vary, "Access-Control-Allow-Origin: https://a.shop.example",
 				"Access-Control-Allow-Credentials: true", "Access-Control-Allow-Methods: GET, PUT",
 				"Access-Control-Allow-Headers: x-amz-date, authorization, content-type",
-				"Access-Control-Max-Age: 600"}},
+				"Access-Control-Max-Age: 600", expose}},
 		{name: "the first rule that fits", in: []string{origin("https://shop.example"), method("HEAD")},
 			out: []string{vary, "Access-Control-Allow-Origin: *", "Access-Control-Allow-Methods: GET, HEAD",
 				"Access-Control-Max-Age: 0"}},
@@ -102,9 +103,10 @@ func TestSetResponseHeaders(t *testing.T) {
 		{name: "a named origin", origin: "https://shop.example", method: "PUT", rules: shop,
 			out: []string{"Vary: Origin",
 				"Access-Control-Allow-Origin: https://shop.example", "Access-Control-Allow-Credentials: true",
+				"Access-Control-Allow-Methods: GET, PUT", "Access-Control-Max-Age: 600",
 				"Access-Control-Expose-Headers: ETag, X-Garage-Causality-Token"}},
 		{name: "any origin", origin: "https://else.example", method: "GET", rules: shop, out: []string{"Vary: Origin",
-			"Access-Control-Allow-Origin: *"}},
+			"Access-Control-Allow-Origin: *", "Access-Control-Allow-Methods: GET, HEAD", "Access-Control-Max-Age: 0"}},
 		{name: "another origin", origin: "https://else.example", method: "PUT", rules: shop,
 			out: []string{"Vary: Origin"}},
 		{name: "another method", origin: "https://shop.example", method: "SEARCH", rules: shop,

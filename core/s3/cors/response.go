@@ -36,10 +36,7 @@ func (rs Rules) SetResponseHeaders(out, in http.Header, method string) {
 	}
 	out.Set("Vary", headerOrigin)
 	if r, origin := rs.findRule(in, method, nil); r != nil {
-		r.setAllowOrigin(out, origin)
-		if len(r.Expose) > 0 {
-			out.Set("Access-Control-Expose-Headers", strings.Join(r.Expose, ", "))
-		}
+		r.setHeaders(out, origin)
 	}
 }
 
@@ -70,13 +67,9 @@ func (rs Rules) SetPreflightHeaders(out, in http.Header) error {
 	}
 
 	out.Set("Vary", strings.Join([]string{headerOrigin, headerHeaders, headerMethod}, ", "))
-	r.setAllowOrigin(out, origin)
-	out.Set("Access-Control-Allow-Methods", strings.Join(r.Methods, ", "))
+	r.setHeaders(out, origin)
 	if len(names) > 0 {
 		out.Set("Access-Control-Allow-Headers", strings.Join(names, ", "))
-	}
-	if r.MaxAge != nil {
-		out.Set("Access-Control-Max-Age", strconv.Itoa(int(*r.MaxAge)))
 	}
 	return nil
 }
@@ -114,12 +107,20 @@ func (r *Rule) allowsHeaders(names []string) bool {
 	return true
 }
 
-// setAllowOrigin sets Access-Control-Allow-Origin. Like S3, it also allows credentials unless the origin is
-// "*". This grants no access, because requests are authenticated by signature.
-func (r *Rule) setAllowOrigin(out http.Header, origin string) {
+// setHeaders sets the headers that describe the rule. S3 sends all of them in response to both a preflight and an
+// actual request. Like S3, it also allows credentials unless the origin is "*". This grants no access, because
+// requests are authenticated by signature.
+func (r *Rule) setHeaders(out http.Header, origin string) {
 	out.Set("Access-Control-Allow-Origin", origin)
 	if origin != "*" {
 		out.Set("Access-Control-Allow-Credentials", "true")
+	}
+	out.Set("Access-Control-Allow-Methods", strings.Join(r.Methods, ", "))
+	if len(r.Expose) > 0 {
+		out.Set("Access-Control-Expose-Headers", strings.Join(r.Expose, ", "))
+	}
+	if r.MaxAge != nil {
+		out.Set("Access-Control-Max-Age", strconv.Itoa(int(*r.MaxAge)))
 	}
 }
 

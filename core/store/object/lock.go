@@ -55,6 +55,7 @@ func (s *Store) applyDefaultRetention(ctx context.Context, w objectWrite) (LockS
 // Errors: quorum.ErrUnavailable while the compliance clock cannot measure the retention.
 func (c retentionClock) buildVersionLock(l, asked LockState) (LockState, error) {
 	l.LegalHold = l.LegalHold || asked.LegalHold
+	l.HoldReleased = !l.LegalHold && (l.HoldReleased || asked.HoldReleased)
 	if l.Mode != bucket.NoRetention || asked.Mode == bucket.NoRetention {
 		return l, nil
 	}

@@ -69,7 +69,7 @@ func (in *Ingester) ParseLockHeaders(r *request.Request, a *access.Authorization
 		}
 	}
 
-	l.LegalHold = hold == "ON"
+	l.LegalHold, l.HoldReleased = hold == "ON", hold == "OFF"
 	if hold != "" {
 		if err := a.Require("s3:PutObjectLegalHold"); err != nil {
 			return l, err

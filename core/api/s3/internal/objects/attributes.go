@@ -115,18 +115,20 @@ func writeObjectChecksum(d *s3xml.Writer, sums []object.Checksum) {
 	d.Close("Checksum")
 }
 
-// writeObjectParts appends the ObjectParts element with up to maxParts parts numbered above after. S3 itself
-// lists parts only for objects with a composite checksum.
+// writeObjectParts appends the ObjectParts element with up to maxParts parts numbered above after. It counts the
+// parts from 1, as the partNumber of a read does. S3 itself lists parts only for objects with a composite checksum,
+// whose numbers have no gaps.
 func writeObjectParts(d *s3xml.Writer, parts []object.PartInfo, after, maxParts int64) {
 	d.Open("ObjectParts")
 	d.WriteInt("PartsCount", int64(len(parts)))
 	d.WriteInt("PartNumberMarker", after)
 	d.WriteInt("MaxParts", maxParts)
-	for len(parts) > 0 && int64(parts[0].Number) <= after {
-		parts = parts[1:]
-	}
+	parts = parts[min(int64(len(parts)), after):]
 
-	page := parts[:min(int64(len(parts)), maxParts)]
+	page := slices.Clone(parts[:min(int64(len(parts)), maxParts)])
+	for i := range page {
+		page[i].Number = int(after) + i + 1
+	}
 	d.WriteBool("IsTruncated", maxParts > 0 && len(page) < len(parts))
 	d.WriteNextPartNumberMarker(page)
 	for _, p := range page {

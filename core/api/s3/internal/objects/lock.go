@@ -124,6 +124,9 @@ func (h *Handlers) authorizeRetention(r *request.Request, a *access.Authorizatio
 // getLegalHold handles the S3 GetObjectLegalHold operation.
 func getLegalHold(w *response.Writer, r *request.Request, a *access.Authorization) error {
 	l, err := readVersionLock(r, a)
+	if err == nil && !l.LegalHold && !l.HoldReleased {
+		err = s3err.New("NoSuchObjectLockConfiguration", "")
+	}
 	if err != nil {
 		return err
 	}

@@ -121,6 +121,13 @@ func checkConditionsAndResolveRange(w *response.Writer, r *request.Request, a *a
 		a.Tags); err != nil {
 		return request.ByteRange{}, err
 	}
+
+	// A website must redirect whatever the conditions and the range are, so every response has the location.
+	for _, h := range info.Headers {
+		if h.Name == request.HeaderRedirect {
+			w.SetHeader(h.Name, h.Value)
+		}
+	}
 	if err := checkConditions(w, r, a, info); err != nil {
 		return request.ByteRange{}, err
 	}
@@ -156,7 +163,8 @@ func sendObjectResponseHeader(w *response.Writer, r *request.Request, a *access.
 }
 
 // objectGetOptions returns the options for Objects.Get, including the offset or part at which reading will
-// start.
+// start. The store takes the part for a number of the upload, as do replicas of earlier versions. It is only a hint, so
+// reading from an upload with gaps costs another round trip.
 func objectGetOptions(r *request.Request, s request.Range) object.GetOptions {
 	o := object.GetOptions{Offset: s.First, Part: s.Part, SSEC: r.SSEC, Version: r.Version, Ranged: s.Ranged}
 	if s.First == request.MaxOffset {

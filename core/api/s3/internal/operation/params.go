@@ -22,7 +22,8 @@ var ParamRules = []Rule{
 
 	{Name: "list-type", Ops: Of(ListObjectsV2), Handling: Used, Note: "2"},
 	{Name: "uploadId", Ops: withUploadID, Handling: Used},
-	{Name: "partNumber", Ops: PartUploads.Or(ObjectReads), Handling: Used, Note: "1 to 10000"},
+	{Name: "partNumber", Ops: PartUploads.Or(ObjectReads), Handling: Used,
+		Note: "1 to 10000; reads count parts from 1, without gaps"},
 	{Name: "partNumber", Ops: Of(PutObject, CopyObject), Handling: Rejected, Code: "InvalidArgument",
 		Note: "a part requires the uploadId of its upload"},
 	{Name: "versionId", Ops: withVersionID, Handling: Used},

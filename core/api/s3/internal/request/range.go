@@ -11,7 +11,7 @@ import (
 
 // Range is the portion of an object that a read requests: the whole object, one part, or a byte range.
 type Range struct {
-	Part        int   // part number, or 0
+	Part        int   // position of the part in the object, from 1; or 0
 	Ranged      bool  // first and last are valid
 	First, Last int64 // inclusive; first < 0 selects the last -first bytes; last < 0 reads to the end
 }
@@ -73,12 +73,13 @@ func (r *Request) ParseReadRange() (Range, error) {
 }
 
 // ResolveInObject converts the requested range or part number to an offset and length in an object of the
-// given size.
+// given size. It counts the parts from 1 and ignores the numbers that they had in their upload, which may have gaps,
+// because clients ask for every number up to x-amz-mp-parts-count.
 func (r Range) ResolveInObject(o backend.Object, size int64) (ByteRange, error) {
 	if r.Part > 0 {
 		var off int64
-		for _, p := range o.Parts() {
-			if p.Number == r.Part {
+		for i, p := range o.Parts() {
+			if i+1 == r.Part {
 				return ByteRange{Off: off, Length: p.Size, Partial: p.Size > 0, Sums: p.Checksums}, nil
 			}
 			off += p.Size
