@@ -13,6 +13,7 @@ import (
 	"granary/core/api/audit"
 	"granary/core/lib/limit"
 	"granary/core/rt"
+	"granary/core/s3/cors"
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -86,9 +87,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer v.auditRequest()
 	w.Header()["Server"] = []string{"granary"}
 
-	if fast, ok := errors.AsType[*limit.RateError](h.Rates.AdmitByAddress(ctx)); ok {
-		v.sendErrorPage(pageError{Status: http.StatusServiceUnavailable, Code: "SlowDown",
-			Message: "Too many requests from your address.", RetryAfter: strconv.Itoa(fast.RetryAfter())})
+	if err := h.Rates.AdmitByAddress(ctx); err != nil {
+		v.sendSlowDown(err)
 		return
 	}
 
@@ -108,12 +108,25 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case http.MethodGet, http.MethodHead:
 		v.serve()
 	case http.MethodOptions:
-		v.callS3(w, v.newS3Request(http.MethodOptions, v.key))
+		v.callS3(w, v.newS3Request(http.MethodOptions, v.key, preflightHeaders...))
 	default:
 		w.Header()["Allow"] = []string{"GET, HEAD, OPTIONS"}
 		v.sendErrorPage(pageError{Status: http.StatusMethodNotAllowed, Code: "MethodNotAllowed",
 			Message: "A website supports only GET and HEAD requests."})
 	}
+}
+
+// sendSlowDown responds to a request that the rate limiter has not admitted.
+func (p *pageRequest) sendSlowDown(err error) {
+	failure := pageError{Status: http.StatusServiceUnavailable, Code: "SlowDown",
+		Message: "Too many requests from your address."}
+	if exceeded, ok := errors.AsType[*limit.RateError](err); ok {
+		failure.RetryAfter = strconv.Itoa(exceeded.RetryAfter())
+	}
+	if cors.HasOrigin(p.http.Header) {
+		p.resolveWebsite() // only for the CORS headers, without which a script cannot see the status
+	}
+	p.sendErrorPage(failure)
 }
 
 // callS3 sends a request to the S3 endpoint.
@@ -180,8 +193,8 @@ func normalizeHost(host string) string {
 	return strings.ToLower(strings.TrimSuffix((&url.URL{Host: host}).Hostname(), "."))
 }
 
-// resolveWebsite looks up the bucket and website configuration for the request's host. It returns the zero
-// pageError on success.
+// resolveWebsite looks up the bucket and website configuration for the request's host, and sets the CORS headers,
+// which every response of a website needs. It returns the zero pageError on success.
 func (p *pageRequest) resolveWebsite() pageError {
 	if website.IsDomainValidationKey(p.key) { // check before redirect rules, which a certificate authority would follow
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchKey",
@@ -208,6 +221,9 @@ func (p *pageRequest) resolveWebsite() pageError {
 			Message: "The website is temporarily unavailable: try again.", RetryAfter: "2"}
 	}
 	p.bucket, p.site = b, b.Website
+	if p.http.Method != http.MethodOptions { // the S3 endpoint answers preflight requests
+		b.CORS.SetResponseHeaders(p.w.Header(), p.http.Header, p.http.Method)
+	}
 	return pageError{}
 }
 
@@ -271,9 +287,7 @@ func (p *pageRequest) sendErrorPage(r pageError) {
 	p.w.Header()["X-Amz-Error-Message"] = []string{r.Message}
 	if r.isNotFoundOrDenied() && p.site != nil && p.site.Error != "" {
 		a := &responseInterceptor{pageRequest: p, status: r.Status}
-		request := p.newS3Request(p.http.Method, p.site.Error)
-		request.Header = http.Header{} // fetch the whole document, without ranges or conditions
-		p.callS3(a, request)
+		p.callS3(a, p.newS3Request(p.http.Method, p.site.Error))
 		if a.succeeded() {
 			return
 		}

@@ -14,6 +14,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/limit"
 	"granary/core/rt"
+	"granary/core/s3/cors"
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -38,7 +39,8 @@ func (s *fakeStore) withOptions(table.ReadOptions) Objects { return s }
 func (s *fakeStore) ByNameLocal(_ context.Context, name string) (bucket.Bucket, error) {
 	switch name {
 	case "blog", "www.example.net":
-		return bucket.Bucket{Name: "blog", Website: s.site}, nil
+		return bucket.Bucket{Name: "blog", Website: s.site,
+			CORS: cors.Rules{{Origins: []string{"https://a.example"}, Methods: []string{"GET"}}}}, nil
 	case "plain":
 		return bucket.Bucket{Name: "plain"}, nil
 	case "down":
@@ -61,12 +63,13 @@ func (s *fakeStore) ServeSubrequest(w http.ResponseWriter, r *http.Request, _ *b
 	key := strings.TrimPrefix(r.URL.Path, "/blog/")
 	data, ok := s.objects[key]
 	status, code := 0, ""
+	err := s.rates.AdmitByAddress(r.Context())
 	switch {
-	case s.rates.AdmitByAddress(r.Context()) != nil:
+	case err != nil:
 		status, code = 503, "SlowDown"
 	case r.Header.Get("Authorization") != "" || r.URL.RawQuery != "" || r.Host != "":
 		status, code = 400, "NotAnonymous"
-	case s.secret[key]:
+	case s.secret[key] || r.Referer() == "https://thief.example" && key == "style.css":
 		status, code = 403, "AccessDenied"
 	case !ok:
 		status, code = 404, "NoSuchKey"
@@ -133,7 +136,7 @@ func TestWebsites(t *testing.T) {
 		want   headers // "" for absent
 	}{
 		{ask: "GET blog.web.example/", status: 200, body: "home", want: headers{"Content-Type": "text/html",
-			"Cache-Control": "max-age=60", "Etag": `"index.html"`, "Vary": ""}},
+			"Cache-Control": "max-age=60", "Etag": `"index.html"`, "Vary": "Origin"}},
 		{ask: "GET BLOG.web.example:8080/index.html", status: 200, body: "home"},
 		{ask: "GET www.example.net/", status: 200, body: "home"},
 		{ask: "HEAD blog.web.example/", status: 200, want: headers{"Content-Type": "text/html"}},
@@ -163,18 +166,22 @@ func TestWebsites(t *testing.T) {
 		{ask: "POST blog.web.example/", status: 405, body: "Code: MethodNotAllowed",
 			want: headers{"Allow": "GET, HEAD, OPTIONS"}},
 
-		{ask: "GET blog.web.example/style.css", status: 200, body: "css", want: headers{"Vary": "Accept-Encoding",
-			"Content-Encoding": ""}},
+		{ask: "GET blog.web.example/style.css", status: 200, body: "css",
+			want: headers{"Vary": "Origin, Accept-Encoding", "Content-Encoding": ""}},
 		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "gzip, deflate, br, zstd"},
-			status: 200, body: "BR", want: headers{"Vary": "Accept-Encoding", "Content-Encoding": "br",
+			status: 200, body: "BR", want: headers{"Vary": "Origin, Accept-Encoding", "Content-Encoding": "br",
 				"Content-Type": "text/css", "Cache-Control": "max-age=9", "Etag": `"style.css.br"`}},
 		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "br;q=0, *;q=0.1"}, status: 200,
 			body: "GZ", want: headers{"Content-Encoding": "gzip"}},
 		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "br;q=0.5, gzip;q=0.8"}, status: 200,
 			body: "GZ"},
 		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "identity"}, status: 200, body: "css"},
+		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "br;Q=0.5, identity"}, status: 200,
+			body: "css"},
+		{ask: "GET blog.web.example/style.css", send: headers{"Accept-Encoding": "br",
+			"Referer": "https://thief.example"}, status: 403, body: "oops"},
 		{ask: "GET blog.web.example/photo.png", send: headers{"Accept-Encoding": "gzip"}, status: 200, body: "png",
-			want: headers{"Vary": ""}},
+			want: headers{"Vary": "Origin"}},
 		{ask: "GET blog.web.example/half.css", send: headers{"Accept-Encoding": "br"}, status: 404, body: "oops"},
 	}
 	s := newFakeStore()

@@ -32,8 +32,11 @@ func (p *pageRequest) serveObject(key string) pageError {
 			a := &responseInterceptor{pageRequest: p, vary: true, coding: contentCodings[coding].name,
 				original: original.header}
 			p.fetchObject(a, key+contentCodings[coding].extension)
-			if a.succeeded() {
-				return pageError{}
+
+			// A failed condition or range is an answer about the variant. The original has other bytes and another
+			// ETag, so it must not be tried instead.
+			if a.succeeded() || a.failure.dependsOnRepresentation() {
+				return a.capturedError()
 			}
 		}
 	}
@@ -44,14 +47,17 @@ func (p *pageRequest) serveObject(key string) pageError {
 
 // fetchObject requests an object from the S3 endpoint and writes the response to a.
 func (p *pageRequest) fetchObject(a *responseInterceptor, key string) {
-	p.callS3(a, p.newS3Request(p.http.Method, key))
+	r := p.newS3Request(p.http.Method, key, selectingHeaders...)
+	if r.Method != http.MethodGet {
+		delete(r.Header, "Range") // unlike S3, HTTP defines ranges only for GET (RFC 9110, section 14.2)
+	}
+	p.callS3(a, r)
 }
 
-// headObject sends a HEAD request for a key to the S3 endpoint, without the visitor's headers. If allowStale
+// headObject sends a HEAD request for a key to the S3 endpoint, without conditions or a range. If allowStale
 // is set, it uses eventual consistency.
 func (p *pageRequest) headObject(key string, allowStale bool) *responseInterceptor {
 	r := p.newS3Request(http.MethodHead, key)
-	r.Header = http.Header{}
 	if allowStale {
 		r.Header["X-Granary-Consistency"] = []string{table.Eventual.String()}
 	}
@@ -82,7 +88,7 @@ func (p *pageRequest) choosePrecompressedVariant(key string) (coding int, vary b
 				continue
 			}
 			vary = true
-			if wanted[c.name] > best {
+			if wanted[c.name] > best && wanted[c.name] >= wanted["identity"] {
 				coding, best = i, wanted[c.name]
 			}
 		}
@@ -98,7 +104,7 @@ func parseAcceptEncoding(fields []string) map[string]float64 {
 	for item := range strings.SplitSeq(strings.Join(fields, ","), ",") {
 		name, weight, _ := strings.Cut(item, ";")
 		q := 1.0
-		if text, ok := strings.CutPrefix(strings.TrimSpace(weight), "q="); ok {
+		if text, ok := strings.CutPrefix(strings.ToLower(strings.TrimSpace(weight)), "q="); ok {
 			q, _ = strconv.ParseFloat(text, 64) // a malformed weight counts as 0
 		}
 		wanted[strings.ToLower(strings.TrimSpace(name))] = q

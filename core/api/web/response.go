@@ -1,33 +1,40 @@
 package web
 
 import (
+	"cmp"
 	"encoding/xml"
 	"html"
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
 	"granary/core/s3/website"
 )
 
-// forwardedHeaders lists the request headers that are forwarded to the S3 endpoint.
-var forwardedHeaders = []string{
-	"Access-Control-Request-Headers", "Access-Control-Request-Method", "If-Match", "If-Modified-Since",
-	"If-None-Match", "If-Range", "If-Unmodified-Since", "Origin", "Range", "Referer", "User-Agent",
-}
+// The request headers that are forwarded to the S3 endpoint.
+var (
+	// policyHeaders can decide whether an object is public, so every request has them.
+	policyHeaders = []string{"Referer", "User-Agent"}
+	// selectingHeaders hold the conditions and the range for the requested page.
+	selectingHeaders = []string{"If-Match", "If-Modified-Since", "If-None-Match", "If-Range", "If-Unmodified-Since",
+		"Range"}
+	preflightHeaders = []string{"Access-Control-Request-Headers", "Access-Control-Request-Method", "Origin"}
+)
 
-// newS3Request converts the visitor's request to an anonymous S3 request for an object key.
-func (p *pageRequest) newS3Request(method, key string) *http.Request {
+// newS3Request converts the visitor's request to an anonymous S3 request for an object key. Of the visitor's headers,
+// it has policyHeaders and the given ones.
+func (p *pageRequest) newS3Request(method, key string, headers ...string) *http.Request {
 	r := new(http.Request)
 	*r = *p.http
 	r.Method, r.Host, r.Body, r.ContentLength = method, "", http.NoBody, 0
 	r.TransferEncoding, r.Trailer, r.Form, r.PostForm = nil, nil, nil, nil
 	r.RequestURI = "/" + p.bucket.Name + website.URLPath(key)
 	r.URL = &url.URL{Path: "/" + p.bucket.Name + "/" + key}
-	r.Header = make(http.Header, len(forwardedHeaders))
-	for _, name := range forwardedHeaders {
+	r.Header = http.Header{}
+	for _, name := range slices.Concat(policyHeaders, headers) {
 		if values := p.http.Header[name]; len(values) > 0 {
 			r.Header[name] = values
 		}
@@ -49,6 +56,11 @@ type pageError struct {
 // only for clients that may list the bucket.
 func (e pageError) isNotFoundOrDenied() bool {
 	return e.Status == http.StatusNotFound || e.Status == http.StatusForbidden
+}
+
+// dependsOnRepresentation reports whether the page exists, but does not satisfy a condition or a range.
+func (e pageError) dependsOnRepresentation() bool {
+	return e.Status == http.StatusPreconditionFailed || e.Status == http.StatusRequestedRangeNotSatisfiable
 }
 
 // writeHTML sends the error as a default HTML error page.
@@ -115,46 +127,71 @@ func (i *responseInterceptor) Header() http.Header {
 	return i.header
 }
 
-// WriteHeader captures an error status, turns an object's redirect location into a 301 response, and
+// WriteHeader turns an object's redirect location into a 301 response, captures an error status, and
 // otherwise forwards the status and headers to the visitor, unless the request is only a probe.
 func (i *responseInterceptor) WriteHeader(status int) {
 	h := i.Header()
 	switch {
 	case status < 200:
 		i.w.WriteHeader(status)
+	case i.redirectLocation() != "" && i.status == 0 && !i.probe && status < 500:
+		// A redirect takes precedence over a failed condition or range (RFC 9110, section 13.2.1).
+		i.discard = true
+		i.sendRedirect(website.Redirect{Status: http.StatusMovedPermanently, Location: i.redirectLocation()})
 	case status >= 400:
 		i.failure = pageError{Status: status, Code: codeByStatus[status], Message: http.StatusText(status),
 			RetryAfter: h.Get("Retry-After"), Range: h.Get("Content-Range")}
-	case i.probe:
-	case i.redirectLocation() != "" && i.status == 0:
-		i.discard = true
-		i.sendRedirect(website.Redirect{Status: http.StatusMovedPermanently, Location: i.redirectLocation()})
-	default:
-		i.forwardHeaders()
-		if i.status != 0 {
-			status = i.status
+		if i.failure.dependsOnRepresentation() {
+			i.setVary()
 		}
-		i.w.WriteHeader(status)
+	case i.probe:
+	default:
+		i.forwardHeaders(status)
+		i.w.WriteHeader(cmp.Or(i.status, status))
 	}
 }
 
 // forwardHeaders copies the object's headers to the visitor's response. A precompressed variant gets the
 // content headers of the original.
-func (i *responseInterceptor) forwardHeaders() {
+func (i *responseInterceptor) forwardHeaders(status int) {
 	h := i.Header()
 	delete(h, "Content-Security-Policy") // a website has its own origin and needs no sandbox
+	delete(h, "Vary")                    // it belongs to the CORS headers, which the visitor's response has already
 	if i.coding != "" {
-		for _, name := range []string{"Content-Type", "Content-Language", "Cache-Control", "Expires"} {
-			if value, ok := i.original[name]; ok {
-				h[name] = value
-			}
-		}
+		i.copyFromOriginal("Cache-Control", "Expires")
+	}
+	if i.coding != "" && status != http.StatusNotModified {
+		i.copyFromOriginal("Content-Type", "Content-Language", "Content-Disposition")
 		h["Content-Encoding"] = []string{i.coding}
 	}
-	if i.vary {
-		h.Add("Vary", "Accept-Encoding")
+
+	// These describe the error document, but a client would apply them to the page that it has requested.
+	if i.status != 0 {
+		for _, name := range []string{"Etag", "Last-Modified", "Accept-Ranges"} {
+			delete(h, name)
+		}
 	}
 	maps.Copy(i.w.Header(), h)
+	i.setVary()
+}
+
+// copyFromOriginal replaces the named headers of a precompressed variant with those of the original.
+func (i *responseInterceptor) copyFromOriginal(names ...string) {
+	for _, name := range names {
+		delete(i.header, name)
+		if value, ok := i.original[name]; ok {
+			i.header[name] = value
+		}
+	}
+}
+
+// setVary adds Accept-Encoding to the Vary header of the visitor's response if the page has variants. The header
+// remains a single line, because nginx before version 1.23 ignores all lines but the last.
+func (i *responseInterceptor) setVary() {
+	if i.vary {
+		h := i.w.Header()
+		h.Set("Vary", strings.Join(append(h["Vary"], "Accept-Encoding"), ", "))
+	}
 }
 
 // codeByStatus supplies the error code for responses without an error document, such as responses to HEAD.

@@ -166,6 +166,13 @@ type proxyRecipe struct {
 	configure func(t *testing.T, host, port string) string
 }
 
+const (
+	nginxArgs = "-p . -e stderr -c FILE"
+	// nginxPreamble keeps nginx in one process and in its working directory. It leaves the http block open.
+	nginxPreamble = "daemon off; master_process off; pid nginx.pid; events {} http { access_log off; " +
+		"client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e; "
+)
+
 var proxyRecipes = []proxyRecipe{
 	{program: "caddy", args: "run --adapter caddyfile --config FILE",
 		configure: func(t *testing.T, host, port string) string {
@@ -173,12 +180,10 @@ var proxyRecipes = []proxyRecipe{
 				"default_bind %s\nhttps_port %s\nservers {\nprotocols h1 h2\n}\n}\n%s", host, port,
 				guideBlock(t, "reverse_proxy"))
 		}},
-	{program: "nginx", args: "-p . -e stderr -c FILE",
+	{program: "nginx", args: nginxArgs,
 		configure: func(t *testing.T, host, port string) string {
 			cert, key, _ := selfSigned(t)
-			text := fmt.Sprintf("daemon off; master_process off; pid nginx.pid; events {} http { access_log off; "+
-				"client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; "+
-				"scgi_temp_path e; ssl_certificate %s; ssl_certificate_key %s;", cert, key)
+			text := nginxPreamble + fmt.Sprintf("ssl_certificate %s; ssl_certificate_key %s;", cert, key)
 			server := "server { listen %s:%s ssl; server_name %s.example.org; %s }"
 			recipe := guideBlock(t, "proxy_pass")
 			return text + fmt.Sprintf(server, host, port, "default", "") +
@@ -187,22 +192,25 @@ var proxyRecipes = []proxyRecipe{
 		}},
 }
 
-// start runs the proxy in front of a node, and returns a client that reaches the guide's host names through it.
-func (p proxyRecipe) start(t *testing.T, d *Daemon) *http.Client {
+// proxyAddress returns a free address for a proxy in front of a node.
+func proxyAddress(t *testing.T, d *Daemon) (host, port string) {
 	// The node's own port is certain to be free at another loopback address.
-	const host = "127.0.0.2"
-	_, port, _ := net.SplitHostPort(d.AdminAddr())
+	host = "127.0.0.2"
+	_, port, _ = net.SplitHostPort(d.listeners.s3.Addr().String())
 	probe, err := net.Listen("tcp", host+":0")
 	if err != nil {
 		t.Skipf("needs a second loopback address: %v", err)
 	}
 	probe.Close()
+	return host, port
+}
 
-	upstreams := strings.NewReplacer("127.0.0.1:3900", d.listeners.s3.Addr().String(),
-		"127.0.0.1:3905", d.listeners.members.Addr().String())
-	args := strings.Fields(p.args)
-	args[slices.Index(args, "FILE")] = writeTempFile(t, upstreams.Replace(p.configure(t, host, port)))
-	cmd, log := exec.Command(p.program, args...), &logBuffer{}
+// runProxy runs a program until the end of the test. FILE in args stands for its configuration. No proxy announces that
+// it is ready, so runProxy returns when dial succeeds.
+func runProxy(t *testing.T, d *Daemon, program, args, configuration string, dial func(context.Context) error) {
+	fields := strings.Fields(args)
+	fields[slices.Index(fields, "FILE")] = writeTempFile(t, configuration)
+	cmd, log := exec.Command(program, fields...), &logBuffer{}
 	cmd.Dir, cmd.Stdout, cmd.Stderr = t.TempDir(), log, log
 	cmd.Env = []string{"HOME=" + cmd.Dir}
 	if err := cmd.Start(); err != nil {
@@ -218,24 +226,33 @@ func (p proxyRecipe) start(t *testing.T, d *Daemon) *http.Client {
 		<-running.Done()
 	})
 
-	// Neither program announces that it listens and has its certificates.
 	ctx, cancel := context.WithTimeout(running, waitMax)
 	defer cancel()
-	addresses := map[string]string{}
-	for _, name := range []string{"files.example.org", "s3.example.org"} {
-		addresses[name+":443"] = host + ":" + port
-		dialer := tls.Dialer{Config: &tls.Config{ServerName: name, InsecureSkipVerify: true}}
-		for {
-			conn, err := dialer.DialContext(ctx, "tcp", host+":"+port)
-			if err == nil {
-				conn.Close()
-				break
-			}
-			if d.env.Sleep(ctx, 10*time.Millisecond) != nil {
-				t.Fatalf("%s does not serve %s: %v\n%s", p.program, name, err, log)
-			}
+	for err := dial(ctx); err != nil; err = dial(ctx) {
+		if d.env.Sleep(ctx, 10*time.Millisecond) != nil {
+			t.Fatalf("%s does not serve: %v\n%s", program, err, log)
 		}
 	}
+}
+
+// start runs the proxy in front of a node, and returns a client that reaches the guide's host names through it.
+func (p proxyRecipe) start(t *testing.T, d *Daemon) *http.Client {
+	host, port := proxyAddress(t, d)
+	upstreams := strings.NewReplacer("127.0.0.1:3900", d.listeners.s3.Addr().String(),
+		"127.0.0.1:3905", d.listeners.members.Addr().String())
+	addresses := map[string]string{}
+	runProxy(t, d, p.program, p.args, upstreams.Replace(p.configure(t, host, port)), func(ctx context.Context) error {
+		for _, name := range []string{"files.example.org", "s3.example.org"} { // each needs its certificate
+			dialer := tls.Dialer{Config: &tls.Config{ServerName: name, InsecureSkipVerify: true}}
+			conn, err := dialer.DialContext(ctx, "tcp", host+":"+port)
+			if err != nil {
+				return err
+			}
+			conn.Close()
+			addresses[name+":443"] = host + ":" + port
+		}
+		return nil
+	})
 	return clientWithHosts(t, &tls.Config{InsecureSkipVerify: true}, addresses)
 }
 
