@@ -291,8 +291,8 @@ func (d *Daemon) startServers() {
 	d.serveMail()
 	d.serveWeb()
 	if d.listeners.members != nil {
-		d.startHTTPServer(d.listeners.members, d.newHTTPServer("members", console.NewHandler(d.consoleURLs().S3,
-			h.ForMembers()), limits))
+		pages := withHSTS(d.opts.Config, console.NewHandler(d.consoleURLs().S3, h.ForMembers()))
+		d.startHTTPServer(d.listeners.members, d.newHTTPServer("members", pages, limits))
 	}
 
 	limits.MaxHeaderSize = 64 << 10

@@ -97,6 +97,9 @@ func followMember(t *testing.T, d *Daemon, phone *http.Client) bearerClient {
 	if status, text := get(t, phone, page); page != origin+"/" || status != 200 || !strings.Contains(text, "app.js") {
 		t.Fatalf("the invitation opens %s: %d %s", page, status, text)
 	}
+	if resp, _ := fromPage(t, phone, origin, "GET", page); resp.Header.Get("Strict-Transport-Security") == "" {
+		t.Errorf("the page has no HSTS: %v", resp.Header)
+	}
 	if got := callExpecting(t, 200, visitor, admin.GetLoginOptions, nil); got.PasskeyURL != origin || !got.MembersOnly {
 		t.Errorf("the sign-in page has the options %+v", got)
 	}
