@@ -220,7 +220,7 @@ func (r *request) serve() error {
 	if err != nil {
 		return err
 	}
-	if err := r.Rates.AdmitByAddress(r.ctx); err != nil {
+	if r.ctx, err = r.Rates.AdmitByAddress(r.ctx); err != nil {
 		return err
 	}
 

@@ -67,9 +67,11 @@ func (exc *exchange) serve(offline *bucket.OfflineRead) error {
 	if !preflight {
 		exc.setCORSHeaders()
 	}
-	if err := exc.h.config.Rates.AdmitByAddress(exc.r.Context); err != nil {
+	ctx, err := exc.h.config.Rates.AdmitByAddress(exc.r.Context)
+	if err != nil {
 		return err
 	}
+	exc.r.Context = ctx
 
 	switch {
 	case preflight:

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strconv"
 	"testing"
+	"time"
 
 	"granary/core/lib/limit"
 )
@@ -13,27 +14,44 @@ func from(address string) func(*http.Request) {
 	return func(r *http.Request) { r.RemoteAddr = address }
 }
 
-// TestRates checks that a key that exceeds its request rate gets Retry-After from any address, as does an
-// address with any key. Another key at another address is served.
+// TestRates checks that a key that exceeds its request rate is slowed down at any address, as is an address with any
+// key. Another key at another address is served at once.
 func TestRates(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")
 	w.config.Rates = limit.NewClientRateLimiter(w.env, 1, 0)
 	w.restart()
-	get := ask{method: "GET", target: "/bucket/a", tamper: from("192.0.2.1:1")}
+	expectDelay := func(key, address string, status int, want bool) {
+		t.Helper()
+		began := w.env.Now()
+		w.must(status, ask{method: "GET", target: "/bucket/a", key: key, tamper: from(address)})
+		if took := w.env.Now() - began; (took > time.Second/2) != want {
+			t.Errorf("%s at %s took %v", key, address, took)
+		}
+	}
 	for range 5 {
-		w.must(200, get)
+		expectDelay(adminKey, "192.0.2.1:1", 200, false)
 	}
-	resp, _ := w.must(503, get)
-	if wait := resp.Header.Get("Retry-After"); wait != "1" {
-		t.Errorf("Retry-After is %q", wait)
+	expectDelay(adminKey, "192.0.2.1:1", 200, true)
+	expectDelay(guestKey, "192.0.2.3:1", 403, false)
+	expectDelay(guestKey, "192.0.2.1:2", 403, true)
+	expectDelay(adminKey, "192.0.2.2:1", 200, false) // the key's own limit has recovered meanwhile
+	expectDelay(adminKey, "192.0.2.2:1", 200, true)
+}
+
+// TestRateLimitRejects checks that a request gets SlowDown and Retry-After if it would have to wait too long.
+func TestRateLimitRejects(t *testing.T) {
+	w := newWorld(t)
+	w.config.Rates = limit.NewClientRateLimiter(w.env, 1, 0)
+	w.restart()
+	for range 10 {
+		w.env.Spawn("request", func() { _ = w.config.Rates.Admit(w.env.Background(), "192.0.2.1/32") })
 	}
-	get.tamper = from("192.0.2.2:1")
-	w.refused(503, "SlowDown", get)
-	get.key, get.tamper = guestKey, from("192.0.2.1:2")
-	w.refused(503, "SlowDown", get)
-	get.tamper = from("192.0.2.3:1")
-	w.refused(403, "AccessDenied", get)
+	w.check(w.sim.Sched.Run(time.Millisecond))
+	resp, body := w.must(503, ask{method: "GET", target: "/bucket/a", tamper: from("192.0.2.1:1")})
+	if wait := resp.Header.Get("Retry-After"); wait != "1" || errorCode(body) != "SlowDown" {
+		t.Errorf("Retry-After is %q: %s", wait, body)
+	}
 }
 
 // TestBucketsMax checks the limit on buckets per key, and that creating an existing bucket still reports that

@@ -182,7 +182,8 @@ func (h *Handler) serveSigning(w http.ResponseWriter, r *http.Request) {
 
 // authenticate returns the share link that an Authorization header proves, if the link and its owner are valid.
 func (h *Handler) authenticate(ctx context.Context, authorization string) (link identity.Key, err error) {
-	if err := errors.Join(h.Ready(), h.Rates.AdmitByAddress(ctx)); err != nil {
+	ctx, err = h.Rates.AdmitByAddress(ctx)
+	if err := errors.Join(h.Ready(), err); err != nil {
 		return link, err
 	}
 

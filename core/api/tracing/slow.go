@@ -31,7 +31,7 @@ func classifySlow(s *timing.Stats, bytes int64, threshold time.Duration) (cause 
 
 // causeTexts describes each phase as the cause of a slow request.
 var causeTexts = [timing.NumPhases]string{
-	timing.RateLimit:  "waiting for the client's byte rate limit",
+	timing.RateLimit:  "waiting for the client's rate limit",
 	timing.ClientBody: "waiting for the client to send the request body",
 	timing.ClientRead: "waiting for the client to read the response",
 	timing.Poll:       "waiting for a change",

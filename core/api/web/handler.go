@@ -82,12 +82,12 @@ type pageRequest struct {
 
 // ServeHTTP handles one website request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	ctx := limit.ContextForRequest(r)
-	v := &pageRequest{h: h, http: r.WithContext(limit.WithAdmitted(ctx)), w: w}
+	ctx, err := h.Rates.AdmitByAddress(limit.ContextForRequest(r))
+	v := &pageRequest{h: h, http: r.WithContext(ctx), w: w}
 	defer v.auditRequest()
 	w.Header()["Server"] = []string{"granary"}
 
-	if err := h.Rates.AdmitByAddress(ctx); err != nil {
+	if err != nil {
 		v.sendSlowDown(err)
 		return
 	}

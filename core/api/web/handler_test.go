@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"granary/core/api/audit"
 	"granary/core/cluster/quorum"
@@ -63,7 +64,7 @@ func (s *fakeStore) ServeSubrequest(w http.ResponseWriter, r *http.Request, _ *b
 	key := strings.TrimPrefix(r.URL.Path, "/blog/")
 	data, ok := s.objects[key]
 	status, code := 0, ""
-	err := s.rates.AdmitByAddress(r.Context())
+	_, err := s.rates.AdmitByAddress(r.Context())
 	switch {
 	case err != nil:
 		status, code = 503, "SlowDown"
@@ -242,17 +243,29 @@ func TestRatesAndAudit(t *testing.T) {
 	h := New(Config{Env: env, Buckets: s, Objects: s.withOptions, S3: s, Rates: s.rates, Audit: func(e audit.Entry) {
 		got = append(got, fmt.Sprintln(e.API, e.From, e.Bucket, e.Object, e.Status, e.Error))
 	}})
-	for _, page := range []string{"blog/style.css", "blog/style.css", "blog/none", "blog/old/a", "other/",
-		"blog/style.css"} {
-		r, w := httptest.NewRequest("GET", "http://"+page, nil), httptest.NewRecorder()
-		r.Header.Set("Accept-Encoding", "br")
-		h.ServeHTTP(w, r)
-		got = append(got, fmt.Sprintln(w.Code, s.lists, w.Header()["Retry-After"]))
+	visit := func(page string) {
+		env.Spawn("visit", func() {
+			r, w := httptest.NewRequestWithContext(env.Background(), "GET", "http://"+page, nil), httptest.NewRecorder()
+			r.Header.Set("Accept-Encoding", "br")
+			r.Header.Set("Origin", "https://a.example")
+			h.ServeHTTP(w, r)
+			got = append(got, fmt.Sprintln(w.Code, s.lists, w.Header()["Retry-After"],
+				w.Header()["Access-Control-Allow-Origin"] != nil))
+		})
+		if err := world.Run(time.Millisecond); err != nil {
+			t.Fatal(err)
+		}
 	}
-	want := []string{"200 1 []\n", "200 2 []\n", "404 2 []\n",
-		"web 192.0.2.1:1234 blog old/a 301 \n", "301 2 []\n",
-		"web 192.0.2.1:1234 other  404 NoSuchBucket\n", "404 2 []\n",
-		"web 192.0.2.1:1234 blog  503 SlowDown\n", "503 2 [1]\n"}
+	for _, page := range []string{"blog/style.css", "blog/style.css", "blog/none", "blog/old/a", "other/"} {
+		visit(page)
+	}
+	for range 6 { // the first five are still waiting when the test ends
+		visit("blog/style.css")
+	}
+	want := []string{"200 1 [] true\n", "200 2 [] true\n", "404 2 [] true\n",
+		"web 192.0.2.1:1234 blog old/a 301 \n", "301 2 [] true\n",
+		"web 192.0.2.1:1234 other  404 NoSuchBucket\n", "404 2 [] false\n",
+		"web 192.0.2.1:1234 blog  503 SlowDown\n", "503 2 [1] true\n"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}

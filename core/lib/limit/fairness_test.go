@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -154,25 +155,56 @@ func TestLimiter(t *testing.T) {
 	})
 }
 
-// TestClientRates checks that a client over its request rate, or with a large byte backlog, gets a retry
-// time, and that bodies are throttled to the byte rate.
+// TestRequestsAreDelayed sends simultaneous requests above the request rate.
+func TestRequestsAreDelayed(t *testing.T) {
+	for _, tt := range []struct {
+		name                     string
+		rate                     int64
+		addresses, sent, allowed int
+	}{
+		{name: "the burst and five more seconds", rate: 10, addresses: 1, sent: 120, allowed: 100},
+		{name: "one credential at many addresses", rate: 10, addresses: 120, sent: 120, allowed: 100},
+		{name: "both delays together", rate: 10, addresses: 2, sent: 200, allowed: 100},
+		{name: "half of the queue", rate: 200, addresses: 1, sent: 2000, allowed: 1000 + delayedRequestsMax/2},
+	} {
+		inSim(t, func(ctx context.Context, env *sched.Env) {
+			r, began, allowed := NewClientRateLimiter(env, tt.rate, 0), env.Now(), 0
+			g := rt.NewGroup(env, ctx)
+			for i := range tt.sent {
+				g.Go("request", func(ctx context.Context) error {
+					ctx, err := r.AdmitByAddress(WithClient(ctx, Client{Address: strconv.Itoa(i % tt.addresses)}))
+					if err == nil {
+						_, err = r.AdmitByCredential(ctx, "key")
+					}
+					if exceeded, ok := errors.AsType[*RateError](err); ok && exceeded.RetryAfter() > 0 {
+						return nil
+					}
+					allowed++
+					return err
+				})
+			}
+			err := g.Wait()
+			if took := env.Now() - began; err != nil || allowed != tt.allowed || took > requestDelayMax {
+				t.Errorf("%s: %d requests were allowed within %v, want %d: %v", tt.name, allowed, took, tt.allowed, err)
+			}
+		})
+	}
+}
+
+// TestClientRates checks that a client with a large byte backlog gets a retry time, and that bodies are throttled to
+// the byte rate.
 func TestClientRates(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		const perSecond = 1 << 20
 		r, c := NewClientRateLimiter(env, 10, perSecond), Client{Address: "192.0.2.1"}
 		refused := func() (fast *RateError) {
-			if err := r.Admit(c.Address); err != nil && !errors.As(err, &fast) {
+			if err := r.Admit(ctx, c.Address); err != nil && !errors.As(err, &fast) {
 				t.Fatal(err)
 			}
 			return fast
 		}
-		for range 50 {
-			if err := refused(); err != nil {
-				t.Fatalf("within the burst: %v", err)
-			}
-		}
-		if err := refused(); err == nil || err.RetryAfter() != 1 || err.Resource != "requests" {
-			t.Errorf("above it: %v", err)
+		if err := refused(); err != nil {
+			t.Fatalf("without a backlog: %v", err)
 		}
 		began := env.Now()
 		ctx = WithClient(ctx, c)
@@ -198,7 +230,7 @@ func TestClientRates(t *testing.T) {
 		if err := refused(); err == nil || err.RetryAfter() != 10 || err.Resource != "bytes" {
 			t.Errorf("20 s behind: %v", err)
 		}
-		if err := (*ClientRateLimiter)(nil).Admit("a"); err != nil {
+		if err := (*ClientRateLimiter)(nil).Admit(ctx, "a"); err != nil {
 			t.Error(err)
 		}
 	})

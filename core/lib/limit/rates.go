@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/internal/lib/timing"
 	"granary/core/rt"
 )
 
@@ -16,6 +17,12 @@ const (
 	// byteBacklogMax is the longest that a client's reserved bytes may have to wait for its byte rate before
 	// its new requests are rejected.
 	byteBacklogMax = 10 * time.Second
+	// requestDelayMax is the longest that a request waits for its client's request rate. Clients disconnect after 15
+	// seconds of silence or more.
+	requestDelayMax = 5 * time.Second
+	// delayedRequestsMax limits the requests that wait on a node, each of which holds a connection. One client can
+	// have about half of them.
+	delayedRequestsMax = 1024
 )
 
 // ErrRateExceeded means that a client has exceeded a rate limit. It is wrapped in a *RateError, which gives
@@ -45,6 +52,7 @@ func (e *RateError) Unwrap() error { return ErrRateExceeded }
 type ClientRateLimiter struct {
 	env             rt.Env
 	requests, bytes *Limiter
+	delayed         *Semaphore // counts the requests that wait for the request rate
 }
 
 // NewClientRateLimiter returns per-client limits of the given requests and bytes per second; 0 means unlimited.
@@ -52,6 +60,7 @@ func NewClientRateLimiter(env rt.Env, requests, bytes int64) *ClientRateLimiter 
 	r := &ClientRateLimiter{env: env}
 	if requests > 0 {
 		r.requests = NewLimiter(env, requests, burstDuration)
+		r.delayed = NewSemaphore(env, delayedRequestsMax)
 	}
 	if bytes > 0 {
 		r.bytes = NewLimiter(env, bytes, burstDuration)
@@ -59,52 +68,76 @@ func NewClientRateLimiter(env rt.Env, requests, bytes int64) *ClientRateLimiter 
 	return r
 }
 
-// AdmitByCredential adds a credential to the client in ctx, and counts the request against that credential's
-// limits.
+// admittedKey is the context key that marks a request as counted against its address. Its value is the
+// time.Duration for which the request was delayed.
+type admittedKey struct{}
+
+// AdmitByAddress counts a request against the limits of its client's address, and delays it as Admit does. Requests
+// with the returned context are not counted again, so that a request can have subrequests.
 //
-// Errors: *RateError.
+// Errors: as Admit.
+func (r *ClientRateLimiter) AdmitByAddress(ctx context.Context) (context.Context, error) {
+	if r == nil || r.requests == nil && r.bytes == nil || ctx.Value(admittedKey{}) != nil {
+		return ctx, nil
+	}
+	delay, err := r.admit(ctx, ClientFrom(ctx).Address, requestDelayMax)
+	if err != nil {
+		return ctx, err
+	}
+	return context.WithValue(ctx, admittedKey{}, delay), nil
+}
+
+// AdmitByCredential adds a credential to the client in ctx, and counts the request against that credential's
+// limits. Together with the delay of AdmitByAddress, the request waits no longer than in Admit.
+//
+// Errors: as Admit.
 func (r *ClientRateLimiter) AdmitByCredential(ctx context.Context, credential string) (context.Context, error) {
 	c := ClientFrom(ctx)
 	c.Credential = credential
-	return WithClient(ctx, c), r.Admit(credential)
+	ctx = WithClient(ctx, c)
+	delayed, _ := ctx.Value(admittedKey{}).(time.Duration)
+	_, err := r.admit(ctx, credential, requestDelayMax-delayed)
+	return ctx, err
 }
 
-type admittedKey struct{}
-
-// WithAdmitted marks ctx as belonging to a request that AdmitByAddress has already counted, so that its
-// sub-requests are not counted again.
-func WithAdmitted(ctx context.Context) context.Context {
-	return context.WithValue(ctx, admittedKey{}, true)
-}
-
-// AdmitByAddress counts a request against the limits of its client's address, unless ctx was marked by
-// WithAdmitted.
+// Admit counts a request against the limits of name, which is an address or a credential. It delays a request above
+// the request rate for up to five seconds, because many clients give up after a few rejections.
 //
-// Errors: *RateError.
-func (r *ClientRateLimiter) AdmitByAddress(ctx context.Context) error {
-	if ctx.Value(admittedKey{}) != nil {
-		return nil
-	}
-	return r.Admit(ClientFrom(ctx).Address)
+// Errors: *RateError if the request would have to wait longer, or too many are waiting; the error of ctx.
+func (r *ClientRateLimiter) Admit(ctx context.Context, name string) error {
+	_, err := r.admit(ctx, name, requestDelayMax)
+	return err
 }
 
-// Admit counts a request against the limits of name, which is an address or a credential.
-//
-// Errors: *RateError.
-func (r *ClientRateLimiter) Admit(name string) error {
+// admit implements Admit, and returns the time for which it has delayed the request.
+func (r *ClientRateLimiter) admit(ctx context.Context, name string, delayMax time.Duration) (time.Duration, error) {
 	if r == nil || name == "" {
-		return nil
+		return 0, nil
 	}
-	for _, l := range [...]struct {
-		*Limiter
-		what string
-		n    int
-		most time.Duration
-	}{{r.bytes, "bytes", 0, byteBacklogMax}, {r.requests, "requests", 1, 0}} {
-		if wait, ok := l.Reserve(name, l.n, l.most); !ok {
-			r.env.Count("requests_throttled_total", 1, "resource", l.what)
-			return &RateError{l.what, wait - l.most}
-		}
+	if backlog, ok := r.bytes.Reserve(name, 0, byteBacklogMax); !ok {
+		return 0, r.reject("bytes", backlog-byteBacklogMax)
 	}
-	return nil
+	delay, ok := r.requests.Reserve(name, 1, 0)
+	if ok {
+		return 0, nil
+	}
+
+	// The place in the queue comes first, so that a rejected request does not count against the rate.
+	client := ClientFrom(ctx)
+	if !r.delayed.TryAcquireShare(client, 1) {
+		return 0, r.reject("requests", delay)
+	}
+	defer r.delayed.Release(client, 1)
+	delay, ok = r.requests.Reserve(name, 1, delayMax)
+	if !ok {
+		return 0, r.reject("requests", delay-delayMax)
+	}
+
+	defer timing.From(ctx).Begin(timing.RateLimit).End()
+	return delay, r.env.Sleep(ctx, delay)
+}
+
+func (r *ClientRateLimiter) reject(resource string, wait time.Duration) error {
+	r.env.Count("requests_throttled_total", 1, "resource", resource)
+	return &RateError{resource, wait}
 }

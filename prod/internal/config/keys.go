@@ -132,7 +132,7 @@ func (c *Config) keySpecs() []keySpec {
 				"them. At the limit, idle connections are closed."},
 		{"s3.request_rate", &c.S3.RequestRate,
 			"Requests per second for each access key, presigned URL and address, summed over\nall endpoints. " +
-				"Excess requests get SlowDown. 0: no limit."},
+				"Excess requests wait up to 5s, or get SlowDown. 0: no limit."},
 		{"s3.byte_rate", &c.S3.ByteRate,
 			"Bytes per second that each client may send and receive. 0: no limit."},
 		{"s3.max_buckets", &c.S3.MaxBuckets,

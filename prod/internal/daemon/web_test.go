@@ -1,12 +1,14 @@
 package daemon
 
 import (
+	"context"
 	"crypto/tls"
 	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -44,9 +46,21 @@ func TestSitesShareRatesAndAudit(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.S3.RequestRate = 1
 	d := start(t, opts)
+
+	// The visitors leave as soon as one is rejected, so that the test does not wait for the delayed ones.
+	ctx, leave := context.WithCancel(t.Context())
+	defer leave()
+	var visitors sync.WaitGroup
 	for range 100 {
-		d.node.WebsiteHandler().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "http://no-site/", nil))
+		visitors.Go(func() {
+			w := httptest.NewRecorder()
+			d.node.WebsiteHandler().ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "http://no-site/", nil))
+			if w.Header().Get("Retry-After") != "" {
+				leave()
+			}
+		})
 	}
+	visitors.Wait()
 	slowed := func(r audit.DeniedRequest) bool { return r.API == "web" && r.Error == "SlowDown" }
 	if got := d.recent.Denied(); !slices.ContainsFunc(got, slowed) {
 		t.Errorf("refusals: %+v", got)

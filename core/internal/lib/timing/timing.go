@@ -25,7 +25,7 @@ type Phase uint8
 
 // The phases, in order of precedence. A wait that can occur inside another one comes first.
 const (
-	RateLimit  Phase = iota // the client has exceeded its byte rate
+	RateLimit  Phase = iota // the client has exceeded its request rate or byte rate
 	ClientBody              // waiting for the client to send the request body
 	ClientRead              // waiting for the client to read the response
 	Poll                    // a long poll waits for a change, as its client requested

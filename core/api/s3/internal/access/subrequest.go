@@ -51,7 +51,7 @@ func (g *Gate) awaitRateLimits(r *request.Request) error {
 	client := limit.ClientFrom(r.Context)
 	for _, name := range []string{client.Address, client.Credential} {
 		for {
-			exceeded, ok := errors.AsType[*limit.RateError](g.config.Rates.Admit(name))
+			exceeded, ok := errors.AsType[*limit.RateError](g.config.Rates.Admit(r.Context, name))
 			if !ok {
 				break
 			}
