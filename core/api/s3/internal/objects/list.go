@@ -218,7 +218,7 @@ func writeRenameFields(d *s3xml.Writer, v *object.VersionEntry, l *listParams) {
 		d.Open("FormerVersion")
 		d.WriteKey("FormerKey", string(former.Key))
 		d.WriteText("FormerVersionId", former.Name)
-		d.WriteTime("FormerLastModified", time.Unix(former.Modified, 0))
+		d.WriteTime("FormerLastModified", time.Unix(former.Modified, 0).UTC())
 		d.Close("FormerVersion")
 	}
 	d.Close("FormerVersions")
