@@ -140,7 +140,7 @@ func (c *Clock) SetComparison(with Comparison) {
 }
 
 // ObservePeer takes the current Dates of another member as evidence. They can support this node's corrected wall
-// clock, but never move a date beyond it.
+// clock, but never move the accepted date beyond it, nor the confirmed date beyond the accepted one.
 func (c *Clock) ObservePeer(d Dates) {
 	now := c.lockAndRead()
 	defer c.lock.Unlock()
