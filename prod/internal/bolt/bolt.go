@@ -69,7 +69,7 @@ type Options struct {
 
 	// ValueDirs, if not nil, lists the directories in which CheckFile looks for each value file, in this order.
 	ValueDirs []string
-	// Interrupt, if not nil, is called by CheckFile for every record that is scanned. An error ends the check.
+	// Interrupt, if not nil, is called by CheckFile and ViewFile for every page and record. An error ends them.
 	Interrupt func() error
 }
 

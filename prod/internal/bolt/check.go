@@ -57,7 +57,7 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 			if err != nil {
 				return err
 			}
-			hasFreelist, err := checkPageLinks(byPath, tx)
+			hasFreelist, err := checkPageLinks(byPath, tx, opts.Interrupt)
 			if err != nil {
 				return err
 			}
@@ -135,13 +135,15 @@ func checkUsage(tx *bbolt.Tx, tree kv.Reader, report *CheckReport) error {
 	return nil
 }
 
-// checkPageLinks verifies that the pages form trees, and reports whether the file has a freelist.
-func checkPageLinks(dir durable.Dir, tx *bbolt.Tx) (hasFreelist bool, err error) {
+// checkPageLinks verifies that the pages form trees, and reports whether the file has a freelist. interrupt is as
+// Options.Interrupt.
+func checkPageLinks(dir durable.Dir, tx *bbolt.Tx, interrupt func() error) (hasFreelist bool, err error) {
 	p, err := openPageFile(dir, tx, os.O_RDONLY)
 	if err != nil {
 		return false, err
 	}
 	defer p.Close()
+	p.interrupt = interrupt
 	_, err = p.findFreePages()
 	return p.hasFreelist(), err
 }

@@ -117,7 +117,7 @@ func TestMassDeletionFromTree(t *testing.T) {
 	m.reopen(m.crash())
 	m.must(withReadOnlyDB(byPath, closed, 0, func(db *bbolt.DB) error {
 		return db.View(func(tx *bbolt.Tx) error {
-			hasFreelist, err := checkPageLinks(byPath, tx)
+			hasFreelist, err := checkPageLinks(byPath, tx, nil)
 			if !hasFreelist {
 				t.Error("the next start must read the whole file, although it was closed")
 			}

@@ -69,6 +69,8 @@ type pageFile struct {
 	tx       *bbolt.Tx
 	pageSize int64
 	meta     []byte // the meta page of tx
+
+	interrupt func() error // see Options.Interrupt
 }
 
 func openPageFile(dir durable.Dir, tx *bbolt.Tx, flag int) (*pageFile, error) {
@@ -77,7 +79,7 @@ func openPageFile(dir durable.Dir, tx *bbolt.Tx, flag int) (*pageFile, error) {
 		return nil, err
 	}
 	size := tx.DB().Info().PageSize
-	p := &pageFile{f, tx, int64(size), make([]byte, size)}
+	p := &pageFile{File: f, tx: tx, pageSize: int64(size), meta: make([]byte, size)}
 	for id := range uint64(2) {
 		if p.readPage(p.meta, id) == nil && native.Uint64(p.meta[metaTxAt:]) == uint64(tx.ID()) &&
 			native.Uint64(p.meta[metaChecksumAt:]) == p.metaChecksum() {
@@ -150,6 +152,11 @@ func (p *pageFile) findFreePages() (free []uint64, err error) {
 
 // visitPage marks a page and its overflow pages as used, and returns its children. page is a scratch buffer.
 func (p *pageFile) visitPage(id uint64, page []byte, used []bool) (children []uint64, err error) {
+	if p.interrupt != nil {
+		if err := p.interrupt(); err != nil {
+			return nil, err
+		}
+	}
 	if id >= uint64(len(used)) {
 		return nil, newDamageError(fmt.Sprintf("page %d is out of bounds", id))
 	}

@@ -92,7 +92,7 @@ func ViewFile(path string, opts ViewOptions, visit func(kv.Reader) error) error 
 			}
 			bucket, err := openBucket(tx)
 			if err == nil && size <= opts.VerifyBytes {
-				_, err = checkPageLinks(byPath, tx)
+				_, err = checkPageLinks(byPath, tx, opts.Interrupt)
 			}
 			if err != nil {
 				return err

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
+	"granary/core/lib/kv"
 	"granary/core/store/block"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/encryption"
@@ -94,6 +96,14 @@ func TestDiskSnapshotContent(t *testing.T) {
 		check.Interrupt = func() error { return context.Canceled }
 		if _, err := bolt.CheckFile(place.storePath(), check, nil); !errors.Is(err, context.Canceled) {
 			t.Errorf("an interrupted check: %v", err)
+		}
+
+		// Writes on a full disk wait for the end of a snapshot's check, so even its pass over the pages must stop.
+		view := bolt.ViewOptions{Options: check}
+		view.VerifyBytes = math.MaxInt64
+		err := bolt.ViewFile(place.storePath(), view, func(kv.Reader) error { return nil })
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("an interrupted check of the pages: %v", err)
 		}
 	})
 }
