@@ -193,6 +193,24 @@ func TestDiskSnapshotSurvivesEmptyDataDir(t *testing.T) {
 	})
 }
 
+// The snapshot brings back an encrypted directory that has lost all of its keys, but not its store.
+func TestDiskSnapshotRestoresLostKeys(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, _ := diskSnapshotOptions(t, mount)
+		opts.Config.Encryption.KeyFile = keyFile(t, encryption.GenerateMasterKey())
+		d := start(t, opts)
+		putInline(t, d, "a")
+		mustSucceed(t, updateDiskSnapshot(t, d, true), d.StopWithShortTimeout())
+		for _, name := range []string{keyName, spareKeyName, dataKeyName} {
+			mustSucceed(t, os.Remove(d.dir.filePath(name)))
+		}
+
+		_, err := runRestore(t.Context(), opts.Config, listDiskSnapshots(opts.Config.Data)[0].Name)
+		mustSucceed(t, err)
+		mustSucceed(t, readInline(t, start(t, opts), "a"))
+	})
+}
+
 // A node whose data directory becomes inaccessible while it runs keeps the snapshot (invariant 9).
 func TestDiskSnapshotSurvivesFailingDataDir(t *testing.T) {
 	onSmallDisk(t, func(mount string) {

@@ -111,7 +111,13 @@ func (in *Inspection) isOwnDataKey(key *encryption.Key) bool {
 	if !hasAnyEntry(in.path, keyName, spareKeyName, metadataName) {
 		return in.remains.exist()
 	}
-	return slices.ContainsFunc(in.listNodeKeyPaths()[:2], func(path string) bool {
+
+	// The copy in the snapshot on a block disk counts only if the directory has none. The store then shows whose it is.
+	paths := in.listNodeKeyPaths()
+	if hasAnyEntry(in.path, keyName, spareKeyName) {
+		paths = paths[:2]
+	}
+	return slices.ContainsFunc(paths, func(path string) bool {
 		_, plainErr := tcp.LoadNodeKey(path, nil)
 		_, err := tcp.LoadNodeKey(path, key)
 		return plainErr != nil && err == nil
