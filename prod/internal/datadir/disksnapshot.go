@@ -95,8 +95,8 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 
 	// A retired snapshot may be the only one, so it is left to replaceSnapshot if a successor can be expected.
 	keepRetired := s.hold.isActive() || isEnabled && (len(places) > 0 || isDiskAway)
-	for _, place := range s.retired {
-		if !keepRetired || !place.exists() {
+	if !keepRetired {
+		for _, place := range s.retired {
 			err = errors.Join(err, place.remove())
 		}
 	}

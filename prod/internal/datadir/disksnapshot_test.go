@@ -301,6 +301,14 @@ func TestDrainKeepsDiskSnapshot(t *testing.T) {
 		opts.Config.Metadata.DiskSnapshot = false
 		run(true, true, true, string(a)+"=0", string(b))
 
+		// A snapshot that cannot be examined is not known to be absent.
+		mustSucceed(t, os.Rename(a.storePath(), a.storePath()+".away"), os.Symlink(a.storePath(), a.storePath()))
+		run(false, false, true, string(a)+"=0", string(b))
+		if !hasAnyEntry(a.nodeDir(), keyName) {
+			t.Fatal("a held snapshot was deleted after an error")
+		}
+		mustSucceed(t, os.Rename(a.storePath()+".away", a.storePath()))
+
 		opts.Config.Metadata.DiskSnapshot = true
 		mustSucceed(t, hold.release())
 		run(true, false, true, string(a)+"=0", string(b))
