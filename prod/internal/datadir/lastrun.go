@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,8 +29,8 @@ type lastRun struct {
 
 	hasPeers, hasReplicas bool // see membership.StoreMembership
 
-	// blockDir is the directory of a single block disk, absolute or relative to the data directory. It is empty if the
-	// node used data.disks, or a version up to 0.2.0, which ignores this last line.
+	// blockDir is where a single block disk was last found, absolute or relative to the data directory. It is empty if
+	// the node used data.disks, or a version up to 0.2.0, which ignores this last line.
 	blockDir string
 }
 
@@ -141,6 +142,11 @@ func (st *Storage) watchStore() error {
 	defer st.watchMu.Unlock()
 	if err := st.dir.checkPresence(); err != nil {
 		return err
+	}
+
+	// The setting may be wrong, so it replaces the recorded directory only once the disk has been found there.
+	if c := st.opts.Config.Data; len(c.Disks) == 0 && st.disk.MemberDisks()[0].Failed == nil {
+		st.recorder.blockDir = cmp.Or(c.BlockDir, blocksName)
 	}
 	now, summary, err := st.recorder.readState()
 	if err != nil {

@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -135,8 +134,8 @@ func (st *Storage) openMetadataStore() error {
 	}
 	st.kv, st.space.FreePageBytes, st.snapshots.removedValueFiles = store, store.FreePageBytes, store.RemovedValueFiles
 	st.recorder = &runRecorder{path: st.dir.filePath(lastRunName), store: store}
-	if c := st.opts.Config.Data; len(c.Disks) == 0 {
-		st.recorder.blockDir = cmp.Or(c.BlockDir, blocksName)
+	if len(st.opts.Config.Data.Disks) == 0 {
+		st.recorder.blockDir = st.dir.lastRun.blockDir
 	}
 	return nil
 }

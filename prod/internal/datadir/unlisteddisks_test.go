@@ -102,3 +102,18 @@ func TestLateDiskWithOldCopy(t *testing.T) {
 	mustSucceed(t, os.Rename(moved, moved+".late"))
 	s.run(func(_ context.Context, d *testNode, _ *minio.Client) { expectStatusText(t, d, "disk-failed", true) })
 }
+
+// A start that does not find the disk must not forget where it was.
+func TestLateDiskIsUnlisted(t *testing.T) {
+	opts, old := options(t.TempDir()), filepath.Join(t.TempDir(), "old")
+	opts.Config.Data.BlockDir = old
+	s := storeOneBlock(t, opts)
+	s.opts.Config.Data.BlockDir = t.TempDir()
+	mustSucceed(t, os.Rename(old, old+".late"))
+	s.run(func(_ context.Context, d *testNode, _ *minio.Client) { mustSucceed(t, d.watchStore()) })
+
+	mustSucceed(t, os.Rename(old+".late", old))
+	if advice := expectRefusal(t, s.opts, codeDiskUnlisted); !strings.Contains(advice, old) {
+		t.Errorf("the refusal does not name the disk: %s", advice)
+	}
+}
