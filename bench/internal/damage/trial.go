@@ -257,7 +257,12 @@ func (t *trial) checkUnaidedRecovery(ctx context.Context) error {
 		}
 		fallthrough
 	case damage == damageForeign, damage == damageAdded, damage == damageDrained:
-		if err := t.awaitUnlessRefused(ctx, func() error { return t.checkRecovered(ctx) }); err != nil {
+		isBack := func() error { return t.checkRecovered(ctx) }
+		if damage == damageUnmounted && target == targetDisk {
+			// A read that fails before the node has noticed leaves a warning about the disk, which rule 3 covers.
+			isBack = func() error { return t.checkServed(ctx, t.damaged[0]) }
+		}
+		if err := t.awaitUnlessRefused(ctx, isBack); err != nil {
 			t.violate(4, "nothing is lost, but %v", err)
 		}
 	case damage == damageReadOnly && target == targetDisk, damage == damageFull:
