@@ -17,6 +17,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 )
 
@@ -67,6 +68,7 @@ type Disk struct {
 	env      rt.Env
 	opts     Options
 	id       ID
+	root     dirIdentity
 	key      *encryption.Key // encrypts block files; nil if encryption is disabled
 	lock     *os.File        // nil while a read-only disk has no usable lock file
 	writes   chan struct{}
@@ -151,23 +153,29 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 	if len(data) > FileMax {
 		return fmt.Errorf("%w: a block of %d bytes exceeds the maximum of %d", block.ErrDisk, len(data), FileMax)
 	}
+	dir, err := d.openRoot()
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
 	if err := d.checkFreeSpace(int64(len(data))); err != nil && !d.hasLargerFile(h, len(data)) {
 		return err
 	}
 
+	// If a temporary file cannot be removed, the next Open removes it.
 	temp := filepath.Join(d.opts.Root, "tmp", h.String()+"."+strconv.FormatUint(d.temps.Add(1), 10))
-	if err := d.writeTemp(temp, d.encodeBlock(h, data), !d.opts.NoSync); err != nil {
-		return d.noteRefusal(err, removeTemp(temp))
+	if err := d.writeTemp(dir, temp, d.encodeBlock(h, data), !d.opts.NoSync); err != nil {
+		return d.noteRefusal(err, dir.Remove(temp))
 	}
-	if err := renameFile(temp, d.blockPath(h)); err != nil {
-		return d.noteRefusal(wrapDiskError(err), removeTemp(temp))
+	if err := renameFile(dir, temp, d.blockPath(h)); err != nil {
+		return d.noteRefusal(wrapDiskError(err), dir.Remove(temp))
 	}
 	if d.opts.NoSync {
 		return nil
 	}
 
-	err := d.syncs[h[0]].runShared(func() error {
-		if err := d.syncAndRecordLatency(func() error { return syncDir(d.blockDir(h)) }); err != nil {
+	err = d.syncs[h[0]].runShared(func() error {
+		if err := d.syncAndRecordLatency(func() error { return syncDir(dir, d.blockDir(h)) }); err != nil {
 			// mark the failure before the next sync of this directory starts and falsely succeeds (rule 4)
 			return d.markFailed(err)
 		}
@@ -190,8 +198,8 @@ func (d *Disk) hasLargerFile(h block.Hash, size int) bool {
 }
 
 // writeTemp writes a temporary file, and syncs it if sync is set.
-func (d *Disk) writeTemp(temp string, content io.WriterTo, sync bool) error {
-	f, err := createFile(temp)
+func (d *Disk) writeTemp(dir durable.Dir, temp string, content io.WriterTo, sync bool) error {
+	f, err := createFile(dir, temp)
 	if err != nil {
 		return errors.Join(wrapDiskError(err), closeFile(f))
 	}
@@ -220,14 +228,6 @@ func closeFile(f *os.File) error {
 		return nil
 	}
 	return f.Close()
-}
-
-// removeTemp removes a temporary file. If that fails, the next Open removes it.
-func removeTemp(temp string) error {
-	if err := os.Remove(temp); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return nil
 }
 
 func (d *Disk) syncAndRecordLatency(sync func() error) error {
@@ -331,9 +331,9 @@ func (d *Disk) classifyReadError(err error) error {
 		return wrapDiskError(err)
 	}
 	if _, statErr := os.Lstat(filepath.Join(d.opts.Root, markerName)); statErr != nil {
-		return fmt.Errorf("%w: the disk is no longer present at %s: %w", block.ErrDisk, d.opts.Root, statErr)
+		return d.absenceError(statErr)
 	}
-	return block.ErrNotFound
+	return cmp.Or(d.checkSameRoot(byPath), block.ErrNotFound)
 }
 
 // Remove implements block.Disk.
@@ -345,7 +345,12 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 	if err := d.readOnlyErr(); err != nil {
 		return fmt.Errorf("remove block %s: %w", h, err)
 	}
-	if err := removeFile(d.blockPath(h)); err != nil {
+	dir, err := d.openRoot()
+	if err != nil {
+		return fmt.Errorf("remove block %s: %w", h, err)
+	}
+	defer dir.Close()
+	if err := removeFile(dir, d.blockPath(h)); err != nil {
 		return fmt.Errorf("remove block %s: %w", h, d.noteRefusal(wrapDiskError(err), nil))
 	}
 	return nil
@@ -362,6 +367,9 @@ func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 		if err = d.classifyReadError(err); !errors.Is(err, block.ErrNotFound) { // a deleted directory has no blocks
 			return nil, fmt.Errorf("list blocks: %w", err)
 		}
+	}
+	if err := d.checkSameRoot(byPath); err != nil {
+		return nil, fmt.Errorf("list blocks: %w", err)
 	}
 	return found, nil
 }
@@ -408,6 +416,9 @@ func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 		return block.DiskUsage{}, fmt.Errorf("disk usage: %w", err)
 	}
 	defer func() { <-d.reads }()
+	if err := d.checkSameRoot(byPath); err != nil {
+		return block.DiskUsage{}, fmt.Errorf("disk usage: %w", err)
+	}
 	total, free, err := d.usableSpace()
 	if err != nil {
 		return block.DiskUsage{}, fmt.Errorf("disk usage: %w", wrapDiskError(err))

@@ -8,12 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/disktest"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/sched"
 	"granary/sim/testtier"
@@ -343,6 +345,49 @@ func TestDiskGone(t *testing.T) {
 		if !errors.Is(err, block.ErrDisk) || errors.Is(err, block.ErrNotFound) {
 			t.Errorf("error %v, want ErrDisk", err)
 		}
+	}
+}
+
+// TestDiskReplacedByCopy checks rule 8, as after the lazy unmount of a disk whose mount point has an old copy of it.
+func TestDiskReplacedByCopy(t *testing.T) {
+	m := newMachine(t)
+	_, d, stop := m.open()
+	defer stop()
+	ctx, root := t.Context(), m.opts.Root
+	old, inProgress, late := block.Hash{1}, block.Hash{2}, block.Hash{3}
+	if err := errors.Join(d.Write(ctx, old, nil), os.CopyFS(root+".copy", os.DirFS(root))); err != nil {
+		t.Fatal(err)
+	}
+
+	// The first sync of a write is that of its temporary file.
+	swap := sync.OnceValue(func() error {
+		return errors.Join(os.Rename(root, root+".gone"), os.Rename(root+".copy", root))
+	})
+	defer durable.Intercept(func(durable.Op, func() error) error { return swap() })()
+	if err := d.Write(ctx, inProgress, nil); err != nil {
+		t.Fatal(err)
+	}
+
+	_, readErr := d.Read(ctx, inProgress, nil)
+	_, listErr := d.List(ctx, inProgress[0])
+	_, usageErr := d.Usage(ctx)
+	_, spoolErr := d.Spool()
+	for name, err := range map[string]error{"read": readErr, "list": listErr, "usage": usageErr, "spool": spoolErr,
+		"write": d.Write(ctx, late, nil), "remove": d.Remove(ctx, old)} {
+		if !errors.Is(err, block.ErrDisk) || errors.Is(err, block.ErrNotFound) {
+			t.Errorf("%s: %v, want ErrDisk", name, err)
+		}
+	}
+	if files, _ := filepath.Glob(filepath.Join(root, "blocks", "*", "*")); len(files) != 1 {
+		t.Errorf("the copy has the blocks %v", files)
+	}
+
+	if err := errors.Join(os.Rename(root, root+".copy"), os.Rename(root+".gone", root)); err != nil {
+		t.Fatal(err)
+	}
+	_, readErr = d.Read(ctx, inProgress, nil)
+	if err := errors.Join(readErr, d.Write(ctx, late, nil)); err != nil {
+		t.Errorf("after the return of the disk: %v", err)
 	}
 }
 

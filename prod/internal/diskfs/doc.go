@@ -30,6 +30,8 @@
 //  6. A directory that does not contain the expected disk is rejected and left unmodified.
 //  7. A disk whose file system or permissions refuse a change serves reads, and rejects all changes until Usage
 //     finds every directory writable. If it is opened in that state, the syncs of rule 2 wait until then.
+//  8. If another directory takes the place of the root, even a copy of it, no block is written or removed there, and
+//     none is reported as missing. A change that is in progress is completed on the original disk.
 //
 // Each durable step has a failpoint before and after it (see package point).
 package diskfs

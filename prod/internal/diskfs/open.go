@@ -107,6 +107,9 @@ func (d *Disk) open() error {
 	if err = cmp.Or(d.fallBackToReadOnly(lockErr), err); err != nil {
 		return err
 	}
+	if d.root, err = d.identifyRoot(byPath); err != nil {
+		return wrapDiskError(err)
+	}
 	if d.opts.ReadOnly {
 		_ = d.markReadOnly(errors.New("it was opened for inspection"))
 		return d.verifyMarker(m)
@@ -188,7 +191,7 @@ func (d *Disk) checkNoUnrelatedFiles() error {
 // syncParent syncs the parent of the disk's directory, in case an interrupted Open created the directory. An
 // unreadable parent is not an error: both directories were then created by another user.
 func (d *Disk) syncParent() error {
-	err := syncDir(filepath.Dir(filepath.Clean(d.opts.Root)))
+	err := syncDir(byPath, filepath.Dir(filepath.Clean(d.opts.Root)))
 	if errors.Is(err, os.ErrPermission) {
 		return nil
 	}
@@ -261,7 +264,7 @@ func (d *Disk) prepareDirs() error {
 		if !isTempName(e.Name()) {
 			continue // it belongs to another program
 		}
-		if err := removeTemp(filepath.Join(paths[0], e.Name())); err != nil {
+		if err := byPath.Remove(filepath.Join(paths[0], e.Name())); err != nil {
 			return err
 		}
 	}
@@ -288,7 +291,7 @@ func (d *Disk) syncDirs(paths []string) error {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			errs[i] = syncDir(path)
+			errs[i] = syncDir(byPath, path)
 		})
 	}
 	wg.Wait()
@@ -311,13 +314,13 @@ func (d *Disk) writeMarker() error {
 	}
 
 	temp := filepath.Join(d.opts.Root, "tmp", markerName)
-	if err := d.writeTemp(temp, strings.NewReader(m.encode()), true); err != nil {
+	if err := d.writeTemp(byPath, temp, strings.NewReader(m.encode()), true); err != nil {
 		return err
 	}
-	if err := renameFile(temp, filepath.Join(d.opts.Root, markerName)); err != nil {
+	if err := renameFile(byPath, temp, filepath.Join(d.opts.Root, markerName)); err != nil {
 		return wrapDiskError(err)
 	}
-	if err := syncDir(d.opts.Root); err != nil {
+	if err := syncDir(byPath, d.opts.Root); err != nil {
 		return wrapDiskError(err)
 	}
 

@@ -66,7 +66,7 @@ func (d *Disk) noteRefusal(err, cleanupErr error) error {
 // isPresent reports whether the directory still holds this disk.
 func (d *Disk) isPresent() bool {
 	id, err := ReadDiskID(d.opts.Root)
-	return err == nil && id == d.id
+	return err == nil && id == d.id && d.checkSameRoot(byPath) == nil
 }
 
 // refreshReadOnly notices whether the disk has become read-only or writable, and returns readOnlyErr.

@@ -28,12 +28,18 @@ func (d *Disk) createUnlinked(free int64) (*os.File, error) {
 	if err := errors.Join(d.failureErr(), d.readOnlyErr(), d.checkFreeSpace(free)); err != nil {
 		return nil, err
 	}
+	dir, err := d.openRoot()
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+
 	path := filepath.Join(d.opts.Root, "tmp", spoolPrefix+strconv.FormatUint(d.temps.Add(1), 10))
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := dir.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, wrapDiskError(err)
 	}
-	if err := os.Remove(path); err != nil {
+	if err := dir.Remove(path); err != nil {
 		return nil, errors.Join(wrapDiskError(err), f.Close())
 	}
 	return f, nil

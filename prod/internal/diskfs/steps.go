@@ -26,9 +26,9 @@ func withFailpoints(name string, f func() error) error {
 	return point.Pass("diskfs/" + name + "-after")
 }
 
-func createFile(path string) (f *os.File, err error) {
+func createFile(dir durable.Dir, path string) (f *os.File, err error) {
 	err = withFailpoints("create", func() error {
-		f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		f, err = dir.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		return err
 	})
 	return f, err
@@ -45,22 +45,16 @@ func syncFile(f *os.File) error {
 	return withFailpoints("sync", func() error { return durable.SyncFile(f) })
 }
 
-func renameFile(from, to string) error {
-	return withFailpoints("rename", func() error { return os.Rename(from, to) })
+func renameFile(dir durable.Dir, from, to string) error {
+	return withFailpoints("rename", func() error { return dir.Rename(from, to) })
 }
 
-func syncDir(path string) error {
-	return withFailpoints("folder", func() error { return durable.SyncDir(path) })
+func syncDir(dir durable.Dir, path string) error {
+	return withFailpoints("folder", func() error { return dir.SyncDir(path) })
 }
 
-func removeFile(path string) error {
-	return withFailpoints("remove", func() error {
-		err := os.Remove(path)
-		if errors.Is(err, os.ErrNotExist) {
-			return nil
-		}
-		return err
-	})
+func removeFile(dir durable.Dir, path string) error {
+	return withFailpoints("remove", func() error { return dir.Remove(path) })
 }
 
 // isOutOfSpace reports whether err means that the file system is full or the user's quota is exceeded.

@@ -1,0 +1,49 @@
+package diskfs
+
+import (
+	"errors"
+	"fmt"
+
+	"granary/prod/internal/durable"
+)
+
+// byPath looks up paths as package os does. It serves the steps of Open, and checks that change nothing.
+var byPath durable.Dir
+
+// dirIdentity distinguishes a directory from all others, including a copy that has the same DISK file.
+type dirIdentity struct{ device, inode uint64 }
+
+func (d *Disk) identifyRoot(dir durable.Dir) (dirIdentity, error) {
+	stat, err := dir.Stat(d.opts.Root)
+	return dirIdentity{device: uint64(stat.Dev), inode: uint64(stat.Ino)}, err
+}
+
+// checkSameRoot returns an error unless the root, as seen through dir, is the directory that Open has locked.
+func (d *Disk) checkSameRoot(dir durable.Dir) error {
+	found, err := d.identifyRoot(dir)
+	if err == nil && found != d.root {
+		err = errors.New("another directory has taken its place")
+	}
+	if err != nil {
+		return d.absenceError(err)
+	}
+	return nil
+}
+
+func (d *Disk) absenceError(cause error) error {
+	return wrapDiskError(fmt.Errorf("the disk is no longer present at %s: %w", d.opts.Root, cause))
+}
+
+// openRoot opens the disk's directory for one change, which then cannot reach any other directory, even if the disk is
+// unmounted meanwhile (rule 8). The caller must close it. A descriptor that stayed open would save a few microseconds,
+// but would not follow the disk to a new mount at the same path.
+func (d *Disk) openRoot() (durable.Dir, error) {
+	dir, err := durable.OpenDir(d.opts.Root)
+	if err != nil {
+		return dir, d.noteRefusal(wrapDiskError(err), nil)
+	}
+	if err := d.checkSameRoot(dir); err != nil {
+		return dir, errors.Join(err, dir.Close())
+	}
+	return dir, nil
+}
