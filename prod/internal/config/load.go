@@ -112,8 +112,8 @@ var pathKeys = map[string]string{
 	"mail.tls_cert": ACME, "mail.tls_key": "", "mail.relay_password_file": "",
 }
 
-// resolvePaths resolves relative paths from the configuration file against that file's directory. Relative
-// paths from other sources become absolute, because init and join may save them to a file elsewhere.
+// resolvePaths makes paths absolute, because init and join may save them to a file elsewhere, and a node records those
+// of its disks. A path from the configuration file is relative to that file's directory.
 func (l *loader) resolvePaths() {
 	for _, k := range l.keys {
 		if keyword, isPath := pathKeys[k.name]; isPath {
@@ -129,14 +129,14 @@ func (l *loader) resolvePaths() {
 	}
 }
 
-// resolvePath resolves the path value of one key. A relative data directory from a flag or variable stays
-// relative, because it is never saved to a file.
+// resolvePath resolves the path value of one key. The data directory may stay relative, because it is never saved to
+// a file.
 func (l *loader) resolvePath(key, path string) string {
 	if filepath.IsAbs(path) {
 		return path
 	}
 	if l.out.File != "" && strings.HasPrefix(l.out.origin[key], l.out.File+":") {
-		return filepath.Join(filepath.Dir(l.out.File), path)
+		path = filepath.Join(filepath.Dir(l.out.File), path)
 	}
 	if key == "data.dir" {
 		return path

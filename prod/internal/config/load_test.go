@@ -1,6 +1,8 @@
 package config
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -30,6 +32,24 @@ func TestEveryPathIsResolved(t *testing.T) {
 			if *target != want {
 				t.Errorf("%s = %q resolves to %q, want %q", k.name, value, *target, want)
 			}
+		}
+	}
+}
+
+// A node records the paths of its disks, so they must not depend on the working directory.
+func TestPathsFromRelativeFile(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	for _, setting := range []string{`block_dir = "a"`, `disks = ["a"]`} {
+		if err := os.WriteFile(FileName, []byte("[data]\n"+setting+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		loaded, err := Load(Sources{File: FileName})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := loaded.Data.BlockDir + strings.Join(loaded.Data.Disks, ""); got != filepath.Join(dir, "a") {
+			t.Errorf("%s resolves to %q", setting, got)
 		}
 	}
 }
