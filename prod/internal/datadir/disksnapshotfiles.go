@@ -150,10 +150,13 @@ func (st *Storage) keepNodeFiles(names ...string) error {
 }
 
 // refreshNodeFiles takes up the two valid changes that occur while a node runs. FORMAT changes, but never to a lower
-// level. The configuration file appears when the node joins a cluster; edits to it count from the next start.
+// level, and never from a node to a --dev store. The configuration file appears when the node joins a cluster; edits to
+// it count from the next start.
 func (st *Storage) refreshNodeFiles() {
-	if format, err := formatfile.Read(st.dir.path); err == nil && format.Level >= st.savedLevel {
-		st.nodeFiles[formatName], st.savedLevel = format.Encode(), format.Level
+	format, err := formatfile.Read(st.dir.path)
+	isDemoted := st.savedFormat.Kind == formatfile.KindNode && format.Kind != formatfile.KindNode
+	if err == nil && format.Level >= st.savedFormat.Level && !isDemoted {
+		st.nodeFiles[formatName], st.savedFormat = format.Encode(), format
 	}
 	if st.nodeFiles[configName] == "" && len(config.ReadFileSettings(st.dir.filePath(configName))) > 0 {
 		_ = st.keepNodeFiles(configName) // the next call tries again

@@ -51,6 +51,9 @@ type RestoreResult struct {
 // acknowledged after the snapshot. A crash at any point leaves one of the two stores in place. A snapshot on a
 // block disk can also be restored into an empty data directory. The restore begins a recovery hold.
 //
+// A refusal leaves the store as it is, but keeps the small files that have been rebuilt. The checks depend on them, and
+// so do remedies such as ForgetDisk.
+//
 // The name metadata.db stands for the present store, which is accepted although it has lost rows or its log.
 //
 // Errors: ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrSnapshotPredatesPeers, ErrDisksMissing;

@@ -16,6 +16,7 @@ import (
 	"granary/core/service/health"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/congestion"
+	"granary/prod/internal/datadir/internal/formatfile"
 	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/datadir/provision"
 	"granary/prod/internal/diskfs"
@@ -50,10 +51,10 @@ type Storage struct {
 	node         *node.Node                                     // set by Attach
 	takeSnapshot func(context.Context) (name string, err error) // set by StartJobs, unless snapshots are disabled
 
-	// nodeFiles holds the validated content of nodeFileNames, and savedLevel the level in that of FORMAT. After the
+	// nodeFiles holds the validated content of nodeFileNames, and savedFormat that of FORMAT in parsed form. After the
 	// start, diskSnapshotter.mu guards them.
-	nodeFiles  map[string]string
-	savedLevel membership.FeatureLevel
+	nodeFiles   map[string]string
+	savedFormat formatfile.File
 
 	snapshotFailure   lastError
 	compactionError   lastError
