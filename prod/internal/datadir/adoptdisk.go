@@ -3,10 +3,8 @@ package datadir
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 
-	"granary/prod/internal/config"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
 )
@@ -21,20 +19,16 @@ func (in *Inspection) AdoptDisk(path string) error {
 		return err
 	}
 	c := in.opts.Config.Data
-	root, err := findConfiguredDisk(c, path)
-	if err != nil {
-		return err
+	i := slices.IndexFunc(in.disks.configured, func(d configuredDisk) bool { return isSamePath(d.path, path) })
+	if i < 0 {
+		return fmt.Errorf("%s is not among the block directories of this node, %q: set data.disks or data.block_dir "+
+			"first", path, listBlockDirs(c))
 	}
 
-	// Replacing a damaged record is one purpose of this function, so only the readable parts count.
-	known, opts := in.disks.known, in.diskOptions(knownDisk{path: root})
-	atPath := func(k knownDisk) bool { return k.path == root }
-	if i := slices.IndexFunc(known, atPath); i >= 0 {
-		opts.ID = known[i].id
-	}
+	// Replacing a damaged record is one purpose of this function, so the error of the plan does not count.
+	found, opts := in.disks.configured[i].found, in.diskOptions(in.disks.configured[i].knownDisk)
 
 	// The blocks of a disk that the node cannot recognize may be another node's, and would look like garbage.
-	found, _ := diskfs.ReadDiskID(opts.Root)
 	if hasBlocks, _ := diskfs.HasBlocks(opts.Root); hasBlocks && (found != opts.ID || found == diskfs.ID{}) {
 		if err := loadHold(c).begin(nil, true); err != nil {
 			return err
@@ -53,25 +47,10 @@ func (in *Inspection) AdoptDisk(path string) error {
 	if len(c.Disks) == 0 {
 		return writeDurable(in.filePath(diskName), id.String()+"\n")
 	}
-	err = in.recordDisks(append([]knownDisk{{id, opts.Root}}, slices.DeleteFunc(known, atPath)...))
+	others := slices.DeleteFunc(in.disks.known, func(k knownDisk) bool { return k.id == opts.ID })
+	err = in.recordDisks(append([]knownDisk{{id, opts.Root}}, others...))
 	if err == nil && in.recorded.singleErr != nil { // the record from the time when the node had one disk is obsolete
 		err = os.Remove(in.filePath(diskName))
 	}
 	return err
-}
-
-// findConfiguredDisk returns path as the configuration spells it.
-func findConfiguredDisk(c config.Data, path string) (string, error) {
-	want, err := filepath.Abs(path)
-	if err != nil {
-		return "", err
-	}
-	roots := listBlockDirs(c)
-	for _, root := range roots {
-		if absolute, _ := filepath.Abs(root); absolute == want {
-			return root, nil
-		}
-	}
-	return "", fmt.Errorf("%s is not among the block directories of this node, %q: set data.disks or data.block_dir "+
-		"first", path, roots)
 }

@@ -20,8 +20,24 @@ const disksName = "DISKS"
 
 // knownDisk is a block disk recorded at an earlier start.
 type knownDisk struct {
-	id   diskfs.ID
+	id diskfs.ID
+	// path is absolute, except in the records of versions up to 0.2.0. Those may be relative to an unknown working
+	// directory, and have no path at all for a single disk.
 	path string
+}
+
+// name returns the path of the disk, or its ID if that is unknown.
+func (k knownDisk) name() string { return cmp.Or(k.path, k.id.String()) }
+
+// absolutePath returns the form in which the path of a disk is recorded.
+func absolutePath(path string) string {
+	absolute, _ := filepath.Abs(path) // without a working directory, the path stays as it is
+	return cmp.Or(absolute, path)
+}
+
+// isSamePath reports whether two paths name one directory, which need not exist. An empty path names none.
+func isSamePath(a, b string) bool {
+	return a != "" && b != "" && (absolutePath(a) == absolutePath(b) || isSameFile(a, b))
 }
 
 // diskRecord is the readable content of the files DISK and DISKS.
@@ -94,55 +110,83 @@ type diskPlan struct {
 // configuredDisk is a block directory, and the disk that it must hold. The ID is zero for a new disk.
 type configuredDisk struct {
 	knownDisk
-	capacity int64 // see diskSlot
+	found    diskfs.ID // the disk that it holds now, if any
+	capacity int64     // see diskSlot
 }
+
+func (d configuredDisk) isNew() bool { return d.id == diskfs.ID{} }
 
 // singleDiskPath returns the block directory of a node without data.disks.
 func singleDiskPath(c config.Data) string {
 	return cmp.Or(c.BlockDir, filepath.Join(c.Dir, blocksName))
 }
 
+// planDisks matches the disks even if the plan has an error, because AdoptDisk and ForgetDisk are the remedies.
 func (in *Inspection) planDisks() diskPlan {
 	c := in.opts.Config.Data
-	list, listErr := c.BlockDisks()
-	singlePath := singleDiskPath(c)
-	if len(list) > 0 {
-		singlePath = in.lastSingleDiskPath() // data.block_dir has probably been removed in favor of data.disks
-	}
-	plan := diskPlan{known: in.recorded.listDisks(singlePath), err: errors.Join(in.recorded.err(), listErr)}
-	switch {
-	case plan.err != nil:
-		return plan
-	case len(list) == 0 && len(in.recorded.listed) > 0:
-		plan.err = refusal.New(codeDiskUnlisted, fmt.Errorf("data.disks is empty, but this node has blocks on %d "+
-			"disks: list them in data.disks, using PATH=0 to drain a disk (see %s)", len(plan.known),
-			in.filePath(disksName)))
-		return plan
-	case len(list) == 0:
-		plan.configured = []configuredDisk{{knownDisk{in.recorded.single, singleDiskPath(c)}, 1}}
-		plan.err = in.checkSingleDiskIsConfigured()
+	list, err := c.BlockDisks()
+	err = errors.Join(in.recorded.err(), err)
+	if len(c.Disks) == 0 {
+		plan := diskPlan{known: in.recorded.listDisks(singleDiskPath(c))}
+		plan.configured = matchDisks([]configuredDisk{{knownDisk: knownDisk{path: singleDiskPath(c)}, capacity: 1}},
+			plan.known)
+		plan.err = cmp.Or(err, in.checkSingleDiskIsConfigured())
 		return plan
 	}
 
+	// The default directory is no guess for a single disk that may have been anywhere, unless it is found there.
+	single := knownDisk{in.recorded.single, in.lastSingleDiskPath()}
+	if single.path == "" {
+		single = in.locateDisk(single).knownDisk
+	}
+	plan := diskPlan{known: in.recorded.listDisks(single.path)}
 	for _, d := range list {
-		var expected diskfs.ID
-		found, _ := diskfs.ReadDiskID(d.Path) // opening the disk reports the error
-		for _, k := range plan.known {
-			// The ID takes precedence, because the disk may have moved to another mount point.
-			if k.id == found || k.path == d.Path && expected == (diskfs.ID{}) {
-				expected = k.id
+		plan.configured = append(plan.configured,
+			configuredDisk{knownDisk: knownDisk{path: absolutePath(d.Path)}, capacity: int64(d.Capacity)})
+	}
+	plan.configured = matchDisks(plan.configured, plan.known)
+	plan.unlisted = in.findUnlistedDisks(plan)
+	plan.err = cmp.Or(err, plan.checkConfiguredDisks(), in.refuseUnlistedDisks(plan.unlisted), plan.checkNewDisks())
+	return plan
+}
+
+// matchDisks fills in the IDs of the configured directories, and returns them. A disk may have moved to another mount
+// point, so its path counts only if its ID is found in none of them.
+func matchDisks(configured []configuredDisk, known []knownDisk) []configuredDisk {
+	for i := range configured {
+		d := &configured[i]
+		d.found, _ = diskfs.ReadDiskID(d.path) // opening the disk reports the error
+		if slices.ContainsFunc(known, func(k knownDisk) bool { return k.id == d.found }) {
+			d.id = d.found
+		}
+	}
+	for _, k := range known {
+		if slices.ContainsFunc(configured, func(d configuredDisk) bool { return d.id == k.id }) {
+			continue
+		}
+		isAtPath := func(d configuredDisk) bool { return d.isNew() && isSamePath(d.path, k.path) }
+		if i := slices.IndexFunc(configured, isAtPath); i >= 0 {
+			configured[i].id = k.id
+		}
+	}
+	return configured
+}
+
+// checkConfiguredDisks returns an error if a disk is listed twice, or is another node's.
+func (p diskPlan) checkConfiguredDisks() (err error) {
+	for i, d := range p.configured {
+		hasDisk := d.found != diskfs.ID{}
+		for _, other := range p.configured[:i] {
+			if hasDisk && d.found == other.found || isSamePath(d.path, other.path) {
+				return refusal.New(codeDiskUnrecognized, fmt.Errorf("data.disks lists one disk twice, as %s and %s",
+					other.path, d.path), "Remove the link or the copy from the list, or correct the mounts.")
 			}
 		}
-		if expected == (diskfs.ID{}) && found != (diskfs.ID{}) {
-			plan.err = errors.Join(plan.err, errForeignDisk(d.Path, found))
+		if hasDisk && d.isNew() {
+			err = errors.Join(err, errForeignDisk(d.path, d.found))
 		}
-		plan.configured = append(plan.configured, configuredDisk{knownDisk{expected, d.Path}, int64(d.Capacity)})
 	}
-	plan.unlisted = in.findUnlistedDisks(plan)
-	if plan.err == nil {
-		plan.err = refuseUnlistedDisks(plan.unlisted)
-	}
-	return plan
+	return err
 }
 
 func errForeignDisk(path string, id diskfs.ID) error {

@@ -71,7 +71,8 @@ func (st *Storage) reportKeyRotation() {
 		return
 	}
 	for _, k := range former {
-		st.log.Warn("an older key may still open a disk that is no longer configured; erase that disk", "disk", k.path)
+		st.log.Warn("an older key may still open a disk that is no longer configured; erase that disk", "disk",
+			k.name())
 	}
 
 	st.log.Info("encryption key rotated on all disks; the older keys can be removed from the key file", "file",

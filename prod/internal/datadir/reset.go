@@ -110,7 +110,7 @@ func (in *Inspection) recordConfiguredDisks() error {
 		case len(in.opts.Config.Data.Disks) == 0:
 			name, text = diskName, id.String()+"\n"
 		default:
-			text += id.String() + " " + root + "\n"
+			text += id.String() + " " + absolutePath(root) + "\n"
 		}
 	}
 	if text == "" {

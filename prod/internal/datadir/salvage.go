@@ -224,7 +224,7 @@ func (f *sourceFinder) findDisksOf(dir string) (found, missing []string) {
 		if i >= 0 {
 			found = append(found, f.disks[i])
 		} else {
-			missing = append(missing, cmp.Or(k.path, k.id.String()))
+			missing = append(missing, k.name())
 		}
 	}
 	return found, missing

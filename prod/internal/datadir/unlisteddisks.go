@@ -21,25 +21,24 @@ type unlistedDisk struct {
 	hasBlocks bool
 }
 
-// lastSingleDiskPath returns where a node without data.disks last had its blocks. If that is unknown, it assumes that
-// data.block_dir has not changed.
+// lastSingleDiskPath returns where a node without data.disks last had its blocks, or "" if that is unknown.
 func (in *Inspection) lastSingleDiskPath() string {
-	switch dir := in.lastRun.blockDir; {
-	case dir == "":
-		return singleDiskPath(in.opts.Config.Data)
-	case filepath.IsAbs(dir):
+	dir := in.lastRun.blockDir
+	if dir == "" || filepath.IsAbs(dir) {
 		return dir
-	default:
-		return in.filePath(dir)
 	}
+	return absolutePath(in.filePath(dir))
 }
 
 // locateDisk looks for a disk where it was last used, and in the default place, which moves with the data directory.
 func (in *Inspection) locateDisk(k knownDisk) unlistedDisk {
 	for _, path := range []string{k.path, in.filePath(blocksName)} {
+		if path == "" {
+			continue
+		}
 		if found, _ := diskfs.ReadDiskID(path); found == k.id {
 			hasBlocks, _ := diskfs.HasBlocks(path) // a failed disk must not prevent a start
-			return unlistedDisk{knownDisk: knownDisk{k.id, path}, isPresent: true, hasBlocks: hasBlocks}
+			return unlistedDisk{knownDisk: knownDisk{k.id, absolutePath(path)}, isPresent: true, hasBlocks: hasBlocks}
 		}
 	}
 	return unlistedDisk{knownDisk: k}
@@ -55,7 +54,7 @@ func (in *Inspection) findUnlistedDisks(plan diskPlan) (unlisted []unlistedDisk)
 }
 
 // refuseUnlistedDisks returns a refusal if one of the disks is known to have blocks.
-func refuseUnlistedDisks(unlisted []unlistedDisk) error {
+func (in *Inspection) refuseUnlistedDisks(unlisted []unlistedDisk) error {
 	var paths []string
 	steps := []string{"Add it to data.disks. To move its blocks to the other disks, list it as PATH=0. Only to go on " +
 		"without these blocks, run this, " + sameFlags + ":"}
@@ -68,16 +67,46 @@ func refuseUnlistedDisks(unlisted []unlistedDisk) error {
 	if len(paths) == 0 {
 		return nil
 	}
+	if in.isHeld {
+		steps = append(steps, "A recovery hold keeps unreferenced blocks, even on a drained disk. Such a disk becomes "+
+			"empty with the first scrub after the hold has ended: see granary snapshot release.")
+	}
 	return refusal.New(codeDiskUnlisted, fmt.Errorf("data.disks leaves out %s, which holds blocks of this node",
 		strings.Join(paths, " and ")), steps...)
 }
 
-// checkSingleDiskIsConfigured returns a refusal if data.block_dir has changed, but the blocks have stayed where they
-// were. If it has not changed, a copy of the disk elsewhere means nothing: the disk may just be mounted late.
+// checkNewDisks returns a refusal if a directory that looks new may be the bare mount point of an absent disk. That
+// is so if the records do not tell where that disk belongs, or if another disk has taken its path.
+func (p diskPlan) checkNewDisks() error {
+	i := slices.IndexFunc(p.configured, configuredDisk.isNew)
+	if i < 0 {
+		return nil
+	}
+	for _, absent := range p.unlisted {
+		hasItsPath := func(d configuredDisk) bool { return isSamePath(d.path, absent.path) }
+		if absent.isPresent || filepath.IsAbs(absent.path) && !slices.ContainsFunc(p.configured, hasItsPath) {
+			continue
+		}
+		return refusal.New(codeDiskUnlisted, fmt.Errorf("%s would become a new disk, but this node's disk %s is in "+
+			"none of the directories of data.disks, and it is unknown where it belongs", p.configured[i].path,
+			absent.id), "Mount that disk, and list its directory, which may be the former data.block_dir. Only to go "+
+			"on without its blocks, run this, "+sameFlags+":", "granary disk forget "+absent.id.String()+" --yes")
+	}
+	return nil
+}
+
+// checkSingleDiskIsConfigured is the check of a node without data.disks. It returns a refusal if the node has used that
+// setting, or if data.block_dir has changed, but the blocks have stayed where they were. If it is not known to have
+// changed, a copy of the disk elsewhere means nothing: the disk may just be mounted late.
 func (in *Inspection) checkSingleDiskIsConfigured() error {
+	if n := len(in.recorded.listed); n > 0 {
+		return refusal.New(codeDiskUnlisted, fmt.Errorf("data.disks is empty, but this node has blocks on %d "+
+			"disks: list them in data.disks, using PATH=0 to drain a disk (see %s)", n, in.filePath(disksName)))
+	}
+
 	id, configured, last := in.recorded.single, singleDiskPath(in.opts.Config.Data), in.lastSingleDiskPath()
 	found, _ := diskfs.ReadDiskID(configured)
-	if id == (diskfs.ID{}) || found == id || last == configured {
+	if id == (diskfs.ID{}) || found == id || last == "" || isSamePath(last, configured) {
 		return nil
 	}
 	old := in.locateDisk(knownDisk{id, last})
@@ -90,27 +119,23 @@ func (in *Inspection) checkSingleDiskIsConfigured() error {
 }
 
 // ForgetDisk removes a disk that data.disks leaves out from the records of the stopped node, which then starts without
-// it. The disk is not changed, and AdoptDisk can bring it back.
+// it. It is given by its path or its ID. The disk is not changed, and AdoptDisk can bring it back.
 //
-// Errors: path is no such disk, ErrNotDataDir, and file system errors.
-func (in *Inspection) ForgetDisk(path string) error {
+// Errors: name is no such disk, ErrNotDataDir, and file system errors.
+func (in *Inspection) ForgetDisk(name string) error {
 	if err := cmp.Or(in.requireDataDir(), in.recorded.err()); err != nil {
 		return err
 	}
-	want, err := filepath.Abs(path)
-	if err != nil {
-		return err
-	}
-	var paths []string
+	var names []string
 	kept := slices.Clone(in.disks.known)
 	for _, d := range in.disks.unlisted {
-		paths = append(paths, d.path)
-		if absolute, _ := filepath.Abs(d.path); absolute == want {
+		names = append(names, d.name())
+		if name == d.id.String() || isSamePath(name, d.path) {
 			kept = slices.DeleteFunc(kept, func(k knownDisk) bool { return k.id == d.id })
 		}
 	}
 	if len(kept) == len(in.disks.known) {
-		return fmt.Errorf("%s is not among the former disks that data.disks leaves out, %q", path, paths)
+		return fmt.Errorf("%s is not among the former disks that data.disks leaves out, %q", name, names)
 	}
 
 	// DISK names either this disk or one that DISKS repeats. It goes first, because it counts again without DISKS. The
@@ -129,7 +154,7 @@ func (st *Storage) logUnlistedDisks() {
 	for _, d := range st.dir.disks.unlisted {
 		if !d.isPresent {
 			st.log.Warn("a former disk is absent and not in data.disks; list it again if it has blocks, or else run "+
-				"granary disk forget", "disk", d.path)
+				"granary disk forget", "disk", d.name())
 		}
 	}
 }
@@ -142,9 +167,9 @@ func (st *Storage) unlistedDiskWarnings() (list health.Warnings) {
 			continue
 		}
 		unavailable, _ := st.node.BlockRepair().CountUnavailable() // the status reports the error
-		list.AddIf(unavailable > 0, "disk-unlisted", d.path, "the unavailable blocks may be on the disk that was at "+
+		list.AddIf(unavailable > 0, "disk-unlisted", d.name(), "the unavailable blocks may be on the former disk "+
 			"%s, which data.disks leaves out: before you delete any object, mount and list it, and restart the node",
-			d.path)
+			d.name())
 	}
 	return list
 }

@@ -38,7 +38,7 @@ func (c diskAdoptCmd) Run(a *app.App) error {
 }
 
 type diskForgetCmd struct {
-	Path string `arg:"" help:"Directory of the former disk."`
+	Path string `arg:"" help:"Directory or ID of the former disk."`
 	Yes  bool   `help:"Confirm that this node gives up the blocks on that disk."`
 }
 
