@@ -17,7 +17,8 @@ func TestOriginalDates(t *testing.T) {
 		original := map[string]int64{"a50": 1, "b50": 2}[r.URL.Query().Get("versionId")]
 		w.Header().Set(s3client.HeaderOriginalDate, time.Unix(original, 0).UTC().Format(time.RFC3339))
 	})
-	m := &BucketTask{From: replica, remote: replica, To: newHistoryBucket(t), dates: true, versions: true}
+	m := newHistoryTask(replica, newHistoryBucket(t))
+	m.remote = replica
 
 	for _, tt := range []struct {
 		to, missing string
