@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -58,7 +59,7 @@ type copyingFeature struct {
 var copyingFeatures = []copyingFeature{
 	{name: "import", run: copyByImport, guide: "import.md", listStart: "Never imported",
 		leftOut: []omission{{term: fieldID}, {term: fieldACL}, {term: fieldChecksums}, {term: fieldRename},
-			{term: "irregular parts", fields: []string{fieldParts, fieldETag}, appliesTo: lacksFirstPart},
+			{term: "irregular parts", fields: []string{fieldParts, fieldETag}, appliesTo: hasUnevenParts},
 			noUploads, noItems, noEncrypted}},
 	{name: "replication", run: copyByReplication, guide: "replication.md", listStart: "What is not replicated",
 		leftOut: []omission{{term: fieldID}, {term: fieldACL}, {term: fieldClass}, {term: fieldChecksums},
@@ -78,8 +79,8 @@ var copyingFeatures = []copyingFeature{
 				appliesTo: func(r record) bool { return strings.Contains(r[fieldChecksums], "COMPOSITE") }}}},
 }
 
-func lacksFirstPart(r record) bool {
-	return r[fieldParts] != "" && !strings.Contains(r[fieldParts], "Number>1<")
+func hasUnevenParts(r record) bool {
+	return strings.HasSuffix(r[fieldParts], fmt.Sprintf("<Size>%d</Size>", unevenPartSizes[1]))
 }
 
 // TestCopiesKeepEveryField fills buckets with every state that an object can have, and passes them through each

@@ -320,6 +320,9 @@ func ssecHeaders() []string {
 // encryptedKey names the object that uses SSE-C.
 const encryptedKey = "encrypted"
 
+// unevenPartSizes are those of an object whose last part is larger than its first.
+var unevenPartSizes = []int{5 << 20, 5<<20 + 1}
+
 // writeUngeneratedStates writes objects with the fields that the reference model does not have.
 func (n *modelNode) writeUngeneratedStates(bucket string) {
 	n.run(0, "", "bucket acls "+bucket+" --enable")
@@ -336,10 +339,14 @@ func (n *modelNode) writeUngeneratedStates(bucket string) {
 	n.send("PUT", objectPath(bucket, "folder/"), "")
 	n.send("PUT", objectPath(bucket, encryptedKey), "content", ssecHeaders()...)
 
-	upload := func(key string, number int, partChecksum string, headers ...string) {
-		target := objectPath(bucket, key)
+	beginUpload := func(key string, headers ...string) (target string) {
+		target = objectPath(bucket, key)
 		created := n.send("POST", target+"?uploads", "", headers...)
-		target += "?uploadId=" + string(regexp.MustCompile("<UploadId>(.*)</UploadId>").FindSubmatch(created.Body)[1])
+		return target + "?uploadId=" +
+			string(regexp.MustCompile("<UploadId>(.*)</UploadId>").FindSubmatch(created.Body)[1])
+	}
+	upload := func(key string, number int, partChecksum string, headers ...string) {
+		target := beginUpload(key, headers...)
 		etag := n.send("PUT", fmt.Sprint(target, "&partNumber=", number), "content", withChecksum).Header.Get("Etag")
 		n.send("POST", target, fmt.Sprintf("<CompleteMultipartUpload><Part><PartNumber>%d</PartNumber><ETag>%s</ETag>"+
 			"%s</Part></CompleteMultipartUpload>", number, etag, partChecksum))
@@ -347,4 +354,14 @@ func (n *modelNode) writeUngeneratedStates(bucket string) {
 	upload("multipart with all headers", 1, "", headers...)
 	upload("without a first part", 3, "")
 	upload("composite checksum", 1, "<ChecksumSHA256>"+checksum+"</ChecksumSHA256>", "X-Amz-Checksum-Algorithm: SHA256")
+
+	if bucket != plainBucket { // one such large object is enough
+		return
+	}
+	target, parts := beginUpload("uneven parts"), ""
+	for i, size := range unevenPartSizes {
+		reply := n.send("PUT", fmt.Sprint(target, "&partNumber=", i+1), strings.Repeat("x", size))
+		parts += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", i+1, reply.Header.Get("Etag"))
+	}
+	n.send("POST", target, "<CompleteMultipartUpload>"+parts+"</CompleteMultipartUpload>")
 }
