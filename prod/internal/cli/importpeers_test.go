@@ -167,7 +167,7 @@ func TestImportFromOtherStores(t *testing.T) {
 	for name, test := range map[string]func(importCase, *fakeSource){
 		"seaweedfs": testImportDisorder, "minio": testImportUnlisted, "served": testImportServedUnlisted,
 		"overwritten": testImportOverwritten, "settings": testImportSettings, "locks": testImportLocks,
-		"lost": testImportLostProperties,
+		"lost": testImportLostProperties, "older": testImportOlderSource,
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeSource{}
@@ -315,4 +315,16 @@ func testImportLostProperties(c importCase, f *fakeSource) {
 	if err != nil || h.Get("X-Amz-Storage-Class") != "GLACIER_IR" || h.Get("X-Amz-Tagging-Count") != "1" {
 		c.Errorf("%v, %v", h, err)
 	}
+}
+
+// testImportOlderSource checks that an outdated source, such as a replica, does not replace what another import wrote.
+func testImportOlderSource(c importCase, f *fakeSource) {
+	f.versions = []fakeVersion{{key: "k", content: "22", day: 2, latest: true}}
+	c.expectImport(0, "all found")
+	f.update(func() { f.versions[0].content, f.versions[0].day = "1", 1 })
+	c.expectImport(1, "older/k: newer in the destination, where an import has written it")
+	c.expectImport(1, "read-through remains enabled", "--read-through")
+	c.expectVersions("k:2@2")
+	c.expectImport(0, "read-through is disabled", "--read-through", "--replace")
+	c.expectVersions("k:1@1")
 }

@@ -31,9 +31,20 @@ type keyPlan struct {
 	// repeated is the number of versions at the start of missing that are appended only to fill a gap in the
 	// destination's history, or to follow a version that does.
 	repeated int
-	// newer is set if nothing is copied because a client has written the key in the destination.
-	newer bool
+	// kept, if not empty, is the reason why nothing is copied: the destination's current version may be the later one.
+	kept keepReason
 }
+
+// keepReason says why the destination's current version stays current, in the words of the report.
+type keepReason string
+
+const (
+	keptNewer keepReason = "newer in the destination"
+	keptTie   keepReason = "differs in the destination, but has the same date, so either may be newer"
+	// keptImport is either a copy of a version that the source has deleted, or comes from another source.
+	keptImport keepReason = "newer in the destination, where an import has written it (--replace goes back to the " +
+		"source's older version)"
+)
 
 // keyMatcher compares the versions of one key, and caches the requests that this needs.
 type keyMatcher struct {
@@ -99,8 +110,8 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 		plan.copies[last], plan.lost[last] = d, false
 		return plan, err
 	}
-	plan.newer, err = k.keepsCurrent(ctx)
-	if plan.newer {
+	plan.kept, err = k.findReasonToKeep(ctx)
+	if plan.kept != "" {
 		plan.missing, plan.repeated = nil, 0
 	} else if sourceEnd > last { // the source has deleted its current version, and so restored an older one
 		start = min(start, last)
@@ -137,16 +148,35 @@ func (k *keyMatcher) findCopy(ctx context.Context, s, start int) (index int, los
 	return -1, lost, nil
 }
 
-// keepsCurrent reports whether the destination's current version must stay current because a client may have
-// written it.
-func (k *keyMatcher) keepsCurrent(ctx context.Context) (bool, error) {
-	if k.lost[len(k.to)-1] { // whoever wrote it, the source has its content
-		return false, nil
+// findReasonToKeep returns why the destination's current version must stay current, or "" if the source's may
+// supersede it.
+func (k *keyMatcher) findReasonToKeep(ctx context.Context) (keepReason, error) {
+	d := len(k.to) - 1
+	current := &k.to[d]
+	if k.lost[d] || k.isOwnCopy(current) { // whoever wrote it, its content came from the source or is there too
+		return "", nil
 	}
-	current := &k.to[len(k.to)-1]
-	imported, err := k.isImported(ctx, len(k.to)-1)
-	newer := !current.LastModified.Before(keptDate(&k.from[len(k.from)-1]))
-	return !imported && (k.m.mayBeClientWrite(current) || newer && !k.replace), err
+
+	imported, err := k.isImported(ctx, d)
+	order := keptDate(current).Compare(keptDate(&k.from[len(k.from)-1]))
+	switch {
+	case !imported && k.m.mayBeClientWrite(current):
+		return keptNewer, err
+	case k.replace || order < 0:
+		return "", err
+	case imported && order == 0: // the source was overwritten within the second of the version that was copied
+		return "", err
+	case imported:
+		return keptImport, err
+	case order == 0:
+		return keptTie, err
+	}
+	return keptNewer, err
+}
+
+// isOwnCopy reports whether this run has written a destination version.
+func (k *keyMatcher) isOwnCopy(v *s3client.Version) bool {
+	return k.ownETag != "" && k.ownETag == v.ETag
 }
 
 // mayBeClientWrite reports whether a destination version that has no kept date was written after clients
@@ -158,7 +188,7 @@ func (t *BucketTask) mayBeClientWrite(v *s3client.Version) bool {
 // isImported reports whether an import is known to have written destination version d.
 func (k *keyMatcher) isImported(ctx context.Context, d int) (bool, error) {
 	v := &k.to[d]
-	if k.ownETag != "" && k.ownETag == v.ETag {
+	if k.isOwnCopy(v) {
 		return true, nil
 	}
 	if imported, ok := k.imported[d]; ok {
@@ -249,11 +279,13 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 		r.OnlyInDestination++
 	case len(p.to) == 0:
 		reason = "missing in the destination"
-	case plan.newer && slices.Contains(plan.lost, true):
-		reason = "newer in the destination, where an old version is lost. --replace appends the source's history again"
-	case plan.newer:
-		reason = "newer in the destination"
+	case plan.kept != "" && slices.Contains(plan.lost, true):
+		reason = string(plan.kept) + ". An old version is lost there: --replace appends the source's history again"
+	case plan.kept == keptNewer:
+		reason = string(plan.kept)
 		r.Newer++
+	case plan.kept != "":
+		reason = string(plan.kept)
 	case slices.Contains(plan.lost, true):
 		reason = "lost in the destination"
 	case len(plan.missing) > 0:
@@ -265,7 +297,8 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	if reason == "" {
 		return nil
 	}
-	if cause := i.errorsByKey[m.To.Name+"/"+p.key]; cause != "" && !strings.HasSuffix(reason, cause) && !plan.newer {
+	cause := i.errorsByKey[m.To.Name+"/"+p.key]
+	if cause != "" && !strings.HasSuffix(reason, cause) && plan.kept == "" {
 		reason += ": " + cause
 	}
 	r.addDifference(Difference{Key: p.key, Reason: reason})

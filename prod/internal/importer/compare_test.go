@@ -70,9 +70,10 @@ func newHistoryTask(from, to *Bucket, lost ...string) *BucketTask {
 }
 
 // TestPlanKey checks that an import continues the destination's history without repeating it, replaces its own
-// stale copies, and keeps the writes of clients.
+// stale copies, and keeps whatever may be newer.
 func TestPlanKey(t *testing.T) {
 	bucket := newHistoryBucket(t)
+	reasons := map[keepReason]string{keptNewer: "newer", keptTie: "tie", keptImport: "import"}
 	for _, tt := range []struct {
 		name, from, to string
 		sharedSince    int64
@@ -85,8 +86,12 @@ func TestPlanKey(t *testing.T) {
 		{name: "equal content", from: "a1 a1 a2", to: "a1 a1", sharedSince: 0, want: "a2", replace: "a2"},
 		{name: "oldest deleted", from: "b2 c3", to: "a1 b2", sharedSince: 0, want: "c3", replace: "c3"},
 		{name: "middle deleted", from: "a1 c3", to: "a1 b2 c3", sharedSince: 0, want: ""},
-		{name: "current deleted", from: "a1 b2", to: "a1 b2 c3", sharedSince: 0, want: "b2", replace: "b2"},
-		{name: "marker deleted", from: "a1", to: "a1 -2", sharedSince: 0, want: "a1", replace: "a1"},
+		{name: "current deleted", from: "a1 b2", to: "a1 b2 c3", sharedSince: 0, want: "import", replace: "b2"},
+		{name: "marker deleted", from: "a1", to: "a1 -2", sharedSince: 0, want: "import", replace: "a1"},
+		{name: "newer import from elsewhere", from: "a1", to: "x2", want: "import", replace: "a1"},
+		{name: "newer import during read-through", from: "a1", to: "x60", sharedSince: 50, want: "import",
+			replace: "a1"},
+		{name: "client write in the same second", from: "b5", to: "a5*", want: "tie", replace: "b5"},
 		{name: "restored earlier", from: "a1 b2", to: "a1 b2 c3 b2", sharedSince: 0, want: ""},
 		{name: "latest imported earlier", from: "a1 b2", to: "b2", sharedSince: 0, want: "gaps", replace: "a1 b2"},
 		{name: "overwritten in the same second", from: "b5", to: "a5", sharedSince: 0, want: "b5", replace: "b5"},
@@ -120,10 +125,8 @@ func TestPlanKey(t *testing.T) {
 			}
 			p := keyVersions{from: parseHistory(tt.from), to: parseHistory(tt.to)}
 			plan, err := planKey(t.Context(), m, p, replace)
-			got := formatHistory(plan.missing)
-			if plan.newer {
-				got += "newer"
-			} else if plan.gaps > 0 && got == "" {
+			got := formatHistory(plan.missing) + reasons[plan.kept]
+			if plan.gaps > 0 && got == "" {
 				got = "gaps"
 			}
 			if got != want || err != nil {
@@ -156,7 +159,8 @@ func TestNormalizeHeaders(t *testing.T) {
 }
 
 // TestPlanConverges applies random writes and deletions of versions to a source, and imports after each few.
-// Afterwards the current versions are equal, and a further run copies nothing.
+// Afterwards the current versions are equal, and a further run copies nothing. Only a return to an older version needs
+// Replace.
 func TestPlanConverges(t *testing.T) {
 	m := newHistoryTask(newHistoryBucket(t), newHistoryBucket(t))
 	random := rand.New(rand.NewPCG(1, 2))
@@ -174,6 +178,12 @@ func TestPlanConverges(t *testing.T) {
 			}
 			before := formatHistory(p.to)
 			plan, err := planKey(t.Context(), m, p, false)
+			if p.to != nil && p.to[len(p.to)-1].LastModified.After(p.from[len(p.from)-1].LastModified) {
+				if plan.kept != keptImport {
+					t.Fatalf("source %q replaces the newer %q: %+v, %v", formatHistory(p.from), before, plan, err)
+				}
+				plan, err = planKey(t.Context(), m, p, true)
+			}
 			repeated := slices.DeleteFunc(slices.Clone(plan.missing),
 				func(v s3client.Version) bool { return !slices.Contains(p.to, v) })
 			p.to = append(p.to, plan.missing...)

@@ -60,7 +60,7 @@ type Report struct {
 	// Different counts the keys that differ from the source. Listed has up to listedMax of them.
 	Different int64        `json:"different"`
 	Listed    []Difference `json:"listed,omitempty"`
-	// Newer counts the differing keys that are newer in the destination.
+	// Newer counts the differing keys that a client has written later in the destination.
 	Newer int64 `json:"newer,omitempty"`
 	// OnlyInDestination counts the keys that the source does not have.
 	OnlyInDestination int64 `json:"only_in_destination"`
