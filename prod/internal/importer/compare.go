@@ -212,8 +212,9 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 		return false, nil
 	}
 
-	if k.m.dates && !keptDate(from).Equal(keptDate(to)) {
-		// A kept date identifies the source version. Without one, equal content must suffice.
+	datesDiffer := k.m.dates && !keptDate(from).Equal(keptDate(to))
+	if datesDiffer {
+		// A kept date identifies the source version. Without one, equal content and headers must suffice.
 		imported, err := k.isImported(ctx, d)
 		if err != nil || imported || k.replace && !k.m.versions && !k.m.mayBeClientWrite(to) {
 			return false, err
@@ -223,7 +224,7 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 	if from.IsDeleteMarker() {
 		return true, nil
 	}
-	if same, err := k.hasSameContent(ctx, from, to); !same || !k.hasTwin(from, to) {
+	if same, err := k.hasSameContent(ctx, from, to); !same || !datesDiffer && !k.hasTwin(from, to) {
 		return same, err
 	}
 	return k.hasSameHeaders(ctx, from, to)
@@ -344,7 +345,8 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 		}
 
 		to := &p.to[plan.copies[s]]
-		if m.dates && !keptDate(from).Equal(keptDate(to)) && !m.mayBeClientWrite(to) {
+		// A delete marker has no metadata in which a replica could have recorded its original date.
+		if m.dates && !from.IsDeleteMarker() && !keptDate(from).Equal(keptDate(to)) && !m.mayBeClientWrite(to) {
 			t.otherDates++
 		}
 		if class := from.StorageClass; class != "" && class != classStandard && class != to.StorageClass &&

@@ -103,6 +103,8 @@ func TestPlanKey(t *testing.T) {
 		{name: "client write during read-through", from: "a90", to: "x50*", sharedSince: 50, want: "newer",
 			replace: "newer"},
 		{name: "copied without dates", from: "a1 b2", to: "a8* b9*", sharedSince: 0, want: ""},
+		{name: "client's write rewritten with new metadata", from: "a5+", to: "a1*", want: "a5+", replace: "a5+"},
+		{name: "new metadata from a client", from: "a1", to: "a5+*", want: "newer", replace: "a1"},
 		{name: "twins", from: "a1 a1+", to: "a1 a1+", sharedSince: 0, want: ""},
 		{name: "current twin deleted", from: "a1", to: "a1 a1+", sharedSince: 0, want: "a1", replace: "a1"},
 		{name: "current twin with metadata remains", from: "a1+", to: "a1+ a1", sharedSince: 0, want: "a1+",
@@ -150,7 +152,7 @@ func TestPlanWithoutTwins(t *testing.T) {
 // TestNormalizeHeaders checks that what a store adds to a copy, or encodes differently, is no difference.
 func TestNormalizeHeaders(t *testing.T) {
 	a := normalizeHeaders(http.Header{"Content-Encoding": {"aws-chunked,gzip"}, "X-Amz-Meta-M": {"é"},
-		headerClass: {"COLD"}})
+		headerClass: {"COLD"}, "X-Amz-Meta-Granary-Version": {"1"}})
 	b := normalizeHeaders(http.Header{"Content-Encoding": {"gzip"}, "X-Amz-Meta-M": {"=?UTF-8?B?w6k=?="},
 		"Content-Type": {"binary/octet-stream"}})
 	if len(a) != 2 || !maps.Equal(a, b) {

@@ -43,3 +43,13 @@ func TestOriginalDates(t *testing.T) {
 		t.Errorf("the copy has the headers %v, %v; want the date %s and no metadata", h, err, want)
 	}
 }
+
+// TestDeleteMarkerDates checks that the date of a delete marker, which a replica cannot record, is no omission.
+func TestDeleteMarkerDates(t *testing.T) {
+	m := &BucketTask{dates: true, versions: true}
+	p := keyVersions{from: parseHistory("a1 -60 b70"), to: parseHistory("a1* -2* b3*")}
+	new(Importer).tallyKey(m, p, keyPlan{copies: []int{0, 1, 2}})
+	if m.tally.otherDates != 1 {
+		t.Errorf("%d versions count as having another date, want only the last", m.tally.otherDates)
+	}
+}

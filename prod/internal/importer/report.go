@@ -131,7 +131,7 @@ type tally struct {
 	absentKeys   int64 // returned by BucketTask.ExtraKeys, but not found in the source
 	stored       int64 // versions in the source, without delete markers
 	copied       int64 // versions copied by this run, without delete markers
-	otherDates   int64 // versions that have another date in the destination
+	otherDates   int64 // versions that have another date in the destination, without delete markers
 	lostClasses  []string
 	tagsProbed   bool
 	tagsDenied   bool

@@ -82,7 +82,8 @@ func normalizeHeaders(h http.Header) map[string]string {
 		}
 		isDefaultType := name == "Content-Type" &&
 			(value == "binary/octet-stream" || value == "application/octet-stream")
-		if value != "" && name != headerClass && name != s3client.HeaderOriginalDate && !isDefaultType {
+		isReplicaRecord := name == s3client.HeaderOriginalDate || name == headerSourceVersion
+		if value != "" && name != headerClass && !isReplicaRecord && !isDefaultType {
 			normal[name] = value
 		}
 	}
