@@ -167,7 +167,7 @@ func TestImportFromOtherStores(t *testing.T) {
 	for name, test := range map[string]func(importCase, *fakeSource){
 		"seaweedfs": testImportDisorder, "minio": testImportUnlisted, "served": testImportServedUnlisted,
 		"overwritten": testImportOverwritten, "settings": testImportSettings, "locks": testImportLocks,
-		"lost": testImportLostProperties, "older": testImportOlderSource,
+		"lost": testImportLostProperties, "older": testImportOlderSource, "unversioned": testImportKeepsVersioningOff,
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeSource{}
@@ -327,4 +327,22 @@ func testImportOlderSource(c importCase, f *fakeSource) {
 	c.expectVersions("k:2@2")
 	c.expectImport(0, "read-through is disabled", "--read-through", "--replace")
 	c.expectVersions("k:1@1")
+}
+
+func testImportKeepsVersioningOff(c importCase, f *fakeSource) {
+	f.settings = map[string]string{"versioning": versioningEnabled,
+		"object-lock": "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>" +
+			"</ObjectLockConfiguration>"}
+	f.versions = []fakeVersion{{key: "k", id: "2", content: "22", day: 2, latest: true},
+		{key: "k", id: "1", content: "1", day: 1}}
+	if err := c.to.CreateBucket(c.Context()); err != nil {
+		c.Fatal(err)
+	}
+	c.expectImport(1, "add --latest --skip locks, or enable versioning", "--skip", "settings")
+	c.expectImport(1, "add --skip locks, or", "--skip", "settings", "--latest")
+	c.expectImport(0, "all found", "--skip", "settings", "--latest", "--skip", "locks")
+	c.expectVersions("k:2@2")
+	if status, err := c.to.VersioningStatus(c.Context()); status != "" || err != nil {
+		c.Errorf("versioning is %q, %v; want it off", status, err)
+	}
 }

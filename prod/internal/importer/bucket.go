@@ -60,6 +60,8 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 	current, err := m.To.VersioningStatus(ctx)
 	if s3client.IsNotFound(err) {
 		err = m.To.CreateBucket(ctx)
+	} else if err == nil && current != s3client.VersioningEnabled {
+		err = i.checkVersioningMayBeEnabled(m)
 	}
 	m.dates = !i.skips(propertyDates)
 	if err == nil && m.dates {
@@ -78,6 +80,23 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 		return err
 	}
 	return errors.Join(m.loadExtraKeys(), i.importSettings(ctx, m, beforeCopy))
+}
+
+// checkVersioningMayBeEnabled refuses an import that needs versioning in an existing bucket whose versioning state it
+// was told to leave alone. Versioning cannot be switched off again.
+func (i *Importer) checkVersioningMayBeEnabled(m *BucketTask) error {
+	var flags []string
+	if m.versions {
+		flags = append(flags, "--latest")
+	}
+	if m.locks {
+		flags = append(flags, "--skip locks")
+	}
+	if len(flags) == 0 || !i.skipsSetting(propertyVersioning) {
+		return nil
+	}
+	return permanentError{fmt.Errorf("the source is versioned, but versioning is not enabled here, and --skip keeps "+
+		"it so: add %s, or enable versioning first", strings.Join(flags, " "))}
 }
 
 // checkDatesCanBeKept checks that the destination accepts modification dates, and has no lifecycle rules of
