@@ -190,6 +190,61 @@ func TestImportRestartsChangedObject(t *testing.T) {
 	}
 }
 
+// TestImportPrefix checks that OLD/PREFIX:NEW imports only the versions under the prefix, without it, and with their
+// parts, tags and locks.
+func TestImportPrefix(t *testing.T) {
+	here, ctx := t.TempDir(), t.Context()
+	from, source := startDevStore(t, t.TempDir(), "shared")
+	to, _ := startDevStore(t, here, "photos")
+	if err := source.MakeBucket(ctx, "shared", minio.MakeBucketOptions{ObjectLocking: true}); err != nil {
+		t.Fatal(err)
+	}
+	for _, object := range []struct {
+		key  string
+		size int64
+	}{{"a:b/", 0}, {"a:b/x", 1}, {"a:b/x", 2}, {"a:b/big", 5<<20 + 1}, {"x", 3}, {"other/y", 4}} {
+		if _, err := source.PutObject(ctx, "shared", object.key, bytes.NewReader(make([]byte, object.size)),
+			object.size, minio.PutObjectOptions{PartSize: 5 << 20, SendContentMd5: true,
+				UserTags: map[string]string{"key": object.key}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := from.SetLegalHold(ctx, "a:b/x", "", true); err != nil {
+		t.Fatal(err)
+	}
+	run := func(code int, want string, args ...string) {
+		t.Helper()
+		args = append([]string{"import", from.Endpoint, "--key", from.Key}, args...)
+		got, text := startGranaryWithInput(t, here, from.Secret+"\n", args...).awaitExit()
+		if got != code || !regexp.MustCompile(want).MatchString(text) {
+			t.Fatalf("%q: exit %d: %s\nwant %d: %s", args, got, text, code, want)
+		}
+	}
+
+	run(2, "requires --skip settings", "shared/a:b/:photos")
+	run(2, "excludes --read-through", "shared/a:b/:photos", "--skip", "settings", "--read-through")
+	for range 2 {
+		run(0, `photos +3 .* all found, by checksum +0`, "shared/a:b/:photos", "--skip", "settings")
+	}
+	run(1, `"x" would have no key`, "shared/x:photos", "--skip", "settings")
+
+	want := ""
+	for line := range strings.Lines(listVersionsText(t, from)) {
+		if strings.Contains(line, "a:b/") && !strings.Contains(line, "a:b/ ") {
+			want += strings.Replace(line, "a:b/", "", 1)
+		}
+	}
+	if got := listVersionsText(t, to); got != want {
+		t.Errorf("imported:\n%s\nwant:\n%s", got, want)
+	}
+	if set, err := to.Tags(ctx, "x", ""); err != nil || len(set) != 1 || set[0].Value != "a:b/x" {
+		t.Errorf("tags %v, %v; want those of a:b/x", set, err)
+	}
+	if lock, err := to.ReadLock(ctx, "x", ""); err != nil || !lock.LegalHold {
+		t.Errorf("lock %+v, %v; want a legal hold", lock, err)
+	}
+}
+
 // listVersionsText lists a bucket's object versions as text, omitting version IDs.
 func listVersionsText(t *testing.T, b *s3client.Bucket) string {
 	t.Helper()

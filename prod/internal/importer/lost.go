@@ -25,7 +25,7 @@ func isDataLost(err error) bool {
 // connection, so GetRange then asks for the following bytes, to tell a loss from a network failure.
 func (b *Bucket) GetRange(ctx context.Context, v *s3client.Version, off, n int64, use func(io.Reader) error) error {
 	rest := io.LimitedReader{N: n}
-	err := b.Bucket.GetRange(ctx, v, off, n, func(body io.Reader) error {
+	err := b.Bucket.GetRange(ctx, b.withPrefix(*v), off, n, func(body io.Reader) error {
 		rest.R = body
 		return use(&rest)
 	})
@@ -44,7 +44,7 @@ func (b *Bucket) GetRange(ctx context.Context, v *s3client.Version, off, n int64
 
 // readByte requests one byte of a version, or all of an empty one, and returns the error.
 func (b *Bucket) readByte(ctx context.Context, v *s3client.Version, off int64) error {
-	return b.Bucket.GetRange(ctx, v, off, min(v.Size, 1), func(io.Reader) error { return nil })
+	return b.Bucket.GetRange(ctx, b.withPrefix(*v), off, min(v.Size, 1), func(io.Reader) error { return nil })
 }
 
 // needsExplanation reports whether the error of a HEAD request may mean that the version is permanently unreadable.

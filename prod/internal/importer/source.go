@@ -43,6 +43,9 @@ type Source interface {
 // Bucket is a bucket in an S3 store, used as a source or destination.
 type Bucket struct {
 	s3client.Bucket
+	// Prefix selects the keys of a source that start with it, and is removed from them. A destination has none.
+	Prefix string
+
 	lacksTags atomic.Bool // the store does not implement object tags
 }
 
@@ -58,9 +61,9 @@ func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Se
 			var page s3client.ListPage
 			if err := retry(ctx, b.Env, func() (err error) {
 				if versions {
-					page, err = b.ListVersions(ctx, prefix, key, id)
+					page, err = b.ListVersions(ctx, b.Prefix+prefix, key, id)
 				} else {
-					page, err = b.List(ctx, prefix, key)
+					page, err = b.List(ctx, b.Prefix+prefix, key)
 				}
 				if err == nil && key != "" && page.NextKey == key && page.NextVersion == id {
 					return permanentError{errors.New("the listing repeats a page without advancing")}
@@ -72,7 +75,12 @@ func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Se
 			}
 
 			for _, v := range page.Versions {
-				if !yield(v, nil) {
+				ok, err := b.trimPrefix(&v)
+				if err != nil {
+					yield(s3client.Version{}, err)
+					return
+				}
+				if ok && !yield(v, nil) {
 					return
 				}
 			}

@@ -80,6 +80,11 @@ func (i *Importer) checkKeyCount(ctx context.Context, m *BucketTask) error {
 	}
 	const hidden = "whether the source has objects that it does not list: MinIO omits docs/a if docs exists, and "
 	r := &m.report
+	if m.remote.Prefix != "" {
+		r.addUnverified(hidden + "it counts only whole buckets")
+		return nil
+	}
+
 	counted, at, err := m.remote.MinIOKeyCount(ctx)
 	switch {
 	case ctx.Err() != nil:

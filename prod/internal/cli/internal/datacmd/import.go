@@ -23,7 +23,7 @@ import (
 // Import is the command granary import.
 type Import struct {
 	Source  string   `arg:"" help:"Source S3 endpoint or local directory."`
-	Buckets []string `arg:"" name:"bucket" optional:"" help:"Buckets to import (default: all); OLD:NEW renames."`
+	Buckets []string `arg:"" name:"bucket" optional:"" help:"Buckets to import (default: all), as OLD[/PREFIX][:NEW]."`
 	Key     string   `placeholder:"KEY" help:"Source access key; its secret is read from standard input."`
 	Owner   string   `placeholder:"KEY" help:"Access key that owns new buckets (default: the only key)."`
 	Region  string   `placeholder:"REGION" help:"Source region (default: us-east-1)."`
@@ -204,11 +204,25 @@ func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.
 
 	var moves []importer.BucketTask
 	for _, name := range names {
-		sourceName, targetName, _ := strings.Cut(name, ":")
-		moves = append(moves, importer.BucketTask{From: bucket(from, sourceName),
-			To: bucket(*to, cmp.Or(targetName, sourceName))})
+		sourceName, prefix, targetName := splitBucketArgument(name)
+		if prefix != "" && (imp.ReadThrough || !slices.Contains(imp.Skip, "settings")) {
+			return nil, app.UsageError(fmt.Errorf("%s: a prefix requires --skip settings and excludes --read-through, "+
+				"because settings and read-through apply to the source's full keys", name))
+		}
+		source := bucket(from, sourceName)
+		source.Prefix = prefix
+		moves = append(moves, importer.BucketTask{From: source, To: bucket(*to, targetName)})
 	}
 	return moves, err
+}
+
+// splitBucketArgument parses OLD[/PREFIX][:NEW]. The prefix may contain colons if NEW is given.
+func splitBucketArgument(arg string) (source, prefix, target string) {
+	if colon := strings.LastIndex(arg, ":"); colon >= 0 {
+		arg, target = arg[:colon], arg[colon+1:]
+	}
+	source, prefix, _ = strings.Cut(arg, "/")
+	return source, prefix, cmp.Or(target, source)
 }
 
 // printImportReports prints how each imported bucket compares with its source.
