@@ -52,7 +52,8 @@ func TestRebuildLostDataDirectory(t *testing.T) {
 	s.nodes["oak"].awaitExit()
 
 	s.run("mv new key; rm -r oak; mkdir oak; cp " + disks + "/a/snapshot/node/granary.toml oak")
-	s.run("granary snapshot restore " + s.find(`disk-\S+`, "granary snapshot list"))
+	s.find(`(?s)When this version starts, it pauses.*before you roll back`,
+		"granary snapshot restore "+s.find(`disk-\S+`, "granary snapshot list"))
 	s.startNode("oak", "granary server")
 	s.awaitSettled()
 	vars := s.clientSettings("reader")
