@@ -453,7 +453,7 @@ func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 		}
 		h := http.Header{}
 		if r.dest.setsDates { // a delete marker has no metadata
-			r.dest.recordDate(h, time.Unix(v.Date, 0))
+			r.dest.recordDate(h, time.Unix(v.Date, 0).UTC())
 		}
 		return r.dest.PutDeleteMarker(ctx, r.key, h)
 	}
