@@ -1,7 +1,6 @@
 package statusapi
 
 import (
-	"slices"
 	"time"
 
 	"granary/core/service/health"
@@ -46,29 +45,58 @@ const misplacedKeyText = "the policy of %s may not do what was intended, because
 	"statement; see docs/reference/bucket-policies.md"
 
 // policyScan is the result of reading all bucket policies. Alerts collect the warnings every few seconds, so a scan is
-// repeated only after a bucket has changed, and less often the more buckets there are.
+// repeated only after a bucket has changed, and rarely if there are many buckets.
 type policyScan struct {
 	settings merkle.Digest // of the buckets, before the scan
-	next     time.Duration // the earliest time for another scan, on the Env.Now clock
-	warnings health.Warnings
+	began    time.Duration // on the Env.Now clock
+	buckets  []string      // those with a misplaced condition key, at most policyWarningsMax
 }
 
 const (
 	policyScanPageSize = 1000
-	// policyScanPause is the time between two scans, for each full page of buckets.
-	policyScanPause = 10 * time.Second
+	// With more than policyScanCheapMax buckets, a scan is repeated only after policyScanPause. Only a backup or
+	// an older node can add a policy that it would find.
+	policyScanCheapMax = 50
+	policyScanPause    = time.Hour
 )
 
-func (h *Handler) bucketConditionWarnings() (health.Warnings, error) {
+// bucketConditionWarnings reads the buckets that the last scan has found again, so that a correction ends its warning
+// at once.
+func (h *Handler) bucketConditionWarnings() (list health.Warnings, err error) {
+	names, err := h.findMisplacedConditionKeys()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		found, err := h.Buckets.Search(bucket.SearchQuery{From: name, Limit: 1})
+		if err != nil {
+			return nil, err
+		}
+		if len(found) == 1 && found[0].Name == name {
+			subject, problem := "bucket "+name, found[0].Policy.DescribeMisplacedKey()
+			list.AddIf(problem != "", "policy-condition", subject, misplacedKeyText, subject, problem)
+		}
+	}
+	return list, nil
+}
+
+// findMisplacedConditionKeys returns the buckets of the last policyScan, which it repeats first if that is due.
+func (h *Handler) findMisplacedConditionKeys() ([]string, error) {
 	settings, err := h.Buckets.SettingsDigest()
 	if err != nil {
 		return nil, err
 	}
-	if last := h.policyScan.Load(); last != nil && (last.settings == settings || h.Env.Now() < last.next) {
-		return slices.Clone(last.warnings), nil
+	count, err := h.Buckets.CountBuckets(bucket.Set{})
+	if err != nil {
+		return nil, err
+	}
+	last := h.policyScan.Load()
+	if last != nil &&
+		(last.settings == settings || count > policyScanCheapMax && h.Env.Now() < last.began+policyScanPause) {
+		return last.buckets, nil
 	}
 
-	scan := &policyScan{settings: settings, next: h.Env.Now()}
+	scan := &policyScan{settings: settings, began: h.Env.Now()}
 	query := bucket.SearchQuery{Limit: h.Env.BatchLimit("policy scan page", policyScanPageSize)}
 	for {
 		page, err := h.Buckets.Search(query)
@@ -76,16 +104,15 @@ func (h *Handler) bucketConditionWarnings() (health.Warnings, error) {
 			return nil, err
 		}
 		for i := range page {
-			subject, problem := "bucket "+page[i].Name, page[i].Policy.DescribeMisplacedKey()
-			scan.warnings.AddIf(problem != "" && len(scan.warnings) < policyWarningsMax, "policy-condition", subject,
-				misplacedKeyText, subject, problem)
+			if page[i].Policy.DescribeMisplacedKey() != "" && len(scan.buckets) < policyWarningsMax {
+				scan.buckets = append(scan.buckets, page[i].Name)
+			}
 		}
 		if len(page) < query.Limit {
 			break
 		}
 		query.From = page[len(page)-1].Name + "\x00"
-		scan.next += policyScanPause
 	}
 	h.policyScan.Store(scan)
-	return slices.Clone(scan.warnings), nil
+	return scan.buckets, nil
 }
