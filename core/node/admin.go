@@ -56,7 +56,7 @@ func (n *Node) adminComponents() admin.Components {
 		Buckets: n.buckets, Objects: n.objects, Usage: n.quotas, Previews: n.lifecycle, Lifecycle: n.expirer,
 		Webhooks: n.notifier, Replicator: n.replicator, Health: n.health, Verifier: n.verifier, Losses: losses,
 		Alerts: n.alerts, Permits: n.permits, Merger: n.merger, Passwords: n.passwords, OIDC: n.oidc, Jobs: n.jobs,
-		Pause:  n.pause,
+		Pause: n.pause, PolicyScan: &n.policyScan,
 		Tracer: n.tracer, Peers: n.adminPeers, CodeEnabled: n.blocks.CodeEnabled,
 		GarbageBytes: n.reclaimer.GarbageBytes, CheckPort: n.transport.CheckPort, MailKey: mailReservation.Owner}
 }

@@ -14,6 +14,7 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/peer"
+	"granary/core/api/admin/statusapi"
 	"granary/core/api/audit"
 	k2vapi "granary/core/api/k2v"
 	"granary/core/api/s3"
@@ -206,6 +207,7 @@ type Node struct {
 	permits    *restart.Coordinator
 	adminPeers *peer.Endpoint
 	tracer     *tracing.Tracer
+	policyScan statusapi.PolicyScanCache
 	s3         http.Handler
 	k2v        http.Handler
 	s3Config   s3.Config

@@ -11,6 +11,7 @@ import (
 	"granary/core/api/admin/mailapi"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/peer"
+	"granary/core/api/admin/statusapi"
 	"granary/core/api/audit"
 	"granary/core/api/s3"
 	"granary/core/api/tracing"
@@ -64,6 +65,7 @@ type Components struct {
 	OIDC       *oidc.Client
 	Jobs       *job.Registry
 	Tracer     *tracing.Tracer
+	PolicyScan *statusapi.PolicyScanCache
 	Peers      *peer.Endpoint
 	// CodeEnabled reports whether the newest layout has an erasure code.
 	CodeEnabled func() bool

@@ -44,6 +44,7 @@ type Handler struct {
 	Pause        *pause.Gate
 	Passwords    *password.Hasher
 	Jobs         *job.Registry
+	PolicyScan   *PolicyScanCache
 	ProcessInfo  func(context.Context) nodeinfo.Process
 	Delays       *lockapi.Handler
 	BucketInfo   *bucketapi.Handler
@@ -51,6 +52,5 @@ type Handler struct {
 	Ready        func() error            // returns the reason why S3 requests are not served, or nil
 	Console      nodeinfo.ConsoleOrigins // an empty URL means that no console is served
 
-	garbage    atomic.Pointer[garbageSample]
-	policyScan atomic.Pointer[policyScan]
+	garbage atomic.Pointer[garbageSample]
 }

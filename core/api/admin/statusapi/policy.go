@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"sync/atomic"
 	"time"
 
 	"granary/core/service/health"
@@ -43,6 +44,9 @@ func (h *Handler) conditionWarnings() health.Warnings {
 
 const misplacedKeyText = "the policy of %s may not do what was intended, because %s: correct or remove the " +
 	"statement; see docs/reference/bucket-policies.md"
+
+// PolicyScanCache holds a node's last scan of the bucket policies, which its handlers share. The zero value is empty.
+type PolicyScanCache struct{ last atomic.Pointer[policyScan] }
 
 // policyScan is the result of reading all bucket policies. Alerts collect the warnings every few seconds, so a scan is
 // repeated only after a bucket has changed, and rarely if there are many buckets.
@@ -90,7 +94,7 @@ func (h *Handler) findMisplacedConditionKeys() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	last := h.policyScan.Load()
+	last := h.PolicyScan.last.Load()
 	if last != nil &&
 		(last.settings == settings || count > policyScanCheapMax && h.Env.Now() < last.began+policyScanPause) {
 		return last.buckets, nil
@@ -113,6 +117,6 @@ func (h *Handler) findMisplacedConditionKeys() ([]string, error) {
 		}
 		query.From = page[len(page)-1].Name + "\x00"
 	}
-	h.policyScan.Store(scan)
+	h.PolicyScan.last.Store(scan)
 	return scan.buckets, nil
 }
