@@ -292,3 +292,10 @@ func TestFailpointCrashInFreelistRecovery(t *testing.T) {
 	m.reopen(path)
 	m.reopen(image)
 }
+
+// crashWithoutFreelist is like crash, for a store whose freelist has become too long to write.
+func (m *model) crashWithoutFreelist() string {
+	path := m.crash()
+	dropFreelist(m.t, path)
+	return path
+}

@@ -134,13 +134,6 @@ func (m *model) crash() string {
 	return copyStore(m.t, m.store.path)
 }
 
-// crashWithoutFreelist is like crash, for a store whose freelist has become too long to write.
-func (m *model) crashWithoutFreelist() string {
-	path := m.crash()
-	dropFreelist(m.t, path)
-	return path
-}
-
 func dropFreelist(t *testing.T, path string) {
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoFreelistSync: true})
 	if err == nil {

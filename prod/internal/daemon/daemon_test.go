@@ -486,13 +486,6 @@ func keyFile(t testing.TB, keys ...string) string {
 	return path
 }
 
-func expectStatusText(t *testing.T, d *Daemon, text string, want bool) {
-	t.Helper()
-	if _, status := get(t, overSocket(d), "http://x/v1/status"); strings.Contains(status, text) != want {
-		t.Errorf("the status contains %q: %v, want %v:\n%s", text, !want, want, status)
-	}
-}
-
 // A damaged key ends the process with a code after which systemd starts it again.
 func TestDamagedKeyEndsWithRestart(t *testing.T) {
 	code := 0

@@ -200,29 +200,3 @@ func TestDisksContainNoPlaintextMail(t *testing.T) {
 		}
 	})
 }
-
-// findPlaintextSecrets returns which of the secrets some file of a folder has. The credentials of a --dev
-// store are left out: granary env reads them.
-func findPlaintextSecrets(t *testing.T, folder string, all map[string][]byte) map[string]string {
-	t.Helper()
-	found := map[string]string{}
-	err := filepath.WalkDir(folder, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() || e.Name() == "dev.json" {
-			return err
-		}
-		raw, err := os.ReadFile(path)
-		if errors.Is(err, fs.ErrNotExist) { // a running node has renamed a temporary file
-			return nil
-		}
-		for name, secret := range all {
-			if bytes.Contains(raw, secret[len(secret)-16:]) {
-				found[name] = path
-			}
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return found
-}
