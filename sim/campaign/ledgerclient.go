@@ -24,7 +24,7 @@ import (
 // ledgerPartition is the partition key of the ledger topic's items.
 const ledgerPartition = "items"
 
-// sourceState is what the source of the ledger topic had when it was last observed.
+// sourceState is the last observed content of the source of the ledger topic.
 type sourceState struct {
 	bucket   bucket.Bucket
 	versions []sourceVersion // those of each key oldest first

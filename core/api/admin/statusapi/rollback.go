@@ -65,7 +65,7 @@ func (h *Handler) pauseWarnings(ctx context.Context) (list health.Warnings) {
 	return list
 }
 
-// describeEffects says what a confirmation would delete or overwrite.
+// describeEffects summarizes the deletions and overwrites that would follow a confirmation.
 func describeEffects(effects []pause.Effect) string {
 	var parts []string
 	affected, incomplete := 0, 0
