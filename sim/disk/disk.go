@@ -13,7 +13,7 @@ import (
 // Concurrency limits of a Disk.
 const (
 	WritesMax = 16 // concurrent Writes and Removes; further calls block
-	ReadsMax  = 32 // concurrent Reads and Lists; further calls block
+	ReadsMax  = 32 // concurrent Reads, Lists and Walks; further calls block
 )
 
 // Disk is a node's handle on an Image, valid for one incarnation of the node.
@@ -185,6 +185,25 @@ func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 		return nil, fmt.Errorf("list shard %02x: %w", shard, err)
 	}
 	return files, nil
+}
+
+// Walk implements block.Disk like a disk with packs, whose order is unrelated to the hashes, and in which a file moves
+// when it is rewritten. A page is the rest of one pack, and takes one simulated seek unless it is empty.
+func (d *Disk) Walk(ctx context.Context, after block.Position) (page []block.Position, next block.Position, err error) {
+	if err := d.acquireSlot(ctx, d.reads); err != nil {
+		return nil, next, fmt.Errorf("walk: %w", err)
+	}
+	defer d.reads.Release(1)
+
+	page, next = d.image.restOfPack(after)
+	err = d.checkUsable()
+	if len(page) > 0 {
+		err = d.simulateIO(0)
+	}
+	if err != nil {
+		return nil, next, fmt.Errorf("walk: %w", err)
+	}
+	return page, next, nil
 }
 
 // Usage returns the disk's capacity and free space in bytes. It takes no virtual time.

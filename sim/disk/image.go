@@ -1,7 +1,10 @@
 package disk
 
 import (
+	"cmp"
+	"math/bits"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/tidwall/btree"
 
@@ -50,6 +53,7 @@ type Image struct {
 // inode is the content of one file. data is never changed in place, so files may share it.
 type inode struct {
 	data      []byte
+	written   uint64 // the sequence number of the rename that made it visible
 	synced    bool
 	badSector bool // has a sector that cannot be read
 }
@@ -79,7 +83,7 @@ func NewImage() *Image {
 // are not copied.
 func (i *Image) CopyDurable() *Image {
 	c := NewImage()
-	c.Timing, c.Capacity, c.NoSync = i.Timing, i.Capacity, i.NoSync
+	c.Timing, c.Capacity, c.NoSync, c.changes = i.Timing, i.Capacity, i.NoSync, i.changes
 	i.files.Scan(func(f *dirEntry) bool {
 		if f.durable != nil {
 			n := *f.durable
@@ -96,6 +100,7 @@ func (i *Image) CopyDurable() *Image {
 func (i *Image) Restore(from *Image) {
 	c := from.CopyDurable()
 	i.files, i.dirty, i.used = c.files, c.dirty, c.used
+	i.changes = max(i.changes, c.changes)
 }
 
 func (i *Image) findFile(h block.Hash) *dirEntry {
@@ -126,6 +131,9 @@ func (i *Image) setCachedInode(h block.Hash, to *inode) {
 	}
 	old := f.cached
 	i.changes++
+	if to != nil {
+		to.written = i.changes
+	}
 	f.cached = to
 	f.pending = append(f.pending, dirChange{i.changes, to})
 	if i.OnChange != nil {
@@ -266,4 +274,22 @@ func (i *Image) FilesInShards(firstShard, lastShard byte) []block.Hash {
 		return true
 	})
 	return page
+}
+
+// packOf returns the number of the pack for the change with the given sequence number. Each pack is twice as long as
+// the previous one, so that a small disk has several, and a large one few.
+func packOf(seq uint64) uint64 { return uint64(bits.Len64(seq)) }
+
+// restOfPack returns the visible files that follow a position in its pack, in the order of writing, and the start of
+// the previous pack. The zero position is the start of the newest pack, and follows the oldest.
+func (i *Image) restOfPack(after block.Position) (page []block.Position, next block.Position) {
+	pack := cmp.Or(after.Pack, packOf(i.changes), 1)
+	i.files.Scan(func(f *dirEntry) bool {
+		if n := f.cached; n != nil && packOf(n.written) == pack && int64(n.written) > after.Offset {
+			page = append(page, block.Position{Pack: pack, Offset: int64(n.written), Hash: f.hash})
+		}
+		return true
+	})
+	slices.SortFunc(page, func(a, b block.Position) int { return cmp.Compare(a.Offset, b.Offset) })
+	return page, block.Position{Pack: pack - 1}
 }

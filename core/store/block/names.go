@@ -14,6 +14,8 @@ type (
 	Buffer = local.Buffer
 	// Disk stores the block files of a node. [local.Disk] states its contract.
 	Disk = local.Disk
+	// Position is the place of a file in a walk of its Disk.
+	Position = local.Position
 	// DiskUsage is the total and free space of a Disk.
 	DiskUsage = local.DiskUsage
 )

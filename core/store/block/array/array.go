@@ -224,6 +224,11 @@ func (a *Array) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	return slices.Compact(all), nil
 }
 
+// Walk implements block.Disk, in the order of hashes. It is faster to walk each of MemberDisks, as the scrub does.
+func (a *Array) Walk(ctx context.Context, after block.Position) ([]block.Position, block.Position, error) {
+	return local.WalkShards(ctx, after, a.List)
+}
+
 // Usage implements block.Disk. It sums the disks that receive blocks or, if there is none, the read-only disks. It
 // also updates MemberDisk.ReadOnly, so regular calls notice a change on an idle node.
 func (a *Array) Usage(ctx context.Context) (block.DiskUsage, error) {

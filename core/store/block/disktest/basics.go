@@ -72,6 +72,7 @@ func testEndedContext(t *testing.T, m DiskHarness) {
 			{"write", func() error { return d.Write(ended, testHash(3), testContent(2, 100)) }},
 			{"remove", func() error { return d.Remove(ended, testHash(3)) }},
 			{"read", func() error { _, err := d.Read(ended, testHash(3), nil); return err }},
+			{"walk", func() error { _, _, err := d.Walk(ended, block.Position{}); return err }},
 			{"list", func() error { _, err := d.List(ended, 0); return err }},
 			{"usage", func() error { _, err := d.Usage(ended); return err }},
 		}
@@ -99,7 +100,7 @@ func testList(t *testing.T, m DiskHarness) {
 	})
 }
 
-// wantListing lists the disk and compares the result with the sorted hashes in all.
+// wantListing lists and walks the disk, and compares the results with the sorted hashes in all.
 func wantListing(ctx context.Context, d block.Disk, all []block.Hash) error {
 	got, err := ListAll(ctx, d)
 	if err != nil {
@@ -107,6 +108,14 @@ func wantListing(ctx context.Context, d block.Disk, all []block.Hash) error {
 	}
 	if !slices.Equal(got, all) {
 		return fmt.Errorf("listed %d hashes %v, want %d", len(got), got, len(all))
+	}
+
+	if got, err = WalkAll(ctx, d); err != nil {
+		return err
+	}
+	slices.SortFunc(got, block.Hash.Compare)
+	if !slices.Equal(got, all) {
+		return fmt.Errorf("walked %d hashes %v, want %d", len(got), got, len(all))
 	}
 	return nil
 }

@@ -50,6 +50,7 @@ func Run(t *testing.T, open func(t *testing.T) DiskHarness) {
 		{"NoAlias", testNoBufferAliasing, nil},
 		{"EndedContext", testEndedContext, nil},
 		{"List", testList, nil},
+		{"Walk", testWalk, nil},
 		{"Usage", testUsage, nil},
 		{"Reopen", testReopen, nil},
 		{"Model", testAgainstModel, nil},

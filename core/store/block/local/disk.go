@@ -57,9 +57,57 @@ type Disk interface {
 	// List returns the hashes of all files in a shard, in ascending order. Files written or removed concurrently
 	// may or may not be included.
 	List(ctx context.Context, shard byte) ([]Hash, error)
+	// Walk returns the next page of files in the order in which the disk reads them fastest. A walk starts at the zero
+	// Position, and is complete when next is zero again. It continues after next or after any element of a page, even
+	// if that file has been removed or the disk reopened. A page may be empty, and has at most a few MiB.
+	//
+	// A walk returns each file once, except that one written or removed meanwhile may be left out or repeated. It must
+	// not follow the writes, or it might never end: a disk that appends to packs walks them from the newest to the
+	// oldest, each by ascending offset.
+	//
+	// Errors: ErrDisk, with a next that skips the part of the disk that could not be listed.
+	Walk(ctx context.Context, after Position) (page []Position, next Position, err error)
 	// Usage returns the disk's total and free space, and whether it is read-only. A disk that has become writable
 	// again may reject changes until the next call of Usage.
 	Usage(ctx context.Context) (DiskUsage, error)
+}
+
+// Position is the place of a file in a walk of its disk. Only that disk interprets Pack and Offset.
+//
+// Both are zero on a disk without packs, whose files are walked in the order of their hashes. The scrub stores its
+// position, and version 0.2 understands only the hash.
+type Position struct {
+	Pack   uint64
+	Offset int64
+	Hash   Hash
+}
+
+// WalkShards implements Disk.Walk in the order of hashes, with one shard in each page. list has the contract of
+// Disk.List.
+func WalkShards(ctx context.Context, after Position,
+	list func(context.Context, byte) ([]Hash, error)) (page []Position, next Position, err error) {
+	shard := after.Hash[0]
+	if after.Hash == lastHashOf(shard) && shard < Shards-1 {
+		shard++
+	}
+	if shard < Shards-1 {
+		next.Hash = lastHashOf(shard)
+	}
+
+	hashes, err := list(ctx, shard)
+	for _, h := range hashes {
+		if h.Compare(after.Hash) > 0 {
+			page = append(page, Position{Hash: h})
+		}
+	}
+	return page, next, err
+}
+
+// lastHashOf returns the highest hash of a shard.
+func lastHashOf(shard byte) Hash {
+	h := Hash(bytes.Repeat([]byte{0xff}, len(Hash{})))
+	h[0] = shard
+	return h
 }
 
 // DiskUsage is the total and free space of a disk, in bytes.
