@@ -28,6 +28,8 @@ const (
 	gainMin    = 10
 	// compressMin is the smallest block worth compressing.
 	compressMin = 512
+	// alphabetMax is the number of different bytes in printable ASCII text, with tabs and line ends.
+	alphabetMax = 98
 	// codersMax is the maximum number of concurrent zstd encoders, and likewise of decoders. Each needs a few
 	// MiB.
 	codersMax = 4
@@ -178,22 +180,49 @@ func (c *Codec) CheckHash(content []byte, h Hash) error {
 
 // encoder compresses into an internal buffer, which is valid until the next call.
 type encoder struct {
-	zstd *zstd.Encoder
-	out  []byte
+	// Where zstd finds no repeated strings, it can still code the bytes by their frequency, which halves a list of
+	// numbers or hashes. Counting them is wasted on random data, so only the encoder for text does it. Each encoder is
+	// created when it is first needed.
+	binary, text *zstd.Encoder
+	out          []byte
 }
 
-func newEncoder() *encoder {
+func newEncoder() *encoder { return &encoder{} }
+
+func (e *encoder) encode(data []byte) []byte {
+	z, isText := &e.binary, hasSmallAlphabet(data)
+	if isText {
+		z = &e.text
+	}
+	if *z == nil {
+		*z = newZstdEncoder(isText)
+	}
+	e.out = (*z).EncodeAll(data, e.out[:0])
+	return e.out
+}
+
+func newZstdEncoder(forText bool) *zstd.Encoder {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest),
-		zstd.WithEncoderCRC(false), zstd.WithWindowSize(SizeMax))
+		zstd.WithEncoderCRC(false), zstd.WithWindowSize(SizeMax), zstd.WithAllLitEntropyCompression(forText))
 	if err != nil {
 		rt.Break("zstd encoder: %v", err)
 	}
-	return &encoder{zstd: z}
+	return z
 }
 
-func (e *encoder) encode(data []byte) []byte {
-	e.out = e.zstd.EncodeAll(data, e.out[:0])
-	return e.out
+// hasSmallAlphabet reports whether the start of data has at most alphabetMax different bytes. It rejects random data
+// after about 120 bytes.
+func hasSmallAlphabet(data []byte) bool {
+	var seen [256]uint8
+	different := 0
+	for _, b := range data[:min(len(data), compressMin)] {
+		different += int(1 - seen[b])
+		seen[b] = 1
+		if different > alphabetMax {
+			return false
+		}
+	}
+	return true
 }
 
 // decoder decompresses at most SizeMax bytes into an internal buffer, which is valid until the next call.

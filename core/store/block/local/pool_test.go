@@ -3,7 +3,9 @@ package local
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"testing"
@@ -159,6 +161,10 @@ func TestRefLaws(t *testing.T) {
 func TestStoredFormRoundTrip(t *testing.T) {
 	random := make([]byte, SizeMax)
 	rand.NewChaCha8([32]byte{}).Read(random)
+	var numbers []byte
+	for i := range 20_000 {
+		numbers = fmt.Appendln(numbers, i)
+	}
 	for _, compress := range []bool{false, true} {
 		inSim(t, func(ctx context.Context, env *sched.Env) {
 			p, f := newBufferPool(env, newBlockFreeList(env), "test", 2), newBlockCodec(env, compress)
@@ -166,7 +172,8 @@ func TestStoredFormRoundTrip(t *testing.T) {
 				"empty": nil, "byte": {7}, "small": bytes.Repeat([]byte("ab"), 300), "random": random,
 				"zeros": make([]byte, SizeMax), "half": append(bytes.Clone(random[:SizeMax/2]),
 					make([]byte, SizeMax/2)...),
-				"late": append(make([]byte, 100_000), random[:SizeMax-100_000]...),
+				"late":    append(make([]byte, 100_000), random[:SizeMax-100_000]...),
+				"numbers": numbers, "hashes": hex.AppendEncode(nil, random[:50_000]),
 			} {
 				checkForm(ctx, t, p, f, name, data)
 			}
@@ -190,7 +197,8 @@ func checkForm(ctx context.Context, t *testing.T, p *BufferPool, f *Codec, name 
 	if err != nil || len(stored) > len(data)+TrailerLen {
 		t.Fatalf("%s: %d bytes stored, %v", name, len(stored), err)
 	}
-	if f.compress && name == "zeros" && len(stored) > 1000 {
+	sizeMax := map[string]int{"zeros": 1000, "numbers": len(data) * 6 / 10, "hashes": len(data) * 6 / 10}[name]
+	if f.compress && sizeMax > 0 && len(stored) > sizeMax {
 		t.Errorf("%s: %d bytes stored", name, len(stored))
 	}
 	stored = bytes.Clone(stored)
@@ -238,7 +246,26 @@ func TestDecompressionBomb(t *testing.T) {
 	})
 }
 
-// TestReadAll: a replica's response is limited to exactly the buffer's capacity.
+// BenchmarkRandomSample measures what it costs to find out that a block of random bytes does not compress: with the
+// encoder that is used, and with each of the two that it chooses from.
+func BenchmarkRandomSample(b *testing.B) {
+	sample, e := make([]byte, sampleSize), newEncoder()
+	rand.NewChaCha8([32]byte{}).Read(sample)
+	b.Run("chosen", func(b *testing.B) {
+		for b.Loop() {
+			e.encode(sample)
+		}
+	})
+	for _, forText := range []bool{false, true} {
+		b.Run(fmt.Sprint("text=", forText), func(b *testing.B) {
+			z := newZstdEncoder(forText)
+			for b.Loop() {
+				e.out = z.EncodeAll(sample, e.out[:0])
+			}
+		})
+	}
+}
+
 func BenchmarkForm(b *testing.B) {
 	for name, compress := range map[string]bool{"plain": false, "zstd": true} {
 		b.Run(name, func(b *testing.B) {
