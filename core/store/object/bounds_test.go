@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"granary/core/store/object/model"
+	"granary/core/store/table"
+	"granary/sim/testcluster"
 )
 
 // TestBlocksInFlightAreBounded checks that an upload stops sending blocks while none reaches a quorum (invariant 9).
@@ -25,6 +27,26 @@ func TestBlocksInFlightAreBounded(t *testing.T) {
 	c.Run(2 * time.Second)
 	if n := len(a.disk.Files()) - before; n != inFlightMax {
 		t.Errorf("%d blocks are in flight, want %d", n, inFlightMax)
+	}
+}
+
+// TestSingleReplicaLeavesBuffers checks that an upload to one slow disk uses its wider window, and that another
+// upload still gets a buffer (invariant 9).
+func TestSingleReplicaLeavesBuffers(t *testing.T) {
+	c := newClusterOf(t, 1, 4*kib, testcluster.FlatTopology(1, roundTrip), table.GCConfig{})
+	a, data := c.nodes[0], make([]byte, 4*singleReplicaInFlightMax*4*kib)
+	a.disk.Timing.Sync = func(*rand.Rand) time.Duration { return time.Minute }
+	rand.NewChaCha8([32]byte{}).Read(data)
+	var used [2]int64
+	for i := range used {
+		a.Env.Go("put", func() { _, _ = put(a.Env.Background(), a.store, "k", data[i:]) })
+		c.Run(time.Second)
+		used[i] = a.blocks.BuffersUsed()
+	}
+
+	// The first upload has also read the block that waits for its window.
+	if used[0] != singleReplicaInFlightMax+1 || used[1] <= used[0] {
+		t.Errorf("one upload uses %d buffers, and two use %d", used[0], used[1])
 	}
 }
 

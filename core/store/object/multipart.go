@@ -145,7 +145,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	defer w.cancelUnlessCommitted()
 
 	// Look up the upload while the body is stored, which hides that round trip.
-	lookup := s.newBoundedTasks(ctx)
+	lookup := s.newBoundedTasks(ctx, inFlightMax)
 	defer lookup.cancelAndWait()
 	found := s.findUploadOfPart(lookup, w)
 	if err := w.storeBody(ctx, body, nil, false); err != nil {

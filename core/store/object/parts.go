@@ -49,7 +49,7 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 	}
 
 	ups, found := make([]model.UploadRow, len(firsts)), make([][]partAttempt, len(firsts))
-	tasks := s.newBoundedTasks(ctx)
+	tasks := s.newBoundedTasks(ctx, inFlightMax)
 	defer tasks.cancelAndWait()
 	for i, first := range firsts {
 		if err := tasks.acquireSlot(ctx); err != nil {
@@ -108,7 +108,7 @@ func (s *Store) decodeAttempts(f *table.FetchResult) (all []partAttempt, err err
 func (s *Store) ListParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, after,
 	max int) (parts []PartInfo, truncated bool, info UploadInfo, err error) {
 	var up model.UploadRow
-	tasks := s.newBoundedTasks(ctx)
+	tasks := s.newBoundedTasks(ctx, inFlightMax)
 	defer tasks.cancelAndWait()
 	tasks.spawn("find upload", func(ctx context.Context) (err error) {
 		up, err = s.readOpenUpload(ctx, b, k, id)

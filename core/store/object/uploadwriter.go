@@ -20,8 +20,14 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// inFlightMax is the maximum number of concurrent block transfers per request.
-const inFlightMax = 16
+const (
+	// inFlightMax is the maximum number of concurrent block transfers per request.
+	inFlightMax = 16
+	// singleReplicaInFlightMax replaces it for an upload to a single replica, whose speed on a hard disk depends on how
+	// many blocks share each sync. It leaves a few of the node's 32 upload buffers to other requests. With more
+	// replicas, the windows of the links are the limit, and further blocks would only wait in memory.
+	singleReplicaInFlightMax = 28
+)
 
 // boundedTasks is a group of tasks that belong to one request, such as the block transfers of an upload, with
 // a limit on concurrency. If one task fails, the group fails.
@@ -31,8 +37,8 @@ type boundedTasks struct {
 	failed *rt.Future[struct{}]
 }
 
-func (s *Store) newBoundedTasks(ctx context.Context) boundedTasks {
-	return boundedTasks{group: rt.NewGroup(s.env, ctx), slots: rt.NewSemaphore(s.env, inFlightMax),
+func (s *Store) newBoundedTasks(ctx context.Context, limit int64) boundedTasks {
+	return boundedTasks{group: rt.NewGroup(s.env, ctx), slots: rt.NewSemaphore(s.env, limit),
 		failed: rt.NewFuture[struct{}](s.env)}
 }
 
@@ -198,8 +204,13 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 	upload := s.blocks.NewUpload(block.UploadOptions{SingleBlock: size >= 0 && size <= s.blockCapacity(key),
 		Deduplicate: key == nil && deduplicate})
 
+	window := int64(inFlightMax)
+	if s.blocks.HasSingleReplica() {
+		window = singleReplicaInFlightMax
+	}
+
 	// After a speculative commit the transfers outlive the request, so they inherit only its timing record.
-	tasks := s.newBoundedTasks(timing.With(s.env.Background(), timing.From(ctx)))
+	tasks := s.newBoundedTasks(timing.With(s.env.Background(), timing.From(ctx)), window)
 	return &uploadWriter{boundedTasks: tasks, s: s, upload: upload, ref: ref, key: key,
 		blockCapacity: s.blockCapacity(key), began: began, lock: s.env.NewLock(), writes: map[int]*pendingWrite{}}, nil
 }
