@@ -10,6 +10,7 @@ import (
 
 	"granary/core/store/block"
 	"granary/core/store/block/array"
+	"granary/core/store/block/disktest"
 	"granary/core/store/block/repair"
 	"granary/sim/disk"
 	"granary/sim/sched"
@@ -26,6 +27,34 @@ func (tn *testNode) addSecondDisk() {
 // pollDisks asks for the usage of the node's disks, as the health monitor does periodically.
 func (tn *testNode) pollDisks() {
 	tn.must(func(ctx context.Context, s *testStore) error { _, err := s.disk.Usage(ctx); return err })
+}
+
+// Blocks leave a disk in the order of its walk.
+func TestBlocksMoveInDiskOrder(t *testing.T) {
+	c := newTestCluster(t, 1, sched.Options{Seed: 6})
+	a := c.nodes[0]
+	preload(some(40, 99), a)
+	var want, moved []block.Hash
+	a.must(func(ctx context.Context, s *testStore) (err error) {
+		want, err = disktest.WalkAll(ctx, s.disk)
+		return err
+	})
+
+	a.crash()
+	a.more, a.drain = []*disk.Image{disk.NewImage()}, true
+	a.more[0].OnChange = func(h block.Hash) { moved = append(moved, h) }
+	a.boot()
+	a.scrubbed(true)
+
+	// Two moves overlap, so neighbors may change places.
+	for i, h := range want {
+		if at := slices.Index(moved, h); at < max(0, i-1) || at > i+1 {
+			t.Errorf("block %d of the walk was moved as number %d", i, at)
+		}
+	}
+	if slices.IsSortedFunc(want, block.Hash.Compare) {
+		t.Error("the walk is in the order of hashes, so the test shows nothing")
+	}
 }
 
 // A read-only disk holds up neither repairs, nor scrubs, nor removals. Once it is writable, it gets its blocks back.

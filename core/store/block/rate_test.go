@@ -2,6 +2,7 @@ package block_test
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -200,6 +201,40 @@ func TestScrubChecksDisksConcurrently(t *testing.T) {
 		if files := len(image.Files()); pass.Ended == 0 || pass.Disks[i].Checked != int64(files) {
 			t.Errorf("disk %d has %d files: %+v", i, files, pass)
 		}
+	}
+}
+
+// A scrub keeps two reads in progress, and writes no metadata for an intact block.
+func TestScrubOverlapsReads(t *testing.T) {
+	const blocks, readTime = 200, 10 * time.Millisecond
+	c := newTestCluster(t, 1, sched.Options{Seed: 1})
+	n := c.nodes[0]
+	preload(some(blocks, 99), n)
+	n.disk.Timing.Seek = func(*rand.Rand) time.Duration { return readTime / 2 } // a read seeks twice
+	before := n.store.kv.Stats().Updates
+	pass := n.scrubbed(false)
+
+	// The search for missing files adds one seek for each shard that has any.
+	took := time.Duration(pass.Ended-pass.Began) * time.Millisecond
+	if updates := n.store.kv.Stats().Updates - before; took > blocks*readTime || updates > 20 ||
+		pass.Disks[0].Checked != blocks {
+		t.Errorf("%v and %d updates for %+v", took, updates, pass)
+	}
+}
+
+// A scrub ends although blocks are written faster than it reads them.
+func TestScrubEndsDuringWrites(t *testing.T) {
+	c, blocks := newTestCluster(t, 1, sched.Options{Seed: 1}), some(400, 99)
+	n := c.nodes[0]
+	preload(blocks[:20], n)
+	n.Jobs.Find(repair.ScrubJob).SetSpeedLimit(1000) // ten blocks a second
+	n.store.StartScrub()
+	for batch := range slices.Chunk(blocks[20:], 20) {
+		c.Run(time.Second)
+		preload(batch, n)
+	}
+	if pass, _ := n.store.ScrubStatus(); pass.Ended == 0 || pass.Disks[0].Checked < 20 {
+		t.Errorf("pass %+v", pass)
 	}
 }
 

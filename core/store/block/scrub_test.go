@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/kv"
 	"granary/core/store/block"
 	"granary/core/store/block/repair"
 	"granary/sim/disk"
@@ -167,6 +168,23 @@ func TestScrubUnknownFiles(t *testing.T) {
 		}
 		c.wantAll(blocks...)
 	}
+}
+
+// A scrub removes a recorded block that has neither a reference nor an entry in the delete queue.
+func TestScrubQueuesUnreferencedBlocks(t *testing.T) {
+	c, blocks := newTestCluster(t, 1, sched.Options{Seed: 4}), some(2, 99)
+	a, forgotten := c.nodes[0], block.HashOf(blocks[1])
+	preload(blocks[:1], a)
+	a.must(func(ctx context.Context, s *testStore) error {
+		record := func(w kv.Writer) error { w.Put(presenceKey(forgotten), []byte{7: 100}); return nil }
+		return errors.Join(s.disk.Write(ctx, forgotten, append(blocks[1], 0)), s.kv.Update(ctx, record))
+	})
+	a.scrubbed(false)
+	c.Run(2 * removeDelay)
+	if a.disk.Peek(forgotten) != nil {
+		t.Error("the unreferenced block was not removed")
+	}
+	c.wantAll(blocks[0])
 }
 
 // Neither released blocks nor unknown files are removed while a node keeps unreferenced blocks.

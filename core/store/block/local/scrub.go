@@ -15,8 +15,11 @@ import (
 const (
 	// scrubGrace is how long a file without a presence record is kept before the scrub removes it.
 	scrubGrace = 24 * time.Hour
-	// confirmTasks is the number of blocks that FindMissing records as missing at a time.
+	// confirmTasks is the number of blocks that FindMissing and FindUnreferenced queue at a time.
 	confirmTasks = 32
+	// ScrubReadsMax is the number of files that the scrub checks at a time on each disk, so that the disk reads one
+	// while the previous one is hashed.
+	ScrubReadsMax = 2
 )
 
 // ScrubResult is the result of a scrub pass for one disk.
@@ -81,18 +84,24 @@ func listWithoutFile(ctx context.Context, store kv.Store, disk Disk, shard byte)
 	if err != nil {
 		return nil, 0, err
 	}
-	lo, hi := presenceRange(shard)
-	records, err = countKeys(store, lo, hi, func(key, _ []byte) bool {
-		if len(key) != len(keyPresent)+len(Hash{}) {
-			return false // CheckRecord reports a malformed key
-		}
-		h := Hash(key[len(keyPresent):])
+	records, err = scanPresent(store, shard, func(h Hash) {
 		if _, found := slices.BinarySearchFunc(files, h, Hash.Compare); !found {
 			missing = append(missing, h)
 		}
-		return true
 	})
 	return missing, records, err
+}
+
+// scanPresent calls visit, which must not block, for each presence record of a shard. It returns their number.
+func scanPresent(store kv.Store, shard byte, visit func(Hash)) (records int64, err error) {
+	lo, hi := presenceRange(shard)
+	return countKeys(store, lo, hi, func(key, _ []byte) bool {
+		if len(key) != len(keyPresent)+len(Hash{}) {
+			return false // CheckRecord reports a malformed key
+		}
+		visit(Hash(key[len(keyPresent):]))
+		return true
+	})
 }
 
 // confirmMissing rechecks that a recorded block has no readable file on any disk in use, and if so queues its
@@ -114,9 +123,43 @@ func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 	return fs.s.Index.recordMissing(ctx, h)
 }
 
+// FindUnreferenced queues the removal of the recorded blocks of a shard that have no live reference, in case their
+// delete queue entries were lost. It is separate from CheckFile because the references are sorted by hash, and reading
+// them in the order of a disk could cost a seek for each block.
+func (fs *FileScrubber) FindUnreferenced(ctx context.Context, shard byte) error {
+	s := fs.s
+	var recorded []Hash
+	if _, err := scanPresent(s.kv, shard, func(h Hash) { recorded = append(recorded, h) }); err != nil {
+		return err
+	}
+
+	var unreferenced []Hash
+	for _, h := range recorded {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		live := false
+		err := s.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
+			live, err = s.rows.hasLiveRef(r)
+			return err
+		})
+
+		// An unreadable reference may be live. It is left to the scrub of the rows, and must not hold up this one.
+		if err == nil && !live {
+			unreferenced = append(unreferenced, h)
+		}
+	}
+
+	// The hash lock is not needed, because the removal checks the references again.
+	return rt.Each(ctx, s.env, "queue unreferenced blocks", confirmTasks, len(unreferenced),
+		func(ctx context.Context, i int) error { return s.Index.Deletions.queueDelete(ctx, unreferenced[i]) })
+}
+
 // CheckFile verifies one block file on a disk, and repairs, moves, adopts or removes it as needed. A
 // names-only pass skips files that are recorded as present and on their home disk. It returns the number of bytes
 // read.
+//
+// For a file that needs no action, it reads only the presence record from the metadata store, and writes nothing.
 func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
 	err = fs.s.withHashLock(ctx, h, func() error {
 		recorded, here, err := fs.s.Index.lookUpPresence(h)
@@ -167,16 +210,13 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash)
 	return read, ignoreReadOnly(err)
 }
 
-// handleIntactFile handles an intact file of a present block: it queues the block's removal if it is unreferenced,
-// and moves it to its home disk. The caller must hold the hash lock.
+// handleIntactFile handles an intact file of a present block: it counts the file, and moves it to its home disk. The
+// caller must hold the hash lock.
 func (fs *FileScrubber) handleIntactFile(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
 	fs.progress.UpdateDiskResult(part, func(r *ScrubResult) {
 		r.Checked++
 		r.Bytes += int64(len(stored))
 	})
-	if err := fs.queueUnreferenced(ctx, h); err != nil {
-		return err
-	}
 	return fs.moveToHomeDisk(ctx, part, d, h, stored)
 }
 
@@ -206,20 +246,6 @@ func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h 
 		fs.s.env.Sometimes("a block moved to another disk", true)
 	}
 	return err
-}
-
-// queueUnreferenced queues the removal of a block that has no live reference, in case its delete queue entry
-// was lost.
-func (fs *FileScrubber) queueUnreferenced(ctx context.Context, h Hash) error {
-	live := false
-	err := fs.s.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
-		live, err = fs.s.rows.hasLiveRef(r)
-		return err
-	})
-	if err != nil || live {
-		return err
-	}
-	return fs.s.Index.Deletions.queueDelete(ctx, h)
 }
 
 // handleUnrecordedFile handles a file without a presence record, left by an interrupted write or removal or unknown

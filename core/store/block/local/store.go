@@ -62,7 +62,7 @@ type Store struct {
 	checkSpace       func() error
 	checking         *BufferPool   // stored blocks being verified
 	backgroundWrites *rt.Semaphore // see backgroundWritesMax
-	scrubbing        *BufferPool   // one buffer for each disk, so that a scrub takes none that writes need
+	scrubbing        *BufferPool   // ScrubReadsMax buffers for each disk, so that a scrub takes none from writes
 
 	onCorruptFile func(context.Context, MemberDisk) error
 
@@ -99,7 +99,7 @@ func New(c Config) *Store {
 		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
 		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
 		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
-	s.scrubbing = memory.NewPool("scrubbing", int64(len(s.MemberDisks())))
+	s.scrubbing = memory.NewPool("scrubbing", int64(ScrubReadsMax*len(s.MemberDisks())))
 	return s
 }
 

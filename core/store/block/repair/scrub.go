@@ -80,8 +80,8 @@ type scrubJob struct {
 
 	// progressStarted is set once the pass has been reported to the job. Only the worker accesses it.
 	progressStarted bool
-	// listed has, for each disk, the unchecked files of its current shard. Only the task of that disk accesses them.
-	listed [][]local.Hash
+	// pages has the current page of each disk's walk. Only the task of that disk accesses it.
+	pages []scrubPage
 }
 
 // StartScrub requests a scrub, which starts immediately unless one is already running.
@@ -228,7 +228,7 @@ func (j *scrubJob) resumePass(ctx context.Context) error {
 	j.job.BeginPass(2 * n) // each block is counted twice: by FindMissing and on its disk
 	j.lock.Lock()
 	seen := j.state.Seen
-	j.listed = make([][]local.Hash, len(j.state.Cursors))
+	j.pages = make([]scrubPage, len(j.state.Cursors))
 	j.lock.Unlock()
 	j.job.AddDone(seen)
 	return j.saveState(ctx)

@@ -10,13 +10,35 @@ import (
 	"granary/core/store/block/local"
 )
 
-// scrubCursor is the position of a scrub on one disk. It never passes a file that has not been checked.
+// scrubCursor is the stored form of a scrub's position on one disk. It never passes a file that has not been checked.
+// Pack and Offset are zero unless the disk has packs, which require feature level 3.
 type scrubCursor struct {
-	Shard int        `cbor:"1,keyasint"` // local.Shards once the disk is finished
-	After local.Hash `cbor:"2,keyasint"` // the last file checked
+	// Shard is local.Shards once the disk is finished. Version 0.2 skips the shards below it, but needs only After.
+	Shard  int        `cbor:"1,keyasint"`
+	After  local.Hash `cbor:"2,keyasint"`
+	Pack   uint64     `cbor:"3,keyasint,omitempty"`
+	Offset int64      `cbor:"4,keyasint,omitempty"`
+}
+
+// cursorAfter returns the cursor of a walk that has reached p. The zero position is the end of the walk.
+func cursorAfter(p local.Position) scrubCursor {
+	if p == (local.Position{}) {
+		return scrubCursor{Shard: local.Shards}
+	}
+	return scrubCursor{After: p.Hash, Pack: p.Pack, Offset: p.Offset}
+}
+
+func (c scrubCursor) position() local.Position {
+	return local.Position{Pack: c.Pack, Offset: c.Offset, Hash: c.After}
 }
 
 func (c scrubCursor) hasMore() bool { return c.Shard < local.Shards }
+
+// scrubPage is the unchecked part of a page of local.Disk.Walk.
+type scrubPage struct {
+	files []local.Position
+	next  local.Position
+}
 
 // continuePass works on the current pass for about scrubStepTime, and then saves its progress.
 func (j *scrubJob) continuePass(ctx context.Context) (err error) {
@@ -27,10 +49,10 @@ func (j *scrubJob) continuePass(ctx context.Context) (err error) {
 	deadline := j.env.Now() + scrubStepTime
 	switch {
 	case searched < local.Shards:
-		err = j.searchMissing(ctx, searched, deadline)
+		err = j.searchRecords(ctx, searched, deadline)
 	case slices.ContainsFunc(cursors, scrubCursor.hasMore):
 		err = rt.Each(ctx, j.env, ScrubJob, len(cursors), len(cursors), func(ctx context.Context, disk int) error {
-			return j.checkDisk(ctx, disk, cursors[disk], deadline)
+			return j.checkDisk(ctx, disk, deadline)
 		})
 	default:
 		return j.endPass(ctx)
@@ -43,10 +65,14 @@ func (j *scrubJob) mayContinue(deadline time.Duration) bool {
 	return j.env.Now() < deadline && !j.files.HasReports()
 }
 
-// searchMissing looks for recorded blocks without a file, starting at the given shard.
-func (j *scrubJob) searchMissing(ctx context.Context, shard int, deadline time.Duration) error {
+// searchRecords looks for recorded blocks without a file or without a reference, starting at the given shard. A
+// names-only pass leaves out the references, because the blocks of a failed disk must be found quickly.
+func (j *scrubJob) searchRecords(ctx context.Context, shard int, deadline time.Duration) error {
 	for more := true; more && shard < local.Shards; more = j.mayContinue(deadline) {
 		n, err := j.files.FindMissing(ctx, byte(shard))
+		if err == nil && !j.NamesOnly() {
+			err = j.files.FindUnreferenced(ctx, byte(shard))
+		}
 		if err != nil {
 			return err
 		}
@@ -56,50 +82,90 @@ func (j *scrubJob) searchMissing(ctx context.Context, shard int, deadline time.D
 	return nil
 }
 
-// checkDisk checks the files of one disk, starting at its cursor. Each disk has the job's speed limit to itself.
-func (j *scrubJob) checkDisk(ctx context.Context, disk int, at scrubCursor, deadline time.Duration) error {
-	for more := true; more && at.hasMore(); more = j.mayContinue(deadline) {
+// checkDisk checks the files of one disk in the order of its walk, starting at its cursor.
+func (j *scrubJob) checkDisk(ctx context.Context, disk int, deadline time.Duration) error {
+	page := &j.pages[disk]
+	for more := true; more && j.cursorOf(disk).hasMore(); more = j.mayContinue(deadline) {
 		members := j.local.MemberDisks()
-		var checked, read int64
-		var err error
-		switch files := j.listed[disk]; {
-		case disk >= len(members) || members[disk].Failed != nil:
-			at.Shard = local.Shards
-		case len(files) == 0:
-			at = j.listShard(ctx, disk, members[disk].Disk, at)
-		default:
-			if read, err = j.files.CheckFile(ctx, disk, members[disk].Disk, files[0]); err != nil {
-				return err
-			}
-			checked, at.After, j.listed[disk] = 1, files[0], files[1:]
-			if len(files) == 1 {
-				at.Shard, j.listed[disk] = at.Shard+1, nil
-			}
+		if disk >= len(members) || members[disk].Failed != nil {
+			j.advanceCursor(disk, 0, local.Position{})
+			return nil
 		}
 
-		j.recordProgress(checked, func(s *scrubState) { s.Cursors[disk] = at })
-		if err := cmp.Or(ctx.Err(), j.job.ThrottleLane(ctx, disk, read)); err != nil {
+		if len(page.files) == 0 {
+			files, next, err := members[disk].Disk.Walk(ctx, j.cursorOf(disk).position())
+			if ctx.Err() != nil {
+				return ctx.Err() // the node is stopping, which is no fault of the disk
+			}
+			if err != nil { // the rest of the disk is still checked, but it is reported as incomplete
+				j.UpdateDiskResult(disk, func(r *local.ScrubResult) { r.Failed = err.Error() })
+			}
+			*page = scrubPage{files, next}
+		}
+
+		err := j.checkPage(ctx, disk, members[disk].Disk, deadline)
+		if len(page.files) == 0 {
+			j.advanceCursor(disk, 0, page.next)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// listShard fills j.listed with the unchecked files of the cursor's shard. It returns the new cursor, which skips the
-// shard if there are none. A shard that cannot be listed is skipped too, and the disk is reported as incomplete.
-func (j *scrubJob) listShard(ctx context.Context, disk int, d local.Disk, at scrubCursor) scrubCursor {
-	files, err := d.List(ctx, byte(at.Shard))
-	if ctx.Err() != nil {
-		return at // the node is stopping, which is no fault of the disk
+// checkPage checks the files of a disk's page until none is left, the step ends, or the disk goes offline. The checks
+// overlap, but the cursor passes the files in order. Each disk has the job's speed limit to itself.
+func (j *scrubJob) checkPage(ctx context.Context, disk int, d local.Disk, deadline time.Duration) error {
+	group := rt.NewGroup(j.env, ctx)
+	defer group.Wait()
+
+	page := &j.pages[disk]
+	var running []*rt.Future[int64] // the checks of the first files of the page
+	for more := true; ; more = j.mayContinue(deadline) && j.local.MemberDisks()[disk].Failed == nil {
+		for more && len(running) < min(local.ScrubReadsMax, len(page.files)) {
+			running = append(running, j.startCheck(group, disk, d, page.files[len(running)].Hash))
+		}
+		if len(running) == 0 {
+			return nil
+		}
+
+		read, err := running[0].Get(ctx)
+		if err != nil {
+			return err
+		}
+		j.advanceCursor(disk, 1, page.files[0])
+		running, page.files = running[1:], page.files[1:]
+		if err := cmp.Or(ctx.Err(), j.job.ThrottleLane(ctx, disk, read)); err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		j.UpdateDiskResult(disk, func(r *local.ScrubResult) { r.Failed = err.Error() })
-	}
-	j.listed[disk] = slices.DeleteFunc(files, func(h local.Hash) bool { return h.Compare(at.After) <= 0 })
-	if len(j.listed[disk]) == 0 {
-		at.Shard++
-	}
-	return at
+}
+
+// startCheck checks one file in a task of the group. The result is the number of bytes read.
+func (j *scrubJob) startCheck(group *rt.Group, disk int, d local.Disk, h local.Hash) *rt.Future[int64] {
+	result := rt.NewFuture[int64](j.env)
+	group.Go(ScrubJob, func(ctx context.Context) error {
+		var read int64
+		err := rt.Guard(j.env, ScrubJob, func() (err error) {
+			read, err = j.files.CheckFile(ctx, disk, d, h)
+			return err
+		})
+		result.Set(read, err)
+		return nil
+	})
+	return result
+}
+
+func (j *scrubJob) cursorOf(disk int) scrubCursor {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	return j.state.Cursors[disk]
+}
+
+// advanceCursor counts blocks as checked, and moves the cursor of a disk as described at cursorAfter.
+func (j *scrubJob) advanceCursor(disk int, blocks int64, to local.Position) {
+	j.recordProgress(blocks, func(s *scrubState) { s.Cursors[disk] = cursorAfter(to) })
 }
 
 // recordProgress counts blocks as checked, and advances a cursor in the same critical section.
