@@ -30,7 +30,13 @@ const (
 
 // measureColdStore measures PUTs into a large store after a restart, and then the start after a crash.
 func (t *trial) measureColdStore(ctx context.Context) error {
-	if err := t.mountFilledDisk(ctx); err != nil {
+	err := t.mountFilledDisk(ctx, fmt.Sprint(t.objects), func(ctx context.Context) error {
+		t.Logf("filling a store with %d objects", t.objects)
+		_, err := t.runFlawlessLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: fillClients,
+			count: t.objects, duration: unlimited})
+		return errors.Join(err, t.cluster.Stop(ctx))
+	})
+	if err != nil {
 		return err
 	}
 	took, err := t.restartCold(ctx)
@@ -81,13 +87,12 @@ func (t *trial) recordPuts(o outcomes) {
 	}
 }
 
-// mountFilledDisk mounts a copy of the system's filled image, which it creates if necessary.
-func (t *trial) mountFilledDisk(ctx context.Context) error {
-	stores := cmp.Or(t.stores, t.options.LogFolder)
-	filled := filepath.Join(stores, fmt.Sprintf("%s-%d.img", t.System, t.objects))
+// mountFilledDisk mounts a copy of the system's image with the given name. It calls fillImage if there is none yet.
+func (t *trial) mountFilledDisk(ctx context.Context, name string, fill func(context.Context) error) error {
+	filled := filepath.Join(t.stores, fmt.Sprintf("%s-%s.img", t.System, name))
 	_, err := os.Stat(filled)
 	if errors.Is(err, os.ErrNotExist) {
-		if err := errors.Join(os.MkdirAll(stores, 0o700), t.fillImage(ctx)); err != nil {
+		if err := errors.Join(os.MkdirAll(t.stores, 0o700), t.fillImage(ctx, fill)); err != nil {
 			return err
 		}
 		if err = diskmodel.CopyImage(t.imagePath(), filled+".tmp"); err == nil {
@@ -109,9 +114,8 @@ func (t *trial) mountFilledDisk(ctx context.Context) error {
 	return json.Unmarshal(key, &t.key)
 }
 
-// fillImage writes the objects to a new store in the trial's image, stops the node cleanly, and unmounts the image.
-func (t *trial) fillImage(ctx context.Context) error {
-	t.Logf("filling a store with %d objects", t.objects)
+// fillImage starts a new store in the trial's image, calls fill, which must stop the node, and unmounts the image.
+func (t *trial) fillImage(ctx context.Context, fill func(context.Context) error) error {
 	if err := t.mountEmptyDisk(ctx, 0); err != nil {
 		return err
 	}
@@ -119,13 +123,11 @@ func (t *trial) fillImage(ctx context.Context) error {
 	err := t.startEmptyNode(ctx)
 	t.options.GarageNoSync = false
 	if err == nil {
-		_, err = t.runFlawlessLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: 64, count: t.objects,
-			duration: unlimited})
+		err = fill(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	key, err := json.Marshal(t.key)
-	return errors.Join(err, os.WriteFile(filepath.Join(t.disk.Dir, keyFile), key, 0o600), t.cluster.Stop(ctx),
-		t.unmountDisk())
+	return errors.Join(err, os.WriteFile(filepath.Join(t.disk.Dir, keyFile), key, 0o600), t.unmountDisk())
 }

@@ -3,6 +3,7 @@
 package harddisk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -26,6 +27,8 @@ default. MinIO runs with its defaults: it syncs the files of an object, but not 
 
 var transferFlags = []string{"clients", "time", "slowdown"}
 
+var agedFlags = []string{"blocks", "turns", "large", "small", "slowdown"}
+
 var scenarios = []harness.Scenario[*trial]{{
 	Name: "disk", Systems: report.AllSystems[:1], Measure: (*trial).measureDisk, Flags: []string{"slowdown"},
 	Description: "The emulated disk itself.",
@@ -46,19 +49,59 @@ var scenarios = []harness.Scenario[*trial]{{
 	Flags:       []string{"clients", "time", "replica-slowdown"},
 	Description: "Three nodes receive small PUTs, with and without one replica on a very slow disk.",
 	Targets:     []report.Target{report.AtLeast(rateRatio, 0.8), report.AtMost(failedPuts, 0)},
+}, {
+	// This precedes the other scenarios on an aged disk, so that they run while it waits.
+	Name: "churn", Systems: report.AllSystems[:1], Measure: (*trial).measureChurn, Flags: agedFlags,
+	Description: "On an aged disk, a random half of the objects of 100 KiB and 4 MiB are replaced and collected.",
+	Targets: []report.Target{report.AtMost(churnedSpace, 1.03), report.AtLeast(churnedPut, 0.667),
+		report.AtLeast(churnedGet, 0.667)},
+}, {
+	Name: "large", Systems: report.AllSystems, Measure: (*trial).measureLargeObjects, Flags: agedFlags,
+	Description: "On an aged disk, one client writes and reads one large object.",
+	Targets: []report.Target{report.AtLeast(largePut, 3).Times(report.Before),
+		report.AtLeast(largePut, 0.9).Times(report.MinIO), report.AtLeast(largeGet, 2).Times(report.Before),
+		report.AtLeast(largeGetFraction, 0.85)},
+}, {
+	Name: "small", Systems: report.AllSystems, Measure: (*trial).measureSmallObjects, Flags: agedFlags,
+	Description: "On an aged disk, 16 clients write and read objects of 100 KiB.",
+	Targets: []report.Target{report.AtLeast(smallPut, 2).Times(report.Before),
+		report.AtLeast(orderedGet, 4).Times(report.Before), report.AtLeast(randomGet, 1).Times(report.Before)},
+}, {
+	Name: "scrub", Systems: report.AllSystems[:1], Measure: (*trial).measureAgedScrub, Flags: agedFlags,
+	Description: "On an aged disk, a scrub without a speed limit verifies one large object and many of 100 KiB.",
+	Targets:     []report.Target{report.AtLeast(scrubFraction, 0.75)},
+}, {
+	Name: "start", Systems: report.AllSystems[:2], Measure: (*trial).measureStart, Flags: agedFlags,
+	Description: "A node starts from a cold cache, on a new disk and on an aged one.",
+	Targets:     []report.Target{report.AtMost(addedMemory, 40), report.AtMost(addedStart, 10)},
 }}
 
 // benchmark holds the options of one run.
 type benchmark struct {
-	stores                              string
-	objects, clients, slowdown, laggard int
-	coldTime, phaseTime                 time.Duration
+	stores, fillDisk                      string
+	blocks, turns, largeMiB, smallObjects int
+	objects, clients, slowdown, laggard   int
+	coldTime, phaseTime                   time.Duration
+
+	remaining []func() error // the trials that have not begun
+	trialErrs error
+}
+
+// runRemainingTrials runs the trials that have not begun. A trial may call it instead of being idle for minutes.
+func (b *benchmark) runRemainingTrials() {
+	for len(b.remaining) > 0 {
+		run := b.remaining[0]
+		b.remaining = b.remaining[1:]
+		err := run()
+		b.trialErrs = errors.Join(b.trialErrs, err)
+	}
 }
 
 // Main runs the harddisk subcommand.
 func Main(ctx context.Context, h *harness.Harness) error {
 	b := &benchmark{}
 	b.declareFlags(h.Flags)
+	h.ProgramFlag(&b.fillDisk, "filldisk", "bin/filldisk", "`path` of the program that ages a disk of -granary")
 	c, err := harness.SetupComparison(ctx, h, report.AllSystems, scenarios, "harddisk.csv")
 	if err != nil {
 		return err
@@ -66,21 +109,29 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	if min(b.objects, b.clients, b.slowdown, b.laggard) < 1 || b.phaseTime <= 0 || b.coldTime <= 0 {
 		return errors.New("-objects, -clients, -slowdown, -replica-slowdown, -time and -cold-time must be positive")
 	}
+	if b.blocks < 0 || min(b.turns, b.largeMiB) < 1 || b.smallObjects < 10 {
+		return errors.New("-blocks must not be negative, -turns and -large must be positive, and -small at least 10")
+	}
 	if os.Geteuid() != 0 {
 		return errors.New("the emulated disk needs root")
 	}
 
+	b.stores = cmp.Or(b.stores, h.Dir)
 	for _, s := range scenarios {
 		for _, system := range s.Systems {
-			if c.Includes(s.Name, system) && ctx.Err() == nil {
-				err = errors.Join(err, c.RunTrial(s, system, func(recorder report.Trial, o cluster.Options) error {
+			b.remaining = append(b.remaining, func() error {
+				if !c.Includes(s.Name, system) || ctx.Err() != nil {
+					return nil
+				}
+				return c.RunTrial(s, system, func(recorder report.Trial, o cluster.Options) error {
 					t := &trial{benchmark: b, Trial: recorder, options: o}
 					return errors.Join(s.Measure(t, ctx), t.unmountDisk())
-				}))
-			}
+				})
+			})
 		}
 	}
-	return errors.Join(err, ctx.Err(), h.WriteReport("harddisk.md", formatPage(c.Results)), c.CheckTargets())
+	b.runRemainingTrials()
+	return errors.Join(b.trialErrs, ctx.Err(), h.WriteReport("harddisk.md", formatPage(c.Results)), c.CheckTargets())
 }
 
 func formatPage(r *report.Results) string {
@@ -92,7 +143,11 @@ func formatPage(r *report.Results) string {
 }
 
 func (b *benchmark) declareFlags(f *flag.FlagSet) {
-	f.StringVar(&b.stores, "stores", "", "`directory` that keeps the filled images of the scenario cold")
+	f.StringVar(&b.stores, "stores", "", "`directory` that keeps the filled and aged images for later runs")
+	f.IntVar(&b.blocks, "blocks", 1_000_000, "blocks whose directory or index entries an aged disk has")
+	f.IntVar(&b.turns, "turns", 3, "repetitions of each measurement on an aged disk")
+	f.IntVar(&b.largeMiB, "large", 512, "size of the large object on an aged disk, in `MiB`")
+	f.IntVar(&b.smallObjects, "small", 1000, "objects of 100 KiB in each turn on an aged disk")
 	f.IntVar(&b.objects, "objects", 200_000, "objects in the store of the scenario cold")
 	f.IntVar(&b.clients, "clients", 64, "concurrent requests in cold and replica")
 	f.IntVar(&b.slowdown, "slowdown", 1, "`factor` for all delays of the disk, except in replica")

@@ -4,6 +4,7 @@ package harddisk
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -23,11 +24,12 @@ const bucketPath = "/data"
 // load describes requests of one kind to the first node. Each client sends its next request as soon as the previous
 // one has ended. The load ends when count requests have begun or after duration, whichever comes first.
 type load struct {
-	method        string // PUT or GET
+	method        string // PUT, GET or DELETE
 	size, clients int
 	first, count  int // the objects' numbers start at first
 	duration      time.Duration
 	shuffled      bool // the objects are not requested in the order of their numbers
+	sample        int  // if not 0, the load ends after this many of the count objects
 }
 
 // unlimited is the count or duration of a load that the other one ends.
@@ -54,12 +56,12 @@ func (t *trial) runLoad(ctx context.Context, l load) (o outcomes, err error) {
 	if l.shuffled {
 		order = rand.Perm(l.count)
 	}
-	began := time.Now()
+	end, began := cmp.Or(l.sample, l.count), time.Now()
 	for range l.clients {
 		clients.Go(func() {
 			c, body := &lights3.Conn{Cluster: t.cluster}, make([]byte, l.size)
 			defer c.Close()
-			for n := int(next.Add(1)) - 1; n < l.count && ctx.Err() == nil; n = int(next.Add(1)) - 1 {
+			for n := int(next.Add(1)) - 1; n < end && ctx.Err() == nil; n = int(next.Add(1)) - 1 {
 				sent := time.Since(began)
 				if sent >= l.duration {
 					return
@@ -82,11 +84,17 @@ func (t *trial) runLoad(ctx context.Context, l load) (o outcomes, err error) {
 	return o, ctx.Err()
 }
 
-// sendRequest writes or reads the object with the given number. body is a buffer of its size.
+func objectID(number int) uint64 { return rand.NewPCG(uint64(number), 0).Uint64() }
+
+func objectPath(c content.Content) string {
+	return fmt.Sprintf("%s/%016x-%d", bucketPath, c.ID, c.Size)
+}
+
+// sendRequest writes, reads or deletes the object with the given number. body is a buffer of its size.
 func (l load) sendRequest(c *lights3.Conn, number int, body []byte) error {
-	id := rand.NewPCG(uint64(number), 0).Uint64()
-	content.Content{ID: id, Size: int64(l.size)}.Fill(body, 0)
-	r := lights3.Request{Method: l.method, Path: fmt.Sprintf("%s/%016x-%d", bucketPath, id, l.size)}
+	object := content.Content{ID: objectID(number), Size: int64(l.size)}
+	object.Fill(body, 0)
+	r := lights3.Request{Method: l.method, Path: objectPath(object)}
 	if l.method == "PUT" {
 		r.Body = body
 	}

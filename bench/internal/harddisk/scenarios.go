@@ -21,45 +21,63 @@ import (
 
 // measureDisk measures the emulated disk itself. A busy machine makes it slower than its model.
 func (t *trial) measureDisk(ctx context.Context) error {
-	const fileBytes, page, requests = 256 << 20, 4 << 10, 200
+	const page, requests = 4 << 10, 200
 	if err := t.mountEmptyDisk(ctx, t.slowdown); err != nil {
 		return err
 	}
-	path, buffer := filepath.Join(t.disk.Dir, "file"), make([]byte, page)
-	if err := os.WriteFile(path, make([]byte, fileBytes), 0o600); err != nil {
+	if _, err := t.measureSequentialRead(); err != nil {
 		return err
 	}
-	timeRequests := func(name string, count int, unit float64, request func(*os.File) error) error {
-		if err := t.disk.DropCache(); err != nil {
-			return err
-		}
-		f, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		began := time.Now()
-		for range count {
-			if err := request(f); err != nil {
-				return err
-			}
-		}
-		t.Record(name, float64(count)*unit/time.Since(began).Seconds())
-		return nil
+
+	buffer := make([]byte, page)
+	_, readErr := t.timeFileRequests("random reads a second", requests, 1, func(f *os.File) error {
+		_, err := f.ReadAt(buffer, rand.Int64N(testFileBytes/page)*page)
+		return err
+	})
+	_, writeErr := t.timeFileRequests("synced appends a second", requests, 1, func(f *os.File) error {
+		_, err := f.Write(buffer)
+		return errors.Join(err, f.Sync())
+	})
+	return errors.Join(readErr, writeErr)
+}
+
+// testFileBytes is the size of the file with which the disk itself is measured.
+const testFileBytes = 256 << 20
+
+func (t *trial) testFilePath() string { return filepath.Join(t.disk.Dir, "file") }
+
+// measureSequentialRead creates the test file, and returns the rate of reading it, in MB/s. No node may be running.
+func (t *trial) measureSequentialRead() (rate float64, err error) {
+	if err := os.WriteFile(t.testFilePath(), make([]byte, testFileBytes), 0o600); err != nil {
+		return 0, err
 	}
-	return errors.Join(
-		timeRequests("random reads a second", requests, 1, func(f *os.File) error {
-			_, err := f.ReadAt(buffer, rand.Int64N(fileBytes/page)*page)
-			return err
-		}),
-		timeRequests("sequential read, MB/s", 1, fileBytes/1e6, func(f *os.File) error {
-			_, err := io.Copy(io.Discard, f)
-			return err
-		}),
-		timeRequests("synced appends a second", requests, 1, func(f *os.File) error {
-			_, err := f.Write(buffer)
-			return errors.Join(err, f.Sync())
-		}))
+	return t.timeFileRequests("sequential read, MB/s", 1, testFileBytes/1e6, func(f *os.File) error {
+		_, err := io.Copy(io.Discard, f)
+		return err
+	})
+}
+
+// timeFileRequests makes count requests to the test file, starting with a cold cache. It records and returns their
+// rate, where each counts as unit.
+func (t *trial) timeFileRequests(name string, count int, unit float64, request func(*os.File) error) (float64, error) {
+	if err := t.disk.DropCache(); err != nil {
+		return 0, err
+	}
+	f, err := os.OpenFile(t.testFilePath(), os.O_RDWR|os.O_APPEND, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+
+	began := time.Now()
+	for range count {
+		if err := request(f); err != nil {
+			return 0, err
+		}
+	}
+	rate := float64(count) * unit / time.Since(began).Seconds()
+	t.Record(name, rate)
+	return rate, nil
 }
 
 // objectSizes lists the loads of the scenarios sizes and split.
@@ -106,12 +124,7 @@ func (t *trial) measureTransfers(ctx context.Context) error {
 			}
 			t.Record(fmt.Sprintf("%s of %s, MB/s", method, s.name), o.successRate()*float64(s.size)/1e6)
 			count = len(o.list)
-
-			// A clean stop keeps the recovery from a crash out of the next measurement.
-			if err := t.cluster.Stop(ctx); err != nil {
-				return err
-			}
-			if _, err := t.restartCold(ctx); err != nil {
+			if err := t.restartCleanly(ctx); err != nil {
 				return err
 			}
 		}

@@ -29,6 +29,9 @@ type trial struct {
 	disk    *diskmodel.Disk  // nil unless mounted
 	cluster *cluster.Cluster // nil unless running
 	key     cluster.AccessKey
+
+	objectsUsed    int     // see newObjects
+	sequentialRate float64 // of the aged disk, in MB/s; 0 unless measured
 }
 
 func (t *trial) isGranary() bool { return t.System == report.Current || t.System == report.Before }

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"io"
 	"net"
 	"net/http"
 	"time"
@@ -43,6 +44,11 @@ type Request struct {
 	Method, Path, Query string
 	Header              string // further header lines, which are not signed
 	Body                []byte
+	// Source, if not nil, provides a body of SourceSize bytes instead of Body.
+	Source     io.Reader
+	SourceSize int64
+	// Sink, if not nil, consumes the body of a successful response, which Send then does not return.
+	Sink func(io.Reader) error
 }
 
 // Close closes the connection. The next request opens a new one.
@@ -68,9 +74,18 @@ func (c *Conn) Send(r Request) (body []byte, err error) {
 	if _, err := c.conn.Write(c.encodeRequest(r, now)); err != nil {
 		return nil, err
 	}
+	if r.Source != nil {
+		// The wrapper hides the connection's ReadFrom, which would use a small buffer.
+		if _, err := io.CopyBuffer(struct{ io.Writer }{c.conn}, r.Source, make([]byte, 256<<10)); err != nil {
+			return nil, err
+		}
+	}
+
+	c.response.Reset()
 	response, err := http.ReadResponse(c.reader, nil)
-	if err == nil {
-		c.response.Reset()
+	if err == nil && r.Sink != nil && response.StatusCode < 300 {
+		err = r.Sink(response.Body)
+	} else if err == nil {
 		_, err = c.response.ReadFrom(response.Body)
 	}
 	if err != nil {
@@ -113,7 +128,8 @@ func (c *Conn) encodeRequest(r Request, now time.Time) []byte {
 	b = fmt.Appendf(b[:0], "%s %s HTTP/1.1\r\nHost: %s\r\nX-Amz-Content-Sha256: UNSIGNED-PAYLOAD\r\nX-Amz-Date: %s\r\n"+
 		"Authorization: AWS4-HMAC-SHA256 Credential=%s/%s"+scope+", SignedHeaders="+signed+", Signature=%x\r\n"+
 		"Content-Length: %d\r\n%s\r\n",
-		r.Method, target, host, date, c.Cluster.Key.ID, c.day, c.signer.Sum(nil), len(r.Body), r.Header)
+		r.Method, target, host, date, c.Cluster.Key.ID, c.day, c.signer.Sum(nil), int64(len(r.Body))+r.SourceSize,
+		r.Header)
 	c.scratch = append(b, r.Body...)
 	return c.scratch
 }
