@@ -318,10 +318,8 @@ func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req t
 		return all, &versionsEnd{key: model.UnescapePrefix(sort), prefix: true}, nil
 	}
 	end = &versionsEnd{key: string(model.ObjectKeyOf(sort))}
-	if suffix := model.SortKeySuffix(sort); len(suffix) == 1+len(end.order) {
-		for i := range end.order {
-			end.order[i] = ^suffix[1+i]
-		}
+	if order, ok := model.VersionOrderOf(sort); ok {
+		end.order = order
 		return all, end, nil
 	}
 
@@ -342,15 +340,20 @@ func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.
 	table.ListResult[model.ObjectRow], error) {
 	res, err := table.ListRows(ctx, s.tables, s.rows.Versions, q, s.options)
 	var keys []Key
+	deleted := map[Key][]model.VersionOrder{}
 	for _, sort := range res.Unfinished {
-		keys = append(keys, model.ObjectKeyOf(sort))
+		k := model.ObjectKeyOf(sort)
+		order, _ := model.VersionOrderOf(sort)
+		keys, deleted[k] = append(keys, k), append(deleted[k], order)
 	}
 	keys = slices.Compact(keys)
 	if err != nil || len(keys) == 0 {
 		return res, err
 	}
 	return res, rt.Each(ctx, s.env, "finish deletion", versionDeletesMax, len(keys),
-		func(ctx context.Context, i int) error { return s.reconcileForRead(ctx, b, keys[i], model.Version{}) })
+		func(ctx context.Context, i int) error {
+			return s.reconcileChangesForRead(ctx, b, keys[i], model.Version{}, deleted[keys[i]]...)
+		})
 }
 
 // listUnversioned is like listStoredVersions for objects that predate versioning and have not been

@@ -47,16 +47,18 @@ func (s *Store) readVersion(ctx context.Context, b bucket.BucketID, k Key, name 
 }
 
 // reconcileObjectRow brings an object row up to date with every version change that was decided before the call.
-// guess is the expected state of the row.
+// guess is the expected state of the row, and changed has the positions of the changed versions that the caller
+// knows of.
 //
-// It examines the current version, not the changed one. If the current version is being deleted, another node
-// may be about to restore the changed version in its old state. Either that write loses to this one, or the
-// next iteration corrects it.
+// It examines the current version first. If that is being deleted, another node may be about to restore a changed
+// version in its old state. Either that write loses to this one, or the next iteration corrects it. The same holds for
+// a node that is about to make a late version current, so a row that may hide a changed version is written again.
 //
 // Errors: ErrConflict, *quorum.Error, bucket.ErrWriteLocked.
 // Cost: 1 round trip if guess is correct and up to date.
 // Source: DESIGN.md, "Changes of versions".
-func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key, guess model.Version) error {
+func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key, guess model.Version,
+	changed ...model.VersionOrder) error {
 	for {
 		var current model.Version
 		var row versionWithContent
@@ -70,14 +72,22 @@ func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key
 		if err == nil && current.IsListable() && current.RowVersionID() != guess.RowVersionID() {
 			row, err = s.readVersion(ctx, b, k, current.RowVersionID())
 		}
-		if err != nil || !current.OutdatedBy(row.Version) {
+		if err != nil {
 			return err
 		}
 
-		if err := s.updateOutdatedObjectRow(ctx, b, k, current, row); !errors.Is(err, model.ErrStateChanged) {
+		switch {
+		case current.OutdatedBy(row.Version):
+			err = s.updateOutdatedObjectRow(ctx, b, k, current, row)
+		case slices.ContainsFunc(changed, current.MayHideVersionAt):
+			err = s.rewriteObjectRow(ctx, b, k, current, row)
+		}
+		if !errors.Is(err, model.ErrStateChanged) {
 			return err
 		}
-		guess = current
+
+		// Any node that reads the row's next state reads the versions after that, and so finds their changes.
+		guess, changed = current, nil
 	}
 }
 
@@ -92,10 +102,16 @@ func (s *Store) FinishVersionChanges(ctx context.Context, b bucket.BucketID, k K
 // reconcileForRead brings a key's object row up to date with its version rows, for a reader that has seen an
 // unfinished amendment or deletion of a version. Eventually consistent reads skip this step.
 func (s *Store) reconcileForRead(ctx context.Context, b bucket.BucketID, k Key, seen model.Version) error {
+	return s.reconcileChangesForRead(ctx, b, k, seen, seen.OrderKey())
+}
+
+// reconcileChangesForRead is like reconcileForRead, but takes the arguments of reconcileObjectRow.
+func (s *Store) reconcileChangesForRead(ctx context.Context, b bucket.BucketID, k Key, guess model.Version,
+	changed ...model.VersionOrder) error {
 	if s.options.Consistency == table.Eventual {
 		return nil
 	}
-	if err := s.reconcileObjectRow(ctx, b, k, seen); err != nil {
+	if err := s.reconcileObjectRow(ctx, b, k, guess, changed...); err != nil {
 		return &quorum.Error{Op: "read", Subject: "version of object " + model.QuoteKey(k),
 			Causes: []quorum.ReplicaCause{{Node: "finishing a pending version change", Err: err}}}
 	}
@@ -114,6 +130,26 @@ func (s *Store) updateOutdatedObjectRow(ctx context.Context, b bucket.BucketID, 
 		}
 	}
 	return s.replaceObjectRow(ctx, b, k, current, row)
+}
+
+// rewriteObjectRow gives an object row a new head, so that any write that is conditional on its state current fails.
+// row is the row of the current version, if there is one.
+//
+// Errors: as replaceObjectRow, except bucket.ErrWriteLocked.
+func (s *Store) rewriteObjectRow(ctx context.Context, b bucket.BucketID, k Key, current model.Version,
+	row versionWithContent) error {
+	switch {
+	case !current.IsListable():
+		row = versionWithContent{}
+	case row.ID != current.ID: // a newer null version is about to replace the object row
+		return nil
+	}
+
+	// A deleted bucket refuses the other writes too, and its pending deletions must still be finished.
+	if err := s.replaceObjectRow(ctx, b, k, current, row); !errors.Is(err, bucket.ErrWriteLocked) {
+		return err
+	}
+	return nil
 }
 
 // replaceObjectRow sets an object row to a copy of version next, provided that the row's state is still

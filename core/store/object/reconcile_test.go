@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -173,36 +174,121 @@ func TestLateVersion(t *testing.T) {
 	c.checkContentRows()
 }
 
-// TestLateVersionIsDeletedDuringRepair: a client deletes a late version after the job has read it, and before the job
-// makes it the object. The replicas notice that, and restore the older version within seconds.
-func TestLateVersionIsDeletedDuringRepair(t *testing.T) {
-	c := newTestCluster(t, 63, 0)
+// TestLateVersionChangesDuringRepair: a client changes a late version after the job has read it, and before the job
+// makes it the object. Once the change has been acknowledged or seen, no read by key returns the state before it.
+func TestLateVersionChangesDuringRepair(t *testing.T) {
+	tests := []struct {
+		name   string
+		older  int
+		want   string
+		change func(n *testNode, version string)
+	}{
+		{"deletion", 1, "k:1*", func(n *testNode, v string) { n.removes("k", v) }},
+		{"deletion of the only version", 0, "", func(n *testNode, v string) { n.removes("k", v) }},
+		{"second deletion of a batch", 2, "k:1*", func(n *testNode, v string) {
+			oldest := n.rows().versions[3].Winner.S3VersionID()
+			n.removeAll([]RemoveRequest{{Key: "k", Version: oldest}, {Key: "k", Version: v}})
+		}},
+		{"legal hold", 1, "k:2* k:1", func(n *testNode, v string) {
+			n.c.expectAllowed("legal hold", n.setLegalHold("k", v, true))
+		}},
+		{"interrupted deletion and read", 1, "k:1*", func(n *testNode, v string) {
+			n.decideDeletion(v)
+			n.expect("k", v, "-")
+		}},
+		{"interrupted deletion and listing", 1, "k:1*", func(n *testNode, v string) {
+			n.decideDeletion(v)
+			n.versions(VersionsQuery{Max: PageMax})
+		}},
+	}
+	for _, mutant := range sched.MutantsToTest("versions: a change does not stop a repair") {
+		for _, test := range tests {
+			c := newClusterOf(t, 63, 0, flat(), table.GCConfig{}, mutant)
+			b := c.nodes[1]
+			version, resume := c.suspendRepairOfLateVersion(test.older)
+			test.change(b, version)
+			resume()
+			c.Run(time.Second)
+			current := b.head("")
+			if outdated := current.VersionName == version && !current.Lock.LegalHold; outdated != (mutant != "") {
+				t.Errorf("%s, mutant %q: the object is %+v", test.name, mutant, current)
+			}
+
+			c.Run(5 * versionJobInterval)
+			b.lists(test.want)
+			if mutant == "" {
+				c.checkContentRows()
+			}
+			c.Sched.Stop()
+		}
+	}
+}
+
+// suspendRepairOfLateVersion lets a version of "k" spread after a newer one was deleted, above a number of older
+// ones. The job of the first node reads it, and its write of the object row is delayed until resume is called.
+func (c *testCluster) suspendRepairOfLateVersion(older int) (version string, resume func()) {
+	c.T.Helper()
 	c.setVersioning(bucket.Versioned)
-	a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
-	a.writes("k", "1")
+	a, late := c.nodes[0], c.nodes[2]
+	for range older {
+		a.writes("k", "1")
+	}
 	c.Run(time.Second)
 	c.isolate(late)
-	hidden := late.storeUnacknowledged("22")
+	version = late.storeUnacknowledged("22").S3VersionID()
 	c.Run(time.Second)
 	a.removes("k", a.writes("k", "333"))
+	c.Run(2 * replica.WriteTimeout)
 	c.heal()
+	late.expect("k", version, "22") // read repair spreads the row of the version
 
-	release := c.inject(requestFault{from: a, to: "abc", method: paxosMethod, holds: true})
-	a.start()
-	if err := c.Sched.RunUntil(20*time.Minute, func() bool { return len(c.faults[0].seen) > 0 }); err != nil {
-		t.Fatal(err)
+	resume = c.inject(requestFault{from: a, to: "abc", method: paxosMethod, holds: true})
+	a.store.Start()
+	if err := c.Sched.RunUntil(time.Minute, func() bool { return len(c.faults[0].seen) > 0 }); err != nil {
+		c.T.Fatal(err)
 	}
-	b.removes("k", hidden.S3VersionID())
-	c.Run(time.Second)
-	b.expect("k", "", "1")
+	return version, resume
+}
 
-	b.start()
-	late.start()
-	release()
+// TestPendingDeletionInDeletedBucket: the job finishes the deletion of a version even if the bucket no longer accepts
+// writes of its object row.
+func TestPendingDeletionInDeletedBucket(t *testing.T) {
+	c := newTestCluster(t, 63, 0)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	older, newer := a.writes("k", "1"), a.writes("k", "22")
+	a.decideDeletion(older)
+	a.removes("k", newer)
+	c.Run(time.Second)
+
+	const count, state, locked = 1, 2, 1 // the fields of a write lock, and one of its states
+	lock, _ := codec.Marshal(map[int]uint64{count: uint64(c.Sched.Now()), state: locked})
+	for _, n := range c.nodes {
+		n.must(func(ctx context.Context, s *Store) error {
+			rows := []replica.Row{{Table: replica.WriteLock, Sort: testBucket[:], Value: lock}}
+			return n.tables.Apply(ctx, replica.GlobalPK(), rows)
+		})
+	}
+	if err := a.do(removing("k", "")); !errors.Is(err, bucket.ErrWriteLocked) {
+		t.Fatalf("a write returned %v, want the bucket to be locked", err)
+	}
+
+	a.store.Start()
 	c.Run(5 * versionJobInterval)
-	b.expect("k", "", "1")
-	b.lists("k:1*")
-	c.checkContentRows()
+	for _, row := range a.rows().versions {
+		if row.Winner.Pending {
+			t.Errorf("version %s is still pending", row.Winner.S3VersionID())
+		}
+	}
+}
+
+// decideDeletion deletes a version of "k" as a coordinator does that stops after the decision.
+func (n *testNode) decideDeletion(version string) {
+	n.c.T.Helper()
+	n.must(func(ctx context.Context, s *Store) error {
+		_, r := s.removeVersion(ctx, s.startVersionEdit(ctx, testBucket, "k", version), RemoveRequest{})
+		return r.Err
+	})
 }
 
 // TestLateVersionArrivesInCopy is like TestLateVersion, but every replica receives the version while it copies the

@@ -180,7 +180,11 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 	// One reconciliation covers all edits of a key that were decided before it.
 	failures := make([]error, len(keys))
 	_ = rt.Each(ctx, s.env, "restore version", versionDeletesMax, len(keys), func(ctx context.Context, n int) error {
-		failures[n] = s.applyEditToObjectRow(ctx, edits[pending[keys[n]][0]])
+		var decided []*versionEdit
+		for _, i := range pending[keys[n]] {
+			decided = append(decided, edits[i])
+		}
+		failures[n] = s.applyEditToObjectRow(ctx, decided...)
 		return nil
 	})
 

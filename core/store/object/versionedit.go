@@ -152,10 +152,16 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 	return err
 }
 
-// applyEditToObjectRow brings the object row up to date after an edit has been decided.
+// applyEditToObjectRow brings the object row up to date after edits of one key have been decided.
 //
 // Errors: as reconcileObjectRow. Cost: 1 round trip, and one more if the current version was deleted.
-func (s *Store) applyEditToObjectRow(ctx context.Context, e *versionEdit) error {
+func (s *Store) applyEditToObjectRow(ctx context.Context, edits ...*versionEdit) error {
+	e := edits[0]
+	var changed []model.VersionOrder
+	for _, edit := range edits {
+		changed = append(changed, edit.result.OrderKey())
+	}
+
 	now, err := e.currentRead.Get(ctx)
 	for ; err == nil && now.OutdatedBy(e.result.Version); now, err = s.readCurrentVersion(ctx, e.bucket, e.key) {
 		if err := s.updateOutdatedObjectRow(ctx, e.bucket, e.key, now, e.result); !errors.Is(err,
@@ -166,7 +172,7 @@ func (s *Store) applyEditToObjectRow(ctx context.Context, e *versionEdit) error 
 	if err != nil {
 		return err
 	}
-	return s.reconcileObjectRow(ctx, e.bucket, e.key, now)
+	return s.reconcileObjectRow(ctx, e.bucket, e.key, now, changed...)
 }
 
 // editVersion amends an existing version, and also the object row if the version is current.

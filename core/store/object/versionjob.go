@@ -111,7 +111,7 @@ func (j *versionRepairJob) finishPendingVersionEdit(ctx context.Context, at repl
 
 	// The object row is updated before the mark is cleared. In the opposite order, a crash between the two would
 	// leave readers by version ID seeing an edit that readers by key do not, with no mark to make them finish it.
-	if err := j.s.reconcileObjectRow(ctx, e.bucket, e.key, e.result.Version); err != nil {
+	if err := j.s.reconcileObjectRow(ctx, e.bucket, e.key, e.result.Version, e.result.OrderKey()); err != nil {
 		return err
 	}
 	return j.s.clearPending(ctx, e.bucket, []*versionEdit{e})
@@ -154,8 +154,8 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 
 	// The versions are read after the object row, on whose state the replacement is conditional. In the opposite
 	// order, the newest version could be deleted and an older one restored between the two reads. The condition
-	// would then hold, and the deleted version would return. An edit of a version that is not current leaves the
-	// object row alone, and so is not excluded; see "Changes of versions" in DESIGN.md.
+	// would then hold, and the deleted version would return. An edit of the newest version after these reads makes
+	// the replacement fail too, because reconcileObjectRow then writes the object row again.
 	newest, err := j.s.newestVersion(ctx, b, k, model.NullSortKey(k))
 	if err == nil && now.MissedWriteOf(newest.Version) {
 		return j.restoreMissingObjectRow(ctx, at, now, newest.Version)

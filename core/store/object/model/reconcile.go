@@ -46,6 +46,17 @@ func (v Version) HidesNewerVersion(newest Version) bool {
 		(!v.IsListable() || newest.NewerThan(v))
 }
 
+// MayHideVersionAt reports whether a repair that has read object row state v may be about to replace it with the
+// version at a position; see HidesNewerVersion. That excludes the version that v has replaced, which was deleted
+// before v was written.
+func (v Version) MayHideVersionAt(position VersionOrder) bool {
+	replaced, own := v.Amended.Replaced(), v.OrderKey()
+	if position == (Version{ID: replaced.ID, Stamp: replaced.Stamp, Chain: replaced.Chain}).OrderKey() {
+		return false
+	}
+	return v.isRestored() && (!v.IsListable() || bytes.Compare(position[:], own[:]) > 0)
+}
+
 // MissedWriteOf reports whether object row state v has not received the write of version newest. This persists
 // if the write was never acknowledged and only its version row propagated before the replica holding both
 // rows was lost.

@@ -383,15 +383,25 @@ func (v Version) IsDuplicateOf(other Version) bool {
 		slices.Equal(v.Checksums, other.Checksums) && slices.Equal(v.Headers, other.Headers)
 }
 
-// VersionIDOf is the inverse of VersionSortKey.
-func VersionIDOf(sort []byte) string {
+// VersionOrderOf returns the position in the sort key of a version row. The sort key of a null version has none, so ok
+// is false and order is the highest position that it could have.
+func VersionOrderOf(sort []byte) (order VersionOrder, ok bool) {
 	suffix := SortKeySuffix(sort)
-	if len(suffix) != 1+len(VersionOrder{}) {
-		return NullVersion
+	ok = len(suffix) == 1+len(order)
+	if ok {
+		order = VersionOrder(suffix[1:])
 	}
-	order := VersionOrder(suffix[1:])
 	for i := range order {
 		order[i] ^= 0xff
+	}
+	return order, ok
+}
+
+// VersionIDOf is the inverse of VersionSortKey.
+func VersionIDOf(sort []byte) string {
+	order, ok := VersionOrderOf(sort)
+	if !ok {
+		return NullVersion
 	}
 	if [BallotOrderLen]byte(order[BallotOrderLen:]) == [BallotOrderLen]byte{} {
 		return base64.RawURLEncoding.EncodeToString(order[:BallotOrderLen])
