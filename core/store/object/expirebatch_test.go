@@ -11,9 +11,12 @@ import (
 	"granary/core/internal/store/object/expiry"
 	"granary/core/internal/store/object/reclaim"
 	"granary/core/s3/lifecycle"
+	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
+	"granary/sim/sched"
 )
 
 // expirePage applies a rule to one page of the versioned test bucket, two days from now.
@@ -146,6 +149,65 @@ func expiryMissedVersion(c *testCluster) error {
 	last.removes("k", "")
 	last.expireFrom(lifecycle.Rule{Markers: true}, nil)
 	return a.checkVersions("k:marker* k:1")
+}
+
+// An object does not expire because of an outdated version row, if the node that applies the rules has received only
+// the object row of a change.
+func TestExpirationWithOutdatedVersionRow(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("lifecycle: a version row speaks for the object") {
+		c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutant)
+		c.setVersioning(bucket.Suspended)
+		a := c.nodes[0]
+		tag := func(k Key, tags string) {
+			a.must(func(ctx context.Context, s *Store) error { return setTags(ctx, s, k, "", tags) })
+		}
+		for _, k := range []Key{"due", "k"} {
+			a.writes(k, "1")
+			tag(k, "temporary=yes")
+		}
+		last := c.miss(func() { tag("k", "") })
+		last.expect("k", "", "1") // read repair delivers the object row
+		c.Run(time.Second)
+
+		temporary := lifecycle.Filter{Tags: tagging.Set{{Key: "temporary", Value: "yes"}}}
+		last.expireFrom(lifecycle.Rule{Days: 1, Filter: temporary}, nil)
+		expectDetected(t, mutant, problemsOf(a.checkVersions("due:marker0* k:10*")))
+	}
+}
+
+// A delete marker is not alone if it hides an object that predates versioning, even if no replica of the quorum has
+// both and has made the object the null version.
+func TestExpirationOfMarkerAboveUnconvertedObject(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: a listing of one key omits the null version") {
+		c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutant)
+		a, b := c.nodes[0], c.nodes[1]
+		last := c.miss(func() { a.writes("k", "1") })
+		c.setVersioning(bucket.Versioned)
+		reconnect := c.inject(requestFault{from: last, to: "a", method: writeMethod})
+		last.removes("k", "")
+		c.Run(time.Second)
+		reconnect()
+
+		b.crash()
+		last.expireFrom(lifecycle.Rule{Markers: true}, nil)
+		expectDetected(t, mutant, problemsOf(last.compareObject("k", "marker")))
+	}
+}
+
+// compareObject returns an error unless a read of a key has the result want, in the words of testNode.version.
+func (n *testNode) compareObject(k Key, want string) error {
+	if got := n.version(k, ""); got != want {
+		return fmt.Errorf("object %s is %.200q, want %q", k, got, want)
+	}
+	return nil
+}
+
+// problemsOf converts an error or nil into the argument of expectDetected.
+func problemsOf(err error) []string {
+	if err == nil {
+		return nil
+	}
+	return []string{err.Error()}
 }
 
 // successorAtStaleReplica: a node deletes the current version. It has missed the write of the successor, and the

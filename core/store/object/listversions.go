@@ -37,7 +37,8 @@ type VersionsQuery struct {
 	Prefix, Delimiter        string
 	KeyMarker, VersionMarker string
 	Max                      int // maximum number of entries plus common prefixes, 1 to PageMax
-	// ExactKey restricts the listing to the key that equals Prefix.
+	// ExactKey restricts the listing to the key that equals Prefix. A delete marker that it returns as the key's only
+	// version hides no acknowledged one.
 	ExactKey bool
 }
 
@@ -186,6 +187,11 @@ func (s *Store) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	}
 
 	all := slices.Concat(start.null, stored, unversioned)
+	if q.ExactKey && q.KeyMarker == "" && len(all) == 1 && all[0].State == model.StateMarker {
+		if all, err = s.addHiddenNullVersion(ctx, b, all[0]); err != nil {
+			return VersionsPage{}, err
+		}
+	}
 	slices.SortFunc(all, listedVersion.compare)
 	all = slices.CompactFunc(all, func(a, b listedVersion) bool { return a.compare(b) == 0 })
 	end = cmp.Or(storedEnd, end)
@@ -193,6 +199,22 @@ func (s *Store) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		all = slices.DeleteFunc(all, func(v listedVersion) bool { return !end.covers(v) })
 	}
 	return q.buildPage(all, end, start.current), nil
+}
+
+// addHiddenNullVersion returns a delete marker that seems to be its key's only version, and the null version if there
+// is one. Both listings miss an object that predates versioning if no replica of their quorum has converted it yet, and
+// a caller that removed the marker would then bring that object back.
+func (s *Store) addHiddenNullVersion(ctx context.Context, b bucket.BucketID, marker listedVersion) ([]listedVersion,
+	error) {
+	null, f, err := s.readRowState(ctx, b, Key(marker.key), NullVersion, model.FetchObjectArgs{})
+	if err != nil {
+		return nil, err
+	}
+	f.Close()
+	if !null.Exists() || null.NewerThan(marker.Version) {
+		return []listedVersion{marker}, nil
+	}
+	return []listedVersion{marker, {key: marker.key, order: null.OrderKey(), Version: null}}, nil
 }
 
 // buildPage builds a page from sorted versions. The input is complete up to end, or entirely if end is nil.

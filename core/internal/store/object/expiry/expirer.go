@@ -24,7 +24,7 @@ type Topology interface {
 }
 
 // Objects carries out what a scan has found due. *object.Store implements it. The scan reads one replica, which may be
-// stale, so each method checks at a quorum that its subject is unchanged.
+// stale, so each method but AbortUpload checks at a quorum that its subject is unchanged.
 type Objects interface {
 	// ExpireObject deletes the current object of a key if its row still has the given head.
 	ExpireObject(ctx context.Context, b *bucket.Bucket, k model.Key, head replica.Head) error

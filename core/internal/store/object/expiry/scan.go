@@ -130,6 +130,10 @@ func (s *lifecycleScan) evaluateObject(r *replica.Reader, k model.Key, current m
 
 	switch evaluator.CurrentAction() {
 	case lifecycle.Expire:
+		// The deletion is conditional on the object row, which this replica may have received without the version row.
+		if !s.hasExpired(k, current) {
+			break
+		}
 		if len(s.expired) > first && s.expired[first].class != "" && s.expired[first].head == newest.Head() {
 			s.expired = slices.Delete(s.expired, first, first+1) // expiration takes precedence over a transition
 		}
@@ -143,6 +147,12 @@ func (s *lifecycleScan) evaluateObject(r *replica.Reader, k model.Key, current m
 			loneMarker: true, traffic: estimateTraffic(0)})
 	}
 	return nil
+}
+
+// hasExpired reports whether a rule expires v as the current version of a key.
+func (s *lifecycleScan) hasExpired(k model.Key, v model.Version) bool {
+	at, _, expires := s.b.Lifecycle.ExpirationTime(s.expirer.day, string(k), s.lifecycleVersionOf(v))
+	return expires && !s.now.Before(at)
 }
 
 // lifecycleVersionOf returns the properties of the version that lifecycle rules depend on.
