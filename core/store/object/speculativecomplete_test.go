@@ -228,6 +228,32 @@ func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
 	}
 }
 
+// A node whose clock is behind has missed a write of the key, and fails while it completes an upload. The client's
+// retry succeeds, so the completion must replace that earlier write.
+func TestInterruptedCompletionReplacesEarlierWrite(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("speculative: a superseded write is confirmed") {
+		c := newSpeculatingCluster(t, mutant)
+		a, b := c.nodes[0], c.nodes[1]
+		u := c.upload("k")
+		refs := u.parts([]byte("one"))
+		c.Run(time.Second)
+		c.isolate(a)
+		b.Clock.Merge(b.now().Add(5 * time.Second))
+		b.writes("k", "earlier")
+		c.Model.ClearFaults()
+
+		a.Env.Go("first call", func() { _, _ = u.complete(a.Env.Background(), a.store, refs...) })
+		c.Run(roundTrip * 3 / 4)
+		a.crash()
+		c.Run(time.Second)
+		b.must(func(ctx context.Context, s *Store) error {
+			_, err := u.complete(ctx, s, refs...)
+			return err
+		})
+		expectDetected(t, mutant, problemsOf(b.compareObject("k", "one")))
+	}
+}
+
 // A copy reads the source and commits, however many parts the source has.
 func TestCopyTakesTwoRoundTrips(t *testing.T) {
 	c := newClusterOf(t, 1, 256*kib, flat(), table.GCConfig{})

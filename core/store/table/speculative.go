@@ -79,7 +79,7 @@ func (t *Tables) EnableSpeculativeWrites(wait func(ctx context.Context, precondi
 		req *speculativeRequest) (*writeResponse, error) {
 		var err error
 		if req.Read != nil {
-			err = t.confirmRead(req.Write.PK, req.Read)
+			err = cmp.Or(t.confirmRead(req.Write.PK, req.Read), t.confirmNewest(&req.Write))
 		} else {
 			err = await(ctx, req.Preconditions)
 		}

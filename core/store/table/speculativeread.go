@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -115,6 +116,46 @@ func (t *Tables) confirmRead(pk []byte, check *readCheck) error {
 		return fmt.Errorf("%w: the rows differ from those that the coordinator read", ErrPrecondition)
 	}
 	return nil
+}
+
+// confirmNewest checks that this replica has no newer state of a write's voted rows.
+//
+// The replies to a quorum read would have advanced the coordinator's clock past every acknowledged write. Without them
+// its timestamp can be too low, and the other rows of the write would remain although the voted one has lost.
+//
+// Errors: ErrPrecondition.
+func (t *Tables) confirmNewest(w *writeRequest) error {
+	return t.store.View(func(r kv.Reader) error {
+		for _, row := range slices.Concat(w.Items...) {
+			superseded, err := t.isSuperseded(r, w.PK, row)
+			if err != nil {
+				return fmt.Errorf("%w: %v", ErrPrecondition, err)
+			}
+			if superseded {
+				return fmt.Errorf("%w: the replica has a newer row", ErrPrecondition)
+			}
+		}
+		return nil
+	})
+}
+
+// isSuperseded reports whether row belongs to a voted table, and is older than the local row.
+func (t *Tables) isSuperseded(r kv.Reader, pk []byte, row replica.Row) (bool, error) {
+	s, err := t.Store.Registry().Schema(row.Table)
+	if err != nil || !s.Voted() {
+		return false, err
+	}
+	stored := r.Get(replica.NewReader(r, pk).KeyOf(row.Table, row.Sort))
+	if stored == nil {
+		return false, nil
+	}
+	local, err := s.Unseal(stored)
+	if err != nil {
+		return false, err
+	}
+	have, haveErr := s.Head(local)
+	head, err := s.Head(row.Value)
+	return head.Compare(have) < 0, cmp.Or(haveErr, err)
 }
 
 // sendForConfirmation sends a write that depends on a speculative read to one replica. The first replica that
