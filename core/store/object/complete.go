@@ -123,6 +123,9 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 	if err != nil {
 		return Info{}, err
 	}
+	if err := c.s.replicateBlockLists(ctx, b, k, v, attempts); err != nil {
+		return Info{}, err
+	}
 	return c.commit(ctx, up, attempts, v, nil)
 }
 

@@ -12,9 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/quorum"
 	"granary/core/rt"
 	"granary/core/s3/ssec"
 	"granary/core/store/object/model"
+	"granary/core/store/table"
+	"granary/sim/sched"
 )
 
 // uploadTest is an upload in progress, driven from any node.
@@ -157,6 +160,47 @@ func TestPartUploadedTwice(t *testing.T) {
 	})
 	c.nodes[1].expectContent("again", data)
 	c.checkBuffersReleased()
+}
+
+// TestCompletionOfUnacknowledgedPart: the upload of a part fails after one replica has stored it. The client finds the
+// part with ListParts and completes the upload. The object survives the loss of that replica.
+func TestCompletionOfUnacknowledgedPart(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("multipart: a block list stays on one replica",
+		"multipart: a part is written back without its block list") {
+		var problems []string
+		for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
+			c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutant)
+			u, a, options := c.upload("k"), c.nodes[0], table.ReadOptions{Consistency: level}
+			c.Run(time.Second)
+			reconnect := c.inject(requestFault{from: a, to: "bc", method: writeMethod})
+			err := a.do(func(ctx context.Context, s *Store) error {
+				_, err := u.part(ctx, s, 1, []byte("one"))
+				return err
+			})
+			if !errors.Is(err, quorum.ErrUnknown) {
+				t.Fatalf("the upload of the part returned %v, want an unknown outcome", err)
+			}
+			reconnect()
+
+			a.must(func(ctx context.Context, s *Store) error {
+				s = s.WithOptions(options)
+				parts, _, _, err := s.ListParts(ctx, testBucket, u.k, u.id, 0, 1)
+				if err != nil || len(parts) != 1 {
+					return fmt.Errorf("listed %v: %v", parts, err)
+				}
+
+				// A request that fails must not make the part appear to be durable.
+				if _, err := u.complete(ctx, s, PartRef{Number: 1, ETag: "other"}); !errors.Is(err, ErrInvalidPart) {
+					return fmt.Errorf("the completion with a wrong ETag returned %v", err)
+				}
+				_, err = u.complete(ctx, s, PartRef{Number: 1, ETag: parts[0].ETag})
+				return err
+			})
+			a.crash()
+			problems = append(problems, problemsOf(c.nodes[1].compareObject("k", "one"))...)
+		}
+		expectDetected(t, mutant, problems)
+	}
 }
 
 // TestCompleteTwice: a retried completion returns the same version and overwrites no later write; a different

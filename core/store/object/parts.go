@@ -2,13 +2,16 @@ package object
 
 import (
 	"context"
+	"slices"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // partAttempt is one upload of a part. A part that is uploaded again has several attempts, each with its own
@@ -19,6 +22,8 @@ type partAttempt struct {
 	stamp         hlc.Stamp
 	blockSize     int64
 	encryptedSums []byte
+	// underreplicated is set if a quorum read has not found the attempt on a write quorum.
+	underreplicated bool
 }
 
 func newPartAttempt(sort []byte, row model.PartRow) partAttempt {
@@ -85,8 +90,55 @@ func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id 
 		return up, nil, err
 	}
 	defer f.Close()
+	var underreplicated map[string]bool
+	if up.IsOpen() {
+		underreplicated = f.FindUnderreplicated(ctx, replica.Upload, isPartSortKey)
+	}
 	all, err = s.decodeAttempts(f)
+	for i, a := range all {
+		all[i].underreplicated = underreplicated[string(model.PartSortKey(k, id, a.Number, a.owner))]
+	}
 	return up, all, err
+}
+
+// isPartSortKey reports whether a row of the upload table is a part attempt.
+func isPartSortKey(sort []byte) bool {
+	_, _, isUpload := model.ParseUploadSortKey(sort)
+	return !isUpload
+}
+
+// replicateBlockLists writes the block lists of the underreplicated attempts that version v uses to a write quorum. An
+// attempt that was never acknowledged may be on a single replica, and a client can still find it with ListParts. Its
+// blocks and its full segments were durable before any replica stored it, which leaves only the last segment.
+//
+// Cost: up to 2 round trips for every inFlightMax such attempts.
+func (s *Store) replicateBlockLists(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
+	attempts []partAttempt) error {
+	attempts = slices.DeleteFunc(slices.Clone(attempts), func(a partAttempt) bool {
+		used := func(p model.Part) bool { return p.Owner == a.owner }
+		return !a.underreplicated || !slices.ContainsFunc(v.Parts, used) ||
+			model.BlockCount(a.Size, a.blockSize)%model.SegmentBlocks == 0
+	})
+	if len(attempts) == 0 {
+		return nil
+	}
+	began, err := s.clock.Now(ctx)
+	if err != nil {
+		return err
+	}
+
+	lists := &Object{bucket: b, key: k, nearestLists: true}
+	err = rt.Each(ctx, s.env, "save block list", inFlightMax, len(attempts), func(ctx context.Context, i int) error {
+		a := attempts[i]
+		last := model.SegmentID{Owner: a.owner, Number: model.BlockCount(a.Size, a.blockSize) / model.SegmentBlocks}
+		hashes, err := s.readBlockListSegment(ctx, lists, last)
+		if err != nil {
+			return err
+		}
+		ref := block.Ref{Owner: a.owner, Bucket: b, Key: string(k)}
+		return s.saveSegment(ctx, ref, last.Number, model.ContentRow{Hashes: hashes, Began: began})
+	})
+	return asDefiniteFailure(err)
 }
 
 // decodeAttempts returns the part attempts in the result of FetchParts, ordered by part number.

@@ -137,6 +137,10 @@ func New(c Config) *Store {
 	c.Tables.RegisterPruner(model.QuerySegment, func(f *table.FetchResult) {
 		table.PruneRows(f, s.rows.Contents, func([]byte) bool { return false })
 	})
+	// A part attempt is fetched without its block list, and a completion takes a replica with the row to have both.
+	c.Tables.RegisterPruner(model.QueryParts, func(f *table.FetchResult) {
+		table.PruneRows(f, s.rows.Uploads, func(sort []byte) bool { return !isPartSortKey(sort) })
+	})
 	// A replica that names another version does not necessarily lack this one, and the rows are only projections.
 	c.Tables.RegisterPruner(model.QueryNextVersion, func(f *table.FetchResult) {
 		table.PruneRows(f, s.rows.Versions, func([]byte) bool { return false })

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sort"
 	"time"
 
@@ -359,6 +360,45 @@ func (f *FetchResult) AwaitReply(ctx context.Context) bool {
 	one := f.view.ReadSet()
 	one.Write, one.Zones = 1, nil
 	return !f.closed && f.gatherReplies(ctx, quorum.NewReadTally(one))
+}
+
+// holderWait is how long FindUnderreplicated waits for replies that the read did not need.
+const holderWait = time.Second
+
+// FindUnderreplicated returns the sort keys of those rows of a table that match, and of which no write quorum is known
+// to store any state. While there are such rows, it briefly waits for further replies and joins them into the result.
+func (f *FetchResult) FindUnderreplicated(ctx context.Context, id replica.TableID,
+	match func(sort []byte) bool) map[string]bool {
+	found := f.rowsBelowWriteQuorum(id, match)
+	if len(found) == 0 {
+		return nil
+	}
+	ctx, cancel := f.tables.env.WithTimeout(ctx, holderWait)
+	defer cancel()
+	for len(found) > 0 && f.AwaitReply(ctx) {
+		found = f.rowsBelowWriteQuorum(id, match)
+	}
+	return found
+}
+
+// rowsBelowWriteQuorum implements FindUnderreplicated for the replies so far.
+func (f *FetchResult) rowsBelowWriteQuorum(id replica.TableID, match func(sort []byte) bool) map[string]bool {
+	holders := map[string][]rt.NodeID{}
+	for _, reply := range f.replies {
+		for _, row := range reply.Value.Rows {
+			if row.Table == id && match(row.Sort) {
+				holders[string(row.Sort)] = append(holders[string(row.Sort)], reply.Node)
+			}
+		}
+	}
+
+	found := map[string]bool{}
+	for sort, nodes := range holders { //det:ok every row is judged by itself
+		if !f.view.ReadSet().HasWriteQuorum(func(n rt.NodeID) bool { return slices.Contains(nodes, n) }) {
+			found[sort] = true
+		}
+	}
+	return found
 }
 
 // DecodeRow decodes the row of table t with the given sort key from a read result. ok is false if no replica
