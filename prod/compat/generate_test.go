@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"granary/core/lib/erasure"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/encryption"
 )
 
@@ -192,6 +193,21 @@ func (g *generator) checkCoverage() {
 		}
 		return n
 	}
+	countBlocks := func(pattern string, matches func(content string) bool) (n int) {
+		disks, err := filepath.Glob(filepath.Join(g.root, pattern))
+		check(g.t, err)
+		for _, disk := range disks {
+			blocks, err := diskfs.LocateBlocks(disk)
+			check(g.t, err)
+			for _, at := range blocks {
+				raw := readFile(g.t, at.Path)
+				if matches(string(raw[at.Offset:][:at.Size])) {
+					n++
+				}
+			}
+		}
+		return n
+	}
 	require := func(what string, ok bool) {
 		if !ok {
 			g.t.Errorf("the fixture lacks %s", what)
@@ -207,19 +223,21 @@ func (g *generator) checkCoverage() {
 	}
 	if g.encrypted {
 		require("a block that was compressed before its encryption",
-			count("disk?/blocks/*/*", func(s string) bool { return len(s) < blockSize/2 }) > 0)
+			countBlocks("disk?", func(s string) bool { return len(s) < blockSize/2 }) > 0)
 		require("a snapshot on a block disk", count("disk2/snapshot/metadata.db", hasValue) == 1)
 		require("a block of several encrypted pieces",
-			count("disk?/blocks/*/*", func(s string) bool { return len(s) > 64<<10+encryption.Overhead }) > 0)
+			countBlocks("disk?", func(s string) bool { return len(s) > 64<<10+encryption.Overhead }) > 0)
 		return
 	}
 	for _, n := range g.Nodes {
-		blocks := n.Dir + "/blocks/blocks/*/*"
-		require("a plain block", count(blocks, func(s string) bool { return s[len(s)-1] == 0 }) > 0)
-		require("a compressed block", g.coded || count(blocks, func(s string) bool { return s[len(s)-1] == 1 }) > 0)
-		require("fragments", !g.coded || count(blocks, func(s string) bool { return s[len(s)-1] == erasure.Form }) > 0)
+		blocks := n.Dir + "/blocks"
+		require("a plain block", countBlocks(blocks, func(s string) bool { return s[len(s)-1] == 0 }) > 0)
+		require("a compressed block", g.coded ||
+			countBlocks(blocks, func(s string) bool { return s[len(s)-1] == 1 }) > 0)
+		require("fragments", !g.coded ||
+			countBlocks(blocks, func(s string) bool { return s[len(s)-1] == erasure.Form }) > 0)
 	}
-	require("a data fragment on the node that the test stops", !g.coded || count("c/blocks/blocks/*/*",
+	require("a data fragment on the node that the test stops", !g.coded || countBlocks("c/blocks",
 		func(s string) bool {
 			f, ok := erasure.Peek([]byte(s))
 			return ok && f.Position < f.Data

@@ -70,7 +70,8 @@ func armKillPoint() {
 }
 
 // syncPoints lists the failpoints that directly precede a sync of metadata or blocks.
-var syncPoints = []string{"wal/written", "bolt/commit-before", "diskfs/sync-before", "diskfs/folder-before"}
+var syncPoints = []string{"wal/written", "bolt/commit-before", "diskfs/sync-before", "diskfs/folder-before",
+	"pack/sync-before"}
 
 func slowDownSyncs() {
 	path := os.Getenv("GRANARY_DATA_DIR") + ".slow-syncs"

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"io"
@@ -14,15 +15,17 @@ import (
 	"testing"
 
 	s3client "granary/core/s3/client"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/pack"
 )
 
-// listBlockFiles returns the block files of the --dev store in dir.
-func listBlockFiles(t *testing.T, dir string) (files []string) {
+// listBlocks returns the blocks of the --dev store below dir.
+func listBlocks(t *testing.T, dir string) (blocks []pack.Location) {
 	t.Helper()
-	isBlock := regexp.MustCompile(`/blocks/blocks/.*[0-9a-f]{32}`).MatchString
 	if err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() && isBlock(path) {
-			files = append(files, path)
+		if err == nil && d.IsDir() && d.Name() == "blocks" {
+			blocks, err = diskfs.LocateBlocks(path)
+			return cmp.Or(err, fs.SkipAll)
 		}
 		if errors.Is(err, fs.ErrNotExist) { // a temporary file of the running node
 			return nil
@@ -31,20 +34,25 @@ func listBlockFiles(t *testing.T, dir string) (files []string) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	return files
+	return blocks
 }
 
-// loseShortestBlock removes the smallest of the block files that are not in kept. That is the last block of an object,
-// so a GET fails only after its status has been sent.
-func loseShortestBlock(t *testing.T, dir string, kept []string) {
+// loseShortestBlock destroys the smallest of the blocks that are not in kept. That is the last block of an object, so a
+// GET fails only after its status has been sent.
+func loseShortestBlock(t *testing.T, dir string, kept []pack.Location) {
 	t.Helper()
-	shortest, size := "", int64(1<<62)
-	for _, path := range listBlockFiles(t, dir) {
-		if info, err := os.Stat(path); err == nil && info.Size() < size && !slices.Contains(kept, path) {
-			shortest, size = path, info.Size()
-		}
+	blocks := slices.DeleteFunc(listBlocks(t, dir), func(at pack.Location) bool { return slices.Contains(kept, at) })
+	shortest := slices.MinFunc(blocks, func(a, b pack.Location) int { return cmp.Compare(a.Size, b.Size) })
+	f, err := os.OpenFile(shortest.Path, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if err := os.Remove(shortest); err != nil {
+	if shortest.Offset == 0 {
+		err = os.Remove(shortest.Path)
+	} else {
+		_, err = f.WriteAt(make([]byte, pack.HeaderSize), shortest.Offset-pack.HeaderSize)
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -119,7 +127,7 @@ func TestImportUnreadableVersions(t *testing.T) {
 	put("b", 10, http.Header{"X-Amz-Server-Side-Encryption-Customer-Algorithm": {"AES256"},
 		"X-Amz-Server-Side-Encryption-Customer-Key":     {"a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s="},
 		"X-Amz-Server-Side-Encryption-Customer-Key-Md5": {"mT2HRsMGJ5IX5C+0rreZ8Q=="}})
-	kept := listBlockFiles(t, there)
+	kept := listBlocks(t, there)
 	put("b", large, nil)
 	loseShortestBlock(t, there, kept)
 	current := put("b", 10, nil)

@@ -18,6 +18,7 @@ import (
 	"granary/core/store/block"
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir"
+	"granary/prod/internal/diskfs"
 )
 
 // textOfSize returns compressible content in which no two blocks are equal.
@@ -28,16 +29,14 @@ func textOfSize(size int) (text []byte) {
 	return text[:size]
 }
 
-// blockFileBytes returns the number and the total size of the block files in a data directory.
+// blockFileBytes returns the number and the total size of the blocks in a data directory.
 func blockFileBytes(t *testing.T, dir string) (files int, size int64) {
-	paths, err := filepath.Glob(filepath.Join(dir, "blocks", "blocks", "*", "*"))
+	blocks, err := diskfs.LocateBlocks(filepath.Join(dir, "blocks"))
 	mustSucceed(t, err)
-	for _, path := range paths {
-		info, err := os.Stat(path)
-		mustSucceed(t, err)
-		size += info.Size()
+	for _, at := range blocks {
+		size += at.Size
 	}
-	return len(paths), size
+	return len(blocks), size
 }
 
 func putContent(t *testing.T, d *Daemon, key string, content []byte) error {

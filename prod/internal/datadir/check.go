@@ -117,5 +117,5 @@ func (in *Inspection) checkIntegrity(ctx context.Context, depth CheckOptions, re
 
 // openDisksReadOnly opens the block disks without modifying them.
 func (in *Inspection) openDisksReadOnly(env *sched.Env) (*blockDisks, error) {
-	return in.openDisks(env, func(error) {}, true)
+	return in.openDisks(env, func(error) {}, nil)
 }

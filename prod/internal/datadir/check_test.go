@@ -16,6 +16,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
 )
 
@@ -71,7 +72,7 @@ func TestCheck(t *testing.T) {
 	if err != nil || found.Faulty != 0 || found.Blocks.Blocks == 0 || found.Metadata.Keys != found.Records {
 		t.Fatalf("%+v, %v", found, err)
 	}
-	blocks, err := filepath.Glob(filepath.Join(folder, "blocks", "blocks", "*", "*"))
+	blocks, err := diskfs.LocateBlocks(filepath.Join(folder, blocksName))
 	if err != nil || len(blocks) == 0 {
 		t.Fatal(blocks, err)
 	}
@@ -79,8 +80,9 @@ func TestCheck(t *testing.T) {
 		file, want string
 		spoil      func(raw []byte) []byte // nil result: no file
 	}{
-		{file: blocks[0], want: "block corrupt", spoil: func(raw []byte) []byte { raw[len(raw)/2] ^= 1; return raw }},
-		{file: blocks[0], want: "without a file", spoil: func([]byte) []byte { return nil }},
+		{file: blocks[0].Path, want: "block corrupt",
+			spoil: func(raw []byte) []byte { raw[blocks[0].Offset+blocks[0].Size/2] ^= 1; return raw }},
+		{file: blocks[0].Path, want: "without a file", spoil: func([]byte) []byte { return nil }},
 		{file: filepath.Join(folder, keyName), want: "no such file", spoil: func([]byte) []byte { return nil }},
 		{file: filepath.Join(folder, keyName), want: "not a PEM", spoil: func([]byte) []byte { return []byte("x") }},
 		{file: filepath.Join(folder, diskName), want: "not the expected disk",

@@ -110,8 +110,9 @@ func (b *blockDisks) Spool() (f transfer.SpoolFile, err error) {
 
 // openDisks opens the block disks and verifies that they are the ones used at the last start. A node starts without
 // those that are missing or mismatched; see checkAnyDiskUsable. failed is called when a sync fails on the last disk in
-// use. If readOnly is set, no disk is modified.
-func (in *Inspection) openDisks(env *sched.Env, failed func(error), readOnly bool) (*blockDisks, error) {
+// use. user is the storage of the node that will write to the disks; if it is nil, no disk is modified.
+func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storage) (*blockDisks, error) {
+	readOnly := user == nil
 	if in.disks.err != nil {
 		return nil, in.disks.err
 	}
@@ -128,6 +129,9 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), readOnly boo
 	var wg sync.WaitGroup
 	for i, s := range slots {
 		s.opts.ReadOnly = readOnly
+		if !readOnly {
+			s.opts.UsePacks, s.opts.IsHeld = user.mayWritePacks, user.hold.isActive
+		}
 		s.opts.Failed = func(cause error) { // Open itself calls this for a new disk, before there is an array
 			if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {
 				failed(cause)

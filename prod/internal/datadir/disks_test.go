@@ -19,6 +19,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/prod/internal/config"
+	"granary/prod/internal/diskfs"
 	"granary/sim/testtier"
 )
 
@@ -89,7 +90,7 @@ func (s *multiDiskStore) settle(ctx context.Context, d *testNode) repairapi.Scru
 
 func countFiles(t *testing.T, disk string) int {
 	t.Helper()
-	list, err := filepath.Glob(filepath.Join(disk, "blocks", "*", "*"))
+	list, err := diskfs.LocateBlocks(disk)
 	if err != nil {
 		t.Fatal(err)
 	}

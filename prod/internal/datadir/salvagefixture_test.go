@@ -21,6 +21,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/rowkey"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/salvage"
 )
 
@@ -93,8 +94,12 @@ func (f *salvageFixture) stopConverged(ds [3]*testNode) {
 			digest = merkle.View{Reader: r}.Digest(rowkey.RangeOfPrefixes(0, 0xffff))
 			return nil
 		}))
-		blocks, _ := fs.Glob(os.DirFS(d.dir.path), "blocks/blocks/*/*")
-		return fmt.Sprint(digest, blocks)
+		blocks, _ := diskfs.LocateBlocks(d.dir.filePath(blocksName))
+		hashes := map[string]bool{}
+		for _, at := range blocks {
+			hashes[at.Hash.String()] = true
+		}
+		return fmt.Sprint(digest, hashes)
 	}
 	f.await(ds[0], "convergence", func() bool { s := state(ds[0]); return s == state(ds[1]) && s == state(ds[2]) })
 	for _, d := range ds {

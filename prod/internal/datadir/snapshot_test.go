@@ -18,6 +18,8 @@ import (
 	"granary/core/lib/kv/keyspace"
 	"granary/core/store/block"
 	"granary/prod/internal/bolt"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/pack"
 )
 
 // newTestSnapshotter returns the snapshots of a daemon, with a job of their own.
@@ -261,12 +263,14 @@ func TestRestoreForgetsBlocks(t *testing.T) {
 	}
 	d.StopWithShortTimeout()
 	name := listSnapshotNames(t, data)[0]
-	blocks, err := filepath.Glob(filepath.Join(data, "blocks", "blocks", "*", "*"))
+	blocks, err := diskfs.LocateBlocks(filepath.Join(data, blocksName))
 	if err != nil || len(blocks) == 0 {
 		t.Fatal(blocks, err)
 	}
-	if err := os.Remove(blocks[0]); err != nil {
-		t.Fatal(err)
+	if last := blocks[len(blocks)-1]; last.Offset == 0 {
+		mustSucceed(t, os.Remove(last.Path))
+	} else {
+		mustSucceed(t, os.Truncate(last.Path, last.Offset-pack.HeaderSize))
 	}
 	if done, err := runRestore(ctx, opts.Config, name); err != nil || done.MissingBlocks != 1 {
 		t.Errorf("%+v, %v", done, err)

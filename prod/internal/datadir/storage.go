@@ -56,6 +56,7 @@ type Storage struct {
 	nodeFiles   map[string]string
 	savedFormat formatfile.File
 
+	cluster           atomic.Pointer[membership.Cluster] // set by Attach
 	snapshotFailure   lastError
 	compactionError   lastError
 	metadataFaults    atomic.Int64 // faults found by the last check of the metadata store
@@ -102,7 +103,7 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	// Either may take long, so they are opened concurrently.
 	var diskErr error
 	var wg sync.WaitGroup
-	wg.Go(func() { st.disk, diskErr = st.dir.openDisks(env, st.start.Failed, false) })
+	wg.Go(func() { st.disk, diskErr = st.dir.openDisks(env, st.start.Failed, st) })
 	storeErr := st.openMetadataStore()
 	wg.Wait()
 	if err := errors.Join(storeErr, diskErr); err != nil {
@@ -155,6 +156,7 @@ func (st *Storage) FillNodeConfig(c *node.Config) {
 // start of the node, because a hold must precede the removal of blocks.
 func (st *Storage) Attach(ctx context.Context, n *node.Node) error {
 	st.node = n
+	st.cluster.Store(n.Cluster())
 	st.ignoredSecret.Store(provision.FindIgnoredSecret(st.start.Init, n.Identities()))
 	for _, w := range st.ignoredSecret.Load().Warnings() {
 		st.log.Warn(w.Text)
@@ -176,11 +178,13 @@ func (st *Storage) FinishCreation(ctx context.Context, process func(context.Cont
 		Process: process, IsRecovering: st.hold.isActive()})
 }
 
-// StartJobs starts the snapshots, the compaction and the watch over the disks. They end with the environment.
+// StartJobs starts the snapshots, the compaction, and the maintenance of and watch over the disks. They end with
+// the environment.
 func (st *Storage) StartJobs() {
 	st.startDiskSnapshots()
 	st.startSnapshots()
 	st.startCompaction()
+	st.startPackMaintenance()
 	st.ballast.CreateIfRoom()
 	rt.NewGroup(st.env, st.env.Background()).Keep("ballast", st.restoreBallastLoop)
 	rt.NewGroup(st.env, st.env.Background()).Keep("disk watch", st.watchDisksLoop)
@@ -221,7 +225,7 @@ func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership
 
 	congested, slowState := st.checkCongestion()
 	f.Warnings = slices.Concat(st.snapshotWarnings(), st.holdWarnings(), st.compactionWarnings(), congested,
-		st.keyWarnings, st.unlistedDiskWarnings(), st.ignoredSecret.Load().Warnings())
+		st.keyWarnings, st.unlistedDiskWarnings(), st.packWarnings(), st.ignoredSecret.Load().Warnings())
 	st.describeDisks(ctx, f)
 	return f.DiskState() | slowState
 }

@@ -28,6 +28,36 @@ func (d *Disk) encodeBlock(h block.Hash, data []byte) io.WriterTo {
 	return encryptedBlock{d.key, h, data}
 }
 
+// storedSize returns the length of the encoding of size bytes.
+func (d *Disk) storedSize(size int) int {
+	if d.key == nil {
+		return size
+	}
+	return size + (size+pieceSize-1)/pieceSize*encryption.Overhead
+}
+
+// recordBuffersMax is the number of blocks that a disk encrypts for its packs at a time. Each needs a buffer until it
+// is in the page cache, because a record is appended in one piece.
+const recordBuffersMax = 4
+
+var recordPool = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// encodeRecord is like encodeBlock, but returns bytes that are valid until release is called.
+func (d *Disk) encodeRecord(h block.Hash, data []byte) (content []byte, release func()) {
+	if d.key == nil {
+		return data, func() {}
+	}
+	d.recordSlots <- struct{}{}
+	buf := recordPool.Get().(*bytes.Buffer)
+	buf.Reset()
+	buf.Grow(d.storedSize(len(data)))
+	_, _ = d.encodeBlock(h, data).WriteTo(buf) // a Buffer returns no error
+	return buf.Bytes(), func() {
+		recordPool.Put(buf)
+		<-d.recordSlots
+	}
+}
+
 type encryptedBlock struct {
 	key  *encryption.Key
 	hash block.Hash
@@ -51,8 +81,7 @@ func pieceAssociatedData(h block.Hash, i int) []byte {
 	return binary.BigEndian.AppendUint32(h[:], uint32(i))
 }
 
-// readBlockFile appends a block's data to dst. Pieces that fail to decrypt become zeros, so the block will not
-// match its hash.
+// readBlockFile appends the data in a block's file to dst.
 func (d *Disk) readBlockFile(h block.Hash, dst []byte) ([]byte, error) {
 	f, err := os.Open(d.blockPath(h))
 	if err != nil {
@@ -64,8 +93,12 @@ func (d *Disk) readBlockFile(h block.Hash, dst []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
+	return d.decodeBlock(h, f, info.Size(), dst)
+}
 
-	stored := info.Size()
+// decodeBlock reads stored bytes of a block's file or record, and appends their data to dst. Pieces that fail to
+// decrypt become zeros, so the block will not match its hash.
+func (d *Disk) decodeBlock(h block.Hash, f io.Reader, stored int64, dst []byte) ([]byte, error) {
 	size := stored
 	if d.key != nil {
 		const whole = pieceSize + encryption.Overhead

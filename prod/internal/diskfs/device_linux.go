@@ -50,3 +50,20 @@ func (d blockDevice) check(file string) error {
 	}
 	return nil
 }
+
+// isOneRotationalDrive reports whether the kernel calls the device rotational, and does not build it from several
+// others, which could serve reads in parallel.
+func (d blockDevice) isOneRotationalDrive() bool {
+	dir, err := filepath.EvalSymlinks(string(d))
+	if d == "" || err != nil {
+		return false
+	}
+	if _, err := os.Stat(filepath.Join(dir, "partition")); err == nil {
+		dir = filepath.Dir(dir)
+	}
+	if parts, _ := filepath.Glob(filepath.Join(dir, "slaves", "*")); len(parts) > 0 {
+		return len(parts) == 1 && blockDevice(parts[0]).isOneRotationalDrive()
+	}
+	raw, _ := os.ReadFile(filepath.Join(dir, "queue", "rotational"))
+	return strings.TrimSpace(string(raw)) == "1"
+}

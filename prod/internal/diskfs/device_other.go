@@ -8,3 +8,5 @@ type blockDevice struct{}
 func findBlockDevice(string) blockDevice { return blockDevice{} }
 
 func (blockDevice) check(string) error { return nil }
+
+func (blockDevice) isOneRotationalDrive() bool { return false }

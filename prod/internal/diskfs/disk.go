@@ -19,13 +19,14 @@ import (
 	"granary/core/store/block"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
+	"granary/prod/internal/pack"
 )
 
 // Per-disk limits.
 const (
-	WritesMax = 32        // concurrent Writes and Removes, each blocking a thread; further calls wait
-	ReadsMax  = 64        // concurrent Read, List and Usage calls; further calls wait
-	FileMax   = 256 << 20 // size of a block file, in bytes
+	WritesMax = 64        // concurrent Writes and Removes, each of which may block a thread; further calls wait
+	ReadsMax  = 64        // concurrent Read, List and Usage calls, or four times as many on a hard disk
+	FileMax   = 256 << 20 // size of a block, in bytes
 )
 
 // The default reserve is 1 % of the file system, within these bounds.
@@ -52,7 +53,7 @@ type Options struct {
 	// ReadOnly opens an existing disk without creating, removing or syncing any block file, so the data that
 	// it reads may not be durable. Write and Remove fail.
 	ReadOnly bool
-	// Encryption, if not nil, encrypts the content of block files, but not their names. A disk must always be
+	// Encryption, if not nil, encrypts the content of blocks, but not their hashes. A disk must always be
 	// opened with the key that it was created with.
 	Encryption *encryption.Key
 	// WrappedKey, if not nil, is Encryption wrapped with the current master key. Open stores it in the DISK file,
@@ -61,6 +62,13 @@ type Options struct {
 	// Failed, if not nil, is called once with the cause when a failed sync makes the disk reject writes. It
 	// must not wait for operations on the disk. The node should then stop (rule 4).
 	Failed func(error)
+	// UsePacks, if not nil, reports whether blocks may be written to packs, which version 0.2 cannot read. It is
+	// called for each write, and has no effect on a file system that does not suit packs.
+	UsePacks func() bool
+	// IsHeld, if not nil, keeps the records of removed and replaced blocks from being erased while it returns true.
+	IsHeld func() bool
+
+	packSizeMax int64 // lets tests use tiny packs, on any file system
 }
 
 // Disk is a block.Disk on a file system.
@@ -69,13 +77,13 @@ type Disk struct {
 	opts     Options
 	id       ID
 	root     dirIdentity
-	key      *encryption.Key // encrypts block files; nil if encryption is disabled
+	key      *encryption.Key // encrypts blocks; nil if encryption is disabled
 	lock     *os.File        // nil while a read-only disk has no usable lock file
 	writes   chan struct{}
 	reads    chan struct{}
 	temps    atomic.Uint64
 	spools   atomic.Int64 // number of open spool files
-	syncs    [blockDirs]syncCoalescer
+	syncs    [blockDirs]durable.Coalescer
 	failure  atomic.Pointer[error] // set by the first failed sync
 	closed   atomic.Bool
 	failOnce sync.Once
@@ -86,6 +94,13 @@ type Disk struct {
 	denied atomic.Pointer[block.Hash] // the last block whose file could not be read for lack of permission
 
 	wrappedKeyErr error
+
+	packs         *pack.Store
+	suitsPacks    bool
+	recordSlots   chan struct{} // see recordBuffersMax
+	recentFiles   recentHashes  // the blocks that were last read from block files
+	markerMu      sync.Mutex    // guards hasPackFormat
+	hasPackFormat bool          // the DISK file durably has the format for packs
 }
 
 var _ block.Disk = (*Disk)(nil)
@@ -106,6 +121,7 @@ func (d *Disk) Close() error {
 			<-slots
 		}
 	}
+	_ = d.changePacks(d.packs.Close) // a failure only makes the next Open scan the packs
 	return closeFile(d.lock)
 }
 
@@ -132,8 +148,7 @@ func (d *Disk) blockDir(h block.Hash) string {
 
 func (d *Disk) blockPath(h block.Hash) string { return filepath.Join(d.blockDir(h), h.String()) }
 
-// Write implements block.Disk. It stores the block atomically by writing, syncing and renaming a temporary
-// file. It fails if the block would use the disk's reserve, or if an earlier sync has failed.
+// Write implements block.Disk. It fails if the block would use the disk's reserve, or if an earlier sync has failed.
 func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 	if err := d.acquireSlot(ctx, d.writes); err != nil {
 		return fmt.Errorf("write block %s: %w", h, err)
@@ -158,8 +173,11 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 		return err
 	}
 	defer dir.Close()
-	if err := d.checkFreeSpace(int64(len(data))); err != nil && !d.hasLargerFile(h, len(data)) {
+	if err := d.checkFreeSpace(int64(len(data))); err != nil && !d.replacesLargerBlock(dir, h, len(data)) {
 		return err
+	}
+	if d.belongsInPack(h) {
+		return d.writeRecord(dir, h, data)
 	}
 
 	// If a temporary file cannot be removed, the next Open removes it.
@@ -174,27 +192,29 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 		return nil
 	}
 
-	err = d.syncs[h[0]].runShared(func() error {
-		if err := d.syncAndRecordLatency(func() error { return syncDir(dir, d.blockDir(h)) }); err != nil {
-			// mark the failure before the next sync of this directory starts and falsely succeeds (rule 4)
-			return d.markFailed(err)
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return d.failureErr()
+	return cmp.Or(d.syncBlockDir(dir, h), d.failureErr())
 }
 
-// hasLargerFile reports whether a block's file has more than size bytes of data. Replacing it frees space, so the
-// write may use the reserve.
-func (d *Disk) hasLargerFile(h block.Hash, size int) bool {
-	if d.key != nil {
-		size += (size + pieceSize - 1) / pieceSize * encryption.Overhead
+// syncBlockDir syncs the directory of a block's file. A failure is recorded before the next sync of that directory can
+// start and falsely succeed (rule 4).
+func (d *Disk) syncBlockDir(dir durable.Dir, h block.Hash) error {
+	return d.syncs[h[0]].Run(func() error {
+		return d.runSync(func() error { return syncDir(dir, d.blockDir(h)) })
+	})
+}
+
+// replacesLargerBlock reports whether writing size bytes of a block frees more than that, and so may use the reserve.
+func (d *Disk) replacesLargerBlock(dir durable.Dir, h block.Hash, size int) bool {
+	stored := int64(d.storedSize(size))
+	if d.packs.ErasableSize(dir, h) > stored {
+		return true
 	}
 	info, err := os.Stat(d.blockPath(h))
-	return err == nil && info.Size() > int64(size)
+	if err != nil || info.Size() <= stored {
+		return false
+	}
+	d.recentFiles.add(h) // so that a record removes the file
+	return true
 }
 
 // writeTemp writes a temporary file, and syncs it if sync is set.
@@ -297,7 +317,10 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 		return dst, fmt.Errorf("read block %s: %w", h, err)
 	}
 	defer func() { <-d.reads }()
-	got, err := d.readBlockFile(h, dst)
+	got, err := d.readBlock(ctx, h, dst)
+	if err != nil && err == ctx.Err() {
+		return dst, fmt.Errorf("read block %s: %w", h, err)
+	}
 	if errors.Is(err, os.ErrPermission) {
 		d.denied.Store(new(h))
 	}
@@ -308,12 +331,12 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 	return got, nil
 }
 
-// CheckReadPermission returns an error while the last block file that Read was not allowed to open is still in that
+// CheckReadPermission returns an error while the last file that Read was not allowed to open is still in that
 // state, as it is after root has copied it back. To the block store, such a file merely looks corrupt.
 func (d *Disk) CheckReadPermission() error {
 	h := d.denied.Load()
-	if h == nil {
-		return nil
+	if err := d.packs.CheckReadPermission(byPath, h); err != nil || h == nil {
+		return err
 	}
 	f, err := os.Open(d.blockPath(*h))
 	if errors.Is(err, os.ErrPermission) {
@@ -350,18 +373,40 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 		return fmt.Errorf("remove block %s: %w", h, err)
 	}
 	defer dir.Close()
-	if err := removeFile(dir, d.blockPath(h)); err != nil {
+	if err := d.removeBlock(dir, h); err != nil {
 		return fmt.Errorf("remove block %s: %w", h, d.noteRefusal(wrapDiskError(err), nil))
 	}
 	return nil
 }
 
-// List implements block.Disk. Each shard is one directory.
+func (d *Disk) removeBlock(dir durable.Dir, h block.Hash) error {
+	if !d.packs.MayHave(h) {
+		return removeFile(dir, d.blockPath(h))
+	}
+	if err := d.removeHiddenFile(dir, h); err != nil {
+		return err
+	}
+	return d.packs.Remove(dir, h)
+}
+
+// List implements block.Disk.
 func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return nil, fmt.Errorf("list blocks: %w", err)
 	}
 	defer func() { <-d.reads }()
+	records := d.packs.List(byPath, shard)
+	files, err := d.listFiles(shard)
+	if err != nil {
+		return nil, err
+	}
+	found := append(files, records...)
+	slices.SortFunc(found, block.Hash.Compare)
+	return slices.Compact(found), nil
+}
+
+// listFiles returns the block files of a shard. It fails if the disk is no longer present.
+func (d *Disk) listFiles(shard byte) ([]block.Hash, error) {
 	found, err := listBlockDir(d.blockDir(block.Hash{shard}), shard)
 	if err != nil {
 		if err = d.classifyReadError(err); !errors.Is(err, block.ErrNotFound) { // a deleted directory has no blocks

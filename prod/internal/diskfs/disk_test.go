@@ -17,6 +17,7 @@ import (
 	"granary/core/store/block/disktest"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
+	"granary/prod/internal/powercut"
 	"granary/prod/internal/sched"
 	"granary/sim/testtier"
 )
@@ -68,12 +69,17 @@ func TestMain(m *testing.M) {
 
 func TestConformance(t *testing.T) {
 	testtier.SkipSlow(t)
-	for name, key := range map[string]*encryption.Key{"plain": nil,
-		"encrypted": encryption.NewKey(make([]byte, encryption.SecretSize))} {
+	key := encryption.NewKey(make([]byte, encryption.SecretSize))
+	for name, key := range map[string]*encryption.Key{"plain": nil, "encrypted": key, "packs": nil,
+		"encrypted packs": key} {
 		t.Run(name, func(t *testing.T) {
 			disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
 				m := newMachine(t)
-				m.opts.Encryption, m.opts.NoSync = key, key != nil // syncs are the same for both
+				m.opts.Encryption, m.opts.NoSync = key, name != "plain" // package pack tests its own syncs
+				if strings.HasSuffix(name, "packs") {
+					m.opts.Root = filepath.Join(powercut.TempDir(t), "disk") // where creating a disk is cheaper
+					m.usePacks(true)
+				}
 				return disktest.DiskHarness{
 					Run:  m.run,
 					Fill: func() { m.opts.Reserve = 1 << 62 },

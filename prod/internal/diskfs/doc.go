@@ -1,21 +1,23 @@
-// Package diskfs is the production [block.Disk]. It stores one file per block on a local file system.
+// Package diskfs is the production [block.Disk]. It stores blocks on a local file system, as records in packs
+// (see package pack) if Options.UsePacks and the file system allow that, and otherwise in one file each.
 //
 //	root/
-//	  DISK            "granary disk 2" and the disk's ID, to distinguish it from an empty mount point;
+//	  DISK            the format number and the disk's ID, to distinguish it from an empty mount point;
 //	                  if encrypted, also a key check and the wrapped data key (see marker.go)
 //	  LOCK            locked by the process that uses the disk
 //	  tmp/            files being written; Open removes them, but no files of other programs
 //	  blocks/00..ff/  block files, named by their hash in hexadecimal and grouped by its first byte
+//	  packs/          packs and their index
 //	  snapshot/       a copy of the node's metadata, if package datadir keeps one here
 //
-// With Options.Encryption, a file consists of separately encrypted 64 KiB pieces (see package encryption).
+// With Options.Encryption, a file or record consists of separately encrypted 64 KiB pieces (see package encryption).
 //
-// Write creates a temporary file, writes and syncs it, renames it into its directory, and syncs the
-// directory. Open creates all directories and syncs their parents, so Write never creates one.
+// For a block file, Write creates a temporary file, writes and syncs it, renames it into its directory, and syncs
+// the directory. Open creates those directories and syncs their parents, so Write never creates one.
 //
 // The tests cite these rules:
 //
-//  1. After a crash at any point, a block file has either its complete old content or its complete new
+//  1. After a crash at any point, a block has either its complete old content or its complete new
 //     content, and the new content if Write has returned.
 //  2. Every block visible on an open disk is durable. Open syncs all directories, because the previous
 //     process may have been killed between a rename and the directory sync.
@@ -32,6 +34,9 @@
 //     finds every directory writable. If it is opened in that state, the syncs of rule 2 wait until then.
 //  8. If another directory takes the place of the root, even a copy of it, no block is written or removed there, and
 //     none is reported as missing. A change that is in progress is completed on the original disk.
+//  9. A record hides the block's file. So a block that has a record is replaced only by another record, and its file is
+//     removed durably before the record is.
+//  10. The DISK file has format 3, which version 0.2 refuses, before the first pack exists, and no earlier.
 //
 // Each durable step has a failpoint before and after it (see package point).
 package diskfs

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/disktest"
 	"granary/prod/internal/point"
+	"granary/prod/internal/powercut"
 	"granary/prod/internal/sched"
 )
 
@@ -37,12 +39,12 @@ func atEveryPoint(f func(name string)) {
 	}
 }
 
-// onStep calls f at every failpoint until the returned function is called.
+// onStep calls f at every failpoint, without this package's prefix, until the returned function is called.
 func onStep(t testing.TB, f func(name string)) (off func()) {
 	t.Helper()
 	err := failpoint.EnableCall(point.Every, func(name string) {
-		if name, ok := strings.CutPrefix(name, prefix); ok {
-			f(name)
+		if strings.HasPrefix(name, prefix) || strings.HasPrefix(name, "pack/") {
+			f(strings.TrimPrefix(name, prefix))
 		}
 	})
 	if err != nil {
@@ -265,6 +267,57 @@ func TestConformanceWithCrashes(t *testing.T) {
 			FailSync: func(n int) { off = m.failSync(n) },
 		}
 	})
+}
+
+func TestPackConformanceWithCrashes(t *testing.T) {
+	disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
+		m := newMachine(t)
+		m.opts.Root = filepath.Join(powercut.TempDir(t), "disk")
+		m.usePacks(true)
+		return disktest.DiskHarness{Run: m.run, Crash: m.runUntilCrash}
+	})
+}
+
+// TestErrorAtEveryPackPoint checks rules 1 and 4 for a record that replaces another.
+func TestErrorAtEveryPackPoint(t *testing.T) {
+	for _, step := range []string{"create", "folder", "append", "sync", "punch"} {
+		for _, suffix := range []string{"-before", "-after"} {
+			for _, errno := range []string{"EIO", "ENOSPC"} {
+				t.Run(errno+" "+step+suffix, func(t *testing.T) { packErrorAt(t, step, suffix, errno) })
+			}
+		}
+	}
+}
+
+func packErrorAt(t *testing.T, step, suffix, errno string) {
+	m, h, ctx := newMachine(t), block.Hash{1}, t.Context()
+	m.opts.Root = filepath.Join(powercut.TempDir(t), "disk")
+	m.usePacks(true)
+	_, d, stop := m.open()
+	defer stop()
+	old := strings.Repeat("o", int(m.opts.packSizeMax))
+	mustSucceed(t, d.Write(ctx, h, []byte(old)))
+	mustSucceed(t, failpoint.Enable("pack/"+step+suffix, fmt.Sprintf("1*return(%q)", errno)))
+	err := d.Write(ctx, h, []byte("new"))
+	mustSucceed(t, failpoint.Disable("pack/"+step+suffix))
+
+	sticky, want := step == "folder" || step == "sync", old
+	if step == "punch" {
+		want = "new"
+		mustSucceed(t, err)
+	} else if full := errno == "ENOSPC" && !sticky; errors.Is(err, block.ErrDiskFull) != full || err == nil {
+		t.Errorf("error %v, want disk full: %t", err, full)
+	}
+	if got, err := d.Read(ctx, h, nil); err != nil || string(got) != want {
+		t.Errorf("read %.10q, %v, want %.10q", got, err, want)
+	}
+	if err := d.Write(ctx, block.Hash{2}, nil); (err != nil) != sticky || (d.FailureCause() != nil) != sticky {
+		t.Errorf("the next write: %v, want refusal: %t", err, sticky)
+	}
+	mustSucceed(t, d.Maintain(ctx))
+	if all, err := LocateBlocks(m.opts.Root); !sticky && len(all) != 2 {
+		t.Errorf("the records are %v, %v", all, err)
+	}
 }
 
 // failSync makes the nth sync of a Write fail. It skips the folder syncs of Open: those of a Write follow a

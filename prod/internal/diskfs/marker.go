@@ -20,11 +20,14 @@ const (
 	markerName   = "DISK"
 	markerMagic  = "granary disk "
 	markerHeader = markerMagic + "2\n"
+	// packsHeader replaces markerHeader before the disk gets its first pack.
+	packsHeader = markerMagic + "3\n"
 )
 
 // diskMarker is the content of the DISK file.
 type diskMarker struct {
-	id ID
+	id       ID
+	hasPacks bool // the header is packsHeader
 	// keyCheck is the ID, encrypted like a block, or nil if the disk is not encrypted. It lets a node recognize its
 	// disk even if the master key of wrappedKey was discarded while the disk was absent.
 	keyCheck   []byte
@@ -34,6 +37,9 @@ type diskMarker struct {
 
 func (m diskMarker) encode() string {
 	text := markerHeader + "id " + m.id.String() + "\n"
+	if m.hasPacks {
+		text = packsHeader + strings.TrimPrefix(text, markerHeader)
+	}
 	if m.keyCheck != nil {
 		text += "key-check " + hex.EncodeToString(m.keyCheck) + "\n"
 	}
@@ -43,11 +49,20 @@ func (m diskMarker) encode() string {
 	return text + m.unknown
 }
 
+// withoutPacksHeader returns the text that a DISK file had before the disk got packs.
+func withoutPacksHeader(text string) string {
+	if rest, ok := strings.CutPrefix(text, packsHeader); ok {
+		return markerHeader + rest
+	}
+	return text
+}
+
 func parseMarker(text string) (m diskMarker, err error) {
-	rest, valid := strings.CutPrefix(text, markerHeader)
+	m.hasPacks = strings.HasPrefix(text, packsHeader)
+	rest, valid := strings.CutPrefix(withoutPacksHeader(text), markerHeader)
 	if header, _, _ := strings.Cut(text, "\n"); !valid && strings.HasPrefix(header, markerMagic) {
 		return m, fmt.Errorf("%w: its format is %.40q, but this version supports %q: use the version of granary "+
-			"that wrote it", ErrWrongDisk, header, strings.TrimSpace(markerHeader))
+			"that wrote it", ErrWrongDisk, header, strings.TrimSpace(packsHeader))
 	}
 
 	var id []byte

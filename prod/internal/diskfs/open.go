@@ -15,6 +15,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/prod/internal/durable"
+	"granary/prod/internal/pack"
 )
 
 // Errors that Open returns in addition to those of block.Disk, for use with errors.Is.
@@ -50,7 +51,7 @@ func SnapshotPath(root string) string { return filepath.Join(root, "snapshot", "
 // Errors: ErrWrongDisk, ErrNotEmpty, ErrInUse, block.ErrDiskFull, block.ErrDisk. After the first two, the
 // directory is unmodified.
 //
-// Cost: 256 syncs of mostly clean directories, which take tens of milliseconds.
+// Cost: 256 syncs of mostly clean directories, which take tens of milliseconds, and that of pack.Open.
 func Open(env rt.Env, opts Options) (*Disk, error) {
 	if opts.Root == "" {
 		return nil, errors.New("open disk: no directory given")
@@ -63,7 +64,11 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 			_ = closeFile(d.lock)
 		}
 	}()
-	if err := d.open(); err != nil {
+	err := d.open()
+	if err == nil {
+		err = d.openPacks()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("open disk %s: %w", opts.Root, err)
 	}
 	opened = true
@@ -103,7 +108,7 @@ func (d *Disk) open() error {
 	}
 	lockErr := d.takeLock()
 	m, err := readMarker(d.opts.Root) // read again while holding the lock
-	d.id = m.id
+	d.id, d.hasPackFormat = m.id, m.hasPacks
 	if err = cmp.Or(d.fallBackToReadOnly(lockErr), err); err != nil {
 		return err
 	}
@@ -174,6 +179,9 @@ func (d *Disk) checkNoUnrelatedFiles() error {
 	}
 
 	for _, e := range entries {
+		if e.Name() == packsName {
+			return fmt.Errorf("%w: found packs, but no %s file: restore that file", ErrNotEmpty, markerName)
+		}
 		if !ours[e.Name()] && !IsIgnorable(e.Name()) {
 			return fmt.Errorf("%w: found %q but no %s file: choose an empty directory", ErrNotEmpty, e.Name(),
 				markerName)
@@ -305,7 +313,8 @@ func (d *Disk) writeMarker() error {
 	if err := d.syncParent(); err != nil {
 		return wrapDiskError(err)
 	}
-	m := diskMarker{id: d.id}
+	_, statErr := os.Lstat(packDir(d.opts.Root))
+	m := diskMarker{id: d.id, hasPacks: statErr == nil}
 	if m.id == (ID{}) {
 		m.id = ID(d.env.Secret(len(ID{})))
 	}
@@ -331,6 +340,9 @@ func (d *Disk) writeMarker() error {
 
 // HasBlocks reports whether a directory, which need not exist, contains a block. It modifies nothing.
 func HasBlocks(root string) (bool, error) {
+	if found, err := pack.HasData(packDir(root)); found || err != nil {
+		return found, err
+	}
 	d := &Disk{opts: Options{Root: root}}
 	for shard := range blockDirs {
 		found, err := listBlockDir(d.blockDir(block.Hash{byte(shard)}), byte(shard))

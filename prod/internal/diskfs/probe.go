@@ -18,7 +18,8 @@ type Probe struct {
 	err     error // why content is unknown
 }
 
-// NewProbe returns a probe of the directory that contains file, which must be small and must never change.
+// NewProbe returns a probe of the directory that contains file, which must be small and must never change, except
+// for the format number of a DISK file.
 func NewProbe(file string) *Probe {
 	content, err := os.ReadFile(file)
 	return &Probe{file: file, content: string(content), device: findBlockDevice(file), err: err}
@@ -38,7 +39,7 @@ func (p *Probe) Check() error {
 		return fmt.Errorf("%s has disappeared, so the disk was unmounted or erased", p.file)
 	case err != nil:
 		return err
-	case p.err == nil && string(content) != p.content:
+	case p.err == nil && withoutPacksHeader(string(content)) != withoutPacksHeader(p.content):
 		return fmt.Errorf("%s has changed, so it is damaged or another disk was mounted in its place", p.file)
 	}
 	return p.CheckDevice()

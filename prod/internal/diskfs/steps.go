@@ -16,15 +16,7 @@ import (
 // the step (create, write, sync, rename, folder or remove) with the suffixes -before and -after.
 
 // withFailpoints runs one file system operation between its two failpoints.
-func withFailpoints(name string, f func() error) error {
-	if err := point.Pass("diskfs/" + name + "-before"); err != nil {
-		return err
-	}
-	if err := f(); err != nil {
-		return err
-	}
-	return point.Pass("diskfs/" + name + "-after")
-}
+func withFailpoints(name string, f func() error) error { return point.Around("diskfs/"+name, f) }
 
 func createFile(dir durable.Dir, path string) (f *os.File, err error) {
 	err = withFailpoints("create", func() error {

@@ -2,12 +2,35 @@ package diskfs
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"granary/core/store/block"
 	"granary/core/store/block/local"
+	"granary/prod/internal/pack"
 )
 
-// Walk implements block.Disk. The places of block files are unknown, so they are walked in the order of their hashes.
-func (d *Disk) Walk(ctx context.Context, after block.Position) ([]block.Position, block.Position, error) {
-	return local.WalkShards(ctx, after, d.List)
+// Walk implements block.Disk. It walks the packs, and then the block files. The places of those are unknown, so they
+// are walked in the order of their hashes.
+func (d *Disk) Walk(ctx context.Context, after block.Position) (page []block.Position, next block.Position, err error) {
+	if err := d.acquireSlot(ctx, d.reads); err != nil {
+		return nil, after, fmt.Errorf("walk blocks: %w", err)
+	}
+	defer func() { <-d.reads }()
+
+	if after.Pack != 0 || after == (block.Position{}) {
+		for _, at := range d.packs.Walk(byPath, pack.Position(after)) {
+			page = append(page, block.Position(at))
+		}
+		if len(page) > 0 {
+			return page, page[len(page)-1], nil
+		}
+		after = block.Position{}
+	}
+
+	// This also notices if the packs have only seemed to end, because the disk is gone.
+	return local.WalkShards(ctx, after, func(_ context.Context, shard byte) ([]block.Hash, error) {
+		files, err := d.listFiles(shard)
+		return slices.DeleteFunc(files, d.packs.MayHave), err
+	})
 }

@@ -1,4 +1,4 @@
-package diskfs
+package durable
 
 import (
 	"errors"
@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// TestSharedSyncCoversEarlierWrites checks that the run whose result runShared returns covers all work done
-// before the call, and that runs do not overlap (rule 3).
+// TestSharedSyncCoversEarlierWrites checks that the run whose result Run returns covers all work done
+// before the call, and that runs do not overlap.
 func TestSharedSyncCoversEarlierWrites(t *testing.T) {
 	const callers, calls = 16, 500
-	var s syncCoalescer
+	var s Coalescer
 	var done, covered atomic.Int64 // like renames, and those that a sync has made durable
 	var inside atomic.Int32
 	var runs int // by one run at a time
@@ -23,7 +23,7 @@ func TestSharedSyncCoversEarlierWrites(t *testing.T) {
 		wg.Go(func() {
 			for range calls {
 				mine := done.Add(1)
-				err := s.runShared(func() error {
+				err := s.Run(func() error {
 					if inside.Add(1) != 1 {
 						t.Error("two runs at once")
 					}
@@ -47,7 +47,7 @@ func TestSharedSyncCoversEarlierWrites(t *testing.T) {
 // TestRoundsAreShared checks that all callers that arrive during one run share the next run.
 func TestRoundsAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s syncCoalescer
+		var s Coalescer
 		var runs atomic.Int32
 		failure := errors.New("second run")
 		act := func() error {
@@ -65,7 +65,7 @@ func TestRoundsAreShared(t *testing.T) {
 				if i > 0 {
 					time.Sleep(time.Millisecond) // while the first run is under way
 				}
-				errs[i] = s.runShared(act)
+				errs[i] = s.Run(act)
 			})
 		}
 		wg.Wait()
@@ -77,7 +77,7 @@ func TestRoundsAreShared(t *testing.T) {
 				t.Errorf("caller %d: %v", i, err)
 			}
 		}
-		if err := s.runShared(act); err != nil || runs.Load() != 3 {
+		if err := s.Run(act); err != nil || runs.Load() != 3 {
 			t.Errorf("a later call: %v after %d runs", err, runs.Load())
 		}
 	})
@@ -86,16 +86,16 @@ func TestRoundsAreShared(t *testing.T) {
 // TestRoundsAbandoned checks that all waiting callers fail if the goroutine running the action exits.
 func TestRoundsAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s syncCoalescer
-		go s.runShared(func() error { time.Sleep(time.Second); return nil })
+		var s Coalescer
+		go s.Run(func() error { time.Sleep(time.Second); return nil })
 		synctest.Wait()
-		go s.runShared(func() error { runtime.Goexit(); return nil })
+		go s.Run(func() error { runtime.Goexit(); return nil })
 		synctest.Wait()
-		err := s.runShared(func() error { t.Error("not ours to run"); return nil })
+		err := s.Run(func() error { t.Error("not ours to run"); return nil })
 		if !errors.Is(err, errAbandoned) {
 			t.Errorf("error %v, want errAbandoned", err)
 		}
-		if err := s.runShared(func() error { return nil }); err != nil {
+		if err := s.Run(func() error { return nil }); err != nil {
 			t.Errorf("the next call: %v", err)
 		}
 	})

@@ -1,0 +1,59 @@
+package datadir
+
+import (
+	"context"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/rt"
+	"granary/core/service/health"
+	"granary/prod/internal/config"
+	"granary/prod/internal/diskfs"
+)
+
+// featurePacks stores blocks in packs, which version 0.2 cannot read.
+const featurePacks = membership.Feature(membership.Level3)
+
+// packMaintenanceInterval bounds the writes that a start has to scan after a crash.
+const packMaintenanceInterval = 2 * time.Second
+
+// mayWritePacks implements diskfs.Options.UsePacks.
+func (st *Storage) mayWritePacks() bool {
+	cluster := st.cluster.Load()
+	return cluster != nil && cluster.RequireFeature(featurePacks) == nil
+}
+
+// startPackMaintenance starts a task for each disk, so that a slow one does not delay the others.
+func (st *Storage) startPackMaintenance() {
+	for i := range st.disk.slots {
+		rt.NewGroup(st.env, st.env.Background()).Keep("pack maintenance", func(ctx context.Context) error {
+			var last error
+			for st.env.Sleep(ctx, packMaintenanceInterval) == nil {
+				member := st.disk.MemberDisks()[i]
+				if member.Failed != nil {
+					continue
+				}
+				err := member.Disk.(*diskfs.Disk).Maintain(ctx)
+				if err != nil && last == nil && ctx.Err() == nil {
+					st.log.Warn("the space of removed blocks may not be freed", "err", err)
+				}
+				last = err
+			}
+			return nil
+		})
+	}
+}
+
+// packWarnings reports the disks on which hard links keep removed blocks from being erased.
+func (st *Storage) packWarnings() (list health.Warnings) {
+	for _, m := range st.disk.MemberDisks() {
+		if m.Failed != nil {
+			continue
+		}
+		size := m.Disk.(*diskfs.Disk).LinkedGarbage()
+		list.AddIf(size > 0, "packs-hard-linked", m.Name, "%s of deleted blocks on the disk at %s cannot be erased, "+
+			"because their pack files have other hard links: delete the copy that has those links, such as one made "+
+			"by cp -al", config.Size(size).FormatRounded(), m.Name)
+	}
+	return list
+}

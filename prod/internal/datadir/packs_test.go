@@ -1,0 +1,47 @@
+package datadir
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"granary/core/store/block"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/pack"
+	"granary/sim/testtier"
+)
+
+// A new node writes packs, and erases nothing while it has a hold or they have hard links.
+func TestPacksInRunningNode(t *testing.T) {
+	testtier.SkipSlow(t)
+	base := t.TempDir()
+	if !pack.IsSupported(base) {
+		t.Skip("the file system does not suit packs")
+	}
+	d := start(t, options(filepath.Join(base, "data")))
+	defer d.StopWithShortTimeout()
+	ctx, h, content := t.Context(), block.Hash{1}, []byte("to be deleted")
+	disk := d.disk.MemberDisks()[0].Disk.(*diskfs.Disk)
+	mustSucceed(t, disk.Write(ctx, h, content))
+	blocks, err := diskfs.LocateBlocks(d.dir.filePath(blocksName))
+	if err != nil || len(blocks) != 1 || blocks[0].Offset == 0 {
+		t.Fatalf("the blocks are %v, %v", blocks, err)
+	}
+	expect := func(when string, isReadable bool, warnings int) {
+		t.Helper()
+		mustSucceed(t, disk.Maintain(ctx))
+		raw, _ := os.ReadFile(blocks[0].Path)
+		if bytes.Contains(raw, content) != isReadable || len(d.packWarnings()) != warnings {
+			t.Errorf("%s: want readable: %t and %d warnings, got %v", when, isReadable, warnings, d.packWarnings())
+		}
+	}
+
+	mustSucceed(t, d.hold.begin(nil, false), disk.Remove(ctx, h))
+	expect("during a hold", true, 0)
+	link := filepath.Join(base, "link")
+	mustSucceed(t, os.Link(blocks[0].Path, link), d.hold.release())
+	expect("with a link", true, 1)
+	mustSucceed(t, os.Remove(link))
+	expect("afterwards", false, 0)
+}

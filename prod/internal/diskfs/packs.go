@@ -1,0 +1,225 @@
+package diskfs
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"granary/core/store/block"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/pack"
+)
+
+const packsName = "packs"
+
+func packDir(root string) string { return filepath.Join(root, packsName) }
+
+// openPacks loads the packs of a disk whose DISK file has been verified.
+func (d *Disk) openPacks() (err error) {
+	d.suitsPacks = d.opts.packSizeMax > 0 || pack.IsSupported(d.opts.Root)
+	d.recordSlots = make(chan struct{}, recordBuffersMax)
+	isHardDisk := d.isHardDisk()
+	if isHardDisk {
+		// Most of these reads wait for their turn, and a small one must not have to wait for a slot as well.
+		d.reads = make(chan struct{}, 4*ReadsMax)
+	}
+	d.packs, err = pack.Open(byPath, pack.Options{
+		Dir: packDir(d.opts.Root), NoSync: d.opts.NoSync, ReadOnly: d.opts.ReadOnly, HardDisk: isHardDisk,
+		SizeMax: d.opts.packSizeMax, IsHeld: d.opts.IsHeld, RunSync: d.runSync, Warn: d.env.Warn,
+		HasRoom: func(size int64) bool { return d.checkFreeSpace(size) == nil },
+	})
+	if err != nil {
+		return wrapDiskError(err)
+	}
+	return nil
+}
+
+// isHardDisk reports whether the disk has a single arm. The kernel also calls most virtual disks rotational, so the
+// disk must confirm that by never completing a sync within 5 ms. A revolution takes 8 ms at 7,200 rpm.
+func (d *Disk) isHardDisk() bool {
+	if d.opts.NoSync || d.readOnlyErr() != nil || !findBlockDevice(d.opts.Root).isOneRotationalDrive() {
+		return false
+	}
+	slow, _ := durable.IsSyncSlow(filepath.Join(d.opts.Root, "tmp", spoolPrefix+"0"), 16, 5*time.Millisecond)
+	return slow
+}
+
+// runSync performs a sync that must not be retried (rule 4).
+func (d *Disk) runSync(sync func() error) error {
+	if err := d.failureErr(); err != nil {
+		return err
+	}
+	if err := d.syncAndRecordLatency(sync); err != nil {
+		return d.markFailed(err)
+	}
+	return nil
+}
+
+// belongsInPack reports whether a block is to be written as a record. That includes every block that has one, on any
+// file system, because a record hides a block file (rule 9).
+func (d *Disk) belongsInPack(h block.Hash) bool {
+	return d.suitsPacks && d.opts.UsePacks != nil && d.opts.UsePacks() || d.packs.MayRecover(h)
+}
+
+// writeRecord appends a block to a pack.
+func (d *Disk) writeRecord(dir durable.Dir, h block.Hash, data []byte) error {
+	if err := d.raiseFormat(dir); err != nil {
+		return err
+	}
+	content, release := d.encodeRecord(h, data)
+	if err := d.packs.Write(dir, h, content, release); err != nil {
+		return cmp.Or(d.failureErr(), d.noteRefusal(wrapDiskError(err), nil))
+	}
+
+	// Looking for a block file would cost every write a seek in a large directory. But a caller who replaces a block
+	// has just read it. A file that is missed here only takes space until its block is removed.
+	if d.recentFiles.contains(h) {
+		_ = d.removeHiddenFile(dir, h)
+	}
+	return d.failureErr()
+}
+
+// removeHiddenFile durably removes the file of a block that has a record, so that it cannot outlast that record.
+func (d *Disk) removeHiddenFile(dir durable.Dir, h block.Hash) error {
+	if _, err := dir.Stat(d.blockPath(h)); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err := removeFile(dir, d.blockPath(h)); err != nil || d.opts.NoSync {
+		return err
+	}
+	return d.syncBlockDir(dir, h)
+}
+
+// recentHashes remembers most of the last few thousand hashes that were added. It is safe for concurrent use.
+type recentHashes [4096]atomic.Uint64
+
+func (r *recentHashes) find(h block.Hash) (slot *atomic.Uint64, value uint64) {
+	return &r[int(binary.NativeEndian.Uint16(h[:]))%len(r)], binary.NativeEndian.Uint64(h[len(h)-8:]) | 1
+}
+
+func (r *recentHashes) add(h block.Hash) {
+	slot, value := r.find(h)
+	slot.Store(value)
+}
+
+func (r *recentHashes) contains(h block.Hash) bool {
+	slot, value := r.find(h)
+	return slot.Load() == value
+}
+
+// raiseFormat locks the versions that cannot read packs out of the disk (rule 10). It ignores Options.NoSync.
+func (d *Disk) raiseFormat(dir durable.Dir) error {
+	d.markerMu.Lock()
+	defer d.markerMu.Unlock()
+	if d.hasPackFormat {
+		return nil
+	}
+	path, temp := filepath.Join(d.opts.Root, markerName), filepath.Join(d.opts.Root, "tmp", markerName)
+	raw, err := dir.ReadFile(path)
+	if err != nil {
+		return wrapDiskError(err)
+	}
+	m, err := parseMarker(string(raw))
+	if err = cmp.Or(err, d.verifyMarker(m)); err != nil {
+		return wrapDiskError(err)
+	}
+
+	m.hasPacks = true
+	if err := d.writeTemp(dir, temp, strings.NewReader(m.encode()), true); err != nil {
+		return d.noteRefusal(err, dir.Remove(temp))
+	}
+	if err := renameFile(dir, temp, path); err != nil {
+		return d.noteRefusal(wrapDiskError(err), dir.Remove(temp))
+	}
+	if err := d.runSync(func() error { return syncDir(dir, d.opts.Root) }); err != nil {
+		return err
+	}
+	d.hasPackFormat = true
+	return nil
+}
+
+// readBlock appends a block's data to dst, from its record or else from its file.
+func (d *Disk) readBlock(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
+	got, err := d.readRecord(ctx, h, dst)
+	if !errors.Is(err, block.ErrNotFound) {
+		return got, err
+	}
+	got, err = d.readBlockFile(h, dst)
+	if !errors.Is(err, os.ErrNotExist) {
+		d.recentFiles.add(h)
+		return got, err
+	}
+
+	// A record may have replaced the file between the two attempts.
+	if again, againErr := d.readRecord(ctx, h, dst); !errors.Is(againErr, block.ErrNotFound) {
+		return again, againErr
+	}
+	return dst, err
+}
+
+func (d *Disk) readRecord(ctx context.Context, h block.Hash, dst []byte) (got []byte, err error) {
+	err = d.packs.Read(ctx, byPath, h, func(content io.Reader, size int64) (err error) {
+		got, err = d.decodeBlock(h, content, size, dst)
+		return err
+	})
+	return got, err
+}
+
+// Maintain erases the records whose erasure was deferred, deletes empty packs and saves their index. It should be
+// called every few seconds. It does nothing on a disk that is read-only or has failed, and does not access an idle
+// drive.
+func (d *Disk) Maintain(ctx context.Context) (err error) {
+	for more := true; more && err == nil; {
+		if err = d.acquireSlot(ctx, d.writes); err != nil {
+			break
+		}
+		more = false
+		err = d.changePacks(func(dir durable.Dir) (err error) {
+			more, err = d.packs.Maintain(ctx, dir)
+			return err
+		})
+		<-d.writes
+	}
+	if err != nil {
+		return fmt.Errorf("maintain the packs of %s: %w", d.opts.Root, err)
+	}
+	return nil
+}
+
+// changePacks calls change with the disk's directory, unless the disk rejects changes.
+func (d *Disk) changePacks(change func(durable.Dir) error) error {
+	if d.failureErr() != nil || d.readOnlyErr() != nil {
+		return nil
+	}
+	dir, err := d.openRoot()
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return change(dir)
+}
+
+// LinkedGarbage returns the size of the removed blocks that cannot be erased because their packs have other hard links.
+func (d *Disk) LinkedGarbage() int64 { return d.packs.LinkedGarbage() }
+
+// LocateBlocks returns the places of the block files and then of the records on the disk in root, as pack.Locate
+// does. It is meant for tests that inspect or damage blocks.
+func LocateBlocks(root string) (all []pack.Location, err error) {
+	paths, _ := filepath.Glob(filepath.Join(root, "blocks", "*", "*"))
+	for _, path := range paths {
+		h, isBlock := parseBlockFileName(filepath.Base(path))
+		if info, err := os.Stat(path); err == nil && isBlock {
+			all = append(all, pack.Location{Hash: h, Path: path, Size: info.Size()})
+		}
+	}
+	records, err := pack.Locate(packDir(root))
+	return append(all, records...), err
+}

@@ -1,0 +1,162 @@
+package diskfs
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/prod/internal/encryption"
+	"granary/prod/internal/pack"
+	"granary/prod/internal/powercut"
+	"granary/prod/internal/sched"
+)
+
+// usePacks makes the disk write tiny packs while the result points to true.
+func (m *machine) usePacks(on bool) *bool {
+	m.opts.UsePacks, m.opts.packSizeMax = func() bool { return on }, 6*pack.PageSize
+	return &on
+}
+
+func mustSucceed(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func hasPackFormat(root string) bool {
+	raw, _ := os.ReadFile(filepath.Join(root, markerName))
+	return strings.HasPrefix(string(raw), "granary disk 3\n")
+}
+
+// TestFilesAndRecords checks rules 9 and 10 on a disk that begins to use packs while it is open.
+func TestFilesAndRecords(t *testing.T) {
+	m := newMachine(t)
+	m.opts.NoSync = true
+	on := m.usePacks(false)
+	_, d, stop := m.open()
+	defer stop()
+	ctx, probe, root := t.Context(), d.Probe(), m.opts.Root
+	read, unread, kept := block.Hash{1}, block.Hash{2}, block.Hash{3}
+	expect := func(h block.Hash, want string, places int) {
+		t.Helper()
+		got, _ := d.Read(ctx, h, nil)
+		listed, _ := d.List(ctx, h[0])
+		all, err := LocateBlocks(root)
+		all = slices.DeleteFunc(all, func(at pack.Location) bool { return at.Hash != h })
+		if string(got) != want || len(all) != places || len(listed) != min(places, 1) || err != nil {
+			t.Errorf("block %d is %q, listed as %v, and in %v (%v); want %q", h[0], got, listed, all, err, want)
+		}
+	}
+
+	old := []byte("file")
+	mustSucceed(t, d.Write(ctx, read, old), d.Write(ctx, unread, old), d.Write(ctx, kept, old), d.Maintain(ctx))
+	expect(read, "file", 1)
+	if _, err := os.Stat(packDir(root)); err == nil || hasPackFormat(root) {
+		t.Error("the disk has changed its format too early")
+	}
+
+	*on = true
+	mustSucceed(t, d.Write(ctx, read, []byte("record")), d.Write(ctx, unread, []byte("record")), probe.Check())
+	expect(read, "record", 1)
+	expect(unread, "record", 2)
+	expect(kept, "file", 1)
+	if !hasPackFormat(root) {
+		t.Error("the disk has kept its format")
+	}
+
+	*on = false // as on another file system
+	mustSucceed(t, d.Write(ctx, read, []byte("again")), d.Remove(ctx, unread))
+	expect(read, "again", 1)
+	expect(unread, "", 0)
+}
+
+// Encrypted records can be salvaged, and their disk adopted, with nothing but the packs and the key.
+func TestPacksWithoutOtherFiles(t *testing.T) {
+	m := newMachine(t)
+	m.opts.NoSync, m.opts.Encryption = true, encryption.NewKey(make([]byte, encryption.SecretSize))
+	m.usePacks(true)
+	h, data, root := block.Hash{1}, bytes.Repeat([]byte("secret text"), pieceSize/4), m.opts.Root
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) { mustSucceed(t, d.Write(ctx, h, data)) })
+	mustSucceed(t, os.Remove(filepath.Join(root, markerName)), os.Remove(filepath.Join(packDir(root), "INDEX")))
+
+	all, err := LocateBlocks(root)
+	mustSucceed(t, err)
+	if raw, err := os.ReadFile(all[0].Path); err != nil || bytes.Contains(raw, []byte("secret text")) {
+		t.Errorf("the pack is not encrypted: %v", err)
+	}
+	if got, err := NewBlockReader(root, m.opts.Encryption)(h); err != nil || !bytes.Equal(got, data) {
+		t.Errorf("salvaged %d bytes, %v", len(got), err)
+	}
+	if err := Check(Options{Root: root}); !errors.Is(err, ErrNotEmpty) {
+		t.Errorf("as a new disk: %v", err)
+	}
+	if id, err := Adopt(sched.New(rt.NodeID{1}, sched.Options{}), m.opts); id != m.opts.ID || !hasPackFormat(root) {
+		t.Errorf("adopted as %v, %v", id, err)
+	}
+
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
+		if got, err := d.Read(ctx, h, nil); err != nil || !bytes.Equal(got, data) {
+			t.Errorf("read %d bytes, %v", len(got), err)
+		}
+		mustSucceed(t, d.Remove(ctx, h))
+	})
+	if found, err := HasBlocks(root); found || err != nil {
+		t.Errorf("an empty pack counts as blocks: %v", err)
+	}
+}
+
+// On a full disk, a smaller record may use the reserve only if the larger one is erased at once.
+func TestHeldRecordsSpareReserve(t *testing.T) {
+	m := newMachine(t)
+	m.opts.NoSync, m.opts.IsHeld = true, func() bool { return true }
+	m.usePacks(true)
+	h := block.Hash{1}
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) { mustSucceed(t, d.Write(ctx, h, make([]byte, 9000))) })
+	m.opts.Reserve = 1 << 62
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
+		if err := d.Write(ctx, h, nil); !errors.Is(err, block.ErrDiskFull) {
+			t.Errorf("write: %v", err)
+		}
+	})
+}
+
+// TestPowerCutsInUpgradeToPacks checks rules 9 and 10.
+func TestPowerCutsInUpgradeToPacks(t *testing.T) {
+	m, h := newMachine(t), block.Hash{1}
+	m.opts.Root = filepath.Join(powercut.TempDir(t), "disk")
+	on := m.usePacks(false)
+	env, d, stop := m.open()
+	defer env.Stop(time.Minute)
+	mustSucceed(t, d.Write(t.Context(), h, []byte("file")))
+	_, err := d.Read(t.Context(), h, nil)
+
+	r := powercut.Record(t, filepath.Dir(m.opts.Root), "disk/"+lockName, "disk/blocks/[^0]?")
+	promise := func(err error, allowed ...string) {
+		mustSucceed(t, err)
+		r.Promise(fmt.Sprint("packs imply the new format, and the block is one of ", allowed), func() error {
+			if _, err := os.Stat(packDir(m.opts.Root)); err == nil && !hasPackFormat(m.opts.Root) {
+				return errors.New("the format is the old one")
+			}
+			if got, _ := NewBlockReader(m.opts.Root, nil)(h); !slices.Contains(allowed, string(got)) {
+				return fmt.Errorf("it is %q", got)
+			}
+			return nil
+		})
+	}
+	*on = true
+	promise(err, "file", "record")
+	promise(d.Write(t.Context(), h, []byte("record")), "record", "")
+	mustSucceed(t, d.Remove(t.Context(), h))
+	stop()
+	r.Verify()
+}

@@ -1,0 +1,98 @@
+package pack
+
+import (
+	"context"
+	"slices"
+	"sort"
+	"sync"
+)
+
+const (
+	// readAheadSize is how far a sequential read on a hard disk reads ahead, so that the disk has work between two
+	// turns.
+	readAheadSize = 1 << 20
+	// nearPages is the distance up to which a read counts as continuing another.
+	nearPages = 2 << 20 / PageSize
+	// runPagesMax is how much may be read sequentially while reads elsewhere wait. It takes about 30 ms.
+	runPagesMax = 4 << 20 / PageSize
+)
+
+// elevator admits one read at a time, in ascending order of position, and starts again at the lowest. A sequential run
+// is interrupted after runPagesMax, so that a small read waits for that much of each large one, and no more.
+type elevator struct {
+	mu       sync.Mutex
+	isBusy   bool
+	waiting  []*turn // sorted by position
+	from, to int64   // the pages of the last read
+	run      int64   // pages read since the last seek
+}
+
+type turn struct {
+	from, to int64
+	admitted chan bool // receives whether the read is sequential
+}
+
+// enter waits for the turn of a read, and reports whether it continues the previous one. Unless it fails, the caller
+// must call leave.
+func (e *elevator) enter(ctx context.Context, position, pages int64) (isSequential bool, err error) {
+	t := e.enqueue(position, pages)
+	select {
+	case isSequential = <-t.admitted:
+		return isSequential, nil
+	case <-ctx.Done():
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if i := slices.Index(e.waiting, t); i >= 0 {
+		e.waiting = slices.Delete(e.waiting, i, i+1)
+	} else {
+		e.admitNextLocked()
+	}
+	return false, ctx.Err()
+}
+
+func (e *elevator) enqueue(position, pages int64) *turn {
+	t := &turn{from: position, to: position + pages, admitted: make(chan bool, 1)}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.waiting = slices.Insert(e.waiting, e.searchLocked(position+1), t)
+	if !e.isBusy {
+		e.admitNextLocked()
+	}
+	return t
+}
+
+func (e *elevator) leave() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.admitNextLocked()
+}
+
+// searchLocked returns the index of the first waiting read at or after a position.
+func (e *elevator) searchLocked(position int64) int {
+	return sort.Search(len(e.waiting), func(i int) bool { return e.waiting[i].from >= position })
+}
+
+func (e *elevator) admitNextLocked() {
+	e.isBusy = len(e.waiting) > 0
+	if !e.isBusy {
+		return
+	}
+	i := e.searchLocked(e.from)
+	if e.run >= runPagesMax {
+		for end := e.to; i < len(e.waiting) && e.waiting[i].from <= end+nearPages; i++ {
+			end = e.waiting[i].to
+		}
+	}
+	i %= len(e.waiting)
+
+	t := e.waiting[i]
+	e.waiting = slices.Delete(e.waiting, i, i+1)
+	isSequential := t.from >= e.from-nearPages && t.from <= e.to+nearPages
+	if !isSequential {
+		e.run = 0
+	}
+	e.from, e.to, e.run = t.from, t.to, e.run+t.to-t.from
+	t.admitted <- isSequential
+}

@@ -1,0 +1,144 @@
+package pack
+
+import (
+	"errors"
+	"io/fs"
+	"math"
+	"os"
+	"slices"
+
+	"granary/core/store/block"
+	"granary/prod/internal/durable"
+)
+
+// walkPageMax is the number of records in a page of Walk.
+const walkPageMax = 32 << 10
+
+// List returns the hashes that begin with the byte shard, in no particular order.
+//
+// Cost: a sequential read of the index.
+func (s *Store) List(dir durable.Dir, shard byte) (hashes []block.Hash) {
+	s.mu.Lock()
+	records := s.table.appendShard(nil, int(shard), func(r record) bool { return r.state == live })
+	s.mu.Unlock()
+	for _, at := range s.identify(dir, records, 0, math.MaxInt64, int(shard)) {
+		hashes = append(hashes, at.Hash)
+	}
+	return hashes
+}
+
+// Position is the place of a record in a walk. It stays valid when the store is reopened.
+type Position struct {
+	Pack   uint64 // never zero
+	Offset int64
+	Hash   block.Hash
+}
+
+// Walk returns some records that follow a position, or none at the end. It begins at the zero Position, and visits the
+// packs from the newest to the oldest, so that writes cannot prolong it.
+func (s *Store) Walk(dir durable.Dir, after Position) []Position {
+	packs := s.selectPacks(func(p *pack) bool { return p.records > 0 && (after.Pack == 0 || p.rank() <= after.Pack) })
+	for _, p := range slices.Backward(packs) {
+		isResumed := p.rank() == after.Pack
+		records := s.selectRecords(func(r record) bool {
+			return r.slot == p.slot && r.state == live && (!isResumed || offsetOf(r.page) > after.Offset)
+		})
+		slices.SortFunc(records, comparePositions)
+
+		s.mu.Lock()
+		from, to := p.indexFrom, p.indexTo
+		s.mu.Unlock()
+		for page := range slices.Chunk(records, walkPageMax) {
+			if found := s.identify(dir, page, from, to, anyShard); len(found) > 0 {
+				return found
+			}
+		}
+	}
+	return nil
+}
+
+const anyShard = -1
+
+// identify returns the positions and hashes of live records, in their order, without those that have disappeared. The
+// table has no hashes, so they come from the index between two offsets or, failing that, from the headers.
+func (s *Store) identify(dir durable.Dir, records []record, from, to int64, shard int) []Position {
+	records = s.omitCutOff(dir, records)
+	if len(records) == 0 {
+		return nil
+	}
+	type place struct {
+		packID uint64
+		page   uint32
+	}
+	wanted, found := make(map[place]int, len(records)), make([]Position, len(records))
+	s.mu.Lock()
+	packs, unsaved := s.packs, s.unsaved // taken first, because entries move from there to the file
+	s.mu.Unlock()
+	for i, r := range records {
+		wanted[place{packs[r.slot].id, r.page}] = i
+	}
+
+	search := func(entries []byte, _ int64) {
+		for ; len(entries) > 0; entries = entries[entrySize:] {
+			if shard != anyShard && int(entries[0]) != shard {
+				continue
+			}
+			e, ok := parseEntry(entries)
+			i, isWanted := wanted[place{e.packID, e.page}]
+			if ok && isWanted && e.kind == uint32(live) && s.table.keyOf(e.hash) == records[i].key {
+				found[i] = Position{packs[records[i].slot].rank(), offsetOf(e.page), e.hash}
+			}
+		}
+	}
+	search(unsaved, 0)
+	s.readIndex(dir, from, to, search)
+
+	for i, r := range records {
+		if found[i].Pack != 0 {
+			continue
+		}
+		if h, ok := s.restoreEntry(dir, r); ok {
+			found[i] = Position{packs[r.slot].rank(), offsetOf(r.page), h}
+		}
+	}
+	return slices.DeleteFunc(found, func(at Position) bool { return at.Pack == 0 })
+}
+
+// omitCutOff drops the records whose packs have been deleted or truncated. They stay in the table, in case the files
+// are put back.
+func (s *Store) omitCutOff(dir durable.Dir, records []record) []record {
+	sizes := map[uint32]int64{}
+	return slices.DeleteFunc(records, func(r record) bool {
+		size, ok := sizes[r.slot]
+		if !ok {
+			stat, err := dir.Stat(s.packOf(r).path)
+			size = stat.Size
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				size = math.MaxInt64 // Read reports the error
+			}
+			sizes[r.slot] = size
+		}
+		return isCutOff(r, size)
+	})
+}
+
+// restoreEntry reads the hash of a live record that the index has lost, and logs it again.
+func (s *Store) restoreEntry(dir durable.Dir, r record) (h block.Hash, ok bool) {
+	f, err := s.openRecord(dir, r, os.O_RDONLY)
+	if (err == errBlank || err == errDamaged) && uint64(f.stat.Ino) == s.packOf(r).inode {
+		s.forget(r)
+	}
+	if err != nil {
+		return h, false
+	}
+	f.Close()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now, ok := s.table.get(r); !ok || now != r {
+		return h, false
+	}
+	s.logLocked(f.head.hash, r)
+	s.packs[r.slot].isChanged = true // its stamp may be lost too
+	return f.head.hash, true
+}

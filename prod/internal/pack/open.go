@@ -1,0 +1,263 @@
+package pack
+
+import (
+	"cmp"
+	"errors"
+	"hash/maphash"
+	"io/fs"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"granary/core/store/block"
+	"granary/prod/internal/durable"
+)
+
+// Open loads the index, and scans the packs whose state it does not describe exactly. It erases nothing. Unless
+// opts.ReadOnly is set, every visible record is durable afterwards.
+//
+// Cost: reading the index, of 56 to 112 bytes per record, and a stat of each pack. Without an index, a seek per record.
+func Open(dir durable.Dir, opts Options) (*Store, error) {
+	s := &Store{opts: opts.withDefaults(), byID: map[uint64]*pack{}}
+	s.table.seed, s.table.keyMask = maphash.MakeSeed(), s.opts.keyMask
+	packs, err := listPacks(dir, opts.Dir)
+	if err != nil || len(packs) == 0 {
+		return s, err
+	}
+	for _, p := range packs {
+		s.addPack(p)
+		s.lastNumber = p.number
+	}
+	s.loadIndex(dir)
+
+	var changed []*pack
+	for _, p := range packs {
+		stat, err := dir.Stat(p.path)
+		p.inode, p.size, p.isChanged = uint64(stat.Ino), stat.Size, false
+		if err != nil || p.stamp != computeStamp(stat, p.digest) || opts.IncludeRemoved && p.garbage > 0 {
+			changed = append(changed, p)
+		}
+	}
+	if len(changed) > 1 && s.table.len == 0 {
+		s.opts.Warn("the index of the packs is missing, and rebuilding it may take long", "at", opts.Dir,
+			"packs", len(changed))
+	}
+	return s, s.reconcilePacks(dir, changed)
+}
+
+func (o Options) withDefaults() Options {
+	o.SizeMax = min(cmp.Or(o.SizeMax, defaultSizeMax), defaultSizeMax)
+	o.keyMask = cmp.Or(o.keyMask, 1<<keyRandomBits-1)
+	if o.IsHeld == nil {
+		o.IsHeld = func() bool { return false }
+	}
+	if o.HasRoom == nil {
+		o.HasRoom = func(int64) bool { return true }
+	}
+	if o.RunSync == nil {
+		o.RunSync = func(sync func() error) error { return sync() }
+	}
+	if o.Warn == nil {
+		o.Warn = func(string, ...any) {}
+	}
+	return o
+}
+
+// listPacks returns the packs in a directory, oldest first. A missing directory has none.
+func listPacks(dir durable.Dir, path string) (packs []*pack, err error) {
+	names, err := dir.ListNames(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if number, ok := parseName(name); ok {
+			packs = append(packs, newPack(path, name, number))
+		}
+	}
+	slices.SortFunc(packs, func(a, b *pack) int { return cmp.Compare(a.rank(), b.rank()) })
+	return packs, nil
+}
+
+// rank orders packs by age, and is the same in every process. Numbers repeat only if two copies of a disk were merged.
+func (p *pack) rank() uint64 { return p.number<<24 | p.id>>40 }
+
+// retryScans reconciles the packs that could not be opened before, and now can.
+func (s *Store) retryScans(dir durable.Dir) error {
+	packs := s.selectPacks(func(p *pack) bool { return p.scanErr != nil })
+	packs = slices.DeleteFunc(packs, func(p *pack) bool {
+		f, err := dir.Open(p.path)
+		if err == nil {
+			f.Close()
+		}
+		return err != nil
+	})
+	if len(packs) == 0 {
+		return nil
+	}
+	err := s.reconcilePacks(dir, packs)
+	if err != nil {
+		return s.runSync("sync", func() error { return err }) // only a sync can fail, which must be reported as one
+	}
+	return nil
+}
+
+// reconcilePacks makes the table agree with some packs, and leaves one live record of each block. It fails only if a
+// sync does.
+func (s *Store) reconcilePacks(dir durable.Dir, packs []*pack) error {
+	// Each batch takes a pass over the table, and memory for its records.
+	const batchSize = 256
+	for batch := range slices.Chunk(packs, batchSize) {
+		known := map[uint32][]record{}
+		for _, p := range batch {
+			known[p.slot] = nil
+		}
+		for _, r := range s.selectRecords(func(r record) bool { _, ok := known[r.slot]; return ok }) {
+			known[r.slot] = append(known[r.slot], r)
+		}
+		for _, p := range batch {
+			if err := s.reconcilePack(dir, p, known[p.slot]); err != nil {
+				return err
+			}
+			if !s.opts.ReadOnly && s.unsavedSize() > smallWriteMax {
+				_ = s.appendIndex(dir) // this only saves memory, and the progress of a long scan
+			}
+		}
+	}
+	s.resolveDuplicates(dir)
+	return nil
+}
+
+// reconcilePack compares the records that the index has for a pack with the file's holes, and scans the rest of the
+// file.
+func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
+	var stat unix.Stat_t
+	f, err := dir.Open(p.path)
+	if err == nil {
+		defer f.Close()
+		stat, err = statFile(f)
+	}
+	s.mu.Lock()
+	p.scanErr, p.stamp, p.isChanged = hideSecret(err), 0, true
+	s.mu.Unlock()
+	if err != nil {
+		s.opts.Warn("cannot scan a pack, so some of its blocks may be missing", "err", hideSecret(err))
+		s.dropUnconfirmed(known, []span{{0, pagesMax}}, offsetOf(pagesMax))
+		return nil
+	}
+
+	// A killed process leaves records that are not durable, and a failed sync leaves some that are only in the cache.
+	if !s.opts.ReadOnly && !s.opts.NoSync {
+		err := step("sync", func() error { return durable.SyncData(f) })
+		if err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) {
+			return err
+		}
+		dropCache(f)
+	}
+
+	spans := listDataSpans(f, stat.Size)
+	found, debris := scanPack(f, spans, s.dropUnconfirmed(known, spans, stat.Size))
+	s.addFound(p, f, stat.Size, found)
+	if debris > 0 || stat.Size > offsetOf(pagesMax) {
+		s.opts.Warn("a pack has pages that belong to no record, and will be kept", "pack", maskSecret(p.path),
+			"pages", debris)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		p.isSuspect = true
+	}
+	return nil
+}
+
+// dropUnconfirmed drops the records that a file cannot have, given its data spans and size. It also drops the garbage,
+// because the pack may have been restored since. It returns the rest, sorted.
+func (s *Store) dropUnconfirmed(known []record, spans []span, size int64) (kept []record) {
+	slices.SortFunc(known, comparePositions)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range known {
+		for len(spans) > 0 && spans[0].to <= r.page {
+			spans = spans[1:]
+		}
+		if r.state == live && len(spans) > 0 && spans[0].from <= r.page && offsetOf(r.end()) <= size {
+			kept = append(kept, r)
+			continue
+		}
+		s.deleteLocked(r)
+		s.indexIsStale = true
+	}
+	return kept
+}
+
+// addFound enters the results of a scan into the table. It verifies the records that a crash may have torn.
+func (s *Store) addFound(p *pack, f *os.File, size int64, found []foundRecord) {
+	durablePages := uint32(0)
+	for _, r := range found {
+		durablePages = max(durablePages, r.durable)
+	}
+	for _, at := range found {
+		r := record{key: s.table.keyOf(at.hash), slot: p.slot, page: at.page, pages: at.pages()}
+		if r.page >= durablePages || offsetOf(r.end()) > size {
+			// A record that cannot be read is not known to be torn.
+			intact, err := recordFile{File: f, head: at.header, page: r.page}.matchesChecksum()
+			if !intact && err == nil {
+				r.state = torn
+			}
+		}
+		s.add(at.hash, r)
+	}
+}
+
+// resolveDuplicates retires the live records that a newer record of the same block supersedes.
+func (s *Store) resolveDuplicates(dir durable.Dir) {
+	var previous record
+	repeated := s.selectRecords(func(r record) bool {
+		isRepeated := r.key == previous.key && previous.pages > 0 && previous.state == live
+		previous = r
+		return isRepeated
+	})
+	for _, r := range slices.CompactFunc(repeated, func(a, b record) bool { return a.key == b.key }) {
+		s.mu.Lock()
+		candidates := s.table.lookUp(r.key)
+		s.mu.Unlock()
+
+		groups := map[block.Hash][]record{}
+		for _, c := range candidates {
+			if f, err := s.openRecord(dir, c, os.O_RDONLY); err == nil {
+				f.Close()
+				groups[f.head.hash] = append(groups[f.head.hash], c)
+			}
+		}
+		for h, group := range groups {
+			s.retireSuperseded(dir, h, group)
+		}
+	}
+}
+
+// retireSuperseded finds the newest of a block's records that is intact or was removed, and retires all before it.
+func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record) {
+	for i := len(records) - 1; i > 0; i-- {
+		switch newest := records[i]; newest.state {
+		case torn, erased:
+			continue
+		case live:
+			f, err := s.openRecord(dir, newest, os.O_RDONLY)
+			if err != nil {
+				return
+			}
+			intact, err := f.matchesChecksum()
+			f.Close()
+			if err != nil {
+				return
+			} else if !intact {
+				s.retire(h, newest, torn)
+				continue
+			}
+		}
+		for _, older := range records[:i] {
+			s.retire(h, older, dead)
+		}
+		return
+	}
+}

@@ -1,0 +1,238 @@
+package pack
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+
+	"granary/core/store/block"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/point"
+)
+
+// Options configures a Store.
+type Options struct {
+	// Dir is the directory of the packs. The first Write creates it.
+	Dir string
+	// NoSync skips all syncs.
+	NoSync bool
+	// ReadOnly keeps Open from syncing and from writing the index. Only the reading methods may be called.
+	ReadOnly bool
+	// IncludeRemoved makes the blocks visible that were removed but not erased yet. It requires ReadOnly.
+	IncludeRemoved bool
+	// HardDisk makes reads take turns in the order of their positions, and read ahead.
+	HardDisk bool
+	// SizeMax is the size from which a pack gets no more records, in bytes. Zero selects 1 GiB, which is the maximum.
+	SizeMax int64
+
+	// IsHeld, if not nil, defers the erasure of records while it returns true.
+	IsHeld func() bool
+	// HasRoom, if not nil, reports whether the index may take this many bytes more.
+	HasRoom func(size int64) bool
+	// RunSync, if not nil, performs the syncs that follow Open. Once one has failed, it must fail all later ones.
+	RunSync func(sync func() error) error
+	// Warn, if not nil, logs a message with alternating keys and values.
+	Warn func(message string, args ...any)
+
+	keyMask uint64 // lets tests make keys collide; see table
+}
+
+// Store is a directory of packs. It is safe for concurrent use, but calls of Write and Remove for the same hash must
+// not overlap. Except where noted, its errors are those of the file system.
+type Store struct {
+	opts     Options
+	elevator elevator
+	failure  atomic.Pointer[error] // set by the first failed sync
+
+	appendMu   sync.Mutex // held while a record is copied to the page cache; guards the next two fields
+	active     *pack      // receives the next record; nil until the first Write
+	lastNumber uint64
+
+	maintainMu sync.Mutex // held by Maintain and Close, which alone write the index; guards the next two fields
+	indexSize  int64      // in bytes, as far as known
+	indexErr   error      // the result of the last attempt to write the index
+
+	mu       sync.Mutex // guards the rest, and is never held during I/O
+	table    table
+	packs    []*pack // by slot; never shrinks
+	byID     map[uint64]*pack
+	erasures []erasure // the records in the state erased
+	unsaved  []byte    // the index entries that are not in the file; its bytes are never overwritten
+	// indexIsStale is set when a record has left the table without an index entry, because its hash is unknown.
+	indexIsStale bool
+}
+
+// pack is the state of one file. Store.mu guards the fields after syncs.
+type pack struct {
+	path, name string
+	number     uint64
+	id         uint64 // identifies the pack in the index, without revealing the secret in its name
+	slot       uint32
+	inode      uint64
+	syncs      durable.Coalescer
+
+	size    int64  // that the file should have
+	records int    // in the table
+	garbage int64  // bytes in torn and dead records
+	digest  uint64 // of the records in the table
+	stamp   uint64 // the last one in the index; see computeStamp
+
+	// indexFrom and indexTo enclose the entries of the live records in the index file, in bytes.
+	indexFrom, indexTo int64
+
+	isChanged bool  // the stamp is out of date
+	isSuspect bool  // the file may have data that the table lacks, so it gets no stamp
+	isSettled bool  // it has no records, and an attempt to delete it was made
+	isLinked  bool  // it had other hard links when a record was to be erased
+	scanErr   error // why it could not be opened for a scan that it needs
+
+	// These are used only in packs that this process has created.
+	isActive bool
+	appends  int      // in progress
+	file     *os.File // shared by those, so that each sync sees the write errors of all
+	next     uint32   // the page of the next record
+	written  uint32   // pages before the first append that has failed or is incomplete
+	durable  uint32   // the value of written before the last sync
+}
+
+func newPack(dir, name string, number uint64) *pack {
+	sum := sha256.Sum256([]byte(name))
+	return &pack{path: filepath.Join(dir, name), name: name, number: number, id: binary.BigEndian.Uint64(sum[:])}
+}
+
+// addPack gives a pack the next slot.
+func (s *Store) addPack(p *pack) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.slot = uint32(len(s.packs))
+	s.packs, s.byID[p.id] = append(s.packs, p), p
+}
+
+func (s *Store) packOf(r record) *pack {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.packs[r.slot]
+}
+
+// selectPacks returns the packs for which match, which runs under s.mu, returns true.
+func (s *Store) selectPacks(match func(*pack) bool) (found []*pack) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.packs {
+		if match(p) {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+// selectRecords returns the records for which match, which runs under s.mu, returns true.
+func (s *Store) selectRecords(match func(record) bool) (found []record) {
+	for shard := range shards {
+		s.mu.Lock()
+		found = s.table.appendShard(found, shard, match)
+		s.mu.Unlock()
+	}
+	return found
+}
+
+// lookUp returns the records that may belong to a block, oldest first.
+func (s *Store) lookUp(h block.Hash) []record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.table.lookUp(s.table.keyOf(h))
+}
+
+// isCurrent reports whether a record is still in the table, and has the same state.
+func (s *Store) isCurrent(r record) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now, ok := s.table.get(r)
+	return ok && now == r
+}
+
+// putLocked adds a record to the table, or changes its state.
+func (s *Store) putLocked(r record) {
+	s.deleteLocked(r)
+	s.table.insert(r)
+	s.packs[r.slot].account(r, 1)
+}
+
+func (s *Store) deleteLocked(r record) {
+	if old, ok := s.table.delete(r); ok {
+		s.packs[r.slot].account(old, -1)
+	}
+}
+
+// account updates the totals of a pack for a record that enters the table (sign 1) or leaves it (sign -1).
+func (p *pack) account(r record, sign int) {
+	p.records += sign
+	if r.state == torn || r.state == dead {
+		p.garbage += int64(sign) * offsetOf(r.pages)
+	}
+	p.digest ^= mix(uint64(r.page)<<32 | uint64(r.pages)<<2 | uint64(r.state))
+	p.isChanged = true
+}
+
+// mix is the finalizer of SplitMix64.
+func mix(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
+// add enters a record of block h into the table and the index.
+func (s *Store) add(h block.Hash, r record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.putLocked(r)
+	s.logLocked(h, r)
+}
+
+// retire changes the state of a live record of block h to torn or dead. It reports whether the record was live.
+func (s *Store) retire(h block.Hash, r record, to state) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now, ok := s.table.get(r); !ok || now.state != live {
+		return false
+	}
+	r.state = to
+	s.putLocked(r)
+	s.logLocked(h, r)
+	return true
+}
+
+// forget drops a record whose header cannot be verified, and leaves its bytes alone. The next Open scans them.
+func (s *Store) forget(r record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now, ok := s.table.get(r); ok && now == r {
+		s.deleteLocked(r)
+		s.packs[r.slot].isSuspect, s.indexIsStale = true, true
+	}
+}
+
+// step runs one operation of the file system between two failpoints.
+func step(name string, f func() error) error { return hideSecret(point.Around("pack/"+name, f)) }
+
+// runSync performs a sync, unless syncs are disabled or one has failed.
+func (s *Store) runSync(name string, sync func() error) error {
+	if err := s.failureErr(); err != nil || s.opts.NoSync {
+		return err
+	}
+	err := s.opts.RunSync(func() error { return step(name, sync) })
+	if err != nil {
+		s.failure.CompareAndSwap(nil, &err)
+	}
+	return err
+}
+
+func (s *Store) failureErr() error {
+	if err := s.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}

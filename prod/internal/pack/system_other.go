@@ -1,0 +1,29 @@
+//go:build !linux
+
+package pack
+
+import (
+	"errors"
+	"os"
+	"slices"
+)
+
+// IsSupported reports whether path is on a file system that suits packs, which is so only on Linux.
+func IsSupported(string) bool { return false }
+
+func writeParts(f *os.File, offset int64, parts ...[]byte) error {
+	_, err := f.WriteAt(slices.Concat(parts...), offset)
+	return err
+}
+
+func punchHole(*os.File, int64, int64) error { return errors.ErrUnsupported }
+
+func findData(_ *os.File, offset, size int64) (from, to int64) { return offset, size }
+
+func beginWriteback(*os.File, int64, int64) {}
+
+func prefetch(*os.File, int64, int64) {}
+
+func dropCache(*os.File) {}
+
+func isCached(*os.File, int64, int64) bool { return false }

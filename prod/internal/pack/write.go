@@ -1,0 +1,195 @@
+package pack
+
+import (
+	"crypto/rand"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+
+	"granary/core/store/block"
+	"granary/prod/internal/durable"
+)
+
+// Write appends a record, waits until it is durable, and then erases the older records of the block, as Remove does.
+// It calls release exactly once, as soon as it no longer needs content.
+//
+// After an error, the block is unchanged. If that was a failed sync, the new record may appear after a restart.
+func (s *Store) Write(dir durable.Dir, h block.Hash, content []byte, release func()) error {
+	if len(content) > ContentMax {
+		release()
+		return fmt.Errorf("a record of %d bytes exceeds the maximum of %d", len(content), ContentMax)
+	}
+	head := header{hash: h, size: uint32(len(content)), checksum: crc32.Checksum(content, castagnoli)}
+	p, r, err := s.appendRecord(dir, head, content)
+	release()
+	if p == nil {
+		return err
+	}
+	defer s.endAppend(p)
+
+	if err != nil {
+		r.state = torn
+		s.add(h, r)
+		_ = s.erase(dir, r) // or else Maintain does
+		return err
+	}
+	if !s.opts.NoSync {
+		beginWriteback(p.file, offsetOf(r.page), offsetOf(r.pages))
+		if err := p.syncs.Run(func() error { return s.syncAppends(p) }); err != nil {
+			return err
+		}
+	}
+
+	// The newest live record wins, so it only costs space if an older one cannot be retired.
+	older := s.lookUp(h)
+	s.add(h, r)
+	_ = s.removeRecords(dir, h, older)
+	return nil
+}
+
+// appendRecord copies a record to the page cache. If it returns a pack, even with an error, the record has a place in
+// it, and the caller must call endAppend.
+func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pack, record, error) {
+	s.appendMu.Lock()
+	defer s.appendMu.Unlock()
+	if err := s.failureErr(); err != nil {
+		return nil, record{}, err
+	}
+	if !s.canAppend(dir) {
+		if err := s.startPack(dir); err != nil {
+			return nil, record{}, err
+		}
+	}
+	p := s.active
+	if err := s.beginAppend(dir, p); err != nil {
+		return nil, record{}, err
+	}
+
+	s.mu.Lock()
+	r := record{key: s.table.keyOf(head.hash), slot: p.slot, page: p.next, pages: head.pages()}
+	p.next, head.durable = r.end(), p.durable
+	s.mu.Unlock()
+
+	// The padding is written too, or the next append would have to write the last page again.
+	tail := make([]byte, int(offsetOf(r.pages))-HeaderSize-len(content))
+	tail[0] = endMarker
+	err := step("append", func() error {
+		return writeParts(p.file, offsetOf(r.page), head.encode(p.name, r.page), content, tail)
+	})
+	if err != nil {
+		return p, r, err
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.size = offsetOf(r.end())
+	if p.written == r.page {
+		p.written = r.end()
+	}
+	return p, r, nil
+}
+
+// canAppend reports whether the active pack has room, and has not been deleted, replaced, truncated or linked by
+// another program. The caller must hold s.appendMu.
+func (s *Store) canAppend(dir durable.Dir) bool {
+	p := s.active
+	if p == nil {
+		return false
+	}
+	stat, err := dir.Stat(p.path)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return err == nil && uint64(stat.Ino) == p.inode && stat.Nlink == 1 && stat.Size >= p.size &&
+		offsetOf(p.next) < s.opts.SizeMax
+}
+
+// startPack durably creates an empty pack, and makes it the active one. The caller must hold s.appendMu.
+func (s *Store) startPack(dir durable.Dir) error {
+	if _, err := dir.Stat(s.opts.Dir); err != nil {
+		if err := dir.Mkdir(s.opts.Dir); err != nil {
+			return err
+		}
+		if err := s.runSync("folder", func() error { return dir.SyncDir(filepath.Dir(s.opts.Dir)) }); err != nil {
+			return err
+		}
+	}
+
+	var secret [secretSize]byte
+	rand.Read(secret[:])
+	p := newPack(s.opts.Dir, formatName(s.lastNumber+1, secret[:]), s.lastNumber+1)
+	err := step("create", func() error {
+		f, err := dir.OpenFile(p.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		stat, err := statFile(f)
+		p.inode = uint64(stat.Ino)
+		return err
+	})
+	if err == nil {
+		err = s.runSync("folder", func() error { return dir.SyncDir(s.opts.Dir) })
+	}
+	if err != nil {
+		return err
+	}
+
+	p.isActive = true
+	s.addPack(p)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.active != nil {
+		s.active.isActive = false
+	}
+	s.active, s.lastNumber = p, p.number
+	return nil
+}
+
+// beginAppend keeps p.file open until endAppend. The caller must hold s.appendMu.
+func (s *Store) beginAppend(dir durable.Dir, p *pack) error {
+	s.mu.Lock()
+	p.appends++
+	isOpen := p.file != nil
+	s.mu.Unlock()
+	if isOpen {
+		return nil
+	}
+
+	f, err := dir.OpenFile(p.path, os.O_WRONLY, 0)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.file = f
+	if err != nil {
+		p.appends--
+	}
+	return hideSecret(err)
+}
+
+// endAppend closes the file of an idle pack, since a file that is open for writing prevents a read-only remount.
+func (s *Store) endAppend(p *pack) {
+	var idle *os.File
+	s.mu.Lock()
+	p.appends--
+	if p.appends == 0 {
+		idle, p.file = p.file, nil
+	}
+	s.mu.Unlock()
+	if idle != nil {
+		_ = idle.Close() // the syncs have reported any error
+	}
+}
+
+// syncAppends makes the records that have been appended to a pack durable.
+func (s *Store) syncAppends(p *pack) error {
+	s.mu.Lock()
+	written := p.written
+	s.mu.Unlock()
+	if err := s.runSync("sync", func() error { return durable.SyncData(p.file) }); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.durable = written
+	return nil
+}
