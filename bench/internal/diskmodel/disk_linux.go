@@ -91,7 +91,7 @@ func (d *Disk) attachLoopDevice(file string) error {
 	_, detachErr := runTool("losetup", "--detach", loop) // takes effect when the last user has closed it
 	queue := filepath.Join("/sys/block", filepath.Base(loop), "queue")
 	return errors.Join(err, detachErr, os.WriteFile(queue+"/scheduler", []byte("mq-deadline"), 0),
-		os.WriteFile(queue+"/read_ahead_kb", []byte("1024"), 0))
+		os.WriteFile(queue+"/read_ahead_kb", []byte("1024"), 0), os.WriteFile(queue+"/rotational", []byte("1"), 0))
 }
 
 func (d *Disk) mountFileSystem() error {
