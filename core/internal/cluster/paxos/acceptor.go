@@ -201,6 +201,11 @@ func (r *Registers) OnAccept(f func(key string)) { r.onAccept = f }
 //
 // Errors: codec.ErrCorrupt, store errors.
 func (r *Registers) ScanAccepted(prefix string, f func(key string, value []byte) bool) error {
+	return r.scanStates(prefix, func(key string, s acceptorState) bool { return s.Value == nil || f(key, s.Value) })
+}
+
+// scanStates is like ScanAccepted, but passes the whole acceptor state, and includes the registers without a value.
+func (r *Registers) scanStates(prefix string, f func(key string, s acceptorState) bool) error {
 	start := []byte(keyPrefix + prefix)
 	end := append(slices.Clone(start), 0xff)
 	return r.store.View(func(w kv.Reader) (failed error) {
@@ -210,7 +215,7 @@ func (r *Registers) ScanAccepted(prefix string, f func(key string, value []byte)
 				failed = fmt.Errorf("register %.300q: %w", k[len(keyPrefix):], err)
 				return false
 			}
-			return s.Value == nil || f(string(k[len(keyPrefix):]), s.Value)
+			return f(string(k[len(keyPrefix):]), s)
 		})
 		return failed
 	})

@@ -97,9 +97,14 @@ func (r *Registers) Change(ctx context.Context, key string,
 // Errors: *quorum.Error.
 // Round trips: 1 if a quorum last accepted the same ballot; otherwise as for a Change that keeps the value.
 func (r *Registers) Read(ctx context.Context, key string) ([]byte, error) {
+	return r.readAndPromise(ctx, key, ballot{})
+}
+
+// readAndPromise is like Read, and also ensures that a quorum of each live set has promised at least the given ballot.
+func (r *Registers) readAndPromise(ctx context.Context, key string, least ballot) ([]byte, error) {
 	ctx, cancel := r.env.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	c := &proposal{Registers: r, key: key, idempotent: true}
+	c := &proposal{Registers: r, key: key, idempotent: true, round: least.Round, promisedMin: least}
 	newest, decided, err := c.prepare(ctx, ballot{})
 	if err != nil {
 		return nil, err
@@ -127,13 +132,20 @@ func (r *Registers) Decide(ctx context.Context, key string, value []byte) ([]byt
 // of all live layouts. Each voter of the old layout calls it after raising its write fence, so that no
 // proposal that knows only the old voters can still reach it.
 //
+// This node's promises are transferred too, even those without a value. The new voters could otherwise decide a value
+// with a lower ballot, which the promised one would override when its accept request arrives, or when a former voter
+// that has accepted it returns.
+//
 // Errors: as for Read; codec.ErrCorrupt.
 func (r *Registers) TransferToNewVoters(ctx context.Context) error {
-	var keys []string
-	err := r.ScanAccepted("", func(key string, _ []byte) bool { keys = append(keys, key); return true })
-	for _, key := range keys {
+	var promises []keyedAcceptorState
+	err := r.scanStates("", func(key string, s acceptorState) bool {
+		promises = append(promises, keyedAcceptorState{key, acceptorState{Promised: s.Promised}})
+		return true
+	})
+	for _, p := range promises {
 		if err == nil {
-			_, err = r.Read(ctx, key)
+			_, err = r.readAndPromise(ctx, p.Key, p.State.Promised)
 		}
 	}
 	return err
@@ -157,6 +169,9 @@ type proposal struct {
 	round      uint64        // highest round reported by any voter
 	sent       ballot        // ballot of the last accept request sent; zero if none
 	lastTally  *quorum.Tally // tally of the most recent phase
+
+	// promisedMin is the promise without which a voter does not count as holding the decided value.
+	promisedMin ballot
 }
 
 // run retries the proposal, with backoff, until an attempt is not preempted.
@@ -234,7 +249,9 @@ func (pr *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState
 		if b != (ballot{}) && p.State.Promised.compare(b) >= 0 {
 			return false
 		}
-		accepted[from] = p.State.Accepted
+		if p.State.Promised.compare(pr.promisedMin) >= 0 {
+			accepted[from] = p.State.Accepted
+		}
 		if p.State.Accepted.compare(newest.Accepted) > 0 {
 			newest = p.State
 		}

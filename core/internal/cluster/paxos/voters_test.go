@@ -73,6 +73,75 @@ func TestTransfer(t *testing.T) {
 	}
 }
 
+// replaceVoters migrates from the first three nodes to the other two. The first node takes no part in it.
+func (c *testCluster) replaceVoters() {
+	newer := c.voters(2, c.homes[3:]...)
+	c.view = migration.View{Layout: 2, Live: []layout.QuorumSet{c.view.Live[0], newer}}
+	for _, h := range c.homes[1:3] {
+		c.guard(h, migration.Guard{Newest: 2})
+		c.do(h, func(ctx context.Context) { c.check(h.registers.TransferToNewVoters(ctx)) })
+	}
+	c.view = migration.View{Layout: 2, Live: []layout.QuorumSet{newer}}
+}
+
+// startInterruptedChange lets the first of three voters propose a value, and calls interrupt between the two phases.
+// The error of the change is stored in result.
+func (c *testCluster) startInterruptedChange(interrupt func(context.Context), result *error) {
+	c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{c.voters(1, c.homes[:3]...)}}
+	h := c.homes[0]
+	h.env.Go("proposer", func() {
+		// An earlier ballot makes the second one higher than the first ballot of any other node.
+		ctx := h.env.Background()
+		_, err := h.registers.Change(ctx, "name", func([]byte) ([]byte, error) { return nil, nil })
+		c.check(err)
+		_, *result = h.registers.Change(ctx, "name", func([]byte) ([]byte, error) {
+			interrupt(ctx)
+			return []byte("interrupted"), nil
+		})
+	})
+	c.run(2 * time.Second)
+}
+
+// A voter is cut off when it alone has accepted its proposal, and is replaced. When it becomes a voter again, that
+// proposal must not override what the others have decided meanwhile.
+func TestReturningVoterOverridesNoDecision(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("migration: promises not transferred") {
+		c := newTestCluster(t, 5, mutant)
+		former := c.homes[0]
+		c.startInterruptedChange(func(context.Context) { c.check(c.model.Isolate(former.name)) }, new(error))
+		c.run(changeTimeout)
+		c.replaceVoters()
+		if got, err := c.decide(c.homes[3], "decided"); got != "decided" || err != nil {
+			t.Fatal(got, err)
+		}
+
+		c.check(c.model.EndIsolation(former.name))
+		c.run(time.Minute)
+		c.view = migration.View{Layout: 3, Live: []layout.QuorumSet{c.view.Live[0], c.voters(3, former)}}
+		if got, err := c.decide(c.homes[3], "other"); err != nil || (got == "decided") != (mutant == "") {
+			t.Errorf("mutant %q: the register has %q, %v", mutant, got, err)
+		}
+	}
+}
+
+// A ballot was promised by the old voters, and its value is sent only after the new ones have decided another.
+func TestBallotOutlastsItsVoters(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("migration: promises not transferred") {
+		c := newTestCluster(t, 5, mutant)
+		var result error
+		c.startInterruptedChange(func(ctx context.Context) { _ = c.homes[0].env.Sleep(ctx, 6*time.Second) }, &result)
+		c.replaceVoters()
+		if got, err := c.decide(c.homes[3], "decided"); got != "decided" || err != nil {
+			t.Fatal(got, err)
+		}
+
+		c.run(changeTimeout)
+		if (result != nil) != (mutant == "") {
+			t.Errorf("mutant %q: the interrupted change has ended with %v", mutant, result)
+		}
+	}
+}
+
 // TestLostVoter checks that a voter that lost its store does not vote until it has copied the other voters'
 // states. Otherwise a majority that includes it could decide a second value (invariant 5).
 func TestLostVoter(t *testing.T) {
