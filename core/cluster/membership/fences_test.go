@@ -9,6 +9,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
 	"granary/core/rt"
 	"granary/sim/sched"
@@ -171,4 +172,87 @@ func TestUnsignedFenceIsDropped(t *testing.T) {
 		})
 	})
 	w.within(time.Minute, func() bool { return w.agree(4) && member.c.doc.progressOf(id).ReadFenced == 0 })
+}
+
+// A node has read-fenced the first steps of a migration, and misses its end. It may have dropped those partitions, so
+// it must keep rejecting their reads when it learns of the next layout.
+func TestReadFenceOutlivesItsMigration(t *testing.T) {
+	w := beginReplacingFirstNode(t, "")
+	leaving, operator := w.machines[0], w.machines[1]
+	readFirstLayout := func(_ context.Context, c *Cluster) error {
+		return c.store.View(func(r kv.Reader) error {
+			return migration.AdmitRead(c.env, r, migration.Plan{Newest: 1, Anchor: 1})
+		})
+	}
+	w.must(leaving, readFirstLayout)
+	w.must(leaving, func(ctx context.Context, c *Cluster) error {
+		steps := migration.StepsDone{Version: 2, Step: layout.GlobalStep + 1}
+		return c.mergeOwnProgress(ctx, migration.NodeProgress{ReadFencing: steps})
+	})
+	if err := w.on(leaving, readFirstLayout); !errors.Is(err, migration.ErrOldLayout) {
+		t.Fatalf("during the migration: %v", err)
+	}
+
+	leaving.env.Kill()
+	for _, m := range w.machines[1:] {
+		w.must(m, func(ctx context.Context, c *Cluster) error {
+			return errors.Join(c.SetSynced(ctx, 2), c.SetRegistersTransferred(ctx, 2))
+		})
+	}
+	w.within(time.Minute, func() bool { return !operator.c.Layouts().Migrating() })
+	w.must(operator, func(ctx context.Context, c *Cluster) error {
+		role := operator.role()
+		role.Node, role.Capacity = c.env.Self(), 2*role.Capacity
+		staged := c.StageRole(ctx, role)
+		_, err := c.ApplyStaged(ctx)
+		return errors.Join(staged, err)
+	})
+	w.run(10 * time.Second)
+
+	w.boot(leaving)
+	w.within(time.Minute, func() bool { return leaving.c.LayoutNumber() == 3 })
+	if err := w.on(leaving, readFirstLayout); !errors.Is(err, migration.ErrOldLayout) {
+		t.Errorf("during the next migration: %v", err)
+	}
+}
+
+// beginDrainingOnlyNode returns a cluster with one replica that has applied a layout in which machine 1 replaces
+// machine 0. Machine 2 has the given role. No machine does its part in the migration.
+func beginDrainingOnlyNode(t *testing.T, role func(*machine) layout.Role) *testCluster {
+	w := newTestCluster(t, 48, 3)
+	w.form(1)
+	w.stay = true
+	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error { return c.StageRoleRemoval(ctx, c.env.Self()) })
+	w.join(w.machines[1], w.machines[1].role())
+	w.join(w.machines[2], role(w.machines[2]))
+	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error {
+		_, err := c.ApplyStaged(ctx)
+		return err
+	})
+	w.within(time.Minute, func() bool { return w.agree(3) })
+	return w
+}
+
+// The fence of a removed node does not count. A member that has missed the end of the migration must derive it even if
+// no other node of the old layout is left.
+func TestRetirementOutlivesRemovedNodes(t *testing.T) {
+	for _, isRemoved := range []bool{false, true} {
+		w := beginDrainingOnlyNode(t, (*machine).gateway)
+		leaving, successor, gateway := w.machines[0], w.machines[1], w.machines[2]
+		gateway.env.Kill()
+		w.must(leaving, func(ctx context.Context, c *Cluster) error { return c.SetRegistersTransferred(ctx, 2) })
+		w.must(successor, func(ctx context.Context, c *Cluster) error { return c.SetSynced(ctx, 2) })
+		w.within(time.Minute, func() bool { return !successor.c.Layouts().Migrating() })
+		if isRemoved {
+			id := leaving.env.Self()
+			w.must(successor, func(ctx context.Context, c *Cluster) error { return c.RemoveEmptyMember(ctx, id) })
+		}
+		leaving.env.Kill()
+
+		w.boot(gateway)
+		w.run(2 * lossTimeout)
+		if gateway.c.Layouts().Migrating() {
+			t.Errorf("removed: %v: the gateway still waits for %+v", isRemoved, gateway.c.Routing().Progress())
+		}
+	}
 }

@@ -51,3 +51,29 @@ func TestGossipSkipsLostNodes(t *testing.T) {
 		return nil
 	})
 }
+
+// A drained node's successor is lost before it has copied anything. The migration ends, but the drained node has the
+// only replica of those partitions until the next layout.
+func TestStandInIsNotRemoved(t *testing.T) {
+	w := beginDrainingOnlyNode(t, (*machine).role)
+	drained, lost, survivor := w.machines[0], w.machines[1], w.machines[2]
+	lost.env.Kill()
+	w.run(time.Minute)
+	w.stay = false
+	for _, m := range []*machine{drained, survivor} {
+		w.must(m, func(ctx context.Context, c *Cluster) error { return c.MarkNodeLost(ctx, lost.env.Self()) })
+	}
+	hasMigrated := func() bool { return !survivor.c.Layouts().Migrating() }
+	w.within(time.Minute, hasMigrated)
+
+	remove := func(ctx context.Context, c *Cluster) error { return c.RemoveEmptyMember(ctx, drained.env.Self()) }
+	if err := w.on(survivor, remove); !errors.Is(err, ErrHasData) {
+		t.Fatalf("removal of a stand-in: %v", err)
+	}
+	w.must(survivor, func(ctx context.Context, c *Cluster) error {
+		_, err := c.ApplyStaged(ctx)
+		return err
+	})
+	w.within(time.Minute, hasMigrated)
+	w.must(survivor, remove)
+}

@@ -52,8 +52,8 @@ func (d document) votersExcept(node rt.NodeID) layout.QuorumSet {
 		func(r layout.Role) bool { return !r.IsStorageNode() || absent(r.Node) }))
 }
 
-// RemoveEmptyMember permanently removes a member. It fails if a live layout assigns partitions to the member, or if the
-// member is the founder and there is no layout yet.
+// RemoveEmptyMember permanently removes a member. It fails if a live layout assigns partitions to the member, if the
+// member stands in for lost replicas, or if it is the founder and there is no layout yet.
 //
 // Errors: ErrNotMember, ErrHasData, ErrFounder, ErrNoMajority.
 func (c *Cluster) RemoveEmptyMember(ctx context.Context, node rt.NodeID) error {
@@ -62,6 +62,10 @@ func (c *Cluster) RemoveEmptyMember(ctx context.Context, node rt.NodeID) error {
 		if v != nil && doc.IsLive(v.Number) && slices.Contains(v.StorageNodes(), node) {
 			return fmt.Errorf("node %s stores data in layout version %d: %w", node.Short(), v.Number, ErrHasData)
 		}
+	}
+	if slices.Contains(c.Routing().StandIns(), node) {
+		return fmt.Errorf("node %s may have the last copy of partitions whose replicas were lost: %w", node.Short(),
+			ErrHasData)
 	}
 	_, err := c.removeMember(ctx, node)
 	return err

@@ -6,6 +6,7 @@ import (
 
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/sim/sched"
 	"granary/sim/testtier"
 )
 
@@ -318,6 +319,33 @@ func TestGenerationOfPendingWork(t *testing.T) {
 		}, nil)
 		if work, _ := r.PendingWorkOf(modelNodeID(0), []byte("own"), isNeverAway); work.Generation != c.want {
 			t.Errorf("%+v: got generation %d", c, work.Generation)
+		}
+	}
+}
+
+// Whatever a node has reported, the others take it for in sync exactly if its own guard does. In particular, the steps
+// that a straggler has finished say nothing about the next migration, which numbers its steps anew.
+func TestRoutingAgreesWithGuards(t *testing.T) {
+	env := sched.New(sched.Options{Seed: 1}).NewEnv(rt.NodeID{1}, "replica")
+	second := modelLayout{1, 3, 3}.assign(t, modelLayout{0, 2, 3}.assign(t, nil))
+	layouts := Layouts{Layout: modelLayout{2, 4, 3}.assign(t, second), Before: second, Stable: 2}
+	straggler := modelNodeID(3)
+	reports := []StepsDone{{}, {2, layout.GlobalStep}, {2, layout.LastStep - 1}, {3, layout.LastStep - 1}}
+	for synced := range uint64(4) {
+		for _, steps := range reports {
+			progress := NodeProgress{Generation: 1, Since: min(synced, 1), Synced: synced, SyncedSteps: steps}
+			r := NewRoutingState(layouts, func(id rt.NodeID) NodeProgress {
+				if id == straggler {
+					return progress
+				}
+				return NodeProgress{Generation: 1, Since: 1, Synced: 2}
+			}, nil)
+
+			first, _ := layout.Partition(0).Range(len(r.Parts))
+			_, isCounted := r.FirstInSyncReplica(first, func(id rt.NodeID) bool { return id == straggler })
+			if serves := r.Guard(straggler, nil).isInSync(env, r.Parts[0].Plan()); isCounted != serves {
+				t.Errorf("%+v: counted as in sync: %v, serves reads: %v", progress, isCounted, serves)
+			}
 		}
 	}
 }

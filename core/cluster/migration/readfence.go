@@ -106,15 +106,22 @@ func (s *RoutingState) hasTransferredRegisters() bool {
 }
 
 // mustProveRetirement reports whether a node should record its read fence although the migration has ended. Every
-// node derives the end from the fences in its document. If one of them may have been lost with its store, those who
-// have yet to do so need another.
+// node derives the end from the fences in its document. If one of them may have been lost with its store, or is
+// ignored because its node was removed, those who have yet to do so need another.
 func (s *RoutingState) mustProveRetirement(self rt.NodeID) bool {
-	if s.Before == nil || s.Migrating() || !s.Before.IsStorageNode(self) {
+	if s.Before == nil || s.Migrating() {
 		return false
 	}
-	return slices.ContainsFunc(s.Before.StorageNodes(), s.progressMatches(func(n NodeProgress) bool {
-		return n.Generation > 1 && n.ReadFenced < s.NewestNumber()
-	}))
+	mayHaveLostFence := s.progressMatches(func(n NodeProgress) bool {
+		isRemoved := n.Lost && n.Generation == 0
+		return (n.Generation > 1 || isRemoved) && n.ReadFenced < s.NewestNumber()
+	})
+	if !slices.ContainsFunc(s.Before.StorageNodes(), mayHaveLostFence) {
+		return false
+	}
+
+	// If no node of the previous version is left, the fences of its stand-ins count.
+	return s.Before.IsStorageNode(self) || s.Layout.IsStorageNode(self) && s.isEntirelyLost(s.voterSet(s.Before))
 }
 
 // canReadFence reports whether a node may be the first to read-fence a partition's old replica set. A write

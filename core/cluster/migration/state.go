@@ -40,7 +40,7 @@ func NewRoutingState(l Layouts, node func(rt.NodeID) NodeProgress, prev *Routing
 	if prev == nil {
 		prev = &RoutingState{}
 	}
-	s := &RoutingState{Layouts: l, Node: node, standIns: map[uint64][]rt.NodeID{}}
+	s := &RoutingState{Layouts: l, Node: withStepsOf(l.NewestNumber(), node), standIns: map[uint64][]rt.NodeID{}}
 	if l.Layout == nil {
 		return s
 	}
@@ -79,6 +79,18 @@ func NewRoutingState(l Layouts, node func(rt.NodeID) NodeProgress, prev *Routing
 		s.Parts[p] = s.buildView(before, s.newest.setAt(first), s.steps.stepAt(first))
 	}
 	return s
+}
+
+// withStepsOf wraps node so that it reports synced steps only for the migration to version. Each migration numbers
+// its steps anew, so those that a straggler has reported for an earlier one would stand for the wrong partitions.
+func withStepsOf(version uint64, node func(rt.NodeID) NodeProgress) func(rt.NodeID) NodeProgress {
+	return func(id rt.NodeID) NodeProgress {
+		progress := node(id)
+		if progress.SyncedSteps.Version != version {
+			progress.SyncedSteps = StepsDone{}
+		}
+		return progress
+	}
 }
 
 // canReusePartitionViews reports whether the partition views of prev are still valid: no migration is
@@ -151,11 +163,13 @@ func (s *RoutingState) PreviousRetired() bool {
 func (s *RoutingState) Guard(self rt.NodeID, store []byte) Guard {
 	progress := s.Node(self)
 	g := Guard{Newest: s.NewestNumber(), ReadFence: max(progress.ReadFenced, s.Stable)}
+	if s.Before != nil {
+		// A version is chosen only after the migration to its predecessor has ended. A node that has missed that end
+		// would otherwise lose the fences of its steps, and serve partitions that it has dropped.
+		g.ReadFence = max(g.ReadFence, s.Before.Number)
+	}
 	if bytes.Equal(progress.Store, store) {
-		g.Since, g.Synced = progress.Since, progress.Synced
-		if progress.SyncedSteps.Version == g.Newest {
-			g.SyncedStep = progress.SyncedSteps.Step
-		}
+		g.Since, g.Synced, g.SyncedStep = progress.Since, progress.Synced, progress.SyncedSteps.Step
 	}
 	if s.Migrating() && progress.ReadFencing.Version == g.Newest {
 		g.ReadFenceStep = progress.ReadFencing.Step

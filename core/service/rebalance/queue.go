@@ -18,9 +18,10 @@ const transferPartitionsMax = 16
 // layout version.
 type partitionSource struct {
 	partition
-	set    uint64
-	peer   rt.NodeID
-	merged bool // the peer may not have been in sync, so the copy counts only towards a merge
+	set  uint64
+	peer rt.NodeID
+	// If either is set, the peer may not have been in sync, so the copy counts only towards a salvage or a merge.
+	salvaged, merged bool
 }
 
 // partition is a range of hash prefixes, or the global tables if global is set.
@@ -55,7 +56,7 @@ func (p partitionToCopy) canShareTransfer(o partitionToCopy) bool {
 }
 
 func (p partitionToCopy) sourceKey(peer rt.NodeID) partitionSource {
-	return partitionSource{p.partition, p.Set.Version, peer, p.Merges}
+	return partitionSource{p.partition, p.Set.Version, peer, p.Set.Salvage, p.Merges}
 }
 
 // transferQueue schedules the partitions that a node still has to copy. It is guarded by Migrator.lock.

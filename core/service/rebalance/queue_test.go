@@ -205,6 +205,33 @@ func TestTransferOrder(t *testing.T) {
 	}
 }
 
+// A node has copied the last replica of a set while that replica was itself still copying from the stand-ins. When the
+// replica is in sync and the set consists of it alone, that early copy must not count.
+func TestCopyOfUnsyncedSurvivorIsRepeated(t *testing.T) {
+	self, survivor, former := rt.NodeID{1}, rt.NodeID{2}, rt.NodeID{3}
+	copied := map[partitionSource]bool{}
+	queueFor := func(old layout.QuorumSet) *transferQueue {
+		view := migration.View{Layout: 3, Live: []layout.QuorumSet{old, layout.MajorityQuorumSet(3, []rt.NodeID{self})}}
+		target, _ := migration.PendingWork{Version: 3, Newest: 3}.SyncTargetFor(self, view)
+		return newTransferQueue(self, []partitionToCopy{{SyncTarget: target}}, []rt.NodeID{survivor, former}, copied)
+	}
+	copyOnce := func(q *transferQueue) {
+		peer, batch, _ := q.beginTransfer(0)
+		q.endTransfer(0, peer, batch, nil)
+	}
+
+	copyOnce(queueFor(layout.QuorumSet{Version: 2, Nodes: []rt.NodeID{self, survivor, former}, Read: 3, Write: 3,
+		Salvage: true, StandIns: true}))
+	q := queueFor(layout.MajorityQuorumSet(2, []rt.NodeID{survivor}))
+	if len(q.remaining) == 0 {
+		t.Fatal("the partition counts as copied without the rows of the former replica")
+	}
+	copyOnce(q)
+	if len(q.remaining) > 0 {
+		t.Error("a copy of the survivor that is in sync does not count")
+	}
+}
+
 // TestTransferSlots: a source leases a bounded number of slots. Renewed leases are kept, and released or
 // expired slots are reused.
 func TestTransferSlots(t *testing.T) {
