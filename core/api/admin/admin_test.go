@@ -399,7 +399,7 @@ func TestErrorCodes(t *testing.T) {
 		{method: "POST", path: "/v1/layout/revert", on: early, status: 503, code: "not_ready"},
 		{method: "POST", path: "/v1/layout/revert", process: dev, status: 409, code: "dev_store"},
 		{method: "GET", path: "/v1/layout/history", on: alone, status: 409, code: "no_cluster"},
-		{method: "POST", path: "/v1/layout/apply", on: cutOff, status: 502, code: "peer_unreachable"},
+		{method: "POST", path: "/v1/layout/apply", on: cutOff, status: 503, code: "not_ready"},
 		{method: "DELETE", path: "/v1/nodes/nowhere", status: 404, code: "no_such_node"},
 		{method: "DELETE", path: "/v1/nodes/there", status: 409, code: "node_has_data"},
 		{method: "POST", path: "/v1/nodes", process: dev, status: 409, code: "dev_store"},

@@ -151,9 +151,6 @@ var errorKinds = []struct {
 		"copy the entire token printed by granary init or granary node invite"},
 	{membership.ErrTokenRefused, http.StatusForbidden, "join_token_refused",
 		"run granary node invite on a cluster member to get a new token"},
-	{rpc.ErrIdentity, http.StatusForbidden, "refused_by_peer",
-		"a join token is valid for one use within an hour: run granary node invite on a cluster member to get a " +
-			"new one"},
 	{membership.ErrInviterUnreachable, http.StatusBadGateway, "peer_unreachable",
 		"the token was not used; the inviting node must be running and have an open port at that address (see " +
 			"peers.advertise); if it is behind NAT, forward the port, or run granary init on a machine with an " +
@@ -162,14 +159,18 @@ var errorKinds = []struct {
 	// A quorum error also matches the errors of its replicas, which must not hide an unknown outcome.
 	{quorum.ErrUnknown, http.StatusServiceUnavailable, "outcome_unknown",
 		"check whether the change took effect; it is safe to retry"},
-	{rpc.ErrUnreachable, http.StatusBadGateway, "peer_unreachable",
-		"the other node must listen for peers at an address that this node can reach: see peers.advertise"},
 	{hlc.ErrDate, http.StatusServiceUnavailable, "date_unconfirmed", ""},
 	{membership.ErrOtherDate, http.StatusConflict, "date_mismatch", "give today's date in UTC, or correct the clocks"},
 	{membership.ErrNotReady, http.StatusServiceUnavailable, "not_ready", "see granary status"},
 	{membership.ErrNoLayout, http.StatusServiceUnavailable, "not_ready", "see granary status"},
 	{quorum.ErrUnavailable, http.StatusServiceUnavailable, "unavailable",
 		"see granary status for offline nodes"},
+	// The errors of a single peer come after those of a quorum, which wrap them.
+	{rpc.ErrIdentity, http.StatusForbidden, "refused_by_peer",
+		"a join token is valid for one use within an hour: run granary node invite on a cluster member to get a " +
+			"new one"},
+	{rpc.ErrUnreachable, http.StatusBadGateway, "peer_unreachable",
+		"the other node must listen for peers at an address that this node can reach: see peers.advertise"},
 	{context.DeadlineExceeded, http.StatusGatewayTimeout, "timeout",
 		"see granary status for offline nodes"},
 	{context.Canceled, http.StatusServiceUnavailable, "stopping", ""},
@@ -184,9 +185,6 @@ func ToError(err error) *Error {
 		return &Error{Status: http.StatusTooManyRequests, Code: "slow_down", Message: err.Error()}
 	}
 	for _, k := range errorKinds {
-		if k.kind == rpc.ErrIdentity && errors.Is(err, quorum.ErrUnavailable) {
-			continue // another node answers at the address of a replica, which has nothing to do with a join token
-		}
 		if errors.Is(err, k.kind) {
 			return &Error{Status: k.status, Code: k.code, Message: err.Error(), Hint: k.hint}
 		}

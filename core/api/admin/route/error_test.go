@@ -21,6 +21,20 @@ func TestUnknownOutcomeIsNotHidden(t *testing.T) {
 	}
 }
 
+// A missing quorum is reported as such, and not as the failure of one of its peers.
+func TestMissingQuorumIsNotHidden(t *testing.T) {
+	for _, cause := range []error{rpc.ErrUnreachable, rpc.ErrIdentity} {
+		for err, want := range map[error]string{
+			&quorum.Error{Op: "read", Causes: []quorum.ReplicaCause{{Node: "b", Err: cause}}}: "unavailable",
+			fmt.Errorf("%w: %w", membership.ErrNotReady, cause):                               "not_ready",
+		} {
+			if got := ToError(err).Code; got != want {
+				t.Errorf("%v: the code is %s, want %s", err, got, want)
+			}
+		}
+	}
+}
+
 // TestRareErrors covers the codes that the tests of the whole API do not provoke.
 func TestRareErrors(t *testing.T) {
 	for err, want := range map[error]string{context.DeadlineExceeded: "504 timeout",
