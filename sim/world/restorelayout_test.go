@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +15,7 @@ import (
 	"granary/core/layout"
 	"granary/core/service/rebalance"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // onlyNodeRestore is a layout change of a single node, which is then restored from a snapshot that predates the change.
@@ -143,4 +147,165 @@ func TestRestoredNodeOutlivesItsOnlyWitness(t *testing.T) {
 	}
 	m.put(2, 1)
 	m.getAll()
+}
+
+// singleReplicaStories are ways in which a cluster changes that begins with node a and one replica. After "apply", no
+// node copies before "advance", which runs until the first node is in sync with the new layout.
+var singleReplicaStories = [][]string{
+	{"join b", "drain a", "apply", "advance", "finish", "join c", "drain b", "apply", "advance", "finish"},
+	{"join b", "apply", "advance", "finish", "drain b", "apply", "advance", "finish"},
+	{"join b", "join c", "advance", "finish"}, // grows to three replicas
+}
+
+// storyRestore restores a node after some steps of a story, from a snapshot that it took after fewer or as many.
+type storyRestore struct {
+	steps         []string
+	node          int
+	snapshotAfter int
+	isAlone       bool // the other nodes are down at first
+}
+
+// allStoryRestores returns every restore of a member from a snapshot that it took as a member.
+func allStoryRestores() (all []storyRestore) {
+	for _, story := range singleReplicaStories {
+		for end, last := range story {
+			steps := story[:end+1]
+			if strings.HasPrefix(last, "drain") {
+				continue
+			}
+			for node, name := range []string{"a", "b", "c"} {
+				joined := slices.Index(steps, "join "+name) + 1
+				if node > 0 && joined == 0 {
+					continue
+				}
+				for after := joined; after <= len(steps); after++ {
+					all = append(all, storyRestore{steps, node, after, false}, storyRestore{steps, node, after, true})
+				}
+			}
+		}
+	}
+	return all
+}
+
+// Any node of a cluster that began with one replica is restored across joins and layout changes. The cluster must
+// settle, keep every write that it acknowledges afterwards, and keep the earlier ones that still have a replica.
+func TestRestoresAcrossSingleReplicaLayouts(t *testing.T) {
+	all := allStoryRestores()
+	order := rand.New(rand.NewPCG(1, 1)).Perm(len(all))
+	for _, i := range order[:testtier.Repetitions(10, len(all))] {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			t.Logf("%+v", all[i])
+			all[i].run(t, uint64(i))
+		})
+	}
+}
+
+func (r storyRestore) run(t *testing.T, seed uint64) {
+	w, m := newSingleNode(t, seed)
+	restored := w.Machines[r.node]
+	snapshot := restored.Backup()
+	for i, step := range r.steps {
+		w.playLayoutStep(t, step)
+		if step != "advance" { // a write would let the migration end
+			m.put(filledObjects+i, 0)
+		}
+		if i+1 == r.snapshotAfter {
+			snapshot = restored.Backup()
+		}
+	}
+	r.forgetLosableWrites(w, m)
+
+	var members []int
+	for i, machine := range w.Machines {
+		if machine.Node.Cluster().LayoutNumber() == 0 {
+			w.Destroy(machine)
+			continue
+		}
+		members = append(members, i)
+		if r.isAlone && machine != restored {
+			w.Crash(machine)
+		}
+	}
+	m.ok(w.RestoreSnapshot(restored, snapshot))
+
+	// Writes may fail until the cluster has settled. Their keys are multiples of 8, so their content is in blocks.
+	for round := 0; round < 6 || !w.LayoutSettled(); round++ {
+		if round == 60 {
+			t.Fatalf("not settled: %s", w.DescribeMigration())
+		}
+		for _, m.at = range members {
+			machine, key := w.Machines[m.at], 8*(100+3*round+m.at)
+			if machine.Down() {
+				if round == 4 {
+					w.BootIfDown(machine)
+				}
+				continue
+			}
+			machine.Node.Jobs().Find(rebalance.JobName).Resume()
+			if m.do("PUT", m.path(key), content(padding)).Code == 200 {
+				m.text[key] = ""
+			}
+		}
+		w.mustRun(t, 5*time.Second)
+	}
+
+	w.mustRun(t, 10*time.Second)
+	for _, m.at = range members {
+		m.put(1, 1)
+		for _, key := range slices.Sorted(maps.Keys(m.text)) {
+			m.get(key)
+		}
+	}
+}
+
+// forgetLosableWrites removes from the probe the objects whose only replica may be the store that is about to be lost.
+func (r storyRestore) forgetLosableWrites(w *World, m *bucketProbe) {
+	restored := w.Machines[r.node]
+	layouts := w.Machines[0].Node.Cluster().Layouts()
+	isSoleReplica := func(v *layout.Version) bool { return v.Params.Replicas == 1 && v.IsStorageNode(restored.ID) }
+	if !isSoleReplica(layouts.Layout) && (!layouts.Migrating() || !isSoleReplica(layouts.Before)) {
+		return
+	}
+
+	// A snapshot lacks even older objects if their partitions have moved to the node since.
+	mayHaveGained := r.node > 0 || slices.Contains(r.steps, "drain b")
+	maps.DeleteFunc(m.text, func(key int, _ string) bool {
+		return mayHaveGained || key >= filledObjects+r.snapshotAfter
+	})
+}
+
+func (w *World) playLayoutStep(t *testing.T, step string) {
+	t.Helper()
+	verb, name, _ := strings.Cut(step, " ")
+	first := w.Machines[0]
+	for _, m := range w.Machines {
+		if copying := m.Node.Jobs().Find(rebalance.JobName); verb == "advance" || verb == "finish" {
+			copying.Resume()
+		} else {
+			copying.Pause()
+		}
+	}
+
+	var err error
+	switch number := first.Node.Cluster().LayoutNumber(); verb {
+	case "join":
+		w.joinWithInitialRole(t, w.Machines[name[0]-'a'])
+		w.mustRun(t, 10*time.Second)
+	case "drain":
+		err = w.stage(first, w.Machines[name[0]-'a'], -1)
+	case "apply":
+		err = w.apply(first)
+		w.mustRun(t, time.Second)
+	case "advance":
+		err = w.Sched.RunUntil(time.Minute, func() bool {
+			return slices.ContainsFunc(w.Machines, func(m *Machine) bool {
+				return m.Node.Cluster().Routing().Node(m.ID).Synced == number
+			})
+		})
+	case "finish":
+		w.mustRun(t, 10*time.Second)
+	}
+	if err != nil {
+		t.Fatalf("%s: %v", step, err)
+	}
 }
