@@ -563,7 +563,7 @@ var (
 	// RestoreFromTrash makes deleted or replaced files current again. It needs no free quota.
 	RestoreFromTrash = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/restore",
 		(*trashapi.Handler).RestoreFromTrash)
-	// EmptyTrash permanently deletes one page of the trash, except for files under object lock.
+	// EmptyTrash permanently deletes one page or one file of the trash, except for files under object lock.
 	EmptyTrash = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/empty", (*trashapi.Handler).EmptyTrash)
 
 	// ListMyTrash lists a trash for a person who may list the versions in the place.

@@ -439,6 +439,112 @@ func TestEmptyTrash(t *testing.T) {
 	})
 }
 
+// Undoing a deletion brings back the file that it hid, and leaves every key alone that was changed by another request.
+func TestUndoDeletion(t *testing.T) {
+	withPlaces(t, 1, "", func(c *placeCluster) {
+		in := trashapi.RestoreFilesRequest{Undo: true}
+		for _, key := range []string{"plain", "uploaded", "again", "earlier", "purged"} {
+			version := c.put(key, "old")
+			if key == "earlier" {
+				c.remove(key)
+			}
+			in.Files = append(in.Files, trashapi.FileVersion{Key: key, Version: c.remove(key)})
+			if key == "purged" {
+				c.callAdmin(200, byOperator, "POST", "/v1/buckets/family/trash/empty",
+					trashapi.EmptyTrashRequest{File: &trashapi.FileVersion{Key: key, Version: version}}, nil)
+			}
+		}
+		c.put("uploaded", "new")
+		c.put("again", "new")
+		c.remove("again")
+
+		// Naming a file instead of a marker must not remove it.
+		c.put("file", "old")
+		in.Files = append(in.Files, trashapi.FileVersion{Key: "file", Version: c.put("file", "new")},
+			trashapi.FileVersion{Key: "file"})
+
+		want := regexp.MustCompile(`^\[{uploaded another file[^}]*} {again it was also[^}]*} ` +
+			`{earlier it was also[^}]*} {purged it is no longer[^}]*} {file [^}]*} {file [^}]*}]$`)
+		for range 2 { // a repetition has the same result
+			var out trashapi.RestoredFiles
+			c.callAdmin(200, c.session, "POST", myTrash+"/restore", in, &out)
+			if !want.MatchString(fmt.Sprint(out.Failures)) {
+				t.Errorf("the failures are %v", out.Failures)
+			}
+			c.expectTrash("again again~ earlier file~ uploaded~")
+		}
+		c.expectContent("plain", "old")
+		c.expectContent("uploaded", "new")
+		c.expectContent("file", "new")
+		in.Replace = true
+		c.callAdmin(400, c.session, "POST", myTrash+"/restore", in, nil)
+	})
+}
+
+func TestDeleteFileFromTrash(t *testing.T) {
+	withPlaces(t, 1, "", func(c *placeCluster) {
+		c.callAdmin(200, byOperator, "PUT", "/v1/buckets/family/object-lock", `{"confirm":true}`, nil)
+		c.callAdmin(200, byOperator, "POST", "/v1/buckets/family/allow", `{"key":"user/anna","owner":true}`, nil)
+		c.callAdmin(200, byOperator, "PUT", "/v1/buckets/family/policy", `{"policy":{"Statement":{"Effect":"Deny",`+
+			`"Principal":"*","Action":"s3:DeleteObjectVersion","Resource":"arn:aws:s3:::family/denied"}}}`, nil)
+		c.sleep(10 * time.Second)
+		held := c.expect(200, placeRequest{method: "PUT", target: "/family/held", body: "<held>",
+			header: []string{"X-Amz-Object-Lock-Legal-Hold", "ON"}}).Header().Get("X-Amz-Version-Id")
+		denied, deleted, restored := c.put("denied", "1"), c.put("deleted", "22"), c.put("restored", "333")
+		replaced := c.put("uploaded", "4444")
+		marker := c.remove("held")
+		for _, key := range []string{"denied", "deleted", "restored", "uploaded"} {
+			c.remove(key)
+		}
+		current := c.put("uploaded", "new")
+		c.restore(trashapi.TrashedFile{FileVersion: trashapi.FileVersion{Key: "restored", Version: restored}}, false)
+
+		request := func(key, version string) trashapi.EmptyTrashRequest {
+			return trashapi.EmptyTrashRequest{File: &trashapi.FileVersion{Key: key, Version: version}}
+		}
+		c.callAdmin(403, c.session, "POST", myTrash+"/empty", request("deleted", deleted), nil)
+		c.callAdmin(200, byOperator, "POST", "/v1/buckets/family/trash/emptiers",
+			`{"allowed":true,"id":"user/anna"}`, nil)
+		both := request("deleted", deleted)
+		both.Before = c.Env.Wall()
+		for _, in := range []trashapi.EmptyTrashRequest{both, request("uploaded", ""), request("uploaded", "?"),
+			request("", deleted)} {
+			c.callAdmin(400, c.session, "POST", myTrash+"/empty", in, nil)
+		}
+
+		for _, test := range []struct {
+			key, version string
+			want         trashapi.EmptiedTrash
+		}{
+			{"deleted", deleted, trashapi.EmptiedTrash{Files: 1, Bytes: 2}},
+			{"deleted", deleted, trashapi.EmptiedTrash{}},
+			{"restored", restored, trashapi.EmptiedTrash{}},
+			{"uploaded", current, trashapi.EmptiedTrash{}},
+			{"uploaded", replaced, trashapi.EmptiedTrash{Files: 1, Bytes: 4}},
+			{"held", marker, trashapi.EmptiedTrash{}},
+			{"held", held, trashapi.EmptiedTrash{Kept: 1}},
+			{"denied", denied, trashapi.EmptiedTrash{Kept: 1}},
+		} {
+			var got trashapi.EmptiedTrash
+			c.callAdmin(200, c.session, "POST", myTrash+"/empty", request(test.key, test.version), &got)
+			if got != test.want {
+				t.Errorf("deleting version %s of %s: got %+v, want %+v", test.version, test.key, got, test.want)
+			}
+		}
+		c.expectTrash("denied held")
+		c.expectContent("restored", "333")
+		c.expectContent("uploaded", "new")
+		if slices.ContainsFunc(c.listVersions(), func(v object.VersionEntry) bool { return v.Key == "deleted" }) {
+			t.Error("the delete marker of the deleted file is left")
+		}
+		if !slices.ContainsFunc(c.audit, func(e audit.Entry) bool {
+			return e.Object == "deleted" && e.Version == deleted && strings.Contains(e.Change, `"files":1`)
+		}) {
+			t.Error("the audit log does not name the deleted file")
+		}
+	})
+}
+
 // A file from before the trash has no version row until the rename's delete marker makes it the null version.
 func TestRenameOfUnversionedFile(t *testing.T) {
 	withPlaces(t, 1, "", func(c *placeCluster) {

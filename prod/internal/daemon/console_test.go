@@ -238,6 +238,11 @@ func TestConsoleVersions(t *testing.T) {
 	if header, text := send(200, "op=image&"+object, ""); text != "first" || header.Get("Content-Type") != "image/png" {
 		t.Errorf("the restored object: %q %v", text, header)
 	}
+	header, _ = send(200, "op=pdf&"+object, "")
+	if header.Get("Content-Type") != "application/pdf" || header.Get("X-Content-Type-Options") != "nosniff" ||
+		header.Get("Content-Disposition") != `inline; filename="a+ ?b"` {
+		t.Errorf("the object as a PDF: %v", header)
+	}
 
 	// The console reads these two from the version, since a copy does not inherit them.
 	send(200, "op=put&object=page", "old")

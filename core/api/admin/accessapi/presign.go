@@ -25,8 +25,8 @@ const listingMax = 1000
 
 // PresignQuery describes an S3 request to presign.
 type PresignQuery struct {
-	// Op is list or versions for a listing; get, head, download, image, put or delete for an object; restore to copy
-	// a version over its object; or delete-many for DeleteObjects. zip downloads the folder in Object as a ZIP file,
+	// Op is list or versions for a listing; get, head, download, image, pdf, put or delete for an object; restore to
+	// copy a version over its object; or delete-many for DeleteObjects. zip saves the folder in Object as a ZIP file,
 	// and zip-selection the parts of it that the request body names. move moves Source to Object. upload is a put
 	// that overwrites only the object named by Replace. start-upload, upload-part, complete-upload and abort-upload
 	// are the steps of a multipart upload, whose completion has the same condition.
@@ -168,6 +168,10 @@ func buildObjectRequest(name string, q PresignQuery) (auth.Request, error) {
 			mime.FormatMediaType("attachment", map[string]string{"filename": path.Base(q.Object)}))
 	case "image": // with this type, browsers accept any raster format, but not SVG
 		params.Set("response-content-type", "image/png")
+	case "pdf": // with this type and nosniff, browsers pass any content to their PDF viewer, and never run it as a page
+		params.Set("response-content-type", "application/pdf")
+		params.Set("response-content-disposition",
+			mime.FormatMediaType("inline", map[string]string{"filename": path.Base(q.Object)}))
 	case "get", "delete":
 		r.Method = strings.ToUpper(q.Op)
 	case "head":
@@ -201,7 +205,7 @@ func buildObjectRequest(name string, q PresignQuery) (auth.Request, error) {
 				"x-amz-website-redirect-location": {q.Redirect}}
 		}
 	default:
-		return r, route.BadRequest("op=%.40q: want list, versions, get, head, download, image, put, upload, "+
+		return r, route.BadRequest("op=%.40q: want list, versions, get, head, download, image, pdf, put, upload, "+
 			"start-upload, upload-part, complete-upload, abort-upload, restore, move, delete, delete-many, zip or "+
 			"zip-selection", q.Op)
 	}

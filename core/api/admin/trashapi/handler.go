@@ -160,11 +160,14 @@ func (a access) restoreFiles(ctx context.Context, in RestoreFilesRequest) (out R
 	if n := len(in.Files); n == 0 || n > restoreMax {
 		return out, route.BadRequest("%d files: want 1 to %d", n, restoreMax)
 	}
+	if in.Undo && in.Replace {
+		return out, route.BadRequest("undo never replaces a file: omit replace")
+	}
 	failures := make([]error, len(in.Files))
 	err = rt.Each(ctx, a.Env, "restore", restoreConcurrency, len(in.Files), func(ctx context.Context, i int) error {
 		failures[i] = ctx.Err()
 		if failures[i] == nil {
-			failures[i] = a.restoreFile(in.Files[i], in.Replace)
+			failures[i] = a.restoreFile(in.Files[i], in)
 		}
 		return nil
 	})
@@ -178,14 +181,17 @@ func (a access) restoreFiles(ctx context.Context, in RestoreFilesRequest) (out R
 
 // restoreFile restores one file. It does not end with the request: since it needs no quota, a client could otherwise
 // exceed that by disconnecting between the copy of a version and the removal of the original.
-func (a access) restoreFile(f FileVersion, replace bool) error {
+func (a access) restoreFile(f FileVersion, in RestoreFilesRequest) error {
 	k := object.Key(f.Key)
 	if !a.allows("s3:GetObjectVersion", k) || !a.allows("s3:PutObject", k) {
 		return errors.New("you may not restore it")
 	}
 	ctx, cancel := a.Env.WithTimeout(a.Env.Background(), restoreTimeout)
 	defer cancel()
-	return a.Restore(ctx, k, f.Version, replace)
+	if in.Undo {
+		return a.UndoDeletion(ctx, k, f.Version)
+	}
+	return a.Restore(ctx, k, f.Version, in.Replace)
 }
 
 // describeFailure explains why a file was not restored, for people who do not know the terms of S3.
@@ -195,6 +201,8 @@ func describeFailure(err error) string {
 		return "another file has its name now"
 	case errors.Is(err, object.ErrNoSuchVersion), errors.Is(err, object.ErrNoSuchKey):
 		return "it is no longer in the trash"
+	case errors.Is(err, trash.ErrOtherDeletion):
+		return "it was also deleted or renamed at another time: look for it in the trash"
 	case errors.Is(err, object.ErrLocked):
 		return "it is locked: download it, and upload it again"
 	case errors.Is(err, object.ErrEncrypted):
@@ -228,19 +236,39 @@ func (a access) emptyPage(r route.Request, in EmptyTrashRequest) (EmptiedTrash, 
 	if err := a.checkCanList(""); err != nil { // the cursor contains a key
 		return EmptiedTrash{}, err
 	}
-	if in.Before.IsZero() {
+
+	var done trash.Emptied
+	var err error
+	switch {
+	case in.File == nil && in.Before.IsZero():
 		return EmptiedTrash{}, route.BadRequest("specify before: the time up to which files are deleted")
+	case in.File == nil:
+		done, err = a.Empty(r.Ctx, in.Before, in.From, a.canDelete)
+	case !in.Before.IsZero() || in.From != "":
+		return EmptiedTrash{}, route.BadRequest("file cannot be combined with before or from")
+	case !a.canDelete(object.Key(in.File.Key)):
+		done.Kept = 1
+	default:
+		done, err = a.Delete(r.Ctx, object.Key(in.File.Key), in.File.Version)
 	}
-	done, err := a.Empty(r.Ctx, in.Before, in.From, func(k object.Key) bool {
-		return a.allows("s3:DeleteObject", k) && a.allows("s3:DeleteObjectVersion", k)
-	})
+	switch {
+	case errors.Is(err, trash.ErrBadCursor):
+		return EmptiedTrash{}, mapCursorError(err)
+	case errors.Is(err, object.ErrBadKey), errors.Is(err, object.ErrBadVersion):
+		return EmptiedTrash{}, route.BadRequest("file: want a key and a version from the listing of the trash")
+	}
 
 	// The audit log is off by default. After an error, more files may have been deleted than were counted.
-	if done.Files > 0 || err != nil && !errors.Is(err, trash.ErrBadCursor) {
+	if done.Files > 0 || err != nil {
 		a.Env.Warn("trash emptied", "bucket", a.Bucket.Name, "by", cmp.Or(route.TokenOf(r.HTTP).Name, "operator"),
 			"files", done.Files, "bytes", done.Bytes, "interrupted", err != nil)
 	}
-	return EmptiedTrash(done), mapCursorError(err)
+	return EmptiedTrash(done), err
+}
+
+// canDelete reports whether the policies let the caller delete the versions of a key permanently.
+func (a access) canDelete(k object.Key) bool {
+	return a.allows("s3:DeleteObject", k) && a.allows("s3:DeleteObjectVersion", k)
 }
 
 // AnnotateAudit adds the files that were restored, or the amount that was deleted, to an operation's audit log entry.
@@ -253,9 +281,17 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 			break // the request may be large, and has not been authorized
 		}
 		change = map[string]any{"files": in.Files, "failures": out.Failures}
+		if in.Undo {
+			change["undo"] = true
+		}
 	case EmptyTrashRequest:
 		out, _ := o.Out.(EmptiedTrash)
-		change = map[string]any{"before": in.Before, "files": out.Files, "bytes": out.Bytes}
+		change = map[string]any{"files": out.Files, "bytes": out.Bytes}
+		if in.File == nil {
+			change["before"] = in.Before
+		} else { // a refused request may hold values of any length
+			e.Object, e.Version = fmt.Sprintf("%.1024s", in.File.Key), fmt.Sprintf("%.1024s", in.File.Version)
+		}
 	}
 	e.Bucket = o.HTTP.PathValue("name")
 	if change != nil {

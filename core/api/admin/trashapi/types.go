@@ -36,6 +36,9 @@ type RestoreFilesRequest struct {
 	Files []FileVersion `json:"files"` // 1 to 100
 	// Replace allows restoring a version although its key has a current file, which then goes to the trash.
 	Replace bool `json:"replace,omitempty"`
+	// Undo means that each version is the delete marker that a deletion has returned, and undoes only that deletion. A
+	// file fails if its key was written or deleted again. It cannot be combined with Replace.
+	Undo bool `json:"undo,omitempty"`
 }
 
 // RestoredFiles is the result of a RestoreFilesRequest.
@@ -49,11 +52,14 @@ type RestoreFailure struct {
 	Message string `json:"message"`
 }
 
-// EmptyTrashRequest is a request to empty one page of a trash.
+// EmptyTrashRequest is a request to empty one page of a trash, or to delete one file from it.
 type EmptyTrashRequest struct {
-	// Before is required. Files that entered the trash later are kept, so pass the latest time that a listing showed.
-	Before time.Time `json:"before"`
+	// Before is required without File. Files that entered the trash later are kept, so pass the latest time that a
+	// listing showed.
+	Before time.Time `json:"before,omitzero"`
 	From   string    `json:"from,omitempty"` // the field next of the previous response
+	// File is the only version to delete. If it is not in the trash, the result counts no file as deleted or kept.
+	File *FileVersion `json:"file,omitempty"`
 }
 
 // EmptiedTrash is the result of an EmptyTrashRequest.

@@ -31,8 +31,12 @@ const (
 	concurrency = 16
 )
 
-// ErrBadCursor means that a cursor is not the result of an earlier call.
-var ErrBadCursor = errors.New("invalid cursor")
+var (
+	// ErrBadCursor means that a cursor is not the result of an earlier call.
+	ErrBadCursor = errors.New("invalid cursor")
+	// ErrOtherDeletion means that undoing a deletion would not bring the file back, because it was deleted twice.
+	ErrOtherDeletion = errors.New("another deletion also hides the file")
+)
 
 // Objects holds the methods of *object.Store that this package uses.
 type Objects interface {
@@ -139,23 +143,61 @@ func (t Trash) Restore(ctx context.Context, k object.Key, version string, replac
 	if i < 0 || page.Versions[i].Version != version {
 		return t.Objects.MoveToFront(ctx, t.Bucket, k, version, replace)
 	}
+	return t.uncoverVersion(ctx, page.Versions[i], page.Versions[:i])
+}
 
-	// Only delete markers hide the version. Removing them destroys nothing, whatever is written meanwhile, and keeps
-	// the version's date, ID and lock.
-	var markers []object.RemoveRequest
-	for _, m := range page.Versions[:i] {
-		markers = append(markers, object.RemoveRequest{Key: k, Version: m.Version})
+// uncoverVersion removes the delete markers that hide a version. That destroys and hides nothing, whatever is written
+// meanwhile, and keeps the version's date, ID and lock.
+func (t Trash) uncoverVersion(ctx context.Context, v object.VersionEntry, markers []object.VersionEntry) (err error) {
+	var removals []object.RemoveRequest
+	for _, m := range markers {
+		removals = append(removals, object.RemoveRequest{Key: m.Key, Version: m.Version})
 	}
-	for _, result := range t.Objects.Remove(ctx, t.Bucket, markers) {
+	for _, result := range t.Objects.Remove(ctx, t.Bucket, removals) {
 		err = cmp.Or(err, result.Err)
 	}
 	if err == nil { // the version may have expired or been emptied since the listing
-		_, err = t.Objects.Head(ctx, t.Bucket.ID, k, version)
+		_, err = t.Objects.Head(ctx, t.Bucket.ID, v.Key, v.Version)
 	}
 	return err
 }
 
-// Emptied is the result of one call of Empty.
+// UndoDeletion removes the delete marker that a deletion has added, if that brings the file back. It changes nothing
+// else, and succeeds if the file is already back.
+//
+// Errors: object.ErrPrecondition if a newer file has the key; ErrOtherDeletion; object.ErrNoSuchVersion if the file
+// has left the trash; object.ErrBadVersion; *quorum.Error.
+func (t Trash) UndoDeletion(ctx context.Context, k object.Key, marker string) error {
+	rank := object.VersionRank(marker)
+	if err := object.CheckKey(k); err != nil || rank == "" {
+		return cmp.Or(err, object.ErrBadVersion)
+	}
+	var newest []object.VersionEntry
+	q := object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: 2}
+	for more := true; more && len(newest) < 2; {
+		page, err := t.Objects.ListVersions(ctx, t.Bucket.ID, q)
+		if err != nil {
+			return err
+		}
+		newest, more = append(newest, page.Versions...), page.Truncated
+		q.KeyMarker, q.VersionMarker = page.NextKey, page.NextVersion
+	}
+
+	exists := len(newest) > 0 && !newest[0].Marker
+	switch {
+	case exists && object.VersionRank(newest[0].Version) < rank:
+		return nil
+	case exists:
+		return object.ErrPrecondition
+	case len(newest) < 2:
+		return object.ErrNoSuchVersion
+	case newest[0].Version != marker, newest[1].Marker:
+		return ErrOtherDeletion
+	}
+	return t.uncoverVersion(ctx, newest[1], newest[:1])
+}
+
+// Emptied is the result of one call of Empty or Delete.
 type Emptied struct {
 	Files, Bytes int64
 	// Kept is the number of files that object lock protects, or that the caller may not delete.
@@ -211,6 +253,33 @@ func (t Trash) Empty(ctx context.Context, before time.Time, from string, allowed
 	keys = slices.Compact(keys)
 	return out, rt.Each(ctx, t.Env, "remove delete marker", concurrency, len(keys),
 		func(ctx context.Context, i int) error { return t.removeLoneMarker(ctx, keys[i]) })
+}
+
+// Delete permanently deletes one file in the trash, and the key's delete marker if that then hides nothing. The result
+// is zero if the version is not in the trash: it may be current, a delete marker, or already deleted.
+//
+// As in Empty, the check that the version is noncurrent precedes its removal by a round trip. A restoration that runs
+// entirely within that interval reports success, although the version is then deleted.
+//
+// Errors: object.ErrBadKey, object.ErrBadVersion, *quorum.Error.
+func (t Trash) Delete(ctx context.Context, k object.Key, version string) (Emptied, error) {
+	if version == "" { // it would address the current file
+		return Emptied{}, object.ErrBadVersion
+	}
+	info, err := t.Objects.Head(ctx, t.Bucket.ID, k, version)
+	if err == nil {
+		err = t.Objects.Remove(ctx, t.Bucket, []object.RemoveRequest{object.NoncurrentRemoval(k, version)})[0].Err
+	}
+	switch {
+	case errors.Is(err, object.ErrLocked):
+		return Emptied{Kept: 1}, nil
+	case errors.Is(err, object.ErrNoSuchVersion), errors.Is(err, object.ErrDeleteMarker),
+		errors.Is(err, model.ErrStateChanged):
+		return Emptied{}, nil
+	case err != nil:
+		return Emptied{}, err
+	}
+	return Emptied{Files: 1, Bytes: info.Size}, t.removeLoneMarker(ctx, k)
 }
 
 // countFile returns 1 for a file, and 0 for a delete marker.
