@@ -7,12 +7,16 @@ export const browser = await require("playwright-core").chromium.launch({
   args: ["--disable-gpu"],
 });
 
+// phone holds the options of open for a check that repeats the steps of another on a small touch screen.
+export const phone = { viewport: { width: 360, height: 800 }, hasTouch: true };
+
 // open visits a URL in a new profile. Uncaught errors, and breaches of the content security policy, end the
 // script.
 export async function open(url, options) {
   const viewport = { width: 1280, height: 800 },
     page = await browser.newPage({ viewport, timezoneId: "Europe/Paris", ...options });
   page.setDefaultTimeout(120_000); // only a failing check waits this long, unless the machine is overloaded
+  page.isPhone = options === phone;
   page.on("pageerror", error => {
     throw error;
   });

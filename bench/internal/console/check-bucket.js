@@ -43,7 +43,7 @@ async function upload(page, files) {
 }
 
 async function fillFolder(page, name, files) {
-  await folderAction(page, "New folder");
+  await press(page, "New folder");
   await submit(page, "Create", { Name: name });
   await followLink(page, name + "/");
   await expectText(page, "No objects");

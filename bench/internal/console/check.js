@@ -4,9 +4,10 @@
 
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { browser, firstBucket, open, press, rowAction, scene } from "./browser.js";
+import { browser, firstBucket, open, phone, press, rowAction, scene } from "./browser.js";
 import { checkBackupBucket, checkOtherSettings, checkStorageClasses } from "./check-bucket.js";
 import { checkBrowsing } from "./check-browsing.js";
+import { checkDetails } from "./check-details.js";
 import { checkPasskeys } from "./check-passkeys.js";
 import { checkFiles } from "./check-files.js";
 import { checkPeople } from "./check-people.js";
@@ -15,7 +16,7 @@ import { checkLinkLimits } from "./check-link-limits.js";
 import { checkPlaces } from "./check-places.js";
 import { checkSignIn } from "./check-sign-in.js";
 import { checkThumbnails } from "./check-thumbnails.js";
-import { checkTrash } from "./check-trash.js";
+import { checkLargeTrash, checkTrash, checkUndo } from "./check-trash.js";
 import { checkUploads } from "./check-uploads.js";
 import { checkZip } from "./check-zip.js";
 import { linkIn, startNode } from "./processes.js";
@@ -322,6 +323,12 @@ async function checkRealNode() {
   await page.close();
 }
 
+// atBothWidths runs a check as on a phone and as on a desktop, each with a new node.
+async function atBothWidths(check) {
+  await check(await startNode("attic"), phone);
+  await check(await startNode("attic"));
+}
+
 const scenes = {
   healthy: checkLayoutPlanner,
   "site-down": checkOfflineNodes,
@@ -342,7 +349,10 @@ const real = {
   passkeys: () => checkPasskeys(startNode),
   "link-limits": () => startNode("porch").then(checkLinkLimits),
   places: () => startNode("attic").then(checkPlaces),
-  trash: () => startNode("attic").then(checkTrash),
+  trash: () => atBothWidths(checkTrash),
+  "large-trash": () => startNode("attic").then(checkLargeTrash),
+  undo: () => atBothWidths(checkUndo),
+  details: () => atBothWidths(checkDetails),
   settings: checkSettings,
   share: () => startNode("attic").then(checkShare),
   "link-endings": () => startNode("attic").then(checkLinkEndings),

@@ -4,8 +4,9 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdirSync, readFileSync, readdirSync, statSync } from "node:fs";
+import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
+import { disguisedPage, samplePDF } from "./pdf.js";
 import { photoDate, photoName, photoSize, writePhotos } from "./photos.js";
 import { bin, startNode } from "./processes.js";
 import { Visitor, browsers, launch, timeout } from "./visitor.js";
@@ -107,6 +108,23 @@ async function renameFolder(user) {
   assert.doesNotMatch(await user.page.evaluate(() => document.body.innerText), /Camera/);
 }
 
+// openPDFs opens a PDF, and a web page that claims to be one. Both must reach the browser's viewer.
+async function openPDFs(user, folder) {
+  const files = { "return.pdf": samplePDF, "page.pdf": disguisedPage };
+  for (const [name, content] of Object.entries(files)) writeFileSync(`${folder}/${name}`, content);
+  const picker = await user.page.waitForSelector("[type=file]");
+  await picker.uploadFile(...Object.keys(files).map(name => `${folder}/${name}`));
+  for (const name of Object.keys(files)) {
+    await user.press(name);
+    const tab = await (await user.page.browserContext().waitForTarget(t => t.url().includes(name), { timeout })).page();
+    await tab.waitForFunction(() => document.contentType === "application/pdf" && document.readyState === "complete");
+    assert.deepEqual(await tab.evaluate(() => [Boolean(opener), document.title === "ran"]), [false, false]);
+    await tab.screenshot({ path: `${user.screenshots}-${name}.png`, captureBeyondViewport: false });
+    await tab.close();
+    await user.page.bringToFront();
+  }
+}
+
 async function deleteAndRestore(user) {
   await user.press("Actions for " + albumName);
   await user.checkScreen("menu");
@@ -116,13 +134,21 @@ async function deleteAndRestore(user) {
   await user.press("Delete");
   await user.expectText("No files");
   await user.checkScreen("deleted");
+  await user.press("Undo");
+  await user.expectText(`Restored ${photoCount} files`);
+  await user.rowAction(albumName, "Delete");
+  await user.expectText("from the trash");
+  await user.press("Delete");
+  await user.expectText("No files");
 
   // The rename has left nothing in the trash.
   await user.press("Trash");
-  await user.find("Restore " + albumName);
+  await user.expectText(`${photoCount} files, `);
   await user.checkScreen("trash");
   assert.doesNotMatch(await user.page.evaluate(() => document.body.innerText), /Camera/);
-  await user.press("Restore " + albumName);
+  await user.press("Restore all");
+  await user.expectText(`This restores ${photoCount} files`);
+  await user.press("Restore");
   await user.expectText(`Restored ${photoCount} files`);
   await user.expectText("The trash is empty");
   await user.checkScreen("restored");
@@ -242,6 +268,7 @@ async function runJourney(name) {
       await viewPhotos(user, process.env.QUICK ? 5 : photoCount);
       await renameFolder(user);
       await deleteAndRestore(user);
+      await openPDFs(user, node.folder);
       return { folder: await shareFolder(user), file: await findAndShareFile(user) };
     });
     await visit("friend", links.file, friend => downloadSharedFile(friend, photos));

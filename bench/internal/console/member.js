@@ -1,6 +1,17 @@
 // Sets up a member with a private place, for the checks of the file browser.
 
+import { mkdirSync, writeFileSync } from "node:fs";
+import { dirname } from "node:path";
 import { open, press } from "./browser.js";
+
+// writeFiles creates files, given by their contents, in a local folder, and returns the folder.
+export function writeFiles(folder, files) {
+  for (const [name, content] of Object.entries(files)) {
+    mkdirSync(dirname(`${folder}/${name}`), { recursive: true });
+    writeFileSync(`${folder}/${name}`, content);
+  }
+  return folder;
+}
 
 // openPlace imports a local folder into Anna's place, and returns a page on which she has signed in.
 export async function openPlace(granary, files, options) {

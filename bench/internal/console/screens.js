@@ -1,14 +1,21 @@
 // Checks and navigation that all tests of the console share.
 
+import assert from "node:assert/strict";
 import { drawn } from "./browser.js";
 import { bin, require } from "./processes.js";
 
 export let screens = 0;
 
+// otherDateFormat matches dates such as Jan 31, 2026 and 31/01/2026. The console writes 2026-01-31.
+const otherDateFormat = /\b(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)\w* (\d+, )?20\d\d|\b\d\d?\/\d\d?\/20\d\d/;
+
 // checkScreen saves screenshots in three widths and two color schemes, and checks each for accessibility and
-// overflow. QUICK=1 skips this, to test only the behavior.
+// overflow. QUICK=1 skips this, to test only the behavior and the format of dates.
 export async function checkScreen(page, name) {
-  if (process.env.QUICK) return;
+  assert.doesNotMatch(await page.locator("body").innerText(), otherDateFormat);
+
+  // A check that runs at the width of a phone also runs at that of a desktop, which covers all views.
+  if (process.env.QUICK || page.isPhone) return;
   if (!(await page.evaluate("Boolean(window.axe)"))) await page.evaluate(require("axe-core").source);
   const fullPage = !(await page.locator("dialog").count());
   for (const [width, colorScheme] of [

@@ -110,7 +110,8 @@ func AllowOrigin(origin string, s3 http.Handler) http.Handler {
 	alias := strings.Replace(origin, "//127.0.0.1:", "//localhost:", 1)
 	rules := cors.Rules{{Origins: []string{origin, alias}, Methods: []string{"GET", "HEAD", "PUT", "POST", "DELETE"},
 		Headers: []string{"content-type", "range", "x-amz-checksum-sha256", "x-amz-copy-source"},
-		Expose:  []string{"etag", mtime.Header, "x-amz-storage-class", "x-amz-website-redirect-location"}}}
+		Expose: []string{"etag", mtime.Header, "x-amz-storage-class", "x-amz-version-id",
+			"x-amz-website-redirect-location"}}}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if cors.HasOrigin(r.Header) && r.URL.Query().Has("X-Amz-Signature") {
 			if r.Method == http.MethodOptions && rules.SetPreflightHeaders(w.Header(), r.Header) == nil {

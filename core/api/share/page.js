@@ -263,8 +263,7 @@ async function openLink(password) {
   }
   $("#unlock").remove();
 
-  const until = new Date(link.expires).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
-  $("#about").textContent = `This link is valid until ${until}.`;
+  $("#about").textContent = `This link is valid until ${formatTime(link.expires)}.`;
   if (link.upload) return showUploadForm();
   if (link.file) return showSingleFile();
   addEventListener("popstate", () => reporting(followHistory)());

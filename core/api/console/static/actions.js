@@ -34,7 +34,6 @@ export function folderActions(browser) {
     hasTrashPage = !s3.key && browser.bucket.trash_days,
     toggleDeleted = () => (location.hash = browser.url({ deleted: showsDeleted ? "" : 1 }));
   return [
-    ["New folder", () => createFolder(browser)],
     ["Upload folder", () => pickFolder(browser.upload)],
     ["Download folder", () => downloadEntries(browser, [])],
     // At the top, "this folder" would be mistaken for one in the list, and publish the whole place.
@@ -62,7 +61,7 @@ async function downloadEntries({ s3, folder }, entries) {
 }
 
 // createFolder stores an empty object whose key ends in a slash, as other S3 tools do.
-function createFolder({ s3, folder }) {
+export function createFolder({ s3, folder }) {
   const keyOf = name => `${folder}${name || "NAME"}/`;
   formDialog("New folder", field("Name, without slashes", "name", { pattern: "[^\\/]+" }), {
     submitLabel: "Create",

@@ -19,6 +19,7 @@ import {
   h,
   joinNames,
   pluralize,
+  refresh,
   showStatus,
   table,
   timeLabel,
@@ -108,9 +109,16 @@ export async function confirmDeletion(s3, entries) {
     collect(entries, e => (e.folder ? s3.list(e.key, { recursive: true }) : [e])),
   ]);
   const single = entries.length === 1 && !entries[0].folder,
-    files = s3.key ? objects : objects.filter(o => !o.key.endsWith("/")), // without the markers of folders
-    bytes = objects.reduce((sum, o) => sum + o.size, 0);
-  formDialog(
+    files = objects.filter(o => isCounted(s3, o)),
+    bytes = objects.reduce((sum, o) => sum + o.size, 0),
+    markers = new Map(); // the IDs of the new delete markers, by key
+  const announce = () => {
+    const deleted = [...markers].map(([key, version]) => ({ key, version }));
+    if (bucket.trash_days) return offerUndo(s3, deleted);
+    const advice = bucket.versioning === "enabled" && " To undo this, choose Show deleted.";
+    showStatus(`Deleted ${describeCount(s3, deleted)}.`, advice);
+  };
+  const modal = formDialog(
     `Delete ${describeSelection(s3, entries)}?`,
     [
       describeReversibility(s3, bucket, objects),
@@ -128,19 +136,48 @@ export async function confirmDeletion(s3, entries) {
         s3.key && entries.length === 1 && command`aws s3 rm ${s3.uri(entries[0].key)} ${!single && "--recursive"}`,
       async run() {
         await links.end();
+
+        // A second attempt leaves the deleted keys alone, since somebody may have uploaded to them again.
         const failures = await s3
           .deleteAll(
-            objects.map(({ key }) => ({ key })), // naming a version would remove it permanently
-            done => showStatus(`Deleting: ${formatNumber(done)} of ${formatNumber(objects.length)}`),
+            objects.filter(o => !markers.has(o.key)).map(({ key }) => ({ key })), // a version would be removed for good
+            () => showStatus(`Deleting: ${formatNumber(markers.size)} of ${formatNumber(objects.length)}`),
+            (key, marker) => markers.set(key, marker),
           )
           .finally(() => showStatus(""));
         throwFailures(failures, "deleted");
-        const choice = bucket.trash_days && !s3.key ? "Trash" : "Show deleted",
-          undo = bucket.versioning === "enabled" ? ` To undo this, choose ${choice}.` : "";
-        showStatus(`Deleted ${files.length ? pluralize(files.length, s3.noun) : "the folder"}.${undo}`);
+        if (!modal.open) announce();
       },
     },
   );
+
+  // If the user gives up after a failure, the part that was deleted can be undone too.
+  modal.addEventListener("close", () => markers.size && announce());
+}
+
+// Members do not know that an empty object represents each folder.
+const isCounted = (s3, o) => s3.key || !o.key.endsWith("/");
+
+export function describeCount(s3, objects) {
+  const count = objects.filter(o => isCounted(s3, o)).length;
+  return count ? pluralize(count, s3.noun) : pluralize(objects.length, "folder");
+}
+
+// offerUndo reports a deletion, given its delete markers as {key, version}, with a button that removes exactly those.
+function offerUndo(s3, markers) {
+  const undo = async () => {
+    try {
+      const failures = await restoreFiles(s3, markers, { undo: true }).catch(error => {
+        offerUndo(s3, markers); // it is safe to repeat
+        throw error;
+      });
+      throwFailures(failures, "restored");
+      showStatus(`Restored ${describeCount(s3, markers)}.`);
+    } finally {
+      refresh();
+    }
+  };
+  showStatus(`Deleted ${describeCount(s3, markers)}.`, button("Undo", undo, "link"));
 }
 
 // wasRenamed reports whether the newest version of a key has moved to another name. Any that is left is outdated.
@@ -257,7 +294,7 @@ const confirmRestore = (s3, bucket, v) =>
       submitLabel: "Restore",
       cliCommand: () => s3.key && command`granary object restore ${s3.bucket} ${v.key} --at ${v.time}`,
       async run() {
-        if (bucket.trash_days) throwFailures(await restoreFiles(s3, [v], true), "restored");
+        if (bucket.trash_days) throwFailures(await restoreFiles(s3, [v], { replace: true }), "restored");
         else await s3.restore(v.key, v.version);
       },
     },

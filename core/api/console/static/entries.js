@@ -7,18 +7,7 @@ import { ScrollingList, formatFileSize } from "./listing.js";
 import { menuButton } from "./menu.js";
 import { thumbnail } from "./preview.js";
 import { isShared } from "./shared.js";
-import {
-  badge,
-  button,
-  dateLabel,
-  formatNumber,
-  formatSize,
-  h,
-  link,
-  setChildren,
-  timeLabel,
-  whenVisible,
-} from "./ui.js";
+import { badge, button, formatNumber, formatSize, h, link, setChildren, timeLabel, whenVisible } from "./ui.js";
 import { mediaKind } from "./viewer.js";
 
 // entryName is the last part of the key. Only operators see the slash that ends a folder's key.
@@ -43,10 +32,9 @@ function entryMarks({ bucket, folder, links }, e) {
 
 // entryDate shows members the file's own date, which takes a request once the row is on the screen.
 function entryDate({ s3 }, e) {
-  if (s3.key) return timeLabel(e.time);
-  if (e.deleted) return dateLabel(e.time);
+  if (s3.key || e.deleted) return timeLabel(e.time);
   const placeholder = h("span", "…");
-  whenVisible(placeholder, async () => placeholder.replaceWith(dateLabel(await fileDate(s3, e))));
+  whenVisible(placeholder, async () => placeholder.replaceWith(timeLabel(await fileDate(s3, e))));
   return placeholder;
 }
 

@@ -1,13 +1,13 @@
 // The file browser, which shows a folder or the results of a search. Members and operators share it.
 
-import { folderActions } from "./actions.js";
+import { createFolder, folderActions } from "./actions.js";
 import { path } from "./api.js";
 import { showVersions } from "./deletion.js";
 import { EntryList, entryName, isPicture, mark } from "./entries.js";
 import { icon } from "./icons.js";
 import { Listing, compareNames } from "./listing.js";
 import { menuButton } from "./menu.js";
-import { previewObject, viewMedia } from "./preview.js";
+import { openPDF, previewObject, viewMedia } from "./preview.js";
 import { BucketClient, compareKeys } from "./s3.js";
 import { searchNames } from "./search.js";
 import { isInShared, loadLinks } from "./shared.js";
@@ -70,7 +70,8 @@ export async function objectBrowser(bucket, key, params, options = {}) {
     upload: files => confirmAndUpload(s3, folder, files).catch(showError),
     open(e, neighbors) {
       if (e.deleted) return showVersions(s3, e.key);
-      return mediaKind(e.key) ? viewMedia(s3, neighbors, e) : previewObject(s3, e);
+      if (mediaKind(e.key)) return viewMedia(s3, neighbors, e);
+      return /\.pdf$/i.test(e.key) ? openPDF(s3, e) : previewObject(s3, e);
     },
   };
 
@@ -81,7 +82,7 @@ export async function objectBrowser(bucket, key, params, options = {}) {
     h(
       "section.browser",
       h("div.title", title ?? command`aws s3 ls ${s3.uri(prefix)}`),
-      searchField(browser),
+      h("div.finder", searchField(browser), button([icon("plus"), "New folder"], () => createFolder(browser))),
       h("div.tools", uploadButton(browser), menuButton("more", "Folder actions", () => folderActions(browser))),
       breadcrumbs(browser),
       h("div.usage", usage),
@@ -240,10 +241,15 @@ function progressButton({ query }, listing) {
   }[listing.state];
 }
 
+// emptyNotice returns two notices for an empty folder. The style sheet shows the second one during an upload, because
+// the folder is listed again only when that has ended.
 function emptyNotice({ s3, query }) {
+  const notice = (selector, iconName, heading, ...advice) =>
+    h(selector, icon(iconName), h("strong", heading), h("small", advice));
+  if (query) return notice("div.blank", "search", "Nothing found", `No name in ${s3.bucket} contains “${query}”.`);
   const dropping = h("span.mouse-only", ", or drop files or folders here");
-  const [iconName, heading, advice] = query
-    ? ["search", "Nothing found", `No name in ${s3.bucket} contains “${query}”.`]
-    : ["folder", `No ${s3.noun}s here`, ["Choose Upload files", dropping, "."]];
-  return h("div.blank", icon(iconName), h("strong", heading), h("small", advice));
+  return [
+    notice("div.blank.when-idle", "folder", `No ${s3.noun}s here`, "Choose Upload files", dropping, "."),
+    notice("div.blank.when-uploading", "upload", "An upload is in progress", "Its files appear when it has finished."),
+  ];
 }

@@ -1,5 +1,5 @@
-// Previews, thumbnails and share links. Object content is shown only as text or in a media element, so it cannot
-// run scripts.
+// Previews, thumbnails and share links. Object content is shown only as text, in a media element, or in the browser's
+// PDF viewer at the origin of S3, so it cannot run scripts in the console.
 
 import { session } from "./api.js";
 import { fileIcon } from "./icons.js";
@@ -25,7 +25,7 @@ import { closeOnBack, mediaKind, openViewer } from "./viewer.js";
 const textMax = 64_000,
   imageMax = 50e6;
 
-const mediaSeconds = 600; // the lifetime of the URL of a video or an audio file
+const mediaSeconds = 600; // the lifetime of the URL of a video, an audio file or a PDF
 
 addEventListener("sessionchange", forgetThumbnails);
 
@@ -54,6 +54,20 @@ export function viewMedia(s3, entries, current) {
     url: async item => (await sign(item.key)).url,
     download: item => download(s3, item.key),
   });
+}
+
+// openPDF shows a file in a new tab, which has the origin of S3 and no reference to this page.
+export async function openPDF(s3, o) {
+  // The tab is opened before the URL is signed, because browsers allow that only right after a click.
+  const tab = navigator.pdfViewerEnabled && open();
+  if (!tab) return previewObject(s3, o);
+  tab.opener = null;
+  try {
+    tab.location.replace((await s3.sign("pdf", o.key, { seconds: mediaSeconds })).url);
+  } catch (error) {
+    tab.close();
+    throw error;
+  }
 }
 
 export async function previewObject(s3, o) {

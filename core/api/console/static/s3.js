@@ -145,31 +145,38 @@ export class BucketClient {
   }
 
   // deleteAll deletes the given {key, version} entries in order, and returns a {key, message} for each failure.
-  // An entry without a version deletes the object, and one with a version removes that version permanently.
-  async deleteAll(entries, progress = () => {}) {
+  // An entry without a version deletes the object, and one with a version removes that version permanently. onDeleted
+  // is called with the key of each success, and with the ID of its delete marker if the bucket keeps versions.
+  async deleteAll(entries, progress = () => {}, onDeleted = () => {}) {
     const failures = [],
       fitsXML = e => !/[\0-\x1f\ufffe\uffff]/.test(e.key);
     for (let first = 0; first < entries.length; first += batchSize) {
       progress(first);
       const batch = entries.slice(first, first + batchSize);
-      failures.push(...(await this.#deleteBatch(batch.filter(fitsXML))));
+      failures.push(...(await this.#deleteBatch(batch.filter(fitsXML), onDeleted)));
       for (const { key, version } of batch.filter(e => !fitsXML(e))) {
-        await this.send("delete", key, { version }).catch(({ message }) => failures.push({ key, message }));
+        await this.send("delete", key, { version }).then(
+          response => onDeleted(key, response.getResponseHeader("x-amz-version-id")),
+          ({ message }) => failures.push({ key, message }),
+        );
       }
     }
     return failures;
   }
 
-  async #deleteBatch(entries) {
+  async #deleteBatch(entries, onDeleted) {
     if (!entries.length) return [];
     const element = (tag, text) =>
       text ? `<${tag}>${text.replace(/[<>&]/g, c => `&#${c.charCodeAt(0)};`)}</${tag}>` : "";
     const objects = entries.map(e => `<Object>${element("Key", e.key)}${element("VersionId", e.version)}</Object>`);
-    const body = new TextEncoder().encode(`<Delete><Quiet>true</Quiet>${objects.join("")}</Delete>`);
+    const body = new TextEncoder().encode(`<Delete>${objects.join("")}</Delete>`);
     const sha256 = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", body))));
     const { responseXML: xml } = await this.send("delete-many", "", { body, sha256 });
     if (xml?.documentElement.tagName !== "DeleteResult") {
       throw new Error(elementText(xml, "Message") ?? "The server did not confirm the deletion.");
+    }
+    for (const e of xml.querySelectorAll("Deleted")) {
+      onDeleted(elementText(e, "Key"), elementText(e, "DeleteMarkerVersionId"));
     }
     return [...xml.querySelectorAll("Error")].map(e => ({
       key: elementText(e, "Key"),

@@ -1,18 +1,20 @@
-// The trash of a place: its deleted and replaced files, by folder, with the most recent first.
+// The trash of a place: its deleted and replaced files, newest first. A prefix narrows it to one former folder.
 
+import { parentOf } from "./actions.js";
 import { get, path } from "./api.js";
-import { deletionBursts, throwFailures } from "./deletion.js";
+import { deletionBursts, describeCount, throwFailures } from "./deletion.js";
 import { fileIcon, icon } from "./icons.js";
-import { formatFileSize } from "./listing.js";
+import { ScrollingList, formatFileSize } from "./listing.js";
 import { download } from "./preview.js";
 import { PersonalClient } from "./s3.js";
-import { emptyTrash, listTrash, restoreFiles } from "./trash-api.js";
+import { deleteFromTrash, emptyTrash, listTrash, restoreFiles } from "./trash-api.js";
+import { TrashScan } from "./trash-scan.js";
 import {
   badge,
   button,
-  dateLabel,
   dropdown,
   formDialog,
+  formatNumber,
   formatTime,
   h,
   link,
@@ -20,145 +22,209 @@ import {
   refresh,
   setChildren,
   showStatus,
+  timeLabel,
 } from "./ui.js";
 
-const rowsAtOnce = 100;
+const firstWait = 300; // how long a scan may take before the page appears with a part of it, in ms
 
-// A key that ends in a slash only marks a folder.
-const countFiles = files => files.filter(f => !f.key.endsWith("/")).length;
+// visit holds the scan and the list across refreshes of the page, because a scan reads the whole place.
+let visit = {};
+function discardScan() {
+  visit.scan?.stop();
+  visit = {};
+}
+for (const event of ["hashchange", "sessionchange"]) addEventListener(event, discardScan);
 
-export default async function ({ name, prefix = "" }) {
-  const bucket = (await get("my/buckets")).find(b => b.name === name);
+const trashURL = (s3, prefix) => path`#trash?name=${s3.bucket}&prefix=${prefix}`;
+const nameOf = file => file.key.slice(parentOf(file.key).length);
+
+// The parameters time and key are the position of the first file to show, if that is not the newest.
+export default async function ({ name, prefix = "", time, key = "" }) {
+  const current = visit,
+    bucket = (await get("my/buckets")).find(b => b.name === name);
   if (!bucket) throw new Error("This place does not exist, or you have no access to it.");
+  if (current !== visit) return []; // the user has moved on, and nothing would stop a scan
   const s3 = new PersonalClient(bucket),
-    { rows, total, canEmpty } = await loadFolder(s3, prefix),
-    trail = [name, ...prefix.split("/").slice(0, -1)],
-    parent = prefix.replace(/[^/]*\/$/, ""),
-    back = prefix ? path`#trash?name=${name}&prefix=${parent}` : path`#files?name=${name}`;
-  return [
-    h(
-      "div.spread",
-      h(
-        "div.trash-title",
-        h("a.quiet", { href: back, "aria-label": "Back", title: "Back" }, icon("back")),
-        h("div", h("h1", { tabindex: -1 }, "Trash"), h("small", trail.join(" › "))),
-      ),
-      !prefix && canEmpty && rows.length && button("Empty trash", () => confirmEmptying(s3, bucket, total)),
-    ),
-    h(
-      "p.trash-note",
-      rows.length && `${pluralize(total.files, "file")}, ${formatFileSize(total.size)}. `,
-      `Deleted and replaced files stay here for ${bucket.trash_days} days, and still use space.`,
-      rows.length && !canEmpty && " To free it sooner, ask an administrator.",
-    ),
-    rows.length
-      ? renderRows(s3, rows)
-      : h("div.blank", icon("trash"), h("strong", prefix ? "Nothing is left here" : "The trash is empty")),
-  ];
-}
+    scan = (current.scan ??= new TrashScan(s3, prefix, time && { ms: Number(time), key })),
+    trash = { s3, bucket, prefix, scan, skipsNewest: Boolean(time) };
+  await Promise.race([scan.finished, new Promise(done => setTimeout(done, firstWait))]);
 
-// loadFolder returns one row for each file directly under a prefix, and one that sums up each folder.
-async function loadFolder(s3, prefix) {
-  const summary = () => ({ files: 0, size: 0, time: 0, deleted: false }),
-    result = { rows: [], total: summary(), canEmpty: false };
-  let folder;
-  for await (const page of listTrash(s3, prefix)) {
-    result.canEmpty = page.can_empty;
-    for (const file of page.files) {
-      const name = file.key.slice(prefix.length).match(/^[^/]*\/?/)[0],
-        inFolder = name.endsWith("/");
-      if (inFolder && folder?.name !== name) result.rows.push((folder = { ...summary(), name, prefix: prefix + name }));
-      else if (!inFolder && name) result.rows.push({ ...file, name });
-      for (const sum of inFolder ? [result.total, folder] : [result.total]) {
-        sum.files += countFiles([file]);
-        sum.size += file.size;
-        sum.deleted ||= file.deleted;
-        if (new Date(file.time) > new Date(sum.time)) sum.time = file.time;
-      }
-    }
-  }
-  result.rows.sort((a, b) => new Date(b.time) - new Date(a.time));
-  return result;
-}
-
-function renderRows(s3, rows) {
-  const list = h("ul.card.trash"),
-    more = h("p");
-  const appendRows = () => {
-    list.append(...rows.slice(list.children.length, list.children.length + rowsAtOnce).map(r => renderRow(s3, r)));
-    setChildren(more, list.children.length < rows.length && button("Show more", appendRows));
+  const actions = h("div.row"),
+    progress = h("p.trash-note", { role: "status" }),
+    list = h("ul.card.trash"),
+    more = h("button", { type: "button" }, "Show more"),
+    blank = h("div");
+  const count = current.scroller?.count,
+    scroller = new ScrollingList({ render: file => renderRow(trash, file), parentOf: () => list, more, count });
+  current.scroller = scroller;
+  scan.onChange = () => {
+    const isComplete = scan.state === "complete";
+    scroller.show(scan.files);
+    list.hidden = !scan.files.length;
+    setChildren(blank, isComplete && !scan.total.files && emptyNotice(trash));
+    setChildren(progress, describeScan(trash));
+    setChildren(actions, isComplete && renderActions(trash));
   };
-  appendRows();
-  return [list, more];
+  scan.onChange();
+  return [h("div.spread", renderTitle(trash), actions), progress, list, more, blank];
 }
 
-function renderRow(s3, row) {
-  const name = row.name.replace(/(?<=.)\/$/, ""),
-    restore = button("Restore", () => (row.prefix ? restoreFolder(s3, row, name) : restoreFile(s3, row)));
-  restore.ariaLabel = "Restore " + name;
+function renderTitle({ s3, prefix }) {
+  const names = [s3.bucket, ...prefix.split("/").slice(0, -1)],
+    back = prefix ? trashURL(s3, "") : path`#files?name=${s3.bucket}`;
+  const trail = names.map((name, i) => {
+    const folder = names.slice(1, i + 1).map(segment => segment + "/").join("");
+    return [i && " › ", i < names.length - 1 ? link(trashURL(s3, folder), name || "(empty)") : name];
+  });
   return h(
-    "li",
-    fileIcon(name, Boolean(row.prefix)),
-    h(
-      "div",
-      row.prefix
-        ? link(path`#trash?name=${s3.bucket}&prefix=${row.prefix}`, name)
-        : button(name, () => download(s3, row.key, row.version), "link"),
-      h(
-        "small",
-        h("span", row.deleted ? "Deleted " : "Replaced ", dateLabel(row.time)),
-        h("span", row.prefix && pluralize(row.files, "file") + ", ", formatFileSize(row.size)),
-      ),
-    ),
-    (row.deleted || !row.prefix) && restore,
+    "div.trash-title",
+    h("a.quiet", { href: back, "aria-label": "Back", title: "Back" }, icon("back")),
+    h("div", h("h1", { tabindex: -1 }, "Trash"), h("small", trail)),
   );
 }
 
-async function restore(s3, files, replace) {
-  throwFailures(await restoreFiles(s3, files, replace), "restored");
-  showStatus(countFiles(files) ? `Restored ${pluralize(countFiles(files), "file")}.` : "Restored the folder.");
+// describeScan states how much of the trash the list shows.
+function describeScan({ s3, bucket, prefix, scan, skipsNewest }) {
+  const { files, older, total } = scan,
+    found = pluralize(total.files, "file");
+  if (scan.state === "failed") {
+    const retry = button("Try again", () => (discardScan(), refresh()), "link");
+    return [badge("bad", `The list is incomplete. ${scan.error.message}`), " ", retry];
+  }
+  if (scan.state !== "complete") return `Searching… ${found} found so far. More recent ones may still appear.`;
+  return [
+    total.files && `${found}, ${formatFileSize(total.size)}. `,
+    `Deleted and replaced files stay here for ${bucket.trash_days} days.`,
+    total.files && !scan.canEmpty && " To remove them sooner, ask an administrator.",
+    skipsNewest && [" ", link(trashURL(s3, prefix), "Newer files"), " are not shown."],
+    older && [
+      ` The list ends after ${formatNumber(files.length)} files: `,
+      link(trashURL(s3, prefix) + path`&time=${older.ms}&key=${older.key}`, "show older ones"),
+      ".",
+    ],
+  ];
 }
 
-async function restoreFile(s3, file) {
-  if (file.deleted || !(await s3.find(file.key))) return restore(s3, [file], false).finally(refresh);
-  formDialog(`Restore ${file.name}?`, h("p", "The file that has this name now will go to the trash."), {
+function emptyNotice({ prefix, scan }) {
+  const heading = prefix ? "Nothing is left here" : "The trash is empty";
+  return h("div.blank", icon("trash"), h("strong", scan.total.folders ? "Only empty folders are left" : heading));
+}
+
+function renderActions(trash) {
+  const { total, canEmpty } = trash.scan;
+  if (!total.files && !total.folders) return null;
+  return [
+    button(trash.prefix ? "Restore folder" : "Restore all", () => confirmFolderRestore(trash)),
+    !trash.prefix && canEmpty && button("Empty trash", () => confirmEmptying(trash)),
+  ];
+}
+
+function renderRow(trash, file) {
+  const { s3, scan } = trash,
+    name = nameOf(file),
+    folder = parentOf(file.key),
+    restore = button("Restore", () => restoreFile(trash, file)),
+    remove = scan.canEmpty && button(icon("trash"), () => confirmFileDeletion(trash, file), "quiet");
+  restore.ariaLabel = "Restore " + name;
+  if (remove) Object.assign(remove, { ariaLabel: `Delete ${name} for good`, title: "Delete for good" });
+  return h(
+    "li",
+    fileIcon(name),
+    h(
+      "div",
+      button(name, () => download(s3, file.key, file.version), "link"),
+      h(
+        "small",
+        folder ? link(trashURL(s3, folder), "from " + folder.slice(0, -1)) : h("span", "from " + s3.bucket),
+        h("span", formatFileSize(file.size)),
+      ),
+      h("small", h("span", file.deleted ? "Deleted " : "Replaced ", timeLabel(file.time))),
+    ),
+    restore,
+    remove,
+  );
+}
+
+async function restore(s3, files, options) {
+  throwFailures(await restoreFiles(s3, files, options), "restored");
+  showStatus(`Restored ${describeCount(s3, files)}.`);
+}
+
+async function restoreFile({ s3, scan }, file) {
+  if (!(await s3.find(file.key))) {
+    await restore(s3, [file]);
+    scan.remove(file);
+    return refresh();
+  }
+  formDialog(`Restore ${nameOf(file)}?`, h("p", "The file that has this name now will go to the trash."), {
     submitLabel: "Restore",
-    run: () => restore(s3, [file], true),
+    run: () => restore(s3, [file], { replace: true }).finally(discardScan),
   });
 }
 
-// restoreFolder restores the deleted files in a folder. If they were deleted on several occasions, it asks which.
-async function restoreFolder(s3, folder, name) {
+// confirmFolderRestore restores the deleted files in a folder. If they were deleted at several times, it asks which.
+async function confirmFolderRestore({ s3, prefix }) {
   const files = [];
-  for await (const page of listTrash(s3, folder.prefix)) files.push(...page.files.filter(f => f.deleted));
-  const since = time => files.filter(f => Date.parse(f.time) >= time),
-    choices = deletionBursts(files.map(f => Date.parse(f.time)));
-  if (choices.length <= 1) return restore(s3, files, false).finally(refresh);
-  const options = choices.map(t => [t, `since ${formatTime(t)} (${pluralize(countFiles(since(t)), "file")})`]);
-  formDialog(`Restore ${name}?`, dropdown("Files that were deleted", "since", options), {
-    submitLabel: "Restore",
-    run: v => restore(s3, since(Number(v.since)), false),
-  });
+  showStatus("Listing the files…");
+  try {
+    for await (const page of listTrash(s3, prefix)) {
+      for (const { key, version, time, deleted } of page.files) {
+        if (deleted) files.push({ key, version, ms: Date.parse(time) });
+      }
+    }
+  } finally {
+    showStatus("");
+  }
+  if (!files.length) throw new Error("No file here was deleted. Restore replaced files one by one.");
+
+  const since = time => files.filter(f => f.ms >= time),
+    choices = deletionBursts(files.map(f => f.ms)),
+    options = choices.map(t => [t, `since ${formatTime(t)} (${describeCount(s3, since(t))})`]);
+  formDialog(
+    prefix ? `Restore ${prefix.slice(0, -1)}?` : "Restore all deleted files?",
+    choices.length > 1
+      ? dropdown("Files that were deleted", "since", options)
+      : h("p", `This restores ${describeCount(s3, files)}, deleted on ${formatTime(choices[0])}.`),
+    { submitLabel: "Restore", run: v => restore(s3, since(Number(v.since ?? 0))).finally(discardScan) },
+  );
+}
+
+const irreversible = (...text) => h("div.verdict", badge("bad", "This cannot be undone."), h("p", text));
+
+function confirmFileDeletion({ s3, scan }, file) {
+  const others = scan.files.filter(f => f.key === file.key).length - 1;
+  formDialog(
+    `Delete ${nameOf(file)} for good?`,
+    irreversible(
+      `It was ${file.deleted ? "deleted" : "replaced"} on ${formatTime(file.time)}.`,
+      others > 0 && ` The trash keeps ${pluralize(others, "other version")} of it.`,
+    ),
+    {
+      submitLabel: "Delete for good",
+      kind: "danger",
+      async run() {
+        const { files, kept } = await deleteFromTrash(s3, file);
+        if (kept) throw new Error("This file is locked, or you do not have the permission to delete it.");
+        scan.remove(file);
+        showStatus(files ? "Deleted 1 file for good." : "Nothing was deleted: the file is no longer in the trash.");
+      },
+    },
+  );
 }
 
 // confirmEmptying deletes the files that the page has counted. Those that are deleted later stay in the trash.
-const confirmEmptying = (s3, bucket, total) =>
+const confirmEmptying = ({ s3, bucket, scan: { total } }) =>
   formDialog(
     "Empty the trash?",
-    h(
-      "div.verdict",
-      badge("bad", "This cannot be undone."),
-      h(
-        "p",
-        `${pluralize(total.files, "file")} (${formatFileSize(total.size)}) will be deleted for good`,
-        bucket.shared ? ", including those that others have deleted." : ".",
-      ),
+    irreversible(
+      `${pluralize(total.files, "file")} (${formatFileSize(total.size)}) will be deleted for good`,
+      bucket.shared ? ", including those that others have deleted." : ".",
     ),
     {
       submitLabel: "Empty trash",
       kind: "danger",
       async run() {
-        const kept = await emptyTrash(s3, total.time);
+        const kept = await emptyTrash(s3, new Date(total.ms)).finally(discardScan);
         showStatus(kept ? `Emptied the trash, except for ${pluralize(kept, "locked file")}.` : "Emptied the trash.");
       },
     },

@@ -1,5 +1,7 @@
 // Shared UI components and formatters. Strings are always inserted as text nodes, never parsed as markup.
 
+import { formatTime } from "./time.js";
+
 // flattenChildren flattens nested arrays and drops falsy entries, so children can be written as `cond && x`.
 export const flattenChildren = list => list.flat(Infinity).filter(Boolean);
 
@@ -28,13 +30,7 @@ export const capitalize = text => text.charAt(0).toUpperCase() + text.slice(1);
 export const joinNames = names => new Intl.ListFormat("en-GB").format(names);
 export const displayName = item => item.name || item.id.slice(0, 8);
 
-// formatTime returns a time in the browser's time zone, such as 2026-01-31 12:00.
-export function formatTime(t, { seconds } = {}) {
-  const date = new Date(t),
-    local = new Date(date - date.getTimezoneOffset() * 60_000);
-  return local.toISOString().slice(0, seconds ? 19 : 16).replace("T", " ");
-}
-
+export { formatTime };
 export const timeZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 // timeLabel renders a local time, with the exact UTC time as its tooltip.
@@ -42,12 +38,6 @@ export function timeLabel(t, options) {
   const utc = new Date(t).toISOString();
   return h("time", { datetime: utc, title: utc }, formatTime(t, options));
 }
-
-// formatDate returns a day as the browser's language writes it, such as 31 Jan 2026.
-export const formatDate = t => new Date(t).toLocaleDateString(undefined, { dateStyle: "medium" });
-
-// dateLabel renders a day, with the local time as its tooltip.
-export const dateLabel = t => h("time", { datetime: new Date(t).toISOString(), title: formatTime(t) }, formatDate(t));
 
 export function formatSize(bytes) {
   const power = Math.min(5, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
@@ -198,7 +188,7 @@ export function whenVisible(element, action) {
 // Actions and dialogs
 
 export const refresh = () => dispatchEvent(new Event("refresh"));
-export const showStatus = text => setChildren(document.getElementById("status"), text);
+export const showStatus = (...content) => setChildren(document.getElementById("status"), content);
 
 export function showError(error) {
   const target = [...document.querySelectorAll("#alert, dialog[open] [role=alert]")].at(-1);
@@ -261,7 +251,7 @@ export function dialog(heading, content, close = "Close", ...actions) {
 
 // formDialog opens a form or a confirmation prompt. Both callbacks receive the field values: run performs the
 // action on submit, and the optional cliCommand returns the equivalent command line. The page is refreshed even
-// if the action fails, because it may have been carried out in part.
+// if the action fails, because it may have been carried out in part. It returns the dialog element.
 export function formDialog(heading, content, { submitLabel, kind = "primary", cliCommand, run }) {
   const line = h("div"),
     submit = h("button." + kind, submitLabel);
@@ -280,6 +270,7 @@ export function formDialog(heading, content, { submitLabel, kind = "primary", cl
       }
     });
   };
+  return form.parentElement;
 }
 
 // copyDialog shows text, such as a secret or a URL, with a button that copies it to the clipboard.

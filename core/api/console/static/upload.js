@@ -66,9 +66,11 @@ export async function confirmAndUpload(s3, folder, files) {
 
   // The search only serves to ask early. If it fails, the queue waits for the server and reports any conflicts.
   showStatus("Preparing the upload…");
+  document.body.classList.add("preparing-upload");
   const search = findExisting(s3, folder, files.map(([name]) => name)).catch(() => {}),
     timeout = new Promise(resolve => setTimeout(resolve, searchTimeout)),
     existing = (await Promise.race([search, timeout])) ?? new Map();
+  document.body.classList.remove("preparing-upload");
   showStatus("");
 
   const enqueue = chosen =>
