@@ -58,6 +58,10 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "revert: a restored store keeps its acceptors", want: check.Resurrected,
 			scenario: "replicas=3" + missing + "crash c; create a; image a at reply 2 of table.paxos a>a; " +
 				"heal; get b; remove b; wait purge; restore a; isolate a"},
+		{mutant: "conditional: a former replica keeps its proposals", want: check.Resurrected,
+			scenario: "replicas=3" + missing + "create b; drop at request 1 of table.paxos b>a; " +
+				"isolate c at reply 2 of table.paxos b>c; wait 1s; drain c; wait 150s; remove b; wait purge; " +
+				"grow c; restart c; heal; wait 30s"},
 		{mutant: "revert: an empty decision is indexed",
 			scenario: "replicas=3" + missing + "wipe a; drain b; create a"},
 		{mutant: "revert: a repaired conditional write has no event", want: check.MirrorDiffers,

@@ -154,6 +154,25 @@ func deleteAcceptors(w kv.Writer, first, last layout.Prefix) {
 	kv.DeleteRange(w, acceptorKey(in.Lo), acceptorKey(in.Hi))
 }
 
+// dropPurgedProposals discards the proposals under a hash prefix whose ballots are at or below the purge mark of the
+// replica that this store has copied. They date from an earlier assignment of the prefix, and their rows may have been
+// deleted and purged since. A recovery ignores them only until this store is in sync.
+func (s *Store) dropPurgedProposals(w kv.Writer, p layout.Prefix, purged hlc.Stamp) error {
+	var rows [][]byte
+	var acceptors []Acceptor
+	err := s.registry.EachPending(w, rowkey.RangeOfPrefixes(p, p), func(row RowQuery, a Acceptor) bool {
+		if a.Accepted != nil && a.Accepted.Ballot.Stamp <= purged {
+			a.Accepted = nil
+			rows, acceptors = append(rows, NewReader(w, row.PK).KeyOf(row.Table, row.Sort)), append(acceptors, a)
+		}
+		return true
+	})
+	for i := 0; i < len(rows) && err == nil; i++ {
+		err = acceptors[i].put(w, rows[i])
+	}
+	return err
+}
+
 // checkAcceptorRecord validates a stored Acceptor record. known is false if key belongs to another kind of record.
 func checkAcceptorRecord(key, value []byte) (known bool, err error) {
 	row, ok := bytes.CutPrefix(key, keyAcceptor)

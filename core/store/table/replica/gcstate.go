@@ -206,9 +206,13 @@ func (s *Store) AdoptGCStates(ctx context.Context, all []GCState, copied bool) e
 				}
 
 				g.Closed, g.Round, g.CopiedWatermark = max(g.Closed, theirs.Closed), 0, hlc.StampMax
+				missedPurge := copied && theirs.Purged > g.Watermark
 				if copied {
 					g.Watermark, g.Purged = max(g.Watermark, theirs.Watermark), max(g.Purged, theirs.Purged)
 					g.CopiedWatermark = g.Watermark
+				}
+				if missedPurge {
+					return s.dropPurgedProposals(w, theirs.Prefix, theirs.Purged)
 				}
 				return nil
 			})
