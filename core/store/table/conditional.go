@@ -20,8 +20,8 @@ type ConditionalWrite struct {
 	Subject string // describes the write in error messages
 	// Row identifies the row to write. Its Query must return the row and its dependent rows.
 	Row replica.RowQuery
-	// ID uniquely identifies the new state. Began is when the request started to upload the data that the
-	// rows reference, or 0 if they reference none; see replica.Batch.
+	// ID identifies the new state. Only repetitions of one request may share it. Began is when the request started
+	// to upload the data that the rows reference, or 0 if they reference none; see replica.Batch.
 	ID    [16]byte
 	Began hlc.Stamp
 	// Check evaluates the condition against the current state, and returns an error if the write must not

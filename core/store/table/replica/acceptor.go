@@ -342,6 +342,30 @@ func (t *typedTable[T]) checkProposed(tx *Tx, at Address, in []byte) error {
 	return t.validateWrite(tx, at, &old, incoming)
 }
 
+// completeFromProposal stores the parts that a row lacks if this replica has accepted the row as a proposal, and
+// reports whether it has all of them now. A recovery spreads only the parts that its query has read. The row resolves
+// the proposal, which may hold one of the few copies of the others.
+func (t *typedTable[T]) completeFromProposal(tx *Tx, at Address, v T) (whole bool, err error) {
+	if !t.SupportsConditional() {
+		return false, nil
+	}
+	a, _, err := tx.Acceptor(t.def.ID, at.Sort)
+	if err != nil || a.Accepted == nil || a.Accepted.Head != t.stateOf(v).Head {
+		return false, err
+	}
+
+	parts := slices.DeleteFunc(a.Accepted.Rows, func(row Row) bool {
+		s, err := tx.registry.Schema(row.Table)
+		return err == nil && !s.Derived()
+	})
+	learned := *tx
+	learned.checkSpace = nil // the parts only move from the acceptor to their table
+	if _, err := learned.MergeFrom(Learned, parts); err != nil {
+		return false, err
+	}
+	return t.hasParts(tx, at, v)
+}
+
 // pruneAcceptor runs after every merge of a row. It drops the accepted proposal once that is resolved, and
 // deletes the acceptor once the promised ballot is resolved too.
 func (t *typedTable[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {

@@ -111,9 +111,10 @@ func (h Head) ProposalOutcome(proposed Head) (decided, known bool) {
 	switch {
 	case !h.IsConditional():
 		return false, false
-	case h.Root == proposed.Root:
-	case h.Compare(proposed) < 0: // a decided proposal would not be newer than h
+	case h.Compare(proposed) < 0:
+		// A decided proposal would not be newer than h. Its ID proves nothing, since a repeated request has it too.
 		return false, true
+	case h.Root == proposed.Root:
 	case h.Root.ID != maxID || proposed.Stamp <= h.Root.Stamp:
 		return false, false
 	case proposed.Base.ID == maxID:

@@ -277,6 +277,15 @@ func (t *typedTable[T]) validateWrite(tx *Tx, at Address, old *T, incoming T) er
 // errMissingParts rejects a row if some of its parts are neither stored locally nor included in its batch.
 var errMissingParts = errors.New("row is missing its parts")
 
+// hasParts reports whether all parts of a row are stored locally. A part that is beyond repair is not an error.
+func (t *typedTable[T]) hasParts(tx *Tx, at Address, v T) (bool, error) {
+	whole, err := t.def.Parts(&tx.Reader, at, v, func(Row) {})
+	if tx.IsBeyondRepair(err) {
+		return whole, nil
+	}
+	return whole, err
+}
+
 // joinAndStore joins above, the portion of the incoming row that passed checkAge, with the local row. It
 // stores the result, updates the Merkle tree and the indexes, and runs the OnMerge hook. in is the
 // encoding of above.
@@ -308,8 +317,11 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	// Read repair must not bring a row to a quorum that cannot serve its content. Other origins may store a row
 	// without its parts, which marks it as incomplete.
 	if t.def.Parts != nil {
-		whole, err := t.def.Parts(&tx.Reader, at, joined, func(Row) {})
-		if err != nil && !tx.IsBeyondRepair(err) {
+		whole, err := t.hasParts(tx, at, joined)
+		if err == nil && !whole && !checksByOrigin[tx.origin].whole {
+			whole, err = t.completeFromProposal(tx, at, joined)
+		}
+		if err != nil {
 			return quorum.WriteAnswer{}, err
 		}
 		rec.Incomplete = !whole

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
+	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -19,7 +20,7 @@ import (
 type Write struct {
 	Subject string // describes the write in error messages
 	Row     replica.RowQuery
-	ID      [16]byte  // uniquely identifies the new state
+	ID      [16]byte  // identifies the new state; only repetitions of one request may share it
 	Began   hlc.Stamp // see replica.Batch
 	// Versioned is set if the new state remains as a version after it has been replaced; see replica.VoteHooks.
 	Versioned bool
@@ -244,10 +245,24 @@ func (p *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 		if i := slices.IndexFunc(p.causes, isRefusal); i >= 0 {
 			p.refusal = p.causes[i].Err
 		}
+
+		// The next Prepare would recover the proposal from a replica whose rules are out of date, without validation.
+		if p.refusalsPreventDecision(view) {
+			return replica.Head{}, p.withdrawProposal(ctx, view, b, read, p.refusal)
+		}
 		return replica.Head{}, errPreempted
 	}
 	p.sendLearn(view, b, p.proposal, accepted).FinishInBackground(0)
 	return p.proposal.Head, nil
+}
+
+// refusalsPreventDecision reports whether so many replicas have refused the last round that no live set can have a
+// write quorum for it. Neither this coordinator nor a reader can then have taken its proposal for decided.
+func (p *proposer) refusalsPreventDecision(view migration.View) bool {
+	mayHaveAccepted := func(n rt.NodeID) bool {
+		return !slices.ContainsFunc(p.causes, func(f quorum.ReplicaFailure) bool { return f.Node == n && isRefusal(f) })
+	}
+	return !slices.ContainsFunc(view.Live, func(s layout.QuorumSet) bool { return s.HasWriteQuorum(mayHaveAccepted) })
 }
 
 // withdrawProposal ensures that the outstanding proposal can never be decided, and then returns refusal. This
@@ -272,7 +287,7 @@ func (p *proposer) withdrawProposal(ctx context.Context, view migration.View, b 
 // clears p.proposal if the proposal was not decided and never can be.
 //
 // Errors: *quorum.Error with ErrOverwritten if the proposal may have been decided and then replaced by a
-// plain write.
+// plain write; *quorum.Error if it was decided although a replica had refused it. Both match quorum.ErrUnknown.
 func (p *proposer) checkProposalOutcome(state replica.PaxosState) (done bool, err error) {
 	if p.proposal == nil {
 		return false, nil
@@ -286,6 +301,10 @@ func (p *proposer) checkProposalOutcome(state replica.PaxosState) (done bool, er
 	switch {
 	case state.IsDirectSuccessor(proposed): // still undecided, and only this write can decide the proposal
 		return false, nil
+	case p.refusal != nil && (happened || state.ConfirmsLasting(p.proposal)):
+		// A recovery may have bypassed the refusal, for example in a bucket that has since been deleted. Only the text
+		// of the refusal is kept, as in timeoutError.
+		return false, quorum.CoordinatorError("write", p.subject, errors.New(p.refusal.Error()), true)
 	case happened, state.ConfirmsLasting(p.proposal):
 		return true, nil
 	case known:

@@ -1,0 +1,193 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
+	"granary/sim/sched"
+)
+
+// TestConditionalRecovery runs scenarios in which a Prepare phase finds an earlier proposal, in a bucket that is
+// unversioned at first. As in TestConditionalVersions, a scenario returns the promise that was broken.
+func TestConditionalRecovery(t *testing.T) {
+	const dropsContent = "conditional: a row displaces the content of its proposal"
+	for _, tc := range []struct {
+		name, mutant string
+		play         func(*versionCluster) error
+	}{
+		{name: "payload", mutant: dropsContent, play: playRecoveryWithoutPayload},
+		{name: "block lists", mutant: dropsContent, play: playRecoveryWithoutBlockLists},
+		{name: "repeated completion", mutant: "conditional: an ID identifies its proposal",
+			play: playOvertakenCompletion},
+		{name: "refused versioning state", mutant: "conditional: a coordinator recovers its refused proposal",
+			play: playRefusedVersioningState},
+		{name: "deleted bucket", mutant: "conditional: a refused proposal is acknowledged",
+			play: playRecoveryInLockedBucket},
+	} {
+		for _, mutant := range sched.MutantsToTest(tc.mutant) {
+			t.Run(tc.name, func(t *testing.T) {
+				c := newClusterOf(t, 66, 0, flat(), table.GCConfig{}, mutant)
+				for _, n := range c.nodes { // opens the connections, and leaves the bucket empty
+					n.removes("other", "")
+				}
+				c.Run(5 * time.Second)
+
+				broken := tc.play(&versionCluster{testCluster: c, a: c.nodes[0], b: c.nodes[1], c: c.nodes[2]})
+				if (broken != nil) != (mutant != "") {
+					t.Errorf("mutant %q: the broken promise is: %v", mutant, broken)
+				}
+			})
+		}
+	}
+}
+
+// expectVersion returns an error unless a node reads the given content under a version ID of the key "k".
+func (n *testNode) expectVersion(version, want string) error {
+	if got := n.version("k", version); got != want {
+		return fmt.Errorf("version %q is %q, want %q", version, got, want)
+	}
+	return nil
+}
+
+// recoverAndLoseCoordinator runs a conditional write of the key "k" whose decision only a learns. A request at b then
+// recovers it, with a Prepare phase that finds the row on a. Finally a is lost.
+func (c *versionCluster) recoverAndLoseCoordinator(write, reveal func(context.Context, *Store) error) {
+	c.inject(c.loseDecisions("bc"))
+	c.a.must(write)
+	c.Run(time.Second)
+
+	reconnect := c.inject(requestFault{from: c.b, to: "a", method: fetchMethod})
+	c.inject(requestFault{from: c.b, to: "c", method: paxosMethod, first: 1, last: 1})
+	c.b.must(reveal)
+	reconnect()
+	c.Run(time.Second)
+	c.isolate(c.a)
+}
+
+// A HEAD request reads no content, so its recovery spreads the object row alone.
+func playRecoveryWithoutPayload(c *versionCluster) error {
+	c.recoverAndLoseCoordinator(func(ctx context.Context, s *Store) error {
+		_, err := putWith(ctx, s, plainBucket, "k", []byte("first"), WriteOptions{Condition: Condition{Absent: true}})
+		return err
+	}, revealByRead)
+	return c.b.expectVersion("", "first")
+}
+
+// The proposal of a copy has a block list for each part. No read returns more than one of them.
+func playRecoveryWithoutBlockLists(c *versionCluster) error {
+	first, second := content(1, PartSizeMin), content(2, 100)
+	u := c.upload("source")
+	parts := u.parts(first, second)
+	c.a.must(func(ctx context.Context, s *Store) error {
+		_, err := u.complete(ctx, s, parts...)
+		return err
+	})
+	c.Run(5 * time.Second)
+
+	c.recoverAndLoseCoordinator(func(ctx context.Context, s *Store) error {
+		source := CopySource{Bucket: testBucket, Key: "source", Check: func(Info) error { return nil }}
+		_, err := s.Copy(ctx, plainBucket, "k", source, nil, WriteOptions{Condition: Condition{Absent: true}})
+		return err
+	}, func(ctx context.Context, s *Store) error {
+		_, err := s.ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: PageMax})
+		return err
+	})
+	return c.b.reads("k", slices.Concat(first, second))
+}
+
+// Two calls complete an upload, and so propose the same ID. The call at c is slow, and its replica misses both the
+// other call and a write that replaces the object. It then finds its ID among the ancestors of that write.
+func playOvertakenCompletion(c *versionCluster) error {
+	c.setVersioning(bucket.Versioned)
+	u := c.upload("k")
+	parts := u.parts([]byte("first"))
+	complete := func(ctx context.Context, s *Store, pause time.Duration) error {
+		_, err := s.CompleteUpload(ctx, versionedBucket, "k", u.id, CompleteOptions{Parts: parts, Size: -1,
+			Condition: Condition{Absent: true}, Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
+				return BodyDigests{ETag: "whole"}, s.env.Sleep(ctx, pause)
+			}})
+		return err
+	}
+	c.c.Env.Go("complete", func() { _ = complete(c.c.Env.Background(), c.c.store, 5*time.Second) })
+	c.Run(time.Second)
+
+	c.inject(requestFault{from: c.a, to: "c", method: "table."})
+	c.inject(requestFault{from: c.b, to: "c", method: "table."})
+	c.a.must(func(ctx context.Context, s *Store) error { return complete(ctx, s, 0) })
+	c.b.must(func(ctx context.Context, s *Store) error {
+		_, err := putWith(ctx, s, versionedBucket, "k", []byte("second"),
+			WriteOptions{Condition: Condition{ETag: "whole"}})
+		return err
+	})
+
+	// Without a's answer, the fast proposal remains outstanding.
+	c.inject(requestFault{from: c.c, to: "a", method: paxosMethod, first: 1, last: 1})
+	c.Run(replica.WriteTimeout)
+	return c.b.expectVersion("", "second")
+}
+
+// writeOnSlowPath starts a write of the key "k" at a. It misses the fast path, as every write does during a migration,
+// so a's third request to each replica is the Accept message.
+func (c *versionCluster) writeOnSlowPath(condition Condition) {
+	c.inject(requestFault{from: c.a, to: "abc", method: paxosMethod, first: 1, last: 1})
+	c.err = errRunning
+	c.a.Env.Go("write", func() {
+		c.created, c.err = putWith(c.a.Env.Background(), c.a.store, plainBucket, "k", []byte("new"),
+			WriteOptions{Condition: condition})
+	})
+	c.Run(3 * time.Second)
+}
+
+// Versioning has been enabled, but a has yet to hear of that. It alone accepts its own unversioned proposal.
+func playRefusedVersioningState(c *versionCluster) error {
+	c.a.writes("k", "old")
+	c.Run(time.Second)
+	c.setBucketAt([]*testNode{c.b, c.c}, bucket.Versioned, 0)
+
+	c.writeOnSlowPath(Condition{ETag: "*"})
+	return errors.Join(c.err, c.b.expectVersion(NullVersion, "old"))
+}
+
+// A deletion has locked the bucket on b and c, and finds it empty there. Meanwhile a has accepted a proposal, which b
+// has refused and c has missed, and which a then recovers.
+func playRecoveryInLockedBucket(c *versionCluster) error {
+	locked, err := codec.Marshal(struct {
+		Count uint64 `cbor:"1,keyasint"`
+		State uint8  `cbor:"2,keyasint"`
+	}{Count: 1, State: 1})
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	for _, n := range []*testNode{c.b, c.c} {
+		n.must(func(ctx context.Context, _ *Store) error {
+			return n.tables.Apply(ctx, replica.GlobalPK(),
+				[]replica.Row{{Table: replica.WriteLock, Sort: testBucket[:], Value: locked}})
+		})
+	}
+
+	c.inject(requestFault{from: c.a, to: "c", method: paxosMethod, first: 3, last: 3})
+	resume := c.inject(requestFault{from: c.a, to: "abc", method: paxosMethod, first: 4, holds: true})
+	c.writeOnSlowPath(Condition{Absent: true})
+
+	c.inject(requestFault{from: c.b, to: "a", method: "table."})
+	c.b.must(func(ctx context.Context, _ *Store) error {
+		_, err := c.b.deleter.CheckNoObjects(ctx, testBucket, nil, nil)
+		return err
+	})
+
+	resume()
+	c.Run(replica.WriteTimeout)
+	if !errors.Is(c.err, quorum.ErrUnknown) || errors.Is(c.err, bucket.ErrWriteLocked) {
+		return fmt.Errorf("the write returned %v, want an unknown outcome", c.err)
+	}
+	return nil
+}
