@@ -387,9 +387,12 @@ func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
 		}})
 
 	objects := object.BucketDeleter{Env: env, Tables: n.tables, Rows: rows.objects, Clock: n.clock}
+	finishWrites := func(ctx context.Context, b bucket.BucketID, after *table.Barrier) error {
+		return object.FinishConditionalWrites(ctx, n.tables, rows.objects, b, after)
+	}
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets, Registers: n.registers,
 		Clock: n.clock, Group: n.group, Identities: n.identities, RequireFeature: n.cluster.RequireFeature,
-		Reservations: []bucket.Reservation{mailReservation}, FinishConditionalWrites: objects.FinishConditionalWrites,
+		Reservations: []bucket.Reservation{mailReservation}, FinishConditionalWrites: finishWrites,
 		// Uploads are aborted last, so that a bucket that is not empty keeps them.
 		DeletionSteps: []bucket.DeletionStep{objects.CheckNoObjects, objects.CheckNoVersions,
 			n.items.CheckNoItems, objects.AbortUploads}})

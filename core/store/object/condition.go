@@ -198,3 +198,15 @@ func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k K
 		}
 	}
 }
+
+// FinishConditionalWrites has at least one replica store each conditional write in a bucket that was decided before the
+// barrier. A listing recovers the proposals in its whole range, however short its page is.
+//
+// Errors: *quorum.Error.
+// Cost: 1 round trip if no such write is pending.
+func FinishConditionalWrites(ctx context.Context, tables *table.Tables, rows *model.Tables, b bucket.BucketID,
+	after *table.Barrier) error {
+	q := table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b), Max: 1, RoundsMax: 1, After: after}
+	_, err := table.ListRows(ctx, tables, rows.Objects, q, table.ReadOptions{})
+	return err
+}

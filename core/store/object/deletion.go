@@ -11,8 +11,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// BucketDeleter provides the steps that precede the deletion of a bucket, one of which also follows the enabling of
-// its versioning. They read and write rows only, and work while the bucket is locked against writes.
+// BucketDeleter provides the steps that precede the deletion of a bucket. They read and write rows only, and work while
+// the bucket is locked against writes.
 type BucketDeleter struct {
 	Env    rt.Env
 	Tables *table.Tables
@@ -30,17 +30,6 @@ func (d BucketDeleter) CheckNoObjects(ctx context.Context, b bucket.BucketID, lo
 		_, err = d.CheckNoVersions(ctx, b, lock, nil)
 	}
 	return next, err
-}
-
-// FinishConditionalWrites has a write quorum store every conditional write in the bucket that was decided before the
-// barrier. A listing does that for its whole range, however short its page is.
-//
-// Errors: *quorum.Error.
-// Cost: 1 round trip if no such write is pending.
-func (d BucketDeleter) FinishConditionalWrites(ctx context.Context, b bucket.BucketID, after *table.Barrier) error {
-	q := table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b), Max: 1, RoundsMax: 1, After: after}
-	_, err := table.ListRows(ctx, d.Tables, d.Rows.Objects, q, table.ReadOptions{})
-	return err
 }
 
 // CheckNoVersions is a bucket.DeletionStep that fails if a read quorum has a version or a delete marker in the
