@@ -41,7 +41,8 @@ func run(args []string) error {
 		return err
 	}
 
-	disk, err := diskfs.Open(sched.New(rt.NodeID{}, sched.Options{}), diskfs.Options{Root: args[0], NoSync: true})
+	opts := diskfs.Options{Root: args[0], NoSync: true, UsePacks: func() bool { return true }}
+	disk, err := diskfs.Open(sched.New(rt.NodeID{}, sched.Options{}), opts)
 	if err != nil {
 		return err
 	}
