@@ -19,7 +19,7 @@ import (
 //
 // Cost: reading the index, of 56 to 112 bytes per record, and a stat of each pack. Without an index, a seek per record.
 func Open(dir durable.Dir, opts Options) (*Store, error) {
-	s := &Store{opts: opts.withDefaults(), byID: map[uint64]*pack{}}
+	s := &Store{opts: opts.withDefaults(), byID: map[uint64]*pack{}, appendTurn: make(chan struct{}, 1)}
 	s.table.seed, s.table.keyMask = maphash.MakeSeed(), s.opts.keyMask
 	packs, err := listPacks(dir, opts.Dir)
 	if err != nil || len(packs) == 0 {

@@ -23,7 +23,7 @@ type Options struct {
 	ReadOnly bool
 	// IncludeRemoved makes the blocks visible that were removed but not erased yet. It requires ReadOnly.
 	IncludeRemoved bool
-	// HardDisk makes reads take turns in the order of their positions, and read ahead.
+	// HardDisk makes reads take turns in the order of their positions and read ahead, and writes start early.
 	HardDisk bool
 	// SizeMax is the size from which a pack gets no more records, in bytes. Zero selects 1 GiB, which is the maximum.
 	SizeMax int64
@@ -47,8 +47,10 @@ type Store struct {
 	elevator elevator
 	failure  atomic.Pointer[error] // set by the first failed sync
 
-	appendMu   sync.Mutex // held while a record is copied to the page cache; guards the next two fields
-	active     *pack      // receives the next record; nil until the first Write
+	// appendTurn is held while a record is copied to the page cache, and guards the next two fields. Unlike a mutex, it
+	// keeps the order of arrival, in which the blocks of an object will be read.
+	appendTurn chan struct{}
+	active     *pack // receives the next record; nil until the first Write
 	lastNumber uint64
 
 	maintainMu sync.Mutex // held by Maintain and Close, which alone write the index; guards the next two fields

@@ -20,7 +20,7 @@ func (s *Store) Write(dir durable.Dir, h block.Hash, content []byte, release fun
 		release()
 		return fmt.Errorf("a record of %d bytes exceeds the maximum of %d", len(content), ContentMax)
 	}
-	head := header{hash: h, size: uint32(len(content)), checksum: crc32.Checksum(content, castagnoli)}
+	head := header{hash: h, size: uint32(len(content))}
 	p, r, err := s.appendRecord(dir, head, content)
 	release()
 	if p == nil {
@@ -35,7 +35,6 @@ func (s *Store) Write(dir durable.Dir, h block.Hash, content []byte, release fun
 		return err
 	}
 	if !s.opts.NoSync {
-		beginWriteback(p.file, offsetOf(r.page), offsetOf(r.pages))
 		if err := p.syncs.Run(func() error { return s.syncAppends(p) }); err != nil {
 			return err
 		}
@@ -51,8 +50,8 @@ func (s *Store) Write(dir durable.Dir, h block.Hash, content []byte, release fun
 // appendRecord copies a record to the page cache. If it returns a pack, even with an error, the record has a place in
 // it, and the caller must call endAppend.
 func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pack, record, error) {
-	s.appendMu.Lock()
-	defer s.appendMu.Unlock()
+	s.appendTurn <- struct{}{}
+	defer func() { <-s.appendTurn }()
 	if err := s.failureErr(); err != nil {
 		return nil, record{}, err
 	}
@@ -74,11 +73,15 @@ func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pac
 	// The padding is written too, or the next append would have to write the last page again.
 	tail := make([]byte, int(offsetOf(r.pages))-HeaderSize-len(content))
 	tail[0] = endMarker
+	head.checksum = crc32.Checksum(content, castagnoli)
 	err := step("append", func() error {
 		return writeParts(p.file, offsetOf(r.page), head.encode(p.name, r.page), content, tail)
 	})
 	if err != nil {
 		return p, r, err
+	}
+	if s.opts.HardDisk {
+		beginWriteback(p.file, offsetOf(r.page), offsetOf(r.pages))
 	}
 
 	s.mu.Lock()
@@ -91,7 +94,7 @@ func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pac
 }
 
 // canAppend reports whether the active pack has room, and has not been deleted, replaced, truncated or linked by
-// another program. The caller must hold s.appendMu.
+// another program. The caller must hold s.appendTurn.
 func (s *Store) canAppend(dir durable.Dir) bool {
 	p := s.active
 	if p == nil {
@@ -104,7 +107,7 @@ func (s *Store) canAppend(dir durable.Dir) bool {
 		offsetOf(p.next) < s.opts.SizeMax
 }
 
-// startPack durably creates an empty pack, and makes it the active one. The caller must hold s.appendMu.
+// startPack durably creates an empty pack, and makes it the active one. The caller must hold s.appendTurn.
 func (s *Store) startPack(dir durable.Dir) error {
 	if _, err := dir.Stat(s.opts.Dir); err != nil {
 		if err := dir.Mkdir(s.opts.Dir); err != nil {
@@ -146,7 +149,7 @@ func (s *Store) startPack(dir durable.Dir) error {
 	return nil
 }
 
-// beginAppend keeps p.file open until endAppend. The caller must hold s.appendMu.
+// beginAppend keeps p.file open until endAppend. The caller must hold s.appendTurn.
 func (s *Store) beginAppend(dir durable.Dir, p *pack) error {
 	s.mu.Lock()
 	p.appends++
