@@ -274,6 +274,12 @@ func (l *localWriter) addValue(item *itemWrite, w *wireWrite) (crdt.DVVS, error)
 			"replica; at most %d, and %d bytes; read it and write with its causality token", ErrFull, w.key(),
 			values, length, ValuesMax, item.share)
 	}
+
+	// The shares of the current replicas leave no room for the values of former replicas and replaced stores.
+	if size := sizeOfValues(next); size > ItemMax {
+		return state, fmt.Errorf("%w: %v would hold %d bytes of concurrent values; at most %d; read it and write "+
+			"with its causality token", ErrFull, w.key(), size, ItemMax)
+	}
 	l.env.Sometimes("an item was written again after it was forgotten",
 		len(state.Entries) == 0 && item.watermark > 0)
 	return next.RaiseFloor(item.watermark), nil
@@ -281,3 +287,11 @@ func (l *localWriter) addValue(item *itemWrite, w *wireWrite) (crdt.DVVS, error)
 
 // valueOverhead is the approximate encoding overhead of a value in a row, in bytes.
 const valueOverhead = 48
+
+// sizeOfValues returns the approximate encoded size of an item's values, whichever nodes wrote them.
+func sizeOfValues(state crdt.DVVS) (size int) {
+	for _, v := range state.AllValues {
+		size += len(v.Bytes) + valueOverhead
+	}
+	return size
+}

@@ -19,7 +19,7 @@ const (
 	// ValueMax is the default maximum size of a value; see Config.ValueMax.
 	ValueMax = 1 << 20
 	// ItemMax limits the total size of an item's concurrent values. Each replica may fill only an equal share
-	// of it, so an item always fits into one message, whichever replicas wrote its values.
+	// of it, so that an item fits into one message even if the replicas write it concurrently.
 	ItemMax = 7 << 19
 	// ValuesMax limits the number of concurrent values that one replica may write to an item.
 	ValuesMax = 1000
