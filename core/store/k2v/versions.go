@@ -23,6 +23,11 @@ type PartitionVersion struct {
 func (s *Store) ListPartitionVersions(ctx context.Context, b bucket.BucketID) (all []PartitionVersion, err error) {
 	_, err = s.walkIndex(ctx, b, KeyRange{}, false, nil,
 		func(sort []byte, row indexRow) (bool, error) {
+			// A row that holds only the ballot of a conditional write has no partition key, and is counted under
+			// the empty one.
+			if len(sort) == 0 {
+				return true, nil
+			}
 			var state []byte
 			for _, c := range row.Replicas.All() {
 				state = binary.BigEndian.AppendUint64(state, c.At)
