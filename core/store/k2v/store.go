@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"sync/atomic"
 
 	"github.com/zeebo/blake3"
 
@@ -47,6 +48,7 @@ type Store struct {
 	watchers      *pollRegistry
 	subscriptions *subscriptions
 	journal       *changeJournal
+	mustResend    atomic.Bool // see ResendCounts
 }
 
 // New returns a node's K2V store and registers its RPC handlers with the endpoint.

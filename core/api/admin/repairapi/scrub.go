@@ -50,6 +50,7 @@ func (h *Handler) GetScrubStatus(route.Request, route.NoBody) (ScrubStatus, erro
 func (h *Handler) StartScrub(r route.Request, _ route.NoBody) (ScrubStatus, error) {
 	h.Blocks.StartScrub()
 	h.Tables.Repairer.StartScrub()
+	h.Losses.RestoreItemIndex()
 	return h.GetScrubStatus(r, nil)
 }
 
