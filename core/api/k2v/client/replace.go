@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -32,7 +33,7 @@ const (
 
 // Replace gives each item exactly the values of its entry, and leaves items alone that already have them. No
 // item may occur twice. Deletions are sent after all other writes, so that data which moves from one item to
-// another is never absent from both.
+// another is never absent from both. An item that the server has lost is overwritten.
 //
 // Replace is idempotent but not atomic. A value that is written concurrently is kept next to the entry's.
 // Cost: a read and at most two writes for every 500 entries.
@@ -47,7 +48,7 @@ func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 		var writes []BatchWrite
 		for i, e := range part {
 			want := Item{Values: e.Values}.LiveValues()
-			if slices.EqualFunc(want, current[i].LiveValues(), equalValues) {
+			if !current[i].lost && slices.EqualFunc(want, current[i].LiveValues(), equalValues) {
 				continue
 			}
 			w := BatchWrite{PK: e.PK, SK: e.SK}
@@ -69,15 +70,26 @@ func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 	return c.insertInBatches(ctx, deletions)
 }
 
-// readEntries returns the current item of each entry, or the zero Item if there is none. It splits a batch
-// whose response would be too large.
-func (c *Client) readEntries(ctx context.Context, entries []Entry) ([]Item, error) {
+// currentItem is the state that Replace has found for an entry. Item is zero if there is none, or if it is lost.
+type currentItem struct {
+	Item
+	lost bool // no replica can read the item, and any write replaces it
+}
+
+// readEntries returns the current item of each entry. It splits a batch whose response would be too large, or that
+// has a lost item.
+func (c *Client) readEntries(ctx context.Context, entries []Entry) ([]currentItem, error) {
 	searches := make([]Search, len(entries))
 	for i, e := range entries {
 		searches[i] = Search{PK: e.PK, Start: e.SK, SingleItem: true, Tombstones: true}
 	}
 	found, err := c.ReadBatch(ctx, searches)
-	if e, ok := err.(*Error); ok && e.Code == "InvalidRequest" && len(entries) > 1 {
+	refusal, refused := errors.AsType[*Error](err)
+	lost := refused && refusal.Code == "DataLost"
+	if lost && len(entries) == 1 {
+		return []currentItem{{lost: true}}, nil
+	}
+	if lost || refused && refusal.Code == "InvalidRequest" && len(entries) > 1 {
 		first, err := c.readEntries(ctx, entries[:len(entries)/2])
 		if err != nil {
 			return nil, err
@@ -93,10 +105,10 @@ func (c *Client) readEntries(ctx context.Context, entries []Entry) ([]Item, erro
 		return nil, err
 	}
 
-	items := make([]Item, len(entries))
+	items := make([]currentItem, len(entries))
 	for i, f := range found {
 		if len(f.Items) > 0 {
-			items[i] = f.Items[0]
+			items[i].Item = f.Items[0]
 		}
 	}
 	return items, nil
