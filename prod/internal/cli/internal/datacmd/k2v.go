@@ -179,7 +179,7 @@ func (c k2vDeleteCmd) Run(a *app.App) error {
 }
 
 // writeK2VItem writes a value, or a tombstone if v is nil. It prints the new causality token, or a notice if
-// the item has concurrent values.
+// there is none. granary returns none if the item has concurrent values, and Garage never returns one.
 func writeK2VItem(a *app.App, i k2vItemArgs, token causalityTokenFlag, c k2vConditionFlags, v k2v.Value) error {
 	k, err := newK2VClient(a, i.Bucket, 0)
 	if err != nil {
@@ -202,7 +202,8 @@ func writeK2VItem(a *app.App, i k2vItemArgs, token causalityTokenFlag, c k2vCond
 
 	return a.PrintResult(map[string]k2v.CausalityToken{"token": next}, func() {
 		if next == "" {
-			a.Printf("Done. The item has concurrent values; show them with granary k2v read.\n")
+			a.Printf("Done. Either the item has concurrent values, or the server returns no tokens for writes; " +
+				"see granary k2v read.\n")
 		} else {
 			a.Printf("token    %s\n", next)
 		}
