@@ -282,3 +282,41 @@ func TestSwappedBlobsAreDetected(t *testing.T) {
 		s.want("the fault", strings.Contains(fmt.Sprint(faults), "INBOX, UID 2: summary/"+sk+" is damaged"), true)
 	})
 }
+
+// TestRemoveUserInterruptedAtEveryWrite checks that repeating a failed removal frees all of the user's addresses.
+func TestRemoveUserInterruptedAtEveryWrite(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		const bob = "bob@example.org"
+		aliases := []string{"admin@example.org", "postmaster@example.org"} // sorted before and after the user
+		for failAt, finished := 1, false; !finished; failAt++ {
+			store := s.newServer()
+			must(store.AddUser(s.ctx, bob, "secret", 0))
+			for _, alias := range aliases {
+				check(store.AddAlias(s.ctx, bob, alias))
+			}
+
+			writes := 0
+			failing := s.faulty(0, func(r *http.Request) *http.Response {
+				if r.Method == http.MethodPost || r.URL.Path != "/mail/address" {
+					return nil
+				}
+				writes++
+				if writes == failAt {
+					return &http.Response{StatusCode: 503, Body: http.NoBody}
+				}
+				return nil
+			})
+			finished = failing.RemoveUser(s.ctx, bob) == nil
+			require(!finished || failAt > len(aliases), "the removal had only %d writes", writes)
+			if !finished {
+				err := s.newServer().RemoveUser(s.ctx, bob)
+				require(err == nil, "after a failure of write %d: %v", failAt, err)
+			}
+		}
+
+		check(s.newServer().LeaveAliasBehind(s.ctx, "old@example.org"))
+		for _, alias := range append(aliases, "old@example.org") {
+			check(s.newServer().AddAlias(s.ctx, world.MailAddress, alias))
+		}
+	})
+}

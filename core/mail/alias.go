@@ -3,6 +3,7 @@ package mail
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -17,6 +18,10 @@ func isCatchAll(address string) bool { return strings.HasPrefix(address, catchAl
 
 // buckets returns the buckets of the users who receive mail for the address.
 func (a addressEntry) buckets() []string { return append([]string{a.Bucket}, a.Others...) }
+
+// isFreeForAlias reports whether the address can become an alias. Versions 0.1 and 0.2 marked the aliases of a
+// user as Removing, and an interrupted removal could leave them behind without the user.
+func (a addressEntry) isFreeForAlias() bool { return a.Bucket == "" || a.Alias && a.Removing }
 
 // removeBucket removes one user from an alias. The entry becomes absent with its last user.
 func (a *addressEntry) removeBucket(name string) {
@@ -44,9 +49,9 @@ func (s *Store) AddAlias(ctx context.Context, text, alias string) error {
 
 	return s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
 		switch {
-		case a.Bucket == "":
+		case a.isFreeForAlias():
 			*a = addressEntry{Bucket: u.bucket.name, Alias: true}
-		case !a.Alias || a.Removing || slices.Contains(a.buckets(), u.bucket.name):
+		case !a.Alias || slices.Contains(a.buckets(), u.bucket.name):
 			return fmt.Errorf("address %s %w", name, ErrExists)
 		case len(a.buckets()) >= aliasUsersMax:
 			return fmt.Errorf("%w: an alias can have at most %d users", ErrLimit, aliasUsersMax)
@@ -76,4 +81,27 @@ func (s *Store) RemoveAlias(ctx context.Context, text, alias string) error {
 		a.removeBucket(u.bucket.name)
 		return nil
 	})
+}
+
+// removeFromAliases removes the user with the given bucket from all aliases.
+func (d *directory) removeFromAliases(ctx context.Context, bucket string) error {
+	entries, err := d.allAddresses(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(entries)) {
+		if a := entries[name]; !a.Alias || !slices.Contains(a.buckets(), bucket) {
+			continue
+		}
+		err := d.updateAddress(ctx, name, func(a *addressEntry) error {
+			if a.Alias {
+				a.removeBucket(bucket)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

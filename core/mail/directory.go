@@ -287,29 +287,30 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 		return fmt.Errorf("%w: %s is an alias, not a user", ErrInvalid, text)
 	}
 
-	rows, err := s.directory.allAddresses(ctx)
-	// setEntries updates every directory entry that still refers to the user's bucket.
-	setEntries := func(to addressEntry) {
-		for _, name := range slices.Sorted(maps.Keys(rows)) {
-			if err == nil && slices.Contains(rows[name].buckets(), row.Bucket) {
-				err = s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
-					if len(a.Others) > 0 {
-						a.removeBucket(row.Bucket)
-					} else if a.Bucket == row.Bucket {
-						a.Bucket, a.Removing = to.Bucket, to.Removing
-					}
-					return nil
-				})
+	// The user's own entry is marked first and deleted last, because a retry finds everything else through it.
+	name := NormalizeAddress(text)
+	setEntry := func(to addressEntry) error {
+		return s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
+			if a.Bucket == row.Bucket {
+				*a = to
 			}
-		}
+			return nil
+		})
 	}
 
-	setEntries(addressEntry{Bucket: row.Bucket, Removing: true})
-	if err == nil && !row.Attached {
-		err = s.userByBucket(row.Bucket).destroyBucket(ctx)
+	row.Removing = true
+	if err := setEntry(row); err != nil {
+		return err
 	}
-	setEntries(addressEntry{})
-	return err
+	if err := s.directory.removeFromAliases(ctx, row.Bucket); err != nil {
+		return err
+	}
+	if !row.Attached {
+		if err := s.userByBucket(row.Bucket).destroyBucket(ctx); err != nil {
+			return err
+		}
+	}
+	return setEntry(addressEntry{})
 }
 
 // SetQuota sets a user's storage quota in bytes. Zero means unlimited. Errors: ErrNoUser.

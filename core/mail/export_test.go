@@ -28,3 +28,8 @@ func (a *Account) RaiseFormat(ctx context.Context) error {
 
 // CheckpointedRows returns the number of rows that the loaded checkpoint lists.
 func (m *Mailbox) CheckpointedRows() int { return len(m.base.Folded) }
+
+// LeaveAliasBehind stores an alias as an interrupted removal by version 0.2 left it.
+func (s *Store) LeaveAliasBehind(ctx context.Context, alias string) error {
+	return s.directory.addAddress(ctx, alias, addressEntry{Bucket: "mail-gone", Alias: true, Removing: true})
+}

@@ -200,7 +200,7 @@ func (d *directory) restoreAliases(ctx context.Context, saved savedDirectory, r 
 // An alias that has none of its former users has been given to others, whose mail the user must not receive.
 func (a *addressEntry) rejoin(bucket string, former []string) error {
 	switch {
-	case a.Bucket == "" || a.Alias && a.Removing: // only an alias with a single user is marked as Removing
+	case a.isFreeForAlias():
 		*a = addressEntry{Bucket: bucket, Alias: true}
 	case !a.Alias:
 		return errors.New("it is now the address of a user")
