@@ -212,3 +212,43 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 	}
 	return err
 }
+
+// pruneDirectorySnapshots deletes all but the newest keep snapshots of the directory. It also keeps the last one
+// that lists a removed user for as long as the archive has that user's mail, because a restore starts from it.
+func pruneDirectorySnapshots(ctx context.Context, archive Archive, keep int) error {
+	times, err := ListSnapshots(ctx, archive, DirectoryBucket)
+	if err != nil || len(times) <= keep {
+		return err
+	}
+
+	listed := map[string]bool{} // the buckets in newer snapshots
+	for i, at := range slices.Backward(times) {
+		name, needed := snapshotFile(DirectoryBucket, at), i >= len(times)-keep
+		var users []TransferResult
+		f, err := readArchiveFile(ctx, archive, name)
+		if err == nil {
+			users, err = usersOf(f)
+		}
+		if err != nil && (needed || !isDamaged(err)) {
+			return err
+		}
+
+		for _, u := range users {
+			if !needed && !listed[u.Bucket] {
+				saved, err := ListSnapshots(ctx, archive, u.Bucket)
+				if err != nil {
+					return err
+				}
+				needed = len(saved) > 0
+			}
+			listed[u.Bucket] = true
+		}
+
+		if !needed {
+			if err := archive.Delete(ctx, name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

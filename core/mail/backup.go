@@ -91,7 +91,7 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 	// A user's older snapshot can be restored only with a snapshot of the directory that is at least as old.
 	name := snapshotFile(DirectoryBucket, at)
 	if err = archive.Put(ctx, name, directory.encode(name)); err == nil && keep > 0 && !hasProblems {
-		err = s.pruneSnapshots(ctx, archive, DirectoryBucket, keep)
+		err = pruneDirectorySnapshots(ctx, archive, keep)
 	}
 	return users, err
 }
