@@ -188,7 +188,7 @@ func deliveryID(message []byte) string {
 	h := sha256.New()
 	h.Write(message[:offset])
 	h.Write(message[offset+skip:])
-	return "message/" + hex.EncodeToString(h.Sum(nil))
+	return deliveryReceiptPrefix + hex.EncodeToString(h.Sum(nil))
 }
 
 // fileMessage adds a message to the mailbox that the user's rules choose. To save a round trip, it starts

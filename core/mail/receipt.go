@@ -12,6 +12,8 @@ const (
 	// receiptPartition holds the receipts of a user: items that record, in Unix seconds, when something was
 	// done that must not be repeated soon. Their sort keys are hashes.
 	receiptPartition = "receipts"
+	// deliveryReceiptPrefix starts the sort key of a receipt for a message to a shared alias.
+	deliveryReceiptPrefix = "message/"
 	// receiptMaxAge is the age at which a receipt is deleted. It exceeds vacationInterval, and the five days
 	// for which mail servers retry.
 	receiptMaxAge = 14 * 24 * time.Hour

@@ -4,12 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/api/k2v/client"
 	"granary/core/lib/codec"
 )
+
+// staleWriteWindow is how long a server may go on writing to an account after its profile was deleted.
+const staleWriteWindow = cacheTTL + requestTimeout
 
 // RestoreOptions selects what Restore restores. The zero value selects the newest snapshot of all users.
 type RestoreOptions struct {
@@ -27,19 +32,36 @@ type RestoreOptions struct {
 // Restore never changes an existing account. Such an account has a result without a Snapshot. An interrupted
 // call can be repeated; until an account is complete, nobody can log in to it and deliveries fail temporarily.
 //
+// Unless the store has never had mail, Restore waits 90 seconds before it fills the first account.
+//
 // Errors: ErrNoUser if the archive has no snapshot of the directory, or that lacks the address.
 func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) ([]TransferResult, error) {
 	users, lacksAccount := []TransferResult{{Bucket: s.config.Bucket}}, []bool{true}
+	mustWait := true
 	if s.config.Bucket == "" {
-		var err error
+		_, err := s.newBucket(DirectoryBucket).readBatch(ctx, itemSearch(accountPartition, profileKey))
+		mustWait = !isNoSuchBucket(err)
 		if users, lacksAccount, err = s.directory.restoreDirectory(ctx, archive, o); err != nil {
 			return nil, err
 		}
 	}
+
+	// A user may have been removed just now. A server that has not noticed would write to the restored account
+	// with a content key that the snapshot lacks, and make the mailbox unreadable. One wait covers all users,
+	// because all were found missing before it.
+	waitForServers := func() error {
+		if !mustWait {
+			return nil
+		}
+		err := s.env.Sleep(ctx, staleWriteWindow)
+		mustWait = err != nil
+		return err
+	}
+
 	for i := range users {
 		if lacksAccount[i] {
 			r := &users[i]
-			r.addProblem(s.newBucket(r.Bucket).restoreUser(ctx, archive, o.At, r))
+			r.addProblem(s.newBucket(r.Bucket).restoreUser(ctx, archive, o.At, waitForServers, r))
 		}
 	}
 	return users, nil
@@ -73,8 +95,9 @@ func (b *bucketClient) ensureBucket(ctx context.Context) error {
 }
 
 // restoreUser fills a user's bucket from a snapshot, unless it holds an account. The profile is written last,
-// which makes the account usable.
-func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit time.Time, r *TransferResult) error {
+// which makes the account usable. It calls beforeWriting before it changes anything.
+func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit time.Time, beforeWriting func() error,
+	r *TransferResult) error {
 	if p, _, err := b.readStoredProfile(ctx); err == nil {
 		r.Address = p.Address
 		return nil
@@ -98,6 +121,15 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 		return err
 	}
 
+	// A backup reads the receipts after the mailboxes, so it may have the receipt of a message that it lacks.
+	// That receipt would make the account discard the sender's retry.
+	f.items = slices.DeleteFunc(f.items, func(e client.Entry) bool {
+		return e.PK == receiptPartition && strings.HasPrefix(e.SK, deliveryReceiptPrefix)
+	})
+
+	if err := beforeWriting(); err != nil {
+		return err
+	}
 	if err := b.ensureBucket(ctx); err != nil {
 		return err
 	}
@@ -121,13 +153,22 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 
 // restoreMessages stores the messages that the bucket lacks. Damaged ones are reported in r, and skipped.
 func (b *bucketClient) restoreMessages(ctx context.Context, archive Archive, blobs []string, r *TransferResult) error {
-	present, err := b.listMessageObjects(ctx)
+	objects, err := b.listMessageObjects(ctx)
+	if err != nil {
+		return err
+	}
+
+	// An object does not imply its summary, because the bucket may have lost only its K2V items.
+	present, err := b.selectWithSummary(ctx, slices.Sorted(maps.Keys(objects))...)
 	if err != nil {
 		return err
 	}
 
 	r.Messages = len(blobs)
-	blobs = slices.DeleteFunc(blobs, func(blob string) bool { _, ok := present[blob]; return ok })
+	blobs = slices.DeleteFunc(blobs, func(blob string) bool {
+		_, ok := slices.BinarySearch(present, blob)
+		return ok
+	})
 	damage := make([]error, len(blobs))
 	err = b.transferEach(ctx, len(blobs), func(ctx context.Context, i int) error {
 		f, err := readArchiveFile(ctx, archive, messageFile(b.name, blobs[i]))
@@ -137,7 +178,7 @@ func (b *bucketClient) restoreMessages(ctx context.Context, archive Archive, blo
 		} else if err != nil {
 			return err
 		}
-		return b.storeArchiveFile(ctx, f) // the object comes last, so it implies the summary
+		return b.storeArchiveFile(ctx, f)
 	})
 	if err != nil {
 		return err
