@@ -66,7 +66,7 @@ var errStaleMailboxID = errors.New("the name now refers to a different mailbox")
 // confirm's error. If the cached ID was stale, use is called again with the current ID.
 func (a *Account) withMailbox(ctx context.Context, name string,
 	use func(id MailboxID, confirm func(context.Context) error) error) (info MailboxInfo, err error) {
-	name = normalizeName(name)
+	name = NormalizeName(name)
 	a.lock.Lock()
 	guess, guessErr := a.tree.lookupMailbox(name)
 	a.lock.Unlock()

@@ -68,8 +68,8 @@ func initialTree(created int64) *mailboxTree {
 	return t
 }
 
-// normalizeName converts a leading INBOX component of a mailbox name to upper case.
-func normalizeName(name string) string {
+// NormalizeName converts a leading INBOX component of a mailbox name to upper case.
+func NormalizeName(name string) string {
 	if first, _, _ := strings.Cut(name, Separator); len(first) == len(Inbox) &&
 		strings.EqualFold(first, Inbox) {
 		return Inbox + name[len(first):]
@@ -258,7 +258,7 @@ func (a *Account) Mailboxes(ctx context.Context) ([]MailboxInfo, error) {
 
 // CreateMailbox creates a mailbox with an optional special-use attribute. Errors: ErrExists, ErrInvalid, ErrLimit.
 func (a *Account) CreateMailbox(ctx context.Context, name, use string) (info MailboxInfo, err error) {
-	name = normalizeName(strings.TrimSuffix(name, Separator))
+	name = NormalizeName(strings.TrimSuffix(name, Separator))
 	err = a.updateTree(ctx, func(t *mailboxTree) error {
 		err := t.linkMailbox(name, MailboxInfo{SpecialUse: use})
 		info, _ = t.lookupMailbox(name)
@@ -269,7 +269,7 @@ func (a *Account) CreateMailbox(ctx context.Context, name, use string) (info Mai
 
 // DeleteMailbox deletes a mailbox and its messages, but not its children. Errors: ErrNoMailbox, ErrInvalid.
 func (a *Account) DeleteMailbox(ctx context.Context, name string) error {
-	name = normalizeName(name)
+	name = NormalizeName(name)
 	if name == Inbox {
 		return fmt.Errorf("%w: INBOX cannot be deleted", ErrInvalid)
 	}
@@ -285,7 +285,7 @@ func (a *Account) DeleteMailbox(ctx context.Context, name string) error {
 //
 // Errors: ErrNoMailbox, ErrExists, ErrInvalid, ErrLimit.
 func (a *Account) RenameMailbox(ctx context.Context, from, to string) error {
-	from, to = normalizeName(from), normalizeName(strings.TrimSuffix(to, Separator))
+	from, to = NormalizeName(from), NormalizeName(strings.TrimSuffix(to, Separator))
 	if from == Inbox {
 		return a.moveInboxMessages(ctx, to)
 	} else if strings.HasPrefix(to, from+Separator) {
@@ -333,10 +333,10 @@ func (a *Account) moveInboxMessages(ctx context.Context, to string) error {
 // Errors: ErrNoMailbox when subscribing to a name that has no mailbox.
 func (a *Account) Subscribe(ctx context.Context, name string, on bool) error {
 	return a.updateTree(ctx, func(t *mailboxTree) error {
-		if _, err := t.lookupMailbox(normalizeName(name)); err != nil && on {
+		if _, err := t.lookupMailbox(NormalizeName(name)); err != nil && on {
 			return err
 		}
-		t.ensureName(normalizeName(name)).Subscribed = on
+		t.ensureName(NormalizeName(name)).Subscribed = on
 		return nil
 	})
 }

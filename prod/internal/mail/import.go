@@ -72,7 +72,8 @@ func (im *Importer) ensureMailbox(ctx context.Context, box sourceMailbox) (mail.
 			i.SpecialUse == box.specialUse
 	})
 	if at < 0 {
-		at = slices.IndexFunc(existing, func(i mail.MailboxInfo) bool { return i.Name == box.localName })
+		name := mail.NormalizeName(box.localName)
+		at = slices.IndexFunc(existing, func(i mail.MailboxInfo) bool { return i.Name == name })
 	}
 
 	var info mail.MailboxInfo

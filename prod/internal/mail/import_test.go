@@ -215,3 +215,24 @@ func TestImportSpecialUse(t *testing.T) {
 		t.Errorf("%+v", receipts)
 	}
 }
+
+// TestImportOfInboxInMixedCase checks that a repeated import finds a child of INBOX, however the source spells that.
+func TestImportOfInboxInMixedCase(t *testing.T) {
+	r := newRig(t, nil)
+	addr, old := oldServer(t)
+	if err := old.Create("Inbox/Work", nil).Wait(); err != nil {
+		t.Fatal(err)
+	}
+	source := must(mail.OpenImportSource(t.Context(), must(mail.ParseImportURL("imap://"+addr)), "old", "secret"))
+	defer source.Close()
+	account := must(r.store.Login(t.Context(), alice, password))
+	defer account.Close()
+
+	im := mail.Importer{From: source, To: account, MessageMax: messageMax}
+	for run := range 2 {
+		got := must(im.Run(t.Context()))
+		if len(got) != 1 || got[0].Mailbox != "INBOX/Work" || len(got[0].Errors) > 0 {
+			t.Errorf("run %d: %+v", run+1, got)
+		}
+	}
+}
