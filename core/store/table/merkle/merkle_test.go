@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
 	"granary/core/store/table/rowkey"
@@ -249,3 +250,20 @@ func TestStoredDigestIsGolden(t *testing.T) {
 }
 
 const goldenRow = "[88b86409a61a1db1 26ec72fe5e0e1da0]"
+
+// A listing that omits rows says so, even if its range starts behind the last row of a group.
+func TestListLeavesReportsOmittedRows(t *testing.T) {
+	inStore(t, func(store kv.Store) {
+		update(t, store, func(w kv.Writer) {
+			for prefix := range layout.Prefix(5) {
+				set(w, rowkey.Append(nil, prefix, 1, nil, []byte("k")), []byte("a"))
+			}
+			for _, start := range []string{"a", "z"} {
+				at := rowkey.Range{Lo: rowkey.Append(nil, 0, 1, nil, []byte(start)), Hi: []byte{rowkey.First + 1}}
+				if rows, next := (View{w, hash, 4}).ListLeaves(at, 2); len(rows) != 2 || next == nil {
+					t.Errorf("from %q: %d rows, next %x", start, len(rows), next)
+				}
+			}
+		})
+	})
+}

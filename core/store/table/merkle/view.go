@@ -185,7 +185,7 @@ func (v View) ListLeaves(at rowkey.Range, max int) (rows []Leaf, next []byte) {
 	var groups []groupSpan
 	v.eachGroup(at, func(g groupSpan, _ Digest) bool {
 		groups = append(groups, g)
-		return len(groups) <= max
+		return len(groups) <= max+1 // one row more than fits, although the first group may have none in the range
 	})
 
 	for _, g := range groups {
