@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/rt"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
@@ -86,6 +88,41 @@ func TestStoryUnreadableRow(t *testing.T) {
 			if s := a.Jobs.Find(repair.RowRepairJob).State(); s.Done != 1 || s.Error != "" {
 				t.Errorf("seed %d: job %+v", seed, s)
 			}
+		}
+	}
+}
+
+// A damaged tombstone may never be repaired, for example on a single node. It must not stop garbage collection.
+func TestUnreadableTombstoneDoesNotStopCollection(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		c, otherPK := newGCCluster(t), []byte("q")
+		n, at := c.nodes[0], c.stamp()
+		c.View.Live = []layout.QuorumSet{layout.MajorityQuorumSet(1, []rt.NodeID{n.ID})}
+		c.putCellAt(n, markPK, "k", cell{at - 1, wiped})
+		c.putCellAt(n, markPK, "l", cell{at, wiped})
+		if damaged {
+			n.corruptRow(t, keyOf(n.cells, "k"))
+		}
+		runPasses := func() {
+			for range 3 {
+				c.Run(2 * testKeep)
+				n.waited += time.Hour
+				c.do(n, func(ctx context.Context) {
+					if err := n.tables.collector.CollectOnce(ctx); err != nil {
+						t.Errorf("damaged %v: %v", damaged, err)
+					}
+				})
+			}
+		}
+		runPasses()
+		c.putCellAt(n, otherPK, "k", cell{c.stamp(), wiped})
+		runPasses()
+
+		if n.storedCell(markPK, "l") != nil || n.storedCell(otherPK, "k") != nil {
+			t.Errorf("damaged %v: other tombstones were not purged", damaged)
+		}
+		if kept := n.storedCell(markPK, "k") != nil; kept != damaged {
+			t.Errorf("damaged %v: tombstone kept: %v", damaged, kept)
 		}
 	}
 }

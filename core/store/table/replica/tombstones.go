@@ -332,7 +332,7 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 			return entry, nil
 		}
 		b.examined++
-		gone, err := s.purgeIfSupported(b, entry)
+		gone, err := s.purgeIfReadable(b, entry)
 		if err != nil {
 			return nil, err
 		}
@@ -347,16 +347,15 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 	return nil, nil
 }
 
-// purgeIfSupported calls purgeEntry, and undoes its changes if the tombstone or a row that its hooks read has an
-// unsupported format. The tombstone is then retained, and does not hold up the others.
-func (s *Store) purgeIfSupported(b *purgeBatch, entry []byte) (purged bool, err error) {
+// purgeIfReadable calls purgeEntry, and undoes its changes if the tombstone or a row that its hooks read is unreadable
+// or unsupported. The tombstone is then retained, and does not hold up the others.
+func (s *Store) purgeIfReadable(b *purgeBatch, entry []byte) (purged bool, err error) {
 	callbacks := len(b.after)
 	err = b.Try(func() (err error) {
 		purged, err = s.purgeEntry(b, entry, &b.after)
 		return err
 	})
-	if errors.Is(err, ErrUnsupportedRow) {
-		s.ReportRowError(err)
+	if s.ReportRowError(err) {
 		b.after = b.after[:callbacks]
 		return false, nil
 	}
