@@ -51,6 +51,8 @@ type antiEntropy struct {
 
 	// matched holds the latest session with each peer, if it found no difference. Only the job's task uses it.
 	matched map[rt.NodeID]matchedSession
+	// timedOut is set if the last session reached its time limit. Only the job's task uses it.
+	timedOut bool
 }
 
 // matchedSession records when a peer had the same rows as this node, and their digest.
@@ -85,6 +87,7 @@ func (e *antiEntropy) nextInterval() time.Duration {
 func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
 	shared := e.r.sharedRangesByPeer()
 	peer, ok := e.choosePeer(shared)
+	e.timedOut = false
 	if !ok {
 		return e.lastErr
 	}
@@ -95,10 +98,11 @@ func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
 	}
 
 	err := e.syncWithPeer(ctx, peer, shared[peer])
-	if hinted && err != nil || errors.Is(err, errSessionTimeLimit) {
+	e.timedOut = errors.Is(err, errSessionTimeLimit)
+	if hinted && err != nil || e.timedOut {
 		e.addHint(peer)
 	}
-	if errors.Is(err, errSessionTimeLimit) {
+	if e.timedOut {
 		err = nil
 	}
 	if err == nil {
@@ -156,13 +160,14 @@ func (e *antiEntropy) recordStats(s SyncStats) {
 }
 
 // choosePeer returns a peer that missed a write or, failing that, the next peer of the current pass. It skips
-// peers that are backing off.
+// peers that are backing off. After a session that timed out it ignores the hints, or that session's peer would get
+// every turn until it has caught up.
 func (e *antiEntropy) choosePeer(shared map[rt.NodeID]*sharedRanges) (peer rt.NodeID, ok bool) {
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	ready := func(n rt.NodeID) bool { return shared[n] != nil && e.backoffElapsed(n) }
 	for _, n := range sortedNodes(e.hinted) {
-		if ready(n) {
+		if ready(n) && !e.timedOut {
 			e.r.env.Sometimes("anti-entropy after a hint", true)
 			return n, true
 		}

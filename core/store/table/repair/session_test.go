@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -206,5 +207,32 @@ func TestSyncIgnoresUsage(t *testing.T) {
 	c, _ := newPopulatedCluster(t, 1, 100)
 	if done := c.mustSync(c.nodes[0], c.nodes[1]); done.Rounds != 1 || done.Bytes > 100 {
 		t.Errorf("%+v", done)
+	}
+}
+
+// A peer that needs a long time to catch up does not keep the other peers from being repaired.
+func TestSlowPeerDoesNotStarveOthers(t *testing.T) {
+	testtier.SkipSlow(t)
+	c, rows := newCluster(t, 1), marks{}
+	a, b, slow := c.nodes[0], c.nodes[1], c.nodes[2]
+	for i := range 10_000 {
+		rows[fmt.Sprintf("%04d", i)] = mark{Stamp: 5}
+	}
+	c.mergeRows(b, b.plain, markPK, rows)
+	rows["missed"] = mark{Stamp: 5}
+	c.mergeRows(a, a.plain, markPK, rows)
+
+	a.Do(func(context.Context) {
+		a.antiEntropy.job.SetSpeedLimit(500)
+		a.antiEntropy.addHint(slow.ID)
+		a.StartAntiEntropy()
+	})
+	c.Run(4 * time.Minute)
+
+	if got := len(c.localRows(slow, slow.plain, markPK)); got == 0 || got == len(rows) {
+		t.Fatalf("the slow peer has %d rows, but should be catching up", got)
+	}
+	if got := len(c.localRows(b, b.plain, markPK)); got != len(rows) {
+		t.Errorf("the other peer has %d rows, want %d", got, len(rows))
 	}
 }
