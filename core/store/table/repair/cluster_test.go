@@ -62,6 +62,8 @@ type node struct {
 	voted replica.Table[mark]
 	plain replica.Table[mark] // without votes
 	full  error               // why there is no room
+	// Each row of objects has one part in contents, under the same sort key, and is garbage collected with it.
+	objects, contents replica.Table[mark]
 }
 
 func newCluster(t *testing.T, seed uint64, mutants ...string) *cluster {
@@ -85,6 +87,7 @@ func bootNode(h *testcluster.Host) *node {
 		// Each node accounts for rows differently, as two releases may. That must not make their digests differ.
 		def.Usage = func(_, _ []byte) merkle.Usage { return merkle.Usage{Bytes: int64(h.Env.Name()[0])} }
 		n.voted = replica.Register(registry, def)
+		n.registerObjects(registry)
 		queue := NewUnreadableQueue(n.Env, n.Jobs)
 		rows := replica.NewStore(replica.StoreConfig{Env: n.Env,
 			KV: memkv.Open(n.Env, n.image, memkv.Options{}), Clock: n.Clock, Registry: registry,
@@ -94,6 +97,28 @@ func bootNode(h *testcluster.Host) *node {
 		n.Endpoint.Start()
 	})
 	return n
+}
+
+func (n *node) registerObjects(registry *replica.Registry) {
+	def := markDef(203, "content")
+	def.Derived = true
+	n.contents = replica.Register(registry, def)
+
+	def = markDef(204, "object")
+	def.Newest = func(m mark) hlc.Stamp { return hlc.Stamp(m.Stamp) }
+	def.Tombstone = func(m mark) bool { return m.Dead }
+	def.Parts = func(r *replica.Reader, at replica.Address, _ mark, f func(replica.Row)) (bool, error) {
+		row, ok, err := n.contents.GetRow(r, at.Sort)
+		if ok {
+			f(row)
+		}
+		return ok, err
+	}
+	def.OnCollect = func(tx *replica.Tx, at replica.Address, _ mark) error {
+		n.contents.Drop(tx, at.Sort)
+		return nil
+	}
+	n.objects = replica.Register(registry, def)
 }
 
 // mergeRows merges rows into the store of one node.

@@ -7,6 +7,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
@@ -15,7 +16,7 @@ import (
 // others. missing lists the keys that the source lacks, and differing those whose rows still differ after a pull.
 func (s *syncSession) mirrorDeletions(ctx context.Context, missing, differing [][]byte) (left [][]byte, err error) {
 	// A row that did not arrive still differs, and must not be mistaken for a deletion.
-	differing = slices.DeleteFunc(differing, func(key []byte) bool { return s.undecoded.Contains(rowkey.Prefix(key)) })
+	differing = slices.DeleteFunc(differing, func(key []byte) bool { return s.notPulled[string(key)] })
 
 	keys := slices.Concat(missing, differing)
 	marks, err := s.watermarksToMirror(keys)
@@ -34,6 +35,17 @@ func (s *syncSession) mirrorDeletions(ctx context.Context, missing, differing []
 		return nil, err
 	}
 	return left, s.pullRows(ctx, differing) // fetch values that the removed rows had masked
+}
+
+// lacksOnlyParts reports whether the peer's row is the same as the local one, except that it is incomplete there.
+func (s *syncSession) lacksOnlyParts(snap kv.Reader, theirs merkle.Leaf) bool {
+	schema, _, err := s.r.rows.Registry().ParseKey(theirs.Key)
+	stored := snap.Get(theirs.Key)
+	if err != nil || stored == nil {
+		return false
+	}
+	row, err := schema.Unseal(stored)
+	return err == nil && merkle.DigestOfRow(theirs.Key, row, true).Sum[0] == theirs.Sum
 }
 
 // watermarksToMirror returns the source's watermarks for the hash prefixes of the given keys, or 0 where this node is

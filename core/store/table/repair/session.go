@@ -68,6 +68,7 @@ type syncSession struct {
 	stats      SyncStats
 	skipped    error            // ErrFull or ErrAhead if either side skipped rows
 	undecoded  SkippedRowsError // rows that either side could not read
+	notPulled  map[string]bool  // the keys of such rows in the current transfer; nil outside of one
 	// readableOnly is set if such rows do not fail the session; see TakeOverReadable.
 	readableOnly bool
 	// comparesTwice is set if the session must not miss a converted row; see SyncCompletely.

@@ -55,15 +55,22 @@ func (s *syncSession) transferRows(ctx context.Context) error {
 	for i, l := range s.toPull {
 		keys[i] = l.Key
 	}
+	s.notPulled = map[string]bool{}
 	if err := s.pullRows(ctx, keys); err != nil {
 		return err
 	}
 
 	// Pulling first saves most offers. If the join equals the peer's row, the peer lacks nothing.
 	onlyHere := len(s.toOffer)
+	var incomplete [][]byte // rows whose parts the source of a copy has lost
 	err := s.r.store.View(func(snap kv.Reader) error {
 		for _, l := range s.toPull {
-			if s.r.rows.MerkleView(snap).RowHash(l.Key) != l.Sum {
+			switch {
+			case s.r.rows.MerkleView(snap).RowHash(l.Key) == l.Sum:
+			case s.watermarks != nil && s.lacksOnlyParts(snap, l):
+				// Such a row was not deleted. Removing it would destroy what may be the last copy of its parts.
+				incomplete = append(incomplete, l.Key)
+			default:
 				s.toOffer = append(s.toOffer, l.Key)
 			}
 		}
@@ -78,9 +85,9 @@ func (s *syncSession) transferRows(ctx context.Context) error {
 
 	// The source of a salvage need not be a replica. If it is one, it copies from this node in turn.
 	if err == nil && !s.isSalvage() {
-		err = s.offerRows(ctx, s.toOffer)
+		err = s.offerRows(ctx, append(s.toOffer, incomplete...))
 	}
-	s.toPull, s.toOffer, s.keyBytes = nil, nil, 0
+	s.toPull, s.toOffer, s.notPulled, s.keyBytes = nil, nil, nil, 0
 	return err
 }
 
@@ -136,6 +143,9 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		for i, b := range got.Batches {
 			if b.Skipped && len(keys[i]) >= rowkey.GroupLen {
 				p.Skipped = append(p.Skipped, rowkey.Prefix(keys[i]))
+			}
+			if b.Skipped && s.notPulled != nil {
+				s.notPulled[string(keys[i])] = true
 			}
 		}
 		s.recordPulledRows(keys, got)

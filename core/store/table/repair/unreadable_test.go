@@ -15,9 +15,14 @@ import (
 // corruptRow flips a bit of a node's stored row.
 func (n *node) corruptRow(t *testing.T, sort string) {
 	t.Helper()
+	n.corruptRecord(t, keyOf(n.voted, sort))
+}
+
+func (n *node) corruptRecord(t *testing.T, key []byte) {
+	t.Helper()
 	draws := 0
-	if !n.image.FlipValueBitFrom(keyOf(n.voted, sort), func() uint64 { draws++; return uint64(draws-1) * 77 }) {
-		t.Fatalf("no row %q", sort)
+	if !n.image.FlipValueBitFrom(key, func() uint64 { draws++; return uint64(draws-1) * 77 }) {
+		t.Fatalf("no row %q", key)
 	}
 }
 

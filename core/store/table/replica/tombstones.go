@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"granary/core/layout"
+	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
@@ -127,6 +128,11 @@ func (t *typedTable[T]) ConvertedFrom(key []byte) []byte {
 func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool, held []Head) (left bool,
 	err error) {
 	v, err := t.decodeStored(tx.w.Get(key))
+	if errors.Is(err, codec.ErrCorrupt) {
+		// A merge must finish before the row can be repaired. The repair removes it if it was deleted.
+		tx.store.ReportRowError(WrapUnreadable(key, err))
+		return true, nil
+	}
 	if err != nil {
 		return true, WrapUnreadable(key, err)
 	}
