@@ -53,22 +53,30 @@ func (r *Repairer) assessLoss(ctx context.Context, key []byte) (loss replica.Los
 		return replica.NoLoss, nil
 	}
 	theirs, noQuorum := r.readRowFromPeers(ctx, s, view, key)
-	switch {
-	case noQuorum == nil, !theirs.complete:
+	if noQuorum == nil || !theirs.complete {
 		return replica.NoLoss, nil
-	case theirs.joined == nil:
-		return replica.Lost, nil
 	}
 
-	provable := s.IsImmutable(theirs.joined)
-	err = r.store.View(func(snap kv.Reader) error {
-		provable = provable || theirs.findLostRow(r.rows.MerkleView(snap).RecordedRange(key)) != nil
-		return nil
-	})
-	if provable || err != nil {
-		return replica.NoLoss, nil
+	if theirs.joined != nil {
+		provable := s.IsImmutable(theirs.joined)
+		err = r.store.View(func(snap kv.Reader) error {
+			provable = provable || theirs.findLostRow(r.rows.MerkleView(snap).RecordedRange(key)) != nil
+			return nil
+		})
+		if provable || err != nil {
+			return replica.NoLoss, nil
+		}
 	}
-	return replica.Uncertain, theirs.joined
+
+	// A replica that is not in sync cannot be waited for, because this very row may keep it from finishing its copy.
+	remains, err = r.joinUnsyncedCopies(ctx, s, view, key, theirs)
+	switch {
+	case err != nil:
+		return replica.NoLoss, nil
+	case remains == nil:
+		return replica.Lost, nil
+	}
+	return replica.Uncertain, remains
 }
 
 // isUnneeded reports whether the row at a local key is a derived row that no other row needs, such as the block list

@@ -15,14 +15,17 @@ import (
 	"granary/core/rt"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 )
 
 // peerRows holds the copies of a row on other replicas.
 type peerRows struct {
 	copies []*rowResponse
 	joined []byte // join of the copies; nil if there are none
-	// complete is set if every other replica has returned the row, lacks it, or cannot read it.
+	// complete is set if every other replica has returned the row, lacks it, cannot read it, or is listed in unsynced.
 	complete bool
+	unsynced []rt.NodeID // replicas that have refused the request because they are not in sync
+	anyRead  bool        // some replica has returned the row, or lacks it
 }
 
 // findLostRow returns the copy that equals an unreadable local row before its damage, or nil if no copy is known
@@ -73,7 +76,10 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		// A peer whose own copy is unreadable has answered, although it does not count towards the quorum.
 		if reply.Err == nil || errors.Is(reply.Err, replica.ErrUnreadable) {
 			answered++
+		} else if errors.Is(reply.Err, migration.ErrSyncing) {
+			rows.unsynced = append(rows.unsynced, reply.Node)
 		}
+		rows.anyRead = rows.anyRead || reply.Err == nil
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 		if reply.Err == nil && reply.Value.Value != nil {
 			rows.copies = append(rows.copies, reply.Value)
@@ -88,7 +94,7 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		addReply(reply)
 	}
 
-	rows.complete = answered == len(others)
+	rows.complete = answered+len(rows.unsynced) == len(others)
 	for _, c := range rows.copies {
 		if rows.joined == nil {
 			rows.joined = c.Value
@@ -101,6 +107,59 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		return rows, tally.QuorumError("the row from other replicas", r.topology.Describe, false)
 	}
 	return rows, nil
+}
+
+// joinUnsyncedCopies returns the join of the copies in theirs, and of those on the replicas that are not in sync, or
+// nil if there are none. It fails if one of those replicas does not answer.
+func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, view migration.View, key []byte,
+	theirs peerRows) (joined []byte, err error) {
+	joined = theirs.joined
+	if len(theirs.unsynced) == 0 {
+		return joined, nil
+	}
+
+	// Up to the GC watermark, any replica that is in sync has the last word. A restored store may have deleted rows.
+	var gc replica.GCState
+	err = r.store.View(func(snap kv.Reader) (err error) {
+		gc, err = replica.ReadGCState(snap, rowkey.Prefix(key))
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	isOutdated := func(row []byte) bool {
+		if !theirs.anyRead || !s.Collectable() {
+			return false
+		}
+		newest, _, err := s.NewestStamp(row)
+		return err == nil && newest <= gc.Watermark
+	}
+
+	ctx, cancel := r.env.WithTimeout(ctx, replica.ReadTimeout)
+	defer cancel()
+	table, _, _ := s.Describe()
+	req := &rowRequest{Key: key, Plan: view.Plan()}
+	req.Plan.Salvage = true
+	for _, peer := range theirs.unsynced {
+		resp, err := methodGetRow.Call(ctx, r.endpoint, peer, req)
+		switch {
+		case errors.Is(err, replica.ErrUnreadable):
+			continue
+		case err != nil:
+			return nil, err
+		case resp.Value == nil || isOutdated(resp.Value):
+			continue
+		}
+		if err := r.rows.CheckStamp(replica.Row{Table: table, Value: resp.Value}); err != nil {
+			return nil, r.ReportFutureStamp(peer, err)
+		}
+		if joined == nil {
+			joined = resp.Value
+		} else if joined, err = s.Join(joined, resp.Value); err != nil {
+			return nil, err
+		}
+	}
+	return joined, nil
 }
 
 // rowRequest asks for the row at a local key.
