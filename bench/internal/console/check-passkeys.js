@@ -68,8 +68,7 @@ export async function checkPasskeys(startNode) {
 
   await press(page, "Remove");
   await press(page.getByRole("dialog"), "Remove");
-  await expectText(page, "You have no passkeys");
-  await press(page, "Sign out");
+  await expectText(page, "With your account"); // the session began with that passkey
   await press(page, "Sign in with a passkey");
   await expectText(page, "has been removed");
   await setVerified(false);

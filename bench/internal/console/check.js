@@ -14,6 +14,7 @@ import { checkPeople } from "./check-people.js";
 import { checkLinkEndings, checkShare } from "./check-share.js";
 import { checkLinkLimits } from "./check-link-limits.js";
 import { checkPlaces } from "./check-places.js";
+import { checkSessions } from "./check-sessions.js";
 import { checkSignIn } from "./check-sign-in.js";
 import { checkThumbnails } from "./check-thumbnails.js";
 import { checkLargeTrash, checkTrash, checkUndo } from "./check-trash.js";
@@ -346,6 +347,7 @@ const real = {
   uploads: () => startNode("attic", { restartable: true }).then(checkUploads),
   "new-user": checkNewUser,
   "sign-in": () => startNode("attic").then(checkSignIn),
+  sessions: () => startNode("attic").then(checkSessions),
   passkeys: () => checkPasskeys(startNode),
   "link-limits": () => startNode("porch").then(checkLinkLimits),
   places: () => startNode("attic").then(checkPlaces),

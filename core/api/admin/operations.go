@@ -384,7 +384,7 @@ var (
 		(*accessapi.Handler).SignIn)
 	// GetSession returns the name and scope of the request's token or session.
 	GetSession = route.JSON(route.ScopeRead, "GET /v1/session", (*accessapi.Handler).GetSession)
-	// SignOut ends the request's console session. For a person, it ends all of their sessions.
+	// SignOut ends the request's console session. For a person, it equals EndMySession, which needs no scope.
 	SignOut = route.JSON(route.ScopeRead, "DELETE /v1/session", (*peopleapi.Handler).SignOut)
 )
 
@@ -417,7 +417,7 @@ var (
 	// the password of the first attempt.
 	AcceptInvitation = route.JSON(route.ScopeNone, "POST /v1/invitation/accept",
 		(*peopleapi.Handler).AcceptInvitation).ForMembers()
-	// LoginWithPassword exchanges a name and a password for a session of 12 hours.
+	// LoginWithPassword exchanges a name and a password for a session.
 	LoginWithPassword = route.JSON(route.ScopeNone, "POST /v1/login/password",
 		(*peopleapi.Handler).LoginWithPassword).ForMembers()
 	// ChangeMyPassword changes the person's password, which ends their sessions, and returns a new session.
@@ -430,7 +430,7 @@ var (
 	// StartPasskeyLogin returns a challenge for a passkey to sign.
 	StartPasskeyLogin = route.JSON(route.ScopeNone, "POST /v1/login/passkey/start",
 		(*peopleapi.Handler).StartPasskeyLogin).ForMembers()
-	// FinishPasskeyLogin exchanges a signed challenge for a session of 12 hours.
+	// FinishPasskeyLogin exchanges a signed challenge for a session.
 	FinishPasskeyLogin = route.JSON(route.ScopeNone, "POST /v1/login/passkey",
 		(*peopleapi.Handler).FinishPasskeyLogin).ForMembers()
 	// ListMyPasskeys lists the person's passkeys, oldest first.
@@ -442,7 +442,8 @@ var (
 	// AddMyPasskey stores the passkey that a device has created.
 	AddMyPasskey = route.JSON(route.ScopeUser, "POST /v1/my/passkeys",
 		peopleapi.AsPerson((*peopleapi.Handler).AddMyPasskey)).ForMembers()
-	// RemoveMyPasskey removes one of the person's passkeys. It ends no session.
+	// RemoveMyPasskey removes one of the person's passkeys. From feature level 3, that ends the sessions that began
+	// with it.
 	RemoveMyPasskey = route.Resource(route.ScopeUser, "DELETE /v1/my/passkeys/{id}",
 		peopleapi.AsPerson((*peopleapi.Handler).RemoveMyPasskey)).ForMembers()
 )
@@ -467,6 +468,9 @@ var (
 	// GetMyAccount returns the person's user, groups and scope.
 	GetMyAccount = route.JSON(route.ScopeUser, "GET /v1/my/account",
 		peopleapi.AsPerson((*peopleapi.Handler).GetMyAccount)).ForMembers()
+	// EndMySession ends the request's session. If that began below feature level 3, it equals EndMySessions.
+	EndMySession = route.JSON(route.ScopeUser, "DELETE /v1/my/session",
+		peopleapi.AsPerson((*peopleapi.Handler).EndMySession)).ForMembers()
 	// EndMySessions signs the person out in all browsers. Their access keys and share links stay valid.
 	EndMySessions = route.JSON(route.ScopeUser, "POST /v1/my/sign-out",
 		peopleapi.AsPerson((*peopleapi.Handler).EndMySessions)).ForMembers()
@@ -476,7 +480,8 @@ var (
 	// ListMyUsage lists the usage of the person's private places, shared places and other buckets, in that order.
 	ListMyUsage = route.JSON(route.ScopeUser, "GET /v1/my/usage",
 		peopleapi.AsPerson((*peopleapi.Handler).ListMyUsage)).ForMembers()
-	// PresignMyURL returns a presigned URL with the person's permissions. It expires with the session at the latest.
+	// PresignMyURL returns a presigned URL with the person's permissions. It ends with the session, and after 12 hours
+	// at the latest.
 	PresignMyURL = route.Resource(route.ScopeUser, "GET /v1/my/buckets/{name}/presign",
 		peopleapi.AsPerson((*peopleapi.Handler).PresignMyURL)).ForMembers()
 	// ListMyKeys lists the person's access keys, without their secrets.

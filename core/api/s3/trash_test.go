@@ -209,7 +209,7 @@ func (c *placeCluster) attackThroughAdminAPI(signers []auth.Signer) {
 	}
 
 	for _, d := range admin.Operations() {
-		if d.Path == "/v1/my/sign-out" || d.Path == "/v1/session" {
+		if d.Path == "/v1/my/sign-out" || d.Path == "/v1/my/session" || d.Path == "/v1/session" {
 			continue // it would end the attack
 		}
 		path := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(d.Path, "family")

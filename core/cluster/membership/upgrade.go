@@ -92,6 +92,8 @@ const (
 	FeatureTrash Feature = 2
 	// FeatureClusterSettings applies the default quota and the maximum lifetime of share links.
 	FeatureClusterSettings Feature = 2
+	// FeatureLongSessions keeps people signed in for weeks, and records the use and the end of single sessions.
+	FeatureLongSessions Feature = 3
 )
 
 // BuildInfo is the build of granary that a node runs.

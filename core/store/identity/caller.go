@@ -29,6 +29,7 @@ type Caller struct {
 	rows     []namedRow    // the rows that the caller was resolved from
 
 	possibleGroups []string // the IDs of the groups with an undecided membership; see claimedGroup
+	scopeExpired   bool     // set by ConsoleCaller
 }
 
 // namedPolicy is a policy with its description for messages, such as "the policy of group/staff".
@@ -157,6 +158,11 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 	}
 	if secret != "" && !slices.Contains(c.Key.validSecrets(r.s.env.Wall()), secret) {
 		return nil, refusal("the secret of %s was replaced", c.Key.Describe())
+	}
+	if session != nil && session.signIn != nil {
+		if err := session.signIn.check(row.keyRow); err != nil {
+			return nil, err
+		}
 	}
 	if c.HasPassword() && row.usesProvider() {
 		return nil, errUsesProvider(row.id)

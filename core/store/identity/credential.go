@@ -84,11 +84,13 @@ func (c *Caller) MayHaveAdminScope() bool {
 	return !c.HasPassword() || c.rows[0].Credential.Invitation.Value.ByAdmin
 }
 
-// Login is the result of a sign-in, from which IssueSession makes a session.
+// Login is the result of a sign-in, from which OpenConsoleSession makes a session.
 type Login struct {
 	User   Key
 	Rule   RuleID
 	Device string // see password.Attempt.Device; empty after a sign-in through a provider
+
+	passkey crdt.StringKey // the passkeyID, after a sign-in with a passkey
 }
 
 // SignInWithPassword verifies the password of the named user. An unknown user, one without a password and a

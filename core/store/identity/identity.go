@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -181,7 +182,8 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 
 // UpdateIdentity applies change to a row of any kind, as read from a quorum. It stores Name, Expires, Policy,
 // Groups, Trust, Scope, Disabled, the permissions and the quota, and ignores changes to other fields. Only the fields,
-// groups and rules that changed get a new timestamp, so an update never undoes a concurrent revocation.
+// groups and rules that changed get a new timestamp, so an update never undoes a concurrent revocation. With
+// membership.FeatureLongSessions, disabling or enabling a user also does what EndSessions does.
 //
 // Errors: the error from change; otherwise those of CreateIdentity, and ErrNoSuchKey.
 func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) error) (Key, error) {
@@ -209,6 +211,11 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	}
 	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {
 		return Key{}, err
+	}
+
+	// Enabling ends the sessions too, because the user may have been disabled before the feature was available.
+	if k.Kind() == KindUser && k.Disabled != old.Disabled && s.requireFeature(membership.FeatureLongSessions) == nil {
+		s.endSessionsIn(&k, &row, stamp)
 	}
 	return s.writeKey(ctx, k, row, stamp)
 }

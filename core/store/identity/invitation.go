@@ -95,8 +95,7 @@ func (s *Store) Invite(ctx context.Context, id KeyID, o InviteOptions) (token st
 	previous := row
 	row.Credential = credential{Generation: credentialGeneration{stamp, hashSecret(token)},
 		Invitation: crdt.LWW[invitation]{Stamp: stamp, Value: invitation{o.Expires.UnixMilli(), o.ByAdmin}}}
-	k.Secret, k.PreviousSecret, k.PreviousSecretUntil = NewSecret(s.env), "", time.Time{}
-	k.SignedOut, row.SecretRevoked = max(stamp.Time().UnixMilli(), k.SignedOut+1), row.State.Stamp
+	s.endSessionsIn(&k, &row, stamp)
 	if _, err := s.writeKey(ctx, k, row, stamp); err != nil {
 		return "", err
 	}

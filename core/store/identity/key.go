@@ -153,6 +153,8 @@ type keyRow struct {
 	Credential credential `cbor:"13,keyasint,omitzero"`
 	// TokenEpoch grows each time that all admin tokens of a user are revoked; see TokenOwner. The maximum wins.
 	TokenEpoch uint64 `cbor:"14,keyasint,omitempty"`
+
+	Sessions sessionLog `cbor:"15,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
@@ -168,7 +170,7 @@ func (k keyRow) Join(o keyRow) keyRow {
 		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled), SignedOut: max(k.SignedOut, o.SignedOut),
 		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked),
 		Born: max(k.Born, o.Born), Credential: k.Credential.Join(o.Credential),
-		TokenEpoch: max(k.TokenEpoch, o.TokenEpoch)}
+		TokenEpoch: max(k.TokenEpoch, o.TokenEpoch), Sessions: k.Sessions.Join(o.Sessions)}
 }
 
 // MaxStamp implements global.TimestampedRow.
@@ -424,6 +426,12 @@ func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) 
 func (s *Store) EndSessions(ctx context.Context, id KeyID) error {
 	_, err := s.replaceSecret(ctx, id, 0, id.Kind() == KindUser)
 	return err
+}
+
+// endSessionsIn makes a write of k and row end the user's sessions, as EndSessions does.
+func (s *Store) endSessionsIn(k *Key, row *keyRow, stamp hlc.Stamp) {
+	k.Secret, k.PreviousSecret, k.PreviousSecretUntil = NewSecret(s.env), "", time.Time{}
+	k.SignedOut, row.SecretRevoked = max(stamp.Time().UnixMilli(), k.SignedOut+1), row.State.Stamp
 }
 
 func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Duration, signOut bool) (Key, error) {

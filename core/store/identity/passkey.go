@@ -153,8 +153,9 @@ func (s *Store) AddPasskey(ctx context.Context, c *Caller, p passkey.RelyingPart
 	return added, err
 }
 
-// RemovePasskey removes one of the caller's passkeys. Once it has succeeded, no node accepts the passkey, but
-// sessions continue. It is idempotent.
+// RemovePasskey removes one of the caller's passkeys. Once it has succeeded, no node accepts the passkey. The
+// sessions that began with it end within table.LeaseDuration, unless they predate membership.FeatureLongSessions. It is
+// idempotent.
 //
 // Errors: ErrNoSuchPasskey, ErrDenied, membership.ErrUpgradeUnfinished; *quorum.Error.
 func (s *Store) RemovePasskey(ctx context.Context, c *Caller, id string) error {
@@ -199,8 +200,9 @@ func (s *Store) SignInWithPasskey(ctx context.Context, p passkey.RelyingParty, a
 		return Login{}, err
 	}
 
-	// This node's copy may lack a removal. A person who has lost a device removes its passkey and then signs out, so
-	// this read must follow the one in startSession: if the session postdates the sign-out, the removal is visible.
+	// This node's copy may lack a removal. A person who has lost a device removes its passkey and then signs out
+	// everywhere, so this read must follow the one in startSession: if the session postdates the sign-out, the removal
+	// is visible.
 	current, err := s.readQuorumKey(ctx, row.id)
 	if err != nil {
 		return Login{}, err
@@ -208,6 +210,7 @@ func (s *Store) SignInWithPasskey(ctx context.Context, p passkey.RelyingParty, a
 	if _, err := current.Credential.findPasskey(a.CredentialID); err != nil {
 		return Login{}, err
 	}
+	login.passkey = passkeyID(a.CredentialID)
 	return login, nil
 }
 

@@ -10,7 +10,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -64,6 +63,7 @@ type Session struct {
 	// new session anyway.
 	signedOut int64
 	source    *sessionSource // set if an access key assumed the role
+	signIn    *sessionSignIn // set for a console session and its S3 credentials
 }
 
 // ID returns the temporary access key ID of a session that was parsed from a token.
@@ -82,6 +82,7 @@ type sessionToken struct {
 
 	SignedOut int64          `cbor:"9,keyasint,omitempty"`
 	Source    *sessionSource `cbor:"10,keyasint,omitempty"`
+	SignIn    *sessionSignIn `cbor:"11,keyasint,omitempty"`
 }
 
 const sessionVersion = 1
@@ -127,7 +128,8 @@ func sessionSecret(rowSecret, token string) string {
 // tokens without the cluster, so this is checked at every use.
 func (s *Session) suits(kind Kind) bool {
 	switch {
-	case !IsSessionName(s.Name) || len(s.Policy) > SessionPolicyMax || s.source != nil && kind != KindRole:
+	case !IsSessionName(s.Name) || len(s.Policy) > SessionPolicyMax || s.source != nil && kind != KindRole,
+		s.signIn != nil && kind != KindUser:
 		return false
 	case kind == KindAccessKey:
 		return s.Use == UseS3 && s.Rule == ""
@@ -152,7 +154,7 @@ func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 
 	encoded, err := codec.Marshal(sessionToken{Version: sessionVersion, Key: k.ID, Use: session.Use,
 		Expires: session.Expires.Unix(), Name: session.Name, Rule: session.Rule, Policy: session.Policy,
-		Nonce: s.env.Secret(8), SignedOut: k.SignedOut, Source: session.source})
+		Nonce: s.env.Secret(8), SignedOut: k.SignedOut, Source: session.source, SignIn: session.signIn})
 	if err != nil {
 		return Credentials{}, fmt.Errorf("%w: %w", ErrInvalidSession, err)
 	}
@@ -197,7 +199,7 @@ func parseSession(token string) (*Session, error) {
 		return nil, ErrInvalidSession
 	}
 	return &Session{Key: t.Key, Use: t.Use, Expires: time.Unix(t.Expires, 0).UTC(), Name: t.Name, Rule: t.Rule,
-		Policy: t.Policy, id: sessionID(token), signedOut: t.SignedOut, source: t.Source}, nil
+		Policy: t.Policy, id: sessionID(token), signedOut: t.SignedOut, source: t.Source, signIn: t.SignIn}, nil
 }
 
 // Signer is the row that a request names as its signer, before the signature is verified.
@@ -279,24 +281,4 @@ func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, toke
 		}
 	}
 	return signer, nil
-}
-
-// ConsoleCaller verifies the bearer token of a console session, and resolves its user.
-//
-// Errors: ErrInvalidSession, also if the user was deleted or signed out; ErrSessionExpired; ErrDenied;
-// *quorum.Error.
-func (s *Store) ConsoleCaller(ctx context.Context, bearer string) (*Caller, error) {
-	token, secret, _ := strings.Cut(bearer, ".")
-	session, err := parseSession(token)
-	if err != nil || session.Use != UseConsole {
-		return nil, ErrInvalidSession
-	}
-	signer, err := s.findSigner(ctx, session.Key, session, token, false)
-	if err != nil && !errors.Is(err, ErrNoSuchKey) && !errors.Is(err, ErrKeyExpired) {
-		return nil, err
-	}
-	if !slices.ContainsFunc(signer.Secrets, func(v string) bool { return hmac.Equal([]byte(v), []byte(secret)) }) {
-		return nil, ErrInvalidSession
-	}
-	return s.ResolveCaller(ctx, signer, secret)
 }

@@ -10,6 +10,7 @@ import (
 	"granary/core/internal/cluster/paxos"
 	"granary/core/internal/lib/password"
 	"granary/core/lib/hlc"
+	"granary/core/lib/limit"
 	"granary/core/lib/passkey"
 	"granary/core/rt"
 	"granary/core/store/internal/global"
@@ -90,6 +91,8 @@ type Store struct {
 	providers *global.RowCache[providerRow]
 	policies  *global.PolicyCache
 	limits    *global.PolicyCache // separate, because any client can fill it with session policies
+	// useRecords limits the attempts to record the use of each console session. Its unit is a second.
+	useRecords *limit.Limiter
 
 	requireFeature    func(membership.Feature) error
 	challenges        *passkey.Challenges
@@ -109,7 +112,8 @@ func New(c Config) *Store {
 		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
 		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env), defaultQuota: c.DefaultQuota,
 		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets, challenges: c.Challenges,
-		linkLifetime: c.LinkLifetime, isUncorrectable: c.IsUncorrectable}
+		linkLifetime: c.LinkLifetime, isUncorrectable: c.IsUncorrectable,
+		useRecords: limit.NewLimiter(c.Env, 1, useRetryInterval)}
 	global.RegisterFetch(s.global, c.Rows.keys, "key")
 	global.RegisterFetch(s.global, c.Rows.providers, "provider")
 	return s

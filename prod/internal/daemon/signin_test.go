@@ -174,8 +174,10 @@ func TestPeopleReachOnlyWhatIsTheirs(t *testing.T) {
 		t.Errorf("100 requests for a link at once: %v", refusal)
 	}
 
+	elsewhere := h.signIn(t, 200, "2", "ben", "family", "staff")
 	callExpecting(t, 200, ben, admin.SignOut, nil)
 	callExpecting(t, 401, ben, admin.GetMyAccount, nil)
+	callExpecting(t, 200, elsewhere, admin.GetMyAccount, nil)
 	ben = h.signIn(t, 200, "2", "ben", "family", "staff")
 	h.signIn(t, 200, "2", "renamed", "family") // the provider has removed ben from staff
 	callExpecting(t, 403, ben, admin.GetStatus, statusapi.StatusQuery{})

@@ -68,8 +68,10 @@ type FinishLoginRequest struct {
 // LoginSession is the session of a person who has signed in. It is valid at every node.
 type LoginSession struct {
 	Account
-	Subject string    `json:"subject"` // the person's ID at the provider, or empty
-	Secret  string    `json:"secret"`  // the bearer token
+	Subject string `json:"subject"` // the person's ID at the provider, or empty
+	Secret  string `json:"secret"`  // the bearer token
+	// Expires is the latest end of the session. It also ends after 30 days without a request, and loses its scope
+	// after 12 hours.
 	Expires time.Time `json:"expires"`
 	// Device is a token to keep after signing out, and to send with the next password. The wrong guesses of others
 	// then cannot lock this client out.
@@ -197,8 +199,7 @@ func (h *Handler) openSession(r route.Request, login identity.Login, previous *i
 	if err := h.admitSession(login); err != nil {
 		return out, err
 	}
-	credentials, err := h.Accounts.IssueSession(login.User, identity.Session{Use: identity.UseConsole,
-		Expires: h.Env.Wall().Add(route.SessionLifetime), Rule: login.Rule, Name: route.SessionName(r.Ctx, previous)})
+	credentials, err := h.Accounts.OpenConsoleSession(login, route.SessionName(r.Ctx, previous))
 	if err != nil {
 		return out, err
 	}

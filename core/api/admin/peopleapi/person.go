@@ -29,7 +29,7 @@ type Account struct {
 	User   string   `json:"user"` // the user's ID, such as user/anna
 	Groups []string `json:"groups,omitempty"`
 	// Scope is the highest scope of the user's groups, up to that of the inviter. It is absent if the user is not
-	// an operator, and at the members' listener.
+	// an operator, at the members' listener, and from 12 hours after the sign-in.
 	Scope    string `json:"scope,omitempty"`
 	S3URL    string `json:"s3_url"`
 	S3Region string `json:"s3_region"`
@@ -82,6 +82,11 @@ func (h *Handler) GetMyAccount(r route.Request, c *identity.Caller, _ route.NoBo
 	return h.accountOf(r.Ctx, c), nil
 }
 
+// EndMySession serves DELETE /v1/my/session.
+func (h *Handler) EndMySession(r route.Request, c *identity.Caller, _ route.NoBody) (route.EmptyResponse, error) {
+	return route.EmptyResponse{}, h.Accounts.EndConsoleSession(r.Ctx, c)
+}
+
 // EndMySessions keeps the temporary credentials of the person's access keys, so that leaving the console does not
 // interrupt their programs.
 func (h *Handler) EndMySessions(r route.Request, c *identity.Caller, _ route.NoBody) (route.EmptyResponse, error) {
@@ -104,20 +109,22 @@ func (h *Handler) ListMyBuckets(r route.Request, c *identity.Caller, _ route.NoB
 }
 
 // PresignMyURL signs an S3 request with temporary credentials of the person. It checks no permission, because the
-// S3 endpoint does so when the URL is used. The URL does not outlast the person's session.
+// S3 endpoint does so when the URL is used. The URL outlasts neither the person's session nor
+// route.SessionLifetime.
 func (h *Handler) PresignMyURL(r route.Request, c *identity.Caller, q accessapi.PresignQuery) (
 	out accessapi.PresignedRequest, err error) {
 	if q.Key != "" {
 		return out, route.BadRequest("key=%.40q: the request is signed as %s", q.Key, c.Principal.ID)
 	}
-	valid := min(time.Duration(cmp.Or(q.Seconds, 60))*time.Second, c.Session.Expires.Sub(h.Env.Wall()))
+	now := h.Env.Wall()
+	validMax := min(c.Session.Expires.Sub(now), route.SessionLifetime)
+	valid := min(time.Duration(cmp.Or(q.Seconds, 60))*time.Second, validMax)
 	q.Seconds = uint32(max(valid/time.Second, 1))
 	return h.Access.PresignWith(r, q, func(expires time.Time) (auth.Signer, error) {
 		if q.Op == "zip" || q.Op == "zip-selection" { // such a download ends when its credentials expire
-			expires = c.Session.Expires
+			expires = now.Add(validMax)
 		}
-		s, err := h.Accounts.IssueSession(c.Principal, identity.Session{Use: identity.UseS3,
-			Expires: expires, Name: "console", Rule: c.Session.Rule})
+		s, err := h.Accounts.DeriveS3Session(c, expires)
 		return auth.Signer{Key: auth.KeyID(s.ID), Secret: auth.Secret(s.Secret), Token: s.Token}, err
 	})
 }
@@ -183,7 +190,7 @@ func (h *Handler) DeleteMyKey(r route.Request, c *identity.Caller, _ route.NoBod
 // SignOut serves DELETE /v1/session.
 func (h *Handler) SignOut(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
 	if identity.IsConsoleBearer(route.BearerSecret(r.HTTP)) {
-		return AsPerson((*Handler).EndMySessions)(h, r, nil)
+		return AsPerson((*Handler).EndMySession)(h, r, nil)
 	}
 	h.Sessions.Remove(route.BearerSecret(r.HTTP))
 	return route.EmptyResponse{}, nil

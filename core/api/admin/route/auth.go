@@ -179,12 +179,16 @@ func (a *Authenticator) authorizePerson(r *http.Request, needed Scope) (t identi
 		return t, err
 	}
 	t = identity.AdminToken{Name: string(c.Principal.ID), Scope: SessionScope(r.Context(), c), Owner: c.TokenOwner(),
-		Created: c.Session.Expires.Add(-SessionLifetime), Expires: c.Session.Expires}
+		Created: c.Session.Began(), Expires: c.Session.Began().Add(SessionLifetime)}
 	if has, _ := ParseScope(t.Scope); needed != ScopeUser && has < needed {
 		if isMembersSession(c) {
 			return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
 				Message: "this session began at the address for members, so it has no scope",
 				Hint:    "sign in again at this address"}
+		}
+		if c.HasScopeExpired() && groupScope(c) != "" {
+			return t, &Error{Status: http.StatusForbidden, Code: "scope_expired",
+				Message: "an operator's rights end 12 hours after signing in", Hint: "sign out, and sign in again"}
 		}
 		if t.Scope != groupScope(c) {
 			return t, &Error{Status: http.StatusForbidden, Code: "forbidden",

@@ -76,9 +76,10 @@ func groupScope(c *identity.Caller) string {
 }
 
 // SessionScope is groupScope, limited to the scope of the operator who invited the person. ctx is that of the
-// request: nobody has a scope at the members' listener, or with a session that began there.
+// request: nobody has a scope at the members' listener, with a session that began there, or with one that is older
+// than SessionLifetime.
 func SessionScope(ctx context.Context, c *identity.Caller) string {
-	if IsMembersListener(ctx) || isMembersSession(c) {
+	if IsMembersListener(ctx) || isMembersSession(c) || c.HasScopeExpired() {
 		return ""
 	}
 	scope := groupScope(c)

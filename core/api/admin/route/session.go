@@ -15,8 +15,8 @@ import (
 const (
 	// SignInLinkLifetime is how long a single-use sign-in link stays valid.
 	SignInLinkLifetime = 10 * time.Minute
-	// SessionLifetime is how long a console session lasts after sign-in.
-	SessionLifetime = 12 * time.Hour
+	// SessionLifetime is how long the session from a sign-in link lasts, and that of a person keeps its scope.
+	SessionLifetime = identity.SessionLifetime
 	// sessionsMax limits the total number of links and sessions. The oldest is evicted first.
 	sessionsMax = 64
 )

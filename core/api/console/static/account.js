@@ -1,9 +1,9 @@
 // The account of the person who has signed in.
 
-import { callAPI, get, storeSession } from "./api.js";
+import { callAPI, get, signOutEverywhere, storeSession } from "./api.js";
 import { passkeySection } from "./passkeys.js";
 import { actionForm, newPasswordField, passwordField } from "./password-form.js";
-import { h, pageHeader, refresh, showStatus } from "./ui.js";
+import { button, formDialog, h, pageHeader, refresh, showStatus } from "./ui.js";
 
 export default async function () {
   const account = await get("my/account"),
@@ -14,8 +14,24 @@ export default async function () {
       ? passwordCard(name)
       : h("p.card.narrow", "You sign in through another service. Change your password there."),
     account.password && (await passkeySection()),
+    sessionsCard(),
   ];
 }
+
+const sessionsCard = () =>
+  h(
+    "div.card.narrow.account",
+    h("h2", "Your devices"),
+    h("p", "If you have lost a device, or left one signed in, sign out on all of them."),
+    button("Sign out everywhere", confirmSignOut),
+  );
+
+const confirmSignOut = () =>
+  formDialog(
+    "Sign out everywhere?",
+    h("p", "This signs you out on all devices, including this one. Your apps, links and passkeys keep working."),
+    { submitLabel: "Sign out everywhere", kind: "danger", run: signOutEverywhere },
+  );
 
 const passwordCard = name =>
   h(

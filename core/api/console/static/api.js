@@ -25,6 +25,7 @@ export async function callAPI(method, target, body, token = secret()) {
   const result = await response.json().catch(() => null);
   if (response.ok && result) return result;
   if (response.status === 401 && token === secret()) clearSession();
+  if (result?.code === "scope_expired" && token === secret()) dropScope();
   const text = [result?.message ?? `The request failed with status ${response.status}.`, result?.hint];
   const status = response.ok ? 0 : response.status; // a response that has broken off counts as none
   throw Object.assign(new Error(text.filter(Boolean).join("\n")), { status, code: result?.code });
@@ -80,8 +81,29 @@ export function storeSession({ secret, scope, user, device }) {
   if (device) localStorage["device of " + user] = device;
 }
 
-export const signOut = () =>
-  (session()?.user ? callAPI("POST", "my/sign-out") : callAPI("DELETE", "session")).finally(clearSession);
+// dropScope turns an operator's session into that of an ordinary member.
+function dropScope() {
+  localStorage.session = JSON.stringify({ ...session(), scope: undefined, scopeExpired: true });
+}
+
+// signOut forgets the session even if the node fails to end it, because this browser may be shared.
+export async function signOut() {
+  const isPerson = session()?.user;
+  try {
+    await callAPI("DELETE", isPerson ? "my/session" : "session");
+  } catch (error) {
+    if (!isPerson) throw error;
+    if (error.status === 401) return; // it has ended already
+    throw new Error(
+      "This browser is signed out, but the session could not be ended. " +
+        "If somebody may have copied it, choose Sign out everywhere under My account on your own device.",
+    );
+  } finally {
+    clearSession();
+  }
+}
+
+export const signOutEverywhere = () => callAPI("POST", "my/sign-out").then(clearSession);
 
 function clearSession() {
   delete sessionStorage.session;

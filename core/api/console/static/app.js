@@ -18,6 +18,7 @@ const focusableElements = () => [...view.querySelectorAll("h1, a, button, input,
 let latestLoad = 0,
   timer,
   renderedHash,
+  renderedScope,
   renderedSecret = session()?.secret;
 
 async function loadPage() {
@@ -43,6 +44,11 @@ async function loadPage() {
     const page = await import(`./${name}.js`);
     return { content: await page.default(params), live: page.live };
   } catch (error) {
+    if (error.code === "scope_expired" && name !== "files") {
+      showError(new Error("An operator's rights end after 12 hours. To use them, sign out and sign in again."));
+      history.replaceState(null, "", "#files");
+      return loadPage();
+    }
     return error.status === 401 ? { content: await signInForm() } : { error, live: true };
   }
 }
@@ -92,19 +98,21 @@ function render(content, live) {
     parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
   else setChildren(view, parts);
   const current = !location.hash.startsWith("#invitation") && session();
-  if (!samePage || menu.hidden === Boolean(current)) {
+  if (!samePage || menu.hidden === Boolean(current) || renderedScope !== current?.scope) {
     setChildren(
       document.getElementById("session"),
       current && [
         current.scope && h("small.zone", "Times in " + timeZone),
         current.user && h("small", current.user.replace("user/", "")),
         current.scope && h("small", "Scope: " + current.scope),
+        current.scopeExpired && h("small", "Scope: expired"),
         button("Sign out", requestSignOut, "link"),
       ],
     );
   }
   menu.hidden = menuToggle.hidden = !current;
   renderedHash = location.hash;
+  renderedScope = current?.scope;
   document.title = view.querySelector("h1").textContent + " · granary";
   focusableElements()[samePage ? focus : 0]?.focus({ preventScroll: true });
   if (!samePage) scrollTo(0, 0);

@@ -107,6 +107,6 @@ const openAddDialog = () =>
 const openRemoveDialog = passkey =>
   formDialog(
     `Remove the passkey ${passkey.name}?`,
-    h("p", "It will stop working. If you have lost the device, sign out afterwards, which signs out all your devices."),
+    h("p", "Devices that used it may be signed out. If you have lost one, also choose Sign out everywhere."),
     { submitLabel: "Remove", kind: "danger", run: () => callAPI("DELETE", path`my/passkeys/${passkey.id}`) },
   );

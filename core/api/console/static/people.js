@@ -123,8 +123,10 @@ async function showIdentity({ id }, kind) {
 
 function toggleUser(user) {
   const verb = user.disabled ? "Enable" : "Disable",
-    effect = user.disabled ? "work again" : "stop working within 10 seconds";
-  formDialog(`${verb} ${nameOf(user)}?`, h("p", `Their sessions, access keys and share links ${effect}.`), {
+    effect = user.disabled
+      ? "They can sign in again, and their access keys and share links work again."
+      : "Their sessions, access keys and share links stop working within 10 seconds.";
+  formDialog(`${verb} ${nameOf(user)}?`, h("p", effect), {
     submitLabel: verb,
     kind: user.disabled ? "primary" : "danger",
     cliCommand: () => command`granary user ${verb.toLowerCase()} ${nameOf(user)}`,
