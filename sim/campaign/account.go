@@ -49,14 +49,6 @@ type secret struct {
 	worked  bool
 }
 
-// call runs a request on a node. The request goes on if the client stops waiting for it.
-func (a *account) call(ctx context.Context, node int, f storeCall) error {
-	a.Ops++
-	ctx, cancel := a.w.Env.WithTimeout(ctx, householdTimeout)
-	defer cancel()
-	return a.onStore(ctx, node, f)
-}
-
 func (a *account) prepare(ctx context.Context) error {
 	return a.retrySetup(ctx, func() error {
 		return a.call(ctx, a.anyNode(), func(ctx context.Context, s *bucket.Store) error {

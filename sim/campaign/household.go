@@ -27,6 +27,8 @@ const (
 type Household struct {
 	Accounts  int  `json:"accounts"` // users who are invited and reset
 	Versioned bool `json:"versioned,omitempty"`
+	// Browsers is the number of people who sign in and out. Only plans of the sessions topic have any.
+	Browsers int `json:"browsers,omitempty"`
 }
 
 func (h Household) isEnabled() bool { return h != Household{} }
@@ -111,7 +113,13 @@ func (sim *simulation) runHousehold() (err error) {
 
 func (sim *simulation) newHouseholdWorkloads() []householdWorkload {
 	named := func(name string) householdClient { return householdClient{sim, name, sim.w.Sched.Rand(name)} }
-	all := []householdWorkload{&guestUploads{householdClient: named("inbox")}}
+	var all []householdWorkload
+	for i := range sim.plan.Config.Household.Browsers {
+		all = append(all, &browsers{householdClient: named(fmt.Sprint("member", i))})
+	}
+	if len(all) == 0 {
+		all = append(all, &guestUploads{householdClient: named("inbox")})
+	}
 	for i := range sim.plan.Config.Household.Accounts {
 		all = append(all, &account{householdClient: named(fmt.Sprint("person", i))})
 	}
@@ -126,6 +134,14 @@ type householdClient struct {
 }
 
 func (c householdClient) anyNode() int { return c.rand.IntN(len(c.w.Machines)) }
+
+// call runs a request on a node. The request goes on if the client stops waiting for it.
+func (c householdClient) call(ctx context.Context, node int, f storeCall) error {
+	c.Ops++
+	ctx, cancel := c.w.Env.WithTimeout(ctx, householdTimeout)
+	defer cancel()
+	return c.onStore(ctx, node, f)
+}
 
 // pause waits for a random time below limit, and reports whether the phase with faults is still going on.
 func (c householdClient) pause(ctx context.Context, limit time.Duration) bool {

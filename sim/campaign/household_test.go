@@ -25,3 +25,13 @@ func TestHouseholdPlansPass(t *testing.T) {
 		t.Errorf("the replay of seed %d has the hash %x, want %x", r.Seed, again.Hash, r.Hash)
 	}
 }
+
+func TestSessionPlansPass(t *testing.T) {
+	testtier.SkipSlow(t)
+	t.Parallel()
+	for seed := range uint64(testtier.Repetitions(2, 20)) {
+		if r := RunSeed(seed, Options{Focus: "sessions"}); r.Failed() || r.Ops == 0 {
+			t.Errorf("seed %d, after %d operations: %v %v", seed, r.Ops, r.Err, r.Violations)
+		}
+	}
+}

@@ -70,6 +70,10 @@ var mutants = []mutant{
 	householdMutant("passkey: a challenge can be redeemed twice", check.UsedTwice),
 	householdMutant("passkey: the local copy decides", check.LateRevocation),
 	householdMutant("object: fallback without references", check.Lost),
+	sessionsMutant("session: a use undoes a sign-out", check.LateRevocation),
+	sessionsMutant("session: URLs outlive the sign-out", check.LateRevocation),
+	sessionsMutant("session: enabling a user revives it", check.LateRevocation),
+	sessionsMutant("session: a sign-out ends all", check.ValidCredentialRefused),
 	rollbackMutant("merge: one source is enough", check.Undone),
 	rollbackMutant("merge: no approval is needed", check.MergedUnsafely),
 	rollbackMutant("merge: no snapshots", check.MergedUnsafely),
@@ -92,6 +96,10 @@ var mutants = []mutant{
 
 func householdMutant(name string, by check.ViolationKind) mutant {
 	return mutant{name: name, seeds: 80, o: Options{Focus: "household"}, by: []check.ViolationKind{by}}
+}
+
+func sessionsMutant(name string, by check.ViolationKind) mutant {
+	return mutant{name: name, seeds: 40, o: Options{Focus: "sessions"}, by: []check.ViolationKind{by}}
 }
 
 func rollbackMutant(name string, by check.ViolationKind) mutant {

@@ -76,7 +76,7 @@ type Config struct {
 	Topic string `json:"topic,omitempty"`
 	// Credentials is not empty in plans of the identity topic, which have no other clients.
 	Credentials []Credential `json:"credentials,omitempty"`
-	// Household is the zero value except in plans of the household topic, which have no other clients.
+	// Household is the zero value except in plans of the household and sessions topics, which have no other clients.
 	Household Household `json:"household,omitzero"`
 	// Rollback is the zero value except in plans of the rollback topic, which have no other clients.
 	Rollback Rollback `json:"rollback,omitzero"`
@@ -169,7 +169,8 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	w := world.DefaultOptions(p.Seed, t)
 	w.Sched.Shuffle, w.Sched.YieldPerMille, w.Sched.Buggify = c.Shuffle, c.Yield, c.Buggify
 	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
-	w.Sched.Sites, w.Sched.TinyLimits = []string{"mail early checkpoint"}, c.TinyLimits
+	w.Sched.Sites = []string{"mail early checkpoint", "session use recorded early"}
+	w.Sched.TinyLimits = c.TinyLimits
 	w.Net.Observe = o.Observe
 	w.Replicas = cmp.Or(c.Replicas, w.Replicas)
 	w.CommitLatency, w.NoSync, w.Compress, w.EncodeSelf = c.CommitLatency, c.NoSync, c.Compress, c.EncodeSelf

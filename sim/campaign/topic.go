@@ -20,6 +20,7 @@ var topics = []topic{
 	{"identity", (*Plan).drawIdentity, identityRareStates},
 	{"erasure", (*Plan).drawErasure, erasureRareStates},
 	{"household", (*Plan).drawHousehold, householdRareStates},
+	{"sessions", (*Plan).drawSessions, sessionsRareStates},
 	{"rollback", (*Plan).drawRollback, rollbackRareStates},
 	{modelTopic, (*Plan).drawModel, modelRareStates},
 	{ledgerTopic, (*Plan).drawLedger, ledgerRareStates},

@@ -17,5 +17,7 @@
 //     single sign-on.
 //  9. A restore that no replica can correct revives no session of a user, and no invitation.
 //
+// DESIGN.md describes the lifetime of console sessions, and how a single one is ended.
+//
 // This package is not public API, and may change at any time.
 package identity
