@@ -8,6 +8,7 @@ Exit status: 0 if all is well, 3 if something was skipped or damaged, 1 if the n
 This program illustrates disk-format.md. It keeps the metadata in memory, and its checksums are slow.
 """
 
+import hashlib
 import io
 import struct
 import subprocess
@@ -16,6 +17,7 @@ from pathlib import Path
 
 BUCKET, OBJECT, CONTENT = 11, 1, 3
 KINDS = {BUCKET: 0x50, OBJECT: 0x30, CONTENT: 0x32}
+PAGE = 4096
 ERRORS = (OSError, ValueError, LookupError, struct.error)
 status = 0
 
@@ -261,21 +263,54 @@ def current_objects(tables):
             yield (buckets[key[:16]] + b"/" + key[18:]).decode(errors="surrogateescape"), prefix, version
 
 
-def read_block(disks, name):
-    problem = "is missing"
-    for disk in disks:
-        path = disk / "blocks" / name[:2] / name
-        if path.exists():
-            data = path.read_bytes()
-            require(data[-1:] != b"\2", "it is erasure-coded")
-            content = decompress(data[:-1]) if data[-1:] == b"\1" else data[:-1]
-            if blake3(content).hex() == name:
-                return content
-            problem = "is damaged"
-    raise ValueError(f"block {name} {problem}")
+def scan_pack(path):
+    """Yields the block name, content offset and content length of each record."""
+    with open(path, "rb", buffering=0) as file:
+        page, pages = 0, -(-path.stat().st_size // PAGE)
+        while page < pages:
+            try:
+                file.seek(page * PAGE)
+                header = file.read(64)
+            except OSError:  # An unreadable page costs only its own record.
+                header = b""
+            signed = path.name.encode() + struct.pack(">I", page) + header[:48]
+            if header[:4] == b"GRB1" and header[48:] == hashlib.sha256(signed).digest()[:16]:
+                length = be(header[36:40])
+                yield header[4:36].hex(), page * PAGE + 64, length
+                page += (64 + length) // PAGE
+            page += 1
 
 
-def read_content(rows, disks, prefix, version):
+class Blocks:
+    def __init__(self, disks):
+        self.disks, self.records = disks, {}
+        for path in sorted(path for disk in disks for path in disk.glob("packs/*.pack")):
+            try:
+                for name, offset, length in scan_pack(path):
+                    self.records.setdefault(name, []).insert(0, (path, offset, length))
+            except OSError as error:
+                warn(f"skipped a pack: {error}")
+
+    def read(self, name):
+        """Returns the first copy that matches the hash, which makes the CRCs of records unnecessary."""
+        files = [disk / "blocks" / name[:2] / name for disk in self.disks]
+        problem = "is missing"
+        for path, offset, length in self.records.get(name, []) + [(path, 0, -1) for path in files if path.exists()]:
+            try:
+                with open(path, "rb") as file:
+                    file.seek(offset)
+                    data = file.read(length)
+                require(data[-1:] != b"\2", "it is erasure-coded")
+                content = decompress(data[:-1]) if data[-1:] == b"\1" else data[:-1]
+                if blake3(content).hex() == name:
+                    return content
+                problem = "is damaged"
+            except ERRORS as error:
+                problem = f"cannot be read: {error}"
+        raise ValueError(f"block {name} {problem}")
+
+
+def read_content(rows, blocks, prefix, version):
     """Yields the content of a version in pieces."""
     def row(owner, number):
         key = prefix + owner + struct.pack(">I", number)
@@ -291,7 +326,7 @@ def read_content(rows, disks, prefix, version):
         block_size = part.get(4) or version.get(9)
         for i, _ in enumerate(range(0, part.get(3, 0), block_size or 1)):
             at = 32 * (i % 1024)
-            yield read_block(disks, row(part[2], i // 1024)[2][at:at + 32].hex())
+            yield blocks.read(row(part[2], i // 1024)[2][at:at + 32].hex())
 
 
 def write_file(folder, name, size, pieces):
@@ -315,14 +350,14 @@ def extract(directory, folder):
     require(not (directory / "ENCRYPTION").exists(), "the node uses encryption at rest")
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     require(not any(folder.iterdir()), f"{folder} is not empty")
-    disks = (directory / "blocks",)
+    disks = {directory / "blocks"}
     if (directory / "DISKS").exists():
-        disks += tuple(Path(line.partition(" ")[2]) for line in (directory / "DISKS").read_text().splitlines())
-    tables, written = read_tables(directory), 0
+        disks |= {Path(line.partition(" ")[2]) for line in (directory / "DISKS").read_text().splitlines()}
+    tables, blocks, written = read_tables(directory), Blocks(sorted(disks)), 0
     for name, prefix, version in current_objects(tables):
         try:
             require(not version.get(14), "it uses SSE-C")
-            write_file(folder, name, version.get(4, 0), read_content(tables[CONTENT], disks, prefix, version))
+            write_file(folder, name, version.get(4, 0), read_content(tables[CONTENT], blocks, prefix, version))
             written += 1
         except ERRORS as error:
             warn(f"skipped {name!r}: {error}")

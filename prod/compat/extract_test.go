@@ -1,16 +1,21 @@
 package compat
 
 import (
+	"encoding/hex"
 	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
 
+	"granary/core/store/block"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/pack"
 	"granary/sim/testtier"
 )
 
@@ -50,6 +55,35 @@ func TestExtractProgram(t *testing.T) {
 		writeFile(t, path, append(compressor.EncodeAll(content, nil), 1))
 	}
 	checkExtraction(c, damaged)
+
+	moveIntoPack(t, filepath.Join(c.dataDir(0), "blocks"), blocks)
+	checkExtraction(c, damaged)
+}
+
+// moveIntoPack replaces block files with a pack in which each block has four records: one with a damaged header, one
+// that is erased, the intact one, and a torn one. The first two must not hide the third, and the last must not win.
+func moveIntoPack(t *testing.T, disk string, paths []string) {
+	dir := filepath.Join(disk, "packs")
+	store, err := pack.Open(durable.Dir{}, pack.Options{Dir: dir, NoSync: true, IsHeld: func() bool { return true }})
+	check(t, err)
+	for _, path := range paths {
+		hash, err := hex.DecodeString(filepath.Base(path))
+		check(t, err)
+		for range 4 {
+			check(t, store.Write(durable.Dir{}, block.Hash(hash), readFile(t, path), func() {}))
+		}
+		check(t, os.Remove(path))
+	}
+
+	records, err := pack.Locate(dir)
+	check(t, err)
+	raw := readFile(t, records[0].Path)
+	for r := range slices.Chunk(records, 4) {
+		raw[r[0].Offset-pack.HeaderSize+37] ^= 0x80 // the length grows by 8 MiB
+		clear(raw[r[1].Offset-pack.HeaderSize : r[1].Offset+r[1].Size+1])
+		raw[r[3].Offset] ^= 1
+	}
+	writeFile(t, records[0].Path, raw)
 }
 
 // checkExtraction expects extract.py to write exactly the current objects, except that it must report and skip
