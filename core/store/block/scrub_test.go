@@ -94,6 +94,32 @@ func TestScrubHeals(t *testing.T) {
 	}
 }
 
+// A disk can list a block that it then does not find, such as a record whose header is zeroed.
+func TestScrubRepairsBlockThatIsOnlyListed(t *testing.T) {
+	blocks := some(1, 5000)
+	c := clusterWithBlocks(t, sched.Options{Seed: 1}, blocks)
+	h, progress := block.HashOf(blocks[0]), &missingCounter{}
+	c.nodes[0].must(func(ctx context.Context, s *testStore) error {
+		if err := s.disk.Remove(ctx, h); err != nil {
+			return err
+		}
+		_, err := s.Local.NewFileScrubber(progress).CheckFile(ctx, 0, s.disk, h)
+		return err
+	})
+	c.Run(time.Minute)
+	c.wantAll(blocks...)
+	if progress.missing != 1 {
+		t.Errorf("the scrub counted %d missing blocks, want 1", progress.missing)
+	}
+}
+
+type missingCounter struct {
+	contentScrub
+	missing int
+}
+
+func (m *missingCounter) AddMissing() { m.missing++ }
+
 // A corrupt block found by a reader is repaired without waiting for a scrub.
 func TestReaderFindsDamage(t *testing.T) {
 	blocks := some(3, 5000)

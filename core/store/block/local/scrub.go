@@ -161,6 +161,7 @@ func (fs *FileScrubber) FindUnreferenced(ctx context.Context, shard byte) error 
 //
 // For a file that needs no action, it reads only the presence record from the metadata store, and writes nothing.
 func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
+	mayBeMissing := false
 	err = fs.s.withHashLock(ctx, h, func() error {
 		recorded, here, err := fs.s.Index.lookUpPresence(h)
 		if err != nil {
@@ -197,7 +198,8 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash)
 
 		switch {
 		case errors.Is(err, ErrNotFound):
-			return nil // removed since the listing
+			mayBeMissing = here // otherwise it was removed since the listing
+			return nil
 		case err != nil:
 			return err
 		case here && intact:
@@ -207,6 +209,11 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash)
 		}
 		return fs.handleUnrecordedFile(ctx, part, d, h, stored, intact)
 	})
+
+	// A pack lists a record whose header has been zeroed until it is read, so FindMissing has not noticed the loss.
+	if err == nil && mayBeMissing {
+		err = fs.s.withHashLock(ctx, h, func() error { return fs.confirmMissing(ctx, h) })
+	}
 	return read, ignoreReadOnly(err)
 }
 
