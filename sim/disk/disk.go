@@ -80,7 +80,8 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 		return cmp.Or(d.checkUsable(), err)
 	}
 	size := allocatedBytes(len(data))
-	shrinks := len(d.image.Peek(h)) > len(data) // a real disk lends its reserve to such a write
+	// A real disk lends its reserve to a write that frees more than it takes.
+	shrinks := len(d.image.Peek(h)) > len(data) && !d.image.defersErasure
 	if d.image.used+size > d.image.capacityBytes() && !shrinks {
 		d.env.Sometimes("disk: full", true)
 		return fmt.Errorf("%w: %d bytes in use of %d, %d more asked", block.ErrDiskFull, d.image.used,

@@ -37,6 +37,16 @@ func (i *Image) FailNthSync(n int) { i.failSync = n + 1 }
 // CancelSyncFailure cancels a FailNthSync that has not taken effect yet.
 func (i *Image) CancelSyncFailure() { i.failSync = 0 }
 
+// DeferErasure makes removed and replaced files keep their space until ResumeErasure, like the records of a pack during
+// a recovery hold. A full disk then also refuses to replace a file with a smaller one.
+func (i *Image) DeferErasure() { i.defersErasure = true }
+
+// ResumeErasure ends DeferErasure, and frees the space.
+func (i *Image) ResumeErasure() {
+	i.used -= i.unerased
+	i.defersErasure, i.unerased = false, 0
+}
+
 // RandomFile returns a random visible file; ok is false if there is none.
 func (i *Image) RandomFile(r *rand.Rand) (h block.Hash, ok bool) {
 	files := i.Files()

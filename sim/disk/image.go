@@ -48,6 +48,9 @@ type Image struct {
 	used     int64            // bytes of visible and temporary files, in whole pages
 	failSync int              // countdown to the sync that fails (1: the next sync); 0 if disabled
 	boots    int
+
+	defersErasure bool
+	unerased      int64 // the part of used that belongs to removed and replaced files
 }
 
 // inode is the content of one file. data is never changed in place, so files may share it.
@@ -99,7 +102,7 @@ func (i *Image) CopyDurable() *Image {
 // unchanged. The node that used the image must be dead.
 func (i *Image) Restore(from *Image) {
 	c := from.CopyDurable()
-	i.files, i.dirty, i.used = c.files, c.dirty, c.used
+	i.files, i.dirty, i.used, i.unerased = c.files, c.dirty, c.used, 0
 	i.changes = max(i.changes, c.changes)
 }
 
@@ -126,7 +129,9 @@ func (i *Image) setCachedInode(h block.Hash, to *inode) {
 	if len(f.pending) == 0 {
 		i.dirty[h[0]] = append(i.dirty[h[0]], f)
 	}
-	if f.cached != nil {
+	if f.cached != nil && i.defersErasure {
+		i.unerased += allocatedBytes(len(f.cached.data))
+	} else if f.cached != nil {
 		i.used -= allocatedBytes(len(f.cached.data))
 	}
 	old := f.cached
@@ -225,9 +230,9 @@ func tearContent(r *rand.Rand, data []byte) []byte {
 	return torn
 }
 
-// recomputeUsed sets used to the space occupied by the visible files.
+// recomputeUsed sets used to the space occupied by the visible files, and by those whose erasure is deferred.
 func (i *Image) recomputeUsed() {
-	i.used = 0
+	i.used = i.unerased
 	i.files.Scan(func(f *dirEntry) bool {
 		if f.cached != nil {
 			i.used += allocatedBytes(len(f.cached.data))

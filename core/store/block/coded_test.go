@@ -304,6 +304,22 @@ func TestMarkCoded(t *testing.T) {
 	}, "erasure: mark_coded creates a reference", "erasure: a full node cannot trim")
 }
 
+// A full disk that cannot erase the copy yet has no room for the fragment. The trim must wait for it.
+func TestTrimWaitsForDeferredErasure(t *testing.T) {
+	runCodedStory(t, 3, func(c *codedCluster) {
+		c.placeCopies(codedRef(1), 0, 1, 2)
+		image := c.nodes[0].disk
+		image.Capacity = image.UsedBytes()
+		image.DeferErasure()
+		c.Run(3 * trimTime)
+		c.wantFiles("while the erasure is deferred", "copy 2/1 2/2")
+		c.wantReadable(0)
+
+		image.ResumeErasure()
+		c.wantSettled(allFragments)
+	})
+}
+
 // The old layout is retired before the new replica is in sync, and then another fragment is lost.
 func TestFormerReplicaHasNeededFragment(t *testing.T) {
 	runCodedStory(t, 4, func(c *codedCluster) {

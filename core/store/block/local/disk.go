@@ -43,7 +43,9 @@ type Disk interface {
 	// Write atomically stores data under h, replacing any existing file, and returns once it is durable. A
 	// crash leaves either the complete old file or the complete new one.
 	//
-	// Replacing a file with a smaller one must succeed on a full disk, as long as its reserve lasts.
+	// Replacing a file with a smaller one must succeed on a full disk, as long as its reserve lasts. The exception is a
+	// disk that defers the erasure of the old file, as one with packs does during a recovery hold, or while a pack has
+	// other hard links. That file keeps its space meanwhile, and so does a removed one.
 	//
 	// Errors: ErrDiskFull or ErrDiskReadOnly, with no change; any other ErrDisk, after which either file may be
 	// present. A failed sync is not retried: the disk refuses all later writes.
