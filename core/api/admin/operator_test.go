@@ -3,12 +3,15 @@ package admin_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"granary/core/api/admin/bucketapi"
 )
 
 // TestOperatorResponsesStayPrivate checks that an object neither runs scripts at the console's address, nor is served
@@ -23,6 +26,23 @@ func TestOperatorResponsesStayPrivate(t *testing.T) {
 	if got.Get("Content-Type") != "text/html" || got.Get("Content-Security-Policy") != "sandbox" ||
 		!slices.Contains(got["Vary"], "Authorization") {
 		t.Errorf("the header is %v; want a full sandbox and Vary: Authorization", got)
+	}
+}
+
+// An operator is no stored key, so the buckets that it creates belong to one, with or without object lock.
+func TestOperatorCreatesBucketsForKey(t *testing.T) {
+	w := newCluster(t)
+	for _, locked := range []bool{false, true} {
+		name := fmt.Sprint("locked-", locked)
+		create := httptest.NewRequest("PUT", s3Path("/"+name), nil)
+		create.Header.Set("X-Amz-Bucket-Object-Lock-Enabled", fmt.Sprint(locked))
+		w.serve(w.api().WithoutAuth(), create)
+
+		var b bucketapi.Bucket
+		w.must("GET", "/v1/buckets/"+name, "", &b)
+		if b.Owner != "GKA" || b.ObjectLock != locked {
+			t.Errorf("%s has the owner %q, and object lock: %v", name, b.Owner, b.ObjectLock)
+		}
 	}
 }
 

@@ -109,9 +109,21 @@ func (operatorBuckets) BucketsVisibleTo(context.Context, *identity.Caller, bucke
 	return nil, s3err.New("NotImplemented", "Operators list buckets with the admin API: see granary bucket list.")
 }
 
-// Create creates a bucket that belongs to a stored access key. To an operator, every existing bucket counts as
-// already owned.
+// Create creates a bucket that belongs to a stored access key.
 func (o operatorBuckets) Create(ctx context.Context, name string, _ identity.KeyID) (bucket.Bucket, error) {
+	return o.createForStoredKey(ctx, name, o.Buckets.Create)
+}
+
+// CreateWithObjectLock is like Create, but the bucket has object lock.
+func (o operatorBuckets) CreateWithObjectLock(ctx context.Context, name string, _ identity.KeyID) (bucket.Bucket,
+	error) {
+	return o.createForStoredKey(ctx, name, o.Buckets.CreateWithObjectLock)
+}
+
+// createForStoredKey calls create with the owner that the operator has chosen. To an operator, every existing bucket
+// counts as already owned.
+func (o operatorBuckets) createForStoredKey(ctx context.Context, name string,
+	create func(context.Context, string, identity.KeyID) (bucket.Bucket, error)) (bucket.Bucket, error) {
 	if b, err := o.ByName(ctx, name); err == nil {
 		return b, fmt.Errorf("bucket %q: %w", name, bucket.ErrBucketOwned)
 	} else if !errors.Is(err, bucket.ErrNoSuchBucket) {
@@ -121,7 +133,7 @@ func (o operatorBuckets) Create(ctx context.Context, name string, _ identity.Key
 	if err != nil {
 		return bucket.Bucket{}, s3err.Wrap("InvalidRequest", s3err.Sentence(err.Error()), err)
 	}
-	return o.Buckets.Create(ctx, name, owner)
+	return create(ctx, name, owner)
 }
 
 // RunRevocable cancels f if the operator's token is revoked, or a policy begins to deny the request.
