@@ -1,11 +1,14 @@
 package admin_test
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/sim/testtier"
 )
 
 // TestEditsStartFromQuorum checks that adding a rule keeps those that have not reached this node yet.
@@ -66,5 +69,45 @@ func TestKeyNameIsNotReused(t *testing.T) {
 	w.must("POST", "/v1/keys", `{"name":"twice"}`, nil)
 	if code, _ := w.do("POST", "/v1/keys", `{"name":"twice"}`, nil); code != 409 {
 		t.Errorf("status %d, want 409", code)
+	}
+}
+
+// A request for public access fails, and only its own node stores it. That node is down while the bucket is made
+// private, and must not make it public when it returns.
+func TestPrivateOverridesFailedRequest(t *testing.T) {
+	testtier.SkipSlow(t)
+	for path, body := range map[string]string{"public": `{}`, "acls": `{"enabled":true}`} {
+		w := newClusterOfThree(t)
+		w.wait(time.Second)
+		writes := 0
+		w.intercept = func(method string) error {
+			if method == "table.write" {
+				writes++
+			}
+			if method == "table.write" && writes > 1 || method == "table.pull" {
+				return errors.New("the test has dropped the request")
+			}
+			return nil
+		}
+		method := map[string]string{"public": "POST", "acls": "PUT"}[path]
+		if code, text := w.do(method, "/v1/buckets/photos/"+path, body, nil); code != http.StatusServiceUnavailable {
+			t.Fatalf("%s: %d %s", path, code, text)
+		}
+		var b bucketapi.Bucket
+		w.must("GET", "/v1/buckets/photos", "", &b)
+		if !b.Public && !b.ACLs {
+			t.Fatalf("%s: the node has not stored its own write", path)
+		}
+		w.Crash(w.Machines[0])
+		w.intercept, w.at = nil, 1
+
+		w.must("POST", "/v1/buckets/photos/private", `{"all":true}`, nil)
+		w.Boot(w.Machines[0])
+		w.wait(time.Minute)
+		b = bucketapi.Bucket{}
+		w.must("GET", "/v1/buckets/photos", "", &b)
+		if b.Public || b.ACLs {
+			t.Errorf("%s: public: %v, ACLs: %v", path, b.Public, b.ACLs)
+		}
 	}
 }

@@ -160,11 +160,16 @@ func (h *Handler) MakePrivate(r route.Request, in MakePrivateRequest) (Bucket, e
 		}
 
 		p, err := b.Policy.WithoutPublicAccess(b.Name)
-		if err == nil && b.Policy.IsPublic() {
-			err = h.Buckets.SetPolicy(r.Ctx, *b, p)
+		if err != nil {
+			return err
+		}
+		if b.Policy.IsPublic() {
 			b.Policy = p
 		}
-		if err != nil || !b.Ownership.EnablesACLs() {
+
+		// Both settings are written even if they appear to be private. A failed request may have left another value
+		// on a node that the read has missed, and that value would spread later.
+		if err := h.Buckets.SetPolicy(r.Ctx, *b, b.Policy); err != nil {
 			return err
 		}
 		b.Ownership, b.PublicRead = bucket.OwnerEnforced, false
