@@ -35,6 +35,9 @@
 // A write and a concurrent deletion therefore cannot both succeed. If a deletion is interrupted, any node
 // releases the lock after a few minutes.
 //
+// Even the refused deletion of a bucket in use takes the lock, so every failure to release it is an outage. A check for
+// emptiness before step 1 would spare such buckets the lock, and cost every other deletion one more round trip.
+//
 // Each node indexes its bucket rows by ID, owner, grantee and a few settings, so that the cost of a request or
 // a poll does not depend on the number of other buckets; see [Set].
 //

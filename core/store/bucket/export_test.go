@@ -45,6 +45,15 @@ func (s *Store) DropRow(ctx context.Context, name string) error {
 	})
 }
 
+// CorruptRow makes this node's row of a bucket unreadable.
+func (s *Store) CorruptRow(ctx context.Context, name string) error {
+	return s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		tx := rows(replica.GlobalPK())
+		tx.Records().Put(tx.KeyOf(replica.Bucket, []byte(name)), []byte("not a row"))
+		return nil
+	})
+}
+
 // CheckIndex runs Tables.CheckIndex on this node's store.
 func (s *Store) CheckIndex(fault func(string, ...any)) error {
 	return s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {

@@ -193,6 +193,88 @@ func crashAtEveryRequest(w *testCluster) (faults error) {
 	return faults
 }
 
+// The client of a deletion disconnects at each of its requests. The bucket is not empty, and must accept writes again
+// without waiting for the sweep.
+func TestCanceledDeletionUnlocks(t *testing.T) {
+	w := newTestCluster(t, 0)
+	env := w.Machines[0].Env
+	for n, canceled := 1, true; canceled; n++ {
+		b := w.prepareBucket(fmt.Sprintf("photos-%d", n), createPlain, w.putObjectStep)
+		ctx, cancel := env.WithCancel(env.Background())
+		requests := 0
+		w.onRequest = func(_ context.Context, from, to int, _ string) error {
+			if from == 0 && to == 1 {
+				requests++
+			}
+			if requests == n {
+				cancel()
+			}
+			return nil
+		}
+		_ = w.on(0, func(_ context.Context, s *bucket.Store) error { return s.Delete(ctx, b) })
+		canceled, w.onRequest = requests >= n, nil
+		cancel()
+
+		w.run(time.Second)
+		err := w.on(1, func(ctx context.Context, s *bucket.Store) error { return w.putObjectStep(ctx, s, b) })
+		if err != nil {
+			t.Errorf("canceled at request %d: %v", n, err)
+		}
+	}
+}
+
+// Each write that the lock refuses reads the register, and may thereby complete the release of the lock ahead of its
+// slow proposer. That proposer must still publish the release.
+func TestPreemptedUnlockIsPublished(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("bucket: a preempted release is not published") {
+		w := newTestCluster(t, 0, mutant)
+		b := w.prepareBucket("photos", createPlain, w.putObjectStep)
+		checked, delayed := false, 0
+		w.onRequest = func(ctx context.Context, from, to int, method string) error {
+			checked = checked || method == "table.list"
+			if !checked || from != 0 || to == 0 || method != "paxos.accept" || delayed == 2 {
+				return nil
+			}
+			delayed++
+			if to == 1 {
+				m := w.Machines[0]
+				m.Env.Go("refused write", func() { _ = m.Node.Buckets().ConfirmExists(m.Env.Background(), b) })
+			}
+			return w.Machines[to].Env.Sleep(ctx, 200*time.Millisecond)
+		}
+		w.must(0, func(ctx context.Context, s *bucket.Store) error { return tryDeletion(ctx, s, b) })
+		w.run(time.Second)
+		if err := w.checkAtRest(b.Name); (err != nil) != (mutant != "") || delayed != 2 {
+			t.Errorf("mutant %q: %d requests were delayed: %v", mutant, delayed, err)
+		}
+	}
+}
+
+// A bucket whose row is unreadable on all nodes does not keep the sweep from the buckets that sort after it.
+func TestSweepContinuesAfterError(t *testing.T) {
+	w := newTestCluster(t, 0)
+	decide := func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		return s.DecideVersioning(ctx, b, bucket.Versioned, false)
+	}
+	w.prepareBucket("archive", createPlain, decide)
+	w.prepareBucket("broken", createPlain)
+	w.prepareBucket("photos", createPlain, decide)
+	w.run(time.Second)
+	err := errors.Join(w.runOnNodes([]int{0, 1, 2}, func(ctx context.Context, s *bucket.Store) error {
+		return s.CorruptRow(ctx, "broken")
+	})...)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	w.run(recoveryTime)
+	for _, name := range []string{"archive", "photos"} {
+		if err := w.checkAtRest(name); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 // A bucket that reports versioning as enabled keeps it, although its register has decided a suspension.
 func TestFailedSuspensionIsNotPublished(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("bucket: any change publishes a failed suspension",

@@ -254,7 +254,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 		if count == 0 {
 			return err // the bucket may have been locked; the sweep releases such locks
 		}
-		s.tryUnlockWrites(ctx, b, count)
+		s.tryUnlockWrites(b, count)
 		return err
 	}
 
@@ -285,9 +285,10 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 }
 
 // tryUnlockWrites releases the write lock after a failed bucket deletion. If that fails too, it logs a
-// warning and leaves the lock to the sweep.
-func (s *Store) tryUnlockWrites(ctx context.Context, b Bucket, count uint64) {
-	if err := s.unlockWrites(ctx, b, count); err != nil {
+// warning and leaves the lock to the sweep. It does not use the request's context, because the deletion may have
+// failed only because its client has disconnected.
+func (s *Store) tryUnlockWrites(b Bucket, count uint64) {
+	if err := s.unlockWrites(s.env.Background(), b, count); err != nil {
 		s.env.Warn("failed to unlock a bucket after a failed deletion; it will refuse writes for a few minutes",
 			"bucket", b.Name, "err", err)
 	}

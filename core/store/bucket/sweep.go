@@ -2,12 +2,14 @@ package bucket
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"granary/core/cluster/quorum"
 	"granary/core/rt"
 	"granary/core/store/internal/global"
 	"granary/core/store/table/merkle"
@@ -116,19 +118,19 @@ func (s *Store) sweepNames(ctx context.Context) (err error) {
 		s.sweep.fullSweepAt = now + fullSweepInterval
 	}
 
-	// A name is put back unless it is seen to be at rest, so the next sweep continues after an error.
+	// A name is put back unless it is seen to be at rest, so the next sweep continues after an error. Only the lack
+	// of a quorum ends this one: other errors, such as an unreadable row, may concern one bucket and last for good.
 	attempts := 0
 	for _, name := range s.accepted.takeAll() {
-		if err == nil && attempts < s.env.BatchLimit("bucket: names per sweep", sweepMax) {
-			var atRest bool
-			atRest, err = s.sweepName(ctx, name)
+		if !errors.Is(err, quorum.ErrUnavailable) && attempts < s.env.BatchLimit("bucket: names per sweep", sweepMax) {
+			atRest, failure := s.sweepName(ctx, name)
 			if atRest {
 				delete(s.sweep.unfinished, name)
 				continue
 			}
 			attempts++
-			if err != nil {
-				err = fmt.Errorf("bucket %q: %w", name, err)
+			if failure != nil {
+				err = fmt.Errorf("bucket %q: %w", name, failure)
 			}
 		}
 		s.accepted.addRegister(namePrefix + name)

@@ -204,17 +204,29 @@ func (s *Store) lockWrites(ctx context.Context, b Bucket) (nameRecord, *table.Ba
 }
 
 // unlockWrites releases a bucket's write lock if the lock still has the version count. Otherwise the lock belongs to
-// another deletion, or has been released.
+// another deletion, or has been released. The release of this lock is published, whoever has decided it.
 func (s *Store) unlockWrites(ctx context.Context, b Bucket, count uint64) error {
-	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
+	var found nameRecord
+	release := func(now *nameRecord) error {
+		found = *now
 		if !now.Locked || now.WriteLock != count {
 			return errLockChanged
 		}
 		now.unlock()
 		return nil
-	})
+	}
+
+	// Every write that the lock refuses reads the register. Such a read can preempt this proposal and complete it, but
+	// does not publish it.
+	n, err := s.changeWriteRules(ctx, b.Name, b.ID, release)
+	if errors.Is(err, quorum.ErrUnknown) {
+		n, err = s.changeWriteRules(ctx, b.Name, b.ID, release)
+	}
 	if errors.Is(err, errLockChanged) {
-		return nil
+		if found.Locked || found.WriteLock != count+1 {
+			return nil
+		}
+		n, err = found, nil
 	}
 	if err == nil {
 		_, err = s.publishWriteRules(ctx, b.Name, n)
