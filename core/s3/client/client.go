@@ -74,6 +74,10 @@ const HeaderReadThrough = "X-Granary-Read-Through"
 // format. Responses have it for the objects and delete markers that were written that way.
 const HeaderModified = "X-Granary-Last-Modified"
 
+// HeaderSourceVersion is the user metadata field in which bucket replication records the ID of the version that it has
+// copied.
+const HeaderSourceVersion = "X-Amz-Meta-Granary-Version"
+
 // HeaderOriginalDate is the user metadata field in which bucket replication records the modification date of an object,
 // in RFC 3339 format, if the destination does not accept HeaderModified.
 const HeaderOriginalDate = "X-Amz-Meta-Granary-Modified"

@@ -13,8 +13,6 @@ import (
 
 const (
 	metadataPrefix = "X-Amz-Meta-"
-	// headerSourceVersion is the user metadata header in which a replica records its source version.
-	headerSourceVersion = metadataPrefix + "Granary-Version"
 	// sourceVersionIDMax is the maximum length of a sourceVersionID.
 	sourceVersionIDMax = 43
 	// defaultContentType is the type with which S3 serves an object that was stored without one.
@@ -33,7 +31,8 @@ func isReplicatedHeader(name string) bool {
 
 // isUserMetadata reports whether a header is a metadata field other than those that replication adds.
 func isUserMetadata(name string) bool {
-	return strings.HasPrefix(name, metadataPrefix) && name != headerSourceVersion && name != s3client.HeaderOriginalDate
+	return strings.HasPrefix(name, metadataPrefix) && name != s3client.HeaderSourceVersion &&
+		name != s3client.HeaderOriginalDate
 }
 
 // sourceVersionID returns the string that identifies a source version in the metadata of its replica.
@@ -57,14 +56,14 @@ func replicatedHeaders(info *object.Info) http.Header {
 	return h
 }
 
-// hasRoomForSourceVersion reports whether headerSourceVersion can be added to the user metadata in h without
+// hasRoomForSourceVersion reports whether the source version can be added to the user metadata in h without
 // exceeding S3's limit.
 func hasRoomForSourceVersion(h http.Header) bool { return spareMetadataBytes(h) >= 0 }
 
-// spareMetadataBytes returns the room that is left beside the user metadata in h and headerSourceVersion. The names
+// spareMetadataBytes returns the room that is left beside the user metadata in h and the source version. The names
 // count with their prefix, as in the strictest stores.
 func spareMetadataBytes(h http.Header) int {
-	size := len(headerSourceVersion) + sourceVersionIDMax
+	size := len(s3client.HeaderSourceVersion) + sourceVersionIDMax
 	for name := range h { //det:ok sums
 		if isUserMetadata(name) {
 			size += len(name) + len(h.Get(name))
@@ -73,11 +72,11 @@ func spareMetadataBytes(h http.Header) int {
 	return object.MetaMax - size
 }
 
-// recordSourceVersion adds headerSourceVersion to the headers of a new replica, if the replica could not be
+// recordSourceVersion adds the source version to the headers of a new replica, if the replica could not be
 // recognized by its ETag alone and its metadata has room.
 func (d *destination) recordSourceVersion(h http.Header, info *object.Info) {
 	if (d.versions || d.opaqueETags.Load()) && hasRoomForSourceVersion(h) {
-		h.Set(headerSourceVersion, sourceVersionID(info.VersionName, info.Version))
+		h.Set(s3client.HeaderSourceVersion, sourceVersionID(info.VersionName, info.Version))
 	}
 }
 
@@ -97,7 +96,7 @@ func (d *destination) recordDate(h http.Header, modified time.Time) {
 // content of the source object, by its ETag or by the source version that it records, or because the source object
 // was imported from it.
 func hasSameContent(info *object.Info, h http.Header, size int64) bool {
-	recorded := h.Get(headerSourceVersion)
+	recorded := h.Get(s3client.HeaderSourceVersion)
 	return size == info.Size && (strings.Trim(h.Get("Etag"), `"`) == info.ETag ||
 		recorded == sourceVersionID(info.VersionName, info.Version) || recorded != "" && isImportedFrom(info, h))
 }

@@ -168,7 +168,8 @@ func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination
 
 	if !hasSameContent(info, h, size) {
 		// Stores also differ in how they derive the ETag of a multipart upload from those of its parts.
-		if size != info.Size || h.Get(headerSourceVersion) != "" || info.Parts == 0 && !s3client.HasOpaqueETag(h) {
+		recorded := h.Get(s3client.HeaderSourceVersion)
+		if size != info.Size || recorded != "" || info.Parts == 0 && !s3client.HasOpaqueETag(h) {
 			return errNotStored
 		}
 		dest.opaqueETags.Store(true)

@@ -27,7 +27,7 @@ func importedDate(h http.Header) int64 {
 // the recorded version along with other metadata, even onto different content, but they cannot set the date.
 func isImportedFrom(info *object.Info, h http.Header) bool {
 	return info.ExplicitDate != 0 && info.ExplicitDate == importedDate(h) &&
-		replicatedFrom(info) == h.Get(headerSourceVersion) && mayHaveETag(h, info.ETag)
+		replicatedFrom(info) == h.Get(s3client.HeaderSourceVersion) && mayHaveETag(h, info.ETag)
 }
 
 // mayHaveETag reports whether a destination object with headers h may be the replica of content with the given ETag.
@@ -41,7 +41,7 @@ func mayHaveETag(h http.Header, etag string) bool {
 // The ID is empty if v was not replicated as a version, and has not been imported either.
 func (r *versionReconciler) findSourceVersion(ctx context.Context, v remoteVersion) (sourceID string, at int,
 	err error) {
-	sourceID = v.header.Get(headerSourceVersion)
+	sourceID = v.header.Get(s3client.HeaderSourceVersion)
 	if sourceID != "" {
 		at, err = r.source.findVersion(ctx, sourceID)
 		if err != nil || at >= 0 {
@@ -70,7 +70,7 @@ func (r *versionReconciler) findImportedVersion(ctx context.Context, v remoteVer
 		}
 	}
 
-	recorded := v.header.Get(headerSourceVersion)
+	recorded := v.header.Get(s3client.HeaderSourceVersion)
 	i := slices.IndexFunc(r.deletedImports, func(c changefeed.Change) bool {
 		hadContent := c.ETag != "" && c.Size == v.size && mayHaveETag(v.header, c.ETag)
 		return r.changed[c.Version] && c.ExplicitDate == date && hadContent

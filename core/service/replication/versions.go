@@ -220,7 +220,7 @@ func (r *versionReconciler) skipUnchanged(ctx context.Context, page []s3client.V
 			break
 		}
 		v, err := r.headVersion(ctx, page[at].VersionId)
-		sourceID, exists := v.header.Get(headerSourceVersion), false
+		sourceID, exists := v.header.Get(s3client.HeaderSourceVersion), false
 		rank := object.VersionRank(sourceID)
 		if err == nil && target < rank && rank < r.rank {
 			exists, err = r.source.hasVersion(ctx, sourceID)
@@ -268,7 +268,7 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 		return err
 	}
 
-	if v.header.Get(headerSourceVersion) == "" && !hasRoomForSourceVersion(v.header) {
+	if v.header.Get(s3client.HeaderSourceVersion) == "" && !hasRoomForSourceVersion(v.header) {
 		r.anonymous = append(r.anonymous, v)
 		return nil
 	}
@@ -435,7 +435,7 @@ func (r *versionReconciler) deleteVersion(ctx context.Context, v remoteVersion) 
 // or "" for any other object.
 func replicatedFrom(info *object.Info) string {
 	for _, h := range info.Headers {
-		if strings.EqualFold(h.Name, headerSourceVersion) {
+		if strings.EqualFold(h.Name, s3client.HeaderSourceVersion) {
 			return h.Value
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/internal/store/object/changefeed"
 	"granary/core/rt"
+	s3client "granary/core/s3/client"
 	"granary/core/store/object"
 	"granary/core/store/object/model"
 	"granary/sim/sched"
@@ -22,7 +23,7 @@ func TestMatchesSource(t *testing.T) {
 		{Name: "Content-Type", Value: "text/plain"}, {Name: object.HeaderClass, Value: "GLACIER"},
 		{Name: object.HeaderTagging, Value: "a=b"}, {Name: "x-amz-meta-color", Value: "red"}}}
 	there := http.Header{"Etag": {`"00"`}, "Content-Type": {"text/plain"}, "X-Amz-Meta-Color": {"red"},
-		headerSourceVersion: {"v1"}, "Server": {"other"}}
+		s3client.HeaderSourceVersion: {"v1"}, "Server": {"other"}}
 	if !matchesSource(&info, there, 3) {
 		t.Error("an equal object counts as another one")
 	}

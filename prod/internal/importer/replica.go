@@ -6,9 +6,6 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// headerSourceVersion is the metadata field in which bucket replication records a version ID. The original lacks it.
-const headerSourceVersion = "X-Amz-Meta-Granary-Version"
-
 // restoreOriginalDates replaces the listed dates of a key's source versions with those that bucket replication has
 // recorded in their metadata, which their copies have. That costs a request for each version, so it does nothing if
 // the destination already has all listed dates.

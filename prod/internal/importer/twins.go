@@ -82,7 +82,7 @@ func normalizeHeaders(h http.Header) map[string]string {
 		}
 		isDefaultType := name == "Content-Type" &&
 			(value == "binary/octet-stream" || value == "application/octet-stream")
-		isReplicaRecord := name == s3client.HeaderOriginalDate || name == headerSourceVersion
+		isReplicaRecord := name == s3client.HeaderOriginalDate || name == s3client.HeaderSourceVersion
 		if value != "" && name != headerClass && !isReplicaRecord && !isDefaultType {
 			normal[name] = value
 		}
