@@ -99,13 +99,13 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 		start = min(start, first)
 	}
 	plan.missing, plan.repeated = p.from[start:], sourceEnd-start
-	if destinationEnd == len(p.to) {
+	last, current := len(p.from)-1, len(p.to)-1
+	if destinationEnd == len(p.to) && !k.mayBeLaterWrite(sourceEnd-1, current) {
 		return plan, nil
 	}
 
-	// The destination has further versions after the last match, so its current version may not be the
-	// source's.
-	last, current := len(p.from)-1, len(p.to)-1
+	// The destination has further versions after the last match, or that match may be a coincidence, so its current
+	// version may not be the source's.
 	if d, _, err := k.findCopy(ctx, last, current); err != nil || d >= 0 {
 		plan.copies[last], plan.lost[last] = d, false
 		return plan, err
@@ -118,6 +118,14 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 		plan.missing, plan.repeated = p.from[start:], last-start
 	}
 	return plan, err
+}
+
+// mayBeLaterWrite reports whether destination version d, which matches the old source version s, may instead be a
+// client's return to that state. That is so if it matches only by its content, and is newer than the source's current
+// version.
+func (k *keyMatcher) mayBeLaterWrite(s, d int) bool {
+	last, date := len(k.from)-1, keptDate(&k.to[d])
+	return k.m.dates && s < last && !date.Equal(keptDate(&k.from[s])) && date.After(keptDate(&k.from[last]))
 }
 
 // findCopy returns the first destination version, from the index start on, that is a readable copy of source version
