@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -84,6 +85,29 @@ func TestRenameIsReplicatedBeforeItsDeletion(t *testing.T) {
 		}
 		e.fails = func(*http.Request) (int, bool) { return 0, false }
 		e.expectSameVersions(t)
+	}
+}
+
+// A destination with locked versions refuses their deletion for weeks. However many there are, new objects must arrive.
+func TestRefusedKeysDoNotDelayOthers(t *testing.T) {
+	for _, n := range []int{10, 50} {
+		w, c, e := newSingleSource(t, true)
+		var versions []string
+		for i := range n {
+			versions = append(versions, c.putVersion(fmt.Sprint(i), "old"))
+		}
+		c.setDestination(e.target())
+		e.settle(t)
+
+		e.fails = func(r *http.Request) (int, bool) { return map[bool]int{true: 403}[r.Method == "DELETE"], false }
+		for _, version := range versions {
+			c.expect(204, "DELETE", version, nil)
+		}
+		c.putVersion("new", "x")
+		w.mustRun(t, 20*time.Second)
+		if s := w.replicationBacklog(t); e.count(`PUT \S*/there/new `) != 1 || s.Failed != n || s.Error != "" {
+			t.Errorf("%d refused keys: %d have failed, the backlog is %d, error %q", n, s.Failed, s.Backlog, s.Error)
+		}
 	}
 }
 

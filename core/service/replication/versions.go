@@ -140,9 +140,12 @@ func (r *versionReconciler) skipUnreadable(ctx context.Context) error {
 	return nil
 }
 
-// deferRefusal records a permanent error in r.refused, and returns any other error.
+// isRefusal reports whether the destination has answered a request, and would reject it again.
+func isRefusal(err error) bool { return s3client.IsPermanentError(err) || lacksFeature(err) }
+
+// deferRefusal records a refusal in r.refused, and returns any other error.
 func (r *versionReconciler) deferRefusal(err error) error {
-	if !s3client.IsPermanentError(err) && !lacksFeature(err) {
+	if !isRefusal(err) {
 		return err
 	}
 	r.refused = cmp.Or(r.refused, err)
