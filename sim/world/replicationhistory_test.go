@@ -23,22 +23,35 @@ import (
 func newSingleSource(t *testing.T, versioned bool) (*World, *client, *externalStore) {
 	t.Helper()
 	w, c := withReplicas(t, 1)
-	key, err := w.MakeBucket("there")
-	c.ok(err)
+	e := w.newExternalStore(t)
 	if versioned {
 		withVersions(t, false)(w)
 	}
-	e := &externalStore{w: w, key: key, fails: func(*http.Request) (int, bool) { return 0, false }}
-	w.Outside["s3.example.org"] = e
 	return w, c, e
 }
 
-// setDestination replicates the bucket photos to a target, or disables its replication if that is nil.
+// newExternalStore creates the bucket there, and serves it at s3.example.org.
+func (w *World) newExternalStore(t *testing.T) *externalStore {
+	t.Helper()
+	key, err := w.MakeBucket("there")
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &externalStore{w: w, key: key, fails: func(*http.Request) (int, bool) { return 0, false }}
+	w.Outside["s3.example.org"] = e
+	return e
+}
+
+// setDestination replicates the bucket photos to a target, or disables its replication if that is nil. It does not test
+// a K2V endpoint.
 func (c *client) setDestination(to *bucket.ReplicationTarget) {
 	c.t.Helper()
 	b := c.w.bucketOf(c.t, "photos")
 	c.w.runAsClient(c.t, func(ctx context.Context) error {
 		return c.w.RunOn(ctx, c.w.Machines[0], func(ctx context.Context, n *node.Node) error {
+			if to != nil && to.K2VEndpoint != "" {
+				return n.Buckets().SetReplication(ctx, b, to)
+			}
 			return n.Replicator().SetDestination(ctx, b, to)
 		})
 	})

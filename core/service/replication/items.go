@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,14 @@ type RemoteItems interface {
 	// ListSortKeys returns a page of the live items' keys from start on, and the start of the next page or "".
 	ListSortKeys(ctx context.Context, pk, start string) (keys []string, next string, err error)
 }
+
+// itemDestination is the destination of one pass over the items.
+type itemDestination struct {
+	RemoteItems
+	target bucket.ReplicationTarget
+}
+
+var errTargetChanged = errors.New("the destination has been changed")
 
 // ItemStatus reports the replication of a bucket's K2V items.
 type ItemStatus struct {
@@ -83,7 +92,8 @@ func (br *bucketReplicator) replicateItems(ctx context.Context) error {
 
 		br.w.markActive(br)
 		began := br.w.Env.Wall()
-		err := br.syncChangedPartitions(ctx, br.w.DialItems(target, suspendableClient{br.w, target}), progress)
+		dest := itemDestination{br.w.DialItems(target, suspendableClient{br.w, target}), target}
+		err := br.syncChangedPartitions(ctx, dest, progress)
 
 		br.lock.Lock()
 		if err == nil {
@@ -136,7 +146,7 @@ func (br *bucketReplicator) refreshItemStatus(ctx context.Context) {
 
 // syncChangedPartitions replicates the partition keys whose version differs from that in progress. One that
 // fails does not block the others.
-func (br *bucketReplicator) syncChangedPartitions(ctx context.Context, dest RemoteItems,
+func (br *bucketReplicator) syncChangedPartitions(ctx context.Context, dest itemDestination,
 	progress map[string]*partitionProgress) error {
 	all, err := br.w.Items.ListPartitionVersions(ctx, br.id)
 	if err != nil {
@@ -165,7 +175,7 @@ func (br *bucketReplicator) syncChangedPartitions(ctx context.Context, dest Remo
 
 // syncPartition sends the items that have changed since p.marker. Without a usable marker, it obtains a new one
 // and then compares all items.
-func (br *bucketReplicator) syncPartition(ctx context.Context, dest RemoteItems, pk string,
+func (br *bucketReplicator) syncPartition(ctx context.Context, dest itemDestination, pk string,
 	p *partitionProgress) error {
 	incremental, marker := p.marker != "", p.marker
 	for more := true; more; {
@@ -193,7 +203,7 @@ func (br *bucketReplicator) syncPartition(ctx context.Context, dest RemoteItems,
 }
 
 // comparePartition sends all live items of a partition key, and then deletes the destination's other items.
-func (br *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItems, pk string) error {
+func (br *bucketReplicator) comparePartition(ctx context.Context, dest itemDestination, pk string) error {
 	limit := br.w.Env.BatchLimit("replication: items per page", itemPageSize)
 	for page := (k2v.SearchResult{More: true}); page.More; {
 		found, err := br.w.Items.ReadBatch(ctx, br.id,
@@ -238,27 +248,59 @@ func (br *bucketReplicator) comparePartition(ctx context.Context, dest RemoteIte
 
 // sendItems writes items to the destination, once it has the objects that were written before them. Items
 // often refer to objects, as those of mail do.
-func (br *bucketReplicator) sendItems(ctx context.Context, dest RemoteItems, pk string, items []k2v.Item) error {
+func (br *bucketReplicator) sendItems(ctx context.Context, dest itemDestination, pk string, items []k2v.Item) error {
 	if len(items) == 0 {
 		return nil
 	}
-	if err := br.awaitObjects(ctx, br.w.Env.Wall()); err != nil {
+	if err := br.awaitObjects(ctx); err != nil {
 		return err
+	}
+
+	// The wait can span a whole pause, during which an operator may have changed the destination to protect its items.
+	b, err := br.w.Buckets.ByName(ctx, br.name)
+	if err != nil {
+		return err
+	}
+	if b.Replication == nil || *b.Replication != dest.target {
+		return errTargetChanged
 	}
 	return dest.Replace(ctx, pk, items)
 }
 
-// awaitObjects waits until the object changes up to a time have been replicated, or have failed.
-func (br *bucketReplicator) awaitObjects(ctx context.Context, until time.Time) error {
+// awaitObjects waits until the objects that have been written so far have been replicated, or have failed.
+func (br *bucketReplicator) awaitObjects(ctx context.Context) error {
+	// The feed has all those objects only once a backfill has ended.
+	last, err := br.awaitNoChange(ctx, func(c changefeed.Change) bool { return c.Kind == model.BackfillCursor })
+	if err != nil || last == nil {
+		return err
+	}
+	_, err = br.awaitNoChange(ctx, func(c changefeed.Change) bool {
+		return bytes.Compare(c.Position, last) <= 0 && br.changeError(c) == ""
+	})
+	return err
+}
+
+// awaitNoChange reads the feed to its end, and waits at each page until none of its changes matches. It returns the
+// position of the last change, or nil if there is none.
+func (br *bucketReplicator) awaitNoChange(ctx context.Context, matches func(changefeed.Change) bool) ([]byte, error) {
+	var last []byte
 	for {
-		page, _, err := br.w.Changes.ListChanges(ctx, br.id, bucket.Replicator, nil)
-		if err != nil || !slices.ContainsFunc(page, func(change changefeed.Change) bool {
-			return change.Kind == model.BackfillCursor || !change.At.After(until) && br.changeError(change) == ""
-		}) {
-			return err
+		page, next, err := br.w.Changes.ListChanges(ctx, br.id, bucket.Replicator, last)
+		if err != nil {
+			return nil, err
 		}
-		if err := br.w.Env.Sleep(ctx, time.Second); err != nil {
-			return err
+		if slices.ContainsFunc(page, matches) {
+			if err := br.w.Env.Sleep(ctx, time.Second); err != nil {
+				return nil, err
+			}
+			continue
+		}
+
+		if len(page) > 0 {
+			last = page[len(page)-1].Position
+		}
+		if next == nil {
+			return last, nil
 		}
 	}
 }
