@@ -271,3 +271,77 @@ func TestRecoveredVersionsAreRecognized(t *testing.T) {
 		}
 	}
 }
+
+// A copy of an imported version records the same original, which may be the null version. The destination's own null
+// version is no reason to leave the copy out.
+func TestRestoredImportIsReplicated(t *testing.T) {
+	for _, predatesVersioning := range []bool{false, true} {
+		w, c, e := newSingleSource(t, !predatesVersioning)
+		c.allowDates()
+		c.putVersion("a", "one")
+		c.setDestination(e.target())
+		if predatesVersioning {
+			withVersions(t, false)(w)
+		}
+		c.putVersion("a", "two")
+		e.settle(t)
+
+		c.setDestination(nil)
+		for _, v := range w.versions(t, "photos") {
+			c.expect(204, "DELETE", "/photos/a?versionId="+v.Version, nil)
+		}
+		c.importVersions(&client{t: t, w: w, key: e.key}, "")
+		c.do("PUT", "/photos/a", nil, "X-Amz-Copy-Source", "photos/a?versionId="+w.versions(t, "photos")[1].Version)
+		c.setDestination(e.target())
+		e.expectSameVersions(t)
+	}
+}
+
+// After a failover, the replica can be replicated back to the former source. That sends the new versions, including a
+// restored one, and leaves the others alone. It also works while the former source is still being replicated.
+func TestReplicationBackToFormerSource(t *testing.T) {
+	for _, history := range []string{"plain", "expired version", "delete marker", "both directions"} {
+		w, c, e := newSingleSource(t, true)
+		first := c.putVersion("a", "one")
+		if history == "delete marker" {
+			c.expect(204, "DELETE", "/photos/a", nil)
+		}
+		c.putVersion("a", "two")
+		c.setDestination(e.target())
+		if history != "both directions" {
+			c.setDestination(nil)
+		}
+		if history == "expired version" {
+			c.expect(204, "DELETE", first, nil)
+		}
+
+		want := w.describeObjects(t, "photos")
+		expectVersions := func() {
+			t.Helper()
+			w.mustRun(t, time.Minute)
+			if got := w.describeObjects(t, "photos"); !slices.Equal(got, want) {
+				t.Fatalf("%s: the former source has %q, want %q", history, got, want)
+			}
+		}
+		c.ok(w.WithBucket("there", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+			to := e.target()
+			to.Bucket, to.Key, to.Secret = "photos", string(c.key.ID), c.key.Secret
+			return s.SetReplication(ctx, b, to)
+		}))
+		expectVersions()
+
+		there, replicas := &client{t: t, w: w, key: e.key}, w.versions(t, "there")
+		there.do("PUT", "/there/a", nil, "X-Amz-Copy-Source", "there/a?versionId="+replicas[len(replicas)-1].Version)
+		there.expect(200, "PUT", "/there/a", []byte("new"))
+		want = append(w.describeObjects(t, "there")[:2], want...)
+		expectVersions()
+
+		if history == "both directions" {
+			c.putVersion("a", "six")
+			there.expect(200, "PUT", "/there/a", []byte("ten"))
+			w.mustRun(t, time.Minute)
+			want = w.describeObjects(t, "photos")
+			expectVersions()
+		}
+	}
+}

@@ -38,7 +38,7 @@ func mayHaveETag(h http.Header, etag string) bool {
 }
 
 // findSourceVersion returns the ID of the source version that corresponds to v, and its index in the source list or -1.
-// The ID is empty if v was not replicated as a version, and has not been imported either.
+// The ID is empty if v was not replicated as a version, and has been neither imported nor replicated to the source.
 func (r *versionReconciler) findSourceVersion(ctx context.Context, v remoteVersion) (sourceID string, at int,
 	err error) {
 	sourceID = v.header.Get(s3client.HeaderSourceVersion)
@@ -48,7 +48,44 @@ func (r *versionReconciler) findSourceVersion(ctx context.Context, v remoteVersi
 			return sourceID, at, err
 		}
 	}
-	return r.findImportedVersion(ctx, v)
+	sourceID, at, err = r.findImportedVersion(ctx, v)
+	if err != nil || sourceID != "" {
+		return sourceID, at, err
+	}
+
+	// After a failover, the source is the former replica, and the destination has the originals.
+	at, err = r.source.findReplica(ctx, v.id, v.size)
+	if at < 0 {
+		return "", -1, err
+	}
+	replica := r.source.versions[at]
+	info, found, err := r.source.readVersion(ctx, sourceVersionID(replica.Version, replica.ID))
+	if !found || !mayHaveETag(v.header, info.ETag) { // all null versions have the same ID
+		return "", -1, err
+	}
+	return sourceVersionID(replica.Version, replica.ID), at, nil
+}
+
+// hasOriginal reports whether a source version was replicated from a version that the destination still has. Sending it
+// back could start a loop if the buckets are replicated to each other.
+func (r *versionReconciler) hasOriginal(ctx context.Context, info *object.Info) (bool, error) {
+	original, _, _ := strings.Cut(replicatedFrom(info), ".")
+	if original == "" || r.dest.plain {
+		return false, nil
+	}
+	h, size, err := r.dest.Head(ctx, r.key, original)
+	if err != nil && !s3client.IsPermanentError(err) {
+		return false, err
+	} else if err != nil || !matchesSource(info, h, size) {
+		return false, nil
+	}
+
+	// A copy, such as a restored version, inherits the record but is a new version.
+	if err := r.history.readAll(ctx); err != nil {
+		return false, err
+	}
+	i, err := r.history.findReplica(ctx, original, info.Size)
+	return i >= 0 && r.history.versions[i].ID == info.Version, err
 }
 
 // findImportedVersion returns the ID of the source version that was imported from v, and its index in the source list,

@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"granary/core/store/object"
@@ -31,10 +32,12 @@ type sourceVersionList struct {
 	complete bool
 	// oldestWrite is when the oldest version that has been read was written, in Unix seconds, or 0 if there is none.
 	oldestWrite int64
+	// originals caches the version ID that each version records as its original, or "", by sourceVersionID.
+	originals map[string]string
 }
 
 func (br *bucketReplicator) newSourceVersionList(key object.Key) *sourceVersionList {
-	return &sourceVersionList{c: br, key: key}
+	return &sourceVersionList{c: br, key: key, originals: map[string]string{}}
 }
 
 // readPage appends the next page of the key's versions, which may be empty.
@@ -108,6 +111,28 @@ func (l *sourceVersionList) findVersion(ctx context.Context, sourceID string) (i
 			return -1, err
 		}
 	}
+}
+
+// findReplica returns the index of the version in the window that was replicated from the destination version with the
+// given ID and size, or -1. Copies of that version record the same ID, so it returns the oldest.
+func (l *sourceVersionList) findReplica(ctx context.Context, original string, size int64) (int, error) {
+	for i, v := range slices.Backward(l.versions) {
+		if v.Marker || v.Size != size {
+			continue
+		}
+		id := sourceVersionID(v.Version, v.ID)
+		if _, known := l.originals[id]; !known {
+			info, _, err := l.readVersion(ctx, id)
+			if err != nil {
+				return -1, err
+			}
+			l.originals[id], _, _ = strings.Cut(replicatedFrom(&info), ".")
+		}
+		if l.originals[id] == original {
+			return i, nil
+		}
+	}
+	return -1, nil
 }
 
 // hasVersion reports whether a version is in the window or exists beyond it. It does not extend the window.

@@ -32,6 +32,8 @@ type versionReconciler struct {
 	dest   *destination
 	key    string // key at the destination
 	source *sourceVersionList
+	// history is like source, but never advances. It is read only when it is needed.
+	history *sourceVersionList
 	// changed holds the IDs of source versions that were deleted, replaced or amended and have not yet been found
 	// at the destination.
 	changed map[string]bool
@@ -73,7 +75,7 @@ type versionReconciler struct {
 func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
 	s := &versionReconciler{c: br, dest: dest, key: dest.target.Prefix + string(it.key),
 		source: br.newSourceVersionList(it.key), changed: map[string]bool{}, since: it.changes[0].At,
-		resumed: slices.ContainsFunc(it.changes, br.wasPostponed)}
+		history: br.newSourceVersionList(it.key), resumed: slices.ContainsFunc(it.changes, br.wasPostponed)}
 	for _, change := range it.changes {
 		if change.Kind == model.BackfillKey {
 			s.fullScan = true
@@ -470,15 +472,8 @@ func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 	defer o.Close()
 
 	info := o.Info()
-	if of := replicatedFrom(&info); of != "" && !r.dest.plain {
-		// The version was itself replicated. With two-way replication, the destination may hold its original.
-		name, _, _ := strings.Cut(of, ".")
-		h, size, err := r.dest.Head(ctx, r.key, name)
-		if err == nil && matchesSource(&info, h, size) {
-			return nil
-		} else if err != nil && !s3client.IsPermanentError(err) {
-			return err
-		}
+	if found, err := r.hasOriginal(ctx, &info); err != nil || found {
+		return err
 	}
 
 	if err := r.skipUnreadable(ctx); err != nil {
