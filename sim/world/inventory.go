@@ -8,7 +8,6 @@ import (
 	"granary/core/node"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
-	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/sim/check"
 	"granary/sim/inventory"
@@ -48,7 +47,7 @@ func (m *Machine) takeInventory(n *node.Node) (check.NodeInventory, error) {
 			return err == nil && slices.Contains(v.Targets(), m.ID)
 		}}
 	if err == nil {
-		h.Miscounted, err = usageMismatches(n, mine.Usage)
+		h.Miscounted, err = usageMismatches(n, mine)
 	}
 	for from, more := []byte(nil), true; more && err == nil; more = from != nil {
 		var page []local.BlockRef
@@ -64,7 +63,7 @@ func (m *Machine) takeInventory(n *node.Node) (check.NodeInventory, error) {
 }
 
 // usageMismatches describes the buckets whose usage counters on n differ from a recount.
-func usageMismatches(n *node.Node, recount map[bucket.BucketID]object.Usage) (wrong []string, err error) {
+func usageMismatches(n *node.Node, recount object.Inventory) (wrong []string, err error) {
 	all, err := n.Buckets().LocalBuckets()
 	if err != nil {
 		return nil, err
@@ -74,8 +73,8 @@ func usageMismatches(n *node.Node, recount map[bucket.BucketID]object.Usage) (wr
 		if err != nil {
 			return nil, err
 		}
-		if here && u != recount[b.ID] {
-			wrong = append(wrong, fmt.Sprintf("bucket %s holds %+v, its usage is %+v", b.Name, recount[b.ID], u))
+		if err := recount.CheckUsage(b.ID, u); here && err != nil {
+			wrong = append(wrong, fmt.Sprintf("bucket %s %v", b.Name, err))
 		}
 	}
 	return wrong, nil

@@ -65,6 +65,9 @@ const FeatureFormerVersions Feature = 3
 // FeatureDatedDeletions describes a deleted version that had an explicit date in the change feed of bucket replication.
 const FeatureDatedDeletions Feature = 3
 
+// FeatureUsageBreakdown counts old versions apart from current objects, which gives a trash its own allowance.
+const FeatureUsageBreakdown Feature = 3
+
 // FeatureCompressionSaving adds the saving to the presence record of a compressed block.
 const FeatureCompressionSaving Feature = 2
 

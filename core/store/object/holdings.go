@@ -1,6 +1,7 @@
 package object
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -21,10 +22,33 @@ type Inventory struct {
 	// Orphans describes the local rows that belong to no object or open upload, and the object rows that are not a
 	// copy of their key's newest version.
 	Orphans []string
-	// Usage is the usage of each bucket, recomputed from its local rows.
-	Usage map[bucket.BucketID]Usage
+	// usage and trash are recomputed from the local rows of each bucket; see CheckUsage.
+	usage map[bucket.BucketID]Usage
+	trash map[bucket.BucketID]trashRecount
 	// Objects holds the current state of each key that has a local row.
 	Objects []InventoryObject
+}
+
+// trashRecount is the usage of a bucket's noncurrent versions and delete markers.
+type trashRecount struct {
+	TrashUsage
+	tolerance int64 // the error that the counters may have in Bytes
+}
+
+// CheckUsage returns an error if the counters of a bucket, as LocalUsage returns them, do not match its rows.
+func (i Inventory) CheckUsage(b bucket.BucketID, counted Usage) error {
+	want, trash := i.usage[b], i.trash[b]
+	if counted.Trash.Known {
+		want.Trash = trash.TrashUsage
+		want.Trash.Known = true
+		if diff := counted.Trash.Bytes - trash.Bytes; max(diff, -diff) <= trash.tolerance {
+			want.Trash.Bytes = counted.Trash.Bytes
+		}
+	}
+	if counted != want {
+		return fmt.Errorf("holds %+v, its usage is %+v", want, counted)
+	}
+	return nil
 }
 
 // InventoryObject summarizes a local object row. ETag and Owners are empty if the row records a deletion.
@@ -43,11 +67,12 @@ type InventoryObject struct {
 // Cost: reads all object rows and holds the result in memory.
 func (s *Store) Inventory() (Inventory, error) {
 	h := &inventoryBuilder{s: s, Inventory: Inventory{Needs: map[block.Owner][]block.Hash{},
-		Usage: map[bucket.BucketID]Usage{}}, lists: map[string][]byte{}}
+		usage: map[bucket.BucketID]Usage{}, trash: map[bucket.BucketID]trashRecount{}}, lists: map[string][]byte{}}
 	err := model.ForEachRow(s.tables.Store, s.rows.Contents, func(at replica.Address, c model.ContentRow) {
 		h.lists[string(at.Sort)] = append([]byte(nil), c.Hashes...)
 	})
-	for _, f := range []func() error{h.scanUploads, h.scanObjects, h.scanGarbage, h.checkCurrentVersions} {
+	for _, f := range []func() error{h.scanUploads, h.scanObjects, h.scanGarbage, h.checkCurrentVersions,
+		h.recountTrash} {
 		if err == nil {
 			err = f()
 		}
@@ -73,7 +98,7 @@ func (ib *inventoryBuilder) addOrphan(format string, args ...any) {
 // addUsage adds u to the usage of the bucket that contains the row at the given address.
 func (ib *inventoryBuilder) addUsage(at replica.Address, u Usage) {
 	b := model.BucketOf(at.PK)
-	ib.Usage[b] = ib.Usage[b].Add(u)
+	ib.usage[b] = ib.usage[b].Add(u)
 }
 
 // quotaBytesOf returns the metadata bytes that a decoded row counts toward quotas.
@@ -162,6 +187,41 @@ func (ib *inventoryBuilder) scanObjects() error {
 					model.QuoteKey(model.ObjectKeyOf(at.Sort)))
 			}
 		}))
+}
+
+// amendmentBytesMax bounds the difference in size between a version row and the object row that copies it.
+const amendmentBytesMax = 256
+
+// recountTrash adds up the versions that are not current, one by one. The counters subtract the current ones instead.
+func (ib *inventoryBuilder) recountTrash() error {
+	current := map[string]model.Version{} // by partition key and object key
+	err := model.ForEachRow(ib.s.tables.Store, ib.s.rows.Objects, func(at replica.Address, o model.ObjectRow) {
+		if o.Winner.Exists() {
+			current[string(at.PK)+string(at.Sort)] = o.Winner
+		} else if o.Winner.IsListable() {
+			t := ib.trash[model.BucketOf(at.PK)]
+			t.MarkerCopies += quotaBytesOf(ib.s.rows.Objects, at, o)
+			ib.trash[model.BucketOf(at.PK)] = t
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	return model.ForEachRow(ib.s.tables.Store, ib.s.rows.Versions, func(at replica.Address, o model.ObjectRow) {
+		t, v := ib.trash[model.BucketOf(at.PK)], o.Winner
+		object := current[string(at.PK)+string(model.ObjectKeyOf(at.Sort))]
+		switch {
+		case !v.IsListable():
+		case !v.Exists():
+			t.Bytes += quotaBytesOf(ib.s.rows.Versions, at, o)
+		case v.ID != object.ID || !bytes.Equal(at.Sort, object.SortKey(model.ObjectKeyOf(at.Sort))):
+			t.Bytes += v.Size + quotaBytesOf(ib.s.rows.Versions, at, o)
+		default:
+			t.tolerance += amendmentBytesMax
+		}
+		ib.trash[model.BucketOf(at.PK)] = t
+	})
 }
 
 // checkCurrentVersions reports each key whose object row and newest version differ in their IDs. It does not use the

@@ -23,6 +23,20 @@ type Usage struct {
 	// Metadata is the number of bytes that the rows of these objects, versions and uploads count toward
 	// quotas. Tombstones are not counted.
 	Metadata int64
+	// Trash is the part of Bytes and Metadata that belongs to no current object or upload.
+	Trash TrashUsage
+}
+
+// TrashUsage is the storage used by a bucket's noncurrent versions and delete markers, which form the trash of a place.
+type TrashUsage struct {
+	// Known is false below feature level 3, and afterwards until a replica has recounted the bucket. The other fields
+	// are then zero.
+	Known bool
+	// Bytes is the size and the metadata of their version rows. It may be off by a few bytes for each current
+	// version whose tags, lock or class have changed.
+	Bytes int64
+	// MarkerCopies is the metadata of the object rows that repeat a delete marker.
+	MarkerCopies int64
 }
 
 // PartQuotaBytes returns the metadata size, in bytes, that quotas count for one uploaded part of a key, in
@@ -39,10 +53,10 @@ func EstimateQuotaBytes(k Key, headers []Header) int64 {
 	return replica.RowCharge(len(k), size)
 }
 
-// Add returns the sum of u and o.
+// Add returns the sum of u and o. Its Trash is not known, since that concerns only single buckets.
 func (u Usage) Add(o Usage) Usage {
 	return Usage{u.Objects + o.Objects, u.Versions + o.Versions, u.Bytes + o.Bytes, u.Uploads + o.Uploads,
-		u.UploadBytes + o.UploadBytes, u.Metadata + o.Metadata}
+		u.UploadBytes + o.UploadBytes, u.Metadata + o.Metadata, TrashUsage{}}
 }
 
 // Usage returns the storage used by a bucket. Once the replicas have converged, it includes all acknowledged
@@ -82,6 +96,11 @@ func (s *Store) LocalUsage(b bucket.BucketID) (u Usage, ok bool, err error) {
 
 // combineUsage combines the totals of the object, version and upload tables.
 func combineUsage(objects, versions, uploads merkle.Usage) Usage {
+	var trash TrashUsage
+	if objects.HasBreakdown {
+		noncurrent := versions.Bytes + versions.Metadata - objects.Breakdown.Current
+		trash = TrashUsage{Known: true, Bytes: max(noncurrent, 0), MarkerCopies: objects.Breakdown.Markers}
+	}
 	return Usage{objects.Count, versions.Count, objects.Bytes + versions.Bytes, uploads.Count,
-		max(uploads.Bytes, 0), objects.Metadata + versions.Metadata + max(uploads.Metadata, 0)}
+		max(uploads.Bytes, 0), objects.Metadata + versions.Metadata + max(uploads.Metadata, 0), trash}
 }

@@ -6,6 +6,10 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/store/bucket"
+	"granary/sim/sched"
 )
 
 // expectUsage demands that all nodes give the same usage of the test bucket, from the replicas and from their own
@@ -18,7 +22,7 @@ func (c *testCluster) expectUsage(when string, want Usage) {
 			if err != nil {
 				return err
 			}
-			want.Metadata = recount.Usage[testBucket].Metadata
+			want.Metadata, want.Trash.Known = recount.usage[testBucket].Metadata, true
 			all, err := s.Usage(ctx, testBucket)
 			if err == nil && all != want {
 				err = fmt.Errorf("%s, replicas count %+v, want %+v", when, all, want)
@@ -92,4 +96,71 @@ func TestUsage(t *testing.T) {
 	c.settle()
 	c.clean()
 	c.expectUsage("after garbage collection", Usage{Objects: 3, Bytes: 50 + part + 9})
+}
+
+// trashUsage returns the usage of the test bucket's trash, after comparing each node's counters with its rows.
+func (c *testCluster) trashUsage() (trash TrashUsage) {
+	c.T.Helper()
+	c.Run(10 * time.Second)
+	for _, n := range c.nodes {
+		n.must(func(_ context.Context, s *Store) error {
+			recount, recountErr := s.Inventory()
+			u, _, err := s.LocalUsage(testBucket)
+			trash = u.Trash
+			return errors.Join(recountErr, err, recount.CheckUsage(testBucket, u), s.tables.Store.CheckDigests())
+		})
+	}
+	return trash
+}
+
+// The rows of feature level 2 are recounted at level 3, and not earlier. A bucket without old versions then has an
+// empty trash, however its objects became current.
+func TestTrashUsageAfterUpgrade(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("usage: the breakdown ignores the feature level") {
+		c := newClusterOf(t, 1, 0, flat(), quick(), mutant)
+		c.level = membership.Level2
+		c.startAll()
+		a := c.nodes[0]
+		a.writes("unversioned", "kept")
+		a.writes("converted", "old")
+		c.setVersioning(bucket.Suspended)
+		a.writes("suspended", "kept")
+		c.setVersioning(bucket.Versioned)
+		a.writes("converted", "new")
+		a.writes("zero\x00byte", "kept")
+		old := a.writes("conditional", "old")
+		a.must(replacing("conditional", "new"))
+		a.writes("deleted", string(content(1, 10_000)))
+		marker := a.removes("deleted", "").Version
+		if got := c.trashUsage(); got.Known != (mutant != "") {
+			t.Errorf("mutant %q: at level 2, the trash is %+v", mutant, got)
+		}
+
+		c.level = membership.Level3
+		if got := c.trashUsage(); got.Bytes < 10_000 || got.MarkerCopies == 0 {
+			t.Errorf("at level 3, the trash is %+v", got)
+		}
+		a.removes("converted", NullVersion)
+		a.removes("conditional", old)
+		a.removes("deleted", marker)
+		if got := c.trashUsage(); got != (TrashUsage{Known: true}) {
+			t.Errorf("without old versions, the trash is %+v", got)
+		}
+
+		// The trash is never negative, so only a trash that is not empty shows an overestimate of the current objects.
+		marker = a.removes("absent", "").Version
+		got := c.trashUsage().Bytes
+		a.must(func(_ context.Context, s *Store) error {
+			recount, err := s.Inventory()
+			if want := recount.trash[testBucket].Bytes; got != want {
+				t.Errorf("the trash has %d bytes, want exactly %d", got, want)
+			}
+			return err
+		})
+		a.removes("absent", marker)
+		a.must(func(ctx context.Context, s *Store) error { return setTags(ctx, s, "converted", "", "a=b") })
+		if got := c.trashUsage(); got.Bytes != 0 {
+			t.Errorf("tags have added %d bytes to the trash", got.Bytes)
+		}
+	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // VersionJob is the name of the background job that finishes version changes interrupted by a coordinator
-// failure.
+// failure. It also runs the scans that follow an upgrade to feature level 3.
 const VersionJob = "version-changes"
 
 const (
@@ -23,6 +23,8 @@ const (
 	versionJobInterval = 3 * time.Second
 	// versionJobTasks is the number of rows repaired concurrently.
 	versionJobTasks = 16
+	// breakdownBatches is the number of transactions in which each pass extends the breakdown of the usage.
+	breakdownBatches = 32
 )
 
 // versionRepairJob repairs the object and version rows that remain flagged on this node.
@@ -44,7 +46,7 @@ func (j *versionRepairJob) nextInterval() time.Duration {
 
 func (j *versionRepairJob) runPass(ctx context.Context) error {
 	scanErr := j.scan.advance(ctx)
-	return errors.Join(j.repairFlaggedRows(ctx), scanErr)
+	return errors.Join(j.repairFlaggedRows(ctx), scanErr, j.s.tables.ExtendBreakdown(ctx, breakdownBatches))
 }
 
 func (j *versionRepairJob) repairFlaggedRows(ctx context.Context) error {

@@ -3,7 +3,9 @@ package table
 import (
 	"context"
 	"fmt"
+	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/kv"
@@ -36,10 +38,17 @@ var methodUsage = rpc.NewMethod[usageRequest, usageResponse]("table.usage", rpc.
 // spansMax limits the number of spans in one usage request.
 const spansMax = 8
 
-func (t *Tables) handleUsage(_ context.Context, _ rt.NodeID, req *usageRequest) (*usageResponse, error) {
+func (t *Tables) handleUsage(ctx context.Context, _ rt.NodeID, req *usageRequest) (*usageResponse, error) {
 	if len(req.Spans) > spansMax {
 		return nil, fmt.Errorf("usage of %d spans, at most %d: %w", len(req.Spans), spansMax, rpc.ErrMalformed)
 	}
+
+	// One batch completes the breakdown of a new or small store, which then need not wait for the background job. If it
+	// fails, the response only lacks the breakdown, and that job reports the error.
+	if slices.ContainsFunc(req.Spans, func(s UsageSpan) bool { return s.Table == replica.Object }) {
+		_ = t.ExtendBreakdown(ctx, 1)
+	}
+
 	resp := &usageResponse{}
 	err := t.store.View(func(r kv.Reader) error {
 		if err := migration.AdmitRead(t.env, r, req.Plan); err != nil {
@@ -52,6 +61,14 @@ func (t *Tables) handleUsage(_ context.Context, _ rt.NodeID, req *usageRequest) 
 		return nil
 	})
 	return resp, err
+}
+
+// ExtendBreakdown calls replica.Store.ExtendBreakdown if the feature level allows it.
+func (t *Tables) ExtendBreakdown(ctx context.Context, batches int) error {
+	if !t.hasFeature(membership.FeatureUsageBreakdown) {
+		return nil
+	}
+	return t.Store.ExtendBreakdown(ctx, batches)
 }
 
 // Usage returns the item count and byte size that the rows of each span account for. If the replicas differ,
@@ -89,8 +106,7 @@ func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string
 		}
 		if reply.Err == nil {
 			for i, u := range reply.Value.Usage {
-				all[i] = merkle.Usage{Count: max(all[i].Count, u.Count), Bytes: max(all[i].Bytes, u.Bytes),
-					Metadata: max(all[i].Metadata, u.Metadata)}
+				all[i] = all[i].Max(u)
 			}
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))

@@ -294,16 +294,42 @@ func projectEncodedObject(dst, row []byte) (projected []byte, live bool, err err
 // counts that. Every row except a tombstone is charged as metadata.
 func usageOfObject(sort, row []byte) (u merkle.Usage) {
 	versioned := bucket.Versioning(replica.PickUint(row, 1, 20)) != bucket.Unversioned
+	size, charge := int64(replica.PickUint(row, 1, 4)), replica.RowCharge(len(sort), len(row))
 	switch s := versionState(replica.PickUint(row, 1, 3)); {
 	case s == StateComplete && !versioned:
-		u = merkle.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4))}
+		return merkle.Usage{Count: 1, Bytes: size, Metadata: charge}
 	case s == StateComplete:
-		u.Count = 1
-	case s != StateMarker || !versioned:
-		return u
+		current := size + estimateVersionRowCharge(Key(sort), row)
+		return merkle.Usage{Count: 1, Metadata: charge, Breakdown: merkle.Breakdown{Current: current}}
+	case s == StateMarker && versioned:
+		return merkle.Usage{Metadata: charge, Breakdown: merkle.Breakdown{Markers: charge}}
 	}
-	u.Metadata = replica.RowCharge(len(sort), len(row))
 	return u
+}
+
+// estimateVersionRowCharge returns the metadata charge of the version row of which an encoded object row is a copy. It
+// is exact unless the version was amended, which leaves different ballots in the two rows. Stored digests depend on
+// the result, so it must not change.
+func estimateVersionRowCharge(k Key, row []byte) int64 {
+	sortLen := len(NullSortKey(k))
+	if bucket.Versioning(replica.PickUint(row, 1, 20)) == bucket.Versioned {
+		sortLen += len(VersionOrder{})
+	}
+
+	var fields [2][]byte
+	var winner [20][]byte
+	isAmended := replica.PickUint(row, 1, 21) != 0
+	if isAmended || replica.SplitFields(fields[:], row) != nil || replica.SplitFields(winner[:], fields[1]) != nil {
+		return replica.RowCharge(sortLen, len(row))
+	}
+
+	// The version row has only Winner, after one byte each for the map's head and the key. In the object row,
+	// Amended then records its restoration, which did not change the version row.
+	valueLen := 2 + len(fields[1])
+	if restoration := winner[19]; restoration != nil {
+		valueLen -= 1 + len(restoration)
+	}
+	return replica.RowCharge(sortLen, valueLen)
 }
 
 // usageOfVersion returns the usage of an encoded version row: one version and its size.

@@ -106,14 +106,14 @@ func Check(r kv.Reader, hash RowHashFunc) error {
 	}
 
 	right, missing := 0, false
-	c := &digestBuilder{hash: hash, emit: func(record []byte, want Digest) {
+	c := &digestBuilder{hash: hash.withCursor(loadBreakdownCursor(r)), emit: func(record []byte, want Digest) {
 		raw := r.Get(record)
 		if raw != nil {
 			right++
 		}
 		if got := decode(raw); raw == nil || got != want {
 			missing = missing || got.Rows > want.Rows
-			fault("digest %x has %v, want %v", record, got, want)
+			fault("digest %x has %v %+v, want %v %+v", record, got, got.Usage.Breakdown, want, want.Usage.Breakdown)
 		}
 	}}
 
@@ -178,9 +178,13 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		if !bytes.Equal(value, []byte{storedVersion}) {
 			err = fmt.Errorf("digest format version %x is not supported, want %d", value, storedVersion)
 		}
+	case bytes.Equal(key, keyBreakdownCursor):
+		if !bytes.HasPrefix(value, []byte{rowkey.First}) && !bytes.Equal(value, endOfRows) {
+			err = errors.New("malformed breakdown cursor")
+		}
 	case len(key) < 1+rowkey.GroupLen || key[1] < levelRange || key[1] > levelGroup:
 		err = errors.New("invalid digest key")
-	case len(value) != storedLen || value[0] != storedVersion:
+	case !isWellFormed(value):
 		err = errors.New("malformed digest")
 	}
 	return true, err
@@ -190,7 +194,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 const buildRows = 4096
 
 // Build creates the Merkle tree of a store if the tree is missing or incomplete. There must be no concurrent
-// writes.
+// writes. The new tree has no breakdown, because the feature level is not known yet.
 //
 // Cost: a full scan of the rows, once in the lifetime of a store.
 func Build(ctx context.Context, store kv.Store, hash RowHashFunc) error {
@@ -208,7 +212,7 @@ func Build(ctx context.Context, store kv.Store, hash RowHashFunc) error {
 
 	var nodes []digestRecord
 	emit := func(record []byte, d Digest) { nodes = append(nodes, digestRecord{record, d}) }
-	c := &digestBuilder{hash: hash, emit: emit}
+	c := &digestBuilder{hash: hash.withCursor(nil), emit: emit}
 	for from := []byte{rowkey.First}; from != nil; {
 		err := store.View(func(r kv.Reader) error {
 			from = c.addRows(r, from, buildRows)

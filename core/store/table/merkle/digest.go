@@ -33,16 +33,29 @@ type Usage struct {
 	Count int64 `cbor:"1,keyasint,omitempty"` // number of items, such as objects
 	Bytes int64 `cbor:"2,keyasint,omitempty"` // total size of the items' content
 	// Metadata is the number of bytes that quotas charge for the rows themselves; see replica.RowCharge.
-	Metadata int64 `cbor:"3,keyasint,omitempty"`
+	Metadata  int64     `cbor:"3,keyasint,omitempty"`
+	Breakdown Breakdown `cbor:"4,keyasint,omitzero"`
+	// HasBreakdown is set in the result of a query whose Breakdown is complete. It is never set in a Digest or a sum.
+	HasBreakdown bool `cbor:"5,keyasint,omitempty"`
 }
 
 // Add returns the combined usage of two disjoint sets of rows.
 func (u Usage) Add(o Usage) Usage {
-	return Usage{u.Count + o.Count, u.Bytes + o.Bytes, u.Metadata + o.Metadata}
+	return Usage{Count: u.Count + o.Count, Bytes: u.Bytes + o.Bytes, Metadata: u.Metadata + o.Metadata,
+		Breakdown: u.Breakdown.add(o.Breakdown)}
+}
+
+// Max returns the greater value of each counter, given two replicas' usage of the same rows.
+func (u Usage) Max(o Usage) Usage {
+	a, b := u.Breakdown, o.Breakdown
+	return Usage{Count: max(u.Count, o.Count), Bytes: max(u.Bytes, o.Bytes), Metadata: max(u.Metadata, o.Metadata),
+		Breakdown:    Breakdown{max(a.Current, b.Current), max(a.Markers, b.Markers)},
+		HasBreakdown: u.HasBreakdown || o.HasBreakdown}
 }
 
 func (u Usage) sub(o Usage) Usage {
-	return Usage{u.Count - o.Count, u.Bytes - o.Bytes, u.Metadata - o.Metadata}
+	return Usage{Count: u.Count - o.Count, Bytes: u.Bytes - o.Bytes, Metadata: u.Metadata - o.Metadata,
+		Breakdown: u.Breakdown.sub(o.Breakdown)}
 }
 
 // DigestOfRow returns the digest of a single row. incomplete is true if parts of the row are missing locally.
@@ -71,11 +84,17 @@ func (d Digest) String() string {
 		d.Usage.Count, d.Usage.Bytes, d.Usage.Metadata)
 }
 
-// A stored digest consists of storedVersion, the row count, the hash sum and the usage, in big-endian order.
+// A stored digest consists of storedVersion, the row count, the hash sum and the usage, in big-endian order. The
+// breakdown follows only if it is not zero.
 const (
 	storedVersion = 3
 	storedLen     = 1 + 8 + 16 + 24
+	breakdownLen  = 16
 )
+
+func isWellFormed(b []byte) bool {
+	return (len(b) == storedLen || len(b) == storedLen+breakdownLen) && b[0] == storedVersion
+}
 
 func (d Digest) encode() []byte {
 	b := make([]byte, 1, storedLen)
@@ -85,18 +104,26 @@ func (d Digest) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, d.Sum[1])
 	b = binary.BigEndian.AppendUint64(b, uint64(d.Usage.Count))
 	b = binary.BigEndian.AppendUint64(b, uint64(d.Usage.Bytes))
-	return binary.BigEndian.AppendUint64(b, uint64(d.Usage.Metadata))
+	b = binary.BigEndian.AppendUint64(b, uint64(d.Usage.Metadata))
+	if d.Usage.Breakdown == (Breakdown{}) {
+		return b
+	}
+	b = binary.BigEndian.AppendUint64(b, uint64(d.Usage.Breakdown.Current))
+	return binary.BigEndian.AppendUint64(b, uint64(d.Usage.Breakdown.Markers))
 }
 
 // decode parses a stored digest. A malformed digest is treated as empty, because digests only guide
 // comparisons and Check reports incorrect ones.
 func decode(b []byte) (d Digest) {
-	if len(b) != storedLen || b[0] != storedVersion {
+	if !isWellFormed(b) {
 		return d
 	}
 	d.Rows = int64(binary.BigEndian.Uint64(b[1:]))
 	d.Sum = [2]uint64{binary.BigEndian.Uint64(b[9:]), binary.BigEndian.Uint64(b[17:])}
-	d.Usage = Usage{int64(binary.BigEndian.Uint64(b[25:])), int64(binary.BigEndian.Uint64(b[33:])),
-		int64(binary.BigEndian.Uint64(b[41:]))}
+	d.Usage = Usage{Count: int64(binary.BigEndian.Uint64(b[25:])), Bytes: int64(binary.BigEndian.Uint64(b[33:])),
+		Metadata: int64(binary.BigEndian.Uint64(b[41:]))}
+	if rest := b[storedLen:]; len(rest) > 0 {
+		d.Usage.Breakdown = Breakdown{int64(binary.BigEndian.Uint64(rest)), int64(binary.BigEndian.Uint64(rest[8:]))}
+	}
 	return d
 }

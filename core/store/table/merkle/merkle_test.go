@@ -15,15 +15,18 @@ import (
 	"granary/sim/sched"
 )
 
-// The tests' rows are of tables 1 to 3. The tree leaves out table 2.
-const leftOut = 2
+// The tests' rows are of tables 1 to 3. The tree leaves out table 2, and only table 3 has a breakdown.
+const leftOut, brokenDown = 2, 3
 
 func hash(key, stored []byte) Digest {
 	if rowkey.Table(key) == leftOut {
 		return Digest{}
 	}
 	d := DigestOfRow(key, stored, false)
-	d.Usage = Usage{1, int64(stored[0]), int64(len(key))}
+	d.Usage = Usage{Count: 1, Bytes: int64(stored[0]), Metadata: int64(len(key))}
+	if rowkey.Table(key) == brokenDown {
+		d.Usage.Breakdown = Breakdown{Current: int64(stored[0]), Markers: 1}
+	}
 	return d
 }
 
@@ -76,14 +79,17 @@ func keysOf(r *rand.Rand, n int) (keys [][]byte) {
 }
 
 // After any sequence of changes the tree matches the rows, and the digest of any key range is the sum of its
-// rows' digests.
+// rows' digests. The breakdown is added in small steps between the changes.
 func TestTreeEqualsARecount(t *testing.T) {
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 21))
 		keys := keysOf(r, 48)
 		inStore(t, func(store kv.Store) {
 			update(t, store, func(w kv.Writer) {
-				for range 400 {
+				for step := range 400 {
+					if step > 100 && r.IntN(10) == 0 {
+						Tree{w, hash}.ExtendBreakdown(brokenDown, 1)
+					}
 					value := [][]byte{nil, []byte("a"), []byte("b")}[r.IntN(3)]
 					set(w, keys[r.IntN(len(keys))], value)
 					if err := Check(w, hash); err != nil {
@@ -91,6 +97,7 @@ func TestTreeEqualsARecount(t *testing.T) {
 						return
 					}
 				}
+				Tree{w, hash}.ExtendBreakdown(brokenDown, 1000)
 				checkRanges(t, r, View{w, hash, 4})
 			})
 		})
@@ -192,6 +199,29 @@ func TestRecountAfterCorruption(t *testing.T) {
 	}
 }
 
+// A row that is corrupt while the breakdown is added keeps its recorded hash, and counts once it is repaired.
+func TestBreakdownOfRepairedRow(t *testing.T) {
+	inStore(t, func(store kv.Store) {
+		update(t, store, func(w kv.Writer) {
+			key, tree, view := rowkey.Append(nil, 7, brokenDown, nil, []byte("k")), Tree{w, hash}, View{w, hash, 4}
+			set(w, key, []byte("a"))
+			recorded := view.RecordedRange(key)
+			w.Put(key, []byte("rot"))
+			if view.HasBreakdown(key) || !tree.ExtendBreakdown(brokenDown, 10) || !view.HasBreakdown(endOfRows) {
+				t.Error("the breakdown must be reported after its addition, and not before")
+			}
+			if view.RecordedRange(key) != recorded {
+				t.Error("adding the breakdown has changed the recorded hash")
+			}
+			w.Put(key, []byte("a"))
+			tree.CorrectBreakdown(key)
+			if err := Check(w, hash); err != nil {
+				t.Error(err)
+			}
+		})
+	})
+}
+
 // Check reports incorrect, missing and extra digests. Build creates the tree for a store that has none.
 func TestCheckAndBuild(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 22))
@@ -204,6 +234,7 @@ func TestCheckAndBuild(t *testing.T) {
 			for range 2 * buildRows {
 				set(w, rowkey.Append(nil, 0, uint8(1+r.IntN(3)), nil, fmt.Append(nil, r.Int())), []byte("v"))
 			}
+			Tree{w, hash}.ExtendBreakdown(brokenDown, buildRows) // Build must discard the cursor too
 		})
 		var records [][]byte
 		store.View(func(v kv.Reader) error {
@@ -232,7 +263,7 @@ func TestCheckAndBuild(t *testing.T) {
 }
 
 func TestStoredDigestIsGolden(t *testing.T) {
-	d := Digest{3, [2]uint64{1, 0xff}, Usage{2, -1, 5}}
+	d := Digest{3, [2]uint64{1, 0xff}, Usage{Count: 2, Bytes: -1, Metadata: 5}}
 	got := d.encode()
 	want := "03" + "0000000000000003" + "0000000000000001" + "00000000000000ff" + "0000000000000002" +
 		"ffffffffffffffff" + "0000000000000005"

@@ -81,6 +81,10 @@ type Tree struct {
 // Cost: a few records, independent of the table size. One in 1 << rangeBits inserted rows also costs two
 // scans of about that many rows.
 func (t Tree) UpdateRow(key []byte, before, after Digest) {
+	if before.Usage.Breakdown != (Breakdown{}) || after.Usage.Breakdown != (Breakdown{}) {
+		cursor := loadBreakdownCursor(t)
+		before, after = maskBreakdown(cursor, key, before), maskBreakdown(cursor, key, after)
+	}
 	delta := after.sub(before)
 	if delta == (Digest{}) {
 		return
@@ -146,8 +150,9 @@ func (t Tree) splitRange(level int, key []byte, row Digest) {
 	from := append(bytes.Clone(key), 0)
 	end := nextRangeStart(t, level, from, kv.PrefixEnd(rowkey.GroupPrefix(key)))
 	if level == levelRange {
+		hash := t.hashAsStored()
 		t.Ascend(from, end, func(k, stored []byte) bool {
-			all = all.Add(t.Hash(k, stored))
+			all = all.Add(hash(k, stored))
 			return true
 		})
 	} else {
@@ -171,7 +176,7 @@ func (t Tree) mergeRange(level int, key []byte, row Digest) {
 // Cost: a scan of one range. For a row before the first range, also a scan of the digests of all broad ranges
 // in the group.
 func (t Tree) RecountCorruptRow(key, stored []byte) (was Digest) {
-	was = t.Hash(key, stored)
+	was = t.hashAsStored()(key, stored)
 	if was != (Digest{}) {
 		t.recountRange(key, was)
 	}
@@ -181,23 +186,28 @@ func (t Tree) RecountCorruptRow(key, stored []byte) (was Digest) {
 // recountRange corrects the digests that cover the row at key after rows in its range may have been silently
 // corrupted on disk. The row itself is counted as own, regardless of its stored content.
 func (t Tree) recountRange(key []byte, own Digest) {
-	group := rowkey.GroupPrefix(key)
-	end := kv.PrefixEnd(group)
 	from, recorded := recordedRange(t, key)
-	actual := own
-	t.Ascend(from, nextRangeStart(t, levelRange, append(bytes.Clone(key), 0), end), func(k, stored []byte) bool {
+	actual, hash := own, t.hashAsStored()
+	t.Ascend(from, endOfRange(t, key), func(k, stored []byte) bool {
 		if !bytes.Equal(k, key) {
-			actual = actual.Add(t.Hash(k, stored))
+			actual = actual.Add(hash(k, stored))
 		}
 		return true
 	})
+	t.addToCoveringDigests(key, actual.sub(recorded))
+}
 
-	delta := actual.sub(recorded)
+// endOfRange returns the exclusive upper bound of the smallest range around a key.
+func endOfRange(r kv.Reader, key []byte) []byte {
+	return nextRangeStart(r, levelRange, append(bytes.Clone(key), 0), kv.PrefixEnd(rowkey.GroupPrefix(key)))
+}
+
+// addToCoveringDigests adds delta to the digest that covers a key at each level.
+func (t Tree) addToCoveringDigests(key []byte, delta Digest) {
 	if delta == (Digest{}) {
 		return
 	}
-
-	t.addDelta(recordKey(levelGroup, group), delta, false)
+	t.addDelta(recordKey(levelGroup, rowkey.GroupPrefix(key)), delta, false)
 	for level := levelRange; level <= levelBroad; level++ {
 		if at := coveringRecord(t, level, key); at != nil {
 			t.addDelta(at, delta, true)

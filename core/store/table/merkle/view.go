@@ -22,7 +22,7 @@ type groupSpan struct {
 	end []byte // end of the whole group
 }
 
-// Digest returns the digest of a key range.
+// Digest returns the digest of a key range. Its breakdown is meaningful only if HasBreakdown(at.Hi).
 //
 // Cost: one record for every group in it, and a few hundred records for each end that lies between two rows of a
 // group.

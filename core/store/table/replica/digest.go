@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"context"
+
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/store/table/merkle"
@@ -72,11 +74,40 @@ func (s *Store) MerkleView(r kv.Reader) merkle.View {
 }
 
 // LocalUsage returns the usage of the local rows of r's partition key with sort keys in [start, end). A nil
-// end means no upper bound. An unreadable row keeps its previous usage until it is repaired.
+// end means no upper bound. An unreadable row keeps its previous usage until it is repaired. Only object rows
+// have a breakdown, and only once ExtendBreakdown has passed them.
 //
 // Cost: at most a few hundred rows and digests at each end of the range, plus one digest per 16,000 rows in
 // between.
 func (s *Store) LocalUsage(r *Reader, id TableID, start, end []byte) merkle.Usage {
 	lo, hi := r.KeyBounds(id, start, end)
-	return s.MerkleView(r.kv).Digest(rowkey.Range{Lo: lo, Hi: hi}).Usage
+	view := s.MerkleView(r.kv)
+	u := view.Digest(rowkey.Range{Lo: lo, Hi: hi}).Usage
+	u.HasBreakdown = id == Object && view.HasBreakdown(hi)
+	if !u.HasBreakdown {
+		u.Breakdown = merkle.Breakdown{}
+	}
+	return u
+}
+
+// breakdownBatchRows is the number of rows that one transaction of ExtendBreakdown reads.
+const breakdownBatchRows = 1024
+
+// ExtendBreakdown adds the merkle.Breakdown of further object rows to the digests, in at most the given number of
+// transactions. It costs nothing once all rows have theirs. The cluster must have membership.FeatureUsageBreakdown.
+func (s *Store) ExtendBreakdown(ctx context.Context, batches int) error {
+	for ; batches > 0 && !s.hasBreakdown.Load(); batches-- {
+		done, budget := false, s.env.BatchLimit("table: rows per breakdown batch", breakdownBatchRows)
+		err := s.kv.Update(ctx, func(w kv.Writer) error {
+			done = merkle.Tree{Writer: w, Hash: s.registry.rowDigest}.ExtendBreakdown(uint8(Object), budget)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		if done {
+			s.hasBreakdown.Store(true)
+		}
+	}
+	return nil
 }

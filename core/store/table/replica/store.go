@@ -65,6 +65,7 @@ type Store struct {
 
 	onUnreadable     func(key []byte) Loss
 	firstUnsupported atomic.Pointer[error]
+	hasBreakdown     atomic.Bool // ExtendBreakdown has reached the end of the store
 }
 
 // ExpeditedRequestMax is the maximum duration of a request while garbage collection is expedited.

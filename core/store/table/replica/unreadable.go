@@ -157,6 +157,9 @@ func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byt
 		row = &v
 	}
 	t.merkleTree(tx).UpdateRow(key, was, digest)
+	if was.Usage.Breakdown != (merkle.Breakdown{}) {
+		t.merkleTree(tx).CorrectBreakdown(key)
+	}
 
 	if hook == nil {
 		return nil
