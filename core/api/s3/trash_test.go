@@ -354,40 +354,6 @@ func TestTrashKeepsFilesMovedToUnusableKeys(t *testing.T) {
 	})
 }
 
-// A full place evicts nothing, and still allows renaming, deleting and restoring.
-func TestTrashInFullPlace(t *testing.T) {
-	withPlaces(t, 1, "", func(c *placeCluster) {
-		old, current := strings.Repeat("1", 40_000), strings.Repeat("2", 40_000)
-		c.put("a", old)
-		c.put("a", current)
-		setQuota := func(bytes int) {
-			c.callAdmin(200, byOperator, "PUT", "/v1/buckets/family/quota",
-				fmt.Sprintf(`{"quota_bytes":%d}`, bytes), nil)
-			c.sleep(11 * time.Second) // until the cached usage has expired
-		}
-		setQuota(90_000)
-		c.expect(403, moveRequest("/family/a", "/family/b/")) // it would keep its source
-		c.expect(200, moveRequest("/family/a", "/family/b"))
-		c.sleep(time.Second)
-		c.expect(200, moveRequest("/family/b", "/family/a"))
-
-		setQuota(80_000)
-		c.remove("a")
-		refusal := c.expect(403, placeRequest{method: "PUT", target: "/family/a", body: "x"}).Body.String()
-		if !strings.Contains(refusal, "trash") {
-			t.Errorf("the refusal does not mention the trash: %s", refusal)
-		}
-		files := c.expectTrash("a a~")
-		for i, want := range []string{current, old} {
-			if got := c.restore(files[i], true); got != "" {
-				t.Error(got)
-			}
-			c.expectContent("a", want)
-		}
-		c.expectTrash("a~")
-	})
-}
-
 func TestEmptyTrash(t *testing.T) {
 	withPlaces(t, 1, "", func(c *placeCluster) {
 		c.callAdmin(200, byOperator, "PUT", "/v1/buckets/family/object-lock", `{"confirm":true}`, nil)

@@ -31,7 +31,18 @@ func (h *Handler) DescribeBucketWithUsage(ctx context.Context, b bucket.Bucket) 
 		return out
 	}
 	out.Usage = UsageOf(u)
+	out.Usage.ChargedBytes, out.Usage.TrashBytes = ChargesOf(u, &b)
 	return out
+}
+
+// ChargesOf returns the bytes of a bucket that count toward its quota, and toward the allowance of its trash. The
+// latter is nil if the bucket has no such allowance.
+func ChargesOf(u quota.Usage, b *bucket.Bucket) (charged int64, trash *int64) {
+	c := u.ChargesOf(b)
+	if !c.HasAllowance {
+		return c.Quota, nil
+	}
+	return c.Quota, &c.Trash
 }
 
 // SetQuota changes the quota limits that are set in the request, and keeps the others.
@@ -69,8 +80,12 @@ type Usage struct {
 	ItemBytes   int64 `json:"item_bytes"`   // size of the K2V values
 	// MetadataBytes is the amount that quotas charge for the metadata rows of objects, uploads and items.
 	MetadataBytes int64 `json:"metadata_bytes"`
-	// ChargedBytes is the sum of the byte counts above. Quotas apply to this value.
+	// ChargedBytes is the sum of the byte counts above, without the trash if TrashBytes is present. Quotas apply to
+	// this value.
 	ChargedBytes int64 `json:"charged_bytes"`
+	// TrashBytes is the size of a place's old versions and delete markers, with their metadata. It is present if the
+	// trash has an allowance of its own, which is as large as the quota and needs feature level 3.
+	TrashBytes *int64 `json:"trash_bytes,omitempty"`
 }
 
 // Quota limits the bytes and objects in a bucket. 0 means no limit.

@@ -38,8 +38,11 @@ type MyUsage struct {
 	Bucket     string `json:"bucket,omitempty"`
 	Bytes      int64  `json:"bytes"`                 // the size that counts toward the quota
 	QuotaBytes int64  `json:"quota_bytes,omitempty"` // absent if an operator has removed the limit
-	// TrashDays is absent unless the place has a trash, whose files count toward Bytes.
+	// TrashDays is absent unless the place has a trash.
 	TrashDays int `json:"trash_days,omitempty"`
+	// TrashBytes is the size that counts toward the allowance of the trash, which equals the quota. If it is absent,
+	// the trash counts toward Bytes.
+	TrashBytes *int64 `json:"trash_bytes,omitempty"`
 }
 
 func placeOf(b bucket.Bucket) Place {
@@ -75,16 +78,16 @@ func (h *Handler) ListMyUsage(r route.Request, c *identity.Caller, _ route.NoBod
 		owners = append(owners, g.ID)
 	}
 
-	var counted [][]bucket.BucketID // the buckets of each entry of out
+	var places []bucket.Bucket // those of the first entries of out
 	for _, owner := range owners {
-		places, err := h.Buckets.Places(owner)
+		found, err := h.Buckets.Places(owner)
 		if err != nil {
 			return nil, err
 		}
-		for _, b := range places {
+		for _, b := range found {
 			out = append(out, MyUsage{Owner: string(owner), Bucket: b.Name, QuotaBytes: b.Quota.Bytes,
 				TrashDays: bucketapi.TrashDaysOf(&b)})
-			counted = append(counted, []bucket.BucketID{b.ID})
+			places = append(places, b)
 		}
 	}
 
@@ -94,12 +97,16 @@ func (h *Handler) ListMyUsage(r route.Request, c *identity.Caller, _ route.NoBod
 	}
 	if len(owned) > 0 {
 		out = append(out, MyUsage{Owner: string(c.Principal.ID), QuotaBytes: limit.Bytes})
-		counted = append(counted, owned)
 	}
 
 	return out, rt.Each(r.Ctx, h.Env, "usage of a person", myUsageConcurrency, len(out),
 		func(ctx context.Context, i int) error {
-			usage, err := quota.SumUsage(ctx, h.Env, counted[i], h.Usage.Usage)
+			if i < len(places) {
+				usage, err := h.Usage.Usage(ctx, places[i].ID)
+				out[i].Bytes, out[i].TrashBytes = bucketapi.ChargesOf(usage, &places[i])
+				return err
+			}
+			usage, err := quota.SumUsage(ctx, h.Env, owned, h.Usage.Usage)
 			out[i].Bytes = usage.ChargedBytes()
 			return err
 		})

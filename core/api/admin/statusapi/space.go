@@ -33,9 +33,11 @@ type UsageEntry struct {
 	Name    string `json:"name"`
 	Objects int64  `json:"objects"`
 	Bytes   int64  `json:"bytes"` // as charged to quotas; see Usage.ChargedBytes
+	// TrashBytes is the size of a trash that has an allowance of its own, and is not included in Bytes.
+	TrashBytes int64 `json:"trash_bytes,omitempty"`
 	bucketapi.Quota
 	// FreeBytes is how much more can be stored: the minimum of the remaining quota, the owner's remaining
-	// quota and the cluster's free space.
+	// quota and the cluster's free space. It is 0 while the trash of a place is full.
 	FreeBytes int64  `json:"free_bytes"`
 	Error     string `json:"error,omitempty"` // why the usage is unknown
 }
@@ -158,7 +160,7 @@ func (h *Handler) GetUsage(r route.Request, _ route.NoBody) (out UsageReport, er
 		out.Buckets[i] = out.Buckets[i].withFreeBytes(free)
 	}
 
-	largest := func(a, b UsageEntry) int { return cmp.Compare(b.Bytes, a.Bytes) }
+	largest := func(a, b UsageEntry) int { return cmp.Compare(b.Bytes+b.TrashBytes, a.Bytes+a.TrashBytes) }
 	slices.SortStableFunc(out.Buckets, largest)
 	slices.SortStableFunc(out.Keys, largest)
 	return out, nil
@@ -174,6 +176,9 @@ func (h *Handler) bucketUsages(ctx context.Context, buckets []bucket.Bucket) ([]
 		list[i] = UsageEntry{ID: b.ID, Name: b.Name, Quota: b.Quota, Error: b.UsageError}
 		if u := b.Usage; u != nil {
 			list[i].Objects, list[i].Bytes = u.Objects, u.ChargedBytes
+			if u.TrashBytes != nil {
+				list[i].TrashBytes = *u.TrashBytes
+			}
 		}
 		return nil
 	})
@@ -191,7 +196,7 @@ func (e UsageEntry) withFreeBytes(available int64) UsageEntry {
 	if e.Quota.Bytes > 0 {
 		e.FreeBytes = max(0, min(available, e.Quota.Bytes-e.Bytes))
 	}
-	if e.Quota.Objects > 0 && e.Objects >= e.Quota.Objects {
+	if e.Quota.Objects > 0 && e.Objects >= e.Quota.Objects || e.Quota.Bytes > 0 && e.TrashBytes >= e.Quota.Bytes {
 		e.FreeBytes = 0
 	}
 	return e

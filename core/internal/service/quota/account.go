@@ -48,10 +48,10 @@ type usageSnapshot struct {
 	quota bucket.Quota
 }
 
-// chargedSize returns the size that counts against the quota: the fetched usage plus the writes admitted
-// since.
-func (u *cachedUsage) chargedSize() Size {
-	return Size{u.usage.Objects, u.usage.ChargedBytes()}.plus(u.inFlight).plus(u.completed)
+// chargedSize returns the size that counts against the quota in a write to b: the fetched usage plus the writes
+// admitted since.
+func (u *cachedUsage) chargedSize(b *bucket.Bucket) Size {
+	return Size{u.usage.Objects, u.usage.ChargesOf(b).Quota}.plus(u.inFlight).plus(u.completed)
 }
 
 // cacheEntryFor returns the cached usage for id, a bucket.BucketID or a identity.KeyID, creating an empty entry

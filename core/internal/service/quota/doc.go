@@ -12,4 +12,17 @@
 // Writes that do not grow a bucket are never refused. These are deletions that add no delete marker, and
 // overwrites with an object that is no larger. The S3 API also admits the delete marker of an existing object.
 // An overwrite may have to be retried if those in progress on its node add up to more than the quota.
+//
+// # The allowance of a trash
+//
+// Once the replicas count a place's noncurrent versions and delete markers separately, which takes feature level 3,
+// these count toward an allowance of the same size as the quota, and no longer toward the quota. A write is refused
+//
+//   - while the trash is full, unless it is a rename;
+//   - if it would take the current files above the quota; or
+//   - if it would take the files and the trash together above twice the quota.
+//
+// Deletions and restorations are never refused, so either amount can exceed its limit. They only shift bytes between
+// the two, however, so the last rule bounds the size of the place. The first two would not: restoring a full trash
+// would make room in it for overwrites, which add nothing to the files.
 package quota

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// ErrExceeded matches every *ExceededError in errors.Is.
+// ErrExceeded matches every *ExceededError and *TrashFullError in errors.Is.
 var ErrExceeded = errors.New("quota exceeded")
 
 // ExceededError reports that a write was refused because it would exceed a quota.
@@ -24,3 +24,22 @@ func (e *ExceededError) Error() string {
 
 // Is reports whether target is ErrExceeded.
 func (e *ExceededError) Is(target error) bool { return target == ErrExceeded }
+
+// TrashFullError reports that a write was refused because the trash of a place has no room.
+type TrashFullError struct {
+	Place           string
+	Allowance, Used int64 // in bytes
+}
+
+// Error states the usage of the trash, and the remedy. The console recognizes the words "the trash of place".
+func (e *TrashFullError) Error() string {
+	state := "is full"
+	if e.Used < e.Allowance {
+		state = "is too full for this change"
+	}
+	return fmt.Sprintf("the trash of place %s %s: its allowance is %d bytes, and %d are in use; empty the trash, or "+
+		"wait until its files expire", e.Place, state, e.Allowance, e.Used)
+}
+
+// Is reports whether target is ErrExceeded.
+func (e *TrashFullError) Is(target error) bool { return target == ErrExceeded }

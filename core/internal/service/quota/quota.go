@@ -115,6 +115,8 @@ type WriteRequest struct {
 	Replaces object.Key
 	// Move means that Replaces is deleted after the write, instead of being overwritten by it; see checkMove.
 	Move bool
+	// Marker means that the write adds only a delete marker.
+	Marker bool
 	// DryRun only checks that the write would be admitted, and reserves nothing.
 	DryRun bool
 	Size   Size
@@ -123,39 +125,47 @@ type WriteRequest struct {
 // Admit refuses a write that would exceed a quota of the bucket or of its owner. An admitted write counts in
 // full until the caller calls done, and then by its net growth until the usage is next fetched.
 //
-// Errors: *ExceededError; rpc.ErrOverloaded if the write will fit once concurrent overwrites have finished;
+// Errors: ErrExceeded; rpc.ErrOverloaded if the write will fit once concurrent overwrites have finished;
 // *quorum.Error if the usage cannot be fetched.
 // Cost: none without a quota. With a quota, one round trip every ten seconds, and one or two more before a
 // refusal, or for a move that is larger than the free quota.
 func (e *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err error) {
-	done, err = e.tryAdmit(ctx, &w, w.Size, usageTTL)
+	done, err = e.tryAdmit(ctx, &w, nil, usageTTL)
 	if !errors.Is(err, ErrExceeded) && !errors.Is(err, errOverwritesPending) {
 		return done, err
 	}
-	growth := w.Size
+	var replaced *object.Info
 	if w.Replaces != "" {
 		old, err := e.Objects.Head(ctx, w.Bucket.ID, w.Replaces, "")
 		if err == nil {
-			growth = growth.minus(Size{1, bytesFreedByOverwrite(&w, old)})
+			replaced = &old
 		} else if !errors.Is(err, object.ErrNoSuchKey) {
 			return nil, err
 		}
 	}
-	if w.Move { // only the replicas know whether earlier moves have freed their sources
-		return e.tryAdmit(ctx, &w, growth, 0)
+
+	// Only the replicas know whether earlier moves have freed their sources, and what has gone to a trash. Delete
+	// markers share a fetch, because one request may add a thousand.
+	if w.Move || w.Bucket.Trash && !w.Marker {
+		return e.tryAdmit(ctx, &w, replaced, 0)
 	}
-	return e.tryAdmit(ctx, &w, growth, recheckAfter)
+	return e.tryAdmit(ctx, &w, replaced, recheckAfter)
 }
 
-// bytesFreedByOverwrite returns the bytes freed by overwriting object old. If it is kept as a noncurrent
-// version, only its object row is freed. A move in a place with a trash does not keep it.
-func bytesFreedByOverwrite(w *WriteRequest, old object.Info) int64 {
+// netGrowth returns the amount that a write adds to the quota's usage if it replaces object old, which may be nil.
+//
+// If old is kept as a noncurrent version, only its object row is freed, unless the version counts toward the allowance
+// of a trash. A move in a place with a trash does not keep it.
+func (w *WriteRequest) netGrowth(old *object.Info, hasAllowance bool) Size {
+	if old == nil {
+		return w.Size
+	}
 	b, k := w.Bucket, w.Replaces
 	hasID := old.VersionName != "" && old.VersionName != object.NullVersion
-	if (hasID || b.Versioning == bucket.Versioned) && !(w.Move && b.Trash) {
-		return object.EstimateQuotaBytes(k, old.Headers)
+	if (hasID || b.Versioning == bucket.Versioned) && !hasAllowance && !(w.Move && b.Trash) {
+		return w.Size.minus(Size{1, object.EstimateQuotaBytes(k, old.Headers)})
 	}
-	return old.Size + ObjectMetadataBytes(b, k, old.Headers)
+	return w.Size.minus(Size{1, old.Size + ObjectMetadataBytes(b, k, old.Headers)})
 }
 
 // errOverwritesPending is a retryable refusal: the write will fit once concurrent overwrites have freed their
@@ -163,9 +173,10 @@ func bytesFreedByOverwrite(w *WriteRequest, old object.Info) int64 {
 var errOverwritesPending = fmt.Errorf("%w: the write will fit within the quota once concurrent overwrites have "+
 	"finished", rpc.ErrOverloaded)
 
-// tryAdmit implements Admit with usage snapshots no older than maxAge. It checks the net growth against the
-// quotas but reserves the write's full size, since the old object is not freed until the write ends.
-func (e *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, maxAge time.Duration) (done func(),
+// tryAdmit implements Admit with usage snapshots no older than maxAge. old is the object that the write replaces, if
+// known. It checks the net growth against the quotas but reserves the write's full size, since the old object is not
+// freed until the write ends.
+func (e *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, old *object.Info, maxAge time.Duration) (done func(),
 	err error) {
 	b := w.Bucket
 	counted := make([]*cachedUsage, 0, 2)
@@ -177,50 +188,104 @@ func (e *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 		counted = append(counted, a)
 	}
 
-	owner, err := e.ownerUsage(ctx, b.Owner, maxAge)
-	if err != nil {
-		return nil, err
+	var owner *cachedUsage
+	if !b.Place {
+		if owner, err = e.ownerUsage(ctx, b.Owner, maxAge); err != nil {
+			return nil, err
+		}
 	}
 
 	// The check and the reservation share one critical section. Otherwise concurrent writes could each fit
 	// into the same remaining space.
 	e.lock.Lock()
 	defer e.lock.Unlock()
-	if owner.quota != (bucket.Quota{}) && !b.Place {
+	if owner != nil && owner.quota != (bucket.Quota{}) {
 		counted = append(counted, owner)
 	}
-	for _, a := range counted {
-		quota, subject := b.Quota, "bucket "+b.Name
-		if a == owner {
-			quota, subject = a.quota, "access key "+string(b.Owner)+", for all buckets that it owns,"
-		}
-		if w.Move {
-			if err := a.checkMove(quota, subject, w.Size); err != nil {
-				return nil, err
-			}
-		}
+	if len(counted) == 0 {
+		return func() {}, nil
+	}
 
-		if err := checkQuota(quota, subject, a.chargedSize(), growth); err != nil {
-			if checkQuota(quota, subject, a.chargedSize().minus(a.replaced), growth) == nil {
-				err = errOverwritesPending
-			} else if b.Trash {
+	hasAllowance := counted[0].usage.ChargesOf(b).HasAllowance
+	growth := w.netGrowth(old, hasAllowance)
+	for _, a := range counted {
+		switch {
+		case hasAllowance:
+			err = a.checkWriteWithAllowance(w, growth)
+		case a == owner:
+			err = a.checkWrite(a.quota, "access key "+string(b.Owner)+", for all buckets that it owns,", w, growth)
+		default:
+			err = a.checkWrite(b.Quota, "bucket "+b.Name, w, growth)
+			if errors.Is(err, ErrExceeded) && b.Trash {
 				err = fmt.Errorf("%w; deleted files count until they leave the trash", err)
 			}
-			return nil, err
 		}
-
-		if err := a.checkOverwriteCredit(quota, w.Size.Bytes-max(growth.Bytes, 0)); err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}
-
-	if len(counted) == 0 || w.DryRun {
+	if w.DryRun {
 		return func() {}, nil
 	}
 
 	// the write may fail, so do not count the space that it would free
 	growth.Objects, growth.Bytes = max(growth.Objects, 0), max(growth.Bytes, 0)
 	return e.reserveWrite(counted, w, growth), nil
+}
+
+// checkWrite refuses a write that does not fit into quota q. The caller must hold Enforcer.lock.
+func (u *cachedUsage) checkWrite(q bucket.Quota, subject string, w *WriteRequest, growth Size) error {
+	if w.Move {
+		if err := u.checkMove(q, subject, w); err != nil {
+			return err
+		}
+	}
+	used := u.chargedSize(w.Bucket)
+	if err := checkQuota(q, subject, used, growth); err != nil {
+		if checkQuota(q, subject, used.minus(u.replaced), growth) == nil {
+			return errOverwritesPending
+		}
+		return err
+	}
+	return u.checkOverwriteCredit(q, w.Size.Bytes-max(growth.Bytes, 0))
+}
+
+// checkWriteWithAllowance applies the three rules of the package comment to a write to a place. The caller must hold
+// Enforcer.lock.
+func (u *cachedUsage) checkWriteWithAllowance(w *WriteRequest, growth Size) error {
+	b := w.Bucket
+	limit, subject, charges := b.Quota.Bytes, "bucket "+b.Name, u.usage.ChargesOf(b)
+	addsBytes := limit > 0 && w.Size.Bytes > 0 // the completion of an upload adds none
+	trashFull := &TrashFullError{Place: b.Name, Allowance: limit, Used: charges.Trash}
+	if addsBytes && charges.Trash >= limit && !w.Move {
+		return trashFull
+	}
+
+	if !w.Marker {
+		err := u.checkWrite(b.Quota, subject, w, growth)
+
+		// Apps change the dates of many files at once. Those that fitted without a credit do not count as overwrites,
+		// although they will free as much as they have reserved.
+		settled := u.chargedSize(b).minus(u.inFlight)
+		if errors.Is(err, ErrExceeded) && growth != w.Size && !w.Move &&
+			checkQuota(b.Quota, subject, settled, growth) == nil {
+			return errOverwritesPending
+		} else if err != nil {
+			return err
+		}
+	}
+
+	total := u.chargedSize(b).Bytes + charges.Trash
+	if !w.Move { // the usage includes its source
+		total += w.Size.Bytes
+	}
+	switch {
+	case !addsBytes || total-limit <= limit:
+		return nil
+	case charges.Quota > limit:
+		return &ExceededError{subject, "bytes", limit, charges.Quota, w.Size.Bytes}
+	}
+	return trashFull
 }
 
 // checkOverwriteCredit postpones a write that expects to free credit bytes, if the overwrites in progress would then
@@ -239,8 +304,8 @@ func (u *cachedUsage) checkOverwriteCredit(q bucket.Quota, credit int64) error {
 // Unlike an overwrite, a move may free nothing: it can be interrupted, its source can change, and concurrent moves
 // can share one source. A node therefore lets only one move at a time exceed the quota, which limits the lasting
 // excess to one object. The caller must hold Enforcer.lock.
-func (u *cachedUsage) checkMove(q bucket.Quota, subject string, size Size) error {
-	err := checkQuota(q, subject, u.chargedSize().minus(size), size) // the usage includes the source
+func (u *cachedUsage) checkMove(q bucket.Quota, subject string, w *WriteRequest) error {
+	err := checkQuota(q, subject, u.chargedSize(w.Bucket).minus(w.Size), w.Size) // the usage includes the source
 	if err != nil && u.replaced != (Size{}) {
 		return errOverwritesPending
 	}
@@ -248,11 +313,11 @@ func (u *cachedUsage) checkMove(q bucket.Quota, subject string, size Size) error
 }
 
 // reserveWrite adds a write's size to the cached usage of its bucket and owner. It returns the function to
-// call when the write ends, after which only its net growth is counted, unless it is a move. The caller must
-// hold e.lock.
+// call when the write ends, after which only its net growth is counted, unless it is a move or the object
+// that it replaces goes to a trash. The caller must hold e.lock.
 func (e *Enforcer) reserveWrite(accounts []*cachedUsage, w *WriteRequest, growth Size) (done func()) {
 	size, replaced := w.Size, w.Size.minus(growth)
-	if w.Move {
+	if w.Move || w.Bucket.Trash {
 		growth = size
 	}
 	for _, a := range accounts {

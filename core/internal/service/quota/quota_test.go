@@ -19,7 +19,8 @@ import (
 // fakeStore has buckets of one owner, and counts how often it is asked.
 type fakeStore struct {
 	objects map[bucket.BucketID]map[object.Key]int64 // sizes, with the charge for metadata
-	quota   bucket.Quota                             // of the owner
+	trash   object.TrashUsage
+	quota   bucket.Quota // of the owner
 	asked   int
 	fails   error
 	lag     func() // of an answer
@@ -31,6 +32,7 @@ func (s *fakeStore) Usage(_ context.Context, b bucket.BucketID) (u object.Usage,
 	for _, size := range s.objects[b] {
 		u = u.Add(object.Usage{Objects: 1, Bytes: size})
 	}
+	u.Bytes, u.Trash = u.Bytes+s.trash.Bytes, s.trash
 	return u, s.fails
 }
 
@@ -193,6 +195,36 @@ func TestStalledOverwritesAreBounded(t *testing.T) {
 		}
 		done()
 		expectRefusal(t, "a second overwrite afterwards", a.put(b, "b", 90), "")
+	})
+}
+
+// An overwrite in a place is retried, not refused, if it will fit once the writes in progress have ended.
+func TestParallelReplacementsInPlace(t *testing.T) {
+	runWithClients(t, func(_ *sched.Env, w *fakeStore, a, _ client) {
+		w.trash.Known = true
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Place: true, Trash: true, Quota: bucket.Quota{Bytes: 100}}
+		expectRefusal(t, "first", errors.Join(a.put(b, "a", 20), a.put(b, "b", 60)), "")
+		done, err := a.Admit(t.Context(), WriteRequest{Bucket: b, Replaces: "a", Size: Size{1, 20}})
+		expectRefusal(t, "a replacement", err, "")
+		if !errors.Is(a.put(b, "b", 61), rpc.ErrOverloaded) {
+			t.Error("another one meanwhile is not told to try again")
+		}
+		done()
+		expectRefusal(t, "another one afterwards", a.put(b, "b", 61), "")
+	})
+}
+
+// A place whose trash is not counted yet keeps the old rule, and so does a bucket that has old versions but no trash.
+func TestAllowanceNeedsCountedTrash(t *testing.T) {
+	runWithClients(t, func(_ *sched.Env, w *fakeStore, a, _ client) {
+		b := &bucket.Bucket{Name: "anna", Place: true, Trash: true, Quota: bucket.Quota{Bytes: 100}}
+		const refusal = "the quota of bucket anna is 100 bytes: 60 are in use, and this would add 60"
+		w.trash.Bytes = 60
+		expectRefusal(t, "not counted", a.put(b, "a", 60), refusal+"; deleted files count until they leave the trash")
+		w.trash.Known = true
+		plain := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "anna", Quota: b.Quota}
+		expectRefusal(t, "without a trash", a.put(plain, "a", 60), refusal)
+		expectRefusal(t, "counted", a.put(b, "a", 60), "")
 	})
 }
 

@@ -20,9 +20,28 @@ func (u Usage) Add(o Usage) Usage {
 	return Usage{u.Usage.Add(o.Usage), u.Items.Add(o.Items)}
 }
 
-// ChargedBytes returns the bytes that count against a quota.
+// ChargedBytes returns the bytes that count against a quota, except that of a place; see ChargesOf.
 func (u Usage) ChargedBytes() int64 {
 	return u.Bytes + u.UploadBytes + u.Metadata + u.Items.Bytes + u.Items.Metadata
+}
+
+// Charges divides the usage of a bucket between its quota and the allowance of its trash.
+type Charges struct {
+	// HasAllowance is set for a place with a trash whose size is known. Otherwise Trash is 0.
+	HasAllowance bool
+	Quota, Trash int64 // in bytes
+}
+
+// ChargesOf returns the charges of bucket b, whose usage is u.
+//
+// The trash is charged for only one of the two rows of a current delete marker. A deleted file therefore takes no more
+// of the allowance than it took of the quota, and an app can rename all files of a place once, however small they are.
+func (u Usage) ChargesOf(b *bucket.Bucket) Charges {
+	if !b.Trash || !u.Trash.Known {
+		return Charges{Quota: u.ChargedBytes()}
+	}
+	return Charges{HasAllowance: true, Quota: u.ChargedBytes() - u.Trash.Bytes - u.Trash.MarkerCopies,
+		Trash: u.Trash.Bytes}
 }
 
 // fetchUsage fetches a bucket's object usage and K2V usage from their replicas in parallel.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/readthrough"
@@ -25,12 +26,16 @@ const deleteObjectsBodyMax = 2 << 20
 // reserveDeleteMarkerQuota reserves quota for the delete marker that a deletion adds, if any. The reservation
 // lasts until done is called. The marker of an existing object may exceed the quota, which adds at most one
 // marker to each version that the quota has admitted.
+//
+// It returns object.ErrNoSuchKey if a place with a trash has no room for a marker that would hide nothing. The deletion
+// then succeeds without one, because apps delete keys such as folder markers without checking that they exist.
 func (h *Handlers) reserveDeleteMarkerQuota(ctx context.Context, a *access.Authorization, key object.Key,
 	version string) (done func(), err error) {
 	if h.Ingester.Quotas == nil || version != "" || a.Bucket.Versioning == bucket.Unversioned {
 		return func() {}, nil
 	}
-	w := quota.WriteRequest{Bucket: &a.Bucket, Size: quota.Size{Bytes: quota.ObjectMetadataBytes(&a.Bucket, key, nil)}}
+	w := quota.WriteRequest{Bucket: &a.Bucket, Marker: true,
+		Size: quota.Size{Bytes: quota.ObjectMetadataBytes(&a.Bucket, key, nil)}}
 	done, refusal := h.Ingester.Quotas.Admit(ctx, w)
 	if refusal == nil {
 		return done, nil
@@ -39,7 +44,9 @@ func (h *Handlers) reserveDeleteMarkerQuota(ctx context.Context, a *access.Autho
 	if !errors.Is(err, object.ErrNoSuchKey) {
 		return func() {}, err
 	}
-	if errors.Is(refusal, quota.ErrExceeded) && !a.Bucket.Trash {
+	if errors.Is(refusal, quota.ErrExceeded) && a.Bucket.Trash {
+		return func() {}, err
+	} else if errors.Is(refusal, quota.ErrExceeded) {
 		refusal = fmt.Errorf("%w for a delete marker; to free up space, delete versions by their IDs", refusal)
 	}
 	return nil, refusal
@@ -61,7 +68,10 @@ func (h *Handlers) reserveDeleteMarkerQuotas(r *request.Request, a *access.Autho
 			}
 			var err error
 			o := list.objects[i]
-			if admitted[i], err = h.reserveDeleteMarkerQuota(ctx, a, object.Key(o.key), o.version); err != nil {
+			admitted[i], err = h.reserveDeleteMarkerQuota(ctx, a, object.Key(o.key), o.version)
+			if errors.Is(err, object.ErrNoSuchKey) {
+				results[i].absent = true
+			} else if err != nil {
 				admitted[i], results[i].failure = nil, s3err.From(err, false)
 			}
 			return nil
@@ -110,13 +120,16 @@ func (h *Handlers) deleteObject(w *response.Writer, r *request.Request, a *acces
 	}
 
 	release, err := h.reserveDeleteMarkerQuota(r.Context, a, r.Key, r.Version)
-	if err != nil {
+	if err != nil && !errors.Is(err, object.ErrNoSuchKey) {
 		return err
 	}
 	defer release()
 
-	done := a.Objects.Remove(r.Context, &a.Bucket, []object.RemoveRequest{{Key: r.Key, Version: r.Version,
-		Bypass: a.BypassesGovernance(r.Key, r.Version), Condition: r.Condition, Modified: r.Modified}})[0]
+	done := object.RemoveResult{Err: err}
+	if err == nil {
+		done = a.Objects.Remove(r.Context, &a.Bucket, []object.RemoveRequest{{Key: r.Key, Version: r.Version,
+			Bypass: a.BypassesGovernance(r.Key, r.Version), Condition: r.Condition, Modified: r.Modified}})[0]
+	}
 	if done.Err != nil {
 		if f := s3err.From(done.Err, true); f.Name != "NoSuchKey" || len(r.Headers["If-Match"]) > 0 {
 			return done.Err
@@ -200,6 +213,7 @@ func (h *Handlers) auditDeletions(w *response.Writer, list *deleteObjectsRequest
 type deleteResult struct {
 	object.RemoveResult
 	failure *s3err.Error // nil on success
+	absent  bool         // the object does not exist, and must not get a delete marker
 }
 
 // toRemoval converts an entry of a DeleteObjects request to a removal for the store.
@@ -214,6 +228,7 @@ func toRemoval(a *access.Authorization, o objectIdentifier) object.RemoveRequest
 // error.
 func deleteUnconditional(r *request.Request, a *access.Authorization, list *deleteObjectsRequest, indexes []int,
 	results []deleteResult) {
+	indexes = slices.DeleteFunc(indexes, func(i int) bool { return results[i].absent })
 	if len(indexes) == 0 {
 		return
 	}

@@ -32,7 +32,10 @@ func PrintSpaceUsage(a *app.App, u *bucketapi.Usage, usageErr string) {
 // printBucketUsage prints a bucket's space usage, including the size charged against quotas.
 func printBucketUsage(a *app.App, b bucketapi.Bucket) {
 	PrintSpaceUsage(a, b.Usage, b.UsageError)
-	if u := b.Usage; u != nil && u.MetadataBytes > 0 {
+	if u := b.Usage; u != nil && u.TrashBytes != nil {
+		a.Printf("charged  %s against the quota, and %s against the equal allowance of the trash\n",
+			display.Size(u.ChargedBytes), display.Size(*u.TrashBytes))
+	} else if u != nil && u.MetadataBytes > 0 {
 		a.Printf("charged  %s against quotas, including %s of metadata\n", display.Size(u.ChargedBytes),
 			display.Size(u.MetadataBytes))
 	}

@@ -85,10 +85,14 @@ func (u Usage) printUsageTable(a *app.App, head string, list []statusapi.UsageEn
 	}
 	for _, s := range list[:shown] {
 		name, quota := cmp.Or(s.Name, s.ID), display.Quota(s.Quota)
+		size := display.Size(s.Bytes)
+		if s.TrashBytes > 0 {
+			size += " + " + display.Size(s.TrashBytes) + " in the trash"
+		}
 		if s.Error != "" {
 			t.AddRow(name, "", "unknown", quota, "")
 		} else {
-			t.AddRow(name, s.Objects, display.Size(s.Bytes), quota, display.Size(s.FreeBytes))
+			t.AddRow(name, s.Objects, size, quota, display.Size(s.FreeBytes))
 		}
 	}
 	t.W.Flush()
