@@ -102,7 +102,7 @@ async function checkApps(page, home) {
 }
 
 // checkMoveToSharedPlace moves a folder under the same name, and then a file whose name is taken in the other place.
-async function checkMoveToSharedPlace(page) {
+async function checkMoveToSharedPlace(page, granary) {
   const move = async (name, folder) => {
     await page.getByLabel("Select " + name).check();
     await press(page, "Move selected");
@@ -115,7 +115,13 @@ async function checkMoveToSharedPlace(page) {
   await move("Documents", "");
   await expectText(page, "Moved 2 files.");
   await page.getByLabel("Select Documents").waitFor({ state: "detached" });
+
+  // The trash now holds b.txt twice, because rclone has also changed its date.
   await page.locator("[type=file]").setInputFiles({ name: "a.txt", mimeType: "", buffer: Buffer.from("second") });
+  await expectText(page, "The trash of this place is full");
+  await checkScreen(page, "full-trash");
+  granary("place", "trash", "empty", "own-files", "--yes");
+  await press(page, "Try again");
   await move("a.txt", "Documents ");
   await expectText(page, "there: 1 KB");
   await press(page, "Replace 1 file");
@@ -141,7 +147,7 @@ export async function checkPlaces({ child, folder, granary, link }) {
   await expectText(anna, "Documents");
   await expectText(anna, "of 1.0 MB used");
   await checkScreen(anna, "place");
-  await checkMoveToSharedPlace(anna);
+  await checkMoveToSharedPlace(anna, granary);
   assert.match(granary("user", "delete", "anna"), /own-files and its files are kept/);
   await anna.close();
   child.kill();

@@ -59,7 +59,7 @@ export async function checkTrash(node, screen) {
   await page.getByRole("button", { name: "Actions for song.mp3" }).waitFor({ state: "detached" });
   importFiles(node, "second", { "list.txt": "milk and bread" });
   await deleteEntry(page, "Taxes");
-  await expectText(page, "of which 901 KB is in the trash");
+  await expectText(page, "KB is in the trash, which can hold 1.0 MB");
   await checkScreen(page, "full-place");
 
   await visitPage(page, "Trash");

@@ -80,7 +80,7 @@ func (m member) connect(ctx context.Context, c *cluster.Cluster) error {
 
 	m.env = []string{"HOME=" + m.folder, "PATH=" + os.Getenv("PATH"), "RCLONE_CONFIG=" + m.path("rclone.conf")}
 	return m.writeFile("rclone.conf", fmt.Sprintf("[granary]\ntype = s3\nprovider = Other\nendpoint = http://%s\n"+
-		"region = %s\naccess_key_id = %s\nsecret_access_key = %s\nno_check_bucket = true\n",
+		"region = %s\naccess_key_id = %s\nsecret_access_key = %s\nno_check_bucket = true\ndirectory_markers = true\n",
 		c.Nodes[0].S3, cluster.Region, key.ID, key.Secret), fileDate)
 }
 

@@ -17,6 +17,7 @@ function snippet(instruction, ...lines) {
 }
 
 // Without no_check_bucket, rclone tries to create the bucket before an upload, which most people may not do.
+// directory_markers makes it store empty folders as the console does. Versions before 1.64 ignore that setting.
 const rcloneSettings = ({ key, endpoint, region, folder }) => [
   snippet(
     ["Add this to the file that ", h("code", "rclone config file"), " names:"],
@@ -28,8 +29,12 @@ const rcloneSettings = ({ key, endpoint, region, folder }) => [
     "access_key_id = " + key.id,
     "secret_access_key = " + key.secret,
     "no_check_bucket = true",
+    "directory_markers = true",
   ),
-  snippet("Then copy a folder:", command`rclone copy Documents ${`granary:${folder}Documents`}`),
+  snippet(
+    "Then copy a folder:",
+    command`rclone copy --create-empty-src-dirs Documents ${`granary:${folder}Documents`}`,
+  ),
 ];
 
 const resticSettings = ({ key, endpoint, region, folder }) => [
@@ -42,6 +47,11 @@ const resticSettings = ({ key, endpoint, region, folder }) => [
   ),
   snippet("The first time, choose a password for your backups. Nobody can restore them without it.", "restic init"),
   snippet("Then back up a folder:", "restic backup Documents"),
+  h(
+    "p",
+    "Data that restic prunes goes to the trash, if the place has one, and backups fail while that is full. " +
+      "For large backups, ask an administrator for a backup bucket, which the guide describes in backup-bucket.md.",
+  ),
 ];
 
 // The command repeats the endpoint, because versions before 2.13 ignore endpoint_url and would contact Amazon.

@@ -64,7 +64,8 @@ function codingBadge({ storage_class, lifecycle }) {
 export const bucketLink = b => h("span.badges", link(path`#bucket?name=${b.name}`, b.name), bucketBadges(b));
 export const formatBucketSize = b =>
   (b.usage ? formatSize(b.quota_bytes ? b.usage.charged_bytes : b.usage.bytes) : "unknown") +
-  (b.quota_bytes ? " of " + formatSize(b.quota_bytes) : "");
+  (b.quota_bytes ? " of " + formatSize(b.quota_bytes) : "") +
+  (b.quota_bytes && b.usage?.trash_bytes ? `, and ${formatSize(b.usage.trash_bytes)} in the trash` : "");
 export const permissions = ["read", "write", "owner"];
 export const grantedPermissions = grant => permissions.filter(p => grant?.[p]);
 export const keyOptions = keys => keys.map(k => [k.id, `${displayName(k)} (${k.id})`]);

@@ -3,7 +3,6 @@
 import { get, path } from "./api.js";
 import { icon } from "./icons.js";
 import { formatFileSize } from "./listing.js";
-import { trashSize } from "./trash-api.js";
 import { bar, h, link } from "./ui.js";
 
 const nearlyFull = 0.9;
@@ -11,35 +10,28 @@ const nearlyFull = 0.9;
 // loadUsage returns no entries if the usage is unavailable, because the files may still be readable.
 export const loadUsage = () => get("my/usage").catch(() => []);
 
-// Measuring a trash lists its whole place, so the last result for each place is kept while its usage stays the same.
-// Deleting or restoring a file changes the trash but not the usage, so the refresh after an action discards it too.
-const trashSizes = new Map();
-for (const event of ["sessionchange", "refresh"]) addEventListener(event, () => trashSizes.clear());
+// adviseOnQuota returns the advice for a nearly full place. Without trash_bytes, the trash counts toward the quota.
+const adviseOnQuota = ({ trash_days, trash_bytes }) =>
+  trash_days && trash_bytes === undefined
+    ? " Deleted files use space until the trash is emptied. An administrator can give you more."
+    : " To add more, delete some files or ask an administrator for more space.";
 
-// adviseOnSpace returns the advice for a nearly full place, and adds the size of its trash once that is known.
-function adviseOnSpace({ bucket, bytes, trash_days }) {
-  if (!trash_days) return ". To add more, delete some files or ask an administrator for more space.";
-  if (trashSizes.get(bucket)?.bytes !== bytes) trashSizes.set(bucket, { bytes, size: trashSize({ bucket }) });
-  const amount = h("span", ", including the trash");
-  trashSizes.get(bucket).size.then(
-    size => (amount.textContent = size ? `, of which ${formatFileSize(size)} is in the trash` : ""),
-    () => trashSizes.delete(bucket),
-  );
-  return [amount, ". Deleted files use space until the trash is emptied. An administrator can give you more."];
+// describeTrash returns a sentence about a trash with an allowance of its own, once that is half used.
+function describeTrash({ trash_bytes = 0, quota_bytes }) {
+  if (trash_bytes >= quota_bytes) return " The trash is full, so nothing can be uploaded until it is emptied.";
+  if (trash_bytes < quota_bytes / 2) return "";
+  return ` Another ${formatFileSize(trash_bytes)} is in the trash, which can hold ${formatFileSize(quota_bytes)}.`;
 }
 
 export function usageMeter(usage) {
-  const { bytes, quota_bytes } = usage;
+  const { bytes, quota_bytes, trash_bytes = 0 } = usage;
   if (!quota_bytes) return h("small", formatFileSize(bytes) + " used");
-  const share = Math.min(1, bytes / quota_bytes);
+  const share = Math.min(1, bytes / quota_bytes),
+    advice = describeTrash(usage) + (share >= nearlyFull ? adviseOnQuota(usage) : "");
   return h(
     "div",
-    bar([share < nearlyFull ? "good" : "warn", share]),
-    h(
-      "small",
-      `${formatFileSize(bytes)} of ${formatFileSize(quota_bytes)} used`,
-      share >= nearlyFull && adviseOnSpace(usage),
-    ),
+    bar([Math.max(share, trash_bytes / quota_bytes) < nearlyFull ? "good" : "warn", share]),
+    h("small", `${formatFileSize(bytes)} of ${formatFileSize(quota_bytes)} used`, advice && "." + advice),
   );
 }
 

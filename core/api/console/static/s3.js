@@ -17,10 +17,13 @@ const memberMessages = {
   AccessDenied: "You do not have the permission for this, or the file is locked.",
   NoSuchBucket: "This place no longer exists.",
   NoSuchKey: "This file has been moved or deleted.",
-  QuotaExceeded: "This place does not have enough free space. Files in its trash also count.",
+  QuotaExceeded: "This place does not have enough free space.",
   ServiceUnavailable: "The server is not ready. Try again later.",
   SlowDown: "The server is busy. Try again later.",
 };
+
+// A full trash has the same error code as a full place.
+const trashFull = /the trash of place /;
 
 // BucketClient accesses one bucket with the permissions of one access key.
 export class BucketClient {
@@ -85,7 +88,13 @@ export class BucketClient {
   }
 
   #describeError(element) {
-    return (!this.key && memberMessages[elementText(element, "Code")]) || elementText(element, "Message");
+    const code = elementText(element, "Code"),
+      message = elementText(element, "Message");
+    if (this.key) return message;
+    if (code === "QuotaExceeded" && trashFull.test(message)) {
+      return "The trash of this place is full. Empty it, or ask an administrator.";
+    }
+    return memberMessages[code] || message;
   }
 
   // list yields the objects and folders under a prefix that sort after a key, in key order. With versions, it

@@ -16,13 +16,6 @@ export async function* listTrash(s3, prefix = "") {
   } while (page.next);
 }
 
-// trashSize returns the number of bytes in a trash.
-export async function trashSize(s3) {
-  let bytes = 0;
-  for await (const page of listTrash(s3)) for (const file of page.files) bytes += file.size;
-  return bytes;
-}
-
 // restoreFiles restores a list of {key, version}, and returns a {key, message} for each failure. With replace, a
 // current file of the same name goes to the trash. With undo, the versions are the delete markers of a deletion.
 export async function restoreFiles(s3, all, { replace, undo } = {}) {
