@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"granary/core/service/health"
+	"granary/core/store/block/local"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/refusal"
 )
@@ -166,10 +167,20 @@ func (st *Storage) unlistedDiskWarnings() (list health.Warnings) {
 		if d.isPresent {
 			continue
 		}
-		unavailable, _ := st.node.BlockRepair().CountUnavailable() // the status reports the error
-		list.AddIf(unavailable > 0, "disk-unlisted", d.name(), "the unavailable blocks may be on the former disk "+
-			"%s, which data.disks leaves out: before you delete any object, mount and list it, and restart the node",
-			d.name())
+		list.AddIf(st.hasUnavailableBlocks(), "disk-unlisted", d.name(), "the unavailable blocks may be on the former "+
+			"disk %s, which data.disks leaves out: before you delete any object, mount and list it, and restart the "+
+			"node", d.name())
 	}
 	return list
+}
+
+// hasUnavailableBlocks reports whether repair.Service.CountUnavailable would find any block. It stops at the first,
+// because it runs every few seconds and in many admin requests, and an absent disk can have had millions.
+func (st *Storage) hasUnavailableBlocks() bool {
+	queue := st.node.Blocks().Local.Index.Repairs
+	ranks := []local.Rank{local.RankConfirmedMissing, local.RankUnavailable}
+	return slices.ContainsFunc(ranks, func(r local.Rank) bool {
+		first, _ := queue.ListUsedByRank(r, local.Hash{}, 1) // the status reports the error
+		return len(first) > 0
+	})
 }
