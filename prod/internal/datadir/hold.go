@@ -93,8 +93,8 @@ func (h *recoveryHold) save() error {
 	err := writeChecksummedFile(h.path(), text)
 	h.unsaved = err != nil
 	if h.unsaved {
-		// An empty file needs no space, and holds everything.
-		if f, err := os.OpenFile(h.path(), os.O_WRONLY|os.O_CREATE, 0o600); err == nil {
+		// An empty file needs no space, and holds everything. The previous content would hold too little.
+		if f, err := os.OpenFile(h.path(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err == nil {
 			f.Close()
 			h.unsaved = false
 		}
@@ -178,13 +178,30 @@ func (in *Inspection) ReleaseHold(ctx context.Context, confirmed bool) (released
 	return true, loadHold(in.opts.Config.Data).release()
 }
 
-// hasKnownDamage reports whether the node knows of damage to its metadata that has not been repaired.
-func (st *Storage) hasKnownDamage(s node.StoreSummary) bool {
-	if err := st.snapshotFailure.get(); st.countMetadataFaults() > 0 || errors.Is(err, bolt.ErrValueFileMissing) {
-		return true
-	}
+// damageLevel grades the damage to a metadata store. A single node can keep unreadable rows for months and still take
+// snapshots, so a hold must be extended whenever the damage gets worse.
+type damageLevel int
+
+const (
+	noDamage damageLevel = iota
+	damageInRows
+	damagePreventsSnapshots
+	damageStopsNode
+)
+
+// assessDamage returns the level of the known damage to the metadata that has not been repaired.
+func (st *Storage) assessDamage(s node.StoreSummary) damageLevel {
 	corrupt, _ := st.node.Tables().Repairer.CorruptRows() // includes repaired rows, of which a single replica has none
-	return corrupt > 0 && !s.HasReplicas
+	failure := st.snapshotFailure.get()
+	switch {
+	case st.rowsMissing.Load():
+		return damageStopsNode
+	case errors.Is(failure, ErrSnapshotDamaged), errors.Is(failure, bolt.ErrValueFileMissing):
+		return damagePreventsSnapshots
+	case st.metadataFaults.Load() > 0, corrupt > 0 && !s.HasReplicas:
+		return damageInRows
+	}
+	return noDamage
 }
 
 // mayHaveOnlyCopy reports whether the other replicas may lack data that this node has lost. The node can still get in
@@ -200,13 +217,13 @@ func (st *Storage) mayHaveOnlyCopy(s node.StoreSummary) bool {
 	return !s.HasReplicas || hasLostReplica || routing.HasDeadlock() || paused.Merged || err != nil
 }
 
-// updateHold begins or extends the hold when damage appears, and ends it when other replicas have made up for the
-// damage. After an operator's release, the same damage begins no other hold until the next start. The caller holds
-// st.watchMu.
+// updateHold begins or extends the hold when damage appears or gets worse, and ends it when other replicas have made up
+// for the damage. After an operator's release, the same level of damage begins no other hold until the next start. The
+// caller holds st.watchMu.
 func (st *Storage) updateHold(s node.StoreSummary) error {
-	err, wasDamaged := st.hold.refresh(), st.isDamaged
-	st.isDamaged = st.hasKnownDamage(s)
-	if st.isDamaged && !wasDamaged {
+	err, previous := st.hold.refresh(), st.damage
+	st.damage = st.assessDamage(s)
+	if st.damage > previous {
 		st.log.Warn("the metadata is damaged; keeping the present snapshots and all unreferenced blocks")
 		err = st.hold.begin(s.Cluster, false) // only a snapshot without faults replaces that on a block disk
 	}
@@ -214,7 +231,7 @@ func (st *Storage) updateHold(s node.StoreSummary) error {
 		err = errors.Join(err, st.hold.requireOperator())
 	}
 
-	endsByItself := st.hold.isCoveredByReplicas(s) && !st.isDamaged
+	endsByItself := st.hold.isCoveredByReplicas(s) && st.damage == noDamage
 	if st.hold.isActive() && endsByItself && s.InSync {
 		st.log.Info("the node is in sync with the other replicas; old snapshots and unreferenced blocks may be deleted")
 		err = st.hold.release()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"granary/prod/internal/bolt"
 	"granary/prod/internal/refusal"
 )
 
@@ -143,5 +144,49 @@ func TestDamageExtendsHold(t *testing.T) {
 	mustSucceed(t, d.countRows(t.Context()))
 	if !loadHold(d.opts.Config.Data).protects(good) {
 		t.Error("the last good snapshot is not held")
+	}
+}
+
+// A single node can run for months with an unreadable object. If further damage then prevents snapshots, the last good
+// one is held all the same.
+func TestWorseDamageExtendsHold(t *testing.T) {
+	for _, wasDamaged := range []bool{false, true} {
+		opts := options(t.TempDir())
+		d := start(t, opts)
+		putInline(t, d, "old")
+		mustSucceed(t, d.StopWithShortTimeout())
+		store := d.dir.filePath(metadataName)
+		if wasDamaged {
+			files, err := bolt.ValueFilePaths(store)
+			mustSucceed(t, err, os.Truncate(files[0], 1000))
+		}
+
+		d = start(t, opts)
+		putInline(t, d, "new")
+		good, err := d.takeSnapshot(t.Context())
+		mustSucceed(t, err, os.RemoveAll(store+bolt.ValueDirSuffix))
+		if _, err := d.takeSnapshot(t.Context()); !errors.Is(err, bolt.ErrValueFileMissing) {
+			t.Fatalf("a snapshot without the value files: %v", err)
+		}
+		if mustSucceed(t, d.watchStore()); !loadHold(opts.Config.Data).protects(good) {
+			t.Errorf("earlier damage: %v: the only copy of the new object is not held", wasDamaged)
+		}
+	}
+}
+
+// A hold that cannot be written, as on a full disk, outlasts a restart. That includes the extension of an earlier one.
+func TestHoldThatCannotBeWritten(t *testing.T) {
+	const name = "2020-01-01T00-00-00.000Z"
+	for _, isExtension := range []bool{false, true} {
+		c := options(t.TempDir()).Config.Data
+		hold := loadHold(c)
+		if isExtension {
+			mustSucceed(t, hold.begin(nil, true))
+		}
+		mustSucceed(t, os.Mkdir(filepath.Join(c.Dir, snapshotsName), 0o700),
+			os.WriteFile(snapshotPath(c.Dir, name), nil, 0o600), os.Mkdir(hold.path()+".tmp", 0o700))
+		if err := hold.begin(nil, true); err == nil || !loadHold(c).protects(name) {
+			t.Errorf("extension: %v: the snapshot is not held after the error %v", isExtension, err)
+		}
 	}
 }

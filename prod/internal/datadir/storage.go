@@ -67,7 +67,7 @@ type Storage struct {
 	storeChanged chan struct{} // wakes watchStoreLoop
 	watchMu      sync.Mutex    // guards the next two fields
 	recorder     *runRecorder  // nil until the store is open
-	isDamaged    bool          // the last result of hasKnownDamage
+	damage       damageLevel   // the last result of assessDamage
 }
 
 // loadKeys loads or creates the data key, and then the node key, which it encrypts.
