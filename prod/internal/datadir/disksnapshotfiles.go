@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -192,8 +191,7 @@ func (in *Inspection) rebuildFrom(ctx context.Context, ds diskSnapshot) error {
 		return err
 	}
 
-	// Another node key means that this directory belongs to a different node.
-	if key, err := os.ReadFile(in.filePath(keyName)); err == nil && !bytes.Equal(key, savedKey) {
+	if in.hasOtherNodeKey(string(savedKey)) {
 		return fmt.Errorf("its %s differs from that of the snapshot: move everything but %s out of the directory",
 			keyName, configName)
 	}

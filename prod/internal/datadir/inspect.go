@@ -453,7 +453,27 @@ func isLaterState(a, b *node.StoreSummary) bool {
 	return a != nil && bytes.Equal(a.Store, b.Store) && a.Seq > b.Seq
 }
 
-// listCandidateSnapshots returns the snapshots that the node has taken, newest first.
+// sortByState corrects the order of snapshots that are sorted by date, newest first. The clock may have been wrong, so
+// each one moves ahead of the earlier states of the same store. peek returns nil for an unreadable snapshot.
+func sortByState[T any](byDate []T, peek func(T) *node.StoreSummary) (sorted []T) {
+	var states []*node.StoreSummary
+	for _, snapshot := range byDate {
+		state := peek(snapshot)
+		at := slices.IndexFunc(states, func(s *node.StoreSummary) bool { return s != nil && isLaterState(state, s) })
+		if at < 0 {
+			at = len(states)
+		}
+		sorted, states = slices.Insert(sorted, at, snapshot), slices.Insert(states, at, state)
+	}
+	return sorted
+}
+
+// peekAtSnapshot is peekAtStore for a listed snapshot.
+func (dd *dataDir) peekAtSnapshot(s MetadataSnapshot) *node.StoreSummary {
+	return dd.peekAtStore(s.path(dd.path))
+}
+
+// listCandidateSnapshots returns the snapshots that the node has taken, with the latest date first.
 func listCandidateSnapshots(c config.Data) []MetadataSnapshot {
 	list, _ := listSnapshotFiles(c.Dir) // snapshots that cannot be listed cannot be restored either
 	list = slices.DeleteFunc(append(list, listDiskSnapshots(c)...), func(s MetadataSnapshot) bool {

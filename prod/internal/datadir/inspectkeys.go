@@ -57,6 +57,21 @@ func (in *Inspection) matchNodeKey() error {
 	return fmt.Errorf("%s: %w", in.path, errAnotherNode)
 }
 
+// hasOtherNodeKey reports whether the directory has usable copies of a node key, and none of them is the given one. It
+// then belongs to a different node. A damaged file is no evidence of that.
+func (in *Inspection) hasOtherNodeKey(text string) (found bool) {
+	for _, k := range in.nodeKeys {
+		if k.path != in.filePath(keyName) && k.path != in.filePath(spareKeyName) {
+			continue
+		}
+		if k.text == text {
+			return false
+		}
+		found = true
+	}
+	return found
+}
+
 // restrictKeyFiles removes the access of other users to the node key. Kubernetes grants it whenever it applies fsGroup
 // to a volume, so a refusal would only return with the next pod.
 func (dd *dataDir) restrictKeyFiles(log *telemetry.Log) error {

@@ -256,10 +256,10 @@ func newAdvisor(ctx context.Context, opts Options) *advisor {
 	}
 	a := &advisor{Inspection: in}
 	a.store = in.peekAtStore(in.filePath(metadataName))
-	for _, s := range listCandidateSnapshots(opts.Config.Data) {
+	for _, s := range sortByState(listCandidateSnapshots(opts.Config.Data), in.peekAtSnapshot) {
 		path := s.path(in.path)
 		summary := in.peekAtStore(path)
-		if in.isOwnStore(summary) && in.isRestorable(ctx, path) {
+		if in.isOwnStore(summary) && !in.isOfFormerCluster(summary) && in.isRestorable(ctx, path) {
 			a.snapshot, a.snapshotPath, a.snapshotSummary = s.Name, path, summary
 			break
 		}
@@ -272,6 +272,12 @@ func newAdvisor(ctx context.Context, opts Options) *advisor {
 		}
 	}
 	return a
+}
+
+// isOfFormerCluster reports whether the node has run in another cluster than that of a snapshot. A reset keeps both the
+// node key and the snapshots.
+func (in *Inspection) isOfFormerCluster(s *node.StoreSummary) bool {
+	return in.lastRun.isInCluster() && !bytes.Equal(in.lastRun.cluster, s.Cluster)
 }
 
 // isRestorable applies the checks of RestoreSnapshot, so that the advice names no snapshot that it would refuse. Those

@@ -154,7 +154,9 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 	}
 
 	// A held disk snapshot is not brought up to date, so it is held only if it has more than the restored store.
-	isNewer := func(s MetadataSnapshot) bool { return s.Time.After(result.Snapshot.Time) }
+	isNewer := func(s MetadataSnapshot) bool {
+		return s.Time.After(result.Snapshot.Time) || isLaterState(in.peekAtSnapshot(s), summary)
+	}
 	if err := loadHold(c).begin(summary.Cluster, slices.ContainsFunc(listDiskSnapshots(c), isNewer)); err != nil {
 		return result, err
 	}

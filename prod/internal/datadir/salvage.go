@@ -92,6 +92,10 @@ func (f *sourceFinder) findSources(ctx context.Context, paths, keyFiles []string
 		return from, err
 	}
 	for i, n := range from.Nodes {
+		if len(n.Snapshots) > 1 {
+			from.Nodes[i].Snapshots = sortByState(n.Snapshots,
+				func(path string) *node.StoreSummary { return peekWithAnyKey(path, from.DataKeys) })
+		}
 		if n.Store == "" {
 			continue
 		}
@@ -116,6 +120,17 @@ func (f *sourceFinder) inspectDataDirs(ctx context.Context) error {
 			f.logf("warning: %s: %v", dir, in.formatErr)
 		}
 		f.inspections[dir] = in
+	}
+	return nil
+}
+
+// peekWithAnyKey is peekAtStore for a store that is either not encrypted, or encrypted with one of the keys.
+func peekWithAnyKey(path string, keys []*encryption.Key) *node.StoreSummary {
+	for _, key := range append([]*encryption.Key{nil}, keys...) {
+		dir := &dataDir{key: key, tuning: Tuning{}.WithDefaults()}
+		if summary := dir.peekAtStore(path); summary != nil {
+			return summary
+		}
 	}
 	return nil
 }
@@ -267,7 +282,7 @@ func (f *sourceFinder) groupStores() (nodes []salvage.Node) {
 	return slices.DeleteFunc(nodes, func(n salvage.Node) bool { return n.Store == "" && len(n.Snapshots) == 0 })
 }
 
-// sortSnapshotFiles returns the paths that are existing snapshots, newest first.
+// sortSnapshotFiles returns the paths that are existing snapshots, with the latest date first.
 func sortSnapshotFiles(paths ...string) (sorted []string) {
 	times := map[string]int64{}
 	for _, path := range paths {
