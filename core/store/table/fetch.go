@@ -142,6 +142,8 @@ type FetchResult struct {
 	purged  hlc.Stamp // highest purge mark in any reply
 	closed  bool
 	decided bool // the rows reflect a decided conditional write, which no later read can miss
+	// stampsChecked is set if the replies have been checked for timestamps from the future before they are joined.
+	stampsChecked bool
 	// skipRepair is set by SkipReadRepair.
 	skipRepair bool
 	// hedgeDelay is the delay before the read is hedged to another replica. It is 0 if all replicas were
@@ -317,8 +319,10 @@ func (f *FetchResult) joinRow(row replica.Row) error {
 	if ok && bytes.Equal(have.Value, row.Value) {
 		return nil
 	}
-	if err := f.tables.Store.CheckStamp(row); err != nil {
-		return err
+	if !f.stampsChecked {
+		if err := f.tables.Store.CheckStamp(row); err != nil {
+			return err
+		}
 	}
 	if !ok {
 		f.rows[key] = row

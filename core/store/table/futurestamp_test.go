@@ -228,3 +228,47 @@ func TestFutureGCMarksAreRejected(t *testing.T) {
 		}
 	})
 }
+
+// A row from the future at the coordinator of a GC round absorbs both a tombstone and the row that it deletes, so
+// neither reaches the third replica. The round must not count that hash prefix as synced.
+func TestRowFromTheFutureHoldsUpItsGCRound(t *testing.T) {
+	for _, lead := range []time.Duration{-time.Hour, time.Hour} {
+		c := newGCCluster(t)
+		ahead, deleted, stale := c.nodes[0], c.nodes[1], c.nodes[2]
+		at := c.stamp()
+		c.put(stale, cell{at - 2, 1})
+		c.put(deleted, cell{at - 1, wiped})
+		c.transact(ahead, func(tx *replica.Tx) error {
+			return ahead.cells.Merge(tx, []byte("k"), cell{deleted.tables.clock.Horizon().Add(lead), 7})
+		})
+		c.Run(time.Second)
+
+		if err := c.collect(ahead, at); (err != nil) != (lead > 0) {
+			t.Errorf("%v beyond the horizon: GC round: %v", lead, err)
+		}
+		c.syncPair(deleted, stale)
+		if c.storedWrite(deleted) == 1 {
+			t.Errorf("%v beyond the horizon: the deleted row has returned", lead)
+		}
+	}
+}
+
+// A range read does without a replica that returns a row from the future, even if that replica answers first.
+func TestRangeReadIgnoresRowFromTheFuture(t *testing.T) {
+	for lead, want := range map[time.Duration]byte{-time.Hour: 7, time.Hour: 1} {
+		c := newTestCluster(t, 0, false)
+		c.openConnections()
+		ahead := c.nodes[0]
+		c.write(ahead, 1)
+		c.transact(ahead, func(tx *replica.Tx) error {
+			return ahead.cells.Merge(tx, []byte("k"), cell{ahead.tables.clock.Horizon().Add(lead), 7})
+		})
+
+		c.do(ahead, func(ctx context.Context) {
+			got, err := ReadRange(ctx, ahead.tables, ahead.cells, RangeRequest{PK: markPK})
+			if err != nil || len(got.Rows) != 1 || got.Rows[0].Write != want {
+				t.Errorf("%v beyond the horizon: read %v, want write %d: %v", lead, got.Rows, want, err)
+			}
+		})
+	}
+}

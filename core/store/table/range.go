@@ -373,7 +373,7 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 
 		t.env.Sometimes("a range read skipped dead rows by digest", !rest.disputed && len(runs[0]) > 0)
 		f := &FetchResult{tables: t, view: a.view, pk: a.req.Ranges[n].PK, subject: a.subject,
-			rows: map[rowKey]replica.Row{}, replies: parts, round: emptyRound(t)}
+			rows: map[rowKey]replica.Row{}, replies: parts, round: emptyRound(t), stampsChecked: true}
 		if out[at], err = joinRange(f, tab, cut, rest); err != nil {
 			return nil, err
 		}
@@ -404,6 +404,9 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 			reply.Err = fmt.Errorf("%d parts of %d ranges: %w", len(reply.Value.Parts), len(a.index), rpc.ErrMalformed)
 		}
 		if reply.Err == nil {
+			reply.Err = t.Repairer.ReportFutureStamp(reply.Node, t.checkRangeStamps(reply.Value, replies))
+		}
+		if reply.Err == nil {
 			replies = append(replies, reply)
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
@@ -413,6 +416,26 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 		return nil, tally.Failures(), t.readQuorumError("read", a.subject, tally, round.Err())
 	}
 	return replies, nil, nil
+}
+
+// checkRangeStamps applies Store.CheckStamp to the rows of a response. Replicas usually agree, so it omits the rows
+// that the first accepted reply has in the same position.
+func (t *Tables) checkRangeStamps(resp *rangesResponse, accepted []quorum.Reply[*rangesResponse]) error {
+	for n, part := range resp.Parts {
+		var checked []replica.Row
+		if len(accepted) > 0 && n < len(accepted[0].Value.Parts) {
+			checked = accepted[0].Value.Parts[n].Rows
+		}
+		for i, row := range part.Rows {
+			if i < len(checked) && row.Table == checked[i].Table && bytes.Equal(row.Value, checked[i].Value) {
+				continue
+			}
+			if err := t.Store.CheckStamp(row); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // rangeCutoff tracks the last sort key of a range up to which every replica's reply is complete. Rows beyond

@@ -8,7 +8,7 @@ import (
 )
 
 // SkippedRowsError means that a sync was complete except for rows that are unreadable or unsupported on one of
-// the two nodes.
+// the two nodes, or that the peer has refused in a GC round because of a timestamp from the future.
 type SkippedRowsError struct {
 	// Prefixes are the hash prefixes of these rows, in ascending order. All other prefixes are in sync.
 	Prefixes []layout.Prefix
@@ -16,8 +16,8 @@ type SkippedRowsError struct {
 
 // Error implements error.
 func (e *SkippedRowsError) Error() string {
-	return fmt.Sprintf("damaged or unsupported rows were skipped under %d hash prefixes: see granary status on "+
-		"each replica", len(e.Prefixes))
+	return fmt.Sprintf("damaged, unsupported or future-dated rows were skipped under %d hash prefixes: see granary "+
+		"status and the log on each replica", len(e.Prefixes))
 }
 
 // Add records hash prefixes that have skipped rows.

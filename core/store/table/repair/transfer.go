@@ -36,6 +36,7 @@ type offerResponse struct {
 	// Purged lists the purge marks that caused the receiver to skip tombstones.
 	Purged []purgeMark `cbor:"5,keyasint,omitempty"`
 	// Skipped lists the hash prefixes of rows that are unreadable or unsupported on either node. Whole counts them.
+	// In a GC round, it lists those of all pulled rows if any of them had a timestamp from the future.
 	Skipped []layout.Prefix `cbor:"6,keyasint,omitempty"`
 }
 
@@ -257,6 +258,16 @@ func (r *Repairer) handleOffer(ctx context.Context, from rt.NodeID, req *offerRe
 	}
 	x := &syncSession{r: r, peer: cmp.Or(req.From, from), source: req.Source}
 	got, err := x.pullOnce(ctx, req.Keys, req.Skip)
+
+	// Only a GC round offers rows with a source requirement, and it must not take a refused row for a synced one.
+	// A copy is not told, because it could otherwise never finish on a node that has a row from the future.
+	if errors.Is(x.skipped, hlc.ErrAhead) && req.Source != (migration.SourceRequirement{}) {
+		for _, key := range req.Keys[:got.Whole] {
+			if len(key) >= rowkey.GroupLen {
+				got.Skipped = append(got.Skipped, rowkey.Prefix(key))
+			}
+		}
+	}
 	return &got, err
 }
 
