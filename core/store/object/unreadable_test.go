@@ -296,3 +296,99 @@ func TestStoryCorruptOnTwoNodes(t *testing.T) {
 		c.nodes[0].expectContent(k, []byte(k))
 	}
 }
+
+// corruptFirstReference damages the first block reference on every node, and waits until all know it to be lost.
+func (c *testCluster) corruptFirstReference() {
+	for _, n := range c.nodes {
+		n.must(func(context.Context, *Store) error {
+			refs, _, err := n.blocks.Local.Index.ListReferences(nil, 10_000)
+			if err != nil {
+				return err
+			}
+			key := replica.NewReader(nil, refs[0].Hash[:]).KeyOf(replica.BlockRef, refs[0].Owner[:])
+			draws := []uint64{0, 77}
+			n.kv.FlipValueBitFrom(key, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
+			n.tables.Repairer.StartScrub()
+			return nil
+		})
+	}
+	c.Run(time.Minute)
+	if lost := c.nodes[0].tables.Repairer.CountLostRows(); lost != 1 {
+		c.T.Fatalf("%d rows are lost, want 1", lost)
+	}
+}
+
+// discardLostRows does what granary lost discard does, on one node after another.
+func (c *testCluster) discardLostRows() {
+	for _, n := range c.nodes {
+		n.must(func(ctx context.Context, _ *Store) error {
+			_, _, err := n.tables.Repairer.ScanUnreadable(ctx, nil, true)
+			return err
+		})
+	}
+	c.Run(time.Minute)
+}
+
+// An operator discards a block reference that no replica can read. Its object stays readable, and the block is still
+// freed when the object is deleted.
+func TestDiscardedReferenceKeepsItsBlock(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		c := reclaimCluster(t, 55)
+		a, data := c.nodes[0], content(1, 40*kib)
+		for _, n := range c.nodes {
+			n.repair.Start()
+		}
+		a.must(func(ctx context.Context, s *Store) error {
+			_, err := put(ctx, s, "k", data)
+			return err
+		})
+		c.Run(time.Second)
+		if damaged {
+			c.corruptFirstReference()
+		}
+
+		c.discardLostRows()
+		c.settle()
+		t.Logf("damaged: %v", damaged)
+		a.expectContent("k", data)
+		a.must(func(ctx context.Context, s *Store) error {
+			refs, _, err := s.blocks.Local.Index.ListReferences(nil, 10_000)
+			for _, r := range refs {
+				if a.reclaimer.FindUnusedOwners(ctx, []block.Ref{r.Ref})[0] {
+					t.Errorf("block %v counts as unused", r.Hash)
+				}
+			}
+			return err
+		})
+
+		a.must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "k") })
+		c.settle()
+		c.clean()
+	}
+}
+
+// A lost block reference does not keep the orphan scan from the references behind it.
+func TestOrphanScanPassesLostReference(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		c := reclaimCluster(t, 56)
+		c.plantOwners(10, 1, false)
+		for _, n := range c.nodes {
+			n.update(func(open func([]byte) *replica.Tx) error {
+				tx := open(model.PartitionKeyOf(testBucket))
+				for _, sort := range n.store.rows.Contents.SortKeys(&tx.Reader, nil, nil) {
+					n.store.rows.Contents.Drop(tx, sort)
+				}
+				return nil
+			})
+		}
+		if damaged {
+			c.corruptFirstReference()
+		}
+
+		c.settle()
+		c.discardLostRows()
+		if left := c.nodes[0].references(); left > 1 {
+			t.Errorf("damaged %v: %d orphaned references remain", damaged, left)
+		}
+	}
+}

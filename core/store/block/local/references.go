@@ -77,7 +77,8 @@ type BlockRef struct {
 
 // ListReferences returns up to max of this node's live references in storage order, starting at cursor from, or
 // at the beginning if from is nil. next is the cursor of the following page, or nil at the end. A page may be
-// empty even though more follow. References with an unsupported format are omitted, and so are never released.
+// empty even though more follow. References that are beyond repair or have an unsupported format are omitted, and so
+// are never released.
 func (ix *Index) ListReferences(from []byte, max int) (page []BlockRef, next []byte, err error) {
 	next, err = ix.rows.refs.Walk(ix.tables, from, max, func(at replica.Address, row refRow) {
 		if !row.isLive() || len(at.Sort) != len(Owner{}) {
@@ -87,6 +88,9 @@ func (ix *Index) ListReferences(from []byte, max int) (page []BlockRef, next []b
 	})
 	if errors.Is(err, replica.ErrUnsupportedRow) {
 		err = nil
+	}
+	if key, loss := replica.UnreadableRow(err); loss != replica.NoLoss {
+		next, err = append(slices.Clone(key), 0), nil
 	}
 	return page, next, err
 }

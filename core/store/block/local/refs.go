@@ -18,7 +18,8 @@ type Owner [16]byte
 // Ref is a reference that keeps a block alive. It names the owner, and the bucket and key under which the
 // owner's existence can be checked.
 type Ref struct {
-	Owner  Owner
+	Owner Owner
+	// Bucket is zero and Key is empty if the reference replaces one that was lost.
 	Bucket [16]byte
 	Key    string
 	// Upload is the multipart upload that the owner belongs to, if any. Its state determines whether the
@@ -100,7 +101,7 @@ func RegisterTables(r *replica.Registry) *RefTable {
 				}
 				return nil
 			},
-			OnMerge: rows.onMerge, OnRepair: rows.onRepair, OnMove: rows.onMove,
+			OnMerge: rows.onMerge, OnRepair: rows.onRepair, OnLoss: rows.onLoss, OnMove: rows.onMove,
 		},
 	})
 	return rows
@@ -133,6 +134,17 @@ func (r *RefTable) onRepair(tx *replica.Tx, at replica.Address, is *refRow) erro
 		return r.onReferenceRemoved(tx, at)
 	}
 	return r.onMerge(tx, at, nil, *is, *is)
+}
+
+// onLoss replaces a discarded reference with a live one, unless the block is gone and not wanted. The lost row may have
+// been all that kept the block of a readable object. Its key still names the owner, so the replacement is released with
+// that owner, but the owner's bucket and key are unknown.
+func (r *RefTable) onLoss(tx *replica.Tx, at replica.Address) error {
+	h, w := Hash(at.PK), tx.Records()
+	if _, wanted := repairReason(w, h); !wanted && w.Get(presenceKey(h)) == nil {
+		return r.onRepair(tx, at, nil)
+	}
+	return r.refs.Merge(tx, at.Sort, refRow{Created: tx.Now()})
 }
 
 // onReferenceRemoved updates the queues after a reference is deleted or removed. If no live reference

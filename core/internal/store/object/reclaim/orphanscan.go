@@ -217,6 +217,9 @@ func (s *OrphanScanner) groupByOwner(page []local.BlockRef) (batches []*ownerBat
 	}
 
 	for _, r := range page {
+		if r.Key == "" { // the reference replaces a lost one, so nobody can be asked about its owner
+			continue
+		}
 		rank, replicas, ok := s.config.Blocks.ReplicaIndex(r.Hash)
 		if !ok || r.Created > cutoff || (rank+s.cursor.Passes)%replicas != 0 && !s.expedited {
 			continue

@@ -39,6 +39,9 @@ func (r *Reclaimer) FindUnusedOwners(ctx context.Context, refs []block.Ref) []bo
 	var buckets []bucket.BucketID
 	owners, unused := map[bucket.BucketID][]ownerQuery{}, map[block.Owner]bool{}
 	for _, ref := range refs {
+		if ref.Key == "" { // the reference replaces a lost one, and its owner may be in use
+			continue
+		}
 		b := bucket.BucketID(ref.Bucket)
 		if owners[b] == nil {
 			buckets = append(buckets, b)
