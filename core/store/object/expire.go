@@ -1,10 +1,14 @@
 package object
 
 import (
+	"bytes"
 	"context"
+	"slices"
+	"time"
 
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -42,6 +46,60 @@ func (s *Store) ExpireVersions(ctx context.Context, b *bucket.Bucket, k Key, ver
 		errs = append(errs, result.Err)
 	}
 	return errs
+}
+
+// ListVersionRange returns the versions and delete markers of a key from position newest to position oldest, and its
+// null version wherever that lies. They are ordered newest first, and have only the fields of a listing. If newest is
+// zero, they begin with the current version.
+//
+// Errors: *quorum.Error.
+// Cost: 1 round trip for every 1,000 versions, and one more unless newest is zero.
+func (s *Store) ListVersionRange(ctx context.Context, b bucket.BucketID, k Key,
+	newest, oldest model.VersionOrder) (all []model.Version, err error) {
+	q := table.ListRequest{Subject: "versions of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
+		Prefix: model.EscapeKey(k), End: append(oldest.SortKey(k), 0)}
+	if newest != (model.VersionOrder{}) { // the listing then begins after the row of the null version
+		null, f, err := s.readRowState(ctx, b, k, NullVersion, model.FetchObjectArgs{})
+		if err != nil {
+			return nil, err
+		}
+		f.Close()
+		if null.IsListable() {
+			all = append(all, null)
+		}
+		first := newest.SortKey(k)
+		q.From = table.AfterKey(first[:len(first)-1])
+	}
+
+	for more := true; more; {
+		page, err := table.ListRows(ctx, s.tables, s.rows.Versions, q, s.options)
+		if err != nil {
+			return nil, err
+		}
+		for _, item := range page.Items {
+			all = append(all, item.Value.Winner)
+		}
+		q.From, more = page.Next, page.More
+	}
+	slices.SortFunc(all, func(v, other model.Version) int {
+		own, others := v.OrderKey(), other.OrderKey()
+		return bytes.Compare(others[:], own[:])
+	})
+	return all, nil
+}
+
+// LastPartTime returns the time at which the latest part of an upload was stored, or the zero time if it has none.
+//
+// Errors: *quorum.Error.
+// Cost: 1 round trip for every 1,000 part attempts.
+func (s *Store) LastPartTime(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (last time.Time, err error) {
+	parts, _, err := s.scanParts(ctx, b, k, id, 0, PartMax)
+	for _, p := range parts {
+		if p.Modified.After(last) {
+			last = p.Modified
+		}
+	}
+	return last, err
 }
 
 // checkMarkerIsAlone lists a key's versions at a quorum, because one replica may have missed some, and returns

@@ -78,7 +78,7 @@ var stories = []story{
 	{name: "orphan scan without a replica", mutant: "reclaim: an offline replica has no say",
 		tell: orphanScanWithoutReplica},
 	{name: "expiry of a restored version", mutant: "lifecycle: a version that is current again expires",
-		tell: expiryMissedDeletion},
+		tell: expiryAfterDeletion},
 	{name: "expiry during an undelete", mutant: "lifecycle: an outdated object row is believed",
 		tell: expiryDuringUndelete},
 	{name: "expiry of a tagged version", mutant: "lifecycle: a changed version expires", tell: expiryMissedTags},

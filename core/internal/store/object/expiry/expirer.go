@@ -1,6 +1,7 @@
 package expiry
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -26,6 +27,11 @@ type Topology interface {
 // Objects carries out what a scan has found due. *object.Store implements it. The scan reads one replica, which may be
 // stale, so each method but AbortUpload checks at a quorum that its subject is unchanged.
 type Objects interface {
+	// ListVersionRange returns the versions of a key that a quorum has between two positions, newest first.
+	ListVersionRange(ctx context.Context, b bucket.BucketID, k model.Key,
+		newest, oldest model.VersionOrder) ([]model.Version, error)
+	// LastPartTime returns the time of the latest part of an upload that a quorum has, or the zero time.
+	LastPartTime(ctx context.Context, b bucket.BucketID, k model.Key, id model.UploadID) (time.Time, error)
 	// ExpireObject deletes the current object of a key if its row still has the given head.
 	ExpireObject(ctx context.Context, b *bucket.Bucket, k model.Key, head replica.Head) error
 	// ExpireVersions permanently deletes noncurrent versions of a key, or else a delete marker that is its only
@@ -140,10 +146,13 @@ func (expirer *Expirer) ExpirePage(ctx context.Context, b *bucket.Bucket, now ti
 	if err != nil {
 		return Stats{}, err
 	}
+
+	ctx = rpc.WithPriority(ctx, rpc.Background)
+	confirmErr := page.confirmItems(ctx)
 	done := Stats{Next: page.next}
-	done.Traffic, err = expirer.expireItems(rpc.WithPriority(ctx, rpc.Background), b, page.expired)
+	done.Traffic, err = expirer.expireItems(ctx, b, page.expired)
 	done.addItems(page.expired)
-	return done, err
+	return done, cmp.Or(err, confirmErr)
 }
 
 type previewRequest struct {

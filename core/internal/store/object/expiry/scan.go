@@ -27,6 +27,11 @@ type expiredItem struct {
 	class   string
 	traffic int64 // see estimateTraffic
 	skipped bool  // the item had changed, or the request failed
+
+	// confirmItems needs the position and the tags of a noncurrent version, and the start of an upload.
+	order model.VersionOrder
+	tags  tagging.Set
+	began time.Time
 }
 
 // lifecycleScan evaluates lifecycle rules on one page of a bucket's local rows: first objects, then multipart
@@ -38,6 +43,8 @@ type lifecycleScan struct {
 	rows    int
 	expired []expiredItem
 	next    []byte
+	// newestEvaluated is the position at which the evaluation began, if the page begins among the versions of a key.
+	newestEvaluated model.VersionOrder
 }
 
 // Phases of a lifecycle scan. A scan cursor is the phase byte followed by a sort key.
@@ -169,15 +176,15 @@ func (s *lifecycleScan) lifecycleVersionOf(v model.Version) lifecycle.Version {
 // evaluateVersion adds the next older version of a key to its evaluator, and collects it if it has expired as a
 // noncurrent version or is due for a transition.
 func (s *lifecycleScan) evaluateVersion(evaluator *lifecycle.Evaluator, k model.Key, v model.Version) {
-	class := ""
-	if !evaluator.Add(s.lifecycleVersionOf(v)) || v.Lock.CheckDelete(s.expirer.rows.ReadClocks(), false) != nil {
+	class, properties := "", s.lifecycleVersionOf(v)
+	if !evaluator.Add(properties) || v.Lock.CheckDelete(s.expirer.rows.ReadClocks(), false) != nil {
 		class = evaluator.TargetClass()
 		if class == "" || !s.expirer.objects.NeedsTransition(v, class) {
 			return
 		}
 	}
 	s.expired = append(s.expired, expiredItem{key: k, name: v.S3VersionID(), head: v.Head(), size: v.Size,
-		class: class, traffic: estimateTraffic(v.Size)})
+		class: class, traffic: estimateTraffic(v.Size), order: v.OrderKey(), tags: properties.Tags})
 }
 
 // resumeVersions evaluates the versions of a key that follow the sort key after.
@@ -189,7 +196,7 @@ func (s *lifecycleScan) resumeVersions(r *replica.Reader, after []byte) error {
 	s.next = slices.Concat([]byte{scanPhaseObjects}, []byte(k), []byte{0})
 	var newer []model.Version // oldest first
 	err := s.expirer.rows.ScanLiveVersions(r, after, model.TowardNewer, func(v model.Version) bool {
-		newer = append(newer, v)
+		newer, s.newestEvaluated = append(newer, v), v.OrderKey()
 		return len(newer) <= lifecycle.NoncurrentKeptMax
 	})
 	null, _, nullErr := s.expirer.rows.Versions.Get(r, model.NullSortKey(k))
@@ -249,7 +256,7 @@ func (s *lifecycleScan) scanUploads(r *replica.Reader, from []byte) error {
 	var began, last time.Time
 	end := func() {
 		if open != nil && s.b.Lifecycle.ShouldAbortUpload(s.expirer.day, s.now, string(open.key), began, last) {
-			open.traffic = estimateTraffic(open.size)
+			open.traffic, open.began = estimateTraffic(open.size), began
 			s.expired = append(s.expired, *open)
 		}
 		open = nil
