@@ -4,13 +4,16 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"granary/core/lib/hlc"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -138,5 +141,43 @@ func TestExpirationOfUploadAtStaleReplica(t *testing.T) {
 			problems = append(problems, fmt.Sprintf("remaining uploads: %v", uploads))
 		}
 		expectDetected(t, mutant, problems)
+	}
+}
+
+// A row that no replica can read does not keep the rest of its bucket from expiring.
+func TestExpirationContinuesAfterLostRow(t *testing.T) {
+	for _, lost := range []replica.TableID{0, replica.Object, replica.Version, replica.Upload} {
+		c := reclaimCluster(t, 1)
+		c.setVersioning(bucket.Versioned)
+		a, sorts := c.nodes[0], map[replica.TableID][]byte{replica.Object: []byte("b")}
+		for _, k := range []Key{"a", "b", "c"} {
+			old, u := a.writes(k, "1"), c.upload(k)
+			a.writes(k, "22")
+			if k == "b" {
+				sorts[replica.Version], _ = model.VersionSortKey(k, old)
+				sorts[replica.Upload] = model.UploadSortKey(k, u.id)
+			}
+		}
+		c.Run(time.Second)
+		if lost != 0 {
+			for _, n := range c.nodes {
+				n.corruptRow(lost, sorts[lost])
+			}
+			a.awaitRowRepair()
+		}
+
+		a.expireFrom(lifecycle.Rule{NoncurrentDays: 1, UploadDays: 1}, nil)
+		for _, prefix := range []string{"a", "c"} {
+			if got := a.versions(VersionsQuery{Prefix: prefix, Max: PageMax}); strings.Contains(got, ":1") {
+				t.Errorf("table %d: the versions are %q", lost, got)
+			}
+			a.must(func(ctx context.Context, s *Store) error {
+				page, err := s.ListUploads(ctx, testBucket, prefix, "", "", "", PageMax)
+				if len(page.Uploads) > 0 {
+					t.Errorf("table %d: the upload of %q remains", lost, prefix)
+				}
+				return err
+			})
+		}
 	}
 }

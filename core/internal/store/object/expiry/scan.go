@@ -77,10 +77,34 @@ func (expirer *Expirer) scanLifecyclePage(b *bucket.Bucket, now time.Time, from 
 		case scanPhaseObjects:
 			return s.scanObjects(r, from[1:])
 		case scanPhaseVersions:
-			return s.resumeVersions(r, from[1:])
+			return s.ignoreLostRow(s.resumeVersions(r, from[1:]))
 		}
 		return s.scanUploads(r, from[1:])
 	})
+}
+
+// ignoreLostRow returns err, unless its cause is a row that is beyond repair. Such a row stays until an operator
+// discards it, so it must end only the evaluation of its own key, and not the scan of the bucket.
+func (s *lifecycleScan) ignoreLostRow(err error) error {
+	if s.expirer.store.IsBeyondRepair(err) {
+		return nil
+	}
+	return err
+}
+
+// scanPastLostRows calls f for the rows of a table from a sort key on, until f returns false. From the first row that
+// is beyond repair, it skips the corrupt ones.
+func scanPastLostRows[T any](s *lifecycleScan, t replica.Table[T], r *replica.Reader, from []byte,
+	f func(sort []byte, row T) bool) error {
+	next := bytes.Clone(from)
+	err := t.Scan(r, from, nil, func(sort []byte, row T) bool {
+		next = append(append(next[:0], sort...), 0)
+		return f(sort, row)
+	})
+	if s.expirer.store.IsBeyondRepair(err) {
+		return t.ScanReadable(r, next, nil, f)
+	}
+	return err
 }
 
 // endPageIfFull reports whether the page must end before the given row, and if so records that row as the next
@@ -103,13 +127,13 @@ func (s *lifecycleScan) scanObjects(r *replica.Reader, from []byte) error {
 	if bytes.Compare(from, prefix) < 0 {
 		from = prefix
 	}
-	err := s.expirer.rows.Objects.Scan(r, from, nil, func(sort []byte, o model.ObjectRow) bool {
+	err := scanPastLostRows(s, s.expirer.rows.Objects, r, from, func(sort []byte, o model.ObjectRow) bool {
 		if len(s.b.Lifecycle) == 0 || !bytes.HasPrefix(sort, prefix) || s.endPageIfFull(scanPhaseObjects, sort) {
 			return false
 		}
 		s.rows++
 		if o.Winner.IsListable() || o.Winner.Exists() {
-			failed = s.evaluateObject(r, model.Key(sort), o.Winner)
+			failed = s.ignoreLostRow(s.evaluateObject(r, model.Key(sort), o.Winner))
 		}
 		return failed == nil && s.next[0] != scanPhaseVersions
 	})
@@ -262,7 +286,7 @@ func (s *lifecycleScan) scanUploads(r *replica.Reader, from []byte) error {
 		open = nil
 	}
 
-	err := s.expirer.rows.Uploads.Scan(r, from, nil, func(sort []byte, u model.UploadRow) bool {
+	err := scanPastLostRows(s, s.expirer.rows.Uploads, r, from, func(sort []byte, u model.UploadRow) bool {
 		if k, id, ok := model.ParseUploadSortKey(sort); ok {
 			end()
 			if s.endPageIfFull(scanPhaseUploads, sort) {
