@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
@@ -85,10 +87,15 @@ func (s *Store) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id
 		return row, err
 	}
 	f.Close()
+	return row, checkUploadIsOpen(k, id, row)
+}
+
+// checkUploadIsOpen returns ErrNoSuchUpload if the upload that readUpload has returned was completed.
+func checkUploadIsOpen(k Key, id UploadID, row model.UploadRow) error {
 	if row.State != model.UploadOpen {
-		return row, fmt.Errorf("upload %v of %s: %w: it was completed", id, model.QuoteKey(k), ErrNoSuchUpload)
+		return fmt.Errorf("upload %v of %s: %w: it was completed", id, model.QuoteKey(k), ErrNoSuchUpload)
 	}
-	return row, nil
+	return nil
 }
 
 func uploadInfoOf(id UploadID, k Key, row model.UploadRow) UploadInfo {
@@ -155,45 +162,63 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if err != nil {
 		return PartInfo{}, err
 	}
+	return s.commitPart(ctx, w, size, sums, found)
+}
 
-	up, err := s.uploadForPart(ctx, w.ref, key, found)
+// partTarget is what a quorum read finds for a new attempt to upload a part.
+type partTarget struct {
+	upload model.UploadRow
+	// replaced is the highest timestamp among the other attempts of the part, or 0 if there are none.
+	replaced hlc.Stamp
+}
+
+// commitPart stores the row of the part whose body w has received, and waits for the quorum read found.
+func (s *Store) commitPart(ctx context.Context, w *uploadWriter, size int64, sums BodyDigests,
+	found *rt.Future[partTarget]) (PartInfo, error) {
+	up, err := s.uploadForPart(ctx, w.ref, w.key, found)
 	if err != nil {
 		return PartInfo{}, err
 	}
-	var info PartInfo
+	var p model.PartRow
+	var lists []replica.Row
 	err = w.commitUpload(ctx, size, func(with []replica.Row, ahead *table.SpeculativeCommit) (err error) {
-		p := model.PartRow{Size: w.size, ETag: model.NewETag(sums.ETag),
+		lists, p = with, model.PartRow{Size: w.size, ETag: model.NewETag(sums.ETag),
 			Checksums: sums.PartChecksums(up.Algo.String(), up.Type.String()), BlockSize: w.blockCapacity}
-		if p.EncryptedSums, err = model.EncryptChecksums(key, model.CipherScope{Ref: w.ref, Size: size},
+		if p.EncryptedSums, err = model.EncryptChecksums(w.key, model.CipherScope{Ref: w.ref, Size: size},
 			p.Checksums); err != nil {
 			return err
 		}
-		info, err = s.savePart(ctx, w.ref, up, p, with, table.Write{Began: w.began, Speculative: ahead})
-		return err
+		if p.Stamp, err = s.clock.Now(ctx); err != nil {
+			return err
+		}
+		return s.savePart(ctx, w.ref, up, p, with, table.Write{Began: w.began, Speculative: ahead})
 	})
 	if err != nil {
 		return PartInfo{}, err
 	}
 
 	// A replica that lost its store may have accepted a part of an upload that has ended.
-	if _, err = found.Get(ctx); err != nil && !errors.Is(err, ErrNoSuchUpload) {
-		err = quorum.WrapPartialFailure(fmt.Sprintf("part %d of %s", n, model.QuoteKey(k)), err)
+	target, err := found.Get(ctx)
+
+	// Attempts are ordered by their timestamps, and an earlier one may come from a clock that is ahead of this one.
+	if err == nil && target.replaced >= p.Stamp {
+		if p.Stamp, err = s.clock.NowAfter(ctx, target.replaced); err == nil {
+			err = s.savePart(ctx, w.ref, up, p, lists, table.Write{Began: w.began})
+		}
 	}
-	return info, err
+	if err != nil && !errors.Is(err, ErrNoSuchUpload) {
+		err = quorum.WrapPartialFailure(fmt.Sprintf("part %d of %s", w.ref.Part, model.QuoteKey(Key(w.ref.Key))), err)
+	}
+	return p.PartInfo(w.ref.Part), err
 }
 
-// findUploadOfPart starts a quorum read of the upload that w's part belongs to, and checks the part's SSE-C key
-// against it. A failure stops w.
-func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future[model.UploadRow] {
-	b, k, id := bucket.BucketID(w.ref.Bucket), Key(w.ref.Key), UploadID(w.ref.Upload)
-	found := rt.NewFuture[model.UploadRow](s.env)
+// findUploadOfPart starts readPartTarget for w's part. A failure stops w.
+func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future[partTarget] {
+	found, ref := rt.NewFuture[partTarget](s.env), w.ref
 	tasks.spawn("find upload", func(ctx context.Context) error {
-		defer found.Set(model.UploadRow{}, errFetchAborted) // takes effect only after a panic
-		up, err := s.readOpenUpload(ctx, b, k, id)
-		if err == nil {
-			err = up.CheckSSECKey(b, k, id, w.key)
-		}
-		found.Set(up, err)
+		defer found.Set(partTarget{}, errFetchAborted) // takes effect only after a panic
+		target, err := s.readPartTarget(ctx, ref, w.key)
+		found.Set(target, err)
 		if err != nil {
 			w.failed.Set(struct{}{}, err)
 		}
@@ -202,14 +227,39 @@ func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future
 	return found
 }
 
+// readPartTarget reads the upload that a part belongs to and the part's other attempts at a quorum. It checks that the
+// upload is in progress, and that key is its SSE-C key.
+func (s *Store) readPartTarget(ctx context.Context, ref block.Ref, key *ssec.Key) (target partTarget, err error) {
+	b, k, id := bucket.BucketID(ref.Bucket), Key(ref.Key), UploadID(ref.Upload)
+	args, err := codec.Marshal(model.FetchPartsArgs{Sort: model.UploadSortKey(k, id), First: ref.Part, Last: ref.Part})
+	if err != nil {
+		return target, err
+	}
+	up, f, err := s.readUpload(ctx, b, k, id, model.QueryParts, args)
+	if err != nil {
+		return target, err
+	}
+	defer f.Close()
+
+	target.upload = up
+	attempts, err := s.decodeAttempts(f)
+	for _, a := range attempts {
+		if a.owner != ref.Owner {
+			target.replaced = max(target.replaced, a.stamp)
+		}
+	}
+	return target, cmp.Or(err, checkUploadIsOpen(k, id, up), up.CheckSSECKey(b, k, id, key))
+}
+
 // uploadForPart returns the row of the open upload that a part belongs to. If the quorum read of that row,
 // found, is still in progress, it prefers the nearest replica's row, whose parameters are the same on every
 // replica. The caller must still wait for found before it acknowledges the part. If the row was stale, a
 // replica that missed the end of the upload stores an attempt that is collected with the others.
 func (s *Store) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key,
-	found *rt.Future[model.UploadRow]) (model.UploadRow, error) {
+	found *rt.Future[partTarget]) (model.UploadRow, error) {
 	if found.Done() {
-		return found.Get(ctx)
+		target, err := found.Get(ctx)
+		return target.upload, err
 	}
 	k, id := Key(ref.Key), UploadID(ref.Upload)
 	sort := model.UploadSortKey(k, id)
@@ -221,7 +271,8 @@ func (s *Store) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key,
 			return up, nil
 		}
 	}
-	return found.Get(ctx)
+	target, err := found.Get(ctx)
+	return target.upload, err
 }
 
 // PartChecksums returns the checksums to store for a part of an upload created with the given checksum
@@ -241,16 +292,11 @@ func (d BodyDigests) PartChecksums(algo, typ string) []Checksum {
 // savePart commits a part attempt. The batch also carries the upload's row, for replicas that missed its
 // creation.
 func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow, p model.PartRow, with []replica.Row,
-	w table.Write) (PartInfo, error) {
+	w table.Write) error {
 	k, id, n := Key(ref.Key), UploadID(ref.Upload), ref.Part
-	var err error
-	if p.Stamp, err = s.clock.Now(ctx); err != nil {
-		return PartInfo{}, err
-	}
-
 	upRow, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {
-		return PartInfo{}, err
+		return err
 	}
 
 	stored := p
@@ -260,13 +306,13 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow,
 
 	row, err := s.rows.Uploads.EncodeRow(model.PartSortKey(k, id, n, ref.Owner), model.UploadRow{Part: &stored})
 	if err != nil {
-		return PartInfo{}, err
+		return err
 	}
 
 	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, model.QuoteKey(k)), model.PartitionKeyOf(ref.Bucket)
 	w.Items = []table.WriteItem{{With: append([]replica.Row{upRow, row}, with...)}}
 	_, err = s.writeOne(ctx, w)
-	return p.PartInfo(n), mapUploadRefusal(err)
+	return mapUploadRefusal(err)
 }
 
 // mapUploadRefusal translates a replica's refusal of a multipart write into the corresponding client error.

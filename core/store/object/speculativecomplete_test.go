@@ -318,3 +318,39 @@ func TestConcurrentCompletionsShareParts(t *testing.T) {
 		c.clean()
 	}
 }
+
+// A part replaces an earlier attempt even if its coordinator's clock is behind, and it has not heard from the others.
+func TestPartReplacedByNodeWithSlowClock(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("multipart: a part ignores the earlier attempts") {
+		c := newSpeculatingCluster(t, mutant)
+		a, b := c.nodes[0], c.nodes[1]
+		u := c.upload("k")
+		c.Run(time.Second)
+		ahead := b.now().Add(5 * time.Second)
+		c.isolate(a)
+		b.Clock.Merge(ahead)
+		b.must(func(ctx context.Context, s *Store) error {
+			_, err := u.part(ctx, s, 1, []byte("old"))
+			return err
+		})
+		c.Model.ClearFaults()
+
+		var ref PartRef
+		var problems []string
+		a.must(func(ctx context.Context, s *Store) (err error) {
+			if ref, err = u.part(ctx, s, 1, []byte("new")); err != nil {
+				return err
+			}
+			parts, _, _, err := s.ListParts(ctx, testBucket, u.k, u.id, 0, 1)
+			if err == nil && parts[0].ETag != ref.ETag {
+				problems = append(problems, "the replaced part is listed")
+			}
+			return err
+		})
+		expectDetected(t, mutant, problems)
+		if _, _, err := u.timeCompletion(ref); err != nil {
+			t.Fatal(err)
+		}
+		b.expectContent("k", []byte("new"))
+	}
+}

@@ -560,7 +560,7 @@ func TestOrphans(t *testing.T) {
 	c.settle()
 	c.clean()
 	a.must(func(ctx context.Context, s *Store) error {
-		_, err := s.savePart(ctx, refs[2], model.UploadRow{}, model.PartRow{}, nil, table.Write{Began: began})
+		err := s.savePart(ctx, refs[2], model.UploadRow{}, model.PartRow{}, nil, table.Write{Began: began})
 		if !errors.Is(err, ErrTooSlow) {
 			return fmt.Errorf("late attempt: %w", err)
 		}

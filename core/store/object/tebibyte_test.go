@@ -102,9 +102,11 @@ func (o *hugeObject) putParts(ctx context.Context, s *Store) error {
 			return err
 		}
 		p := model.PartRow{Size: hugePartSize, ETag: model.NewETag("0123"), BlockSize: block.SizeMax}
-		info, err := s.savePart(ctx, ref, up, p, []replica.Row{row}, table.Write{})
-		o.refs[i] = PartRef{Number: info.Number, ETag: info.ETag}
-		return err
+		if p.Stamp, err = s.clock.Now(ctx); err != nil {
+			return err
+		}
+		o.refs[i] = PartRef{Number: ref.Part, ETag: p.ETag.String()}
+		return s.savePart(ctx, ref, up, p, []replica.Row{row}, table.Write{})
 	})
 }
 
