@@ -492,7 +492,7 @@ func TestIndexStaysSmall(t *testing.T) {
 	for n := range slackMax / 2 { // each adds three entries
 		f.write(testHash(0), blocks[testHash(0)][:1])
 		if n%16 == 0 {
-			f.must(f.Close(byPath))
+			f.maintain()
 		}
 	}
 	if info, err := os.Stat(f.indexPath()); err != nil || info.Size() > (slackMax+100)*entrySize {
