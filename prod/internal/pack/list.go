@@ -1,6 +1,7 @@
 package pack
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"math"
@@ -38,23 +39,42 @@ type Position struct {
 // packs from the newest to the oldest, so that writes cannot prolong it.
 func (s *Store) Walk(dir durable.Dir, after Position) []Position {
 	packs := s.selectPacks(func(p *pack) bool { return p.records > 0 && (after.Pack == 0 || p.rank() <= after.Pack) })
-	for _, p := range slices.Backward(packs) {
-		isResumed := p.rank() == after.Pack
-		records := s.selectRecords(func(r record) bool {
-			return r.slot == p.slot && r.state == live && (!isResumed || offsetOf(r.page) > after.Offset)
-		})
-		slices.SortFunc(records, comparePositions)
+	for len(packs) > 0 {
+		count, from, to := s.groupForWalk(packs)
+		oldest, newest := packs[len(packs)-count], packs[len(packs)-1]
+		packs = packs[:len(packs)-count]
 
-		s.mu.Lock()
-		from, to := p.indexFrom, p.indexTo
-		s.mu.Unlock()
-		for page := range slices.Chunk(records, walkPageMax) {
+		isResumed := newest.rank() == after.Pack
+		records := s.selectRecords(func(r record) bool {
+			return oldest.slot <= r.slot && r.slot <= newest.slot && r.state == live &&
+				!(isResumed && r.slot == newest.slot && offsetOf(r.page) <= after.Offset)
+		})
+		slices.SortFunc(records, func(a, b record) int {
+			return cmp.Or(cmp.Compare(b.slot, a.slot), cmp.Compare(a.page, b.page))
+		})
+		for page := range slices.Chunk(records, s.opts.walkPageMax) {
 			if found := s.identify(dir, page, from, to, anyShard); len(found) > 0 {
 				return found
 			}
 		}
 	}
 	return nil
+}
+
+// groupForWalk returns how many of the last packs it takes to fill a page of Walk, and the part of the index file that
+// has their records. A page for each pack would cost a pass over the table for each.
+func (s *Store) groupForWalk(packs []*pack) (count int, from, to int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	from = math.MaxInt64
+	for records := 0; count < len(packs) && records < s.opts.walkPageMax; count++ {
+		p := packs[len(packs)-1-count]
+		records += p.records
+		if p.indexTo > 0 {
+			from, to = min(from, p.indexFrom), max(to, p.indexTo)
+		}
+	}
+	return count, from, to
 }
 
 const anyShard = -1

@@ -49,6 +49,7 @@ func Open(dir durable.Dir, opts Options) (*Store, error) {
 func (o Options) withDefaults() Options {
 	o.SizeMax = min(cmp.Or(o.SizeMax, defaultSizeMax), defaultSizeMax)
 	o.keyMask = cmp.Or(o.keyMask, 1<<keyRandomBits-1)
+	o.walkPageMax = cmp.Or(o.walkPageMax, walkPageMax)
 	if o.IsHeld == nil {
 		o.IsHeld = func() bool { return false }
 	}

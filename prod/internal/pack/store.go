@@ -37,7 +37,8 @@ type Options struct {
 	// Warn, if not nil, logs a message with alternating keys and values.
 	Warn func(message string, args ...any)
 
-	keyMask uint64 // lets tests make keys collide; see table
+	keyMask     uint64 // lets tests make keys collide; see table
+	walkPageMax int    // lets tests shorten the pages of Walk
 }
 
 // Store is a directory of packs. It is safe for concurrent use, but calls of Write and Remove for the same hash must

@@ -175,8 +175,9 @@ type modelTest struct {
 // every kind of damage to the index.
 func TestAgainstMap(t *testing.T) {
 	for seed := range uint64(testtier.Repetitions(2, 300)) {
-		m := &modelTest{fixture: newFixture(t, Options{SizeMax: 5 * PageSize, keyMask: 3, HardDisk: seed%2 == 0}),
-			random: rand.New(rand.NewPCG(seed, 0)), blocks: map[block.Hash][]byte{}, removed: map[block.Hash][]byte{}}
+		opts := Options{SizeMax: 5 * PageSize, keyMask: 3, walkPageMax: 3, HardDisk: seed%2 == 0}
+		m := &modelTest{fixture: newFixture(t, opts), random: rand.New(rand.NewPCG(seed, 0)),
+			blocks: map[block.Hash][]byte{}, removed: map[block.Hash][]byte{}}
 		m.links = m.opts.Dir + ".links"
 		for version := range 250 {
 			m.runStep(version)
@@ -300,6 +301,19 @@ func TestRestoredPacks(t *testing.T) {
 	f.crash()
 	f.maintain()
 	f.expect(blocks)
+}
+
+// Each page of a walk costs a pass over the table, so there must not be one for each pack.
+func TestWalkCombinesPacks(t *testing.T) {
+	f := newFixture(t, Options{SizeMax: 6 * PageSize})
+	f.fill(5)
+	var got []byte
+	for _, at := range f.Walk(byPath, Position{}) {
+		got = append(got, at.Hash[1])
+	}
+	if want := []byte{4, 2, 3, 0, 1}; !bytes.Equal(got, want) {
+		t.Errorf("the first page has the blocks %v, want %v", got, want)
+	}
 }
 
 // Without an index, a damaged header costs one block. The scan that follows it passes through content that imitates
