@@ -236,25 +236,30 @@ func (s *Store) resolveDuplicates(dir durable.Dir) {
 	}
 }
 
-// retireSuperseded finds the newest of a block's records that is intact or was removed, and retires all before it.
+// retireSuperseded finds the newest of a block's records that is intact, and retires all before it. If that one was
+// removed, it becomes live again, because the removal did not cover a record that a scan has found since.
 func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record) {
-	for i := len(records) - 1; i > 0; i-- {
-		switch newest := records[i]; newest.state {
-		case torn, erased:
+	oldestLive := slices.IndexFunc(records, func(r record) bool { return r.state == live })
+	for i := len(records) - 1; oldestLive >= 0 && i > oldestLive; i-- {
+		newest := records[i]
+		if newest.state == torn || newest.state == erased {
 			continue
-		case live:
-			f, err := s.openRecord(dir, newest, os.O_RDONLY)
-			if err != nil {
-				return
-			}
-			intact, err := f.matchesChecksum()
-			f.Close()
-			if err != nil {
-				return
-			} else if !intact {
-				s.retire(h, newest, torn)
-				continue
-			}
+		}
+		f, err := s.openRecord(dir, newest, os.O_RDONLY)
+		if err != nil {
+			return
+		}
+		intact, err := f.matchesChecksum()
+		f.Close()
+		if err != nil {
+			return
+		} else if !intact {
+			s.retire(h, newest, torn)
+			continue
+		}
+
+		if newest.state == dead {
+			s.changeState(h, newest, dead, live)
 		}
 		for _, older := range records[:i] {
 			s.retire(h, older, dead)

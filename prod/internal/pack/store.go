@@ -196,10 +196,13 @@ func (s *Store) add(h block.Hash, r record) {
 }
 
 // retire changes the state of a live record of block h to torn or dead. It reports whether the record was live.
-func (s *Store) retire(h block.Hash, r record, to state) bool {
+func (s *Store) retire(h block.Hash, r record, to state) bool { return s.changeState(h, r, live, to) }
+
+// changeState reports whether a record of block h had the state from, and if so gives it the state to.
+func (s *Store) changeState(h block.Hash, r record, from, to state) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now, ok := s.table.get(r); !ok || now.state != live {
+	if now, ok := s.table.get(r); !ok || now.state != from {
 		return false
 	}
 	r.state = to

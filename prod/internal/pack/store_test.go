@@ -303,6 +303,25 @@ func TestRestoredPacks(t *testing.T) {
 	f.expect(blocks)
 }
 
+// The index may say that a block was removed, but that is no reason to erase a record that has appeared since, as when
+// a pack is restored or comes from another disk.
+func TestRemovalDoesNotCoverRestoredRecord(t *testing.T) {
+	f, h := newFixture(t, Options{}), testHash(0)
+	f.fill(1)
+	path, backup := f.packPaths()[0], f.rawBytes()
+	f.restart()
+	blocks := map[block.Hash][]byte{h: testContent(1, 100)}
+	f.write(h, blocks[h])
+	f.maintain()
+
+	f.isHeld = true
+	f.must(f.Remove(byPath, h), f.Close(byPath), os.WriteFile(path, backup, 0o600))
+	f.isHeld = false
+	f.crash()
+	f.maintain()
+	f.expect(blocks)
+}
+
 // Each page of a walk costs a pass over the table, so there must not be one for each pack.
 func TestWalkCombinesPacks(t *testing.T) {
 	f := newFixture(t, Options{SizeMax: 6 * PageSize})
