@@ -35,8 +35,8 @@ func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record
 			continue
 		}
 		f, err := s.openRecord(dir, r, os.O_RDONLY)
-		if isUnverifiable(err) {
-			s.forget(r)
+		if isUnverifiable(err) || errors.Is(err, fs.ErrPermission) { // one pack must not hold up all removals
+			s.forget(&h, r)
 			continue
 		} else if err != nil {
 			return err
@@ -234,7 +234,7 @@ func (s *Store) commitErasures(dir durable.Dir) (int, error) {
 		if e.hash != nil {
 			s.logLocked(*e.hash, e.record)
 		} else {
-			s.packs[e.slot].isSuspect, s.indexIsStale = true, true
+			s.packs[e.slot].isSuspect = true // so that the next Open drops the entry
 		}
 	}
 	return len(batch), s.failureErr()

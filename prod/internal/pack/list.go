@@ -146,7 +146,7 @@ func (s *Store) omitCutOff(dir durable.Dir, records []record) []record {
 func (s *Store) restoreEntry(dir durable.Dir, r record) (h block.Hash, ok bool) {
 	f, err := s.openRecord(dir, r, os.O_RDONLY)
 	if (err == errBlank || err == errDamaged) && uint64(f.stat.Ino) == s.packOf(r).inode {
-		s.forget(r)
+		s.forget(nil, r)
 	}
 	if err != nil {
 		return h, false

@@ -173,7 +173,7 @@ func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r
 	switch err := s.readHeader(&f, r); {
 	case err == errBlank:
 		if isOriginal {
-			s.forget(r)
+			s.forget(&h, r)
 		}
 		return errAbsent
 	case err != nil:

@@ -64,7 +64,7 @@ type Store struct {
 	byID     map[uint64]*pack
 	erasures []erasure // the records in the state erased
 	unsaved  []byte    // the index entries that are not in the file; its bytes are never overwritten
-	// indexIsStale is set when a record has left the table without an index entry, because its hash is unknown.
+	// indexIsStale is set when a scan has dropped a record from the table, which cannot be logged without its hash.
 	indexIsStale bool
 }
 
@@ -211,13 +211,18 @@ func (s *Store) changeState(h block.Hash, r record, from, to state) bool {
 	return true
 }
 
-// forget drops a record whose header cannot be verified, and leaves its bytes alone. The next Open scans them.
-func (s *Store) forget(r record) {
+// forget drops a record whose header cannot be verified, and leaves its bytes alone. The next Open scans them. h is the
+// block that the record is presumed to belong to, or nil if the index lacks it. An entry for another block is ignored.
+func (s *Store) forget(h *block.Hash, r record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now, ok := s.table.get(r); ok && now == r {
 		s.deleteLocked(r)
-		s.packs[r.slot].isSuspect, s.indexIsStale = true, true
+		s.packs[r.slot].isSuspect = true
+		if h != nil {
+			r.state = erased
+			s.logLocked(*h, r)
+		}
 	}
 }
 

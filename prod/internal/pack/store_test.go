@@ -322,6 +322,30 @@ func TestRemovalDoesNotCoverRestoredRecord(t *testing.T) {
 	f.expect(blocks)
 }
 
+// A scrub may find damaged headers for days, and the index may have a gigabyte.
+func TestDamageDoesNotRewriteIndex(t *testing.T) {
+	f := newFixture(t, Options{})
+	blocks := f.fill(3)
+	f.maintain()
+	index, err := os.Open(f.indexPath())
+	f.must(err)
+	defer index.Close()
+
+	for n, damage := range [][]byte{make([]byte, HeaderSize), []byte("damage")} {
+		at := f.locate(testHash(n))
+		f.overwrite(at.Path, at.Offset-HeaderSize, damage)
+		f.read(testHash(n))
+		f.must(f.Remove(byPath, testHash(n)))
+		delete(blocks, testHash(n))
+	}
+	f.maintain()
+	if stat, err := statFile(index); err != nil || stat.Nlink == 0 {
+		t.Errorf("the index was replaced: %v", err)
+	}
+	f.restart()
+	f.expect(blocks)
+}
+
 // Each page of a walk costs a pass over the table, so there must not be one for each pack.
 func TestWalkCombinesPacks(t *testing.T) {
 	f := newFixture(t, Options{SizeMax: 6 * PageSize})
