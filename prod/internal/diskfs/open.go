@@ -253,6 +253,9 @@ func (d *Disk) prepareDirs() error {
 	for first := range blockDirs {
 		paths = append(paths, d.blockDir(block.Hash{byte(first)}))
 	}
+	if _, err := os.Stat(packDir(root)); err == nil {
+		paths = append(paths, packDir(root))
+	}
 
 	for _, path := range paths {
 		if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {

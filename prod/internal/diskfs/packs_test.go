@@ -130,6 +130,35 @@ func TestHeldRecordsSpareReserve(t *testing.T) {
 	})
 }
 
+// A pack that belongs to another user neither holds up removals nor makes the disk read-only. Their directory does.
+func TestPacksWithoutPermission(t *testing.T) {
+	if rerunIfRoot(t) {
+		return
+	}
+	m, h := newMachine(t), block.Hash{1}
+	m.opts.NoSync = true
+	m.usePacks(true)
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) { mustSucceed(t, d.Write(ctx, h, []byte("old"))) })
+	all, err := LocateBlocks(m.opts.Root)
+	mustSucceed(t, err, os.Chmod(all[0].Path, 0))
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
+		if err := errors.Join(d.Remove(ctx, h), d.Write(ctx, block.Hash{2}, nil)); err != nil {
+			t.Errorf("beside an unreadable pack: %v", err)
+		}
+	})
+
+	mustSucceed(t, os.Chmod(packDir(m.opts.Root), 0o500))
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
+		writeErr := d.Write(ctx, h, nil)
+		if u, _ := d.Usage(ctx); !errors.Is(writeErr, block.ErrDiskReadOnly) || u.ReadOnly == nil {
+			t.Errorf("the write returned %v, and the usage is %+v", writeErr, u)
+		}
+		mustSucceed(t, os.Chmod(packDir(m.opts.Root), 0o700))
+		_, usageErr := d.Usage(ctx)
+		mustSucceed(t, usageErr, d.Write(ctx, h, nil))
+	})
+}
+
 // TestPowerCutsInUpgradeToPacks checks rules 9 and 10.
 func TestPowerCutsInUpgradeToPacks(t *testing.T) {
 	m, h := newMachine(t), block.Hash{1}

@@ -129,16 +129,24 @@ func TestDeletedBlockDir(t *testing.T) {
 	})
 }
 
+// rerunIfRoot runs the test in another process if this one ignores permissions, and reports whether it did. Root loses
+// that privilege in a user namespace in which it is not mapped.
+func rerunIfRoot(t *testing.T) bool {
+	if os.Geteuid() != 0 {
+		return false
+	}
+	if exec.Command("unshare", "-U", "true").Run() != nil {
+		t.Skip("cannot drop the privileges of root")
+	}
+	again := exec.Command("unshare", "-U", os.Args[0], "-test.run=^"+t.Name()+"$")
+	if out, err := again.CombinedOutput(); err != nil {
+		t.Errorf("%v:\n%s", err, out)
+	}
+	return true
+}
+
 func TestCheckReadPermission(t *testing.T) {
-	if os.Geteuid() == 0 {
-		// Root ignores permissions, but loses that privilege in a user namespace in which it is not mapped.
-		if exec.Command("unshare", "-U", "true").Run() != nil {
-			t.Skip("cannot drop the privileges of root")
-		}
-		again := exec.Command("unshare", "-U", os.Args[0], "-test.run=^"+t.Name()+"$")
-		if out, err := again.CombinedOutput(); err != nil {
-			t.Errorf("%v:\n%s", err, out)
-		}
+	if rerunIfRoot(t) {
 		return
 	}
 	m := newMachine(t)
