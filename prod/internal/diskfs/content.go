@@ -121,6 +121,26 @@ func (d *Disk) decodeBlock(h block.Hash, f io.Reader, stored int64, dst []byte) 
 	return dst[:int64(at)+size], nil
 }
 
+// decodesTo reports whether content begins with an intact encoding of data.
+func (d *Disk) decodesTo(h block.Hash, content io.Reader, data []byte) bool {
+	stored := piecePool.Get().(*[pieceSize + encryption.Overhead]byte)
+	defer piecePool.Put(stored)
+	plain := piecePool.Get().(*[pieceSize + encryption.Overhead]byte)
+	defer piecePool.Put(plain)
+	for i := 0; i*pieceSize < len(data); i++ {
+		want := data[i*pieceSize : min(len(data), (i+1)*pieceSize)]
+		piece := stored[:d.storedSize(len(want))]
+		_, err := io.ReadFull(content, piece)
+		if err == nil && d.key != nil {
+			piece, err = d.key.Decrypt(plain[:0], piece, pieceAssociatedData(h, i))
+		}
+		if err != nil || !bytes.Equal(piece, want) {
+			return false
+		}
+	}
+	return true
+}
+
 // decryptFile reads stored bytes from a block's file and appends their plaintext to dst.
 func (d *Disk) decryptFile(h block.Hash, f io.Reader, stored int64, dst []byte) ([]byte, error) {
 	mem := piecePool.Get().(*[pieceSize + encryption.Overhead]byte)

@@ -173,6 +173,9 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 		return err
 	}
 	defer dir.Close()
+	if d.hasRecordOf(dir, h, data) {
+		return nil
+	}
 	if err := d.checkFreeSpace(int64(len(data))); err != nil && !d.replacesLargerBlock(dir, h, len(data)) {
 		return err
 	}

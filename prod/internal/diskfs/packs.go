@@ -69,6 +69,14 @@ func (d *Disk) belongsInPack(h block.Hash) bool {
 	return d.suitsPacks && d.opts.UsePacks != nil && d.opts.UsePacks() || d.packs.MayRecover(h)
 }
 
+// hasRecordOf reports whether a block's record already has the given data. A node that has lost its metadata writes all
+// of its blocks again, during a recovery hold, in which new records would double their space.
+func (d *Disk) hasRecordOf(dir durable.Dir, h block.Hash, data []byte) bool {
+	return d.packs.HasContent(dir, h, func(content io.Reader, size int64) bool {
+		return size == int64(d.storedSize(len(data))) && d.decodesTo(h, content, data)
+	})
+}
+
 // writeRecord appends a block to a pack.
 func (d *Disk) writeRecord(dir durable.Dir, h block.Hash, data []byte) error {
 	if err := d.raiseFormat(dir); err != nil {

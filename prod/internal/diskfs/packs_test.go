@@ -130,6 +130,41 @@ func TestHeldRecordsSpareReserve(t *testing.T) {
 	})
 }
 
+// A node that has lost its metadata writes all of its blocks again, during a hold that lasts until it has them all.
+// They must not need their space twice.
+func TestRewritesTakeNoSpace(t *testing.T) {
+	for _, key := range []*encryption.Key{nil, encryption.NewKey(make([]byte, encryption.SecretSize))} {
+		m := newMachine(t)
+		m.opts.NoSync, m.opts.Encryption, m.opts.IsHeld = true, key, func() bool { return true }
+		m.usePacks(true)
+		_, d, stop := m.open()
+		h, data := block.Hash{1}, make([]byte, pieceSize+100)
+		write := func(when string, records int) pack.Location {
+			t.Helper()
+			mustSucceed(t, d.Write(t.Context(), h, data))
+			got, readErr := d.Read(t.Context(), h, nil)
+			all, err := LocateBlocks(m.opts.Root)
+			mustSucceed(t, readErr, err)
+			if len(all) != records || !bytes.Equal(got, data) {
+				t.Errorf("%s, encrypted %t: %d records, want %d; or wrong content", when, key != nil, len(all), records)
+			}
+			return all[len(all)-1]
+		}
+
+		write("first write", 1)
+		at := write("same content", 1)
+		raw, err := os.ReadFile(at.Path)
+		raw[at.Offset+at.Size-1] ^= 1
+		mustSucceed(t, err, os.WriteFile(at.Path, raw, 0o600))
+		write("damaged record", 2)
+		data[len(data)-1] = 1
+		write("other content", 3)
+		mustSucceed(t, d.Remove(t.Context(), h))
+		write("removed block", 4)
+		stop()
+	}
+}
+
 // A pack that belongs to another user neither holds up removals nor makes the disk read-only. Their directory does.
 func TestPacksWithoutPermission(t *testing.T) {
 	if rerunIfRoot(t) {

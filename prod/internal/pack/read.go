@@ -191,6 +191,27 @@ func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r
 	return hideSecret(consume(f.content(), int64(f.head.size)))
 }
 
+// HasContent reports whether a block has a record whose content satisfies matches, and that no other can supersede.
+// Writing that content again would change nothing, because every visible record is durable.
+func (s *Store) HasContent(dir durable.Dir, h block.Hash, matches func(content io.Reader, size int64) bool) bool {
+	records := s.lookUp(h)
+	if len(records) == 0 {
+		return false
+	}
+	r := records[len(records)-1]
+	unscanned := s.selectPacks(func(p *pack) bool { return p.scanErr != nil && p.slot >= r.slot })
+	if r.state != live || len(unscanned) > 0 {
+		return false
+	}
+
+	f, err := s.openRecord(dir, r, os.O_RDONLY)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return f.head.hash == h && matches(f.content(), int64(f.head.size))
+}
+
 // MayHave reports whether a block may have a record that is visible. It is rarely true by mistake, and needs no I/O.
 func (s *Store) MayHave(h block.Hash) bool {
 	return slices.ContainsFunc(s.lookUp(h), func(r record) bool { return r.state == live })
