@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -127,8 +128,7 @@ func (s *Store) reconcilePacks(dir durable.Dir, packs []*pack) error {
 			}
 		}
 	}
-	s.resolveDuplicates(dir)
-	return nil
+	return s.resolveDuplicates(dir)
 }
 
 // reconcilePack compares the records that the index has for a pack with the file's holes, and scans the rest of the
@@ -160,6 +160,11 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 
 	spans := listDataSpans(f, stat.Size)
 	found, debris := scanPack(f, spans, s.dropUnconfirmed(known, spans, stat.Size))
+	if len(found) > 0 {
+		if err := s.expireStamps(f, stat); err != nil {
+			return err
+		}
+	}
 	s.addFound(p, f, stat.Size, found)
 	if debris > 0 || stat.Size > offsetOf(pagesMax) {
 		s.opts.Warn("a pack has pages that belong to no record, and will be kept", "pack", maskSecret(p.path),
@@ -169,6 +174,19 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		p.isSuspect = true
 	}
 	return nil
+}
+
+// expireStamps durably changes the modification time of a pack, so that no existing index has a valid stamp for it. It
+// must precede the appearance of a record that an index may list as dead, because its block may come into use again. It
+// fails only if the sync does, since a pack that cannot be changed must still be served.
+func (s *Store) expireStamps(f *os.File, stat unix.Stat_t) error {
+	const resolutionMax = 2 * time.Second // of FAT
+	times := []unix.Timeval{unix.NsecToTimeval(stat.Atim.Nano()),
+		unix.NsecToTimeval(stat.Mtim.Nano() + resolutionMax.Nanoseconds())}
+	if s.opts.ReadOnly || unix.Futimes(int(f.Fd()), times) != nil || s.opts.NoSync {
+		return nil
+	}
+	return step("sync", func() error { return durable.SyncFile(f) })
 }
 
 // dropUnconfirmed drops the records that a file cannot have, given its data spans and size. It also drops the garbage,
@@ -210,8 +228,9 @@ func (s *Store) addFound(p *pack, f *os.File, size int64, found []foundRecord) {
 	}
 }
 
-// resolveDuplicates retires the live records that a newer record of the same block supersedes.
-func (s *Store) resolveDuplicates(dir durable.Dir) {
+// resolveDuplicates retires the live records that a newer record of the same block supersedes. It fails only if a
+// sync does.
+func (s *Store) resolveDuplicates(dir durable.Dir) error {
 	var previous record
 	repeated := s.selectRecords(func(r record) bool {
 		isRepeated := r.key == previous.key && previous.pages > 0 && previous.state == live
@@ -231,39 +250,48 @@ func (s *Store) resolveDuplicates(dir durable.Dir) {
 			}
 		}
 		for h, group := range groups {
-			s.retireSuperseded(dir, h, group)
+			if err := s.retireSuperseded(dir, h, group); err != nil {
+				return err
+			}
 		}
 	}
+	return nil
 }
 
 // retireSuperseded finds the newest of a block's records that is intact, and retires all before it. If that one was
 // removed, it becomes live again, because the removal did not cover a record that a scan has found since.
-func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record) {
+func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record) error {
 	oldestLive := slices.IndexFunc(records, func(r record) bool { return r.state == live })
 	for i := len(records) - 1; oldestLive >= 0 && i > oldestLive; i-- {
 		newest := records[i]
 		if newest.state == torn || newest.state == erased {
 			continue
 		}
+
+		// If the newest record cannot be read, the older ones are kept.
 		f, err := s.openRecord(dir, newest, os.O_RDONLY)
 		if err != nil {
-			return
+			return nil
 		}
+		defer f.Close()
 		intact, err := f.matchesChecksum()
-		f.Close()
 		if err != nil {
-			return
+			return nil
 		} else if !intact {
 			s.retire(h, newest, torn)
 			continue
 		}
 
 		if newest.state == dead {
+			if err := s.expireStamps(f.File, f.stat); err != nil {
+				return err
+			}
 			s.changeState(h, newest, dead, live)
 		}
 		for _, older := range records[:i] {
 			s.retire(h, older, dead)
 		}
-		return
+		break
 	}
+	return nil
 }

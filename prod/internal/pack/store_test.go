@@ -238,8 +238,9 @@ func (m *modelTest) runStep(version int) {
 	default:
 		m.crash()
 		for h, content := range m.removed {
-			if m.read(h) != nil {
+			if m.blocks[h] == nil && m.read(h) != nil {
 				m.blocks[h] = content
+				m.indexes = nil // they may have the removal; see the limits in DESIGN.md
 			}
 		}
 	}
@@ -317,6 +318,24 @@ func TestRemovalDoesNotCoverRestoredRecord(t *testing.T) {
 	f.isHeld = true
 	f.must(f.Remove(byPath, h), f.Close(byPath), os.WriteFile(path, backup, 0o600))
 	f.isHeld = false
+	f.crash()
+	f.must(f.eraseDeferred(t.Context(), byPath))
+	f.crash() // before the index has learned anything
+	f.maintain()
+	f.expect(blocks)
+}
+
+// A removed block that has reappeared may be in use again, so an old index must not repeat its removal.
+func TestOldIndexDoesNotRepeatRemoval(t *testing.T) {
+	f := newFixture(t, Options{})
+	blocks := f.fill(1)
+	f.isHeld = true
+	f.must(f.Remove(byPath, testHash(0)), f.Close(byPath), os.Rename(f.indexPath(), f.opts.Dir+".old"))
+	f.isHeld = false
+	f.crash()
+	f.expect(blocks)
+
+	f.must(os.Rename(f.opts.Dir+".old", f.indexPath()))
 	f.crash()
 	f.maintain()
 	f.expect(blocks)
@@ -591,5 +610,15 @@ func TestPowerCutsInPacks(t *testing.T) {
 	promise(3, missing)
 	f.must(f.Remove(byPath, h))
 	f.maintain()
+
+	// The process is killed before it has synced the hole of a replaced record.
+	promise(missing, 4)
+	f.write(h, testContent(4, 9000))
+	f.restart()
+	promise(4, 5)
+	f.write(h, testContent(5, 9000))
+	f.crash()
+	promise(5, missing)
+	f.must(f.Remove(byPath, h))
 	r.Verify()
 }
