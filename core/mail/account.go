@@ -325,16 +325,36 @@ func (a *Account) checkBlobsRetained(ctx context.Context, list []Message) error 
 	return nil
 }
 
+// checkStillListed retires the account if its address has left the directory. The profile does not show that while
+// a removal is unfinished, nor for an attached user.
+//
+// Errors: errRetired.
+func (a *Account) checkStillListed(ctx context.Context) error {
+	if a.config.Bucket != "" {
+		return nil
+	}
+	entry, err := a.directory.readAddress(ctx, a.address)
+	if err != nil && !errors.Is(err, ErrNoUser) || entry.isAddressOf(a.bucket.name) {
+		return err
+	}
+	a.lock.Lock()
+	defer a.lock.Unlock()
+	a.retire()
+	return errRetired
+}
+
 // runMaintenance reloads the profile and the mailbox tree, which other servers may have changed, and evicts
 // idle mailboxes. It also starts garbage collection and recomputes the usage when these are due.
 func (a *Account) runMaintenance(ctx context.Context) error {
-	if err := a.refreshProfile(ctx); errors.Is(err, errUserRemoved) {
+	// Either check can end sessions, so the failure of one must not prevent the other.
+	err := errors.Join(a.refreshProfile(ctx), a.checkStillListed(ctx))
+	if errors.Is(err, errUserRemoved) || errors.Is(err, errRetired) {
 		return nil
 	} else if err != nil {
 		return err
 	}
 
-	_, err := a.readTree(ctx)
+	_, err = a.readTree(ctx)
 	for _, m := range a.loadedMailboxes() {
 		err = errors.Join(err, m.evictIfIdle(ctx))
 	}

@@ -47,7 +47,7 @@ func (s *Store) AddAlias(ctx context.Context, text, alias string) error {
 		return err
 	}
 
-	return s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
+	err = s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
 		switch {
 		case a.isFreeForAlias():
 			*a = addressEntry{Bucket: u.bucket.name, Alias: true}
@@ -60,6 +60,25 @@ func (s *Store) AddAlias(ctx context.Context, text, alias string) error {
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+
+	// A removal marks the user and then reads the aliases. This wrote the alias and now reads the user, so at least
+	// one of them sees the other. A user who stayed in the alias would defer all of its mail.
+	entries, err := s.directory.allAddresses(ctx)
+	if err != nil {
+		return err
+	}
+	for _, address := range slices.Sorted(maps.Keys(entries)) {
+		if entries[address].isAddressOf(u.bucket.name) {
+			return nil
+		}
+	}
+	if err := s.directory.removeFromAliases(ctx, u.bucket.name); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: %s has been removed", ErrNoUser, text)
 }
 
 // RemoveAlias removes a user from an alias, and deletes the alias with its last user.

@@ -74,11 +74,11 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 		return err
 	}
 
-	// A deleted mailbox that has not been purged can still be restored, so its messages count as referenced.
-	referenced, boxes := map[string]bool{}, t.existingMailboxes()
-	for _, d := range t.Deleted {
-		boxes = append(boxes, d.Info)
+	boxes, err := a.retainedMailboxes(ctx, t)
+	if err != nil {
+		return err
 	}
+	referenced := map[string]bool{}
 	for _, box := range boxes { // one at a time and uncached, as the account may not fit in memory
 		if err := newMailbox(a, box.ID).collectReferencedObjects(ctx, referenced); err != nil {
 			return err
@@ -120,6 +120,39 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 		}
 		return a.bucket.deleteObject(ctx, key)
 	})
+}
+
+// retainedMailboxes returns the mailboxes whose messages count as referenced. These include the deleted ones that
+// have not been purged, which can still be restored.
+func (a *Account) retainedMailboxes(ctx context.Context, t *mailboxTree) ([]MailboxInfo, error) {
+	boxes := t.existingMailboxes()
+	for _, d := range t.Deleted {
+		boxes = append(boxes, d.Info)
+	}
+
+	p, err := a.recentProfile(ctx)
+	if err != nil {
+		return nil, err
+	}
+	highest, err := highestMailboxID(p, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	// A log under an ID that the tree has not allocated shows that the store has lost the tree, or its newest
+	// versions. That mailbox returns when its ID is allocated again.
+	for first := t.LastID + 1; first <= highest; first += mailboxIDBlock {
+		logs, err := a.bucket.readLogs(ctx, first, int(min(mailboxIDBlock, highest-first+1)))
+		if err != nil {
+			return nil, err
+		}
+		for i, items := range logs {
+			if len(items) > 0 {
+				boxes = append(boxes, MailboxInfo{ID: first + MailboxID(i)})
+			}
+		}
+	}
+	return boxes, nil
 }
 
 // collectReferencedObjects adds the keys of the objects that the mailbox references to the set. If the mailbox has

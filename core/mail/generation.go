@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -39,34 +40,41 @@ func (t *mailboxTree) enterGeneration(p *profile) {
 	}
 }
 
-// errNewGeneration means that the account was restored after this server loaded it.
-var errNewGeneration = errors.New("the account has been restored from a backup; log in again")
+// errRetired means that this server has discarded its state of the user. The next login or delivery loads it anew.
+var errRetired = errors.New("the account has been restored, replaced or removed; log in again")
 
-// checkGeneration returns errNewGeneration if the stored profile p belongs to a different generation than this
-// server's state of the user. That state is then discarded and its sessions end, because its rows and its
-// content key may no longer be in the bucket. The caller must hold server.lock.
+// checkGeneration retires this server's state of the user if the stored profile p belongs to a different generation,
+// or to a different account in the same bucket. The caller must hold server.lock.
+//
+// Errors: errRetired.
 func (u *user) checkGeneration(p *profile) error {
-	if u.generation == nil {
-		u.generation = &p.Generation
+	if u.firstProfile == nil {
+		u.firstProfile = p
 	}
-	if !u.retired && *u.generation != p.Generation {
-		u.retired, u.profile, u.profileExpiry = true, &profile{}, 0
-		if u.users[u.bucket.name] == u {
-			delete(u.users, u.bucket.name)
-		}
-		if a := u.account; a != nil {
-			a.dropSummaries()
-			for _, id := range slices.Sorted(maps.Keys(a.mailboxes)) {
-				a.mailboxes[id].markDeleted()
-			}
-			u.account = nil
-		}
+	// The salt is random and never changes, so it identifies the account.
+	if p.Generation != u.firstProfile.Generation || !bytes.Equal(p.Salt, u.firstProfile.Salt) {
+		u.retire()
 	}
-
 	if u.retired {
-		return errNewGeneration
+		return errRetired
 	}
 	return nil
+}
+
+// retire discards this server's state of the user, including its content key, and ends the sessions. The caller
+// must hold server.lock.
+func (u *user) retire() {
+	u.retired, u.profile, u.profileExpiry = true, &profile{}, 0
+	if u.users[u.bucket.name] == u {
+		delete(u.users, u.bucket.name)
+	}
+	if a := u.account; a != nil {
+		a.dropSummaries()
+		for _, id := range slices.Sorted(maps.Keys(a.mailboxes)) {
+			a.mailboxes[id].markDeleted()
+		}
+		u.account = nil
+	}
 }
 
 // Promote turns buckets that bucket replication has filled into working accounts, without the users' keys.

@@ -59,10 +59,11 @@ func (s *server) newID() (id [16]byte) {
 
 // contentKey is the symmetric key that one server uses for one day to encrypt one user's data.
 type contentKey struct {
-	id     keyID
-	cipher cipher.AEAD
-	public []byte // the public key that it is wrapped to
-	expiry time.Duration
+	id      keyID
+	cipher  cipher.AEAD
+	public  []byte // the public key that it is wrapped to
+	wrapped []byte // as stored
+	expiry  time.Duration
 }
 
 // currentContentKey returns this server's content key for the user, creating a new key when necessary. A new
@@ -87,10 +88,11 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	}
 
 	secret := u.env.Secret(keySize)
-	k := &contentKey{u.newID(), u.config.Vault.Cipher(secret), public, u.env.Now() + userIdle}
-	wrapped, err := u.config.Vault.Wrap(public, k.id[:], secret)
+	k := &contentKey{id: u.newID(), cipher: u.config.Vault.Cipher(secret), public: public,
+		expiry: u.env.Now() + userIdle}
+	k.wrapped, err = u.config.Vault.Wrap(public, k.id[:], secret)
 	if err == nil {
-		_, err = u.bucket.insertItem(ctx, keysPartition, k.id.String(), "", wrapped)
+		_, err = u.bucket.insertItem(ctx, keysPartition, k.id.String(), "", k.wrapped)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("store content key: %w", err)
@@ -103,6 +105,23 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	}
 	u.lock.Unlock()
 	return k, nil
+}
+
+// handleLostKey reacts to a store that lacks this server's content key, and whose profile is p. A recovery has then
+// lost acknowledged writes, so nothing that the server has cached can be trusted. It always returns an error.
+func (u *user) handleLostKey(ctx context.Context, k *contentKey, p *profile) error {
+	u.lock.Lock()
+	u.retire()
+	u.lock.Unlock()
+
+	// The server may have used the key since the recovery. It never wraps it to another public key, because whoever
+	// can replace that key could then read earlier mail.
+	if bytes.Equal(k.public, p.Public) {
+		if _, err := u.bucket.insertItem(ctx, keysPartition, k.id.String(), "", k.wrapped); err != nil {
+			return fmt.Errorf("store the lost content key %v again: %w", k.id, err)
+		}
+	}
+	return errRetired
 }
 
 // encryptBytes compresses and encrypts plain. The storage location is authenticated as associated data, so

@@ -85,6 +85,9 @@ func New(env rt.Env, c Config) *Store {
 // MessageMax returns the maximum message size in bytes.
 func (s *Store) MessageMax() int64 { return s.config.MessageMax }
 
+// KeepDeleted returns how long deleted mail can be restored.
+func (s *Store) KeepDeleted() time.Duration { return s.config.KeepDeleted }
+
 // Run performs background maintenance until ctx is done: checkpointing, garbage collection and eviction of
 // idle users. The Store must not be used after Run returns.
 func (s *Store) Run(ctx context.Context) error {

@@ -171,7 +171,7 @@ func (a *Account) decodeTree(ctx context.Context, value []byte) (*mailboxTree, e
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	if a.retired {
-		return nil, errNewGeneration
+		return nil, errRetired
 	}
 	t.enterGeneration(a.profile)
 	return t, nil

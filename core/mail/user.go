@@ -41,8 +41,8 @@ type profile struct {
 type user struct {
 	*server
 	bucket   *bucketClient
-	keyMutex *rt.Mutex // guards ownKey
-	ownKey   *contentKey
+	keyMutex *rt.Mutex
+	ownKey   *contentKey // written under both keyMutex and server.lock
 
 	// The remaining fields are guarded by server.lock.
 	profile       *profile
@@ -53,8 +53,8 @@ type user struct {
 	appenders     map[MailboxID]*appender
 	account       *Account // nil while the user is not logged in
 	lastActive    time.Duration
-	generation    *int64 // of the first profile that was read
-	retired       bool   // the generation has changed; see checkGeneration
+	firstProfile  *profile // identifies the account and its generation; see checkGeneration
+	retired       bool     // see retire
 }
 
 func (s *server) userByBucket(name string) *user {
@@ -74,15 +74,31 @@ func (s *server) userByBucket(name string) *user {
 // new user.
 var errUserRemoved = errors.New("the user was recently removed; try again in a minute")
 
-// readProfile reads the user's profile from the store and caches it. Errors: errUserRemoved.
+// readProfile reads the user's profile from the store and caches it. The same request checks that the store still
+// has this server's content key.
+//
+// Errors: errUserRemoved, errRetired.
 func (u *user) readProfile(ctx context.Context) (*profile, error) {
-	found, err := u.bucket.readBatch(ctx, itemSearch(accountPartition, profileKey))
+	u.lock.Lock()
+	key := u.ownKey
+	u.lock.Unlock()
+	searches := []client.Search{itemSearch(accountPartition, profileKey)}
+	if key != nil {
+		searches = append(searches, itemSearch(keysPartition, key.id.String()))
+	}
+
+	found, err := u.bucket.readBatch(ctx, searches...)
 	if isNoSuchBucket(err) {
 		return u.cacheProfile(nil)
 	} else if err != nil {
 		return nil, err
 	}
-	return u.cacheProfile(firstLiveValue(found[0]...))
+
+	p, err := u.cacheProfile(firstLiveValue(found[0]...))
+	if err == nil && key != nil && firstLiveValue(found[1]...) == nil {
+		return nil, u.handleLostKey(ctx, key, p)
+	}
+	return p, err
 }
 
 // cacheProfile decodes and caches the stored profile. Errors: errUserRemoved if value is nil.
