@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapclient"
@@ -86,6 +87,15 @@ func TestMail(t *testing.T) {
 		" --web-listen 127.0.0.1:0 --endpoint " + at[1] + " --k2v-endpoint " + at[2]
 	want(ExitFailed, "", serve, "lacks the write permission")
 	want(0, "", "bucket allow "+bucket+" --key home --read --write", "")
+	restore := "mail restore " + alice + " --password-file new --since 20d --bucket " + bucket +
+		" --endpoint " + at[1] + " --k2v-endpoint " + at[2]
+	for flag, days := range map[string]int{"": 7, " --keep-deleted 720h": 20} {
+		since, err := time.Parse(time.DateOnly, want(0, "", restore+flag, `deleted since (\d+-\d+-\d+)`)[1])
+		check(err)
+		if got := int(time.Since(since).Hours() / 24); got != days && got != days+1 { // midnight may have passed
+			t.Errorf("mail restore%s looked back %d days, want %d", flag, got, days)
+		}
+	}
 	// The relay is the store's own submission port, and the demo user the recipient.
 	home := startGranary(t, dir, strings.Fields(serve+" --relay-password-file new --relay smtp://alice%40example.org@"+
 		demo[4])...)

@@ -146,7 +146,8 @@ func (l mailLoginArgs) withAccount(a *app.App, f func(*mail.Store, *mail.Account
 
 type mailRestoreCmd struct {
 	mailLoginArgs
-	Since string `required:"" placeholder:"TIME" help:"A time (2026-01-31, UTC) or a duration ago (2h)."`
+	Since       string        `required:"" placeholder:"TIME" help:"A time (2026-01-31, UTC) or a duration ago (2h)."`
+	KeepDeleted time.Duration `placeholder:"TIME" help:"With --bucket: as given to mail serve (default: 168h)."`
 }
 
 // Run restores a user's deleted mail.
@@ -155,7 +156,13 @@ func (c mailRestoreCmd) Run(a *app.App) error {
 	if err != nil {
 		return app.UsageError(err)
 	}
-	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
+
+	c.keepDeleted = c.KeepDeleted
+	return c.withAccount(a, func(store *mail.Store, account *mail.Account) error {
+		// Older mail is not restored, so the result must not claim to cover it.
+		if oldest := time.Now().Add(-store.KeepDeleted()); since.Before(oldest) {
+			since = oldest
+		}
 		n, err := account.RestoreDeleted(a.Ctx, since)
 		if err != nil {
 			return err

@@ -67,7 +67,8 @@ func (c mailServeCmd) Run(a *app.App) error {
 	}
 
 	env := sched.New(rt.NodeID{}, sched.Options{Logger: log})
-	store, err := c.openBucketStore(a, env, c.KeepDeleted)
+	c.keepDeleted = c.KeepDeleted
+	store, err := c.openBucketStore(a, env)
 	if err != nil {
 		return err
 	}
