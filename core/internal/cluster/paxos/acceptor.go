@@ -201,24 +201,25 @@ func (r *Registers) OnAccept(f func(key string)) { r.onAccept = f }
 //
 // Errors: codec.ErrCorrupt, store errors.
 func (r *Registers) ScanAccepted(prefix string, f func(key string, value []byte) bool) error {
-	return r.scanStates(prefix, func(key string, s acceptorState) bool { return s.Value == nil || f(key, s.Value) })
+	return r.store.View(func(snap kv.Reader) error {
+		return scanStates(snap, prefix,
+			func(key string, s acceptorState) bool { return s.Value == nil || f(key, s.Value) })
+	})
 }
 
 // scanStates is like ScanAccepted, but passes the whole acceptor state, and includes the registers without a value.
-func (r *Registers) scanStates(prefix string, f func(key string, s acceptorState) bool) error {
+func scanStates(r kv.Reader, prefix string, f func(key string, s acceptorState) bool) (failed error) {
 	start := []byte(keyPrefix + prefix)
 	end := append(slices.Clone(start), 0xff)
-	return r.store.View(func(w kv.Reader) (failed error) {
-		w.Ascend(start, end, func(k, raw []byte) bool {
-			s, err := codec.Load[acceptorState](raw, kindState)
-			if err != nil {
-				failed = fmt.Errorf("register %.300q: %w", k[len(keyPrefix):], err)
-				return false
-			}
-			return f(string(k[len(keyPrefix):]), s)
-		})
-		return failed
+	r.Ascend(start, end, func(k, raw []byte) bool {
+		s, err := codec.Load[acceptorState](raw, kindState)
+		if err != nil {
+			failed = fmt.Errorf("register %.300q: %w", k[len(keyPrefix):], err)
+			return false
+		}
+		return f(string(k[len(keyPrefix):]), s)
 	})
+	return failed
 }
 
 // loadAcceptorState reads a register's acceptor state. The returned value is a copy.

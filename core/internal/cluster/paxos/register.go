@@ -136,12 +136,18 @@ func (r *Registers) Decide(ctx context.Context, key string, value []byte) ([]byt
 // with a lower ballot, which the promised one would override when its accept request arrives, or when a former voter
 // that has accepted it returns.
 //
-// Errors: as for Read; codec.ErrCorrupt.
+// Errors: as for Read; codec.ErrCorrupt; migration.ErrSyncing until the store has passed its rollback check.
 func (r *Registers) TransferToNewVoters(ctx context.Context) error {
 	var promises []keyedAcceptorState
-	err := r.scanStates("", func(key string, s acceptorState) bool {
-		promises = append(promises, keyedAcceptorState{key, acceptorState{Promised: s.Promised}})
-		return true
+	err := r.store.View(func(snap kv.Reader) error {
+		// An old image lacks some of its votes, and its replacement would inherit the report of the transfer.
+		if guard, _ := migration.ReadGuard(snap); guard.Unverified {
+			return fmt.Errorf("%w: its store may have been rolled back", migration.ErrSyncing)
+		}
+		return scanStates(snap, "", func(key string, s acceptorState) bool {
+			promises = append(promises, keyedAcceptorState{key, acceptorState{Promised: s.Promised}})
+			return true
+		})
 	})
 	for _, p := range promises {
 		if err == nil {

@@ -73,6 +73,23 @@ func TestTransfer(t *testing.T) {
 	}
 }
 
+// A voter that was restored from an old image has forgotten its votes, and does not know that yet. If its transfer
+// counted, a register that it decided together with one other voter could be left behind.
+func TestUnverifiedVoterTransfersNothing(t *testing.T) {
+	for isUnverified, want := range map[bool]error{false: nil, true: migration.ErrSyncing} {
+		c := newTestCluster(t, 5)
+		c.view = migration.View{Layout: 2,
+			Live: []layout.QuorumSet{c.voters(1, c.homes[:3]...), c.voters(2, c.homes[3:]...)}}
+		h := c.homes[0]
+		c.guard(h, migration.Guard{Newest: 2, Since: 1, Synced: 1, Unverified: isUnverified})
+		c.do(h, func(ctx context.Context) {
+			if err := h.registers.TransferToNewVoters(ctx); !errors.Is(err, want) {
+				t.Errorf("unverified %v: %v, want %v", isUnverified, err, want)
+			}
+		})
+	}
+}
+
 // replaceVoters migrates from the first three nodes to the other two. The first node takes no part in it.
 func (c *testCluster) replaceVoters() {
 	newer := c.voters(2, c.homes[3:]...)
