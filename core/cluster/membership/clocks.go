@@ -22,8 +22,25 @@ var ErrClocks = timekeeping.ErrClocks
 func (c *Cluster) newTimekeeper() *timekeeping.Keeper {
 	return timekeeping.New(timekeeping.Config{Env: c.env, Clock: c.clock, Lock: c.lock,
 		Voters:   func() layout.QuorumSet { return c.doc.votersExcept(rt.NodeID{}) },
+		Sources:  func() []rt.NodeID { return c.doc.clockSources(c.env.Self()) },
 		IsMember: func(id rt.NodeID) bool { return c.doc.isMember(id) },
 		IsAlone:  func() bool { return c.doc.decidesDateAlone(c.env.Self()) }})
+}
+
+// clockSources returns the nodes whose clocks a node takes over along with their data: the storage nodes of the
+// previous layout during a migration, and the other storage nodes while its store replaces a lost one.
+func (d document) clockSources(self rt.NodeID) []rt.NodeID {
+	isReplacement := d.progressOf(self).IsReplacement()
+	version := d.Layout
+	switch {
+	case d.Migrating():
+		version = d.Before
+	case version == nil || !isReplacement:
+		return nil
+	}
+	return slices.DeleteFunc(version.StorageNodes(), func(id rt.NodeID) bool {
+		return d.progressOf(id).Lost || id == self && isReplacement
+	})
 }
 
 // onClockReading records the clock readings in a peer's gossip response and adjusts this node's clocks. rtt is the

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"granary/core/cluster/membership/internal/timekeeping"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/memkv"
 )
 
 // TestComplianceClock checks that the compliance clock measures the cluster's running time regardless of the
@@ -84,6 +86,67 @@ func TestRetentionEndInNewCluster(t *testing.T) {
 			end, err = m.c.RetentionEnd(m.env.Wall().AddDate(7000, 0, 0))
 			if err != nil || end < 200*365*24*time.Hour {
 				t.Errorf("%d nodes: a retention of 7,000 years ends at %v at %v: %v", nodes, end, m.name, err)
+			}
+		}
+	}
+}
+
+// A single node switches to three replicas as soon as two more have joined. Those are then the majority, so they must
+// take over its clocks even if they had no time to read them before. Every retention would otherwise be extended by
+// the age of the cluster, and they would reject the timestamps of its rows.
+func TestNewMajorityTakesOverClocks(t *testing.T) {
+	const age = 1000 * time.Hour
+	for _, pause := range []time.Duration{0, 10 * time.Second} {
+		w := newTestCluster(t, 1, 3)
+		w.form(1)
+		founder := w.machines[0]
+		founder.c.timekeeper.Load(storedCompliance{reading: age})
+		ahead := founder.c.clock.Wall().Add(age)
+		founder.c.clock.Merge(ahead)
+
+		tokens := map[*Cluster]JoinToken{w.machines[1].c: w.token(founder), w.machines[2].c: w.token(founder)}
+		errs := w.all(w.machines[1:], func(ctx context.Context, c *Cluster) error {
+			if c == w.machines[2].c {
+				_ = c.env.Sleep(ctx, pause)
+			}
+			return c.JoinWith(ctx, tokens[c], founder.role())
+		})
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+		w.within(time.Minute, func() bool { return founder.c.LayoutNumber() == 2 && w.agree(3) })
+		w.run(time.Minute)
+		for _, m := range w.machines {
+			if got := m.c.RetentionTime(); got < age {
+				t.Errorf("pause %v: %v counts retentions from %v, want %v", pause, m, got, age)
+			}
+			if got := m.c.clock.Reached(); got < ahead {
+				t.Errorf("pause %v: the timestamps of %v are %v behind", pause, m, ahead.Sub(got))
+			}
+		}
+	}
+}
+
+// A node that has lost its store has lost its compliance clock too. One of two nodes is part of every majority, so it
+// must not count its own reading.
+func TestReplacementTakesOverComplianceClock(t *testing.T) {
+	const age = 1000 * time.Hour
+	for _, nodes := range []int{2, 3} {
+		w := newTestCluster(t, 1, nodes)
+		w.form(nodes)
+		for _, m := range w.machines {
+			m.c.timekeeper.Load(storedCompliance{reading: age})
+		}
+		w.stay = true
+		emptied := w.machines[1]
+		emptied.env.Kill()
+		emptied.image, emptied.store = memkv.NewDiskImage(), []byte("empty store")
+		w.boot(emptied)
+		w.join(emptied, emptied.role())
+		w.run(time.Minute)
+		for _, m := range w.machines {
+			if got := m.c.RetentionTime(); got < age {
+				t.Errorf("%d nodes: %v counts retentions from %v, want %v", nodes, m, got, age)
 			}
 		}
 	}

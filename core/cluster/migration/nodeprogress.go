@@ -109,8 +109,8 @@ func (p NodeProgress) isSynced(version uint64, step int) bool {
 	return p.Synced >= version || p.SyncedSteps.coversStep(version, step)
 }
 
-// isReplacement reports whether the store replaces a lost one, and is not yet in sync with any version.
-func (p NodeProgress) isReplacement() bool { return p.Generation > 1 && p.Synced == 0 }
+// IsReplacement reports whether the store replaces a lost one, and is not yet in sync with any version.
+func (p NodeProgress) IsReplacement() bool { return p.Generation > 1 && p.Synced == 0 }
 
 // isReadFenced reports whether the node rejects requests served by replica sets older than version, for the
 // partitions in a migration step.

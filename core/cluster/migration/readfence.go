@@ -39,7 +39,7 @@ func (s *RoutingState) mayHaveBeenReadable(newest layout.QuorumSet, step int) bo
 	return s.hasLostNodes(newest) || newest.HasWriteQuorum(func(id rt.NodeID) bool {
 		// The only node of a version needs no source to get in sync with it, so it is soon no replacement any more.
 		n, isOnlyNode := s.Node(id), len(s.outgoing) == 1 && s.outgoing[0] == id
-		return n.isSynced(s.NewestNumber(), step) || n.isReplacement() || isOnlyNode && n.Generation > 1
+		return n.isSynced(s.NewestNumber(), step) || n.IsReplacement() || isOnlyNode && n.Generation > 1
 	})
 }
 

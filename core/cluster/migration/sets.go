@@ -72,7 +72,7 @@ func (s *RoutingState) stepsOf(prev partitionSteps) partitionSteps {
 // migration, and afterwards until the last straggler is in sync. A replacement store does not use steps; it
 // copies all of its data at once.
 func (s *RoutingState) usesSteps() bool {
-	isReplacement := s.progressMatches(NodeProgress.isReplacement)
+	isReplacement := s.progressMatches(NodeProgress.IsReplacement)
 	return s.Migrating() || s.Before != nil && len(slices.DeleteFunc(s.UnsyncedNodes(), isReplacement)) > 0
 }
 

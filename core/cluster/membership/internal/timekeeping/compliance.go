@@ -1,6 +1,7 @@
 package timekeeping
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -137,10 +138,10 @@ func (k *Keeper) retentionReadings(voters []rt.NodeID, now time.Duration, wall t
 
 // majorityReading returns the highest reading that a majority of the given number of nodes has reached. ok is
 // false if there are too few readings.
-func majorityReading(nodes int, readings []time.Duration) (reading time.Duration, ok bool) {
+func majorityReading[T cmp.Ordered](nodes int, readings []T) (reading T, ok bool) {
 	majority := nodes/2 + 1
 	if len(readings) < majority {
-		return 0, false
+		return reading, false
 	}
 	slices.Sort(readings)
 	return readings[len(readings)-majority], true

@@ -18,6 +18,9 @@ type Config struct {
 	Lock rt.Locker
 	// Voters returns the nodes whose clocks count.
 	Voters func() layout.QuorumSet
+	// Sources returns the nodes from which this one is copying its data, or nil. The clocks catch up with their
+	// majority too, because a majority of the voters may consist of new stores, whose clocks have just started.
+	Sources func() []rt.NodeID
 	// IsMember reports whether a node belongs to the cluster.
 	IsMember func(rt.NodeID) bool
 	// IsAlone reports whether this node may serve requests without having heard from any other.
@@ -29,6 +32,7 @@ type Keeper struct {
 	env      rt.Env
 	clock    *hlc.Clock
 	voters   func() layout.QuorumSet
+	sources  func() []rt.NodeID
 	isMember func(rt.NodeID) bool
 	isAlone  func() bool
 
@@ -39,8 +43,8 @@ type Keeper struct {
 
 // New returns a Keeper that adjusts c.Clock. Call Load before any other method.
 func New(c Config) *Keeper {
-	return &Keeper{env: c.Env, clock: c.Clock, voters: c.Voters, isMember: c.IsMember, isAlone: c.IsAlone, lock: c.Lock,
-		clocks: peerClocks{readings: map[rt.NodeID]clockReading{}}}
+	return &Keeper{env: c.Env, clock: c.Clock, voters: c.Voters, sources: c.Sources, isMember: c.IsMember,
+		isAlone: c.IsAlone, lock: c.Lock, clocks: peerClocks{readings: map[rt.NodeID]clockReading{}}}
 }
 
 // HasReadings reports whether any peer's clocks are known. The caller must hold Config.Lock.
@@ -112,7 +116,7 @@ func (k *Keeper) Adjust() {
 
 	k.lock.Lock()
 	voters := k.voters()
-	offset, correction, reached := k.clocks.compareClocks(voters.Nodes, self, now, origin, own)
+	offset, correction := k.clocks.compareClocks(voters.Nodes, self, now, origin)
 	k.clocks.offset, k.clocks.corrected = offset, origin.Add(correction)
 	result := hlc.Comparison{Alone: k.isAlone()}
 	if correction.Abs() > hlc.SkewMax {
@@ -122,7 +126,11 @@ func (k *Keeper) Adjust() {
 		result.Agreed = k.clocks.corrected
 	}
 	k.clock.SetComparison(result)
-	k.advanceComplianceClock(voters.Nodes)
+	var reached hlc.Stamp
+	for _, nodes := range [][]rt.NodeID{voters.Nodes, k.sources()} {
+		reached = max(reached, k.clocks.majorityStamp(nodes, self, own))
+		k.advanceComplianceClock(nodes)
+	}
 	warn := max(offset, -offset) > ClockWarn
 	changed := warn != k.clocks.warned
 	k.clocks.warned = warn
@@ -139,34 +147,41 @@ func (k *Keeper) Adjust() {
 	}
 }
 
+// majorityStamp returns the newest HLC timestamp that a majority of the nodes is known to have reached, or zero.
+func (p *peerClocks) majorityStamp(nodes []rt.NodeID, self rt.NodeID, own hlc.Stamp) hlc.Stamp {
+	var stamps []hlc.Stamp
+	for _, id := range nodes {
+		if id == self {
+			stamps = append(stamps, own)
+		} else if r, ok := p.readings[id]; ok {
+			stamps = append(stamps, r.stamp)
+		}
+	}
+	reached, _ := majorityReading(len(nodes), stamps)
+	return reached
+}
+
 // compareClocks compares the local clock with the voters' readings. offset is how far the local wall clock is
 // ahead of the median of all fresh readings, including its own. correction is the largest adjustment that a
-// majority of the voters agrees the local clock needs. reached is the newest HLC timestamp that a majority is
-// known to have reached. origin is the local wall clock at monotonic time zero.
+// majority of the voters agrees the local clock needs. origin is the local wall clock at monotonic time zero.
 //
 // While a voter has no fresh reading, this node votes with its corrected clock. Otherwise one node of three
 // would fall back to its wrong clock as soon as another node stopped.
-func (p *peerClocks) compareClocks(voters []rt.NodeID, self rt.NodeID, now time.Duration, origin time.Time,
-	own hlc.Stamp) (offset, correction time.Duration, reached hlc.Stamp) {
+func (p *peerClocks) compareClocks(voters []rt.NodeID, self rt.NodeID, now time.Duration,
+	origin time.Time) (offset, correction time.Duration) {
 	var walls []time.Duration
-	var stamps []hlc.Stamp
 	for _, id := range voters {
 		r, ok := p.readings[id]
 		if id == self {
-			r, ok = clockReading{at: now, stamp: own, wallAtZero: origin}, true
+			r, ok = clockReading{at: now, wallAtZero: origin}, true
 		}
-		if !ok {
-			continue
-		}
-		stamps = append(stamps, r.stamp)
-		if now-r.at <= ReadingMaxAge {
+		if ok && now-r.at <= ReadingMaxAge {
 			walls = append(walls, r.wallAtZero.Add(r.delay).Sub(origin))
 		}
 	}
 
 	majority := len(voters)/2 + 1
 	slices.Sort(walls)
-	slices.Sort(stamps)
 	votes := slices.Clone(walls)
 	if len(walls) < len(voters) && slices.Contains(voters, self) && !p.corrected.IsZero() {
 		votes[slices.Index(votes, 0)] = p.corrected.Sub(origin)
@@ -175,15 +190,12 @@ func (p *peerClocks) compareClocks(voters []rt.NodeID, self rt.NodeID, now time.
 	if n := len(votes); n >= majority {
 		correction = max(votes[n-majority], 0) + min(votes[majority-1], 0)
 	}
-	if n := len(stamps); n >= majority {
-		reached = stamps[n-majority]
-	}
 
 	if !slices.Contains(voters, self) {
 		walls = append(walls, 0)
 		slices.Sort(walls)
 	}
-	return -(walls[(len(walls)-1)/2]/2 + walls[len(walls)/2]/2), correction, reached
+	return -(walls[(len(walls)-1)/2]/2 + walls[len(walls)/2]/2), correction
 }
 
 // hasAgreement reports whether a read quorum of the voters, which a node needs anyway to serve requests, agrees with
