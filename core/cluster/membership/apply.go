@@ -230,7 +230,7 @@ func (d document) layoutDelta(v *layout.Version, stamp hlc.Stamp) document {
 }
 
 // checkSuccessor returns an error if v is invalid, does not follow the live version, or has roles and
-// parameters that are neither the staged nor the live ones. Removed nodes count as having no role.
+// parameters that are neither the staged nor the live ones. Lost and removed nodes count as having no role.
 func (d document) checkSuccessor(v *layout.Version) error {
 	if err := v.Validate(); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnsuitable, err)
@@ -248,8 +248,15 @@ func (d document) checkSuccessor(v *layout.Version) error {
 	if v.Params == params && len(layout.DiffRoles(roles, v.Roles)) == 0 {
 		return nil
 	}
-	if d.Layout != nil && v.Params == d.Layout.Params && len(layout.DiffRoles(d.remainingRoles(), v.Roles)) == 0 {
-		return nil
+	if d.Layout != nil && v.Params == d.Layout.Params {
+		remaining := d.remainingRoles()
+		if len(layout.DiffRoles(remaining, v.Roles)) == 0 {
+			return nil
+		}
+		if len(layout.DiffRoles(d.Layout.Roles, v.Roles)) == 0 {
+			return fmt.Errorf("%w: version %d gives a role to a lost or removed node: run granary layout apply first",
+				ErrUnsuitable, v.Number)
+		}
 	}
 	return fmt.Errorf("version %d was computed from different staged changes: %w", v.Number, ErrChanged)
 }

@@ -239,9 +239,9 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if err := req.validate(from); err != nil {
 		return nil, err
 	}
-	refused := fmt.Errorf("node %s: %w: start it with an empty data directory, which gives it a new key",
-		req.Node.Short(), ErrRemoved)
-	if doc, _ := c.snapshot(); doc.isRemoved(req.Node) {
+	refused := fmt.Errorf("node %s: %w, or declared lost: start it with an empty data directory, which gives it a "+
+		"new key", req.Node.Short(), ErrRemoved)
+	if doc, _ := c.snapshot(); doc.progressOf(req.Node).Lost {
 		return nil, refused
 	}
 
@@ -254,7 +254,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	}
 
 	err := c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
-		if doc.isRemoved(req.Node) {
+		if doc.progressOf(req.Node).Lost {
 			return doc, refused
 		}
 		store := doc.progressOf(req.Node).WithStore(req.Store)

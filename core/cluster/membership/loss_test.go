@@ -3,9 +3,12 @@ package membership
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
+	"granary/core/layout"
+	"granary/core/lib/kv/memkv"
 	simnet "granary/sim/net"
 )
 
@@ -76,4 +79,122 @@ func TestStandInIsNotRemoved(t *testing.T) {
 	})
 	w.within(time.Minute, hasMigrated)
 	w.must(survivor, remove)
+}
+
+// declareLost stops some machines, and marks them as lost on all others.
+func (tc *testCluster) declareLost(lost ...*machine) {
+	tc.t.Helper()
+	for _, m := range lost {
+		m.env.Kill()
+	}
+	tc.run(time.Minute)
+	for _, survivor := range slices.DeleteFunc(slices.Clone(tc.machines), func(m *machine) bool {
+		return slices.Contains(lost, m)
+	}) {
+		for _, m := range lost {
+			tc.must(survivor, func(ctx context.Context, c *Cluster) error { return c.MarkNodeLost(ctx, m.env.Self()) })
+		}
+	}
+}
+
+// applyParams applies the staged roles together with a number of replicas and of data fragments.
+func (tc *testCluster) applyParams(replicas, data int) {
+	tc.t.Helper()
+	tc.must(tc.machines[0], func(ctx context.Context, c *Cluster) error {
+		err := c.StageParams(ctx, func(p *layout.Params) { p.Replicas, p.Data = replicas, data })
+		if err == nil {
+			_, err = c.ApplyStaged(ctx)
+		}
+		return err
+	})
+}
+
+// Two of three nodes are replaced, and their successors are lost before they have copied anything. The migration ends,
+// because the third node has all rows. With the code 2+1, its fragments are useless without those of a drained node.
+func TestHolderOfLastFragmentsIsNotRemoved(t *testing.T) {
+	for data, want := range map[int]error{0: nil, 2: ErrHasData} {
+		w := newTestCluster(t, 1, 5)
+		w.form(3)
+		staying, drained, successors := w.machines[0], w.machines[1:3], w.machines[3:]
+		hasMigrated := func() bool { return !staying.c.Layouts().Migrating() }
+		w.applyParams(3, data)
+		w.within(time.Minute, func() bool { return w.agree(3) })
+
+		for i, m := range successors {
+			w.join(m, m.role())
+			id := drained[i].env.Self()
+			w.must(staying, func(ctx context.Context, c *Cluster) error { return c.StageRoleRemoval(ctx, id) })
+			m.env.Kill()
+		}
+		w.applyParams(3, data)
+		w.declareLost(successors...)
+		w.within(time.Minute, hasMigrated)
+
+		remove := func(m *machine) error {
+			return w.on(staying, func(ctx context.Context, c *Cluster) error {
+				return c.RemoveEmptyMember(ctx, m.env.Self())
+			})
+		}
+		if err := remove(drained[0]); !errors.Is(err, want) {
+			t.Errorf("%d data fragments: removal of a drained node: %v, want %v", data, err, want)
+		}
+		w.applyParams(1, 0)
+		w.within(time.Minute, hasMigrated)
+		if err := remove(drained[1]); err != nil {
+			t.Errorf("%d data fragments: after the next migration: %v", data, err)
+		}
+	}
+}
+
+// A replica that moves to a lost node is gone. Neither a rebalance nor the layout that follows a removal may use one.
+func TestLostNodeGainsNoPartitions(t *testing.T) {
+	w := newTestCluster(t, 1, 5)
+	w.form(3)
+	first, lost, stolen := w.machines[0], w.machines[3], w.machines[4]
+	w.join(lost, lost.role())
+	w.join(stolen, stolen.role())
+	w.applyParams(3, 0)
+	w.within(time.Minute, func() bool { return w.agree(5) })
+	rebalance := func(ctx context.Context, c *Cluster) error {
+		next, err := layout.Rebalance(c.Layouts().Layout, 10)
+		if err != nil {
+			return err
+		}
+		return c.ApplyVersion(ctx, next)
+	}
+	w.must(first, rebalance)
+	w.within(time.Minute, func() bool { return w.agree(5) })
+
+	w.declareLost(lost)
+	if err := w.on(first, rebalance); !errors.Is(err, ErrUnsuitable) {
+		t.Errorf("a rebalance with a lost node: %v", err)
+	}
+	w.run(time.Minute)
+	w.must(first, func(ctx context.Context, c *Cluster) error {
+		removal, err := c.RemoveNow(ctx, stolen.env.Self())
+		return errors.Join(err, removal.Delay)
+	})
+	if first.c.Layouts().Layout.IsStorageNode(lost.env.Self()) {
+		t.Error("the partitions of a removed node were assigned to a lost one")
+	}
+}
+
+// A node that was declared lost can never store data again, so it must not be told that it has joined.
+func TestLostNodeCannotRejoin(t *testing.T) {
+	for _, want := range []error{nil, ErrRemoved} {
+		w := newTestCluster(t, 1, 3)
+		w.form(3)
+		m := w.machines[2]
+		m.env.Kill()
+		if want != nil {
+			w.declareLost(m)
+		}
+		m.image, m.store = memkv.NewDiskImage(), []byte("empty store")
+		w.boot(m)
+		token := w.token(w.machines[0])
+		err := w.on(m, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, m.role()) })
+		if !errors.Is(err, want) {
+			t.Errorf("joined with %v, want %v", err, want)
+		}
+	}
 }

@@ -53,7 +53,8 @@ func (d document) votersExcept(node rt.NodeID) layout.QuorumSet {
 }
 
 // RemoveEmptyMember permanently removes a member. It fails if a live layout assigns partitions to the member, if the
-// member stands in for lost replicas, or if it is the founder and there is no layout yet.
+// member stands in for lost replicas or may have fragments that the current replicas need, or if it is the founder and
+// there is no layout yet.
 //
 // Errors: ErrNotMember, ErrHasData, ErrFounder, ErrNoMajority.
 func (c *Cluster) RemoveEmptyMember(ctx context.Context, node rt.NodeID) error {
@@ -63,7 +64,12 @@ func (c *Cluster) RemoveEmptyMember(ctx context.Context, node rt.NodeID) error {
 			return fmt.Errorf("node %s stores data in layout version %d: %w", node.Short(), v.Number, ErrHasData)
 		}
 	}
-	if slices.Contains(c.Routing().StandIns(), node) {
+	routing := c.Routing()
+	if routing.MayHoldLastFragments(node) {
+		return fmt.Errorf("node %s may have fragments of partitions that have too few replicas in sync to decode "+
+			"their blocks: %w", node.Short(), ErrHasData)
+	}
+	if slices.Contains(routing.StandIns(), node) {
 		return fmt.Errorf("node %s may have the last copy of partitions whose replicas were lost: %w", node.Short(),
 			ErrHasData)
 	}
@@ -215,10 +221,10 @@ func (c *Cluster) notifyRemoved(ctx context.Context, cluster []byte, id rt.NodeI
 	c.endpoint.Disconnect(id)
 }
 
-// remainingRoles returns the roles of the live layout, excluding removed nodes.
+// remainingRoles returns the roles of the live layout, excluding lost and removed nodes.
 func (d document) remainingRoles() []layout.Role {
 	return slices.DeleteFunc(slices.Clone(d.Layout.Roles),
-		func(r layout.Role) bool { return d.isRemoved(r.Node) })
+		func(r layout.Role) bool { return d.progressOf(r.Node).Lost })
 }
 
 // layoutUsesRemovedNode reports whether the newest layout assigns partitions to a removed node.
@@ -226,8 +232,8 @@ func (d document) layoutUsesRemovedNode() bool {
 	return d.Layout != nil && slices.ContainsFunc(d.Layout.StorageNodes(), d.isRemoved)
 }
 
-// reassignRemovedNodes applies the live layout without the removed nodes, if it assigns partitions to any. Other
-// staged changes remain staged. It returns the number of the newest version.
+// reassignRemovedNodes applies the live layout without the lost and removed nodes, if it assigns partitions to a
+// removed one. Other staged changes remain staged. It returns the number of the newest version.
 //
 // Errors: ErrUnsuitable if too few nodes remain; otherwise as for ApplyStaged.
 func (c *Cluster) reassignRemovedNodes(ctx context.Context) (uint64, error) {

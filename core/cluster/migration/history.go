@@ -121,6 +121,18 @@ func (l Layouts) RolesAt(number uint64) ([]layout.Role, layout.Params, error) {
 	}
 }
 
+// wasStorageNode reports whether a version in the history has changed or ended a node's role as a storage node.
+func (l Layouts) wasStorageNode(id rt.NodeID) bool {
+	for _, made := range l.Past.All() {
+		for _, c := range made.Value.Changes {
+			if c.Node == id && c.From != nil && c.From.IsStorageNode() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // historyRange describes the range of versions in the history, for error messages.
 func (l Layouts) historyRange() string {
 	first, last := crdt.UintKey(0), crdt.UintKey(0)

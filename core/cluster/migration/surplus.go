@@ -36,3 +36,17 @@ func (s *RoutingState) canDropPartition(v View, former rt.NodeID) bool {
 	return len(v.Live) == 1 && len(v.Live[0].Nodes) >= v.Live[0].Code.Data && s.allSynced(v.Live[0], v.Step) &&
 		(!s.Migrating() || s.Node(former).isReadFenced(v.Layout, v.Step))
 }
+
+// MayHoldLastFragments reports whether erasure-coded blocks may depend on a former replica, even after the migration.
+// That is the case while losses or stragglers leave a partition with fewer replicas in sync than its code has data
+// fragments.
+func (s *RoutingState) MayHoldLastFragments(id rt.NodeID) bool {
+	if s.Node(id).Lost || !s.wasStorageNode(id) {
+		return false
+	}
+	return slices.ContainsFunc(s.Parts, func(v View) bool {
+		set := v.ReadSet()
+		inSync := s.progressMatches(func(n NodeProgress) bool { return n.holdsData(set.Version, v.Step) })
+		return layout.CountNodes(set.Nodes, inSync) < set.Code.Data
+	})
+}
