@@ -2,9 +2,11 @@ package paxos
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -81,6 +83,9 @@ func New(c Config) *Registers {
 // Change replaces a register's value with the result of f, and returns that result once it is decided. f
 // receives the current value, which is nil if none has been decided. If f returns an error, Change returns it
 // after ensuring that the value f received is decided, so an outcome such as "the name is taken" is final.
+//
+// f may be called several times, but never with a value that derives from one of its results. Unless the outcome is
+// unknown, it is that of the last call.
 //
 // Errors: the error from f; *quorum.Error, which matches quorum.ErrUnknown if a voter may have accepted the
 // value.
@@ -160,9 +165,8 @@ func (r *Registers) TransferToNewVoters(ctx context.Context) error {
 var (
 	// errPreempted indicates that a voter has promised or accepted a higher ballot.
 	errPreempted = quorum.ErrPreempted
-	// errSuperseded indicates that the proposal's value was sent, and a different value was accepted
-	// afterwards. The second value may or may not derive from the first, so a retry could apply the change
-	// twice.
+	// errSuperseded indicates that the proposal's value was sent, and that a concurrent change has left its fate
+	// open.
 	errSuperseded = errors.New("a concurrent change intervened")
 )
 
@@ -173,8 +177,13 @@ type proposal struct {
 	idempotent bool // whether the change may safely be applied twice
 	backoff    time.Duration
 	round      uint64        // highest round reported by any voter
-	sent       ballot        // ballot of the last accept request sent; zero if none
+	sent       ballot        // ballot of the first accept request sent; zero if none
 	lastTally  *quorum.Tally // tally of the most recent phase
+
+	// refused is the error from the last call of the change's function, and ballots are those under which the outcome
+	// of that call has been sent.
+	refused error
+	ballots []ballot
 
 	// promisedMin is the promise without which a voter does not count as holding the decided value.
 	promisedMin ballot
@@ -202,13 +211,25 @@ func (pr *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error
 		return nil, err
 	}
 
-	// An earlier attempt has sent a value, on which another proposer may have built since. Calling f again could
-	// apply the change twice.
-	if newest.Accepted.compare(pr.sent) > 0 && pr.sent != (ballot{}) && !pr.idempotent {
+	value := newest.Value
+	isRetry := pr.sent != (ballot{}) && !pr.idempotent
+	switch {
+	case isRetry && slices.Contains(pr.ballots, newest.Accepted):
+		// This is the outcome of the last call of f, which only has to be decided.
+	case isRetry && newest.Accepted.compare(pr.sent) >= 0:
+		// The value may derive from one that an earlier attempt has sent. Calling f could apply the change twice.
 		return nil, pr.quorumError(pr.lastTally, errSuperseded)
+	default:
+		value, pr.refused = f(bytes.Clone(newest.Value))
+		pr.ballots = nil
 	}
 
-	value, refused := f(bytes.Clone(newest.Value))
+	// A voter outside this quorum may hold the value of an earlier attempt, which a later proposer would complete. The
+	// outcome must override it under a higher ballot, even if the register does not change.
+	mustOverride := isRetry && newest.Accepted.compare(pr.sent) < 0
+	decided = decided && !mustOverride
+
+	refused := pr.refused
 	switch {
 	case refused != nil && decided:
 		return nil, refused
@@ -218,6 +239,9 @@ func (pr *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error
 		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", pr.key, len(value), ValueMax)
 	}
 	if newest.Accepted == (ballot{}) && value == nil {
+		if mustOverride { // voters cannot accept the absence of a value
+			return nil, pr.quorumError(pr.lastTally, errSuperseded)
+		}
 		return nil, refused // the register was never set and stays unset
 	}
 
@@ -283,7 +307,7 @@ func (pr *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState
 
 // accept asks the voters to accept value with ballot b.
 func (pr *proposal) accept(ctx context.Context, b ballot, value []byte) error {
-	pr.sent = b
+	pr.sent, pr.ballots = cmp.Or(pr.sent, b), append(pr.ballots, b)
 	call := func(ctx context.Context, to rt.NodeID, p migration.Plan) (*acceptResponse, error) {
 		req := &acceptRequest{Key: pr.key, Ballot: b, Value: value, Plan: p}
 		resp, err := methodAccept.Call(ctx, pr.endpoint, to, req)

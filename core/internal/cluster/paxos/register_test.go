@@ -139,9 +139,6 @@ func (c *testCluster) swap(h *testNode, number int) {
 	c.history = append(c.history, op)
 	got, err := h.registers.Change(h.env.Background(), "name", func(now []byte) ([]byte, error) {
 		before, _, _ := strings.Cut(string(now), "<")
-		if before == value {
-			return now, nil
-		}
 		return []byte(value + "<" + before), nil
 	})
 	switch {
