@@ -97,19 +97,19 @@ type RowQuery struct {
 }
 
 // EachPending calls f for each row in a key range that has a pending conditional write, until f returns
-// false.
+// false. It skips the acceptors that it cannot read, and returns the error of one of them at the end.
 func (r *Registry) EachPending(at kv.Reader, in rowkey.Range, f func(RowQuery, Acceptor) bool) (failed error) {
 	at.Ascend(acceptorKey(in.Lo), acceptorKey(in.Hi), func(k, stored []byte) bool {
 		key := bytes.Clone(k[len(keyAcceptor):])
 		a, err := codec.Load[Acceptor](bytes.Clone(stored), kindAcceptor)
 		if err != nil {
 			failed = fmt.Errorf("acceptor of row %.160x: %w", key, err)
-			return false
+			return true
 		}
 		s, address, err := r.ParseKey(key)
 		if err != nil {
 			failed = err
-			return false
+			return true
 		}
 		id, _, _ := s.Describe()
 		return f(RowQuery{Table: id, PK: address.PK, Sort: address.Sort, Query: a.Query}, a)

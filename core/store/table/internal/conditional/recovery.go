@@ -1,6 +1,7 @@
 package conditional
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,6 +109,9 @@ type RecoveryJob struct {
 	store       kv.Store
 	job         *job.Job
 	seen        map[string]replica.Ballot // promised ballot of each pending row in the previous scan
+	// resume is the local key at which a scan starts and wraps around, or nil. It moves past a full batch that could
+	// not be resolved, so that the writes of an unavailable partition do not keep the job from all others.
+	resume []byte
 }
 
 // NewRecoveryJob registers a RecoveryJob for the acceptors in store.
@@ -126,23 +130,37 @@ func (j *RecoveryJob) resolveAbandonedWrites(ctx context.Context) error {
 	config := &j.coordinator.config
 	pending := map[string]replica.Ballot{}
 	var abandoned []replica.RowQuery
+	isFull := func() bool { return len(pending) >= PendingLimit(config.Env) }
 	visit := func(row replica.RowQuery, a replica.Acceptor) bool {
 		key := fmt.Sprintf("%d/%x/%x", row.Table, row.PK, row.Sort)
 		if j.seen[key] == a.Promised {
 			abandoned = append(abandoned, row)
 		}
 		pending[key] = a.Promised
-		return len(pending) < PendingLimit(config.Env)
+		return !isFull()
 	}
-	err := j.store.View(func(r kv.Reader) error {
-		return config.Registry.EachPending(r, rowkey.RangeOfPrefixes(0, 0xffff), visit)
+	scanErr := j.store.View(func(r kv.Reader) error {
+		all := rowkey.RangeOfPrefixes(0, 0xffff)
+		if j.resume == nil {
+			return config.Registry.EachPending(r, all, visit)
+		}
+		err := config.Registry.EachPending(r, rowkey.Range{Lo: j.resume, Hi: all.Hi}, visit)
+		if isFull() {
+			return err
+		}
+		return cmp.Or(err, config.Registry.EachPending(r, rowkey.Range{Lo: all.Lo, Hi: j.resume}, visit))
 	})
 	j.seen = pending
-	if err != nil || len(abandoned) == 0 {
-		return err
+	if len(abandoned) == 0 {
+		return scanErr
 	}
 
 	config.Env.Sometimes("a conditional write was left open", true)
 	j.job.BeginPass(int64(len(abandoned)))
-	return j.coordinator.Resolve(ctx, abandoned, func() { j.job.AddDone(1) })
+	err := j.coordinator.Resolve(ctx, abandoned, func() { j.job.AddDone(1) })
+	if err != nil && isFull() {
+		last := abandoned[len(abandoned)-1]
+		j.resume = append(replica.NewReader(nil, last.PK).KeyOf(last.Table, last.Sort), 0)
+	}
+	return cmp.Or(scanErr, err)
 }
