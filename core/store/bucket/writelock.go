@@ -80,10 +80,16 @@ func (t *Tables) CheckObjectWritable(tx *replica.Tx, b BucketID, as Versioning) 
 	case g.State != writesOpen:
 		return errWriteLocked
 	case g.Versioning != as:
-		return &replica.Refusal{Code: refusedVersioning + g.Versioning.String(),
-			Msg: "the bucket's versioning state has just changed: retry the request"}
+		return VersioningRefusal(g.Versioning)
 	}
 	return nil
+}
+
+// VersioningRefusal returns the error with which a replica asks for a write to be repeated under the versioning state
+// now.
+func VersioningRefusal(now Versioning) error {
+	return &replica.Refusal{Code: refusedVersioning + now.String(),
+		Msg: "the bucket's versioning state has just changed: retry the request"}
 }
 
 // refusedVersioning is the prefix of the refusal code for a write that assumed the wrong versioning state.
@@ -103,7 +109,7 @@ func (t *Tables) ReadVersioning(ctx context.Context, tables *table.Tables, b Buc
 	return result.Rows[0].Versioning, nil
 }
 
-// IsVersioningRefusal reports whether CheckObjectWritable has refused a write because of its versioning state.
+// IsVersioningRefusal reports whether a write has failed with a VersioningRefusal.
 func IsVersioningRefusal(err error) bool {
 	var r *replica.Refusal
 	return errors.As(err, &r) && strings.HasPrefix(r.Code, refusedVersioning)
