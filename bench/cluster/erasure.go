@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
 	"time"
 
 	"granary/core/store/block"
@@ -35,24 +33,6 @@ func (c *Cluster) SetCodedClass(ctx context.Context, bucket string) error {
 	return err
 }
 
-// BlockFiles returns the size in bytes of each file in the node's default block directory, by file name.
-func (n *Node) BlockFiles() (map[string]int64, error) {
-	sizes := map[string]int64{}
-	err := filepath.WalkDir(filepath.Join(n.DataDir, "blocks"), func(_ string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() {
-			var info fs.FileInfo
-			if info, err = d.Info(); err == nil {
-				sizes[d.Name()] = info.Size()
-			}
-		}
-		if errors.Is(err, fs.ErrNotExist) { // renamed or removed during the walk
-			return nil
-		}
-		return err
-	})
-	return sizes, err
-}
-
 // FullBlocks returns the hashes of the full-sized blocks of an object's content.
 func FullBlocks(content []byte) (hashes []block.Hash) {
 	for ; len(content) >= block.SizeMax; content = content[block.SizeMax:] {
@@ -68,12 +48,16 @@ func (c *Cluster) WaitFragments(ctx context.Context, hashes []block.Hash, timeou
 	defer cancel()
 	return Poll(ctx, 200*time.Millisecond, func() error {
 		for _, n := range c.Nodes {
-			sizes, err := n.BlockFiles()
+			blocks, err := n.StoredBlocks()
 			if err != nil {
 				return err
 			}
+			sizes := map[block.Hash]int64{}
+			for _, b := range blocks {
+				sizes[b.Hash] += b.Size // a copy that has not been erased counts too
+			}
 			for _, h := range hashes {
-				if size := sizes[h.String()]; size < block.SizeMax/2 || size > block.SizeMax*51/100 {
+				if size := sizes[h]; size < block.SizeMax/2 || size > block.SizeMax*51/100 {
 					return fmt.Errorf("%s has %d bytes of block %v, want a fragment", n.Name, size, h)
 				}
 			}

@@ -44,13 +44,13 @@ func (l *Load) enableCode(ctx context.Context) error {
 	return l.cluster.SetCodedClass(ctx, loadBucket)
 }
 
-// checkHasFragments returns an error unless every node has a file of the size of a full block's fragment.
+// checkHasFragments returns an error unless every node has a block of the size of a full block's fragment.
 func checkHasFragments(c *cluster.Cluster) error {
 	for _, n := range c.Nodes {
-		sizes, err := n.BlockFiles()
+		blocks, err := n.StoredBlocks()
 		found := false
-		for _, size := range sizes {
-			found = found || size > block.SizeMax/2 && size < block.SizeMax/2+64
+		for _, b := range blocks {
+			found = found || b.Size > block.SizeMax/2 && b.Size < block.SizeMax/2+64
 		}
 		if err != nil || !found {
 			return errors.Join(err, fmt.Errorf("%s stores no fragment, so the test proves nothing", n.Name))
