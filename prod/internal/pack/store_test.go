@@ -495,6 +495,16 @@ func TestActivePackIsDestroyed(t *testing.T) {
 	}
 }
 
+func TestActivePackIsWriteProtected(t *testing.T) {
+	f := newFixture(t, Options{})
+	f.fill(1)
+	f.must(os.Chmod(f.packPaths()[0], 0o400))
+	f.write(testHash(1), nil)
+	if paths := f.packPaths(); len(paths) != 2 {
+		t.Errorf("the packs are %v, want a second one", paths)
+	}
+}
+
 func TestNothingFollowsFailedSync(t *testing.T) {
 	f := newFixture(t, Options{})
 	blocks := f.fill(1)

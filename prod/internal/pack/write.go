@@ -93,8 +93,8 @@ func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pac
 	return p, r, nil
 }
 
-// canAppend reports whether the active pack has room, and has not been deleted, replaced, truncated or linked by
-// another program. The caller must hold s.appendTurn.
+// canAppend reports whether the active pack has room, and has not been deleted, replaced, truncated, linked or
+// write-protected by another program. The caller must hold s.appendTurn.
 func (s *Store) canAppend(dir durable.Dir) bool {
 	p := s.active
 	if p == nil {
@@ -104,7 +104,7 @@ func (s *Store) canAppend(dir durable.Dir) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return err == nil && uint64(stat.Ino) == p.inode && stat.Nlink == 1 && stat.Size >= p.size &&
-		offsetOf(p.next) < s.opts.SizeMax
+		stat.Mode&0o200 != 0 && offsetOf(p.next) < s.opts.SizeMax
 }
 
 // startPack durably creates an empty pack, and makes it the active one. The caller must hold s.appendTurn.
