@@ -179,7 +179,8 @@ func (f *sourceFinder) searchDir(dir string, depth int) (found bool) {
 	switch {
 	case slices.Contains(f.disks, dir) || slices.Contains(f.dataDirs, dir):
 		return true
-	case hasAnyEntry(dir, "blocks/00", "blocks/ff") && hasAnyEntry(dir, diskName, lockName, "tmp"):
+	case diskfs.HasPacks(dir),
+		hasAnyEntry(dir, "blocks/00", "blocks/ff") && hasAnyEntry(dir, diskName, lockName, "tmp"):
 		f.disks = append(f.disks, dir)
 		return true
 	case looksLikeDataDir(dir):

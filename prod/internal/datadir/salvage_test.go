@@ -32,6 +32,7 @@ import (
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir/adminsock"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/salvage"
 	"granary/prod/internal/sched"
@@ -101,6 +102,13 @@ func TestSalvageTwoNodesOfEncryptedErasureCode(t *testing.T) {
 		f.damage(path, zeroAll)
 	}
 	f.expect(salvage.Summary{Recovered: 8, Encrypted: 2}, a, b)
+
+	if disk := b + "/blocks/"; diskfs.HasPacks(disk) { // the packs alone suffice
+		for _, name := range []string{"blocks", "tmp", diskName, lockName, "packs/INDEX"} {
+			f.must(os.RemoveAll(disk + name))
+		}
+		f.expect(salvage.Summary{Recovered: 8, Encrypted: 2}, a, b)
+	}
 }
 
 // TestSalvageUncoveredBucket checks that a bucket whose rows were on other nodes does not pass for an empty one.

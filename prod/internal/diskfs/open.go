@@ -265,6 +265,9 @@ func (d *Disk) prepareDirs() error {
 			return err
 		}
 	}
+	if err := d.checkPacksWritable(); err != nil {
+		return err
+	}
 
 	leftovers, err := os.ReadDir(paths[0])
 	if err != nil {

@@ -16,15 +16,38 @@ import (
 	"granary/core/store/block"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/pack"
+	"granary/prod/internal/point"
 )
 
 const packsName = "packs"
 
 func packDir(root string) string { return filepath.Join(root, packsName) }
 
+// HasPacks reports whether root has a readable pack that is not empty, whatever the state of its other files.
+func HasPacks(root string) bool {
+	found, _ := pack.HasData(packDir(root))
+	return found
+}
+
+// checkPacksWritable returns an error if a pack could not be created. The first one needs changes in the root.
+func (d *Disk) checkPacksWritable() error {
+	marker := filepath.Join(d.opts.Root, markerName)
+	err := CheckWritable(packDir(d.opts.Root), marker)
+	if !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if d.writesPacks() {
+		return CheckWritable(d.opts.Root, marker)
+	}
+	return nil
+}
+
 // openPacks loads the packs of a disk whose DISK file has been verified.
 func (d *Disk) openPacks() (err error) {
 	d.suitsPacks = d.opts.packSizeMax > 0 || pack.IsSupported(d.opts.Root)
+	if point.Pass("diskfs/no-packs") != nil { // lets the crash tests cover block files on ext4 and XFS
+		d.suitsPacks = false
+	}
 	d.recordSlots = make(chan struct{}, recordBuffersMax)
 	isHardDisk := d.isHardDisk()
 	if isHardDisk {
@@ -66,7 +89,7 @@ func (d *Disk) runSync(sync func() error) error {
 // belongsInPack reports whether a block is to be written as a record. That includes every block that has one, on any
 // file system, because a record hides a block file (rule 9).
 func (d *Disk) belongsInPack(h block.Hash) bool {
-	return d.suitsPacks && d.opts.UsePacks != nil && d.opts.UsePacks() || d.packs.MayRecover(h)
+	return d.writesPacks() || d.packs.MayRecover(h)
 }
 
 // hasRecordOf reports whether a block's record already has the given data. A node that has lost its metadata writes all
@@ -76,6 +99,8 @@ func (d *Disk) hasRecordOf(dir durable.Dir, h block.Hash, data []byte) bool {
 		return size == int64(d.storedSize(len(data))) && d.decodesTo(h, content, data)
 	})
 }
+
+func (d *Disk) writesPacks() bool { return d.suitsPacks && d.opts.UsePacks != nil && d.opts.UsePacks() }
 
 // writeRecord appends a block to a pack.
 func (d *Disk) writeRecord(dir durable.Dir, h block.Hash, data []byte) error {

@@ -64,8 +64,10 @@ func expectOpenRefused(t *testing.T, env *sched.Env, opts Options) {
 
 // readOnlySwitch returns a function that makes the disk read-only or writable, or nil if that is impossible. Root
 // ignores permissions, and so needs a mount.
-func (m *machine) readOnlySwitch() func(on bool) {
-	root, isOn := m.opts.Root, false
+func (m *machine) readOnlySwitch() func(on bool) { return m.readOnlySwitchAt(m.opts.Root) }
+
+func (m *machine) readOnlySwitchAt(root string) func(on bool) {
+	isOn := false
 	commands := map[bool][]string{true: {"chmod", "-R", "u-w", root}, false: {"chmod", "-R", "u+w", root}}
 	if os.Geteuid() == 0 {
 		if exec.Command("unshare", "-m", "true").Run() != nil {
@@ -163,4 +165,25 @@ func TestCheckReadPermission(t *testing.T) {
 	if err := errors.Join(os.Chmod(d.blockPath(h), 0o600), d.CheckReadPermission()); err != nil {
 		t.Error(err)
 	}
+}
+
+// A disk must not be reported as writable while only the directory of its packs is not.
+func TestReadOnlyPackDir(t *testing.T) {
+	m := newMachine(t)
+	m.opts.NoSync = true
+	m.usePacks(true)
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) { mustSucceed(t, d.Write(ctx, block.Hash{1}, nil)) })
+	setReadOnly := m.readOnlySwitchAt(packDir(m.opts.Root))
+	if setReadOnly == nil {
+		t.Skip("cannot make a directory read-only")
+	}
+	setReadOnly(true)
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
+		if u, err := d.Usage(ctx); err != nil || u.ReadOnly == nil {
+			t.Errorf("usage %+v, %v", u, err)
+		}
+		setReadOnly(false)
+		u, err := d.Usage(ctx)
+		mustSucceed(t, err, u.ReadOnly, d.Write(ctx, block.Hash{2}, nil))
+	})
 }
