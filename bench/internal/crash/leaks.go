@@ -29,7 +29,7 @@ func CheckBlockLeaks(ctx context.Context, o Options) error {
 	stop := l.Start(ctx)
 	defer stop()
 	for range leakKills {
-		if _, err := l.KillAndRestart(ctx, randomKill(r, points)); err != nil {
+		if _, err := l.KillAndRestart(ctx, l.randomKill(r, points)); err != nil {
 			return err
 		}
 	}

@@ -32,6 +32,8 @@ type Load struct {
 	largeObjects bool // most objects are large enough to be erasure-coded
 	stockKeys    int  // number of keys after the workers' own, which writeStock has written
 
+	hasBlockFileNode bool // see useBlockFiles
+
 	mu           sync.Mutex
 	firstFailure error
 }

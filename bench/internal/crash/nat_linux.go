@@ -251,7 +251,7 @@ func (t *natTest) killAtRandom(ctx context.Context) error {
 	random, points := rand.New(rand.NewPCG(t.Seed, uint64(t.open))), HasFailpoints(t.cluster.Nodes[0])
 	var kills [3]int
 	for range min(t.Kills, natKillsMax) {
-		plan := randomKill(random, points)
+		plan := t.load.randomKill(random, points)
 		essential := slices.Contains(t.load.outages.essential, plan.Node)
 		if kills[plan.Node]++; essential {
 			plan.AfterRestart = t.awaitRecovery

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -21,19 +23,29 @@ type Failpoint struct {
 	Pass    int // the node dies the Pass-th time it reaches the failpoint, counting from 1
 }
 
-// Failpoints lists the failpoints. Each Pass is roughly the number of times a node under load reaches the
-// failpoint in one second.
+// Failpoints lists the failpoints that every node under load reaches. Each Pass is roughly the number of times that it
+// does so in one second.
 var Failpoints = []Failpoint{
 	{"wal", "append-before", 60}, {"wal", "written", 60}, {"wal", "synced", 60}, {"bolt", "published", 60},
 	{"bolt", "commit-before", 1}, {"bolt", "commit-after", 1}, {"bolt", "checkpoint-after", 1},
+	{"datadir", "snapshot-written", 1}, {"datadir", "snapshot-synced", 1}, {"datadir", "snapshot-renamed", 1},
+	{"datadir", "snapshot-linked", 1}, {"datadir", "snapshot-unlisted", 1},
+	{"tcp", "write", 200}, {"tcp", "write-after", 200}, {"tcp", "read", 200},
+}
+
+// packFailpoints lists the failpoints that a node under load also reaches if it writes packs.
+var packFailpoints = []Failpoint{
+	{"pack", "append-before", 20}, {"pack", "append-after", 20}, {"pack", "sync-before", 20},
+	{"pack", "sync-after", 20}, {"pack", "index-before", 1}, {"pack", "index-after", 1},
+}
+
+// blockFileFailpoints lists those that it reaches instead if it writes block files.
+var blockFileFailpoints = []Failpoint{
 	{"diskfs", "create-before", 20}, {"diskfs", "create-after", 20},
 	{"diskfs", "write-before", 20}, {"diskfs", "write-after", 20},
 	{"diskfs", "sync-before", 20}, {"diskfs", "sync-after", 20},
 	{"diskfs", "rename-before", 20}, {"diskfs", "rename-after", 20},
 	{"diskfs", "folder-before", 20}, {"diskfs", "folder-after", 20},
-	{"datadir", "snapshot-written", 1}, {"datadir", "snapshot-synced", 1}, {"datadir", "snapshot-renamed", 1},
-	{"datadir", "snapshot-linked", 1}, {"datadir", "snapshot-unlisted", 1},
-	{"tcp", "write", 200}, {"tcp", "write-after", 200}, {"tcp", "read", 200},
 }
 
 // compactionFailpoints lists the failpoints of value files and of both compactions of the metadata store.
@@ -47,10 +59,30 @@ var compactionFailpoints = []Failpoint{
 // every compaction. The stores of the tests would otherwise be too small to need one.
 const forceCompaction = `GO_FAILPOINTS=bolt/force-compaction=return("yes")`
 
-// StartupFailpoints lists the failpoints that a node reaches during startup.
+// blockFileNode is the index of the node that useBlockFiles changes.
+const blockFileNode = 2
+
+// useBlockFiles makes one node write block files from its next start on, so that a test covers both formats. The
+// cluster must have been started with forceCompaction.
+func (l *Load) useBlockFiles() {
+	l.cluster.Nodes[blockFileNode].Setenv(forceCompaction + `;diskfs/no-packs=return("yes")`)
+	l.hasBlockFileNode = true
+}
+
+// listFailpoints returns the failpoints that a node reaches under load.
+func (l *Load) listFailpoints(node int) []Failpoint {
+	packs, _ := filepath.Glob(filepath.Join(l.cluster.Nodes[node].DataDir, "blocks", "packs", "*.pack"))
+	if l.hasBlockFileNode && node == blockFileNode || len(packs) == 0 {
+		return slices.Concat(Failpoints, blockFileFailpoints)
+	}
+	return slices.Concat(Failpoints, packFailpoints)
+}
+
+// StartupFailpoints lists the failpoints that a node reaches during startup, or with its first block.
 var StartupFailpoints = []Failpoint{
 	{"bolt", "commit-before", 1}, {"bolt", "commit-after", 1}, {"wal", "written", 4}, {"wal", "synced", 4},
 	{"diskfs", "folder-before", 200}, {"diskfs", "folder-after", 200},
+	{"pack", "sync-before", 1}, {"pack", "create-after", 1}, {"pack", "folder-after", 1},
 	{"tcp", "write", 3}, {"tcp", "read", 3},
 }
 

@@ -28,6 +28,8 @@ const (
 	powerCutPause = 100 * time.Millisecond
 	// allNodes stands for the whole cluster in an outageLog.
 	allNodes = 3
+	// requiredPointTimeout is how long a node may take to reach a failpoint of a compaction or an erasure.
+	requiredPointTimeout = 10 * time.Minute
 )
 
 // firstStartFailpoints lists the failpoints that a node reaches while it creates its data directory.
@@ -38,12 +40,18 @@ var firstStartFailpoints = []Failpoint{
 	{"wal", "written", 1},
 }
 
+// erasureFailpoints lists the failpoints of the last cuts of each round, by when garbage is being collected.
+var erasureFailpoints = []Failpoint{
+	{"pack", "punch-before", 5}, {"pack", "punch-after", 5}, {"pack", "remove-before", 1}, {"pack", "remove-after", 1},
+}
+
 // errNotRecovered marks the failures for which the cluster is responsible, rather than the test's machinery.
 var errNotRecovered = errors.New("the cluster did not recover")
 
 // CheckPowerCuts cuts the power of three-node clusters o.PowerCuts times, on ext4 and XFS in turn. Each node has its
-// own loop-mounted file system. Half of the cuts hit all nodes at once, and some hit a node that is starting or
-// compacting. After each, the nodes must pass granary check and start unaided, and every key is read.
+// own loop-mounted file system. Half of the cuts hit all nodes at once, and some hit a node that is starting,
+// compacting or erasing blocks. After each, the nodes must pass granary check and start unaided, and every key is
+// read. Two nodes write packs, and the third block files.
 //
 // It then repeats a few cuts with fsync disabled, and fails unless those do harm.
 //
@@ -137,7 +145,7 @@ func (p *powerTest) runRound(ctx context.Context, fileSystem string, lastCut int
 
 func (p *powerTest) startCluster(ctx context.Context, folder string) error {
 	opts := cluster.Options{Binary: p.Binary, Folder: folder,
-		Env: []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", forceCompaction}}
+		Env: []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", "GRANARY_GC_MAX_REQUEST_DURATION=1m", forceCompaction}}
 	if p.noSync {
 		opts.Env = []string{"GRANARY_METADATA_FSYNC=false", "GRANARY_DATA_FSYNC=false"}
 	} else if err := p.cutFirstStart(ctx, opts); err != nil {
@@ -151,7 +159,9 @@ func (p *powerTest) startCluster(ctx context.Context, folder string) error {
 	if p.load, err = NewLoad(ctx, c, 0, powerCutPause); err != nil {
 		return err
 	}
-	if p.load.outages.essential = []int{allNodes}; !p.noSync {
+	p.load.outages.essential = []int{allNodes}
+	if !p.noSync {
+		p.load.useBlockFiles()
 		return nil
 	}
 	// Only the clients' writes should be at stake, and not the cluster itself.
@@ -197,8 +207,9 @@ func (p *powerTest) countCut(nodes int, cause string) {
 type cutPlan struct {
 	nodes []int
 	// point, unless zero, is the failpoint that the first of the nodes has reached when the power is cut.
-	point        Failpoint
-	inCompaction bool
+	point Failpoint
+	// activity, unless empty, describes what the node does at a point that it must reach.
+	activity string
 	// cutRestart cuts the power a second time, while the nodes are starting.
 	cutRestart bool
 }
@@ -212,13 +223,23 @@ func (p *powerTest) planCut(i, cutsLeft int) cutPlan {
 	if i%2 == 1 {
 		plan.nodes = plan.nodes[:1]
 	}
-	switch i / 2 % 3 {
-	case 1:
-		plan.point, plan.inCompaction = compactionFailpoints[p.compactionCuts%len(compactionFailpoints)], true
+	switch kind := i / 2 % 3; {
+	case cutsLeft <= len(erasureFailpoints):
+		plan.nodes = p.rand.Perm(blockFileNode)
+		if p.rand.IntN(2) == 0 {
+			plan.nodes = plan.nodes[:1]
+		} else {
+			plan.nodes = append(plan.nodes, blockFileNode)
+		}
+		plan.point, plan.activity = erasureFailpoints[len(erasureFailpoints)-cutsLeft], "erasure"
+		plan.point.Pass = 1 + p.rand.IntN(plan.point.Pass)
+	case kind == 1:
+		plan.point, plan.activity = compactionFailpoints[p.compactionCuts%len(compactionFailpoints)], "compaction"
 		// Each failpoint gets a cut of all nodes, and then a cut of one.
 		p.compactionCuts += i % 2
-	case 2:
-		plan.point, plan.cutRestart = randomFailpoint(p.rand, Failpoints), cutsLeft > 1
+	case kind == 2:
+		plan.point = randomFailpoint(p.rand, p.load.listFailpoints(plan.nodes[0]))
+		plan.cutRestart = cutsLeft > len(erasureFailpoints)+1
 		plan.point.Pass = 1 + plan.point.Pass/5 // the load is that much lighter
 	}
 	return plan
@@ -274,9 +295,9 @@ func (p *powerTest) awaitFailpoint(ctx context.Context, plan cutPlan) (cause str
 		return "", err
 	}
 	switch {
-	case plan.inCompaction && n.WaitExit(ctx, time.Minute):
-		return "during compaction, at " + plan.point.Name, nil
-	case plan.inCompaction:
+	case plan.activity != "" && n.WaitExit(ctx, requiredPointTimeout):
+		return "during " + plan.activity + ", at " + plan.point.Name, nil
+	case plan.activity != "":
 		return "", fmt.Errorf("%s did not reach the failpoint %s", n.Name, plan.point)
 	case n.WaitExit(ctx, failpointTimeout):
 		return "at a failpoint in " + plan.point.Package, nil

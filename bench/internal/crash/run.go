@@ -95,11 +95,12 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 			return err
 		}
 	}
+	l.useBlockFiles()
 	points := HasFailpoints(c.Nodes[0])
 	stop := l.Start(ctx)
 	defer stop()
 	for range kills {
-		k := randomKill(r, points)
+		k := l.randomKill(r, points)
 		if points && sums.Kills%compactionKillEvery == 0 {
 			k.Point = compactionFailpoints[sums.Kills/compactionKillEvery%len(compactionFailpoints)]
 			k.AtStart, k.MustReach = false, true
@@ -129,13 +130,13 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 }
 
 // randomKill chooses a random kill. A third use SIGKILL; the rest use a failpoint, some of them during startup.
-func randomKill(r *rand.Rand, points bool) KillPlan {
+func (l *Load) randomKill(r *rand.Rand, points bool) KillPlan {
 	k := KillPlan{Node: r.IntN(3), DownFor: time.Duration(r.Int64N(int64(maxDowntime))),
 		UpFor: minUptime + time.Duration(r.Int64N(int64(maxUptime-minUptime)))}
 	switch p := r.IntN(6); {
 	case !points || p < 2:
 	case p < 5:
-		k.Point = randomFailpoint(r, Failpoints)
+		k.Point = randomFailpoint(r, l.listFailpoints(k.Node))
 	default:
 		k.Point, k.AtStart = randomFailpoint(r, StartupFailpoints), true
 	}
