@@ -10,6 +10,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+
+	"granary/bench/content"
+	"granary/core/store/block"
 )
 
 // Setting one of these environment variables lowers a threshold of the test binary: see
@@ -20,15 +23,20 @@ const (
 	diskSnapshotVar      = "DAMAGE_FREQUENT_DISK_SNAPSHOTS"
 )
 
-// constantEdits change only numbers, so the test binary makes the same decisions as a release, but sooner. Each
-// pattern must match in a Go file of its directory, and its first group is kept.
+// constantEdits change numbers, so that the test binary makes the same decisions as a release, but sooner. The last one
+// makes it write both packs and block files on any file system, as isPacked describes. Each pattern must match in a Go
+// file of its directory, and its first group is kept.
 var constantEdits = []struct{ dir, pattern, value string }{
 	{dir: "core/store/block/local", pattern: `(\bscrubGrace += ).*`, value: "time.Second"},
 	{dir: "core/store/block/repair", pattern: `(\bresyncBackoff = ).*`,
 		value: "rt.Backoff{Min: time.Second, Max: 4 * time.Second}"},
 	{dir: "core/internal/store/object/reclaim", pattern: `(\bOrphanStartDelay += ).*`, value: "time.Second"},
 	{dir: "prod/internal/config", pattern: `(\brequestTimeMin += ).*`, value: "time.Second"},
+	{dir: "prod/internal/diskfs", pattern: `(\breturn )d\.writesPacks\(\)`, value: "h[31]%2 == 0"},
 }
+
+// isPacked reports whether the test binary stores a content of one block in a pack.
+func isPacked(c content.Content) bool { return block.HashOf(c.Bytes())[31]%2 == 0 }
 
 // editSources returns the content of the files that the test binary replaces in the repository in root.
 func editSources(root string) (map[string][]byte, error) {

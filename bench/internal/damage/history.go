@@ -59,13 +59,24 @@ var generations = func() (all [6][]write) {
 		}
 		add(plainBucket, fmt.Sprint("tiny-", g), tinySize)
 		add(plainBucket, fmt.Sprint("value-", g), valueSize)
-		add(plainBucket, fmt.Sprint("block-", g), blockSize)
+		for i, packed := range []bool{false, true, true} {
+			id = nextBlockID(id, packed) - 1
+			add(plainBucket, fmt.Sprint("block-", g, "-", i), blockSize)
+		}
 		add(versionedBucket, fmt.Sprint("value-", g%2), valueSize)
 		add(plainBucket, fmt.Sprint("old-", g), tinySize)
 		all[g] = append(all[g], write{name: objectName(fmt.Sprint(plainBucket, "/old-", 15-g))})
 	}
 	return all
 }()
+
+// nextBlockID returns the next ID whose content of blockSize bytes is stored in a pack, or else in a block file.
+func nextBlockID(id uint64, packed bool) uint64 {
+	for id++; isPacked(content.Content{ID: id, Size: blockSize}) != packed; {
+		id++
+	}
+	return id
+}
 
 var history = slices.Concat(generations[:]...)
 

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"granary/bench/cluster"
 )
 
 // victim is the file or folder that a cell damages on one node.
@@ -26,6 +28,9 @@ type victim struct {
 	undo func() error
 	// foreign lists the files that another program has added.
 	foreign []string
+	// link is another hard link to the victim, whose content must remain linkedContent.
+	link          string
+	linkedContent []byte
 }
 
 func (v *victim) isMountPoint() bool { return slices.Contains(v.mounts, v.path) }
@@ -54,6 +59,11 @@ const (
 	damageUnmounted = "live-unmounted"
 	damageAdded     = "added-disk"
 	damageDrained   = "drained"
+
+	damageLinked        = "hard-linked"
+	damageNoHoles       = "without-holes"
+	damageFullStale     = "full-old-index"
+	damageReadOnlyStale = "read-only-old-index"
 )
 
 var damageKinds = []damageKind{
@@ -77,6 +87,18 @@ var damageKinds = []damageKind{
 	{name: damageDrained, lossless: true, obstacle: needsBlockDisk, apply: drainDisk},
 	{name: "unlisted", lossless: true, obstacle: needsBlockDisk, apply: omitDisk},
 	{name: "new-block-dir", lossless: true, obstacle: needsBlockDisk, apply: redirectBlockDir},
+
+	{name: "zeroed-header", obstacle: needsRecords, apply: changeMiddleRecord(zeroHeader)},
+	{name: "garbled-header", obstacle: needsRecords, apply: changeMiddleRecord(garbleHeader)},
+	{name: "zeroed-page", obstacle: needsRecords, apply: changeMiddleRecord(zeroPage)},
+	{name: damageLinked, lossless: true, obstacle: needsRecords, apply: linkPack},
+	{name: damageNoHoles, lossless: true, obstacle: needsRecords, apply: fillHole},
+	{name: damageFullStale, lossless: true, obstacle: needsMountedIndex, apply: withStaleIndex(fillBytes)},
+	{name: damageReadOnlyStale, lossless: true, obstacle: needsMountedIndex, apply: withStaleIndex(makeReadOnly)},
+	{name: "live-zeroed-header", live: true, obstacle: needsRecords, apply: changeMiddleRecord(zeroHeader)},
+	{name: "live-truncated", live: true, obstacle: needsRecords, apply: truncate},
+	{name: "live-missing", live: true, obstacle: needsPackOrIndex,
+		apply: func(v *victim) error { return os.RemoveAll(v.path) }},
 }
 
 func findDamageKind(name string) damageKind {
@@ -207,7 +229,8 @@ func truncate(v *victim) error {
 	return errors.Join(err, os.Truncate(v.path, int64(usedLength(data)/2)))
 }
 
-// flipBit changes one bit in the middle of a file's data. In a metadata store, it chooses an object's row.
+// flipBit changes one bit in the middle of a file's data. In a metadata store, it chooses an object's row, and in a
+// pack the content of a record.
 func flipBit(v *victim) error {
 	data, err := os.ReadFile(v.path)
 	if err != nil {
@@ -217,6 +240,10 @@ func flipBit(v *victim) error {
 	if leaves := findLeafPages(data); len(leaves) > 0 {
 		rows := chooseLeaf(leaves).objectRows
 		offset = rows[len(rows)-1]
+	}
+	if records, _ := cluster.ScanPack(v.path); len(records) > 0 {
+		middle := records[len(records)/2]
+		offset = int(middle.Offset + middle.Size/2)
 	}
 	if filepath.Ext(v.path) == ".toml" { // another valid value could not be told from an operator's change
 		offset = bytes.LastIndexByte(data, '=')
@@ -258,13 +285,18 @@ func emptyLeaf(v *victim) error {
 	return writeByte(v.path, chooseLeaf(findLeafPages(data)).offset+pageCountOffset, 0)
 }
 
-// writeByte changes a file in place, so that its other hard links change too, as they do on a failing disk.
 func writeByte(path string, offset int, value byte) error {
+	return writeAt(path, int64(offset), []byte{value})
+}
+
+// writeAt changes a file in place, so that its other hard links change too, as they do on a failing disk, and so that a
+// process that has it open sees the change.
+func writeAt(path string, offset int64, data []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt([]byte{value}, int64(offset))
+	_, err = f.WriteAt(data, offset)
 	return errors.Join(err, f.Close())
 }
 

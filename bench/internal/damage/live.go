@@ -4,7 +4,6 @@ package damage
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,15 +22,7 @@ func needsFileInUse(v *victim) string {
 	return needsBytes(v)
 }
 
-// zeroBytes overwrites a file in place, so that a process that has it open sees the change.
-func zeroBytes(v *victim) error {
-	f, err := os.OpenFile(v.path, os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(make([]byte, sizeOf(v.path)))
-	return errors.Join(err, f.Close())
-}
+func zeroBytes(v *victim) error { return writeAt(v.path, 0, make([]byte, sizeOf(v.path))) }
 
 // startBeforeDamage starts the intact nodes for a live damage, and gives them writes that are only in their logs.
 func (t *trial) startBeforeDamage(ctx context.Context) error {

@@ -46,6 +46,8 @@ const (
 	targetDataDir = "data/"
 	targetConfig  = "data/granary.toml"
 	targetDisk    = "disk/"
+	targetPack    = "disk/packs/NAME.pack"
+	targetIndex   = "disk/packs/INDEX"
 )
 
 // variableNames replaces the parts of a path that differ among the files of one kind.
@@ -55,6 +57,7 @@ var variableNames = []struct {
 }{
 	{pattern: regexp.MustCompile(`^(data/blocks|disk\d)/`), placeholder: targetDisk},
 	{pattern: regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d.-]+Z`), placeholder: "TIME"},
+	{pattern: regexp.MustCompile(`\d+-[0-9a-f]{32}\.pack$`), placeholder: "NAME.pack"},
 	{pattern: regexp.MustCompile(`\b[0-9a-f]{64}\b`), placeholder: "HASH"},
 	{pattern: regexp.MustCompile(`\b[0-9a-f]{16}\b`), placeholder: "ID"},
 	{pattern: regexp.MustCompile(`/[0-9a-f]{2}/`), placeholder: "/XX/"},
@@ -76,7 +79,7 @@ func targetOf(path string, isDir bool) string {
 
 // findTargets returns the paths in a machine's directory by their kind, relative to it. The most valuable
 // instance of each kind comes first: one with content, in the newest snapshot, and the largest of the value
-// files.
+// files and packs.
 func findTargets(machine string) (map[string][]string, error) {
 	found, sizes := map[string][]string{}, map[string]int64{}
 	err := filepath.WalkDir(machine, func(path string, e fs.DirEntry, err error) error {
@@ -86,7 +89,8 @@ func findTargets(machine string) (map[string][]string, error) {
 		relative, err := filepath.Rel(machine, path)
 		target := targetOf(relative, e.IsDir())
 		found[target] = append(found[target], relative)
-		if sizes[relative] = sizeOf(path); !strings.HasSuffix(target, "ID") {
+		sizes[relative] = sizeOf(path)
+		if !strings.HasSuffix(target, "ID") && target != targetPack {
 			sizes[relative] = min(sizes[relative], 1)
 		}
 		return err
@@ -162,11 +166,15 @@ func planMatrix(templateFor func(settings) template) (m matrix, err error) {
 var sampleCore = regexp.MustCompile(`^(single|one-of-three):` +
 	`(data/metadata\.db:(missing|empty|hidden-rows|emptied-leaf)|` +
 	`(data|disk)/:(late|read-only|no-inodes))$|^single:data/metadata\.db-values/ID:missing$|:machine/:|` +
-	`^single:(data/:live-unmounted|data/node\.key:live-zeroed|disk/:unlisted)$`)
+	`^single:(data/:live-unmounted|data/node\.key:live-zeroed|disk/:unlisted)$|` +
+	`^single:disk/(blocks/:missing|packs/NAME\.pack:(zeroed-header|hard-linked))$|^one-of-three:disk/packs/:read-only$`)
+
+// sampleOmitted selects the cells that are never drawn for the sample, to keep its cost down.
+var sampleOmitted = regexp.MustCompile(`packs/|-old-index$|-three:disk/snapshot/node/.`)
 
 // isInSample reports whether a cell is in the fixed sample. New kinds of files do not change the answer for
 // others.
 func (c *cell) isInSample() bool {
 	const oneIn = 12
-	return sampleCore.MatchString(c.name()) || hashText(c.name())%oneIn == 0
+	return sampleCore.MatchString(c.name()) || hashText(c.name())%oneIn == 0 && !sampleOmitted.MatchString(c.name())
 }

@@ -33,7 +33,7 @@ var commandLine = regexp.MustCompile(`(?m)^  granary (.*)$`)
 // the list of disks.
 var obstacleCodes = []string{"permission-denied", "data-dir-read-only", "data-dir-full", "upgrade-snapshot-failed",
 	"disk-full", "disk-nearly-full", "disk-out-of-inodes", "disk-read-only", "disk-failed", "disk-corruption",
-	"node-nearly-full", "disk-unlisted"}
+	"node-nearly-full", "disk-unlisted", "packs-hard-linked"}
 
 // obstacleErrors are the system's errors that reveal the same causes in any message.
 var obstacleErrors = regexp.MustCompile(`permission denied|no space left on device|read-only file system`)

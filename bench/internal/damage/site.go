@@ -193,11 +193,14 @@ func (m *machine) isHealthy() bool {
 	return m.status != nil && m.status.Health.State == statusapi.Healthy
 }
 
-// putProbe stores a new object that needs a block.
-func (m *machine) putProbe(ctx context.Context) error {
-	id := uint64(time.Now().UnixNano())
-	name := objectName(fmt.Sprint(probeBucket, "/", id))
-	return write{name, content.Content{ID: id, Size: blockSize}}.send(ctx, m.client)
+// putProbe stores a new object that needs a block file, and one that needs a record in a pack.
+func (m *machine) putProbe(ctx context.Context) (err error) {
+	for _, packed := range []bool{false, true} {
+		id := nextBlockID(uint64(time.Now().UnixNano()), packed)
+		name := objectName(fmt.Sprint(probeBucket, "/", id))
+		err = errors.Join(err, write{name, content.Content{ID: id, Size: blockSize}}.send(ctx, m.client))
+	}
+	return err
 }
 
 // verifyAll is "granary verify --full --wait".

@@ -93,8 +93,8 @@ func (t *trial) run(ctx context.Context) error {
 	if t.kind.live {
 		steps = []func(context.Context) error{t.startBeforeDamage, t.applyDamage, t.watchLiveDamage}
 	}
-	steps = append(steps, t.leaveRunning, t.checkUnaidedRecovery, t.checkTruth, t.checkNoHarm, t.followAdvice,
-		t.checkForeignFiles, t.checkLiveProbes)
+	steps = append(steps, t.leaveRunning, t.checkLinkedPacks, t.checkUnaidedRecovery, t.checkTruth, t.checkNoHarm,
+		t.followAdvice, t.checkForeignFiles, t.checkLiveProbes, t.checkDeferredErasure)
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
@@ -145,11 +145,20 @@ func (t *trial) copyTemplate(from template) error {
 }
 
 // holdsObjects matches the targets whose destruction may lose objects. All other files are redundant.
-var holdsObjects = regexp.MustCompile(`^(machine|data|disk)/$|^data/metadata\.db|^disk/blocks/`)
+var holdsObjects = regexp.MustCompile(`^(machine|data|disk)/$|^data/metadata\.db|^disk/(blocks/|packs/($|NAME))`)
+
+// holdsOnlyBlocks matches the targets whose damage must cost only the blocks that it touches.
+var holdsOnlyBlocks = regexp.MustCompile(`^disk/(blocks|packs)/`)
 
 // applyDamage damages the victims, and determines what remains. An obstacle that can be undone leaves everything,
 // whatever salvage could read despite it.
 func (t *trial) applyDamage(ctx context.Context) (err error) {
+	var before storedBytes
+	if holdsOnlyBlocks.MatchString(t.cell.Target) && !t.kind.lossless {
+		if before, err = t.readStoredBlocks(); err != nil {
+			return err
+		}
+	}
 	for _, v := range t.victims {
 		t.logf("%s: %s", t.kind.name, v.path)
 		err = errors.Join(err, t.kind.apply(v))
@@ -158,6 +167,11 @@ func (t *trial) applyDamage(ctx context.Context) (err error) {
 		t.baseline, err = t.salvageCopy(ctx)
 	}
 	t.baseline = t.baseline.current()
+	if before != nil && err == nil {
+		if names := before.listUntouched().notIn(t.baseline); len(names) > 0 {
+			t.violate(5, "salvage misses %s, whose blocks are untouched", describeNames(names))
+		}
+	}
 
 	t.required = t.baseline
 	if redundant := t.kind.lossless || !holdsObjects.MatchString(t.cell.Target); redundant {
@@ -256,7 +270,8 @@ func (t *trial) checkUnaidedRecovery(ctx context.Context) error {
 			}
 		}
 		fallthrough
-	case damage == damageForeign, damage == damageAdded, damage == damageDrained:
+	case damage == damageForeign, damage == damageAdded, damage == damageDrained, damage == damageNoHoles,
+		target == targetIndex:
 		isBack := func() error { return t.checkRecovered(ctx) }
 		if damage == damageUnmounted && target == targetDisk {
 			// A read that fails before the node has noticed leaves a warning about the disk, which rule 3 covers.
@@ -265,7 +280,8 @@ func (t *trial) checkUnaidedRecovery(ctx context.Context) error {
 		if err := t.awaitUnlessRefused(ctx, isBack); err != nil {
 			t.violate(4, "nothing is lost, but %v", err)
 		}
-	case damage == damageReadOnly && target == targetDisk, damage == damageFull:
+	case damage == damageReadOnly && target == targetDisk, damage == damageFull, damage == damageFullStale,
+		damage == damageReadOnlyStale:
 		err := t.awaitUnlessRefused(ctx, func() error { return t.checkServed(ctx, t.damaged[0]) })
 		// A new version must not start without its snapshot unless the operator says so.
 		if err != nil && !strings.Contains(err.Error(), "Code: upgrade-snapshot-failed") {
