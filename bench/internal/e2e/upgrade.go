@@ -103,11 +103,15 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		}},
 		{"each took a snapshot before, and status has its version",
 			func() error { return checkUpgraded(ctx, c.Cluster) }},
+		{"no pack has been written", func() error { return c.checkBlockFormats(false) }},
 		{"the upgrade is finished", finish},
 		{"buckets can be changed and deleted at the new level", exerciseBuckets},
 		{"status shows the saving of new compressed blocks", func() error {
 			return errors.Join(c.writeAndVerify(ctx), awaitStatusText(ctx, first, "compression saves"))
 		}},
+		{"new blocks are in packs without a restart, and the old ones in files",
+			func() error { return c.checkBlockFormats(true) }},
+		{"the old version refuses a disk with packs", func() error { return c.checkDiskRefused(ctx, opts) }},
 		{"the old link and the features of level 2 work", fromLevel1(household.useFeatures)},
 
 		{"two nodes are upgraded to the next level", install(s.nextBinary, 0, 1)},
