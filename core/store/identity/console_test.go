@@ -124,3 +124,14 @@ func TestRemovedPasskeyEndsItsSessions(t *testing.T) {
 		return nil
 	})
 }
+
+// An operator whose attempt to enable a user has failed can make sure that it never takes effect.
+func TestDisablingOverridesEarlierEnabling(t *testing.T) {
+	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
+		a.create(identity.Key{ID: invitee, Disabled: true})
+		enable := a.DelayEnabling(a.ctx, invitee)
+		a.expect(nil)(a.DisableIdentity(a.ctx, invitee, func(k *identity.Key) error { k.Disabled = true; return nil }))
+		a.expect(nil)(nil, enable())
+		a.expect(identity.ErrDenied)(a.CallerFor(a.ctx, invitee, ""))
+	})
+}

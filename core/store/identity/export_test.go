@@ -61,3 +61,15 @@ func (s *Store) ConfirmBirth(ctx context.Context, born hlc.Stamp) error {
 	_, err := s.tables.Store.ConfirmRanges(ctx, ranges, func(kv.Reader) error { return nil })
 	return err
 }
+
+// DelayEnabling prepares the write that enables a row, and returns a function that sends it.
+func (s *Store) DelayEnabling(ctx context.Context, id KeyID) func() error {
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	row.Disabled = row.Disabled.Set(stamp, false)
+	return func() error {
+		if err != nil {
+			return err
+		}
+		return global.Write(ctx, s.global, s.rows.keys, string(id), row)
+	}
+}

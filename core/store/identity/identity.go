@@ -183,10 +183,21 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 // UpdateIdentity applies change to a row of any kind, as read from a quorum. It stores Name, Expires, Policy,
 // Groups, Trust, Scope, Disabled, the permissions and the quota, and ignores changes to other fields. Only the fields,
 // groups and rules that changed get a new timestamp, so an update never undoes a concurrent revocation. With
-// membership.FeatureLongSessions, disabling or enabling a user also does what EndSessions does.
+// membership.FeatureLongSessions, disabling or enabling a user also does what EndSessions does. So does
+// removing the single sign-on of a user who has a password.
 //
 // Errors: the error from change; otherwise those of CreateIdentity, and ErrNoSuchKey.
 func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) error) (Key, error) {
+	return s.updateIdentity(ctx, id, change, false)
+}
+
+// DisableIdentity is UpdateIdentity for a change that sets Disabled. That field gets a new timestamp even if it was
+// already set, because an earlier attempt to enable the row may have failed after reaching a node outside the quorum.
+func (s *Store) DisableIdentity(ctx context.Context, id KeyID, change func(*Key) error) (Key, error) {
+	return s.updateIdentity(ctx, id, change, true)
+}
+
+func (s *Store) updateIdentity(ctx context.Context, id KeyID, change func(*Key) error, disable bool) (Key, error) {
 	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
@@ -209,8 +220,17 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	if err := k.validateIdentity(); err != nil {
 		return Key{}, err
 	}
+	usedProvider := row.usesProvider()
 	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {
 		return Key{}, err
+	}
+	if disable {
+		row.Disabled = row.Disabled.Set(stamp, true)
+	}
+
+	// The sessions of a password were refused during single sign-on, and must not return with the password.
+	if usedProvider && !row.usesProvider() && row.Credential.hasPassword() {
+		s.endSessionsIn(&k, &row, stamp)
 	}
 
 	// Enabling ends the sessions too, because the user may have been disabled before the feature was available.

@@ -221,6 +221,7 @@ func TestProviderSuspendsPassword(t *testing.T) {
 		a.expect(identity.ErrDenied)(a.signIn(goodPassword))
 		a.expect(identity.ErrDenied)(a.RefreshCaller(a.ctx, session))
 		setTrust()
+		a.expect(identity.ErrDenied)(a.RefreshCaller(a.ctx, session))
 		a.expect(nil)(a.signIn(goodPassword))
 	})
 }

@@ -227,10 +227,13 @@ func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Ide
 
 // UpdateIdentity serves POST /v1/identities/{id}.
 func (h *Handler) UpdateIdentity(r route.Request, in IdentityChange) (Identity, error) {
+	update := h.Accounts.UpdateIdentity
+	if in.Disabled != nil && *in.Disabled {
+		update = h.Accounts.DisableIdentity
+	}
 	k, providers, err := h.findIdentity(r)
 	if err == nil {
-		k, err = h.Accounts.UpdateIdentity(r.Ctx, k.ID,
-			func(k *identity.Key) error { return h.applyIdentityChange(r, k, in, providers) })
+		k, err = update(r.Ctx, k.ID, func(k *identity.Key) error { return h.applyIdentityChange(r, k, in, providers) })
 	}
 	return identityOf(k, providers), err
 }
@@ -328,7 +331,7 @@ func (h *Handler) applyIdentityChange(r route.Request, k *identity.Key, in Ident
 
 	added, removed := groupIDsOf(in.AddGroups), groupIDsOf(in.RemoveGroups)
 	concerned := slices.Concat(added, removed)
-	if in.Disabled != nil && *in.Disabled != k.Disabled { // this removes or restores the scopes of the groups
+	if in.Disabled != nil && (*in.Disabled || k.Disabled) { // this removes or restores the scopes of the groups
 		concerned = slices.Concat(concerned, k.Groups, k.Claimed)
 	}
 	if err := h.checkScopedGroups(r, concerned); err != nil {
