@@ -161,3 +161,34 @@ func TestPlaceTakesAtMostTwiceItsQuota(t *testing.T) {
 		})
 	}
 }
+
+// Deleting a file and restoring an older version needs no quota, and leaves a delete marker each time.
+func TestRestorationsCannotGrowPlaceWithoutEnd(t *testing.T) {
+	withPlaces(t, 1, "", func(c *placeCluster) {
+		const quota = 5_000
+		key := strings.Repeat("k", 500)
+		c.put(key, "first")
+		c.put(key, "second")
+		c.setQuota(quota)
+
+		var refusal string
+		for round := 0; round < 40 && refusal == ""; round++ {
+			c.remove(key)
+			refusal = c.restore(c.listTrash()[1], false)
+		}
+		if files, trash := c.charges(); files+trash > 4*quota || !strings.Contains(refusal, "too many deletions") {
+			t.Errorf("the place takes %d bytes, and the last restoration returned %q", files+trash, refusal)
+		}
+
+		// The deleted file can still be restored, and operators can restore any.
+		if got := c.restore(c.listTrash()[0], false); got != "" {
+			t.Errorf("restoring the deleted file: %s", got)
+		}
+		var out trashapi.RestoredFiles
+		in := trashapi.RestoreFilesRequest{Replace: true, Files: []trashapi.FileVersion{c.listTrash()[0].FileVersion}}
+		c.callAdmin(200, byOperator, "POST", "/v1/buckets/family/trash/restore", in, &out)
+		if len(out.Failures) > 0 {
+			t.Errorf("an operator's restoration: %+v", out.Failures)
+		}
+	})
+}

@@ -529,3 +529,38 @@ func TestRenameOfUnversionedFile(t *testing.T) {
 		c.expect(200, placeRequest{method: "GET", target: "/old/b"})
 	})
 }
+
+// Members can delete versions only through the trash, so a Deny that depends on their tags must apply there.
+func TestTrashObeysTagConditions(t *testing.T) {
+	withPlaces(t, 1, "", func(c *placeCluster) {
+		const denyTagged = `{"Version":"2012-10-17","Statement":{"Effect":"Deny","Resource":"*",` +
+			`"Action":["s3:DeleteObjectVersion","s3:PutObject"],` +
+			`"Condition":{"StringEquals":{"s3:ExistingObjectTag/keep":"yes"}}}}`
+		putTagged := func(key string) {
+			c.expect(200, placeRequest{method: "PUT", target: "/family/" + key, body: "tagged",
+				header: []string{"X-Amz-Tagging", "keep=yes"}})
+		}
+		putTagged("a")
+		c.remove("a")
+		c.put("b", "plain")
+		putTagged("b")
+		c.callAdmin(200, byOperator, "POST", "/v1/buckets/family/trash/emptiers",
+			`{"allowed":true,"id":"user/anna"}`, nil)
+		c.callAdmin(200, byOperator, "POST", "/v1/identities/user%2Fanna",
+			peopleapi.IdentityChange{Policy: new(denyTagged)}, nil)
+		c.sleep(time.Second)
+
+		files := c.expectTrash("a b~")
+		if got := c.restore(files[1], true); !strings.Contains(got, "may not") {
+			t.Errorf("restoring over a tagged file: %q", got)
+		}
+		for _, in := range []trashapi.EmptyTrashRequest{{File: &files[0].FileVersion}, {Before: c.Env.Wall()}} {
+			var out trashapi.EmptiedTrash
+			c.callAdmin(200, c.session, "POST", myTrash+"/empty", in, &out)
+			if out.Kept != 1 {
+				t.Errorf("%+v: got %+v, want one file kept", in, out)
+			}
+		}
+		c.expectTrash("a")
+	})
+}

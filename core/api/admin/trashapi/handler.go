@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"slices"
 	"time"
 
 	"granary/core/api/admin/route"
@@ -15,6 +16,7 @@ import (
 	"granary/core/internal/service/trash"
 	"granary/core/rt"
 	"granary/core/s3/policy"
+	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"
@@ -58,9 +60,13 @@ func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, e
 
 	b.BypassTrash = true // canEmpty takes its place, and the policies still apply
 	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
-	return access{Trash: trash.Trash{Env: h.Env, Objects: h.Objects, Bucket: &b}, person: person,
+	var objects trash.Objects = h.Objects
+	if person != nil {
+		objects = memberObjects{h.Objects}
+	}
+	return access{Trash: trash.Trash{Env: h.Env, Objects: objects, Bucket: &b}, person: person,
 		connection: policy.Request{Peer: from.Addr().Unmap().WithZone(""), TLS: r.HTTP.TLS != nil,
-			Time: h.Env.Wall()}}, nil
+			Time: h.Env.Wall(), Header: r.HTTP.Header}}, nil
 }
 
 // openMyTrash is openTrash for the person who has signed in.
@@ -80,6 +86,36 @@ func errForbidden(format string, args ...any) error {
 func (a access) allows(action policy.Action, k object.Key) bool {
 	a.connection.Action, a.connection.Object = action, string(k)
 	return a.person == nil || a.Bucket.Decide(a.person, a.connection).Allowed
+}
+
+// allowsVersion is allows for a version, or for the current file if version is empty. It reads the tags of that only if
+// a policy refers to them. A delete marker and a missing version have none.
+func (a access) allowsVersion(ctx context.Context, k object.Key, version string, actions ...policy.Action) (bool,
+	error) {
+	var tags tagging.Set
+	var isRead bool
+	var err error
+	a.connection.Tags = func() tagging.Set {
+		if !isRead {
+			tags, err = a.readTags(ctx, k, version)
+			isRead = true
+		}
+		return tags
+	}
+	denied := slices.ContainsFunc(actions, func(action policy.Action) bool { return !a.allows(action, k) })
+	return !denied && err == nil, err
+}
+
+func (a access) readTags(ctx context.Context, k object.Key, version string) (tagging.Set, error) {
+	info, err := a.Objects.Head(ctx, a.Bucket.ID, k, version)
+	switch {
+	case errors.Is(err, object.ErrNoSuchKey), errors.Is(err, object.ErrNoSuchVersion),
+		errors.Is(err, object.ErrDeleteMarker):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return tagging.Parse(object.TaggingOf(info.Headers))
 }
 
 // canEmpty reports whether the caller is an operator, the owner of a private place, or was named by an operator.
@@ -183,15 +219,42 @@ func (a access) restoreFiles(ctx context.Context, in RestoreFilesRequest) (out R
 // exceed that by disconnecting between the copy of a version and the removal of the original.
 func (a access) restoreFile(f FileVersion, in RestoreFilesRequest) error {
 	k := object.Key(f.Key)
-	if !a.allows("s3:GetObjectVersion", k) || !a.allows("s3:PutObject", k) {
-		return errors.New("you may not restore it")
-	}
 	ctx, cancel := a.Env.WithTimeout(a.Env.Background(), restoreTimeout)
 	defer cancel()
+
+	// As in a copy, s3:PutObject is judged by the tags of the file that would be replaced.
+	mayRead, errRead := a.allowsVersion(ctx, k, f.Version, "s3:GetObjectVersion")
+	mayWrite, errWrite := a.allowsVersion(ctx, k, "", "s3:PutObject")
+	if !mayRead || !mayWrite {
+		return cmp.Or(errRead, errWrite, errors.New("you may not restore it"))
+	}
 	if in.Undo {
 		return a.UndoDeletion(ctx, k, f.Version)
 	}
 	return a.Restore(ctx, k, f.Version, in.Replace)
+}
+
+// metadataQuotasMax is the multiple of its quota that the metadata of a place may reach through restorations.
+const metadataQuotasMax = 3
+
+// memberObjects limits the restorations of members. Neither deleting nor restoring needs quota, and a restoration that
+// copies a version leaves the delete markers behind, so alternating the two would add markers without end.
+type memberObjects struct{ *object.Store }
+
+// MoveToFront is object.Store.MoveToFront, unless the place has too much metadata. Contents do not count, so that
+// members can still restore files after an operator has lowered the quota.
+func (o memberObjects) MoveToFront(ctx context.Context, b *bucket.Bucket, k object.Key, version string,
+	replace bool) error {
+	if b.Quota.Bytes > 0 {
+		usage, err := o.Usage(ctx, b.ID)
+		if err != nil {
+			return err
+		}
+		if usage.Metadata/metadataQuotasMax > b.Quota.Bytes {
+			return errors.New("the trash records too many deletions: ask an administrator to restore it")
+		}
+	}
+	return o.Store.MoveToFront(ctx, b, k, version, replace)
 }
 
 // describeFailure explains why a file was not restored, for people who do not know the terms of S3.
@@ -246,10 +309,8 @@ func (a access) emptyPage(r route.Request, in EmptyTrashRequest) (EmptiedTrash, 
 		done, err = a.Empty(r.Ctx, in.Before, in.From, a.canDelete)
 	case !in.Before.IsZero() || in.From != "":
 		return EmptiedTrash{}, route.BadRequest("file cannot be combined with before or from")
-	case !a.canDelete(object.Key(in.File.Key)):
-		done.Kept = 1
 	default:
-		done, err = a.Delete(r.Ctx, object.Key(in.File.Key), in.File.Version)
+		done, err = a.deleteFile(r.Ctx, *in.File)
 	}
 	switch {
 	case errors.Is(err, trash.ErrBadCursor):
@@ -266,9 +327,19 @@ func (a access) emptyPage(r route.Request, in EmptyTrashRequest) (EmptiedTrash, 
 	return EmptiedTrash(done), err
 }
 
-// canDelete reports whether the policies let the caller delete the versions of a key permanently.
-func (a access) canDelete(k object.Key) bool {
-	return a.allows("s3:DeleteObject", k) && a.allows("s3:DeleteObjectVersion", k)
+func (a access) deleteFile(ctx context.Context, f FileVersion) (trash.Emptied, error) {
+	switch ok, err := a.canDelete(ctx, object.Key(f.Key), f.Version); {
+	case err != nil:
+		return trash.Emptied{}, err
+	case !ok:
+		return trash.Emptied{Kept: 1}, nil
+	}
+	return a.Delete(ctx, object.Key(f.Key), f.Version)
+}
+
+// canDelete reports whether the policies let the caller delete a version permanently.
+func (a access) canDelete(ctx context.Context, k object.Key, version string) (bool, error) {
+	return a.allowsVersion(ctx, k, version, "s3:DeleteObject", "s3:DeleteObjectVersion")
 }
 
 // AnnotateAudit adds the files that were restored, or the amount that was deleted, to an operation's audit log entry.

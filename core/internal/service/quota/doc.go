@@ -24,5 +24,6 @@
 //
 // Deletions and restorations are never refused, so either amount can exceed its limit. They only shift bytes between
 // the two, however, so the last rule bounds the size of the place. The first two would not: restoring a full trash
-// would make room in it for overwrites, which add nothing to the files.
+// would make room in it for overwrites, which add nothing to the files. Package trashapi limits the delete markers that
+// restorations leave behind.
 package quota

@@ -206,12 +206,13 @@ type Emptied struct {
 	Next string
 }
 
-// Empty permanently deletes those files on one page that entered the trash no later than before, and for whose keys
+// Empty permanently deletes those files on one page that entered the trash no later than before, and for which
 // allowed returns true. It also removes the delete markers that hide nothing. from is "" for the first page.
 //
-// Errors: ErrBadCursor; *quorum.Error, after which the result counts the deletions that are known to have succeeded.
-func (t Trash) Empty(ctx context.Context, before time.Time, from string, allowed func(object.Key) bool) (Emptied,
-	error) {
+// Errors: ErrBadCursor; that of allowed; *quorum.Error, after which the result counts the deletions that are known to
+// have succeeded.
+func (t Trash) Empty(ctx context.Context, before time.Time, from string,
+	allowed func(ctx context.Context, k object.Key, version string) (bool, error)) (Emptied, error) {
 	all, next, err := t.scanPage(ctx, "", from, t.Env.BatchLimit("trash: versions per purge", emptyPageSize))
 	if err != nil {
 		return Emptied{}, err
@@ -222,9 +223,13 @@ func (t Trash) Empty(ctx context.Context, before time.Time, from string, allowed
 	var removals []object.RemoveRequest
 	var keys []object.Key // that may be left with only a delete marker
 	for _, f := range all {
-		switch {
-		case f.Since.After(before), f.Since.IsZero() && !f.Marker:
-		case !allowed(f.Key):
+		if f.Since.After(before) || f.Since.IsZero() && !f.Marker {
+			continue
+		}
+		switch ok, err := allowed(ctx, f.Key, f.Version); {
+		case err != nil:
+			return Emptied{}, err
+		case !ok:
 			out.Kept += countFile(f)
 		case f.Since.IsZero():
 			keys = append(keys, f.Key)
