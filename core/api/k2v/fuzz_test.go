@@ -111,6 +111,10 @@ func (n nothing) FindSigner(context.Context, identity.KeyID, string) (identity.S
 }
 
 // ResolveCaller implements Buckets.
+func (nothing) RefreshCaller(_ context.Context, c *identity.Caller) (*identity.Caller, error) {
+	return c, nil
+}
+
 func (n nothing) ResolveCaller(_ context.Context, s identity.Signer, _ string) (*identity.Caller, error) {
 	return identity.NewCaller(s.Key), nil
 }

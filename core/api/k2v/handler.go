@@ -77,7 +77,11 @@ type Buckets interface {
 }
 
 // Keys looks up the senders of requests. *identity.Store implements it.
-type Keys interface{ signer.KeyStore }
+type Keys interface {
+	signer.KeyStore
+	// RefreshCaller resolves the caller of a running request again.
+	RefreshCaller(context.Context, *identity.Caller) (*identity.Caller, error)
+}
 
 // Config holds the dependencies and settings of a Handler. Env, Items, Buckets, Keys and Region are required.
 type Config struct {
@@ -253,7 +257,7 @@ func (r *request) authenticateAndAuthorize() error {
 	if r.caller, err = r.Keys.ResolveCaller(r.ctx, r.signer, string(v.Secret)); err != nil {
 		return err
 	}
-	if r.ctx, err = r.Rates.AdmitByCredential(r.ctx, signer.RateCredential(&v, r.caller)); err != nil {
+	if err := r.admitCaller(); err != nil {
 		return err
 	}
 
@@ -264,6 +268,19 @@ func (r *request) authenticateAndAuthorize() error {
 		r.bucket.CORS.SetResponseHeaders(r.w.Header(), r.http.Header, r.http.Method)
 	}
 	return r.checkPermission(r.caller, &r.bucket)
+}
+
+// admitCaller counts the request against its principal's rate limit, and resolves the caller again after a delay.
+func (r *request) admitCaller() (err error) {
+	var began time.Duration
+	if r.Rates != nil {
+		began = r.Env.Now()
+	}
+	r.ctx, err = r.Rates.AdmitByCredential(r.ctx, signer.RateCredential(&r.verified, r.caller))
+	if err == nil && r.Rates != nil && r.Env.Now()-began >= signer.CallerAgeMax {
+		r.caller, err = r.Keys.RefreshCaller(r.ctx, r.caller)
+	}
+	return err
 }
 
 // checkPermission checks that a caller may read or write the bucket, as the operation requires.

@@ -97,7 +97,7 @@ func (exc *exchange) serveOperation() error {
 	if err != nil {
 		return err
 	}
-	if err := exc.applyClientRateLimit(who); err != nil {
+	if who, err = exc.admitCaller(who); err != nil {
 		return err
 	}
 	if err := exc.r.ParseGrantHeaders(); err != nil {
@@ -121,6 +121,19 @@ func (exc *exchange) serveOperation() error {
 
 	exc.running = true
 	return exc.a.Run()
+}
+
+// admitCaller is applyClientRateLimit, and returns the caller as it is after any delay.
+func (exc *exchange) admitCaller(who *identity.Caller) (*identity.Caller, error) {
+	r, config := exc.r, &exc.h.config
+	if config.Rates == nil || who == nil || r.Offline != nil {
+		return who, exc.applyClientRateLimit(who)
+	}
+	began := r.Env.Now()
+	if err := exc.applyClientRateLimit(who); err != nil || r.Env.Now()-began < signer.CallerAgeMax {
+		return who, err
+	}
+	return config.Keys.RefreshCaller(r.Context, who)
 }
 
 // applyClientRateLimit counts the request against its principal's rate limit, and attaches the client's

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/lib/limit"
+	"granary/core/store/identity"
 )
 
 // from sets the address of a request's client.
@@ -52,6 +53,26 @@ func TestRateLimitRejects(t *testing.T) {
 	if wait := resp.Header.Get("Retry-After"); wait != "1" || errorCode(body) != "SlowDown" {
 		t.Errorf("Retry-After is %q: %s", wait, body)
 	}
+}
+
+// TestRevocationDuringRateDelay checks that a request does not run if its key was disabled while it waited.
+func TestRevocationDuringRateDelay(t *testing.T) {
+	w := newWorld(t)
+	w.put("a", "x")
+	w.config.Rates = limit.NewClientRateLimiter(w.env, 1, 0)
+	w.restart()
+	ctx := w.env.Background()
+	for range 8 {
+		w.env.Spawn("request", func() { _ = w.config.Rates.Admit(ctx, adminKey) })
+	}
+	w.env.Spawn("disable", func() {
+		_ = w.env.Sleep(ctx, time.Second)
+		_, err := w.host.Node.Identities().UpdateIdentity(ctx, adminKey,
+			func(k *identity.Key) error { k.Disabled = true; return nil })
+		w.sim.Sched.Fail(err)
+	})
+	w.check(w.sim.Sched.Run(time.Millisecond))
+	w.refused(403, "AccessDenied", ask{method: "GET", target: "/bucket/a"})
 }
 
 // TestBucketsMax checks the limit on buckets per key, and that creating an existing bucket still reports that

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"granary/core/api/audit"
 	"granary/core/s3/auth"
@@ -52,6 +53,10 @@ func SecretLookup(ctx context.Context, keys KeyStore, found *identity.Signer) au
 func RateCredential(v *auth.Verified, who *identity.Caller) string {
 	return cmp.Or(v.PresignedSignature, string(who.ID()))
 }
+
+// CallerAgeMax is how long a request may wait for its rate limit before its caller must be resolved again. The wait
+// would otherwise add to the time that a revocation takes.
+const CallerAgeMax = 100 * time.Millisecond
 
 // Describe adds to an audit entry the row that a request named as its signer, and its principal and session.
 func Describe(e *audit.Entry, s *identity.Signer) {
