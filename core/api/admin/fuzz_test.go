@@ -21,6 +21,8 @@ func FuzzGuard(f *testing.F) {
 	f.Add("DELETE", "/v1/buckets/a%2fb?c", "127.0.0.1:3903", "Bearer for", "", uint8(0), true)
 	f.Add("POST", "/v1/session", "node.example", "Bearer code", "", uint8(0), false)
 	f.Add("GET", "/readyz", "node.example", "", "", uint8(0), false)
+	f.Add("GET", "/v1/login", "node.example", "", "", uint8(0), false)
+	f.Add("POST", "/v1/login/password", "node.example", "", "", uint8(0), false)
 	w, routes := newCluster(f), http.NewServeMux()
 	for _, d := range allRoutes() {
 		routes.Handle(d.Pattern(), http.NotFoundHandler())
@@ -42,7 +44,9 @@ func FuzzGuard(f *testing.F) {
 		if rec.Code == http.StatusUnauthorized {
 			return
 		}
-		open := []string{"GET /livez", "GET /readyz"}
+		open := []string{"GET /livez", "GET /readyz", "GET /v1/login", "POST /v1/login", "POST /v1/login/finish",
+			"POST /v1/login/password", "POST /v1/login/passkey", "POST /v1/login/passkey/start",
+			"POST /v1/invitation/check", "POST /v1/invitation/accept", "POST /v1/session"}
 		if near && via == "" && namesThisMachine(host) {
 			open = append(open, "GET /metrics", "/") // the last one says that there is no such path
 		}
