@@ -55,17 +55,18 @@ var compactionFailpoints = []Failpoint{
 	{"bolt", "values-synced", 1}, {"bolt", "values-written", 1},
 }
 
-// forceCompaction is the environment variable that makes a binary with failpoints rewrite all of its metadata in
-// every compaction. The stores of the tests would otherwise be too small to need one.
-const forceCompaction = `GO_FAILPOINTS=bolt/force-compaction=return("yes")`
+// testSwitches is the environment variable that makes a binary with failpoints rewrite all of its metadata in every
+// compaction, and accept any gc.max_request_duration. The stores of the tests would otherwise be too small to need a
+// compaction, and too young to erase a block.
+const testSwitches = `GO_FAILPOINTS=bolt/force-compaction=return("yes");config/short-requests=return("yes")`
 
 // blockFileNode is the index of the node that useBlockFiles changes.
 const blockFileNode = 2
 
 // useBlockFiles makes one node write block files from its next start on, so that a test covers both formats. The
-// cluster must have been started with forceCompaction.
+// cluster must have been started with testSwitches.
 func (l *Load) useBlockFiles() {
-	l.cluster.Nodes[blockFileNode].Setenv(forceCompaction + `;diskfs/no-packs=return("yes")`)
+	l.cluster.Nodes[blockFileNode].Setenv(testSwitches + `;diskfs/no-packs=return("yes")`)
 	l.hasBlockFileNode = true
 }
 

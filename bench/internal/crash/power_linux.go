@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -29,7 +30,9 @@ const (
 	// allNodes stands for the whole cluster in an outageLog.
 	allNodes = 3
 	// requiredPointTimeout is how long a node may take to reach a failpoint of a compaction or an erasure.
-	requiredPointTimeout = 10 * time.Minute
+	requiredPointTimeout = 5 * time.Minute
+	// emptyPackTimeout is how long a cut waits for the removal of a pack.
+	emptyPackTimeout = 45 * time.Second
 )
 
 // firstStartFailpoints lists the failpoints that a node reaches while it creates its data directory.
@@ -145,7 +148,7 @@ func (p *powerTest) runRound(ctx context.Context, fileSystem string, lastCut int
 
 func (p *powerTest) startCluster(ctx context.Context, folder string) error {
 	opts := cluster.Options{Binary: p.Binary, Folder: folder,
-		Env: []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", "GRANARY_GC_MAX_REQUEST_DURATION=1m", forceCompaction}}
+		Env: []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", "GRANARY_GC_MAX_REQUEST_DURATION=15s", testSwitches}}
 	if p.noSync {
 		opts.Env = []string{"GRANARY_METADATA_FSYNC=false", "GRANARY_DATA_FSYNC=false"}
 	} else if err := p.cutFirstStart(ctx, opts); err != nil {
@@ -208,7 +211,7 @@ type cutPlan struct {
 	nodes []int
 	// point, unless zero, is the failpoint that the first of the nodes has reached when the power is cut.
 	point Failpoint
-	// activity, unless empty, describes what the node does at a point that it must reach.
+	// activity, unless empty, describes what the node does at the point, for which the cut then waits longer.
 	activity string
 	// cutRestart cuts the power a second time, while the nodes are starting.
 	cutRestart bool
@@ -294,9 +297,16 @@ func (p *powerTest) awaitFailpoint(ctx context.Context, plan cutPlan) (cause str
 	if err := plan.point.arm(n, true); err != nil {
 		return "", err
 	}
+
+	// A node may never get an empty pack, because the parts of one abandoned upload suffice to keep it.
+	timeout, isOptional := requiredPointTimeout, strings.HasPrefix(plan.point.Name, "remove-")
+	if isOptional {
+		timeout = emptyPackTimeout
+	}
 	switch {
-	case plan.activity != "" && n.WaitExit(ctx, requiredPointTimeout):
+	case plan.activity != "" && n.WaitExit(ctx, timeout):
 		return "during " + plan.activity + ", at " + plan.point.Name, nil
+	case isOptional:
 	case plan.activity != "":
 		return "", fmt.Errorf("%s did not reach the failpoint %s", n.Name, plan.point)
 	case n.WaitExit(ctx, failpointTimeout):

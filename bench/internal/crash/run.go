@@ -58,7 +58,7 @@ const (
 // The directory of the failing cluster is kept.
 func RunKillRounds(ctx context.Context, o Options) (KillStats, error) {
 	sums := KillStats{KillsByCause: map[string]int{}}
-	env := []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", forceCompaction}
+	env := []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", testSwitches}
 	if o.coded {
 		env = append(env, shortTrimDelay)
 	}

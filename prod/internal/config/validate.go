@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"granary/core/s3/auth"
+	"granary/prod/internal/point"
 )
 
 // Valid ranges of the settings.
@@ -186,6 +187,9 @@ func (l *loader) validateWeb(w Web) {
 }
 
 func (l *loader) validateGC(r GC) {
+	if point.Pass("config/short-requests") != nil { // lets the crash tests collect garbage within a minute
+		return
+	}
 	if d := r.MaxRequestDuration; d < requestTimeMin || d > requestTimeMax {
 		l.addError(l.originOf("gc.max_request_duration"), "gc.max_request_duration: %v: must be between %v and %v", d,
 			requestTimeMin, requestTimeMax)
