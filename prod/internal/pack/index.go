@@ -6,8 +6,10 @@ import (
 	"errors"
 	"hash/crc32"
 	"math"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -62,6 +64,18 @@ func computeStamp(stat unix.Stat_t, digest uint64) uint64 {
 		digest = mix(digest ^ field)
 	}
 	return digest
+}
+
+// expireStamps gives a pack a modification time that it has never had, so that no existing index has a valid stamp for
+// it. The time has a random part, because a power cut can undo an earlier change.
+func expireStamps(f *os.File) error {
+	const resolutionMax = 2 * time.Second // of FAT
+	stat, err := statFile(f)
+	if err != nil {
+		return err
+	}
+	later := stat.Mtim.Nano() + int64(resolutionMax+rand.N(time.Second))
+	return unix.Futimes(int(f.Fd()), []unix.Timeval{unix.NsecToTimeval(stat.Atim.Nano()), unix.NsecToTimeval(later)})
 }
 
 func (p *pack) stampEntry() indexEntry {
@@ -172,8 +186,17 @@ func (s *Store) saveIndex(dir durable.Dir) {
 // stampPack logs a stamp, provided that the file's size and time go with the records in the table.
 func (s *Store) stampPack(dir durable.Dir, p *pack) {
 	s.mu.Lock()
-	digest, next, isIdle := p.digest, p.next, p.appends == 0
+	digest, next, isIdle, hasGarbage := p.digest, p.next, p.appends == 0, p.garbage > 0
 	s.mu.Unlock()
+
+	// A deferred removal leaves no trace in the pack, so an index from before it would stay valid beside this one.
+	// No sync is needed: if the new time is lost, so is the stamp.
+	if hasGarbage {
+		f, err := dir.Open(p.path)
+		if err != nil || errors.Join(expireStamps(f), f.Close()) != nil {
+			return
+		}
+	}
 	stat, err := dir.Stat(p.path)
 
 	s.mu.Lock()

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -149,9 +148,14 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		return nil
 	}
 
+	// Records that another index lists as dead may appear now. A pack that cannot be changed must still be served.
+	if !s.opts.ReadOnly {
+		_ = expireStamps(f)
+	}
+
 	// A killed process leaves records that are not durable, and a failed sync leaves some that are only in the cache.
 	if !s.opts.ReadOnly && !s.opts.NoSync {
-		err := step("sync", func() error { return durable.SyncData(f) })
+		err := step("sync", func() error { return durable.SyncFile(f) })
 		if err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) {
 			return err
 		}
@@ -160,11 +164,6 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 
 	spans := listDataSpans(f, stat.Size)
 	found, debris := scanPack(f, spans, s.dropUnconfirmed(known, spans, stat.Size))
-	if len(found) > 0 {
-		if err := s.expireStamps(f, stat); err != nil {
-			return err
-		}
-	}
 	s.addFound(p, f, stat.Size, found)
 	if debris > 0 || stat.Size > offsetOf(pagesMax) {
 		s.opts.Warn("a pack has pages that belong to no record, and will be kept", "pack", maskSecret(p.path),
@@ -174,19 +173,6 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		p.isSuspect = true
 	}
 	return nil
-}
-
-// expireStamps durably changes the modification time of a pack, so that no existing index has a valid stamp for it. It
-// must precede the appearance of a record that an index may list as dead, because its block may come into use again. It
-// fails only if the sync does, since a pack that cannot be changed must still be served.
-func (s *Store) expireStamps(f *os.File, stat unix.Stat_t) error {
-	const resolutionMax = 2 * time.Second // of FAT
-	times := []unix.Timeval{unix.NsecToTimeval(stat.Atim.Nano()),
-		unix.NsecToTimeval(stat.Mtim.Nano() + resolutionMax.Nanoseconds())}
-	if s.opts.ReadOnly || unix.Futimes(int(f.Fd()), times) != nil || s.opts.NoSync {
-		return nil
-	}
-	return step("sync", func() error { return durable.SyncFile(f) })
 }
 
 // dropUnconfirmed drops the records that a file cannot have, given its data spans and size. It also drops the garbage,
@@ -283,8 +269,10 @@ func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record
 		}
 
 		if newest.state == dead {
-			if err := s.expireStamps(f.File, f.stat); err != nil {
-				return err
+			if !s.opts.ReadOnly && expireStamps(f.File) == nil && !s.opts.NoSync {
+				if err := step("sync", func() error { return durable.SyncFile(f.File) }); err != nil {
+					return err
+				}
 			}
 			s.changeState(h, newest, dead, live)
 		}

@@ -240,7 +240,6 @@ func (m *modelTest) runStep(version int) {
 		for h, content := range m.removed {
 			if m.blocks[h] == nil && m.read(h) != nil {
 				m.blocks[h] = content
-				m.indexes = nil // they may have the removal; see the limits in DESIGN.md
 			}
 		}
 	}
@@ -325,20 +324,32 @@ func TestRemovalDoesNotCoverRestoredRecord(t *testing.T) {
 	f.expect(blocks)
 }
 
-// A removed block that has reappeared may be in use again, so an old index must not repeat its removal.
+// A removed block that has reappeared may be in use again, so an old index must not repeat its removal. The block
+// reappears if the index is lost, or replaced by one from before the removal.
 func TestOldIndexDoesNotRepeatRemoval(t *testing.T) {
-	f := newFixture(t, Options{})
-	blocks := f.fill(1)
-	f.isHeld = true
-	f.must(f.Remove(byPath, testHash(0)), f.Close(byPath), os.Rename(f.indexPath(), f.opts.Dir+".old"))
-	f.isHeld = false
-	f.crash()
-	f.expect(blocks)
+	for _, name := range []string{"lost", "rolled back"} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, Options{})
+			blocks := f.fill(1)
+			f.maintain()
+			earlier, err := os.ReadFile(f.indexPath())
+			f.must(err)
 
-	f.must(os.Rename(f.opts.Dir+".old", f.indexPath()))
-	f.crash()
-	f.maintain()
-	f.expect(blocks)
+			f.isHeld = true
+			f.must(f.Remove(byPath, testHash(0)), f.Close(byPath), os.Rename(f.indexPath(), f.opts.Dir+".old"))
+			f.isHeld = false
+			if name == "rolled back" {
+				f.must(os.WriteFile(f.indexPath(), earlier, 0o600))
+			}
+			f.crash()
+			f.expect(blocks)
+
+			f.must(os.Rename(f.opts.Dir+".old", f.indexPath()))
+			f.crash()
+			f.maintain()
+			f.expect(blocks)
+		})
+	}
 }
 
 // A scrub may find damaged headers for days, and the index may have a gigabyte.
