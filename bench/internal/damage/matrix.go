@@ -170,7 +170,7 @@ var sampleCore = regexp.MustCompile(`^(single|one-of-three):` +
 	`^single:disk/(blocks/:missing|packs/NAME\.pack:(zeroed-header|hard-linked))$|^one-of-three:disk/packs/:read-only$`)
 
 // sampleOmitted selects the cells that are never drawn for the sample, to keep its cost down.
-var sampleOmitted = regexp.MustCompile(`packs/|-old-index$|-three:disk/snapshot/node/.`)
+var sampleOmitted = regexp.MustCompile(`packs/|-old-index$`)
 
 // isInSample reports whether a cell is in the fixed sample. New kinds of files do not change the answer for
 // others.
