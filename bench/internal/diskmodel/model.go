@@ -11,11 +11,13 @@ import (
 	"time"
 )
 
+// BytesPerSecond is the rate of a sequential transfer, without a slowdown.
+const BytesPerSecond = 150e6
+
 const (
-	bytesPerSecond = 150e6
-	readSeek       = 8 * time.Millisecond // a short seek and half a revolution
-	writeSeek      = 4 * time.Millisecond // cached writes are sorted, so they wait less
-	flushTime      = 4 * time.Millisecond
+	readSeek  = 8 * time.Millisecond // a short seek and half a revolution
+	writeSeek = 4 * time.Millisecond // cached writes are sorted, so they wait less
+	flushTime = 4 * time.Millisecond
 
 	// nearBytes is the largest gap that passes under the head without a seek.
 	nearBytes = 512 << 10
@@ -60,7 +62,7 @@ func (m *model) moveHeadOver(e extent, seek time.Duration) time.Duration {
 		m.Seeks++
 	}
 	m.head = e.end
-	return seek + time.Duration(float64(e.end-from)/bytesPerSecond*float64(time.Second))
+	return seek + time.Duration(float64(e.end-from)/BytesPerSecond*float64(time.Second))
 }
 
 // drainCache writes the cached extents in the order of their positions. The disk could begin with that when the

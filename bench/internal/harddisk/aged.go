@@ -52,15 +52,10 @@ func createEmptyBlockFiles(root string, count int) error {
 	return nil
 }
 
-// startAgedNode starts a node on a new aged disk. For the current build, it first measures how fast that disk reads.
+// startAgedNode starts a node on a new aged disk.
 func (t *trial) startAgedNode(ctx context.Context) (err error) {
 	if err := errors.Join(t.unmountDisk(), t.mountAgedDisk(ctx, t.blocks)); err != nil {
 		return err
-	}
-	if t.System == report.Current && t.sequentialRate == 0 {
-		if t.sequentialRate, err = t.measureSequentialRead(); err != nil {
-			return err
-		}
 	}
 	_, err = t.restartCold(ctx)
 	return err

@@ -100,7 +100,7 @@ func (t *trial) measureLargeObjects(ctx context.Context) error {
 		t.Record(largePut, puts[i])
 		t.Record(largeGet, gets[i])
 		if t.System == report.Current {
-			t.Record(largeGetFraction, gets[i]/t.sequentialRate)
+			t.Record(largeGetFraction, gets[i]/t.sequentialRate())
 		}
 	}
 	return err
@@ -187,7 +187,7 @@ func (t *trial) timeScrub(ctx context.Context, blocks int64) error {
 	rate := float64(now.Bytes-first.Bytes) / 1e6 / time.Since(firstAt).Seconds()
 	t.Record("time until the first block, s", firstAt.Sub(began).Seconds())
 	t.Record("scrub, MB/s", rate)
-	t.Record(scrubFraction, rate/t.sequentialRate)
+	t.Record(scrubFraction, rate/t.sequentialRate())
 	return nil
 }
 

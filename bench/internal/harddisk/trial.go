@@ -30,8 +30,13 @@ type trial struct {
 	cluster *cluster.Cluster // nil unless running
 	key     cluster.AccessKey
 
-	objectsUsed    int     // see newObjects
-	sequentialRate float64 // of the aged disk, in MB/s; 0 unless measured
+	objectsUsed int // see newObjects
+}
+
+// sequentialRate returns the model's transfer rate in MB/s. A measured rate would be too low whenever the machine is
+// busy, and so let a slow store meet its targets.
+func (b *benchmark) sequentialRate() float64 {
+	return diskmodel.BytesPerSecond / 1e6 / float64(b.slowdown)
 }
 
 func (t *trial) isGranary() bool { return t.System == report.Current || t.System == report.Before }
