@@ -165,7 +165,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	return s.commitPart(ctx, w, size, sums, found)
 }
 
-// partTarget is what a quorum read finds for a new attempt to upload a part.
+// partTarget is the result of the quorum read that accompanies a new attempt to upload a part.
 type partTarget struct {
 	upload model.UploadRow
 	// replaced is the highest timestamp among the other attempts of the part, or 0 if there are none.
