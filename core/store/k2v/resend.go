@@ -3,7 +3,6 @@ package k2v
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
@@ -49,7 +48,9 @@ func (s *Store) markCountPage(ctx context.Context, from []byte) (next []byte, er
 		})
 
 		for _, d := range page {
-			w.Put(prefixedKey(prefixDirty, d.pk), binary.BigEndian.AppendUint64(nil, d.local.Count.At))
+			if err := d.local.putDirty(w, d.pk, s.nowMillis()); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
