@@ -19,7 +19,7 @@ var (
 	incomplete = regexp.MustCompile(`^expected |^missing flags|must be one of`)
 	// formatConstants are the strings of the on-disk format that resemble commands.
 	formatConstants = regexp.MustCompile(
-		`granary (data folder|disk 2)|"granary (values|data|data key 1|public test constant/SSE-C)"`)
+		`granary (data folder|disk [23])|"granary (values|data|data key 1|public test constant/SSE-C)"`)
 )
 
 // TestPages checks that every granary command in the documentation parses.
