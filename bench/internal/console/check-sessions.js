@@ -1,11 +1,9 @@
 // Tests signing out of one browser and of all, and the end of an operator's rights.
 
 import assert from "node:assert/strict";
-import { open, press } from "./browser.js";
+import { open, phone as phoneOptions, press } from "./browser.js";
 import { password } from "./member.js";
 import { checkScreen, expectText, followLink, visitPage } from "./screens.js";
-
-const phoneSize = { viewport: { width: 360, height: 800 } };
 
 async function signIn(page) {
   await page.getByLabel("User name").fill("olga");
@@ -45,6 +43,18 @@ async function checkFailedSignOut(page) {
   await signIn(page);
 }
 
+// signOutEverywhere ends all sessions from one page, and verifies that the other page has lost its session too.
+async function signOutEverywhere(page, other) {
+  await visitPage(page, "My account");
+  await checkScreen(page, "account-sessions");
+  await press(page, "Sign out everywhere");
+  await checkScreen(page, "sign-out-everywhere");
+  await press(page.getByRole("dialog"), "Sign out everywhere");
+  await expectText(page, "With your account");
+  await other.reload();
+  await expectText(other, "With your account");
+}
+
 export async function checkSessions({ child, granary }) {
   granary("group", "create", "operators", "--scope=admin");
   granary("user", "create", "olga", "--group=operators");
@@ -54,7 +64,7 @@ export async function checkSessions({ child, granary }) {
   await press(laptop, "Set password");
   await visitPage(laptop, "My account");
 
-  const phone = await signIn(await open(new URL(laptop.url()).origin, phoneSize)),
+  const phone = await signIn(await open(new URL(laptop.url()).origin, phoneOptions)),
     stolen = await copySession(phone);
   assert.equal(await stolen(), 200);
   await press(phone, "Menu");
@@ -71,14 +81,9 @@ export async function checkSessions({ child, granary }) {
 
   await signIn(phone);
   await press(phone, "Menu");
-  await visitPage(phone, "My account");
-  await press(phone, "Sign out everywhere");
-  await checkScreen(phone, "sign-out-everywhere");
-  await press(phone.getByRole("dialog"), "Sign out everywhere");
-  await expectText(phone, "With your account");
+  await signOutEverywhere(phone, laptop);
   assert.equal(await unended(), 401);
-  await laptop.reload();
-  await expectText(laptop, "With your account");
+  await signOutEverywhere(await signIn(laptop), await signIn(phone));
   for (const page of [laptop, phone]) await page.close();
   child.kill();
 }
