@@ -30,6 +30,9 @@ var (
 	ErrDisk     = errors.New("disk error")
 	// ErrDiskReadOnly is the ErrDisk of a disk that can be read but not changed, possibly only for a while.
 	ErrDiskReadOnly = fmt.Errorf("%w: the disk is read-only", ErrDisk)
+	// ErrUnsearched is the ErrNotFound of a disk that cannot search all of its files at present, and so may still have
+	// the block.
+	ErrUnsearched = fmt.Errorf("%w, but a part of the disk cannot be searched", ErrNotFound)
 )
 
 // Disk stores opaque files addressed by hash. It does not verify their content; Store does. A Disk is safe

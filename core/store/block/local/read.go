@@ -51,39 +51,44 @@ func isDamage(err error) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrDisk)
 }
 
-// searchDisks reports whether a local disk has an intact file for the block, and asks the scrub to check a
-// corrupt one. The caller must hold the hash lock.
+// searchDisks reports whether a disk in use has an intact file for the block, and asks the scrub to check a corrupt
+// one. It prefers a copy, and then the recorded fragment. The caller must hold the hash lock.
 //
-// Errors: disk errors, since the disk may still return the block later.
-func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact bool, err error) {
+// Errors: disk errors and ErrUnsearched, unless a copy was found, since that disk may still return one later.
+func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact bool, doubt error) {
 	buf, err := s.checking.Acquire(ctx)
 	if err != nil {
 		return held, false, err
 	}
 	defer buf.Release()
 
-	stored, err := s.disk.Read(ctx, h, buf.mem[:0])
-	if err == nil {
-		err = s.Codec.VerifyStored(ctx, stored, h)
-	}
-
-	if found := HoldingOf(stored); err == nil && !found.IsCopy() {
-		// After an interrupted write, another disk may have the copy that was to replace this fragment.
-		best, err := s.findBestFile(ctx, h, buf)
-		if best.disk != nil {
-			found = best.Holding
+	// A MultiDisk returns only the first file that it finds, which may be corrupt or a leftover fragment.
+	for _, member := range s.MemberDisks() {
+		if member.Failed != nil {
+			continue
 		}
-		return found, err == nil, err
-	}
-	if err == nil || ctx.Err() != nil {
-		return HoldingOf(stored), err == nil, err
-	}
+		stored, err := member.Disk.Read(ctx, h, buf.mem[:0])
+		if err == nil {
+			err = s.Codec.VerifyStored(ctx, stored, h)
+		}
+		s.ReportUnreadable(h, err)
 
-	s.ReportUnreadable(h, err)
-	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrCorrupt) {
-		return held, false, nil
+		switch found := HoldingOf(stored); {
+		case err == nil && found.IsCopy():
+			return found, true, nil
+		case err == nil && !intact:
+			held, intact = found, true
+		case err == nil:
+			recorded, _, err := s.Index.Holding(h)
+			if found == recorded {
+				held = found
+			}
+			doubt = cmp.Or(doubt, err)
+		case errors.Is(err, ErrUnsearched) || !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrCorrupt):
+			doubt = cmp.Or(doubt, err)
+		}
 	}
-	return held, false, err
+	return held, intact, doubt
 }
 
 // ReadStored reads a block's stored form from the local disk. A fragment is verified here, since that is cheap, and
@@ -140,7 +145,7 @@ func (s *Store) ReadFile(ctx context.Context, h Hash, dst []byte) ([]byte, error
 
 // FindIntactFile reports whether any disk has an intact file for a block, regardless of its presence record.
 //
-// Errors: disk errors, since the disk may still return the block later.
+// Errors: disk errors and ErrUnsearched, since the disk may still return the block later.
 func (s *Store) FindIntactFile(ctx context.Context, h Hash) (held Holding, intact bool, err error) {
 	err = s.withHashLock(ctx, h, func() error { held, intact, err = s.searchDisks(ctx, h); return err })
 	return held, intact, err

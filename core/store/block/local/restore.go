@@ -52,7 +52,7 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func(
 		}
 
 		if !keep {
-			return s.removeUnrecorded(ctx, h)
+			return s.settleUnrecorded(ctx, h, written)
 		}
 		if why == reasonLost {
 			healed()

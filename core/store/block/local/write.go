@@ -62,8 +62,7 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 		// Only a refusal proves that nothing was committed. After any other error, the file has to stay.
 		held, err = written.Holding, s.commitReference(ctx, h, &written, ref, p)
 		if errors.Is(err, ErrReferenceDeleted) || errors.Is(err, migration.ErrOldLayout) {
-			// the transaction was refused, so remove the file as well
-			err = errors.Join(err, s.removeUnrecorded(ctx, h))
+			err = errors.Join(err, s.settleUnrecorded(ctx, h, written))
 		}
 		if err != nil && have {
 			s.ReportCorruption(h) // the file is now a copy, but a fragment is recorded
@@ -78,14 +77,32 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 	return held, err
 }
 
-// removeUnrecorded removes a file that has just been written, unless the block has a presence record. While
-// unreferenced blocks are kept, the file stays, because it may have replaced one that the metadata has forgotten. The
-// caller must hold the hash lock.
-func (s *Store) removeUnrecorded(ctx context.Context, h Hash) error {
+// settleUnrecorded deals with a file that has just been written for a reference that turned out not to be live. The
+// file may have replaced the block's last copy, such as one on a disk that has just returned. So it is recorded if
+// another reference needs it, and stays while unreferenced blocks are kept. Otherwise it is removed, unless the block
+// has a presence record. The caller must hold the hash lock.
+func (s *Store) settleUnrecorded(ctx context.Context, h Hash, written presence) error {
 	if s.KeepsUnreferenced() {
 		return nil
 	}
-	if here, err := s.Index.isPresent(h); err != nil || here {
+	need, err := s.Index.RepairNeedOf(h)
+	if err != nil || need.Present {
+		return err
+	}
+
+	// References change without the hash lock, and a record without one would not be queued for removal.
+	isLive := false
+	if need.Needed {
+		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+			tx := rows(h[:])
+			isLive, err = s.rows.hasLiveRef(&tx.Reader)
+			if err == nil && isLive {
+				_, err = s.Index.recordPresent(tx, h, written)
+			}
+			return err
+		})
+	}
+	if err != nil || isLive {
 		return err
 	}
 	return s.disk.Remove(ctx, h)
