@@ -328,7 +328,7 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 		d.denied.Store(new(h))
 	}
 	if err != nil {
-		return dst, fmt.Errorf("read block %s: %w", h, d.classifyReadError(err))
+		return dst, fmt.Errorf("read block %s: %w", h, d.qualifyAbsence(d.classifyReadError(err)))
 	}
 	d.env.Count("disk_bytes_total", float64(len(got)-len(dst)), "operation", "read")
 	return got, nil

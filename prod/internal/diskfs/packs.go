@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/pack"
 	"granary/prod/internal/point"
@@ -196,6 +197,18 @@ func (d *Disk) readBlock(ctx context.Context, h block.Hash, dst []byte) ([]byte,
 		return again, againErr
 	}
 	return dst, err
+}
+
+// qualifyAbsence turns block.ErrNotFound into local.ErrUnsearched while a pack could not be scanned. A disk error would
+// take the disk offline, although it serves its other blocks.
+func (d *Disk) qualifyAbsence(err error) error {
+	if !errors.Is(err, block.ErrNotFound) {
+		return err
+	}
+	if cause := d.packs.ScanError(byPath); cause != nil {
+		return fmt.Errorf("%w: %w", local.ErrUnsearched, cause)
+	}
+	return err
 }
 
 func (d *Disk) readRecord(ctx context.Context, h block.Hash, dst []byte) (got []byte, err error) {

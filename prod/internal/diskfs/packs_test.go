@@ -14,10 +14,12 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/pack"
 	"granary/prod/internal/powercut"
 	"granary/prod/internal/sched"
+	"granary/sim/testtier"
 )
 
 // usePacks makes the disk write tiny packs while the result points to true.
@@ -192,6 +194,65 @@ func TestPacksWithoutPermission(t *testing.T) {
 		_, usageErr := d.Usage(ctx)
 		mustSucceed(t, usageErr, d.Write(ctx, h, nil))
 	})
+}
+
+// A pack that cannot be opened, and that the index does not describe, may hold any block. So the disk denies none until
+// the pack has been scanned or deleted.
+func TestUnscannedPackMayHaveBlock(t *testing.T) {
+	testtier.SkipSlow(t)
+	m, h := newMachine(t), block.Hash{1}
+	m.opts.NoSync = true
+	m.usePacks(true)
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) { mustSucceed(t, d.Write(ctx, h, []byte("record"))) })
+	all, err := LocateBlocks(m.opts.Root)
+	mustSucceed(t, err)
+	path, aside := all[0].Path, m.opts.Root+".aside"
+	mustSucceed(t, os.Remove(filepath.Join(packDir(m.opts.Root), "INDEX")), os.Rename(path, aside))
+	mustSucceed(t, os.Symlink(path, path)) // unlike a lack of permission, a loop also stops root
+
+	_, d, stop := m.open()
+	defer stop()
+	expect := func(when string, h block.Hash, isUnsearched bool) {
+		t.Helper()
+		_, err := d.Read(t.Context(), h, nil)
+		if !errors.Is(err, block.ErrNotFound) || errors.Is(err, local.ErrUnsearched) != isUnsearched {
+			t.Errorf("%s: %v", when, err)
+		}
+	}
+	expect("while the pack cannot be opened", h, true)
+	mustSucceed(t, os.Remove(path))
+	expect("without the pack", h, false)
+	mustSucceed(t, os.Rename(aside, path))
+	expect("before the scan", h, true)
+	mustSucceed(t, d.Maintain(t.Context()))
+	expect("after the scan", block.Hash{2}, false)
+	if got, err := d.Read(t.Context(), h, nil); string(got) != "record" {
+		t.Errorf("read %q, %v", got, err)
+	}
+}
+
+// A pack that was copied back without a sync is durable once the disk is open (rule 2).
+func TestPowerCutsAfterPackIsRestored(t *testing.T) {
+	testtier.SkipSlow(t)
+	m, h := newMachine(t), block.Hash{1}
+	m.opts.Root = filepath.Join(powercut.TempDir(t), "disk")
+	m.usePacks(true)
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) { mustSucceed(t, d.Write(ctx, h, []byte("record"))) })
+	all, err := LocateBlocks(m.opts.Root)
+	mustSucceed(t, err)
+	backup, err := os.ReadFile(all[0].Path)
+	mustSucceed(t, err, os.Remove(all[0].Path))
+
+	r := powercut.Record(t, filepath.Dir(m.opts.Root), "disk/"+lockName, "disk/blocks/??")
+	mustSucceed(t, os.WriteFile(all[0].Path, backup, 0o600))
+	env, _, stop := m.open()
+	defer env.Stop(time.Minute)
+	r.Promise("the block is readable", func() error {
+		_, err := NewBlockReader(m.opts.Root, nil)(h)
+		return err
+	})
+	stop()
+	r.Verify()
 }
 
 // TestPowerCutsInUpgradeToPacks checks rules 9 and 10.

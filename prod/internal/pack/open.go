@@ -140,8 +140,9 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		stat, err = statFile(f)
 	}
 	s.mu.Lock()
-	p.scanErr, p.stamp, p.isChanged = hideSecret(err), 0, true
+	p.stamp, p.isChanged = 0, true
 	s.mu.Unlock()
+	defer s.setScanError(p, hideSecret(err)) // an earlier error holds until the records are in the table
 	if err != nil {
 		s.opts.Warn("cannot scan a pack, so some of its blocks may be missing", "err", hideSecret(err))
 		s.dropUnconfirmed(known, []span{{0, pagesMax}}, offsetOf(pagesMax))
@@ -171,6 +172,30 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		p.isSuspect = true
+	}
+	return nil
+}
+
+func (s *Store) setScanError(p *pack, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.scanErr = err
+}
+
+// ScanError returns an error while a pack that still exists has not been scanned. A block that Read does not find may
+// then be in that pack.
+func (s *Store) ScanError(dir durable.Dir) error {
+	var causes []error
+	packs := s.selectPacks(func(p *pack) bool {
+		if p.scanErr != nil {
+			causes = append(causes, p.scanErr)
+		}
+		return p.scanErr != nil
+	})
+	for i, p := range packs {
+		if _, err := dir.Stat(p.path); !errors.Is(err, fs.ErrNotExist) {
+			return causes[i]
+		}
 	}
 	return nil
 }
