@@ -46,6 +46,7 @@ func TestReadThrough(t *testing.T) {
 		status        int
 		has           string
 	}{
+		{request: "DELETE /photos", status: 409, has: "being imported"},
 		{request: "GET /photos/a", status: 200, has: "abcdef"},
 		{request: "HEAD /photos/a", status: 200, has: "x-amz-meta-color:[red]"},
 		{request: "GET /photos/a Range bytes=-2", status: 206, has: "] ef"},

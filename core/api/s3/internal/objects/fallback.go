@@ -61,6 +61,9 @@ func (f *importFallback) serve(w *response.Writer, r *request.Request, a *access
 		return next(w, r, a)
 	}
 
+	if r.Op == operation.DeleteBucket { // the check for emptiness sees only local objects
+		return s3err.New("InvalidBucketState", "The bucket is being imported: delete it after the import.")
+	}
 	if r.Op == operation.DeleteObject {
 		if err := readthrough.CheckNotInSource(r.Context, from, r.Key); err != nil {
 			return err
@@ -74,12 +77,14 @@ func (f *importFallback) serve(w *response.Writer, r *request.Request, a *access
 		return err
 	}
 
-	header, size, headErr := from.Head(r.Context, string(r.Key), "")
+	header, size, found, sourceErr := readthrough.LookUp(r.Context, from, r.Key)
 	switch {
-	case s3client.IsNotFound(headErr):
+	case sourceErr != nil:
+		return sourceErr
+	case !found:
 		return err
-	case headErr != nil || size < 0:
-		return readthrough.ErrSource(headErr)
+	case size < 0:
+		return readthrough.ErrSource(s3client.ErrLength)
 	}
 	if err := f.recordIfUnlisted(r, a, from); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"unicode"
 
 	"granary/core/api/s3/internal/access"
@@ -49,13 +50,25 @@ func ErrNotImported() error {
 		"The object has not been imported yet. Until then, it can only be read or overwritten.")
 }
 
+// LookUp returns the header and size of an object in the import source. found is false if the source lacks the key.
+func LookUp(ctx context.Context, from *s3client.Bucket, key object.Key) (h http.Header, size int64, found bool,
+	err error) {
+	h, size, err = from.Head(ctx, string(key), "")
+	found = err == nil
+	if s3client.IsNotFound(err) {
+		// A source that has lost the bucket, or a proxy that has no route to the source, gives the same response.
+		_, err = from.HeadBucket(ctx, nil)
+	}
+	if err != nil {
+		return nil, 0, false, ErrSource(err)
+	}
+	return h, size, found, nil
+}
+
 // FailIfInSource returns ifPresent if the import source has the key, and nil if it does not.
 func FailIfInSource(ctx context.Context, from *s3client.Bucket, key object.Key, ifPresent error) error {
-	switch _, _, err := from.Head(ctx, string(key), ""); {
-	case s3client.IsNotFound(err):
-		return nil
-	case err != nil:
-		return ErrSource(err)
+	if _, _, found, err := LookUp(ctx, from, key); !found {
+		return err
 	}
 	return ifPresent
 }
