@@ -77,6 +77,7 @@ func (s *Replica) remove(id string, replaced bool) {
 
 // ServeHTTP implements http.Handler, for S3 and K2V requests alike.
 func (s *Replica) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("X-Amz-Request-Id", "1")
 	body, err := io.ReadAll(r.Body)
 	if err != nil || int64(len(body)) != r.ContentLength {
 		panic(http.ErrAbortHandler)

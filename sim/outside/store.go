@@ -43,6 +43,7 @@ func (s *Store) ETags(bucket string) map[string]string {
 
 // ServeHTTP implements http.Handler. Listings are always empty.
 func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("X-Amz-Request-Id", "1")
 	body, err := io.ReadAll(r.Body)
 	if err != nil || int64(len(body)) != r.ContentLength {
 		panic(http.ErrAbortHandler)

@@ -49,7 +49,7 @@ type bucketReplicator struct {
 	busy          map[object.Key]bool
 	done          []changefeed.Change // replicated but not yet acknowledged
 	failed        map[object.Key]*keyFailure
-	failureStreak int       // transient failures since the last success
+	failureStreak int       // keys that have begun to fail transiently since the last success
 	lastErr       error     // most recent failure of any key
 	err           error     // error that blocks the whole bucket
 	oldest        time.Time // time of the oldest pending change; zero if there is none
@@ -397,9 +397,9 @@ func (br *bucketReplicator) recordResult(it keyChanges, err error) {
 	}
 
 	delete(br.busy, it.key)
-	// A refusal may concern only its key, as that of a locked version does. If it tripped the circuit breaker, the
-	// retries of such keys would use up the attempts that the breaker allows.
-	if !isUnsendable(err) && !isRefusal(err) {
+	// A refusal or a repeated failure may concern only its key, as the refusal to delete a locked version does. If it
+	// tripped the circuit breaker, the retries of such keys would use up the attempts that the breaker allows.
+	if br.failed[it.key] == nil && !isUnsendable(err) && !isRefusal(err) {
 		br.failureStreak, br.lastErr = br.failureStreak+1, err
 	}
 	br.failed[it.key] = br.failed[it.key].backOff(br.w.Env.Now(), err)

@@ -93,11 +93,14 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 	if err != nil && !s3client.IsNotFound(err) {
 		return copied, false, err
 	}
+	notFound, _ := errors.AsType[*s3client.Error](err)
 
 	info, err := br.w.Objects.Head(ctx, br.id, k, "")
 	switch {
-	case errors.Is(err, object.ErrNoSuchKey) && (!found || !dest.target.Deletions):
+	case errors.Is(err, object.ErrNoSuchKey) && !dest.target.Deletions:
 		return copied, false, nil
+	case errors.Is(err, object.ErrNoSuchKey) && !found:
+		return copied, false, dest.confirmAbsence(ctx, notFound)
 	case errors.Is(err, object.ErrNoSuchKey):
 		if err := br.checkNoPendingCopy(ctx, h, size); err != nil {
 			return copied, false, err
@@ -119,6 +122,16 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 	}
 	defer o.Close()
 	return o.Info().Version, true, br.putObject(ctx, dest, o)
+}
+
+// confirmAbsence checks that a response with status 404 came from the destination, and not from a proxy that has no
+// route to it. Most stores identify their responses with a request ID. The others must answer a listing.
+func (d *destination) confirmAbsence(ctx context.Context, notFound *s3client.Error) error {
+	if notFound.Header.Get("X-Amz-Request-Id") != "" {
+		return nil
+	}
+	_, err := d.Probe(ctx, d.target.Prefix)
+	return err
 }
 
 // putObject writes an object to the destination with its headers, date, tags and lock.

@@ -1,0 +1,119 @@
+package world
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/sim/testtier"
+)
+
+// outageStatuses lists what a proxy or a store answers while it cannot serve. Proxies answer 404 if they have no route
+// to a store that has stopped.
+var outageStatuses = []int{404, 500, 403}
+
+// failFrom makes the store serve a number of requests, and answer all later ones with a status. The returned function
+// ends the outage, and reports whether a request has met it.
+func (e *externalStore) failFrom(served, status int) (end func() bool) {
+	requests := 0
+	e.fails = func(*http.Request) (int, bool) {
+		if requests++; requests > served {
+			return status, false
+		}
+		return 0, false
+	}
+	return func() bool {
+		e.fails = func(*http.Request) (int, bool) { return 0, false }
+		return requests > served
+	}
+}
+
+// Each kind of change arrives, at whichever of its requests an outage of the destination begins.
+func TestReplicationAfterEveryOutage(t *testing.T) {
+	testtier.SkipSlow(t)
+	const tags = "<Tagging><TagSet><Tag><Key>n</Key><Value>1</Value></Tag></TagSet></Tagging>"
+	for name, change := range map[string]func(c *client){
+		"write":    func(c *client) { c.do("PUT", "/photos/k", []byte("new"), "X-Amz-Tagging", "n=2") },
+		"parts":    func(c *client) { c.putInParts("/photos/k", []byte("new")) },
+		"tags":     func(c *client) { c.lock("/photos/k?tagging", tags) },
+		"deletion": func(c *client) { c.expect(204, "DELETE", "/photos/k", nil) },
+	} {
+		for _, versioned := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, versioned=%v", name, versioned), func(t *testing.T) {
+				w, c, e := newSingleSource(t, versioned)
+				c.setDestination(e.target())
+				for _, status := range outageStatuses[:testtier.Repetitions(2, 3)] {
+					for served, met := 0, true; met; served++ {
+						c.putVersion("k", "old")
+						w.mustRun(t, 15*time.Second)
+
+						end := e.failFrom(served, status)
+						change(c)
+						w.mustRun(t, 15*time.Second)
+						met = end()
+						if e.expectEqual(t); t.Failed() {
+							t.Fatalf("status %d after %d requests", status, served)
+						}
+					}
+				}
+			})
+		}
+	}
+}
+
+// Keys that always fail do not delay others, whatever the status. There are more of them than the circuit breaker
+// would let through between two retries.
+func TestFailingKeysDoNotDelayOthers(t *testing.T) {
+	testtier.SkipSlow(t)
+	const failing = 250
+	for _, status := range outageStatuses[:testtier.Repetitions(2, 3)] {
+		w, c, e := newSingleSource(t, false)
+		c.setDestination(e.target())
+		e.fails = func(r *http.Request) (int, bool) {
+			return map[bool]int{true: status}[strings.HasPrefix(r.URL.Path, "/there/bad")], false
+		}
+		for i := range failing {
+			c.putVersion(fmt.Sprint("bad", i), "x")
+		}
+		w.mustRun(t, 45*time.Minute) // the first failure of each key still counts, and slows the bucket down
+
+		c.putVersion("new", "x")
+		w.mustRun(t, 20*time.Second)
+		if s := w.replicationBacklog(t); e.count(`PUT \S*/there/new `) != 1 || s.Failed != failing || s.Error != "" {
+			t.Errorf("status %d: %d keys have failed, the backlog is %d, error %q", status, s.Failed, s.Backlog,
+				s.Error)
+		}
+	}
+}
+
+// A request that needs the source of an import receives 503, at whichever request to the source an outage begins.
+func TestReadThroughDuringEveryOutage(t *testing.T) {
+	testtier.SkipSlow(t)
+	here, there, e := newImportingBucket(t)
+	there.expect(200, "PUT", "/there/dir/a", []byte("old"))
+	for _, c := range []struct {
+		request string // method, target and headers
+		healthy int
+	}{
+		{"GET /photos/dir/a", 200},
+		{"GET /photos/dir/b", 404},
+		{"GET /photos", 200},
+		{"DELETE /photos/dir/a", 409},
+		{"PUT /photos/b X-Amz-Copy-Source photos/dir/a", 503},
+		{"PUT /photos/dir/a If-None-Match *", 503},
+	} {
+		words := strings.Fields(c.request)
+		for _, status := range outageStatuses {
+			for served, met := 0, true; met; served++ {
+				end := e.failFrom(served, status)
+				got := here.do(words[0], words[1], nil, words[2:]...).Code
+				met = end()
+				if got != c.healthy && (got != 503 || !met) {
+					t.Errorf("%s, with status %d after %d requests: %d", c.request, status, served, got)
+				}
+			}
+		}
+	}
+}
