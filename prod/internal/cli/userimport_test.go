@@ -39,4 +39,8 @@ func TestUserImport(t *testing.T) {
 	explain(`"allowed": *false`, "anna-phone", "s3:PutObject")
 	explain(`"allowed": *false`, "anna-old", "s3:PutObject")
 	explain(`"allowed": *false`, "ben", "s3:PutObject")
+
+	// An entry that MinIO has disabled must not count as imported while it works here.
+	granary("", "user", "enable", "ben")
+	granary("left out user/ben: it exists", "user", "import", export, "--yes")
 }

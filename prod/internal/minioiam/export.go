@@ -148,6 +148,7 @@ func (e *export) convertIdentity(id identity.KeyID, name, policies, status strin
 		}
 		for _, s := range p.Statement {
 			delete(s, "Sid") // two policies may use the same
+			restrictVersions(s)
 			statements = append(statements, s)
 		}
 	}
@@ -174,7 +175,7 @@ func (a serviceAccount) convert(id string, now time.Time) (k identity.Key, err e
 		}
 	}
 	if a.Claims.PolicyKind != "inherited-policy" {
-		k.Limit = string(a.SessionPolicy)
+		k.Limit = convertSessionPolicy(a.SessionPolicy)
 		_, err = policy.ParseIdentity(k.Limit)
 	}
 	return k, err

@@ -2,6 +2,8 @@ package minioiam
 
 import (
 	"archive/zip"
+	"bytes"
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -32,5 +34,56 @@ func TestConvert(t *testing.T) {
 	golden.Check(t, "testdata/plan.txt", out.String())
 	if _, err := Convert(&zip.Reader{}, time.Time{}); err == nil {
 		t.Error("an empty archive was accepted")
+	}
+}
+
+// newExport returns an export in which a user and their service account each have a policy of one statement.
+func newExport(t *testing.T, statement string) *zip.Reader {
+	t.Helper()
+	document := `{"Version":"2012-10-17","Statement":[{` + statement + `,"Resource":["arn:aws:s3:::*"]}]}`
+	files := map[string]string{
+		"policies":      `{"p":` + document + `}`,
+		"users":         `{"anna":{"secretKey":"secret","status":"enabled"}}`,
+		"user_mappings": `{"anna":{"policy":"p"}}`,
+		"svcaccts":      `{"app":{"parent":"anna","secretKey":"secret","status":"on","sessionPolicy":` + document + `}}`,
+	}
+
+	var raw bytes.Buffer
+	w := zip.NewWriter(&raw)
+	for name := range strings.FieldsSeq("policies users user_mappings svcaccts groups group_mappings stsuser_mappings") {
+		f, err := w.Create("iam-assets/" + name + ".json")
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprint(f, cmp.Or(files[name], "{}"))
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	archive, err := zip.NewReader(bytes.NewReader(raw.Bytes()), int64(raw.Len()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return archive
+}
+
+// A version ID must not get around a restriction that holds in MinIO.
+func TestRestrictionsCoverVersions(t *testing.T) {
+	for statement, want := range map[string]string{
+		`"Effect":"Deny","Action":["s3:DeleteObject"]`:  `["s3:DeleteObject","s3:DeleteObjectVersion"]`,
+		`"Effect":"Deny","Action":"s3:Get*Object"`:      `["s3:Get*Object","s3:GetObjectVersion"]`,
+		`"Effect":"Deny","Action":["s3:Delete*"]`:       `["s3:Delete*"]`,
+		`"Effect":"Allow","NotAction":["s3:GetObject"]`: `["s3:GetObject","s3:GetObjectVersion"]`,
+		`"Effect":"Allow","Action":["s3:GetObject"]`:    `["s3:GetObject"]`,
+	} {
+		plan, err := Convert(newExport(t, statement), time.Time{})
+		if err != nil || len(plan.Entries) != 3 {
+			t.Fatalf("%s: %+v, %v", statement, plan, err)
+		}
+		for _, got := range []string{plan.Entries[0].Policy, plan.Entries[2].Limit} {
+			if !strings.Contains(got, want) {
+				t.Errorf("%s: got %s, want the actions %s", statement, got, want)
+			}
+		}
 	}
 }

@@ -92,11 +92,12 @@ func (c userImportCmd) importEntry(a *app.App, k identity.Key) (refusal, err err
 		var old peopleapi.Identity
 		err = app.Call(a, admin.GetIdentity.For(string(k.ID)), nil, &old)
 		same = old.Policy == k.Policy && slices.Equal(old.Groups, groups) && len(old.Trust) == 0 &&
-			old.Scope == "" && !old.CreateBuckets && !old.EnableObjectLock
+			old.Scope == "" && !old.CreateBuckets && !old.EnableObjectLock && (old.Disabled || !k.Disabled)
 	} else {
 		var old accessapi.Key
 		err = app.Call(a, admin.GetKeySecret.For(string(k.ID)), nil, &old)
-		same = old.Secret == k.Secret && old.User == k.Parent.Name() && old.Limit == k.Limit
+		same = old.Secret == k.Secret && old.User == k.Parent.Name() && old.Limit == k.Limit &&
+			(old.Disabled || !k.Disabled)
 	}
 
 	switch e, _ := errors.AsType[*route.Error](err); {
