@@ -44,6 +44,11 @@ func TestBackupRestoresIntoNewCluster(t *testing.T) {
 	second.awaitOutput("This process is the node")
 	putAndGet(t, awaitReady(t, dir, "b"), key[1], key[2], "photos")
 	ok("Restored .*, without objects", "init", "--from", "file", "--data", "b", "--zone", "z")
+	ok("", "key", "rotate", key[1], "--data", "b")
+	if code, text := startGranaryWithInput(t, dir, word, "init", "--from", "file", "--data", "b", "--zone",
+		"z").awaitExit(); code != ExitFailed || !strings.Contains(text, "not restored: "+key[1]) {
+		t.Errorf("a key that has another secret: exit %d: %s", code, text)
+	}
 	if code, text := startGranaryWithInput(t, dir, "another horse\n", "init", "--from", "file", "--data", "c", "--zone",
 		"z").awaitExit(); code != ExitFailed || !strings.Contains(text, "wrong key") {
 		t.Errorf("another passphrase: exit %d: %s", code, text)

@@ -1,6 +1,7 @@
 package servercmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -45,14 +46,14 @@ func withBackupRestore(a *app.App, b *backupapi.Backup, createCluster func(*app.
 			}
 			a.SleepPollInterval()
 		}
-		restoreBackupEntries(a, server, b.Entries)
-		return s, a.Ctx.Err()
+		err = restoreBackupEntries(a, server, b.Entries)
+		return s, cmp.Or(a.Ctx.Err(), err)
 	}
 }
 
 // restoreBackupEntries restores the access keys and buckets of a backup. Entries that fail are reported on
-// standard error and skipped.
-func restoreBackupEntries(a *app.App, server *app.Client, all []backupapi.BackupEntry) {
+// standard error and skipped, and make it return an error at the end.
+func restoreBackupEntries(a *app.App, server *app.Client, all []backupapi.BackupEntry) error {
 	var restored []backupapi.BackupEntry
 	for _, entry := range all {
 		var done backupapi.RestoreResult
@@ -75,4 +76,9 @@ func restoreBackupEntries(a *app.App, server *app.Client, all []backupapi.Backup
 		}
 	}
 	a.PrintfUnlessJSON("Restored %v, without objects.\n", backupcmd.CountBackupEntries(restored))
+	if len(restored) < len(all) {
+		return fmt.Errorf("%d of the backup's entries could not be restored: repeat the command to try again, or "+
+			"start the node with granary server to continue without them", len(all)-len(restored))
+	}
+	return nil
 }
