@@ -152,7 +152,8 @@ func (s *Store) RevokeIssued(ctx context.Context, id KeyID) error {
 		}
 	}
 	revoke := func() error {
-		if err := s.tables.AwaitLease(ctx); err != nil {
+		// The scans are local, and the lease does not cover what another node has created a moment ago.
+		if err := s.tables.CatchUp(ctx); err != nil {
 			return err
 		}
 		return errors.Join(s.deleteTokensOf(ctx, id, row.Generation+1), s.deleteChildren(ctx, id, row.Generation+1))

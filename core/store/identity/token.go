@@ -185,7 +185,18 @@ func (s *Store) DeleteToken(ctx context.Context, name string) error {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return err
 	}
-	count, err := s.deleteTokens(ctx, func(t tokenState) bool { return t.Name == name })
+	hasName := func(t tokenState) bool { return t.Name == name }
+	count, err := s.deleteTokens(ctx, hasName)
+	if err != nil || count > 0 {
+		return err
+	}
+
+	// A miss must be confirmed, or a node that is cut off would deny that a working token exists. Its copy may lack a
+	// new token, or be the only one that a failed deletion has reached.
+	if err := s.tables.CatchUp(ctx); err != nil {
+		return err
+	}
+	count, err = s.deleteTokens(ctx, hasName)
 	if err == nil && count == 0 {
 		err = fmt.Errorf("token %.70q: %w", name, ErrNoSuchToken)
 	}
