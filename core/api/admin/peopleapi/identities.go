@@ -2,6 +2,7 @@ package peopleapi
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -282,6 +283,9 @@ func (h *Handler) checkScopeHolder(r route.Request, id identity.KeyID) error {
 		return nil
 	}
 	k, err := h.Accounts.Key(r.Ctx, id)
+	if errors.Is(err, identity.ErrNoSuchKey) {
+		return nil // it has no scope, and a repeated deletion must be able to finish the cleanup
+	}
 	if err != nil {
 		return err
 	}
