@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/lib/limit"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // cutOffBuckets ends every running request, as a node does that has lost its lease.
@@ -49,5 +51,31 @@ func TestCancelledRequestGets503(t *testing.T) {
 	}
 	if rec.Code != http.StatusServiceUnavailable || rec.Header().Get("Connection") != "close" {
 		t.Errorf("%d %v %s", rec.Code, rec.Header(), rec.Body)
+	}
+}
+
+// revokedKeys has a key that is revoked right after each request has been authenticated.
+type revokedKeys struct{ nothing }
+
+func (revokedKeys) RefreshCaller(context.Context, *identity.Caller) (*identity.Caller, error) {
+	return nil, identity.ErrDenied
+}
+
+// TestRevocationDuringRateDelay checks that a request does not run if its key was revoked while it waited.
+func TestRevocationDuringRateDelay(t *testing.T) {
+	for delayed, want := range []int{http.StatusNoContent, http.StatusForbidden} {
+		w := newSigned()
+		w.configure = func(c *Config) {
+			c.Keys, c.Rates = revokedKeys{nothing{t}}, limit.NewClientRateLimiter(w.env, 1, 0)
+			for began := w.env.Now(); delayed == 1 && w.env.Now() == began; { // use up the key's burst
+				if err := c.Rates.Admit(w.env.Background(), "GK"); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		}
+		if rec := w.ask(t, "PUT", "/b/pk", "sort_key=a", []byte("v")); rec.Code != want {
+			t.Errorf("status %d, want %d: %s", rec.Code, want, rec.Body)
+		}
 	}
 }

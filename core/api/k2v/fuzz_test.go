@@ -110,7 +110,7 @@ func (n nothing) FindSigner(context.Context, identity.KeyID, string) (identity.S
 	return identity.Signer{Key: identity.Key{ID: "GK"}, Secrets: []string{"secret"}}, nil
 }
 
-// ResolveCaller implements Buckets.
+// RefreshCaller implements Keys.
 func (nothing) RefreshCaller(_ context.Context, c *identity.Caller) (*identity.Caller, error) {
 	return c, nil
 }
@@ -162,12 +162,13 @@ type signed struct {
 	s         *sched.Sched
 	env       *sched.Env
 	documents *intake.MemoryBudget
+	configure func(*Config) // may be nil
 }
 
 func newSigned() *signed {
 	s := sched.New(sched.Options{Seed: 1})
 	env := s.NewEnv(rt.NodeID{1}, "node")
-	return &signed{s, env, intake.NewMemoryBudget(env)}
+	return &signed{s: s, env: env, documents: intake.NewMemoryBudget(env)}
 }
 
 // ask returns the answer to a request; nil if the request cannot be made.
@@ -190,8 +191,11 @@ func (s *signed) ask(t *testing.T, method, path, query string, body []byte) *htt
 	rec := httptest.NewRecorder()
 	s.env.Go("request", func() {
 		n := nothing{t}
-		h := New(Config{Env: wallEnv{s.env}, Items: n, Buckets: n, Keys: n, Region: "r", Documents: s.documents})
-		h.ServeHTTP(rec, req)
+		c := Config{Env: wallEnv{s.env}, Items: n, Buckets: n, Keys: n, Region: "r", Documents: s.documents}
+		if s.configure != nil {
+			s.configure(&c)
+		}
+		New(c).ServeHTTP(rec, req)
 	})
 	if err := s.s.Run(time.Minute); err != nil {
 		t.Fatal(err)

@@ -77,11 +77,7 @@ type Buckets interface {
 }
 
 // Keys looks up the senders of requests. *identity.Store implements it.
-type Keys interface {
-	signer.KeyStore
-	// RefreshCaller resolves the caller of a running request again.
-	RefreshCaller(context.Context, *identity.Caller) (*identity.Caller, error)
-}
+type Keys interface{ signer.CallerStore }
 
 // Config holds the dependencies and settings of a Handler. Env, Items, Buckets, Keys and Region are required.
 type Config struct {
@@ -257,7 +253,7 @@ func (r *request) authenticateAndAuthorize() error {
 	if r.caller, err = r.Keys.ResolveCaller(r.ctx, r.signer, string(v.Secret)); err != nil {
 		return err
 	}
-	if err := r.admitCaller(); err != nil {
+	if r.ctx, r.caller, err = signer.AdmitCaller(r.ctx, r.Env, r.Rates, r.Keys, &v, r.caller); err != nil {
 		return err
 	}
 
@@ -268,19 +264,6 @@ func (r *request) authenticateAndAuthorize() error {
 		r.bucket.CORS.SetResponseHeaders(r.w.Header(), r.http.Header, r.http.Method)
 	}
 	return r.checkPermission(r.caller, &r.bucket)
-}
-
-// admitCaller counts the request against its principal's rate limit, and resolves the caller again after a delay.
-func (r *request) admitCaller() (err error) {
-	var began time.Duration
-	if r.Rates != nil {
-		began = r.Env.Now()
-	}
-	r.ctx, err = r.Rates.AdmitByCredential(r.ctx, signer.RateCredential(&r.verified, r.caller))
-	if err == nil && r.Rates != nil && r.Env.Now()-began >= signer.CallerAgeMax {
-		r.caller, err = r.Keys.RefreshCaller(r.ctx, r.caller)
-	}
-	return err
 }
 
 // checkPermission checks that a caller may read or write the bucket, as the operation requires.

@@ -97,7 +97,13 @@ func (exc *exchange) serveOperation() error {
 	if err != nil {
 		return err
 	}
-	if who, err = exc.admitCaller(who); err != nil {
+	if exc.r.Offline != nil { // without a lease, the caller cannot be resolved again
+		err = exc.applyClientRateLimit(who)
+	} else {
+		c := &exc.h.config
+		exc.r.Context, who, err = signer.AdmitCaller(exc.r.Context, c.Env, c.Rates, c.Keys, &exc.r.Signature, who)
+	}
+	if err != nil {
 		return err
 	}
 	if err := exc.r.ParseGrantHeaders(); err != nil {
@@ -121,19 +127,6 @@ func (exc *exchange) serveOperation() error {
 
 	exc.running = true
 	return exc.a.Run()
-}
-
-// admitCaller is applyClientRateLimit, and returns the caller as it is after any delay.
-func (exc *exchange) admitCaller(who *identity.Caller) (*identity.Caller, error) {
-	r, config := exc.r, &exc.h.config
-	if config.Rates == nil || who == nil || r.Offline != nil {
-		return who, exc.applyClientRateLimit(who)
-	}
-	began := r.Env.Now()
-	if err := exc.applyClientRateLimit(who); err != nil || r.Env.Now()-began < signer.CallerAgeMax {
-		return who, err
-	}
-	return config.Keys.RefreshCaller(r.Context, who)
 }
 
 // applyClientRateLimit counts the request against its principal's rate limit, and attaches the client's

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"granary/core/api/audit"
+	"granary/core/lib/limit"
+	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/store/identity"
 )
@@ -19,6 +21,13 @@ type KeyStore interface {
 	FindSigner(ctx context.Context, id identity.KeyID, token string) (identity.Signer, error)
 	// ResolveCaller returns the caller of a request whose signature was verified with one of those secrets.
 	ResolveCaller(ctx context.Context, s identity.Signer, secret string) (*identity.Caller, error)
+}
+
+// CallerStore is a KeyStore that can also resolve callers again. *identity.Store implements it.
+type CallerStore interface {
+	KeyStore
+	// RefreshCaller resolves the caller of a running request again.
+	RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error)
 }
 
 // SecretLookup returns an auth.SecretLookup for signature verification that is backed by keys. It stores the signer
@@ -54,9 +63,28 @@ func RateCredential(v *auth.Verified, who *identity.Caller) string {
 	return cmp.Or(v.PresignedSignature, string(who.ID()))
 }
 
-// CallerAgeMax is how long a request may wait for its rate limit before its caller must be resolved again. The wait
+// callerAgeMax is how long a request may wait for its rate limit before its caller must be resolved again. The wait
 // would otherwise add to the time that a revocation takes.
-const CallerAgeMax = 100 * time.Millisecond
+const callerAgeMax = 100 * time.Millisecond
+
+// AdmitCaller counts a request against the rate limit of its RateCredential. It returns a context that identifies the
+// client, even with an error, and the caller as it is after any delay. rates is nil if there are no limits, and who is
+// nil for an anonymous request.
+//
+// Errors: those of limit.ClientRateLimiter.AdmitByCredential and of keys.RefreshCaller.
+func AdmitCaller(ctx context.Context, env rt.Env, rates *limit.ClientRateLimiter, keys CallerStore, v *auth.Verified,
+	who *identity.Caller) (context.Context, *identity.Caller, error) {
+	mayAge := rates != nil && who != nil
+	var began time.Duration
+	if mayAge {
+		began = env.Now()
+	}
+	ctx, err := rates.AdmitByCredential(ctx, RateCredential(v, who))
+	if err == nil && mayAge && env.Now()-began >= callerAgeMax {
+		who, err = keys.RefreshCaller(ctx, who)
+	}
+	return ctx, who, err
+}
 
 // Describe adds to an audit entry the row that a request named as its signer, and its principal and session.
 func Describe(e *audit.Entry, s *identity.Signer) {

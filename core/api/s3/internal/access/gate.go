@@ -29,11 +29,7 @@ type Authorizer interface {
 }
 
 // Keys looks up the senders of requests. *identity.Store implements it.
-type Keys interface {
-	signer.KeyStore
-	// RefreshCaller resolves the caller of a running request again.
-	RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error)
-}
+type Keys interface{ signer.CallerStore }
 
 // Config holds the dependencies of a Gate. Rates and OnClientTime may be nil.
 type Config struct {
