@@ -154,9 +154,9 @@ func (inv *Inventory) Discard(ctx context.Context, text string) (result DiscardR
 	return result, err
 }
 
-// RestoreItemIndex adds this node's partition keys to the K2V index again, in the background. The index omits those
-// whose rows were discarded, or were lost with a node or in a restore.
-func (inv *Inventory) RestoreItemIndex() { inv.Items.ResendCounts() }
+// RestoreItemIndex adds this node's keys to the K2V index again; see k2v.Store.ResendCounts. The index omits
+// those whose rows were discarded, or were lost with a node or in a restore.
+func (inv *Inventory) RestoreItemIndex(ctx context.Context) error { return inv.Items.ResendCounts(ctx) }
 
 // describeRow names an unreadable row. ok is false if the row holds nothing that a client would miss, or if another
 // unreadable row stands for it.

@@ -178,6 +178,17 @@ type localCount struct {
 
 func prefixedKey(prefix, pk []byte) []byte { return append(append([]byte(nil), prefix...), pk...) }
 
+// loadCount returns the local count of a partition key, which is zero if there is none. If the record is unreadable,
+// intact is false, and the caller must recount the items.
+func loadCount(records kv.Reader, pk []byte) (local localCount, intact bool) {
+	raw := records.Get(prefixedKey(prefixCount, pk))
+	if raw == nil {
+		return local, true
+	}
+	local, err := codec.Load[localCount](raw, kindCount)
+	return local, err == nil
+}
+
 // onItemMerge updates the local count and the journal after an item was merged, and notifies waiting polls.
 func (s *Store) onItemMerge(tx *replica.Tx, at replica.Address, old *itemRow, joined itemRow) error {
 	var before crdt.DVVS
@@ -190,13 +201,9 @@ func (s *Store) onItemMerge(tx *replica.Tx, at replica.Address, old *itemRow, jo
 
 	tx.AfterCommit(func() { s.notifySubscribers(at) })
 	records := tx.Records()
-	key := prefixedKey(prefixCount, at.PK)
-	var local localCount
-	if raw := records.Get(key); raw != nil {
-		var err error
-		if local, err = codec.Load[localCount](raw, kindCount); err != nil {
-			return err
-		}
+	local, intact := loadCount(records, at.PK)
+	if !intact {
+		return s.rebuildCount(tx, at.PK)
 	}
 
 	c := &local.Count
@@ -221,7 +228,7 @@ func (local *localCount) putDirty(records kv.Writer, pk []byte, now uint64) erro
 // onItemRepair updates the local count after an unreadable item was repaired. The item's previous content is
 // unknown, so all items of the partition key are recounted.
 func (s *Store) onItemRepair(tx *replica.Tx, at replica.Address, repaired *itemRow) error {
-	local, err := s.rows.recountItems(tx, at.PK)
+	local, err := s.rows.recountItems(&tx.Reader, at.PK)
 	if err != nil {
 		return err
 	}
@@ -237,20 +244,37 @@ func (s *Store) onItemRepair(tx *replica.Tx, at replica.Address, repaired *itemR
 
 // recountItems recomputes the count of a partition key from its readable items. Unreadable items are counted
 // when they are repaired.
-func (t *Tables) recountItems(tx *replica.Tx, pk []byte) (local localCount, err error) {
-	if raw := tx.Records().Get(prefixedKey(prefixCount, pk)); raw != nil {
-		if local, err = codec.Load[localCount](raw, kindCount); err != nil {
-			return local, err
-		}
+func (t *Tables) recountItems(r *replica.Reader, pk []byte) (localCount, error) {
+	local, intact := loadCount(r.Records(), pk)
+	if !intact {
+		t.store.journal.reset() // the versions of the partition key start over, and may repeat
 	}
+
 	c := &local.Count
 	*c = replicaCount{At: c.At, Progress: writeProgress{Newest: c.Progress.Newest}}
-	err = t.items.ScanReadable(&tx.Reader, nil, nil, func(sort []byte, v itemRow) bool {
+	err := t.items.ScanReadable(r, nil, nil, func(sort []byte, v itemRow) bool {
+		local.PK = cmp.Or(local.PK, v.PK)
 		c.Progress = c.Progress.addItem(v.State)
 		c.addItem(sort, v.State, 1)
 		return true
 	})
 	return local, err
+}
+
+// rebuildCount replaces the local count of a partition key with a recount, and marks it as dirty.
+func (s *Store) rebuildCount(tx *replica.Tx, pk []byte) error {
+	local, err := s.rows.recountItems(&tx.Reader, pk)
+	if err != nil {
+		return err
+	}
+	return local.putDirty(tx.Records(), pk, s.nowMillis())
+}
+
+// repairCount runs rebuildCount in a transaction of its own.
+func (s *Store) repairCount(ctx context.Context, pk []byte) error {
+	return s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		return s.rebuildCount(rows(pk), pk)
+	})
 }
 
 // onItemMove updates the local count after an item has moved to other nodes. The count is sent to the index only
@@ -284,19 +308,25 @@ func (t *Tables) onItemCollect(tx *replica.Tx, at replica.Address, old itemRow) 
 // subtractItem removes an item from the local count of its partition key. ok is false if there is no count
 // record.
 func (t *Tables) subtractItem(tx *replica.Tx, at replica.Address, old itemRow) (local localCount, ok bool, err error) {
-	records, key := tx.Records(), prefixedKey(prefixCount, at.PK)
-	raw := records.Get(key)
-	if raw == nil {
+	records := tx.Records()
+	if records.Get(prefixedKey(prefixCount, at.PK)) == nil {
 		return local, false, nil
 	}
-	if local, err = codec.Load[localCount](raw, kindCount); err != nil {
-		return local, false, err
+	local, intact := loadCount(records, at.PK)
+	if !intact {
+		if local, err = t.recountItems(&tx.Reader, at.PK); err != nil {
+			return local, false, err
+		}
+		local.PK = cmp.Or(local.PK, old.PK)
+		err = local.putDirty(records, at.PK, t.store.nowMillis())
+		return local, true, err
 	}
+
 	c := &local.Count
 	if len(old.State.Context()) > 0 || old.Decided != (replica.Ballot{}) {
 		c.Progress = c.Progress.removeItem(old.State)
 		c.addItem(at.Sort, old.State, -1)
-	} else if local, err = t.recountItems(tx, at.PK); err != nil { // the item was unreadable
+	} else if local, err = t.recountItems(&tx.Reader, at.PK); err != nil { // the item was unreadable
 		return local, false, err
 	}
 	return local, true, local.put(records, at.PK)
@@ -321,7 +351,7 @@ const (
 // runIndexFlusher periodically sends changed counts to the index, until ctx ends.
 func (s *Store) runIndexFlusher(ctx context.Context) error {
 	for s.env.Sleep(ctx, indexFlushInterval) == nil {
-		if err := errors.Join(s.markCountsIfRequested(ctx), s.FlushIndex(ctx)); err != nil {
+		if err := s.FlushIndex(ctx); err != nil {
 			s.env.Debug("failed to update the k2v index; will retry", "err", err)
 		}
 	}
@@ -348,33 +378,32 @@ type dirtyCount struct {
 }
 
 // flushIndexPage sends one page of dirty counts, starting at the key from, in one batch per bucket. next is
-// the start of the following page, or nil. Counts that could not be sent stay dirty.
+// the start of the following page, or nil. Counts that could not be sent stay dirty. Unreadable ones are rebuilt, and
+// left to the next flush.
 func (s *Store) flushIndexPage(ctx context.Context, from []byte) (next []byte, err error) {
-	pageSize := s.env.BatchLimit("k2v: counts per flush", indexPageSize)
 	var dirty []dirtyCount
-	err = s.store.View(func(r kv.Reader) (err error) {
+	var unreadable [][]byte
+	err = s.store.View(func(r kv.Reader) error {
 		var pks [][]byte
-		r.Ascend(from, kv.PrefixEnd(prefixDirty), func(k, _ []byte) bool {
-			pks = append(pks, append([]byte(nil), k[len(prefixDirty):]...))
-			return len(pks) < pageSize
-		})
+		pks, next = s.listRecordPage(r, prefixDirty, from)
 		for _, pk := range pks {
 			local, err := codec.Load[localCount](r.Get(prefixedKey(prefixCount, pk)), kindCount)
 			if err != nil {
-				return err
+				unreadable = append(unreadable, pk)
+				continue
 			}
 			dirty = append(dirty, dirtyCount{pk, local})
 		}
 		return nil
 	})
-	if err != nil || len(dirty) == 0 {
+	if err != nil {
 		return nil, err
 	}
 
-	if len(dirty) == pageSize {
-		next = append(prefixedKey(prefixDirty, dirty[pageSize-1].pk), 0)
-	}
 	var failed []error
+	for _, pk := range unreadable {
+		failed = append(failed, s.repairCount(ctx, pk))
+	}
 	for rest := dirty; len(rest) > 0; {
 		n := 1
 		for n < len(rest) && bucketOf(rest[n].pk) == bucketOf(rest[0].pk) {
@@ -384,6 +413,20 @@ func (s *Store) flushIndexPage(ctx context.Context, from []byte) (next []byte, e
 		rest = rest[n:]
 	}
 	return next, errors.Join(failed...)
+}
+
+// listRecordPage returns the partition keys of one page of the records with a prefix, starting at the key from. next is
+// the start of the following page, or nil.
+func (s *Store) listRecordPage(r kv.Reader, prefix, from []byte) (pks [][]byte, next []byte) {
+	pageSize := s.env.BatchLimit("k2v: counts per flush", indexPageSize)
+	r.Ascend(from, kv.PrefixEnd(prefix), func(k, _ []byte) bool {
+		pks = append(pks, slices.Clone(k[len(prefix):]))
+		return len(pks) < pageSize
+	})
+	if len(pks) == pageSize {
+		next = append(prefixedKey(prefix, pks[pageSize-1]), 0)
+	}
+	return pks, next
 }
 
 func bucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket.BucketID{})]) }

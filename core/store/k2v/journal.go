@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"hash/fnv"
 	"slices"
+	"sync/atomic"
 
-	"granary/core/lib/codec"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
@@ -24,6 +24,7 @@ type changeJournal struct {
 	new, old map[journalKey]journalEntry
 	size     int // size of the new generation in bytes
 	sizeMax  int
+	resets   atomic.Uint64 // added to epoch
 }
 
 type journalKey struct {
@@ -65,6 +66,14 @@ func (j *changeJournal) recordChange(at replica.Address, before, after uint64) {
 	j.new[journalKey{[itemPKLen]byte(at.PK), after}] = journalEntry{string(at.Sort), before}
 }
 
+// reset empties the journal, and invalidates all cursors.
+func (j *changeJournal) reset() {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	j.resets.Add(1)
+	j.new, j.old, j.size = map[journalKey]journalEntry{}, nil, 0
+}
+
 // changedKeys returns the sorted keys of the items that changed between two versions of a partition key. ok
 // is false if the journal does not cover the whole interval.
 func (j *changeJournal) changedKeys(pk []byte, from, to uint64) (sorts []string, ok bool) {
@@ -88,9 +97,8 @@ func (j *changeJournal) changedKeys(pk []byte, from, to uint64) (sorts []string,
 // At field is 0 if the partition key has no version.
 func (s *Store) currentCursor(r *replica.Reader, req *changesRequest) journalCursor {
 	h := fnv.New64a()
-	fmt.Fprintf(h, "%d %x %q %q %q", s.journal.epoch, req.PK, req.Prefix, req.Start, req.End)
-	// a missing record yields version 0
-	local, _ := codec.Load[localCount](r.Records().Get(prefixedKey(prefixCount, req.PK)), kindCount)
+	fmt.Fprintf(h, "%d %x %q %q %q", s.journal.epoch+s.journal.resets.Load(), req.PK, req.Prefix, req.Start, req.End)
+	local, _ := loadCount(r.Records(), req.PK) // a missing or unreadable record yields version 0
 	return journalCursor{Actor: s.actor, Scope: h.Sum64(), At: local.Count.At}
 }
 

@@ -3,7 +3,6 @@ package k2v
 import (
 	"context"
 
-	"granary/core/lib/codec"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 )
@@ -27,17 +26,13 @@ func (s *Store) onItemLoss(tx *replica.Tx, at replica.Address) error {
 }
 
 // KeyOfRow returns the key of the item in a local row, without reading that row. The partition key is empty if this
-// replica has never counted the item.
+// replica has never counted the item, or cannot read its count.
 func (s *Store) KeyOfRow(at replica.Address) (Key, error) {
 	key := Key{Bucket: bucket.BucketID(at.PK[:len(bucket.BucketID{})]), SK: string(at.Sort)}
 	err := s.tables.Store.ViewLocal(at.PK, func(r *replica.Reader) error {
-		raw := r.Records().Get(prefixedKey(prefixCount, at.PK))
-		if raw == nil {
-			return nil
-		}
-		local, err := codec.Load[localCount](raw, kindCount)
+		local, _ := loadCount(r.Records(), at.PK)
 		key.PK = local.PK
-		return err
+		return nil
 	})
 	return key, err
 }

@@ -1,58 +1,101 @@
 package k2v
 
 import (
-	"bytes"
 	"context"
 
-	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
 )
 
-// ResendCounts makes this node send all of its item counts to the index again, in the background. A count is
-// otherwise sent only when it changes, so an index that has lost rows would omit their partition keys for good.
-// The request does not survive a restart.
-func (s *Store) ResendCounts() { s.mustResend.Store(true) }
-
-// markCountsIfRequested marks all counts as dirty if ResendCounts has been called. After an error, the next call
-// starts over.
-func (s *Store) markCountsIfRequested(ctx context.Context) (err error) {
-	if !s.mustResend.Swap(false) {
+// ResendCounts makes this node send all of its item counts to the index again. A count is otherwise sent only when it
+// changes, so an index that has lost rows would omit their partition keys for good.
+//
+// It returns once the counts are durably marked as dirty, and continues in the background if ctx ends first. It then
+// compares the counts with the items in the background, and corrects them. A restart ends that comparison.
+//
+// Errors: store and context errors. Cost: a transaction for every 1,000 partition keys, and a read of all local items.
+func (s *Store) ResendCounts(ctx context.Context) error {
+	marked := rt.NewFuture[struct{}](s.env)
+	s.group.Go("k2v counts", func(ctx context.Context) error {
+		err := s.eachCountPage(ctx, s.markCounts)
+		marked.Set(struct{}{}, err)
+		if err == nil {
+			err = s.eachCountPage(ctx, s.correctCounts)
+		}
+		if err != nil && ctx.Err() == nil {
+			s.env.Warn("failed to rebuild the K2V index; repeat granary scrub start", "err", err)
+		}
 		return nil
-	}
+	})
+	_, err := marked.Get(ctx)
+	return err
+}
+
+// eachCountPage calls f with the partition keys of all local counts, one page at a time.
+func (s *Store) eachCountPage(ctx context.Context, f func(context.Context, [][]byte) error) error {
 	for from := prefixCount; from != nil; {
-		if from, err = s.markCountPage(ctx, from); err != nil {
-			s.mustResend.Store(true)
+		var pks [][]byte
+		err := s.store.View(func(r kv.Reader) error {
+			pks, from = s.listRecordPage(r, prefixCount, from)
+			return ctx.Err()
+		})
+		if err != nil || len(pks) == 0 {
+			return err
+		}
+		if err := f(ctx, pks); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// markCountPage marks one page of counts as dirty, starting at the key from. next is the start of the following
-// page, or nil.
-func (s *Store) markCountPage(ctx context.Context, from []byte) (next []byte, err error) {
-	pageSize := s.env.BatchLimit("k2v: counts per flush", indexPageSize)
-	err = s.store.Update(ctx, func(w kv.Writer) error {
-		var page []dirtyCount
-		w.Ascend(from, kv.PrefixEnd(prefixCount), func(key, raw []byte) bool {
-			if len(page) == pageSize {
-				next = bytes.Clone(key)
-				return false
+// markCounts marks counts as dirty. It skips those that have been deleted, and leaves unreadable ones to correctCounts.
+func (s *Store) markCounts(ctx context.Context, pks [][]byte) error {
+	return s.store.Update(ctx, func(w kv.Writer) error {
+		for _, pk := range pks {
+			local, _ := loadCount(w, pk)
+			if local == (localCount{}) {
+				continue
 			}
-			// A corrupt record would keep all other counts from being sent. The offline check reports it.
-			local, err := codec.Load[localCount](raw, kindCount)
-			if err == nil {
-				page = append(page, dirtyCount{bytes.Clone(key[len(prefixCount):]), local})
-			}
-			return true
-		})
-
-		for _, d := range page {
-			if err := d.local.putDirty(w, d.pk, s.nowMillis()); err != nil {
+			if err := local.putDirty(w, pk, s.nowMillis()); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	return next, err
+}
+
+// correctCounts rebuilds the counts that are unreadable or differ from their items. Only those delay writes, because
+// the comparison needs no write transaction.
+func (s *Store) correctCounts(ctx context.Context, pks [][]byte) error {
+	for _, pk := range pks {
+		wrong := false
+		err := s.tables.Store.ViewLocal(pk, func(r *replica.Reader) error {
+			wrong = s.isMiscounted(r, pk)
+			return ctx.Err()
+		})
+		if err == nil && wrong {
+			err = s.repairCount(ctx, pk)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isMiscounted reports whether the local count of a partition key is known to be wrong.
+func (s *Store) isMiscounted(r *replica.Reader, pk []byte) bool {
+	stored, intact := loadCount(r.Records(), pk)
+	if !intact {
+		return true
+	}
+	actual, err := s.rows.recountItems(r, pk)
+	if err != nil || actual == stored {
+		return false
+	}
+
+	// An unreadable item explains the difference. It must stay counted, so that exports fail instead of omitting it.
+	return s.rows.items.ScanRows(r, nil, nil, func(replica.Row) bool { return true }) == nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"sync/atomic"
 
 	"github.com/zeebo/blake3"
 
@@ -48,7 +47,6 @@ type Store struct {
 	watchers      *pollRegistry
 	subscriptions *subscriptions
 	journal       *changeJournal
-	mustResend    atomic.Bool // see ResendCounts
 }
 
 // New returns a node's K2V store and registers its RPC handlers with the endpoint.

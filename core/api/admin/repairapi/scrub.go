@@ -1,6 +1,7 @@
 package repairapi
 
 import (
+	"fmt"
 	"time"
 
 	"granary/core/api/admin/route"
@@ -50,7 +51,9 @@ func (h *Handler) GetScrubStatus(route.Request, route.NoBody) (ScrubStatus, erro
 func (h *Handler) StartScrub(r route.Request, _ route.NoBody) (ScrubStatus, error) {
 	h.Blocks.StartScrub()
 	h.Tables.Repairer.StartScrub()
-	h.Losses.RestoreItemIndex()
+	if err := h.Losses.RestoreItemIndex(r.Ctx); err != nil {
+		return ScrubStatus{}, fmt.Errorf("the scrub has started, but the K2V index may stay incomplete: %w", err)
+	}
 	return h.GetScrubStatus(r, nil)
 }
 
