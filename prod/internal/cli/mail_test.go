@@ -89,12 +89,10 @@ func TestMail(t *testing.T) {
 	want(0, "", "bucket allow "+bucket+" --key home --read --write", "")
 	restore := "mail restore " + alice + " --password-file new --since 20d --bucket " + bucket +
 		" --endpoint " + at[1] + " --k2v-endpoint " + at[2]
-	for flag, days := range map[string]int{"": 7, " --keep-deleted 720h": 20} {
-		since, err := time.Parse(time.DateOnly, want(0, "", restore+flag, `deleted since (\d+-\d+-\d+)`)[1])
-		check(err)
-		if got := int(time.Since(since).Hours() / 24); got != days && got != days+1 { // midnight may have passed
-			t.Errorf("mail restore%s looked back %d days, want %d", flag, got, days)
-		}
+	since, err := time.Parse(time.DateOnly, want(0, "", restore, `deleted since (\d+-\d+-\d+)`)[1])
+	check(err)
+	if days := int(time.Since(since).Hours() / 24); days < 20 {
+		t.Errorf("mail restore looked back %d days, want 20", days)
 	}
 	// The relay is the store's own submission port, and the demo user the recipient.
 	home := startGranary(t, dir, strings.Fields(serve+" --relay-password-file new --relay smtp://alice%40example.org@"+

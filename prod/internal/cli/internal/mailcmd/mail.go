@@ -122,7 +122,9 @@ type mailLoginArgs struct {
 
 // withAccount logs in as the user, calls f, and closes the account.
 func (l mailLoginArgs) withAccount(a *app.App, f func(*mail.Store, *mail.Account) error) error {
-	store, err := l.openStore(a)
+	// With --bucket, the retention of the user's server is unknown. Assuming the longest lets a restore find all that
+	// this server has kept, and keeps a checkpoint written here from dropping any of it.
+	store, err := l.openStore(a, keepDeletedMax)
 	if err != nil {
 		return err
 	}
@@ -146,8 +148,7 @@ func (l mailLoginArgs) withAccount(a *app.App, f func(*mail.Store, *mail.Account
 
 type mailRestoreCmd struct {
 	mailLoginArgs
-	Since       string        `required:"" placeholder:"TIME" help:"A time (2026-01-31, UTC) or a duration ago (2h)."`
-	KeepDeleted time.Duration `placeholder:"TIME" help:"With --bucket: as given to mail serve (default: 168h)."`
+	Since string `required:"" placeholder:"TIME" help:"A time (2026-01-31, UTC) or a duration ago (2h)."`
 }
 
 // Run restores a user's deleted mail.
@@ -157,7 +158,6 @@ func (c mailRestoreCmd) Run(a *app.App) error {
 		return app.UsageError(err)
 	}
 
-	c.keepDeleted = c.KeepDeleted
 	return c.withAccount(a, func(store *mail.Store, account *mail.Account) error {
 		// Older mail is not restored, so the result must not claim to cover it.
 		if oldest := time.Now().Add(-store.KeepDeleted()); since.Before(oldest) {

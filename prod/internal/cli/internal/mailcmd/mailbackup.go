@@ -66,7 +66,7 @@ func (aa mailArchiveArgs) transferMail(a *app.App,
 		return err
 	}
 
-	store, err := aa.openStore(a)
+	store, err := aa.openStore(a, 0)
 	if err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func (c mailPromoteCmd) Run(a *app.App) error {
 			"replicates into this store, and confirm with --yes"))
 	}
 
-	store, err := c.openStore(a)
+	store, err := c.openStore(a, 0)
 	if err != nil {
 		return err
 	}

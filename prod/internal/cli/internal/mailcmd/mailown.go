@@ -28,21 +28,20 @@ type mailBucketFlags struct {
 	Bucket      string `placeholder:"NAME" help:"Use your own bucket, with the key in AWS_ACCESS_KEY_ID."`
 	Endpoint    string `placeholder:"URL" help:"S3 endpoint of --bucket (default: AWS_ENDPOINT_URL)."`
 	K2VEndpoint string `name:"k2v-endpoint" placeholder:"URL" help:"Its K2V endpoint (default: K2V_ENDPOINT)."`
-
-	keepDeleted time.Duration // set by the commands that have --keep-deleted; 0 means the default
 }
 
 // openStore returns the mail store in the user's bucket if the flags name one, and that of the cluster otherwise.
-func (f mailBucketFlags) openStore(a *app.App) (*mail.Store, error) {
+// keepDeleted is as for openBucketStore, and applies only to the former.
+func (f mailBucketFlags) openStore(a *app.App, keepDeleted time.Duration) (*mail.Store, error) {
 	if f == (mailBucketFlags{}) {
 		return openMailStore(a)
 	}
-	return f.openBucketStore(a, sched.New(rt.NodeID{}, sched.Options{}))
+	return f.openBucketStore(a, sched.New(rt.NodeID{}, sched.Options{}), keepDeleted)
 }
 
 // openBucketStore returns the mail store in the user's bucket, after testing that the store honors conditional
-// writes.
-func (f mailBucketFlags) openBucketStore(a *app.App, env rt.Env) (*mail.Store, error) {
+// writes. keepDeleted is the retention of deleted mail, or 0 for the default.
+func (f mailBucketFlags) openBucketStore(a *app.App, env rt.Env, keepDeleted time.Duration) (*mail.Store, error) {
 	httpClient := outbound.NewHTTPClient()
 	httpClient.Transport.(*http.Transport).MaxConnsPerHost = 0 // each open mailbox holds a connection for its long poll
 	s3 := s3client.Bucket{Env: env, HTTP: httpClient, Endpoint: cmp.Or(f.Endpoint, a.Getenv("AWS_ENDPOINT_URL")),
@@ -57,7 +56,7 @@ func (f mailBucketFlags) openBucketStore(a *app.App, env rt.Env) (*mail.Store, e
 	}
 
 	store := mail.New(env, mail.Config{K2V: items, S3: s3, Vault: mailserver.NewVault(env), Bucket: f.Bucket,
-		KeepDeleted: f.keepDeleted})
+		KeepDeleted: keepDeleted})
 	if err := store.CheckConditionalWrites(a.Ctx); err != nil {
 		return nil, fmt.Errorf("the bucket %s at %s cannot hold mail: %w", f.Bucket, items.Endpoint, err)
 	}
@@ -72,7 +71,7 @@ type mailInitCmd struct {
 
 // Run creates a mail account in the user's own bucket.
 func (c mailInitCmd) Run(a *app.App) error {
-	store, err := c.openBucketStore(a, sched.New(rt.NodeID{}, sched.Options{}))
+	store, err := c.openBucketStore(a, sched.New(rt.NodeID{}, sched.Options{}), 0)
 	if err != nil {
 		return err
 	}

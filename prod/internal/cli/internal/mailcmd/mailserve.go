@@ -22,6 +22,9 @@ import (
 // maxLocalMailConns is the connection limit of each listener of granary mail serve.
 const maxLocalMailConns = 256
 
+// keepDeletedMax is the longest retention of deleted mail that a server accepts.
+const keepDeletedMax = 366 * 24 * time.Hour
+
 type mailServeCmd struct {
 	mailBucketFlags
 	Listen           string `default:"127.0.0.1:1143" placeholder:"ADDR" help:"IMAP address (default: ${default})."`
@@ -53,7 +56,7 @@ func (c mailServeCmd) loadRelay(a *app.App) (*mailserver.Relay, error) {
 // Run serves IMAP, submission and the account page on loopback addresses until it is stopped.
 func (c mailServeCmd) Run(a *app.App) error {
 	if !config.IsLoopback(c.Listen) || !config.IsLoopback(c.SubmissionListen) || !config.IsLoopback(c.WebListen) ||
-		c.KeepDeleted < time.Hour || c.KeepDeleted > 8784*time.Hour {
+		c.KeepDeleted < time.Hour || c.KeepDeleted > keepDeletedMax {
 		return app.UsageError(errors.New("all listen addresses must be loopback addresses, because there " +
 			"is no TLS, and --keep-deleted must be between 1h and 8784h"))
 	}
@@ -67,8 +70,7 @@ func (c mailServeCmd) Run(a *app.App) error {
 	}
 
 	env := sched.New(rt.NodeID{}, sched.Options{Logger: log})
-	c.keepDeleted = c.KeepDeleted
-	store, err := c.openBucketStore(a, env)
+	store, err := c.openBucketStore(a, env, c.KeepDeleted)
 	if err != nil {
 		return err
 	}
