@@ -31,7 +31,8 @@ type Account struct {
 	roots            []byte                 // root keys of keySize bytes each, newest first
 	wrappedKeys      map[string][]byte      // content keys fetched but not yet unwrapped
 	ciphers          map[keyID]cipher.AEAD
-	tree             *mailboxTree // newest version of the mailbox tree read so far
+	tree             *mailboxTree  // see cacheTree
+	treeExpiry       time.Duration // until then, only a newer version replaces tree
 	mailboxes        map[MailboxID]*Mailbox
 	summaries        map[BlobID]*Summary
 	summaryBytes     int

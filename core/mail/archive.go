@@ -86,6 +86,17 @@ func (f *archiveFile) addItems(pk string, items []client.Item) {
 	}
 }
 
+func isProfileEntry(e client.Entry) bool { return e.PK == accountPartition && e.SK == profileKey }
+
+// decodeProfile returns the profile in a user's snapshot. Errors: ErrDamaged, ErrUnsupported.
+func (f *archiveFile) decodeProfile() (profile, error) {
+	i := slices.IndexFunc(f.items, isProfileEntry)
+	if i < 0 {
+		return profile{}, fmt.Errorf("the snapshot is %w: it has no profile", ErrDamaged)
+	}
+	return decodeProfile(f.items[i].Values[0])
+}
+
 func archiveChecksum(name string, data []byte) []byte {
 	h := sha256.New()
 	h.Write([]byte(name))
@@ -177,6 +188,8 @@ func isBucketName(name string) bool {
 // pruneSnapshots deletes all but the newest keep snapshots of a bucket, and the messages that only those
 // included. It leaves messages alone that no snapshot includes, since a running backup may have uploaded them.
 // The snapshots are deleted last, so that the next call completes an interrupted one.
+//
+// Errors: ErrDamaged, before anything is deleted, if the newest snapshot shows that the account has lost an item.
 func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket string, keep int) error {
 	times, err := ListSnapshots(ctx, archive, bucket)
 	if err != nil || len(times) <= keep {
@@ -185,6 +198,7 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 
 	expired := times[:len(times)-keep]
 	var unused []string
+	var newest *archiveFile
 	seen := map[string]bool{}
 
 	// Read the newest snapshots first, so that seen has all messages of the kept ones before an expired one
@@ -194,6 +208,11 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 		if i < len(expired) && isDamaged(err) {
 			continue
 		} else if err != nil {
+			return err
+		}
+		if newest == nil {
+			newest = f
+		} else if err := s.newBucket(bucket).checkSupersedes(ctx, newest, f, at); err != nil {
 			return err
 		}
 		for _, blob := range f.messages {

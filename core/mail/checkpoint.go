@@ -89,8 +89,10 @@ func (c *checkpoint) incorporates(r *logRow) bool {
 	return false
 }
 
+func checkpointPrefix(box MailboxID) string { return fmt.Sprintf("%s%d/", statePrefix, box) }
+
 func checkpointObjectKey(box MailboxID, id uint64) string {
-	return fmt.Sprintf("%s%d/%016x", statePrefix, box, id)
+	return fmt.Sprintf("%s%016x", checkpointPrefix(box), id)
 }
 
 func (c *checkpoint) marshal() ([]byte, error) {
@@ -271,6 +273,13 @@ func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 	}
 	next, old, token := m.buildCheckpoint(), m.pointer, m.pointerToken
 	m.mutex.Unlock()
+
+	// If the pointer was lost, a new one would make the checkpoint that it named look obsolete.
+	if old.ID == 0 {
+		if err := m.checkNoLostMessages(ctx); err != nil {
+			return err
+		}
+	}
 
 	// Keep the checkpoint in memory, so that this server need not download what it has just written.
 	m.lock.Lock()

@@ -33,3 +33,9 @@ func (m *Mailbox) CheckpointedRows() int { return len(m.base.Folded) }
 func (s *Store) LeaveAliasBehind(ctx context.Context, alias string) error {
 	return s.directory.addAddress(ctx, alias, addressEntry{Bucket: "mail-gone", Alias: true, Removing: true})
 }
+
+// PurgeMailboxes purges the deleted mailboxes as if their retention had ended, but collects no garbage.
+func (a *Account) PurgeMailboxes(ctx context.Context) error {
+	_, err := a.purgeMailboxes(ctx, a.env.Wall().Add(clockSkewMax))
+	return err
+}

@@ -160,6 +160,9 @@ func (a *Account) retainedMailboxes(ctx context.Context, t *mailboxTree) ([]Mail
 func (m *Mailbox) collectReferencedObjects(ctx context.Context, referenced map[string]bool) error {
 	m.checkpointing = true // suppress background checkpoints; this Mailbox is private
 	v, err := m.Sync(ctx)
+	if err == nil {
+		err = m.checkNoLostMessages(ctx)
+	}
 	if err == nil && slices.ContainsFunc(v.expunged.Slice(), m.isPastRetention) {
 		if err = m.writeCheckpoint(ctx); err == nil {
 			v, err = m.Sync(ctx)
@@ -218,6 +221,10 @@ func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailbo
 				[]client.DeleteRange{{PK: mailboxPartition(d.Info.ID)}}); err != nil {
 				return nil, err
 			}
+			// To a backup, a checkpoint that outlives its pointer means that the pointer was lost.
+			if err := a.bucket.deleteCheckpoints(ctx, checkpointPrefix(d.Info.ID)); err != nil {
+				return nil, err
+			}
 		}
 	}
 
@@ -234,6 +241,8 @@ func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailbo
 // RestoreDeleted recovers the mailboxes deleted since the given time, and the messages expunged since then that no
 // mailbox still contains. It looks back at most Config.KeepDeleted and returns the number of recovered
 // messages. Expunged messages return with new UIDs and without the Deleted flag. The quota is not enforced.
+//
+// It also recovers the messages of a checkpoint whose pointer the store has lost, whatever their age.
 func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, err error) {
 	if oldest := a.env.Wall().Add(-a.config.KeepDeleted); since.Before(oldest) {
 		since = oldest
@@ -283,6 +292,12 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 		if err != nil {
 			return n, err
 		}
+
+		found, err := a.mailboxByID(boxes[i].ID).restoreLostMessages(ctx)
+		n += found
+		if err != nil {
+			return n, err
+		}
 	}
 	return n, nil
 }
@@ -312,7 +327,7 @@ func (a *Account) restoreMailboxes(ctx context.Context, since time.Time) (ids ma
 }
 
 // VerifyMessages verifies the account by reading every message. It returns the number of messages and a description of
-// each missing or damaged message.
+// each missing or damaged message, and of each lost checkpoint.
 func (a *Account) VerifyMessages(ctx context.Context) (n int, problems []string, err error) {
 	boxes, views, err := a.syncAllMailboxes(ctx)
 	if err != nil {
@@ -320,6 +335,12 @@ func (a *Account) VerifyMessages(ctx context.Context) (n int, problems []string,
 	}
 
 	for b, v := range views {
+		if err := a.mailboxByID(boxes[b].ID).checkNoLostMessages(ctx); isDamaged(err) {
+			problems = append(problems, fmt.Sprintf("%s: %v", boxes[b].Name, err))
+		} else if err != nil {
+			return n, problems, err
+		}
+
 		lines := make([]string, v.Messages.Len())
 		err := rt.Each(ctx, a.env, "mail check", 16, len(lines), func(ctx context.Context, i int) error {
 			err := a.checkMessage(ctx, *v.Messages.At(i))

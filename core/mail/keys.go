@@ -111,16 +111,21 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 // lost acknowledged writes, so nothing that the server has cached can be trusted. It always returns an error.
 func (u *user) handleLostKey(ctx context.Context, k *contentKey, p *profile) error {
 	u.lock.Lock()
-	u.retire()
+	u.profileExpiry = 0 // every write now checks the key first
 	u.lock.Unlock()
 
-	// The server may have used the key since the recovery. It never wraps it to another public key, because whoever
-	// can replace that key could then read earlier mail.
+	// The server may have used the key since the recovery, and has the only copy, so it retires only once that is
+	// stored. It never wraps it to another public key, because whoever can replace that key could then read
+	// earlier mail.
 	if bytes.Equal(k.public, p.Public) {
 		if _, err := u.bucket.insertItem(ctx, keysPartition, k.id.String(), "", k.wrapped); err != nil {
 			return fmt.Errorf("store the lost content key %v again: %w", k.id, err)
 		}
 	}
+
+	u.lock.Lock()
+	defer u.lock.Unlock()
+	u.retire()
 	return errRetired
 }
 

@@ -95,15 +95,11 @@ func (s *Store) UserID(ctx context.Context, address string) (string, error) {
 // Errors: ErrPassword.
 func (s *Store) Login(ctx context.Context, address, password string) (*Account, error) {
 	u, err := s.directory.findUser(ctx, address)
+	var p *profile
 	var found [][]client.Item
 	if err == nil { // also prefetch the newest content keys, which recent mail uses
-		found, err = u.bucket.readBatch(ctx, itemSearch(accountPartition, profileKey),
-			client.Search{PK: keysPartition, Reverse: true, Limit: 32}, itemSearch(accountPartition, treeKey))
-	}
-
-	var p *profile
-	if err == nil {
-		p, err = u.cacheProfile(firstLiveValue(found[0]...))
+		p, found, err = u.readProfileWith(ctx, client.Search{PK: keysPartition, Reverse: true, Limit: 32},
+			itemSearch(accountPartition, treeKey))
 	}
 	if errors.Is(err, ErrNoUser) || errors.Is(err, errUserRemoved) || isNoSuchBucket(err) {
 		// Take as long as for a wrong password, so that timing does not reveal which addresses exist.
@@ -120,8 +116,8 @@ func (s *Store) Login(ctx context.Context, address, password string) (*Account, 
 		return nil, err
 	}
 
-	a.cacheWrappedKeys(found[1])
-	if _, err := a.cacheTree(ctx, firstLiveValue(found[2]...)); err != nil {
+	a.cacheWrappedKeys(found[0])
+	if _, err := a.cacheTree(ctx, firstLiveValue(found[1]...)); err != nil {
 		a.Close()
 		return nil, err
 	}

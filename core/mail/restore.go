@@ -110,16 +110,11 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 		return err
 	}
 
-	i := slices.IndexFunc(f.items, func(e client.Entry) bool { return e.PK == accountPartition && e.SK == profileKey })
-	if i < 0 {
-		return fmt.Errorf("the snapshot is %w: it has no profile", ErrDamaged)
-	}
-
-	p, err := decodeProfile(f.items[i].Values[0])
-	f.items = slices.Delete(f.items, i, i+1)
+	p, err := f.decodeProfile()
 	if err != nil {
 		return err
 	}
+	f.items = slices.DeleteFunc(f.items, isProfileEntry)
 
 	// A backup reads the receipts after the mailboxes, so it may have the receipt of a message that it lacks.
 	// That receipt would make the account discard the sender's retry.
@@ -193,8 +188,9 @@ func (b *bucketClient) restoreMessages(ctx context.Context, archive Archive, blo
 	return nil
 }
 
-// restoreMailboxItems stores the items and checkpoints of a snapshot. It first deletes the tree and the logs
-// that an interrupted restore of a different snapshot may have left, and raises p.MailboxIDs above all of them.
+// restoreMailboxItems stores the items and checkpoints of a snapshot. It first deletes the tree, the logs and
+// the checkpoints that the lost account or an interrupted restore of a different snapshot may have left, and raises
+// p.MailboxIDs above all of them.
 func (b *bucketClient) restoreMailboxItems(ctx context.Context, f *archiveFile, p *profile) error {
 	partitions, err := b.listPartitions(ctx)
 	if err != nil {
@@ -220,6 +216,9 @@ func (b *bucketClient) restoreMailboxItems(ctx context.Context, f *archiveFile, 
 		if err != nil {
 			return err
 		}
+	}
+	if err := b.deleteCheckpoints(ctx, statePrefix); err != nil {
+		return err
 	}
 	return b.retryTransfer(ctx, func() error { return b.storeArchiveFile(ctx, f) })
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -20,6 +21,13 @@ const (
 )
 
 func mailboxPartition(id MailboxID) string { return fmt.Sprintf("box/%d", id) }
+
+// parseMailboxPartition is the inverse of mailboxPartition. It reports false for any other partition key.
+func parseMailboxPartition(pk string) (MailboxID, bool) {
+	text, ok := strings.CutPrefix(pk, "box/")
+	id, err := strconv.ParseUint(text, 10, 64)
+	return MailboxID(id), ok && err == nil
+}
 
 func claimKey(last UID, random string) string {
 	return fmt.Sprintf("%s%08x%s", claimPrefix, last, random)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"granary/core/api/k2v/client"
@@ -42,9 +41,8 @@ func (a *Account) reserveMailboxIDs(ctx context.Context, last MailboxID) error {
 func highestMailboxID(p *profile, partitions []string) (MailboxID, error) {
 	last := max(p.MailboxIDs, mailboxIDBlock)
 	for _, pk := range partitions {
-		if text, ok := strings.CutPrefix(pk, "box/"); ok {
-			id, _ := strconv.ParseUint(text, 10, 64) // no server reads a partition with a malformed ID
-			last = max(last, MailboxID(id))
+		if id, ok := parseMailboxPartition(pk); ok {
+			last = max(last, id)
 		}
 	}
 	if last > mailboxIDMax {

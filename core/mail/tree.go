@@ -177,8 +177,11 @@ func (a *Account) decodeTree(ctx context.Context, value []byte) (*mailboxTree, e
 	return t, nil
 }
 
-// cacheTree decodes a stored mailbox tree and caches it unless a newer version is cached. It marks in-memory
-// mailboxes that are no longer in the tree as deleted, and returns the newest tree.
+// cacheTree decodes a stored mailbox tree and caches it. It marks in-memory mailboxes that are no longer in the
+// tree as deleted, and returns the cached tree.
+//
+// Reads can overtake each other, so a cached version prevails over older ones. It does so only for cacheTTL, because
+// the store may also have lost it.
 func (a *Account) cacheTree(ctx context.Context, value []byte) (*mailboxTree, error) {
 	t, err := a.decodeTree(ctx, value)
 	if err != nil {
@@ -187,11 +190,11 @@ func (a *Account) cacheTree(ctx context.Context, value []byte) (*mailboxTree, er
 
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	if a.tree != nil && t.Version <= a.tree.Version {
+	if a.tree != nil && t.Version <= a.tree.Version && a.env.Now() < a.treeExpiry {
 		return a.tree, nil
 	}
 
-	a.tree, a.filing = t, decodeFilingTable(value)
+	a.tree, a.treeExpiry, a.filing = t, a.env.Now()+cacheTTL, decodeFilingTable(value)
 	live := map[MailboxID]bool{}
 	for _, i := range t.Names {
 		live[i.ID] = true

@@ -79,26 +79,33 @@ var errUserRemoved = errors.New("the user was recently removed; try again in a m
 //
 // Errors: errUserRemoved, errRetired.
 func (u *user) readProfile(ctx context.Context) (*profile, error) {
+	p, _, err := u.readProfileWith(ctx)
+	return p, err
+}
+
+// readProfileWith is like readProfile, but adds further searches to the request and returns their results.
+func (u *user) readProfileWith(ctx context.Context, more ...client.Search) (*profile, [][]client.Item, error) {
 	u.lock.Lock()
 	key := u.ownKey
 	u.lock.Unlock()
-	searches := []client.Search{itemSearch(accountPartition, profileKey)}
+	searches := append([]client.Search{itemSearch(accountPartition, profileKey)}, more...)
 	if key != nil {
 		searches = append(searches, itemSearch(keysPartition, key.id.String()))
 	}
 
 	found, err := u.bucket.readBatch(ctx, searches...)
 	if isNoSuchBucket(err) {
-		return u.cacheProfile(nil)
-	} else if err != nil {
-		return nil, err
+		_, err = u.cacheProfile(nil)
+	}
+	if err != nil {
+		return nil, nil, err
 	}
 
 	p, err := u.cacheProfile(firstLiveValue(found[0]...))
-	if err == nil && key != nil && firstLiveValue(found[1]...) == nil {
-		return nil, u.handleLostKey(ctx, key, p)
+	if err == nil && key != nil && firstLiveValue(found[1+len(more)]...) == nil {
+		return nil, nil, u.handleLostKey(ctx, key, p)
 	}
-	return p, err
+	return p, found[1 : 1+len(more)], err
 }
 
 // cacheProfile decodes and caches the stored profile. Errors: errUserRemoved if value is nil.
