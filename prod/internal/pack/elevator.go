@@ -13,6 +13,9 @@ const (
 	readAheadSize = 1 << 20
 	// nearPages is the distance up to which a read counts as continuing another.
 	nearPages = 2 << 20 / PageSize
+	// gapReadsMax is the largest gap within a run, as a multiple of the length of the read that follows it. A download
+	// requests 16 blocks at a time, which were stored only roughly in order, and perhaps among other blocks.
+	gapReadsMax = 32
 	// runPagesMax is how much may be read sequentially while reads elsewhere wait. It takes about 30 ms.
 	runPagesMax = 4 << 20 / PageSize
 )
@@ -24,12 +27,17 @@ type elevator struct {
 	isBusy   bool
 	waiting  []*turn // sorted by position
 	from, to int64   // the pages of the last read
-	run      int64   // pages read since the last seek
+	run      int64   // pages read in the current run
 }
 
 type turn struct {
 	from, to int64
 	admitted chan bool // receives whether the read is sequential
+}
+
+// extendsRun reports whether a read is close enough to the end of a run to count as a part of it.
+func (t *turn) extendsRun(end int64) bool {
+	return t.from <= end+max(nearPages, gapReadsMax*(t.to-t.from))
 }
 
 // enter waits for the turn of a read, and reports whether it continues the previous one. Unless it fails, the caller
@@ -81,7 +89,9 @@ func (e *elevator) admitNextLocked() {
 	}
 	i := e.searchLocked(e.from)
 	if e.run >= runPagesMax {
-		for end := e.to; i < len(e.waiting) && e.waiting[i].from <= end+nearPages; i++ {
+		// Skip the rest of the run, including its gaps. If a download were interrupted for its own later blocks, its
+		// two halves would keep interrupting each other.
+		for end := e.to; i < len(e.waiting) && e.waiting[i].extendsRun(end); i++ {
 			end = e.waiting[i].to
 		}
 	}
@@ -90,7 +100,7 @@ func (e *elevator) admitNextLocked() {
 	t := e.waiting[i]
 	e.waiting = slices.Delete(e.waiting, i, i+1)
 	isSequential := t.from >= e.from-nearPages && t.from <= e.to+nearPages
-	if !isSequential {
+	if t.from < e.from-nearPages || !t.extendsRun(e.to) {
 		e.run = 0
 	}
 	e.from, e.to, e.run = t.from, t.to, e.run+t.to-t.from

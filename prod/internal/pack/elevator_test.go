@@ -13,6 +13,8 @@ func TestElevatorOrder(t *testing.T) {
 		"a run alone is not interrupted":      {[]int64{0, 5, 4, 3, 2, 1, 6}, []int64{0, 1, 2, 3, 4, 5, 6}},
 		"a read after a run":                  {[]int64{0, 1, 2, 3, 4, 5, 99}, []int64{0, 1, 2, 3, 99, 4, 5}},
 		"a read before a run":                 {[]int64{10, 11, 12, 13, 14, 15, 0}, []int64{10, 11, 12, 13, 0, 14, 15}},
+		"a gap does not interrupt a run":      {[]int64{0, 1, 2, 3, 4, 12, 13}, []int64{0, 1, 2, 3, 4, 12, 13}},
+		"a read before a run with gaps":       {[]int64{10, 14, 18, 22, 26, 0}, []int64{10, 14, 18, 22, 0, 26}},
 	} {
 		var e elevator
 		var turns []*turn
