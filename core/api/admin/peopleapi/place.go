@@ -102,7 +102,7 @@ func (h *Handler) ListMyUsage(r route.Request, c *identity.Caller, _ route.NoBod
 	return out, rt.Each(r.Ctx, h.Env, "usage of a person", myUsageConcurrency, len(out),
 		func(ctx context.Context, i int) error {
 			if i < len(places) {
-				usage, err := h.Usage.Usage(ctx, places[i].ID)
+				usage, err := h.Usage.FetchUsage(ctx, places[i].ID)
 				out[i].Bytes, out[i].TrashBytes = bucketapi.ChargesOf(usage, &places[i])
 				return err
 			}

@@ -70,7 +70,7 @@ func (e *Enforcer) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) 
 
 func (e *Enforcer) bucketUsage(ctx context.Context, b bucket.BucketID, age time.Duration) (*cachedUsage, error) {
 	return e.refreshUsage(ctx, b, age, func(ctx context.Context) (now usageSnapshot, err error) {
-		now.usage, err = e.fetchUsage(ctx, b)
+		now.usage, err = e.FetchUsage(ctx, b)
 		return now, err
 	})
 }
@@ -102,7 +102,7 @@ func (e *Enforcer) ownerUsage(ctx context.Context, id identity.KeyID, age time.D
 			return now, err
 		}
 		now.quota = quota
-		now.usage, err = SumUsage(ctx, e.Env, owned, e.fetchUsage)
+		now.usage, err = SumUsage(ctx, e.Env, owned, e.FetchUsage)
 		return now, err
 	})
 }

@@ -44,8 +44,11 @@ func (u Usage) ChargesOf(b *bucket.Bucket) Charges {
 		Trash: u.Trash.Bytes}
 }
 
-// fetchUsage fetches a bucket's object usage and K2V usage from their replicas in parallel.
-func (e *Enforcer) fetchUsage(ctx context.Context, b bucket.BucketID) (u Usage, err error) {
+// FetchUsage fetches a bucket's object usage and K2V usage from their replicas in parallel. Unlike Usage, it bypasses
+// the cache, so it suits a page that shows the effect of a change that has just been made.
+//
+// Errors: *quorum.Error.
+func (e *Enforcer) FetchUsage(ctx context.Context, b bucket.BucketID) (u Usage, err error) {
 	err = rt.Each(ctx, e.Env, "fetch usage", 2, 2, func(ctx context.Context, i int) (err error) {
 		if i == 0 {
 			u.Usage, err = e.Objects.Usage(ctx, b)
