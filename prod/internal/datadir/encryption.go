@@ -39,6 +39,10 @@ func (dd *dataDir) loadOrCreateDataKey(c config.Encryption) (rotating bool, err 
 		return false, dd.createDataKey(masters[0])
 	}
 	used, err := dd.readDataKey(masters)
+	if err == nil && len(masters) > 1 {
+		// The file that a repair has kept may still open with an older master key.
+		err = os.RemoveAll(dd.filePath(dataKeyName) + damagedSuffix)
+	}
 	if err == nil && used > 0 {
 		err = dd.writeDataKey(encryption.WrapDataKey(masters[0], dd.key))
 	}

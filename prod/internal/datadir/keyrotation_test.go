@@ -86,3 +86,27 @@ func TestKeyRotationWaitsForEveryDisk(t *testing.T) {
 		}
 	})
 }
+
+// After a rotation, no file has the data key under the old master key, not even the damaged copy that a repair keeps.
+func TestKeyRotationLeavesNoOldWrapping(t *testing.T) {
+	for _, isDamaged := range []bool{false, true} {
+		opts := options(t.TempDir())
+		restart := func(keys ...string) *testNode {
+			opts.Config.Encryption.KeyFile = keyFile(t, keys...)
+			d := start(t, opts)
+			mustSucceed(t, d.StopWithShortTimeout())
+			return d
+		}
+		first, second := encryption.GenerateMasterKey(), encryption.GenerateMasterKey()
+		dir := restart(first).dir
+		if isDamaged {
+			mustSucceed(t, writeDurable(dir.filePath(dataKeyName), "x"+encodeDataKey(dir.wrappedKey)))
+		}
+
+		restart(second, first)
+		old := map[string][]byte{"old wrapping": fmt.Appendf(nil, "%x", dir.wrappedKey)}
+		if found := findPlaintextSecrets(t, dir.path, old); len(found) > 0 {
+			t.Errorf("damaged: %v: %v", isDamaged, found)
+		}
+	}
+}
