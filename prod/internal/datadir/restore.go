@@ -313,7 +313,8 @@ func (dd *dataDir) preserveCurrentStore(kept string) error {
 
 	to := bolt.FilePaths(kept)
 	for i, from := range slices.Backward(bolt.FilePaths(dd.filePath(metadataName))) {
-		err := linkOrCopyFile(to[i], from)
+		target, _ := realPath(from) // a symbolic link may lead nowhere from another directory
+		err := linkOrCopyFile(to[i], cmp.Or(target, from))
 		if errors.Is(err, os.ErrNotExist) {
 			err = nil
 			if i == 0 {

@@ -326,3 +326,26 @@ func TestStartAfterInterruptedRestore(t *testing.T) {
 		}
 	}
 }
+
+// A restore preserves the store itself, and not a symbolic link to it, which may lead nowhere from another directory.
+func TestRestorePreservesLinkedStore(t *testing.T) {
+	for _, isLinked := range []bool{false, true} {
+		opts := options(t.TempDir())
+		d := start(t, opts)
+		name, err := d.takeSnapshot(t.Context())
+		putKeys(t, d, "later")
+		mustSucceed(t, err, d.StopWithShortTimeout())
+		if isLinked {
+			store := d.dir.filePath(metadataName)
+			mustSucceed(t, os.Rename(store, d.dir.filePath("moved")), os.Symlink("moved", store))
+		}
+
+		result, err := runRestore(t.Context(), opts.Config, name)
+		mustSucceed(t, err)
+		replaced := strings.TrimSuffix(filepath.Base(result.Replaced), snapshotSuffix)
+		_, err = runRestore(t.Context(), opts.Config, replaced)
+		if err != nil || findStoredKeys(t, start(t, opts), "later") != "later" {
+			t.Errorf("linked: %v: going back has failed: %v", isLinked, err)
+		}
+	}
+}
