@@ -92,7 +92,7 @@ func TestInterruptedSnapshot(t *testing.T) {
 			}
 		}
 	}
-	err := removeSnapshotLeftovers(d.dir.path)
+	err := removeSnapshotLeftovers(d.dir.path, d.hold)
 	if left, _ := listDirPaths(d.dir.filePath(snapshotsName)); err != nil || len(left) != 2 {
 		t.Errorf("%v, %v; want the file and the value directory of the last snapshot", left, err)
 	}

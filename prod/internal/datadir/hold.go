@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"granary/core/service/health"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
+	"granary/prod/internal/diskfs"
 )
 
 // diskSnapshotEntry stands for the snapshot on a block disk among the names of held snapshots. Any hold keeps it
@@ -58,15 +60,25 @@ func loadHold(c config.Data) *recoveryHold {
 }
 
 func (h *recoveryHold) addSnapshots(withDiskSnapshot bool) {
-	for _, s := range listCandidateSnapshots(h.data) {
-		name := s.Name
-		if s.disk != "" {
-			name = diskSnapshotEntry
-		}
-		if (s.disk == "" || withDiskSnapshot) && !slices.Contains(h.snapshots, name) {
+	add := func(name string) {
+		if !slices.Contains(h.snapshots, name) {
 			h.snapshots = append(h.snapshots, name)
 		}
 	}
+	for _, s := range listCandidateSnapshots(h.data) {
+		if s.disk == "" {
+			add(s.Name)
+		}
+	}
+	if withDiskSnapshot && slices.ContainsFunc(listBlockDirs(h.data), mayHaveDiskSnapshot) {
+		add(diskSnapshotEntry)
+	}
+}
+
+// mayHaveDiskSnapshot reports whether a block directory has a snapshot, or may be the mount point of a disk with one.
+func mayHaveDiskSnapshot(root string) bool {
+	id, _ := diskfs.ReadDiskID(root)
+	return id == diskfs.ID{} || diskSnapshot(root).exists()
 }
 
 // begin holds the present snapshots of a cluster, in addition to those that are held already. After an error, the hold
@@ -176,6 +188,23 @@ func (in *Inspection) ReleaseHold(ctx context.Context, confirmed bool) (released
 			"which granary salvage can no longer recover the objects that the metadata has lost: %w", ErrNotConfirmed)
 	}
 	return true, loadHold(in.opts.Config.Data).release()
+}
+
+// holdIfStoreWasSwapped begins a hold if another store has run here since the present one, as when metadata.db is
+// copied back from before a restore or a reset. The node would otherwise free the blocks of all later objects.
+//
+// The store that those commands install is not in sync before it has run. This is no reason to refuse the start,
+// because a LASTRUN that lags behind a new store looks the same.
+func (st *Storage) holdIfStoreWasSwapped() {
+	store, last := st.dir.store, st.dir.lastRun
+	if store == nil || !store.InSync || !last.isInCluster() || bytes.Equal(store.Store, last.store) {
+		return
+	}
+	st.log.Warn("the metadata store is not the one that ran last, and may be an old copy; keeping the present " +
+		"snapshots and all unreferenced blocks")
+	if err := st.hold.begin(last.cluster, true); err != nil {
+		st.log.Warn("cannot record the recovery hold", "err", err)
+	}
 }
 
 // damageLevel grades the damage to a metadata store. A single node can keep unreadable rows for months and still take

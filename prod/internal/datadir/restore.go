@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -153,9 +154,12 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 		return result, err
 	}
 
-	// A held disk snapshot is not brought up to date, so it is held only if it has more than the restored store.
+	// A held disk snapshot is not brought up to date, so it is held only if it may have more than the restored store.
+	// The commits of different stores cannot be compared, and the dates may be wrong.
 	isNewer := func(s MetadataSnapshot) bool {
-		return s.Time.After(result.Snapshot.Time) || isLaterState(in.peekAtSnapshot(s), summary)
+		state := in.peekAtSnapshot(s)
+		isOtherStore := state != nil && !bytes.Equal(state.Store, summary.Store)
+		return s.Time.After(result.Snapshot.Time) || isOtherStore || isLaterState(state, summary)
 	}
 	if err := loadHold(c).begin(summary.Cluster, slices.ContainsFunc(listDiskSnapshots(c), isNewer)); err != nil {
 		return result, err

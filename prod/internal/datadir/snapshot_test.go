@@ -117,7 +117,7 @@ func TestSnapshots(t *testing.T) {
 	if err := <-stopped; err != nil {
 		t.Fatal(err)
 	}
-	if err := removeSnapshotLeftovers(d.dir.path); err != nil {
+	if err := removeSnapshotLeftovers(d.dir.path, d.hold); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {

@@ -45,7 +45,7 @@ func removeSnapshot(data, name string) error {
 
 // removeSnapshotLeftovers deletes the remains of snapshots and restores that were interrupted. Neither may be in
 // progress.
-func removeSnapshotLeftovers(data string) error {
+func removeSnapshotLeftovers(data string, hold *recoveryHold) error {
 	paths, err := listDirPaths(filepath.Join(data, snapshotsName))
 	for _, path := range paths {
 		owner, isValueDir := strings.CutSuffix(path, bolt.ValueDirSuffix)
@@ -54,8 +54,8 @@ func removeSnapshotLeftovers(data string) error {
 		if !isOurs && name != linkProbeName {
 			continue
 		}
-		if isValueDir && snap.prefix == replacedPrefix {
-			continue // the values may be all that is left of a replaced store
+		if isValueDir && (snap.prefix == replacedPrefix || hold.protects(name)) {
+			continue // the values may be all that is left of a replaced store or a held snapshot
 		}
 		if strings.HasSuffix(path, ".tmp") {
 			err = errors.Join(err, os.RemoveAll(path))

@@ -69,6 +69,7 @@ func (in *Inspection) Open(ctx context.Context, opts StartOptions) (*Storage, er
 		ballast: freespace.NewBallast(in.path, opts.Log), nodeFiles: map[string]string{},
 		storeChanged: make(chan struct{}, 1)}
 	st.ballast.ReleaseIfDiskFull()
+	st.holdIfStoreWasSwapped()
 	if err := st.loadKeys(); err != nil {
 		return nil, err
 	}

@@ -96,7 +96,7 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	st.snapshots.env = env
 	st.space = freespace.MetadataChecker{Path: st.dir.path, Reserve: int64(c.Data.Reserve),
 		MakeRoom: st.snapshots.makeRoom}
-	if err := errors.Join(removeSnapshotLeftovers(st.dir.path), st.detachReplacedStores()); err != nil {
+	if err := errors.Join(removeSnapshotLeftovers(st.dir.path, st.hold), st.detachReplacedStores()); err != nil {
 		st.log.Warn("cannot remove the remains of an interrupted snapshot or restore", "err", err)
 	}
 
