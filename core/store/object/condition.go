@@ -119,6 +119,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	var head replica.Head
 	stored := true
 	if v.Versioning == bucket.Unversioned {
+		write.Durable = true
 		head, err = s.tables.WriteIf(ctx, write)
 	} else {
 		s.markLasting(&write)

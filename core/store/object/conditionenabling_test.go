@@ -47,13 +47,10 @@ func TestEnablingKeepsProposedWrite(t *testing.T) {
 		name, mutant string
 		write        func(context.Context, *Store) error
 		check        func(*testNode) error
-		// missesReplica keeps the proposal from c, which then has no reason to refuse the version.
-		missesReplica bool
 	}{
 		{name: "put", mutant: erased, write: replace, check: isReplaced},
 		{name: "delete", mutant: erased, write: remove, check: isRemoved},
 		{name: "tags", mutant: erased, write: tag, check: isTagged},
-		{name: "proposal of a quorum", write: replace, check: isReplaced, missesReplica: true},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {
@@ -64,21 +61,11 @@ func TestEnablingKeepsProposedWrite(t *testing.T) {
 				}
 				c.Run(5 * time.Second)
 
-				learn := requestFault{from: coordinator, to: "abc", method: paxosMethod, first: 2}
-				if tc.missesReplica {
-					c.inject(requestFault{from: coordinator, to: "c", method: paxosMethod})
-					learn.first = 3
-				}
-				c.inject(learn)
+				c.inject(requestFault{from: coordinator, to: "abc", method: paxosMethod, first: 2})
 				coordinator.must(tc.write)
 				c.Run(time.Second)
 
 				c.setVersioning(bucket.Versioned)
-				if tc.missesReplica {
-					writer.must(func(ctx context.Context, s *Store) error {
-						return FinishConditionalWrites(ctx, s.tables, s.rows, testBucket, nil)
-					})
-				}
 				writer.writes("k", "second")
 				if broken := tc.check(writer); (broken != nil) != (mutant != "") {
 					t.Errorf("mutant %q: the broken promise is: %v", mutant, broken)

@@ -107,6 +107,7 @@ func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k
 	var found, next, proposed versionWithContent
 	var changeErr error
 	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: subject, Row: row, ID: model.NewID(s.env),
+		Durable: name == "", // only an unversioned object is changed in its object row
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, rowTable, row.Sort)
 			found = (versionWithContent{Version: now.Winner})

@@ -32,6 +32,9 @@ type ConditionalWrite struct {
 	Build func(replica.Head) ([]replica.Row, error)
 	// Lasting sets replica.Proposal.Lasting. The row must then record its position; see replica.VoteHooks.Lasted.
 	Lasting bool
+	// Durable makes WriteIf wait until a write quorum has stored the rows, unless all replicas have accepted them in
+	// the first round. It then takes one more round trip. Set it if a later write may keep or depend on the rows.
+	Durable bool
 }
 
 // ErrConflict means that a conditional write lost against concurrent conditional writes of the same row until
@@ -56,7 +59,7 @@ const ConditionalJob = conditional.JobName
 // Errors: the error from Check; *replica.Refusal; ErrConflict; *quorum.Error, which matches quorum.ErrUnknown
 // if the write may have taken effect or still may.
 // Cost: one round trip to the farthest replica without contention; two round trips to a write quorum if a
-// replica is unresponsive; one round trip if Check fails.
+// replica is unresponsive, or three with c.Durable; one round trip if Check fails.
 // Source: conditional/DESIGN.md.
 func (t *Tables) WriteIf(ctx context.Context, c ConditionalWrite) (replica.Head, error) {
 	head, _, err := t.writeIf(ctx, c, false)
@@ -88,7 +91,7 @@ func (t *Tables) writeIf(ctx context.Context, c ConditionalWrite, versioned bool
 	defer revoke()
 	write := conditional.Write{Subject: c.Subject, Row: c.Row, ID: c.ID, Began: c.Began, Build: c.Build,
 		Check:     func(read conditional.Read) error { return c.Check(read.(rowRead).FetchResult) },
-		Versioned: versioned, Lasting: c.Lasting}
+		Versioned: versioned, Durable: c.Durable, Lasting: c.Lasting}
 
 	type result struct {
 		head   replica.Head

@@ -29,6 +29,8 @@ type client struct {
 	// countsUnsynced selects quorum.NewRecoveryTally. Such a client must propose nothing new, and its caller must not
 	// use the row's state.
 	countsUnsynced bool
+	// countsReplaced makes a replica's answer to Learn count even if it has merged the rows into a newer state.
+	countsReplaced bool
 
 	maxStampSeen hlc.Stamp               // highest ballot timestamp in any reply
 	causes       []quorum.ReplicaFailure // failures of the last unsuccessful round
@@ -101,6 +103,9 @@ func (c *client) awaitQuorum(ctx context.Context, view migration.View, round *Ro
 	for reply := range round.GatherBallot(ctx, c.ExpectedDelay, tally) {
 		c.observeStamps(reply)
 		answer := voteOf(reply)
+		if c.countsReplaced && answer.Vote == quorum.TooOld {
+			answer = quorum.WriteAnswer{Vote: quorum.Newest}
+		}
 		tally.Add(reply.Node, answer)
 		if answer.Vote >= quorum.Stored && onSuccess != nil {
 			onSuccess(reply)

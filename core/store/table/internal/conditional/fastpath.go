@@ -95,6 +95,7 @@ func (p *proposer) sendFastProposal(ctx context.Context, view migration.View, b 
 	}
 	p.Env.Sometimes("a conditional write took one round", len(accepted) == len(votes.set.Nodes))
 	p.sendLearn(view, b, p.proposal, accepted).FinishInBackground(0)
+	p.unanimous = !p.usedSlowPath
 	return nil, nil
 }
 

@@ -2,8 +2,10 @@ package conditional
 
 import (
 	"context"
+	"errors"
 	"slices"
 
+	"granary/core/cluster/quorum"
 	"granary/core/store/table/replica"
 )
 
@@ -27,6 +29,22 @@ func (c *client) storeVersion(ctx context.Context, p *replica.Proposal) error {
 		return errPreempted
 	}
 	return err
+}
+
+// storeDecision is like storeVersion, but also succeeds if replicas merge the rows into a newer state. It must be the
+// client's last operation.
+//
+// Errors: *quorum.Error, which matches quorum.ErrUnknown.
+// Source: DESIGN.md, "Durable writes".
+func (c *client) storeDecision(ctx context.Context, p *replica.Proposal) error {
+	c.countsReplaced = true
+	err := c.retryPreempted(ctx, func() error { return c.storeVersion(ctx, p) })
+	if err == nil {
+		return nil
+	}
+
+	// The write is decided. Only the text of err is kept, because callers take a refusal as proof of the opposite.
+	return quorum.WrapPartialFailure(c.subject, errors.New(err.Error()))
 }
 
 // storeReadVersion ensures that a read does not reveal a version which a plain write could still erase. The state in

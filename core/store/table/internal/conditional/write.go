@@ -24,6 +24,9 @@ type Write struct {
 	Began   hlc.Stamp // see replica.Batch
 	// Versioned is set if the new state remains as a version after it has been replaced; see replica.VoteHooks.
 	Versioned bool
+	// Durable is set if the write must not be acknowledged while some replicas have only its proposal and others
+	// nothing. It is not needed with Versioned.
+	Durable bool
 	// Lasting sets replica.Proposal.Lasting.
 	Lasting bool
 	// Check evaluates the condition on a Read that Replicas has returned, and returns an error if it is false. It may
@@ -52,7 +55,8 @@ var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Mil
 // the deadline of ctx, which must be at most replica.WriteTimeout away.
 //
 // If w.Versioned is set, Write then sends the rows to the replicas once more. stored reports whether a write quorum has
-// merged them before any newer state. The write is decided either way.
+// merged them before any newer state. The write is decided either way. If w.Durable is set, a write quorum must merge
+// the rows, unless all replicas have accepted them as a fast proposal.
 //
 // Errors: the error from Check or Build; *replica.Refusal; ErrConflict; *quorum.Error, which matches quorum.ErrUnknown
 // if the write may have taken effect or still may.
@@ -60,6 +64,9 @@ var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Mil
 func (c *Coordinator) Write(ctx context.Context, w Write) (head replica.Head, stored bool, err error) {
 	p := &proposer{client: c.newClient(w.Row, w.Subject), write: w}
 	head, err = p.run(ctx)
+	if err == nil && w.Durable && !p.unanimous {
+		err = p.storeDecision(ctx, p.proposal)
+	}
 	if err != nil || !w.Versioned {
 		return head, false, err
 	}
@@ -77,6 +84,8 @@ type proposer struct {
 	usedSlowPath bool
 	// refusal is the error with which a replica refused the proposal, or nil.
 	refusal error
+	// unanimous is set if the write was decided because all replicas accepted its fast proposal.
+	unanimous bool
 }
 
 func (p *proposer) run(ctx context.Context) (replica.Head, error) {
