@@ -99,6 +99,8 @@ type Cluster struct {
 	recordLevel func(FeatureLevel) error
 	timekeeper  *timekeeping.Keeper
 	level       atomic.Uint32 // copy of doc.Level
+	// routing is a copy of cache.RoutingState, for callers that take no lock.
+	routing atomic.Pointer[migration.RoutingState]
 
 	joinMu      *rt.Mutex     // held by Bootstrap, JoinWith and ConnectAt
 	applyMu     *rt.Mutex     // held by applyVersion
@@ -176,6 +178,7 @@ func Open(c Config) (*Cluster, error) {
 	}
 	cl.level.Store(uint32(cl.doc.Level))
 	cl.cache = deriveState(cl.doc, encodeDocument(cl.doc), &derivedState{})
+	cl.routing.Store(cl.cache.RoutingState)
 	cl.removals, cl.claims = newRemovalNotices(cl.doc), map[rt.NodeID]unconfirmedClaims{}
 	cl.introduced = map[rt.NodeID]newMemberCount{}
 	if err := cl.rewriteStaleGuard(guard); err != nil {
@@ -402,6 +405,7 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 	// Publish the document only now that it is durable. Peers rely on the fences that it announces, so a
 	// crash must not take them back.
 	c.level.Store(uint32(after.Level))
+	c.routing.Store(next.RoutingState)
 	c.lock.Lock()
 	c.doc, c.cache = after, next
 	onChange := c.onChange

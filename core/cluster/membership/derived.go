@@ -105,6 +105,14 @@ func (c *Cluster) DroppableRanges() (version uint64, surplus []migration.PrefixR
 	return cache.NewestNumber(), surplus, partitions
 }
 
+// NeedsRangeAgain reports whether this node must stop dropping a range that DroppableRanges has returned for a version,
+// because a replica or its store has been lost since. It does not report a newer version, which the store's guard
+// enforces. It takes no lock.
+func (c *Cluster) NeedsRangeAgain(version uint64, r migration.PrefixRange) bool {
+	routing := c.routing.Load()
+	return routing.NewestNumber() == version && !routing.CanDropRange(c.env.Self(), r)
+}
+
 // View returns the live replica sets of the partition that contains prefix.
 //
 // Errors: ErrNoLayout, with the reason.

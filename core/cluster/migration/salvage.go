@@ -39,7 +39,8 @@ func (s *RoutingState) isEntirelyLost(set layout.QuorumSet) bool { return s.Node
 
 // standInsFor returns the nodes that may hold data of any partition of a live version: the surviving storage nodes of
 // that version and of the adjacent ones. A former replica keeps a partition until all new ones are in sync, and a
-// future replica receives its writes.
+// future replica receives its writes. If the preceding version has lost nodes too, its own stand-ins may have the only
+// copy, so they are included.
 func (s *RoutingState) standInsFor(version uint64) []rt.NodeID {
 	if nodes, ok := s.standIns[version]; ok {
 		return nodes
@@ -48,10 +49,13 @@ func (s *RoutingState) standInsFor(version uint64) []rt.NodeID {
 	if s.Before != nil {
 		nodes = append(nodes, s.Before.StorageNodes()...)
 	}
-	earlier, _, _ := s.RolesAt(version - 1) // the first version has no predecessor
-	for _, role := range earlier {
-		if role.IsStorageNode() {
-			nodes = append(nodes, role.Node)
+	for earlier, hasLoss := version-1, true; hasLoss; earlier-- {
+		roles, _, _ := s.RolesAt(earlier) // none before the start of the history
+		hasLoss = false
+		for _, role := range roles {
+			if role.IsStorageNode() {
+				nodes, hasLoss = append(nodes, role.Node), hasLoss || s.Node(role.Node).Lost
+			}
 		}
 	}
 	slices.SortFunc(nodes, rt.NodeID.Compare)

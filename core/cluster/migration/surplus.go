@@ -15,7 +15,7 @@ type PrefixRange struct{ First, Last layout.Prefix }
 // coordinator can still read them from this node.
 func (s *RoutingState) DroppableRanges(self rt.NodeID) (surplus []PrefixRange, partitions int) {
 	for p, v := range s.Parts {
-		if slices.Contains(v.Targets(), self) || !s.canDropPartition(v, self) {
+		if !s.canDropPartition(v, self) {
 			continue
 		}
 		partitions++
@@ -29,11 +29,18 @@ func (s *RoutingState) DroppableRanges(self rt.NodeID) (surplus []PrefixRange, p
 	return surplus, partitions
 }
 
+// CanDropRange reports whether DroppableRanges includes all of r.
+func (s *RoutingState) CanDropRange(self rt.NodeID, r PrefixRange) bool {
+	first, last := layout.PartitionOf(r.First, len(s.Parts)), layout.PartitionOf(r.Last, len(s.Parts))
+	return !slices.ContainsFunc(s.Parts[first:last+1], func(v View) bool { return !s.canDropPartition(v, self) })
+}
+
 // canDropPartition reports whether a former replica may drop a partition. All nodes of the partition's only live set
 // must be in sync, and no coordinator may still be able to read from the former replica. If a loss has left the
 // set with fewer nodes than a block has data fragments, the former replica's fragments are still needed.
 func (s *RoutingState) canDropPartition(v View, former rt.NodeID) bool {
-	return len(v.Live) == 1 && len(v.Live[0].Nodes) >= v.Live[0].Code.Data && s.allSynced(v.Live[0], v.Step) &&
+	return len(v.Live) == 1 && !slices.Contains(v.Targets(), former) &&
+		len(v.Live[0].Nodes) >= v.Live[0].Code.Data && s.allSynced(v.Live[0], v.Step) &&
 		(!s.Migrating() || s.Node(former).isReadFenced(v.Layout, v.Step))
 }
 

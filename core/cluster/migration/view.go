@@ -21,6 +21,10 @@ type View struct {
 // ReadSet returns the replica set that serves reads.
 func (v View) ReadSet() layout.QuorumSet { return v.Live[v.Read] }
 
+// MayHaveFormerReplicas reports whether nodes outside the live sets may still hold the partition, because its old set
+// is retired while some node is not yet in sync.
+func (v View) MayHaveFormerReplicas() bool { return len(v.Live) == 1 && v.Step > 0 }
+
 // Plan returns the Plan to send with requests based on this view, which replicas check against their guards.
 func (v View) Plan() Plan {
 	return Plan{Newest: v.Layout, Anchor: v.ReadSet().Version, Step: v.Step, Salvage: v.ReadSet().Salvage}

@@ -107,7 +107,7 @@ type Migrator struct {
 }
 
 // unassignedPartitions counts the partitions that this node holds but a layout version assigns to other nodes. The
-// count only grows during a migration.
+// count only grows during a migration, unless a node or a store is lost.
 type unassignedPartitions struct {
 	version    uint64
 	partitions int
@@ -344,8 +344,8 @@ func (m *Migrator) dropUnassignedRows(ctx context.Context) error {
 		if err != nil && total > 0 {
 			m.dropAborted = true
 		}
-		if errors.Is(err, migration.ErrOldLayout) {
-			return nil // the newer layout wakes the job
+		if errors.Is(err, migration.ErrOldLayout) || errors.Is(err, membership.ErrChanged) {
+			return nil // the change of the document wakes the job
 		}
 		if err != nil {
 			return err
@@ -358,13 +358,18 @@ func (m *Migrator) dropUnassignedRows(ctx context.Context) error {
 	return nil
 }
 
-// dropRange drops the rows of a prefix range in small transactions, pausing between them.
+// dropRange drops the rows of a prefix range in small transactions, pausing between them. It stops if a loss may have
+// made these rows the last copy.
 func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.PrefixRange) (total int, err error) {
 	limit := m.Env.BatchLimit("rebalance: rows per drop", dropRowsMax)
 	for {
 		if err := m.job.WaitWhilePaused(ctx); err != nil {
 			return total, err
 		}
+		if m.Cluster.NeedsRangeAgain(version, r) {
+			return total, membership.ErrChanged
+		}
+
 		n, err := m.Tables.Store.DropMovedRows(ctx, r.First, r.Last, version, limit)
 		m.Env.Count("rebalance_dropped_rows_total", float64(n))
 		m.Env.Sometimes("a newer layout interrupted a drop", total > 0 && errors.Is(err, migration.ErrOldLayout))

@@ -75,7 +75,8 @@ func (s *Service) surveyBlocks(ctx context.Context, page []local.Hash) ([]local.
 	}
 	if err == nil {
 		s.findUnused(ctx, page, results)
-		err = s.confirmAbsence(ctx, page, listDenials(results, views, replicas, replicaAnswers), results)
+		denials := slices.Concat(listDenials(results, views, replicas, replicaAnswers), s.listUnasked(results, views))
+		err = s.confirmAbsence(ctx, page, views, denials, results)
 	}
 	return results, errors.Join(err, ctx.Err())
 }
@@ -119,8 +120,8 @@ func listDenials(results []local.SurveyResult, views []migration.View, replicas 
 	answers []transfer.PresenceResponse) (denials []transfer.ReplicaBatch) {
 	for i, replica := range replicas {
 		for n, at := range replica.Indexes {
-			r := results[at]
-			if len(views[at].Live) == 1 || r.InTransit || r.Unanswered || r.Unused || local.Redundancy(r.Holdings) > 0 {
+			isMigrating := len(views[at].Live) > 1 || views[at].MayHaveFormerReplicas()
+			if !isMigrating || !needsConfirmation(results[at]) {
 				continue
 			}
 			if _, held := answers[i].Holding(n); !held {
@@ -131,11 +132,33 @@ func listDenials(results []local.SurveyResult, views []migration.View, replicas 
 	return denials
 }
 
-// confirmAbsence has replicas search their disks for the blocks that they have no record of. The records omit the
+// listUnasked returns, for each member outside the live sets, the blocks that a straggler would stop waiting for. Any
+// of those members may be a former replica, which drops its blocks once the straggler is in sync.
+func (s *Service) listUnasked(results []local.SurveyResult, views []migration.View) (unasked []transfer.ReplicaBatch) {
+	for at, view := range views {
+		if !view.MayHaveFormerReplicas() || !needsConfirmation(results[at]) {
+			continue
+		}
+		for _, id := range s.topology.DataHolders() {
+			if id != s.env.Self() && !slices.Contains(view.Targets(), id) {
+				unasked = addToBatch(unasked, id, at)
+			}
+		}
+	}
+	return unasked
+}
+
+// needsConfirmation reports whether a result would rank a block that may be in use as missing everywhere.
+func needsConfirmation(r local.SurveyResult) bool {
+	return !r.InTransit && !r.Unanswered && !r.Unused && local.Redundancy(r.Holdings) == 0
+}
+
+// confirmAbsence has nodes search their disks for the blocks that they have not reported. The records omit the
 // files of a disk that is offline or has only just returned, and the end of a migration would make those files
-// unreferenced. A block therefore counts as unanswered unless the search succeeds and finds nothing.
-func (s *Service) confirmAbsence(ctx context.Context, page []local.Hash, denials []transfer.ReplicaBatch,
-	results []local.SurveyResult) error {
+// unreferenced. A block therefore counts as unanswered unless the search succeeds, and on a replica finds nothing. A
+// copy on another member becomes a source. That member's fragments have been counted by surveyAllMembers.
+func (s *Service) confirmAbsence(ctx context.Context, page []local.Hash, views []migration.View,
+	denials []transfer.ReplicaBatch, results []local.SurveyResult) error {
 	if len(denials) == 0 {
 		return nil
 	}
@@ -156,8 +179,10 @@ func (s *Service) confirmAbsence(ctx context.Context, page []local.Hash, denials
 
 	for i, denial := range denials {
 		for n, at := range denial.Indexes {
-			if found[i] == nil || found[i].Have[n] != 0 {
+			if found[i] == nil || found[i].Have[n] != 0 && slices.Contains(views[at].Targets(), denial.Node) {
 				results[at].Unanswered = true
+			} else if held, ok := found[i].Holding(n); ok && held.IsCopy() {
+				results[at].Holdings = append(results[at].Holdings, held)
 			}
 		}
 	}

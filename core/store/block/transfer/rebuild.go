@@ -136,8 +136,13 @@ func (f *Fetcher) FetchForRepair(ctx context.Context, view migration.View, h loc
 	if (need.Coded || need.Present) && buf.IsFullSize() {
 		return f.rebuild(ctx, view, h, need.Want, buf)
 	}
+	sources := f.orderForRepair(view.Targets())
+	if view.MayHaveFormerReplicas() {
+		sources = slices.DeleteFunc(f.withOtherMembers(sources), func(id rt.NodeID) bool { return id == f.env.Self() })
+	}
+
 	failures := []error{local.ErrNotFound}
-	for _, from := range f.orderForRepair(view.Targets()) {
+	for _, from := range sources {
 		f.countRepairFetch(from, 1)
 		stored, err := f.fetchStored(ctx, h, from, buf)
 		f.countRepairFetch(from, -1)
