@@ -52,6 +52,7 @@ func TestConditionalRules(t *testing.T) {
 			"conditional: fast proposals during a migration"}},
 		{play: playReadDuringMigration, mutants: []string{"conditional: one layout proves a decision"}},
 		{play: playReadOfOvertakenLasting, mutants: []string{"conditional: a read leaves a lasting proposal pending"}},
+		{play: playRepairBeforeRecovery, mutants: []string{"table: a row repair ignores pending writes"}},
 		{play: playRepairOfLasting, mutants: []string{"conditional: repair drops the lasting rows"}},
 		{play: playSuccessorOfLasting, mutants: []string{"conditional: a successor drops the lasting rows"}},
 		{play: playMixedProposals, mutants: []string{"conditional: a beaten lasting proposal is recovered"}},

@@ -92,6 +92,52 @@ func TestStoryUnreadableRow(t *testing.T) {
 	}
 }
 
+// Only one replica has learned an acknowledged conditional write, and its row is damaged. Of the two replicas from
+// which the row is repaired, one has missed the write, and the other has only the proposal.
+func playRepairBeforeRecovery(c *paxosCluster) error {
+	c.set(lost, c.a, "c", allPhases...)
+	c.set(lost, c.a, "b", replica.Learn)
+	c.require(c.take(c.a, 1, 0).err)
+	c.a.corruptRow(c.T, keyOf(c.a.locks, "k"))
+	c.do(c.a, func(context.Context) {
+		c.a.tables.Repairer.StartRowRepair()
+		c.a.tables.Repairer.StartScrub()
+	})
+	c.Run(time.Minute)
+	if n := c.a.tables.Repairer.CountLostRows(); n != 0 {
+		c.T.Errorf("%d rows count as lost, although the others can recover the write", n)
+	}
+
+	c.set(lost, c.c, "b", allPhases...)
+	if c.take(c.c, 2, 0).err == nil {
+		return errors.New("the lock is free again, although nobody released it")
+	}
+
+	c.heal()
+	c.require(c.resolve(c.b))
+	c.Run(time.Minute)
+	holder := c.read(c.a, Eventual).Holder
+	return brokenIf(holder != 1, "the repaired row has holder %d", holder)
+}
+
+// With two replicas, a pending write cannot be recovered before the damaged row is repaired, so the repair must not
+// wait for it.
+func TestRepairOfTwoReplicasDespitePendingWrite(t *testing.T) {
+	c := newPaxosCluster(t, "")
+	c.View.Live = []layout.QuorumSet{layout.MajorityQuorumSet(1, c.View.Live[0].Nodes[:2])}
+	c.mergeLock(c.a, 2)
+	c.a.corruptRow(t, keyOf(c.a.locks, "k"))
+	c.accept(1, c.b)
+	c.repairRows()
+	c.do(c.a, func(context.Context) { c.a.tables.Repairer.StartScrub() })
+	c.Run(time.Minute)
+
+	c.require(c.resolve(c.b))
+	if holder := c.read(c.a, Eventual).Holder; holder != 1 {
+		t.Errorf("the repaired row has holder %d", holder)
+	}
+}
+
 // A damaged tombstone may never be repaired, for example on a single node. It must not stop garbage collection.
 func TestUnreadableTombstoneDoesNotStopCollection(t *testing.T) {
 	for _, damaged := range []bool{false, true} {

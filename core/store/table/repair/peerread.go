@@ -25,7 +25,10 @@ type peerRows struct {
 	// complete is set if every other replica has returned the row, lacks it, cannot read it, or is listed in unsynced.
 	complete bool
 	unsynced []rt.NodeID // replicas that have refused the request because they are not in sync
-	anyRead  bool        // some replica has returned the row, or lacks it
+	readers  []rt.NodeID // replicas that have returned the row, or lack it
+	// awaitsRecovery is set if a conditional write of the row is pending on one of the readers, and they are enough to
+	// recover it.
+	awaitsRecovery bool
 }
 
 // findLostRow returns the copy that equals an unreadable local row before its damage, or nil if no copy is known
@@ -66,7 +69,7 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 	defer round.Close()
 
 	tally := quorum.NewReadTally(set.ForReads())
-	answered := 0
+	answered, pending := 0, false
 	addReply := func(reply quorum.Reply[*rowResponse]) {
 		if reply.Err == nil && reply.Value.Value != nil {
 			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
@@ -79,14 +82,17 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		} else if errors.Is(reply.Err, migration.ErrSyncing) {
 			rows.unsynced = append(rows.unsynced, reply.Node)
 		}
-		rows.anyRead = rows.anyRead || reply.Err == nil
+		if reply.Err == nil {
+			rows.readers, pending = append(rows.readers, reply.Node), pending || reply.Value.Pending
+		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 		if reply.Err == nil && reply.Value.Value != nil {
 			rows.copies = append(rows.copies, reply.Value)
 		}
 	}
-	// Keep waiting even when a quorum has become impossible, because a single copy may suffice.
-	for tally.Verdict(false) != quorum.Acked {
+	// Keep waiting even when a quorum has become impossible, because a single copy may suffice. A pending write needs
+	// a write quorum, which may be larger.
+	for tally.Verdict(false) != quorum.Acked || pending {
 		reply, err := round.Next(ctx, 0)
 		if err != nil {
 			break
@@ -95,6 +101,8 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 	}
 
 	rows.complete = answered+len(rows.unsynced) == len(others)
+	rows.awaitsRecovery = pending &&
+		view.ReadSet().HasWriteQuorum(func(n rt.NodeID) bool { return slices.Contains(rows.readers, n) })
 	for _, c := range rows.copies {
 		if rows.joined == nil {
 			rows.joined = c.Value
@@ -128,7 +136,7 @@ func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, vie
 		return nil, err
 	}
 	isOutdated := func(row []byte) bool {
-		if !theirs.anyRead || !s.Collectable() {
+		if len(theirs.readers) == 0 || !s.Collectable() {
 			return false
 		}
 		newest, _, err := s.NewestStamp(row)
@@ -173,13 +181,16 @@ type rowResponse struct {
 	// Range is the replica's merkle.View.RecordedRange of the row. It is zero if the row is incomplete or is not
 	// in the Merkle tree.
 	Range merkle.Fingerprint `cbor:"2,keyasint,omitzero"`
+	// Pending is set if the replica has accepted a conditional write of the row, and has not learned its outcome.
+	// Versions 0.1 and 0.2 never set it.
+	Pending bool `cbor:"3,keyasint,omitempty"`
 }
 
 // methodGetRow fetches a single row from another replica to replace an unreadable copy.
 var methodGetRow = rpc.NewMethod[rowRequest, rowResponse]("table.get_row", rpc.Meta)
 
 func (r *Repairer) handleGetRow(_ context.Context, _ rt.NodeID, req *rowRequest) (*rowResponse, error) {
-	s, _, err := r.rows.Registry().ParseKey(req.Key)
+	s, at, err := r.rows.Registry().ParseKey(req.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -189,6 +200,12 @@ func (r *Repairer) handleGetRow(_ context.Context, _ rt.NodeID, req *rowRequest)
 		if err := migration.AdmitRead(r.env, snap, req.Plan); err != nil {
 			return err
 		}
+
+		// A damaged acceptor is never recovered, so nobody must wait for it.
+		table, _, _ := s.Describe()
+		acceptor, _, err := replica.NewReader(snap, at.PK).Acceptor(table, at.Sort)
+		resp.Pending = err == nil && acceptor.Accepted != nil
+
 		if stored := snap.Get(req.Key); stored != nil {
 			row, err := s.Unseal(stored)
 			resp.Value = bytes.Clone(row)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -111,6 +112,13 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 			return fmt.Errorf("repair a row of table %s: %w", name, noQuorum)
 		}
 
+		// This replica may have been the only one to learn an acknowledged conditional write, and it dropped the
+		// proposal when it did. With the older row, it would help a quorum to rule that write out.
+		awaitsRecovery := func(b rowWithLostPart) bool { return b.theirs.awaitsRecovery }
+		if theirs.awaitsRecovery && lost == nil || slices.ContainsFunc(broken, awaitsRecovery) {
+			return fmt.Errorf("repair a row of table %s: %w", name, errWritePending)
+		}
+
 		r.env.Count("table_repaired_rows_total", 1)
 		r.env.Sometimes("unreadable row repaired", true)
 		if err := s.ReplaceUnreadable(tx, key, stored, theirs.joined, lost); err != nil {
@@ -119,6 +127,9 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		return replaceLocalRows(tx, broken)
 	})
 }
+
+// errWritePending means that a row can be repaired only after the other replicas have recovered a conditional write.
+var errWritePending = errors.New("a conditional write of the row is pending on another replica")
 
 // rowWithLostPart is a local row that depends on a part that no replica has.
 type rowWithLostPart struct {
