@@ -150,9 +150,17 @@ func TestRefLaws(t *testing.T) {
 		if rapid.Bool().Draw(t, "zero") {
 			return refRow{}
 		}
-		return refRow{Bucket: [16]byte{1}, Key: []byte("k"), Upload: []byte{2},
-			Created: hlc.Stamp(rapid.Uint64Range(0, 3).Draw(t, "made")),
-			Deleted: hlc.Stamp(rapid.Uint64Range(0, 3).Draw(t, "deleted"))}
+
+		// A reference that was restored from a block list lacks its upload. A tombstone, or the replacement of a lost
+		// row, also lacks its bucket and key.
+		row := rapid.SampledFrom([]refRow{
+			{Bucket: [16]byte{1}, Key: []byte("k"), Upload: []byte{2}, Part: 3},
+			{Bucket: [16]byte{1}, Key: []byte("k")},
+			{},
+		}).Draw(t, "owner")
+		row.Created = hlc.Stamp(rapid.Uint64Range(0, 3).Draw(t, "made"))
+		row.Deleted = hlc.Stamp(rapid.Uint64Range(0, 3).Draw(t, "deleted"))
+		return row
 	}))
 }
 

@@ -2,6 +2,7 @@ package local
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 
 	"granary/core/lib/codec"
@@ -59,9 +60,10 @@ func (r refRow) newestStamp() hlc.Stamp { return max(r.Created, r.Deleted) }
 // isMarkedLost reports whether the reference carries the lost mark.
 func (r refRow) isMarkedLost() bool { return r.Lost%2 == 1 }
 
-// Join implements crdt.Lattice. Only a reference's deletion time, lost mark and Coded flag ever change.
+// Join implements crdt.Lattice. Only a reference's deletion time, lost mark and Coded flag ever change. The fuller
+// description of the owner wins, because a tombstone has no key, and a restored reference has no upload.
 func (r refRow) Join(o refRow) refRow {
-	if string(o.Key) > string(r.Key) {
+	if cmp.Or(bytes.Compare(o.Key, r.Key), bytes.Compare(o.Upload, r.Upload)) > 0 {
 		r, o = o, r
 	}
 	r.Created, r.Deleted, r.Lost = max(r.Created, o.Created), max(r.Deleted, o.Deleted), max(r.Lost, o.Lost)
