@@ -1,6 +1,7 @@
 package local
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -123,7 +124,8 @@ func (ix *Index) NewRefRow(ctx context.Context, ref Ref) (row replica.Row, err e
 	return ix.rows.encodeRef(ref)
 }
 
-// ReleaseRefs marks the reference of each owners[i] to hashes[i] as deleted, even if it has not arrived yet.
+// ReleaseRefs marks the reference of each owners[i] to hashes[i] as deleted, even if it has not arrived yet, or is
+// beyond repair.
 //
 // Errors: migration.ErrOldLayout if the plan is outdated.
 func (ix *Index) ReleaseRefs(ctx context.Context, owners []Owner, hashes []Hash, at hlc.Stamp, p migration.Plan) error {
@@ -132,7 +134,14 @@ func (ix *Index) ReleaseRefs(ctx context.Context, owners []Owner, hashes []Hash,
 		if err != nil {
 			return err
 		}
-		return ix.tables.MergeUnvoted(tx, []replica.Row{row})
+		err = ix.tables.MergeUnvoted(tx, []replica.Row{row})
+
+		// The deletion would have won against any content of the damaged row.
+		key, _ := replica.UnreadableRow(err)
+		if bytes.Equal(key, tx.KeyOf(replica.BlockRef, row.Sort)) && ix.tables.IsBeyondRepair(err) {
+			return ix.rows.refs.ReplaceUnreadable(tx, key, bytes.Clone(tx.Records().Get(key)), row.Value, nil)
+		}
+		return err
 	})
 }
 

@@ -268,7 +268,7 @@ func (r *RefTable) clearLostRows(at kv.Reader, h Hash) (rows []replica.Row, err 
 	return rows, errors.Join(err, failed)
 }
 
-// hasLiveRef reports whether the block selected by the reader has a live reference.
+// hasLiveRef reports whether the block selected by the reader has a live reference, or one that is beyond repair.
 func (r *RefTable) hasLiveRef(rows *replica.Reader) (bool, error) {
 	return r.anyRef(rows, nil, refRow.isLive)
 }
@@ -276,6 +276,8 @@ func (r *RefTable) hasLiveRef(rows *replica.Reader) (bool, error) {
 // anyRef reports whether any reference to a block satisfies matches. The search starts at owner from and
 // wraps around. References often change in order, so starting at the first one would rescan all changed
 // references every time.
+//
+// A reference that is beyond repair may be live, and matches. An error would stop the removal of other blocks too.
 func (r *RefTable) anyRef(rows *replica.Reader, from []byte, matches func(refRow) bool) (found bool, err error) {
 	visit := func(_ []byte, v refRow) bool {
 		found = matches(v)
@@ -283,6 +285,9 @@ func (r *RefTable) anyRef(rows *replica.Reader, from []byte, matches func(refRow
 	}
 	if err = r.refs.Scan(rows, from, nil, visit); err == nil && !found && from != nil {
 		err = r.refs.Scan(rows, nil, from, visit)
+	}
+	if r.index.tables.IsBeyondRepair(err) {
+		return true, nil
 	}
 	return found, err
 }

@@ -118,7 +118,8 @@ func (r *Reclaimer) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *fin
 		}
 		for _, i := range suspects {
 			o := req.Owners[i]
-			if resp.Orphaned[i], err = r.config.Rows.IsOrphaned(tx, o.Key, o.Owner, o.NewestRef); err != nil {
+			resp.Orphaned[i], err = r.config.Rows.IsOrphaned(tx, o.Key, o.Owner, o.NewestRef)
+			if err != nil && !r.config.Tables.Store.IsBeyondRepair(err) { // a lost row keeps only its own key's blocks
 				return err
 			}
 		}
