@@ -269,9 +269,9 @@ func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, op
 			return err
 		}
 
-		// The row of a conditional completion may come from a Paxos proposal, which does not carry the block lists of
-		// the parts. The first list is then fetched like the later ones.
-		if o.version.Multipart && o.version.Chain != (replica.Chain{}) {
+		// A completion does not carry the block lists of the parts, so a replica or a Paxos proposal may have the row
+		// while only another replica has the list. The first list is then fetched like the later ones.
+		if o.version.Multipart {
 			return nil
 		}
 		if !f.AwaitReply(ctx) {

@@ -17,6 +17,7 @@ import (
 	"granary/core/s3/ssec"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -541,5 +542,45 @@ func TestListParts(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// An object is readable although one replica of the quorum has missed its part, and the other its completion.
+func TestPartAndCompletionOnDifferentReplicas(t *testing.T) {
+	for _, missesCompletion := range []string{"c", "b"} {
+		c := newTestCluster(t, 1, 0)
+		u, a := c.upload("k"), c.nodes[0]
+		reconnect := c.inject(requestFault{from: a, to: "c", method: "table."})
+		parts := u.parts([]byte("one"))
+		c.Run(time.Second)
+		reconnect()
+
+		c.inject(requestFault{from: a, to: missesCompletion, method: writeMethod})
+		if _, _, err := u.timeCompletion(parts...); err != nil {
+			t.Fatal(err)
+		}
+		c.Run(time.Second)
+		a.crash()
+		if err := c.nodes[1].reads("k", []byte("one")); err != nil {
+			t.Errorf("%s has missed the completion: %v", missesCompletion, err)
+		}
+	}
+}
+
+// A read of a multipart object reports the loss of its first block list.
+func TestLostBlockListOfPart(t *testing.T) {
+	c := reclaimCluster(t, 1)
+	u, a := c.upload("k"), c.nodes[0]
+	if _, _, err := u.timeCompletion(u.parts([]byte("one"))...); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(time.Second)
+	owner := a.rows().objects["k"].Winner.Parts[0].Owner
+	for _, n := range c.nodes {
+		n.corruptRow(replica.Content, model.ContentSortKey([]byte("k"), owner, 0))
+	}
+	a.awaitRowRepair()
+	if err := a.reads("k", nil); !errors.Is(err, replica.ErrLost) {
+		t.Errorf("the read returned %v, want the content to be lost", err)
 	}
 }
