@@ -282,6 +282,29 @@ func TestPendingDeletionInDeletedBucket(t *testing.T) {
 	}
 }
 
+// The job finishes the interrupted deletion of a key's only version, and then leaves the key alone.
+func TestJobFinishesDeletionOfLastVersion(t *testing.T) {
+	for _, versioning := range []bucket.Versioning{bucket.Versioned, bucket.Suspended} {
+		c := newTestCluster(t, 63, 0)
+		c.setVersioning(versioning)
+		a := c.nodes[0]
+		version := a.writes("k", "1")
+		a.decideDeletion(version)
+		a.expect("k", version, "-") // this replaces the object row, but does not clear the mark
+
+		a.store.Start()
+		c.Run(5 * versionJobInterval)
+		finished := a.rows()
+		c.Run(5 * versionJobInterval)
+		if finished.versions[0].Winner.Pending {
+			t.Errorf("%v: the deletion is still pending", versioning)
+		}
+		if a.rows().objects["k"].Winner.Head() != finished.objects["k"].Winner.Head() {
+			t.Errorf("%v: the object row is still being rewritten", versioning)
+		}
+	}
+}
+
 // decideDeletion deletes a version of "k" as a coordinator does that stops after the decision.
 func (n *testNode) decideDeletion(version string) {
 	n.c.T.Helper()

@@ -111,6 +111,12 @@ func (j *versionRepairJob) finishPendingVersionEdit(ctx context.Context, at repl
 		return nil
 	}
 
+	// Once a key has no version left, a read of its null version returns the tombstone in the object row. Replicas
+	// would refuse that as a second deletion. A deletion is final, so the local one cannot be outdated.
+	if local.Winner.State == model.StateRemoved && e.result.State == model.StateRemoved {
+		e.result.Version = local.Winner
+	}
+
 	// The object row is updated before the mark is cleared. In the opposite order, a crash between the two would
 	// leave readers by version ID seeing an edit that readers by key do not, with no mark to make them finish it.
 	if err := j.s.reconcileObjectRow(ctx, e.bucket, e.key, e.result.Version, e.result.OrderKey()); err != nil {
