@@ -14,6 +14,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/mailapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
@@ -61,6 +62,33 @@ func TestTokensWithoutQuorum(t *testing.T) {
 		if got := w.ask("GET", path, w.tokens["admin"]).Code; got != want {
 			t.Errorf("GET %s: %d, want %d", path, got, want)
 		}
+	}
+}
+
+// TestKeysScopeFinishesDeletion checks that the scope that may delete a user may also finish an interrupted deletion,
+// and so remove the grants that it has left.
+func TestKeysScopeFinishesDeletion(t *testing.T) {
+	const path = "/v1/identities/user%2Fanna"
+	w := newCluster(t)
+	w.must("POST", "/v1/identities", `{"id":"user/anna"}`, nil)
+	w.must("DELETE", path, "", nil)
+	w.run(func(ctx context.Context) { // leaves a grant to the deleted user, as an interruption does
+		if _, err := w.Machines[0].Node.Buckets().Create(ctx, "docs", "user/anna"); err != nil {
+			t.Error(err)
+		}
+	})
+	countGrants := func() int {
+		var b bucketapi.Bucket
+		w.must("GET", "/v1/buckets/docs", "", &b)
+		return len(b.Grants)
+	}
+
+	before := countGrants()
+	if rec := w.ask("DELETE", path, w.tokens["keys"]); rec.Code != http.StatusNotFound {
+		t.Errorf("the repeated deletion gets %d %s", rec.Code, rec.Body)
+	}
+	if after := countGrants(); before != 1 || after != 0 {
+		t.Errorf("the bucket had %d grants and has %d, want 1 and 0", before, after)
 	}
 }
 
