@@ -92,7 +92,7 @@ func (c *checkpoint) incorporates(r *logRow) bool {
 func checkpointPrefix(box MailboxID) string { return fmt.Sprintf("%s%d/", statePrefix, box) }
 
 func checkpointObjectKey(box MailboxID, id uint64) string {
-	return fmt.Sprintf("%s%016x", checkpointPrefix(box), id)
+	return fmt.Sprintf("%s%d/%016x", statePrefix, box, id)
 }
 
 func (c *checkpoint) marshal() ([]byte, error) {
