@@ -45,12 +45,14 @@ func newExport(t *testing.T, statement string) *zip.Reader {
 		"policies":      `{"p":` + document + `}`,
 		"users":         `{"anna":{"secretKey":"secret","status":"enabled"}}`,
 		"user_mappings": `{"anna":{"policy":"p"}}`,
-		"svcaccts":      `{"app":{"parent":"anna","secretKey":"secret","status":"on","sessionPolicy":` + document + `}}`,
+		"svcaccts": `{"app":{"parent":"anna","secretKey":"secret","status":"on","sessionPolicy":` +
+			document + `}}`,
 	}
 
 	var raw bytes.Buffer
 	w := zip.NewWriter(&raw)
-	for name := range strings.FieldsSeq("policies users user_mappings svcaccts groups group_mappings stsuser_mappings") {
+	const names = "policies users user_mappings svcaccts groups group_mappings stsuser_mappings"
+	for name := range strings.FieldsSeq(names) {
 		f, err := w.Create("iam-assets/" + name + ".json")
 		if err != nil {
 			t.Fatal(err)
