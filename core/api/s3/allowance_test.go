@@ -54,6 +54,19 @@ func uploadRequest(key string, size int) placeRequest {
 	return placeRequest{method: "PUT", target: "/family/" + key, body: strings.Repeat("x", size)}
 }
 
+// The console reads the usage once after a change, so a cached value would stay on the page.
+func TestMyUsageShowsLatestChange(t *testing.T) {
+	withPlaces(t, 1, "", func(c *placeCluster) {
+		var before, after []peopleapi.MyUsage
+		c.callAdmin(200, c.session, "GET", "/v1/my/usage", "", &before)
+		c.expect(200, uploadRequest("a", 100))
+		c.callAdmin(200, c.session, "GET", "/v1/my/usage", "", &after)
+		if after[1].Bytes < before[1].Bytes+100 {
+			c.t.Errorf("the usage goes from %d to %d bytes", before[1].Bytes, after[1].Bytes)
+		}
+	})
+}
+
 // With room for one more file, an app can rename all files or change their dates by copying, however small they are.
 func TestAllowanceAdmitsCopiesOfAllFiles(t *testing.T) {
 	withPlaces(t, 1, "", func(c *placeCluster) {
