@@ -2,8 +2,10 @@ package pack
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -55,13 +57,8 @@ func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pac
 	if err := s.failureErr(); err != nil {
 		return nil, record{}, err
 	}
-	if !s.canAppend(dir) {
-		if err := s.startPack(dir); err != nil {
-			return nil, record{}, err
-		}
-	}
-	p := s.active
-	if err := s.beginAppend(dir, p); err != nil {
+	p, err := s.openActivePack(dir)
+	if err != nil {
 		return nil, record{}, err
 	}
 
@@ -74,7 +71,7 @@ func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pac
 	tail := make([]byte, int(offsetOf(r.pages))-HeaderSize-len(content))
 	tail[0] = endMarker
 	head.checksum = crc32.Checksum(content, castagnoli)
-	err := step("append", func() error {
+	err = step("append", func() error {
 		return writeParts(p.file, offsetOf(r.page), head.encode(p.name, r.page), content, tail)
 	})
 	if err != nil {
@@ -91,6 +88,21 @@ func (s *Store) appendRecord(dir durable.Dir, head header, content []byte) (*pac
 		p.written = r.end()
 	}
 	return p, r, nil
+}
+
+// openActivePack calls beginAppend for the active pack, or for a new one if that cannot be appended to. The caller must
+// hold s.appendTurn.
+func (s *Store) openActivePack(dir durable.Dir) (*pack, error) {
+	if s.canAppend(dir) {
+		// The mode does not show that a file has been given to another user, or made immutable.
+		if err := s.beginAppend(dir, s.active); !errors.Is(err, fs.ErrPermission) {
+			return s.active, err
+		}
+	}
+	if err := s.startPack(dir); err != nil {
+		return nil, err
+	}
+	return s.active, s.beginAppend(dir, s.active)
 }
 
 // canAppend reports whether the active pack has room, and has not been deleted, replaced, truncated, linked or
