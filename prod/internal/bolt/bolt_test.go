@@ -313,6 +313,29 @@ func TestDamageFailsTheStore(t *testing.T) {
 	}
 }
 
+// A file that is overwritten while it is open is reported as damaged, also if a checkpoint is the first to notice.
+func TestCheckpointOfOverwrittenFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "kv")
+	s, err := Open(sched.New(rt.NodeID{1}, sched.Options{}), path, lazy()) // cannot be closed; see abandonTx
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+
+	putErr := put(s, "k", "v")
+	_, writeErr := f.Write(make([]byte, 2*os.Getpagesize()))
+	if err := errors.Join(putErr, writeErr); err != nil {
+		t.Fatal(err)
+	}
+	if err := (*commitEngine)(s).checkpointAndWait(); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v, want ErrDamaged", err)
+	}
+}
+
 func all(_, _ []byte) bool { return true }
 
 func viewed(f func(r kv.Reader)) func(s *Store) error {

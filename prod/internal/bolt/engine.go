@@ -137,18 +137,18 @@ func (e *commitEngine) classifyWrites(writes []overlay.Write) {
 func (e *commitEngine) commitCheckpointBatch(writes []overlay.Write, budget int64, at logPosition) (n int,
 	changed int64, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	limitFreelistWrites(e.db)
-	tx, err := e.db.Begin(true)
-	if err != nil {
-		return 0, 0, err
-	}
-
+	var tx *bbolt.Tx
 	defer func() {
 		if v := recover(); v != nil {
 			err = newDamageError(v)
 			abandonTx(tx)
 		}
 	}()
+
+	limitFreelistWrites(e.db)
+	if tx, err = e.db.Begin(true); err != nil {
+		return 0, 0, err
+	}
 
 	changes := liveBytes{}
 	n, err = e.putWithinBudget(tx, writes[:min(len(writes), e.batchSize)], budget, changes)
@@ -209,10 +209,12 @@ func putRecord(bucket *bbolt.Bucket, w overlay.Write) error {
 }
 
 // abandonTx releases the write lock of a transaction in which bbolt panicked. Otherwise Close would block on
-// it.
+// it. tx is nil if the panic was in Begin. The lock is then lost, and the process must stop without closing the store.
 func abandonTx(tx *bbolt.Tx) {
 	defer func() { recover() }() // the corruption has already been reported
-	tx.Rollback()
+	if tx != nil {
+		tx.Rollback()
+	}
 }
 
 // verifyingReader reads stored values from a snapshot of the file and verifies their keys. inBolt is true while bbolt
