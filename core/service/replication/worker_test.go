@@ -40,7 +40,7 @@ func TestMatchesSource(t *testing.T) {
 }
 
 // TestKeySchedulingAndBackoff: changes are grouped by key. A key is deferred while it is in progress, and
-// with growing backoff after failures. After many consecutive failures, keys are attempted one at a time.
+// with growing backoff after failures. After many keys have failed in a row, keys are attempted one at a time.
 func TestKeySchedulingAndBackoff(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
@@ -72,6 +72,12 @@ func TestKeySchedulingAndBackoff(t *testing.T) {
 		}
 		for range keysPerBucketMax {
 			c.recordResult(keyChanges{key: "c"}, refused)
+		}
+		if err := errors.Join(c.checkCircuitBreaker(), c.checkCircuitBreaker()); err != nil {
+			t.Errorf("the retries of one key trip the circuit breaker: %v", err)
+		}
+		for i := range keysPerBucketMax {
+			c.recordResult(keyChanges{key: object.Key(fmt.Sprint(i))}, refused)
 		}
 		if first, second := c.checkCircuitBreaker(), c.checkCircuitBreaker(); !errors.Is(first, refused) ||
 			second != nil {
