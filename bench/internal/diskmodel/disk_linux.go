@@ -94,8 +94,10 @@ func (d *Disk) attachLoopDevice(file string) error {
 		os.WriteFile(queue+"/read_ahead_kb", []byte("1024"), 0), os.WriteFile(queue+"/rotational", []byte("1"), 0))
 }
 
+// mountFileSystem needs Linux 5.13 or later. By default, ext4 reads all of its block bitmaps at a random time in the
+// seconds after a mount. That is about a hundred seeks, which would fall into some measurements and not into others.
 func (d *Disk) mountFileSystem() error {
-	if err := unix.Mount(d.loop.Name(), d.Dir, "ext4", 0, ""); err != nil {
+	if err := unix.Mount(d.loop.Name(), d.Dir, "ext4", 0, "no_prefetch_block_bitmaps"); err != nil {
 		return fmt.Errorf("mount %s: %w", d.loop.Name(), err)
 	}
 	d.mounted = true
