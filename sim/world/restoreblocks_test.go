@@ -75,6 +75,64 @@ func TestRestoreKeepsBlocksOfOtherNodesObjects(t *testing.T) {
 	}
 }
 
+// An unreadable file does not stop the search for lost references, and keeps its own in case it becomes readable again.
+func TestRestoreFindsReferencesPastBadSector(t *testing.T) {
+	for _, isBroken := range []bool{false, true} {
+		c, _, m := twoNodesOneReplica(t, "")
+		snapshot := m.Backup()
+		c.putBlockObjects(12)
+		files := m.Disk.Files()
+		if isBroken {
+			m.Disk.BreakSector(files[0])
+		}
+		snapshot.Disk = m.Backup().Disk
+		c.ok(c.w.RestoreSnapshot(m, snapshot))
+		c.ok(c.w.pollUntil(5*time.Minute, m.InSync))
+		c.w.mustRun(t, 30*time.Second)
+
+		if m.Disk.HasBadSector(files[0]) != isBroken {
+			t.Fatal("the restore has changed the disk")
+		}
+		if refs := len(m.rowKeys(replica.BlockRef)); refs != len(files) {
+			t.Errorf("bad sector: %t; %d of %d references were restored", isBroken, refs, len(files))
+		}
+		if job := m.Node.Jobs().Find("ref-gc").State(); job.Error != "" {
+			t.Errorf("bad sector: %t; the search fails: %s", isBroken, job.Error)
+		}
+	}
+}
+
+// A migration that overtakes the search for lost references leaves their files behind. The hold keeps them, so the
+// objects return with the partitions and the next search.
+func TestRevertRecoversBlocksOfOvertakenSearch(t *testing.T) {
+	c, bucketNode, m := twoNodesOneReplica(t, "")
+	w, snapshot := c.w, m.Backup()
+	objects := c.putBlockObjects(12)
+	snapshot.Disk = m.Backup().Disk
+	m.RecoveryHold = true
+	c.ok(w.RestoreSnapshot(m, snapshot))
+	search := m.Node.Jobs().Find("ref-gc")
+	search.Pause()
+	c.ok(w.pollUntil(5*time.Minute, m.InSync))
+
+	c.setCapacity(m, tinyCapacity)
+	c.ok(w.pollUntil(5*time.Minute, w.LayoutSettled))
+	search.Resume()
+	w.mustRun(t, 30*time.Second)
+	if c.countUnreadable(objects) == 0 {
+		t.Fatal("the migration has left no block behind, so the backup guide's warning is obsolete")
+	}
+
+	c.setCapacity(bucketNode, tinyCapacity>>10)
+	c.ok(w.pollUntil(5*time.Minute, w.LayoutSettled))
+	m.Node.RestoreReferences() // as each start does during the hold
+	w.mustRun(t, 30*time.Second)
+	if refs := len(m.rowKeys(replica.BlockRef)); refs != len(m.Disk.Files()) || c.countUnreadable(objects) > 0 {
+		t.Errorf("%d references for %d files, and %d objects are unreadable", refs, len(m.Disk.Files()),
+			c.countUnreadable(objects))
+	}
+}
+
 // A restore loses objects whose blocks are on another node. Those stay for salvage until the restored node's hold ends.
 func TestRecoveryHoldKeepsBlocksOnOtherNodes(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("restore: a held node declares orphans") {

@@ -78,10 +78,10 @@ func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func(
 }
 
 // RestoreReference stores a reference that this node has lost, and reports whether it did. It does nothing if the node
-// has the reference, even a deleted one, or has no intact file of the block. The repair that the new reference queues
-// adopts an unrecorded file. Ref.Coded is derived from the file.
+// has the reference, even a deleted one, or if the block's file is absent or corrupt. The repair that the new reference
+// queues adopts an unrecorded file. Ref.Coded is set if an intact fragment is found.
 //
-// Errors: a disk is offline or fails, and so may have the file; errors of the metadata store.
+// Errors: a disk is offline or cannot be searched, and so may have the file; errors of the metadata store.
 func (s *Store) RestoreReference(ctx context.Context, h Hash, ref Ref) (restored bool, err error) {
 	var known bool
 	err = s.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
@@ -93,10 +93,12 @@ func (s *Store) RestoreReference(ctx context.Context, h Hash, ref Ref) (restored
 	}
 
 	held, intact, err := s.FindIntactFile(ctx, h)
-	if err != nil {
+	switch {
+	case errors.Is(err, ErrDisk):
+		// The file may become readable again, so it gets its reference. An error could stop the search for good.
+	case err != nil:
 		return false, err
-	}
-	if !intact {
+	case !intact:
 		return false, errors.Join(OfflineDiskErrors(s.MemberDisks())...)
 	}
 
