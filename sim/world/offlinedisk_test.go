@@ -1,12 +1,18 @@
 package world
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/core/node"
 	"granary/core/service/rebalance"
+	"granary/core/store/block"
 	"granary/sim/disk"
 	"granary/sim/sched"
 )
@@ -49,5 +55,38 @@ func TestDrainWaitsForOfflineDisk(t *testing.T) {
 				t.Errorf("replaced: %v; %d objects are unreadable, want %d", replaced, lost, wantLost)
 			}
 		}
+	}
+}
+
+// A bad sector may become readable again, so it prevents the lost mark, and a drain waits until its object is deleted.
+func TestDrainWaitsForBadSector(t *testing.T) {
+	w, c := withBucket(t, optionsWithSpare(1), "")
+	objects, a, b := c.putBlockObjects(4), w.Machines[0], w.Machines[1]
+	broken := a.Disk.Files()[:1]
+	a.Disk.BreakSector(broken[0])
+
+	c.setCapacity(a, tinyCapacity>>10)
+	w.mustRun(t, time.Minute)
+	if w.LayoutSettled() {
+		t.Fatal("the drain has ended without the block")
+	}
+	w.runAsClient(t, func(ctx context.Context) error {
+		return w.RunOn(ctx, b, func(ctx context.Context, n *node.Node) error {
+			if _, err := n.BlockRepair().MarkLost(ctx, broken); !errors.Is(err, block.ErrDisk) {
+				t.Errorf("marking the block lost returned %v", err)
+			}
+			return nil
+		})
+	})
+
+	for _, target := range slices.Sorted(maps.Keys(objects)) {
+		if c.do("GET", target, nil).Body.String() != objects[target] {
+			c.expect(204, "DELETE", target, nil)
+			delete(objects, target)
+		}
+	}
+	c.ok(w.pollUntil(5*time.Minute, w.LayoutSettled))
+	if lost := c.countUnreadable(objects); len(objects) != 3 || lost > 0 {
+		t.Errorf("%d objects remain, of which %d are unreadable", len(objects), lost)
 	}
 }
