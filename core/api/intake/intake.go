@@ -84,6 +84,7 @@ type BodyReader struct {
 	src      io.Reader
 	size     int64 // bytes read so far
 	reserved int64
+	refused  bool // bytes have been dropped, so the rest of the body must not be returned
 }
 
 // NewBodyReader returns a reader for src that charges the client of ctx. The caller must call Release when the
@@ -93,11 +94,15 @@ func (b *MemoryBudget) NewBodyReader(ctx context.Context, src io.Reader) *BodyRe
 }
 
 // Read reads from the request body and reserves memory for the bytes read. It returns ErrFull if the client's
-// share of the budget is exhausted.
+// share of the budget is exhausted, and from then on in every call: a json.Decoder reads on after some errors.
 func (r *BodyReader) Read(p []byte) (int, error) {
+	if r.refused {
+		return 0, ErrFull
+	}
 	n, err := r.src.Read(p)
 	for r.size += int64(n); r.size-exemptSize > r.reserved; r.reserved += reserveStep {
 		if !r.budget.documents.TryAcquireShare(r.client, reserveStep) {
+			r.refused = true
 			return 0, ErrFull
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -163,6 +164,7 @@ type signed struct {
 	env       *sched.Env
 	documents *intake.MemoryBudget
 	configure func(*Config) // may be nil
+	stream    io.Reader     // if not nil, delivers the body that ask signs
 }
 
 func newSigned() *signed {
@@ -180,6 +182,9 @@ func (s *signed) ask(t *testing.T, method, path, query string, body []byte) *htt
 	}
 	req := &http.Request{Method: method, URL: u, Host: "h", Header: http.Header{}, RequestURI: u.RequestURI(),
 		ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body))}
+	if s.stream != nil {
+		req.Body = io.NopCloser(s.stream)
+	}
 	rawPath, rawQuery := intake.RawPathAndQuery(req)
 	signer := auth.Signer{Key: "GK", Secret: "secret", Region: "r", Service: SigningService, PathTwice: true}
 	_, err = signer.Sign(&auth.Request{Method: method, Path: rawPath, Query: rawQuery, Host: "h",
@@ -226,6 +231,30 @@ func TestDocumentMemory(t *testing.T) {
 	}
 	if again, _ := io.Copy(io.Discard, w.documents.NewBodyReader(context.Background(), zeros{})); again != most {
 		t.Errorf("%d bytes are free after the requests, %d before", again, most)
+	}
+}
+
+// onRead is an empty reader that calls a function when it is read.
+type onRead func()
+
+func (f onRead) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+// TestBriefLackOfDocumentMemory checks that a batch is rejected if memory is lacking for just one of its elements. The
+// JSON decoder reads on after an error between two elements.
+func TestBriefLackOfDocumentMemory(t *testing.T) {
+	w := newSigned()
+	others := w.documents.NewBodyReader(context.Background(), zeros{})
+	io.Copy(io.Discard, others)
+
+	const item = `{"pk":"a","sk":"b","v":null}`
+	first, second := fmt.Sprintf("%*s", 16<<10, "["+item), ","+item // the first part needs no reservation
+	w.stream = io.MultiReader(strings.NewReader(first), strings.NewReader(second), onRead(others.Release),
+		strings.NewReader("]"))
+	if rec := w.ask(t, "POST", "/b", "", []byte(first+second+"]")); rec.Code != 503 {
+		t.Errorf("%d %s", rec.Code, rec.Body)
 	}
 }
 
