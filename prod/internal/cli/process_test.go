@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -210,6 +211,21 @@ func TestK2V(t *testing.T) {
 			t.Errorf("k2v %q: exit %d: %s; want %s", args, code, text, want)
 		}
 	}
+
+	// An unset variable in a script must not remove a condition, or make a command read standard input.
+	for _, args := range [][]string{{"insert", "demo", "locks", "l", "ben", "--if-token", ""},
+		{"delete", "demo", "locks", "l", "--if-token="}, {"delete", "demo", "locks", "l", "--token", ""}} {
+		if code, text := startGranary(t, dir, append([]string{"k2v"}, args...)...).awaitExit(); code != 2 {
+			t.Errorf("k2v %q: exit %d: %s; want a usage error", args, code, text)
+		}
+	}
+	ok(`^token    \S+\nvalue    "anna"\n$`, "read", "demo", "locks", "l")
+	for want, value := range map[string][]string{`""`: {""}, `"dash"`: {"-"}, `"omitted"`: nil} {
+		args := append([]string{"k2v", "insert", "demo", "input", want}, value...)
+		startGranaryWithInput(t, dir, cmp.Or(strings.Trim(want, `"`), "unread"), args...).awaitExit()
+		ok("value    "+want, "read", "demo", "input", want)
+	}
+
 	if code, text := startGranary(t, dir, "k2v", "read", "demo", "mail", "b").awaitExit(); code != 1 ||
 		!strings.Contains(text, "no such item") {
 		t.Errorf("read of nothing: exit %d: %s", code, text)

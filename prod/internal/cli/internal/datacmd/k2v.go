@@ -128,23 +128,36 @@ func (t *causalityTokenFlag) Decode(ctx *kong.DecodeContext) error {
 	return nil
 }
 
+// nonEmptyTokenFlag is a causalityTokenFlag that limits which values a write may destroy. If an empty token counted as
+// an omitted flag, an unset variable in a script would remove that limit.
+type nonEmptyTokenFlag causalityTokenFlag
+
+// Decode implements kong.MapperValue.
+func (t *nonEmptyTokenFlag) Decode(ctx *kong.DecodeContext) error {
+	err := (*causalityTokenFlag)(t).Decode(ctx)
+	if err == nil && *t == "" {
+		return errors.New("empty value: expected a causality token from an earlier read or write")
+	}
+	return err
+}
+
 // k2vConditionFlags holds the flags that make a K2V write conditional.
 type k2vConditionFlags struct {
-	IfToken  causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require this token to cover all values."`
-	IfAbsent bool               `xor:"seen" help:"Require that the item has no value."`
+	IfToken  nonEmptyTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require this token to cover all values."`
+	IfAbsent bool              `xor:"seen" help:"Require that the item has no value."`
 }
 
 type k2vInsertCmd struct {
 	k2vItemArgs
 	k2vConditionFlags
-	Value string             `arg:"" optional:"" help:"Value to write; if omitted or -, standard input."`
+	Value string             `arg:"" optional:"" default:"-" help:"Value to write; if omitted or -, standard input."`
 	Token causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to replace."`
 }
 
 // Run writes a value to a K2V item.
 func (c k2vInsertCmd) Run(a *app.App) error {
 	value := []byte(c.Value)
-	if c.Value == "" || c.Value == "-" {
+	if c.Value == "-" {
 		var err error
 		if value, err = io.ReadAll(io.LimitReader(a.In, maxK2VValueSize)); err != nil {
 			return fmt.Errorf("read the value from standard input: %w", err)
@@ -155,8 +168,8 @@ func (c k2vInsertCmd) Run(a *app.App) error {
 
 type k2vDeleteCmd struct {
 	k2vItemArgs
-	IfToken causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require this token to cover all values."`
-	Token   causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Token of the values to delete (default: all)."`
+	IfToken nonEmptyTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require this token to cover all values."`
+	Token   nonEmptyTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Token of the values to delete (default: all)."`
 }
 
 // Run deletes a K2V item. Without a token, it reads the item first in order to delete all current values.
@@ -173,9 +186,9 @@ func (c k2vDeleteCmd) Run(a *app.App) error {
 		if err != nil {
 			return err
 		}
-		c.Token = causalityTokenFlag(item.Token)
+		c.Token = nonEmptyTokenFlag(item.Token)
 	}
-	return writeK2VItem(a, c.k2vItemArgs, c.Token, k2vConditionFlags{IfToken: c.IfToken}, nil)
+	return writeK2VItem(a, c.k2vItemArgs, causalityTokenFlag(c.Token), k2vConditionFlags{IfToken: c.IfToken}, nil)
 }
 
 // writeK2VItem writes a value, or a tombstone if v is nil. It prints the new causality token, or a notice if
