@@ -67,6 +67,7 @@ import (
 	"granary/core/store/object"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
+	rowrepair "granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 )
 
@@ -318,7 +319,7 @@ func (n *Node) createComponents(c Config) error {
 		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.reclaimer.FindUnusedOwners})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
-		ValueMax: c.ValueMax})
+		ValueMax: c.ValueMax, ThrottleScrub: n.jobs.Find(rowrepair.ScrubJob).Throttle})
 
 	env := n.Env()
 	n.passwords = password.NewHasher(env, c.PasswordKDF)

@@ -2,9 +2,11 @@ package world
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	k2v "granary/core/api/k2v/client"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 	"granary/sim/testtier"
 )
@@ -84,6 +87,12 @@ func TestK2VIndexRecoversFromDamage(t *testing.T) {
 			toggleItem(c, "a-item")
 			insertEverywhere(c, "a-item")
 		},
+		"corrupt count of items that are copied back": func(c *client) {
+			toggleItem(c, "-item")
+			c.w.Machines[0].corruptCounts()
+			c.expectIncompleteExportToFail()
+			toggleItem(c, "-item")
+		},
 		"earlier item copied back": copyBackAfterWrite("a-item", "b-item"),
 		"later item copied back":   copyBackAfterWrite("b-item", "a-item"),
 	}
@@ -120,8 +129,24 @@ func TestK2VIndexRecoversFromDamage(t *testing.T) {
 			if got := c.indexedEntries(); !maps.Equal(got, want) {
 				t.Errorf("the index has %v, want %v", got, want)
 			}
+			if faults, err := w.CheckIntegrity(); err != nil || strings.Contains(fmt.Sprint(faults), "k2v") {
+				t.Errorf("the offline check finds %v, %v", faults, err)
+			}
 		})
 	}
+}
+
+// expectIncompleteExportToFail starts a scrub, and checks that a lost item still makes an export fail afterwards.
+func (c *client) expectIncompleteExportToFail() {
+	c.t.Helper()
+	answerOf[repairapi.ScrubStatus](c, "POST", "/v1/scrub", "")
+	c.w.mustRun(c.t, 5*time.Second)
+	c.withItemClient(func(ctx context.Context, k *k2v.Client) error {
+		if n, err := k.Export(ctx, io.Discard); err == nil {
+			c.t.Errorf("an export of %d items has succeeded", n)
+		}
+		return nil
+	})
 }
 
 // A scrub must not remove a lost item from the index, because an export would then omit it without an error.
@@ -129,14 +154,55 @@ func TestK2VScrubKeepsLostItemsInIndex(t *testing.T) {
 	w, c := withReplicas(t, 1)
 	c.insertItems("p", "lost")
 	c.toggleRows(w.Machines, replica.K2VItem, "lost")
-	answerOf[repairapi.ScrubStatus](c, "POST", "/v1/scrub", "")
-	w.mustRun(t, 5*time.Second)
-	c.withItemClient(func(ctx context.Context, k *k2v.Client) error {
-		if n, err := k.Export(ctx, io.Discard); err == nil {
-			t.Errorf("an export of %d items has succeeded", n)
-		}
-		return nil
-	})
+	c.expectIncompleteExportToFail()
+}
+
+// The deletion of one lost item recounts its partition key. Another lost item must stay in the index, also once it is
+// the only row, and must be exported after its file has been copied back.
+func TestK2VRecountKeepsLostItemsInIndex(t *testing.T) {
+	testtier.SkipSlow(t)
+	for _, sorts := range [][2]string{{"a-item", "b-item"}, {"b-item", "a-item"}} {
+		kept, deleted := sorts[0], sorts[1]
+		t.Run(kept, func(t *testing.T) {
+			w, c := withReplicas(t, 1)
+			c.insertItems("p", kept, deleted)
+			c.toggleRows(w.Machines, replica.K2VItem, "-item")
+			c.withItemClient(func(ctx context.Context, k *k2v.Client) error {
+				return k.Replace(ctx, []k2v.Entry{{PK: "p", SK: deleted}})
+			})
+			c.expectIncompleteExportToFail()
+
+			c.expediteGC()
+			c.ok(w.pollUntil(time.Hour, func() bool { return len(w.Machines[0].items()) == 1 }))
+			c.expectIncompleteExportToFail()
+
+			c.toggleRows(w.Machines, replica.K2VItem, kept)
+			c.expectExportAfterScrub(1)
+		})
+	}
+}
+
+// The comparison of the counts with the items obeys the row scrub's pause, and a new scrub replaces it.
+func TestK2VRepeatedScrubsRecountOnce(t *testing.T) {
+	w, c := withReplicas(t, 1)
+	c.insertItems("p", "s")
+	job := w.Machines[0].Node.Jobs().Find(repair.ScrubJob)
+	countTasks := func() int {
+		w.mustRun(t, time.Second)
+		return strings.Count(w.Sched.DescribeTasks(), "k2v counts")
+	}
+
+	job.Pause()
+	for range 3 {
+		answerOf[repairapi.ScrubStatus](c, "POST", "/v1/scrub", "")
+	}
+	if n := countTasks(); n != 1 {
+		t.Errorf("%d comparisons are waiting, want 1", n)
+	}
+	job.Resume()
+	if n := countTasks(); n != 0 {
+		t.Errorf("%d comparisons have not finished", n)
+	}
 }
 
 // Once a scrub has been acknowledged, a crash does not keep the counts from being sent.

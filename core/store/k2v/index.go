@@ -242,8 +242,8 @@ func (s *Store) onItemRepair(tx *replica.Tx, at replica.Address, repaired *itemR
 	return local.putDirty(tx.Records(), at.PK, s.nowMillis())
 }
 
-// recountItems recomputes the count of a partition key from its readable items. Unreadable items are counted
-// when they are repaired.
+// recountItems recomputes the count of a partition key. Until it is repaired or removed, an unreadable item counts as
+// a live item without values. Its partition key thus stays in the index, and exports fail instead of omitting it.
 func (t *Tables) recountItems(r *replica.Reader, pk []byte) (localCount, error) {
 	local, intact := loadCount(r.Records(), pk)
 	if !intact {
@@ -252,12 +252,18 @@ func (t *Tables) recountItems(r *replica.Reader, pk []byte) (localCount, error) 
 
 	c := &local.Count
 	*c = replicaCount{At: c.At, Progress: writeProgress{Newest: c.Progress.Newest}}
+	unreadable := len(t.items.SortKeys(r, nil, nil))
 	err := t.items.ScanReadable(r, nil, nil, func(sort []byte, v itemRow) bool {
+		unreadable--
 		local.PK = cmp.Or(local.PK, v.PK)
 		c.Progress = c.Progress.addItem(v.State)
 		c.addItem(sort, v.State, 1)
 		return true
 	})
+
+	if local.PK != "" { // otherwise the index would list the empty key
+		c.Counts.Entries += int64(unreadable)
+	}
 	return local, err
 }
 
@@ -299,8 +305,8 @@ func (t *Tables) onItemCollect(tx *replica.Tx, at replica.Address, old itemRow) 
 		return err
 	case statsOfItem(old.State) != PartitionStats{}:
 		return local.putDirty(tx.Records(), at.PK, t.store.nowMillis())
-	case local.Count.Progress.isEmpty() && tx.Records().Get(prefixedKey(prefixDirty, at.PK)) == nil:
-		tx.Records().Delete(prefixedKey(prefixCount, at.PK))
+	case tx.Records().Get(prefixedKey(prefixDirty, at.PK)) == nil:
+		return t.deleteCountIfEmpty(tx.Records(), at.PK)
 	}
 	return nil
 }
@@ -461,7 +467,7 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 				continue
 			}
 			w.Delete(key)
-			if err := deleteCountIfEmpty(w, d.pk); err != nil {
+			if err := s.rows.deleteCountIfEmpty(w, d.pk); err != nil {
 				return err
 			}
 		}
@@ -469,12 +475,12 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 	})
 }
 
-// deleteCountIfEmpty deletes the local count of a partition key if it has no items. The count must already have been
-// sent to the index.
-func deleteCountIfEmpty(w kv.Writer, pk []byte) error {
+// deleteCountIfEmpty deletes the local count of a partition key if it has no rows, not even unreadable ones. The count
+// must already have been sent to the index.
+func (t *Tables) deleteCountIfEmpty(w kv.Writer, pk []byte) error {
 	key := prefixedKey(prefixCount, pk)
 	local, err := codec.Load[localCount](w.Get(key), kindCount)
-	if err == nil && local.Count.Progress.isEmpty() {
+	if err == nil && local.Count.Progress.isEmpty() && !t.items.HasRowInRange(replica.NewReader(w, pk), nil, nil) {
 		w.Delete(key)
 	}
 	return err

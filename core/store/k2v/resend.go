@@ -12,7 +12,8 @@ import (
 // changes, so an index that has lost rows would omit their partition keys for good.
 //
 // It returns once the counts are durably marked as dirty, and continues in the background if ctx ends first. It then
-// compares the counts with the items in the background, and corrects them. A restart ends that comparison.
+// compares the counts with the items in the background, and corrects them. A restart ends that comparison, and another
+// call starts it over.
 //
 // Errors: store and context errors. Cost: a transaction for every 1,000 partition keys, and a read of all local items.
 func (s *Store) ResendCounts(ctx context.Context) error {
@@ -21,7 +22,7 @@ func (s *Store) ResendCounts(ctx context.Context) error {
 		err := s.eachCountPage(ctx, s.markCounts)
 		marked.Set(struct{}{}, err)
 		if err == nil {
-			err = s.eachCountPage(ctx, s.correctCounts)
+			err = s.compareCounts(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
 			s.env.Warn("failed to rebuild the K2V index; repeat granary scrub start", "err", err)
@@ -29,6 +30,22 @@ func (s *Store) ResendCounts(ctx context.Context) error {
 		return nil
 	})
 	_, err := marked.Get(ctx)
+	return err
+}
+
+// compareCounts corrects all local counts. It cancels the previous comparison, which may have passed items that have
+// been copied back since, and returns nil if it is cancelled itself.
+func (s *Store) compareCounts(ctx context.Context) error {
+	ctx, cancel := s.env.WithCancel(ctx)
+	defer cancel()
+	if previous := s.cancelComparison.Swap(&cancel); previous != nil {
+		(*previous)()
+	}
+
+	err := s.eachCountPage(ctx, s.correctCounts)
+	if ctx.Err() != nil {
+		return nil
+	}
 	return err
 }
 
@@ -70,6 +87,10 @@ func (s *Store) markCounts(ctx context.Context, pks [][]byte) error {
 // the comparison needs no write transaction.
 func (s *Store) correctCounts(ctx context.Context, pks [][]byte) error {
 	for _, pk := range pks {
+		if err := s.throttleComparison(ctx, pk); err != nil {
+			return err
+		}
+
 		wrong := false
 		err := s.tables.Store.ViewLocal(pk, func(r *replica.Reader) error {
 			wrong = s.isMiscounted(r, pk)
@@ -85,6 +106,20 @@ func (s *Store) correctCounts(ctx context.Context, pks [][]byte) error {
 	return nil
 }
 
+// throttleComparison charges the row scrub for the items of a partition key, whose size it estimates from their count.
+func (s *Store) throttleComparison(ctx context.Context, pk []byte) error {
+	var local localCount
+	err := s.store.View(func(r kv.Reader) error {
+		local, _ = loadCount(r, pk)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	c := local.Count
+	return s.throttleScrub(ctx, valueCharge+max(0, c.Counts.Bytes+c.SortKeyBytes+c.Counts.Values*valueCharge))
+}
+
 // isMiscounted reports whether the local count of a partition key is known to be wrong.
 func (s *Store) isMiscounted(r *replica.Reader, pk []byte) bool {
 	stored, intact := loadCount(r.Records(), pk)
@@ -96,6 +131,6 @@ func (s *Store) isMiscounted(r *replica.Reader, pk []byte) bool {
 		return false
 	}
 
-	// An unreadable item explains the difference. It must stay counted, so that exports fail instead of omitting it.
+	// An unreadable item explains the difference. The stored count may still include its values, unlike a recount.
 	return s.rows.items.ScanRows(r, nil, nil, func(replica.Row) bool { return true }) == nil
 }

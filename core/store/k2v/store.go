@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"sync/atomic"
 
 	"github.com/zeebo/blake3"
 
@@ -27,6 +28,8 @@ type Config struct {
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group // the node's task group
 	StoreID  []byte    // identifies the local kv store; a new or restored store has a different ID
+	// ThrottleScrub blocks for as long as the pause and the speed limit of the row scrub require for a read.
+	ThrottleScrub func(ctx context.Context, bytes int64) error
 	// ValueMax is the maximum size of a value in bytes. Zero selects the package's ValueMax constant.
 	ValueMax int
 }
@@ -47,13 +50,16 @@ type Store struct {
 	watchers      *pollRegistry
 	subscriptions *subscriptions
 	journal       *changeJournal
+
+	throttleScrub    func(ctx context.Context, bytes int64) error
+	cancelComparison atomic.Pointer[context.CancelFunc] // ends the latest run of compareCounts
 }
 
 // New returns a node's K2V store and registers its RPC handlers with the endpoint.
 func New(c Config) *Store {
 	s := &Store{env: c.Env, store: c.KV, tables: c.Tables, rows: c.Rows, clock: c.Clock, topology: c.Topology,
 		quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, valueMax: c.ValueMax,
-		actor: actorOf(c.Env.Self(), c.StoreID)}
+		actor: actorOf(c.Env.Self(), c.StoreID), throttleScrub: c.ThrottleScrub}
 	s.valueMax = cmp.Or(s.valueMax, ValueMax)
 	s.watchers, s.subscriptions, s.journal = newPollRegistry(c.Env), newSubscriptions(c.Env), newChangeJournal(c.Env)
 	s.rows.store = s
