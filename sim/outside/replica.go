@@ -77,7 +77,6 @@ func (s *Replica) remove(id string, replaced bool) {
 
 // ServeHTTP implements http.Handler, for S3 and K2V requests alike.
 func (s *Replica) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("X-Amz-Request-Id", "1")
 	body, err := io.ReadAll(r.Body)
 	if err != nil || int64(len(body)) != r.ContentLength {
 		panic(http.ErrAbortHandler)
@@ -103,7 +102,7 @@ func (s *Replica) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		found := slices.DeleteFunc(s.History(key), func(v Version) bool { return id != "" && v.ID != id })
 		if len(found) == 0 || found[len(found)-1].Content == "" {
-			w.WriteHeader(http.StatusNotFound)
+			writeNoSuchKey(w)
 			return
 		}
 		v := found[len(found)-1]

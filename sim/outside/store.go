@@ -43,7 +43,6 @@ func (s *Store) ETags(bucket string) map[string]string {
 
 // ServeHTTP implements http.Handler. Listings are always empty.
 func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("X-Amz-Request-Id", "1")
 	body, err := io.ReadAll(r.Body)
 	if err != nil || int64(len(body)) != r.ContentLength {
 		panic(http.ErrAbortHandler)
@@ -66,10 +65,16 @@ func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodDelete:
 		delete(s.objects, path)
 	case s.objects[path] == nil:
-		w.WriteHeader(http.StatusNotFound)
+		writeNoSuchKey(w)
 	default:
 		maps.Copy(w.Header(), s.objects[path])
 	}
+}
+
+// writeNoSuchKey answers as MinIO does, whose error code is also in a response to HEAD.
+func writeNoSuchKey(w http.ResponseWriter) {
+	w.Header().Set("X-Minio-Error-Code", "NoSuchKey")
+	w.WriteHeader(http.StatusNotFound)
 }
 
 func (s *Store) putObject(path string, h http.Header, etag string, size int) {

@@ -2,6 +2,7 @@ package world
 
 import (
 	"fmt"
+	"math"
 	"net/http"
 	"strings"
 	"testing"
@@ -14,13 +15,19 @@ import (
 // to a store that has stopped.
 var outageStatuses = []int{404, 500, 403}
 
-// failFrom makes the store serve a number of requests, and answer all later ones with a status. The returned function
-// ends the outage, and reports whether a request has met it.
-func (e *externalStore) failFrom(served, status int) (end func() bool) {
+// storeOutage is the status with which a number of consecutive requests fail.
+type storeOutage struct{ status, requests int }
+
+// storeOutages includes one that is over before the next request, which therefore proves nothing about the first.
+var storeOutages = []storeOutage{{404, 1}, {404, math.MaxInt}, {500, math.MaxInt}, {403, math.MaxInt}}
+
+// failFrom makes the store serve a number of requests, and then begins an outage. The returned function ends the
+// outage, and reports whether a request has met it.
+func (e *externalStore) failFrom(served int, o storeOutage) (end func() bool) {
 	requests := 0
 	e.fails = func(*http.Request) (int, bool) {
-		if requests++; requests > served {
-			return status, false
+		if requests++; requests > served && requests-served <= o.requests {
+			return o.status, false
 		}
 		return 0, false
 	}
@@ -44,17 +51,17 @@ func TestReplicationAfterEveryOutage(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, versioned=%v", name, versioned), func(t *testing.T) {
 				w, c, e := newSingleSource(t, versioned)
 				c.setDestination(e.target())
-				for _, status := range outageStatuses[:testtier.Repetitions(2, 3)] {
+				for _, o := range storeOutages[:testtier.Repetitions(3, 4)] {
 					for served, met := 0, true; met; served++ {
 						c.putVersion("k", "old")
 						w.mustRun(t, 15*time.Second)
 
-						end := e.failFrom(served, status)
+						end := e.failFrom(served, o)
 						change(c)
 						w.mustRun(t, 15*time.Second)
 						met = end()
 						if e.expectEqual(t); t.Failed() {
-							t.Fatalf("status %d after %d requests", status, served)
+							t.Fatalf("outage %+v after %d requests", o, served)
 						}
 					}
 				}
@@ -105,13 +112,13 @@ func TestReadThroughDuringEveryOutage(t *testing.T) {
 		{"PUT /photos/dir/a If-None-Match *", 503},
 	} {
 		words := strings.Fields(c.request)
-		for _, status := range outageStatuses {
+		for _, o := range storeOutages {
 			for served, met := 0, true; met; served++ {
-				end := e.failFrom(served, status)
+				end := e.failFrom(served, o)
 				got := here.do(words[0], words[1], nil, words[2:]...).Code
 				met = end()
 				if got != c.healthy && (got != 503 || !met) {
-					t.Errorf("%s, with status %d after %d requests: %d", c.request, status, served, got)
+					t.Errorf("%s, with outage %+v after %d requests: %d", c.request, o, served, got)
 				}
 			}
 		}

@@ -112,7 +112,7 @@ func (e *Error) Error() string {
 	return text
 }
 
-// IsNotFound reports whether err is a response with status 404.
+// IsNotFound reports whether err is a response with status 404. Use IsAbsent where a proxy's 404 would do harm.
 func IsNotFound(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Status == http.StatusNotFound
@@ -194,6 +194,7 @@ func (b *Bucket) handleResponse(q request, resp *http.Response, handle func(*htt
 		return handle(resp)
 	}
 	e := &Error{Op: b.describeRequest(q), Status: resp.StatusCode, Header: resp.Header}
+	e.Code = resp.Header.Get("X-Minio-Error-Code") // for a response to HEAD, which has no body
 	if raw, err := readBody(resp); err != nil || xml.Unmarshal(raw, e) != nil || resp.StatusCode/100 == 3 {
 		e.Message = resp.Header.Get("Location") // a redirect to another region or host is not followed
 	}

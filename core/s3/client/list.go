@@ -231,7 +231,7 @@ func (b *Bucket) SetVersioning(ctx context.Context, status string) error {
 func (b *Bucket) ObjectLockEnabled(ctx context.Context) (bool, error) {
 	var doc struct{ ObjectLockEnabled string }
 	err := b.getSetting(ctx, "object-lock", &doc)
-	if IsNotFound(err) || IsUnsupported(err) {
+	if IsAbsent(err) || IsUnsupported(err) {
 		err = nil
 	}
 	return doc.ObjectLockEnabled == "Enabled", err

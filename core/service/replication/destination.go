@@ -119,7 +119,8 @@ func (w *Worker) probe(ctx context.Context, client outbound.Client, to bucket.Re
 // one would also pass if the header were ignored. A key without the permission is denied before the date is parsed.
 func (d *destination) acceptsDates(ctx context.Context) (bool, error) {
 	_, err := d.HeadBucket(ctx, http.Header{s3client.HeaderModified: {"probe"}})
-	if refusal := new(s3client.Error); errors.As(err, &refusal) && s3client.IsPermanentError(err) {
+	refusal, ok := errors.AsType[*s3client.Error](err)
+	if ok && s3client.IsPermanentError(err) && !s3client.IsNotFound(err) {
 		return refusal.Status == http.StatusBadRequest, nil
 	}
 	return false, err

@@ -16,10 +16,19 @@ import (
 )
 
 // lockedDestination answers probes like a bucket with versioning and object lock, and counts them.
-type lockedDestination struct{ requests int }
+type lockedDestination struct {
+	requests int
+	unrouted int // the number of the request that a proxy answers with status 404, or 0
+}
 
 func (d *lockedDestination) Do(r *http.Request) (*http.Response, error) {
 	d.requests++
+	if d.requests == d.unrouted {
+		return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
+	}
+	if r.Method == http.MethodHead { // the probe with an invalid date
+		return &http.Response{StatusCode: http.StatusBadRequest, Body: http.NoBody}, nil
+	}
 	body := "<ListBucketResult/>"
 	switch r.URL.RawQuery {
 	case "versioning=":
@@ -27,7 +36,31 @@ func (d *lockedDestination) Do(r *http.Request) (*http.Response, error) {
 	case "object-lock=":
 		body = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"
 	}
-	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(body))}, nil
+	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Server": {"granary"}},
+		Body: io.NopCloser(strings.NewReader(body))}, nil
+}
+
+// The result of a probe is used for an hour, so a proxy's 404 must not pass for a feature that the destination lacks.
+func TestProbeDuringEveryOutage(t *testing.T) {
+	s := sched.New(sched.Options{Seed: 1})
+	t.Cleanup(s.Stop)
+	env := s.NewEnv(rt.NodeID{1}, "a")
+	w := &Worker{Config: Config{Env: env}}
+	to := bucket.ReplicationTarget{Endpoint: "https://s3.example.org", Bucket: "backup"}
+	env.Go("test", func() {
+		for n, met := 1, true; met; n++ {
+			remote := &lockedDestination{unrouted: n}
+			d, err := w.probe(env.Background(), remote, to, sourceFeatures{versions: true, locks: true})
+			met = remote.requests >= n
+			if err != nil && !met || err == nil && !(d.versions && d.locks && d.setsDates) {
+				t.Errorf("request %d fails: versions %v, locks %v, dates %v, error %v", n, d.versions, d.locks,
+					d.setsDates, err)
+			}
+		}
+	})
+	if err := s.Run(time.Minute); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestCapabilitiesFollowSourceSettings checks that versions and locks are replicated as soon as the source

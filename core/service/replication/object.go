@@ -88,19 +88,18 @@ func (br *bucketReplicator) syncCurrent(ctx context.Context, dest *destination, 
 func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k object.Key) (copied object.VersionID,
 	wrote bool, err error) {
 	key := dest.target.Prefix + string(k)
-	h, size, err := dest.Head(ctx, key, "")
-	found := err == nil
-	if err != nil && !s3client.IsNotFound(err) {
-		return copied, false, err
+	h, size, headErr := dest.Head(ctx, key, "")
+	found := headErr == nil
+	if !found && !s3client.IsNotFound(headErr) {
+		return copied, false, headErr
 	}
-	notFound, _ := errors.AsType[*s3client.Error](err)
 
 	info, err := br.w.Objects.Head(ctx, br.id, k, "")
 	switch {
 	case errors.Is(err, object.ErrNoSuchKey) && !dest.target.Deletions:
 		return copied, false, nil
 	case errors.Is(err, object.ErrNoSuchKey) && !found:
-		return copied, false, dest.confirmAbsence(ctx, notFound)
+		return copied, false, dest.ConfirmAbsence(ctx, key, headErr)
 	case errors.Is(err, object.ErrNoSuchKey):
 		if err := br.checkNoPendingCopy(ctx, h, size); err != nil {
 			return copied, false, err
@@ -122,16 +121,6 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 	}
 	defer o.Close()
 	return o.Info().Version, true, br.putObject(ctx, dest, o)
-}
-
-// confirmAbsence checks that a response with status 404 came from the destination, and not from a proxy that has no
-// route to it. Most stores identify their responses with a request ID. The others must answer a listing.
-func (d *destination) confirmAbsence(ctx context.Context, notFound *s3client.Error) error {
-	if notFound.Header.Get("X-Amz-Request-Id") != "" {
-		return nil
-	}
-	_, err := d.Probe(ctx, d.target.Prefix)
-	return err
 }
 
 // putObject writes an object to the destination with its headers, date, tags and lock.

@@ -88,6 +88,7 @@ func (f *fakeSource) serveObject(w http.ResponseWriter, r *http.Request, key str
 	})
 	if n < 0 {
 		w.WriteHeader(http.StatusNotFound)
+		io.WriteString(w, "<Error><Code>NoSuchKey</Code></Error>")
 		return
 	}
 	switch v := f.versions[n]; {

@@ -166,3 +166,26 @@ func TestOverwrittenNullVersion(t *testing.T) {
 		t.Errorf("got %v, want status 412", err)
 	}
 }
+
+// TestOnlyTheStoreCanReportAbsence checks that a 404 from a proxy, or for the whole bucket, does not make an import
+// leave out a setting, the locks or an unlisted key without a report.
+func TestOnlyTheStoreCanReportAbsence(t *testing.T) {
+	for body, absent := range map[string]bool{
+		"<Error><Code>NoSuchThing</Code></Error>":  true,
+		"<Error><Code>NoSuchBucket</Code></Error>": false,
+		"404 page not found":                       false,
+	} {
+		b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusNotFound)
+			io.WriteString(w, body)
+		})
+		_, settingErr := readSetting(t.Context(), b, &lifecycleSetting)
+		_, lockErr := b.ObjectLockEnabled(t.Context())
+		_, keyErr := b.Current(t.Context(), "k")
+		for what, err := range map[string]error{"setting": settingErr, "object lock": lockErr, "key": keyErr} {
+			if (err == nil) != absent {
+				t.Errorf("%s with the response %q: %v", what, body, err)
+			}
+		}
+	}
+}

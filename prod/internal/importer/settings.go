@@ -171,7 +171,7 @@ type settingDocument struct {
 func readSetting(ctx context.Context, b *Bucket, s *bucketSetting) (settingDocument, error) {
 	raw, _, err := b.GetSubresource(ctx, s.subresource)
 	switch {
-	case s3client.IsNotFound(err) || s3client.IsUnsupported(err) || err == nil && raw == nil:
+	case s3client.IsAbsent(err) || s3client.IsUnsupported(err) || err == nil && raw == nil:
 		return settingDocument{}, nil
 	case err != nil:
 		return settingDocument{}, err

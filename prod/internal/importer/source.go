@@ -99,10 +99,8 @@ func (b *Bucket) ETag(_ context.Context, v *s3client.Version) (string, error) { 
 // Current implements Source. The result has no version ID if the store reports none.
 func (b *Bucket) Current(ctx context.Context, key string) (*s3client.Version, error) {
 	h, size, err := b.Head(ctx, key, "")
-	if s3client.IsNotFound(err) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
+	if err != nil {
+		return nil, b.ConfirmAbsence(ctx, b.Prefix+key, err)
 	}
 	modified, err := http.ParseTime(h.Get("Last-Modified"))
 	if err != nil || size < 0 {

@@ -54,15 +54,13 @@ func ErrNotImported() error {
 func LookUp(ctx context.Context, from *s3client.Bucket, key object.Key) (h http.Header, size int64, found bool,
 	err error) {
 	h, size, err = from.Head(ctx, string(key), "")
-	found = err == nil
-	if s3client.IsNotFound(err) {
-		// A source that has lost the bucket, or a proxy that has no route to the source, gives the same response.
-		_, err = from.HeadBucket(ctx, nil)
+	if err == nil {
+		return h, size, true, nil
 	}
-	if err != nil {
+	if err := from.ConfirmAbsence(ctx, string(key), err); err != nil {
 		return nil, 0, false, ErrSource(err)
 	}
-	return h, size, found, nil
+	return nil, 0, false, nil
 }
 
 // FailIfInSource returns ifPresent if the import source has the key, and nil if it does not.
