@@ -129,9 +129,13 @@ func IsPermanentError(err error) bool {
 // IsUnsupported reports whether err indicates that the remote endpoint does not implement the operation or
 // one of its headers: it said so, or it ignored the sub-resource of the request.
 func IsUnsupported(err error) bool {
-	var e *Error
-	return errors.Is(err, errIgnoredSubresource) || errors.As(err, &e) &&
-		(e.Status == http.StatusNotImplemented || e.Status == http.StatusMethodNotAllowed || e.Code == "NotImplemented")
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
+		return errors.Is(err, errIgnoredSubresource)
+	}
+	// A request for the tags of a delete marker gets status 405 too, which concerns only that key.
+	notAllowed := e.Status == http.StatusMethodNotAllowed && e.Header.Get("X-Amz-Delete-Marker") != "true"
+	return notAllowed || e.Status == http.StatusNotImplemented || e.Code == "NotImplemented"
 }
 
 // request describes an S3 request on the bucket or, if key is not empty, on an object.

@@ -189,3 +189,23 @@ func TestOnlyTheStoreCanReportAbsence(t *testing.T) {
 		}
 	}
 }
+
+// TestTagsAfterDeletedObject checks that an object which is deleted during the import does not make the source look
+// like one without tags. S3 and granary answer a request for the tags of a delete marker with status 405.
+func TestTagsAfterDeletedObject(t *testing.T) {
+	b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/b/deleted" {
+			w.Header().Set("X-Amz-Delete-Marker", "true")
+			w.WriteHeader(http.StatusMethodNotAllowed)
+			return
+		}
+		io.WriteString(w, "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>")
+	})
+	i, task := New(b.Env, 0), &BucketTask{remote: b}
+	for _, key := range []string{"before", "deleted", "after"} {
+		tags, _, err := i.readSourceTags(t.Context(), task, &s3client.Version{Key: key})
+		if key != "deleted" && (len(tags) != 1 || err != nil) {
+			t.Errorf("%s: tags %v, error %v", key, tags, err)
+		}
+	}
+}
