@@ -1,13 +1,20 @@
 package world
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/core/node"
+	"granary/core/store/bucket"
+	"granary/core/store/object/model"
+	"granary/sim/outside"
+	"granary/sim/sched"
 	"granary/sim/testtier"
 )
 
@@ -91,6 +98,42 @@ func TestFailingKeysDoNotDelayOthers(t *testing.T) {
 		if s := w.replicationBacklog(t); e.count(`PUT \S*/there/new `) != 1 || s.Failed != failing || s.Error != "" {
 			t.Errorf("status %d: %d keys have failed, the backlog is %d, error %q", status, s.Failed, s.Backlog,
 				s.Error)
+		}
+	}
+}
+
+// A new destination receives the existing objects, also if the replicating node reads the backfill before it learns of
+// that destination.
+func TestNewDestinationReceivesBackfill(t *testing.T) {
+	testtier.SkipSlow(t)
+	for _, mutant := range sched.MutantsToTest("replication: a new destination gets only the first backfill") {
+		w, c := withReplicas(t, 3, mutant)
+		store := &outside.Store{}
+		w.Outside["s3.example.org"] = store
+		b := w.bucketOf(t, "photos")
+		id, _ := w.Machines[0].Node.Cluster().FirstInSyncReplica(model.HashPrefixOf(b.ID))
+		at := slices.IndexFunc(w.Machines, func(m *Machine) bool { return m.Node.Env().Self() == id })
+		coordinator := w.Machines[(at+1)%3]
+		replicateTo := func(name string) {
+			w.runAsClient(t, func(ctx context.Context) error {
+				return w.RunOn(ctx, coordinator, func(ctx context.Context, n *node.Node) error {
+					return n.Replicator().SetDestination(ctx, b, &bucket.ReplicationTarget{
+						Endpoint: "http://s3.example.org", Bucket: name, Key: "key", Secret: "secret"})
+				})
+			})
+		}
+		c.expect(200, "PUT", "/photos/old", []byte("x"))
+		replicateTo("first")
+		w.mustRun(t, time.Minute)
+
+		c.ok(w.Net.Model().Cut(w.Machines[at].Name, coordinator.Name))
+		replicateTo("second")
+		c.from((at+2)%3).expect(200, "PUT", "/photos/new", []byte("x"))
+		w.mustRun(t, 2*time.Second)
+		w.Net.Model().HealAllCuts()
+		w.mustRun(t, 3*time.Minute)
+		if got := store.ETags("second"); (len(got) != 2) != (mutant != "") {
+			t.Errorf("mutant %q: the new destination has %v", mutant, got)
 		}
 	}
 }

@@ -127,7 +127,7 @@ func (d *destination) acceptsDates(ctx context.Context) (bool, error) {
 }
 
 // probeDestination probes the bucket's destination, unless a recent result for the same target and source features
-// is cached.
+// is cached. It starts a backfill if the destination has been replaced.
 func (br *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Bucket) error {
 	br.lock.Lock()
 	old := br.dest
@@ -145,6 +145,14 @@ func (br *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Buck
 	}
 	if sameTarget && !br.mustProbe {
 		dest.observations = old.observations
+	}
+
+	// SetDestination starts a backfill too, but it may have failed to, and this node's settings can lag behind the
+	// feed. That backfill and the first changes have then gone to the old destination.
+	if old != nil && old.target.String() != dest.target.String() {
+		if err := br.w.Changes.StartBackfill(ctx, b.ID, bucket.Replicator); err != nil {
+			return err
+		}
 	}
 
 	br.lock.Lock()
