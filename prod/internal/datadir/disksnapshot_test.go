@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -104,6 +105,43 @@ func TestDiskSnapshotContent(t *testing.T) {
 		err := bolt.ViewFile(place.storePath(), view, func(kv.Reader) error { return nil })
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("an interrupted check of the pages: %v", err)
+		}
+	})
+}
+
+// Whatever has happened to a value file and to its copy, an update loses no value that the snapshot had (invariant 9).
+func TestDiskSnapshotKeepsBetterValueFile(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d := start(t, opts)
+		putInline(t, d, "a", "b", "c")
+		mustSucceed(t, updateDiskSnapshot(t, d, true))
+		originals, err := bolt.ValueFilePaths(d.dir.filePath(metadataName))
+		mustSucceed(t, err)
+		intact, err := os.ReadFile(originals[0])
+		mustSucceed(t, err)
+
+		flipped := slices.Clone(intact)
+		flipped[len(flipped)/2] ^= 1
+		contents := map[string][]byte{"intact": intact, "flipped": flipped, "zeroed": make([]byte, len(intact)),
+			"truncated": intact[:len(intact)/2], "overwritten": make([]byte, 2*len(intact))}
+		countLost := func() int64 {
+			report, err := bolt.CheckFile(place.storePath(), bolt.Options{}, nil)
+			mustSucceed(t, err)
+			return report.DamagedValues
+		}
+		for copyState, copied := range contents {
+			for originalState, original := range contents {
+				mustSucceed(t, os.WriteFile(place.valuePath(originals[0]), copied, 0o600),
+					os.WriteFile(originals[0], original, 0o600))
+				before := countLost()
+				err := updateDiskSnapshot(t, d, true)
+				after := countLost()
+				if after > before || err == nil && after > 0 || err != nil && originalState == "intact" {
+					t.Errorf("%s copy, %s original: %d lost values became %d: %v", copyState, originalState, before,
+						after, err)
+				}
+			}
 		}
 	})
 }

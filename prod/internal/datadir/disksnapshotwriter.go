@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"granary/core/lib/kv"
@@ -22,8 +23,10 @@ type diskSnapshotWriter struct {
 	*diskSnapshotter
 	ctx    context.Context
 	target diskSnapshot
-	sizes  map[string]int64 // of the copies of value files that this attempt has verified
+	sizes  map[string]int64 // of the copies of value files that this attempt has dealt with
 	added  []string         // the copies that did not exist before
+	// badCopies lists the value files whose earlier copies are damaged or shorter; see replaceBadCopies.
+	badCopies []string
 }
 
 func (s *diskSnapshotter) liveValueDir() string {
@@ -36,6 +39,9 @@ func (w *diskSnapshotWriter) writeSnapshot() error {
 	needed, err := w.copyStore()
 	if err == nil {
 		err = w.verifyCopy()
+	}
+	if err == nil {
+		err = w.replaceBadCopies(needed)
 	}
 	if err == nil {
 		// After the copy, so that FORMAT has at least the feature level of the snapshot.
@@ -115,8 +121,8 @@ func (w *diskSnapshotWriter) claimSpace(size int64) error {
 	return err
 }
 
-// copyValueFile ensures that the target has a good copy of a value file. An existing copy is judged by its own
-// checksums rather than by comparison, so that a damaged original never overwrites it.
+// copyValueFile copies a value file, unless an earlier attempt has done so. That copy is judged by its own checksums
+// rather than by comparison, and is left to replaceBadCopies if it fails.
 func (w *diskSnapshotWriter) copyValueFile(from string) error {
 	to := w.target.valuePath(from)
 	info, err := os.Stat(from)
@@ -125,24 +131,44 @@ func (w *diskSnapshotWriter) copyValueFile(from string) error {
 	}
 
 	content, readErr := os.ReadFile(to)
-	if readErr != nil || int64(len(content)) < info.Size() || !bolt.IsValueFileIntact(content) {
-		if errors.Is(readErr, os.ErrNotExist) {
-			w.added = append(w.added, to)
+	if errors.Is(readErr, os.ErrNotExist) {
+		w.added = append(w.added, to)
+	}
+	switch {
+	case readErr == nil && int64(len(content)) >= info.Size() && bolt.IsValueFileIntact(content):
+	case slices.Contains(w.added, to):
+		if err := w.copyAndReadBack(from); err != nil {
+			return err
 		}
-		if content, err = os.ReadFile(from); err == nil {
-			err = w.writeAndReadBack(to, content)
+	default:
+		w.badCopies = append(w.badCopies, from)
+	}
+
+	w.sizes[to] = info.Size()
+	w.job.AddDone(info.Size())
+	return w.env.Sleep(w.ctx, snapshotPause*time.Duration(info.Size())/snapshotStep)
+}
+
+// replaceBadCopies must follow verifyCopy, which shows that the originals have every value that the new snapshot needs.
+// Until then, the old snapshot needs these copies, because an original may be in a worse state.
+func (w *diskSnapshotWriter) replaceBadCopies(needed map[string]bool) error {
+	for _, from := range w.badCopies {
+		if !needed[w.target.valuePath(from)] {
+			continue
 		}
-		if err != nil {
+		if err := w.copyAndReadBack(from); err != nil {
 			return err
 		}
 	}
-
-	w.sizes[to] = int64(len(content))
-	w.job.AddDone(info.Size())
-	return w.env.Sleep(w.ctx, snapshotPause*time.Duration(len(content))/snapshotStep)
+	return nil
 }
 
-func (w *diskSnapshotWriter) writeAndReadBack(path string, content []byte) error {
+func (w *diskSnapshotWriter) copyAndReadBack(from string) error {
+	path := w.target.valuePath(from)
+	content, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
 	if err := w.claimSpace(int64(len(content))); err != nil {
 		return err
 	}
@@ -159,7 +185,7 @@ func (w *diskSnapshotWriter) writeAndReadBack(path string, content []byte) error
 // verifyCopy checks the new snapshot as granary check would, and tolerates no fault.
 //
 // The check reads values in key order, which would take a seek for every small object on a hard disk. The copies of
-// the value files have been verified sequentially, so it reads the originals instead, as far as they still exist.
+// the value files are verified sequentially, so it reads the originals instead, as far as they still exist.
 func (w *diskSnapshotWriter) verifyCopy() error {
 	opts := bolt.Options{Encryption: w.dir.key, Interrupt: w.ctx.Err,
 		ValueDirs: []string{w.liveValueDir(), w.target.valueDir()}}
