@@ -243,7 +243,8 @@ func (st *Storage) mayHaveOnlyCopy(s node.StoreSummary) bool {
 	lost, _ := st.node.Cluster().DepartedNodes()
 	hasLostReplica := routing.Layout != nil && slices.ContainsFunc(lost, routing.Layout.IsStorageNode)
 	paused, err := st.node.Pause().Causes()
-	return !s.HasReplicas || hasLostReplica || routing.HasDeadlock() || paused.Merged || err != nil
+	lacksCompleteReplica := routing.HasDeadlock() || paused.Merged || paused.Restored
+	return !s.HasReplicas || hasLostReplica || lacksCompleteReplica || err != nil
 }
 
 // updateHold begins or extends the hold when damage appears or gets worse, and ends it when other replicas have made up

@@ -88,6 +88,13 @@ func start(t testing.TB, opts NodeOptions) *testNode {
 	return d
 }
 
+// startUnjoined starts a node that belongs to no cluster, and takes snapshots only on request.
+func startUnjoined(t *testing.T) *testNode {
+	opts := options(t.TempDir())
+	opts.Dev, opts.Config.Peers.Listen, opts.Config.Metadata.SnapshotEvery = false, "127.0.0.1:0", 0
+	return start(t, opts)
+}
+
 // startThreeNodes starts a cluster with three replicas. changes get the number of each node and its configuration.
 func startThreeNodes(t *testing.T, changes ...func(int, *config.Config)) [3]*testNode {
 	t.Helper()

@@ -82,11 +82,15 @@ func (in *Inspection) prepareReset() error {
 			return err
 		}
 	}
-	return loadHold(in.opts.Config.Data).begin(in.findFormerCluster(), true)
+	return loadHold(in.opts.Config.Data).begin(in.findLastCluster(), true)
 }
 
-// findFormerCluster returns the ID of the cluster that the node's data belongs to, or nil if that is unknown.
-func (in *Inspection) findFormerCluster() []byte {
+// findLastCluster returns the ID of the cluster that the node's data belongs to, or nil if that is unknown. The
+// snapshots come last, because they may be from a cluster that the node has left.
+func (in *Inspection) findLastCluster() []byte {
+	if in.lastRun.isInCluster() {
+		return in.lastRun.cluster
+	}
 	if in.store != nil {
 		return in.store.Cluster
 	}
@@ -95,7 +99,7 @@ func (in *Inspection) findFormerCluster() []byte {
 			return summary.Cluster
 		}
 	}
-	return in.lastRun.cluster
+	return nil
 }
 
 // recordConfiguredDisks makes the configured block disks this node's, unless the directory still knows its disks.

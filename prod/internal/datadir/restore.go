@@ -161,7 +161,7 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 		isOtherStore := state != nil && !bytes.Equal(state.Store, summary.Store)
 		return s.Time.After(result.Snapshot.Time) || isOtherStore || isLaterState(state, summary)
 	}
-	if err := loadHold(c).begin(summary.Cluster, slices.ContainsFunc(listDiskSnapshots(c), isNewer)); err != nil {
+	if err := loadHold(c).begin(in.findLastCluster(), slices.ContainsFunc(listDiskSnapshots(c), isNewer)); err != nil {
 		return result, err
 	}
 	result.Replaced, err = in.replaceMetadataStore(fresh)

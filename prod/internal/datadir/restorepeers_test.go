@@ -14,12 +14,7 @@ import (
 func TestRestoreOfSnapshotWithoutPeers(t *testing.T) {
 	ctx, params := t.Context(), layout.DefaultParams()
 	params.Replicas = 2
-	startUnjoined := func() *testNode {
-		opts := options(t.TempDir())
-		opts.Dev, opts.Config.Peers.Listen, opts.Config.Metadata.SnapshotEvery = false, "127.0.0.1:0", 0
-		return start(t, opts)
-	}
-	first, second := startUnjoined(), startUnjoined()
+	first, second := startUnjoined(t), startUnjoined(t)
 	mustSucceed(t, first.node.Cluster().Bootstrap(ctx, params, layout.Role{Zone: "a", Capacity: 1 << 40}))
 	name, err := first.takeSnapshot(ctx)
 	mustSucceed(t, err)
