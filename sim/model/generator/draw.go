@@ -217,7 +217,8 @@ func (l *lane) spread(steps []Step, span time.Duration) {
 	weights, sum := make([]float64, len(steps)), 0.0
 	for i, s := range steps {
 		if !s.Races {
-			weights[i] = l.Float64() * pick(l.generator, 0, 0, 1, 1, 1, 1, 1, 10.0)
+			// The conversion prevents a fused multiply-add, with which arm64 would compute another sum.
+			weights[i] = float64(l.Float64() * pick(l.generator, 0, 0, 1, 1, 1, 1, 1, 10.0))
 			sum += weights[i]
 		}
 	}
