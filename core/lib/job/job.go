@@ -99,8 +99,8 @@ type State struct {
 	Done, Total int64
 	// Rate is the number of units per second in this pass, excluding pauses, or 0 if unknown.
 	Rate float64
-	// ETA is the estimated time to finish the pass at Rate, or 0 if the pass is complete or the rate is
-	// unknown.
+	// ETA is the estimated time to finish the pass at Rate, or 0 if the pass is complete, the rate is
+	// unknown, or the time is too long for a Duration.
 	ETA time.Duration
 	// Bytes is the number of bytes transferred in this pass, and BytesRate the number per second. Both are 0
 	// for a job that does not count bytes.
@@ -252,8 +252,9 @@ func (j *Job) State() State {
 
 	if elapsed > 0 && j.done > 0 {
 		s.Rate = float64(j.done) / elapsed.Seconds()
-		if left := j.total - j.done; left > 0 && !s.Paused {
-			s.ETA = time.Duration(float64(left) / s.Rate * float64(time.Second)).Round(time.Second)
+		nanosLeft := float64(j.total-j.done) / s.Rate * float64(time.Second)
+		if nanosLeft > 0 && nanosLeft < 1<<63 && !s.Paused {
+			s.ETA = time.Duration(nanosLeft).Round(time.Second)
 		}
 	}
 	return s

@@ -67,6 +67,21 @@ func TestProgress(t *testing.T) {
 	})
 }
 
+// An estimate beyond the range of a Duration is unknown. Converting it would give a result that depends on the
+// processor, and is negative on amd64.
+func TestETAOutOfRange(t *testing.T) {
+	run(t, func(env rt.Env) {
+		registry := job.NewRegistry(env)
+		j := registry.NewJob("scrub", "blocks")
+		j.BeginPass(10_000_000)
+		j.AddDone(1)
+		env.Sleep(env.Background(), time.Hour)
+		if eta := registry.States()[0].ETA; eta != 0 {
+			t.Errorf("the estimate is %v", eta)
+		}
+	})
+}
+
 // Wait on a paused job blocks until the job is resumed or the context is done.
 func TestWaitBlocksWhilePaused(t *testing.T) {
 	run(t, func(env rt.Env) {
