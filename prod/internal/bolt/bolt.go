@@ -80,8 +80,12 @@ func DefaultOptions() Options {
 }
 
 // mmapBytes is the minimum address space reserved for the file; a large file gets four times its size. The
-// reservation uses no memory. Small ARM machines have only 512 GiB of address space.
+// reservation uses no memory. Small ARM machines have only 512 GiB of address space, and a compaction maps two files.
 const mmapBytes = 128 << 30
+
+// treePageSize is the page size of new bbolt files. By default bbolt uses that of the kernel, which is 16 or 64 KiB on
+// some arm64 machines. That would multiply the bytes that a checkpoint writes, and the free space that it needs.
+const treePageSize = 4 << 10
 
 // growthBytes is the step by which the bbolt file grows.
 const growthBytes = 4 << 20
@@ -304,6 +308,7 @@ func (s *Store) openBolt(path string, size int64) (*bbolt.DB, error) {
 		Timeout:         s.opts.LockTimeout,
 		NoSync:          !s.opts.Fsync,
 		FreelistType:    s.opts.freelistType(),
+		PageSize:        treePageSize,
 		InitialMmapSize: mapped,
 		MaxSize:         mapped, // remapping would wait forever for the read transaction that viewManager holds
 	})

@@ -239,7 +239,7 @@ func damage(t *testing.T, f func(r *rand.Rand, page []byte)) (path string) {
 		t.Fatal(err)
 	}
 	const flagsAt, countAt, leaf, root = 8, 10, 2, 3 // the root names three buckets
-	size, r := os.Getpagesize(), rand.New(rand.NewPCG(1, 2))
+	size, r := treePageSize, rand.New(rand.NewPCG(1, 2))
 	for at := 2 * size; at < len(raw); at += size {
 		page := raw[at : at+size]
 		if page[flagsAt] == leaf && binary.NativeEndian.Uint16(page[countAt:]) > root {
@@ -327,7 +327,7 @@ func TestCheckpointOfOverwrittenFile(t *testing.T) {
 	defer f.Close()
 
 	putErr := put(s, "k", "v")
-	_, writeErr := f.Write(make([]byte, 2*os.Getpagesize()))
+	_, writeErr := f.Write(make([]byte, 2*treePageSize))
 	if err := errors.Join(putErr, writeErr); err != nil {
 		t.Fatal(err)
 	}
@@ -458,7 +458,7 @@ func TestScatteredWritesEndTransaction(t *testing.T) {
 	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
 	var scattered []overlay.Write
 	for i := range 500 {
-		if err := put(s, fmt.Sprintf("%03d", i), strings.Repeat("x", os.Getpagesize()/3)); err != nil {
+		if err := put(s, fmt.Sprintf("%03d", i), strings.Repeat("x", treePageSize/3)); err != nil {
 			t.Fatal(err)
 		}
 		scattered = append(scattered, overlay.Write{Key: fmt.Appendf(nil, "%03d+", i), Value: []byte{}})
@@ -467,7 +467,7 @@ func TestScatteredWritesEndTransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.batchSize = batchMax
-	budget := 20 * int64(os.Getpagesize())
+	budget := int64(20 * treePageSize)
 	n, changed, err := (*commitEngine)(s).commitCheckpointBatch(scattered, budget, s.position)
 	if err != nil || changed > 2*budget {
 		t.Errorf("%d writes changed %d bytes, want about %d: %v", n, changed, budget, err)

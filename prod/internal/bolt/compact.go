@@ -226,9 +226,10 @@ func (c compaction) mergeValueFiles(sources []fileID) error {
 	var refs []valueRef
 	if len(live) > 0 {
 		entries, size := make([]overlay.Write, len(live)), int64(0)
+		pageSize := int64(c.db.Info().PageSize)
 		for i, e := range live {
 			entries[i] = e.Write
-			size += e.ref.entrySize(e.Key) + 2*int64(os.Getpagesize()) // the reference's leaf and its parent
+			size += e.ref.entrySize(e.Key) + 2*pageSize // the reference's leaf and its parent
 		}
 		if err := c.checkRoom(size); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -91,7 +92,7 @@ func TestCompactionWithLittleRoom(t *testing.T) {
 	for i := range files {
 		m.setRange(i*values, i*values+values/2, 0)
 	}
-	spare = int64(values * (size + os.Getpagesize()))
+	spare = int64(values * (size + treePageSize))
 	m.expectCompaction("room for one file", true, nil)
 }
 
@@ -103,13 +104,13 @@ func TestMassDeletionFromTree(t *testing.T) {
 	opts.FreeSpace = func() (int64, int64) { return spare, 0 }
 	m := newModel(t, 1, opts)
 	m.write(100)
-	m.setRange(0, 40, 256*os.Getpagesize())
+	m.setRange(0, 40, 256*treePageSize)
 	m.checkpoint()
 	m.setRange(0, 40, 0)
 	m.checkpoint()
 	m.store.peakDirtyBytes = 0
 	m.write(1)
-	if m.checkpoint(); m.store.peakDirtyBytes > 10*int64(os.Getpagesize()) {
+	if m.checkpoint(); m.store.peakDirtyBytes > 10*treePageSize {
 		t.Errorf("a checkpoint of two records wrote %d bytes", m.store.peakDirtyBytes)
 	}
 
@@ -147,7 +148,7 @@ func TestDamageWithoutFreelist(t *testing.T) {
 		"beyond the end": func(b []byte) { b[pageHeaderSize+branchChildAt+2]++ },
 	} {
 		raw, err := os.ReadFile(path)
-		for at, size := 0, os.Getpagesize(); at < len(raw); at += size {
+		for at, size := 0, treePageSize; at < len(raw); at += size {
 			if raw[at+pageFlagsAt] == branchPage {
 				corrupt(raw[at : at+size])
 			}
@@ -168,7 +169,7 @@ func TestDamageWithoutFreelist(t *testing.T) {
 func TestEmptiedLeafIsDamage(t *testing.T) {
 	path := createNamedKeys(t)
 	raw, err := os.ReadFile(path)
-	for page := range slices.Chunk(raw, os.Getpagesize()) {
+	for page := range slices.Chunk(raw, treePageSize) {
 		if page[pageFlagsAt] == branchPage {
 			child := int(native.Uint64(page[pageHeaderSize+branchElementSize+branchChildAt:]))
 			if leaf := raw[child*len(page):]; leaf[pageFlagsAt] == leafPage {
@@ -204,5 +205,36 @@ func TestIdleStoreIsCheckpointedHourly(t *testing.T) {
 		if err = errors.Join(err, put(s, c.key, "2")); err != nil || s.position.applied != c.want {
 			t.Errorf("%+v: %d checkpoints, %v", c, s.position.applied, err)
 		}
+	}
+}
+
+// Versions up to 0.2 used the page size of the machine. Such a file works on any machine, and compaction converts it.
+func TestFileWithLargePages(t *testing.T) {
+	for _, size := range []int{16 << 10, 64 << 10} {
+		path := filepath.Join(t.TempDir(), "kv")
+		m := &model{t: t, rand: rand.New(rand.NewPCG(1, 0)), opts: separating(), want: map[string]string{}}
+		db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, PageSize: size})
+		m.must(err)
+		m.must(db.Close())
+		expectPageSize := func(want int) {
+			t.Helper()
+			if got := m.store.db.Info().PageSize; got != want {
+				t.Errorf("the pages have %d bytes, want %d", got, want)
+			}
+		}
+
+		m.store, _ = open(t, path, m.opts)
+		m.setRange(0, 2000, 90)
+		m.write(100)
+		m.checkpoint()
+		m.write(100)
+		crashed := m.crash()
+		dropFreelist(t, crashed)
+		m.reopen(crashed)
+		expectPageSize(size)
+
+		m.must(compactAll(m.store, nil))
+		m.reopen(m.crash())
+		expectPageSize(treePageSize)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 	"testing"
 
 	"granary/core/lib/kv"
@@ -20,7 +19,7 @@ func newScatteredModel(t *testing.T, spare int64) *model {
 	opts := fast()
 	opts.FreeSpace = func() (int64, int64) { return spare, 2 * dirtyBytesMax }
 	m := newModel(t, 1, opts)
-	m.setRange(0, scatteredRows, os.Getpagesize()/5)
+	m.setRange(0, scatteredRows, treePageSize/5)
 	m.checkpoint()
 	return m
 }
@@ -57,7 +56,7 @@ func TestSnapshotYieldsToDeletionsOnFullDisk(t *testing.T) {
 		m := newScatteredModel(t, spareBytes)
 		var deleted bool
 		err := m.store.WriteSnapshot(writerFunc(func(b []byte) {
-			if !deleted && len(b) > os.Getpagesize() { // after the meta pages
+			if !deleted && len(b) > treePageSize { // after the meta pages
 				deleted = true
 				m.deleteFromEveryPage()
 			}

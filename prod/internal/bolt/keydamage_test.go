@@ -54,7 +54,7 @@ func corruptKey(t *testing.T, path string, key []byte, at int, mask byte, inBran
 	n, _ := f.ReadAt(raw, 0)
 	const flagsAt, branch = 8, 1
 	found := false
-	for start, size := 0, os.Getpagesize(); start+size <= n; start += size {
+	for start, size := 0, treePageSize; start+size <= n; start += size {
 		page := raw[start : start+size]
 		if i := bytes.Index(page, key); i >= 0 && (page[flagsAt] == branch) == inBranch {
 			if _, err := f.WriteAt([]byte{key[at] ^ mask}, int64(start+i+at)); err != nil {

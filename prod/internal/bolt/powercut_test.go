@@ -209,7 +209,7 @@ func TestStalePageIsDamage(t *testing.T) {
 	for _, pageType := range []byte{leafPage, branchPage} {
 		path := createNamedKeys(t)
 		raw, err := os.ReadFile(path)
-		for page := range slices.Chunk(raw, os.Getpagesize()) {
+		for page := range slices.Chunk(raw, treePageSize) {
 			if page[pageFlagsAt] == pageType { // becomes a freelist, which read as a branch refers to itself
 				page[pageFlagsAt] = freelistPage
 				copy(page[pageHeaderSize+branchChildAt:], page[:8])

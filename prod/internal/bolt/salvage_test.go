@@ -119,7 +119,7 @@ func (b badSector) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 func TestSalvageReader(t *testing.T) {
-	c, size := newCrashedStore(t), uint64(os.Getpagesize())
+	c, size := newCrashedStore(t), uint64(treePageSize)
 	intact := c.openDamaged(t, "db", func([]byte) {})
 	if lost, uncertain := c.compare(t, intact); lost+uncertain > 0 || intact.Gaps() != nil {
 		t.Fatalf("without damage, %d keys are lost and %d uncertain", lost, uncertain)

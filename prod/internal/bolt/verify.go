@@ -123,7 +123,7 @@ func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
 	}
 	defer s.dir.Remove(fresh) // a no-op after the rename
 	db, err := bbolt.Open(fresh, 0o600, &bbolt.Options{OpenFile: s.dir.OpenFile, NoSync: true,
-		FreelistType: bbolt.FreelistMapType})
+		FreelistType: bbolt.FreelistMapType, PageSize: treePageSize})
 	if err != nil {
 		return err
 	}

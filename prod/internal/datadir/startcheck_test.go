@@ -77,7 +77,7 @@ func TestEmptiedLeafInLargeFile(t *testing.T) {
 	const typeAt, countAt, leaf = 8, 10, 2
 	path := filepath.Join(opts.Config.Data.Dir, metadataName)
 	raw, err := os.ReadFile(path)
-	for page := range slices.Chunk(raw, os.Getpagesize()) {
+	for page := range slices.Chunk(raw, 4096) {
 		if page[typeAt] == leaf && bytes.Contains(page, fmt.Appendf(nil, "%0100d", 30)) {
 			page[countAt] = 0
 		}
