@@ -147,6 +147,25 @@ e2e: next-level ## Test real processes with real clients while nodes are killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next
 
+# The processor of a Raspberry Pi 5. QEMU 7 fails; see findings/qemu-user-large-shared-map.sh.
+QEMU ?= qemu-aarch64 -cpu cortex-a76
+ARM64_RUNS ?= '-swarm -seed 1' '-focus erasure -seed 1' '-focus model -seed 1' '-mail -seed 1'
+
+.PHONY: check-arm64
+check-arm64: ## Run an emulated arm64 build in a mixed cluster, on old data and in the simulator (needs qemu-user)
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./sim/cmd/sim
+	GOARCH=arm64 $(GO) build -o $(BIN)/arm64/ ./prod/cmd/granary ./sim/cmd/sim
+	printf '#!/bin/sh\nexec $(QEMU) $(abspath $(BIN))/arm64/granary "$$@"\n' >$(BIN)/arm64/granary.sh
+	chmod +x $(BIN)/arm64/granary.sh
+	$(GO) run ./bench e2e -only architectures -granary $(BIN)/granary -foreign $(BIN)/arm64/granary.sh
+	GOARCH=arm64 $(GO_TEST) -exec '$(QEMU)' -run TestFixtures ./prod/compat
+	GOARCH=arm64 $(GO_TEST) -exec '$(QEMU)' ./core/layout ./core/layout/plan ./core/lib/erasure ./core/s3/auth
+	set -e; for flags in $(ARM64_RUNS); do hash=$$($(BIN)/sim $$flags | grep '^trace-hash'); \
+		$(QEMU) $(BIN)/arm64/sim $$flags | grep -x "$$hash"; done
+	@# A fused multiply-add rounds differently than amd64, but too rarely for a few seeds. Layout plans are only advice.
+	$(GO) tool objdump -s '^granary/' $(BIN)/arm64/sim | awk '/^TEXT/ { name = $$2 } END { exit found || !NR } \
+		$$4 ~ /^FN?M(ADD|SUB)[SD]$$/ && name !~ /layout.plan[.]/ { print "fused multiply-add in", name; found = 1 }'
+
 # These tests do not run under the race detector:
 # - TestQuestions runs in the simulator, one task at a time.
 # - TestK2VStory sends requests of the largest sizes, which can miss their deadlines. bench/internal/race has K2V in

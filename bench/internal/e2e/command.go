@@ -19,11 +19,12 @@ import (
 
 // testEnv holds the configuration and report shared by all end-to-end scenarios.
 type testEnv struct {
-	binary     string
-	folder     string // directory for data, logs and client files
-	nextBinary string // built by make next-level
-	seed       uint64
-	kills      int
+	binary        string
+	folder        string // directory for data, logs and client files
+	nextBinary    string // built by make next-level
+	foreignBinary string // runs a build for another architecture; may be empty
+	seed          uint64
+	kills         int
 	*stepReport
 }
 
@@ -37,6 +38,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed of the load under kills")
 	h.Flags.IntVar(&s.kills, "kills", 20, "how often a node is killed")
 	h.Flags.StringVar(&s.nextBinary, "next", "bin/granary-next", "`path` of the binary that make next-level builds")
+	h.ProgramFlag(&s.foreignBinary, "foreign", "", "`path` of a script that runs a build for another architecture")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
@@ -92,6 +94,7 @@ var scenarios = []struct {
 	{"grow", runGrowthScenario},
 	{"erasure", runErasureScenario},
 	{"upgrade", runUpgradeScenario},
+	{"architectures", runArchitectureScenario},
 	{"household", runHouseholdScenario},
 	{"mail", runMailScenario},
 	{"mailbackup", runMailBackupScenario},
