@@ -147,6 +147,8 @@ type Store struct {
 	unmovable     liveBytes  // damaged value files, which compaction skips until their live size changes
 	postponements int        // consecutive calls of Compact that found a mass deletion in progress
 
+	lastCommitTime time.Duration // used only by the committer's task
+
 	commitMu       sync.Mutex // held during a commit and to start a checkpoint; guards the fields below
 	log            *wal.Log
 	position       logPosition

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -114,8 +115,18 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 	}
 
 	e.loggedSegment = segment
-	e.env.Observe("metadata_commit_seconds", (e.env.Now() - began).Seconds())
+	e.lastCommitTime = e.env.Now() - began
+	e.env.Observe("metadata_commit_seconds", e.lastCommitTime.Seconds())
 	return nil
+}
+
+// GatherTime implements group.Gatherer. A commit takes about 8 ms on a hard disk that has nothing else to do, and no
+// update waits then. A much slower one has competed with other writes, which every further commit would interrupt.
+func (e *commitEngine) GatherTime() time.Duration {
+	if e.lastCommitTime < 15*time.Millisecond {
+		return 0
+	}
+	return 2 * time.Millisecond
 }
 
 // classifyWrites records whether a commit's sorted writes call for a checkpoint soon, and for a new snapshot.

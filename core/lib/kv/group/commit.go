@@ -19,7 +19,7 @@ func (c *Committer) commitLoop(ctx context.Context) error {
 		}
 
 		if !more {
-			if c.wake.Park(ctx) != nil {
+			if c.awaitUpdates(ctx) != nil {
 				c.Fail(fmt.Errorf("%w: node is shutting down", kv.ErrClosed))
 			}
 			continue
@@ -32,6 +32,17 @@ func (c *Committer) commitLoop(ctx context.Context) error {
 			c.Fail(err)
 		}
 	}
+}
+
+// awaitUpdates blocks an idle committer until it has work.
+func (c *Committer) awaitUpdates(ctx context.Context) error {
+	if err := c.wake.Park(ctx); err != nil {
+		return err
+	}
+	if g, ok := c.engine.(Gatherer); ok && g.GatherTime() > 0 {
+		return c.env.Sleep(ctx, g.GatherTime())
+	}
+	return nil
 }
 
 // drainQueue moves the queued updates to pending and reports whether any are pending. It returns an error

@@ -3,7 +3,8 @@
 // commit. Because all engines share this code, simulations exercise the production logic for ordering
 // updates, isolating failed updates and handling a failed fsync.
 //
-// There is no batching timer: the next batch accumulates while the previous commit is being made durable.
+// The next batch accumulates while the previous commit is being made durable. An idle committer starts at once, unless
+// its engine is a Gatherer.
 //
 // This package is not public API, and may change at any time.
 package group
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
@@ -34,6 +36,13 @@ type Engine interface {
 	// Commit atomically makes the writes durable and then visible to View. ctx is cancelled when the node
 	// stops. An error permanently fails the store.
 	Commit(ctx context.Context, writes *overlay.Overlay) error
+}
+
+// Gatherer is implemented by an Engine whose commits can be so slow that it pays to wait for further updates. Updates
+// often arrive in a burst, such as those of blocks that have shared a sync. The first would take a commit of its own.
+type Gatherer interface {
+	// GatherTime returns how long an idle committer waits after an update has arrived. It never runs during Commit.
+	GatherTime() time.Duration
 }
 
 // Committer queues updates and commits them in batches. It is safe for concurrent use. The queue needs no

@@ -3,6 +3,7 @@ package group_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,7 +20,10 @@ type engine struct {
 	sizes  []int // writes of each commit
 	fail   error
 	panics bool
+	gather time.Duration
 }
+
+func (e *engine) GatherTime() time.Duration { return e.gather }
 
 type nothing struct{}
 
@@ -99,6 +103,33 @@ func TestCommitSizeLimits(t *testing.T) {
 					t.Errorf("stats %+v, want %+v", got, want)
 				}
 			})
+		})
+	}
+}
+
+func TestBurstSharesOneCommit(t *testing.T) {
+	const gap = 10 * time.Microsecond
+	for _, tt := range []struct {
+		gather time.Duration
+		want   []int
+	}{{0, []int{1, 4}}, {10 * gap, []int{5}}} {
+		run(t, func(env *sched.Env, e *engine, c *group.Committer) {
+			e.gather = tt.gather
+			g := rt.NewGroup(env, env.Background())
+			for i := range 5 {
+				g.Go("put", func(ctx context.Context) error {
+					if err := env.Sleep(ctx, time.Duration(i+1)*gap); err != nil {
+						return err
+					}
+					return c.Update(ctx, func(w kv.Writer) error {
+						w.Put([]byte{byte(i)}, []byte{1})
+						return nil
+					})
+				})
+			}
+			if err := g.Wait(); err != nil || !slices.Equal(e.sizes, tt.want) {
+				t.Errorf("gathering for %v: commits of %v writes, error %v; want %v", tt.gather, e.sizes, err, tt.want)
+			}
 		})
 	}
 }
