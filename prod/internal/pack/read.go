@@ -155,6 +155,7 @@ func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r
 	}
 	defer f.Close()
 
+	// Prefetch, so that the header and the content arrive together. For a cached record that would only cost CPU time.
 	from, length := offsetOf(r.page), offsetOf(r.pages)
 	if s.opts.HardDisk && !isCached(f.File, from, length) {
 		isSequential, err := s.elevator.enter(ctx, r.position(), int64(r.pages))
@@ -165,8 +166,10 @@ func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r
 		if isSequential {
 			length += readAheadSize
 		}
+		prefetch(f.File, from, length)
+	} else if !isByteCached(f.File, from+length-1) {
+		prefetch(f.File, from, length)
 	}
-	prefetch(f.File, from, length) // so that the header and the content arrive together
 
 	// If the disk has been unmounted, the file may be an old copy of the pack, which proves nothing.
 	isOriginal := uint64(f.stat.Ino) == s.packOf(r).inode

@@ -27,3 +27,5 @@ func prefetch(*os.File, int64, int64) {}
 func dropCache(*os.File) {}
 
 func isCached(*os.File, int64, int64) bool { return false }
+
+func isByteCached(*os.File, int64) bool { return false }
