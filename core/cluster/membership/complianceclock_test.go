@@ -71,6 +71,29 @@ func TestRetentionClocks(t *testing.T) {
 	}
 }
 
+// A node that returns after days cannot adopt the compliance clock of its peers while one of them is offline. The
+// retentions that it sets meanwhile must last until their date once it has caught up.
+func TestRetentionEndAfterDowntime(t *testing.T) {
+	w := newTestCluster(t, 2, 3)
+	w.form(3)
+	a, c := w.machines[0], w.machines[2]
+	a.env.Kill()
+	for _, m := range w.machines[1:] {
+		m.c.timekeeper.Load(storedCompliance{reading: m.c.ComplianceTime() + 48*time.Hour})
+	}
+	w.run(2 * timekeeping.StoreInterval)
+	c.env.Kill()
+	w.boot(a)
+	w.run(time.Minute)
+	end, err := a.c.RetentionEnd(a.env.Wall().Add(time.Hour))
+
+	w.boot(c)
+	w.run(time.Minute)
+	if left := end - a.c.RetentionTime(); err != nil || left < 59*time.Minute || left > 65*time.Minute {
+		t.Errorf("a minute into a retention of an hour, %v is left: %v", left, err)
+	}
+}
+
 // TestRetentionEndInNewCluster covers a first start, where the compliance clock is behind the monotonic clock
 // and their offset is negative.
 func TestRetentionEndInNewCluster(t *testing.T) {

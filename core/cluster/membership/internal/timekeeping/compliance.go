@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -110,6 +111,7 @@ func (k *Keeper) RetentionEnd(date time.Time) (time.Duration, error) {
 		return 0, fmt.Errorf("%w: have clock readings from %d of %d nodes, need %d", ErrClocks, len(dates),
 			len(voters), majority)
 	}
+	latest = max(latest, highestAdoptableReading(len(voters), fresh))
 
 	first, last := dates[len(dates)-majority], dates[majority-1]
 	if d := first.Add(now).Sub(accepted); d.Abs() > hlc.ClientSkewMax {
@@ -119,6 +121,18 @@ func (k *Keeper) RetentionEnd(date time.Time) (time.Duration, error) {
 		return 0, fmt.Errorf("%w: they differ by %v: synchronize them", ErrClocks, d)
 	}
 	return rt.AddDurations(latest, date.Sub(first)), nil
+}
+
+// highestAdoptableReading returns the compliance clock offset that the voters will adopt if all those without a fresh
+// reading turn out to be ahead. A node that has been offline cannot catch up until then, so its own clock may be days
+// behind. A majority of the voters must have a reading.
+func highestAdoptableReading(voters int, fresh []clockReading) time.Duration {
+	readings := slices.Repeat([]time.Duration{math.MaxInt64}, voters)
+	for i, r := range fresh {
+		readings[i] = r.compliance
+	}
+	reading, _ := majorityReading(voters, readings)
+	return reading
 }
 
 // retentionReadings returns the fresh clock readings of the voters, including this node's. The
