@@ -76,15 +76,12 @@ type Buckets interface {
 	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
 }
 
-// Keys looks up the senders of requests. *identity.Store implements it.
-type Keys interface{ signer.CallerStore }
-
 // Config holds the dependencies and settings of a Handler. Env, Items, Buckets, Keys and Region are required.
 type Config struct {
 	Env     rt.Env
 	Items   ItemStore
 	Buckets Buckets
-	Keys    Keys
+	Keys    signer.CallerStore
 	Region  string // the only region accepted in signatures
 	// Ready returns an error while requests cannot be served. If nil, the handler is always ready.
 	Ready func() error

@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 
+	"granary/core/api/internal/signer"
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/acl"
 	"granary/core/api/s3/internal/backend"
@@ -30,7 +31,7 @@ type Buckets interface {
 
 // Keys looks up the senders of requests, and issues their sessions. *identity.Store implements it.
 type Keys interface {
-	access.Keys
+	signer.CallerStore
 	sts.Store
 }
 

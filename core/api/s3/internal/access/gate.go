@@ -28,13 +28,10 @@ type Authorizer interface {
 	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
 }
 
-// Keys looks up the senders of requests. *identity.Store implements it.
-type Keys interface{ signer.CallerStore }
-
 // Config holds the dependencies of a Gate. Rates and OnClientTime may be nil.
 type Config struct {
 	Buckets  Authorizer
-	Keys     Keys
+	Keys     signer.CallerStore
 	Objects  backend.Objects
 	Verifier *auth.Verifier
 	Rates    *limit.ClientRateLimiter
