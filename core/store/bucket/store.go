@@ -434,6 +434,12 @@ func (s *Store) changeSettings(ctx context.Context, b Bucket, set func(*bucketRo
 // Errors: quorum.ErrUnavailable if the node is partitioned from the voters; context errors.
 func (s *Store) AwaitLease(ctx context.Context) error { return s.tables.AwaitLease(ctx) }
 
+// CatchUp blocks until this node's copy includes every change to buckets, keys and tokens that was acknowledged before
+// the call.
+//
+// Errors: the same as AwaitLease.
+func (s *Store) CatchUp(ctx context.Context) error { return s.tables.CatchUp(ctx) }
+
 // Grant returns an access key's grant on the bucket. ok is false if the key has no grant.
 func (b Bucket) Grant(id identity.KeyID) (g Grant, ok bool) {
 	for _, g := range b.Grants {
