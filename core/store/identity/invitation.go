@@ -168,6 +168,36 @@ func (s *Store) RevokeIssued(ctx context.Context, id KeyID) error {
 	return revoke()
 }
 
+// IssueKey is PutKey for a new access key or share link of a caller. The request may have been authorized before the
+// caller's session ended, and RevokeIssued may have finished since. The session is therefore checked against a quorum
+// after the write: either this check finds that it has ended, or RevokeIssued finds the key.
+//
+// Errors: those of PutKey; ErrDenied. The secret is withheld after any error.
+func (s *Store) IssueKey(ctx context.Context, c *Caller, k Key) (Key, error) {
+	k, err := s.PutKey(ctx, k)
+	if err == nil && c.Session != nil {
+		err = s.confirmCaller(ctx, c)
+		if errors.Is(err, ErrDenied) {
+			_ = s.DeleteKey(ctx, k.ID) // a key that is left is of no use without its secret
+		}
+	}
+	if err != nil {
+		return Key{}, err
+	}
+	return k, nil
+}
+
+// confirmCaller resolves a caller again, with its row as read from a quorum.
+func (s *Store) confirmCaller(ctx context.Context, c *Caller) error {
+	row, err := s.readQuorumKey(ctx, c.Key.ID)
+	if err != nil {
+		return err
+	}
+	r := resolver{s: s, ctx: ctx}
+	_, err = r.resolve(namedRow{c.Key.ID, row.Join(c.rows[0].keyRow)}, c.Session, c.secret)
+	return err
+}
+
 // CheckInvitation returns the user of an invitation that can be accepted.
 //
 // Errors: ErrInvalidInvitation, which does not reveal whether the user exists; ErrInvitationUsed, ErrDenied;

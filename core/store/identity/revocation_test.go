@@ -201,3 +201,34 @@ func TestRevocationsAtNodeThatIsCutOff(t *testing.T) {
 		}
 	}
 }
+
+// A request can be authorized long before it stores its key. If the session has ended in between, the key must not
+// survive the revocation, nor belong to a new user of the same name.
+func TestSlowRequestIssuesNoKey(t *testing.T) {
+	interruptions := []func(accountTest){
+		func(a accountTest) {
+			a.invite(identity.InviteOptions{})
+			a.expect(nil)(nil, a.RevokeIssued(a.ctx, invitee))
+		},
+		func(a accountTest) {
+			a.expect(nil)(nil, a.DeleteKey(a.ctx, invitee))
+			a.create(identity.Key{ID: invitee})
+		},
+	}
+	for _, mutant := range sched.MutantsToTest("identity: a new key is not confirmed") {
+		newTestCluster(t, 0, mutant).withAccount(0, func(a accountTest) {
+			a.create(identity.Key{ID: invitee})
+			for i, interrupt := range interruptions {
+				c := a.enroll(identity.InviteOptions{})
+				a.expect(nil)(a.IssueKey(a.ctx, c, identity.Key{Parent: invitee}))
+				interrupt(a)
+				k, err := a.IssueKey(a.ctx, c, identity.Key{Parent: invitee})
+				left, _ := a.Children(invitee)
+				refused := errors.Is(err, identity.ErrDenied) && k.Secret == "" && len(left) == 0
+				if refused != (mutant == "") {
+					t.Errorf("with mutant %q, interruption %d: %v, and the keys %v remain", mutant, i, err, left)
+				}
+			}
+		})
+	}
+}

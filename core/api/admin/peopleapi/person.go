@@ -178,7 +178,7 @@ func (h *Handler) CreateMyKey(r route.Request, c *identity.Caller, in CreateMyKe
 	if err := cmp.Or(err, denial, h.admitCreation(c)); err != nil {
 		return accessapi.Key{}, err
 	}
-	k, err := h.Accounts.PutKey(r.Ctx, identity.Key{Parent: c.Principal.ID, Name: in.Name, Expires: expires})
+	k, err := h.Accounts.IssueKey(r.Ctx, c, identity.Key{Parent: c.Principal.ID, Name: in.Name, Expires: expires})
 	return h.Access.DescribeKeyWithSecret(k), err
 }
 

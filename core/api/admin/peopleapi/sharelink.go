@@ -187,7 +187,7 @@ func (h *Handler) putShareLink(r route.Request, owner *identity.Caller, in Creat
 		return ShareLink{}, err
 	}
 
-	k, err := h.Accounts.PutKey(r.Ctx, identity.Key{Parent: owner.Key.ID, Expires: expires, Share: s})
+	k, err := h.Accounts.IssueKey(r.Ctx, owner, identity.Key{Parent: owner.Key.ID, Expires: expires, Share: s})
 	if err != nil {
 		return ShareLink{}, err
 	}
