@@ -97,6 +97,10 @@ const (
 	FeatureClusterSettings Feature = 2
 	// FeatureLongSessions keeps people signed in for weeks, and records the use and the end of single sessions.
 	FeatureLongSessions Feature = 3
+	// FeatureGrantBinding records in a grant which holder of a name it was made for.
+	FeatureGrantBinding Feature = 3
+	// FeatureCreationClaims lets a Paxos register decide among the creations of a user, group or role.
+	FeatureCreationClaims Feature = 3
 )
 
 // BuildInfo is the build of granary that a node runs.

@@ -108,7 +108,7 @@ func (b *Bucket) findGrant(c *identity.Caller, wanted policy.Permission) (policy
 	}
 	for _, g := range b.Grants {
 		has := policy.Permission(g.permissionBits()) & wanted
-		if has != 0 && c.ActsAs(g.Key) {
+		if has != 0 && c.ActsAs(g.Key, g.keyEnd) {
 			return has, g.Key
 		}
 	}

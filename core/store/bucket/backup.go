@@ -43,6 +43,8 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 	for _, e := range identities {
 		all = append(all, BackupEntry{Provider: e.Provider, Key: e.Key, Row: e.Row, Deleted: e.Deleted})
 	}
+	var names []string
+	var rows []bucketRow
 	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		var failed error
 		add := func(one BackupEntry, kind codec.Kind, row any) bool {
@@ -55,12 +57,32 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 		})
 		if err == nil && failed == nil {
 			err = s.rows.buckets.Scan(r, nil, nil, func(name []byte, row bucketRow) bool {
-				return !row.Incarnation.Value.Live || add(BackupEntry{Bucket: string(name)}, kindBucket, row)
+				if row.Incarnation.Value.Live {
+					names, rows = append(names, string(name)), append(rows, row)
+				}
+				return true
 			})
 		}
 		return errors.Join(err, failed)
 	})
+
+	for i := 0; i < len(rows) && err == nil; i++ {
+		entry := BackupEntry{Bucket: names[i]}
+		entry.Row, err = codec.Seal(kindBucket, 1, s.withoutObsoleteGrants(rows[i]))
+		all = append(all, entry)
+	}
 	return all, err
+}
+
+// withoutObsoleteGrants returns a row with the grants of deleted holders revoked, because a restore grants by name.
+func (s *Store) withoutObsoleteGrants(row bucketRow) bucketRow {
+	row.Grants = row.Grants.FilterMap(func(key identity.KeyID, g grantEntry) (grantEntry, bool) {
+		if s.identities.HasEnded(key, g.KeyEnd) {
+			g.Value = 0
+		}
+		return g, true
+	})
+	return row
 }
 
 // RestoreEntry recreates an entry of a backup, in the case of a bucket without its objects. If the bucket
@@ -134,15 +156,17 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	return row.Replication.Value, s.SyncNotificationFeeds(ctx, b)
 }
 
-// restoreSettings writes the grants and settings of a backed-up row. The grants get the births that their keys have in
-// this cluster.
+// restoreSettings writes the grants and settings of a backed-up row. The grants are bound to the keys that have their
+// names in this cluster.
 func (s *Store) restoreSettings(ctx context.Context, b Bucket, saved bucketRow) error {
 	current, _, err := s.readSameBucketForChange(ctx, b)
 	saved.Grants = saved.Grants.FilterMap(func(key identity.KeyID, g grantEntry) (grantEntry, bool) {
+		var entry grantEntry
 		if err == nil {
-			g.KeyBorn, err = s.birthForGrant(ctx, current, key)
+			entry, err = s.newGrantEntry(ctx, current, key)
 		}
-		return g, true
+		entry.Value = g.Value
+		return entry, true
 	})
 	if err != nil {
 		return err
@@ -154,7 +178,8 @@ func (s *Store) restoreSettings(ctx context.Context, b Bucket, saved bucketRow) 
 // timestamp.
 func (b bucketRow) restoreInto(delta *bucketRow, stamp hlc.Stamp) {
 	for key, g := range b.Grants.All() {
-		delta.Grants = delta.Grants.JoinKey(key, grantEntry{Stamp: stamp, Value: g.Value, KeyBorn: g.KeyBorn})
+		g.Stamp = stamp
+		delta.Grants = delta.Grants.JoinKey(key, g)
 	}
 	for _, s := range plainSettings {
 		s.restore(delta, &b, stamp)

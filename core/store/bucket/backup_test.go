@@ -86,6 +86,7 @@ func TestBackup(t *testing.T) {
 		got, err := s.ByName(ctx, "photos")
 		want.Replication = nil
 		if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(bucket.Bucket{}, "ID", "Created", "Policy"),
+			cmpopts.IgnoreUnexported(bucket.Grant{}),
 			cmpopts.EquateEmpty()); diff != "" || got.Policy.Document() != want.Policy.Document() {
 			t.Errorf("(-want +got)\n%s%s", diff, got.Policy.Document())
 		}

@@ -144,6 +144,8 @@ type Grant struct {
 	Owner bool // delete the bucket and change its grants; does not imply Read or Write
 	// EmptyTrash lets a member empty the trash of a shared place after signing in. It allows no S3 request.
 	EmptyTrash bool
+
+	keyEnd uint64 // see grantEntry.KeyEnd
 }
 
 // Sentinel errors, for use with errors.Is.

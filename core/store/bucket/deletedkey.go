@@ -117,11 +117,25 @@ func grantBirthHooks() replica.BirthHooks[bucketRow] {
 	}
 }
 
-// birthForGrant returns the KeyBorn of a new entry in a bucket's row. An entry without a birth, such as the owner's,
-// must not get one, because no range tombstone would cover its older copies.
-func (s *Store) birthForGrant(ctx context.Context, row bucketRow, key identity.KeyID) (hlc.Stamp, error) {
+// newGrantEntry returns an entry for a bucket's row that is bound to the latest incarnation of a key. It has neither a
+// timestamp nor permissions yet.
+func (s *Store) newGrantEntry(ctx context.Context, row bucketRow, key identity.KeyID) (grantEntry, error) {
+	lifetime, err := s.identities.LifetimeOf(ctx, key)
+
+	// An entry without a birth, such as the owner's, must not get one, because no range tombstone would cover its older
+	// copies.
 	if old, exists := row.Grants.Get(key); exists && old.KeyBorn == 0 {
-		return 0, nil
+		lifetime.Born = 0
 	}
-	return s.identities.BirthOf(ctx, key)
+	return grantEntry{KeyBorn: lifetime.Born, KeyEnd: lifetime.End}, err
+}
+
+// IsForFormerHolder reports whether this node's copy shows that a grant's key has been deleted and created again since.
+// Such a grant allows nothing.
+func (s *Store) IsForFormerHolder(g Grant) bool {
+	if !s.identities.HasEnded(g.Key, g.keyEnd) {
+		return false
+	}
+	k, _ := s.identities.LocalKey(g.Key)
+	return k.ID != ""
 }

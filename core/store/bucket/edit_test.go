@@ -140,9 +140,9 @@ func TestEditScenarios(t *testing.T) {
 	}
 }
 
-// takeName creates a user or an access key.
+// takeName creates a user, a group or an access key.
 func takeName(ctx context.Context, s *bucket.Store, k identity.Key) (err error) {
-	if k.Kind() == identity.KindUser {
+	if k.Kind() != identity.KindAccessKey {
 		_, err = s.Identities().CreateIdentity(ctx, k)
 		return err
 	}

@@ -145,6 +145,8 @@ func (s *Store) SetTrash(ctx context.Context, b Bucket, enabled bool) (Bucket, e
 // MayEmptyTrash reports whether a person is the owner of a private place, or has the grant to empty the trash of a
 // shared one. The caller must have verified that they have signed in.
 func (b *Bucket) MayEmptyTrash(c *identity.Caller) bool {
-	return b.Owner == c.Principal.ID && b.isActivePlace() ||
-		slices.ContainsFunc(b.Grants, func(g Grant) bool { return g.EmptyTrash && c.ActsAs(g.Key) })
+	return slices.ContainsFunc(b.Grants, func(g Grant) bool {
+		ownsPlace := b.Place && g.Key == b.Owner && g.Key == c.Principal.ID
+		return (ownsPlace || g.EmptyTrash) && c.ActsAs(g.Key, g.keyEnd)
+	})
 }

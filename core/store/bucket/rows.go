@@ -53,11 +53,15 @@ type grantEntry struct {
 	Value uint8     `cbor:"2,keyasint,omitempty"` // permission bits; none after a revocation
 	// KeyBorn is the birth timestamp of the key, with which the entry is collected. If it is zero, the entry stays.
 	KeyBorn hlc.Stamp `cbor:"3,keyasint,omitempty"`
+	// KeyEnd is the identity.Lifetime.End of the key. A deletion removes the grants that it finds, but one that has
+	// failed can arrive later, and must not apply to a new holder of the name.
+	KeyEnd uint64 `cbor:"4,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice. The last writer wins.
 func (g grantEntry) Join(o grantEntry) grantEntry {
-	if cmp.Or(cmp.Compare(g.Stamp, o.Stamp), cmp.Compare(g.Value, o.Value), cmp.Compare(g.KeyBorn, o.KeyBorn)) < 0 {
+	if cmp.Or(cmp.Compare(g.Stamp, o.Stamp), cmp.Compare(g.Value, o.Value), cmp.Compare(g.KeyBorn, o.KeyBorn),
+		cmp.Compare(g.KeyEnd, o.KeyEnd)) < 0 {
 		return o
 	}
 	return g
@@ -173,7 +177,7 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 		}
 		out.Grants = append(out.Grants, Grant{Key: key, Read: g.Value&grantRead != 0,
 			Write: g.Value&grantWrite != 0,
-			Owner: g.Value&grantOwner != 0, EmptyTrash: g.Value&grantEmptyTrash != 0})
+			Owner: g.Value&grantOwner != 0, EmptyTrash: g.Value&grantEmptyTrash != 0, keyEnd: g.KeyEnd})
 	}
 	return out, true
 }

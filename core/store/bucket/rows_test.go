@@ -40,7 +40,7 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 	for range rapid.IntRange(0, 3).Draw(t, "grants") {
 		key := identity.KeyID(rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "key"))
 		row.Grants = row.Grants.JoinKey(key, grantEntry{Stamp: drawStamp(t), KeyBorn: drawStamp(t),
-			Value: uint8(rapid.IntRange(0, 7).Draw(t, "bits"))})
+			Value: uint8(rapid.IntRange(0, 7).Draw(t, "bits")), KeyEnd: uint64(drawStamp(t))})
 	}
 	if rapid.Bool().Draw(t, "rules") {
 		row.CORS = crdt.LWW[cors.Rules]{Stamp: drawStamp(t)}

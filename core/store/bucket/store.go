@@ -298,12 +298,20 @@ func (s *Store) tryUnlockWrites(b Bucket, count uint64) {
 // updated bucket. A grant without permissions is removed.
 func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID, change func(*Grant)) (Bucket, error) {
 	row, err := s.editRow(ctx, name, func(row bucketRow, delta *bucketRow, stamp hlc.Stamp) error {
+		entry, err := s.newGrantEntry(ctx, row, key)
+		if err != nil {
+			return err
+		}
 		b, _ := s.toBucket(row, name)
 		g, _ := b.Grant(key)
+		if g.keyEnd != 0 && g.keyEnd < entry.KeyEnd { // it was made for an earlier holder of the name
+			g = Grant{Key: key}
+		}
+
 		change(&g)
-		born, err := s.birthForGrant(ctx, row, key)
-		delta.Grants = delta.Grants.JoinKey(key, grantEntry{Stamp: stamp, Value: g.permissionBits(), KeyBorn: born})
-		return err
+		entry.Stamp, entry.Value = stamp, g.permissionBits()
+		delta.Grants = delta.Grants.JoinKey(key, entry)
+		return nil
 	})
 	if err != nil {
 		return Bucket{}, err

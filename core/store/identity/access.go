@@ -69,9 +69,13 @@ func (c *Caller) checkIssuing(r policy.Request, subject KeyID, always bool) erro
 	return nil
 }
 
-// ActsAs reports whether an ID is that of the caller's principal, access key or one of its groups.
-func (c *Caller) ActsAs(id KeyID) bool {
-	return id == c.Principal.ID || slices.Contains(c.aliases, string(id))
+// ActsAs reports whether an ID is that of the caller's principal, access key or one of its groups. It is false
+// if that row has replaced the incarnation with the given Lifetime.End.
+func (c *Caller) ActsAs(id KeyID, end uint64) bool {
+	if id != c.Principal.ID && !slices.Contains(c.aliases, string(id)) {
+		return false
+	}
+	return !slices.ContainsFunc(c.rows, func(row namedRow) bool { return row.id == id && row.hasReached(end) })
 }
 
 // HasLimits reports whether the limit of a key, a share link or a session policy narrows the caller's rights.

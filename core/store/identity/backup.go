@@ -144,8 +144,10 @@ func (s *Store) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
 		_, err = s.PutKey(ctx, k)
 		return err
 	}
-	if _, err = s.CreateIdentity(ctx, k); err != nil && !errors.Is(err, ErrIdentityExists) {
-		return err
+	if !now.State.Value.Live {
+		if _, err := s.CreateIdentity(ctx, k); err != nil {
+			return err
+		}
 	}
 
 	if err := s.restoreSignIn(ctx, k.ID, row.Claimed.Value); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/hlc"
 	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
@@ -56,16 +57,38 @@ func (s *Store) readQuorumKey(ctx context.Context, id KeyID) (keyRow, error) {
 	return row, err
 }
 
-// BirthOf returns the birth timestamp with which a reference to a row can be collected together with it. It is zero if
-// the row does not exist or is never collected.
+// Lifetime binds a grant to one incarnation of a row.
+type Lifetime struct {
+	// Born is the birth timestamp with which the grant can be collected together with the row. It is zero if the row
+	// does not exist or is never collected.
+	Born hlc.Stamp
+	// End is the generation that the row has once this incarnation is deleted. It is zero, and is never reached, if the
+	// row has never existed or the cluster lacks membership.FeatureGrantBinding.
+	End uint64
+}
+
+// LifetimeOf returns the Lifetime of the latest incarnation of a row, as read from a quorum.
 //
 // Errors: *quorum.Error.
-func (s *Store) BirthOf(ctx context.Context, id KeyID) (hlc.Stamp, error) {
-	if id.Kind() != KindAccessKey {
-		return 0, nil
-	}
+func (s *Store) LifetimeOf(ctx context.Context, id KeyID) (Lifetime, error) {
 	row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
-	return row.Born, err
+	l := Lifetime{Born: row.Born}
+	if s.requireFeature(membership.FeatureGrantBinding) == nil {
+		l.End = row.Generation
+		if row.State.Value.Live {
+			l.End++
+		}
+	}
+	return l, err
+}
+
+// hasReached reports whether the incarnation with the given Lifetime.End has been deleted.
+func (k keyRow) hasReached(end uint64) bool { return end != 0 && k.Generation >= end }
+
+// HasEnded reports whether this node's copy shows that the incarnation with the given Lifetime.End has been deleted.
+func (s *Store) HasEnded(id KeyID, end uint64) bool {
+	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
+	return err == nil && row.hasReached(end)
 }
 
 // DeleteExpiredLinks deletes the share links that expired more than ExpiredLinkRetention before the confirmed date.

@@ -65,8 +65,9 @@ func (tc *testCluster) expectCopies(id identity.KeyID, want int) error {
 
 func (tc *testCluster) birthOf(id identity.KeyID) (born hlc.Stamp) {
 	tc.t.Helper()
-	tc.must(0, func(ctx context.Context, s *identity.Store) (err error) {
-		born, err = s.BirthOf(ctx, id)
+	tc.must(0, func(ctx context.Context, s *identity.Store) error {
+		lifetime, err := s.LifetimeOf(ctx, id)
+		born = lifetime.Born
 		return err
 	})
 	return born

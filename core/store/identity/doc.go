@@ -7,8 +7,8 @@
 //  1. Lookups read this node's copy under a lease, so a revocation takes effect everywhere within table.LeaseDuration.
 //  2. Each setting of a row is merged separately, so no change undoes a concurrent revocation of another setting. A
 //     deletion wins against all concurrent changes.
-//  3. A reference to a parent, group or token owner names one incarnation, so a namesake inherits nothing.
-//  4. A sign-in never takes a name that is or was in use.
+//  3. A reference to a parent, group, grantee or token owner names one incarnation, so a namesake inherits nothing.
+//  4. A sign-in never takes a name that is or was in use, and two creations of one name never merge their settings.
 //  5. A missing or unverified claim grants nothing, and lifts no restriction.
 //  6. An invitation sets at most one password. A Paxos register decides which, and holds the hash until the row has
 //     it, so any node can complete an interrupted acceptance.

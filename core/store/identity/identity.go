@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"granary/core/cluster/membership"
+	"granary/core/cluster/quorum"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -126,7 +127,8 @@ func errMissing(id KeyID) error {
 }
 
 // CreateIdentity creates the user, role or group k.ID for an operator, who may also take the name of a deleted
-// user or of an access key. The secret is generated, unless k has one.
+// user or of an access key. The secret is generated, unless k has one. After a *quorum.Error, the name may be
+// reserved for a repetition with the same settings, until DeleteKey releases it.
 //
 // Errors: ErrIdentityExists, ErrInvalidKey, ErrTooMany, ErrNoSuchKey for an unknown group, ErrNoSuchProvider,
 // policy.ErrMalformed; *quorum.Error.
@@ -164,20 +166,15 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {
 		return k, err
 	}
-
-	if k.Kind() == KindUser && row.Generation == 0 {
-		if won, err := s.claimUserName(ctx, k.ID, operatorClaim); err != nil {
-			return k, err
-		} else if !won {
-			return k, fmt.Errorf("%s: %w: a person has taken the name by signing in; delete the user to release it",
-				k.ID, ErrIdentityExists)
-		}
+	if err := s.claimForOperator(ctx, k, row.Generation); err != nil {
+		return k, err
 	}
 
 	if k.Created.IsZero() {
 		k.Created = stamp.Time()
 	}
-	return s.writeKey(ctx, k, row, stamp)
+	k, err = s.writeKey(ctx, k, row, stamp)
+	return k, quorum.WrapPartialFailure(string(k.ID), err) // the name has been claimed
 }
 
 // UpdateIdentity applies change to a row of any kind, as read from a quorum. It stores Name, Expires, Policy,

@@ -483,12 +483,9 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 	}
 
 	found, previous := row.State.Value.Live, row
-	if !found && row.Generation == 0 && id.Kind() == KindUser { // an interrupted sign-in may hold the name
-		claimant, err := s.registers.Read(ctx, string(id))
-		if err != nil {
-			return err
-		}
-		found = claimant != nil
+	var errClaim error // must not keep a repeated deletion from writing its tombstone
+	if !found {
+		found, errClaim = s.isNameClaimed(ctx, id, row.Generation)
 	}
 
 	// The tombstone is written first, because it alone revokes the key, and with it the keys and links that depend
@@ -502,6 +499,9 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
 			return err
 		}
+	}
+	if errClaim != nil {
+		return errClaim
 	}
 
 	s.eraseClaimedHash(ctx, id, previous)

@@ -12,9 +12,6 @@ import (
 	"granary/core/store/internal/global"
 )
 
-// operatorClaim is the value that operators propose for the register of a user name.
-const operatorClaim = "operator"
-
 // claimedRefreshInterval is the age at which a sign-in rewrites an unchanged record of the previous sign-in.
 const claimedRefreshInterval = 24 * time.Hour
 
@@ -35,12 +32,6 @@ type claimedGroup struct {
 	// Undecided is set if the token neither satisfied nor contradicted the rule. The user then gets nothing from the
 	// group, but every Deny for the group applies, so that withholding a claim is never an advantage.
 	Undecided bool `cbor:"4,keyasint,omitempty"`
-}
-
-// claimUserName proposes a claimant for a user name that has never had a row, and reports whether it has won.
-func (s *Store) claimUserName(ctx context.Context, id KeyID, claimant string) (bool, error) {
-	winner, err := s.registers.Decide(ctx, string(id), []byte(claimant))
-	return string(winner) == claimant, err
 }
 
 // findUsers returns the users in this node's copy that have a trust rule.
@@ -158,7 +149,7 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 	if err := s.checkIdentityCount(KindUser); err != nil {
 		return row, err
 	}
-	if won, err := s.claimUserName(ctx, id, string(rule.ID())); err != nil {
+	if won, err := s.claimName(ctx, id, 0, string(rule.ID())); err != nil {
 		return row, err
 	} else if !won {
 		return row, taken

@@ -31,6 +31,9 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 
 	out.TrashDays = TrashDaysOf(&b)
 	for _, g := range b.Grants {
+		if h.Buckets.IsForFormerHolder(g) {
+			continue
+		}
 		if g.EmptyTrash {
 			out.TrashEmptiers = append(out.TrashEmptiers, string(g.Key))
 		}
