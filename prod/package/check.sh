@@ -192,6 +192,12 @@ boot home 10.9.0.9
 SECONDS=0
 on home "$(block 'One machine' 1)" | tee "$work/told"
 browse home 'One machine' 5 120
+
+# The program tolerates the failure of some unusual system calls, so it would only be slower if the unit denied them.
+allowed=$(on home 'systemctl show --property SystemCallFilter --value granary')
+for call in $(grep -rhoP --include '*.go' --exclude '*_test.go' '\.SYS_\K\w+' prod); do
+	grep -qiw "$call" <<<"$allowed" || { echo "granary.service denies the system call ${call,,}"; exit 1; }
+done
 on home '
 	systemctl is-enabled granary
 	granary status --ready
