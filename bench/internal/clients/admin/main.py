@@ -31,8 +31,8 @@ def generate_client():
     subprocess.run(["openapi-python-client", "generate", "--path", "openapi.json", "--config", "config.json", "--meta",
                     "none", "--output-path", "granary_admin", "--fail-on-warning"], check=True, stdout=sys.stderr)
     sys.path.insert(0, os.getcwd())
-    return {op["operationId"]: op | {"method": method}
-            for path in document["paths"].values() for method, op in path.items()}
+    return {op["operationId"]: op | {"method": method, "path": path}
+            for path, methods in document["paths"].items() for method, op in methods.items()}
 
 
 operations = generate_client()
@@ -104,7 +104,9 @@ def check_buckets():
     assert [b.name for b in call("SearchBuckets", text="hot").buckets] == ["photos"]
     assert call("SearchBuckets", text="cold").buckets == []
     call("StartVerification", body=models.VerifyRequest(bucket="photos"))
-    read_everything({"name": "photos", "id": key.id, "node": "node2"})
+    expect_error("no_trash", "ListTrash", "photos")
+    read_everything({"name": "photos", "id": key.id, "node": "node2"},
+                    lambda path: not path.startswith("/v1/my/") and not path.endswith("/trash"))
 
     expect_error("bucket_not_empty", "DeleteBucket", "photos")
     assert s3("DELETE", "delete", key).status_code == 204
@@ -115,12 +117,27 @@ def check_buckets():
     assert [k.name for k in call("ListKeys")] == ["app"]
 
 
-def read_everything(names):
-    """Calls every GET operation that returns JSON or text and has not been called yet."""
+def check_places():
+    call("CreateIdentity", body=models.CreateIdentityRequest(id="user/anna"))
+    call("CreatePlace", body=models.PlaceInput(owner="user/anna", bucket="anna"))
+    invitation = call("InviteUser", "user/anna", body=models.InviteUserRequest()).url.partition("token=")[2]
+    anna = call("AcceptInvitation",
+                body=models.AcceptInvitationRequest(token=invitation, password="three green bicycles")).secret
+
+    for method, op, content in ("PUT", "put", b"draft"), ("DELETE", "delete", None):
+        signed = call("PresignMyURL", "anna", op=op, object_="notes", token=anna)
+        httpx.request(method, signed.url, content=content).raise_for_status()
+    assert len(call("ListTrash", "anna").files) == 1
+    read_everything({"name": "anna"}, lambda path: path.startswith("/v1/my/"), token=anna)
+
+
+def read_everything(names, is_selected, token=TOKEN):
+    """Calls every GET operation with a selected path that returns JSON or text and has not been called yet."""
     for name, op in operations.items():
         media_types = set(op["responses"]["200"]["content"])
-        if op["method"] == "get" and name not in succeeded and media_types <= {"application/json", "text/plain"}:
-            call(name, *(names[p["name"]] for p in op.get("parameters", []) if p["in"] == "path"))
+        is_readable = op["method"] == "get" and media_types <= {"application/json", "text/plain"}
+        if is_readable and is_selected(op["path"]) and name not in succeeded:
+            call(name, *(names[p["name"]] for p in op.get("parameters", []) if p["in"] == "path"), token=token)
 
 
 def check_layout():
@@ -148,6 +165,7 @@ def check_jobs_and_tokens():
 
 
 check_buckets()
+check_places()
 check_layout()
 check_jobs_and_tokens()
 print(importlib.metadata.version("openapi-python-client"), len(operations), len(succeeded))
