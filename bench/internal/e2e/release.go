@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -31,8 +32,8 @@ const schemaFile = "sim/tools/internal/lint/schema/schema.txt"
 
 type release struct{ version, commit string }
 
-// releasesToUpgradeFrom returns the oldest release, and also the newest one if this build has formats that it lacks.
-// Otherwise this build can write nothing that the newest release would refuse, which is not worth building it.
+// releasesToUpgradeFrom returns the oldest release, and also the newest one that lacks formats of this build.
+// This build can write nothing that a later release would refuse, so those are not worth building.
 func releasesToUpgradeFrom(ctx context.Context) ([]release, error) {
 	text, err := os.ReadFile(releasesFile)
 	if err != nil {
@@ -52,15 +53,20 @@ func releasesToUpgradeFrom(ctx context.Context) ([]release, error) {
 		return nil, fmt.Errorf("%s lists no release", releasesFile)
 	}
 
-	oldest, newest := all[0], all[len(all)-1]
-	if err := checkInHistory(ctx, newest.commit); err != nil {
-		return nil, err
+	oldest := all[0]
+	for _, r := range slices.Backward(all[1:]) {
+		if err := checkInHistory(ctx, r.commit); err != nil {
+			return nil, err
+		}
+		changes, err := runGit(ctx, "diff", "--name-only", r.commit, "--", schemaFile)
+		if err != nil {
+			return nil, err
+		}
+		if changes != "" {
+			return []release{oldest, r}, nil
+		}
 	}
-	changes, err := runGit(ctx, "diff", "--name-only", newest.commit, "--", schemaFile)
-	if newest == oldest || changes == "" {
-		return []release{oldest}, err
-	}
-	return []release{oldest, newest}, err
+	return []release{oldest}, nil
 }
 
 // checkInHistory checks that every full clone has a commit. After a rebase, only the local repository may have it.

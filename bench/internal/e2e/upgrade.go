@@ -58,26 +58,16 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 	defer c.Close()
 
 	install := func(binary string, nodes ...int) func() error {
-		return func() error {
-			for _, i := range nodes {
-				err := c.underLoad(ctx, i, func(n *cluster.Node) error { return c.restartWithBinary(ctx, n, binary) })
-				if err != nil {
-					return err
-				}
-			}
-			return nil
-		}
+		return func() error { return c.installUnderLoad(ctx, binary, nodes) }
 	}
 	first := c.Nodes[0]
 	finish := func() error { _, err := first.RunCommand(ctx, "upgrade", "finish"); return err }
 	exerciseBuckets := func() error { return c.exerciseBuckets(ctx) }
 	household := householdUpgrade{c: &c, folder: opts.Folder}
 	fromLevel1 := func(step func(context.Context) error) func() error {
-		if !strings.HasPrefix(r.version, "0.1.") {
-			return nil
-		}
-		return func() error { return step(ctx) }
+		return r.onlyIn(func() error { return step(ctx) }, "0.1.")
 	}
+	fromBlockFiles := func(step func() error) func() error { return r.onlyIn(step, "0.1.", "0.2.") }
 	for _, step := range []struct {
 		name string
 		run  func() error // nil if the step does not apply to the release
@@ -103,15 +93,16 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		}},
 		{"each took a snapshot before, and status has its version",
 			func() error { return checkUpgraded(ctx, c.Cluster) }},
-		{"no pack has been written", func() error { return c.checkBlockFormats(false) }},
+		{"no pack has been written", fromBlockFiles(func() error { return c.checkBlockFormats(false) })},
 		{"the upgrade is finished", finish},
 		{"buckets can be changed and deleted at the new level", exerciseBuckets},
 		{"status shows the saving of new compressed blocks", func() error {
 			return errors.Join(c.writeAndVerify(ctx), awaitStatusText(ctx, first, "compression saves"))
 		}},
 		{"new blocks are in packs without a restart, and the old ones in files",
-			func() error { return c.checkBlockFormats(true) }},
-		{"the old version refuses a disk with packs", func() error { return c.checkDiskRefused(ctx, opts) }},
+			fromBlockFiles(func() error { return c.checkBlockFormats(true) })},
+		{"the old version refuses a disk with packs",
+			fromBlockFiles(func() error { return c.checkDiskRefused(ctx, opts) })},
 		{"the old link and the features of level 2 work", fromLevel1(household.useFeatures)},
 
 		{"two nodes are upgraded to the next level", install(s.nextBinary, 0, 1)},
@@ -138,6 +129,27 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 			return
 		}
 	}
+}
+
+// onlyIn returns step if the release's version has one of the prefixes, and nil otherwise.
+func (r release) onlyIn(step func() error, prefixes ...string) func() error {
+	for _, prefix := range prefixes {
+		if strings.HasPrefix(r.version, prefix) {
+			return step
+		}
+	}
+	return nil
+}
+
+// installUnderLoad restarts the nodes with a binary, one after another.
+func (c *populatedCluster) installUnderLoad(ctx context.Context, binary string, nodes []int) error {
+	for _, i := range nodes {
+		err := c.underLoad(ctx, i, func(n *cluster.Node) error { return c.restartWithBinary(ctx, n, binary) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // underLoad calls disturb with a node, while a client writes and reads objects through the next node. No request may
