@@ -213,14 +213,17 @@ func (g *generator) checkCoverage() {
 			g.t.Errorf("the fixture lacks %s", what)
 		}
 	}
+	isNotEmpty := func(s string) bool { return s != "" }
 	hasLateKey := func(s string) bool { return strings.Contains(s, lateKey) }
 	hasValue := func(s string) bool { return strings.Contains(s, "value-file") }
 	require("an unfinished log", count("*/metadata.db-log?", hasLateKey) >= len(g.Nodes) &&
 		count("*/metadata.db", hasLateKey) == 0)
 	require("value files", count("*/metadata.db-values/*", hasValue) >= len(g.Nodes))
 	for _, name := range []string{"LASTRUN", "node.key.spare"} {
-		require(name, count("*/"+name, func(s string) bool { return s != "" }) == len(g.Nodes))
+		require(name, count("*/"+name, isNotEmpty) == len(g.Nodes))
 	}
+	require("a pack, which needs a temporary directory on ext4 or XFS",
+		count("*/packs/*.pack", isNotEmpty)+count("*/blocks/packs/*.pack", isNotEmpty) >= len(g.Nodes))
 	if g.encrypted {
 		require("a block that was compressed before its encryption",
 			countBlocks("disk?", func(s string) bool { return len(s) < blockSize/2 }) > 0)
