@@ -98,19 +98,33 @@ func (c *configHistory) searchChanges() verdict {
 	return search([]configState{{}}, events)
 }
 
-// agrees reports whether op shows the given Config, apart from the effects of interrupted changes.
+// agrees reports whether op shows the given Config, apart from the effects of interrupted changes and void grants.
 func (c *configHistory) agrees(op *Operation, want model.Config) bool {
 	for _, e := range c.entries {
 		shown := slices.Contains(op.Response.Config, e)
 		excuses := func(o *Operation) bool {
 			causes := shown && slices.Contains(o.Adds(), e) || !shown && o.Removes(e)
-			return causes && o.Outcome == Unknown && o.Call <= op.Return
+			return o.Call <= op.Return && (causes && o.Outcome == Unknown || c.mayAddVoidGrant(o, e))
 		}
 		if shown != slices.Contains(want, e) && !slices.ContainsFunc(c.changes, excuses) {
 			return false
 		}
 	}
 	return true
+}
+
+// mayAddVoidGrant reports whether op adds the grant e while a deleted guest is created again, so that the grant may be
+// bound to the former guest. It then allows nothing, and a node shows it only until it learns of the new guest. Even
+// the response to op may omit it. Source: "Names that are used again" in core/store/identity/DESIGN.md.
+func (c *configHistory) mayAddVoidGrant(op *Operation, e model.Entry) bool {
+	if e.Section != model.Grants || !slices.Contains(op.Adds(), e) {
+		return false
+	}
+	deletes := func(o *Operation) bool { return deletesGuest(o) && o.Access.Guest == e.Guest && o.Call <= op.Return }
+	creates := func(o *Operation) bool {
+		return o.Succeeded() && slices.Contains(o.Adds(), model.GuestEntry(e.Guest)) && op.overlaps(o)
+	}
+	return slices.ContainsFunc(c.changes, deletes) && slices.ContainsFunc(c.changes, creates)
 }
 
 // mayKeepEntries reports whether op may have left the entries of a guest alone, because it has found no guest to

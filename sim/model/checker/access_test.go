@@ -24,6 +24,7 @@ func TestConfigHistories(t *testing.T) {
 	anna := model.Access{Guest: "user/anna"}
 	reads := model.Access{Guest: anna.Guest, Action: model.Read, Prefix: "a/x/"}
 	grant := model.Entry{Section: model.PrefixGrants, Guest: anna.Guest, Action: model.Read, Name: "a/"}
+	bucketGrant := model.Entry{Section: model.Grants, Guest: anna.Guest, Action: model.Read}
 	denial := model.Entry{Section: model.Statements, Action: model.Read, Name: "a/x/", Value: "Deny"}
 	public := model.Entry{Section: model.PublicPrefixes, Name: "a/"}
 	block := model.Entry{Section: model.PublicBlock, Name: model.RestrictPublicBuckets}
@@ -60,6 +61,11 @@ func TestConfigHistories(t *testing.T) {
 			ops{allow, at(20.5, model.DeleteUser, anna), at(30, model.ChangeTags, add(tag), grant, tag)}},
 		{"a new user inherits it", false, ops{allow, at(20.5, model.DeleteUser, anna), at(25, model.CreateUser, anna),
 			at(30, model.ChangeTags, add(tag), grant, tag)}},
+		{"a grant that races with a new user is void", true,
+			ops{at(18, model.DeleteUser, anna), at(20, model.Allow, add(bucketGrant)), at(20, model.CreateUser, anna)}},
+		{"a grant that follows a new user is void", false,
+			ops{at(16, model.DeleteUser, anna), at(18, model.CreateUser, anna), at(20, model.Allow, add(bucketGrant))}},
+		{"a grant that races with the first user is void", false, ops{at(2.5, model.Allow, add(bucketGrant))}},
 		{"a new user inherits a key", false, ops{at(20, model.DeleteUser, anna), at(25, model.CreateUser, anna),
 			at(27, model.Allow, add(grant), grant), at(40, model.Probe, reads)}},
 		{"a repeated import keeps grants", true,
