@@ -190,6 +190,18 @@ func TestOnlyTheStoreCanReportAbsence(t *testing.T) {
 	}
 }
 
+// TestEmptyNotFound checks that status 404 without a body means absence only where Garage sends it.
+func TestEmptyNotFound(t *testing.T) {
+	b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) })
+	for _, s := range settings {
+		absent := s.subresource == "cors" || s.subresource == "lifecycle"
+		_, err := readSetting(t.Context(), b, &s)
+		if (err == nil) != absent {
+			t.Errorf("%s: %v", s.name, err)
+		}
+	}
+}
+
 // TestTagsAfterDeletedObject checks that an object which is deleted during the import does not make the source look
 // like one without tags. S3 and granary answer a request for the tags of a delete marker with status 405.
 func TestTagsAfterDeletedObject(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -171,12 +172,23 @@ type settingDocument struct {
 func readSetting(ctx context.Context, b *Bucket, s *bucketSetting) (settingDocument, error) {
 	raw, _, err := b.GetSubresource(ctx, s.subresource)
 	switch {
-	case s3client.IsAbsent(err) || s3client.IsUnsupported(err) || err == nil && raw == nil:
+	case s3client.IsAbsent(err) || isAbsentInGarage(s, err) || s3client.IsUnsupported(err) || err == nil && raw == nil:
 		return settingDocument{}, nil
 	case err != nil:
 		return settingDocument{}, err
 	}
 	return parseSetting(s, raw)
+}
+
+// isAbsentInGarage reports whether err is how Garage reports a bucket without CORS or lifecycle rules: status 404
+// with no content, and thus no error code. Most proxies send an error page instead. The outage of one that does not is
+// still reported if it affects the request for any other setting.
+func isAbsentInGarage(s *bucketSetting, err error) bool {
+	if s.name != settingCORS && s.name != lifecycleSetting.name {
+		return false
+	}
+	e, ok := errors.AsType[*s3client.Error](err)
+	return ok && e.Status == http.StatusNotFound && e.Code == "" && e.Header.Get("Content-Type") == ""
 }
 
 // xmlElement is an element of any XML document.
