@@ -82,8 +82,8 @@ func prefetch(f *os.File, offset, length int64) {
 
 func dropCache(f *os.File) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
 
-// isByteCached reports whether one byte is in the page cache. It is much cheaper than isCached, but it may start to read
-// the byte's page, which would move the arm of a hard disk.
+// isByteCached reports whether one byte is in the page cache. It is much cheaper than isCached, but it may start to
+// read the byte's page, which would move the arm of a hard disk.
 func isByteCached(f *os.File, offset int64) bool {
 	var b [1]byte
 	n, err := unix.Preadv2(int(f.Fd()), [][]byte{b[:]}, offset, unix.RWF_NOWAIT)
