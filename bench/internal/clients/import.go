@@ -111,12 +111,12 @@ func (s *importSession) runImport(ctx context.Context, omitted string, flags ...
 	out, exit := cmd.Output()
 	var receipts []struct {
 		Different   int
-		NotImported []struct{ What string } `json:"not_imported"`
+		NotImported []struct{ Property string } `json:"not_imported"`
 	}
 	if err := json.Unmarshal(out, &receipts); err == nil && len(receipts) == 1 {
 		var got []string
 		for _, o := range receipts[0].NotImported {
-			got = append(got, o.What)
+			got = append(got, o.Property)
 		}
 		if receipts[0].Different == 0 && strings.Join(got, ",") == omitted && (exit == nil) == (omitted == "") {
 			return nil
