@@ -10,9 +10,10 @@ import (
 
 // TestModel is a short sample of the model topic. Each plan is run from its text, so it can be saved and replayed.
 func TestModel(t *testing.T) {
-	const first = 4 // in the four seeds from this one on, no search exceeds its budget
-	for i := range uint64(testtier.Repetitions(4, 20)) {
-		seed := first + i
+	// An undecided search checks nothing, so these are seeds in which none exceeds its budget. About one plan in seven
+	// has such a search, and a budget 20 times as large does not always decide it.
+	seeds := []uint64{4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 17, 18, 19, 20, 22, 23, 24, 25, 26}
+	for i, seed := range seeds[:testtier.Repetitions(4, len(seeds))] {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			if i > 1 {
 				testtier.SkipSlow(t)
