@@ -222,6 +222,10 @@ func (c *cluster) checkWrites() {
 		c.checkDownload(o.readRequest("GET"), o)
 	}
 
+	// The new user must not be refused because of the register that an earlier holder of the name has won.
+	c.runCommand(0, "user delete anna", "")
+	c.runCommand(0, "user create anna", "")
+
 	const item = "/items/p?sort_key=conflict"
 	c.sendOK(request{API: "k2v", Line: "PUT " + item, Body: "resolved", Header: c.causalityHeader(item)})
 	r := c.sendOK(request{API: "k2v", Line: "GET " + item, Header: []string{"Accept: application/octet-stream"}})

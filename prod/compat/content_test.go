@@ -112,7 +112,7 @@ func (g *generator) newProbe(status int, q request) probe {
 	if r.status != status {
 		g.t.Errorf("%s: status %d, want %d: %.500s", q.Line, r.status, status, r.body)
 	}
-	return probe{request: q, Status: status, Fields: responseFields(g.t, r)}
+	return probe{request: q, Status: status, Fields: slices.DeleteFunc(responseFields(g.t, r), isVolatile)}
 }
 
 func (g *generator) addProbe(status int, q request) {
@@ -128,13 +128,26 @@ func (g *generator) addStatusProbe(status int, q request) {
 	g.Probes = append(g.Probes, p)
 }
 
-func (g *generator) writeContent() {
+// addProbeWith records a successful response, which must also have the given fields, even if they are volatile.
+func (g *generator) addProbeWith(q request, fields ...string) {
+	g.t.Helper()
+	p := g.newProbe(200, q)
+	p.Fields = slices.Compact(slices.Sorted(slices.Values(append(p.Fields, fields...))))
+	g.checkProbes([]probe{p})
+	g.Probes = append(g.Probes, p)
+}
+
+func (g *generator) writeBuckets() {
 	g.Secrets[mainKeyID] = derivePassword("access key")
-	g.runCommand(0, "key import "+mainKeyID+" --name main --create-buckets --enable-object-lock", g.Secrets[mainKeyID])
+	g.runCommand(0, "key import "+mainKeyID+" --name main --create-buckets --enable-object-lock --set-dates",
+		g.Secrets[mainKeyID])
 	for _, bucket := range []string{"objects", "versions", "locked", "settings", "items", logBucket, "deleted"} {
 		g.sendOK(request{Line: "PUT /" + bucket})
 	}
 	g.sendOK(request{Line: "DELETE /deleted"})
+}
+
+func (g *generator) writeContent() {
 	g.writeObjects()
 	g.writeVersions()
 	g.writeLocks()
@@ -145,7 +158,11 @@ func (g *generator) writeContent() {
 		g.writeMail()
 		g.writeAccount()
 		g.writeTrash()
+		g.writeTrashAllowance()
 		g.writeLinks()
+	}
+	if g.encrypted { // the restore in the plain fixture has paused replication
+		g.writeDatedDeletion()
 	}
 	g.putObject(logBucket+"/overwritten", "before the snapshot")
 	g.putObject(logBucket+"/deleted", "before the snapshot")
@@ -222,6 +239,7 @@ func (g *generator) writeVersions() {
 
 	setVersioning("Suspended")
 	g.putObject("versions/suspended", "a null version")
+	g.writeNullVersion()
 	setVersioning("Enabled")
 }
 
@@ -253,6 +271,7 @@ func (g *generator) writeIdentities() {
 	policy := filepath.Join(g.t.TempDir(), "policy.json")
 	writeFile(g.t, policy, []byte(`{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:GetObject",`+
 		`"Resource":"arn:aws:s3:::objects/*"}]}`))
+	g.writeFormerUser("anna")
 	g.runCommands("group create family --policy "+policy, "user create anna --group family",
 		"user create ben --group family", "role create deploy", "policy set role/deploy "+policy,
 		"provider add ci https://id.invalid --audience granary --skip-check",
@@ -265,6 +284,7 @@ func (g *generator) writeIdentities() {
 		g.addProbe(200, request{KeyID: id, Line: "GET /objects/inline"})
 		g.addProbe(403, request{KeyID: id, Line: "DELETE /objects/inline"})
 	}
+	g.writeBoundGrant("anna", member)
 	for _, id := range []string{disabled, revoked, anonymous} {
 		g.addProbe(403, request{KeyID: id, Line: "GET /objects/inline"})
 	}
@@ -345,6 +365,9 @@ func (g *generator) recordProbes() {
 		g.addProbe(404, request{Line: "GET " + target})
 	}
 	g.addProbe(400, request{Line: "GET /objects/sse-c-inline"})
+	if g.isPlain() {
+		g.probeTrashAllowance()
+	}
 
 	g.addProbe(200, request{API: "k2v", Line: "GET /items"})
 	g.addProbe(200, request{API: "k2v", Line: "POST /items?search", Body: `[{"partitionKey":"p"}]`})

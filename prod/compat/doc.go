@@ -4,8 +4,9 @@
 // data directories, NAME.tar.zst, and a manifest of their content, NAME.json:
 //
 //   - plain is a single node without encryption. It alone has mail and, from 0.2.0, passwords, a passkey, a trash
-//     and a recovery hold.
-//   - encrypted is a single node with encryption at rest and two block disks, of which one holds a snapshot.
+//     and a recovery hold. From 0.3.0, one of its packs has a hole, which the archive keeps as zeros.
+//   - encrypted is a single node with encryption at rest and two block disks, of which one holds a snapshot. From
+//     0.3.0, it has a backlog of bucket replication, whose destination does not exist.
 //   - coded is three nodes with the erasure code 2+1. Encrypted fragments would make the archive too large.
 //
 // The nodes were killed, so their last writes exist only in the write-ahead log.
@@ -21,6 +22,8 @@
 //   - The test confirms the date, as an operator must after a long downtime.
 //   - Retentions, credentials and open uploads last 99 years, and lifecycle rules match no object.
 //   - The files in a trash have legal holds, which keep them from expiring.
+//   - Console sessions last at most 90 days, so the only one in a manifest is signed out. Once it has expired too, the
+//     test shows only that the row that records the sign-out is readable.
 //
 // Nothing in a fixture is secret. Master keys, data keys, node keys, the main access key, the SSE-C key, passwords
 // and the passkey derive from a public constant. The other secrets are random, because only the server can choose them.

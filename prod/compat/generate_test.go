@@ -74,7 +74,9 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 	}
 	g.startProcesses()
 	g.formCluster()
+	g.writeBuckets()
 	if g.isPlain() {
+		g.writePackWithHole()
 		g.startRecoveryHold()
 	}
 	g.writeContent()
@@ -133,10 +135,11 @@ func (g *generator) prepareDataDir(node int) {
 	writeFile(g.t, g.configFile(node), []byte(text))
 }
 
-func (g *generator) startProcesses() {
+// startProcesses starts all nodes, with further environment variables of the form NAME=VALUE.
+func (g *generator) startProcesses(env ...string) {
 	for i := range g.Nodes {
 		cmd, log := exec.Command(*binaryFlag, "server"), createLog(g.t)
-		cmd.Env, cmd.Stdout, cmd.Stderr = g.environment(i), log, log
+		cmd.Env, cmd.Stdout, cmd.Stderr = append(g.environment(i), env...), log, log
 		check(g.t, cmd.Start())
 		g.processes = append(g.processes, cmd)
 		g.await(func() error {
@@ -158,6 +161,12 @@ func (g *generator) stopProcesses(signal syscall.Signal) {
 	g.processes = nil
 }
 
+func (g *generator) restartProcesses(env ...string) {
+	g.stopProcesses(syscall.SIGTERM)
+	g.startProcesses(env...)
+	g.awaitReady()
+}
+
 func (g *generator) formCluster() {
 	command := "init --replicas 1"
 	if g.coded {
@@ -170,7 +179,7 @@ func (g *generator) formCluster() {
 	g.awaitReady()
 }
 
-// startRecoveryHold restores a snapshot of the still empty store, which a single node records until it is released.
+// startRecoveryHold restores a snapshot of the current state, which a single node records until it is released.
 func (g *generator) startRecoveryHold() {
 	snapshot := jsonField(g.t, g.runCommand(0, "snapshot create --json", ""), "name")
 	g.stopProcesses(syscall.SIGTERM)
@@ -224,6 +233,10 @@ func (g *generator) checkCoverage() {
 	}
 	require("a pack, which needs a temporary directory on ext4 or XFS",
 		count("*/packs/*.pack", isNotEmpty)+count("*/blocks/packs/*.pack", isNotEmpty) >= len(g.Nodes))
+	require("the index of the packs",
+		count("*/packs/INDEX", isNotEmpty)+count("*/blocks/packs/INDEX", isNotEmpty) >= len(g.Nodes))
+	require("the cursor of the scan of null versions", count("*/metadata.db",
+		func(s string) bool { return strings.Contains(s, "object/null-version-scan") }) == len(g.Nodes))
 	if g.encrypted {
 		require("a block that was compressed before its encryption",
 			countBlocks("disk?", func(s string) bool { return len(s) < blockSize/2 }) > 0)

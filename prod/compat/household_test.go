@@ -38,6 +38,10 @@ func (g *generator) writeAccount() {
 	g.callAdmin(session.Secret, "/v1/my/passkeys", peopleapi.AddPasskeyRequest{Name: "phone", Challenge: r.Challenge,
 		ClientData: r.ClientData, AttestationObject: r.AttestationObject}, &peopleapi.Passkey{})
 	g.PasskeyUser = user
+
+	var other peopleapi.LoginSession
+	g.callAdmin("", "/v1/login/password", map[string]string{"name": user, "password": password}, &other)
+	g.writeEndedSession(session.Secret, other.Secret)
 }
 
 // writeTrash creates a place whose trash holds a deleted file and the replaced version of a renamed one, and a place
@@ -59,6 +63,10 @@ func (g *generator) writeTrash() {
 		Header: []string{"X-Amz-Copy-Source: family/old-name", "X-Amz-Metadata-Directive: MOVE"}},
 		newObjectEntry("family/new-name", "renamed", nil))
 	g.addProbe(403, request{Line: "DELETE /family/new-name?versionId=" + version})
+
+	// From feature level 3, the renamed file records the version that it has replaced.
+	g.addProbeWith(request{Line: "GET /family?versions"},
+		"/ListVersionsResult/Version/2/FormerVersions/FormerVersion/FormerKey=old-name")
 
 	// Only the mark of the rename keeps the second file from being listed as deleted.
 	trash := g.newProbe(200, request{API: "admin", Line: "GET /v1/buckets/family/trash"})

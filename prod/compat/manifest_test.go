@@ -76,14 +76,16 @@ var volatileFields = []string{"Date", "Server", "Connection", "Content-Length", 
 	"X-Amz-Request-Id", "X-Amz-Id-2", "X-Content-Type-Options", "Content-Security-Policy", "RequestId", "HostId",
 	"usage", "usage_error", "state", "signed_in"}
 
+// isVolatile reports whether a line from responseFields is, or lies within, one of volatileFields.
+func isVolatile(field string) bool {
+	path, _, _ := strings.Cut(field, "=")
+	return slices.ContainsFunc(strings.Split(path, "/"),
+		func(name string) bool { return slices.Contains(volatileFields, name) })
+}
+
 // responseFields flattens a response to sorted lines of the form PATH=VALUE. Of an error, it keeps only the code.
 func responseFields(t *testing.T, r response) (fields []string) {
 	add := func(path string, value any) {
-		for name := range strings.SplitSeq(path, "/") {
-			if slices.Contains(volatileFields, name) {
-				return
-			}
-		}
 		if r.status < 400 || strings.HasSuffix(strings.ToLower(path), "/code") {
 			fields = append(fields, fmt.Sprint(path, "=", value))
 		}
