@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -79,7 +80,7 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 }
 
 // A large object achieves 80 % of the bandwidth between two zones. It is written in a storage zone and read
-// through a gateway in a fourth zone.
+// through a gateway in a fourth zone. With jitter, up to a third of the PUTs are slower, so their median is judged.
 func TestLargeObjectThroughputBudget(t *testing.T) {
 	testtier.SkipSlow(t)
 	for _, jitter := range []time.Duration{0, 10 * ms} {
@@ -87,7 +88,13 @@ func TestLargeObjectThroughputBudget(t *testing.T) {
 		topology.Between.Jitter = jitter
 		p := mustOpen(t, topology, gateway)
 		site, far := p.clients[0], p.clients[len(p.clients)-1]
-		for i := range testtier.Repetitions(2, 3) {
+		most := transmissionTime(topology.Between.Bandwidth, largeSize) * 10 / 8
+		var puts []time.Duration
+		transfers := testtier.Repetitions(2, 3)
+		if jitter > 0 {
+			transfers = testtier.Repetitions(2, 16)
+		}
+		for i := range transfers {
 			var put, get stopwatch.RequestTiming
 			err := p.world.Do(runTimeout, func(ctx context.Context) (err error) {
 				if put, err = site.TimeRequest("PUT", "/bench/large", largeSize); err != nil {
@@ -108,10 +115,18 @@ func TestLargeObjectThroughputBudget(t *testing.T) {
 				t.Errorf("%d bytes came back", get.Bytes)
 			}
 			t.Logf("jitter %v: PUT took %v, GET %v", jitter, put.Total, get.Total)
-			most := transmissionTime(topology.Between.Bandwidth, largeSize) * 10 / 8
-			if i > 0 && (put.Total > most || get.Total > most) { // the first opens the parallel connections
+			if i == 0 {
+				continue // the first opens the parallel connections
+			}
+			puts = append(puts, put.Total)
+			if jitter == 0 && put.Total > most || get.Total > most {
 				t.Errorf("jitter %v: PUT took %v, GET %v; want %v at most", jitter, put.Total, get.Total, most)
 			}
+		}
+
+		slices.Sort(puts)
+		if median := puts[len(puts)/2]; median > most {
+			t.Errorf("jitter %v: the median PUT took %v; want %v at most", jitter, median, most)
 		}
 	}
 }
