@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/group"
 	"granary/core/lib/kv/keysum"
 	"granary/core/lib/kv/overlay"
 	"granary/prod/internal/durable"
@@ -21,6 +22,8 @@ import (
 // commitEngine is a Store with the methods of group.Engine, which the group committer calls. It appends each
 // batch of updates to the write-ahead log, and runs the checkpoints that move them into the bbolt file.
 type commitEngine Store
+
+var _ group.Gatherer = (*commitEngine)(nil)
 
 // View implements group.Engine. f runs the updates of one commit.
 func (e *commitEngine) View(f func(kv.Reader) error) error {
