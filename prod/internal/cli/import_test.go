@@ -80,8 +80,13 @@ func TestImport(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for i := range 40 {
+	for i := range 39 {
 		put(old, fmt.Sprintf("a b+/%d", i), fmt.Sprint(i))
+	}
+	// Dates are compared in whole seconds, so only an old date makes a later write newer however fast the test runs.
+	longAgo := http.Header{s3client.HeaderModified: {"Wed, 01 Jan 2020 00:00:00 GMT"}}
+	if _, err := from.Put(ctx, "a b+/old", longAgo, strings.NewReader("old"), 3); err != nil {
+		t.Fatal(err)
 	}
 	put(old, "twice", "one")
 	put(old, "twice", "two")
@@ -129,10 +134,10 @@ func TestImport(t *testing.T) {
 	}
 
 	before := listVersionsText(t, to)
-	put(c, "a b+/7", "written here")
+	put(c, "a b+/old", "written here")
 	put(old, "new", "later")
 	code, text := start(from.Endpoint, "photos").awaitExit()
-	if code != 1 || !regexp.MustCompile(`(?m)^photos/a b\+/7: newer in the destination`).MatchString(text) ||
+	if code != 1 || !regexp.MustCompile(`(?m)^photos/a b\+/old: newer in the destination`).MatchString(text) ||
 		!strings.Contains(text, "all but 1 key") {
 		t.Errorf("exit %d: %s", code, text)
 	}
