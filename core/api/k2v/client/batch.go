@@ -150,6 +150,9 @@ type RangeChanges struct {
 //
 // Errors: ErrNotModified on timeout; ErrMarkerExpired; *Error.
 func (c *Client) PollRange(ctx context.Context, s Search, marker string, wait time.Duration) (RangeChanges, error) {
+	if s.PK == "" {
+		return RangeChanges{}, errNoPartitionKey
+	}
 	body := struct {
 		Prefix  string `json:"prefix,omitempty"`
 		Start   string `json:"start,omitempty"`

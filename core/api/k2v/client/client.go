@@ -175,8 +175,15 @@ func (c *Client) doJSON(ctx context.Context, method, pk string, query url.Values
 	return nil
 }
 
+// errNoPartitionKey is returned without a request, whose path would address the whole bucket instead.
+var errNoPartitionKey = &Error{Status: http.StatusBadRequest, Code: "InvalidRequest",
+	Message: "the partition key is empty"}
+
 // getItem sends a GET request for one item and decodes its values and causality token.
 func (c *Client) getItem(ctx context.Context, pk string, query url.Values) (Item, error) {
+	if pk == "" {
+		return Item{}, errNoPartitionKey
+	}
 	a, err := c.doRequest(ctx, "GET", pk, query, http.Header{"Accept": {"application/json"}}, nil)
 	if err != nil {
 		return Item{}, err
@@ -253,6 +260,9 @@ func (c *Client) InsertIf(ctx context.Context, pk, sk string, condition Conditio
 }
 
 func (c *Client) writeItem(ctx context.Context, pk, sk string, header http.Header, v Value) (CausalityToken, error) {
+	if pk == "" {
+		return "", errNoPartitionKey
+	}
 	method := "PUT"
 	if v == nil {
 		method = "DELETE"
