@@ -82,7 +82,7 @@ func (s *S3Archive) Get(ctx context.Context, name string) ([]byte, error) {
 	_, size, err := s.Bucket.Head(ctx, s.Prefix+name, "")
 	switch {
 	case s3client.IsNotFound(err):
-		return nil, nil
+		return nil, s.Bucket.ConfirmAbsence(ctx, s.Prefix+name, err)
 	case err != nil:
 		return nil, err
 	case size < 0 || size > archiveFileMax:
@@ -113,7 +113,7 @@ func (s *S3Archive) List(ctx context.Context, folder string) (names []string, er
 
 // Delete implements mail.Archive.
 func (s *S3Archive) Delete(ctx context.Context, name string) error {
-	if err := s.Bucket.Delete(ctx, s.Prefix+name, ""); !s3client.IsNotFound(err) {
+	if err := s.Bucket.Delete(ctx, s.Prefix+name, ""); !s3client.IsAbsent(err) {
 		return err
 	}
 	return nil
