@@ -151,7 +151,8 @@ func RunSeed(seed uint64, o Options) *Result { return Run(DrawPlan(seed, o), o) 
 // The result is a pure function of the plan. Only the recording options in o are used.
 func Run(p *Plan, o Options) *Result {
 	r := &Result{Seed: p.Seed, Plan: p, History: &check.History{}, Model: &checker.History{},
-		Items: &check.ItemHistory{}, Versions: &check.VersionHistory{}, Mail: &check.MailHistory{}}
+		Items: &check.ItemHistory{Replicas: p.Config.Replicas}, Versions: &check.VersionHistory{},
+		Mail: &check.MailHistory{}}
 	options, err := p.worldOptions(o)
 	if err != nil {
 		r.Err = err

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/lib/crdt"
 	"granary/core/store/k2v"
 )
 
@@ -74,9 +75,20 @@ func (o ItemOp) String() string {
 // ItemHistory is the history of the K2V clients.
 type ItemHistory struct {
 	Ops []ItemOp
-	// Polled holds, for each item, the last state that a range poll has returned.
-	Polled map[string]CausalContext
-	last   int64
+	// Polled holds, for each item, the states that range polls have returned, oldest first.
+	Polled map[string][]CausalContext
+	// Replicas is the number of replicas. An even number selects weaker promises; see K2VItems.
+	Replicas int
+	last     int64
+}
+
+// AddPolled records a state of an item that a range poll has just returned.
+func (h *ItemHistory) AddPolled(key string, state CausalContext) {
+	if h.Polled == nil {
+		h.Polled = map[string][]CausalContext{}
+	}
+	state.At = h.last
+	h.Polled[key] = append(h.Polled[key], state)
 }
 
 // Tick allocates the next event number, a logical timestamp that orders the calls and returns of the history.
@@ -111,6 +123,7 @@ func (h *ItemHistory) FormatKeyOps(key string) (lines []string) {
 // itemChecker checks the history of one K2V item.
 type itemChecker struct {
 	key        string
+	replicas   int
 	ops        []*ItemOp
 	writes     map[string]*ItemOp // writes by value
 	deletes    []*ItemOp
@@ -135,6 +148,11 @@ type itemChecker struct {
 // collected deletion, and the token disappears with the last value. Deletions have no identity, so a deletion
 // returned by a read may be any deletion called earlier. A sweep deletes every value acknowledged before its
 // call, and may delete any value whose write was called before the sweep returned.
+//
+// With an even number of replicas, a read quorum is smaller than a write quorum, and two limits that
+// docs/reference/k2v.md describes come within reach of a campaign. Both concern a value that a client received before
+// its write was acknowledged. It may outlive the write that supersedes it, but not until the final reads. And a later
+// range poll may drop it.
 func K2VItems(h *ItemHistory) []Violation {
 	keys := map[string]*itemChecker{}
 	var order []string
@@ -142,7 +160,7 @@ func K2VItems(h *ItemHistory) []Violation {
 		op := &h.Ops[i]
 		j := keys[op.Key]
 		if j == nil {
-			j = &itemChecker{key: op.Key, writes: map[string]*ItemOp{},
+			j = &itemChecker{key: op.Key, replicas: h.Replicas, writes: map[string]*ItemOp{},
 				pasts: map[bool]map[string]map[string]bool{false: {}, true: {}}}
 			keys[op.Key], order = j, append(order, op.Key)
 		}
@@ -165,9 +183,10 @@ func K2VItems(h *ItemHistory) []Violation {
 		}
 		j.checkConditionalWrites()
 		j.checkFinalReads()
+		j.checkRangePolls(h.Polled[key])
 		all = append(all, j.violations...)
 	}
-	return append(all, h.checkRangePolls()...)
+	return all
 }
 
 func (ic *itemChecker) addViolation(f ViolationKind, op *ItemOp, format string, args ...any) {
@@ -239,7 +258,7 @@ func (ic *itemChecker) checkRead(r *ItemOp) {
 			ic.addViolation(ItemNeverWritten, r, "value %q", v)
 		}
 		for _, u := range r.Got.Values {
-			if u != v && ic.causalPastOfValue(v, false)[u] {
+			if u != v && ic.causalPastOfValue(v, false)[u] && !ic.mayBeSecondCopy(u, r) {
 				ic.addViolation(ItemSuperseded, r, "%q is still there beside %q, whose writer had read it", u, v)
 			}
 		}
@@ -258,11 +277,31 @@ func (ic *itemChecker) checkRead(r *ItemOp) {
 		}
 		for _, v := range r.Got.Values {
 			swept := w.Sweep && ic.writes[v] != nil && ic.writes[v].Outcome == OK && ic.writes[v].Return < w.Call
-			if swept || slices.Contains(w.From.Values, v) && v != w.Value {
+			if swept || slices.Contains(w.From.Values, v) && v != w.Value && !ic.mayBeSecondCopy(v, r) {
 				ic.addViolation(ItemSuperseded, r, "%q was replaced by %v", v, w)
 			}
 		}
 	}
+}
+
+// isReadQuorumSmaller reports whether a read can succeed with fewer replicas than a write needs.
+func (ic *itemChecker) isReadQuorumSmaller() bool { return ic.replicas > 0 && ic.replicas%2 == 0 }
+
+// wasUnacknowledged reports whether write w was in progress at event number at, or had ended with an unknown outcome.
+func wasUnacknowledged(w *ItemOp, at int64) bool {
+	return w.Call <= at && (w.Outcome == Unknown || w.Return > at)
+}
+
+// mayBeSecondCopy reports whether the value v in read r may come from a retry at another replica, while the client
+// that superseded v had read only the first copy. Conditional writes are not retried in this way.
+func (ic *itemChecker) mayBeSecondCopy(v string, r *ItemOp) bool {
+	first := ic.writes[v]
+	if !ic.isReadQuorumSmaller() || r.Node != 0 || first == nil || first.Conditional {
+		return false
+	}
+	return slices.ContainsFunc(ic.ops, func(w *ItemOp) bool {
+		return w.Write && slices.Contains(w.From.Values, v) && wasUnacknowledged(first, w.From.At)
+	})
 }
 
 // checkConditionalWrites reports a successful conditional write that had not seen a value acknowledged before
@@ -321,21 +360,61 @@ func (ic *itemChecker) checkFinalReads() {
 	}
 }
 
-// checkRangePolls checks that the last state of every item that a range poll has returned is its final state.
+// checkRangePolls checks that the last of the states that range polls have returned is the item's final state.
 // Tombstones are not compared, because they may have been collected since.
-func (h *ItemHistory) checkRangePolls() (all []Violation) {
-	for _, op := range h.Ops {
+func (ic *itemChecker) checkRangePolls(polls []CausalContext) {
+	var last CausalContext
+	if len(polls) > 0 {
+		last = polls[len(polls)-1]
+	}
+	for _, op := range ic.ops {
 		if op.Node == 0 || op.Outcome != OK {
 			continue
 		}
-		polled := h.Polled[op.Key]
-		finalContext, _ := k2v.ParseToken(op.Got.Token)
-		polledContext, _ := k2v.ParseToken(polled.Token)
-		if !slices.Equal(polled.Values, op.Got.Values) || finalContext.WithoutAllNodes().HasWritesNotIn(polledContext) {
-			all = append(all, Violation{Kind: PollMissed, Key: op.Key, Op: -1, By: -1,
-				Text: fmt.Sprintf("the last poll of its range returned %q with context %v, the item has %q with %v",
-					polled.Values, polledContext, op.Got.Values, finalContext)})
+		isCurrent := slices.Equal(last.Values, op.Got.Values) && !hasWritesNotIn(op.Got, last)
+		if !isCurrent && !ic.isExplainedByDroppedWrite(polls, op.Got) {
+			finalContext, _ := k2v.ParseToken(op.Got.Token)
+			polledContext, _ := k2v.ParseToken(last.Token)
+			ic.addViolation(PollMissed, op, "the last poll of its range returned %q with context %v, the item has %v",
+				last.Values, polledContext, finalContext)
 		}
 	}
-	return all
+}
+
+// isExplainedByDroppedWrite reports whether the last poll may differ from the final state because a poll has returned
+// an unacknowledged write that it could not write back. Either the last poll or the item must have dropped that
+// write. Each write of the final state must still have been returned by some poll, and the last poll must have every
+// final value that was never returned before its acknowledgment.
+func (ic *itemChecker) isExplainedByDroppedWrite(polls []CausalContext, final CausalContext) bool {
+	if !ic.isReadQuorumSmaller() || len(polls) == 0 {
+		return false
+	}
+
+	last := polls[len(polls)-1]
+	var reported crdt.Context
+	var droppable []string // includes "" for a deletion
+	for _, poll := range polls {
+		context, _ := k2v.ParseToken(poll.Token)
+		reported = reported.Join(context)
+		droppedByPoll, droppedByItem := hasWritesNotIn(poll, last), hasWritesNotIn(poll, final)
+		for _, w := range ic.ops {
+			isReturned := slices.Contains(poll.Values, w.Value) || w.Value == "" && poll.Deleted
+			isDropped := droppedByPoll || droppedByItem && w.Outcome == Unknown
+			if w.Write && isReturned && isDropped && wasUnacknowledged(w, poll.At) {
+				droppable = append(droppable, w.Value)
+			}
+		}
+	}
+
+	isMissed := func(v string) bool { return !slices.Contains(last.Values, v) && !slices.Contains(droppable, v) }
+	finalContext, _ := k2v.ParseToken(final.Token)
+	return len(droppable) > 0 && !slices.ContainsFunc(final.Values, isMissed) &&
+		!finalContext.WithoutAllNodes().HasWritesNotIn(reported)
+}
+
+// hasWritesNotIn reports whether the token of a covers a write that the token of b does not.
+func hasWritesNotIn(a, b CausalContext) bool {
+	first, _ := k2v.ParseToken(a.Token)
+	second, _ := k2v.ParseToken(b.Token)
+	return first.WithoutAllNodes().HasWritesNotIn(second)
 }

@@ -146,26 +146,26 @@ func TestItems(t *testing.T) {
 		"nodes differ": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", CausalContext{})
-			s.h.Polled = map[string]CausalContext{"k": {Values: []string{"a", "b"}, Token: token(1, 9)}}
+			s.h.AddPolled("k", CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)})
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
 			s.add(ItemOp{Node: 2, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 8)}})
 		}, want: ItemsDiffer},
 		"a poll returned the tombstone before it was collected": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
-			s.h.Polled = map[string]CausalContext{"k": {Values: []string{"a"},
-				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 3}, {Node: 1, Time: 9}})}}
+			s.h.AddPolled("k", CausalContext{Values: []string{"a"},
+				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 3}, {Node: 1, Time: 9}})})
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"},
 				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 5}, {Node: 1, Time: 9}})}})
 		}, want: ""},
 		"a poll lacks a value that its token covers": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", CausalContext{})
-			s.h.Polled = map[string]CausalContext{"k": {Values: []string{"b"}, Token: token(1, 9)}}
+			s.h.AddPolled("k", CausalContext{Values: []string{"b"}, Token: token(1, 9)})
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
 		}, want: PollMissed},
 		"a poll missed a change": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
-			s.h.Polled = map[string]CausalContext{"k": {Values: []string{"a"}, Token: token(1, 8)}}
+			s.h.AddPolled("k", CausalContext{Values: []string{"a"}, Token: token(1, 8)})
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"}, Token: token(1, 9)}})
 		}, want: PollMissed},
 	} {
@@ -178,6 +178,66 @@ func TestItems(t *testing.T) {
 				t.Errorf("found %v in %q", found, s.h.FormatKeyOps("k"))
 			case c.want != "" && (len(found) == 0 || found[0].Kind != c.want):
 				t.Errorf("found %v, want %v in %q", found, c.want, s.h.FormatKeyOps("k"))
+			}
+		})
+	}
+}
+
+// TestItemsWithTwoReplicas checks that the two limits of a small read quorum are accepted only in their documented
+// form. Each history must fail with three replicas.
+func TestItemsWithTwoReplicas(t *testing.T) {
+	// The value a has the first dot, and b the second.
+	a, b := crdt.Dot{Node: 1, Time: 9}, crdt.Dot{Node: 2, Time: 9}
+	state := func(values []string, dots ...crdt.Dot) CausalContext {
+		return CausalContext{Values: values, Token: k2v.EncodeToken(dots)}
+	}
+	onlyA, onlyB, both := state([]string{"a"}, a), state([]string{"b"}, b), state([]string{"a", "b"}, a, b)
+
+	for name, c := range map[string]struct {
+		first    Outcome         // of the write of a
+		polls    []CausalContext // if there are none, b supersedes a
+		read     CausalContext
+		final    bool
+		accepted bool
+	}{
+		"a poll drops an unacknowledged value": {first: Unknown, polls: []CausalContext{onlyA, onlyB}, read: both,
+			final: true, accepted: true},
+		"an unacknowledged value is lost with its store": {first: Unknown, polls: []CausalContext{both}, read: onlyB,
+			final: true, accepted: true},
+		"a poll drops an acknowledged value": {first: OK, polls: []CausalContext{onlyA, onlyB}, read: both, final: true},
+		"no poll returns the unacknowledged value": {first: Unknown, polls: []CausalContext{onlyB}, read: both,
+			final: true},
+		"no poll returns the acknowledged value": {first: Unknown, polls: []CausalContext{onlyA, {}}, read: both,
+			final: true},
+		"a poll covers a value without returning it": {first: Unknown,
+			polls: []CausalContext{onlyA, state([]string{"b"}, a, b)}, read: both, final: true},
+		"a second copy outlives its successor":         {first: Unknown, read: both, accepted: true},
+		"a second copy is there at the end":            {first: Unknown, read: both, final: true},
+		"an acknowledged value outlives its successor": {first: OK, read: both},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := &itemStory{}
+			s.write("a", CausalContext{})
+			s.h.Ops[0].Outcome = c.first
+			var seen CausalContext
+			if c.polls == nil {
+				seen, c.polls = s.read("a"), []CausalContext{c.read}
+			}
+			s.write("b", seen)
+			for _, poll := range c.polls {
+				s.h.AddPolled("k", poll)
+			}
+			if c.final {
+				s.add(ItemOp{Node: 1, Got: c.read})
+			} else {
+				s.add(ItemOp{Got: c.read})
+			}
+
+			for _, s.h.Replicas = range []int{2, 3} {
+				found := K2VItems(&s.h)
+				if want := c.accepted && s.h.Replicas == 2; (len(found) == 0) != want {
+					t.Errorf("%d replicas: found %v, want the history accepted: %v", s.h.Replicas, found, want)
+				}
 			}
 		})
 	}

@@ -151,7 +151,6 @@ func Start(c Config) *Workload { return newRunner(c).startPollers() }
 func (r *runner) startPollers() *Workload {
 	c := r.Config
 	run := &Workload{r, rt.NewGroup(c.Env, c.Env.Background())}
-	c.History.Polled = map[string]check.CausalContext{}
 	for pk := range r.partitionKeys {
 		run.pollers.Go("follower", func(context.Context) error { r.pollRangeUntilDone(pk); return nil })
 	}
@@ -266,7 +265,7 @@ func stateOf(item client.Item) check.CausalContext {
 
 // pollRangeUntilDone polls a partition key until the run has finished and no changes remain.
 func (r *runner) pollRangeUntilDone(pk int) {
-	polled, marker, prefix := r.History.Polled, "", fmt.Sprintf("pk%d/", pk)
+	marker, prefix := "", fmt.Sprintf("pk%d/", pk)
 	for n, over := pk, false; !over; n++ {
 		last := r.finishedAt > 0
 		news, err := r.clientFor(n).PollRange(r.Env.Background(), client.Search{PK: fmt.Sprint("pk", pk)},
@@ -276,7 +275,7 @@ func (r *runner) pollRangeUntilDone(pk int) {
 			// The next poll returns all items again, and those that it lacks count as deleted.
 			marker = ""
 			for sk := range r.sortKeys {
-				delete(polled, historyKey(pk, sk))
+				delete(r.History.Polled, historyKey(pk, sk))
 			}
 			continue
 		case err != nil && !errors.Is(err, client.ErrNotModified):
@@ -288,7 +287,7 @@ func (r *runner) pollRangeUntilDone(pk int) {
 			continue
 		}
 		for _, item := range news.Items {
-			polled[prefix+item.SortKey] = stateOf(item)
+			r.History.AddPolled(prefix+item.SortKey, stateOf(item))
 		}
 		marker = news.Marker
 	}
