@@ -41,6 +41,12 @@ func TestVersionsAgree(t *testing.T) {
 			t.Errorf("%s does not contain %q", path, want)
 		}
 	}
+
+	const levels = "docs/how-to/upgrade.md"
+	if strings.Contains(readText(t, levels), "| Unreleased |") &&
+		!strings.Contains(readText(t, "CHANGELOG.md"), "\n## Unreleased\n") {
+		t.Errorf("%s has an unreleased feature level, but the changelog has no unreleased changes", levels)
+	}
 }
 
 // enterScratchRepository changes to a new git repository with copies of some paths of the source tree. It returns

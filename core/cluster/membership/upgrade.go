@@ -28,7 +28,7 @@ const (
 	LevelInitial FeatureLevel = 1
 	// Level2 adds the formats and rules of every Feature whose value is 2.
 	Level2 FeatureLevel = 2
-	// Level3 adds the formats and rules of every Feature whose value is 3. It is not released yet.
+	// Level3 adds the formats and rules of every Feature whose value is 3.
 	Level3 FeatureLevel = 3
 )
 
