@@ -72,23 +72,32 @@ func (o ItemOp) String() string {
 	return fmt.Sprintf("[%d,%d] %v to %v %s %s: %v", o.Call, o.Return, o.CalledAt, o.ReturnedAt, o.Key, what, o.Outcome)
 }
 
+// PolledState is a state of an item that a range poll has returned.
+type PolledState struct {
+	CausalContext
+	Call int64 // the latest event number when the poll was called
+}
+
 // ItemHistory is the history of the K2V clients.
 type ItemHistory struct {
 	Ops []ItemOp
 	// Polled holds, for each item, the states that range polls have returned, oldest first.
-	Polled map[string][]CausalContext
+	Polled map[string][]PolledState
 	// Replicas is the number of replicas. An even number selects weaker promises; see K2VItems.
 	Replicas int
 	last     int64
 }
 
-// AddPolled records a state of an item that a range poll has just returned.
-func (h *ItemHistory) AddPolled(key string, state CausalContext) {
+// BeginRangePoll records the call of a range poll. It returns a function that records an item of the response.
+func (h *ItemHistory) BeginRangePoll() (add func(key string, state CausalContext)) {
 	if h.Polled == nil {
-		h.Polled = map[string][]CausalContext{}
+		h.Polled = map[string][]PolledState{}
 	}
-	state.At = h.last
-	h.Polled[key] = append(h.Polled[key], state)
+	call := h.last
+	return func(key string, state CausalContext) {
+		state.At = h.last
+		h.Polled[key] = append(h.Polled[key], PolledState{state, call})
+	}
 }
 
 // Tick allocates the next event number, a logical timestamp that orders the calls and returns of the history.
@@ -258,7 +267,11 @@ func (ic *itemChecker) checkRead(r *ItemOp) {
 			ic.addViolation(ItemNeverWritten, r, "value %q", v)
 		}
 		for _, u := range r.Got.Values {
-			if u != v && ic.causalPastOfValue(v, false)[u] && !ic.mayBeSecondCopy(u, r) {
+			past := ic.causalPastOfValue(v, false)
+			mayHaveMissedCopy := func(w *ItemOp) bool {
+				return (w.Value == v || w.Value == "" || past[w.Value]) && ic.mayMissSecondCopy(w, u, r)
+			}
+			if u != v && past[u] && !slices.ContainsFunc(ic.ops, mayHaveMissedCopy) {
 				ic.addViolation(ItemSuperseded, r, "%q is still there beside %q, whose writer had read it", u, v)
 			}
 		}
@@ -277,7 +290,7 @@ func (ic *itemChecker) checkRead(r *ItemOp) {
 		}
 		for _, v := range r.Got.Values {
 			swept := w.Sweep && ic.writes[v] != nil && ic.writes[v].Outcome == OK && ic.writes[v].Return < w.Call
-			if swept || slices.Contains(w.From.Values, v) && v != w.Value && !ic.mayBeSecondCopy(v, r) {
+			if swept || slices.Contains(w.From.Values, v) && v != w.Value && !ic.mayMissSecondCopy(w, v, r) {
 				ic.addViolation(ItemSuperseded, r, "%q was replaced by %v", v, w)
 			}
 		}
@@ -292,16 +305,14 @@ func wasUnacknowledged(w *ItemOp, at int64) bool {
 	return w.Call <= at && (w.Outcome == Unknown || w.Return > at)
 }
 
-// mayBeSecondCopy reports whether the value v in read r may come from a retry at another replica, while the client
-// that superseded v had read only the first copy. Conditional writes are not retried in this way.
-func (ic *itemChecker) mayBeSecondCopy(v string, r *ItemOp) bool {
+// mayMissSecondCopy reports whether read r may still show the value v that write w supersedes, because v was retried at
+// another replica, and w's client had read only the first copy. Conditional writes are not retried in this way.
+func (ic *itemChecker) mayMissSecondCopy(w *ItemOp, v string, r *ItemOp) bool {
 	first := ic.writes[v]
 	if !ic.isReadQuorumSmaller() || r.Node != 0 || first == nil || first.Conditional {
 		return false
 	}
-	return slices.ContainsFunc(ic.ops, func(w *ItemOp) bool {
-		return w.Write && slices.Contains(w.From.Values, v) && wasUnacknowledged(first, w.From.At)
-	})
+	return w.Write && w.Outcome != Failed && slices.Contains(w.From.Values, v) && wasUnacknowledged(first, w.From.At)
 }
 
 // checkConditionalWrites reports a successful conditional write that had not seen a value acknowledged before
@@ -362,17 +373,17 @@ func (ic *itemChecker) checkFinalReads() {
 
 // checkRangePolls checks that the last of the states that range polls have returned is the item's final state.
 // Tombstones are not compared, because they may have been collected since.
-func (ic *itemChecker) checkRangePolls(polls []CausalContext) {
+func (ic *itemChecker) checkRangePolls(polls []PolledState) {
 	var last CausalContext
 	if len(polls) > 0 {
-		last = polls[len(polls)-1]
+		last = polls[len(polls)-1].CausalContext
 	}
 	for _, op := range ic.ops {
 		if op.Node == 0 || op.Outcome != OK {
 			continue
 		}
 		isCurrent := slices.Equal(last.Values, op.Got.Values) && !hasWritesNotIn(op.Got, last)
-		if !isCurrent && !ic.isExplainedByDroppedWrite(polls, op.Got) {
+		if !isCurrent && !ic.isExplainedByDroppedWrites(polls, op.Got) {
 			finalContext, _ := k2v.ParseToken(op.Got.Token)
 			polledContext, _ := k2v.ParseToken(last.Token)
 			ic.addViolation(PollMissed, op, "the last poll of its range returned %q with context %v, the item has %v",
@@ -381,35 +392,59 @@ func (ic *itemChecker) checkRangePolls(polls []CausalContext) {
 	}
 }
 
-// isExplainedByDroppedWrite reports whether the last poll may differ from the final state because a poll has returned
-// an unacknowledged write that it could not write back. Either the last poll or the item must have dropped that
-// write. Each write of the final state must still have been returned by some poll, and the last poll must have every
-// final value that was never returned before its acknowledgment.
-func (ic *itemChecker) isExplainedByDroppedWrite(polls []CausalContext, final CausalContext) bool {
+// isExplainedByDroppedWrites reports whether the last poll may differ from the final state only because polls have
+// returned unacknowledged writes that they could not write back.
+func (ic *itemChecker) isExplainedByDroppedWrites(polls []PolledState, final CausalContext) bool {
 	if !ic.isReadQuorumSmaller() || len(polls) == 0 {
 		return false
 	}
+	last, dropped := polls[len(polls)-1], ic.findDroppedWrites(polls, final)
 
-	last := polls[len(polls)-1]
+	// Each write of the final state must still have been returned by some poll.
 	var reported crdt.Context
-	var droppable []string // includes "" for a deletion
 	for _, poll := range polls {
 		context, _ := k2v.ParseToken(poll.Token)
 		reported = reported.Join(context)
-		droppedByPoll, droppedByItem := hasWritesNotIn(poll, last), hasWritesNotIn(poll, final)
+	}
+	finalContext, _ := k2v.ParseToken(final.Token)
+	if len(dropped) == 0 || finalContext.WithoutAllNodes().HasWritesNotIn(reported) {
+		return false
+	}
+
+	// A value that only one of the states has must have been written or superseded by a dropped write, and must not
+	// have been superseded by any other acknowledged write.
+	for _, v := range slices.Concat(last.Values, final.Values) {
+		if slices.Contains(last.Values, v) && slices.Contains(final.Values, v) {
+			continue
+		}
+		isCause := func(w *ItemOp) bool { return w.Value == v || w.Sweep || ic.causalPast(w.From, true)[v] }
+		isMissed := func(w *ItemOp) bool {
+			return w.Write && w.Outcome == OK && slices.Contains(w.From.Values, v) && !slices.Contains(dropped, w)
+		}
+		if !slices.ContainsFunc(dropped, isCause) || slices.ContainsFunc(ic.ops, isMissed) {
+			return false
+		}
+	}
+	return true
+}
+
+// findDroppedWrites returns the writes that a poll has returned before their acknowledgment, and that the last poll or
+// the final state may rightly lack. The last poll must include what was acknowledged before its call, and the final
+// state everything that was ever acknowledged.
+func (ic *itemChecker) findDroppedWrites(polls []PolledState, final CausalContext) (dropped []*ItemOp) {
+	last := polls[len(polls)-1]
+	for _, poll := range polls {
+		byPoll := hasWritesNotIn(poll.CausalContext, last.CausalContext)
+		byItem := hasWritesNotIn(poll.CausalContext, final)
 		for _, w := range ic.ops {
 			isReturned := slices.Contains(poll.Values, w.Value) || w.Value == "" && poll.Deleted
-			isDropped := droppedByPoll || droppedByItem && w.Outcome == Unknown
-			if w.Write && isReturned && isDropped && wasUnacknowledged(w, poll.At) {
-				droppable = append(droppable, w.Value)
+			mayLack := byPoll && w.Return > last.Call || (byPoll || byItem) && w.Outcome == Unknown
+			if w.Write && isReturned && wasUnacknowledged(w, poll.At) && mayLack {
+				dropped = append(dropped, w)
 			}
 		}
 	}
-
-	isMissed := func(v string) bool { return !slices.Contains(last.Values, v) && !slices.Contains(droppable, v) }
-	finalContext, _ := k2v.ParseToken(final.Token)
-	return len(droppable) > 0 && !slices.ContainsFunc(final.Values, isMissed) &&
-		!finalContext.WithoutAllNodes().HasWritesNotIn(reported)
+	return dropped
 }
 
 // hasWritesNotIn reports whether the token of a covers a write that the token of b does not.

@@ -34,6 +34,23 @@ func (s *itemStory) read(values ...string) CausalContext {
 	return s.add(ItemOp{Got: CausalContext{Values: values}})
 }
 
+func (s *itemStory) poll(state CausalContext) { s.h.BeginRangePoll()("k", state) }
+
+// writeUnacknowledged adds a write without a token whose outcome is unknown.
+func (s *itemStory) writeUnacknowledged(v string) {
+	s.write(v, CausalContext{})
+	s.h.Ops[len(s.h.Ops)-1].Outcome = Unknown
+}
+
+// writeDuring adds a write that is acknowledged only after the operations that during adds.
+func (s *itemStory) writeDuring(v string, from CausalContext, during func()) {
+	i := s.h.Begin(0, ItemOp{Write: true, Key: "k", Value: v, From: from})
+	during()
+	s.h.End(0, i, OK)
+}
+
+func (s *itemStory) readFinal(state CausalContext) { s.add(ItemOp{Node: 1, Got: state}) }
+
 func TestItems(t *testing.T) {
 	token := func(n, at uint64) string { return k2v.EncodeToken(crdt.Context{{Node: n, Time: at}}) }
 	for name, c := range map[string]struct {
@@ -146,13 +163,13 @@ func TestItems(t *testing.T) {
 		"nodes differ": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", CausalContext{})
-			s.h.AddPolled("k", CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)})
+			s.poll(CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)})
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
 			s.add(ItemOp{Node: 2, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 8)}})
 		}, want: ItemsDiffer},
 		"a poll returned the tombstone before it was collected": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
-			s.h.AddPolled("k", CausalContext{Values: []string{"a"},
+			s.poll(CausalContext{Values: []string{"a"},
 				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 3}, {Node: 1, Time: 9}})})
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"},
 				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 5}, {Node: 1, Time: 9}})}})
@@ -160,12 +177,12 @@ func TestItems(t *testing.T) {
 		"a poll lacks a value that its token covers": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", CausalContext{})
-			s.h.AddPolled("k", CausalContext{Values: []string{"b"}, Token: token(1, 9)})
+			s.poll(CausalContext{Values: []string{"b"}, Token: token(1, 9)})
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
 		}, want: PollMissed},
 		"a poll missed a change": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
-			s.h.AddPolled("k", CausalContext{Values: []string{"a"}, Token: token(1, 8)})
+			s.poll(CausalContext{Values: []string{"a"}, Token: token(1, 8)})
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"}, Token: token(1, 9)}})
 		}, want: PollMissed},
 	} {
@@ -194,45 +211,89 @@ func TestItemsWithTwoReplicas(t *testing.T) {
 	onlyA, onlyB, both := state([]string{"a"}, a), state([]string{"b"}, b), state([]string{"a", "b"}, a, b)
 
 	for name, c := range map[string]struct {
-		first    Outcome         // of the write of a
-		polls    []CausalContext // if there are none, b supersedes a
-		read     CausalContext
-		final    bool
+		tell     func(s *itemStory)
 		accepted bool
 	}{
-		"a poll drops an unacknowledged value": {first: Unknown, polls: []CausalContext{onlyA, onlyB}, read: both,
-			final: true, accepted: true},
-		"an unacknowledged value is lost with its store": {first: Unknown, polls: []CausalContext{both}, read: onlyB,
-			final: true, accepted: true},
-		"a poll drops an acknowledged value": {first: OK, polls: []CausalContext{onlyA, onlyB}, read: both, final: true},
-		"no poll returns the unacknowledged value": {first: Unknown, polls: []CausalContext{onlyB}, read: both,
-			final: true},
-		"no poll returns the acknowledged value": {first: Unknown, polls: []CausalContext{onlyA, {}}, read: both,
-			final: true},
-		"a poll covers a value without returning it": {first: Unknown,
-			polls: []CausalContext{onlyA, state([]string{"b"}, a, b)}, read: both, final: true},
-		"a second copy outlives its successor":         {first: Unknown, read: both, accepted: true},
-		"a second copy is there at the end":            {first: Unknown, read: both, final: true},
-		"an acknowledged value outlives its successor": {first: OK, read: both},
+		"a poll drops an unacknowledged value": {accepted: true, tell: func(s *itemStory) {
+			s.writeUnacknowledged("a")
+			s.poll(onlyA)
+			s.write("b", CausalContext{})
+			s.poll(onlyB)
+			s.readFinal(both)
+		}},
+		"an unacknowledged value is lost with its store": {accepted: true, tell: func(s *itemStory) {
+			s.writeUnacknowledged("a")
+			s.poll(onlyA)
+			s.readFinal(CausalContext{})
+		}},
+		"a poll drops the first copy of a retried value": {accepted: true, tell: func(s *itemStory) {
+			s.writeDuring("a", CausalContext{}, func() {
+				s.poll(onlyA)
+				s.poll(state([]string{"a"}, b))
+			})
+			s.readFinal(state([]string{"a"}, a, b))
+		}},
+		"a poll drops a value that has been acknowledged since": {tell: func(s *itemStory) {
+			s.writeDuring("a", CausalContext{}, func() { s.poll(onlyA) })
+			s.write("b", CausalContext{})
+			s.poll(onlyB)
+			s.readFinal(both)
+		}},
+		"no poll returns the unacknowledged value": {tell: func(s *itemStory) {
+			s.writeUnacknowledged("a")
+			s.write("b", CausalContext{})
+			s.poll(onlyB)
+			s.readFinal(both)
+		}},
+		"no poll returns the acknowledged value": {tell: func(s *itemStory) {
+			s.writeUnacknowledged("a")
+			s.poll(onlyA)
+			s.write("b", CausalContext{})
+			s.poll(CausalContext{})
+			s.readFinal(both)
+		}},
+		"a poll covers a value without returning it": {tell: func(s *itemStory) {
+			s.writeUnacknowledged("a")
+			s.poll(onlyA)
+			s.write("b", CausalContext{})
+			s.poll(state([]string{"b"}, a, b))
+			s.readFinal(both)
+		}},
+		"a poll drops another value than the unacknowledged one": {tell: func(s *itemStory) {
+			s.writeUnacknowledged("a")
+			s.write("b", CausalContext{})
+			s.poll(both)
+			s.poll(onlyA)
+			s.readFinal(both)
+		}},
+		"a poll misses the deletion of an unacknowledged value": {tell: func(s *itemStory) {
+			s.writeUnacknowledged("a")
+			s.poll(onlyA)
+			s.write("", s.read("a"))
+			s.readFinal(CausalContext{})
+		}},
+		"a second copy outlives its successor": {accepted: true, tell: func(s *itemStory) {
+			s.writeUnacknowledged("a")
+			s.write("b", s.read("a"))
+			s.read("a", "b")
+		}},
+		"a second copy is there at the end": {tell: func(s *itemStory) {
+			s.writeUnacknowledged("a")
+			s.write("b", s.read("a"))
+			s.poll(both)
+			s.readFinal(both)
+		}},
+		"a value that was read after its acknowledgment outlives its successor": {tell: func(s *itemStory) {
+			var early CausalContext
+			s.writeDuring("a", CausalContext{}, func() { early = s.read("a") })
+			s.write("b", s.read("a"))
+			s.write("c", early)
+			s.read("a", "b", "c")
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &itemStory{}
-			s.write("a", CausalContext{})
-			s.h.Ops[0].Outcome = c.first
-			var seen CausalContext
-			if c.polls == nil {
-				seen, c.polls = s.read("a"), []CausalContext{c.read}
-			}
-			s.write("b", seen)
-			for _, poll := range c.polls {
-				s.h.AddPolled("k", poll)
-			}
-			if c.final {
-				s.add(ItemOp{Node: 1, Got: c.read})
-			} else {
-				s.add(ItemOp{Got: c.read})
-			}
-
+			c.tell(s)
 			for _, s.h.Replicas = range []int{2, 3} {
 				found := K2VItems(&s.h)
 				if want := c.accepted && s.h.Replicas == 2; (len(found) == 0) != want {

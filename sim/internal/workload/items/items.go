@@ -267,7 +267,7 @@ func stateOf(item client.Item) check.CausalContext {
 func (r *runner) pollRangeUntilDone(pk int) {
 	marker, prefix := "", fmt.Sprintf("pk%d/", pk)
 	for n, over := pk, false; !over; n++ {
-		last := r.finishedAt > 0
+		last, addPolled := r.finishedAt > 0, r.History.BeginRangePoll()
 		news, err := r.clientFor(n).PollRange(r.Env.Background(), client.Search{PK: fmt.Sprint("pk", pk)},
 			marker, pollTimeout/2)
 		switch {
@@ -287,7 +287,7 @@ func (r *runner) pollRangeUntilDone(pk int) {
 			continue
 		}
 		for _, item := range news.Items {
-			r.History.AddPolled(prefix+item.SortKey, stateOf(item))
+			addPolled(prefix+item.SortKey, stateOf(item))
 		}
 		marker = news.Marker
 	}
