@@ -73,27 +73,34 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 		at = earlier[n-1].Add(time.Millisecond)
 	}
 
+	for i := range users {
+		r := &users[i]
+		r.addProblem(s.newBucket(r.Bucket).backUpUser(ctx, archive, at, r))
+	}
+
+	// The snapshot of the directory completes the backup, so nothing is pruned before it is stored.
+	if directory != nil {
+		name := snapshotFile(DirectoryBucket, at)
+		err = archive.Put(ctx, name, directory.encode(name))
+	}
+	if err != nil || keep <= 0 {
+		return users, err
+	}
+
 	hasProblems := false
 	for i := range users {
 		r := &users[i]
-		err := s.newBucket(r.Bucket).backUpUser(ctx, archive, at, r)
-		if err == nil && keep > 0 && len(r.Problems) == 0 { // an older snapshot may have what this one lacks
-			err = s.pruneSnapshots(ctx, archive, r.Bucket, keep)
+		if len(r.Problems) == 0 { // an older snapshot may have what this one lacks
+			r.addProblem(s.pruneSnapshots(ctx, archive, r.Bucket, keep))
 		}
-		r.addProblem(err)
 		hasProblems = hasProblems || len(r.Problems) > 0
 	}
 
-	if directory == nil {
+	// A user's older snapshot can be restored only with a snapshot of the directory that is at least as old.
+	if directory == nil || hasProblems {
 		return users, nil
 	}
-
-	// A user's older snapshot can be restored only with a snapshot of the directory that is at least as old.
-	name := snapshotFile(DirectoryBucket, at)
-	if err = archive.Put(ctx, name, directory.encode(name)); err == nil && keep > 0 && !hasProblems {
-		err = pruneDirectorySnapshots(ctx, archive, keep)
-	}
-	return users, err
+	return users, pruneDirectorySnapshots(ctx, archive, keep)
 }
 
 // readDirectory returns all items of the directory and the users in it. With Config.Bucket, there is no

@@ -267,6 +267,32 @@ func TestBackupLifecycle(t *testing.T) {
 	})
 }
 
+// archiveWithoutDirectory fails to store snapshots of the directory.
+type archiveWithoutDirectory struct{ memoryArchive }
+
+func (a archiveWithoutDirectory) Put(ctx context.Context, name string, content []byte) error {
+	if strings.HasPrefix(name, mail.DirectoryBucket+"/") {
+		return io.ErrShortWrite
+	}
+	return a.memoryArchive.Put(ctx, name, content)
+}
+
+// TestFailedBackupPrunesNothing checks that the last complete backup can be restored after the next one has failed
+// at its last step.
+func TestFailedBackupPrunesNothing(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		archive, store := memoryArchive{}, s.newServer()
+		check(s.deliver(store, "saved"))
+		complete := onlyResult(store.BackUp(s.ctx, archive, 1))
+		_, err := store.BackUp(s.ctx, archiveWithoutDirectory{archive}, 1)
+		s.refused("the failed backup", err, io.ErrShortWrite)
+
+		check(store.RemoveUser(s.ctx, world.MailAddress))
+		onlyResult(store.Restore(s.ctx, archive, mail.RestoreOptions{At: complete.Snapshot}))
+		s.want("INBOX", s.show(s.loginAtNewServer(), mail.Inbox), "1 saved")
+	})
+}
+
 // TestBackupNamesDamagedMessages checks that a backup reports each message that the store has partly lost, and keeps
 // every copy that it has of them.
 func TestBackupNamesDamagedMessages(t *testing.T) {

@@ -95,10 +95,10 @@ func describeSnapshot(r mail.TransferResult) string {
 	switch {
 	case !r.Snapshot.IsZero():
 		return r.Snapshot.Format(time.RFC3339Nano)
-	case r.AddressRestored:
-		return "address only"
 	case len(r.Problems) > 0:
 		return "failed"
+	case r.AddressRestored:
+		return "address only"
 	}
 	return "skipped: the account exists"
 }
