@@ -93,7 +93,9 @@ func TestHoldEndsOnlyIfReplicasHadTheData(t *testing.T) {
 			mustSucceed(p.T, err)
 			p.restoreAndStart(p.snapshotAndStop())
 
+			// b restarts on another port, and would record its new address only in the background.
 			p.b = start(p.T, p.b.opts)
+			mustSucceed(p.T, p.b.node.Cluster().AnnounceSelf(p.ctx))
 			addr, _ := p.b.node.Cluster().MemberAddr(p.b.env.Self())
 			_, err = p.a.node.Cluster().ConnectAt(p.ctx, p.b.env.Self(), addr)
 			mustSucceed(p.T, err)
