@@ -188,7 +188,7 @@ func (n *modelNode) await(work string, isDone func() bool) {
 }
 
 // awaitNextSecond returns a time that is later than the dates of all writes so far, and no later than any other.
-func (n *modelNode) awaitNextSecond() time.Time {
+func awaitNextSecond() time.Time {
 	next := time.Now().Truncate(time.Second).Add(time.Second)
 	time.Sleep(time.Until(next))
 	return next.UTC()
@@ -292,7 +292,7 @@ func currentObjects(state bucketState) bucketState {
 }
 
 func copyByUndelete(n *modelNode, originals map[string]bucketState, compare func(_, _ bucketState)) string {
-	since := n.awaitNextSecond()
+	since := awaitNextSecond()
 	for key := range currentObjects(originals[placeBucket]) {
 		n.send("DELETE", objectPath(placeBucket, key), "")
 	}
@@ -371,7 +371,7 @@ func copyBySalvage(n *modelNode, originals map[string]bucketState, compare func(
 
 // copyByRestore deletes, overwrites or renames every key of the place, and restores its earlier state.
 func copyByRestore(n *modelNode, originals map[string]bucketState, compare func(_, _ bucketState)) string {
-	before := n.awaitNextSecond().Add(-time.Second)
+	before := awaitNextSecond().Add(-time.Second)
 	for i, key := range slices.Sorted(maps.Keys(originals[placeBucket])) {
 		path := objectPath(placeBucket, key)
 		switch {

@@ -92,6 +92,9 @@ func putText(s *sandbox, b *s3client.Bucket, key, text string, h http.Header) {
 // deletes K2V items. The objects and items named kept-ROUND are never deleted.
 func changeData(s *sandbox) {
 	s.t.Helper()
+	if s.rounds > 0 {
+		awaitNextSecond() // an import cannot order two writes of the same second
+	}
 	s.rounds++
 	kept, doomed := fmt.Sprint("kept-", s.rounds), fmt.Sprint("doomed-", s.rounds)
 	previous := fmt.Sprint("doomed-", s.rounds-1)
