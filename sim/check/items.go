@@ -267,11 +267,7 @@ func (ic *itemChecker) checkRead(r *ItemOp) {
 			ic.addViolation(ItemNeverWritten, r, "value %q", v)
 		}
 		for _, u := range r.Got.Values {
-			past := ic.causalPastOfValue(v, false)
-			mayHaveMissedCopy := func(w *ItemOp) bool {
-				return (w.Value == v || w.Value == "" || past[w.Value]) && ic.mayMissSecondCopy(w, u, r)
-			}
-			if u != v && past[u] && !slices.ContainsFunc(ic.ops, mayHaveMissedCopy) {
+			if u != v && ic.causalPastOfValue(v, false)[u] && !ic.mayBeSecondCopyBeside(u, v, r) {
 				ic.addViolation(ItemSuperseded, r, "%q is still there beside %q, whose writer had read it", u, v)
 			}
 		}
@@ -313,6 +309,15 @@ func (ic *itemChecker) mayMissSecondCopy(w *ItemOp, v string, r *ItemOp) bool {
 		return false
 	}
 	return w.Write && w.Outcome != Failed && slices.Contains(w.From.Values, v) && wasUnacknowledged(first, w.From.At)
+}
+
+// mayBeSecondCopyBeside reports whether read r may show u beside its successor v, because the write of v, or one that
+// may lie between the two, has missed a second copy of u.
+func (ic *itemChecker) mayBeSecondCopyBeside(u, v string, r *ItemOp) bool {
+	past := ic.causalPastOfValue(v, false)
+	return slices.ContainsFunc(ic.ops, func(w *ItemOp) bool {
+		return (w.Value == v || w.Value == "" || past[w.Value]) && ic.mayMissSecondCopy(w, u, r)
+	})
 }
 
 // checkConditionalWrites reports a successful conditional write that had not seen a value acknowledged before
