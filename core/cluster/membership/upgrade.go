@@ -30,10 +30,12 @@ const (
 	Level2 FeatureLevel = 2
 	// Level3 adds the formats and rules of every Feature whose value is 3.
 	Level3 FeatureLevel = 3
+	// Level4 adds the formats and rules of every Feature whose value is 4. It is not released yet.
+	Level4 FeatureLevel = 4
 )
 
 // LevelMax is the highest level that this build supports.
-const LevelMax = Level3
+const LevelMax = Level4
 
 // Feature names one behavior that must wait until no member runs an older program. Its value is the feature level
 // that enables it.
