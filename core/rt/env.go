@@ -110,9 +110,13 @@ type Env interface {
 	BatchLimit(name string, production int) int
 	// Sometimes records that the named rare state was reached, if cond is true. It is a no-op in production.
 	Sometimes(name string, cond bool)
-	// Always asserts that cond holds. In production a violation is logged and counted; in the simulator it
-	// fails the run. If a violation must stop the node, panic with Broken instead.
-	Always(cond bool, what string)
+	// Always asserts the rule that what states, and returns cond. In the simulator a violation fails the run. In
+	// production it is logged and counted, and the node keeps running: the caller must then fail its request with
+	// ErrAssertion, or skip its destructive step. Since what becomes the label of a metric, it should be a constant.
+	// If a violation must stop the node, panic with Broken instead.
+	Always(cond bool, what string) bool
+	// AssertionFailures returns the number of violations that Always has seen since the node started.
+	AssertionFailures() int64
 
 	// RecordPanic records a recovered panic. In the simulator it fails the run, unless the value is an
 	// InjectedPanic. Only this package may call it; other code uses Guard or ReportPanic.
@@ -187,6 +191,9 @@ type Meter interface {
 	// Observe adds a value to a histogram. Durations are in seconds.
 	Observe(name string, value float64, labels ...string)
 }
+
+// ErrAssertion is the error of an operation that was abandoned because Env.Always found a violated rule.
+var ErrAssertion = errors.New("an internal consistency check failed; please report this bug")
 
 // Broken is the panic value for a violated invariant. It stops the node before the node can do harm.
 type Broken struct{ What string }

@@ -25,6 +25,7 @@ type Env struct {
 	deferred    []*task // runnable tasks held back while the node is paused
 	incarnation int     // number of earlier incarnations
 	panics      int64
+	violations  int64 // failed assertions
 	root        *simCtx
 	tasks       taskList
 	coreFreeAt  []time.Duration // virtual time at which each core becomes idle
@@ -332,11 +333,16 @@ func (e *Env) Sometimes(name string, cond bool) {
 }
 
 // Always asserts an invariant: it fails the run if cond is false, unless the node is dead.
-func (e *Env) Always(cond bool, what string) {
+func (e *Env) Always(cond bool, what string) bool {
 	if !cond && !e.dead {
+		e.violations++
 		e.s.Fail(fmt.Errorf("node %s: always violated: %s", e.name, what))
 	}
+	return cond
 }
+
+// AssertionFailures implements rt.Env.
+func (e *Env) AssertionFailures() int64 { return e.violations }
 
 // RecordPanic implements rt.Env. It fails the run unless the panic was injected.
 func (e *Env) RecordPanic(p *rt.PanicError) {

@@ -27,14 +27,15 @@ type Options struct {
 type Env struct {
 	rt.Logger
 	rt.Meter
-	self   rt.NodeID
-	start  time.Time
-	ctx    context.Context
-	cancel context.CancelFunc
-	tasks  sync.WaitGroup
-	idle   idleWorkers
-	fatal  func(rt.Broken)
-	panics atomic.Int64
+	self       rt.NodeID
+	start      time.Time
+	ctx        context.Context
+	cancel     context.CancelFunc
+	tasks      sync.WaitGroup
+	idle       idleWorkers
+	fatal      func(rt.Broken)
+	panics     atomic.Int64
+	violations atomic.Int64
 
 	mu      sync.Mutex
 	streams map[string]*rand.Rand
@@ -186,12 +187,17 @@ func (e *Env) Sometimes(string, bool) {}
 
 // Always implements rt.Env. If cond is false, it logs and counts an invariant violation, but does not stop
 // the node.
-func (e *Env) Always(cond bool, what string) {
+func (e *Env) Always(cond bool, what string) bool {
 	if !cond {
+		e.violations.Add(1)
 		e.Count("assertion_failures_total", 1, "assertion", what)
 		e.Error("invariant violated; please report this bug", "what", what)
 	}
+	return cond
 }
+
+// AssertionFailures implements rt.Env.
+func (e *Env) AssertionFailures() int64 { return e.violations.Load() }
 
 // RecordPanic implements rt.Env.
 func (e *Env) RecordPanic(*rt.PanicError) { e.panics.Add(1) }
