@@ -24,6 +24,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/repair"
@@ -103,6 +104,7 @@ func (c OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 	}
 	report := &CheckReport{}
 	rows := registerTables()
+	rows.objects.SegmentBlocks = model.SegmentBlocksIn(c.Env)
 	c.checkRecords(report)
 	report.LocalStateDamaged = report.Faulty > 0
 	for id, n := range replica.Check(c.KV, &rows.registry, report.AddFault) {

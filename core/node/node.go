@@ -151,8 +151,8 @@ type Config struct {
 	RemoveDelay time.Duration
 	// KeepUnreferenced, if not nil, suspends the removal of blocks; see local.Config.
 	KeepUnreferenced func() bool
-	// BlockSize is the size in bytes of the blocks of new objects; see object.Config. Only simulations set it.
-	BlockSize int
+	// BlockSize and PartSizeMin are passed to object.Config. Only simulations set them.
+	BlockSize, PartSizeMin int
 	// Scan sizes the work of listings. Only tests set it.
 	Scan table.ScanLimits
 	// CodedSizeMin and TrimDelay are passed to block.Config. Only simulations set them.
@@ -291,6 +291,7 @@ func (n *Node) createComponents(c Config) error {
 	n.jobs = job.NewRegistry(c.Env)
 
 	rows := registerTables()
+	rows.objects.SegmentBlocks = model.SegmentBlocksIn(c.Env)
 	n.tables = table.New(table.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Topology: n.cluster,
 		Quorum: n.quorum, UncountedStore: c.KV, PutClocks: n.cluster.PutClocks, Scan: c.Scan,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
@@ -351,6 +352,7 @@ func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Jobs: n.jobs, ListBuckets: n.listBucketIDs})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Group: n.group, Jobs: n.jobs, BlockSize: int64(c.BlockSize),
+		PartSizeMin: int64(c.PartSizeMin),
 		LookUpBucket: func(ctx context.Context, name string) (bucket.Bucket, error) {
 			return n.buckets.ByNameLocal(ctx, name)
 		},

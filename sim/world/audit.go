@@ -28,7 +28,7 @@ type replicaAudit struct {
 
 func newReplicaAudit(w *World) *replicaAudit {
 	machines := slices.DeleteFunc(slices.Clone(w.Machines), func(m *Machine) bool { return m.destroyed })
-	return &replicaAudit{storageReader: newStorageReader(), machines: machines,
+	return &replicaAudit{storageReader: newStorageReader(w.Env), machines: machines,
 		layout: machines[0].Node.Cluster().Layouts().Layout, checked: map[check.BlockRef]bool{}}
 }
 
@@ -126,7 +126,7 @@ func (a *replicaAudit) checkParts(m *Machine) {
 // checkContent checks that a machine has the content rows of a version, and that their blocks are fully replicated.
 func (a *replicaAudit) checkContent(m *Machine, pk []byte, key model.Key, v model.Version) {
 	rows := replica.NewReader(m.KV.Reader(), pk)
-	blocks, complete := listBlocks(key, v, func(sort []byte) []model.ContentRow {
+	blocks, complete := a.listBlocks(key, v, func(sort []byte) []model.ContentRow {
 		if c, found, err := a.objects.Contents.Get(rows, sort); found && err == nil {
 			return []model.ContentRow{c}
 		}

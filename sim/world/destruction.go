@@ -41,7 +41,7 @@ type DestructionWatcher struct {
 // WatchDestruction starts a DestructionWatcher, which does not affect the schedule. held returns the versions that must
 // exist at the time of the call. It is called often, in the tasks of nodes, and must not call the scheduler.
 func (w *World) WatchDestruction(held func() []HeldVersion) *DestructionWatcher {
-	w.destruction = &DestructionWatcher{w: w, held: held, storage: newStorageReader()}
+	w.destruction = &DestructionWatcher{w: w, held: held, storage: newStorageReader(w.Env)}
 	return w.destruction
 }
 
@@ -216,7 +216,7 @@ func (s storageState) findMissing(h HeldVersion) (missing string) {
 // findMissingContent is like findMissing, for a version whose row has been found.
 func (s storageState) findMissingContent(key model.Key, v model.Version, stores []*replica.Reader,
 	proposed []replica.Row) string {
-	blocks, complete := listBlocks(key, v, func(sort []byte) (copies []model.ContentRow) {
+	blocks, complete := s.listBlocks(key, v, func(sort []byte) (copies []model.ContentRow) {
 		for _, rows := range stores {
 			if c, found, err := s.objects.Contents.Get(rows, sort); found && err == nil {
 				copies = append(copies, c)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"granary/core/lib/kv"
+	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/bucket"
@@ -49,11 +50,12 @@ type storageReader struct {
 	partitionKeys map[*byte][]byte
 }
 
-func newStorageReader() *storageReader {
+func newStorageReader(env rt.Env) *storageReader {
 	s := &storageReader{refs: local.NewRecordReader(), files: map[block.Hash]*blockFiles{},
 		partitionKeys: map[*byte][]byte{}}
 	s.buckets = bucket.RegisterTables(&s.registry)
 	s.objects = model.RegisterTables(&s.registry, s.buckets)
+	s.objects.SegmentBlocks = model.SegmentBlocksIn(env)
 	return s
 }
 
@@ -125,7 +127,7 @@ func readFile(d *disk.Image, h block.Hash) []byte {
 
 // listBlocks returns the blocks of a version of a key, with their owners. copiesOf returns the known copies of the
 // content row with a sort key. complete is false if the inline payload or a part of a block list is missing.
-func listBlocks(key model.Key, v model.Version,
+func (s *storageReader) listBlocks(key model.Key, v model.Version,
 	copiesOf func(sort []byte) []model.ContentRow) (blocks []check.BlockRef, complete bool) {
 	if !v.Exists() {
 		return nil, true
@@ -134,16 +136,17 @@ func listBlocks(key model.Key, v model.Version,
 		return nil, len(copiesOf(model.ContentSortKey([]byte(key), block.Owner(v.ID), 0))) > 0
 	}
 
+	perSegment := s.objects.SegmentBlocks
 	for _, part := range v.PartList() {
 		count := model.BlockCount(part.Size, v.BlockSizeOf(part))
-		for first := 0; first < count; first += model.SegmentBlocks {
+		for first := 0; first < count; first += perSegment {
 			var hashes []byte
-			for _, c := range copiesOf(model.ContentSortKey([]byte(key), part.Owner, first/model.SegmentBlocks)) {
+			for _, c := range copiesOf(model.ContentSortKey([]byte(key), part.Owner, first/perSegment)) {
 				if len(c.Hashes) > len(hashes) { // a segment grows during its upload
 					hashes = c.Hashes
 				}
 			}
-			needed := min(model.SegmentBlocks, count-first)
+			needed := min(perSegment, count-first)
 			if len(hashes) < needed*model.HashLen {
 				return nil, false
 			}

@@ -78,9 +78,9 @@ type Options struct {
 	BucketsMax int
 	// ExtraDisks is the number of block disks that each machine has besides Machine.Disk. Faults do not affect them.
 	ExtraDisks int
-	// BlockSize, CodedSizeMin and TrimDelay are passed to node.Config.
-	BlockSize, CodedSizeMin int
-	TrimDelay               time.Duration
+	// BlockSize, PartSizeMin, CodedSizeMin and TrimDelay are passed to node.Config.
+	BlockSize, PartSizeMin, CodedSizeMin int
+	TrimDelay                            time.Duration
 	// Partitions is the number of partitions; 0 means that of layout.DefaultParams.
 	Partitions int
 	// PreviousLevel makes FormCluster create the cluster at the feature level before membership.LevelMax, as after a
@@ -268,7 +268,8 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: min(10*time.Minute, w.opts.GC.Interval),
 		Outbound: w.Outside.Client(env), KeepUnreferenced: func() bool { return m.RecoveryHold },
-		BlockSize: w.opts.BlockSize, CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,
+		BlockSize: w.opts.BlockSize, PartSizeMin: w.opts.PartSizeMin,
+		CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,
 		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m), PasswordKDF: FastKDF, Audit: w.opts.Audit,
 		SlowRequest: w.opts.SlowRequest, Instruments: passiveInstruments{w.Sched},
 		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }})

@@ -153,7 +153,7 @@ func (c *completion) buildVersion(up model.UploadRow, attempts []partAttempt) (m
 		return model.Version{}, fmt.Errorf("the checksums of the parts cannot be verified: %w", ErrEncrypted)
 	}
 
-	v, infos, err := assembleParts(attempts, o)
+	v, infos, err := assembleParts(attempts, o, c.s.partSizeMin)
 	if err != nil {
 		return v, err
 	}
@@ -272,7 +272,8 @@ func checkPartOrder(parts []PartRef) error {
 
 // assembleParts builds the version of a completed upload. For each listed part it selects the newest attempt
 // with the given number and ETag. attempts must be sorted by part number.
-func assembleParts(attempts []partAttempt, o CompleteOptions) (v model.Version, infos []PartInfo, err error) {
+func assembleParts(attempts []partAttempt, o CompleteOptions,
+	partSizeMin int64) (v model.Version, infos []PartInfo, err error) {
 	v = model.Version{State: model.StateComplete, Multipart: true}
 	for i, ref := range o.Parts {
 		a, ok := findAttempt(attempts, ref)
@@ -280,9 +281,9 @@ func assembleParts(attempts []partAttempt, o CompleteOptions) (v model.Version, 
 			return v, nil, fmt.Errorf("part %d with ETag %.40q: %w: the part was not uploaded, or not with "+
 				"this ETag and these checksums", ref.Number, ref.ETag, ErrInvalidPart)
 		}
-		if a.Size < PartSizeMin && i < len(o.Parts)-1 {
+		if a.Size < partSizeMin && i < len(o.Parts)-1 {
 			return v, nil, fmt.Errorf("part %d has %d bytes: %w: every part except the last needs at least %d",
-				ref.Number, a.Size, ErrPartTooSmall, PartSizeMin)
+				ref.Number, a.Size, ErrPartTooSmall, partSizeMin)
 		}
 
 		p := model.Part{Number: a.Number, Owner: a.owner, Size: a.Size}

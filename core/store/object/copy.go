@@ -97,6 +97,11 @@ func (s *Store) copyByReference(ctx context.Context, w objectWrite, o *Object, v
 // pending blocks that a speculative commit may have. References hold no buffers, so it can exceed inFlightMax.
 const copyInFlightMax = 64
 
+// copyWindow returns copyInFlightMax, which simulations may lower.
+func (s *Store) copyWindow() int {
+	return s.env.BatchLimit("copy: references in flight", copyInFlightMax)
+}
+
 // blockCopier adds references to the blocks of a source object under new owners.
 type blockCopier struct {
 	*uploadWriter
@@ -112,7 +117,7 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v mode
 	}
 	defer g.cancelUnlessCommitted()
 
-	g.slots, o.nearestLists = rt.NewSemaphore(s.env, copyInFlightMax), true
+	g.slots, o.nearestLists = rt.NewSemaphore(s.env, int64(s.copyWindow())), true
 	c := &blockCopier{uploadWriter: g, source: o}
 	v.Parts, v.Began, v.StampHistory = nil, g.began, &model.AttemptStamps{}
 	v.Coded = s.shouldCode(v.Headers)
@@ -151,10 +156,10 @@ func (c *blockCopier) copyPart(ctx context.Context, p model.Part, ref block.Ref)
 			return err
 		}
 		hashes = append(hashes, h[:]...)
-		if (i+1)%model.SegmentBlocks != 0 && i < blocks-1 {
+		if (i+1)%c.s.rows.SegmentBlocks != 0 && i < blocks-1 {
 			continue
 		}
-		if err := c.addSegment(ref, i/model.SegmentBlocks, hashes); err != nil {
+		if err := c.addSegment(ref, i/c.s.rows.SegmentBlocks, hashes); err != nil {
 			return err
 		}
 		hashes = nil
@@ -165,7 +170,7 @@ func (c *blockCopier) copyPart(ctx context.Context, p model.Part, ref block.Ref)
 // addSegment adds a block list segment to the final batch or, if the segment or the batch is full, starts to
 // store it ahead.
 func (c *blockCopier) addSegment(ref block.Ref, segment int, hashes []byte) error {
-	if len(hashes) == model.SegmentBlocks*model.HashLen || len(c.lists) == copyInFlightMax {
+	if len(hashes) == c.s.rows.SegmentBlocks*model.HashLen || len(c.lists) == c.s.copyWindow() {
 		c.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
 			return c.s.saveSegment(ctx, ref, segment, model.ContentRow{Hashes: hashes, Began: c.began})
 		})

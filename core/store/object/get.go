@@ -292,7 +292,7 @@ var errContentMissing = errors.New("the object row is present but its content is
 // whether it was found.
 func (o *Object) loadFirstContent(f *table.FetchResult, opts GetOptions) (bool, error) {
 	v := o.version
-	sort, needed := v.FirstContentSortKey([]byte(o.key), opts.Offset, opts.Part)
+	sort, needed := o.s.rows.FirstContentSortKey(v, []byte(o.key), opts.Offset, opts.Part)
 	if !needed {
 		return true, nil
 	}
@@ -307,10 +307,10 @@ func (o *Object) loadFirstContent(f *table.FetchResult, opts GetOptions) (bool, 
 	}
 
 	at, _ := v.LocateOffset(v.StartOffset(opts.Offset, opts.Part))
-	if _, ok := model.HashInSegment(content.Hashes, at); !ok {
+	if _, ok := o.s.rows.HashInSegment(content.Hashes, at); !ok {
 		return false, nil
 	}
-	o.cacheSegment(at.SegmentID(), content.Hashes)
+	o.cacheSegment(o.s.rows.SegmentAt(at), content.Hashes)
 	return true, nil
 }
 
@@ -339,7 +339,8 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 	err := s.tables.Store.ViewLocal(model.PartitionKeyOf(b), func(r *replica.Reader) error {
 		row, _, err := s.rows.Objects.Get(r, []byte(k))
 		v = row.Winner
-		if sort, ok := v.FirstContentSortKey([]byte(k), opts.Offset, opts.Part); ok && err == nil && !v.Inline {
+		sort, ok := s.rows.FirstContentSortKey(v, []byte(k), opts.Offset, opts.Part)
+		if ok && err == nil && !v.Inline {
 			segment, _, err = s.rows.Contents.Get(r, sort)
 		}
 		return err
@@ -350,7 +351,7 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 		return nil
 	}
 
-	h, ok := model.HashInSegment(segment.Hashes, at)
+	h, ok := s.rows.HashInSegment(segment.Hashes, at)
 	if !ok || !s.blocks.InLocalZone(h) {
 		return nil
 	}

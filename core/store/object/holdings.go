@@ -114,8 +114,8 @@ func quotaBytesOf[T any](t replica.Table[T], at replica.Address, v T) int64 {
 // incomplete.
 func (ib *inventoryBuilder) addNeededBlocks(key Key, owner block.Owner, blocks int) {
 	hashes := []block.Hash{}
-	for i := 0; i < blocks; i += model.SegmentBlocks {
-		raw := ib.lists[string(model.ContentSortKey([]byte(key), owner, i/model.SegmentBlocks))]
+	for i := 0; i < blocks; i += ib.s.rows.SegmentBlocks {
+		raw := ib.lists[string(model.ContentSortKey([]byte(key), owner, i/ib.s.rows.SegmentBlocks))]
 		for ; len(raw) >= model.HashLen; raw = raw[model.HashLen:] {
 			hashes = append(hashes, block.Hash(raw))
 		}

@@ -117,7 +117,7 @@ func (s *Store) replicateBlockLists(ctx context.Context, b bucket.BucketID, k Ke
 	attempts = slices.DeleteFunc(slices.Clone(attempts), func(a partAttempt) bool {
 		used := func(p model.Part) bool { return p.Owner == a.owner }
 		return !a.underreplicated || !slices.ContainsFunc(v.Parts, used) ||
-			model.BlockCount(a.Size, a.blockSize)%model.SegmentBlocks == 0
+			model.BlockCount(a.Size, a.blockSize)%s.rows.SegmentBlocks == 0
 	})
 	if len(attempts) == 0 {
 		return nil
@@ -130,7 +130,7 @@ func (s *Store) replicateBlockLists(ctx context.Context, b bucket.BucketID, k Ke
 	lists := &Object{bucket: b, key: k, nearestLists: true}
 	err = rt.Each(ctx, s.env, "save block list", inFlightMax, len(attempts), func(ctx context.Context, i int) error {
 		a := attempts[i]
-		last := model.SegmentID{Owner: a.owner, Number: model.BlockCount(a.Size, a.blockSize) / model.SegmentBlocks}
+		last := model.SegmentID{Owner: a.owner, Number: model.BlockCount(a.Size, a.blockSize) / s.rows.SegmentBlocks}
 		hashes, err := s.readBlockListSegment(ctx, lists, last)
 		if err != nil {
 			return err

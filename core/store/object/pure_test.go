@@ -60,7 +60,7 @@ func TestAssemble(t *testing.T) {
 		{o: CompleteOptions{Parts: bad, Size: -1}, want: ErrInvalidPart},
 		{o: CompleteOptions{Parts: refs("bc"), Size: -1}, want: ErrPartTooSmall},
 	} {
-		v, infos, err := assembleParts(all, test.o)
+		v, infos, err := assembleParts(all, test.o, PartSizeMin)
 		if !errors.Is(err, test.want) || err == nil && (len(infos) != 2 || v.Size != PartSizeMin+5) {
 			t.Errorf("%+v: %+v, %v", test.o, v, err)
 		}

@@ -52,7 +52,7 @@ func (o *Object) cacheSegment(id model.SegmentID, hashes []byte) {
 
 // addCacheEntry adds an unresolved segment to the cache. Reads are sequential, so it evicts the oldest entry.
 func (o *Object) addCacheEntry(id model.SegmentID) *rt.Future[[]byte] {
-	if len(o.segments) == cachedSegmentsMax {
+	if len(o.segments) == o.s.env.BatchLimit("object: cached segments", cachedSegmentsMax) {
 		o.segments = append(o.segments[:0], o.segments[1:]...)
 	}
 	f := rt.NewFuture[[]byte](o.s.env)
@@ -97,13 +97,13 @@ func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id model.Se
 // hashResolver starts to load the segment for position at, and returns a function that waits for the hash of
 // the block there.
 func (o *Object) hashResolver(at model.BlockPosition) func(context.Context) (block.Hash, error) {
-	segment := o.loadSegment(at.SegmentID())
+	segment := o.loadSegment(o.s.rows.SegmentAt(at))
 	return func(ctx context.Context) (h block.Hash, err error) {
 		hashes, err := segment.Get(ctx)
 		if err != nil {
 			return h, err
 		}
-		h, ok := model.HashInSegment(hashes, at)
+		h, ok := o.s.rows.HashInSegment(hashes, at)
 		if !ok {
 			return h, fmt.Errorf("block %d of object %s is in no replica's block list: %w", at.Block,
 				model.QuoteKey(o.key), block.ErrCorrupt)
@@ -140,11 +140,11 @@ func (o *Object) Open(ctx context.Context, off, n int64) (io.ReadCloser, error) 
 func (o *Object) initialReadAhead(off int64) int {
 	at, _ := o.version.LocateOffset(off)
 	for _, k := range o.segments {
-		if k.id != at.SegmentID() || !k.hashes.Done() {
+		if k.id != o.s.rows.SegmentAt(at) || !k.hashes.Done() {
 			continue
 		}
 		hashes, _ := k.hashes.Get(o.ctx)
-		if h, ok := model.HashInSegment(hashes, at); ok {
+		if h, ok := o.s.rows.HashInSegment(hashes, at); ok {
 			depth := o.s.blocks.Links.ReadAheadDepth(h, transfer.ReadOptions{Coded: o.version.Coded})
 			return min(max(readAheadMin, depth), readAheadMax)
 		}

@@ -49,6 +49,8 @@ type Config struct {
 	HasFeature func(membership.Feature) bool
 	// BlockSize is the block size for new objects, in bytes, at most block.SizeMax. Zero means block.SizeMax.
 	BlockSize int64
+	// PartSizeMin is the minimum size in bytes of every part but the last. Zero means that of S3, PartSizeMin.
+	PartSizeMin int64
 	// CheckUploadFits returns an error that wraps block.ErrDiskFull if the cluster has no room for size bytes of
 	// blocks. If it is nil, only the replicas refuse blocks.
 	CheckUploadFits func(ctx context.Context, size int64, coded bool) error
@@ -89,8 +91,9 @@ type sharedState struct {
 	checkUploadFits func(ctx context.Context, size int64, coded bool) error
 	checkRowFits    func(pk []byte) error
 
-	blockSize int64
-	readMax   time.Duration // the longest time for which garbage collection spares the blocks of a read
+	blockSize   int64
+	partSizeMin int64
+	readMax     time.Duration // the longest time for which garbage collection spares the blocks of a read
 }
 
 // copiesMax is the number of copies that may stream content through a node concurrently. A copy holds read
@@ -106,9 +109,10 @@ func New(c Config) *Store {
 		retention: retentionClock{clock: c.Clock, topology: c.Topology},
 		fetcher:   &blockFetcher{env: c.Env, group: c.Group, blocks: c.Blocks, isBlockLost: c.IsBlockLost},
 		failedUploads: &failedUploadReleaser{env: c.Env, group: c.Group, blocks: c.Blocks,
-			slots: rt.NewSemaphore(c.Env, failedUploadsMax)},
-		blockSize: cmp.Or(c.BlockSize, block.SizeMax),
-		readMax:   cmp.Or(c.Tables.GC().ReadMax, table.RequestMax)}}
+			slots: rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("object: failed uploads", failedUploadsMax)))},
+		blockSize:   cmp.Or(c.BlockSize, block.SizeMax),
+		partSizeMin: cmp.Or(c.PartSizeMin, PartSizeMin),
+		readMax:     cmp.Or(c.Tables.GC().ReadMax, table.RequestMax)}}
 	s.versions = newVersionRepairJob(s, c.Jobs)
 	s.checkUploadFits = c.CheckUploadFits
 	if s.checkUploadFits == nil {

@@ -160,7 +160,7 @@ func (n *testNode) complete1(k Key, id UploadID) {
 		if err != nil {
 			return err
 		}
-		v, _, err := assembleParts(all, CompleteOptions{Parts: refs, Size: -1})
+		v, _, err := assembleParts(all, CompleteOptions{Parts: refs, Size: -1}, PartSizeMin)
 		if err != nil {
 			return err
 		}
@@ -501,7 +501,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		v, _, err = assembleParts(all, CompleteOptions{Parts: refs, Size: -1})
+		v, _, err = assembleParts(all, CompleteOptions{Parts: refs, Size: -1}, PartSizeMin)
 		v.ID, v.Upload = model.CompletedVersionID(id, refs), id[:]
 		return err
 	})

@@ -73,16 +73,16 @@ func (s *Store) markBlocksCoded(ctx context.Context, b bucket.BucketID, k Key, v
 	lists := &Object{bucket: b, key: k, nearestLists: true}
 	for _, p := range v.PartList() {
 		blocks := model.BlockCount(p.Size, v.BlockSizeOf(p))
-		for first := 0; first < blocks; first += model.SegmentBlocks {
+		for first := 0; first < blocks; first += s.rows.SegmentBlocks {
 			segment, err := s.readBlockListSegment(ctx, lists,
-				model.SegmentID{Owner: p.Owner, Number: first / model.SegmentBlocks})
+				model.SegmentID{Owner: p.Owner, Number: first / s.rows.SegmentBlocks})
 			if err != nil {
 				return err
 			}
-			hashes := make([]block.Hash, min(model.SegmentBlocks, blocks-first))
+			hashes := make([]block.Hash, min(s.rows.SegmentBlocks, blocks-first))
 			for i := range hashes {
 				var ok bool
-				if hashes[i], ok = model.HashInSegment(segment, model.BlockPosition{Block: i}); !ok {
+				if hashes[i], ok = s.rows.HashInSegment(segment, model.BlockPosition{Block: i}); !ok {
 					return fmt.Errorf("block list of object %s is too short: %w", model.QuoteKey(k), block.ErrCorrupt)
 				}
 			}

@@ -289,10 +289,10 @@ func (uw *uploadWriter) addReference(ctx context.Context, h block.Hash, ref bloc
 func (uw *uploadWriter) appendHash(h block.Hash) error {
 	uw.hashes = append(uw.hashes, h[:]...)
 	uw.blockList = append(uw.blockList, h)
-	if len(uw.blockList)%model.SegmentBlocks != 0 {
+	if len(uw.blockList)%uw.s.rows.SegmentBlocks != 0 {
 		return nil
 	}
-	full, segment := model.ContentRow{Hashes: uw.hashes, Began: uw.began}, len(uw.blockList)/model.SegmentBlocks-1
+	full, segment := model.ContentRow{Hashes: uw.hashes, Began: uw.began}, len(uw.blockList)/uw.s.rows.SegmentBlocks-1
 	uw.hashes = nil
 	uw.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
 		return uw.s.saveSegment(ctx, uw.ref, segment, full)
@@ -364,7 +364,7 @@ func (uw *uploadWriter) lastSegment() ([]replica.Row, error) {
 	if len(uw.hashes) == 0 {
 		return nil, nil
 	}
-	sort := model.ContentSortKey([]byte(uw.ref.Key), uw.ref.Owner, (len(uw.blockList)-1)/model.SegmentBlocks)
+	sort := model.ContentSortKey([]byte(uw.ref.Key), uw.ref.Owner, (len(uw.blockList)-1)/uw.s.rows.SegmentBlocks)
 	row, err := uw.s.rows.Contents.EncodeRow(sort, model.ContentRow{Hashes: uw.hashes})
 	return []replica.Row{row}, err
 }

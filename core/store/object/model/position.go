@@ -3,6 +3,7 @@ package model
 import (
 	"fmt"
 
+	"granary/core/rt"
 	"granary/core/store/block"
 )
 
@@ -27,12 +28,20 @@ type SegmentID struct {
 	Number int
 }
 
-// SegmentID returns the block list segment that holds the hash of the block at this position.
-func (p BlockPosition) SegmentID() SegmentID { return SegmentID{p.Owner, p.Block / SegmentBlocks} }
+// SegmentBlocksIn returns SegmentBlocks, unless env is a simulation with tiny limits. The value is part of the stored
+// format, and is the same for all nodes throughout a simulation.
+func SegmentBlocksIn(env rt.Env) int {
+	return env.BatchLimit("object: blocks per segment", SegmentBlocks)
+}
+
+// SegmentAt returns the block list segment that holds the hash of the block at a position.
+func (t *Tables) SegmentAt(p BlockPosition) SegmentID {
+	return SegmentID{p.Owner, p.Block / t.SegmentBlocks}
+}
 
 // HashInSegment returns the hash of the block at position at; ok is false if the segment is too short.
-func HashInSegment(segment []byte, at BlockPosition) (h block.Hash, ok bool) {
-	i := at.Block % SegmentBlocks * HashLen
+func (t *Tables) HashInSegment(segment []byte, at BlockPosition) (h block.Hash, ok bool) {
+	i := at.Block % t.SegmentBlocks * HashLen
 	if i+HashLen > len(segment) {
 		return h, false
 	}
@@ -71,9 +80,9 @@ func (v Version) LocateOffset(off int64) (at BlockPosition, ok bool) {
 	return at, false
 }
 
-// FirstContentSortKey returns the sort key of the first content row that a read needs; ok is false if it needs
-// none.
-func (v Version) FirstContentSortKey(key []byte, offset int64, part int) (sort []byte, ok bool) {
+// FirstContentSortKey returns the sort key of the first content row that a read of v needs; ok is false if it
+// needs none.
+func (t *Tables) FirstContentSortKey(v Version, key []byte, offset int64, part int) (sort []byte, ok bool) {
 	if v.Exists() && v.Inline {
 		return ContentSortKey(key, block.Owner(v.ID), 0), true
 	}
@@ -81,7 +90,7 @@ func (v Version) FirstContentSortKey(key []byte, offset int64, part int) (sort [
 	if !ok || !v.Exists() {
 		return nil, false
 	}
-	segment := at.SegmentID()
+	segment := t.SegmentAt(at)
 	return ContentSortKey(key, segment.Owner, segment.Number), true
 }
 

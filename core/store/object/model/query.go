@@ -109,7 +109,7 @@ func (s QueryServer) FetchVersion(r *replica.Reader, raw []byte) ([]replica.Row,
 func (s QueryServer) appendFirstContentRow(r *replica.Reader, row replica.Row, v Version,
 	args FetchObjectArgs) ([]replica.Row, error) {
 	rows := []replica.Row{row}
-	if sort, ok := v.FirstContentSortKey(args.Key, args.Offset, args.Part); ok {
+	if sort, ok := s.rows.FirstContentSortKey(v, args.Key, args.Offset, args.Part); ok {
 		withContent, err := appendRow(rows, s.rows.Contents, r, sort)
 		if !s.store.IsBeyondRepair(err) { // a version must remain deletable without its content
 			return withContent, err

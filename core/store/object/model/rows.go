@@ -25,7 +25,8 @@ var (
 )
 
 const (
-	// SegmentBlocks is the number of block hashes in one segment (row) of a block list.
+	// SegmentBlocks is the number of block hashes in one segment (row) of a block list. Simulations lower it, so
+	// code that locates a hash must use Tables.SegmentBlocks.
 	SegmentBlocks = 1024
 	// HashLen is the length of a block hash in bytes.
 	HashLen = len(block.Hash{})
@@ -397,6 +398,8 @@ type Tables struct {
 	OrdersByWrite func() bool
 	// DescribesDeletions reports whether the cluster's feature level allows ChangeRow.Modified.
 	DescribesDeletions func() bool
+	// SegmentBlocks is the number of hashes in a full segment; see SegmentBlocksIn.
+	SegmentBlocks int
 }
 
 // WriteLocks returns the tables with the rows that govern the writes to each bucket.
@@ -419,7 +422,8 @@ func BucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket
 // against that bucket's write lock in writeLocks.
 func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 	always := func() bool { return true }
-	rows := &Tables{writeLocks: writeLocks, OrdersByWrite: always, DescribesDeletions: always}
+	rows := &Tables{writeLocks: writeLocks, OrdersByWrite: always, DescribesDeletions: always,
+		SegmentBlocks: SegmentBlocks}
 	rows.Garbage = replica.Register(r, replica.TableDef[GarbageRow]{ID: replica.Garbage, Name: "garbage",
 		Kind: kindGarbage, Version: 1, Derived: true, PKLen: pkLen, Join: GarbageRow.Join, Index: indexGarbage,
 		GCHooks: replica.GCHooks[GarbageRow]{
@@ -589,15 +593,15 @@ func (t *Tables) forEachAttemptSegment(reader *replica.Reader, at replica.Addres
 func (t *Tables) forEachSegment(reader *replica.Reader, key []byte, owner block.Owner, blocks int,
 	f func(replica.Row)) (whole bool, err error) {
 	whole = true
-	for first := 0; first < blocks; first += SegmentBlocks {
-		row, ok, err := t.Contents.GetRow(reader, ContentSortKey(key, owner, first/SegmentBlocks))
+	for first := 0; first < blocks; first += t.SegmentBlocks {
+		row, ok, err := t.Contents.GetRow(reader, ContentSortKey(key, owner, first/t.SegmentBlocks))
 		if err != nil {
 			return false, err
 		}
 		if ok {
 			f(row)
 		}
-		whole = whole && ok && len(row.Value) >= min(SegmentBlocks, blocks-first)*HashLen
+		whole = whole && ok && len(row.Value) >= min(t.SegmentBlocks, blocks-first)*HashLen
 	}
 	return whole, nil
 }

@@ -202,6 +202,7 @@ func (s *Salvager) Extents(v SalvagedVersion, keys []*ssec.Key) (iter.Seq[Salvag
 
 	return func(yield func(SalvagedExtent) bool) {
 		var offset int64
+		perSegment := s.rows.SegmentBlocks
 		for _, p := range v.version.PartList() {
 			size := v.version.BlockSizeOf(p)
 			if v.version.Inline || size <= 0 {
@@ -212,12 +213,12 @@ func (s *Salvager) Extents(v SalvagedVersion, keys []*ssec.Key) (iter.Seq[Salvag
 			var content ContentRow
 			var contentErr error
 			for i, blocks := 0, BlockCount(p.Size, size); i < blocks; i++ {
-				if i%SegmentBlocks == 0 {
-					content, contentErr = s.readContent(ContentSortKey([]byte(v.Key), p.Owner, i/SegmentBlocks),
-						min(SegmentBlocks, blocks-i))
+				if i%perSegment == 0 {
+					content, contentErr = s.readContent(ContentSortKey([]byte(v.Key), p.Owner, i/perSegment),
+						min(perSegment, blocks-i))
 				}
 				e := SalvagedExtent{offset, min(size, p.Size-int64(i)*size), bytes.Clone(content.Data), contentErr}
-				if at := i % SegmentBlocks * HashLen; at+HashLen <= len(content.Hashes) {
+				if at := i % perSegment * HashLen; at+HashLen <= len(content.Hashes) {
 					e.Data, e.Err = s.source.ReadBlock(block.Hash(content.Hashes[at:]))
 				}
 				if e.Err == nil && key != nil {

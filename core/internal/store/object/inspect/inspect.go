@@ -112,11 +112,11 @@ func (in *Inspector) inspectContent(r *replica.Reader, v model.Version, q Reques
 		blocks := model.BlockCount(p.Size, size)
 		var segment model.ContentRow
 		for i := max(0, q.From-out.Blocks); i < blocks && len(out.Hashes) < q.Max; i++ {
-			if segment.Hashes == nil || i%model.SegmentBlocks == 0 {
+			if segment.Hashes == nil || i%in.rows.SegmentBlocks == 0 {
 				segment, _, err = in.rows.Contents.Get(r,
-					model.ContentSortKey([]byte(q.Key), p.Owner, i/model.SegmentBlocks))
+					model.ContentSortKey([]byte(q.Key), p.Owner, i/in.rows.SegmentBlocks))
 			}
-			h, ok := model.HashInSegment(segment.Hashes, model.BlockPosition{Block: i})
+			h, ok := in.rows.HashInSegment(segment.Hashes, model.BlockPosition{Block: i})
 			if err != nil || !ok {
 				return Result{}, cmp.Or(err, model.ErrNoSuchVersion)
 			}
