@@ -121,7 +121,7 @@ func (n *testNode) compose() {
 	rows, refs := model.RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
 	n.tables = table.New(table.Config{Env: n.Env, Store: n.local, Clock: n.Clock, Topology: topology,
 		HasFeature: func(f membership.Feature) bool {
-			return f == membership.FeatureUsageBreakdown && n.c.level >= membership.Level3
+			return f >= membership.FeatureUsageBreakdown && membership.FeatureLevel(f) <= n.c.level
 		},
 		Quorum: n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group, Jobs: n.Jobs, GC: n.c.gc})
 	files := local.New(local.Config{Env: n.Env, KV: n.local, Clock: n.Clock, Disk: d, Tables: n.tables.Store,

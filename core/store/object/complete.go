@@ -31,6 +31,11 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 		c.nonce = s.env.Rand("object/id").Uint64()
 	}
 
+	var err error
+	if c.w.uploadRead, err = s.stampReadOfUpload(ctx, id); err != nil {
+		return Info{}, err
+	}
+
 	// Once a read quorum has confirmed the speculative read, the outcome of its write stands, even if it is
 	// an error.
 	info, confirmed, early := c.completeSpeculatively(ctx)
@@ -40,7 +45,7 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 
 	// A replica whose reply was lost may have confirmed and stored the speculative write. A failure of the
 	// second attempt is then not definite.
-	info, err := c.completeAfterQuorumRead(ctx)
+	info, err = c.completeAfterQuorumRead(ctx)
 	if errors.Is(early, quorum.ErrUnknown) {
 		s.env.Sometimes("a speculative completion had an unknown outcome", true)
 		err = quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
@@ -116,7 +121,7 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 		return Info{}, err
 	}
 	if final {
-		return c.s.repeatCompletion(ctx, b, k, c.id, up, c.versionID)
+		return c.repeatCompletion(ctx, up)
 	}
 
 	v, err := c.buildVersion(up, attempts)
@@ -182,14 +187,17 @@ func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []
 	speculative *table.SpeculativeCommit) (Info, error) {
 	s, k := c.s, c.w.key
 	up.CompletionNonce, up.Size, up.PartsCharge = c.nonce, 0, int64(len(attempts))*PartQuotaBytes(k)
+	lists := commitContent{ofDurableParts: true}
 	for _, a := range attempts {
 		up.Size += a.Size
+		lists.ofDurableParts = lists.ofDurableParts && !a.underreplicated
 	}
 
 	// One batch creates the object and ends the upload, so a coordinator's crash cannot separate the two.
-	info, err := s.commitWithRows(ctx, c.w, v, nil, speculative, func(stamped model.Version) ([]replica.Row, error) {
+	endUpload := func(stamped model.Version) ([]replica.Row, error) {
 		return s.rows.CompletedUploadRow(k, c.id, up, stamped)
-	})
+	}
+	info, err := s.commitWithRows(ctx, c.w, v, lists, speculative, endUpload)
 	var r *replica.Refusal
 	if !errors.As(err, &r) {
 		return info, err
@@ -200,7 +208,7 @@ func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []
 	err = mapUploadRefusal(err)
 	if r.Code == model.RefusedCompleted || r.Code == model.RefusedOverwritten {
 		s.env.Sometimes("two completions of one upload met", true)
-		info, err = s.resolveCompletionRace(ctx, c.w.bucket, k, c.id, c.versionID)
+		info, err = c.resolveCompletionRace(ctx)
 	}
 	if !c.w.Condition.IsSet() { // other replicas may have stored the object
 		err = quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
@@ -210,9 +218,9 @@ func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []
 
 // repeatCompletion handles a retried CompleteUpload. It ensures that the original completion's rows are
 // stored at a write quorum with their original timestamp.
-func (s *Store) repeatCompletion(ctx context.Context, b bucket.BucketID, k Key, id UploadID, up model.UploadRow,
-	vid VersionID) (Info, error) {
-	if up.Completion == nil || up.Completion.ID != vid {
+func (c *completion) repeatCompletion(ctx context.Context, up model.UploadRow) (Info, error) {
+	s, b, k, id := c.s, c.w.bucket, c.w.key, c.id
+	if up.Completion == nil || up.Completion.ID != c.versionID {
 		return Info{}, uploadConflictError(k, id)
 	}
 	rows, err := s.rows.CompletedUploadRow(k, id, up, *up.Completion)
@@ -226,6 +234,7 @@ func (s *Store) repeatCompletion(ctx context.Context, b bucket.BucketID, k Key, 
 	}
 
 	_, err = s.writeOne(ctx, table.Write{Subject: "object " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
+		Began: c.w.uploadRead, Parts: s.requireBlockLists(b, k, *up.Completion, commitContent{}),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: append(rows, state...)}}})
 	var r *replica.Refusal
 	if errors.As(err, &r) && r.Code == model.RefusedOverwritten || errors.Is(err, quorum.ErrTooOld) {
@@ -236,8 +245,8 @@ func (s *Store) repeatCompletion(ctx context.Context, b bucket.BucketID, k Key, 
 
 // resolveCompletionRace rereads the upload after CompleteUpload lost to a concurrent completion. It succeeds
 // if the winner listed the same parts.
-func (s *Store) resolveCompletionRace(ctx context.Context, b bucket.BucketID, k Key, id UploadID, vid VersionID) (Info,
-	error) {
+func (c *completion) resolveCompletionRace(ctx context.Context) (Info, error) {
+	s, b, k, id := c.s, c.w.bucket, c.w.key, c.id
 	up, f, err := s.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
 	if err != nil {
 		return Info{}, err
@@ -246,7 +255,7 @@ func (s *Store) resolveCompletionRace(ctx context.Context, b bucket.BucketID, k 
 	if up.State < model.UploadCompleted {
 		return Info{}, uploadConflictError(k, id)
 	}
-	return s.repeatCompletion(ctx, b, k, id, up, vid)
+	return c.repeatCompletion(ctx, up)
 }
 
 func uploadConflictError(k Key, id UploadID) error {

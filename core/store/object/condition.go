@@ -87,7 +87,7 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 // writeIf writes version v if the current object satisfies c. rows builds the row batch once the version has
 // been assigned its head.
 func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Condition, v model.Version,
-	rows func(model.Version) ([]replica.Row, error)) (model.Version, error) {
+	lists *table.StoredParts, rows func(model.Version) ([]replica.Row, error)) (model.Version, error) {
 	row, err := model.RowQuery(b, k, "", model.FetchObjectArgs{WithContent: true})
 	if err != nil {
 		return v, err
@@ -95,6 +95,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	v.RequestID = c.RequestID
 	var batch []replica.Row
 	write := table.ConditionalWrite{Subject: "object " + model.QuoteKey(k), Row: row, ID: v.ID, Began: v.Began,
+		Parts: lists,
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, s.rows.Objects, row.Sort)
 			if err != nil {
@@ -131,13 +132,16 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	if applied, ok := errors.AsType[alreadyAppliedError](err); ok {
 		s.env.Sometimes("a conditional write was repeated", true)
 		err = s.storeRepeatedVersion(ctx, b, k, applied.Version)
+		if err == nil {
+			err = s.confirmBlockLists(ctx, b, k, applied.Version)
+		}
 		return applied.Version, failureAfterDecision(write.Subject, err)
 	}
 	v = v.WithHead(head)
 	if err != nil || stored {
 		return v, err
 	}
-	err = s.storeReplacedVersion(ctx, b, k, v, batch[:len(batch)-1])
+	err = s.storeReplacedVersion(ctx, b, k, v, batch[:len(batch)-1], lists)
 	return v, failureAfterDecision(write.Subject, err)
 }
 
@@ -171,10 +175,12 @@ func (s *Store) storeRepeatedVersion(ctx context.Context, b bucket.BucketID, k K
 // The newer version may even have been deleted meanwhile, by a request that did not find v and restored an older one.
 // Source: DESIGN.md, "Versions".
 func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
-	rows []replica.Row) error {
+	rows []replica.Row, lists *table.StoredParts) error {
 	s.env.Sometimes("a decided version was replaced before it was stored", true)
 	s = s.atLevel(table.ReadAfterWrite)
-	if err := s.saveRows(ctx, b, "version of object "+model.QuoteKey(k), rows...); err != nil {
+	_, err := s.writeOne(ctx, table.Write{Subject: "version of object " + model.QuoteKey(k),
+		PK: model.PartitionKeyOf(b), Items: []table.WriteItem{{With: rows}}, Parts: lists})
+	if err != nil {
 		return err
 	}
 

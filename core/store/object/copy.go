@@ -88,7 +88,7 @@ func (s *Store) copyByReference(ctx context.Context, w objectWrite, o *Object, v
 		if err != nil {
 			return Info{}, err
 		}
-		return s.commitVersion(ctx, w, v, []replica.Row{payload}, nil)
+		return s.commitVersion(ctx, w, v, commitContent{rows: []replica.Row{payload}}, nil)
 	}
 	return s.copyBlocks(ctx, w, o, v)
 }
@@ -102,13 +102,6 @@ func (s *Store) copyWindow() int {
 	return s.env.BatchLimit("copy: references in flight", copyInFlightMax)
 }
 
-// blockCopier adds references to the blocks of a source object under new owners.
-type blockCopier struct {
-	*uploadWriter
-	source *Object
-	lists  []replica.Row // block list segments that are stored with the final batch; at most copyInFlightMax
-}
-
 // copyBlocks adds references to the source's blocks under new owners, one per part, and commits the copy.
 func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v model.Version) (Info, error) {
 	g, err := s.newUploadWriter(ctx, w.bucket, block.Ref{Key: string(w.key)}, nil, -1, false)
@@ -118,7 +111,6 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v mode
 	defer g.cancelUnlessCommitted()
 
 	g.slots, o.nearestLists = rt.NewSemaphore(s.env, int64(s.copyWindow())), true
-	c := &blockCopier{uploadWriter: g, source: o}
 	v.Parts, v.Began, v.StampHistory = nil, g.began, &model.AttemptStamps{}
 	v.Coded = s.shouldCode(v.Headers)
 	for i, p := range o.version.PartList() {
@@ -130,56 +122,31 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v mode
 			v.Parts = append(v.Parts, copied)
 		}
 		ref := block.Ref{Owner: owner, Bucket: w.bucket, Key: string(w.key), Coded: v.Coded}
-		if err := c.copyPart(ctx, p, ref); err != nil {
+		if err := g.referToPart(ctx, o, p, ref); err != nil {
 			return Info{}, err
 		}
 	}
 
 	var info Info
-	err = g.commitUpload(ctx, -1, func(_ []replica.Row, ahead *table.SpeculativeCommit) (err error) {
-		info, err = s.commitVersion(ctx, w, v, c.lists, ahead)
+	err = g.commitUpload(ctx, -1, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
+		info, err = s.commitVersion(ctx, w, v, with, ahead)
 		return err
 	})
 	return info, err
 }
 
-// copyPart starts to add references to the blocks of one source part, and builds the new owner's block list.
-func (c *blockCopier) copyPart(ctx context.Context, p model.Part, ref block.Ref) error {
-	blocks := model.BlockCount(p.Size, c.source.version.BlockSizeOf(p))
-	var hashes []byte
-	for i := range blocks {
-		h, err := c.source.hashResolver(model.BlockPosition{Owner: p.Owner, Block: i})(ctx)
+// referToPart starts to add references to the blocks of one part of source.
+func (uw *uploadWriter) referToPart(ctx context.Context, source *Object, p model.Part, ref block.Ref) error {
+	for i := range model.BlockCount(p.Size, source.version.BlockSizeOf(p)) {
+		h, err := source.hashResolver(model.BlockPosition{Owner: p.Owner, Block: i})(ctx)
 		if err != nil {
 			return err
 		}
-		if err := c.addReference(ctx, h, ref); err != nil {
+		if err := uw.addReference(ctx, h, ref); err != nil {
 			return err
 		}
-		hashes = append(hashes, h[:]...)
-		if (i+1)%c.s.rows.SegmentBlocks != 0 && i < blocks-1 {
-			continue
-		}
-		if err := c.addSegment(ref, i/c.s.rows.SegmentBlocks, hashes); err != nil {
-			return err
-		}
-		hashes = nil
 	}
 	return nil
-}
-
-// addSegment adds a block list segment to the final batch or, if the segment or the batch is full, starts to
-// store it ahead.
-func (c *blockCopier) addSegment(ref block.Ref, segment int, hashes []byte) error {
-	if len(hashes) == c.s.rows.SegmentBlocks*model.HashLen || len(c.lists) == c.s.copyWindow() {
-		c.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
-			return c.s.saveSegment(ctx, ref, segment, model.ContentRow{Hashes: hashes, Began: c.began})
-		})
-		return nil
-	}
-	row, err := c.s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(ref.Key), ref.Owner, segment),
-		model.ContentRow{Hashes: hashes})
-	c.lists = append(c.lists, row)
-	return err
 }
 
 // CopyPart uploads part n from an existing object or a byte range of it. The content streams through this

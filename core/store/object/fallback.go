@@ -9,7 +9,6 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
-	"granary/core/store/table/replica"
 )
 
 // PutAtFreeKey is like Put, but stores the object under the first of the keys at which none exists, and reports
@@ -65,13 +64,10 @@ func (s *Store) commitFallback(ctx context.Context, w objectWrite, v model.Versi
 		if err := g.addReference(ctx, h, g.ref); err != nil {
 			return Info{}, err
 		}
-		if err := g.appendHash(h); err != nil {
-			return Info{}, err
-		}
 	}
 
 	var info Info
-	err = g.commitUpload(ctx, -1, func(with []replica.Row, ahead *table.SpeculativeCommit) (err error) {
+	err = g.commitUpload(ctx, -1, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
 		info, err = s.commitVersion(ctx, w, v, with, ahead)
 		return err
 	})

@@ -270,8 +270,10 @@ func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, op
 		}
 
 		// A completion does not carry the block lists of the parts, so a replica or a Paxos proposal may have the row
-		// while only another replica has the list. The first list is then fetched like the later ones.
-		if o.version.Multipart {
+		// while only another replica has the list. The first list is then fetched like the later ones. Nor does the
+		// proposal of a large object carry its list.
+		isLarge := model.BlockCount(o.version.Size, o.version.BlockSize) >= o.s.rows.SegmentBlocks
+		if o.version.Multipart || isLarge && o.version.Head().IsConditional() {
 			return nil
 		}
 		if !f.AwaitReply(ctx) {

@@ -180,8 +180,8 @@ func (s *Store) commitPart(ctx context.Context, w *uploadWriter, size int64, sum
 		return PartInfo{}, err
 	}
 	var p model.PartRow
-	var lists []replica.Row
-	err = w.commitUpload(ctx, size, func(with []replica.Row, ahead *table.SpeculativeCommit) (err error) {
+	var lists commitContent
+	err = w.commitUpload(ctx, size, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
 		lists, p = with, model.PartRow{Size: w.size, ETag: model.NewETag(sums.ETag),
 			Checksums: sums.PartChecksums(up.Algo.String(), up.Type.String()), BlockSize: w.blockCapacity}
 		if p.EncryptedSums, err = model.EncryptChecksums(w.key, model.CipherScope{Ref: w.ref, Size: size},
@@ -289,14 +289,20 @@ func (d BodyDigests) PartChecksums(algo, typ string) []Checksum {
 	return append(slices.Clip(d.Checksums), d.Computed[i])
 }
 
-// savePart commits a part attempt. The batch also carries the upload's row, for replicas that missed its
-// creation.
-func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow, p model.PartRow, with []replica.Row,
+// savePart commits a part attempt.
+func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow, p model.PartRow, with commitContent,
 	w table.Write) error {
 	k, id, n := Key(ref.Key), UploadID(ref.Upload), ref.Part
-	upRow, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
-	if err != nil {
-		return err
+
+	// A new upload's row accompanies the part, for replicas that have missed its creation. An older one must be left to
+	// repair. A replica without it cannot tell it from the row of a collected upload, and would refuse the whole batch.
+	var rows []replica.Row
+	if !s.tables.Store.MayBeClosed(up.Created) {
+		row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
+		if err != nil {
+			return err
+		}
+		rows = append(rows, row)
 	}
 
 	stored := p
@@ -310,7 +316,9 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow,
 	}
 
 	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, model.QuoteKey(k)), model.PartitionKeyOf(ref.Bucket)
-	w.Items = []table.WriteItem{{With: append([]replica.Row{upRow, row}, with...)}}
+	w.Items = []table.WriteItem{{With: append(append(rows, row), with.rows...)}}
+	content := model.Version{ID: VersionID(ref.Owner), Size: p.Size, BlockSize: p.BlockSize}
+	w.Parts = s.requireBlockLists(ref.Bucket, k, content, with)
 	_, err = s.writeOne(ctx, w)
 	return mapUploadRefusal(err)
 }
@@ -339,6 +347,10 @@ func mapUploadRefusal(err error) error {
 // Errors: ErrNoSuchUpload, also for a completed upload; *quorum.Error.
 // Cost: 3 round trips.
 func (s *Store) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) error {
+	read, err := s.stampReadOfUpload(ctx, id)
+	if err != nil {
+		return err
+	}
 	up, err := s.readOpenUpload(ctx, b, k, id)
 	if err != nil {
 		return err
@@ -359,5 +371,17 @@ func (s *Store) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id Up
 	if err != nil {
 		return err
 	}
-	return mapUploadRefusal(s.saveRows(ctx, b, "upload of "+model.QuoteKey(k), row))
+	_, err = s.writeOne(ctx, table.Write{Subject: "upload of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
+		Began: read, Items: []table.WriteItem{{With: []replica.Row{row}}}})
+	return mapUploadRefusal(err)
+}
+
+// stampReadOfUpload returns the table.Write.Began of a request that is about to read an upload, and then to end it. A
+// replica that has yet to copy the upload's row needs it to rule out that the row was collected. It is 0 if the upload
+// is too young for that.
+func (s *Store) stampReadOfUpload(ctx context.Context, id UploadID) (hlc.Stamp, error) {
+	if created := hlc.Stamp(binary.BigEndian.Uint64(id[:])); !s.tables.Store.MayBeClosed(created) {
+		return 0, nil
+	}
+	return s.clock.Now(ctx)
 }

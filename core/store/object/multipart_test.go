@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
 	"granary/core/s3/ssec"
@@ -171,6 +172,9 @@ func TestCompletionOfUnacknowledgedPart(t *testing.T) {
 		var problems []string
 		for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
 			c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutant)
+			if mutant != "" {
+				c.level = membership.Level3 // from level 4, the commit also supplies missing block lists
+			}
 			u, a, options := c.upload("k"), c.nodes[0], table.ReadOptions{Consistency: level}
 			c.Run(time.Second)
 			reconnect := c.inject(requestFault{from: a, to: "bc", method: writeMethod})

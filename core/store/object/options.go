@@ -74,6 +74,7 @@ type objectWrite struct {
 	versioning bucket.Versioning
 	nextKeys   []Key                 // tried in order if key is taken; see PutAtFreeKey
 	former     []model.FormerVersion // the versions that the object replaces in a place with a trash
+	uploadRead hlc.Stamp             // in a completion, the result of stampReadOfUpload
 }
 
 // newObjectWrite combines a request's options with the bucket's settings.

@@ -120,7 +120,7 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v model.Version, d
 		return Info{}, err
 	}
 
-	info, err := s.commitVersion(ctx, w, v, []replica.Row{payload}, nil)
+	info, err := s.commitVersion(ctx, w, v, commitContent{rows: []replica.Row{payload}}, nil)
 	if w.advanceKeyAfter(err) {
 		v.ID = model.NewID(s.env)
 		return s.putInline(ctx, w, v, data, body)
@@ -164,7 +164,7 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v model.Version, f
 
 	// The callback may run twice. Both calls share v's ID and timestamp history, so they create one version.
 	var info Info
-	err = g.commitUpload(ctx, size, func(with []replica.Row, ahead *table.SpeculativeCommit) (err error) {
+	err = g.commitUpload(ctx, size, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
 		info, err = s.commitVersion(ctx, w, v, with, ahead)
 		return err
 	})

@@ -9,6 +9,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/transfer"
+	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
 )
@@ -64,31 +65,38 @@ func (o *Object) addCacheEntry(id model.SegmentID) *rt.Future[[]byte] {
 // correct.
 func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id model.SegmentID) ([]byte, error) {
 	sort := model.ContentSortKey([]byte(o.key), id.Owner, id.Number)
-	subject := "block list of object " + model.QuoteKey(o.key)
-	if o.nearestLists {
-		f, err := s.tables.Fetch(ctx, model.QuerySegment, model.PartitionKeyOf(o.bucket), sort, subject,
-			s.atLevel(table.Eventual).options)
+	row, err := s.readContentRow(ctx, o.bucket, o.key, sort, o.nearestLists)
+	return row.Hashes, err
+}
+
+// readContentRow reads a content row of key k from any replica that has it. With nearestFirst, it asks a quorum only if
+// the nearest replica lacks the row.
+func (s *Store) readContentRow(ctx context.Context, b bucket.BucketID, k Key, sort []byte,
+	nearestFirst bool) (model.ContentRow, error) {
+	pk, subject := model.PartitionKeyOf(b), "block list of object "+model.QuoteKey(k)
+	if nearestFirst {
+		f, err := s.tables.Fetch(ctx, model.QuerySegment, pk, sort, subject, s.atLevel(table.Eventual).options)
 		if err == nil {
 			defer f.Close()
 			if row, ok, _ := table.DecodeRow(f, s.rows.Contents, sort); ok {
-				return row.Hashes, nil
+				return row, nil
 			}
 		}
 	}
 
-	f, err := s.tables.Fetch(ctx, model.QuerySegment, model.PartitionKeyOf(o.bucket), sort, subject, s.options)
+	f, err := s.tables.Fetch(ctx, model.QuerySegment, pk, sort, subject, s.options)
 	if err != nil {
-		return nil, err
+		return model.ContentRow{}, err
 	}
 	defer f.Close()
 
 	for {
 		row, ok, err := table.DecodeRow(f, s.rows.Contents, sort)
 		if ok || err != nil {
-			return row.Hashes, err
+			return row, err
 		}
 		if !f.AwaitReply(ctx) {
-			return nil, &quorum.Error{Op: "read", Subject: subject, Need: 1, Of: f.ReplicaCount(),
+			return row, &quorum.Error{Op: "read", Subject: subject, Need: 1, Of: f.ReplicaCount(),
 				Causes: []quorum.ReplicaCause{{Node: "every replica that responded", Err: errContentMissing}}}
 		}
 	}

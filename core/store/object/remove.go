@@ -213,7 +213,7 @@ func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, q RemoveRequest)
 		v, err = s.writeIf(ctx, b.ID, q.Key, q.Condition,
 			model.Version{ID: model.NewID(s.env), State: model.StateMarker, Versioning: versioning, Cause: q.cause,
 				Modified: s.chooseExplicitDate(q.Modified), Renamed: q.renamed},
-			func(v model.Version) ([]replica.Row, error) { return s.rows.BuildRows(q.Key, v) })
+			nil, func(v model.Version) ([]replica.Row, error) { return s.rows.BuildRows(q.Key, v) })
 		return err
 	})
 	return removeResultOf(v, r.Err)

@@ -170,7 +170,7 @@ func CheckKey(k Key) error {
 
 // commitVersion writes a version and its accompanying rows in one batch. It is the final step of every object
 // write.
-func (s *Store) commitVersion(ctx context.Context, w objectWrite, v model.Version, with []replica.Row,
+func (s *Store) commitVersion(ctx context.Context, w objectWrite, v model.Version, with commitContent,
 	speculative *table.SpeculativeCommit) (Info, error) {
 	info, err := s.commitWithRows(ctx, w, v, with, speculative,
 		func(model.Version) ([]replica.Row, error) { return nil, nil })
@@ -179,7 +179,7 @@ func (s *Store) commitVersion(ctx context.Context, w objectWrite, v model.Versio
 
 // commitWithRows is like commitVersion, but adds the rows that extraRows derives from the timestamped
 // version.
-func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Version, with []replica.Row,
+func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Version, with commitContent,
 	speculative *table.SpeculativeCommit, extraRows func(model.Version) ([]replica.Row, error)) (info Info, err error) {
 	v.Modified = s.chooseExplicitDate(w.Modified)
 	v.Class, v.Cause = model.HeaderValue(v.Headers, HeaderClass), w.Cause
@@ -208,9 +208,10 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 }
 
 // commitWithVersioning makes one commit attempt under the versioning state in v.Versioning.
-func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model.Version, with []replica.Row,
+func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model.Version, with commitContent,
 	speculative *table.SpeculativeCommit, extraRows func(model.Version) ([]replica.Row, error)) (Info, error) {
 	b, k := w.bucket, w.key
+	lists := s.requireBlockLists(b, k, v, with)
 	rows := func(stamped model.Version, state func(Key, model.Version) ([]replica.Row, error)) ([]replica.Row, error) {
 		if stamped.EncryptedSums != nil {
 			stamped.Checksums = nil
@@ -229,9 +230,9 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 				return Info{}, err
 			}
 		}
-		written, err := s.writeIf(ctx, b, k, w.Condition, v, func(v model.Version) ([]replica.Row, error) {
+		written, err := s.writeIf(ctx, b, k, w.Condition, v, lists, func(v model.Version) ([]replica.Row, error) {
 			stamped, err := rows(v, s.rows.BuildRows)
-			return append(slices.Clone(with), stamped...), err
+			return append(slices.Clone(with.rows), stamped...), err
 		})
 
 		// If the request is a retry, the version to report is the one that its earlier attempt wrote.
@@ -242,8 +243,8 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 	// The sort key of a version row contains its timestamp. A retry with a higher one must therefore also
 	// retire the rows of the earlier attempts, or the write would be listed as several versions.
 	stamp, err := s.writeOne(ctx, table.Write{Subject: "object " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Began: v.Began, Speculative: speculative,
-		Items: []table.WriteItem{{With: with, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
+		Began: cmp.Or(v.Began, w.uploadRead), Speculative: speculative, Parts: lists,
+		Items: []table.WriteItem{{With: with.rows, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 			return rows(v.WithHead(replica.Head{Stamp: stamp}), func(k Key, v model.Version) ([]replica.Row, error) {
 				return v.StampHistory.BuildAttemptRows(s.rows, k, v)
 			})
@@ -275,9 +276,8 @@ func (s *Store) saveSegment(ctx context.Context, ref block.Ref, segment int, c m
 	if err != nil {
 		return err
 	}
-	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "block list of " + model.QuoteKey(Key(ref.Key)),
-		PK: model.PartitionKeyOf(ref.Bucket), Began: c.Began, Items: []table.WriteItem{{With: []replica.Row{row}}}})
-	return err
+	return s.tables.WriteParts(ctx, "block list of "+model.QuoteKey(Key(ref.Key)), model.PartitionKeyOf(ref.Bucket),
+		c.Began, []replica.Row{row})
 }
 
 // retryOnVersioningChange calls write with the bucket's expected versioning state, and again if a replica refuses that

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
@@ -320,7 +321,12 @@ func sleeper(c *testCluster) error {
 
 // lateCompletion: of two completions of an upload one sleeps, until the object has been deleted and its
 // blocks are gone, and nobody remembers the upload. Then it goes on.
-func lateCompletion(c *testCluster) error { return sleepInCompletion(c, false) }
+func lateCompletion(c *testCluster) error {
+	if sched.MutantsBuilt {
+		c.level = membership.Level3 // from level 4, the missing block lists stop the completion too
+	}
+	return sleepInCompletion(c, false)
+}
 
 // The same story for a completion that sleeps after its speculative read.
 func TestLateSpeculativeCompletion(t *testing.T) {
@@ -560,7 +566,7 @@ func TestOrphans(t *testing.T) {
 	c.settle()
 	c.clean()
 	a.must(func(ctx context.Context, s *Store) error {
-		err := s.savePart(ctx, refs[2], model.UploadRow{}, model.PartRow{}, nil, table.Write{Began: began})
+		err := s.savePart(ctx, refs[2], model.UploadRow{}, model.PartRow{}, commitContent{}, table.Write{Began: began})
 		if !errors.Is(err, ErrTooSlow) {
 			return fmt.Errorf("late attempt: %w", err)
 		}

@@ -106,7 +106,7 @@ func (o *hugeObject) putParts(ctx context.Context, s *Store) error {
 			return err
 		}
 		o.refs[i] = PartRef{Number: ref.Part, ETag: p.ETag.String()}
-		return s.savePart(ctx, ref, up, p, []replica.Row{row}, table.Write{})
+		return s.savePart(ctx, ref, up, p, commitContent{rows: []replica.Row{row}}, table.Write{})
 	})
 }
 

@@ -17,7 +17,6 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
-	"granary/core/store/table/replica"
 )
 
 const (
@@ -129,10 +128,10 @@ type uploadWriter struct {
 	key           *ssec.Key // SSE-C key for the blocks; nil for no encryption
 	scopeSize     int64     // content size in the blocks' CipherScope
 	blockCapacity int64     // plaintext bytes per block
-	hashes        []byte    // hashes of the current, incomplete block list segment
 	size          int64
 	began         hlc.Stamp
-	blockList     []block.Hash  // all blocks so far, in order
+	blockList     []block.Hash  // the blocks of the body so far, in order
+	segments      []listSegment // the block lists of all owners
 	references    []block.RefID // all references that replicas may have stored
 	commitSent    bool          // a commit may have left this node
 
@@ -142,8 +141,8 @@ type uploadWriter struct {
 	committed bool                  // the object is committed, so remaining writes may finish in the background
 }
 
-// pendingWrite tracks the write of a block or block list segment that the commit depends on. It is set when
-// the write is durable, or as soon as a block is only one copy short of its quorum.
+// pendingWrite tracks the write of a block or reference that the commit depends on. It is set when
+// the write is durable, or as soon as it is only one copy short of its quorum.
 type pendingWrite = rt.Future[*block.PendingBlock]
 
 // startWrite starts a write that the commit depends on.
@@ -269,10 +268,12 @@ func (uw *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error
 		defer buf.Release()
 		return admitted.Put(ctx, pending)
 	})
-	return uw.appendHash(h)
+	uw.blockList = append(uw.blockList, h)
+	uw.appendHash(uw.ref.Owner, h)
+	return nil
 }
 
-// addReference starts to add a reference to a block that is already stored.
+// addReference starts to add a reference to a block that is already stored, and appends it to the owner's list.
 func (uw *uploadWriter) addReference(ctx context.Context, h block.Hash, ref block.Ref) error {
 	if err := uw.acquireBlockSlot(ctx); err != nil {
 		return err
@@ -282,40 +283,25 @@ func (uw *uploadWriter) addReference(ctx context.Context, h block.Hash, ref bloc
 		defer uw.slots.Release(1)
 		return uw.s.blocks.AddReference(ctx, h, ref, pending)
 	})
-	return nil
-}
-
-// appendHash adds a hash to the block list, and starts to store the current segment once it is full.
-func (uw *uploadWriter) appendHash(h block.Hash) error {
-	uw.hashes = append(uw.hashes, h[:]...)
-	uw.blockList = append(uw.blockList, h)
-	if len(uw.blockList)%uw.s.rows.SegmentBlocks != 0 {
-		return nil
-	}
-	full, segment := model.ContentRow{Hashes: uw.hashes, Began: uw.began}, len(uw.blockList)/uw.s.rows.SegmentBlocks-1
-	uw.hashes = nil
-	uw.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
-		return uw.s.saveSegment(ctx, uw.ref, segment, full)
-	})
+	uw.appendHash(ref.Owner, h)
 	return nil
 }
 
 // commitUpload waits until every block is at most one copy short of its quorum, and then calls write to
-// commit the final batch with the given rows. The second argument of write is nil if all blocks are durable;
+// commit the final batch with the given content. The second argument of write is nil if all blocks are durable;
 // otherwise the commit is speculative. If a speculative commit times out, it is repeated once the blocks are
 // durable, unless a monotonic read may have observed the first commit. size is the declared content length,
 // or -1 if unknown.
-func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write func([]replica.Row,
+func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write func(commitContent,
 	*table.SpeculativeCommit) error) error {
 	if err := checkContentLength(size, uw.size); err != nil {
 		return err
 	}
-	with, err := uw.lastSegment()
+	blocks, err := uw.awaitPendingBlocks(ctx)
 	if err != nil {
 		return err
 	}
-
-	blocks, err := uw.awaitPendingBlocks(ctx)
+	with, err := uw.storeBlockLists(ctx)
 	if err != nil {
 		return err
 	}
@@ -357,16 +343,6 @@ func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write func
 		return unknown
 	}
 	return err
-}
-
-// lastSegment returns the row of the final, partial block list segment, if there is one.
-func (uw *uploadWriter) lastSegment() ([]replica.Row, error) {
-	if len(uw.hashes) == 0 {
-		return nil, nil
-	}
-	sort := model.ContentSortKey([]byte(uw.ref.Key), uw.ref.Owner, (len(uw.blockList)-1)/uw.s.rows.SegmentBlocks)
-	row, err := uw.s.rows.Contents.EncodeRow(sort, model.ContentRow{Hashes: uw.hashes})
-	return []replica.Row{row}, err
 }
 
 // checkContentLength checks that a body of got bytes matches the declared size. A negative size means that

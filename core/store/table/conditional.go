@@ -24,6 +24,8 @@ type ConditionalWrite struct {
 	// to upload the data that the rows reference, or 0 if they reference none; see replica.Batch.
 	ID    [16]byte
 	Began hlc.Stamp
+	// Parts, if not nil, describes the parts of the new state that are not among the rows of Build.
+	Parts *StoredParts
 	// Check evaluates the condition against the current state, and returns an error if the write must not
 	// proceed. WriteIf returns that error.
 	Check func(*FetchResult) error
@@ -99,7 +101,7 @@ func (t *Tables) writeIf(ctx context.Context, c ConditionalWrite, versioned bool
 		err    error
 	}
 	r, sent, err := runDetached(ctx, t, func(ctx context.Context) (r result) {
-		r.head, r.stored, r.err = t.coordinator.Write(ctx, write)
+		r.head, r.stored, r.err = t.coordinatorFor(c).Write(ctx, write)
 		return r
 	})
 	if err != nil {

@@ -37,6 +37,9 @@ func (t *Tables) handlePaxos(ctx context.Context, from rt.NodeID, req *replica.P
 	p, err := answerDespiteLoss(ctx, t, func() (replica.PaxosReply, error) {
 		return t.Store.HandlePaxosRequest(ctx, req, t.maxAcceptableStamp(req.StampFloor), read)
 	})
+	if missing, ok := errors.AsType[*replica.MissingPartsError](err); ok {
+		return &replica.FetchResponse{MissingParts: missing.Parts}, nil
+	}
 	var refusal *replica.Refusal
 	if errors.As(err, &refusal) {
 		return &replica.FetchResponse{Code: refusal.Code, Msg: refusal.Msg}, nil

@@ -128,10 +128,14 @@ func (g GCConfig) purgeDelay() time.Duration { return max(g.ReadMax, 2*replica.R
 
 // New returns a node's Tables and registers its RPC handlers with the endpoint.
 func New(c Config) *Tables {
+	if c.HasFeature == nil {
+		c.HasFeature = func(membership.Feature) bool { return false }
+	}
 	unreadable := repair.NewUnreadableQueue(c.Env, c.Jobs)
 	rows := replica.NewStore(replica.StoreConfig{Env: c.Env, KV: c.Store, Clock: c.Clock,
 		Registry: c.Registry, CheckSpace: c.CheckSpace, MinAge: c.GC.WriteMax, PurgeDelay: c.GC.purgeDelay(),
-		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add, CheckRepairSpace: c.CheckRepairSpace})
+		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add, CheckRepairSpace: c.CheckRepairSpace,
+		DigestsParts: func() bool { return c.HasFeature(FeatureRequiredParts) }})
 	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
 		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group,
 		IsConfirmedBy: c.IsConfirmedBy})
@@ -143,9 +147,6 @@ func New(c Config) *Tables {
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
 	t.throttle = newThrottle(c, t.viewOfPK)
 	t.putClocks, t.hasFeature = c.PutClocks, c.HasFeature
-	if t.hasFeature == nil {
-		t.hasFeature = func(membership.Feature) bool { return false }
-	}
 
 	t.uncountedStore = c.UncountedStore
 	if t.uncountedStore == nil {

@@ -52,6 +52,8 @@ type Write struct {
 	Began hlc.Stamp
 	// Speculative, if not nil, lets the write be sent before the blocks that it references are durable.
 	Speculative *SpeculativeCommit
+	// Parts, if not nil, describes the parts of the rows that are not in the batch.
+	Parts *StoredParts
 }
 
 // WriteResult is the outcome of one item of a Write. Stamp is the timestamp with which the voted row was
@@ -76,6 +78,8 @@ type writeRequest struct {
 	Began hlc.Stamp `cbor:"7,keyasint,omitempty"`
 	// VoteAgain makes the replica ignore its earlier vote on the same rows; see replica.Batch.VoteAgain.
 	VoteAgain bool `cbor:"8,keyasint,omitempty"`
+	// Parts must be present on the replica. It needs FeatureRequiredParts.
+	Parts *replica.RequiredParts `cbor:"9,keyasint,omitempty"`
 }
 
 func (r *writeRequest) origin() replica.Origin {
@@ -90,6 +94,8 @@ func (r *writeRequest) origin() replica.Origin {
 
 type writeResponse struct {
 	Answers []wireAnswer `cbor:"1,keyasint,omitempty"` // one answer per item
+	// MissingParts replaces Answers if the replica lacks some of writeRequest.Parts.
+	MissingParts []replica.PartRef `cbor:"2,keyasint,omitempty"`
 }
 
 type wireAnswer struct {
@@ -142,8 +148,11 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	// The fence and the closed timestamp are checked in the transaction of the merge. If they were checked here, a
 	// migration or a GC round could raise them and copy this replica's rows before the write is stored.
 	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
-		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor)}
+		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor), Parts: req.Parts}
 	answers, err := t.mergeDespiteLoss(ctx, b)
+	if missing, ok := errors.AsType[*replica.MissingPartsError](err); ok {
+		return &writeResponse{MissingParts: missing.Parts}, nil
+	}
 	if err != nil {
 		return nil, t.Repairer.ReportFutureStamp(from, err)
 	}
@@ -287,7 +296,7 @@ func (t *Tables) prepareWriteAttempt(ctx context.Context, w Write, pending []int
 		return view, 0, nil, err
 	}
 	if req, err = w.buildRequest(pending, stamp); err == nil {
-		req.StampFloor, req.Plan = floor, view.Plan()
+		req.StampFloor, req.Plan, req.Parts = floor, view.Plan(), t.requirementOf(w.Parts)
 	}
 	return view, stamp, req, err
 }
@@ -378,11 +387,15 @@ func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []
 
 		// Send to all replicas at once. One whose call fails, even after the quorum is reached, gets a hint,
 		// so that it catches up before the next regular anti-entropy pass.
-		targets, view, req := a.view.Targets(), a.view, a.req
+		targets, view, req, parts := a.view.Targets(), a.view, a.req, a.Parts
 		send, priority := t.senderFor(a, len(targets)), rpc.PriorityOf(ctx)
 		round := quorum.StartRound(t.quorum, t.topology.Nearest(targets), 0, replica.WriteTimeout,
 			func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
-				resp, err := send(rpc.WithPriority(ctx, priority), to, req)
+				ctx = rpc.WithPriority(ctx, priority)
+				resp, err := send(ctx, to, req)
+				if err == nil {
+					resp, err = t.resendWithParts(ctx, to, req, parts, resp)
+				}
 				if err != nil {
 					t.Repairer.HintMissedWrite(to, view)
 				}

@@ -606,6 +606,16 @@ func (t *Tables) forEachSegment(reader *replica.Reader, key []byte, owner block.
 	return whole, nil
 }
 
+// RequiredSegments names all block list segments of a version that has blocks, under the keys of ContentSortKey.
+func (t *Tables) RequiredSegments(k Key, v Version) replica.RequiredParts {
+	required := replica.RequiredParts{Table: replica.Content, Prefix: EscapeKey(k)}
+	for _, p := range v.PartList() {
+		segments := (BlockCount(p.Size, v.BlockSizeOf(p)) + t.SegmentBlocks - 1) / t.SegmentBlocks
+		required.Runs = append(required.Runs, replica.PartRun{ID: p.Owner[:], Count: uint32(segments)})
+	}
+	return required
+}
+
 // BlockCount returns the number of blocks needed for size bytes.
 func BlockCount(size, blockSize int64) int {
 	if blockSize <= 0 {

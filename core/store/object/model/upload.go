@@ -206,7 +206,7 @@ func (t *Tables) admitUpload(tx *replica.Tx, at replica.Address, old *UploadRow,
 	return nil
 }
 
-// admitPart validates a part attempt against its upload's row, which arrived in the same batch.
+// admitPart validates a part attempt against its upload's row, if this replica has that.
 func (t *Tables) admitPart(tx *replica.Tx, at replica.Address, old *UploadRow) error {
 	if old != nil {
 		return nil

@@ -37,7 +37,8 @@ func (s *syncSession) mirrorDeletions(ctx context.Context, missing, differing []
 	return left, s.pullRows(ctx, differing) // fetch values that the removed rows had masked
 }
 
-// lacksOnlyParts reports whether the peer's row is the same as the local one, except that it is incomplete there.
+// lacksOnlyParts reports whether the row that was just pulled equals the local one. If their digests differ
+// nevertheless, the peer lacks some parts.
 func (s *syncSession) lacksOnlyParts(snap kv.Reader, theirs merkle.Leaf) bool {
 	schema, _, err := s.r.rows.Registry().ParseKey(theirs.Key)
 	stored := snap.Get(theirs.Key)
@@ -45,7 +46,7 @@ func (s *syncSession) lacksOnlyParts(snap kv.Reader, theirs merkle.Leaf) bool {
 		return false
 	}
 	row, err := schema.Unseal(stored)
-	return err == nil && merkle.DigestOfRow(theirs.Key, row, true).Sum[0] == theirs.Sum
+	return err == nil && merkle.DigestOfRow(theirs.Key, row, false).Sum == s.pulledSums[string(theirs.Key)]
 }
 
 // watermarksToMirror returns the source's watermarks for the hash prefixes of the given keys, or 0 where this node is

@@ -276,7 +276,7 @@ func (rs *rowScrubber) hasPartMismatch(snap kv.Reader, key, stored []byte) bool 
 	if err != nil {
 		return false
 	}
-	found, err := s.HasPartMismatch(replica.NewReader(snap, at.PK), at, stored)
+	found, err := s.HasPartMismatch(rs.r.rows, replica.NewReader(snap, at.PK), at, stored)
 	if !found || err != nil {
 		return false
 	}

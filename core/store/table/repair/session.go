@@ -69,6 +69,9 @@ type syncSession struct {
 	skipped    error            // ErrFull or ErrAhead if either side skipped rows
 	undecoded  SkippedRowsError // rows that either side could not read
 	notPulled  map[string]bool  // the keys of such rows in the current transfer; nil outside of one
+	// pulledSums has the hashes of the rows that the current transfer of a TakeOver has pulled, by local key. They do
+	// not cover parts.
+	pulledSums map[string][2]uint64
 	// readableOnly is set if such rows do not fail the session; see TakeOverReadable.
 	readableOnly bool
 	// comparesTwice is set if the session must not miss a converted row; see SyncCompletely.

@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
@@ -57,6 +58,9 @@ func (s *syncSession) transferRows(ctx context.Context) error {
 		keys[i] = l.Key
 	}
 	s.notPulled = map[string]bool{}
+	if s.watermarks != nil {
+		s.pulledSums = map[string][2]uint64{}
+	}
 	if err := s.pullRows(ctx, keys); err != nil {
 		return err
 	}
@@ -147,6 +151,9 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 			}
 			if b.Skipped && s.notPulled != nil {
 				s.notPulled[string(keys[i])] = true
+			}
+			if s.pulledSums != nil && b.Next == 0 && len(b.Rows) > 0 { // the row follows its parts
+				s.pulledSums[string(keys[i])] = merkle.DigestOfRow(keys[i], b.Rows[len(b.Rows)-1].Value, false).Sum
 			}
 		}
 		s.recordPulledRows(keys, got)

@@ -431,6 +431,8 @@ type PaxosRequest struct {
 	// StampFloor is the highest timestamp that the coordinator's ballot had to exceed.
 	StampFloor hlc.Stamp      `cbor:"7,keyasint,omitempty"`
 	Plan       migration.Plan `cbor:"8,keyasint,omitzero"`
+	// Parts must be present on the replica. It is set only from feature level 4.
+	Parts *RequiredParts `cbor:"9,keyasint,omitempty"`
 }
 
 // PaxosReply is a replica's reply to a PaxosRequest.
@@ -447,7 +449,7 @@ type PaxosReply struct {
 // HandlePaxosRequest runs one Paxos phase of a conditional write on this replica, and then calls read in the same
 // transaction. For stampMax, see Batch.StampMax.
 //
-// Errors: *Refusal; migration.ErrOldLayout; ErrFull; hlc.ErrAhead; kv store errors.
+// Errors: *Refusal; *MissingPartsError; migration.ErrOldLayout; ErrFull; hlc.ErrAhead; kv store errors.
 func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMax hlc.Stamp,
 	read func(*Reader) error) (p PaxosReply, err error) {
 	schema, err := s.registry.Schema(q.Row.Table)
@@ -478,6 +480,9 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 			d.unsyncedFloor = s.unsyncedFloor(w)
 		}
 		if err = d.run(&p); err != nil {
+			return err
+		}
+		if err := tx.checkRequiredParts(q.Parts); err != nil {
 			return err
 		}
 

@@ -46,6 +46,8 @@ type Batch struct {
 	// VoteAgain is set when the batch is resent for a different read set. The replica then ignores its
 	// earlier vote, which it may have cast while out of sync or as a non-member of that set.
 	VoteAgain bool
+	// Parts, if not nil, must be present already. Otherwise the whole batch fails with a *MissingPartsError.
+	Parts *RequiredParts
 }
 
 // Merge merges a batch in one transaction and returns this replica's answer for each item. An item that is
@@ -69,6 +71,11 @@ func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.WriteAnswer, error
 				tx.unsynced, tx.unsyncedFloor = true, s.unsyncedFloor(w)
 			}
 			if answers[i], err = tx.mergeItem(rows, len(b.Items) == 1); err != nil {
+				return err
+			}
+
+			// This comes last, because the parts of a write that is refused anyway may no longer exist.
+			if err := tx.checkRequiredParts(b.Parts); err != nil {
 				return err
 			}
 		}
@@ -324,7 +331,7 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 		if err != nil {
 			return quorum.WriteAnswer{}, err
 		}
-		rec.Incomplete = !whole
+		t.recordCompleteness(tx.store, &tx.Reader, at, &rec, whole)
 		if rec.Incomplete && checksByOrigin[tx.origin].whole {
 			return quorum.WriteAnswer{}, errMissingParts
 		}

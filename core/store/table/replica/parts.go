@@ -4,26 +4,51 @@ import (
 	"bytes"
 	"context"
 
+	"github.com/zeebo/blake3"
+
 	"granary/core/lib/codec"
 )
 
 // This file checks and corrects the relation between rows and their parts. Merges maintain it, but the removal of moved
 // rows takes many transactions and can end after any of them. Versions 0.1 and 0.2 removed the parts first.
 
+// recordCompleteness notes in rec whether its row has all its parts and, if not, which of them it has. Replicas that
+// lack different parts then have different digests, so anti-entropy combines their parts. s may be nil.
+func (t *typedTable[T]) recordCompleteness(s *Store, r *Reader, at Address, rec *storedRow, whole bool) {
+	rec.Incomplete, rec.PresentParts = !whole, nil
+	if whole || s == nil || s.digestsParts == nil || !s.digestsParts() {
+		return
+	}
+
+	// The caller has already dealt with the error of an unreadable part, which counts as missing here.
+	h := blake3.New()
+	_, _ = t.Parts(r, at, rec.Row, func(part Row) { h.Write(part.Sort) })
+	rec.PresentParts = h.Sum(nil)[:16]
+}
+
+// reviewParts returns a stored record as it was, and with its completeness brought up to date.
+func (t *typedTable[T]) reviewParts(s *Store, r *Reader, at Address, stored []byte) (was, is storedRow, err error) {
+	if was, err = codec.Load[storedRow](stored, t.def.Kind); err != nil {
+		return was, was, err
+	}
+	whole, err := t.Parts(r, at, was.Row, func(Row) {})
+	is = was
+	if err == nil {
+		t.recordCompleteness(s, r, at, &is, whole)
+	}
+	return was, is, err
+}
+
 // HasPartMismatch implements Schema.
-func (t *typedTable[T]) HasPartMismatch(r *Reader, at Address, stored []byte) (bool, error) {
+func (t *typedTable[T]) HasPartMismatch(s *Store, r *Reader, at Address, stored []byte) (bool, error) {
 	if t.def.IsAbandoned != nil {
 		return t.def.IsAbandoned(r, at)
 	}
 	if t.def.Parts == nil {
 		return false, nil
 	}
-	rec, err := codec.Load[storedRow](stored, t.def.Kind)
-	if err != nil || rec.Incomplete {
-		return false, err
-	}
-	whole, err := t.Parts(r, at, rec.Row, func(Row) {})
-	return !whole && err == nil, err
+	was, is, err := t.reviewParts(s, r, at, stored)
+	return is.Incomplete && (!was.Incomplete || !bytes.Equal(was.PresentParts, is.PresentParts)), err
 }
 
 // correctPartMismatch implements Schema.
@@ -32,18 +57,16 @@ func (t *typedTable[T]) correctPartMismatch(tx *Tx, key, stored []byte) error {
 		return t.def.OnAbandoned(tx, t.addressOf(key))
 	}
 
-	rec, err := codec.Load[storedRow](stored, t.def.Kind)
+	was, rec, err := t.reviewParts(tx.store, &tx.Reader, t.addressOf(key), stored)
 	if err != nil {
 		return err
 	}
-	was := t.digestOfRecord(key, rec)
-	rec.Incomplete = true
 	sealed, err := codec.Seal(t.def.Kind, t.def.Version, rec)
 	if err != nil {
 		return err
 	}
 	tx.w.Put(key, sealed)
-	t.merkleTree(tx).UpdateRow(key, was, t.digestOfRecord(key, rec))
+	t.merkleTree(tx).UpdateRow(key, t.digestOfRecord(key, was), t.digestOfRecord(key, rec))
 	return nil
 }
 
@@ -62,7 +85,7 @@ func (s *Store) CorrectPartMismatches(ctx context.Context, keys [][]byte) (incom
 			if stored == nil {
 				continue
 			}
-			if found, err := tab.HasPartMismatch(&tx.Reader, at, stored); !found || err != nil {
+			if found, err := tab.HasPartMismatch(s, &tx.Reader, at, stored); !found || err != nil {
 				continue // an unreadable row is left to its repair
 			}
 

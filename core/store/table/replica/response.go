@@ -17,4 +17,7 @@ type FetchResponse struct {
 	// NewerLayout is set in the response to a read whose plan lacks the replica's newest layout. The rows are complete,
 	// but may include writes that have yet to reach the new replicas. Versions 0.1 and 0.2 never set it.
 	NewerLayout bool `cbor:"6,keyasint,omitempty"`
+
+	// MissingParts replaces all other fields if the replica lacks some of PaxosRequest.Parts.
+	MissingParts []PartRef `cbor:"7,keyasint,omitempty"`
 }

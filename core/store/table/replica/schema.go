@@ -87,8 +87,8 @@ type Schema interface {
 	ConvertedFrom(key []byte) []byte
 	Parts(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
 	PartOf(r *Reader, addressOf Address) (keys [][]byte, err error)
-	// HasPartMismatch reports whether a row counts as complete although it lacks parts, or is an abandoned part.
-	HasPartMismatch(r *Reader, at Address, stored []byte) (bool, error)
+	// HasPartMismatch reports whether a row lacks other parts than its digest reflects, or is an abandoned part.
+	HasPartMismatch(s *Store, r *Reader, at Address, stored []byte) (bool, error)
 	// Unseal verifies the checksum and the format of a stored record, and returns the encoded row, which aliases
 	// stored. Errors: codec.ErrCorrupt, ErrUnsupportedRow.
 	Unseal(stored []byte) ([]byte, error)

@@ -35,6 +35,9 @@ type StoreConfig struct {
 	// OnUnreadable is called with the local key of each unreadable row that a transaction encounters. It returns
 	// what is known about the row's other replicas, and must not block.
 	OnUnreadable func(key []byte) Loss
+	// DigestsParts reports whether the cluster's feature level lets the digest of an incomplete row cover the parts
+	// that it has. It must not block. Nil means no.
+	DigestsParts func() bool
 }
 
 // checkSpace returns an error if the node has no free space for data of the given origin.
@@ -64,6 +67,7 @@ type Store struct {
 	onExpedite      []func()
 
 	onUnreadable     func(key []byte) Loss
+	digestsParts     func() bool
 	firstUnsupported atomic.Pointer[error]
 	hasBreakdown     atomic.Bool // ExtendBreakdown has reached the end of the store
 }
@@ -100,7 +104,7 @@ func NewStore(c StoreConfig) *Store {
 	}
 	s := &Store{env: c.Env, onUnreadable: c.OnUnreadable, clock: c.Clock, registry: c.Registry,
 		checkSpace: c.checkSpace, minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
-		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay}
+		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay, digestsParts: c.DigestsParts}
 	s.kv = reportingStore{c.KV, s}
 	return s
 }

@@ -173,7 +173,14 @@ func (tx *Tx) MayBeDeleted(at hlc.Stamp) (bool, error) {
 //
 // Errors: migration.ErrSyncing if this replica is not in sync and cannot decide.
 func (tx *Tx) WasCollected(created hlc.Stamp) (bool, error) {
-	return tx.atOrBelowMark(created, func(g GCState) hlc.Stamp { return g.Watermark })
+	collected, err := tx.atOrBelowMark(created, func(g GCState) hlc.Stamp { return g.Watermark })
+
+	// A request that repeats an old row has read it since the request began. If that was a moment ago, no purge delay
+	// can have passed, and this replica merely has yet to copy the row.
+	if errors.Is(err, migration.ErrSyncing) && tx.began != 0 && !tx.store.MayBeClosed(tx.began) {
+		return false, nil
+	}
+	return collected, err
 }
 
 // atOrBelowMark reports whether a timestamp is at or below the GCState field that mark selects.

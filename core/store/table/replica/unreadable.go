@@ -183,7 +183,7 @@ func (t *typedTable[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) 
 		if err != nil && !errors.Is(err, ErrUnreadable) { // an unreadable part may be waiting for this repair
 			return digest, err
 		}
-		rec.Incomplete = !whole
+		t.recordCompleteness(tx.store, &tx.Reader, at, &rec, whole)
 	}
 
 	sealed, err := codec.Seal(t.def.Kind, t.def.Version, rec)

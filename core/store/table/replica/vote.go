@@ -18,6 +18,9 @@ type storedRow struct {
 	ForgottenUpTo hlc.Stamp `cbor:"3,keyasint,omitempty"`
 	// Incomplete is set if parts of the row were missing locally when the row was last merged or scrubbed.
 	Incomplete bool `cbor:"4,keyasint,omitempty"`
+	// PresentParts is a hash of the sort keys of the parts that an incomplete row had at that time. It is empty for a
+	// complete row, and below feature level 4.
+	PresentParts []byte `cbor:"5,keyasint,omitempty"`
 }
 
 const (
