@@ -156,6 +156,10 @@ func (r *roundTripTable) measureVersions() {
 		[]byte("<LegalHold><Status>OFF</Status></LegalHold>"))
 	r.measureS3("DeleteObject by version ID, noncurrent version", "DELETE "+older, nil)
 	r.measureS3("DeleteObject by version ID, current version", "DELETE "+current, nil)
+
+	r.do("PUT", "/vault/k", content(1024))
+	marker := r.do("DELETE", "/vault/k", nil).Header().Get("X-Amz-Version-Id")
+	r.measureS3("DeleteObject by version ID that restores an older version", "DELETE /vault/k?versionId="+marker, nil)
 }
 
 func (r *roundTripTable) measureItems() {

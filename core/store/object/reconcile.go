@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
 	"granary/core/store/bucket"
@@ -121,15 +122,41 @@ func (s *Store) reconcileChangesForRead(ctx context.Context, b bucket.BucketID, 
 // updateOutdatedObjectRow replaces an outdated object row with the amended version, or with the next older version if
 // the version was deleted. A write quorum must have held current before the call.
 //
-// Errors: as replaceObjectRow. Cost: 1 round trip, and one more after a deletion.
+// Errors: as replaceObjectRow. Cost: 1 round trip, and up to 3 more after a deletion.
 func (s *Store) updateOutdatedObjectRow(ctx context.Context, b bucket.BucketID, k Key, current model.Version,
 	row versionWithContent) (err error) {
 	if !row.IsListable() {
-		if row, err = s.newestVersion(ctx, b, k, row.SortKey(k)); err != nil {
+		if row, err = s.chooseSuccessor(ctx, b, k, row.SortKey(k)); err != nil {
 			return err
 		}
 	}
 	return s.replaceObjectRow(ctx, b, k, current, row)
+}
+
+// featureSourceBallots allows model.Version.SourceHasBallot.
+const featureSourceBallots membership.Feature = 4
+
+// chooseSuccessor is newestVersion for a caller that is about to make the result current. It preempts any deletion that
+// has found that version noncurrent, and would otherwise take effect after the restoration.
+//
+// Cost: 1 round trip, and 2 more if a version remains.
+func (s *Store) chooseSuccessor(ctx context.Context, b bucket.BucketID, k Key, after []byte) (versionWithContent,
+	error) {
+	for {
+		next, err := s.newestVersion(ctx, b, k, after)
+		if err != nil || !next.IsListable() {
+			return next, err
+		}
+		row, err := model.RowQuery(b, k, next.RowVersionID(), model.FetchObjectArgs{WithContent: true})
+		if err != nil {
+			return next, err
+		}
+		head, err := s.tables.PreemptWrites(ctx, row, "version of object "+model.QuoteKey(k))
+		if err != nil || head == next.Head() {
+			next.SourceHasBallot = s.hasFeature(featureSourceBallots)
+			return next, err
+		}
+	}
 }
 
 // rewriteObjectRow gives an object row a new head, so that any write that is conditional on its state current fails.

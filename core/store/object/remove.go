@@ -28,8 +28,7 @@ type RemoveRequest struct {
 
 	cause Cause // reported for a conditional deletion or the deletion of a version
 	// The deletion of a version fails with ErrStateChanged if expectedHead is neither zero nor the head of its row,
-	// or if onlyNoncurrent is set and the key's current version is not newer. The requests for one key must
-	// agree on onlyNoncurrent.
+	// or if onlyNoncurrent is set and the key's current version is not newer.
 	expectedHead   replica.Head
 	onlyNoncurrent bool
 	// onlyDuplicateOf, if not nil, makes it fail likewise unless the row holds this version with the same metadata.
@@ -63,7 +62,7 @@ const versionDeletesMax = 64
 //
 // Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; with a condition also ErrPrecondition,
 // ErrNoSuchKey and ErrConflict.
-// Cost of a version: 3 rounds; 4 if it is the current version.
+// Cost of a version: 3 rounds; up to 6 if it is the current version.
 func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveRequest) []RemoveResult {
 	results := make([]RemoveResult, len(removals))
 	var objects, versions []int
@@ -151,7 +150,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		lock.Lock()
 		defer lock.Unlock()
 		if currentReads[r.Key] == nil {
-			currentReads[r.Key] = s.startCurrentRead(ctx, b, r.Key, r.onlyNoncurrent)
+			currentReads[r.Key] = s.startCurrentRead(ctx, b, r.Key)
 		}
 		return &versionEdit{bucket: b, key: r.Key, name: r.Version, onlyNoncurrent: r.onlyNoncurrent,
 			currentRead: currentReads[r.Key]}

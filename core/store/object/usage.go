@@ -33,7 +33,7 @@ type TrashUsage struct {
 	// are then zero.
 	Known bool
 	// Bytes is the size and the metadata of their version rows. It may be off by a few bytes for each current
-	// version whose tags, lock or class have changed.
+	// version whose tags, lock or class have changed, or that was restored below feature level 4.
 	Bytes int64
 	// MarkerCopies is the metadata of the object rows that repeat a delete marker.
 	MarkerCopies int64

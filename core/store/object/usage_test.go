@@ -142,6 +142,7 @@ func TestTrashUsageAfterUpgrade(t *testing.T) {
 		}
 		a.removes("converted", NullVersion)
 		a.removes("conditional", old)
+		c.level = membership.Level4 // see model.Version.SourceHasBallot
 		a.removes("deleted", marker)
 		if got := c.trashUsage(); got != (TrashUsage{Known: true}) {
 			t.Errorf("without old versions, the trash is %+v", got)

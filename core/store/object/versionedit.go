@@ -46,20 +46,16 @@ func (e *versionEdit) appliesTo(v *model.Version) bool {
 
 // startVersionEdit creates a version edit and starts its read of the object row.
 func (s *Store) startVersionEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
-	return &versionEdit{bucket: b, key: k, name: name, currentRead: s.startCurrentRead(ctx, b, k, false)}
+	return &versionEdit{bucket: b, key: k, name: name, currentRead: s.startCurrentRead(ctx, b, k)}
 }
 
-// startCurrentRead runs readCurrentVersion in the background, followed by confirmCurrentVersion if confirm is set.
-func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key,
-	confirm bool) *rt.Future[model.Version] {
+// startCurrentRead runs readCurrentVersion in the background.
+func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key) *rt.Future[model.Version] {
 	read := rt.NewFuture[model.Version](s.env)
 	s.group.Go("read current version", func(context.Context) error {
 		var v model.Version
 		err := rt.Guard(s.env, "read current version", func() (err error) {
 			v, err = s.readCurrentVersion(ctx, b, k)
-			if err == nil && confirm && v.IsListable() {
-				err = s.confirmCurrentVersion(ctx, b, k, v)
-			}
 			return err
 		})
 		read.Set(v, err)
@@ -68,32 +64,58 @@ func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key,
 	return read
 }
 
-// confirmCurrentVersion returns ErrStateChanged if an object row lags behind the row of its version. After an
-// interrupted deletion it still names the deleted version, although an older one is about to become current.
-func (s *Store) confirmCurrentVersion(ctx context.Context, b bucket.BucketID, k Key, current model.Version) error {
-	row, err := s.readVersion(ctx, b, k, current.RowVersionID())
-	if err == nil && current.OutdatedBy(row.Version) {
+// checkNoncurrent returns ErrStateChanged if e.onlyNoncurrent is set, unless a newer version still hides v. It must run
+// between the Prepare and Accept phases of each attempt, so that a later restoration of v preempts the attempt.
+func (s *Store) checkNoncurrent(ctx context.Context, e *versionEdit, v model.Version) error {
+	if !e.onlyNoncurrent {
+		return nil
+	}
+	current, err := e.currentRead.Get(ctx)
+	if err != nil {
+		return err
+	}
+	if !current.IsListable() || !current.NewerThan(v) {
 		return model.ErrStateChanged
 	}
-	return err
+
+	// The object row was read earlier, and also lags behind an interrupted deletion of the version that it names.
+	row, f, err := s.readRowState(ctx, e.bucket, e.key, current.RowVersionID(), model.FetchObjectArgs{})
+	if err != nil {
+		return err
+	}
+	f.Close()
+	if row.State != 0 && !row.IsListable() {
+		return model.ErrStateChanged
+	}
+	return nil
 }
 
 // decideVersionEdit changes a version row with a conditional write, unless change or the version's lock forbids it.
 // A refusal reveals the version's latest change, so that change is finished before the error is returned.
 //
 // Errors: as updateRowConditionally; ErrLocked; ErrStateChanged; ErrNoSuchVersion if the version was already deleted.
-// Cost: 2 round trips.
+// Cost: 2 round trips, or 3 with e.onlyNoncurrent.
 func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change func(*model.Version) error) error {
 	s = s.atLevel(table.ReadAfterWrite) // the outcome must not depend on the level that the client chose
 	decide := func() (err error) {
+		proposed := false
 		e.result, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, func(v *model.Version) error {
 			now := *v
 			v.Bypass, v.Pending = false, true
 			if err := change(v); err != nil {
 				return err
 			}
-			return s.rows.CheckLockAllowsChange(e.key, now, *v)
-		}, func(found versionWithContent) error { return s.prepareObjectRowForEdit(ctx, e, found) })
+			if err := s.rows.CheckLockAllowsChange(e.key, now, *v); err != nil || !proposed {
+				return err
+			}
+			return s.checkNoncurrent(ctx, e, now) // a restoration may have preempted the proposal
+		}, func(found versionWithContent) error {
+			proposed = true
+			if err := s.checkNoncurrent(ctx, e, found.Version); err != nil {
+				return err
+			}
+			return s.prepareObjectRowForEdit(ctx, e, found)
+		})
 		return err
 	}
 
@@ -130,8 +152,6 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 		return err
 	case e.onlyCurrent && (!now.Exists() || now.RowVersionID() != e.name):
 		return model.ErrStateChanged
-	case e.onlyNoncurrent && !(now.IsListable() && now.NewerThan(found.Version)):
-		return model.ErrStateChanged
 	case !now.MissedWriteOf(found.Version), found.Versioning != bucket.Versioned && !s.rows.OrdersByWrite():
 		return nil
 	}
@@ -154,7 +174,7 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 
 // applyEditToObjectRow brings the object row up to date after edits of one key have been decided.
 //
-// Errors: as reconcileObjectRow. Cost: 1 round trip, and one more if the current version was deleted.
+// Errors: as reconcileObjectRow. Cost: 1 round trip, and up to 3 more if the current version was deleted.
 func (s *Store) applyEditToObjectRow(ctx context.Context, edits ...*versionEdit) error {
 	e := edits[0]
 	var changed []model.VersionOrder

@@ -129,6 +129,17 @@ func (t *Tables) withDecidedWrites(ctx context.Context, row replica.RowQuery, su
 	}
 }
 
+// PreemptWrites interrupts the conditional writes of an unvoted row, and returns the head of its state. A write that
+// has already called Build either is part of that state, or calls Check again before it can take effect. Its condition
+// may therefore depend on another row, if whoever changes that row calls PreemptWrites afterwards.
+//
+// Errors: *quorum.Error; context errors. Cost: 2 round trips.
+func (t *Tables) PreemptWrites(ctx context.Context, row replica.RowQuery, subject string) (replica.Head, error) {
+	ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
+	defer cancel()
+	return t.coordinator.Preempt(ctx, row, subject)
+}
+
 // eachPending calls f for each local row that has a pending conditional write, until f returns false.
 func (t *Tables) eachPending(f func(replica.RowQuery, replica.Acceptor) bool) error {
 	all := rowkey.RangeOfPrefixes(0, 0xffff)

@@ -198,7 +198,8 @@ var fieldsOfTypes = map[reflect.Type]map[string]string{
 
 		"Inline": internalField, "BlockSize": internalField, "Upload": internalField, "Chain": internalField,
 		"RequestID": internalField, "Began": internalField, "Amended": internalField, "SourceAmended": internalField,
-		"LockChanged": internalField, "Bypass": internalField, "Pending": internalField, "Coded": internalField,
+		"SourceHasBallot": internalField,
+		"LockChanged":     internalField, "Bypass": internalField, "Pending": internalField, "Coded": internalField,
 		"Cause": internalField, "StampHistory": internalField},
 	reflect.TypeFor[objectmodel.LockState](): {"Mode": fieldLock, "Until": fieldLock, "LegalHold": fieldLock,
 		"HoldReleased": internalField, "ComplianceEnd": internalField},

@@ -263,9 +263,6 @@ func (t Trash) Empty(ctx context.Context, before time.Time, from string,
 // Delete permanently deletes one file in the trash, and the key's delete marker if that then hides nothing. The result
 // is zero if the version is not in the trash: it may be current, a delete marker, or already deleted.
 //
-// As in Empty, the check that the version is noncurrent precedes its removal by a round trip. A restoration that runs
-// entirely within that interval reports success, although the version is then deleted.
-//
 // Errors: object.ErrBadKey, object.ErrBadVersion, *quorum.Error.
 func (t Trash) Delete(ctx context.Context, k object.Key, version string) (Emptied, error) {
 	if version == "" { // it would address the current file

@@ -152,6 +152,7 @@ func (t *Tables) ensureVersionRow(tx *replica.Tx, k Key, v Version) error {
 		return nil
 	}
 	v.Amended = replica.Head{} // if set, it is the head of the write that restored the object row
+	v.SourceHasBallot = false
 
 	// A corrupt row must not fail the merge of another row. It is repaired from another replica.
 	row, found, err := t.Versions.Get(&tx.Reader, v.SortKey(k))

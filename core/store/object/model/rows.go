@@ -102,6 +102,9 @@ type Version struct {
 	Renamed bool `cbor:"28,keyasint,omitempty"`
 	// Former lists the removed versions of which this one is a copy, oldest first; see FormerVersionsOfCopy.
 	Former []FormerVersion `cbor:"29,keyasint,omitempty"`
+	// SourceHasBallot is used in object rows, from feature level 4 on. It is set if the restoration of the version has
+	// left a ballot in its version row, which the usage of a trash must not include.
+	SourceHasBallot bool `cbor:"30,keyasint,omitempty"`
 	// Cause is the request that produced this state. Every write and amendment replaces it.
 	Cause Cause `cbor:"10,keyasint,omitempty"`
 
@@ -329,6 +332,10 @@ func estimateVersionRowCharge(k Key, row []byte) int64 {
 	valueLen := 2 + len(fields[1])
 	if restoration := winner[19]; restoration != nil {
 		valueLen -= 1 + len(restoration)
+	}
+	if replica.PickAt(row, 1, 30) != nil {
+		const decidedLen, flagLen = 30, 3 // ObjectRow.Decided and Version.SourceHasBallot, with their keys
+		valueLen += decidedLen - flagLen
 	}
 	return replica.RowCharge(sortLen, valueLen)
 }

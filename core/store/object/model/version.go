@@ -368,6 +368,10 @@ func (t *Tables) onVersionMerge(tx *replica.Tx, at replica.Address, old *ObjectR
 	if in.Applied != 0 && old != nil && t.compareStates(old.Winner, in.Winner) >= 0 {
 		return nil // clearing Pending is not a client-visible change
 	}
+	if tx.Origin() == replica.Learned && in.Decided != (replica.Ballot{}) && in.Winner.Amended == (replica.Head{}) &&
+		old != nil {
+		return nil // a Paxos round of this row has stored its ballot without amending the version
+	}
 	return t.recordChange(tx, at, []byte(ObjectKeyOf(at.Sort)), old, in.Winner)
 }
 
@@ -393,7 +397,7 @@ func (t *Tables) discardUnlessCurrent(tx *replica.Tx, key []byte, v Version, at 
 // WithHead returns v as a new write with head h, clearing the fields left by earlier amendments.
 func (v Version) WithHead(h replica.Head) Version {
 	v.Stamp, v.Chain, v.Amended, v.SourceAmended = h.Stamp, h.Chain, replica.Head{}, 0
-	v.LockChanged, v.Bypass, v.Pending = false, false, false
+	v.LockChanged, v.Bypass, v.Pending, v.SourceHasBallot = false, false, false, false
 	return v
 }
 
