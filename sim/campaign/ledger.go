@@ -142,6 +142,8 @@ type ledgerRun struct {
 	unaligned map[namedContent]bool // see alignsVersions
 	// unsent holds the key to which each content was first written, until the replica has received it under that key.
 	unsent map[string]string
+	// copyTargets holds the keys to which content has been copied since both sides last agreed.
+	copyTargets map[string]bool
 }
 
 // namedContent is a content under one key.
@@ -152,7 +154,7 @@ func (sim *simulation) runLedger() error {
 	l := sim.plan.Config.Ledger
 	lr := &ledgerRun{simulation: sim, Ledger: l, random: sim.w.Sched.Rand("replica"), faults: map[string]LedgerStep{},
 		faultEnds: map[string]time.Duration{}, contents: map[string]string{}, wereNull: map[string][]string{},
-		unaligned: map[namedContent]bool{}, unsent: map[string]string{}}
+		unaligned: map[namedContent]bool{}, unsent: map[string]string{}, copyTargets: map[string]bool{}}
 	lr.replica = outside.Replica{Versioned: l.ReplicaVersioned, SetsDates: l.SetsDates, OpaqueETags: l.OpaqueETags,
 		Now: sim.w.Env.Wall, OnRemove: lr.checkRemoval}
 	sim.w.Outside[destinationHost] = http.HandlerFunc(lr.serveReplica)
@@ -288,7 +290,7 @@ func (lr *ledgerRun) checkRemoval(v outside.Version, replaced bool) {
 	}) {
 		lr.ledger.ExcuseReplica(v.Content)
 	}
-	lr.ledger.RemoveFromReplica(v.Key, v.Content, replaced)
+	lr.ledger.RemoveFromReplica(v.Key, v.Content, replaced && lr.copyTargets[v.Key])
 }
 
 func (lr *ledgerRun) replicaHas(content string) bool {

@@ -259,6 +259,7 @@ func (lr *ledgerRun) renameObject(step LedgerStep) error {
 	if content == "" || step.Key == step.To {
 		return nil
 	}
+	lr.copyTargets[step.To] = true
 	if step.N%3 == 0 {
 		lr.announceWrite(step.To, content)
 		if err := errors.Join(lr.send(step, http.MethodPut, step.To, "", "X-Amz-Copy-Source", from),
@@ -290,6 +291,7 @@ func (lr *ledgerRun) copyVersion(step LedgerStep) error {
 	if !v.current {
 		from += "?versionId=" + cmp.Or(v.id, object.NullVersion)
 	}
+	lr.copyTargets[step.To] = true
 	lr.announceWrite(step.To, v.content)
 	return lr.send(step, http.MethodPut, step.To, "", "X-Amz-Copy-Source", from)
 }

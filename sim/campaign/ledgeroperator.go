@@ -230,10 +230,11 @@ func (lr *ledgerRun) awaitAgreement(LedgerStep) error {
 		lr.w.Env.Sometimes("a rename waited for its copy", strings.Contains(fmt.Sprint(status), "the deletion waits"))
 
 		differences = lr.compareSides()
-		if status.Backlog > 0 || status.Backfilling || status.Error != "" {
+		if status.Backlog > lr.countGaps(status) || status.Backfilling || status.Error != "" {
 			differences = append(differences, fmt.Sprintf("the status is %+v", status))
 		}
 		if len(differences) == 0 {
+			clear(lr.copyTargets)
 			lr.protectReplicatedContents()
 			return nil
 		}
@@ -244,6 +245,22 @@ func (lr *ledgerRun) awaitAgreement(LedgerStep) error {
 	slices.Sort(differences)
 	lr.report(check.ReplicaDiffers, "%s", strings.Join(slices.Compact(differences), "; "))
 	return nil
+}
+
+// countGaps returns the number of changes that may stay in the backlog, because the status reports that the replica
+// lacks an old version which a restore has brought back.
+func (lr *ledgerRun) countGaps(status replication.Status) (n int64) {
+	for _, v := range lr.source.versions {
+		c := namedContent{v.key, v.content}
+		source, replica := lr.datesOf(c)
+		isReported := slices.ContainsFunc(status.Pending, func(p replication.PendingKey) bool {
+			return string(p.Key) == v.key && strings.Contains(p.Error, "a newer one was replicated first")
+		})
+		if isReported && !v.current && lr.unaligned[c] && !slices.Equal(source, replica) {
+			n++
+		}
+	}
+	return n
 }
 
 func (lr *ledgerRun) replicationStatus() (status replication.Status, err error) {

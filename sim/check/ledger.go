@@ -74,14 +74,14 @@ func (l *Ledger) ObserveSource(contents []string) {
 	}
 }
 
-// RemoveFromReplica checks that the replica may destroy its last copy of a content, which has the given name. replaced
-// is set if other content takes that name, which an unversioned replica cannot delay.
-func (l *Ledger) RemoveFromReplica(name, content string, replaced bool) {
+// RemoveFromReplica checks that the replica may destroy its last copy of a content, which has the given name.
+// exchanged is set if keys may have exchanged their contents, so that an unversioned replica has to overwrite one.
+func (l *Ledger) RemoveFromReplica(name, content string, exchanged bool) {
 	switch e := l.entry(content); {
 	case e.released:
 	case !e.atSource:
 		l.report(LastCopyLost, name, "the replica has destroyed %q, which the source does not have", content)
-	case !replaced && !e.excused:
+	case !exchanged && !e.excused:
 		l.report(ReplicaCopyLost, name, "the replica has deleted %q before receiving it under another name", content)
 	}
 }

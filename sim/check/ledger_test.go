@@ -20,7 +20,7 @@ func TestLedger(t *testing.T) {
 		{"lost in a restore", []func(*Ledger){lose, vanish}, nil},
 		{"rolled back at the replica", []func(*Ledger){lose, vanish, replace}, []ViolationKind{LastCopyLost}},
 		{"renamed", []func(*Ledger){remove}, []ViolationKind{ReplicaCopyLost}},
-		{"renamed and overwritten", []func(*Ledger){replace}, nil},
+		{"exchanged", []func(*Ledger){replace}, nil},
 		{"noncurrent", []func(*Ledger){excuse, remove}, nil},
 		{"undeleted and renamed", []func(*Ledger){release, excuse, protect, remove}, []ViolationKind{ReplicaCopyLost}},
 	} {

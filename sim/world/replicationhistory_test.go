@@ -20,9 +20,9 @@ import (
 )
 
 // newSingleSource returns a single node with the buckets photos and there, whose replication has not been enabled.
-func newSingleSource(t *testing.T, versioned bool) (*World, *client, *externalStore) {
+func newSingleSource(t *testing.T, versioned bool, mutants ...string) (*World, *client, *externalStore) {
 	t.Helper()
-	w, c := withReplicas(t, 1)
+	w, c := withReplicas(t, 1, mutants...)
 	e := w.newExternalStore(t)
 	if versioned {
 		withVersions(t, false)(w)

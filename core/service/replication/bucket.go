@@ -36,7 +36,7 @@ type bucketReplicator struct {
 	id    bucket.BucketID
 	name  string
 	slots *rt.Semaphore
-	// copies is used to postpone deletions.
+	// copies is used to postpone deletions and overwrites.
 	copies *copyIndex
 	// mustProbe makes the next probeDestination ignore its cached result. Only the bucket's own task uses it.
 	mustProbe bool
@@ -67,6 +67,8 @@ type bucketReplicator struct {
 	// feed is known to record as skipped. See postpone.go.
 	postponed map[string]*keyFailure
 	skipped   map[skippedVersion]bool
+	// awaitedCopies maps the key of a postponed overwrite to that of the copy for which it waits. It has no cycles.
+	awaitedCopies map[object.Key]object.Key
 }
 
 // wake makes the replicator reread the bucket's settings and look for changes.
@@ -238,6 +240,7 @@ func (br *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Gro
 	}
 
 	if len(page) == 0 && from == nil && br.isIdle() {
+		br.forgetRetries()
 		return nil, true, br.abortAllUploads(ctx, br.dest)
 	}
 
@@ -278,6 +281,16 @@ func (br *bucketReplicator) isIdle() bool {
 	return len(br.busy) == 0
 }
 
+// forgetRetries drops the retry states once the feed is empty. Their changes have been retracted, or another node has
+// acknowledged them.
+func (br *bucketReplicator) forgetRetries() {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	clear(br.failed)
+	clear(br.postponed)
+	clear(br.awaitedCopies)
+}
+
 // startKeyReplication waits for a free slot and starts a task that replicates one key.
 func (br *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.Group, it keyChanges) error {
 	if err := br.acquireSlots(ctx); err != nil {
@@ -291,12 +304,12 @@ func (br *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.G
 		defer br.w.nodeSlots.Release(1)
 		err := rt.Guard(br.w.Env, "copy object", func() error {
 			it.changes = br.postponeSkippedVersions(ctx, it.changes)
-			if len(it.changes) == 0 {
-				return nil
+			if err := br.postponeUnsettledWrites(ctx, &it); err != nil || len(it.changes) == 0 {
+				return err
 			}
-			return br.syncKey(ctx, it)
+			return br.syncKey(ctx, &it)
 		})
-		if len(it.changes) == 0 || errors.Is(err, errCopyPending) {
+		if len(it.changes) == 0 || asCopyPending(err) != nil {
 			br.postponeKey(it, err)
 		} else {
 			br.recordResult(it, err)
@@ -424,6 +437,7 @@ func (br *bucketReplicator) ackCompleted(ctx context.Context) error {
 	br.copies.forget(ctx, done)
 	br.lock.Lock()
 	defer br.lock.Unlock()
+	br.resumeOverwrites(done)
 	for _, change := range done {
 		delete(br.busy, change.Key)
 		delete(br.postponed, string(change.Position))

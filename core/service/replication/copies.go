@@ -10,11 +10,12 @@ import (
 	"granary/core/internal/store/object/changefeed"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/object"
 	"granary/core/store/object/model"
 )
 
-// A rename is a copy and a deletion, and the deletion is much faster to replicate. It must wait, or the destination
-// would have the content under neither name. See "Renames" in DESIGN.md.
+// A rename is a copy followed by a deletion or an overwrite, which may be much faster to replicate. That must
+// wait, or the destination would have the content under neither name. See "Renames" in DESIGN.md.
 
 const (
 	// indexedCopiesMax bounds the memory of a copyIndex. Later copies are indexed as earlier ones are acknowledged.
@@ -24,10 +25,34 @@ const (
 	copyIndexAgeMax = 10 * time.Minute
 )
 
-var errCopyPending = errors.New("the deletion waits until a renamed or copied object with the same content has been " +
-	"replicated")
+// copyPendingError is the reason why the deletion or overwrite of a destination object is postponed.
+type copyPendingError struct {
+	awaited     object.Key // the key of the copy
+	isOverwrite bool
+}
 
-// copyIndex holds the unacknowledged changes that CopyObject has caused, so that a deletion need not read the whole
+// Error implements error.
+func (e *copyPendingError) Error() string {
+	const reason = " waits until a renamed or copied object with the same content has been replicated"
+	if e.isOverwrite {
+		return "the overwrite of the previous object" + reason
+	}
+	return "the deletion" + reason
+}
+
+// asCopyPending returns the *copyPendingError in err, or nil.
+func asCopyPending(err error) *copyPendingError {
+	pending, _ := errors.AsType[*copyPendingError](err)
+	return pending
+}
+
+// pendingCopy is an entry of a copyIndex.
+type pendingCopy struct {
+	key  object.Key
+	etag string // empty for a multipart copy, whose ETag says nothing about that of its source
+}
+
+// copyIndex holds the unacknowledged changes that copies have caused, so that a deletion need not read the whole
 // backlog.
 type copyIndex struct {
 	// begun counts the updates that have started.
@@ -36,18 +61,20 @@ type copyIndex struct {
 	guard    *rt.Semaphore // protects the other fields, and is held during an update
 	finished int64         // the value of begun for the last update that has succeeded
 	builtAt  time.Duration
-	cursor   []byte                      // the position that precedes the last page that was read, or nil
-	etags    map[int64]map[string]string // by size, and then by position
+	cursor   []byte                           // the position that precedes the last page that was read, or nil
+	bySize   map[int64]map[string]pendingCopy // by size, and then by position
 	count    int
 }
 
 func newCopyIndex(env rt.Env) *copyIndex { return &copyIndex{guard: rt.NewSemaphore(env, 1)} }
 
-// checkNoPendingCopy returns errCopyPending if the content of a destination object, with headers h and the given size,
-// may have yet to be replicated under another name. The caller must already have seen the deletion at the source.
+// checkNoPendingCopy returns a *copyPendingError if the content of a destination object, with headers h and the given
+// size, may have yet to be replicated under another name. overwritten is the key of an overwrite, or "" for a deletion.
+// The caller must already have seen either at the source.
 //
 // Cost: usually one page of the feed, which concurrent calls share.
-func (br *bucketReplicator) checkNoPendingCopy(ctx context.Context, h http.Header, size int64) error {
+func (br *bucketReplicator) checkNoPendingCopy(ctx context.Context, h http.Header, size int64,
+	overwritten object.Key) error {
 	index := br.copies
 	outdated := index.begun.Load()
 	if err := index.guard.Acquire(ctx, 1); err != nil {
@@ -58,7 +85,10 @@ func (br *bucketReplicator) checkNoPendingCopy(ctx context.Context, h http.Heade
 	// A copy precedes the deletion of its source, so any update that starts after this call finds it.
 	if index.finished <= outdated {
 		update := index.begun.Add(1)
-		if err := br.updateCopyIndex(ctx); err != nil {
+		err := index.update(br.w.Env.Now(), func(from []byte) ([]changefeed.Change, []byte, error) {
+			return br.w.Changes.ListChanges(ctx, br.id, bucket.Replicator, from)
+		})
+		if err != nil {
 			return err
 		}
 		index.finished = update
@@ -66,45 +96,96 @@ func (br *bucketReplicator) checkNoPendingCopy(ctx context.Context, h http.Heade
 
 	br.lock.Lock()
 	defer br.lock.Unlock()
-	for position, etag := range index.etags[size] { //det:ok any match gives the same result
-		if br.postponed[position] == nil && mayHaveETag(h, etag) {
-			return errCopyPending
+	delete(br.awaitedCopies, overwritten)
+	last := ""
+	for position, c := range index.bySize[size] { //det:ok finds the maximum
+		if position > last && (c.etag == "" || mayHaveETag(h, c.etag)) && br.canAwaitCopy(position, c, overwritten) {
+			last = position
 		}
 	}
-	return nil
+	if last == "" {
+		return nil
+	}
+	pending := &copyPendingError{awaited: index.bySize[size][last].key, isOverwrite: overwritten != ""}
+	if pending.isOverwrite {
+		br.awaitedCopies[overwritten] = pending.awaited
+	}
+	return pending
 }
 
-// updateCopyIndex reads the feed from the index's cursor to its end. The caller must hold the guard.
-func (br *bucketReplicator) updateCopyIndex(ctx context.Context) error {
-	index := br.copies
-	if now := br.w.Env.Now(); index.cursor == nil || now-index.builtAt > copyIndexAgeMax {
-		index.builtAt, index.cursor, index.etags, index.count = now, nil, map[int64]map[string]string{}, 0
+// canAwaitCopy reports whether waiting for a copy can be of use. overwritten is as for checkNoPendingCopy. The caller
+// must hold br.lock.
+func (br *bucketReplicator) canAwaitCopy(position string, c pendingCopy, overwritten object.Key) bool {
+	if p := br.postponed[position]; p != nil {
+		if pending := asCopyPending(p.err); pending != nil && !pending.isOverwrite {
+			return false // the key has nothing left to upload
+		}
+	}
+	if overwritten == "" {
+		return true
+	}
+	if f := br.failed[c.key]; f != nil && isUnsendable(f.err) {
+		return false
+	}
+	for k := c.key; k != ""; k = br.awaitedCopies[k] {
+		if k == overwritten {
+			return false // the keys have exchanged their contents, and one of them has to be first
+		}
+	}
+	return true
+}
+
+// resumeOverwrites ends the backoff of the overwrites that have waited for the given changes. Otherwise each link in a
+// chain of renames would take twice as long as the previous one. The caller must hold br.lock.
+func (br *bucketReplicator) resumeOverwrites(acked []changefeed.Change) {
+	if len(acked) == 0 || len(br.awaitedCopies) == 0 {
+		return
+	}
+	arrived := map[object.Key]bool{}
+	for _, c := range acked {
+		arrived[c.Key] = true
+		delete(br.awaitedCopies, c.Key)
+	}
+	for _, p := range br.postponed { //det:ok each is updated on its own
+		if pending := asCopyPending(p.err); pending != nil && pending.isOverwrite && arrived[pending.awaited] {
+			p.retryAt = 0
+		}
+	}
+}
+
+// update reads the feed from the cursor to its end, or until the index is full. The caller must hold the guard.
+func (x *copyIndex) update(now time.Duration, list func(from []byte) ([]changefeed.Change, []byte, error)) error {
+	if x.cursor == nil || now-x.builtAt > copyIndexAgeMax {
+		x.builtAt, x.cursor, x.bySize, x.count = now, nil, map[int64]map[string]pendingCopy{}, 0
 	}
 
-	for index.count < indexedCopiesMax {
-		page, next, err := br.w.Changes.ListChanges(ctx, br.id, bucket.Replicator, index.cursor)
+	for x.count < indexedCopiesMax {
+		page, next, err := list(x.cursor)
 		if err != nil {
 			return err
 		}
 		for _, change := range page {
-			if change.Cause == model.CauseCopy {
-				index.add(change)
+			switch change.Cause {
+			case model.CauseCopy:
+				x.add(change, change.ETag)
+			case model.CausePartCopy:
+				x.add(change, "")
 			}
 		}
 		if next == nil {
 			break
 		}
-		index.cursor = next
+		x.cursor = next
 	}
 	return nil
 }
 
-func (x *copyIndex) add(c changefeed.Change) {
-	if x.etags[c.Size] == nil {
-		x.etags[c.Size] = map[string]string{}
+func (x *copyIndex) add(c changefeed.Change, etag string) {
+	if x.bySize[c.Size] == nil {
+		x.bySize[c.Size] = map[string]pendingCopy{}
 	}
-	if _, known := x.etags[c.Size][string(c.Position)]; !known {
-		x.etags[c.Size][string(c.Position)] = c.ETag
+	if _, known := x.bySize[c.Size][string(c.Position)]; !known {
+		x.bySize[c.Size][string(c.Position)] = pendingCopy{key: c.Key, etag: etag}
 		x.count++
 	}
 }
@@ -117,13 +198,13 @@ func (x *copyIndex) forget(ctx context.Context, acked []changefeed.Change) {
 	defer x.guard.Release(1)
 
 	for _, c := range acked {
-		sameSize := x.etags[c.Size]
+		sameSize := x.bySize[c.Size]
 		if _, known := sameSize[string(c.Position)]; known {
 			delete(sameSize, string(c.Position))
 			x.count--
 		}
 		if len(sameSize) == 0 {
-			delete(x.etags, c.Size)
+			delete(x.bySize, c.Size)
 		}
 	}
 }

@@ -275,7 +275,7 @@ func (br *bucketReplicator) awaitObjects(ctx context.Context) error {
 		return err
 	}
 	_, err = br.awaitNoChange(ctx, func(c changefeed.Change) bool {
-		return bytes.Compare(c.Position, last) <= 0 && br.changeError(c) == ""
+		return bytes.Compare(c.Position, last) <= 0 && br.isUnderWay(c)
 	})
 	return err
 }

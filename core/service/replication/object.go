@@ -17,11 +17,12 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/core/store/object/model"
+	"granary/core/store/table"
 )
 
 // syncKey brings the destination to the current state of one key: it copies what the destination lacks, and
 // updates or deletes what it already has.
-func (br *bucketReplicator) syncKey(ctx context.Context, it keyChanges) error {
+func (br *bucketReplicator) syncKey(ctx context.Context, it *keyChanges) error {
 	br.lock.Lock()
 	dest := br.dest
 	br.lock.Unlock()
@@ -94,14 +95,14 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 		return copied, false, headErr
 	}
 
-	info, err := br.w.Objects.Head(ctx, br.id, k, "")
+	info, err := br.w.monotonicObjects().Head(ctx, br.id, k, "")
 	switch {
 	case errors.Is(err, object.ErrNoSuchKey) && !dest.target.Deletions:
 		return copied, false, nil
 	case errors.Is(err, object.ErrNoSuchKey) && !found:
 		return copied, false, dest.ConfirmAbsence(ctx, key, headErr)
 	case errors.Is(err, object.ErrNoSuchKey):
-		if err := br.checkNoPendingCopy(ctx, h, size); err != nil {
+		if err := br.checkNoPendingCopy(ctx, h, size, ""); err != nil {
 			return copied, false, err
 		}
 		return copied, true, dest.Delete(ctx, key, "")
@@ -113,14 +114,27 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 		dest.opaqueETags.Store(true)
 	}
 
-	o, err := br.w.Objects.Get(ctx, br.id, k, object.GetOptions{})
+	o, err := br.w.monotonicObjects().Get(ctx, br.id, k, object.GetOptions{})
 	if errors.Is(err, object.ErrNoSuchKey) {
 		return copied, false, nil // a later change reports the deletion
 	} else if err != nil {
 		return copied, false, err
 	}
 	defer o.Close()
-	return o.Info().Version, true, br.putObject(ctx, dest, o)
+
+	info = o.Info()
+	if found && size > 0 && !hasSameContent(&info, h, size) {
+		if err := br.checkNoPendingCopy(ctx, h, size, k); err != nil {
+			return copied, false, err
+		}
+	}
+	return info.Version, true, br.putObject(ctx, dest, o)
+}
+
+// monotonicObjects returns the store from which a state is read before it is sent. Another read could return an
+// unacknowledged write that is then lost with its only replica, and would stay at the destination.
+func (w *Worker) monotonicObjects() *object.Store {
+	return w.Objects.WithOptions(table.ReadOptions{Consistency: table.Monotonic})
 }
 
 // putObject writes an object to the destination with its headers, date, tags and lock.

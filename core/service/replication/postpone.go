@@ -15,8 +15,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// A postponed change stays in the feed and is retried with backoff, like that of a failed key. Unlike that, it has
-// nothing left to upload, and does not delay the other changes of its key. See DESIGN.md.
+// A postponed change stays in the feed and is retried with backoff, like that of a failed key. Unlike that, it
+// does not delay the other changes of its key. See DESIGN.md.
 
 // postponeKey ends the work on a key, and postpones its changes for the given reason.
 func (br *bucketReplicator) postponeKey(it keyChanges, reason error) {
@@ -42,6 +42,71 @@ func (br *bucketReplicator) wasPostponed(change changefeed.Change) bool {
 	br.lock.Lock()
 	defer br.lock.Unlock()
 	return br.postponed[string(change.Position)] != nil
+}
+
+var errUnsettled = errors.New("a write of unknown outcome has reached too few nodes: it is replicated if it takes " +
+	"effect, and otherwise leaves the backlog with the next garbage collection")
+
+// postponeUnsettledWrites postpones the changes that reads do not reflect yet, and removes them from it.
+func (br *bucketReplicator) postponeUnsettledWrites(ctx context.Context, it *keyChanges) error {
+	var remaining []changefeed.Change
+	for _, c := range it.changes {
+		// Deletions and amendments of versions are conditional writes, which are recorded only once they are decided.
+		if c.Sequence != nil && c.Kind != model.VersionDeleted && c.Kind != model.MetadataChanged {
+			settled, err := br.w.Objects.IsWriteSettled(ctx, br.id, c.Key, c.Version, c.Sequence, c.At)
+			if err != nil && !isUnreadable(err) {
+				return err
+			}
+			if err == nil && !settled {
+				br.postponeChange(c, errUnsettled)
+				continue
+			}
+		}
+		remaining = append(remaining, c)
+	}
+	it.changes = remaining
+	return nil
+}
+
+// isUnderWay reports whether a change is expected to be replicated soon: it has not failed, and is not postponed for
+// long.
+func (br *bucketReplicator) isUnderWay(change changefeed.Change) bool {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	for k := change.Key; k != ""; k = br.awaitedCopies[k] {
+		if br.failed[k] != nil {
+			return false
+		}
+	}
+	p := br.postponed[string(change.Position)]
+	if p == nil {
+		return true
+	}
+	if pending := asCopyPending(p.err); pending != nil {
+		return pending.isOverwrite
+	}
+	return p.tries == 1 && errors.Is(p.err, errUnsettled) // the write was probably still in progress
+}
+
+// postponeOvertakenVersions postpones the changes that have created the given versions, so that the status names them,
+// and removes these changes from it. All other work on the key must have succeeded.
+func (br *bucketReplicator) postponeOvertakenVersions(it *keyChanges, overtaken map[string]bool) {
+	it.changes = slices.DeleteFunc(it.changes, func(c changefeed.Change) bool {
+		if !createsVersion(c) || !overtaken[c.Version] {
+			return false
+		}
+		br.postponeChange(c, fmt.Errorf("version %s was skipped because a newer one was replicated first: it stays "+
+			"in the backlog until it is deleted", c.Version))
+		return true
+	})
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	delete(br.failed, it.key)
+}
+
+// createsVersion reports whether a change has created a version with content and an ID of its own.
+func createsVersion(c changefeed.Change) bool {
+	return (c.Kind == model.Created || c.Kind == model.CreatedMultipart) && object.VersionRank(c.Version) != ""
 }
 
 // isUnreadable reports whether err means that the content of a source version cannot be read until an operator acts, if

@@ -48,7 +48,7 @@ type versionReconciler struct {
 	foundOldNull  bool
 	// deletedImports holds the deletions of versions that had an explicit date, as imported ones do.
 	deletedImports []changefeed.Change
-	// targets holds the IDs in changed, other than that of the null version, newest first. See nextTarget.
+	// targets holds the IDs in changed and created, other than that of the null version, newest first.
 	targets []string
 	since   time.Time // time of the oldest change
 	// matched is set once a destination version has been matched with an existing source version, and rank is the
@@ -68,14 +68,21 @@ type versionReconciler struct {
 	postponed error
 	// unreadable holds the missing versions that could not be read since the last one that could.
 	unreadable []sourceVersion
+	// created holds the IDs of the versions that the changes have created, until they are found at the destination or
+	// among the missing ones. Those that remain after the scan were overtaken by a newer version.
+	created map[string]bool
+	// foundUnversioned is set once the scan has met a version without a record and without a counterpart, such as
+	// one that was replicated before the source became versioned.
+	foundUnversioned bool
 }
 
 // syncVersions replicates a key's missing versions, oldest first. It first applies deletions and metadata
 // changes to the versions that the destination already has.
-func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
+func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it *keyChanges) error {
 	s := &versionReconciler{c: br, dest: dest, key: dest.target.Prefix + string(it.key),
 		source: br.newSourceVersionList(it.key), changed: map[string]bool{}, since: it.changes[0].At,
-		history: br.newSourceVersionList(it.key), resumed: slices.ContainsFunc(it.changes, br.wasPostponed)}
+		history: br.newSourceVersionList(it.key), resumed: slices.ContainsFunc(it.changes, br.wasPostponed),
+		created: map[string]bool{}}
 	for _, change := range it.changes {
 		if change.Kind == model.BackfillKey {
 			s.fullScan = true
@@ -91,6 +98,9 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 			if name != object.NullVersion {
 				s.targets = append(s.targets, name)
 			}
+		}
+		if createsVersion(change) && !br.isSkipped(it.key, name) {
+			s.created[name], s.targets = true, append(s.targets, name)
 		}
 		if removes && name == object.NullVersion {
 			s.nullRemovedAt = change.At
@@ -111,7 +121,11 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 	if err := s.replicateMissing(ctx); err != nil {
 		return err
 	}
-	return cmp.Or(s.refused, s.postponed)
+	if err := cmp.Or(s.refused, s.postponed); err != nil {
+		return err
+	}
+	br.postponeOvertakenVersions(it, s.created)
+	return nil
 }
 
 // replicateMissing replicates the missing versions, oldest first. It skips an unreadable version if a newer one can be
@@ -178,11 +192,14 @@ func (r *versionReconciler) scanDestination(ctx context.Context) error {
 	if err := r.source.readAll(ctx); err != nil {
 		return err
 	}
+	if r.foundUnversioned && !r.matched && len(r.source.versions) == 0 {
+		return r.hideUnversionedCopies(ctx)
+	}
 	return r.matchAnonymous(ctx, len(r.source.versions))
 }
 
 func (r *versionReconciler) isScanComplete() bool {
-	return r.matched && len(r.changed) == 0 && len(r.anonymous) == 0 && !r.fullScan
+	return r.matched && len(r.changed) == 0 && r.nextTarget() == "" && len(r.anonymous) == 0 && !r.fullScan
 }
 
 // scanPage matches one page of the destination's versions. It tries to skip ahead at the start and after each match.
@@ -243,10 +260,10 @@ func (r *versionReconciler) skipUnchanged(ctx context.Context, page []s3client.V
 	return page[lo:], nil
 }
 
-// nextTarget returns the ID of the newest version in r.changed other than the null version, or "".
+// nextTarget returns the newest of r.targets that the scan has neither found nor passed, or "".
 func (r *versionReconciler) nextTarget() string {
 	for ; len(r.targets) > 0; r.targets = r.targets[1:] {
-		if r.changed[r.targets[0]] {
+		if r.changed[r.targets[0]] || r.created[r.targets[0]] {
 			return r.targets[0]
 		}
 	}
@@ -279,8 +296,10 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	}
 	sourceID, at, err := r.findSourceVersion(ctx, v)
 	if err != nil || sourceID == "" {
+		r.foundUnversioned = true
 		return err
 	}
+	delete(r.created, sourceID)
 
 	// Replaced null versions can pile up while their deletions wait. The search ends at the first version below
 	// them, unless a deletion has waited for so long that versioning may have changed.
@@ -311,7 +330,8 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	// Compare with the previous match, because this one may be a duplicate that a second node has written on top of
 	// newer versions.
 	for r.rank != "" && object.VersionRank(r.nextTarget()) > r.rank {
-		delete(r.changed, r.nextTarget())
+		delete(r.changed, r.targets[0])
+		r.targets = r.targets[1:]
 	}
 
 	r.source.advancePast(sourceID)
@@ -343,6 +363,7 @@ func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 		switch {
 		case err != nil:
 		case i >= 0:
+			delete(r.created, between[i].Version)
 			between = between[:i]
 			if info != nil && (r.fullScan || len(r.changed) > 0) {
 				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header)
@@ -355,11 +376,12 @@ func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 		}
 	}
 
-	if newest {
-		r.missing = between
-	}
 	r.matched, r.anonymous = true, nil
-	return nil
+	if !newest {
+		return nil
+	}
+	r.missing = between
+	return r.pruneCreated(ctx)
 }
 
 // findCounterpart returns the index of the oldest candidate that an anonymous destination version equals, or -1,
@@ -420,7 +442,7 @@ func (r *versionReconciler) mayHaveRemovedNull(v remoteVersion) bool {
 // deleteVersion permanently deletes a version or delete marker at the destination, or sets r.postponed.
 func (r *versionReconciler) deleteVersion(ctx context.Context, v remoteVersion) error {
 	if v.header != nil {
-		if err := r.c.checkNoPendingCopy(ctx, v.header, v.size); errors.Is(err, errCopyPending) {
+		if err := r.c.checkNoPendingCopy(ctx, v.header, v.size, ""); asCopyPending(err) != nil {
 			r.postponed = err
 			return nil
 		} else if err != nil {
@@ -463,7 +485,7 @@ func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 		return r.dest.PutDeleteMarker(ctx, r.key, h)
 	}
 
-	o, err := r.c.w.Objects.Get(ctx, r.c.id, r.source.key, object.GetOptions{Version: v.Version})
+	o, err := r.c.w.monotonicObjects().Get(ctx, r.c.id, r.source.key, object.GetOptions{Version: v.Version})
 	if isVersionGone(err) {
 		return nil // a later change reports the deletion
 	} else if err != nil {

@@ -88,3 +88,61 @@ func TestKeySchedulingAndBackoff(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// Once failedKeysMax keys have failed, only they are retried, and the status says so. One success ends that.
+func TestFailedKeysAreBounded(t *testing.T) {
+	s := sched.New(sched.Options{Seed: 1})
+	t.Cleanup(s.Stop)
+	env := s.NewEnv(rt.NodeID{1}, "a")
+	c := &bucketReplicator{w: &Worker{Config: Config{Env: env}}, lock: env.NewLock(),
+		failed: map[object.Key]*keyFailure{}}
+	page := []changefeed.Change{{Key: "new"}, {Key: "1"}}
+	env.Go("test", func() {
+		for i := range failedKeysMax {
+			c.recordResult(keyChanges{key: object.Key(fmt.Sprint(i))}, object.ErrEncrypted)
+		}
+		_ = env.Sleep(env.Background(), retryBackoff.Min)
+		if got := c.groupByKey(page); len(got) != 1 || got[0].key != "1" || c.localStatus().Error == "" {
+			t.Errorf("at the limit, %v are attempted, and the status is %+v", got, c.localStatus())
+		}
+		c.recordResult(keyChanges{key: "0"}, nil)
+		if got := c.groupByKey(page); len(got) != 2 || c.localStatus().Error != "" {
+			t.Errorf("below the limit, %v are attempted, and the status is %+v", got, c.localStatus())
+		}
+	})
+	if err := s.Run(time.Hour); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A full index of copies stops reading the feed, and continues at the same place once copies are acknowledged.
+func TestCopyIndexIsBounded(t *testing.T) {
+	const pageSize, pages = 1000, indexedCopiesMax/1000 + 1
+	list := func(from []byte) (page []changefeed.Change, next []byte, _ error) {
+		n := len(from) // the number of the page, which is also the size of its objects
+		for i := range pageSize {
+			page = append(page, changefeed.Change{Cause: model.CauseCopy, Size: int64(n), Position: fmt.Append(nil, i)})
+		}
+		if n+1 < pages {
+			next = make([]byte, n+1)
+		}
+		return page, next, nil
+	}
+	s := sched.New(sched.Options{Seed: 1})
+	t.Cleanup(s.Stop)
+	env := s.NewEnv(rt.NodeID{1}, "a")
+	env.Go("test", func() {
+		index := newCopyIndex(env)
+		for _, wantLast := range []int{0, pageSize} {
+			err := index.update(0, list)
+			if last := len(index.bySize[pages-1]); err != nil || index.count != indexedCopiesMax || last != wantLast {
+				t.Errorf("%d copies, of which %d are from the last page, want %d: %v", index.count, last, wantLast, err)
+			}
+			first, _, _ := list(nil)
+			index.forget(env.Background(), first)
+		}
+	})
+	if err := s.Run(time.Hour); err != nil {
+		t.Fatal(err)
+	}
+}

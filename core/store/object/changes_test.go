@@ -365,3 +365,63 @@ func TestEmptyDecisionIsNoChange(t *testing.T) {
 		t.Errorf("the feed reports %q, want nothing", got)
 	}
 }
+
+// Only one replica stores a completion. The client's retry is acknowledged, and then that replica is lost.
+func TestRepeatedCompletionIsInChangeFeed(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("change feed: a repeated completion is not recorded") {
+		c := newClusterOf(t, 1, 1<<20, flat(), table.GCConfig{}, mutant)
+		c.setBucket(bucket.Unversioned, bucket.Notifier)
+		u, last := c.upload("k"), c.nodes[2]
+		parts := u.parts([]byte("part"))
+		complete := func(ctx context.Context, s *Store) error {
+			_, err := u.complete(ctx, s.atLevel(table.Monotonic), parts...) // which is never speculative
+			return err
+		}
+		c.Run(time.Second)
+		end := c.inject(requestFault{from: last, to: "ab", method: writeMethod})
+		if last.do(complete) == nil {
+			t.Fatal("the first attempt has succeeded")
+		}
+		end()
+		last.must(complete)
+		last.crash()
+		if got := c.nodes[0].changes(bucket.Notifier); (got == "parts k 4") != (mutant == "") {
+			t.Errorf("mutant %q: the feed has %q", mutant, got)
+		}
+	}
+}
+
+// An unacknowledged write is settled only once reads return it. If a read spreads it, its change survives the loss of
+// the replica that had both.
+func TestUnacknowledgedWriteInChangeFeed(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("change feed: a repaired write is not recorded") {
+		for _, b := range []*bucket.Bucket{plainBucket, versionedBucket} {
+			c := newClusterOf(t, 1, 1<<20, flat(), table.GCConfig{}, mutant)
+			c.setBucket(b.Versioning, bucket.Notifier|bucket.Replicator)
+			a, last := c.nodes[0], c.nodes[2]
+			end := c.inject(requestFault{from: last, to: "ab", method: writeMethod})
+			_ = last.do(func(ctx context.Context, s *Store) error {
+				_, err := putWith(ctx, s, b, "k", []byte("1"), WriteOptions{})
+				return err
+			})
+			change := last.feed()[0]
+			c.Run(time.Second)
+			end()
+
+			c.inject(requestFault{from: a, to: "c"})
+			for i, n := range []*testNode{a, last, a} {
+				n.must(func(ctx context.Context, s *Store) error {
+					settled, err := s.IsWriteSettled(ctx, b.ID, "k", change.Version, change.Sequence, change.At)
+					if settled != (i > 0) {
+						t.Errorf("versioning %v: read %d finds the write settled: %v", b.Versioning, i, settled)
+					}
+					return err
+				})
+			}
+			last.crash()
+			if got := a.changes(bucket.Replicator); strings.HasPrefix(got, "put k") != (mutant == "") {
+				t.Errorf("mutant %q, versioning %v: the feed has %q", mutant, b.Versioning, got)
+			}
+		}
+	}
+}

@@ -168,7 +168,7 @@ func (c *completion) buildVersion(up model.UploadRow, attempts []partAttempt) (m
 		return v, err
 	}
 
-	v.Headers, c.w.Modified = up.Headers, up.Modified
+	v.Headers, c.w.Modified, c.w.Cause = up.Headers, up.Modified, v.Cause
 	v.ID, v.ETag, v.Checksums = c.versionID, model.NewETag(sums.ETag), sums.Checksums
 	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
 	if err := v.StorePartSums(infos); err != nil {
@@ -303,6 +303,9 @@ func assembleParts(attempts []partAttempt, o CompleteOptions,
 			p.BlockSize = a.blockSize
 		}
 
+		if a.copied {
+			v.Cause = model.CausePartCopy
+		}
 		v.Parts = append(v.Parts, p)
 		v.Size += a.Size
 		infos = append(infos, a.PartInfo)

@@ -181,5 +181,6 @@ func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 		return PartInfo{}, err
 	}
 	defer r.Close()
+	opts.copied = s.hasFeature(featureCopiedParts)
 	return s.PutPart(ctx, b, k, id, n, end-src.Start, src.Body(io.Reader(r)), opts)
 }

@@ -162,7 +162,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if err != nil {
 		return PartInfo{}, err
 	}
-	return s.commitPart(ctx, w, size, sums, found)
+	return s.commitPart(ctx, w, size, sums, opts, found)
 }
 
 // partTarget is the result of the quorum read that accompanies a new attempt to upload a part.
@@ -173,7 +173,7 @@ type partTarget struct {
 }
 
 // commitPart stores the row of the part whose body w has received, and waits for the quorum read found.
-func (s *Store) commitPart(ctx context.Context, w *uploadWriter, size int64, sums BodyDigests,
+func (s *Store) commitPart(ctx context.Context, w *uploadWriter, size int64, sums BodyDigests, opts PartOptions,
 	found *rt.Future[partTarget]) (PartInfo, error) {
 	up, err := s.uploadForPart(ctx, w.ref, w.key, found)
 	if err != nil {
@@ -182,7 +182,7 @@ func (s *Store) commitPart(ctx context.Context, w *uploadWriter, size int64, sum
 	var p model.PartRow
 	var lists commitContent
 	err = w.commitUpload(ctx, size, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
-		lists, p = with, model.PartRow{Size: w.size, ETag: model.NewETag(sums.ETag),
+		lists, p = with, model.PartRow{Size: w.size, ETag: model.NewETag(sums.ETag), Copied: opts.copied,
 			Checksums: sums.PartChecksums(up.Algo.String(), up.Type.String()), BlockSize: w.blockCapacity}
 		if p.EncryptedSums, err = model.EncryptChecksums(w.key, model.CipherScope{Ref: w.ref, Size: size},
 			p.Checksums); err != nil {

@@ -3,6 +3,7 @@ package object
 import (
 	"context"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -62,7 +63,12 @@ type UploadOptions struct {
 type PartOptions struct {
 	// Deduplicate is as in WriteOptions.
 	Deduplicate bool
+
+	copied bool // see model.PartRow.Copied
 }
+
+// featureCopiedParts marks the parts that were copied, so that bucket replication recognizes a multipart copy.
+const featureCopiedParts membership.Feature = 4
 
 // objectWrite holds the destination and the resolved options of a write that creates an object.
 type objectWrite struct {

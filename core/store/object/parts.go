@@ -22,6 +22,7 @@ type partAttempt struct {
 	stamp         hlc.Stamp
 	blockSize     int64
 	encryptedSums []byte
+	copied        bool
 	// underreplicated is set if a quorum read has not found the attempt on a write quorum.
 	underreplicated bool
 }
@@ -29,7 +30,7 @@ type partAttempt struct {
 func newPartAttempt(sort []byte, row model.PartRow) partAttempt {
 	n, owner := model.ParsePartSortKey(sort)
 	return partAttempt{PartInfo: row.PartInfo(n), owner: owner, stamp: row.Stamp, blockSize: row.BlockSize,
-		encryptedSums: row.EncryptedSums}
+		encryptedSums: row.EncryptedSums, copied: row.Copied}
 }
 
 // partsPerFetch returns the number of part numbers that one fetch covers.

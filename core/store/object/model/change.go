@@ -48,10 +48,11 @@ const (
 	CauseUntagging  Cause = 5 // the removal of all tags
 	CauseACL        Cause = 6 // PutObjectAcl
 	CauseTransition Cause = 7 // a lifecycle transition
+	CausePartCopy   Cause = 8 // the completion of an upload with a part from UploadPartCopy
 )
 
 // Known implements codec.Enum.
-func (c Cause) Known() bool { return c <= CauseTransition }
+func (c Cause) Known() bool { return c <= CausePartCopy }
 
 // ChangeRow is a stored entry of one consumer's change feed. Its sort key is
 //
@@ -139,16 +140,60 @@ func (t *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 		return nil // the deletion of that version is the change
 	}
 
-	head := now.Head()
-	if isNew, err := isNewChange(tx, at.Sort, key, head); err != nil || !isNew {
+	if isNew, err := isNewChange(tx, at.Sort, key, now.Head()); err != nil || !isNew {
 		return err
 	}
+	return t.appendChange(tx, at, key, old, now, allConsumers)
+}
 
+const allConsumers = ^bucket.ChangeConsumers(0)
+
+// recordRepeatedCompletion is the merge hook of the upload table. A repeated CompleteUpload acknowledges the first
+// attempt after writing it back, and that attempt's change may be on a single replica.
+func (t *Tables) recordRepeatedCompletion(tx *replica.Tx, at replica.Address, _ *UploadRow, in, _ UploadRow) error {
+	if tx.Origin() != replica.WriteBack || in.Completion == nil {
+		return nil
+	}
+	return t.recordAgain(tx, at, []byte(ObjectKeyOf(at.Sort)), *in.Completion, allConsumers)
+}
+
+// recordRepairedWrite records a plain write for bucket replication if repair has made it the state of an object row.
+// The write may be unacknowledged, and outlive the only replica that has its change. Notifications are left out,
+// because the write may predate their configuration.
+func (t *Tables) recordRepairedWrite(tx *replica.Tx, at replica.Address, v Version) error {
+	// A null version may be an unversioned object that was converted, whose change has another description.
+	if v.State == 0 || v.Head().IsConditional() || v.Versioning == bucket.Suspended {
+		return nil
+	}
+	if o := tx.Origin(); o != replica.WriteBack && o != replica.ReadRepair && o != replica.AntiEntropy {
+		return nil
+	}
+	if _, err := t.writeLocks.Consumers(&tx.Reader, BucketOf(at.PK)); err != nil {
+		return nil // a corrupt row must not fail the repair of another row
+	}
+	return t.recordAgain(tx, at, at.Sort, v, bucket.Replicator)
+}
+
+// recordAgain records a change that another replica has recorded, unless that entry may have been collected. The two
+// entries normally have the same sort key, so that one acknowledgement covers both.
+func (t *Tables) recordAgain(tx *replica.Tx, at replica.Address, key []byte, v Version,
+	selected bucket.ChangeConsumers) error {
+	if closed, err := tx.IsClosed(v.Head().Stamp); err != nil || closed {
+		return err
+	}
+	return t.appendChange(tx, at, key, nil, v, selected)
+}
+
+// appendChange writes the entries of recordChange for those of the bucket's consumers that are selected.
+func (t *Tables) appendChange(tx *replica.Tx, at replica.Address, key []byte, old *ObjectRow, now Version,
+	selected bucket.ChangeConsumers) error {
 	consumers, err := t.writeLocks.Consumers(&tx.Reader, BucketOf(at.PK))
+	consumers &= selected
 	if err != nil || consumers == 0 {
 		return err
 	}
 
+	head := now.Head()
 	c := ChangeRow{Key: key, Kind: now.changeKind(), Cause: now.Cause, Version: now.S3VersionID(), Stamp: head.Stamp,
 		Sequence: now.changeSequence(), Provisional: now.Versioning == bucket.Versioned && !head.IsConditional()}
 	switch {

@@ -71,6 +71,9 @@ func (t *Tables) onObjectMerge(tx *replica.Tx, at replica.Address, old *ObjectRo
 		if err := t.ensureVersionRow(tx, Key(at.Sort), joined.Winner); err != nil {
 			return err
 		}
+		if err := t.recordRepairedWrite(tx, at, joined.Winner); err != nil {
+			return err
+		}
 	}
 	if old != nil {
 		if err := t.retireVersion(tx, at.Sort, old.Winner, joined.Winner); err != nil {

@@ -467,7 +467,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 			Retain:    rows.retainUpload, AcceptRetained: true, OnCollect: rows.onAttemptCollect,
 		},
 		TxHooks: replica.TxHooks[UploadRow]{
-			Validate: rows.admitUpload,
+			Validate: rows.admitUpload, OnMerge: rows.recordRepeatedCompletion,
 			OnRepair: func(tx *replica.Tx, at replica.Address, _ *UploadRow) error {
 				return rows.MarkKeyContentAsGarbage(tx, []byte(ObjectKeyOf(at.Sort)))
 			},

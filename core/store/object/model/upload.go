@@ -69,6 +69,8 @@ type PartRow struct {
 	BlockSize int64      `cbor:"5,keyasint"`
 	// EncryptedSums replaces Checksums for an SSE-C part.
 	EncryptedSums []byte `cbor:"6,keyasint,omitempty"`
+	// Copied is set if UploadPartCopy wrote the part, from feature level 4 on.
+	Copied bool `cbor:"7,keyasint,omitempty"`
 }
 
 // usageOfUpload returns the usage of an encoded upload or part attempt row: the number of open uploads and
