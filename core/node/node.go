@@ -313,7 +313,8 @@ func (n *Node) createComponents(c Config) error {
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})
 	isUrgent := func(key string) bool { return bucket.IsEditLock(key) || membership.IsLayoutRegister(key) }
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
-		IsUrgent: isUrgent, Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
+		IsUrgent: isUrgent, IsLayout: membership.IsLayoutRegister, Topology: n.cluster, Quorum: n.quorum,
+		Endpoint: n.endpoint})
 
 	n.createObjectComponents(c, rows.objects)
 	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,

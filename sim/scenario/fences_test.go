@@ -10,6 +10,8 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/layout"
+	"granary/core/node"
+	"granary/core/store/block"
 	"granary/core/store/table/repair"
 	"granary/sim/check"
 	"granary/sim/internal/enumerate"
@@ -109,6 +111,55 @@ func TestReplacementKeepsWriteFence(t *testing.T) {
 		})
 		expectViolation(t, mutant, result, check.Stale)
 	}
+}
+
+// releaseReference sends an unvoted write through a machine, and reports whether it was acknowledged.
+func (s script) releaseReference(m *world.Machine) bool {
+	return s.w.RunOn(s.ctx, m, func(ctx context.Context, n *node.Node) error {
+		return n.Blocks().DeleteReferences(ctx, []block.RefID{{Owner: block.Owner{1}}})
+	}) == nil
+}
+
+// Unvoted writes count a store that is not in sync, so a replacement needs its write fence from the start.
+func TestReplacementAdmitsNoOutdatedWrite(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("migration: a replacement admits writes at once") {
+		result := playScript(t, []string{mutant}, func(s script) {
+			s.do("isolate a")
+			s.resizeThrough(s.c, s.a, 0)
+			s.awaitCopy(s.c)
+			s.awaitCopy(s.d)
+
+			s.do("crash b")
+			s.w.Net.Model().HealAllCuts()
+			s.do("isolate ab", "wipe b", "wait 10s")
+			if len(s.rejoining) > 0 || s.b.Node.Cluster().LayoutNumber() != 1 {
+				t.Error("the replacement has not joined with the old layout")
+			}
+			for _, step := range []string{"wait 1s", "restart b"} {
+				s.do(step)
+				if acknowledged := s.releaseReference(s.a); acknowledged != (mutant != "") {
+					t.Errorf("mutant %q, %s: a write has bypassed the new replicas: %v", mutant, step, acknowledged)
+				}
+			}
+		})
+		if mutant == "" && result.Failed() {
+			t.Errorf("violations %v, error %v", result.Violations, result.Err)
+		}
+	}
+}
+
+// Once a replacement has its write fence, it counts for unvoted writes while another replica is offline.
+func TestRecoveredWriteFenceSurvivesRestart(t *testing.T) {
+	result := playScript(t, nil, func(s script) {
+		s.do("wipe b", "wait 2s", "isolate ab", "restart b")
+		if work, _ := s.b.Node.Cluster().PendingMigration(); !work.Lost {
+			t.Error("the replacement is in sync already")
+		}
+		if !s.releaseReference(s.a) {
+			t.Error("the replacement refuses writes")
+		}
+	})
+	expectViolation(t, "", result, check.Stale)
 }
 
 // The read fence of a lost store has reached a single node, which is down while the replacement gets in sync with the

@@ -20,7 +20,7 @@
  *    change, or if the reply to a pull outlives the store that sent it; see "Correctness" in the GC design.
  * 4. Unless a store is lost, some live replica set has a read quorum that serves the key.
  *
- * Not modelled: other numbers of replicas; conditional writes, K2V items, blocks and global tables; the retry of a
+ * Not modelled: other numbers of replicas; conditional writes, K2V items, blocks and zone quorums; the retry of a
  * write, and remembered votes; the steps of a migration, and the wait for stragglers; the agreement on a layout, the
  * transfer of registers, and the refusal of a layout during a migration; nodes that are declared lost, salvage and
  * merges; rollbacks that go undetected; a report that is delayed until its version is retired; two copies or two GC
@@ -39,13 +39,16 @@
 #define LAYOUTS 1       /* the highest layout version, up to 3 */
 #endif
 #ifndef LOSSES
-#define LOSSES 0        /* lost or restored stores; each is in sync again before the next loss */
+#define LOSSES 0        /* lost or restored stores; each is in sync again before another node loses one */
 #endif
 #ifndef LOST_NODE
 #define LOST_NODE -1    /* the only node that may lose a store, or -1 for any; this splits a large search */
 #endif
 #ifndef ROUNDS
 #define ROUNDS 0        /* GC rounds */
+#endif
+#ifndef UNVOTED
+#define UNVOTED 0       /* writes need no votes, like those of global tables and block references */
 #endif
 
 /* These split an operation into its messages. Each multiplies the states, so the largest searches go without. */
@@ -108,6 +111,7 @@ byte sent = 2 * STARTS_LIVE;           /* the set of timestamps that coordinator
 /* The history that the invariants and the timeouts refer to. */
 byte acknowledged = STARTS_LIVE;       /* the newest acknowledged timestamp */
 byte replaced;                         /* the nodes that have lost a store */
+byte chosenAtLoss;                     /* the newest version that the lost store can have known */
 byte closedAnywhere;                   /* the highest timestamp that any store has closed */
 
 /* The write, the GC round and the pull that are in progress, as far as several parts refer to them. */

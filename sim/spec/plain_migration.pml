@@ -90,13 +90,25 @@ inline updateGuard(n) {
 #define FENCE_ENDS_WITH_STORE 1
 #endif
 
+/* rule REPLACEMENT_FENCES_LAST: A replacement store that is not in sync with the old version neither raises nor
+ * inherits a read fence while the other replicas could still bring a further replacement in sync with that version.
+ * function: core/cluster/migration.(*RoutingState).replacementFenceLimit
+ * mutant: migration: a replacement fences first
+ */
+#ifndef REPLACEMENT_FENCES_LAST
+#define REPLACEMENT_FENCES_LAST 1
+#endif
+
 /* For the running migration: the nodes that have ever raised a read fence; those of them whose fence was lost with
  * their store; and the nodes whose document lists the store that replaces it. */
 byte everFenced, lostFences, knowsReplacement;
 
 #define IS_READABLE(version) HAS_TWO(everSynced[version])
+#define MAY_BE_UNANNOUNCED(n) (IN(n, replaced) && !IN(newest[n] - 1, inSync[n]))
+#define IS_FIRST_FENCE(n) (OLDEST(latestView) < newest[n] && (everFenced & ~BIT(n)) == 0)
 #define CAN_FENCE(n) (readFence[n] < newest[n] && IN(n, REPLICAS(newest[n] - 1)) && \
-    (IS_READABLE(newest[n]) || !FENCE_WHEN_READABLE))
+    (IS_READABLE(newest[n]) || !FENCE_WHEN_READABLE) && \
+    !(MAY_BE_UNANNOUNCED(n) && IS_FIRST_FENCE(n) && REPLACEMENT_FENCES_LAST))
 
 /* Documents travel whole. Whoever learns of this fence therefore learns of every replacement that n knows, and can
  * count the fence together with these others. */
@@ -193,9 +205,6 @@ inline dropRow() {
 
 byte storesLost;
 byte heardOfFence;   /* the replacement stores that have copied a source with a read fence */
-byte chosenAtLoss;   /* the newest version that the lost store can have known */
-
-#define IS_REPLACEMENT(n) (inSync[n] == 0)
 
 /* Nodes 1 and 2 are alike, so node 2 never loses the first store. Node 3 has nothing to lose in layout 1. */
 #define CAN_LOSE_STORE(n) (storesLost < LOSSES && (n != 2 || storesLost > 0) && (n != 3 || latestView > 0) && \
@@ -223,16 +232,22 @@ inline replaceStore(n) {
 }
 
 /* An image from before any GC round and layout change. With row 0, it is also an empty store that joins through an
- * outdated member. Either may learn a later document at once. */
+ * outdated member. Either may learn a later document at once. If the other replicas have not heard of the lost store,
+ * the new one may get the same generation, so that no document prefers it and the lost fence keeps counting. */
 inline restoreOldImage(n, r) {
     printf("node %d loses its store, and restarts with row %d\n", n, r);
     row[n] = r; closed[n] = 0; watermark[n] = 0; purgeMark[n] = 0; hasRoundID = hasRoundID & ~BIT(n);
+    lostFences = lostFences | (MAY_BE_UNANNOUNCED(n) -> 0 : everFenced & BIT(n));
     view[n] = 0; newest[n] = 1; readFence[n] = 1;
-    lostFences = lostFences | everFenced & BIT(n);
     replaceStore(n)
 }
 
 inline restoreRecentImage(n) {
     printf("node %d loses its store, and restarts with the same row, GC state and document\n", n);
+    if
+    :: IN(n, everFenced & ~lostFences) && IS_FIRST_FENCE(n) && REPLACEMENT_FENCES_LAST ->
+        view[n] = FIRST_VIEW(newest[n]); readFence[n] = newest[n] - 1; lostFences = lostFences | BIT(n)
+    :: else
+    fi;
     replaceStore(n)
 }

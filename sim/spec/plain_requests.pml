@@ -34,11 +34,22 @@
 #define LEARN_BEFORE_STORING 1
 #endif
 
+/* rule RECOVER_WRITE_FENCE: A replacement store admits no write until it knows every layout that was chosen before
+ * the loss. Voted writes are checked without this rule, which they lack below feature level 4.
+ * function: core/cluster/migration.AdmitWrite
+ * mutant: migration: a replacement admits writes at once
+ */
+#ifndef RECOVER_WRITE_FENCE
+#define RECOVER_WRITE_FENCE 1
+#endif
+
+#define IS_REPLACEMENT(n) (inSync[n] == 0)
+#define LACKS_WRITE_FENCE(n) (UNVOTED && RECOVER_WRITE_FENCE && IS_REPLACEMENT(n) && newest[n] < chosenAtLoss)
 #define HOLDS_DATA(n, version) (SYNCED_RANGE -> IN(version, inSync[n]) : inSync[n] >= BIT(version))
 #define PASSES_READ_FENCE(n, version) ((version) >= readFence[n] || !READ_FENCE)
 #define MAY_DROP(n, p) (newest[n] + IN(n, REPLICAS(newest[n])) < NEWEST(p))
 #define ADMITS_WRITE(n, p) (IN(n, TARGETS(p)) && (NEWEST(p) >= newest[n] || !WRITE_FENCE) && \
-    PASSES_READ_FENCE(n, ANCHOR(p)) && (!MAY_DROP(n, p) || !LEARN_BEFORE_STORING))
+    PASSES_READ_FENCE(n, ANCHOR(p)) && (!MAY_DROP(n, p) || !LEARN_BEFORE_STORING) && !LACKS_WRITE_FENCE(n))
 
 /* ---- Writes ---- */
 
@@ -94,7 +105,7 @@
 #endif
 
 #define IS_WRITE_QUORUM(set) (WRITE_QUORUM -> HAS_TWO(set) : (set) != 0)
-#define HAS_VOTE(n, p) (HOLDS_DATA(n, ANCHOR(p)) || !UNSYNCED_CANNOT_VOTE)
+#define HAS_VOTE(n, p) (HOLDS_DATA(n, ANCHOR(p)) || UNVOTED || !UNSYNCED_CANNOT_VOTE)
 #define IS_ACKNOWLEDGED(voters, holders, p) (IS_WRITE_QUORUM((voters) & REPLICAS(ANCHOR(p))) && (!BOTH_SETS || \
     IS_WRITE_QUORUM((holders) & REPLICAS(OLDEST(p))) && IS_WRITE_QUORUM((holders) & REPLICAS(NEWEST(p)))))
 

@@ -23,6 +23,10 @@ type Consensus interface {
 	// ScanAccepted calls f, in key order, for each key that begins with prefix, until f returns false. value is
 	// the last value that this node accepted; it may not be decided.
 	ScanAccepted(prefix string, f func(key string, value []byte) bool) error
+	// PollVoters returns a value that other voters of set have accepted for key, or nil if there is none. If
+	// isCertain is false, too few voters remember their votes to rule out that a value was decided.
+	PollVoters(ctx context.Context, key string, set layout.QuorumSet, plan migration.Plan) (value []byte,
+		isCertain bool, err error)
 }
 
 // runPeriodicTasks performs the maintenance of each gossip round. It expires join tokens, disconnects removed
@@ -39,6 +43,7 @@ func (c *Cluster) runPeriodicTasks(ctx context.Context) {
 	}
 
 	c.updateMigrationProgress(ctx)
+	c.startWriteFenceRecovery()
 	doc, _ := c.snapshot()
 	c.finishAbandonedLayoutDecision(doc)
 	c.maybeReassignRemovedNodes(doc)

@@ -98,6 +98,7 @@ type Cluster struct {
 	agreement   Consensus
 	recordLevel func(FeatureLevel) error
 	timekeeper  *timekeeping.Keeper
+	writeFence  writeFenceRecovery
 	level       atomic.Uint32 // copy of doc.Level
 	// routing is a copy of cache.RoutingState, for callers that take no lock.
 	routing atomic.Pointer[migration.RoutingState]
@@ -181,6 +182,7 @@ func Open(c Config) (*Cluster, error) {
 	cl.routing.Store(cl.cache.RoutingState)
 	cl.removals, cl.claims = newRemovalNotices(cl.doc), map[rt.NodeID]unconfirmedClaims{}
 	cl.introduced = map[rt.NodeID]newMemberCount{}
+	cl.loadWriteFence(guard)
 	if err := cl.rewriteStaleGuard(guard); err != nil {
 		return nil, err
 	}
@@ -413,7 +415,7 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 	for _, f := range onChange {
 		f()
 	}
-	if next.FenceableStep(c.env.Self(), c.isReachable, c.waitsForStragglers) > 0 {
+	if guard.LacksWriteFence || next.FenceableStep(c.env.Self(), c.isReachable, c.waitsForStragglers) > 0 {
 		c.gossipWaker.Unpark()
 	}
 	c.disconnectRemoved()

@@ -256,3 +256,78 @@ func TestRetirementOutlivesRemovedNodes(t *testing.T) {
 		}
 	}
 }
+
+// beginFencing returns a migration in which every old replica may raise its read fence as soon as it learns that
+// machine 3 is in sync. Only machine 1 has learned that, and machines 0 and 2 are down. If isReplaced is set, machine 1
+// has lost its store just before. image is an earlier state of machine 1.
+func beginFencing(t *testing.T, mutant string, isReplaced bool) (w *testCluster, image *memkv.DiskImage) {
+	w = beginReplacingFirstNode(t, mutant)
+	markSynced := func(ctx context.Context, c *Cluster) error { return c.SetSynced(ctx, 2) }
+	for _, m := range w.machines[:3] {
+		w.must(m, func(ctx context.Context, c *Cluster) error { return c.SetRegistersTransferred(ctx, 2) })
+	}
+	w.must(w.machines[2], markSynced)
+	w.within(time.Minute, func() bool { return w.agree(4) })
+	image = w.machines[1].image.Copy()
+
+	w.machines[0].env.Kill()
+	w.machines[2].env.Kill()
+	if isReplaced {
+		w.restore(w.machines[1], image.Copy())
+	}
+	w.must(w.machines[1], markSynced)
+	w.must(w.machines[3], markSynced)
+	w.run(10 * time.Second)
+	return w, image
+}
+
+// A node loses two stores in a row, and both replacements get the same generation. A member that prefers the record of
+// the first must not retire the old set while the second serves it.
+func TestReplacementFencesLast(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("migration: a replacement fences first") {
+		w, image := beginFencing(t, mutant, true)
+		leaving, replaced, staying, added := w.machines[0], w.machines[1], w.machines[2], w.machines[3]
+		added.env.Kill()
+		replaced.env.Kill()
+		replaced.image, replaced.store = image, []byte("another store")
+		for _, m := range w.machines[:3] {
+			w.boot(m)
+		}
+		w.must(replaced, func(ctx context.Context, c *Cluster) error { return c.SetSynced(ctx, 1) })
+		w.within(time.Minute, func() bool { return w.agree(3) })
+
+		// Two replicas of the old set have no read fence, and are out of reach while the third raises its own.
+		leaving.env.Kill()
+		replaced.env.Kill()
+		w.boot(added)
+		w.run(time.Minute)
+		if added.c.doc.progressOf(staying.env.Self()).ReadFenced != 2 {
+			t.Fatal("the third replica has no read fence")
+		}
+		if isRetired := !added.c.Layouts().Migrating(); isRetired != (mutant != "") {
+			t.Errorf("mutant %q: the old set is retired: %v", mutant, isRetired)
+		}
+	}
+}
+
+// A member that admits a replacement store cannot know whether its response arrives. It must not count on that store to
+// enforce the fence of the lost one, while the store could still get in sync with the old set.
+func TestInviterPassesOnNoFirstFence(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("migration: a replacement inherits the first fence") {
+		w, _ := beginFencing(t, mutant, false)
+		replaced, inviter := w.machines[1], w.machines[3]
+		id := replaced.env.Self()
+		if inviter.c.doc.progressOf(id).ReadFenced != 2 {
+			t.Fatal("the first store has no read fence")
+		}
+
+		w.restore(replaced, memkv.NewDiskImage())
+		token := w.token(inviter)
+		replaced.env.Go("join", func() { _ = replaced.c.JoinWith(replaced.env.Background(), token, replaced.role()) })
+		w.within(time.Minute, func() bool { return inviter.c.doc.progressOf(id).Generation == 2 })
+		replaced.env.Kill()
+		if isCounted := inviter.c.doc.progressOf(id).ReadFenced == 2; isCounted != (mutant != "") {
+			t.Errorf("mutant %q: the inviter counts the lost fence: %v", mutant, isCounted)
+		}
+	}
+}

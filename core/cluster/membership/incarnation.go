@@ -280,6 +280,7 @@ func (c *Cluster) IsConfirmedBy(peer rt.NodeID) bool {
 // combines a document's derived state with whether the store has passed its rollback check.
 func (c *Cluster) guardOf(cache *derivedState) migration.Guard {
 	g := cache.Guard(c.env.Self(), c.storeID)
+	g.LacksWriteFence = c.lacksWriteFence(g) && cache.level >= FeatureLevel(FeatureWriteFenceRecovery)
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	g.Unverified = c.incarnations.unverified

@@ -257,7 +257,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 		if doc.progressOf(req.Node).Lost {
 			return doc, refused
 		}
-		store := doc.progressOf(req.Node).WithStore(req.Store)
+		store := doc.progressWithStore(req.Node, req.Store)
 		return document{Members: memberDelta(req.Node, stamp, req.Member, store),
 			Staged: layout.StagedChanges{}.WithRole(stamp, doc.roleOnJoin(req.Role))}, nil
 	})

@@ -22,14 +22,16 @@ func (c *Cluster) updateMigrationProgress(ctx context.Context) {
 	}
 
 	c.watchStragglers(cache)
-	s := doc.progressOf(self).WithStore(c.storeID)
+	var s migration.NodeProgress
 	switch step := cache.FenceableStep(self, c.isReachable, c.waitsForStragglers); {
+	case !doc.listsStore(self, c.storeID):
+		// The step applies to the lost store. An empty delta records the new one.
 	case step == layout.LastStep:
 		s.ReadFenced = doc.NewestNumber()
 	case step > 0:
 		c.env.Sometimes("a layout was closed in parts", true)
 		s.ReadFencing = migration.StepsDone{Version: doc.NewestNumber(), Step: step}
-	case s.Generation == 0:
+	default:
 		return
 	}
 
@@ -41,11 +43,20 @@ func (c *Cluster) updateMigrationProgress(ctx context.Context) {
 // ownProgress returns this node's migration progress in a document, or that of a new generation if the document
 // lists another store.
 func (c *Cluster) ownProgress(doc document) migration.NodeProgress {
-	s := doc.progressOf(c.env.Self())
-	if renewed := s.WithStore(c.storeID); renewed.Generation > 0 {
-		return renewed
+	return doc.progressWithStore(c.env.Self(), c.storeID)
+}
+
+// listsStore reports whether store is the current store of a node.
+func (d document) listsStore(id rt.NodeID, store []byte) bool {
+	return d.progressOf(id).WithStore(store).Generation == 0
+}
+
+// progressWithStore is like migration.RoutingState.ProgressWithStore.
+func (d document) progressWithStore(id rt.NodeID, store []byte) migration.NodeProgress {
+	if d.listsStore(id, store) {
+		return d.progressOf(id)
 	}
-	return s
+	return migration.NewRoutingState(d.Layouts, d.progressOf, nil).ProgressWithStore(id, store)
 }
 
 // mergeOwnProgress merges s into the migration progress of this node's store.

@@ -17,7 +17,7 @@ const abandonedChoiceTimeout = 2 * decideTimeout
 func layoutRegisterKey(version uint64) string { return fmt.Sprintf("layout/%d", version) }
 
 // IsLayoutRegister reports whether a Paxos register decides a layout version. A replacement store must vote on those
-// before it is in sync, because LearnChosenLayout may need its vote. See paxos.Config.IsUrgent.
+// before it is in sync, because LearnChosenLayout may need its vote. See paxos.Config.IsLayout.
 func IsLayoutRegister(key string) bool { return strings.HasPrefix(key, "layout/") }
 
 // finishAbandonedLayoutDecision completes the decision on the next version in the background, if this voter accepted
@@ -43,20 +43,6 @@ func (c *Cluster) finishAbandonedLayoutDecision(doc document) {
 			return nil
 		})
 	}
-}
-
-// LearnChosenLayout installs the successor of the newest version if this voter has accepted a proposal for it. A
-// replacement store calls it once it has copied the votes of a read quorum, which include any version that the lost
-// store knew. It then has the write fence on which other nodes may have relied when they copied the lost store.
-//
-// Errors: ErrChanged; errors from Consensus and the store.
-func (c *Cluster) LearnChosenLayout(ctx context.Context) error {
-	accepted, err := c.readAcceptedVersion(c.currentDocument())
-	if err != nil || accepted == nil {
-		return err
-	}
-	_, err = c.decideAndInstall(ctx, accepted)
-	return err
 }
 
 // acceptedVersion returns the last proposal for the next version that this node accepted. It returns nil if

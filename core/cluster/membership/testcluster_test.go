@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv/memkv"
@@ -52,6 +53,12 @@ func (tc *testCluster) ScanAccepted(prefix string, f func(string, []byte) bool) 
 		}
 	}
 	return nil
+}
+
+// PollVoters implements Consensus.
+func (tc *testCluster) PollVoters(_ context.Context, key string, _ layout.QuorumSet, _ migration.Plan) ([]byte, bool,
+	error) {
+	return tc.decided[key], true, nil
 }
 
 // follow does a machine's part in migrations at once, as if it had no data to move.

@@ -21,6 +21,8 @@ var (
 	// ErrSyncing indicates that the replica is missing acknowledged data, so its response cannot count toward
 	// a quorum.
 	ErrSyncing = errcode.Register("cluster.syncing", errors.New("the replica is not in sync yet"))
+	// ErrNoWriteFence is the ErrSyncing of a store with Guard.LacksWriteFence.
+	ErrNoWriteFence = fmt.Errorf("%w: its store is new, and too few nodes have confirmed its layout", ErrSyncing)
 )
 
 // Plan identifies the layout versions that a coordinator used to route a request.
@@ -66,12 +68,15 @@ type Guard struct {
 	// Replacement is set while a store that replaces a lost one is not yet in sync. The lost store may have
 	// cast votes that this one does not know.
 	Replacement bool
+	// LacksWriteFence is set on a replacement store until it knows every version that the lost store can have
+	// known. Newest may be too low until then, so the store admits no writes.
+	LacksWriteFence bool
 }
 
 // guardLen is the length of an encoded guard:
 //
-//	newest, 8 bytes | read fence, 8 | since, 8 | synced, 8 | flags, 1 (1 replacement, 2 unverified) |
-//	synced step, 1 | read fence step, 1
+//	newest, 8 bytes | read fence, 8 | since, 8 | synced, 8 |
+//	flags, 1 (1 replacement, 2 unverified, 4 lacks write fence) | synced step, 1 | read fence step, 1
 const guardLen = 35
 
 // keyGuard is the guard's key in the local store.
@@ -92,12 +97,16 @@ func (g Guard) encode() []byte {
 	if g.Unverified {
 		flags |= flagUnverified
 	}
+	if g.LacksWriteFence {
+		flags |= flagLacksWriteFence
+	}
 	return append(raw, flags, byte(g.SyncedStep), byte(g.ReadFenceStep))
 }
 
 const (
 	flagReplacement = 1 << iota
 	flagUnverified
+	flagLacksWriteFence
 )
 
 // ReadGuard returns the store's guard. ok is false if the node belongs to no cluster, in which case no peer
@@ -110,6 +119,7 @@ func ReadGuard(r kv.Reader) (g Guard, ok bool) {
 	g.Newest, g.ReadFence = binary.BigEndian.Uint64(raw), binary.BigEndian.Uint64(raw[8:])
 	g.Since, g.Synced = binary.BigEndian.Uint64(raw[16:]), binary.BigEndian.Uint64(raw[24:])
 	g.Replacement, g.Unverified = raw[32]&flagReplacement != 0, raw[32]&flagUnverified != 0
+	g.LacksWriteFence = raw[32]&flagLacksWriteFence != 0
 	g.SyncedStep, g.ReadFenceStep = int(raw[33]), int(raw[34])
 	return g, true
 }
@@ -117,7 +127,7 @@ func ReadGuard(r kv.Reader) (g Guard, ok bool) {
 // AdmitWrite rejects a write that was planned with an outdated layout. It must be called in the write's
 // transaction. inSync reports whether this replica's vote counts.
 //
-// Errors: ErrOldLayout.
+// Errors: ErrOldLayout; otherwise ErrNoWriteFence.
 func AdmitWrite(env rt.Env, r kv.Reader, p Plan) (inSync bool, err error) {
 	g, ok := ReadGuard(r)
 	if !ok {
@@ -127,7 +137,12 @@ func AdmitWrite(env rt.Env, r kv.Reader, p Plan) (inSync bool, err error) {
 		env.Sometimes("fence refused a write", true)
 		return false, fmt.Errorf("%w: version %d, but this replica has version %d", ErrOldLayout, p.Newest, g.Newest)
 	}
-	return g.checkAnchor(env, p)
+
+	inSync, err = g.checkAnchor(env, p)
+	if err == nil && g.LacksWriteFence && !p.Salvage {
+		return false, ErrNoWriteFence
+	}
+	return inSync, err
 }
 
 // AdmitRead rejects a read that is based on a layout version that this replica no longer serves, or for which

@@ -120,7 +120,7 @@ func (p NodeProgress) isReadFenced(version uint64, step int) bool {
 
 // WithStore returns the progress delta that starts a new generation with the store id. It returns the zero
 // value if that store is already current. The new store is in sync with nothing, but takes over the read fence and
-// the transfer of registers, as far as p knows of them.
+// the transfer of registers, as far as p knows of them. RoutingState.ProgressWithStore limits that fence.
 func (p NodeProgress) WithStore(id []byte) NodeProgress {
 	if p.Generation > 0 && bytes.Equal(p.Store, id) {
 		return NodeProgress{}

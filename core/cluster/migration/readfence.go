@@ -85,11 +85,53 @@ func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt
 		}
 	}
 
-	step = first - 1
+	step = min(first-1, s.replacementFenceLimit(self, s.Node(self)))
 	if s.Node(self).isReadFenced(s.NewestNumber(), step) {
 		return 0
 	}
 	return step
+}
+
+// replacementFenceLimit returns the last step that a node with the given progress may read-fence, considering that its
+// store may be unknown to the other old replicas. A migration must be running.
+//
+// If such a store is lost too, its successor can get the same generation, and then fails to supersede its fence. The
+// store therefore fences a set only when too few sources are left there to bring a successor in sync. It does not wait
+// for other stores in the same position, which are no sources.
+func (s *RoutingState) replacementFenceLimit(self rt.NodeID, own NodeProgress) int {
+	mayBeUnannounced := func(n NodeProgress) bool { return n.Generation > 1 && !n.holdsData(s.Before.Number, 0) }
+	limit := layout.LastStep
+	if !mayBeUnannounced(own) {
+		return limit
+	}
+	for view := range s.allViews() {
+		mayBeSource := func(id rt.NodeID) bool {
+			n := s.Node(id)
+			return id != self && !mayBeUnannounced(n) && !n.isReadFenced(view.Layout, view.Step)
+		}
+		if len(view.Live) > 1 && slices.Contains(view.Live[0].Nodes, self) && view.Live[0].HasReadQuorum(mayBeSource) {
+			limit = min(limit, view.Step-1)
+		}
+	}
+	return limit
+}
+
+// ProgressWithStore returns the progress of a node with the given store. If the document lists another store, the
+// result starts a new generation, which inherits the read fence only as far as it could raise that fence itself.
+func (s *RoutingState) ProgressWithStore(id rt.NodeID, store []byte) NodeProgress {
+	p := s.Node(id).WithStore(store)
+	if p.Generation == 0 {
+		return s.Node(id)
+	}
+	if !s.Migrating() {
+		return p
+	}
+
+	limit := s.replacementFenceLimit(id, p)
+	if limit < layout.LastStep && p.isReadFenced(s.NewestNumber(), limit+1) {
+		p.ReadFenced, p.ReadFencing = min(p.ReadFenced, s.Before.Number), StepsDone{s.NewestNumber(), limit}
+	}
+	return p
 }
 
 // hasTransferredRegisters reports whether a read quorum of the previous version's voters has transferred its

@@ -161,8 +161,8 @@ func (s *RoutingState) PreviousRetired() bool {
 // Guard returns the record against which a node's store must check each request: the layout versions that it
 // rejects as outdated, and the versions for which it holds all data.
 func (s *RoutingState) Guard(self rt.NodeID, store []byte) Guard {
-	progress := s.Node(self)
-	g := Guard{Newest: s.NewestNumber(), ReadFence: max(progress.ReadFenced, s.Stable)}
+	progress, enforced := s.Node(self), s.ProgressWithStore(self, store)
+	g := Guard{Newest: s.NewestNumber(), ReadFence: max(enforced.ReadFenced, s.Stable)}
 	if s.Before != nil {
 		// A version is chosen only after the migration to its predecessor has ended. A node that has missed that end
 		// would otherwise lose the fences of its steps, and serve partitions that it has dropped.
@@ -171,8 +171,8 @@ func (s *RoutingState) Guard(self rt.NodeID, store []byte) Guard {
 	if bytes.Equal(progress.Store, store) {
 		g.Since, g.Synced, g.SyncedStep = progress.Since, progress.Synced, progress.SyncedSteps.Step
 	}
-	if s.Migrating() && progress.ReadFencing.Version == g.Newest {
-		g.ReadFenceStep = progress.ReadFencing.Step
+	if s.Migrating() && enforced.ReadFencing.Version == g.Newest {
+		g.ReadFenceStep = enforced.ReadFencing.Step
 	}
 	g.Replacement = g.Synced == 0 && (progress.Generation > 1 || !bytes.Equal(progress.Store, store) &&
 		progress.Generation > 0)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -148,7 +149,9 @@ func (r *Registers) handleAccept(ctx context.Context, _ rt.NodeID, req *acceptRe
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing.
 func (r *Registers) admitVote(w kv.Reader, key string, p migration.Plan) error {
-	if _, err := migration.AdmitWrite(r.env, w, p); err != nil {
+	_, err := migration.AdmitWrite(r.env, w, p)
+	decidesFence := errors.Is(err, migration.ErrNoWriteFence) && r.isLayout != nil && r.isLayout(key)
+	if err != nil && !decidesFence {
 		return err
 	}
 	g, _ := migration.ReadGuard(w)

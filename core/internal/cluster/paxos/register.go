@@ -36,7 +36,7 @@ type Topology interface {
 	FetchDocument(context.Context, rt.NodeID) error
 }
 
-// Config holds the dependencies of Registers. All fields except Stamp and IsUrgent are required.
+// Config holds the dependencies of Registers. All fields except Stamp, IsUrgent and IsLayout are required.
 type Config struct {
 	Env   rt.Env
 	Store kv.Store
@@ -47,6 +47,9 @@ type Config struct {
 	// IsUrgent selects the registers on which a replacement store votes from FinishVoteCopy on, instead of waiting
 	// until it has all rows and blocks.
 	IsUrgent func(key string) bool
+	// IsLayout selects the urgent registers on which it votes even without its write fence, because they decide
+	// that fence.
+	IsLayout func(key string) bool
 	Topology Topology
 	Quorum   *quorum.RoundRunner
 	Endpoint *rpc.Endpoint
@@ -66,13 +69,14 @@ type Registers struct {
 	onAccept      func(key string)
 
 	isUrgent       func(key string) bool
+	isLayout       func(key string) bool
 	hasCopiedVotes atomic.Bool
 }
 
 // New returns a node's Registers and installs the acceptor's RPC handlers on the endpoint.
 func New(c Config) *Registers {
 	r := &Registers{env: c.Env, store: c.Store, clock: c.Clock, stamp: c.Stamp, topology: c.Topology,
-		quorum: c.Quorum, endpoint: c.Endpoint, onAccept: func(string) {}, isUrgent: c.IsUrgent,
+		quorum: c.Quorum, endpoint: c.Endpoint, onAccept: func(string) {}, isUrgent: c.IsUrgent, isLayout: c.IsLayout,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay)}
 	rpc.Handle(c.Endpoint, methodPrepare, r.handlePrepare)
 	rpc.Handle(c.Endpoint, methodAccept, r.handleAccept)

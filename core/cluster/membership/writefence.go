@@ -1,0 +1,133 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync/atomic"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/lib/kv"
+)
+
+// FeatureWriteFenceRecovery stores migration.Guard.LacksWriteFence.
+const FeatureWriteFenceRecovery Feature = 4
+
+// writeFenceRecovery is the state of a replacement store's search for the layouts that the lost store knew.
+type writeFenceRecovery struct {
+	// validUpTo is the newest layout version under which the search need not be repeated. It changes only while
+	// Cluster.writeMu is held.
+	validUpTo atomic.Uint64
+	isRunning atomic.Bool
+}
+
+// loadWriteFence notes from the stored guard whether the search has ended before this start.
+func (c *Cluster) loadWriteFence(stored migration.Guard) {
+	isRecorded := c.doc.Level >= FeatureLevel(FeatureWriteFenceRecovery) && c.incarnations.inDocument
+	if isRecorded && stored.Replacement && !stored.LacksWriteFence {
+		c.writeFence.validUpTo.Store(stored.Newest)
+	}
+}
+
+// lacksWriteFence reports whether a store with the given guard still needs LearnChosenLayout.
+func (c *Cluster) lacksWriteFence(g migration.Guard) bool {
+	return g.Replacement && c.writeFence.validUpTo.Load() < g.Newest
+}
+
+// startWriteFenceRecovery runs LearnChosenLayout in the background if it is needed. A replacement store thus admits
+// writes long before it has copied its data, and also if it has nothing to copy.
+func (c *Cluster) startWriteFenceRecovery() {
+	_, cache := c.snapshot()
+	if !c.lacksWriteFence(c.guardOf(cache)) || !c.writeFence.isRunning.CompareAndSwap(false, true) {
+		return
+	}
+	c.group.Go("cluster write fence", func(ctx context.Context) error {
+		defer c.writeFence.isRunning.Store(false)
+		if err := c.LearnChosenLayout(ctx); err != nil {
+			c.env.Debug("the layout of this node's new store is not confirmed yet", "err", err)
+		}
+		return nil
+	})
+}
+
+// LearnChosenLayout makes sure that a replacement store knows every layout version that the lost store can have known.
+// It then has the write fence on which other nodes may have relied when they copied the lost store.
+//
+// Errors: ErrChanged; errors from Consensus and the store.
+// Round trips: usually 1, and none after a success.
+func (c *Cluster) LearnChosenLayout(ctx context.Context) error {
+	for {
+		_, cache := c.snapshot()
+		if !c.lacksWriteFence(c.guardOf(cache)) {
+			return nil
+		}
+
+		proposal, isCertain, err := c.pollNextLayout(ctx, cache.Global)
+		switch {
+		case err != nil:
+		case proposal != nil:
+			err = c.completeProposal(ctx, proposal, cache.NewestNumber())
+		case isCertain:
+			err = c.confirmWriteFence(ctx, math.MaxUint64)
+		default: // the voters of a newer version may know more
+			err = c.confirmWriteFence(ctx, cache.NewestNumber())
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// pollNextLayout asks the other voters for a proposal for the successor of the newest version. Either live set will do:
+// if a read quorum of the older one answers, the migration has not ended, and so no successor was chosen.
+func (c *Cluster) pollNextLayout(ctx context.Context, view migration.View) (proposal []byte, isCertain bool,
+	failures error) {
+	for _, set := range view.Live {
+		if set.Version < view.Layout && len(set.Nodes) == 1 && set.Nodes[0] == c.env.Self() {
+			continue
+		}
+		plan := migration.Plan{Newest: view.Layout, Anchor: set.Version, Step: view.Step}
+		proposal, isCertain, err := c.agreement.PollVoters(ctx, layoutRegisterKey(view.Layout+1), set, plan)
+		if err == nil {
+			return proposal, isCertain, nil
+		}
+		failures = errors.Join(failures, err)
+	}
+	return nil, false, failures
+}
+
+// completeProposal decides and installs the successor of the version newest, for which a voter has accepted proposal.
+func (c *Cluster) completeProposal(ctx context.Context, proposal []byte, newest uint64) error {
+	version, err := layout.OpenVersion(proposal)
+	if err != nil {
+		return err
+	}
+	if version.Number != newest+1 {
+		return ErrUnsuitable
+	}
+	_, err = c.decideAndInstall(ctx, version)
+	if err == nil && c.LayoutNumber() == newest {
+		return ErrChanged
+	}
+	return err
+}
+
+// confirmWriteFence lets the store admit writes while its newest version is at most upTo.
+func (c *Cluster) confirmWriteFence(ctx context.Context, upTo uint64) error {
+	if err := c.writeMu.Lock(ctx); err != nil {
+		return err
+	}
+	defer c.writeMu.Unlock()
+
+	_, cache := c.snapshot()
+	if guard := c.guardOf(cache); guard.LacksWriteFence && guard.Newest <= upTo {
+		guard.LacksWriteFence = false
+		err := c.store.Update(c.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil })
+		if err != nil {
+			return err
+		}
+	}
+	c.writeFence.validUpTo.Store(max(upTo, c.writeFence.validUpTo.Load()))
+	return nil
+}
