@@ -36,6 +36,10 @@ func (e *commitEngine) replayLog(path string, writes *overlay.Layer) (err error)
 	if err := e.applyLayer(writes, at); err != nil {
 		return err
 	}
+	// Both meta pages must name the new log, or damage to the newer one would make the next Open ignore that log.
+	if err := e.applyWrites(nil, at); err != nil {
+		return err
+	}
 	if n := writes.Len(); n > 0 {
 		e.env.Info("replayed the write-ahead log of the metadata store", "writes", n)
 	}

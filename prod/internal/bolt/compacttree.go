@@ -180,10 +180,14 @@ func (c compaction) copyNextRecords(target *treeCopy) (size int64, done bool, er
 // Both files have the same records and log position, so a crash may leave either. But the rename must be durable
 // before the next checkpoint, which updates only the new file and then lets the log be overwritten.
 func (c compaction) installCopy(target *treeCopy) error {
-	target.db.NoSync = !c.opts.Fsync
-	target.update(func(tx *bbolt.Tx) error {
+	// bbolt falls back to the previous transaction if the newer meta page is damaged, so the last two must both be
+	// complete. A tree without the position would ignore the log.
+	finish := func(tx *bbolt.Tx) error {
 		return errors.Join(c.applied.put(tx), c.usage.putFiles(tx, c.usage.sortedIDs()))
-	})
+	}
+	target.update(finish)
+	target.db.NoSync = !c.opts.Fsync
+	target.update(finish)
 	target.err = cmp.Or(target.err, point.Pass("bolt/tree-synced"))
 	if target.err == nil {
 		target.err = c.dir.Rename(c.path+compactSuffix, c.path)

@@ -73,3 +73,33 @@ func TestViewFileNoticesLostLog(t *testing.T) {
 		}
 	}
 }
+
+// If the newer meta page is damaged after a crash, bbolt uses the older one, which must lead to the log too.
+func TestDamagedMetaPageKeepsLog(t *testing.T) {
+	for _, last := range []string{"open", "checkpoint", "compaction"} {
+		t.Run("after "+last, func(t *testing.T) {
+			m := newModel(t, 1, separating())
+			if last != "open" {
+				m.write(50)
+				m.checkpoint()
+			}
+			if last == "compaction" {
+				m.must(compactAll(m.store, nil))
+			}
+			m.write(5)
+			path := m.crash()
+
+			raw, err := os.ReadFile(path)
+			m.must(err)
+			newer := raw
+			if second := raw[treePageSize:]; native.Uint64(second[metaTxAt:]) > native.Uint64(raw[metaTxAt:]) {
+				newer = second
+			}
+			newer[metaChecksumAt] ^= 1
+			m.must(os.WriteFile(path, raw, 0o600))
+
+			m.store, _ = open(t, path, m.opts)
+			m.verify()
+		})
+	}
+}

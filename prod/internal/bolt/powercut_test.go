@@ -163,7 +163,9 @@ func TestPowerCutsInFreelistRecovery(t *testing.T) {
 	// and the sync would seem unnecessary. The array always picks the same page.
 	s.opts.SlowDisk = true
 	s.open()
-	s.must(s.store.writeFreelist()) // as Close does in a much larger store
+	for range 2 { // the first reuses the page of a freelist from Open
+		s.must(s.store.writeFreelist()) // as Close does in a much larger store
+	}
 	s.abandon()
 	s.Verify()
 }
