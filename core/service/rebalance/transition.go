@@ -51,6 +51,8 @@ type Blocks interface {
 	CountUnconfirmed() (int64, error)
 	// ReviewHoldings makes CountRecoverable reflect the newest layout.
 	ReviewHoldings(context.Context) error
+	// VerifyRemainingCopies makes it include the damaged blocks of partitions that will have fewer replicas.
+	VerifyRemainingCopies(ctx context.Context, throttle func(context.Context, int64) error) error
 }
 
 // Merger is the part of a *merge.Merger that a Migrator needs.
@@ -198,6 +200,9 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 		if err := m.Blocks.ReviewHoldings(ctx); err != nil {
 			return fmt.Errorf("review the blocks for the new layout: %w", err)
 		}
+		if err := m.verifyBeforeReduction(ctx); err != nil {
+			return fmt.Errorf("verify the blocks that will have fewer replicas: %w", err)
+		}
 		m.reviewed = pending.Newest
 	}
 
@@ -232,6 +237,16 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	m.Env.Sometimes("a lost store synced while a layout changed",
 		pending.Lost && m.Cluster.Status().Before != nil)
 	return m.markSynced(ctx, pending.Version)
+}
+
+// verifyBeforeReduction verifies this node's blocks if the running migration reduces the number of replicas.
+func (m *Migrator) verifyBeforeReduction(ctx context.Context) error {
+	live := m.Cluster.Layouts()
+	if !live.Migrating() || live.Layout.Params.Replicas >= live.Before.Params.Replicas {
+		return nil
+	}
+	m.Env.Info("verifying this node's blocks before the number of replicas is reduced")
+	return m.Blocks.VerifyRemainingCopies(ctx, m.job.Throttle)
 }
 
 // markOnlyReplicaSynced is markSynced for a node that has no source to copy from. The document of a replacement store

@@ -77,6 +77,20 @@ func TestCodedWriteFallsBackToCopies(t *testing.T) {
 	}, "erasure: ack-at-majority", "erasure: trim-at-majority", "erasure: never-trim")
 }
 
+// Two copies are damaged unnoticed. The third must not be trimmed before they are repaired.
+func TestTrimKeepsLastIntactCopy(t *testing.T) {
+	runCodedStory(t, 3, func(c *codedCluster) {
+		c.placeCopies(codedRef(1), 0, 1, 2)
+		damaged := c.fullCopy()
+		damaged[1000] ^= 1
+		c.overwrite(1, damaged)
+		c.overwrite(2, damaged)
+		c.Run(trimTime)
+		c.wantSettled(allFragments)
+		c.wantReadable(1)
+	}, "erasure: trim-trusts-records")
+}
+
 // A frozen replica delays a write and a new reference by seconds, and a read by the hedge delay.
 func TestFrozenFragmentHolder(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
@@ -229,7 +243,9 @@ func TestTrimWaitsForLostNode(t *testing.T) {
 // overtakeTrim runs change on node 0 after the replicas have agreed to a trim, and before the trim's transaction.
 func (c *codedCluster) overtakeTrim(change func(context.Context, *testStore) error) {
 	c.pause(repair.ResyncJob)
-	c.placeCopies(codedRef(1), 0, 1, 2)
+	c.placeCopies(codedRef(1), 0)
+	c.place(1, c.fragment(2, 1), codedRef(1))
+	c.place(2, c.fragment(2, 2), codedRef(1))
 	c.nodes[0].must(func(ctx context.Context, s *testStore) error {
 		return s.withHashLock(ctx, c.hash, func() error {
 			return errors.Join(c.nodes[0].Env.Sleep(ctx, trimTime), change(ctx, s))

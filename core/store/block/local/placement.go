@@ -1,6 +1,8 @@
 package local
 
 import (
+	"slices"
+
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/kv"
@@ -59,4 +61,11 @@ func (pl *Placement) isMisplaced(r kv.Reader, h Hash, held Holding) bool {
 	}
 	assigned, isReplica := pl.assignedToSelf(r, h)
 	return isReplica && held != assigned
+}
+
+// remainsInSmallerSet reports whether a block is migrating to a smaller replica set that includes this node.
+func (pl *Placement) remainsInSmallerSet(h Hash) bool {
+	view, err := pl.topology.View(layout.PrefixOf(h[:]))
+	return err == nil && len(view.Live) == 2 && len(view.Live[1].Nodes) < len(view.Live[0].Nodes) &&
+		slices.Contains(view.Live[1].Nodes, pl.env.Self())
 }

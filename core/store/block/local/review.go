@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -82,4 +83,42 @@ func (ix *Index) requeueHoldings(ctx context.Context, hashes []Hash) error {
 		}
 		return nil
 	})
+}
+
+// VerifyRemainingCopies reads the blocks that this node keeps in partitions whose number of replicas is being reduced,
+// and queues the damaged ones for repair. There may be no new replica that fetches those blocks, so nothing else
+// verifies them before the leaving replicas drop their copies. throttle is called with the size of each file.
+//
+// Errors: errors of the disk, the metadata store, throttle and the context.
+func (s *Store) VerifyRemainingCopies(ctx context.Context, throttle func(context.Context, int64) error) error {
+	for after := (Hash{}); ; {
+		page, err := s.Index.ListPresent(after, s.env.BatchLimit("block: holdings per review", reviewPage))
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		after = page[len(page)-1]
+
+		for _, h := range page {
+			if !s.Index.Placement.remainsInSmallerSet(h) {
+				continue
+			}
+			size, err := s.Index.StoredSize(h)
+			if err != nil {
+				return err
+			}
+			if err := cmp.Or(s.Reconcile(ctx, h), throttle(ctx, int64(size))); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// HasIntactFile reports whether a block is present, and its file can be read and matches its record. A damaged file is
+// reported to the scrub.
+func (s *Store) HasIntactFile(ctx context.Context, h Hash) (intact bool) {
+	err := s.withHashLock(ctx, h, func() (err error) {
+		_, intact, err = s.verifyHolding(ctx, h)
+		return err
+	})
+	return intact && err == nil
 }

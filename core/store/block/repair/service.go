@@ -99,6 +99,11 @@ func (s *Service) Start() {
 // ReviewHoldings queues the repairs and trims that a new layout requires; see [local.Index.ReviewHoldings].
 func (s *Service) ReviewHoldings(ctx context.Context) error { return s.index.ReviewHoldings(ctx) }
 
+// VerifyRemainingCopies prepares a reduction of the number of replicas; see [local.Store.VerifyRemainingCopies].
+func (s *Service) VerifyRemainingCopies(ctx context.Context, throttle func(context.Context, int64) error) error {
+	return s.local.VerifyRemainingCopies(ctx, throttle)
+}
+
 // CountRecoverable counts the blocks for which a migration must wait; see [local.RepairQueue.CountRecoverable].
 func (s *Service) CountRecoverable(first, last layout.Prefix) (int64, error) {
 	return s.index.Repairs.CountRecoverable(first, last)

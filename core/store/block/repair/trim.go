@@ -82,7 +82,7 @@ func (j *trimJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 func (j *trimJob) trimBlocks(ctx context.Context, due []local.Hash) (err error) {
 	s := j.s
 	var candidates []local.TrimCandidate
-	var hashes, obsolete []local.Hash
+	var obsolete []local.Hash
 	for _, h := range due {
 		c, trimmable, failed := j.examine(ctx, h)
 		switch err = cmp.Or(err, failed); {
@@ -90,7 +90,7 @@ func (j *trimJob) trimBlocks(ctx context.Context, due []local.Hash) (err error) 
 		case !trimmable:
 			obsolete = append(obsolete, h)
 		case j.isSetReady(c.Set):
-			candidates, hashes = append(candidates, c), append(hashes, h)
+			candidates = append(candidates, c)
 		}
 	}
 	err = cmp.Or(j.queue.DropObsolete(ctx, obsolete), err)
@@ -98,8 +98,13 @@ func (j *trimJob) trimBlocks(ctx context.Context, due []local.Hash) (err error) 
 		return err
 	}
 
+	// The records come first, so that a replica which lacks blocks does not make the others read them in every pass.
+	agreed, failed := j.askReplicas(ctx, candidates, false)
+	if len(agreed) > 0 {
+		agreed, failed = j.askReplicas(ctx, agreed, true)
+	}
+
 	// The replicas may trim concurrently. That is safe, because each keeps the fragment that the others count on.
-	agreed, failed := j.askReplicas(ctx, candidates, hashes)
 	return cmp.Or(failed, rt.Each(ctx, s.env, TrimJob, trimTasks, len(agreed), func(ctx context.Context, i int) error {
 		read, err := s.local.Trim(ctx, agreed[i])
 		if errors.Is(err, local.ErrTrimOvertaken) {
@@ -150,13 +155,16 @@ func (j *trimJob) isSetReady(set layout.QuorumSet) bool {
 	return true
 }
 
-// askReplicas returns the candidates for which every replica holds its fragment or a copy, and has the same live
-// references as this node. A replica that held the block only for another owner could remove it at any time.
+// askReplicas returns the candidates for which every replica holds its fragment or a copy. If verify is set,
+// that file must be intact, and the replica must have the same live references as this node. A replica that held the
+// block only for another owner could remove it at any time.
 func (j *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandidate,
-	hashes []local.Hash) ([]local.TrimCandidate, error) {
+	verify bool) ([]local.TrimCandidate, error) {
 	s := j.s
 	var batches []transfer.ReplicaBatch
+	var hashes []local.Hash
 	for i, c := range candidates {
+		hashes = append(hashes, c.Hash)
 		for _, id := range c.Set.Nodes {
 			if id != s.env.Self() {
 				batches = addToBatch(batches, id, i)
@@ -164,7 +172,7 @@ func (j *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandid
 		}
 	}
 
-	answers, err := s.fetcher.QueryPresence(ctx, hashes, batches, true)
+	answers, err := s.fetcher.QueryPresence(ctx, hashes, batches, verify)
 	if err != nil {
 		return nil, err
 	}
@@ -175,8 +183,8 @@ func (j *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandid
 		for n, at := range b.Indexes {
 			c := candidates[at]
 			held, present := answers[i].Holding(n)
-			if !present || !held.Covers(local.HoldingInSet(c.Set, b.Node)) || !bytes.Equal(answers[i].Digest(n),
-				c.Digest) {
+			if !present || !held.Covers(local.HoldingInSet(c.Set, b.Node)) ||
+				verify && !bytes.Equal(answers[i].Digest(n), c.Digest) {
 				refusals[at]++
 				s.env.Sometimes("a replica held up a trim", true)
 				j.postpone("waiting for " + s.topology.Describe(b.Node) + " to catch up")

@@ -17,7 +17,8 @@ const PresenceQueryMax = 512
 // PresenceQuery asks a node which of the listed blocks it holds.
 type PresenceQuery struct {
 	Hashes [][]byte `cbor:"1,keyasint"`
-	// Digests asks for PresenceResponse.Digests.
+	// Digests asks for PresenceResponse.Digests, on which the caller bases a trim. The node reads each file, and
+	// omits the digest unless the file is intact.
 	Digests bool `cbor:"2,keyasint,omitempty"`
 }
 
@@ -82,9 +83,13 @@ type BlockCoordinator struct {
 // least replicated blocks first.
 var methodPresenceQuery = rpc.NewMethod[PresenceQuery, PresenceResponse]("block.presence", rpc.Meta)
 
-const presenceQueryTimeout = 10 * time.Second
+const (
+	presenceQueryTimeout = 10 * time.Second
+	// verificationTimeout is the additional time for each file that a query reads.
+	verificationTimeout = time.Second
+)
 
-func (s *server) handlePresenceQuery(_ context.Context, from rt.NodeID, req *PresenceQuery) (*PresenceResponse,
+func (s *server) handlePresenceQuery(ctx context.Context, from rt.NodeID, req *PresenceQuery) (*PresenceResponse,
 	error) {
 	hashes, err := ParseHashes(req.Hashes, PresenceQueryMax)
 	if err != nil {
@@ -105,6 +110,9 @@ func (s *server) handlePresenceQuery(_ context.Context, from rt.NodeID, req *Pre
 		resp.Sizes = append(resp.Sizes, uint32(state.Size))
 		if state.Present {
 			resp.SetHolding(i, state.Held)
+		}
+		if state.Digest != nil && !s.local.HasIntactFile(ctx, hashes[i]) {
+			state.Digest = nil
 		}
 		if req.Digests {
 			resp.Digests = append(resp.Digests, state.Digest)
@@ -137,7 +145,11 @@ func (f *Fetcher) QueryPresence(ctx context.Context, page []local.Hash, batches 
 		for _, at := range batches[i].Indexes {
 			req.Hashes = append(req.Hashes, page[at][:])
 		}
-		ctx, cancel := f.env.WithTimeout(ctx, presenceQueryTimeout)
+		timeout := presenceQueryTimeout
+		if digests {
+			timeout += time.Duration(len(req.Hashes)) * verificationTimeout
+		}
+		ctx, cancel := f.env.WithTimeout(ctx, timeout)
 		defer cancel()
 		if resp, err := methodPresenceQuery.Call(ctx, f.endpoint, batches[i].Node, req); err == nil {
 			answers[i] = *resp
