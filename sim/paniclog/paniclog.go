@@ -18,11 +18,15 @@ var (
 	injectedValue = regexp.MustCompile(`value(=|":)"injected: `)
 )
 
-// Check returns an error that quotes the first panic in a node's output, or nil if all panics were injected.
+// Check returns an error that quotes the first panic or failed assertion in a node's output. It ignores injected
+// panics.
 func Check(output string) error {
 	for line := range strings.Lines(output) {
 		if strings.Contains(line, "panic") && panicLine.MatchString(line) && !injectedValue.MatchString(line) {
 			return fmt.Errorf("a node panicked: %s", strings.NewReplacer(`\n`, "\n", `\t`, "\t").Replace(line))
+		}
+		if strings.Contains(line, "invariant violated; please report") {
+			return fmt.Errorf("an assertion failed: %s", line)
 		}
 	}
 	return nil

@@ -332,13 +332,19 @@ func (e *Env) Sometimes(name string, cond bool) {
 	}
 }
 
-// Always asserts an invariant: it fails the run if cond is false, unless the node is dead.
+// Always asserts an invariant. A violation on a live node fails the run, subject to Options.Assertions.
 func (e *Env) Always(cond bool, what string) bool {
-	if !cond && !e.dead {
-		e.violations++
+	if cond || e.dead {
+		return cond
+	}
+	e.violations++
+	if e.s.ignoresAssertions() {
+		return true
+	}
+	if e.s.opts.Assertions != AssertAsInProduction {
 		e.s.Fail(fmt.Errorf("node %s: always violated: %s", e.name, what))
 	}
-	return cond
+	return false
 }
 
 // AssertionFailures implements rt.Env.

@@ -31,6 +31,8 @@ type Options struct {
 	// Mutants lists the names for which env.Mutant returns true. Empty names are ignored; any other name
 	// requires a mutant build.
 	Mutants []string
+	// Assertions selects the effect of a violation in env.Always.
+	Assertions AssertionMode
 	// StepsMax is the maximum number of runtime calls a task may make without blocking; 0 means 10 million.
 	StepsMax int
 	// CPU models the processors of every node. With the zero value, computation takes no virtual time.

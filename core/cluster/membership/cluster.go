@@ -353,7 +353,8 @@ func (c *Cluster) recomputeAndCompareLayout(theirs, ours *layout.Version) {
 		return
 	}
 	if err := theirs.VerifyByRecomputing(ours); err != nil {
-		c.env.Always(false, fmt.Sprintf("a peer computed a different layout than this node: %v", err))
+		c.env.Error("a peer computed a different layout than this node", "err", err)
+		c.env.Always(false, "all nodes compute the same layout")
 	}
 }
 
@@ -388,6 +389,9 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 		return false, err
 	}
 	guard := c.guardOf(next)
+	if c.keepsGeneration(before, after) && !guard.AssertFollows(c.env, c.guardOf(cache)) {
+		return false, rt.ErrAssertion
+	}
 	isFirst := len(before.ID) == 0
 	err = c.store.Update(c.env.Background(), func(w kv.Writer) error {
 		if isFirst {

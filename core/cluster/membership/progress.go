@@ -46,6 +46,13 @@ func (c *Cluster) ownProgress(doc document) migration.NodeProgress {
 	return doc.progressWithStore(c.env.Self(), c.storeID)
 }
 
+// keepsGeneration reports whether two documents list this node's store under the same generation.
+func (c *Cluster) keepsGeneration(before, after document) bool {
+	self := c.env.Self()
+	return before.listsStore(self, c.storeID) && after.listsStore(self, c.storeID) &&
+		before.progressOf(self).Generation == after.progressOf(self).Generation
+}
+
 // listsStore reports whether store is the current store of a node.
 func (d document) listsStore(id rt.NodeID, store []byte) bool {
 	return d.progressOf(id).WithStore(store).Generation == 0

@@ -121,6 +121,8 @@ type NodeStatus struct {
 	// Panics is the number of panics from which the member has recovered since it started. Only a health survey
 	// sets it.
 	Panics int64
+	// AssertionFailures is the corresponding number of failed assertions.
+	AssertionFailures int64
 	// Disks is the disk state that the member last reported.
 	Disks DiskState
 	// Bandwidth is the measured throughput from this node to the member in bytes per second, or 0 if unknown.

@@ -284,6 +284,18 @@ func (t *Tally) certainVerdict(voters layout.QuorumSet) Verdict {
 	return Exhausted
 }
 
+// AssertReadable asserts, before a write is acknowledged, that no read quorum of any live set can miss it. This checks
+// the verdict and the sizes of the quorums from the reader's side. If it returns false, the write must fail with an
+// unknown outcome.
+func (t *Tally) AssertReadable(env rt.Env) bool {
+	mayLackWrite := func(id rt.NodeID) bool {
+		answer, _ := t.answerOf(id)
+		return answer.Vote < Stored
+	}
+	canMissWrite := func(set layout.QuorumSet) bool { return set.HasReadQuorum(mayLackWrite) }
+	return env.Always(!slices.ContainsFunc(t.sets, canMissWrite), "every read quorum finds an acknowledged write")
+}
+
 // hasQuorum reports whether set i has a write quorum of answers that count.
 func (t *Tally) hasQuorum(i int) bool { return t.sets[i].HasWriteQuorum(t.countsInSet(i)) }
 

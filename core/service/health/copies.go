@@ -48,6 +48,7 @@ func (s ClusterSurvey) Status() membership.Status {
 	c.Nodes = slices.Clone(c.Nodes)
 	for i, n := range c.Nodes {
 		c.Nodes[i].Panics = s.reports[n.ID].Panics
+		c.Nodes[i].AssertionFailures = s.reports[n.ID].AssertionFailures
 	}
 
 	c.Needs.Partitions = slices.Clone(c.Needs.Partitions)

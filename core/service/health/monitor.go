@@ -171,9 +171,15 @@ func (m *Monitor) localReport(ctx context.Context) nodeReport {
 		DiskFree: disk.Free, DiskTotal: disk.Total, Growth: m.growth.Load(), Counted: m.counted.Load() && err == nil}
 }
 
+// featureAssertionReports lets a node report its failed assertions to other nodes.
+const featureAssertionReports membership.Feature = 4
+
 func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
 	r := m.localReport(ctx)
 	r.Panics = m.Env.PanicCount()
+	if m.Cluster.RequireFeature(featureAssertionReports) == nil {
+		r.AssertionFailures = m.Env.AssertionFailures()
+	}
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.Forwarder.Backlog()
 	r.Trimming = m.Repair.TrimBacklog()

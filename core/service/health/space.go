@@ -106,6 +106,8 @@ type nodeReport struct {
 	Panics int64 `cbor:"23,keyasint,omitempty"`
 	// Saved is the number of bytes by which compression reduces Blocks.
 	Saved int64 `cbor:"24,keyasint,omitempty"`
+	// AssertionFailures is the number of assertions that have failed on the node since it started.
+	AssertionFailures int64 `cbor:"25,keyasint,omitempty"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }

@@ -136,6 +136,10 @@ func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches [
 			round.Close()
 			return tally.Failures(), s.quorumError(page[i], tally, round.Err())
 		}
+		if !tally.AssertReadable(s.env) {
+			round.Close()
+			return nil, rt.ErrAssertion
+		}
 	}
 	round.FinishInBackground(int64(len(page) * len(Hash{})))
 	return nil, nil

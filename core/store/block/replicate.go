@@ -81,6 +81,9 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite, vie
 	err := a.gather(ctx)
 	if a.isAcked() {
 		a.fanout.Finish()
+		if !a.countsFragments() && !a.tally.AssertReadable(s.env) {
+			return nil, rt.ErrAssertion
+		}
 		return nil, nil
 	}
 

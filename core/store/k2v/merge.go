@@ -115,6 +115,9 @@ func (r *mergeRequest) size() (n int64) {
 func (s *Store) sendMerge(ctx context.Context, m *mergeCall, subject string) error {
 	tally := s.broadcastMerge(ctx, m.view, &m.mergeRequest)
 	if tally.Verdict(false) == quorum.Acked && quorum.BeforeDeadline(s.env, ctx) {
+		if !tally.AssertReadable(s.env) {
+			return quorum.CoordinatorError("write", subject, rt.ErrAssertion, true)
+		}
 		return nil
 	}
 	if s.learnNewerLayout(ctx, m, tally) {

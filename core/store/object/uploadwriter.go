@@ -89,7 +89,9 @@ func (uw *uploadWriter) cancelUnlessCommitted() {
 		uw.boundedTasks.cancelAndWait()
 	}
 	if !uw.commitSent {
-		uw.s.failedUploads.releaseReferences(uw.references)
+		if uw.s.env.Always(!uw.committed, "a committed upload keeps its references") {
+			uw.s.failedUploads.releaseReferences(uw.references)
+		}
 	}
 }
 

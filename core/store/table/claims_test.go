@@ -54,8 +54,8 @@ func (c *testCluster) writeWithout(writer, absent *testNode) {
 func readAtStaleReplica(t *testing.T, writer, reader, readQuorum int) byte {
 	c := newTestCluster(t, 0, false)
 	c.openConnections()
-	c.View.Live[0].Read = readQuorum
 	c.writeWithout(c.nodes[writer], c.nodes[reader])
+	c.View.Live[0].Read = readQuorum
 	id, _ := c.readCell(c.nodes[reader], ReadAfterWrite)
 	return id
 }

@@ -423,7 +423,7 @@ func TestSurplusForgetsGCState(t *testing.T) {
 	old := c.write(n, 1)
 	c.Run(time.Minute)
 	c.mustCollect(n, old+1)
-	c.setGuard(n, migration.Guard{Newest: 2, Synced: 2})
+	c.setGuard(n, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
 	c.do(n, func(ctx context.Context) {
 		if dropped, err := n.tables.Store.DropMovedRows(ctx, 0, 0xffff, 2, 100); err != nil || dropped == 0 {
 			t.Errorf("dropped %d, %v", dropped, err)
@@ -447,7 +447,7 @@ func TestDropOfMovedRows(t *testing.T) {
 		old := c.write(n, 1)
 		c.Run(time.Minute)
 		c.mustCollect(n, old+1)
-		c.setGuard(n, migration.Guard{Newest: 3, Synced: 2})
+		c.setGuard(n, migration.Guard{Newest: 3, ReadFence: 3, Synced: 2})
 		drop := func(version uint64) {
 			c.do(n, func(ctx context.Context) {
 				_, err := n.tables.Store.DropMovedRows(ctx, 0, 0xffff, version, 100)

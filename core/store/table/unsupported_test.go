@@ -76,7 +76,8 @@ func TestUnsupportedRowIsNeverReplaced(t *testing.T) {
 				t.Errorf("read %d, %v", got, err)
 			}
 			a.Env.Sleep(ctx, time.Minute)
-			err := a.store.Update(ctx, func(w kv.Writer) error { migration.Guard{Newest: 7}.Put(w); return nil })
+			guard := migration.Guard{Newest: 7, ReadFence: 7}
+			err := a.store.Update(ctx, func(w kv.Writer) error { guard.Put(w); return nil })
 			if _, failed := a.tables.Store.DropMovedRows(ctx, 0, 0xffff, 7, 10); err != nil || failed != nil {
 				t.Error(err, failed)
 			}

@@ -354,6 +354,9 @@ func (t *Tables) runWriteAttempt(ctx context.Context, a writeAttempt, pending []
 			// A quorum that is counted after the deadline is not acknowledged. A store that replaces a lost
 			// one waits only a bounded time for the writes that counted on its predecessor.
 			results[i] = WriteResult{Stamp: a.stamp}
+			if !tallies[n].AssertReadable(t.env) {
+				results[i].Err = quorum.CoordinatorError("write", a.Subject, rt.ErrAssertion, true)
+			}
 		case verdict == quorum.RetryNewer && ctx.Err() == nil && a.Items[i].Voted != nil && !a.stampFixed:
 			// Only an item that is built from the timestamp can gain from a higher one.
 			t.env.Sometimes("write retried with a higher stamp", true)

@@ -36,7 +36,7 @@ func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health
 	list.AddIf(hasCurrentLayout(f, c) && max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn, "clock-offset", "",
 		"the clock of this node is off by %v from its peers: synchronize it, for example with NTP",
 		c.ClockOffset.Round(time.Millisecond))
-	list = append(list, panicWarnings("this node", h.Env.PanicCount())...)
+	list = append(list, bugWarnings("this node", h.Env.PanicCount(), h.Env.AssertionFailures())...)
 	list = append(list, dateWarnings(c.Date)...)
 	list = append(list, guessingWarnings(h.Passwords.RecentFailures())...)
 	lost, err := h.Blocks.CountUnavailable()
@@ -64,11 +64,14 @@ func processWarnings(f nodeinfo.Process, c membership.Status) (list health.Warni
 // portOf returns the port of a listener. The host would mislead, because a wildcard address is reported as loopback.
 func portOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
 
-// panicWarnings returns a warning if a node has recovered from any panic.
-func panicWarnings(node string, count int64) (list health.Warnings) {
-	list.AddIf(count > 0, "panic", "", "%s has recovered from internal errors (panics: %d), which are bugs in "+
+// bugWarnings returns the warnings about a node's recovered panics and failed assertions.
+func bugWarnings(node string, panics, assertions int64) (list health.Warnings) {
+	list.AddIf(panics > 0, "panic", "", "%s has recovered from internal errors (panics: %d), which are bugs in "+
 		"granary: please report the lines with \"panic\" in its log; restarting the node clears this warning",
-		node, count)
+		node, panics)
+	list.AddIf(assertions > 0, "assertion", "", "internal consistency checks have failed on %s (failures: %d), which "+
+		"indicates a bug in granary: please report the lines with \"invariant violated\" in its log; restarting the "+
+		"node clears this warning", node, assertions)
 	return list
 }
 
@@ -125,7 +128,7 @@ func (h *Handler) peerWarnings(c membership.Status) (list health.Warnings) {
 		if n.ID == h.Env.Self() || !n.Connected {
 			continue
 		}
-		reported := panicWarnings("node "+members.DisplayName(n), n.Panics)
+		reported := bugWarnings("node "+members.DisplayName(n), n.Panics, n.AssertionFailures)
 		reported.AddIf(n.Disks&membership.DisksFull != 0, "disk-full", "", "a disk of node %s is full, so the node "+
 			"rejects new data: free up space or enlarge the disk; to place less data on it, run granary layout "+
 			"assign %s --capacity SIZE and granary layout apply", members.DisplayName(n), n.ID.Short())

@@ -8,6 +8,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
 
@@ -178,7 +179,12 @@ func (r *RefTable) onReferenceRemoved(tx *replica.Tx, at replica.Address) error 
 // onMerge updates the queues in the transaction that merges a reference, regardless of its origin. A live
 // reference that this node's file does not satisfy queues a repair, a coded reference to a copy queues a trim, and
 // the deletion of the last live reference queues the block's removal.
-func (r *RefTable) onMerge(tx *replica.Tx, at replica.Address, old *refRow, _, joined refRow) error {
+func (r *RefTable) onMerge(tx *replica.Tx, at replica.Address, old *refRow, in, joined refRow) error {
+	isDeleted := !in.isLive() || old != nil && !old.isLive()
+	if !tx.Always(joined.isLive() != isDeleted, "a merged reference is deleted exactly if either side was") {
+		return rt.ErrAssertion
+	}
+
 	h, w := Hash(at.PK), tx.Records()
 	switch {
 	case r.index == nil:

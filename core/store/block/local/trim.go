@@ -7,6 +7,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
 
@@ -70,6 +71,10 @@ func (s *Store) replaceCopy(ctx context.Context, c TrimCandidate, buf *Buffer, w
 	fragment, err := s.Codec.replaceWithFragment(ctx, h, buf, want)
 	if err != nil {
 		return err
+	}
+	isAssigned := !want.IsCopy() && HoldingOf(fragment) == want
+	if !s.env.Always(isAssigned, "a trim leaves the fragment that the layout assigns to the node") {
+		return rt.ErrAssertion
 	}
 
 	// The replicas agreed for certain references and one layout. Check both in the transaction that gives up the copy

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
@@ -225,6 +226,14 @@ const freeOwnersMax = 256
 // freeGarbage runs when a garbage row is collected. It drops the content of each listed owner that no row
 // references.
 func (t *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g GarbageRow) error {
+	gc, err := tx.GCState()
+	if err != nil {
+		return err
+	}
+	if !tx.Always(g.At <= gc.Purged && gc.PurgeMarkIsFinal(), "content is freed only below a final purge mark") {
+		return rt.ErrAssertion
+	}
+
 	key := []byte(ObjectKeyOf(at.Sort))
 	needed, err := t.currentOwners(&tx.Reader, key)
 	if err != nil {

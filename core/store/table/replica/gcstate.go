@@ -148,6 +148,9 @@ func (s *Store) changeGCState(w kv.Writer, p layout.Prefix, f func(*GCState) err
 	}
 
 	updated.advancePurgeMark(s.complianceClock(), s.currentPurgeDelay())
+	if !s.assertGCMarks(old, updated) {
+		return old, rt.ErrAssertion
+	}
 	if updated == old {
 		return updated, nil
 	}
@@ -163,6 +166,14 @@ func (s *Store) changeGCState(w kv.Writer, p layout.Prefix, f func(*GCState) err
 		w.Put(gcStateKey(p), sealed)
 	}
 	return updated, err
+}
+
+// assertGCMarks asserts the rules for a change of the GC marks. Every purge passes here first.
+func (s *Store) assertGCMarks(old, updated GCState) bool {
+	hasRisen := updated.Closed >= old.Closed && updated.Watermark >= old.Watermark && updated.Purged >= old.Purged
+	return s.env.Always(hasRisen, "GC marks never decrease") &&
+		s.env.Always(updated.Watermark <= updated.Closed, "the GC watermark covers only closed timestamps") &&
+		s.env.Always(updated.Purged <= updated.Watermark, "tombstones are purged only up to the GC watermark")
 }
 
 // ChangeGCStates applies f to the GC states of the given hash prefixes in one transaction, as a step of a GC

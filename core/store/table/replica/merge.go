@@ -310,9 +310,10 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	vote := t.castVote(tx, &rec, old, above)
 	joined, row := above, in
 	if old != nil {
-		before := *old
-		joined = t.def.Join(before, above)
 		var err error
+		if joined, err = t.joinChecked(tx, *old, above); err != nil {
+			return quorum.WriteAnswer{}, err
+		}
 		if row, err = codec.Marshal(joined); err != nil {
 			return quorum.WriteAnswer{}, err
 		}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
+	"granary/core/rt"
 )
 
 func TestRecordIsGolden(t *testing.T) {
@@ -90,6 +92,17 @@ func TestVoteNeverChanges(t *testing.T) {
 				t.Fatalf("seed %d: stamp %d: %+v; want vote %d, newest %d", seed, stamp, got, want, newest)
 			}
 		}
+	}
+}
+
+// A table whose Join contradicts its votes must not acknowledge a write that it discards.
+func TestFaultyJoinFailsTheMerge(t *testing.T) {
+	v := newVoter(t)
+	v.tab.def.Join = func(old, _ mark) mark { return old }
+	v.apply(mark{Stamp: 1}, false)
+	tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w, stampMax: hlc.StampMax}
+	if err := v.tab.Merge(tx, []byte("k"), mark{Stamp: 2}); !errors.Is(err, rt.ErrAssertion) {
+		t.Errorf("the merge returned %v", err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/kv"
+	"granary/core/rt"
 	"granary/core/store/table/rowkey"
 )
 
@@ -35,6 +36,9 @@ func (s *Store) DropMovedRows(ctx context.Context, first, last layout.Prefix, ve
 		deleteAcceptors(w, first, last)
 
 		keys := s.listRowsToDrop(w, rowkey.RangeOfPrefixes(first, last), limit)
+		if !migration.AssertReadFenced(s.env, w) {
+			return rt.ErrAssertion
+		}
 		for _, key := range keys {
 			tab, at, err := s.registry.ParseKey(key)
 			if err != nil {

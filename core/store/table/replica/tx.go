@@ -73,6 +73,11 @@ type Tx struct {
 // IsBeyondRepair is Store.IsBeyondRepair, for hooks.
 func (tx *Tx) IsBeyondRepair(err error) bool { return tx.store != nil && tx.store.IsBeyondRepair(err) }
 
+// Always is rt.Env.Always, for hooks.
+func (tx *Tx) Always(cond bool, what string) bool {
+	return cond || tx.store != nil && tx.store.env.Always(false, what)
+}
+
 // BatchLimit is rt.Env.BatchLimit, for hooks.
 func (tx *Tx) BatchLimit(name string, production int) int {
 	if tx.store == nil {

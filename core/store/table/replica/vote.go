@@ -5,6 +5,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 )
 
 // storedRow is the stored form of a row: the replicated value and this replica's vote history.
@@ -77,6 +78,23 @@ func (t *typedTable[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quo
 		return quorum.WriteAnswer{Vote: quorum.Stored}
 	}
 	return quorum.WriteAnswer{Vote: quorum.Superseded, Head: head.RootStamp()}
+}
+
+// joinChecked joins two states of a row, and asserts that the table's Join orders them as castVote does. A replica
+// could otherwise vote for a write and discard it.
+func (t *typedTable[T]) joinChecked(tx *Tx, old, incoming T) (T, error) {
+	if t.def.Head == nil {
+		return t.def.Join(old, incoming), nil
+	}
+	newest := t.def.Head(old)
+	if in := t.def.Head(incoming); in.Compare(newest) > 0 {
+		newest = in
+	}
+	joined := t.def.Join(old, incoming)
+	if !tx.Always(t.def.Head(joined).Compare(newest) == 0, "a merge keeps the newer of two writes") {
+		return joined, rt.ErrAssertion
+	}
+	return joined, nil
 }
 
 // rememberVote records a Newest vote for a plain write that is being replaced by a write with timestamp in.
