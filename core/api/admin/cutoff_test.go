@@ -4,11 +4,16 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
+	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
+	"granary/sim/sched"
 	"granary/sim/testtier"
 )
 
@@ -45,4 +50,62 @@ func TestRemovalsAtNodeThatIsCutOff(t *testing.T) {
 			w.wait(10 * time.Second)
 		}
 	}
+}
+
+// A node that has missed the replacement of a token revokes the new token, and lets the old one change nothing.
+func TestChangesCatchUp(t *testing.T) {
+	testtier.SkipSlow(t)
+	for _, mutant := range sched.MutantsToTest("admin: a change does not catch up") {
+		o := options(3, "here@paris", "there@lyon", "third@lille")
+		if mutant != "" {
+			o.Sched.Mutants = []string{mutant}
+		}
+		w := startNodes(t, o).form()
+		replaceElsewhere := func(name string) (token accessapi.Token) {
+			w.check(w.Net.Model().Isolate(w.Machines[0].Name))
+			w.at = 1
+			w.must("DELETE", "/v1/tokens/"+name, "", nil)
+			w.must("POST", "/v1/tokens", `{"name":"`+name+`","scope":"admin"}`, &token)
+			w.at = 0
+			w.Net.Model().ClearFaults()
+			return token
+		}
+
+		token := replaceElsewhere("keys")
+		w.must("DELETE", "/v1/tokens/keys", "", nil)
+		w.wait(10 * time.Second)
+		if code := w.ask("GET", "/v1/keys", token.Secret).Code; (code == http.StatusUnauthorized) != (mutant == "") {
+			t.Errorf("with mutant %q, the deleted token gets status %d", mutant, code)
+		}
+
+		replaceElsewhere("admin")
+		r := httptest.NewRequest("POST", "/v1/tokens", strings.NewReader(`{"name":"successor","scope":"admin"}`))
+		r.Header.Set("Authorization", "Bearer "+w.tokens["admin"])
+		if code := w.serve(w.api().WithTokenAuth(), r).Code; (code == http.StatusUnauthorized) != (mutant == "") {
+			t.Errorf("with mutant %q, a revoked token that creates another gets status %d", mutant, code)
+		}
+	}
+}
+
+// Without a quorum, no change of access reaches its handler, but an operator can still open and close the console.
+func TestChangesWithoutQuorum(t *testing.T) {
+	testtier.SkipSlow(t)
+	w := newClusterOfThree(t).stopOthers()
+	expectRefusal := func(method, path string, want bool) {
+		code, body := w.do(method, path, "{}", nil)
+		if (code == http.StatusServiceUnavailable && strings.Contains(body, "catch up with the cluster")) != want {
+			t.Errorf("%s %s: %d %s", method, path, code, body)
+		}
+	}
+	for _, d := range admin.Operations() {
+		if d.CatchesUp && d.Method != "" {
+			expectRefusal(d.Method, placeholders.Replace(d.Path), true)
+		}
+	}
+	expectRefusal("PUT", s3Path("/photos?policy"), true)
+	expectRefusal("PUT", s3Path("/photos/a?acl"), true)
+	expectRefusal("PUT", s3Path("/photos/a"), false)
+	expectRefusal("POST", "/v1/sign-in-links", false)
+	expectRefusal("POST", "/v1/nodes/there/remove-now", false)
+	w.must("DELETE", "/v1/sessions", "", nil)
 }

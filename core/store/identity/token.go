@@ -178,25 +178,11 @@ func (s *Store) checkTokenOwner(owner TokenOwner) error {
 }
 
 // DeleteToken revokes an admin token. Every node stops accepting it within table.LeaseDuration, except in
-// lookups that skip AwaitLease.
+// lookups that skip AwaitLease. It searches this node's copy, so the caller must have caught up.
 //
 // Errors: ErrNoSuchToken; *quorum.Error.
 func (s *Store) DeleteToken(ctx context.Context, name string) error {
-	if err := s.tables.AwaitLease(ctx); err != nil {
-		return err
-	}
-	hasName := func(t tokenState) bool { return t.Name == name }
-	count, err := s.deleteTokens(ctx, hasName)
-	if err != nil || count > 0 {
-		return err
-	}
-
-	// A miss must be confirmed, or a node that is cut off would deny that a working token exists. Its copy may lack a
-	// new token, or be the only one that a failed deletion has reached.
-	if err := s.tables.CatchUp(ctx); err != nil {
-		return err
-	}
-	count, err = s.deleteTokens(ctx, hasName)
+	count, err := s.deleteTokens(ctx, func(t tokenState) bool { return t.Name == name })
 	if err == nil && count == 0 {
 		err = fmt.Errorf("token %.70q: %w", name, ErrNoSuchToken)
 	}

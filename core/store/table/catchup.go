@@ -12,7 +12,7 @@ import (
 // call. Use it before a search of that copy which must not miss a row.
 //
 // Errors: quorum.ErrUnavailable if no read quorum of voters is reachable; context errors.
-// Cost: a sync session with each voter, of which a read quorum must finish.
+// Cost: a sync session with each voter, of which a read quorum must finish. Concurrent calls share sessions.
 func (t *Tables) CatchUp(ctx context.Context) error {
 	view, err := t.topology.GlobalView()
 	if err != nil {
@@ -21,13 +21,9 @@ func (t *Tables) CatchUp(ctx context.Context) error {
 	start, voters := t.env.Now(), view.ReadSet()
 	_ = t.CheckLease(0) // renews the lease if this node is a read quorum by itself
 	for _, voter := range voters.Nodes {
-		if voter == t.env.Self() {
-			continue
+		if voter != t.env.Self() {
+			t.lease.requestSync(voter)
 		}
-		t.group.Go("catch up with a voter", func(ctx context.Context) error {
-			_ = t.lease.syncWithVoter(ctx, voter) // after a failure, the voter's next heartbeat has the same effect
-			return nil
-		})
 	}
 
 	wait, cancel := t.env.WithTimeout(ctx, LeaseDuration)
@@ -43,6 +39,37 @@ func (t *Tables) CatchUp(ctx context.Context) error {
 			return errors.Join(ctx.Err(), t.lease.leaseError(voters))
 		}
 	}
+}
+
+// requestSync starts a sync session with a voter, or schedules one to follow the session that it has started earlier.
+// A flood of requests therefore causes only one session at a time.
+func (l *globalLease) requestSync(voter rt.NodeID) {
+	l.lock.Lock()
+	_, running := l.syncRequested[voter]
+	l.syncRequested[voter] = true
+	l.lock.Unlock()
+	if running {
+		return
+	}
+	l.t.group.Go("catch up with a voter", func(ctx context.Context) error {
+		for l.takeSyncRequest(voter) {
+			// After a failure, the voter's next heartbeat has the same effect.
+			_ = rt.Guard(l.t.env, "catch up with a voter", func() error { return l.syncWithVoter(ctx, voter) })
+		}
+		return nil
+	})
+}
+
+// takeSyncRequest reports whether the task of requestSync must run another session. If not, the task must end.
+func (l *globalLease) takeSyncRequest(voter rt.NodeID) bool {
+	l.lock.Lock()
+	defer l.lock.Unlock()
+	if !l.syncRequested[voter] {
+		delete(l.syncRequested, voter)
+		return false
+	}
+	l.syncRequested[voter] = false
+	return true
 }
 
 // pendingRenewalAfter returns the future of the lease's next renewal, or nil if this node already has the rows that a

@@ -53,11 +53,14 @@ type globalLease struct {
 	latest   *heartbeat           // cached local heartbeat, valid while the store's commit count equals commits
 	commits  int64
 	age      leaseAge
+
+	// syncRequested has an entry for each task of requestSync, which is true if another session must begin.
+	syncRequested map[rt.NodeID]bool
 }
 
 func newGlobalLease(t *Tables) *globalLease {
 	l := &globalLease{t: t, started: t.env.Now(), wake: t.env.NewWaiter(), lock: t.env.NewLock(),
-		syncedAt: map[rt.NodeID]time.Duration{}, differs: map[rt.NodeID]bool{}}
+		syncedAt: map[rt.NodeID]time.Duration{}, differs: map[rt.NodeID]bool{}, syncRequested: map[rt.NodeID]bool{}}
 	l.loadAge()
 	return l
 }

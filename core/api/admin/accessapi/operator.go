@@ -26,6 +26,16 @@ type OperatorS3Query struct {
 	Owner string `query:"owner" json:"-"`
 }
 
+// MayChangeAccess implements route.AccessClassifier. It is true for changes of a bucket and of an object's ACL.
+func (q OperatorS3Query) MayChangeAccess(method string) bool {
+	target, err := url.ParseRequestURI(q.Request)
+	if err != nil || method != http.MethodPut && method != http.MethodDelete {
+		return false
+	}
+	_, key, _ := strings.Cut(strings.TrimPrefix(target.Path, "/"), "/")
+	return key == "" || target.Query().Has("acl")
+}
+
 // operatorKeyID identifies the S3 requests that arrive over the local socket. For requests with a token, a colon
 // and the token's name follow.
 const operatorKeyID = "operator"

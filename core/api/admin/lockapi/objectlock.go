@@ -53,10 +53,6 @@ func (h *Handler) GetObjectLockStatus(route.Request, route.NoBody) (s ObjectLock
 // CancelDelayedRequest deletes every delayed request with the given short ID. There can be several, because a token
 // holder could search for two requests with colliding short IDs.
 func (h *Handler) CancelDelayedRequest(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	// The search is local, and a node that is cut off must not deny that a request exists.
-	if err := h.Buckets.CatchUp(r.Ctx); err != nil {
-		return route.EmptyResponse{}, err
-	}
 	all, err := h.Buckets.DelayedRequests()
 	if err != nil {
 		return route.EmptyResponse{}, err

@@ -88,10 +88,6 @@ func (h *Handler) SetProvider(r route.Request, in SetProviderRequest) (Provider,
 
 // RemoveProvider serves DELETE /v1/providers/{name}.
 func (h *Handler) RemoveProvider(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	// The search is local, and a node that is cut off must not deny that a provider exists.
-	if err := h.Buckets.CatchUp(r.Ctx); err != nil {
-		return route.EmptyResponse{}, err
-	}
 	all, err := h.Accounts.Providers()
 	if err != nil {
 		return route.EmptyResponse{}, err

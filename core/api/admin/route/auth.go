@@ -24,6 +24,8 @@ type Authenticator struct {
 	Origins []string
 	// AwaitLease blocks until this node has seen all revocations that are older than a few seconds.
 	AwaitLease func(context.Context) error
+	// CatchUp blocks until this node has seen all changes of access that were acknowledged before the call.
+	CatchUp func(context.Context) error
 }
 
 // ReauthorizeOnRead wraps a body so that reads fail with an *Error once the request's token is no longer valid.

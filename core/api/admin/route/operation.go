@@ -31,6 +31,9 @@ type Description struct {
 	Scope Scope
 	// ForMembers is set if the members' listener serves the operation too.
 	ForMembers bool
+	// CatchesUp is set if the node must catch up with a quorum before it runs the handler. That is the default for every
+	// method but GET; see ExemptFromCatchUp.
+	CatchesUp bool
 	// Query lists the query parameters. Requests with any other parameter are rejected, unless Unparsed is set.
 	Query []QueryParam
 	// Body is the type of the JSON request body, or nil if there is none. BodyOptional allows an empty body.
@@ -133,6 +136,9 @@ func Raw[Out, H, In any](scope Scope, pattern, mediaType string,
 		var in In
 		err := d.decodeQuery(r.URL.RawQuery, &in)
 		if err == nil {
+			err = router.catchUp(r.Context(), d, r, in)
+		}
+		if err == nil {
 			err = handle(handler.(H), w, r, in)
 		}
 		if err != nil {
@@ -148,6 +154,7 @@ func describe(in, out reflect.Type, scope Scope, pattern, mediaType string, path
 	if method, path, ok := strings.Cut(pattern, " "); ok {
 		d.Method, d.Path = method, path
 	}
+	d.CatchesUp = d.Method != http.MethodGet
 	if n := strings.Count(d.Path, "{"); n != pathParams {
 		rt.Break("admin: %s has %d path parameters, want %d", pattern, n, pathParams)
 	}
@@ -197,6 +204,9 @@ func bindJSON[H, In, Out any](d *Description, handle func(H, Request, In) (Out, 
 			}
 			ctx, cancel := router.env.WithTimeout(r.Context(), requestTimeout)
 			defer cancel()
+			if err := router.catchUp(ctx, d, r, in); err != nil {
+				return err
+			}
 			out, err = handle(handler.(H), Request{ctx, r}, in)
 			return err
 		})

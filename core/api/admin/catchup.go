@@ -1,0 +1,29 @@
+package admin
+
+import "granary/core/api/admin/route"
+
+// The router catches up with a quorum before every operation other than a GET, and fails the request if it cannot.
+// These are the only exceptions. An operation that needs a quorum anyway does not belong here, unless it is frequent.
+func init() {
+	// Commands that form or recover a cluster, and the operator's way into the console of a node that is cut off.
+	route.ExemptFromCatchUp(InitCluster, JoinCluster, InviteNode, ConnectNode, AcceptNodeLoss, MergeReplicas,
+		ConfirmMerge, ConfirmDate, MarkBlocksLost, DiscardLostRows, CreateSignInLink, SignIn)
+
+	// Revocations that take effect at this node without a quorum.
+	route.ExemptFromCatchUp(RemoveNode, RemoveNodeNow, SignOut, SignOutAll, EndMySession)
+
+	// Operations that change no permission and no stored credential.
+	route.ExemptFromCatchUp(
+		// Nodes and layouts.
+		FinishUpgrade, RestartNode, CheckRestart, RequestStopPermit,
+		StageRole, StageRoleRemoval, StageParams, StageRevert, ApplyLayout, RebalanceLayout,
+		// Maintenance.
+		StartVerification, CancelVerification, StartScrub, ExpediteGC, CreateSnapshot, PauseJob, ResumeJob, ThrottleJob,
+		TestAlertDestination,
+		// Queries with a body.
+		SimulateLayout, PlanCapacity, PreviewLifecycleRule, ExplainAccess, CheckInvitation,
+		// The use of an existing credential.
+		StartLogin, LoginWithPassword, StartPasskeyLogin, FinishPasskeyLogin,
+		// Objects and items.
+		ProxyMailS3, ProxyMailK2V, RestoreFromTrash, EmptyTrash, RestoreFromMyTrash, EmptyMyTrash)
+}

@@ -1,0 +1,41 @@
+package route
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+)
+
+// AnyOperation is an [Operation] or a [ResourceOperation] with any input and output.
+type AnyOperation interface{ describe() *Description }
+
+func (o Operation[In, Out]) describe() *Description { return o.description }
+
+func (o ResourceOperation[In, Out]) describe() *Description { return o.description }
+
+// ExemptFromCatchUp clears Description.CatchesUp. It may be called only during package initialization.
+func ExemptFromCatchUp(operations ...AnyOperation) {
+	for _, o := range operations {
+		o.describe().CatchesUp = false
+	}
+}
+
+// AccessClassifier is implemented by the input of an operation of which only some requests can change access.
+type AccessClassifier interface{ MayChangeAccess(method string) bool }
+
+// catchUp runs between the decoding of a request and its handler. If the request may change access, it waits until this
+// node has every acknowledged change of buckets and identities. Handlers resolve names and search for credentials in
+// this node's copy, which the lease alone allows to be several seconds old.
+func (router *Router) catchUp(ctx context.Context, d *Description, r *http.Request, in any) error {
+	if c, ok := in.(AccessClassifier); !d.CatchesUp || ok && !c.MayChangeAccess(r.Method) {
+		return nil
+	}
+	if err := router.auth.CatchUp(ctx); err != nil {
+		return fmt.Errorf("catch up with the cluster: %w", err)
+	}
+	if TokenOf(r).Name == "" {
+		return nil
+	}
+	_, err := router.auth.authorize(r, d.Scope) // the changes may include the revocation of this token
+	return err
+}
