@@ -212,7 +212,11 @@ func (s *Store) changeCredential(ctx context.Context, c *Caller,
 	if !c.HasPassword() || !row.Credential.admits(c.Session.Rule) {
 		return keyRow{}, refusal("this session did not begin under the current password of %s: sign in again", c.ID())
 	}
+	previous := row
 	if err := change(&row.Credential, stamp); err != nil {
+		return keyRow{}, err
+	}
+	if err := s.reserveStamp(ctx, c.ID(), previous, stamp); err != nil {
 		return keyRow{}, err
 	}
 	return row, global.Write(ctx, s.global, s.rows.keys, string(c.ID()), row)

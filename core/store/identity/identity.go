@@ -217,16 +217,22 @@ func (s *Store) updateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	if err := k.validateIdentity(); err != nil {
 		return Key{}, err
 	}
-	usedProvider := row.usesProvider()
+	previous := row
 	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {
 		return Key{}, err
 	}
 	if disable {
 		row.Disabled = row.Disabled.Set(stamp, true)
 	}
+	if k.Disabled { // this takes effect at the reachable nodes even if there is no write quorum
+		previous.Disabled = row.Disabled
+	}
+	if err := s.reserveStamp(ctx, id, previous, stamp); err != nil {
+		return Key{}, err
+	}
 
 	// The sessions of a password were refused during single sign-on, and must not return with the password.
-	if usedProvider && !row.usesProvider() && row.Credential.hasPassword() {
+	if previous.usesProvider() && !row.usesProvider() && row.Credential.hasPassword() {
 		s.endSessionsIn(&k, &row, stamp)
 	}
 
@@ -234,7 +240,11 @@ func (s *Store) updateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	if k.Kind() == KindUser && k.Disabled != old.Disabled && s.requireFeature(membership.FeatureLongSessions) == nil {
 		s.endSessionsIn(&k, &row, stamp)
 	}
-	return s.writeKey(ctx, k, row, stamp)
+	updated, err := s.writeKey(ctx, k, row, stamp)
+	if k.Disabled {
+		err = quorum.WrapPartialFailure(string(id), err)
+	}
+	return updated, err
 }
 
 // setIfChanged writes a value to a register unless it already has that value.

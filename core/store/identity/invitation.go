@@ -78,6 +78,9 @@ func (s *Store) Invite(ctx context.Context, id KeyID, o InviteOptions) (token st
 	if err := s.checkInvitee(ctx, id, row, o.ByAdmin); err != nil {
 		return "", err
 	}
+	if err := s.reserveStamp(ctx, id, row, stamp); err != nil {
+		return "", err
+	}
 
 	if row.usesProvider() {
 		if !o.ReplaceProvider {

@@ -155,6 +155,8 @@ type keyRow struct {
 	TokenEpoch uint64 `cbor:"14,keyasint,omitempty"`
 
 	Sessions sessionLog `cbor:"15,keyasint,omitzero"`
+	// Reserved exceeds the timestamps of the changes that may still arrive; see reserveStamp. The maximum wins.
+	Reserved hlc.Stamp `cbor:"16,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
@@ -170,13 +172,14 @@ func (k keyRow) Join(o keyRow) keyRow {
 		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled), SignedOut: max(k.SignedOut, o.SignedOut),
 		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked),
 		Born: max(k.Born, o.Born), Credential: k.Credential.Join(o.Credential),
-		TokenEpoch: max(k.TokenEpoch, o.TokenEpoch), Sessions: k.Sessions.Join(o.Sessions)}
+		TokenEpoch: max(k.TokenEpoch, o.TokenEpoch), Sessions: k.Sessions.Join(o.Sessions),
+		Reserved: max(k.Reserved, o.Reserved)}
 }
 
 // MaxStamp implements global.TimestampedRow.
 func (k keyRow) MaxStamp() hlc.Stamp {
 	newest := max(k.State.Stamp, k.Policy.Stamp, k.Claimed.Stamp, k.Scope.Stamp, k.Disabled.Stamp,
-		k.Settings.MaxStamp(), k.Credential.MaxStamp())
+		k.Settings.MaxStamp(), k.Credential.MaxStamp(), k.Reserved)
 	for _, m := range k.Groups.All() {
 		newest = max(newest, m.Stamp)
 	}
@@ -351,6 +354,8 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		err = invalidError(old.Describe() + " exists with another user or limit, which cannot change: delete it first")
 	} else if k.Created.Equal(old.Created) && k.Secret != old.Secret {
 		err = fmt.Errorf("access key %.40q: %w", k.ID, ErrKeyExists)
+	} else if k.Secret != old.Secret {
+		err = s.reserveStamp(ctx, k.ID, row, stamp)
 	}
 	if err != nil {
 		return k, err
@@ -451,6 +456,9 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 	case overlap > 0 && len(k.validSecrets(s.env.Wall())) > 1:
 		return Key{}, fmt.Errorf("access key %.40q: %w, until %s", id, ErrRotating,
 			k.PreviousSecretUntil.Format(time.RFC3339))
+	}
+	if err := s.reserveStamp(ctx, id, row, stamp); err != nil {
+		return Key{}, err
 	}
 
 	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = "", time.Time{}, NewSecret(s.env)

@@ -1,0 +1,25 @@
+package identity
+
+import (
+	"context"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/lib/hlc"
+	"granary/core/store/internal/global"
+)
+
+// FeatureReservedStamps stores the timestamp of a change of an identity at a quorum before the change itself.
+const FeatureReservedStamps membership.Feature = 4
+
+// reserveStamp makes every later change of a row choose a timestamp above stamp. Without it, a change that reaches only
+// a node whose clock is ahead could surface later, and undo a revocation that was acknowledged in between.
+//
+// row must be live, and must not contain the change yet. Cost: one round trip.
+func (s *Store) reserveStamp(ctx context.Context, id KeyID, row keyRow, stamp hlc.Stamp) error {
+	if s.requireFeature(FeatureReservedStamps) != nil {
+		return nil
+	}
+	row.Reserved = stamp.Add(time.Millisecond) // SignedOut has only the milliseconds of a timestamp
+	return global.Write(ctx, s.global, s.rows.keys, string(id), row)
+}
