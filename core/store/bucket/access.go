@@ -25,7 +25,7 @@ type AccessDecision struct {
 //  3. The owner permission allows reading, replacing and deleting the bucket policy.
 //  4. A Deny of the bucket policy refuses.
 //  5. A grant allows. So does an identity policy, except in the buckets of a Reservation.
-//  6. The bucket policy or a public-read ACL allows; see decidePublicAccess.
+//  6. The bucket policy or a public-read ACL allows; see decidePublicAccess and PolicyBindings.
 //
 // K2V skips rules 3, 4 and 6, so that no bucket policy opens it.
 func (b *Bucket) Decide(c *identity.Caller, r policy.Request) AccessDecision {
@@ -54,6 +54,11 @@ func (b *Bucket) Decide(c *identity.Caller, r policy.Request) AccessDecision {
 	effect, by := policy.None, ""
 	if !r.Action.IsK2V() {
 		effect, by = b.Policy.Evaluate(&r)
+	}
+	if effect == policy.Allow && slices.ContainsFunc(b.PolicyBindings, c.IsLaterHolder) {
+		effective := *b
+		effective.Policy, effective.PolicyBindings = b.policyWithout(c.IsLaterHolder), nil
+		return effective.Decide(c, r)
 	}
 	switch {
 	case effect == policy.Deny:
@@ -156,7 +161,7 @@ func (b *Bucket) HasUnlimitedOwner(c *identity.Caller) bool {
 func (b *Bucket) IsVisibleTo(c *identity.Caller) bool {
 	var r policy.Request
 	c.Identify(b.Name, &r)
-	if has, _ := b.findGrant(c, policy.Any); has != 0 || b.Policy.NamesSender(&r) {
+	if has, _ := b.findGrant(c, policy.Any); has != 0 || b.policyWithout(c.IsLaterHolder).NamesSender(&r) {
 		return true
 	}
 	_, named := c.Folders(&r)
@@ -171,7 +176,7 @@ func (b *Bucket) Folders(c *identity.Caller) (prefixes []string) {
 	if has, _ := b.findGrant(c, policy.Read); has != 0 {
 		return []string{""}
 	}
-	prefixes, _ = b.Policy.Folders(&r)
+	prefixes, _ = b.policyWithout(c.IsLaterHolder).Folders(&r)
 	if b.ReservedFor == "" {
 		more, _ := c.Folders(&r)
 		prefixes = append(prefixes, more...)

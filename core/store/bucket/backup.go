@@ -68,14 +68,17 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 
 	for i := 0; i < len(rows) && err == nil; i++ {
 		entry := BackupEntry{Bucket: names[i]}
-		entry.Row, err = codec.Seal(kindBucket, 1, s.withoutObsoleteGrants(rows[i]))
+		entry.Row, err = codec.Seal(kindBucket, 1, s.withoutObsoleteAccess(names[i], rows[i]))
 		all = append(all, entry)
 	}
 	return all, err
 }
 
-// withoutObsoleteGrants returns a row with the grants of deleted holders revoked, because a restore grants by name.
-func (s *Store) withoutObsoleteGrants(row bucketRow) bucketRow {
+// withoutObsoleteAccess returns a row without the access of former holders, because a restore grants by name.
+func (s *Store) withoutObsoleteAccess(name string, row bucketRow) bucketRow {
+	if b, _ := s.toBucket(row, name); len(b.PolicyBindings) > 0 {
+		row.Policy.Value = s.EffectivePolicy(&b).Document()
+	}
 	row.Grants = row.Grants.FilterMap(func(key identity.KeyID, g grantEntry) (grantEntry, bool) {
 		if s.identities.HasEnded(key, g.KeyEnd) {
 			g.Value = 0
@@ -156,8 +159,8 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	return row.Replication.Value, s.SyncNotificationFeeds(ctx, b)
 }
 
-// restoreSettings writes the grants and settings of a backed-up row. The grants are bound to the keys that have their
-// names in this cluster.
+// restoreSettings writes the grants and settings of a backed-up row. The grants and the policy are bound to the keys
+// that have their names in this cluster.
 func (s *Store) restoreSettings(ctx context.Context, b Bucket, saved bucketRow) error {
 	current, _, err := s.readSameBucketForChange(ctx, b)
 	saved.Grants = saved.Grants.FilterMap(func(key identity.KeyID, g grantEntry) (grantEntry, bool) {
@@ -171,7 +174,16 @@ func (s *Store) restoreSettings(ctx context.Context, b Bucket, saved bucketRow) 
 	if err != nil {
 		return err
 	}
-	return s.changeSettings(ctx, b, saved.restoreInto)
+	bindings, err := s.bindPolicy(ctx, s.policies.Load(b.Name, saved.Policy.Value), nil)
+	if err != nil {
+		return err
+	}
+	return s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
+		saved.restoreInto(delta, stamp)
+		if len(bindings) > 0 {
+			policyBindingsSetting.assign(delta, stamp, bindings)
+		}
+	})
 }
 
 // restoreInto copies the grants and the settings in plainSettings from a backed-up row into delta, with a new

@@ -90,6 +90,9 @@ type Bucket struct {
 	CORS cors.Rules
 	// Policy is the bucket policy, which allows or denies access in addition to Grants, or nil.
 	Policy *policy.Policy
+	// PolicyBindings keeps Policy from allowing anything to later holders of its principals' names. It is empty for a
+	// policy that was written without identity.FeaturePrincipalBinding, and must not be modified.
+	PolicyBindings []identity.Binding
 	// PublicAccessBlock is the S3 Block Public Access configuration, or nil.
 	PublicAccessBlock *policy.PublicAccessBlock
 	// Ownership determines whether ACLs are enabled.

@@ -53,7 +53,7 @@ func (s *Store) removeKeyAccess(ctx context.Context, name string, id identity.Ke
 			delta.Grants = delta.Grants.JoinKey(id, grantEntry{Stamp: stamp, KeyBorn: g.KeyBorn})
 		}
 		if p != b.Policy {
-			policySetting.assign(delta, stamp, p.Document())
+			delta.assignPolicy(stamp, p, bindingsUsedBy(p, b.PolicyBindings))
 		}
 		return nil
 	})
@@ -67,7 +67,8 @@ func (s *Store) removeKeyAccess(ctx context.Context, name string, id identity.Ke
 type StaleStatement struct {
 	Bucket    string
 	Principal identity.KeyID
-	// Inherited is set if the name has been taken again since, so that the new principal has the access.
+	// Inherited is set if the name has been taken again since. The new principal has the access, unless the policy
+	// has bindings.
 	Inherited bool
 }
 

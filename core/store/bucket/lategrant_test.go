@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -85,6 +86,123 @@ func TestLateGrantIsNotInherited(t *testing.T) {
 			failures = append(failures, w.checkPermissions(member, name, false, false))
 		}
 		if err := errors.Join(failures...); (err == nil) != (mutant == "") {
+			t.Errorf("with mutant %q: %v", mutant, err)
+		}
+	}
+}
+
+// failAtNode0 runs a change at node 0, which is cut off as soon as it has sent itself an RPC with the given suffix. The
+// others then delete one row and create another, before node 0 returns.
+func (tc *testCluster) failAtNode0(suffix string, deleted, created identity.KeyID,
+	change func(context.Context, *bucket.Store) error) {
+	tc.t.Helper()
+	tc.run(time.Second)
+	tc.onRequest = func(_ context.Context, from, to int, method string) error {
+		if from != 0 || !strings.HasSuffix(method, suffix) {
+			return nil
+		}
+		if to != 0 {
+			return errors.New("lost")
+		}
+		tc.isolate(0)
+		return nil
+	}
+	if tc.on(0, change) == nil {
+		tc.t.Fatal("the change has succeeded without a quorum")
+	}
+	tc.onRequest = nil
+	tc.must(1, func(ctx context.Context, s *bucket.Store) error {
+		return errors.Join(s.Identities().DeleteKey(ctx, deleted), takeName(ctx, s, identity.Key{ID: created}))
+	})
+	tc.Net.Model().ClearFaults()
+	tc.run(2 * table.LeaseDuration)
+}
+
+// grantByPolicy returns a change that adds a statement to the policy of photos, as a prefix grant does.
+func grantByPolicy(id identity.KeyID, access policy.Access) func(context.Context, *bucket.Store) error {
+	return func(ctx context.Context, s *bucket.Store) error {
+		return s.EditSettings(ctx, "photos", func(ctx context.Context, b bucket.Bucket) error {
+			return s.EditPolicy(ctx, &b, func(p *policy.Policy) (*policy.Policy, error) {
+				return p.WithStatements(b.Name, policy.FolderStatement(b.Name, "", string(id), access))
+			})
+		})
+	}
+}
+
+// A policy or prefix grant that has failed allows nothing to a new holder of the name, not even after an edit of the
+// policy or through a backup.
+func TestLatePolicyIsNotInherited(t *testing.T) {
+	setPolicy := func(principal string) func(context.Context, *bucket.Store) error {
+		return func(ctx context.Context, s *bucket.Store) error { return allowPrincipals(ctx, s, `"`+principal+`"`) }
+	}
+	for _, mutant := range sched.MutantsToTest("identity: a policy outlives its principal") {
+		w := newEditCluster(t, mutant)
+		for _, c := range []struct {
+			deleted, created identity.KeyID
+			change           func(context.Context, *bucket.Store) error
+		}{
+			{"user/ben", "user/ben", setPolicy("arn:aws:iam::1:user/ben")},
+			{"cleo", "user/cleo", setPolicy("cleo")},
+			{"user/dora", "dora", setPolicy("dora")},
+			{"user/emil", "user/emil", grantByPolicy("user/emil", policy.AccessRead)},
+			{"finn", "finn", grantByPolicy("finn", policy.AccessRead)},
+		} {
+			check := func(when string, write bool) {
+				if err := w.checkPermissions(c.created, "photos", mutant != "", write); err != nil {
+					t.Errorf("with mutant %q, %s: %v", mutant, when, err)
+				}
+			}
+			w.must(0, func(ctx context.Context, s *bucket.Store) error {
+				return takeName(ctx, s, identity.Key{ID: c.deleted})
+			})
+			w.failAtNode0("table.write", c.deleted, c.created, c.change)
+			if !w.photos().Policy.NamesAccessKey(string(c.created)) {
+				t.Fatalf("the policy for %s has not arrived", c.deleted)
+			}
+			check("after the arrival", false)
+
+			var saved []bucket.BackupEntry
+			w.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
+				saved, err = s.BackupConfig(ctx)
+				return err
+			})
+			w.must(1, grantByPolicy(c.created, policy.AccessWrite))
+			check("after an edit", true)
+			w.must(1, func(ctx context.Context, s *bucket.Store) error {
+				_, err := s.RestoreEntry(ctx, saved[len(saved)-1])
+				return err
+			})
+			check("after a restore", false)
+		}
+	}
+}
+
+// A user who replaces the access key of the same name without a gap keeps its statements.
+func TestUserSucceedsAccessKey(t *testing.T) {
+	w := newEditCluster(t, "")
+	w.must(1, func(ctx context.Context, s *bucket.Store) error {
+		return errors.Join(takeName(ctx, s, identity.Key{ID: "ben"}), allowPrincipals(ctx, s, `"ben"`),
+			takeName(ctx, s, identity.Key{ID: "user/ben"}), s.Identities().DeleteKey(ctx, "ben"))
+	})
+	w.must(1, grantByPolicy(anna, policy.AccessWrite))
+	if err := w.checkPermissions("user/ben", "photos", true, false); err != nil {
+		t.Error(err)
+	}
+}
+
+// The creation of a bucket can be completed after its owner was deleted and created again.
+func TestLateBucketIsNotInherited(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("identity: ownership outlives the owner") {
+		w := newTestCluster(t, 0, mutant)
+		w.must(0, createAnna)
+		w.failAtNode0("accept", anna, anna, func(ctx context.Context, s *bucket.Store) error {
+			_, err := s.Create(ctx, "photos", anna)
+			return err
+		})
+		if _, err := w.find(0, "photos"); err != nil {
+			t.Fatal(err)
+		}
+		if err := w.checkPermissions(anna, "photos", mutant != "", mutant != ""); err != nil {
 			t.Errorf("with mutant %q: %v", mutant, err)
 		}
 	}

@@ -55,12 +55,14 @@ type nameRecord struct {
 // object lock, and the versioning that it implies.
 func (n nameRecord) toBucketRow() bucketRow {
 	row := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: n.Stamp, Value: n.Incarnation}}
+	grant := grantEntry{Stamp: n.Stamp, Value: grantRead | grantWrite, KeyEnd: n.Incarnation.OwnerEnd}
 	switch {
 	case n.Incarnation.PlaceBytes > 0:
-		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, grantEntry{Stamp: n.Stamp, Value: grantRead | grantWrite})
+		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, grant)
 		quotaSetting.assign(&row, n.Stamp, Quota{Bytes: n.Incarnation.PlaceBytes})
 	case n.Incarnation.Live:
-		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, fullGrant(n.Stamp))
+		grant.Value |= grantOwner
+		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, grant)
 	}
 	if n.ObjectLock {
 		// Every configuration that SetObjectLock writes has a later timestamp.

@@ -85,7 +85,7 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	switch b, _ = s.toBucket(row, name); {
 	case !b.Place:
 		return Bucket{}, fmt.Errorf("bucket %q: %w, and is not a place", name, ErrBucketExists)
-	case !b.isActivePlace():
+	case !s.isActivePlace(&b):
 		return Bucket{}, fmt.Errorf("bucket %q: %w: it belonged to an earlier %s, or their access was revoked", name,
 			ErrBucketExists, owner)
 	case quotaBytes != 0:
@@ -95,15 +95,15 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 }
 
 // isActivePlace reports whether b is a place to which its owner still has access.
-func (b *Bucket) isActivePlace() bool {
-	_, granted := b.Grant(b.Owner)
-	return b.Place && granted
+func (s *Store) isActivePlace(b *Bucket) bool {
+	g, granted := b.Grant(b.Owner)
+	return b.Place && granted && !s.IsForFormerHolder(g)
 }
 
 // Places returns the places of a user or group in this node's copy, sorted by name.
 func (s *Store) Places(owner identity.KeyID) ([]Bucket, error) {
 	all, err := s.Search(SearchQuery{In: OwnedBy(owner)})
-	return slices.DeleteFunc(all, func(b Bucket) bool { return !b.isActivePlace() }), err
+	return slices.DeleteFunc(all, func(b Bucket) bool { return !s.isActivePlace(&b) }), err
 }
 
 // SetTrash enables or disables the trash of a place, and returns the updated bucket.

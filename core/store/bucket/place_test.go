@@ -96,11 +96,10 @@ func TestPlaceIsNotInherited(t *testing.T) {
 		})
 		w.run(time.Second)
 		w.must(1, createAnna)
-		want := bucket.ErrBucketExists
-		if mutant != "" {
-			want = nil
+		w.expectPlace(2, "anna", anna, 0, bucket.ErrBucketExists)
+		if b, err := w.find(2, "anna"); err != nil || (len(b.Grants) == 0) != (mutant == "") {
+			t.Errorf("with mutant %q, the grants are %+v, %v", mutant, b.Grants, err)
 		}
-		w.expectPlace(2, "anna", anna, 0, want)
 	}
 }
 

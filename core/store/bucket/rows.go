@@ -31,11 +31,13 @@ type bucketIncarnation struct {
 	PlaceBytes int64 `cbor:"5,keyasint,omitempty"`
 	// Trash is set if the place was created with a trash, and therefore with versioning.
 	Trash bool `cbor:"6,keyasint,omitempty"`
+	// OwnerEnd is the grantEntry.KeyEnd of the grant that Owner gets with the bucket.
+	OwnerEnd uint64 `cbor:"7,keyasint,omitempty"`
 }
 
 func (i bucketIncarnation) equal(o bucketIncarnation) bool {
 	return i.Live == o.Live && bytes.Equal(i.ID, o.ID) && i.Owner == o.Owner && i.Created == o.Created &&
-		i.PlaceBytes == o.PlaceBytes && i.Trash == o.Trash
+		i.PlaceBytes == o.PlaceBytes && i.Trash == o.Trash && i.OwnerEnd == o.OwnerEnd
 }
 
 // Permission bits of a grant.
@@ -108,6 +110,8 @@ type bucketRow struct {
 	MFADeleteDisabled crdt.LWW[bool]       `cbor:"23,keyasint,omitzero"`
 	// Trash overrides bucketIncarnation.Trash once it has a timestamp.
 	Trash crdt.LWW[bool] `cbor:"24,keyasint,omitzero"`
+	// PolicyBindings is written together with Policy, and is void once Policy has a later timestamp.
+	PolicyBindings crdt.LWW[[]identity.Binding] `cbor:"25,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice.
@@ -167,6 +171,9 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 		out.Quota.Bytes = incarnation.PlaceBytes
 	}
 	out.Trash = b.hasTrash()
+	if b.PolicyBindings.Stamp >= b.Policy.Stamp {
+		out.PolicyBindings = b.PolicyBindings.Value
+	}
 
 	out.StorageClass = b.StorageClass.Value
 	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value

@@ -10,6 +10,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 )
 
@@ -46,6 +47,10 @@ var (
 	objectLockSetting  = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })
 	replicationSetting = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ReplicationTarget] { return &r.Replication })
 	sourceSetting      = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ImportSource] { return &r.Source })
+
+	// A restored policy is bound to the identities of the new cluster.
+	policyBindingsSetting = nonRestoredSetting(
+		func(r *bucketRow) *crdt.LWW[[]identity.Binding] { return &r.PolicyBindings })
 )
 
 // allSettings lists every bucket setting, and plainSettings the subset that RestoreEntry copies from a

@@ -13,7 +13,7 @@ import (
 func TestEverySettingIsDeclared(t *testing.T) {
 	const stamp = hlc.Stamp(7)
 	notCopied := map[string]bool{"Versioning": true, "ObjectLock": true, "Replication": true,
-		"Source": true, "Trash": true}
+		"Source": true, "Trash": true, "PolicyBindings": true}
 	empty := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: 1,
 		Value: bucketIncarnation{Live: true, ID: make([]byte, len(BucketID{}))}}}
 	defaults, _ := empty.toBucket("name", nil)

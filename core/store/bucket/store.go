@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
@@ -190,6 +189,11 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 		return Bucket{}, fmt.Errorf("bucket name %q: %w: it is reserved for %s", name, ErrInvalidName, r.Application)
 	}
 
+	var err error
+	if with.Incarnation.OwnerEnd, err = s.identities.BindOwner(ctx, owner); err != nil {
+		return Bucket{}, err
+	}
+
 	// The ID is drawn once, outside the callback. Paxos may call that again after another node has completed
 	// this call's proposal, and the ID is how it recognizes its own bucket.
 	id := s.env.Secret(len(BucketID{}))
@@ -197,7 +201,6 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 	ready := true
 	if with.Incarnation.Trash || with.ObjectLock {
 		with.WriteLock, with.Versioning = firstWriteLock, Versioned
-		var err error
 		if ready, err = s.enableVersioningAhead(ctx, name, with); err != nil {
 			return Bucket{}, err
 		}
@@ -222,10 +225,6 @@ func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) 
 	}
 	b, _ := s.toBucket(n.toBucketRow(), name)
 	return b, err
-}
-
-func fullGrant(stamp hlc.Stamp) grantEntry {
-	return grantEntry{Stamp: stamp, Value: grantRead | grantWrite | grantOwner}
 }
 
 // Delete deletes an empty bucket and aborts its multipart uploads. It locks the bucket against writes before
@@ -376,34 +375,6 @@ func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rule
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetConsistency(ctx context.Context, b Bucket, level table.Consistency) error {
 	return consistencySetting.set(ctx, s, b, level)
-}
-
-// SetPolicy replaces a bucket's policy; nil removes it.
-//
-// Errors: ErrPublicBlocked; policy.ErrMalformed if the policy adds a principal that does not
-// exist; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
-func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error {
-	if b.PublicAccessBlock != nil && b.PublicAccessBlock.BlockPublicPolicy && p.IsPublic() {
-		return fmt.Errorf("bucket %q: %w", b.Name, ErrPublicBlocked)
-	}
-	known := b.Policy.AccessKeys()
-	for _, id := range p.AccessKeys() {
-		if slices.Contains(known, id) {
-			continue
-		}
-		_, err := s.identities.Key(ctx, identity.KeyID(id))
-		if errors.Is(err, identity.ErrNoSuchKey) && identity.CheckIdentityName(id) == nil {
-			if _, asUser := s.identities.Key(ctx, identity.UserID(id)); !errors.Is(asUser, identity.ErrNoSuchKey) {
-				err = asUser
-			}
-		}
-		if errors.Is(err, identity.ErrNoSuchKey) || errors.Is(err, identity.ErrKeyExpired) {
-			return fmt.Errorf("%w: Principal: %w", policy.ErrMalformed, err)
-		} else if err != nil {
-			return err
-		}
-	}
-	return policySetting.set(ctx, s, b, p.Document())
 }
 
 // SetPublicAccessBlock replaces a bucket's Block Public Access configuration; nil removes it. It sets

@@ -74,12 +74,17 @@ func (s *Store) LifetimeOf(ctx context.Context, id KeyID) (Lifetime, error) {
 	row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
 	l := Lifetime{Born: row.Born}
 	if s.requireFeature(membership.FeatureGrantBinding) == nil {
-		l.End = row.Generation
-		if row.State.Value.Live {
-			l.End++
-		}
+		l.End = row.end()
 	}
 	return l, err
+}
+
+// end returns the Lifetime.End of the row's latest incarnation.
+func (k keyRow) end() uint64 {
+	if k.State.Value.Live {
+		return k.Generation + 1
+	}
+	return k.Generation
 }
 
 // hasReached reports whether the incarnation with the given Lifetime.End has been deleted.

@@ -46,13 +46,17 @@ func (s *Store) removeAccess(ctx context.Context, id KeyID) error {
 	return s.removeFromBuckets(ctx, id, policyPrincipals(id, namesake))
 }
 
-// removeInheritedAccess is called before a row is created, with its tombstone or the zero row. It removes the grants
-// and policy statements of a deleted row with the same name. They remain if the deletion was interrupted, or if
+// removeInheritedAccess is called before a row is created, with its tombstone or the zero row. It sets
+// NamesakeGeneration, which keeps late policies from applying to the row. It also removes the grants and policy
+// statements of a deleted row with the same name. They remain if the deletion was interrupted, or if
 // access was granted at the same time.
-func (s *Store) removeInheritedAccess(ctx context.Context, id KeyID, row keyRow) error {
+func (s *Store) removeInheritedAccess(ctx context.Context, id KeyID, row *keyRow) error {
 	namesake, err := s.readNamesake(ctx, id)
 	if err != nil {
 		return err
+	}
+	if s.requireFeature(FeaturePrincipalBinding) == nil {
+		row.NamesakeGeneration = namesake.Generation
 	}
 	if !row.isTombstone() && !namesake.isTombstone() {
 		return nil

@@ -157,7 +157,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 			return k, err
 		}
 	}
-	if err := s.removeInheritedAccess(ctx, k.ID, row); err != nil {
+	if err := s.removeInheritedAccess(ctx, k.ID, &row); err != nil {
 		return k, err
 	}
 	if err := s.checkIdentityCount(k.Kind()); err != nil {

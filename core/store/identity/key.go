@@ -157,6 +157,8 @@ type keyRow struct {
 	Sessions sessionLog `cbor:"15,keyasint,omitzero"`
 	// Reserved exceeds the timestamps of the changes that may still arrive; see reserveStamp. The maximum wins.
 	Reserved hlc.Stamp `cbor:"16,keyasint,omitempty"`
+	// NamesakeGeneration is the generation that the row's namesake had when the row was created; see Binding.
+	NamesakeGeneration uint64 `cbor:"17,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
@@ -173,7 +175,7 @@ func (k keyRow) Join(o keyRow) keyRow {
 		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked),
 		Born: max(k.Born, o.Born), Credential: k.Credential.Join(o.Credential),
 		TokenEpoch: max(k.TokenEpoch, o.TokenEpoch), Sessions: k.Sessions.Join(o.Sessions),
-		Reserved: max(k.Reserved, o.Reserved)}
+		Reserved: max(k.Reserved, o.Reserved), NamesakeGeneration: max(k.NamesakeGeneration, o.NamesakeGeneration)}
 }
 
 // MaxStamp implements global.TimestampedRow.
@@ -341,7 +343,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	}
 
 	if old, exists := row.toKey(k.ID); !exists {
-		if err := s.removeInheritedAccess(ctx, k.ID, row); err != nil {
+		if err := s.removeInheritedAccess(ctx, k.ID, &row); err != nil {
 			return k, err
 		}
 		if !generated {

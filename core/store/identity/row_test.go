@@ -29,6 +29,7 @@ func TestKeyRowLaws(t *testing.T) {
 			row.Credential.Passkeys = row.Credential.Passkeys.JoinKey(crdt.StringKey(fmt.Sprint(drawStamp(t))),
 				passkeyEntry{Deleted: rapid.Bool().Draw(t, "removed")})
 			row.Sessions.Floor = signInID(drawStamp(t))
+			row.NamesakeGeneration = uint64(drawStamp(t))
 			row.SecretRevoked, row.Born, row.Reserved = drawStamp(t), drawStamp(t), drawStamp(t)
 			row.Settings.CreateBuckets = crdt.LWW[bool]{Stamp: drawStamp(t), Value: rapid.Bool().Draw(t, "creates")}
 		}

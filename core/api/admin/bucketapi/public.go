@@ -86,7 +86,9 @@ func parseFolderStatement(name string, raw json.RawMessage) (key string, access 
 
 // describePrefixGrants sets the public prefixes and the prefix grants of out.
 func (h *Handler) describePrefixGrants(b *bucket.Bucket, out *Bucket) {
-	grants, lists := prefixGrantsOf(b)
+	effective := *b
+	effective.Policy = h.Buckets.EffectivePolicy(b)
+	grants, lists := prefixGrantsOf(&effective)
 	for i, g := range grants {
 		switch {
 		case g.Key != "":
@@ -115,15 +117,13 @@ func (h *Handler) replaceFolderStatements(r route.Request, b *bucket.Bucket, pre
 		statements = append(statements, policy.FolderStatement(b.Name, prefix, key, access))
 	}
 
-	p, err := b.Policy.WithoutStatements(b.Name, sids...)
-	if err == nil {
-		p, err = p.WithStatements(b.Name, statements...)
-	}
-	if err == nil {
-		err = h.Buckets.SetPolicy(r.Ctx, *b, p)
-	}
-	b.Policy = p
-	return err
+	return h.Buckets.EditPolicy(r.Ctx, b, func(p *policy.Policy) (*policy.Policy, error) {
+		p, err := p.WithoutStatements(b.Name, sids...)
+		if err != nil {
+			return nil, err
+		}
+		return p.WithStatements(b.Name, statements...)
+	})
 }
 
 // MakePublic lets everybody read the objects under a prefix. It replaces the earlier setting of that prefix.
@@ -159,17 +159,15 @@ func (h *Handler) MakePrivate(r route.Request, in MakePrivateRequest) (Bucket, e
 			return h.replaceFolderStatements(r, b, in.Prefix, "", both, nil)
 		}
 
-		p, err := b.Policy.WithoutPublicAccess(b.Name)
-		if err != nil {
-			return err
-		}
-		if b.Policy.IsPublic() {
-			b.Policy = p
-		}
-
 		// Both settings are written even if they appear to be private. A failed request may have left another value
 		// on a node that the read has missed, and that value would spread later.
-		if err := h.Buckets.SetPolicy(r.Ctx, *b, b.Policy); err != nil {
+		err := h.Buckets.EditPolicy(r.Ctx, b, func(p *policy.Policy) (*policy.Policy, error) {
+			if !p.IsPublic() {
+				return p, nil
+			}
+			return p.WithoutPublicAccess(b.Name)
+		})
+		if err != nil {
 			return err
 		}
 		b.Ownership, b.PublicRead = bucket.OwnerEnforced, false
@@ -221,15 +219,13 @@ func (h *Handler) changeVersionDeletion(r route.Request, id identity.KeyID, in G
 				"another key", in.Key)
 		}
 		ban := policy.DenyVersionDeletion(b.Name, string(id))
-		p, err := b.Policy.WithoutStatements(b.Name, ban.Sid)
-		if err == nil && !allow {
-			p, err = p.WithStatements(b.Name, ban)
-		}
-		if err == nil {
-			err = h.Buckets.SetPolicy(r.Ctx, *b, p)
-		}
-		b.Policy = p
-		return err
+		return h.Buckets.EditPolicy(r.Ctx, b, func(p *policy.Policy) (*policy.Policy, error) {
+			p, err := p.WithoutStatements(b.Name, ban.Sid)
+			if err != nil || allow {
+				return p, err
+			}
+			return p.WithStatements(b.Name, ban)
+		})
 	})
 }
 
@@ -290,7 +286,7 @@ func (h *Handler) SetPolicy(r route.Request, in SetPolicyRequest) (Bucket, error
 			return err
 		}
 		err = h.Buckets.SetPolicy(r.Ctx, *b, p)
-		b.Policy = p
+		b.Policy, b.PolicyBindings = p, nil
 		return err
 	})
 }

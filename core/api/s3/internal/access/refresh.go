@@ -24,6 +24,7 @@ func (a *Authorization) refreshPermissions() error {
 	b, err := a.findBucket()
 	if err == nil && b.ID == a.Bucket.ID {
 		a.Bucket.Grants, a.Bucket.Policy, a.Bucket.PublicAccessBlock = b.Grants, b.Policy, b.PublicAccessBlock
+		a.Bucket.PolicyBindings = b.PolicyBindings
 		a.Bucket.Ownership, a.Bucket.PublicRead, a.Bucket.Trash = b.Ownership, b.PublicRead, b.Trash
 	}
 	return err
