@@ -195,20 +195,23 @@ func TestEditsOfOutdatedValues(t *testing.T) {
 			w.mustSend(command{"POST", "keys/import", fmt.Sprintf(key, "old")})
 			w.run(time.Second)
 
-			// Node 0 misses the new quota.
-			if err := w.Net.Model().Isolate(w.Machines[0].Name); err != nil {
-				w.t.Fatal(err)
+			// The quota changes at successive moments of the import, and so also after node 0 has caught up.
+			for quota := int64(1); quota <= 8; quota++ {
+				m, name := w.Machines[1], fmt.Sprint("new", quota)
+				m.Env.Go("set the quota", func() {
+					ctx := m.Env.Background()
+					_ = m.Env.Sleep(ctx, time.Duration(quota-1)*6*time.Millisecond)
+					if _, err := m.Node.Buckets().SetKeyQuota(ctx, "GKAPP", quota); err != nil {
+						w.t.Error(err)
+					}
+				})
+				w.mustSend(command{"POST", "keys/import", fmt.Sprintf(key, name)})
+				w.run(time.Second)
+				if k, _ := w.Machines[0].Node.Identities().LocalKey("GKAPP"); k.Name != name || k.QuotaBytes != quota {
+					return false
+				}
 			}
-			w.must(1, func(ctx context.Context, n *node.Node) error {
-				_, err := n.Buckets().SetKeyQuota(ctx, "GKAPP", 7)
-				return err
-			})
-			if err := w.Net.Model().EndIsolation(w.Machines[0].Name); err != nil {
-				w.t.Fatal(err)
-			}
-			w.mustSend(command{"POST", "keys/import", fmt.Sprintf(key, "new")})
-			k, err := w.Machines[0].Node.Identities().LocalKey("GKAPP")
-			return err == nil && k.Name == "new" && k.QuotaBytes == 7
+			return true
 		}},
 	} {
 		for _, mutant := range sched.MutantsToTest(c.mutant) {

@@ -84,8 +84,9 @@ func TestCreateTakesTwoRounds(t *testing.T) {
 	for i := range 3 {
 		_, _ = w.find(i, "nothing")
 	}
+	owner := w.createKey(0, 0).ID
 	start := w.Sched.Now()
-	if _, err := w.create(0, "photos", "me"); err != nil {
+	if _, err := w.create(0, "photos", owner); err != nil {
 		t.Fatal(err)
 	}
 	if took := w.Sched.Now() - start; took > 5*roundTrip/2 {

@@ -10,7 +10,7 @@ import (
 )
 
 // A node whose clock is ahead is cut off during each write of a change, and then opens a session. A revocation at
-// another node must end that session for good.
+// another node must end that session for good. A round trip takes 20 ms.
 func TestFailedChangeUndoesNoRevocation(t *testing.T) {
 	signOut := func(a accountTest) error { return a.EndSessions(a.ctx, invitee) }
 	disable := func(a accountTest) error { return disableIdentity(a.ctx, a.Store, invitee) }
@@ -21,7 +21,7 @@ func TestFailedChangeUndoesNoRevocation(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("identity: a timestamp is not reserved") {
 		for i, c := range []struct{ change, revoke func(accountTest) error }{{signOut, signOut}, {enable, disable}} {
 			survives := false
-			for _, cut := range []time.Duration{25 * time.Millisecond, 45 * time.Millisecond} { // a round trip takes 20 ms
+			for _, cut := range []time.Duration{25 * time.Millisecond, 45 * time.Millisecond} {
 				survives = newTestCluster(t, 0, mutant).sessionSurvives(c.change, c.revoke, cut) || survives
 			}
 			if survives != (mutant != "") {

@@ -31,8 +31,8 @@ type Description struct {
 	Scope Scope
 	// ForMembers is set if the members' listener serves the operation too.
 	ForMembers bool
-	// CatchesUp is set if the node must catch up with a quorum before it runs the handler. That is the default for every
-	// method but GET; see ExemptFromCatchUp.
+	// CatchesUp is set if the node must catch up with a quorum before it runs the handler. That is the default for
+	// every method but GET; see ExemptFromCatchUp.
 	CatchesUp bool
 	// Query lists the query parameters. Requests with any other parameter are rejected, unless Unparsed is set.
 	Query []QueryParam
