@@ -46,6 +46,7 @@ type storedIncarnation struct {
 	Created    int64  `cbor:"4,keyasint"`
 	PlaceBytes int64  `cbor:"5,keyasint"`
 	Trash      bool   `cbor:"6,keyasint"`
+	OwnerEnd   uint64 `cbor:"7,keyasint"`
 }
 
 type storedName struct {
