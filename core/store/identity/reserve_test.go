@@ -21,7 +21,7 @@ func TestFailedChangeUndoesNoRevocation(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("identity: a timestamp is not reserved") {
 		for i, c := range []struct{ change, revoke func(accountTest) error }{{signOut, signOut}, {enable, disable}} {
 			survives := false
-			for _, cut := range []time.Duration{25 * time.Millisecond, 45 * time.Millisecond} {
+			for _, cut := range []time.Duration{15 * time.Millisecond, 35 * time.Millisecond} {
 				survives = newTestCluster(t, 0, mutant).sessionSurvives(c.change, c.revoke, cut) || survives
 			}
 			if survives != (mutant != "") {
