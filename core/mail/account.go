@@ -248,7 +248,7 @@ func (a *Account) Copy(ctx context.Context, name string, list []Message) (Mailbo
 func (a *Account) Move(ctx context.Context, from *Mailbox, name string, list []Message) (MailboxInfo, []UID, error) {
 	info, uids, err := a.copyMessages(ctx, name, list)
 	if err == nil {
-		_, err = from.Expunge(ctx, uidsOf(list))
+		_, err = from.removeMessages(ctx, uidsOf(list), RemoveFlags)
 	}
 	return info, uids, err
 }

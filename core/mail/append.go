@@ -94,15 +94,19 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 	}
 
 	store := func(ctx context.Context) error {
-		return rt.Each(ctx, u.env, "mail blobs", 16, len(list)+1, func(ctx context.Context, i int) error {
+		err := rt.Each(ctx, u.env, "mail blobs", 16, len(list)+1, func(ctx context.Context, i int) error {
 			if i > 0 {
 				return u.storeBlob(ctx, entries[i-1].Blob, list[i-1].Bytes)
 			}
 			return confirm(ctx)
 		})
+		if err != nil {
+			u.discardUploads(entries)
+		}
+		return err
 	}
 
-	if size > overlapMax || len(list) > 8 {
+	if size > int64(u.env.BatchLimit("mail: bytes uploaded during a claim", overlapMax)) || len(list) > 8 {
 		if err := store(ctx); err != nil {
 			return nil, err
 		}
@@ -114,6 +118,16 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 		u.addUsage(size)
 	}
 	return uids, err
+}
+
+// discardUploads tries to delete the blobs of new entries that will never be written to a log. Only their
+// writer knows that, so garbage collection would keep them as unreferenced messages.
+func (u *user) discardUploads(entries []messageEntry) {
+	blobs := make([]BlobID, len(entries))
+	for i, e := range entries {
+		blobs[i] = e.Blob
+	}
+	u.runInBackground("discard uploads", func(ctx context.Context) error { return u.bucket.deleteBlobs(ctx, blobs) })
 }
 
 // addEntries adds entries to the mailbox and returns their UIDs. prepare runs concurrently with the UID

@@ -276,7 +276,7 @@ func (b *bucketClient) copyMessages(ctx context.Context, archive Archive, f *arc
 	copied, losses := make([]bool, len(missing)), make([]error, len(missing))
 	err = b.transferEach(ctx, len(missing), func(ctx context.Context, i int) (err error) {
 		copied[i], err = b.copyMessage(ctx, archive, missing[i], sizes[missing[i]])
-		if hasErrorCode(err, "BlockLost") || hasErrorCode(err, "DataLost") { // must not hold back the other messages
+		if isContentLost(err) { // must not hold back the other messages
 			losses[i], err = err, nil
 		}
 		return err

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"time"
 
 	"granary/core/api/k2v/client"
 	"granary/core/mail/mime"
@@ -32,6 +33,15 @@ type BlobID [16]byte
 
 // String returns the ID in hexadecimal.
 func (id BlobID) String() string { return hex.EncodeToString(id[:]) }
+
+// creationTime returns the time at which newID generated the ID.
+func (id BlobID) creationTime() time.Time {
+	var ms int64
+	for _, b := range id[:6] {
+		ms = ms<<8 | int64(b)
+	}
+	return time.UnixMilli(ms).UTC()
+}
 
 // summaryPartition returns the K2V partition key of a blob's summary. Summaries are spread over 256
 // partitions so that a large account does not create one large partition.
@@ -82,6 +92,32 @@ func (u *user) storeBlob(ctx context.Context, id BlobID, message []byte) error {
 	return err
 }
 
+// listBlobs returns the blobs that have an object, oldest first.
+func (b *bucketClient) listBlobs(ctx context.Context) (blobs []BlobID, err error) {
+	objects, err := b.listMessageObjects(ctx)
+	for _, name := range slices.Sorted(maps.Keys(objects)) {
+		if id, err := hex.DecodeString(name); err == nil {
+			blobs = append(blobs, BlobID(id))
+		}
+	}
+	return blobs, err
+}
+
+// deleteBlobs deletes the summary and then the object of each blob. Only the object leads to the summary, so an
+// interruption in the other order would leave the summary behind for good.
+func (b *bucketClient) deleteBlobs(ctx context.Context, blobs []BlobID) error {
+	return rt.Each(ctx, b.env, "mail objects", 16, len(blobs), func(ctx context.Context, i int) error {
+		ctx, cancel := b.env.WithTimeout(ctx, 2*requestTimeout)
+		defer cancel()
+		name := blobs[i].String()
+		summary := client.DeleteRange{PK: summaryPartition(name), Start: name, SingleItem: true}
+		if _, err := b.k2v.DeleteBatch(ctx, []client.DeleteRange{summary}); err != nil {
+			return err
+		}
+		return b.deleteObject(ctx, rawPrefix+name)
+	})
+}
+
 // Summaries returns the summary of each blob, in order, or nil for a blob that no longer exists. Callers
 // should request about 1,000 at a time.
 //
@@ -103,6 +139,17 @@ func (a *Account) Summaries(ctx context.Context, blobs []BlobID) ([]*Summary, er
 		func(ctx context.Context, b int) error {
 			return a.readSummaries(ctx, blobs, batches[b], list)
 		})
+}
+
+// readSummary fetches the summary of a blob, even if it is cached. Errors: ErrNoMessage, ErrDamaged.
+func (a *Account) readSummary(ctx context.Context, blob BlobID) (*Summary, error) {
+	list := make([]*Summary, 1)
+	if err := a.readSummaries(ctx, []BlobID{blob}, []int{0}, list); err != nil {
+		return nil, err
+	} else if list[0] == nil {
+		return nil, fmt.Errorf("%w: the summary of %v is missing", ErrNoMessage, blob)
+	}
+	return list[0], nil
 }
 
 // readSummaries fetches the summary of blobs[i] into list[i] for each i in indexes, and caches it.

@@ -219,6 +219,11 @@ func hasErrorCode(err error, code string) bool {
 
 func isNoSuchBucket(err error) bool { return hasErrorCode(err, "NoSuchBucket") }
 
+// isContentLost reports whether err means that the store has lost the content of an object.
+func isContentLost(err error) bool {
+	return hasErrorCode(err, "BlockLost") || hasErrorCode(err, "DataLost")
+}
+
 func (b *bucketClient) putObject(ctx context.Context, key string, content []byte) error {
 	_, err := b.s3.Put(ctx, key, nil, bytes.NewReader(content), int64(len(content)))
 	return err

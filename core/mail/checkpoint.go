@@ -192,20 +192,17 @@ func (m *Mailbox) loadCheckpoint(ctx context.Context, p checkpointPointer) (*che
 	return decodeCheckpoint(p.ID, data)
 }
 
-// isPastRetention reports whether an expunged message is too old for any server to restore or copy it.
-func (s *server) isPastRetention(m Message) bool {
-	return m.ModSeq < stampAt(s.config.ConfirmedDate().Add(-s.config.KeepDeleted-clockSkewMax))
-}
-
 // buildCheckpoint returns the next checkpoint, made of the current view and the list of log rows that the
-// view incorporates. The caller must hold m.mutex, and the view must be up to date.
-func (m *Mailbox) buildCheckpoint() *checkpoint {
-	v := *m.View()
+// view incorporates. It omits the expunged messages in drop, unless a late row has renewed their retention. The
+// caller must hold m.mutex, and the view must be up to date.
+func (m *Mailbox) buildCheckpoint(drop UIDSet) *checkpoint {
+	v, retainedFrom := *m.View(), stampAt(m.retentionStart())
 	v.expunged = NewMessageList(slices.DeleteFunc(v.expunged.Slice(), func(expunged Message) bool {
-		if m.isPastRetention(expunged) {
+		omit := drop.Has(expunged.UID) && expunged.ModSeq < retainedFrom
+		if omit {
 			v.expungeHorizon = max(v.expungeHorizon, expunged.ModSeq)
 		}
-		return m.isPastRetention(expunged)
+		return omit
 	}))
 
 	list := m.carryOverRows()
@@ -268,10 +265,16 @@ func (s *server) canDeleteRow(r *logRow, next UID) bool {
 // object, swaps the pointer, and only then deletes the rows. Each row is deleted with its causality token, so
 // concurrent writes survive.
 func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
+	return m.writeCheckpointWithout(ctx, nil)
+}
+
+// writeCheckpointWithout is like writeCheckpoint, but omits the expunged messages in drop. Only garbage
+// collection may drop any, because these records are its evidence.
+func (m *Mailbox) writeCheckpointWithout(ctx context.Context, drop UIDSet) error {
 	if err := m.lockAndRefresh(ctx, true); err != nil {
 		return err
 	}
-	next, old, token := m.buildCheckpoint(), m.pointer, m.pointerToken
+	next, old, token := m.buildCheckpoint(drop), m.pointer, m.pointerToken
 	m.mutex.Unlock()
 
 	// If the pointer was lost, a new one would make the checkpoint that it named look obsolete.

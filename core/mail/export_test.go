@@ -6,7 +6,7 @@ import "context"
 func (m *Mailbox) Checkpoint(ctx context.Context) error { return m.writeCheckpoint(ctx) }
 
 // Sweep does now what is due once a day.
-func (a *Account) Sweep(ctx context.Context) error { return a.collectGarbage(ctx) }
+func (a *Account) Sweep(ctx context.Context) error { return a.CollectGarbage(ctx) }
 
 // ReplaceKey gives the user another public key, as whoever controls a node can.
 func (a *Account) ReplaceKey(ctx context.Context) error {
@@ -36,6 +36,13 @@ func (s *Store) LeaveAliasBehind(ctx context.Context, alias string) error {
 
 // PurgeMailboxes purges the deleted mailboxes as if their retention had ended, but collects no garbage.
 func (a *Account) PurgeMailboxes(ctx context.Context) error {
-	_, err := a.purgeMailboxes(ctx, a.env.Wall().Add(clockSkewMax))
-	return err
+	return a.purgeMailboxes(ctx, func(deletedMailbox) bool { return true })
 }
+
+// FinishMove performs the second step of a move, which removes the messages from their source.
+func (m *Mailbox) FinishMove(ctx context.Context, uids UIDSet) (*View, error) {
+	return m.removeMessages(ctx, uids, RemoveFlags)
+}
+
+// ExpungedRecords returns the number of expunged messages that the view still lists.
+func (v *View) ExpungedRecords() int { return v.expunged.Len() }

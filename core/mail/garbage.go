@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -38,7 +37,7 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	if err != nil || a.env.Wall().Sub(time.Unix(cmp.Or(last, a.created), 0).UTC()).Abs() < gcInterval {
 		return err
 	}
-	if err := a.collectGarbage(ctx); err != nil {
+	if err := a.CollectGarbage(ctx); err != nil {
 		return err
 	}
 	if err := a.deleteOldReceipts(ctx); err != nil {
@@ -60,35 +59,22 @@ func (a *Account) checkResumed() error {
 	return a.config.CheckResumed()
 }
 
-// collectGarbage purges expired deleted mailboxes and then deletes the objects that no mailbox references.
-// Recent objects are kept, because the log rows that reference them may still be in flight.
-func (a *Account) collectGarbage(ctx context.Context) error {
+// retentionStart returns the time before which deleted mail is too old for any server to restore or copy it.
+func (s *server) retentionStart() time.Time {
+	return s.config.ConfirmedDate().Add(-s.config.KeepDeleted - clockSkewMax)
+}
+
+// CollectGarbage deletes the messages and mailboxes whose retention has ended, and obsolete checkpoints and
+// index pages. It keeps unreferenced messages. Store.Run calls it once a day.
+//
+// Source: DESIGN.md, "Garbage collection".
+func (a *Account) CollectGarbage(ctx context.Context) error {
 	if err := a.checkResumed(); err != nil {
 		return err
 	}
-
-	began := a.env.Wall()
-	before := a.config.ConfirmedDate().Add(-a.config.KeepDeleted - clockSkewMax)
-	t, err := a.purgeMailboxes(ctx, before)
+	scan, err := a.scanAccount(ctx)
 	if err != nil {
 		return err
-	}
-
-	boxes, err := a.retainedMailboxes(ctx, t)
-	if err != nil {
-		return err
-	}
-	referenced := map[string]bool{}
-	for _, box := range boxes { // one at a time and uncached, as the account may not fit in memory
-		if err := newMailbox(a, box.ID).collectReferencedObjects(ctx, referenced); err != nil {
-			return err
-		}
-	}
-
-	// Timeouts do not advance while the machine is suspended, so also check the wall clock. Unix times carry
-	// no monotonic reading.
-	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
-		return fmt.Errorf("the wall clock moved by %v during garbage collection", elapsed)
 	}
 
 	// A node that was restored since the first check may have served mailboxes that lack some references.
@@ -96,34 +82,79 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 		return err
 	}
 
-	return a.bucket.eachObjectOlderThan(ctx, "", before, func(ctx context.Context, key string) error {
-		blob, isRaw := strings.CutPrefix(key, rawPrefix)
-		isRaw = isRaw && len(blob) == 2*len(BlobID{})
-		if referenced[key] ||
-			!isRaw && !strings.HasPrefix(key, statePrefix) && !strings.HasPrefix(key, indexPrefix) {
+	// The records are dropped last, because an interrupted collection needs them again.
+	if err := a.deleteExpiredMessages(ctx, scan); err != nil {
+		return err
+	}
+	if err := a.deleteObsoleteObjects(ctx, scan); err != nil {
+		return err
+	}
+	return a.dropExpiredRecords(ctx, scan)
+}
+
+// deleteExpiredMessages deletes the blobs that are garbage. It starts from a listing, so that it does not
+// repeat the work of a collection that has timed out.
+func (a *Account) deleteExpiredMessages(ctx context.Context, scan *accountScan) error {
+	blobs, err := a.bucket.listBlobs(ctx)
+	if err != nil {
+		return err
+	}
+	blobs = slices.DeleteFunc(blobs, func(blob BlobID) bool { return !scan.blobs[blob].isGarbage() })
+	for _, blob := range blobs {
+		r := scan.blobs[blob]
+		if !a.env.Always(r.deleted, "a collected message was expunged, or its mailbox was deleted") ||
+			!a.env.Always(!r.live && !r.retained, "no mailbox contains or retains a collected message") {
+			return rt.ErrAssertion
+		}
+	}
+	a.env.Sometimes("mail blob swept", len(blobs) > 0)
+	return a.bucket.deleteBlobs(ctx, blobs)
+}
+
+// deleteObsoleteObjects deletes the old checkpoints and index pages that no mailbox uses.
+func (a *Account) deleteObsoleteObjects(ctx context.Context, scan *accountScan) error {
+	deleteIfUnused := func(ctx context.Context, key string) error {
+		if scan.objects[key] {
 			return nil
 		}
-
-		owns := func(box MailboxInfo) bool { return path.Dir(key) == path.Dir(checkpointObjectKey(box.ID, 0)) }
-		if i := slices.IndexFunc(boxes, owns); i >= 0 {
-			return newMailbox(a, boxes[i].ID).deleteObsoleteCheckpoint(ctx, key)
+		owns := func(box MailboxInfo) bool { return strings.HasPrefix(key, checkpointPrefix(box.ID)) }
+		switch i := slices.IndexFunc(scan.boxes, owns); {
+		case i < 0:
+			return a.bucket.deleteObject(ctx, key)
+		case scan.expiredBoxes[scan.boxes[i].ID]:
+			return nil // left to purgeMailboxes
+		default:
+			return newMailbox(a, scan.boxes[i].ID).deleteObsoleteCheckpoint(ctx, key)
 		}
+	}
+	if err := a.bucket.eachObjectOlderThan(ctx, indexPrefix, scan.retentionStart, deleteIfUnused); err != nil {
+		return err
+	}
+	return a.bucket.eachObjectOlderThan(ctx, statePrefix, scan.retentionStart, deleteIfUnused)
+}
 
-		// The summary goes first. Only the object leads to it, so an interruption would otherwise leave it
-		// behind for good.
-		a.env.Sometimes("mail blob swept", isRaw)
-		if isRaw {
-			summary := client.DeleteRange{PK: summaryPartition(blob), Start: blob, SingleItem: true}
-			if _, err := a.bucket.k2v.DeleteBatch(ctx, []client.DeleteRange{summary}); err != nil {
+// dropExpiredRecords removes the expired expunges and mailboxes that no later collection needs. The garbage
+// that the scan has found must have been deleted.
+func (a *Account) dropExpiredRecords(ctx context.Context, scan *accountScan) error {
+	purge := map[MailboxID]bool{}
+	for _, box := range scan.boxes {
+		expired := scan.expiredRecords[box.ID]
+		needless := slices.DeleteFunc(slices.Clone(expired), scan.isEvidenceNeeded)
+		if scan.expiredBoxes[box.ID] {
+			purge[box.ID] = len(needless) == len(expired)
+		} else if len(needless) > 0 {
+			if err := a.privateMailbox(box.ID).writeCheckpointWithout(ctx, uidsOf(needless)); err != nil {
 				return err
 			}
 		}
-		return a.bucket.deleteObject(ctx, key)
+	}
+	return a.purgeMailboxes(ctx, func(d deletedMailbox) bool {
+		return purge[d.Info.ID] && d.At < scan.retentionStart.Unix()
 	})
 }
 
-// retainedMailboxes returns the mailboxes whose messages count as referenced. These include the deleted ones that
-// have not been purged, which can still be restored.
+// retainedMailboxes returns the mailboxes that may refer to messages. These include the deleted ones that
+// have not been purged.
 func (a *Account) retainedMailboxes(ctx context.Context, t *mailboxTree) ([]MailboxInfo, error) {
 	boxes := t.existingMailboxes()
 	for _, d := range t.Deleted {
@@ -155,34 +186,6 @@ func (a *Account) retainedMailboxes(ctx context.Context, t *mailboxTree) ([]Mail
 	return boxes, nil
 }
 
-// collectReferencedObjects adds the keys of the objects that the mailbox references to the set. If the mailbox has
-// expired messages, it first drops them by writing a checkpoint.
-func (m *Mailbox) collectReferencedObjects(ctx context.Context, referenced map[string]bool) error {
-	m.checkpointing = true // suppress background checkpoints; this Mailbox is private
-	v, err := m.Sync(ctx)
-	if err == nil {
-		err = m.checkNoLostMessages(ctx)
-	}
-	if err == nil && slices.ContainsFunc(v.expunged.Slice(), m.isPastRetention) {
-		if err = m.writeCheckpoint(ctx); err == nil {
-			v, err = m.Sync(ctx)
-		}
-	}
-	if err != nil {
-		return err
-	}
-
-	referenced[checkpointObjectKey(m.id, m.base.id)] = true
-	for _, p := range v.Messages.pages {
-		referenced[indexObjectKey(m.id, p.messages[0].UID)] = true
-	}
-
-	for _, msg := range v.storedMessages() {
-		referenced[rawPrefix+msg.Blob.String()] = true
-	}
-	return nil
-}
-
 // deleteObsoleteCheckpoint deletes a checkpoint object unless it is the current checkpoint. A pointer swap with an
 // unknown outcome could take effect at any later time, so it first rewrites the pointer, which makes any such
 // swap fail.
@@ -204,38 +207,33 @@ func (m *Mailbox) deleteObsoleteCheckpoint(ctx context.Context, key string) erro
 	})
 }
 
-// purgeMailboxes permanently removes the mailboxes deleted before the given time, and returns the updated
-// tree.
-func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailboxTree, error) {
-	old := func(d deletedMailbox) bool { return d.At < before.Unix() }
+// purgeMailboxes permanently removes the logs and checkpoints of the selected deleted mailboxes.
+func (a *Account) purgeMailboxes(ctx context.Context, selected func(deletedMailbox) bool) error {
 	t, err := a.readTree(ctx)
-	if err != nil || !slices.ContainsFunc(t.Deleted, old) {
-		return t, err
+	if err != nil || !slices.ContainsFunc(t.Deleted, selected) {
+		return err
 	}
 
 	purged := map[MailboxID]bool{}
 	for _, d := range t.Deleted {
-		purged[d.Info.ID] = old(d)
-		if old(d) {
-			if _, err := a.bucket.k2v.DeleteBatch(ctx,
-				[]client.DeleteRange{{PK: mailboxPartition(d.Info.ID)}}); err != nil {
-				return nil, err
-			}
-			// To a backup, a checkpoint that outlives its pointer means that the pointer was lost.
-			if err := a.bucket.deleteCheckpoints(ctx, checkpointPrefix(d.Info.ID)); err != nil {
-				return nil, err
-			}
+		if !selected(d) {
+			continue
+		}
+		purged[d.Info.ID] = true
+		if _, err := a.bucket.k2v.DeleteBatch(ctx,
+			[]client.DeleteRange{{PK: mailboxPartition(d.Info.ID)}}); err != nil {
+			return err
+		}
+		// To a backup, a checkpoint that outlives its pointer means that the pointer was lost.
+		if err := a.bucket.deleteCheckpoints(ctx, checkpointPrefix(d.Info.ID)); err != nil {
+			return err
 		}
 	}
 
-	err = a.updateTree(ctx, func(t *mailboxTree) error {
+	return a.updateTree(ctx, func(t *mailboxTree) error {
 		t.Deleted = slices.DeleteFunc(t.Deleted, func(d deletedMailbox) bool { return purged[d.Info.ID] })
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return a.readTree(ctx)
 }
 
 // RestoreDeleted recovers the mailboxes deleted since the given time, and the messages expunged since then that no
@@ -287,6 +285,9 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 				list = append(list, m)
 			}
 		}
+		if list, err = a.omitCollected(ctx, list); err != nil {
+			return n, err
+		}
 		uids, err := a.appenderFor(boxes[i].ID).addEntries(ctx, entriesOf(list), noop)
 		n += len(uids)
 		if err != nil {
@@ -300,6 +301,21 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 		}
 	}
 	return n, nil
+}
+
+// omitCollected removes the messages whose content is gone from list. An interrupted collection leaves their
+// records behind, and a server with a longer retention would restore them.
+func (a *Account) omitCollected(ctx context.Context, list []Message) ([]Message, error) {
+	names := make([]string, len(list))
+	for i, m := range list {
+		names[i] = m.Blob.String()
+	}
+	slices.Sort(names)
+	present, err := a.bucket.selectWithSummary(ctx, names...)
+	return slices.DeleteFunc(list, func(m Message) bool {
+		_, ok := slices.BinarySearch(present, m.Blob.String())
+		return !ok
+	}), err
 }
 
 // restoreMailboxes reinstates the mailboxes deleted since the given time and returns their IDs. A mailbox
@@ -359,11 +375,9 @@ func (a *Account) VerifyMessages(ctx context.Context) (n int, problems []string,
 }
 
 func (a *Account) checkMessage(ctx context.Context, m Message) error {
-	list := make([]*Summary, 1)
-	if err := a.readSummaries(ctx, []BlobID{m.Blob}, []int{0}, list); err != nil {
+	s, err := a.readSummary(ctx, m.Blob)
+	if err != nil {
 		return err
-	} else if list[0] == nil {
-		return fmt.Errorf("%w: the summary of %v is missing", ErrNoMessage, m.Blob)
 	}
-	return a.ReadMessage(ctx, list[0], 0, list[0].Size, io.Discard)
+	return a.ReadMessage(ctx, s, 0, s.Size, io.Discard)
 }

@@ -14,5 +14,5 @@ func (m *Mailbox) DamageIndex(ctx context.Context, uid UID) error {
 func (a *Account) SweepAsOf(ctx context.Context, ahead time.Duration) error {
 	defer func(keep time.Duration) { a.config.KeepDeleted = keep }(a.config.KeepDeleted)
 	a.config.KeepDeleted = -clockSkewMax - ahead
-	return a.collectGarbage(ctx)
+	return a.CollectGarbage(ctx)
 }

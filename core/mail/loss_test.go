@@ -80,9 +80,9 @@ func TestNoLossSpreads(t *testing.T) {
 					s.sleep(time.Minute)
 					require(agree(), "without %s, the servers disagree", lost)
 				}
-				before := s.countObjects(raw, "raw/")
+				before := s.countObjects(raw, "")
 				_ = a.Sweep(s.ctx) // it may refuse
-				require(s.countObjects(raw, "raw/") == before, "without %s, messages were collected", lost)
+				require(s.countObjects(raw, "") == before, "without %s, objects were collected", lost)
 			}
 
 			must(s.newServer().BackUp(s.ctx, archive, 1))

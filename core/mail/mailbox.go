@@ -318,15 +318,15 @@ func (v *View) affectedUIDs(uids UIDSet, op FlagOp, flags Flags, unchangedSince 
 	return changed, modified
 }
 
-// logChanges selects UIDs from the current view with pick, logs one record for every rangesMax ranges, and
-// returns the resulting view.
+// logChanges selects UIDs from the current view with pick, logs them in as many records as needed, and
+// returns the resulting view. A record may list its UIDs twice.
 func (m *Mailbox) logChanges(ctx context.Context, pick func(*View) UIDSet, newRecord func(UIDSet) logRecord) (*View,
 	error) {
 	if err := m.lockAndRefresh(ctx, false); err != nil {
 		return nil, err
 	}
 	defer m.mutex.Unlock()
-	for part := range slices.Chunk(pick(m.View()), m.env.BatchLimit("mail: UID ranges per log row", rangesMax)) {
+	for part := range slices.Chunk(pick(m.View()), m.env.BatchLimit("mail: UID ranges per log row", rangesMax/2)) {
 		if err := m.logChange(ctx, newRecord(part)); err != nil {
 			return nil, err
 		}
@@ -390,8 +390,14 @@ func (m *Mailbox) StoreFlagsIfUnchanged(ctx context.Context, uids UIDSet, op Fla
 
 // Expunge removes the messages in uids, regardless of their flags. Cost: one round trip.
 func (m *Mailbox) Expunge(ctx context.Context, uids UIDSet) (*View, error) {
+	return m.removeMessages(ctx, uids, AddFlags)
+}
+
+// removeMessages expunges messages, and applies op to their Deleted flag in the same log row. Garbage
+// collection distinguishes a deleted message from a moved one by that flag.
+func (m *Mailbox) removeMessages(ctx context.Context, uids UIDSet, op FlagOp) (*View, error) {
 	return m.logChanges(ctx, func(v *View) (present UIDSet) {
 		v.Messages.eachMessage(uids, func(m *Message) { present = present.Add(m.UID) })
 		return present
-	}, func(part UIDSet) logRecord { return logRecord{Expunged: part} })
+	}, func(part UIDSet) logRecord { return logRecord{Changed: part, Op: op, Flags: Deleted, Expunged: part} })
 }

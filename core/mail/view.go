@@ -50,7 +50,7 @@ type View struct {
 	Bytes         int64    // total size of the messages
 	Unseen        int      // number of messages without the Seen flag
 
-	expunged        MessageList // restorable messages; ModSeq is the time of the expunge
+	expunged        MessageList // kept until garbage collection; ModSeq is the time of the expunge
 	expungeHorizon  uint64      // expunges up to this ModSeq may no longer be listed
 	lastConditional uint64      // timestamp of the last conditional change
 }

@@ -16,6 +16,10 @@ import (
 	"github.com/emersion/go-imap/v2/imapclient"
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
+
+	k2v "granary/core/api/k2v/client"
+	"granary/core/s3/auth"
+	"granary/prod/internal/config"
 )
 
 // TestMail runs all mail commands for one user against a --dev store.
@@ -116,6 +120,17 @@ func TestMail(t *testing.T) {
 	if code, text := home.awaitExit(); code != 0 {
 		t.Errorf("mail serve: exit %d: %s", code, text)
 	}
+
+	// The store loses the log of the INBOX.
+	items := k2v.Client{HTTP: http.DefaultClient, Endpoint: at[2], Region: config.Default().S3.Region, Bucket: bucket,
+		Key: auth.KeyID(key[1]), Secret: auth.Secret(key[2]), Now: time.Now}
+	_, err = items.DeleteBatch(t.Context(), []k2v.DeleteRange{{PK: "box/1"}})
+	check(err)
+	want(0, "second", "mail check "+alice, "Checked 0 messages.*Found 1 unreferenced message.*STORED")
+	want(ExitUsage, "", "mail check "+alice+" --purge", "--yes")
+	want(0, "second", "mail check "+alice+" --purge --yes", "Purged 0 .*Kept 1 message")
+	want(0, "second", "mail check "+alice+" --restore", "Restored 1 unreferenced message")
+	want(0, "second", "mail check "+alice+" --json", `"messages": ?1,.*"unreferenced": ?\[\]`)
 
 	want(ExitUsage, "", "mail user remove "+alice, "--yes")
 	want(0, "", "mail user remove "+alice+" --yes", "Removed")

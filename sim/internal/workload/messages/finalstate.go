@@ -20,13 +20,18 @@ import (
 //  2. A freshly started server lists every mailbox and reads every message.
 //  3. Every client updates its caches once, and so do hypothetical clients; see checkHypotheticalClients.
 //  4. No disk may contain the user's data in plaintext.
+//  5. Garbage collection must delete exactly the deleted messages; see verifyGarbageCollection.
 func (w *Workload) Verify() ([]check.Violation, error) {
 	w.healed = true
 	w.flushRepeats()
 	if err := w.World.Do(phaseTimeout, w.verifyFinalState); err != nil {
 		return w.violations, err
 	}
-	return slices.Concat(w.violations, check.Mail(w.History), w.findPlaintext()), nil
+	if all := slices.Concat(w.violations, check.Mail(w.History), w.findPlaintext()); len(all) > 0 {
+		return all, nil
+	}
+	err := w.World.Do(phaseTimeout, w.verifyGarbageCollection)
+	return w.violations, err
 }
 
 func (w *Workload) verifyFinalState(ctx context.Context) error {
@@ -46,7 +51,7 @@ func (w *Workload) verifyFinalState(ctx context.Context) error {
 			})
 		})
 	}
-	cold := w.startServer(0)
+	cold := w.startServer(0, 0)
 	reader := func(int) (*client, *server) { return newClient("reader"), cold }
 	watcher := func(i int) (*client, *server) { return newClient("watcher"), w.serverAt(i) }
 	known := func(i int) (*client, *server) { return w.clients[i], w.serverAt(i) }

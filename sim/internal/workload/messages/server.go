@@ -3,6 +3,7 @@ package messages
 import (
 	"context"
 	"errors"
+	"time"
 
 	"granary/core/mail"
 	"granary/sim/sched"
@@ -24,19 +25,21 @@ func (w *Workload) serverAt(node int) *server {
 		return nil
 	}
 	if s := w.servers[node]; s == nil || s.ctx.Err() != nil {
-		w.servers[node] = w.startServer(node)
+		w.servers[node] = w.startServer(node, 0)
 	}
 	return w.servers[node]
 }
 
-// startServer starts a mail server with empty caches on a node.
-func (w *Workload) startServer(node int) *server {
+// startServer starts a mail server with empty caches on a node. It expires deleted mail as if the date were
+// later by ahead.
+func (w *Workload) startServer(node int, ahead time.Duration) *server {
 	s := &server{env: w.World.Machines[node].Env}
 	s.ctx, s.crash = s.env.WithCancel(s.env.Background())
 	c := w.World.MailConfig(s.env, node, w.key)
 	proxy := w.World.MailConfig(w.World.Env, node, w.key)
 	c.K2V.HTTP = faultyLink{run: w, from: s, to: c.K2V.HTTP, proxy: proxy.K2V.HTTP}
 	c.S3.HTTP = faultyLink{run: w, from: s, to: c.S3.HTTP, proxy: proxy.S3.HTTP}
+	c.ConfirmedDate = func() time.Time { return s.env.Wall().Add(ahead) }
 	s.Store = mail.New(s.env, c)
 	s.env.Go("mail", func() {
 		if err := s.Run(s.ctx); s.ctx.Err() == nil {

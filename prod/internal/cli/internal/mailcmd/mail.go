@@ -40,7 +40,7 @@ type Mail struct {
 	Settings mailSettingsCmd `cmd:"" help:"Print the settings for a mail client."`
 	Import   mailImportCmd   `cmd:"" help:"Import a user's mail from another IMAP server."`
 	Restore  mailRestoreCmd  `cmd:"" help:"Restore a user's deleted mail."`
-	Check    mailCheckCmd    `cmd:"" help:"Check a user's mail for missing or corrupt messages."`
+	Check    mailCheckCmd    `cmd:"" help:"Check a user's mail for missing, corrupt or unreferenced messages."`
 	Resync   mailResyncCmd   `cmd:"" help:"Force a user's clients to download all mail again."`
 	Backup   mailBackupCmd   `cmd:"" help:"Back up and restore all mail, without the users' keys."`
 	Promote  mailPromoteCmd  `cmd:"" help:"Make replicated mail usable after a failover."`
@@ -123,7 +123,7 @@ type mailLoginArgs struct {
 // withAccount logs in as the user, calls f, and closes the account.
 func (l mailLoginArgs) withAccount(a *app.App, f func(*mail.Store, *mail.Account) error) error {
 	// With --bucket, the retention of the user's server is unknown. Assuming the longest lets a restore find all that
-	// this server has kept, and keeps a checkpoint written here from dropping any of it.
+	// this server has kept.
 	store, err := l.openStore(a, keepDeletedMax)
 	if err != nil {
 		return err
@@ -171,28 +171,6 @@ func (c mailRestoreCmd) Run(a *app.App) error {
 			a.Printf("Restored %s deleted since %s.\n", display.Count(n, "message"),
 				since.UTC().Format(display.TimestampLayout))
 		})
-	})
-}
-
-type mailCheckCmd struct{ mailLoginArgs }
-
-// Run reads all of a user's mail, and fails if any is missing or corrupt.
-func (c mailCheckCmd) Run(a *app.App) error {
-	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
-		n, faults, err := account.VerifyMessages(a.Ctx)
-		if err != nil {
-			return err
-		}
-		err = a.PrintResult(map[string]any{"messages": n, "faults": append([]string{}, faults...)}, func() {
-			for _, line := range faults {
-				a.Printf("%s\n", line)
-			}
-			a.Printf("Checked %s: %s.\n", display.Count(n, "message"), display.Count(len(faults), "error"))
-		})
-		if err == nil && len(faults) > 0 {
-			err = errors.New("some mail is missing or corrupt: see granary block lost")
-		}
-		return err
 	})
 }
 

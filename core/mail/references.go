@@ -1,0 +1,153 @@
+package mail
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	s3client "granary/core/s3/client"
+)
+
+// blobReferences summarizes the records of one blob in all mailboxes. The zero value is an unreferenced blob.
+type blobReferences struct {
+	live     bool // it is in a mailbox that exists or can be restored
+	retained bool // it was expunged or moved, and can still be restored or copied
+	deleted  bool // it was expunged, or its mailbox was deleted, and the retention has ended
+}
+
+// isGarbage reports whether garbage collection may delete the blob.
+func (r blobReferences) isGarbage() bool { return r == blobReferences{deleted: true} }
+
+// accountScan is the result of reading all mailboxes of an account.
+//
+// Source: DESIGN.md, "Garbage collection".
+type accountScan struct {
+	retentionStart time.Time     // earlier deletions have expired
+	boxes          []MailboxInfo // all mailboxes, including the deleted ones
+	blobs          map[BlobID]blobReferences
+	objects        map[string]bool // keys of the checkpoints and index pages in use
+	// expiredBoxes holds the deleted mailboxes whose retention has ended. expiredRecords holds all records of
+	// those mailboxes, and the expired expunges of the others.
+	expiredBoxes   map[MailboxID]bool
+	expiredRecords map[MailboxID][]Message
+}
+
+// isEvidenceNeeded reports whether an expired record must be kept for a later collection. That is so while its
+// blob is only retained, because the retaining record may be that of a move, which justifies no deletion.
+func (s *accountScan) isEvidenceNeeded(m Message) bool {
+	return s.blobs[m.Blob] == blobReferences{deleted: true, retained: true}
+}
+
+// scanAccount reads the references of all mailboxes. It may write checkpoints, but drops no record.
+func (a *Account) scanAccount(ctx context.Context) (*accountScan, error) {
+	began := a.env.Wall()
+	s := &accountScan{retentionStart: a.retentionStart(), blobs: map[BlobID]blobReferences{},
+		objects: map[string]bool{}, expiredBoxes: map[MailboxID]bool{}, expiredRecords: map[MailboxID][]Message{}}
+	t, err := a.readTree(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.boxes, err = a.retainedMailboxes(ctx, t); err != nil {
+		return nil, err
+	}
+	for _, d := range t.Deleted {
+		s.expiredBoxes[d.Info.ID] = d.At < s.retentionStart.Unix()
+	}
+
+	for _, box := range s.boxes { // one at a time and uncached, as the account may not fit in memory
+		add := s.addMailbox
+		if s.expiredBoxes[box.ID] {
+			add = s.addExpiredMailbox
+		}
+		if err := add(ctx, a.privateMailbox(box.ID)); err != nil {
+			return nil, err
+		}
+	}
+
+	// Timeouts do not advance while the machine is suspended, so check the wall clock. Unix times carry no
+	// monotonic reading.
+	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
+		return nil, fmt.Errorf("the wall clock moved by %v while the mailboxes were read", elapsed)
+	}
+	return s, nil
+}
+
+// privateMailbox returns a Mailbox that is not shared with sessions, and writes no background checkpoints.
+func (a *Account) privateMailbox(id MailboxID) *Mailbox {
+	m := newMailbox(a, id)
+	m.checkpointing = true
+	return m
+}
+
+// addMailbox adds the references of a private mailbox that exists or can be restored.
+func (s *accountScan) addMailbox(ctx context.Context, m *Mailbox) error {
+	v, err := m.Sync(ctx)
+	if err == nil {
+		err = m.checkNoLostMessages(ctx)
+	}
+	if err != nil {
+		return err
+	}
+
+	// An unacknowledged log row may be on a single replica, and its message returns if that replica is lost. An
+	// expunge therefore expires only once it is in a checkpoint.
+	isOld := func(msg Message) bool { return msg.ModSeq < stampAt(s.retentionStart) }
+	isDurable := func(msg Message) bool {
+		_, ok := m.base.view.expunged.Find(msg.UID)
+		return ok
+	}
+	if slices.ContainsFunc(v.expunged.Slice(), func(msg Message) bool { return isOld(msg) && !isDurable(msg) }) {
+		if err := m.writeCheckpoint(ctx); err != nil {
+			return err
+		}
+		if v, err = m.Sync(ctx); err != nil {
+			return err
+		}
+	}
+
+	s.objects[checkpointObjectKey(m.id, m.base.id)] = true
+	for _, p := range v.Messages.pages {
+		s.objects[indexObjectKey(m.id, p.messages[0].UID)] = true
+	}
+	for _, msg := range v.Messages.All() {
+		s.addReferences(msg.Blob, blobReferences{live: true})
+	}
+	for _, msg := range v.expunged.Slice() {
+		if isOld(msg) && isDurable(msg) {
+			s.addExpiredRecord(m.id, msg, msg.Flags.Has(Deleted))
+		} else {
+			s.addReferences(msg.Blob, blobReferences{retained: true})
+		}
+	}
+	return nil
+}
+
+// addExpiredMailbox adds the records of a deleted mailbox whose retention has ended. A damaged mailbox has
+// none, so that deleting it lets garbage collection resume. Its messages then become unreferenced.
+func (s *accountScan) addExpiredMailbox(ctx context.Context, m *Mailbox) error {
+	v, err := m.Sync(ctx)
+	if isDamaged(err) || isContentLost(err) || s3client.IsNotFound(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for _, msg := range v.Messages.Slice() {
+		s.addExpiredRecord(m.id, msg, true)
+	}
+	for _, msg := range v.expunged.Slice() {
+		s.addExpiredRecord(m.id, msg, msg.Flags.Has(Deleted))
+	}
+	return nil
+}
+
+// addExpiredRecord adds a record whose retention has ended. deleted is false if the message was only moved.
+func (s *accountScan) addExpiredRecord(box MailboxID, m Message, deleted bool) {
+	s.expiredRecords[box] = append(s.expiredRecords[box], m)
+	s.addReferences(m.Blob, blobReferences{deleted: deleted})
+}
+
+func (s *accountScan) addReferences(blob BlobID, r blobReferences) {
+	old := s.blobs[blob]
+	s.blobs[blob] = blobReferences{old.live || r.live, old.retained || r.retained, old.deleted || r.deleted}
+}
