@@ -89,6 +89,26 @@ func TestRepeatedClaimIsIgnored(t *testing.T) {
 	}, "mail: a claim is recognized only by its key")
 }
 
+// TestRepeatedClaimHidesNoDeletion repeats the first write of a deleted claim before a server has seen the
+// deletion. That server must not replay its cached row once the message has been collected. Found by mail seed
+// 2504175 with tiny limits.
+func TestRepeatedClaimHidesNoDeletion(t *testing.T) {
+	play(t, func(s *scene) {
+		var writes []rowWrite
+		server, behind := s.recordRows("m", &writes), s.login(2)
+		check(s.deliver(server, "expunged"))
+		check(s.deliver(server, "kept"))
+		s.want("INBOX", s.show(behind, mail.Inbox), "1 expunged, 2 kept")
+		inbox := s.open(s.login(1), mail.Inbox)
+		must(inbox.Expunge(s.ctx, uids(1, 1)))
+		s.checkpointTwice(inbox)
+
+		s.send(writes[0])
+		check(must(s.loginNextWeek()).Sweep(s.ctx))
+		s.want("messages afterwards", s.open(behind, mail.Inbox).View().Messages.Len(), 1)
+	}, "mail: a repeated claim hides a deletion")
+}
+
 // TestRepeatedChangeIsIgnored executes a STORE again after it was undone and several checkpoints were written.
 func TestRepeatedChangeIsIgnored(t *testing.T) {
 	play(t, func(s *scene) {

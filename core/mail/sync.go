@@ -104,7 +104,7 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 	m.marker, m.pointer, m.pointerToken = news.Marker, p, token
 
 	for _, item := range news.Items {
-		if firstLiveValue(item) == nil {
+		if m.showsDeletion(item) {
 			delete(m.rows, item.SortKey)
 			m.consistent = false
 		}
@@ -121,6 +121,21 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 	}
 	m.appenderFor(m.id).observeUID(top)
 	return nil
+}
+
+// showsDeletion reports whether a polled item shows that its cached row was deleted. A proxy can repeat the
+// first write of a claim after the deletion, which leaves a pending claim beside the tombstone.
+func (m *Mailbox) showsDeletion(item client.Item) bool {
+	if firstLiveValue(item) == nil {
+		return true
+	}
+	cached := m.rows[item.SortKey]
+	hasTombstone := slices.ContainsFunc(item.Values, func(v client.Value) bool { return v == nil })
+	if !hasTombstone || cached == nil || cached.Stamp == 0 {
+		return false
+	}
+	r, err := decodeRow(item)
+	return err == nil && r.Stamp == 0
 }
 
 // decryptRow decrypts a log row's record and notes when the row was read.
