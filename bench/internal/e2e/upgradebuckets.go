@@ -11,10 +11,10 @@ import (
 	"granary/bench/content"
 )
 
-// exerciseBuckets takes a new bucket through the operations whose rules change at feature level 3: changes of its
-// settings, a conditional write of a tagged null version, and its deletion. Consecutive requests go to different
-// nodes, and each node begins once. Before the upgrade is finished, an older node or a later rollback would notice
-// anything of that level that was sent or stored too early.
+// exerciseBuckets takes a new bucket through the operations whose rules change at feature levels 3 and 4: changes of
+// its settings, a multipart upload, a conditional write of a tagged null version, and its deletion. Consecutive
+// requests go to different nodes, and each node begins once. Before the upgrade is finished, an older node or a later
+// rollback would notice anything of those levels that was sent or stored too early.
 func (c *populatedCluster) exerciseBuckets(ctx context.Context) error {
 	clients, err := allClients(c.Cluster)
 	if err != nil {
@@ -55,7 +55,16 @@ func (c *populatedCluster) exerciseBuckets(ctx context.Context) error {
 // replacement.
 func replaceNullVersion(ctx context.Context, next func() *minio.Core, bucket string) error {
 	old, replacement := content.Content{ID: 1, Size: 100}, content.Content{ID: 2, Size: 200}
-	stored, err := next().PutObject(ctx, bucket, "key", old.Reader(), old.Size, "", "", minio.PutObjectOptions{})
+	id, err := next().NewMultipartUpload(ctx, bucket, "key", minio.PutObjectOptions{})
+	if err != nil {
+		return err
+	}
+	part, err := next().PutObjectPart(ctx, bucket, "key", id, 1, old.Reader(), old.Size, minio.PutObjectPartOptions{})
+	if err != nil {
+		return err
+	}
+	parts := []minio.CompletePart{{PartNumber: 1, ETag: part.ETag}}
+	stored, err := next().CompleteMultipartUpload(ctx, bucket, "key", id, parts, minio.PutObjectOptions{})
 	if err != nil {
 		return err
 	}
