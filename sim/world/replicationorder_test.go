@@ -59,6 +59,26 @@ func TestRenameIsReplicatedBeforeOverwrite(t *testing.T) {
 	}
 }
 
+// A copy that the destination keeps refusing holds up the new content of its source for only a day.
+func TestOverwriteStopsWaitingForRefusedCopy(t *testing.T) {
+	w, c, e := newSingleSource(t, false)
+	c.putVersion("a", "one")
+	c.setDestination(e.target())
+	before := w.describeObjects(t, "there")
+
+	e.refuseWrites("b")
+	c.copyObject("a", "b")
+	c.putVersion("a", "new")
+	for _, wantOld := range []bool{true, false} {
+		w.mustRun(t, time.Minute)
+		c.ok(w.SkipTime(13 * time.Hour))
+		w.mustRun(t, time.Minute)
+		if got := w.describeObjects(t, "there"); slices.Equal(got, before) != wantOld {
+			t.Errorf("after %v, the destination has %q, and had %q", w.Sched.Now(), got, before)
+		}
+	}
+}
+
 // The AWS CLI renames a large object with UploadPartCopy, which gives it another ETag.
 func TestMultipartCopyIsReplicatedBeforeDeletion(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("replication: a multipart copy is taken for an upload") {

@@ -23,6 +23,9 @@ const (
 	// copyIndexAgeMax is the age at which a copyIndex is rebuilt. That finds the changes that have arrived behind its
 	// cursor, and drops those that another node has acknowledged.
 	copyIndexAgeMax = 10 * time.Minute
+	// overwriteWaitMax limits the wait of an overwrite. A copy that the destination always refuses, or a steady stream of
+	// copies of the same size, would otherwise keep all later states of the key from being replicated.
+	overwriteWaitMax = 24 * time.Hour
 )
 
 // copyPendingError is the reason why the deletion or overwrite of a destination object is postponed.
@@ -108,6 +111,11 @@ func (br *bucketReplicator) checkNoPendingCopy(ctx context.Context, h http.Heade
 	}
 	pending := &copyPendingError{awaited: index.bySize[size][last].key, isOverwrite: overwritten != ""}
 	if pending.isOverwrite {
+		if since, ok := br.waitingSince[overwritten]; !ok {
+			br.waitingSince[overwritten] = br.w.Env.Now()
+		} else if br.w.Env.Now()-since > overwriteWaitMax {
+			return nil
+		}
 		br.awaitedCopies[overwritten] = pending.awaited
 	}
 	return pending
@@ -119,6 +127,9 @@ func (br *bucketReplicator) canAwaitCopy(position string, c pendingCopy, overwri
 	if p := br.postponed[position]; p != nil {
 		if pending := asCopyPending(p.err); pending != nil && !pending.isOverwrite {
 			return false // the key has nothing left to upload
+		}
+		if c.etag == "" && errors.Is(p.err, errOvertaken) {
+			return false // it may stay for good, and an equal size is too little reason to wait that long
 		}
 	}
 	if overwritten == "" {
@@ -138,13 +149,14 @@ func (br *bucketReplicator) canAwaitCopy(position string, c pendingCopy, overwri
 // resumeOverwrites ends the backoff of the overwrites that have waited for the given changes. Otherwise each link in a
 // chain of renames would take twice as long as the previous one. The caller must hold br.lock.
 func (br *bucketReplicator) resumeOverwrites(acked []changefeed.Change) {
-	if len(acked) == 0 || len(br.awaitedCopies) == 0 {
+	if len(acked) == 0 || len(br.waitingSince) == 0 {
 		return
 	}
 	arrived := map[object.Key]bool{}
 	for _, c := range acked {
 		arrived[c.Key] = true
 		delete(br.awaitedCopies, c.Key)
+		delete(br.waitingSince, c.Key)
 	}
 	for _, p := range br.postponed { //det:ok each is updated on its own
 		if pending := asCopyPending(p.err); pending != nil && pending.isOverwrite && arrived[pending.awaited] {

@@ -88,6 +88,9 @@ func (br *bucketReplicator) isUnderWay(change changefeed.Change) bool {
 	return p.tries == 1 && errors.Is(p.err, errUnsettled) // the write was probably still in progress
 }
 
+var errOvertaken = errors.New("skipped because a newer one was replicated first: it stays in the backlog until it " +
+	"is deleted")
+
 // postponeOvertakenVersions postpones the changes that have created the given versions, so that the status names them,
 // and removes these changes from it. All other work on the key must have succeeded.
 func (br *bucketReplicator) postponeOvertakenVersions(it *keyChanges, overtaken map[string]bool) {
@@ -95,8 +98,7 @@ func (br *bucketReplicator) postponeOvertakenVersions(it *keyChanges, overtaken 
 		if !createsVersion(c) || !overtaken[c.Version] {
 			return false
 		}
-		br.postponeChange(c, fmt.Errorf("version %s was skipped because a newer one was replicated first: it stays "+
-			"in the backlog until it is deleted", c.Version))
+		br.postponeChange(c, fmt.Errorf("version %s was %w", c.Version, errOvertaken))
 		return true
 	})
 	br.lock.Lock()

@@ -162,7 +162,11 @@ func (t *Tables) recordRepeatedCompletion(tx *replica.Tx, at replica.Address, _ 
 // because the write may predate their configuration.
 func (t *Tables) recordRepairedWrite(tx *replica.Tx, at replica.Address, v Version) error {
 	// A null version may be an unversioned object that was converted, whose change has another description.
-	if v.State == 0 || v.Head().IsConditional() || v.Versioning == bucket.Suspended {
+	if v.Head().IsConditional() || v.Versioning == bucket.Suspended {
+		return nil
+	}
+	// A deletion may predate the replication too, and must not then destroy an object that the destination had before.
+	if !v.IsListable() {
 		return nil
 	}
 	if o := tx.Origin(); o != replica.WriteBack && o != replica.ReadRepair && o != replica.AntiEntropy {
