@@ -5,7 +5,6 @@ import (
 	"crypto/md5"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -83,11 +82,11 @@ func runMovingCluster(t *testing.T, replicas int, configure func(*world.Options)
 
 func (c *movingCluster) wait(d time.Duration) { c.Sched.Fail(c.Env.Sleep(c.ctx, d)) }
 
-// send makes a request that must succeed, and returns the body of the response. headers alternates names and values.
-func (c *movingCluster) send(method, key string, body io.Reader, size int, headers ...string) string {
+// request makes a call that must succeed, and returns the body of the response. headers alternates names and values.
+func (c *movingCluster) request(method, key, body string, headers ...string) string {
 	req := wire.Request{Method: method, Target: "/bucket/" + key, Header: http.Header{}}
-	if size > 0 {
-		req.Body, req.Length = body, int64(size)
+	if body != "" {
+		req.Body, req.Length = strings.NewReader(body), int64(len(body))
 	}
 	for pair := range slices.Chunk(headers, 2) {
 		req.Header.Set(pair[0], pair[1])
@@ -97,10 +96,6 @@ func (c *movingCluster) send(method, key string, body io.Reader, size int, heade
 		c.problems = errors.Join(c.problems, fmt.Errorf("%s %s: %v %.600s", method, key, err, text))
 	}
 	return string(text)
-}
-
-func (c *movingCluster) request(method, key, body string, headers ...string) string {
-	return c.send(method, key, strings.NewReader(body), len(body), headers...)
 }
 
 func (c *movingCluster) expectContent(key, want string) {
@@ -219,25 +214,12 @@ func TestCommitAfterBlockListsWereLeftBehind(t *testing.T) {
 	}
 }
 
-// eventReader is an empty reader that calls a function.
-type eventReader func()
-
-func (f eventReader) Read([]byte) (int, error) {
-	f()
-	return 0, io.EOF
-}
-
-// A layout change in the middle of a large body is harmless even before the upgrade is finished.
-func TestLargePutAcrossLayoutChangeAtPreviousLevel(t *testing.T) {
+// Before the upgrade is finished, the coordinator alone has to make up for the lists that were left behind.
+func TestBlockListsLeftBehindAtPreviousLevel(t *testing.T) {
 	err := runMovingCluster(t, 1, func(o *world.Options) { o.PreviousLevel = true }, func(c *movingCluster) {
-		move := eventReader(func() {
-			c.wait(5 * time.Second)
-			c.startMove()
-			c.awaitMove()
-		})
-		body := io.MultiReader(strings.NewReader(twoSegments), move, strings.NewReader("end"))
-		c.send("PUT", "k", body, len(twoSegments)+len("end"))
-		c.expectContent("k", twoSegments+"end")
+		c.moveAfterNextWrite()
+		c.request("PUT", "k", twoSegments)
+		c.expectContent("k", twoSegments)
 	})
 	if err != nil {
 		t.Error(err)

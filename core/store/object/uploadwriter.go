@@ -289,13 +289,15 @@ func (uw *uploadWriter) addReference(ctx context.Context, h block.Hash, ref bloc
 	return nil
 }
 
+// commitFunc writes the final batch of an upload.
+type commitFunc func(commitContent, *table.SpeculativeCommit) error
+
 // commitUpload waits until every block is at most one copy short of its quorum, and then calls write to
 // commit the final batch with the given content. The second argument of write is nil if all blocks are durable;
 // otherwise the commit is speculative. If a speculative commit times out, it is repeated once the blocks are
 // durable, unless a monotonic read may have observed the first commit. size is the declared content length,
 // or -1 if unknown.
-func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write func(commitContent,
-	*table.SpeculativeCommit) error) error {
+func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write commitFunc) error {
 	if err := checkContentLength(size, uw.size); err != nil {
 		return err
 	}
@@ -307,6 +309,7 @@ func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write func
 	if err != nil {
 		return err
 	}
+	write = uw.guardBlockLists(ctx, write)
 	ready := uw.doneFuture(uw.s.env, uw.s.group, timing.From(ctx).Begin(timing.Blocks))
 
 	var unknown error // error of a speculative commit that may have been merged
