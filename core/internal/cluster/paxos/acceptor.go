@@ -184,14 +184,29 @@ func (r *Registers) updateAcceptorState(ctx context.Context, key string, p migra
 			return nil
 		}
 
-		sealed, err := codec.Seal(kindState, 1, after)
-		if err != nil {
-			return err
+		// After the loss of most voters, the survivors may not know that a ballot has been used.
+		keepsValue := p.Salvage || after.Accepted != before.Accepted || bytes.Equal(after.Value, before.Value)
+		if !r.env.Always(keepsValue, "a ballot of a register carries a single value") {
+			return rt.ErrAssertion
 		}
-		w.Put([]byte(keyPrefix+key), sealed)
-		return nil
+		return r.putAcceptorState(w, key, before, after)
 	})
 	return before, err
+}
+
+// putAcceptorState replaces a register's acceptor state, and asserts the order of its ballots.
+func (r *Registers) putAcceptorState(w kv.Writer, key string, before, after acceptorState) error {
+	advances := after.Promised.compare(before.Promised) >= 0 && after.Accepted.compare(before.Accepted) >= 0
+	if !r.env.Always(advances, "the ballots of a register never decrease") ||
+		!r.env.Always(after.Promised.compare(after.Accepted) >= 0, "the promise for a register covers its value") {
+		return rt.ErrAssertion
+	}
+
+	sealed, err := codec.Seal(kindState, 1, after)
+	if err == nil {
+		w.Put([]byte(keyPrefix+key), sealed)
+	}
+	return err
 }
 
 // OnAccept sets a function that is called after each commit that may have changed a register's accepted value on

@@ -83,7 +83,7 @@ func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source mi
 		}
 
 		if err := r.store.Update(ctx, func(w kv.Writer) error {
-			return mergeAcceptorStates(w, resp.States)
+			return r.mergeAcceptorStates(w, resp.States)
 		}); err != nil {
 			return err
 		}
@@ -104,23 +104,23 @@ func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source mi
 func (r *Registers) FinishVoteCopy() { r.hasCopiedVotes.Store(true) }
 
 // mergeAcceptorStates raises this voter's promised and accepted ballots to those in states.
-func mergeAcceptorStates(w kv.Writer, states []keyedAcceptorState) error {
+func (r *Registers) mergeAcceptorStates(w kv.Writer, states []keyedAcceptorState) error {
 	for _, k := range states {
 		mine, err := loadAcceptorState(w, k.Key)
 		if err != nil {
 			return err
 		}
+
+		before := mine
 		if mine.Promised.compare(k.State.Promised) < 0 {
 			mine.Promised = k.State.Promised
 		}
 		if mine.Accepted.compare(k.State.Accepted) < 0 {
 			mine.Accepted, mine.Value = k.State.Accepted, k.State.Value
 		}
-		sealed, err := codec.Seal(kindState, 1, mine)
-		if err != nil {
+		if err := r.putAcceptorState(w, k.Key, before, mine); err != nil {
 			return err
 		}
-		w.Put([]byte(keyPrefix+k.Key), sealed)
 	}
 	return nil
 }
