@@ -151,7 +151,8 @@ func TestLayoutChangeKeepsNullVersion(t *testing.T) {
 	}
 }
 
-// c acknowledges a conditional write, and fails before the other replicas have learned of the decision.
+// c decides a conditional write, which versions 0.1 to 0.3 would acknowledge, and fails before the other replicas have
+// learned of the decision.
 func TestEnablingVersioningKeepsProposedObject(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: enabling leaves conditional writes pending") {
 		got := readNullVersionAfter(t, 0, mutant, func(r *conversionRun) {
@@ -166,7 +167,7 @@ func TestEnablingVersioningKeepsProposedObject(t *testing.T) {
 			}
 			resp, _, err := r.s3.Fetch(2, wire.Request{Method: http.MethodPut, Target: "/" + bucketName + "/k",
 				Header: http.Header{"If-None-Match": {"*"}}, Body: strings.NewReader("first"), Length: 5})
-			if resp == nil || resp.Status != http.StatusOK {
+			if resp == nil || resp.Status != http.StatusServiceUnavailable {
 				t.Errorf("the conditional write: %+v, error %v", resp, err)
 			}
 			r.play("wipe c")

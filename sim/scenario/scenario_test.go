@@ -34,9 +34,6 @@ func TestPastDefects(t *testing.T) {
 		mutant, scenario string
 		want             check.ViolationKind // empty for a panic
 	}{
-		{mutant: "conditional: a new replica rules out a fast proposal", want: check.Lost,
-			scenario: "replicas=3 subject=object state=missing seed=3; create a; get d; " +
-				"drain a at request 2 of table.paxos a>a"},
 		{mutant: "conditional: a new replica rules out a fast proposal", want: check.Resurrected,
 			scenario: "replicas=3 subject=object state=live; hold at request 1 of table.resolve_pending d>a; " +
 				"hold at request 1 of table.resolve_pending d>b; shrink c; wait 1s; crash c; release; wait 10s; " +
@@ -64,16 +61,13 @@ func TestPastDefects(t *testing.T) {
 				"grow c; restart c; heal; wait 30s"},
 		{mutant: "revert: an empty decision is indexed",
 			scenario: "replicas=3" + missing + "wipe a; drain b; create a"},
-		{mutant: "revert: a repaired conditional write has no event", want: check.MirrorDiffers,
-			scenario: "replicas=3" + missing + "create a; get a; drop at request 1 of table.paxos a>c; " +
-				"restart a at request 3 of table.paxos a>a"},
 		{mutant: "revert: a refusal hides an unknown outcome", want: check.ListMissing,
 			scenario: "replicas=3 subject=locked state=expired; stall c; remove a; " +
 				"lag b at request 2 of table.paxos a>b"},
 		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
 			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b"},
 		{mutant: "revert: a new replica repeats an old change", want: check.Diverged,
-			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=3; " +
+			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=43; " +
 				"delay 80% of replies of table.,k2v. c>abc by 1s; shrink b; " +
 				"load delete,replace,follow,create,create,remove,put over 5.193s; wait 20ms; stall b; wait 5.868s; " +
 				"heal; clear; wait purge; lose 40% of requests of " +
@@ -97,8 +91,6 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "gc: a round passes a pending value", want: check.PollMissed,
 			scenario: "replicas=2 subject=item state=live more-keys=15 seed=1; load replace over 40ms; wait 30ms; " +
 				"lose 100% of requests of table.paxos abc>abc; wait 40s"},
-		{mutant: "revert: a purge mark hides the outcome", want: check.NeedlessUnknown,
-			scenario: "replicas=3 subject=object state=purging; create a; create b at request 1 of table.paxos a>c"},
 	} {
 		mutants := sched.MutantsToTest(c.mutant)
 		result := play(t, Options{Mutants: mutants}, c.scenario)

@@ -21,7 +21,9 @@
  * was lost end within replacementDelay, and no running request is as old as the purge mark.
  *
  * Asserted, in every state: the design's invariants of one successor, current basis, true outcome, visibility,
- * durability and no resurrection, and that the row of a version which was acknowledged or read is not lost.
+ * durability and no resurrection, and that the row of a version which was acknowledged or read is not lost. A write
+ * counts as visible from its decision on, which is when versions 0.1 to 0.3 acknowledge it. ACKNOWLEDGEMENTS adds that
+ * every read quorum stores an acknowledged write in its rows, and BARRIER that no invalid write is decided behind one.
  *
  * Not modelled: progress and its rules; listings; K2V items, with their lack of a fast path and the purge mark in a
  * ballot's row; nodes of version 0.1; amendments of versions; more than twelve ancestors; zones and salvage sets; a
@@ -81,7 +83,13 @@
 #define VERSIONED 0       /* how many of the writers also write a version row */
 #endif
 #ifndef FEATURE_LEVEL
-#define FEATURE_LEVEL 3   /* below 3, the proposals of versioned writers are lasting */
+#define FEATURE_LEVEL 4   /* below 4, Learn omits accepted rows; below 3, the proposals of versions are lasting */
+#endif
+#ifndef ACKNOWLEDGEMENTS
+#define ACKNOWLEDGEMENTS 0 /* 1 counts the replies to the Learn message of an unversioned write */
+#endif
+#ifndef BARRIER
+#define BARRIER 0         /* 1 changes the bucket's state so that all writes are invalid; not with MOVES */
 #endif
 #ifndef LOSSES
 #define LOSSES 0          /* stores that are replaced by an empty one or, with PURGE, by an old image */
@@ -128,6 +136,7 @@ mtype = {
 	fast_overdue,      /* the writer stops waiting for the rest of the replicas, and runs the Accept phase */
 	deadline,          /* only without TIMEOUT_IS_UNKNOWN; otherwise, a timeout is like a crash */
 	version_stored,
+	barrier_reached,   /* the node stores the bucket's new state, and answers the listing behind the barrier */
 
 	plain_write, repair, mark_raised, purged, store_lost, store_renewed, copy_begun, source_asked, layout_retired
 }
@@ -155,7 +164,7 @@ mtype = {
 	HAS_BALLOT(my) && SERVES_READS(node, view) && (HAS_ONE_SET(view) || !NO_FAST_IN_MIGRATION) && \
 	(CONDITION_HOLDS(here.row) || !CONFIRM_REFUSAL))
 
-#define CAN_START_PREPARE(view) (node == 0 && HAS_BALLOT(my) && \
+#define CAN_START_PREPARE(view) (node == 0 && HAS_BALLOT(my) && my.phase != store_round && \
 	(IS_WRITER -> my.phase == idle || my.phase == fast_round || RETRIES && AWAITS_REPLIES(my) : \
 	 RECOVERIES && self == RECOVERER && (my.phase == idle -> IS_ANY_PENDING : my.phase == read_round || RETRIES)))
 
@@ -190,6 +199,9 @@ proctype events() {
 #endif
 #if VERSIONED
 		ON(my.phase == storing_version, version_stored)
+#endif
+#if BARRIER
+		ON(FIRST && here.inSync && !here.isListed && barrierReplies < READ_QUORUM, barrier_reached)
 #endif
 		ON(FIRST && (PLAIN_WRITE == 1 || PLAIN_WRITE && decided) && ROOT(here.row) != PLAIN, plain_write)
 #if REPAIRS

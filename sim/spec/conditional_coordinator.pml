@@ -72,7 +72,19 @@ inline runCoordinatorEvent() {
 	:: event == start_prepare || event == start_job || event == source_asked && MUST_RESOLVE ->
 		WHEN(my.phase == fast_round && !my.hasFastQuorum && !SILENCE_IS_NO_REJECTION) abandonProposal() END;
 		my.countsUnsynced = my.countsUnsynced || event != start_prepare;
+		isBarrierRecovering = isBarrierRecovering || !IS_WRITER && barrierFoundPending && barrierReplies == READ_QUORUM;
 		startPrepare()
+#if BARRIER
+	:: event == barrier_reached ->
+		printf("    %c refuses writes from now on, and is listed\n", nodeName[node]);
+		here.refusesWrites = true; here.isListed = true; barrierReplies++;
+		barrierFoundPending = barrierFoundPending || (BARRIER_FINDS_PROMISES -> here.promised : here.accepted.head);
+		for (each : 0 .. NODES - 1) { replica[each].isListed = replica[each].isListed && barrierReplies < READ_QUORUM }
+		WHEN(barrierReplies == READ_QUORUM && !barrierFoundPending && !isSecondListing && BARRIER_LISTS_TWICE)
+			isSecondListing = true; barrierReplies = 0
+		END;
+		WHEN(barrierReplies == READ_QUORUM && !barrierFoundPending) endBarrier() END
+#endif
 	:: event == fast_overdue -> stage = PROPOSE
 	:: event == deadline -> abandonProposal(); stage = FINISH
 #if READS
@@ -82,7 +94,7 @@ inline runCoordinatorEvent() {
 #endif
 #if VERSIONED
 	:: event == version_stored ->
-		/* client.storeVersion or, if that fails, object.Store.storeReplacedVersion. Version rows only accumulate, so
+		/* Decision.StoreVersion or, if that fails, object.Store.storeReplacedVersion. Version rows only accumulate, so
 		 * one step suffices. The write misses at most this node. */
 		printf("coordinator %d writes its version row to a write quorum, and acknowledges\n", self);
 		for (each : 0 .. NODES - 1) {
@@ -161,9 +173,9 @@ inline completeRead() {
 		setRequest(my.request, 0, 0, 0);
 		stage = FINISH;
 
-		/* client.storeReadVersion. */
+		/* client.storeReadProposal. */
 		for (each : 0 .. NODES - 1) {
-			WHEN(stage == FINISH && VERSION(my.row) && pending[each].head == my.row && READ_STORES_VERSION)
+			WHEN(stage == FINISH && IS_CONDITIONAL(my.row) && pending[each].head == my.row && READ_STORES_PROPOSAL)
 				startRound(write_back_round, learn, pending[each].ballot, my.row); attachRows(my.row)
 			END
 		}
@@ -210,9 +222,16 @@ inline deliverMessage() {
 			:: my.phase == lasting_round -> stage = SPREAD
 			:: my.phase == spread_round -> stage = CONCLUDE
 			:: my.phase == accept_round -> stage = ANNOUNCE
-			:: my.phase == write_back_round -> durableVersions = durableVersions | VERSION(my.row); stage = FINISH
+			:: my.phase == write_back_round ->
+				durableVersions = durableVersions | VERSION(my.row); acknowledge(my.row); stage = FINISH
+			:: my.phase == store_round -> acknowledge(my.proposal); stage = FINISH
 			:: my.phase == withdrawal_round && my.sawHigherPromise -> startRound(idle, 0, 0, 0)
-			:: my.phase == withdrawal_round && !my.sawHigherPromise -> abandonProposal(); stage = FINISH
+			:: my.phase == withdrawal_round && !my.sawHigherPromise ->
+				if
+				:: IS_WRITER -> abandonProposal()
+				:: else -> endBarrier()
+				fi;
+				stage = FINISH
 			fi
 		:: else
 		fi
@@ -347,7 +366,11 @@ inline continueCoordinator() {
 		/* client.resolvePending. Only a read uses the state. */
 		printf("coordinator %d concludes that the state is %c\n", self, headName[my.row]);
 		WHEN(!my.countsUnsynced) relyOn(my.row); durableVersions = durableVersions | VERSION(my.row) END;
-		closeBallot(idle); stage = FINISH; isCopyDue = my.countsUnsynced
+		closeBallot(idle); stage = FINISH; isCopyDue = my.countsUnsynced;
+#if BARRIER
+		WHEN(isBarrierRecovering && BARRIER_CLOSES_BALLOT) closeBallot(withdrawal_round) END;
+		WHEN(isBarrierRecovering && !BARRIER_CLOSES_BALLOT) endBarrier() END
+#endif
 	:: else
 	fi;
 
@@ -361,14 +384,16 @@ inline continueCoordinator() {
 		isUnanimous = my.phase == fast_round;
 		WHEN(my.phase != done)
 			setRequest(my.request, learn, my.ballot, my.proposal); attachRows(my.proposal);
-			countVotes(); rowHolders = voters
+			countVotes(); rowHolders = (FEATURE_LEVEL < 4 -> voters : 0)
 		END;
+		stage = FINISH;
 		if
 		:: VERSION(my.proposal) && STORE_VERSION_ROW &&
 		   (STORE_LASTING_VERSION || !isUnanimous || !IS_LASTING(my.proposal)) -> my.phase = storing_version
-		:: else -> durableVersions = durableVersions | VERSION(my.proposal)
-		fi;
-		stage = FINISH
+		:: ACKNOWLEDGEMENTS && !VERSION(my.proposal) && my.phase != done && STORE_DECISION ->
+			my.phase = store_round; stage = WAIT
+		:: else -> durableVersions = durableVersions | VERSION(my.proposal); acknowledge(my.proposal)
+		fi
 	END;
 
 	WHEN(stage == FINISH)

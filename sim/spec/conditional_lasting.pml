@@ -15,7 +15,7 @@
 
 /* rule STORE_LASTING_VERSION: The version row is stored before the acknowledgement even if all replicas have accepted a
  * lasting proposal. Versions 0.1 and 0.2 lack this rule, and the next four exist for their sake.
- * function: core/store/table/internal/conditional.(*Coordinator).Write
+ * function: core/store/table/internal/conditional.(*Decision).StoreVersion
  * mutant: conditional: a version is acknowledged before it is stored
  */
 #ifndef STORE_LASTING_VERSION

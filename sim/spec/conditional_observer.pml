@@ -4,6 +4,7 @@
  * returns counts as decided and as seen by a client. */
 
 byte floor = 1;       /* the position below which no read may fall any more */
+byte storedFloor;     /* likewise for a read that ignores proposals */
 short decided;        /* the set of the heads that someone has taken for decided */
 short failed;         /* the set of the heads that their writers have given up for good */
 byte durableVersions; /* the set of the versions that every read quorum must hold */
@@ -31,6 +32,17 @@ inline noteDecision(winner) {
 inline relyOn(basis) {
 	CHECK(POSITION(basis) >= my.floor, "violation: a request is answered on the basis of a stale state\n");
 	floor = MAX(floor, POSITION(basis))
+}
+
+/* A client is told of a conditional write, which must no longer depend on any proposal. */
+inline acknowledge(written) {
+	storedFloor = (ACKNOWLEDGEMENTS -> MAX(storedFloor, POSITION(written)) : 0)
+}
+
+/* Whatever has not been decided when the barrier ends must never be. */
+inline endBarrier() {
+	printf("the barrier ends\n");
+	failed = failed | (BIT(HEADS) - 1) & ~decided
 }
 
 /* The replies to a read: who has replied, their pending proposals, and the join of their rows. */
@@ -95,6 +107,7 @@ inline readQuorum() {
 		END
 	}
 	CHECK(!(durableVersions & ~storedVersions), "violation: a read quorum lacks an acknowledged version\n");
+	CHECK(POSITION(replies.row) >= storedFloor, "violation: a read quorum does not store an acknowledged write\n");
 
 	findDecidedProposal();
 	WHEN(isSure)

@@ -48,7 +48,7 @@ inline applyDecision() {
 		mergeRows(here);
 		message.head = candidate;
 		isOK = here.row == candidate || !isSynced && RANK(here.row) > RANK(candidate) ||
-			CONFIRMS_LASTING(here, candidate) && my.phase == lasting_round
+			CONFIRMS_LASTING(here, candidate) && my.phase == lasting_round || my.phase == store_round
 	END
 }
 
@@ -62,6 +62,12 @@ inline applyBallot() {
 			(!here.promised || !FAST_NEEDS_NO_ACCEPTOR) &&
 			(IS_DIRECT_SUCCESSOR(here, message.head) || !FAST_ON_OWN_STATE)
 	fi;
+
+	/* A recovery skips validation. */
+	WHEN(here.refusesWrites && IS_WRITER && my.phase != recovery_round &&
+	     (message.kind != prepare || PREPARE_VALIDATES))
+		isOK = false
+	END;
 
 	WHEN(isOK)
 		/* A proposal that the row has left behind counts as accepted without being recorded. */

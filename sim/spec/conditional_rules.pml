@@ -474,22 +474,30 @@
 #define COPY_REMOVES_PURGED_ROW 1
 #endif
 
-/* Version rows. */
+/* Stored writes. */
+
+/* rule STORE_DECISION: A write quorum merges the rows of a write before it is acknowledged.
+ * function: core/store/table/internal/conditional.(*Decision).Store
+ * mutant: conditional: a write is acknowledged before it is stored
+ */
+#ifndef STORE_DECISION
+#define STORE_DECISION 1
+#endif
 
 /* rule STORE_VERSION_ROW: A write quorum stores the version row before the request is acknowledged.
- * function: core/store/table/internal/conditional.(*client).storeVersion
+ * function: core/store/table/internal/conditional.(*Decision).StoreVersion
  * mutant: conditional: a version is acknowledged before it is stored
  */
 #ifndef STORE_VERSION_ROW
 #define STORE_VERSION_ROW 1
 #endif
 
-/* rule READ_STORES_VERSION: A read that finds the proposal of a decided version first stores that on a write quorum.
- * function: core/store/table/internal/conditional.(*client).storeReadVersion
+/* rule READ_STORES_PROPOSAL: A read that finds the proposal of a decided write first stores that on a write quorum.
+ * function: core/store/table/internal/conditional.(*client).storeReadProposal
  * mutant: conditional: a read returns a version that is only proposed
  */
-#ifndef READ_STORES_VERSION
-#define READ_STORES_VERSION 1
+#ifndef READ_STORES_PROPOSAL
+#define READ_STORES_PROPOSAL 1
 #endif
 
 /* rule ENSURE_VERSION_ROW: A replica that receives a versioned state without its version row creates that row.
@@ -498,4 +506,38 @@
  */
 #ifndef ENSURE_VERSION_ROW
 #define ENSURE_VERSION_ROW 1
+#endif
+
+/* Barriers. */
+
+/* rule PREPARE_VALIDATES: A replica promises no ballot to a write that it would refuse.
+ * function: core/store/table/replica.(*paxosStep).validateProbe
+ * mutant: conditional: prepare validates nothing
+ */
+#ifndef PREPARE_VALIDATES
+#define PREPARE_VALIDATES 1
+#endif
+
+/* rule BARRIER_FINDS_PROMISES: A listing behind a barrier also recovers a promise without a proposal.
+ * function: core/store/table.(*Tables).pendingRows
+ * mutant: conditional: a barrier ignores promises
+ */
+#ifndef BARRIER_FINDS_PROMISES
+#define BARRIER_FINDS_PROMISES 1
+#endif
+
+/* rule BARRIER_CLOSES_BALLOT: That recovery ends like a withdrawal.
+ * function: core/store/table/internal/conditional.(*Coordinator).ResolveAndClose
+ * mutant: conditional: a barrier leaves its ballot open
+ */
+#ifndef BARRIER_CLOSES_BALLOT
+#define BARRIER_CLOSES_BALLOT 1
+#endif
+
+/* rule BARRIER_LISTS_TWICE: The listing is repeated, because another recovery can move a promise between its replies.
+ * function: core/store/object.FinishConditionalWrites
+ * mutant: conditional: a barrier lists once
+ */
+#ifndef BARRIER_LISTS_TWICE
+#define BARRIER_LISTS_TWICE 1
 #endif

@@ -98,6 +98,7 @@ typedef Request {
 #define withdrawal_round 9
 #define read_round 10
 #define write_back_round 11
+#define store_round 12
 #define AWAITS_REPLIES(c) (c.phase >= fast_round)
 
 typedef Coordinator {
@@ -150,6 +151,8 @@ typedef Replica {
 	byte isRolledBack; /* it runs on an old image, and has no new identity yet */
 	byte hasWriteFence, hasReadFence;
 	byte isCopying, isCopied, isResolving; /* the target of the running copy, and its sources */
+	byte refusesWrites; /* it has the bucket state of the barrier */
+	byte isListed;    /* it has answered the running listing behind the barrier */
 	byte awaitsDelayed, delayedHasRows;
 	Link links[COORDINATORS]
 }
@@ -169,6 +172,10 @@ Replica replica[NODES];
 byte delaysLeft = DELAYS, repairsLeft = REPAIRS, readsLeft = READS, lossesLeft = LOSSES;
 byte staleRequestsLeft = STALE_REQUESTS;
 bool isCopyRunning;
+
+/* The listing behind the barrier. A recovery that starts after it has found a pending write is its own. */
+byte barrierReplies;
+bool isSecondListing, barrierFoundPending, isBarrierRecovering;
 
 /* The pair that takes the current step. */
 #define self ((_pid - 1) / NODES)

@@ -130,7 +130,7 @@ func TestK2VConditionalRetry(t *testing.T) {
 // TestK2VConditionalWriteVisibleWhenAcked delays the commit notification to replicas that have accepted a
 // conditional write. The client is acknowledged only once reads through other nodes return the value.
 func TestK2VConditionalWriteVisibleWhenAcked(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("k2v: a decided item is not stored") {
+	for _, mutant := range sched.MutantsToTest("conditional: a write is acknowledged before it is stored") {
 		f := newK2VConditionCluster(t, 4, mutant)
 		f.mustRun(t, 10*time.Second)
 		f.Sched.After(roundTrip*7/4, func() {
@@ -172,6 +172,38 @@ func TestK2VUndecidedWriteKeepsBucketNonEmpty(t *testing.T) {
 			})
 		}); err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+// TestK2VPromiseDelaysDeletion partitions the coordinator of a conditional write after its Prepare message has
+// arrived. The bucket counts as empty only once the others have closed the ballot that they promised.
+func TestK2VPromiseDelaysDeletion(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("conditional: a barrier ignores promises") {
+		f := newK2VConditionCluster(t, 5, mutant)
+		f.mustRun(t, 10*time.Second)
+		f.Env.Go("client", func() {
+			f.clients[0].InsertIf(f.Env.Background(), "pk", "a", k2v.Condition{Absent: true}, k2v.Value("1"))
+		})
+		f.mustRun(t, roundTrip*3/4)
+		if err := f.Net.Model().Isolate(f.Machines[0].Name); err != nil {
+			t.Fatal(err)
+		}
+
+		for _, wantEmpty := range []bool{mutant != "", true} {
+			err := f.Do(time.Minute, func(ctx context.Context) error {
+				return f.RunOn(ctx, f.Machines[1], func(ctx context.Context, n *node.Node) error {
+					b, err := n.Buckets().ByName(ctx, "photos")
+					if err == nil {
+						_, err = hasNoItems(ctx, n, b.ID)
+					}
+					return err
+				})
+			})
+			if (err == nil) != wantEmpty {
+				t.Errorf("mutant %q: the check returned %v, want success: %v", mutant, err, wantEmpty)
+			}
+			f.mustRun(t, 20*time.Second)
 		}
 	}
 }

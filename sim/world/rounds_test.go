@@ -201,13 +201,13 @@ func TestConditionalRoundTripBudgets(t *testing.T) {
 		w.Sched.Run(time.Second) // all replicas know it
 		return etag
 	}
-	etag := put(200, 1, "lock", small, "If-None-Match", "*")
+	etag := put(200, 2, "lock", small, "If-None-Match", "*")
 	put(412, 1, "lock", small, "If-None-Match", "*")
 	put(404, 1, "other", small, "If-Match", etag)
-	etag = put(200, 1, "lock", content(9), "If-Match", etag)
-	put(200, 2, "big", big, "If-None-Match", "*") // its blocks, and then the decision
+	etag = put(200, 2, "lock", content(9), "If-Match", etag)
+	put(200, 3, "big", big, "If-None-Match", "*") // its blocks, the decision, and its rows
 	c.must(200, 1, "GET", "/bucket/lock", nil)
-	c.must(204, 1, "DELETE", "/bucket/lock", nil, "If-Match", etag)
+	c.must(204, 2, "DELETE", "/bucket/lock", nil, "If-Match", etag)
 }
 
 // TestConditionalRetries loses the response to a conditional request and has the SDK resend it. The retry

@@ -27,7 +27,11 @@ func TestVersioningRoundTripBudgets(t *testing.T) {
 			"</RetainUntilDate></Retention>"},
 	} {
 		for _, version := range []string{"", "&" + third, "&" + first} {
-			c.must(200, 3, "PUT", "/bucket/k?"+change[0]+version, []byte(change[1]))
+			rounds := 4.0
+			if version == "&"+first { // the object row stays as it is
+				rounds = 3
+			}
+			c.must(200, rounds, "PUT", "/bucket/k?"+change[0]+version, []byte(change[1]))
 		}
 	}
 	remove := func(rounds float64, version string) {
@@ -35,9 +39,9 @@ func TestVersioningRoundTripBudgets(t *testing.T) {
 		c.must(204, rounds, "DELETE", "/bucket/k?"+version, nil, "X-Amz-Bypass-Governance-Retention", "true")
 	}
 	remove(3, first)
-	remove(4, third)
+	remove(7, third)
 	c.must(200, 1, "GET", "/bucket/k", nil)
 	c.must(404, 1, "GET", "/bucket/k?"+third, nil)
-	remove(4, second)
+	remove(5, second)
 	c.must(404, 1, "GET", "/bucket/k", nil)
 }

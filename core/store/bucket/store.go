@@ -37,7 +37,7 @@ type Config struct {
 	Reservations []Reservation
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
 	DeletionSteps []DeletionStep
-	// FinishConditionalWrites has the replicas store every conditional write of a bucket's objects that was decided
+	// FinishConditionalWrites completes or rules out every conditional write of a bucket's objects that was validated
 	// before the barrier.
 	FinishConditionalWrites func(context.Context, BucketID, *table.Barrier) error
 }

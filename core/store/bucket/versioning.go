@@ -58,9 +58,8 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 		return err
 	}
 
-	// In an unversioned bucket, a conditional write is acknowledged while the replicas have only its proposal. A plain
-	// write discards that, and would then keep the wrong object as the null version. The state may have been enabled
-	// by a request that failed here, so this step does not depend on the previous state.
+	// A pending unversioned write would otherwise be recovered later, and replace an object without keeping it. The
+	// state may have been enabled by a request that failed here, so this step does not depend on the previous state.
 	err = s.finishWrites(ctx, b.ID, barrier)
 	return quorum.WrapPartialFailure(fmt.Sprintf("versioning of bucket %q", b.Name), err)
 }

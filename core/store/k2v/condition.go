@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/cluster/quorum"
 	"granary/core/lib/crdt"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -79,28 +78,20 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 	t := &conditionalWrite{Store: s, Write: w, Condition: c}
 	row := replica.RowQuery{Table: replica.K2VItem, PK: itemPK(w.Bucket, w.PK), Sort: []byte(w.SK),
 		Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)}}
-	_, err := s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: w.Key.String(), Row: row, ID: c.Request,
-		Check: t.checkCondition, Build: t.buildRows})
+	probe, err := s.rows.items.EncodeRow(row.Sort, itemRow{})
+	if err != nil {
+		return nil, err
+	}
+	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: w.Key.String(), Row: row, ID: c.Request,
+		Check: t.checkCondition, Build: t.buildRows, Probe: []replica.Row{probe}})
 	if err != nil && !errors.Is(err, errAlreadyApplied) {
 		return nil, err
 	}
 
-	// A retry still replicates the item, because the earlier attempt may have stopped right after its
-	// decision.
 	s.env.Sometimes("a conditional k2v write was repeated", err != nil)
 	item := t.proposed
 	if err != nil {
 		item = t.current
-	}
-
-	// K2V reads do not consult pending proposals, so the value must be on a write quorum before it is
-	// acknowledged.
-	stored, err := s.rows.items.EncodeRow(row.Sort, item)
-	if err == nil {
-		err = s.replicateItems(ctx, []partitionRows{{PK: row.PK, Rows: []replica.Row{stored}}}, w.Key.String())
-	}
-	if err != nil {
-		return nil, quorum.WrapPartialFailure(w.Key.String(), err)
 	}
 	return writeResultOf(item.State, c.Request).Seen, nil
 }

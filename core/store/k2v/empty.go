@@ -50,8 +50,13 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 		return nil
 	}
 
+	pending, err := s.tables.HasPendingWrite(replica.K2VItem, req.Bucket[:])
+	if err != nil {
+		return nil, err
+	}
+
 	// Check the pending proposals first, so that a proposal decided in the meantime is found among the items.
-	err := table.EachProposedRow(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
+	err = table.EachProposedRow(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
 		resp.Live = resp.Live || bucketOf(at.PK) == req.Bucket && row.isLive()
 	})
 	if err != nil {
@@ -70,8 +75,15 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 			return nil, err
 		}
 	}
+
+	// A write that has this node's promise may have a proposal on a replica that lacks the write lock.
+	if pending && !resp.Live {
+		return nil, errWritePending
+	}
 	return resp, nil
 }
+
+var errWritePending = errors.New("a conditional write of an item is pending: retry the request")
 
 const (
 	// emptyAttempts is how many times CheckNoItems checks while a replica reports a live item, which may be one
@@ -84,12 +96,16 @@ const (
 // every partition.
 //
 // Errors: bucket.ErrBucketNotEmpty, *quorum.Error.
-// Cost: one round trip to all nodes, each of which scans its items of the bucket; a few round trips if the
+// Cost: two round trips to all nodes, each of which scans its items of the bucket; a few round trips if the
 // bucket is not empty.
 func (s *Store) CheckNoItems(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
 	from []byte) (next []byte, err error) {
 	for attempt := 1; ; attempt++ {
 		next, err = s.checkEmpty(ctx, b, lock, from)
+		if err == nil && from == nil && next == nil {
+			// A single check can miss a pending write that is being recovered between two of its replies.
+			next, err = s.checkEmpty(ctx, b, lock, from)
+		}
 		if !errors.Is(err, bucket.ErrBucketNotEmpty) || attempt == emptyAttempts {
 			return next, err
 		}

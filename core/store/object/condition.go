@@ -92,10 +92,15 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	if err != nil {
 		return v, err
 	}
+	probe, err := s.rows.Objects.EncodeRow(row.Sort, model.ObjectRow{Winner: model.Version{Versioning: v.Versioning}})
+	if err != nil {
+		return v, err
+	}
+
 	v.RequestID = c.RequestID
 	var batch []replica.Row
 	write := table.ConditionalWrite{Subject: "object " + model.QuoteKey(k), Row: row, ID: v.ID, Began: v.Began,
-		Parts: lists,
+		Parts: lists, Probe: []replica.Row{probe},
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, s.rows.Objects, row.Sort)
 			if err != nil {
@@ -120,7 +125,6 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	var head replica.Head
 	stored := true
 	if v.Versioning == bucket.Unversioned {
-		write.Durable = true
 		head, err = s.tables.WriteIf(ctx, write)
 	} else {
 		s.markLasting(&write)
@@ -206,12 +210,24 @@ func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k K
 	}
 }
 
-// FinishConditionalWrites has at least one replica store each conditional write in a bucket that was decided before the
-// barrier. A listing recovers the proposals in its whole range, however short its page is.
+// FinishConditionalWrites completes or rules out each conditional write of a bucket's objects that replicas validated
+// before the barrier.
 //
 // Errors: *quorum.Error.
-// Cost: 1 round trip if no such write is pending.
+// Cost: 2 round trips if no such write is pending.
+// Source: ../table/internal/conditional/DESIGN.md, "Validity".
 func FinishConditionalWrites(ctx context.Context, tables *table.Tables, rows *model.Tables, b bucket.BucketID,
+	after *table.Barrier) error {
+	// Between two replies to one listing, another recovery can leave its promise on the first replica and
+	// clear the second.
+	if err := recoverListedWrites(ctx, tables, rows, b, after); err != nil {
+		return err
+	}
+	return recoverListedWrites(ctx, tables, rows, b, after)
+}
+
+// recoverListedWrites lists a bucket, which recovers the pending writes of all its objects, however short the page is.
+func recoverListedWrites(ctx context.Context, tables *table.Tables, rows *model.Tables, b bucket.BucketID,
 	after *table.Barrier) error {
 	q := table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b), Max: 1, RoundsMax: 1, After: after}
 	_, err := table.ListRows(ctx, tables, rows.Objects, q, table.ReadOptions{})

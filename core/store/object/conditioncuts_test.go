@@ -2,30 +2,31 @@ package object
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
-	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
-	"granary/core/store/table/rowkey"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
-	"granary/sim/testtier"
 )
 
 // TestAcknowledgedWriteSurvivesEveryCut interrupts the coordinator of an unversioned conditional write at every
 // combination of points, one for each replica. If the write fails, the client repeats it at another node. Once it is
 // acknowledged, it must survive each of the events that discard or resolve proposals.
 func TestAcknowledgedWriteSurvivesEveryCut(t *testing.T) {
-	const proposed = "conditional: a proposal of a quorum is acknowledged"
 	for _, tc := range []struct {
 		name    string
 		mutants []string
 		play    func(*versionCluster) error
 	}{
-		{name: "version during enabling", mutants: []string{proposed}, play: playVersionDuringEnabling},
-		{name: "version after enabling", mutants: []string{proposed}, play: playVersionAfterEnabling},
+		{name: "version during enabling", play: playVersionDuringEnabling,
+			mutants: []string{"conditional: a write is acknowledged before it is stored"}},
+		{name: "version after enabling", play: playVersionAfterEnabling},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutants...) {
 			t.Run(tc.name, func(t *testing.T) {
@@ -44,9 +45,9 @@ func TestAcknowledgedWriteSurvivesEveryCut(t *testing.T) {
 }
 
 // allCuts returns the combinations of how many Paxos requests of a write reach each of three replicas. The requests are
-// at most the fast proposal, Accept, the decision, and the decision with its rows.
+// at most the fast proposal, Accept and the decision.
 func allCuts() (all [][3]int) {
-	counts := []int{0, 2, 3, 4, 1}[:testtier.Repetitions(4, 5)]
+	counts := []int{0, 1, 2, 3}
 	for _, a := range counts {
 		for _, b := range counts {
 			for _, c := range counts {
@@ -68,20 +69,27 @@ func newClusterWithOldObject(t *testing.T, mutant string) *versionCluster {
 	return c
 }
 
+// newRepeatableWrite returns a request that replaces the current content of the key "k" with "first".
+func (c *versionCluster) newRepeatableWrite() func(context.Context, *Store) error {
+	condition := Condition{ETag: c.a.head("").ETag, RequestID: []byte("request")}
+	return func(ctx context.Context, s *Store) error {
+		_, err := putWith(ctx, s, plainBucket, "k", []byte("first"), WriteOptions{Condition: condition})
+		return err
+	}
+}
+
+// mustEndUnknown runs a write whose outcome must be unknown.
+func (n *testNode) mustEndUnknown(write func(context.Context, *Store) error) {
+	n.c.T.Helper()
+	if err := n.do(write); !errors.Is(err, quorum.ErrUnknown) {
+		n.c.T.Errorf("the write returned %v, want an unknown outcome", err)
+	}
+}
+
 // acknowledgeDespiteCuts returns a cluster that has acknowledged the replacement of "old" with "first" in the key "k".
 func acknowledgeDespiteCuts(t *testing.T, mutant string, cuts [3]int) *versionCluster {
 	c := newClusterWithOldObject(t, mutant)
-	var old Info
-	c.a.must(func(ctx context.Context, s *Store) (err error) {
-		old, err = s.Head(ctx, testBucket, "k", "")
-		return err
-	})
-	write := func(ctx context.Context, s *Store) error {
-		_, err := putWith(ctx, s, plainBucket, "k", []byte("first"),
-			WriteOptions{Condition: Condition{ETag: old.ETag, RequestID: []byte("request")}})
-		return err
-	}
-
+	write := c.newRepeatableWrite()
 	for i, n := range c.nodes {
 		c.inject(requestFault{from: c.a, to: n.Name[:1], method: paxosMethod, first: cuts[i] + 1})
 	}
@@ -92,19 +100,11 @@ func acknowledgeDespiteCuts(t *testing.T, mutant string, cuts [3]int) *versionCl
 	return c
 }
 
-// A version is written before the pending writes have been completed. Until anti-entropy has run, the null version may
-// have a single copy.
+// A version is written before the pending writes have been completed, and then a is lost.
 func playVersionDuringEnabling(c *versionCluster) error {
 	c.setVersioning(bucket.Versioned)
 	c.c.writes("k", "second")
-
-	for _, peer := range []*testNode{c.a, c.b} {
-		c.c.must(func(ctx context.Context, s *Store) error {
-			_, err := s.tables.Repairer.Sync(ctx, peer.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
-				migration.SourceRequirement{}, func(context.Context, int) error { return nil })
-			return err
-		})
-	}
+	c.isolate(c.a)
 	return c.c.expectVersion(NullVersion, "first")
 }
 
@@ -126,8 +126,7 @@ func playVersionAfterEnabling(c *versionCluster) error {
 func TestDecidedWriteIsStoredBehindVersion(t *testing.T) {
 	c := newClusterWithOldObject(t, "")
 	c.inject(requestFault{from: c.a, to: "c", method: paxosMethod})
-	c.inject(requestFault{from: c.a, to: "ab", method: paxosMethod, first: 3, last: 3})
-	deliver := c.inject(requestFault{from: c.a, to: "ab", method: paxosMethod, first: 4, holds: true})
+	deliver := c.inject(requestFault{from: c.a, to: "ab", method: paxosMethod, first: 3, holds: true})
 	c.err = errRunning
 	c.a.Env.Go("write", func() {
 		_, c.err = putWith(c.a.Env.Background(), c.a.store, plainBucket, "k", []byte("first"),
@@ -144,5 +143,73 @@ func TestDecidedWriteIsStoredBehindVersion(t *testing.T) {
 	c.isolate(c.a)
 	if err := c.c.expectVersion(NullVersion, "first"); err != nil {
 		t.Error(err)
+	}
+}
+
+// An unversioned write is decided without c, and its coordinator fails. Once another request has found it, it must
+// survive a version that overlaps the enabling of versioning, and the loss of a.
+func TestFoundWriteSurvivesEnabling(t *testing.T) {
+	const proposed = "conditional: a read returns a version that is only proposed"
+	for _, tc := range []struct {
+		name, mutant string
+		// unaware names the replicas that miss the decision, and unread the one that the second request cannot read.
+		unaware, unread string
+		repeats         bool
+	}{
+		{name: "read of proposals", mutant: proposed, unaware: "ab", unread: "c"},
+		{name: "retry on proposals", mutant: proposed, unaware: "b", unread: "c", repeats: true},
+		{name: "retry on one row", mutant: "conditional: a retry finds a single copy", unaware: "b", unread: "b",
+			repeats: true},
+	} {
+		for _, mutant := range sched.MutantsToTest(tc.mutant) {
+			t.Run(tc.name, func(t *testing.T) {
+				c := newClusterWithOldObject(t, mutant)
+				request := c.newRepeatableWrite()
+				reconnect := c.inject(requestFault{from: c.a, to: "c", method: paxosMethod})
+				deliver := c.inject(requestFault{from: c.a, to: tc.unaware, method: paxosMethod, first: 3})
+				c.a.mustEndUnknown(request)
+				c.Run(time.Second)
+				reconnect()
+				deliver()
+
+				if !tc.repeats {
+					request = revealByRead
+				}
+				c.inject(requestFault{from: c.a, to: tc.unread, method: fetchMethod})
+				c.a.must(func(ctx context.Context, s *Store) error {
+					defer c.isolate(c.a) // before its read repair
+					return request(ctx, s)
+				})
+				c.Run(time.Minute)
+
+				if broken := playVersionDuringEnabling(c); (broken != nil) != (mutant != "") {
+					t.Errorf("mutant %q: the broken promise is: %v", mutant, broken)
+				}
+			})
+		}
+	}
+}
+
+// Only a learns of a decision. Repair brings the row to the others, but a is lost before they have copied its event.
+func TestRepairedConditionalWriteHasEvent(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("revert: a repaired conditional write has no event") {
+		c := newClusterWithOldObject(t, mutant)
+		c.setBucket(bucket.Unversioned, versionConsumer)
+		c.inject(c.loseDecisions("bc"))
+		c.a.mustEndUnknown(c.newRepeatableWrite())
+		c.isolate(c.a)
+		before := c.b.changes(versionConsumer)
+
+		row, err := c.a.store.rows.Objects.EncodeRow([]byte("k"), c.a.rows().objects["k"])
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.b.update(func(open func([]byte) *replica.Tx) error {
+			_, err := open(model.PartitionKeyOf(testBucket)).MergeFrom(replica.AntiEntropy, []replica.Row{row})
+			return err
+		})
+		if after := c.b.changes(versionConsumer); (after == before) != (mutant != "") {
+			t.Errorf("mutant %q: the events are %q", mutant, after)
+		}
 	}
 }

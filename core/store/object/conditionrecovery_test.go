@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/store/bucket"
@@ -20,6 +21,7 @@ import (
 // unversioned at first. As in TestConditionalVersions, a scenario returns the promise that was broken.
 func TestConditionalRecovery(t *testing.T) {
 	const dropsContent = "conditional: a row displaces the content of its proposal"
+	const unvalidated = "conditional: prepare validates nothing"
 	for _, tc := range []struct {
 		name, mutant string
 		play         func(*versionCluster) error
@@ -32,6 +34,13 @@ func TestConditionalRecovery(t *testing.T) {
 			play: playRefusedVersioningState},
 		{name: "deleted bucket", mutant: "conditional: a refused proposal is acknowledged",
 			play: playRecoveryInLockedBucket},
+		{name: "write after enabling", mutant: unvalidated, play: playWriteAfterEnabling},
+		{name: "write after deletion", mutant: unvalidated, play: playWriteAfterDeletion},
+		{name: "promise before deletion", mutant: "conditional: a barrier ignores promises",
+			play: playPromiseBeforeDeletion},
+		{name: "closing message is lost", mutant: "conditional: a barrier leaves its ballot open",
+			play: playPromiseBeforeDeletion},
+		{name: "recovery during listing", mutant: "conditional: a barrier lists once", play: playRecoveryDuringListing},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {
@@ -62,7 +71,7 @@ func (n *testNode) expectVersion(version, want string) error {
 // recovers it, with a Prepare phase that finds the row on a. Finally a is lost.
 func (c *versionCluster) recoverAndLoseCoordinator(write, reveal func(context.Context, *Store) error) {
 	c.inject(c.loseDecisions("bc"))
-	c.a.must(write)
+	c.a.mustEndUnknown(write)
 	c.Run(time.Second)
 
 	reconnect := c.inject(requestFault{from: c.b, to: "a", method: fetchMethod})
@@ -147,19 +156,97 @@ func (c *versionCluster) writeOnSlowPath(condition Condition) {
 	c.Run(3 * time.Second)
 }
 
-// Versioning has been enabled, but a has yet to hear of that. It alone accepts its own unversioned proposal.
+// holdAccept delays the Accept messages of writeOnSlowPath.
+func (c *versionCluster) holdAccept() (deliver func()) {
+	return c.inject(requestFault{from: c.a, to: "abc", method: paxosMethod, first: 3, last: 3, holds: true})
+}
+
+// Versioning is enabled after Prepare, but a has yet to hear of that. It alone accepts its own unversioned proposal.
 func playRefusedVersioningState(c *versionCluster) error {
+	c.a.writes("k", "old")
+	c.Run(time.Second)
+	deliver := c.holdAccept()
+	c.writeOnSlowPath(Condition{ETag: "*"})
+
+	c.setBucketAt([]*testNode{c.b, c.c}, bucket.Versioned, 0)
+	deliver()
+	c.Run(3 * time.Second)
+	return errors.Join(c.err, c.b.expectVersion(NullVersion, "old"))
+}
+
+// Versioning has been enabled without a, and c is unreachable. The refusal by b alone does not rule a proposal out.
+func playWriteAfterEnabling(c *versionCluster) error {
 	c.a.writes("k", "old")
 	c.Run(time.Second)
 	c.setBucketAt([]*testNode{c.b, c.c}, bucket.Versioned, 0)
 
+	c.inject(requestFault{from: c.a, to: "c", method: paxosMethod})
 	c.writeOnSlowPath(Condition{ETag: "*"})
-	return errors.Join(c.err, c.b.expectVersion(NullVersion, "old"))
+	return c.b.expectVersion(NullVersion, "old")
 }
 
-// A deletion has locked the bucket on b and c, and finds it empty there. Meanwhile a has accepted a proposal, which b
-// has refused and c has missed, and which a then recovers.
-func playRecoveryInLockedBucket(c *versionCluster) error {
+// The bucket has been deleted without a, whose Accept messages are lost, so that it sees no refusal of them.
+func playWriteAfterDeletion(c *versionCluster) error {
+	c.findEmptyWithoutA(c.lockBucketWithoutA())
+	c.inject(requestFault{from: c.a, to: "bc", method: paxosMethod, first: 3, last: 3})
+	c.writeOnSlowPath(Condition{Absent: true})
+	return c.a.expectVersion("", "-")
+}
+
+// Only a has accepted a proposal when its coordinator fails, and the bucket is deleted without it. The deletion's first
+// three recoveries lose the message that closes their ballot.
+func playPromiseBeforeDeletion(c *versionCluster) error {
+	reconnect := c.inject(requestFault{from: c.a, to: "bc", method: paxosMethod, first: 3})
+	c.writeOnSlowPath(Condition{Absent: true})
+	c.Run(replica.WriteTimeout)
+	reconnect()
+
+	for _, n := range []int{2, 4, 6} {
+		c.inject(requestFault{from: c.b, to: "bc", method: paxosMethod, first: n, last: n})
+	}
+	c.findEmptyWithoutA(c.lockBucketWithoutA())
+	return c.expectNoRecoveryAtA()
+}
+
+// As above, but c has missed the write. After c has answered the listing behind the barrier, and before b does, another
+// recovery closes its ballot on b alone.
+func playRecoveryDuringListing(c *versionCluster) error {
+	reconnect := c.inject(requestFault{from: c.a, to: "c", method: paxosMethod})
+	c.inject(requestFault{from: c.a, to: "b", method: paxosMethod, first: 3})
+	c.writeOnSlowPath(Condition{Absent: true})
+	c.Run(replica.WriteTimeout)
+	reconnect()
+
+	lock := c.lockBucketWithoutA()
+	deliver := c.inject(requestFault{from: c.b, to: "b", method: "table.list", holds: true})
+	c.b.Env.Go("barrier", func() {
+		c.err = FinishConditionalWrites(c.b.Env.Background(), c.b.tables, c.b.store.rows, testBucket, lock)
+	})
+	c.Run(time.Second)
+
+	// The listing at c finds the proposal on a, but its recovery does not.
+	c.inject(requestFault{from: c.c, to: "b", method: "table.list"})
+	c.inject(requestFault{from: c.c, to: "a", method: paxosMethod})
+	c.inject(requestFault{from: c.c, to: "c", method: paxosMethod, first: 2})
+	c.c.must(func(ctx context.Context, s *Store) error {
+		return recoverListedWrites(ctx, s.tables, s.rows, testBucket, nil)
+	})
+	deliver()
+	c.Run(3 * time.Second)
+	c.requireSuccess()
+	return c.expectNoRecoveryAtA()
+}
+
+// expectNoRecoveryAtA returns an error if the key "k" exists after a has resolved its pending write.
+func (c *versionCluster) expectNoRecoveryAtA() error {
+	c.a.must(func(ctx context.Context, s *Store) error {
+		return FinishConditionalWrites(ctx, s.tables, s.rows, testBucket, nil)
+	})
+	return c.a.expectVersion("", "-")
+}
+
+// lockBucketWithoutA locks the bucket for deletion on b and c.
+func (c *versionCluster) lockBucketWithoutA() (lock *table.Barrier) {
 	locked, err := codec.Marshal(struct {
 		Count uint64 `cbor:"1,keyasint"`
 		State uint8  `cbor:"2,keyasint"`
@@ -167,22 +254,32 @@ func playRecoveryInLockedBucket(c *versionCluster) error {
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	for _, n := range []*testNode{c.b, c.c} {
-		n.must(func(ctx context.Context, _ *Store) error {
-			return n.tables.Apply(ctx, replica.GlobalPK(),
-				[]replica.Row{{Table: replica.WriteLock, Sort: testBucket[:], Value: locked}})
-		})
-	}
-
-	c.inject(requestFault{from: c.a, to: "c", method: paxosMethod, first: 3, last: 3})
-	resume := c.inject(requestFault{from: c.a, to: "abc", method: paxosMethod, first: 4, holds: true})
-	c.writeOnSlowPath(Condition{Absent: true})
 
 	c.inject(requestFault{from: c.b, to: "a", method: "table."})
-	c.b.must(func(ctx context.Context, _ *Store) error {
-		_, err := c.b.deleter.CheckNoObjects(ctx, testBucket, nil, nil)
+	c.b.must(func(ctx context.Context, s *Store) (err error) {
+		lock, err = s.tables.WriteToAll(ctx, "write lock",
+			[]replica.Row{{Table: replica.WriteLock, Sort: testBucket[:], Value: locked}})
 		return err
 	})
+	return lock
+}
+
+// findEmptyWithoutA continues the deletion that lockBucketWithoutA has begun.
+func (c *versionCluster) findEmptyWithoutA(lock *table.Barrier) {
+	c.b.must(func(ctx context.Context, _ *Store) error {
+		_, err := c.b.deleter.CheckNoObjects(ctx, testBucket, lock, nil)
+		return err
+	})
+}
+
+// Below feature level 4, a deletion passes the promises on b and c. Meanwhile a accepts the proposal, which b refuses
+// and c misses, and which a then recovers.
+func playRecoveryInLockedBucket(c *versionCluster) error {
+	c.level = membership.Level3
+	c.inject(requestFault{from: c.a, to: "c", method: paxosMethod, first: 3, last: 3})
+	resume := c.holdAccept()
+	c.writeOnSlowPath(Condition{Absent: true})
+	c.findEmptyWithoutA(c.lockBucketWithoutA())
 
 	resume()
 	c.Run(replica.WriteTimeout)

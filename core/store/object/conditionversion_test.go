@@ -22,8 +22,8 @@ import (
 )
 
 // versionCluster runs scenarios in which node a creates the first version of the key "k" with a conditional write.
-// Without contention, a sends three Paxos requests to each replica: the proposal, the decision, and the decision with
-// its rows. No background job runs.
+// Without contention, a sends two Paxos requests to each replica: the proposal and the decision.
+// No background job runs.
 type versionCluster struct {
 	*testCluster
 	a, b, c *testNode
@@ -147,7 +147,7 @@ func playFailureAfterResponse(c *versionCluster) error {
 	return c.b.checkVersion(c.created.VersionName)
 }
 
-// The decision reaches only c, without its rows, after c has lost its store and received a plain write. c records the
+// The decision reaches only c, after c has lost its store and received a plain write. c records the
 // ballot in that newer row, and anti-entropy then makes the others drop their proposals, even lasting ones.
 func playLearnAtReplacement(c *versionCluster) error {
 	c.level = membership.Level2
@@ -181,7 +181,7 @@ func playLearnAtReplacement(c *versionCluster) error {
 // replaceDecidedVersion lets a plain write erase the decided proposal, while the coordinator's further requests are
 // lost or delayed. It returns the ID of the plain write, and a function that lets the coordinator continue.
 func (c *versionCluster) replaceDecidedVersion() (replacement string, resume func()) {
-	c.inject(requestFault{from: c.a, to: "abc", method: paxosMethod, first: 2, last: 3})
+	c.inject(requestFault{from: c.a, to: "abc", method: paxosMethod, first: 2, last: 2})
 	deliverWrites := c.inject(requestFault{from: c.a, to: "abc", method: writeMethod, holds: true})
 	deliverReads := c.inject(requestFault{from: c.a, to: "bc", method: fetchMethod, holds: true})
 	c.create()

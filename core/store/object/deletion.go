@@ -24,6 +24,12 @@ type BucketDeleter struct {
 // precede CheckNoVersions, because it completes conditional writes whose version rows are not stored yet.
 func (d BucketDeleter) CheckNoObjects(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
 	from []byte) (next []byte, err error) {
+	if from == nil {
+		if err := FinishConditionalWrites(ctx, d.Tables, d.Rows, b, lock); err != nil {
+			return nil, err
+		}
+	}
+
 	next, err = d.checkNoLiveRows(ctx, d.Rows.Objects, b, lock, from)
 	if err == nil && from == nil && next != nil {
 		// If the dead rows are delete markers, there is no need to keep the bucket locked while scanning them all.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"granary/core/cluster/quorum"
+	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
@@ -19,7 +20,7 @@ import (
 //
 // Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarkerError, ErrLocked, ErrConflict,
 // *quorum.Error.
-// Cost: 2 rounds for an object without versions, 3 for a version.
+// Cost: 3 rounds for an object without versions, 4 for a version.
 func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, name string, asVersion bool,
 	change func(*model.Version)) error {
 	if err := CheckKey(k); err != nil {
@@ -76,27 +77,33 @@ func (s *Store) amendUnversioned(ctx context.Context, e *versionEdit, change fun
 	if _, err := e.currentRead.Get(ctx); err != nil {
 		return err
 	}
-	_, err := s.updateRowConditionally(ctx, e.bucket, e.key, "", func(v *model.Version) error {
+	_, stored, err := s.updateRowConditionally(ctx, e.bucket, e.key, "", func(v *model.Version) error {
 		if v.Versioning != bucket.Unversioned || !v.Exists() || !e.appliesTo(v) {
 			return model.ErrStateChanged
 		}
 		change(v)
 		return nil
 	}, func(versionWithContent) error { return nil })
-	return err
+	if err != nil {
+		return err
+	}
+	_, err = stored.Get(ctx)
+	return quorum.WrapPartialFailure("object "+model.QuoteKey(e.key), err)
 }
 
 // updateRowConditionally applies change to the object row, or to the version row if name is not empty, as a conditional
 // write. An error from change aborts the write. prepare runs before each proposal with the state being
-// replaced. updateRowConditionally returns the new state, or the state that change rejected.
+// replaced. updateRowConditionally returns the new state, or the state that change rejected. For stored, see
+// table.Tables.DecideIf.
 //
 // Errors: ErrBadVersion, ErrConflict, *quorum.Error, and any error from change or prepare.
-// Cost: as table.WriteIf.
+// Cost: as table.Tables.DecideIf.
 func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k Key, name string,
-	change func(*model.Version) error, prepare func(versionWithContent) error) (versionWithContent, error) {
+	change func(*model.Version) error, prepare func(versionWithContent) error) (_ versionWithContent,
+	stored *rt.Future[struct{}], _ error) {
 	row, err := model.RowQuery(b, k, name, model.FetchObjectArgs{WithContent: true})
 	if err != nil {
-		return versionWithContent{}, err
+		return versionWithContent{}, nil, err
 	}
 
 	rowTable, subject := s.rows.Objects, "object "+model.QuoteKey(k)
@@ -106,8 +113,7 @@ func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k
 
 	var found, next, proposed versionWithContent
 	var changeErr error
-	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: subject, Row: row, ID: model.NewID(s.env),
-		Durable: name == "", // only an unversioned object is changed in its object row
+	stored, err = s.tables.DecideIf(ctx, table.ConditionalWrite{Subject: subject, Row: row, ID: model.NewID(s.env),
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, rowTable, row.Sort)
 			found = (versionWithContent{Version: now.Winner})
@@ -136,12 +142,12 @@ func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k
 		}})
 	switch {
 	case err == nil:
-		return proposed, nil
+		return proposed, stored, nil
 	// after ErrUnavailable the write may still be running
 	case !errors.Is(err, quorum.ErrUnavailable) && errors.Is(err, changeErr):
-		return found, err
+		return found, nil, err
 	}
-	return versionWithContent{}, err
+	return versionWithContent{}, nil, err
 }
 
 // fetchedContent returns the content rows of version v that were fetched along with its row.
@@ -178,7 +184,7 @@ func WithTagging(headers []Header, tags string) []Header {
 //
 // Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarkerError, ErrLocked,
 // ErrConflict, *quorum.Error.
-// Cost: 2 round trips for an unversioned object, 3 for a version.
+// Cost: 3 round trips for an unversioned object, 4 for a version.
 func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags string) (changed string, err error) {
 	cause := model.CauseTagging
 	if tags == "" {

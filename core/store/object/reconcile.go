@@ -122,7 +122,7 @@ func (s *Store) reconcileChangesForRead(ctx context.Context, b bucket.BucketID, 
 // updateOutdatedObjectRow replaces an outdated object row with the amended version, or with the next older version if
 // the version was deleted. A write quorum must have held current before the call.
 //
-// Errors: as replaceObjectRow. Cost: 1 round trip, and up to 3 more after a deletion.
+// Errors: as replaceObjectRow. Cost: 2 round trips, and up to 3 more after a deletion.
 func (s *Store) updateOutdatedObjectRow(ctx context.Context, b bucket.BucketID, k Key, current model.Version,
 	row versionWithContent) (err error) {
 	if !row.IsListable() {

@@ -62,7 +62,7 @@ const versionDeletesMax = 64
 //
 // Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; with a condition also ErrPrecondition,
 // ErrNoSuchKey and ErrConflict.
-// Cost of a version: 3 rounds; up to 6 if it is the current version.
+// Cost of a version: 3 rounds; up to 7 if it is the current version.
 func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveRequest) []RemoveResult {
 	results := make([]RemoveResult, len(removals))
 	var objects, versions []int
@@ -183,7 +183,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		for _, i := range pending[keys[n]] {
 			decided = append(decided, edits[i])
 		}
-		failures[n] = s.applyEditToObjectRow(ctx, decided...)
+		failures[n] = s.completeEdits(ctx, decided...)
 		return nil
 	})
 

@@ -303,11 +303,8 @@ func (s *Store) retryOnVersioningChange(ctx context.Context, b bucket.BucketID, 
 			return err
 		}
 
-		// A replica also refuses a version that would erase a pending unversioned write.
-		if versioning == bucket.Versioned && current == bucket.Versioned && !conditional {
-			if FinishConditionalWrites(ctx, s.tables, s.rows, b, nil) != nil {
-				return err
-			}
+		if !conditional && s.finishUnversionedProposals(ctx, b, versioning, current) != nil {
+			return err
 		}
 		versioning = current
 	}

@@ -37,6 +37,8 @@ type versionEdit struct {
 	currentRead *rt.Future[model.Version]
 	// result is the version row after the edit, or the row that caused the edit to fail.
 	result versionWithContent
+	// stored is set once the edit is decided, and completes when a write quorum has merged the version row.
+	stored *rt.Future[struct{}]
 }
 
 // appliesTo reports whether v satisfies e.onlyID.
@@ -99,7 +101,7 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 	s = s.atLevel(table.ReadAfterWrite) // the outcome must not depend on the level that the client chose
 	decide := func() (err error) {
 		proposed := false
-		e.result, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, func(v *model.Version) error {
+		e.result, e.stored, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, func(v *model.Version) error {
 			now := *v
 			v.Bypass, v.Pending = false, true
 			if err := change(v); err != nil {
@@ -172,9 +174,21 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 	return err
 }
 
+// completeEdits makes the decided edits of one key ready to be acknowledged. It updates the object row, which reads by
+// key use, while a write quorum stores the version rows, whose proposals a late write could erase.
+func (s *Store) completeEdits(ctx context.Context, edits ...*versionEdit) error {
+	err := s.applyEditToObjectRow(ctx, edits...)
+	for _, e := range edits {
+		if err == nil {
+			_, err = e.stored.Get(ctx)
+		}
+	}
+	return err
+}
+
 // applyEditToObjectRow brings the object row up to date after edits of one key have been decided.
 //
-// Errors: as reconcileObjectRow. Cost: 1 round trip, and up to 3 more if the current version was deleted.
+// Errors: as reconcileObjectRow. Cost: 1 round trip, 2 if the version is current, and up to 5 if that was deleted.
 func (s *Store) applyEditToObjectRow(ctx context.Context, edits ...*versionEdit) error {
 	e := edits[0]
 	var changed []model.VersionOrder
@@ -197,7 +211,7 @@ func (s *Store) applyEditToObjectRow(ctx context.Context, edits ...*versionEdit)
 
 // editVersion amends an existing version, and also the object row if the version is current.
 //
-// Errors: as decideVersionEdit; *DeleteMarkerError. Cost: 3 round trips.
+// Errors: as decideVersionEdit; *DeleteMarkerError. Cost: 4 round trips.
 func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*model.Version)) error {
 	// The version row decides the edit, and the object row follows. Every version has a row of its own, whereas
 	// the object row may pass to another version at any time. The decision also marks the row as pending, so a
@@ -216,31 +230,13 @@ func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*mo
 		return err
 	}
 
-	// Both writes must end before the client is answered. Without the first, a read by key would return the old
-	// state. Without the second, a late write of the version could erase a lock that was acknowledged.
-	err = s.inParallel(ctx, func(ctx context.Context) error { return s.applyEditToObjectRow(ctx, e) },
-		func(ctx context.Context) error { return s.saveLockedVersion(ctx, e) })
-	if err != nil {
+	if err := s.completeEdits(ctx, e); err != nil {
 		return quorum.WrapPartialFailure("version of object "+model.QuoteKey(e.key), err)
 	}
 
 	// The mark is cleared last, because nothing finishes an edit that has lost it.
 	s.clearPendingLater(e.bucket, []*versionEdit{e})
 	return nil
-}
-
-// saveLockedVersion writes a version whose lock has changed to a write quorum. A late write of the same row
-// cancels any proposal still held by the acceptors, so the lock must already be in the row itself.
-func (s *Store) saveLockedVersion(ctx context.Context, e *versionEdit) error {
-	if !e.result.LockChanged {
-		return nil
-	}
-	row, err := s.rows.Versions.EncodeRow(e.result.SortKey(e.key), model.ObjectRow{Winner: e.result.Version})
-	if err != nil {
-		return err
-	}
-	rows := append(slices.Clone(e.result.content), row)
-	return s.saveRows(table.WithoutThrottle(ctx), e.bucket, "lock of object "+model.QuoteKey(e.key), rows...)
 }
 
 // clearPending clears the Pending mark in the version rows of edits that have been applied.

@@ -1,6 +1,7 @@
 package table
 
 import (
+	"bytes"
 	"context"
 	"errors"
 
@@ -8,6 +9,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table/internal/conditional"
 	"granary/core/store/table/replica"
@@ -34,9 +36,10 @@ type ConditionalWrite struct {
 	Build func(replica.Head) ([]replica.Row, error)
 	// Lasting sets replica.Proposal.Lasting. The row must then record its position; see replica.VoteHooks.Lasted.
 	Lasting bool
-	// Durable makes WriteIf wait until a write quorum has stored the rows, unless all replicas have accepted them in
-	// the first round. It then takes one more round trip. Set it if a later write may keep or depend on the rows.
-	Durable bool
+	// Probe holds rows that replicas refuse whenever the bucket's state makes them refuse the rows of Build. They are
+	// validated before there is a proposal, and never stored. Without a probe, a write that only one outdated replica
+	// has accepted can take effect behind a Barrier.
+	Probe []replica.Row
 }
 
 // ErrConflict means that a conditional write lost against concurrent conditional writes of the same row until
@@ -51,7 +54,8 @@ var ErrOverwritten = conditional.ErrOverwritten
 // ConditionalJob is the name of the job that recovers conditional writes abandoned by their coordinators.
 const ConditionalJob = conditional.JobName
 
-// WriteIf writes a row if c.Check accepts its current state, and returns the head of the new state.
+// WriteIf writes a row if c.Check accepts its current state, and returns the head of the new state once a write
+// quorum has stored the rows.
 //
 // Conditional writes of a row are linearizable, both with each other and with plain writes. If Check returns
 // an error, the condition was false at some point during the call, and the row was not written. Check and
@@ -60,12 +64,29 @@ const ConditionalJob = conditional.JobName
 //
 // Errors: the error from Check; *replica.Refusal; ErrConflict; *quorum.Error, which matches quorum.ErrUnknown
 // if the write may have taken effect or still may.
-// Cost: one round trip to the farthest replica without contention; two round trips to a write quorum if a
-// replica is unresponsive, or three with c.Durable; one round trip if Check fails.
+// Cost: without contention, one round trip to the farthest replica and one to a write quorum; three round trips to a
+// write quorum if a replica is unresponsive; one round trip if Check fails.
 // Source: conditional/DESIGN.md.
 func (t *Tables) WriteIf(ctx context.Context, c ConditionalWrite) (replica.Head, error) {
-	head, _, err := t.writeIf(ctx, c, false)
-	return head, err
+	return runConditional(ctx, t, c, func(ctx context.Context, d *conditional.Decision) (replica.Head, error) {
+		return d.Head(), d.Store(ctx)
+	})
+}
+
+// DecideIf is like WriteIf, but returns as soon as the write is decided, so that a dependent write can overlap its last
+// round trip. The caller must not acknowledge its request unless stored yields no error.
+func (t *Tables) DecideIf(ctx context.Context, c ConditionalWrite) (stored *rt.Future[struct{}], err error) {
+	return runConditional(ctx, t, c, func(ctx context.Context, d *conditional.Decision) (*rt.Future[struct{}], error) {
+		done := rt.NewFuture[struct{}](t.env)
+		limit, _ := t.env.Remaining(ctx)
+		t.group.Go("store decision", func(node context.Context) error {
+			ctx, cancel := t.env.WithTimeout(rpc.WithPriority(node, rpc.PriorityOf(ctx)), limit)
+			defer cancel()
+			done.Set(struct{}{}, rt.Guard(t.env, "store decision", func() error { return d.Store(ctx) }))
+			return nil
+		})
+		return done, nil
+	})
 }
 
 // WriteVersionIf is like WriteIf, but for a state that remains as a version after it has been replaced; see
@@ -75,46 +96,63 @@ func (t *Tables) WriteIf(ctx context.Context, c ConditionalWrite) (replica.Head,
 // write has succeeded too, but a later one may have erased its rows. The caller must then write the version to a quorum
 // before it acknowledges the request.
 //
-// Cost: one round trip more than WriteIf.
-// Source: conditional/DESIGN.md, "Versions".
+// Source: conditional/DESIGN.md, "Stored writes".
 func (t *Tables) WriteVersionIf(ctx context.Context, c ConditionalWrite) (head replica.Head, stored bool, err error) {
-	return t.writeIf(ctx, c, true)
+	type result struct {
+		head   replica.Head
+		stored bool
+	}
+	r, err := runConditional(ctx, t, c, func(ctx context.Context, d *conditional.Decision) (result, error) {
+		return result{head: d.Head(), stored: d.StoreVersion(ctx)}, nil
+	})
+	return r.head, r.stored, err
 }
 
-// writeIf implements WriteIf and WriteVersionIf.
-func (t *Tables) writeIf(ctx context.Context, c ConditionalWrite, versioned bool) (_ replica.Head, stored bool,
-	_ error) {
+// runConditional decides a write and then calls store, both in a task that outlives the cancellation of ctx.
+func runConditional[R any](ctx context.Context, t *Tables, c ConditionalWrite,
+	store func(context.Context, *conditional.Decision) (R, error)) (none R, _ error) {
 	release, err := t.throttle.Admit(ctx, 1, func(int) []byte { return c.Row.PK })
 	if err != nil {
-		return replica.Head{}, false, quorum.CoordinatorError("write", c.Subject, err, false)
+		return none, quorum.CoordinatorError("write", c.Subject, err, false)
 	}
 	defer release()
 	c, revoke := c.withRevocableCallbacks(t.env)
 	defer revoke()
 	write := conditional.Write{Subject: c.Subject, Row: c.Row, ID: c.ID, Began: c.Began, Build: c.Build,
-		Check:     func(read conditional.Read) error { return c.Check(read.(rowRead).FetchResult) },
-		Versioned: versioned, Durable: c.Durable, Lasting: c.Lasting}
+		Check: func(read conditional.Read) error { return c.Check(read.(rowRead).FetchResult) },
+		Probe: c.Probe, Lasting: c.Lasting}
 
 	type result struct {
-		head   replica.Head
-		stored bool
-		err    error
+		value R
+		err   error
 	}
 	r, sent, err := runDetached(ctx, t, func(ctx context.Context) (r result) {
-		r.head, r.stored, r.err = t.coordinatorFor(c).Write(ctx, write)
+		d, err := t.coordinatorFor(c).Decide(ctx, write)
+		if err != nil {
+			return result{err: err}
+		}
+		r.value, r.err = store(ctx, d)
 		return r
 	})
 	if err != nil {
-		return r.head, false, quorum.CoordinatorError("write", c.Subject, err, sent)
+		return none, quorum.CoordinatorError("write", c.Subject, err, sent)
 	}
-	return r.head, r.stored, r.err
+	return r.value, r.err
 }
 
 // withDecidedWrites returns a function that calls fetch, and completes its result with the decided conditional writes
 // of a row.
-func (t *Tables) withDecidedWrites(ctx context.Context, row replica.RowQuery, subject string, level Consistency,
+func (t *Tables) withDecidedWrites(ctx context.Context, row replica.RowQuery, subject string, opts ReadOptions,
 	fetch func() (*FetchResult, error)) func() (*FetchResult, error) {
-	reader := t.coordinator.NewReader(row, subject, level == Monotonic)
+	writeBack := conditional.WriteBackNone
+	switch {
+	case opts.forWrite:
+		writeBack = conditional.WriteBackAll
+	case opts.Consistency == Monotonic:
+		writeBack = conditional.WriteBackVersions
+	}
+
+	reader := t.coordinator.NewReader(row, subject, writeBack)
 	return func() (*FetchResult, error) {
 		read, settled, err := reader.Read(ctx, func() (conditional.Read, error) {
 			f, err := fetch()
@@ -163,6 +201,16 @@ func EachProposedRow[T any](t *Tables, of replica.Table[T], f func(at replica.Ad
 	return errors.Join(err, failed)
 }
 
+// HasPendingWrite reports whether this node has promised a ballot that is still open, for any row of a table whose
+// partition key begins with prefix.
+func (t *Tables) HasPendingWrite(id replica.TableID, prefix []byte) (found bool, err error) {
+	err = t.eachPending(func(row replica.RowQuery, _ replica.Acceptor) bool {
+		found = row.Table == id && bytes.HasPrefix(row.PK, prefix)
+		return !found
+	})
+	return found, err
+}
+
 // newCoordinator returns a coordinator of conditional writes that reaches the replicas through r.
 func (t *Tables) newCoordinator(r conditional.Replicas) *conditional.Coordinator {
 	return conditional.New(conditional.Config{Env: t.env, Clock: t.clock, Registry: t.Store.Registry(), Replicas: r,
@@ -184,7 +232,7 @@ func (r rowReplicas) ReadNearest(ctx context.Context, row replica.RowQuery, subj
 
 func (r rowReplicas) ReadMonotonic(ctx context.Context, row replica.RowQuery, subject string) (conditional.Read,
 	error) {
-	f, err := r.t.FetchRow(ctx, row, subject, ReadOptions{Consistency: Monotonic})
+	f, err := r.t.FetchRow(ctx, row, subject, ReadOptions{Consistency: Monotonic, forWrite: true})
 	return rowRead{f, row}, err
 }
 

@@ -66,6 +66,9 @@ type ReadOptions struct {
 	// The caller must bound the staleness with Tables.LeaseAge. At any level but Eventual, the read fails with
 	// ErrOffline.
 	Offline bool
+
+	// forWrite marks the monotonic read of a conditional write; see conditional.WriteBackAll.
+	forWrite bool
 }
 
 // check refuses a guarantee that an offline read cannot give.

@@ -177,7 +177,7 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 		return nil, err
 	}
 
-	// A conditional write is acknowledged before replicas merge it, so ask for their pending proposals too. An eventual
+	// A conditional write is decided before replicas merge it, so ask for their pending proposals too. An eventual
 	// read may miss it, like any other write.
 	level := opts.Consistency
 	if level == Eventual {
@@ -185,7 +185,7 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	}
 	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args, Table: row.Table, Sort: row.Sort}
 	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
-	read := t.withDecidedWrites(ctx, row, subject, level,
+	read := t.withDecidedWrites(ctx, row, subject, opts,
 		func() (*FetchResult, error) { return t.fetch(ctx, view, opts, req, subject) })
 
 	// The newest row in a read quorum may be on a single replica, where the next read could miss it. Only the

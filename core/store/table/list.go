@@ -219,14 +219,25 @@ func decodePage[T any](l *listMerger, decode func([]byte) (T, error)) (page List
 // quorum. An eventual listing uses only the nearest replica.
 func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject string, after *Barrier,
 	opts ReadOptions) (answers [][]replicaPage, err error) {
+	schema, err := t.Store.Registry().Schema(req.Table)
+	if err != nil {
+		return nil, err
+	}
+
+	// A write that was promised a ballot before the barrier may have its proposal on a replica that lacks the barrier.
+	resolve := t.coordinator.Resolve
+	if after != nil && schema.Voted() {
+		resolve, req.Promises = t.coordinator.ResolveAndClose, t.hasFeature(featureListedPromises)
+	}
+
 	view := func() (migration.View, error) { return t.topology.View(layout.PrefixOf(req.PK)) }
 	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 		req.Plan = v.Plan()
 		var open map[string]replica.RowQuery
 		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, after, opts)
 
-		// A pending proposal may be an acknowledged write that the pages do not show yet. One repetition is
-		// enough: a write that was acknowledged before the first listing is among its rows or its proposals,
+		// A pending proposal may be a decided write that the pages do not show yet. One repetition is
+		// enough: a write that was decided before the first listing is among its rows or its proposals,
 		// unless a replica had too many proposals to name them all.
 		for truncated := true; truncated && err == nil && len(open) > 0 && opts.Consistency != Eventual; {
 			truncated = len(open) > conditional.PendingLimit(t.env)
@@ -236,7 +247,7 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 				rows = append(rows, open[key])
 			}
 			// the decided rows are now on a write quorum
-			if err = t.coordinator.Resolve(ctx, rows, func() {}); err == nil {
+			if err = resolve(ctx, rows, func() {}); err == nil {
 				first := answers
 				answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, after, opts)
 

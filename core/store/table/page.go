@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -45,7 +46,12 @@ type pageRequest struct {
 	Bytes   int             `cbor:"6,keyasint,omitempty"` // size limit of the response; 0 means pageBytesMax
 	Queries []pageQuery     `cbor:"4,keyasint"`
 	Plan    migration.Plan  `cbor:"5,keyasint,omitzero"`
+	// Promises makes a row count as pending even if it has a promise and no proposal; see featureListedPromises.
+	Promises bool `cbor:"7,keyasint,omitempty"`
 }
+
+// featureListedPromises lets a listing behind a Barrier ask for the promises of conditional writes.
+const featureListedPromises membership.Feature = 4
 
 // pageQuery requests the rows in the sort key range [Start, End). A nil End means no bound. If Delimiter is
 // set, rows whose sort keys are equal up to the first delimiter after PrefixLen bytes form a group, and the
@@ -136,10 +142,15 @@ func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.
 	if !s.SupportsConditional() {
 		return nil, nil
 	}
+	find := t.Store.Registry().RowsWithProposals
+	if req.Promises {
+		find = t.Store.Registry().RowsWithPromises
+	}
+
 	limit, listed := conditional.PendingLimit(t.env), map[string]bool{}
 	err = t.store.View(func(r kv.Reader) error {
 		for _, ask := range req.Queries {
-			rows, err := t.Store.Registry().RowsWithProposals(r, req.Table, req.PK, ask.Start, ask.End, limit+1)
+			rows, err := find(r, req.Table, req.PK, ask.Start, ask.End, limit+1)
 			if err != nil {
 				return err
 			}

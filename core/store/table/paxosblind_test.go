@@ -12,7 +12,7 @@ import (
 )
 
 // A proposal is a regular one on one replica, a fast one on another, and missing on the third. It is not decided, so a
-// read of the first two may return it only after a recovery.
+// read of the first two may store it only after a recovery.
 func playProposalOfTwoKinds(c *paxosCluster) error {
 	c.set(lost, c.a, "c", allPhases...)
 	c.set(lost, c.a, "b", replica.Accept)
@@ -20,7 +20,11 @@ func playProposalOfTwoKinds(c *paxosCluster) error {
 	c.take(c.a, 1, 0)
 
 	c.require(c.Model.Cut(c.b.Name, c.c.Name))
-	first := c.read(c.b, ReadAfterWrite).Holder
+	c.set(lost, c.b, "bc", replica.Learn)
+	c.tryRead(c.b)
+	first := c.read(c.a, Eventual).Holder
+
+	c.set(delivered, c.b, "bc", replica.Learn)
 	c.require(errors.Join(c.Model.Heal(c.b.Name, c.c.Name), c.Model.Cut(c.b.Name, c.a.Name)))
 	second := c.read(c.b, ReadAfterWrite).Holder
 	return brokenIf(first == 1 && second != 1, "reads returned holder %d, and then %d", first, second)
@@ -80,7 +84,8 @@ func (c *paxosCluster) prepareOnly(n *testNode, holder byte, missed string) *wri
 
 	// take would wait so long that the backoff of a preempted write outlasts its deadline.
 	o := &writeOutcome{err: errRunning}
-	n.Env.Go("write", func() { _, o.err = n.takeLock(n.Env.Background(), holder, 0, uint16(holder)) })
+	w := n.lockWrite(holder, 0, uint16(holder))
+	n.Env.Go("write", func() { _, o.err = n.tables.DecideIf(n.Env.Background(), w) })
 	c.Run(3 * roundTrip)
 	return o
 }
@@ -136,9 +141,10 @@ func playFastProposalAfterCopy(c *paxosCluster) error {
 			c.require(err)
 		})
 	}
-	c.heal()
-	c.require(write.err)
+	c.set(lost, c.b, "bc", replica.Learn)
+	c.set(delivered, c.b, "a", replica.FastAccept)
+	c.Run(replica.WriteTimeout)
 
 	c.retireLayout()
-	return brokenIf(c.read(c.b, Monotonic).Holder != 1, "a read misses the acknowledged write")
+	return brokenIf(write.err == nil && c.read(c.c, Monotonic).Holder != 1, "a read misses the decided write")
 }

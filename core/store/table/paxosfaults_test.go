@@ -113,10 +113,11 @@ func (o *writeOutcome) failed() bool {
 }
 
 // start begins a write, and runs the cluster until the write's messages have arrived, or a fault has blocked it for two
-// seconds.
+// seconds. The write ends at its decision, which is all that most rules are about, and at which versions 0.1 to 0.3
+// acknowledge it.
 func (c *paxosCluster) start(n *testNode, w ConditionalWrite) *writeOutcome {
 	o := &writeOutcome{err: errRunning}
-	n.Env.Go("write", func() { _, o.err = n.tables.WriteIf(n.Env.Background(), w) })
+	n.Env.Go("write", func() { _, o.err = n.tables.DecideIf(n.Env.Background(), w) })
 	for waited := time.Duration(0); o.err == errRunning && waited < 2*time.Second; waited += roundTrip {
 		c.Run(roundTrip)
 	}
@@ -150,6 +151,16 @@ func (c *paxosCluster) read(n *testNode, level Consistency) (l lock) {
 		c.require(err)
 	})
 	return l
+}
+
+// tryRead reads the lock at a node for the sake of its side effects. The read may fail.
+func (c *paxosCluster) tryRead(n *testNode) {
+	c.do(n, func(ctx context.Context) {
+		ctx, cancel := n.Env.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		_, _ = n.holder(ctx, ReadAfterWrite)
+	})
+	c.Run(roundTrip)
 }
 
 func (c *paxosCluster) raisePurgeMark(mark hlc.Stamp, at ...*testNode) {

@@ -59,12 +59,14 @@ func (c *paxosCluster) readWithOldLayout(level Consistency) lock {
 	return seen
 }
 
-// Such a read finds a proposal that only the old replica has accepted, after the new replicas have copied its rows.
+// Such a read finds a proposal on two replicas that know a newer layout, whose own replicas may not have accepted it.
+// The third has no write fence yet, and would merge the rows.
 func playReadWithOldLayout(c *paxosCluster) error {
-	c.changeLayout("bc")
-	c.accept(1, c.a)
-	seen := c.readWithOldLayout(ReadAfterWrite).Holder
-	return brokenIf(seen == 1 && c.take(c.b, 2, 0).err == nil, "a read returned a write that never took effect")
+	c.accept(1, c.a, c.b)
+	c.setGuard(c.a, migration.Guard{Newest: 2, Synced: 1})
+	c.setGuard(c.b, migration.Guard{Newest: 2, Synced: 1})
+	c.tryRead(c.c)
+	return brokenIf(c.read(c.c, Eventual).Holder == 1, "a read stored a write that may never be decided")
 }
 
 // Such a read is monotonic, and finds a plain write that only the old replica has.

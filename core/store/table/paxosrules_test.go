@@ -31,7 +31,8 @@ func TestConditionalRules(t *testing.T) {
 		{play: playOverwrittenFastProposal, mutants: []string{"conditional: silence counts as a rejection"}},
 		{play: playRecoveryAfterPrepare, mutants: []string{"conditional: a rejected fast proposal is never recovered"}},
 		{play: playWriteAroundDeletion, mutants: []string{"conditional: a rejected fast proposal is never recovered"}},
-		{play: playNewChain, mutants: []string{"conditional: a new chain forgets the old one"}},
+		{play: playNewChain, mutants: []string{"conditional: a new chain forgets the old one",
+			"revert: a purge mark hides the outcome"}},
 		{play: playCreationFromBeforeDeletion, mutants: []string{"conditional: a new chain follows any deletion"}},
 		{play: playCreationOnBallot, mutants: []string{"conditional: a ballot hides the purge mark"}},
 		{play: playListingOfOtherReplicas, mutants: []string{"conditional: a repeated listing forgets the first"}},
@@ -39,6 +40,8 @@ func TestConditionalRules(t *testing.T) {
 		{play: playRecoveryDuringWithdrawal, mutants: []string{"conditional: a refusal precedes the withdrawal",
 			"conditional: a withdrawal ignores higher promises"}},
 		{play: playRecoveryAfterWithdrawal, mutants: []string{"conditional: a closed ballot is recovered"}},
+		{play: playDecisionBelowClosedStamp, mutants: []string{"conditional: a refused decision counts as stored"}},
+		{play: playReadOfOneLearner, mutants: []string{"conditional: reads ignore open proposals"}},
 		{play: playLateAccept, mutants: []string{"conditional: a closed ballot is accepted"}},
 		{play: playRefusalByOneReplica, mutants: []string{"revert: a refusal hides an unknown outcome"}},
 		{play: playPreemptedReader, mutants: []string{"conditional: readers do not back off"}},
@@ -122,7 +125,8 @@ func TestPromiseFromTheFutureIsRefused(t *testing.T) {
 	})
 
 	for _, phase := range allPhases {
-		req := &replica.PaxosRequest{Phase: phase, Row: lockRow, Proposal: &replica.Proposal{}, Plan: c.View.Plan()}
+		req := &replica.PaxosRequest{Phase: phase, Row: lockRow, Ballot: replica.Ballot{Stamp: 1},
+			Proposal: &replica.Proposal{}, Plan: c.View.Plan()}
 		c.do(c.a, func(ctx context.Context) {
 			if _, err := (rowReplicas{c.a.tables}).Call(ctx, c.c.ID, req); !errors.Is(err, hlc.ErrAhead) {
 				t.Errorf("phase %d: got %v, want %v", phase, err, hlc.ErrAhead)
@@ -303,6 +307,19 @@ func playCreationOnBallot(c *paxosCluster) error {
 	return brokenIf(c.read(c.c, Monotonic).Holder != 1, "the tombstone has replaced an acknowledged write")
 }
 
+// Only a learns of a decision. It shows the write to a reader, and then fails.
+func playReadOfOneLearner(c *paxosCluster) error {
+	c.set(lost, c.a, "c", allPhases...)
+	c.set(lost, c.a, "b", replica.Learn)
+	c.require(c.take(c.a, 1, 0).err)
+	c.require(c.Model.Cut(c.a.Name, c.b.Name))
+	first := c.read(c.a, ReadAfterWrite).Holder
+
+	c.cut(c.a.Name)
+	second := c.read(c.b, ReadAfterWrite).Holder
+	return brokenIf(second != first, "reads returned holder %d, and then %d", first, second)
+}
+
 // A listing is repeated because of another row's proposal. An acknowledged write is in the table of a replica that
 // answers the first time, and only in the acceptor of one that answers the second time.
 func playListingOfOtherReplicas(c *paxosCluster) error {
@@ -402,6 +419,21 @@ func playLateAccept(c *paxosCluster) error {
 	c.Run(replica.WriteTimeout)
 	c.require(write.err)
 	return brokenIf(c.read(c.b, ReadAfterWrite).Holder != 1, "a read misses the acknowledged write")
+}
+
+// A write is decided without c. Its rows miss b, and reach c only after that replica has closed their timestamp.
+func playDecisionBelowClosedStamp(c *paxosCluster) error {
+	c.set(lost, c.a, "b", replica.Learn)
+	c.set(lost, c.a, "c", replica.FastAccept, replica.Accept)
+	c.set(held, c.a, "c", replica.Learn)
+	err := errRunning
+	c.a.Env.Go("write", func() { _, err = c.a.takeLock(c.a.Env.Background(), 1, 0, 1) })
+	c.Run(2 * time.Second)
+	c.raisePurgeMark(c.stamp().Add(-time.Second), c.c)
+
+	c.set(delivered, c.a, "c", replica.Learn)
+	c.Run(replica.WriteTimeout)
+	return brokenIf(!errors.Is(err, quorum.ErrUnknown), "with one copy, the write returned %v", err)
 }
 
 // One replica accepts a proposal, one refuses it, and the third stays silent until the deadline.
@@ -530,10 +562,12 @@ func playWriteDuringMigration(c *paxosCluster) error {
 func playReadDuringMigration(c *paxosCluster) error {
 	c.changeLayout("bc")
 	c.accept(1, c.a)
-	seen := c.read(c.a, ReadAfterWrite).Holder
+	c.set(lost, c.a, "bc", allPhases...)
+	c.tryRead(c.a)
+	seen := c.read(c.a, Eventual).Holder
 
 	c.retireLayout()
-	return brokenIf(seen == 1 && c.take(c.b, 2, 0).err == nil, "a read returned a write that never took effect")
+	return brokenIf(seen == 1 && c.take(c.b, 2, 0).err == nil, "a read stored a write that never took effect")
 }
 
 // Replicas that have filled up since they accepted a proposal still store its decision.
@@ -546,5 +580,23 @@ func TestFullReplicasStoreAcceptedProposal(t *testing.T) {
 	}
 	if got := c.read(c.a, Eventual).Holder; got != 1 {
 		t.Errorf("the replica stores holder %d, want 1", got)
+	}
+}
+
+// An acceptor asserts that a coordinator does not send two proposals under one ballot.
+func TestAcceptorAssertsSingleProposal(t *testing.T) {
+	c := newPaxosCluster(t, "")
+	b := replica.Ballot{Stamp: c.stamp()}
+	c.a.Env.Go("faulty coordinator", func() {
+		for id := range byte(2) {
+			head := replica.PaxosState{Absent: true}.NextHead(0, b.Stamp, [16]byte{id})
+			rows, err := c.a.lockWrite(1, 0, 1).Build(head)
+			c.require(err)
+			_, _ = c.a.tables.handlePaxos(c.a.Env.Background(), c.a.ID, &replica.PaxosRequest{Phase: replica.Accept,
+				Row: lockRow, Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: rows}, Plan: c.View.Plan()})
+		}
+	})
+	if err := c.Sched.Run(c.Sched.Now() + time.Second); !strings.Contains(fmt.Sprint(err), "a single proposal") {
+		t.Errorf("the run ended with %v, want a failed assertion", err)
 	}
 }

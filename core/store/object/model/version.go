@@ -211,29 +211,6 @@ func (t *Tables) admitObject(tx *replica.Tx, at replica.Address, _ *ObjectRow, i
 	return t.checkNoUnversionedProposal(tx, at, in.Winner)
 }
 
-// checkNoUnversionedProposal refuses the plain write of a version while a write from before versioning was enabled is
-// pending. That write may have been acknowledged. The version would erase it, and keep the object before it instead.
-func (t *Tables) checkNoUnversionedProposal(tx *replica.Tx, at replica.Address, in Version) error {
-	if in.Versioning != bucket.Versioned || in.Head().IsConditional() {
-		return nil
-	}
-	a, _, err := tx.Acceptor(replica.Object, at.Sort)
-	if err != nil || a.Accepted == nil {
-		return err
-	}
-	proposed, err := t.Objects.Decode(a.Accepted.Rows[len(a.Accepted.Rows)-1].Value)
-	if err != nil {
-		return err
-	}
-
-	// An amended tombstone only records that the last version of a key was deleted.
-	v := proposed.Winner
-	if v.Versioning == bucket.Unversioned && (v.Exists() || v.Amended == (replica.Head{})) {
-		return bucket.VersioningRefusal(bucket.Versioned)
-	}
-	return nil
-}
-
 // RefusedVersionChange is the code with which a replica refuses to delete or amend a version.
 const RefusedVersionChange = "version-change"
 

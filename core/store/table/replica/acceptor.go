@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/rt"
 	"granary/core/store/table/rowkey"
 )
 
@@ -128,6 +129,18 @@ func (r *Registry) RowsWithProposals(at kv.Reader, table TableID, pk, start, end
 	}
 	others, err := r.rowsWithLastingProposals(at, table, pk, start, end, limit-len(rows))
 	return append(rows, others...), err
+}
+
+// RowsWithPromises returns up to limit rows among the sort keys [start, end) of a table that have an acceptor, with or
+// without a proposal.
+func (r *Registry) RowsWithPromises(at kv.Reader, table TableID, pk, start, end []byte, limit int) (rows []RowQuery,
+	err error) {
+	lo, hi := NewReader(at, pk).KeyBounds(table, start, end)
+	err = r.EachPending(at, rowkey.Range{Lo: lo, Hi: hi}, func(row RowQuery, _ Acceptor) bool {
+		rows = append(rows, row)
+		return len(rows) < limit
+	})
+	return rows, err
 }
 
 // findProposals returns up to limit rows among the sort keys [start, end) of a table whose accepted proposals match.
@@ -421,8 +434,8 @@ type PaxosRequest struct {
 	Phase  Phase    `cbor:"1,keyasint"`
 	Row    RowQuery `cbor:"2,keyasint"`
 	Ballot Ballot   `cbor:"3,keyasint"`
-	// Proposal is set in every phase except Prepare. In Learn it carries rows only for replicas that lack
-	// them.
+	// Proposal is optional in Prepare, where it has only rows to validate, which versions 0.1 to 0.3 ignore. In Learn
+	// it may omit the rows for replicas that have them.
 	Proposal *Proposal `cbor:"4,keyasint,omitempty"`
 	// Recovery is set when a previously accepted proposal is proposed again. The proposal may already be
 	// decided, so the replica skips validation.
@@ -475,7 +488,7 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 		}
 		tx := s.newTx(w, q.Row.PK, &after)
 		tx.origin, tx.stampMax, tx.began, tx.unsynced = Coordinator, stampMax, q.Began, !p.InSync
-		d := &paxosStep{PaxosRequest: q, Schema: schema, tx: tx, key: tx.KeyOf(q.Row.Table, q.Row.Sort)}
+		d := &paxosStep{PaxosRequest: q, Schema: schema, env: s.env, tx: tx, key: tx.KeyOf(q.Row.Table, q.Row.Sort)}
 		if !p.InSync {
 			d.unsyncedFloor = s.unsyncedFloor(w)
 		}
@@ -498,6 +511,7 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 type paxosStep struct {
 	*PaxosRequest
 	Schema
+	env      rt.Env
 	tx       *Tx
 	key      []byte
 	acceptor Acceptor
@@ -532,6 +546,8 @@ func (ps *paxosStep) run(p *PaxosReply) (err error) {
 	if ps.Phase == Learn {
 		if ps.Ballot.Compare(closed) > 0 || ps.hasAcceptedProposal() {
 			p.OK, err = ps.applyDecision()
+		} else {
+			p.Promised = closed // shows that the rows were not merged, not even into a newer state
 		}
 		return err
 	}
@@ -548,16 +564,56 @@ func (ps *paxosStep) run(p *PaxosReply) (err error) {
 		return nil
 	}
 
+	before := ps.acceptor
+	if err := ps.validateProbe(); err != nil {
+		return err
+	}
+
 	// Accepting a ballot also promises it, because this replica may have seen no Prepare.
 	if ps.Phase != Prepare {
 		err = ps.acceptProposal()
 	}
 	ps.acceptor.Promised, ps.acceptor.Query = ps.Ballot, ps.Row.Query
 	p.Accepted = ps.acceptor.Accepted
-	if err == nil {
-		err = ps.acceptor.put(ps.tx.w, ps.key)
+	if err != nil {
+		return err
 	}
-	return err
+	if !ps.assertTransition(before) {
+		return rt.ErrAssertion
+	}
+	return ps.acceptor.put(ps.tx.w, ps.key)
+}
+
+// assertTransition asserts the rules of Paxos for the change from before to ps.acceptor.
+func (ps *paxosStep) assertTransition(before Acceptor) bool {
+	promised, was, is := ps.acceptor.Promised, before.Accepted, ps.acceptor.Accepted
+	keepsValue := was == nil || is == nil || was.Ballot != is.Ballot || was.Head == is.Head
+	return ps.env.Always(promised.Compare(before.Promised) >= 0, "the promise for a row never decreases") &&
+		ps.env.Always(is == nil || is.Ballot.Compare(promised) <= 0, "the promise for a row covers its proposal") &&
+		ps.env.Always(keepsValue, "a ballot of a row carries a single proposal")
+}
+
+// validateProbe refuses a Prepare phase if the write that follows would be refused. Once any replica has accepted a
+// proposal, a recovery may have to decide it without validation.
+func (ps *paxosStep) validateProbe() error {
+	if ps.Phase != Prepare || ps.Proposal == nil {
+		return nil
+	}
+	return ps.validateRows(ps.Proposal.Rows)
+}
+
+// validateRows checks proposed rows like those of a plain write. In a recovery, it checks only that their tables exist.
+func (ps *paxosStep) validateRows(rows []Row) error {
+	for _, row := range rows {
+		s, err := ps.tx.registry.Schema(row.Table)
+		if err == nil && !ps.Recovery {
+			err = s.checkProposed(ps.tx, Address{ps.Row.PK, row.Sort}, row.Value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // loadRow reads the local row into ps.row and ps.state.
@@ -606,20 +662,14 @@ func (ps *paxosStep) acceptProposal() error {
 	}
 
 	// This is the last chance to refuse the rows, because a decided write must be merged. For the same
-	// reason, a recovered proposal is not checked: it may already have been acknowledged.
+	// reason, a recovered proposal is not checked: it may already have been decided.
 	if !ps.Recovery {
 		if err := ps.tx.checkUploadAge(); err != nil {
 			return err
 		}
 	}
-	for _, row := range p.Rows {
-		s, err := ps.tx.registry.Schema(row.Table)
-		if err == nil && !ps.Recovery {
-			err = s.checkProposed(ps.tx, Address{ps.Row.PK, row.Sort}, row.Value)
-		}
-		if err != nil {
-			return err
-		}
+	if err := ps.validateRows(p.Rows); err != nil {
+		return err
 	}
 	ps.acceptor.Accepted = &p
 	return nil
@@ -660,11 +710,17 @@ func (ps *paxosStep) applyDecision() (ok bool, err error) {
 	if ps.hasAcceptedProposal() {
 		ps.tx.checkSpace = nil
 	}
-	if _, err := ps.tx.MergeFrom(Learned, rows); err != nil {
+	purged, err := ps.tx.MergeFrom(Learned, rows)
+	if err != nil {
 		return false, err
 	}
 	if err := ps.loadRow(); err != nil {
 		return false, err
+	}
+
+	isBehind := ps.hasAcceptedProposal() && ps.Voted() && purged == 0 && ps.state.Head.Compare(head) < 0
+	if !ps.env.Always(!isBehind, "a row is at least as new as the proposal that it has learned") {
+		return false, rt.ErrAssertion
 	}
 
 	// A replica that is not in sync only confirms that it has stored the decision, as for a plain write. It may hold

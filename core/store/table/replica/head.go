@@ -28,6 +28,9 @@ func (b Ballot) Max(o Ballot) Ballot {
 	return b
 }
 
+// IsClosedStamp reports whether b stands for a replica's closed timestamp, and not for the attempt of a coordinator.
+func (b Ballot) IsClosedStamp() bool { return b.ID == maxID }
+
 // Head is the version of a voted row. Heads are totally ordered, and the zero Head is the oldest.
 //
 // Plain (unconditional) writes are ordered by timestamp and then by ID. A conditional write sorts directly

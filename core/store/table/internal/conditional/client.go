@@ -31,6 +31,8 @@ type client struct {
 	countsUnsynced bool
 	// countsReplaced makes a replica's answer to Learn count even if it has merged the rows into a newer state.
 	countsReplaced bool
+	// closesAtQuorum makes a recovery end with closeBallotAtQuorum.
+	closesAtQuorum bool
 
 	maxStampSeen hlc.Stamp               // highest ballot timestamp in any reply
 	causes       []quorum.ReplicaFailure // failures of the last unsuccessful round
@@ -103,7 +105,7 @@ func (c *client) awaitQuorum(ctx context.Context, view migration.View, round *Ro
 	for reply := range round.GatherBallot(ctx, c.ExpectedDelay, tally) {
 		c.observeStamps(reply)
 		answer := voteOf(reply)
-		if c.countsReplaced && answer.Vote == quorum.TooOld {
+		if c.countsReplaced && answer.Vote == quorum.TooOld && reply.Value.InSync && hasMerged(reply) {
 			answer = quorum.WriteAnswer{Vote: quorum.Newest}
 		}
 		tally.Add(reply.Node, answer)
@@ -146,16 +148,12 @@ func voteOf(reply Reply) quorum.WriteAnswer {
 	return quorum.WriteAnswer{Vote: quorum.Stored}
 }
 
-// runAccept runs the Accept phase under a ballot that a write quorum has promised, and returns the replicas
-// that accepted.
-func (c *client) runAccept(ctx context.Context, view migration.View, req replica.PaxosRequest) (map[rt.NodeID]bool,
-	error) {
+// runAccept runs the Accept phase under a ballot that a write quorum has promised.
+func (c *client) runAccept(ctx context.Context, view migration.View, req replica.PaxosRequest) error {
 	req.Phase = replica.Accept
-	accepted := map[rt.NodeID]bool{}
 	round := c.sendToAll(view, req)
-	err := c.awaitQuorum(ctx, view, round, func(reply Reply) { accepted[reply.Node] = true })
-	round.FinishInBackground(req.Proposal.Size())
-	return accepted, err
+	defer round.FinishInBackground(req.Proposal.Size())
+	return c.awaitQuorum(ctx, view, round, nil)
 }
 
 // sendLearn announces to all replicas that p was decided at ballot b. Replicas in has already hold the rows,
@@ -177,6 +175,22 @@ func (c *client) sendLearn(view migration.View, b replica.Ballot, p *replica.Pro
 func (c *client) closeBallot(view migration.View, b replica.Ballot, read Read) *Round {
 	state, _ := c.stateOf(read) // cannot fail: the row has been decoded before
 	return c.sendLearn(view, b, &replica.Proposal{Head: state.Head, Rows: c.absentRows(read)}, nil)
+}
+
+// closeBallotAtQuorum is like closeBallot, but also ensures that no proposal up to b can be recovered any more. This
+// requires a write quorum to close b before any of its members has promised a higher ballot.
+//
+// Errors: errPreempted if that is not certain.
+func (c *client) closeBallotAtQuorum(ctx context.Context, view migration.View, b replica.Ballot, read Read) error {
+	round := c.closeBallot(view, b, read)
+	defer round.FinishInBackground(0)
+
+	highest := b
+	err := c.awaitQuorum(ctx, view, round, func(reply Reply) { highest = highest.Max(reply.Value.Promised) })
+	if err != nil || highest != b {
+		return errPreempted
+	}
+	return nil
 }
 
 // absentRows returns the row in which replicas store a ballot if the read found no row, or nil if the zero row will do.

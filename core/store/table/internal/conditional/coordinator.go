@@ -24,7 +24,7 @@ type Replicas interface {
 	Call(ctx context.Context, to rt.NodeID, req *replica.PaxosRequest) (*replica.FetchResponse, error)
 	// ReadNearest reads a row from the nearest replica, and ignores pending proposals.
 	ReadNearest(ctx context.Context, row replica.RowQuery, subject string) (Read, error)
-	// ReadMonotonic returns a current state of a row that no later read can miss.
+	// ReadMonotonic returns a current state of a row that a write quorum holds.
 	ReadMonotonic(ctx context.Context, row replica.RowQuery, subject string) (Read, error)
 	// NewRead returns a Read without replies, which takes ownership of round. If round is nil, the Read can only join
 	// replies, and must not be awaited or ended.

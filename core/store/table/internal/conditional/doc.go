@@ -3,7 +3,7 @@
 //
 // It is the proposer's side of a variant of CASPaxos. A [Coordinator] does three things:
 //
-//  1. [Coordinator.Write] proposes a successor of a row's state, and determines the outcome.
+//  1. [Coordinator.Decide] proposes a successor of a row's state, and its [Decision] stores that on a write quorum.
 //  2. A [Reader] makes a quorum read reflect the writes that are decided, but that the replicas have not learned yet.
 //  3. [Coordinator.Resolve] completes or rules out the pending writes of other coordinators, for listings, for copies
 //     to a new replica, and for the [RecoveryJob].

@@ -84,18 +84,16 @@ func (p *proposer) sendFastProposal(ctx context.Context, view migration.View, b 
 	case len(accepted) < len(votes.set.Nodes):
 		// A write quorum does not decide a fast proposal. But it has promised b, which takes the place of
 		// Prepare.
-		if accepted, err = p.sendProposal(ctx, view, b); err != nil {
+		if err := p.sendProposal(ctx, view, b); err != nil {
 			return nil, err
 		}
 	}
 
-	// The write is decided. Readers find it in the acceptors, so the client need not wait for Learn.
 	if !quorum.BeforeDeadline(p.Env, ctx) {
 		return nil, context.DeadlineExceeded
 	}
 	p.Env.Sometimes("a conditional write took one round", len(accepted) == len(votes.set.Nodes))
-	p.sendLearn(view, b, p.proposal, accepted).FinishInBackground(0)
-	p.unanimous = !p.usedSlowPath
+	p.decidedAt = b
 	return nil, nil
 }
 

@@ -11,7 +11,7 @@ import (
 //
 // Errors: *quorum.Error; context errors.
 func (c *Coordinator) Preempt(ctx context.Context, row replica.RowQuery, subject string) (replica.Head, error) {
-	p := &proposer{client: c.newClient(row, subject)}
+	p := c.newClient(row, subject)
 	var state replica.PaxosState
 	err := p.retryPreempted(ctx, func() error {
 		view, err := p.currentView()
@@ -22,7 +22,7 @@ func (c *Coordinator) Preempt(ctx context.Context, row replica.RowQuery, subject
 		if err != nil {
 			return err
 		}
-		read, _, err := p.runPrepare(ctx, view, b)
+		read, _, err := p.runPrepare(ctx, view, b, nil)
 		if err != nil {
 			return errPreempted // as in trySlowPath
 		}
@@ -31,7 +31,7 @@ func (c *Coordinator) Preempt(ctx context.Context, row replica.RowQuery, subject
 		if err != nil {
 			return err
 		}
-		return p.withdrawProposal(ctx, view, b, read, nil)
+		return p.closeBallotAtQuorum(ctx, view, b, read)
 	})
 	return state.Head, err
 }

@@ -11,10 +11,14 @@ import (
 
 // runPrepare runs the Prepare phase for ballot b and returns the row's current state, once a write quorum has
 // promised b and holds that state. It first recovers any proposal that may have been decided. used reports
-// whether the recovery consumed b.
-func (c *client) runPrepare(ctx context.Context, view migration.View, b replica.Ballot) (read Read, used bool,
-	err error) {
-	round := c.sendToAll(view, replica.PaxosRequest{Phase: replica.Prepare, Ballot: b})
+// whether the recovery consumed b. probe is Write.Probe, or nil if no new proposal will follow.
+func (c *client) runPrepare(ctx context.Context, view migration.View, b replica.Ballot,
+	probe []replica.Row) (read Read, used bool, err error) {
+	req := replica.PaxosRequest{Phase: replica.Prepare, Ballot: b}
+	if probe != nil {
+		req.Proposal = &replica.Proposal{Rows: probe}
+	}
+	round := c.sendToAll(view, req)
 	read = c.Replicas.NewRead(view, c.row, c.subject, round)
 
 	// The proposals of all replicas are considered, but only the rows of those that are in sync. Any other store may
@@ -84,7 +88,7 @@ func (c *client) recoverProposal(ctx context.Context, view migration.View, b rep
 	}
 
 	c.Env.Sometimes("a conditional write was finished by another node", true)
-	if _, err := c.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: found, Recovery: true}); err != nil {
+	if err := c.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: found, Recovery: true}); err != nil {
 		return false, err
 	}
 	return true, c.joinDecided(read, found, b)

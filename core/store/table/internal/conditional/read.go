@@ -9,32 +9,43 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Reader makes the reads of one request reflect the decided writes of a row. A write is acknowledged before the
-// replicas merge it, so its rows may exist only in their acceptors. A Reader is used by one task.
+// Reader makes the reads of one request reflect the decided writes of a row, whose rows may exist only in the replicas'
+// acceptors. Another request may have seen such a write already. A Reader is used by one task.
 type Reader struct {
 	client    *client
-	monotonic bool
+	writeBack WriteBack
 }
 
+// WriteBack selects the conditional writes that the caller of a Reader writes back unless a write quorum holds them.
+type WriteBack uint8
+
+const (
+	// WriteBackNone is for reads at the default level.
+	WriteBackNone WriteBack = iota
+	// WriteBackVersions is for monotonic reads. No later read can miss a decided state, but it could miss the version.
+	WriteBackVersions
+	// WriteBackAll is for the reads of a conditional write, which may find and acknowledge an earlier attempt.
+	WriteBackAll
+)
+
 // NewReader returns a Reader for a row. subject describes the row in error messages. If row.Table is 0, there are no
-// proposals to look for, and reads are returned as they are. monotonic is set if the caller writes back every state
-// that is neither settled nor on a write quorum.
-func (c *Coordinator) NewReader(row replica.RowQuery, subject string, monotonic bool) Reader {
-	return Reader{client: c.newClient(row, subject), monotonic: monotonic}
+// proposals to look for, and reads are returned as they are.
+func (c *Coordinator) NewReader(row replica.RowQuery, subject string, writeBack WriteBack) Reader {
+	return Reader{client: c.newClient(row, subject), writeBack: writeBack}
 }
 
 // Read returns the result of fetch, completed so that it includes every decided write and no undecided one. fetch must
 // read a quorum, and ask for the replicas' pending proposals. It may be called several times. settled reports whether
-// the state was established by consensus, so that no later read can miss it, or its version if it has one.
+// the state was established by consensus, and needs no write-back.
 //
 // Errors: from fetch; *quorum.Error; context errors.
-// Cost: nothing beyond fetch, unless its replies leave a proposal in doubt, or show that of a version.
+// Cost: nothing beyond fetch, unless its replies show a proposal.
 // Source: DESIGN.md, "Reads and recovery".
 func (r Reader) Read(ctx context.Context, fetch func() (Read, error)) (read Read, settled bool, err error) {
 	// A preempted read starts over without a ballot, because the competitor has usually resolved the row by then.
 	err = r.client.retryPreempted(ctx, func() (err error) {
 		if read, err = fetch(); err == nil && r.client.row.Table != 0 {
-			read, settled, err = r.client.completeRead(ctx, read, r.monotonic)
+			read, settled, err = r.client.completeRead(ctx, read, r.writeBack)
 		}
 		return err
 	})
@@ -46,7 +57,7 @@ func (r Reader) Read(ctx context.Context, fetch func() (Read, error)) (read Read
 
 // completeRead ensures that a read reflects every decided write. If the replies are inconclusive, it waits for more
 // replies, and as a last resort runs Paxos on the row and returns a different Read.
-func (c *client) completeRead(ctx context.Context, read Read, monotonic bool) (_ Read, settled bool, _ error) {
+func (c *client) completeRead(ctx context.Context, read Read, writeBack WriteBack) (_ Read, settled bool, _ error) {
 	for more := true; more; more = c.awaitExpectedReply(ctx, read) {
 		p, sure, err := c.findDecidedProposal(read, replica.Head{})
 		switch {
@@ -54,7 +65,7 @@ func (c *client) completeRead(ctx context.Context, read Read, monotonic bool) (_
 			read.Abandon()
 			return nil, false, err
 		case sure:
-			settled, err := c.settleRead(ctx, read, p, monotonic)
+			settled, err := c.settleRead(ctx, read, p, writeBack)
 			if err != nil {
 				read.Abandon()
 			}
@@ -70,8 +81,8 @@ func (c *client) completeRead(ctx context.Context, read Read, monotonic bool) (_
 
 // settleRead finishes a read whose replies are conclusive. decided is the proposal that they prove, or nil. For
 // settled, see Reader.Read.
-func (c *client) settleRead(ctx context.Context, read Read, decided *replica.Proposal, monotonic bool) (settled bool,
-	err error) {
+func (c *client) settleRead(ctx context.Context, read Read, decided *replica.Proposal,
+	writeBack WriteBack) (settled bool, err error) {
 	if decided != nil {
 		c.Env.Sometimes("a read found what was decided", true)
 		if err := c.joinDecided(read, decided, decided.Ballot); err != nil {
@@ -83,16 +94,19 @@ func (c *client) settleRead(ctx context.Context, read Read, decided *replica.Pro
 		return false, err
 	}
 
-	// A replica merges a conditional write only once it is decided.
-	if !state.Versioned || !state.Head.IsConditional() {
-		return decided != nil || state.Head.IsConditional(), nil
+	if !state.Head.IsConditional() {
+		return decided != nil, nil
 	}
 
-	stored, err := c.storeReadVersion(ctx, read, state.Head)
-	if err != nil || stored || !monotonic {
+	// A replica merges a conditional write only once it is decided.
+	stored, err := c.storeReadProposal(ctx, read, state.Head)
+	if err != nil || stored {
 		return stored, err
 	}
-	return false, c.awaitHolders(ctx, read)
+	if writeBack == WriteBackAll || writeBack == WriteBackVersions && state.Versioned {
+		return false, c.awaitHolders(ctx, read)
+	}
+	return true, nil
 }
 
 // awaitExpectedReply joins one more reply into a read. It returns false if the remaining replicas are overdue.

@@ -40,14 +40,27 @@ var recoveryBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 2 * time.Secon
 // Errors: *quorum.Error; context errors.
 // Source: DESIGN.md, "Reads and recovery".
 func (c *Coordinator) Resolve(ctx context.Context, rows []replica.RowQuery, done func()) error {
+	return c.resolveRows(ctx, rows, false, done)
+}
+
+// ResolveAndClose is like Resolve, but also rules out the earlier proposals on replicas that it has not heard from, and
+// those still in flight. It takes one more round trip.
+// Source: DESIGN.md, "Validity".
+func (c *Coordinator) ResolveAndClose(ctx context.Context, rows []replica.RowQuery, done func()) error {
+	return c.resolveRows(ctx, rows, true, done)
+}
+
+func (c *Coordinator) resolveRows(ctx context.Context, rows []replica.RowQuery, closes bool, done func()) error {
 	env := c.config.Env
 	return rt.Each(ctx, env, "finish conditional write", recoveryConcurrency, len(rows),
 		func(ctx context.Context, i int) error {
 			ctx, cancel := env.WithTimeout(ctx, replica.WriteTimeout)
 			defer cancel()
 
-			// Counting replicas that are not in sync could decide a write that version 0.1 has reported as failed.
 			client := c.newClient(rows[i], "row with a pending conditional write")
+			client.closesAtQuorum = closes
+
+			// Counting replicas that are not in sync could decide a write that version 0.1 has reported as failed.
 			client.countsUnsynced = c.config.HasFeature(membership.FeatureUnsyncedRecovery)
 			return client.retryPreempted(ctx, func() error {
 				read, err := client.resolvePending(ctx)
@@ -74,12 +87,20 @@ func (c *client) resolvePending(ctx context.Context) (Read, error) {
 		return nil, err
 	}
 
-	read, _, err := c.runPrepare(ctx, view, b)
+	read, _, err := c.runPrepare(ctx, view, b, nil)
 	if err != nil {
 		if c.layoutChanged(view) {
 			err = errPreempted
 		}
 		return nil, err
+	}
+
+	if c.closesAtQuorum {
+		if err := c.closeBallotAtQuorum(ctx, view, b, read); err != nil {
+			read.Abandon()
+			return nil, err
+		}
+		return read, nil
 	}
 
 	// This round's own promises would otherwise stay pending, and block fast proposals.

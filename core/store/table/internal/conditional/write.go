@@ -22,11 +22,8 @@ type Write struct {
 	Row     replica.RowQuery
 	ID      [16]byte  // identifies the new state; only repetitions of one request may share it
 	Began   hlc.Stamp // see replica.Batch
-	// Versioned is set if the new state remains as a version after it has been replaced; see replica.VoteHooks.
-	Versioned bool
-	// Durable is set if the write must not be acknowledged while some replicas have only its proposal and others
-	// nothing. It is not needed with Versioned.
-	Durable bool
+	// Probe holds rows that replicas validate before they promise a ballot, and never store. It may be nil.
+	Probe []replica.Row
 	// Lasting sets replica.Proposal.Lasting.
 	Lasting bool
 	// Check evaluates the condition on a Read that Replicas has returned, and returns an error if it is false. It may
@@ -51,26 +48,21 @@ var errUndecided = errors.New("not decided yet")
 // conflictBackoff is the mean delay before a write that lost to a concurrent one is retried.
 var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Millisecond}
 
-// Write writes a row if w.Check accepts its current state, and returns the head of the new state. It keeps trying until
-// the deadline of ctx, which must be at most replica.WriteTimeout away.
-//
-// If w.Versioned is set, Write then sends the rows to the replicas once more. stored reports whether a write quorum has
-// merged them before any newer state. The write is decided either way. If w.Durable is set, a write quorum must merge
-// the rows, unless all replicas have accepted them as a fast proposal.
+// Decide has the replicas agree on a write if w.Check accepts the row's current state. It keeps trying until the
+// deadline of ctx, which must be at most replica.WriteTimeout away, and which also applies to storing the result.
 //
 // Errors: the error from Check or Build; *replica.Refusal; ErrConflict; *quorum.Error, which matches quorum.ErrUnknown
 // if the write may have taken effect or still may.
 // Source: DESIGN.md, "A write".
-func (c *Coordinator) Write(ctx context.Context, w Write) (head replica.Head, stored bool, err error) {
+func (c *Coordinator) Decide(ctx context.Context, w Write) (*Decision, error) {
 	p := &proposer{client: c.newClient(w.Row, w.Subject), write: w}
-	head, err = p.run(ctx)
-	if err == nil && w.Durable && !p.unanimous {
-		err = p.storeDecision(ctx, p.proposal)
+	head, err := p.run(ctx)
+	if err != nil {
+		return nil, err
 	}
-	if err != nil || !w.Versioned {
-		return head, false, err
-	}
-	return head, p.storeVersion(ctx, p.proposal) == nil, nil
+
+	decided := replica.Proposal{Ballot: p.decidedAt.Max(p.proposal.Ballot), Head: head, Rows: p.proposal.Rows}
+	return &Decision{client: p.client, proposal: decided}, nil
 }
 
 // proposer is the Paxos proposer of one write in progress.
@@ -80,12 +72,10 @@ type proposer struct {
 	// proposal is this write's outstanding proposal, which may have been decided. It is nil if the write
 	// cannot have taken effect.
 	proposal *replica.Proposal
-	// usedSlowPath is set once the proposal has been sent in a regular Accept phase.
-	usedSlowPath bool
 	// refusal is the error with which a replica refused the proposal, or nil.
 	refusal error
-	// unanimous is set if the write was decided because all replicas accepted its fast proposal.
-	unanimous bool
+	// decidedAt is the ballot under which this proposer has decided its proposal, or zero if a recovery has.
+	decidedAt replica.Ballot
 }
 
 func (p *proposer) run(ctx context.Context) (replica.Head, error) {
@@ -182,15 +172,33 @@ func (p *proposer) buildProposal(b replica.Ballot, read Read) error {
 	head := state.NextHead(purgeMark(read), b.Stamp, p.write.ID)
 	rows, err := p.write.Build(head)
 	p.proposal = &replica.Proposal{Ballot: b, Head: head, Rows: rows, Lasting: p.write.Lasting}
-	p.usedSlowPath = false
 	return err
 }
 
-// sendProposal runs the Accept phase for p.proposal, and returns the replicas that accepted.
-func (p *proposer) sendProposal(ctx context.Context, view migration.View, b replica.Ballot) (map[rt.NodeID]bool,
-	error) {
-	p.usedSlowPath = true
+// sendProposal runs the Accept phase for p.proposal.
+func (p *proposer) sendProposal(ctx context.Context, view migration.View, b replica.Ballot) error {
 	return p.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: p.proposal, Began: p.write.Began})
+}
+
+// prepareBallot runs the Prepare phase of a write. One that has been refused only needs its ballot to withdraw, and so
+// sends no probe.
+func (p *proposer) prepareBallot(ctx context.Context, view migration.View, b replica.Ballot) (read Read, used bool,
+	err error) {
+	if p.refusal != nil {
+		return p.runPrepare(ctx, view, b, nil)
+	}
+	read, used, err = p.runPrepare(ctx, view, b, p.write.Probe)
+	if err != nil {
+		p.recordRefusal()
+	}
+	return read, used, err
+}
+
+// recordRefusal sets p.refusal if a replica has refused the last unsuccessful round.
+func (p *proposer) recordRefusal() {
+	if i := slices.IndexFunc(p.causes, isRefusal); i >= 0 {
+		p.refusal = p.causes[i].Err
+	}
 }
 
 // trySlowPath runs one full Paxos attempt: it prepares a new ballot, evaluates the condition against the
@@ -207,7 +215,7 @@ func (p *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 		return replica.Head{}, quorum.CoordinatorError("write", p.subject, err, p.proposal != nil)
 	}
 
-	read, used, err := p.runPrepare(ctx, view, b)
+	read, used, err := p.prepareBallot(ctx, view, b)
 	if err != nil {
 		return replica.Head{}, errPreempted // p.causes keeps the reason for timeoutError
 	}
@@ -247,13 +255,10 @@ func (p *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 		}
 	}
 
-	accepted, err := p.sendProposal(ctx, view, b)
-	if err != nil {
+	if err := p.sendProposal(ctx, view, b); err != nil {
 		// Other replicas may have accepted what one refused. Remember the refusal, and let the next attempt
 		// either find the proposal decided or withdraw it.
-		if i := slices.IndexFunc(p.causes, isRefusal); i >= 0 {
-			p.refusal = p.causes[i].Err
-		}
+		p.recordRefusal()
 
 		// The next Prepare would recover the proposal from a replica whose rules are out of date, without validation.
 		if p.refusalsPreventDecision(view) {
@@ -261,7 +266,7 @@ func (p *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 		}
 		return replica.Head{}, errPreempted
 	}
-	p.sendLearn(view, b, p.proposal, accepted).FinishInBackground(0)
+	p.decidedAt = b
 	return p.proposal.Head, nil
 }
 
@@ -274,22 +279,12 @@ func (p *proposer) refusalsPreventDecision(view migration.View) bool {
 	return !slices.ContainsFunc(view.Live, func(s layout.QuorumSet) bool { return s.HasWriteQuorum(mayHaveAccepted) })
 }
 
-// withdrawProposal ensures that the outstanding proposal can never be decided, and then returns refusal. This
-// requires a write quorum to close ballot b before any of its members has promised a higher ballot, under
-// which another node could recover the proposal.
+// withdrawProposal ensures that the outstanding proposal can never be decided, and then returns refusal.
 //
 // Errors: refusal; errPreempted if the withdrawal is not certain.
 func (p *proposer) withdrawProposal(ctx context.Context, view migration.View, b replica.Ballot, read Read,
 	refusal error) error {
-	round := p.closeBallot(view, b, read)
-	defer round.FinishInBackground(0)
-
-	highest := b
-	err := p.awaitQuorum(ctx, view, round, func(reply Reply) { highest = highest.Max(reply.Value.Promised) })
-	if err != nil || highest != b {
-		return errPreempted
-	}
-	return refusal
+	return cmp.Or(p.closeBallotAtQuorum(ctx, view, b, read), refusal)
 }
 
 // checkProposalOutcome determines from the state that Prepare found whether the outstanding proposal was decided. It

@@ -11,8 +11,8 @@ import (
 	"granary/sim/sched"
 )
 
-// TestEnablingKeepsProposedWrite checks that a version does not erase an unversioned write that was acknowledged, but
-// whose decision no replica has learned. The null version would then be the object before it.
+// TestEnablingKeepsProposedWrite checks that a version does not erase an unversioned write whose decision no replica
+// has learned, which versions 0.1 to 0.3 acknowledge. The null version would then be the object before it.
 func TestEnablingKeepsProposedWrite(t *testing.T) {
 	const erased = "versions: a version erases an unversioned proposal"
 	replace := func(ctx context.Context, s *Store) error {
@@ -62,7 +62,7 @@ func TestEnablingKeepsProposedWrite(t *testing.T) {
 				c.Run(5 * time.Second)
 
 				c.inject(requestFault{from: coordinator, to: "abc", method: paxosMethod, first: 2})
-				coordinator.must(tc.write)
+				coordinator.mustEndUnknown(tc.write)
 				c.Run(time.Second)
 
 				c.setVersioning(bucket.Versioned)
