@@ -33,17 +33,23 @@ func (c *Config) drawLateCalls(r *rand.Rand) {
 	}
 }
 
-// callDelayer applies LateCalls to a world.
+func (c *Config) delaysCalls() bool { return c.LateCalls != LateCalls{} || c.hasLongRequests() }
+
+// callDelayer applies LateCalls and Config.ReferenceDelayMax to a world.
 type callDelayer struct {
 	LateCalls
-	random *rand.Rand // nil while calls pass unchanged
+	referenceDelayMax time.Duration
+	random            *rand.Rand // nil while calls pass unchanged
 }
 
 // intercept implements world.Options.Intercept.
-func (d *callDelayer) intercept(ctx context.Context, _ rt.NodeID, to *world.Machine, _ string,
+func (d *callDelayer) intercept(ctx context.Context, _ rt.NodeID, to *world.Machine, method string,
 	handle func(context.Context) error) error {
 	d.delay(to)
 	err := handle(ctx)
+	if d.random != nil && d.referenceDelayMax > 0 && method == "block.add_ref" {
+		d.sleepUpTo(to, d.referenceDelayMax)
+	}
 	d.delay(to)
 	return err
 }
@@ -51,6 +57,10 @@ func (d *callDelayer) intercept(ctx context.Context, _ rt.NodeID, to *world.Mach
 // delay may block a task of m. It does not end early if the caller gives up, because a slow node would not notice that.
 func (d *callDelayer) delay(m *world.Machine) {
 	if d.random != nil && d.random.IntN(100) < d.Percent {
-		m.Env.Sleep(m.Env.Background(), time.Duration(d.random.Int64N(int64(d.DelayMax)+1))) // ends only with m
+		d.sleepUpTo(m, d.DelayMax)
 	}
+}
+
+func (d *callDelayer) sleepUpTo(m *world.Machine, limit time.Duration) {
+	m.Env.Sleep(m.Env.Background(), time.Duration(d.random.Int64N(int64(limit)+1))) // ends only with m
 }

@@ -24,6 +24,8 @@ const (
 	modelStream = 62
 	// modelBlockSize is the size of a block in its plans. It is small, so that objects with several blocks are cheap.
 	modelBlockSize = 16 << 10
+	// modelPartSizeMin is the minimum size of a part, which is small for the same reason.
+	modelPartSizeMin = modelBlockSize / 2
 )
 
 // modelRareStates lists the rare states that the fixed seeds of the model topic must reach.
@@ -34,6 +36,7 @@ var modelRareStates = []string{"a newer layout interrupted a drop", "an offline 
 // drawModel fills in a plan in which generated requests meet faults and the steps of operators.
 func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 	p.drawModelCluster(stream)
+	p.Config.drawLongRequests(stream(longRequestsStream))
 	p.drawDisturbances(stream(disturbanceStream))
 	r, scale := stream(4), 1
 	switch r.IntN(6) {
@@ -45,7 +48,11 @@ func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 	case 3:
 		p.Config.SlowNode, p.Config.SlowCommit = pick(r, p.Config.Nodes), time.Duration(1+r.IntN(300))*time.Millisecond
 	}
-	p.drawSteps(r, generator.Options{Steps: 160 * scale, Scale: scale})
+	o := generator.Options{Steps: 160 * scale, Scale: scale}
+	if p.Config.hasLongRequests() {
+		o = generator.Options{Steps: 80, LongRequests: longRequestCount}
+	}
+	p.drawSteps(r, o)
 	p.drawStalledUpload(r)
 
 	// The guide warns that the null version can be wrong before the upgrade to level 3, if versioning is suspended.
@@ -98,13 +105,14 @@ func (p *Plan) drawModelCluster(stream func(uint64) *rand.Rand) {
 func (p *Plan) drawSteps(r *rand.Rand, o generator.Options) {
 	c := &p.Config
 	o.Span, o.RoundTrip, o.BlockSize = c.Span, 2*c.Delay+c.CommitLatency, modelBlockSize
+	o.PartSizeMin = modelPartSizeMin
 	p.Steps = generator.Draw(r, o)
 }
 
 // applyModelTo sets the options of a world that runs generated steps.
 func (p *Plan) applyModelTo(o *world.Options) {
 	if p.Config.Topic == modelTopic {
-		o.BlockSize, o.LifecycleDay = modelBlockSize, shortDay
+		o.BlockSize, o.PartSizeMin, o.LifecycleDay = modelBlockSize, modelPartSizeMin, shortDay
 	}
 }
 
@@ -116,9 +124,10 @@ func (sim *simulation) runModel() error {
 		return fmt.Errorf("create an access key: %w", err)
 	}
 	*sim.Model = checker.History{Monotonic: c.Level != "", Replicas: c.Replicas, Day: shortDay.Duration(),
-		GCDelay:    min(c.GCAge, time.Minute), // "gc --now" waits for a minute
-		ClockError: sim.plan.clockErrorMax(),
-		Faultless:  len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == "" && c.LateCalls == LateCalls{}}
+		GCDelay:     min(c.GCAge, time.Minute), // "gc --now" waits for a minute
+		PartSizeMin: modelPartSizeMin,
+		ClockError:  sim.plan.clockErrorMax(),
+		Faultless:   len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == "" && !c.delaysCalls()}
 	sim.Model.Destructive = slices.ContainsFunc(sim.plan.Faults,
 		func(e fault.Event) bool { return e.Kind.Destructive() })
 	clients := sim.w.NewClients()
@@ -146,6 +155,9 @@ func (sim *simulation) runModel() error {
 	clients.Silent = c.Silent > 0
 	sim.slowDownCommits(c.SlowCommit)
 	sim.calls.random = sim.w.Sched.Rand("late calls")
+	if c.hasLongRequests() { // copies that are still running then finish before their clients give up
+		sim.w.Sched.After(limit, func() { sim.calls.referenceDelayMax = 0 })
+	}
 	err = runPhase(func() { d.Run(sim.plan.Steps, limit) })
 	sim.slowDownCommits(0)
 	sim.calls.random = nil

@@ -90,7 +90,8 @@ func (p *Plan) drawDisturbances(r *rand.Rand) {
 		d.drawOfflineDisks()
 	}
 	// A layout change would usually prevent the restore of a single replica.
-	if r.IntN(4) > 0 && len(d.c.Nodes) > d.replicas && !(restores && d.replicas == 1) {
+	changesLayout := r.IntN(4) > 0 || d.c.hasLongRequests()
+	if changesLayout && len(d.c.Nodes) > d.replicas && !(restores && d.replicas == 1) {
 		d.drawLayoutChanges()
 	}
 	if r.IntN(2) == 0 {
@@ -211,7 +212,8 @@ func (d *disturbanceDrawer) drawLayoutChanges() {
 }
 
 // drawLayoutChange draws a change that is staged at the given time and applied after staging, and returns a node that
-// loses partitions by it. The change adds a gateway to the storage nodes, drains or shrinks one, or does both.
+// loses partitions by it. The change adds a gateway to the storage nodes, drains or shrinks one, or does both. If
+// there are enough gateways, it usually replaces all storage nodes instead.
 func (d *disturbanceDrawer) drawLayoutChange(at, staging time.Duration) (shrunk string) {
 	const fullGiB, smallGiB = 1024, 128
 	assign := func(node string, capacity int64) {
@@ -219,6 +221,17 @@ func (d *disturbanceDrawer) drawLayoutChange(at, staging time.Duration) (shrunk 
 	}
 	shrunk = pick(d.r, d.storage)
 	gateways := slices.DeleteFunc(slices.Clone(d.c.Nodes), func(n string) bool { return slices.Contains(d.storage, n) })
+
+	if len(gateways) > 1 && len(gateways) >= len(d.storage) && d.r.IntN(4) > 0 {
+		for _, node := range gateways {
+			assign(node, fullGiB)
+		}
+		for _, node := range d.storage {
+			assign(node, 0)
+		}
+		d.storage = gateways
+		return shrunk
+	}
 
 	grows := len(gateways) > 0 && (len(d.storage) == d.replicas || d.r.IntN(2) == 0)
 	if grows {

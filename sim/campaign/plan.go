@@ -118,6 +118,9 @@ type Config struct {
 	SlowCommit time.Duration `json:"slowcommit,omitempty"`
 	// LateCalls is the zero value outside the model topic.
 	LateCalls LateCalls `json:"latecalls,omitzero"`
+	// ReferenceDelayMax bounds the random time that a replica takes to add a reference to a stored block, while the
+	// clients of the model topic run. It makes the copy of a few blocks last as long as that of thousands.
+	ReferenceDelayMax time.Duration `json:"referencedelaymax,omitempty"`
 	// TinyLimits lowers the batch, page and message limits of the nodes; see sched.Options.
 	TinyLimits bool `json:"tinylimits,omitempty"`
 	// Webhook sends the event notifications of all buckets to two webhooks.

@@ -158,8 +158,9 @@ func Run(p *Plan, o Options) *Result {
 		r.Err = err
 		return r
 	}
-	run := &simulation{Result: r, plan: p, calls: callDelayer{LateCalls: p.Config.LateCalls}}
-	if p.Config.LateCalls != (LateCalls{}) {
+	run := &simulation{Result: r, plan: p,
+		calls: callDelayer{LateCalls: p.Config.LateCalls, referenceDelayMax: p.Config.ReferenceDelayMax}}
+	if p.Config.delaysCalls() {
 		options.Intercept = run.calls.intercept
 	}
 	w, err := world.New(options)

@@ -131,7 +131,7 @@ func simplifyConfig(s *shrinker) {
 		func(c *Config) { c.AddressChange = "" }, func(c *Config) { c.TinyLimits = false },
 		func(c *Config) { c.Disaster.Wiped, c.Disaster.Offline = "", "" },
 		func(c *Config) { c.Rollback.Crashes = nil }, func(c *Config) { c.SlowNode, c.SlowCommit = "", 0 },
-		func(c *Config) { c.LateCalls = LateCalls{} },
+		func(c *Config) { c.LateCalls = LateCalls{} }, func(c *Config) { c.ReferenceDelayMax = 0 },
 		func(c *Config) { c.Operators.SecondDisk = false }, func(c *Config) { c.Operators.PreviousLevel = false },
 		func(c *Config) { c.Homes = nil }, func(c *Config) { c.UploadMbit, c.DownloadMbit = 0, 0 },
 	} {

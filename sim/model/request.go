@@ -141,6 +141,8 @@ type Env struct {
 	MarkerID string
 	// RestoresByCopy makes RestoreFromTrash treat a deleted file like a replaced one, as it does below many markers.
 	RestoresByCopy bool
+	// PartSizeMin, if not 0, replaces the constant of that name.
+	PartSizeMin int
 }
 
 // Progress is what a request remembers between two of its steps. The zero value precedes the first.

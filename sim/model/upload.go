@@ -108,7 +108,7 @@ func (x *execution) readParts() *Response {
 		if !slices.Contains(x.Parts, p) {
 			return fail(InvalidPart)
 		}
-		if p.Size < PartSizeMin && i < len(x.r.Parts)-1 {
+		if p.Size < cmp.Or(x.env.PartSizeMin, PartSizeMin) && i < len(x.r.Parts)-1 {
 			return fail(EntityTooSmall)
 		}
 	}

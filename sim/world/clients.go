@@ -115,6 +115,9 @@ func (c *Clients) Send(m driver.Message) (driver.Reply, error) {
 		return driver.Reply{}, err
 	}
 	defer resp.Close()
+	if len(m.Body) == 0 && m.Stall > 0 {
+		c.Sleep(m.Stall)
+	}
 	body, err := io.ReadAll(resp.Body)
 	return driver.Reply{Status: resp.Status, Header: resp.Header, Body: body}, err
 }

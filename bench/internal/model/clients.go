@@ -102,6 +102,9 @@ func (c *clients) Send(m driver.Message) (driver.Reply, error) {
 		return driver.Reply{}, err
 	}
 	defer resp.Body.Close()
+	if len(m.Body) == 0 {
+		time.Sleep(m.Stall)
+	}
 	body, err := io.ReadAll(resp.Body)
 	return driver.Reply{Status: resp.StatusCode, Header: resp.Header, Body: body}, err
 }

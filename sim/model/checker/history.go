@@ -61,6 +61,8 @@ type History struct {
 	Monotonic bool
 	// Replicas is the replication factor.
 	Replicas int
+	// PartSizeMin is the store's minimum part size in bytes. 0 means model.PartSizeMin.
+	PartSizeMin int
 	// Day is the length of a day for lifecycle rules.
 	Day time.Duration
 	// GCDelay is the time for which garbage collection keeps a tombstone at least.

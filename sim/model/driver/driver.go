@@ -59,7 +59,8 @@ type Message struct {
 	Target string // the path and the query, escaped
 	Header http.Header
 	Body   []byte
-	// Stall is the time for which the sender pauses before the last byte of the body.
+	// Stall is the time for which the sender pauses before the last byte of the body. If there is no body, it
+	// pauses before reading that of the response.
 	Stall time.Duration
 	// Wait is the time for which the server may hold the request, in addition to the client's timeout.
 	Wait time.Duration
@@ -258,7 +259,9 @@ const earlyResponseDelay = 5 * time.Second
 // send sends one request of the model, and records it.
 func (d *Driver) send(id, node int, r model.Request, m Message) *checker.Operation {
 	op := d.begin(id, node, r)
-	op.Sent += m.Stall
+	if len(m.Body) > 0 {
+		op.Sent += m.Stall
+	}
 	reply, outcome, code := d.exchange(id, node, m)
 	response := model.Response{Error: code}
 	switch {

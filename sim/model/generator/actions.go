@@ -189,7 +189,7 @@ func move(l *lane) {
 	l.emit(s)
 }
 
-// upload runs a multipart upload. Most have one part, because all others would need 5 MiB.
+// upload runs a multipart upload. Most have one part, because all others need 5 MiB on real nodes.
 func upload(l *lane) {
 	create := l.newObject(model.CreateUpload)
 	create.Size = 0
@@ -202,7 +202,7 @@ func upload(l *lane) {
 	for number := 1; number <= parts; number++ {
 		s := l.newPart(create.Key, number)
 		if number < parts && l.oneIn(4) {
-			s.Kind, s.Size, s.Source, s.Version = model.UploadPart, model.PartSizeMin, "", 0
+			s.Kind, s.Size, s.Source, s.Version = model.UploadPart, l.PartSizeMin, "", 0
 		}
 		l.emit(s)
 	}

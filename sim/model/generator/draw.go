@@ -1,6 +1,7 @@
 package generator
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -22,6 +23,10 @@ type Options struct {
 	Prefix string
 	// BlockSize is the size of a block in bytes. Some objects have several.
 	BlockSize int
+	// PartSizeMin is the store's minimum part size in bytes. 0 means model.PartSizeMin.
+	PartSizeMin int
+	// LongRequests is the number of slow requests for large objects. They run concurrently, and in addition to Steps.
+	LongRequests int
 }
 
 // Draw returns a list of steps. It is a pure function of the random source and the options.
@@ -29,6 +34,7 @@ type Options struct {
 // Each lane uses only a few kinds of request, on the two keys of one folder at a time. Requests that interfere thus
 // meet often, as in swarm testing (Groce et al., ISSTA 2012), and the history of each folder stays short.
 func Draw(r *rand.Rand, o Options) []Step {
+	o.PartSizeMin = cmp.Or(o.PartSizeMin, model.PartSizeMin)
 	g := &generator{Rand: r, Options: o, webhooks: r.IntN(2) == 0}
 	var buckets []*bucket
 	scale := max(1, o.Scale)
@@ -53,6 +59,9 @@ func Draw(r *rand.Rand, o Options) []Step {
 		} else {
 			l.spread(g.steps[first:], o.Span)
 		}
+	}
+	for i := range o.LongRequests {
+		g.drawLongRequest(lanes+i, pick(g, buckets...))
 	}
 	return g.steps
 }

@@ -73,7 +73,7 @@ type Step struct {
 	// Wait is the time for which a client polls, while its lane goes on.
 	Wait time.Duration `json:"wait,omitempty"`
 
-	// Stall is the time for which the client pauses in the middle of the body.
+	// Stall is the time for which the client pauses in the middle of the body or, in a GET, of the response.
 	Stall time.Duration `json:"stall,omitempty"`
 	// Retries is the number of times that the client repeats the request at the next node if it gets no answer.
 	Retries int `json:"retries,omitempty"`
