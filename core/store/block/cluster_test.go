@@ -47,6 +47,8 @@ type testCluster struct {
 	pastInitialLevel bool
 	// paced enables the pacing of uplinks on the nodes that boot from now on.
 	paced bool
+	// checkOwners is repair.Config.CheckOwners of the nodes that boot from now on.
+	checkOwners repair.OwnerChecker
 }
 
 // testNode is a machine of a cluster and the block store that runs on it.
@@ -151,7 +153,7 @@ func (tn *testNode) compose() {
 	blocks := block.New(block.Config{Env: tn.Env, Local: files, Clock: tn.Clock, Tables: tn.rows, Topology: topology,
 		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Group: tn.Group, Spool: tn.disk.Spool})
 	repairs := repair.New(repair.Config{Env: tn.Env, Blocks: blocks, KV: tn.local, Topology: topology,
-		Endpoint: tn.Endpoint, Group: tn.Group})
+		Endpoint: tn.Endpoint, Group: tn.Group, CheckOwners: tn.c.checkOwners})
 	tn.store = &testStore{Store: blocks, Service: repairs, disk: d, kv: tn.local, tables: tn.rows}
 	if err := tn.store.LoadJobState(); err != nil {
 		panic(err)

@@ -173,6 +173,19 @@ func TestMarkerOfManyNodes(t *testing.T) {
 	}
 }
 
+// A marker that has met more than cursorsMax replicas keeps the latest cursors, and stays valid.
+func TestMarkerDropsOldestCursor(t *testing.T) {
+	var m pollMarker
+	for actor := range uint64(cursorsMax + 1) {
+		m.Cursors = withCursor(m.Cursors, journalCursor{Actor: actor, At: 1})
+	}
+	text, _ := m.encode()
+	got, err := parsePollMarker(text)
+	if err != nil || len(got.Cursors) != cursorsMax || got.Cursors[0].Actor != 1 {
+		t.Errorf("cursors %v, error %v", got.Cursors, err)
+	}
+}
+
 func TestRangeBounds(t *testing.T) {
 	keys := []string{"a", "ab", "abc", "b", "b0", "c"}
 	rapid.Check(t, func(t *rapid.T) {

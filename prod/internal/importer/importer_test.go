@@ -1,6 +1,8 @@
 package importer
 
 import (
+	"crypto/md5"
+	"fmt"
 	"io"
 	"iter"
 	"net/http"
@@ -219,5 +221,35 @@ func TestTagsAfterDeletedObject(t *testing.T) {
 		if key != "deleted" && (len(tags) != 1 || err != nil) {
 			t.Errorf("%s: tags %v, error %v", key, tags, err)
 		}
+	}
+}
+
+func TestVersionsPerKeyAreBounded(t *testing.T) {
+	for _, count := range []int{versionsMax, versionsMax + 1} {
+		var last error
+		for _, err := range groupByKey(listKeys(strings.Repeat("a ", count) + "b")) {
+			last = err
+		}
+		if (last != nil) != (count > versionsMax) {
+			t.Errorf("%d versions: error %v", count, last)
+		}
+	}
+}
+
+// A file above partSize is uploaded in parts. Its ETag must be theirs, or every import would copy it again.
+func TestLargeFileHasMultipartETag(t *testing.T) {
+	source := &DirectorySource{Root: t.TempDir(), Headers: func(string, []byte) http.Header { return nil }}
+	v, data := &s3client.Version{Key: "large", Size: partSize + 1}, make([]byte, partSize+1)
+	if err := os.WriteFile(source.filePath(v.Key), data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, part, err := source.CopyParams(t.Context(), v); part != partSize || err != nil {
+		t.Errorf("part size %d, error %v", part, err)
+	}
+
+	first, second := md5.Sum(data[:partSize]), md5.Sum(data[partSize:])
+	want := fmt.Sprintf("%x-2", md5.Sum(append(first[:], second[:]...)))
+	if got, err := source.ETag(t.Context(), v); got != want || err != nil {
+		t.Errorf("ETag %s and error %v, want %s", got, err, want)
 	}
 }

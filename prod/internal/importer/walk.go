@@ -103,7 +103,7 @@ func groupByKey(all listing) iter.Seq2[[]s3client.Version, error] {
 			case err != nil:
 			case len(group) > 0 && v.Key < group[0].Key:
 				err = fmt.Errorf("%q is listed after %q: the store does not list keys in order", v.Key, group[0].Key)
-			case len(group) == versionsMax:
+			case len(group) == versionsMax && v.Key == group[0].Key:
 				err = fmt.Errorf("%q has more than %d versions", v.Key, versionsMax)
 			}
 			if err != nil {

@@ -63,10 +63,11 @@ func (q *RepairQueue) ListUsedByRank(rank Rank, after Hash, limit int) (page []H
 
 // CountUsedByRank counts the queued blocks of one rank, omitting those with reasonUnused.
 func (q *RepairQueue) CountUsedByRank(rank Rank) (n int64, err error) {
+	pageSize := q.env.BatchLimit("block: repairs counted per page", countMax)
 	for after := (Hash{}); ; {
-		page, err := q.ListUsedByRank(rank, after, countMax)
+		page, err := q.ListUsedByRank(rank, after, pageSize)
 		n += int64(len(page))
-		if err != nil || len(page) < countMax {
+		if err != nil || len(page) < pageSize {
 			return n, err
 		}
 		after = page[len(page)-1]

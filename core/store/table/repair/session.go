@@ -40,7 +40,7 @@ const (
 
 // syncLimits holds the limits of a sync session that are in effect; see rt.Env.BatchLimit.
 type syncLimits struct {
-	queries, compareBytes, answerBytes, flushRows, listPage int
+	queries, compareBytes, answerBytes, flushRows, flushBytes, listPage int
 }
 
 func newSyncLimits(env rt.Env) syncLimits {
@@ -49,6 +49,7 @@ func newSyncLimits(env rt.Env) syncLimits {
 		compareBytes: env.BatchLimit("sync: bytes per comparison", compareBytesMax),
 		answerBytes:  env.BatchLimit("sync: bytes per pull", answerBytesMax),
 		flushRows:    env.BatchLimit("sync: rows per transfer", flushRows),
+		flushBytes:   env.BatchLimit("sync: key bytes per transfer", flushKeyBytes),
 		listPage:     env.BatchLimit("sync: rows per listed range", listPageMax),
 	}
 }
@@ -279,7 +280,7 @@ func (s *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs [
 		}
 
 		s.queueDifferences(mine, theirs[:n])
-		if len(s.toPull)+len(s.toOffer) >= s.r.limits.flushRows || s.keyBytes >= flushKeyBytes {
+		if len(s.toPull)+len(s.toOffer) >= s.r.limits.flushRows || s.keyBytes >= s.r.limits.flushBytes {
 			if err := s.transferRows(ctx); err != nil {
 				return err
 			}

@@ -327,6 +327,7 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 		from = tombstoneKey(p, 1, nil)
 	}
 	limit := s.env.BatchLimit("gc: tombstones per purge", purgeMax)
+	bytesMax := int64(s.env.BatchLimit("gc: bytes per purge", purgeBytesMax))
 	var entries [][]byte
 	b.Ascend(from, tombstoneKey(p, g.Purged+1, nil), func(k, _ []byte) bool {
 		entries = append(entries, bytes.Clone(k))
@@ -334,7 +335,7 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 	})
 
 	for _, entry := range entries {
-		if b.examined == limit || b.written >= purgeBytesMax {
+		if b.examined == limit || b.written >= bytesMax {
 			return entry, nil
 		}
 		b.examined++
