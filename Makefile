@@ -100,8 +100,8 @@ sim: ## Simulate clusters under faults, from a random seed or from FIRST
 	$(MAIL_SIM) -first $(FIRST) -seeds $(MAIL_SEEDS) -shard $(SHARD)
 	set -e; for topic in $(TOPICS); do $(TOPIC_SIM) -first $(FIRST) -seeds $(TOPIC_SEEDS) -shard $(SHARD); done
 
-sim-fixed: ## Replay past failures, and the fixed seeds that must reach every rare state
-	$(SIM) -corpus sim/corpus -rare -list sim/seeds/store.txt
+sim-fixed: ## Run the fixed seeds that must reach every rare state
+	$(SIM) -rare -list sim/seeds/store.txt
 	$(MAIL_SIM) -rare -list sim/seeds/mail.txt
 	set -e; for topic in $(TOPICS); do $(TOPIC_SIM) -rare -list sim/seeds/$$topic.txt; done
 

@@ -10,9 +10,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"granary/netsim"
 	"granary/sim/fault"
 	"granary/sim/sched"
 	"granary/sim/testtier"
+	"granary/sim/world"
 )
 
 // seeds is the number of simulations in the tests. make sim runs hundreds.
@@ -56,25 +58,24 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// Every plan of the corpus can be read, and explains the defect that it found. make sim-fixed runs the plans.
-func TestCorpus(t *testing.T) {
-	files, err := filepath.Glob("../corpus/*.plan")
-	if err != nil || len(files) == 0 {
-		t.Fatal("no corpus", err)
+// A node that restarts forgets the request to scrub, so the campaign has to repeat it.
+func TestScrubIsRepeatedAfterRestart(t *testing.T) {
+	w, err := world.New(world.DefaultOptions(1, netsim.UniformTopology("zones", 3, 1, netsim.Path{}, netsim.Path{})))
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, file := range files {
-		t.Run(filepath.Base(file), func(t *testing.T) {
-			text, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := ReadPlan(text); err != nil {
-				t.Fatal(err)
-			}
-			if !strings.Contains("\n"+string(text), "\n# ") {
-				t.Error("no comment says what it found")
-			}
-		})
+	defer w.Close()
+	if err := w.FormCluster(); err != nil {
+		t.Fatal(err)
+	}
+
+	const round = 5 * time.Second
+	start, m := w.Sched.Now(), w.Machines[0]
+	w.Kill(m)
+	w.Sched.After(time.Second, func() { w.Boot(m) })
+	err = scrubAndSettle(w, round)
+	if rounds := int((w.Sched.Now() - start) / round); err != nil || rounds != 2 {
+		t.Errorf("%d rounds and error %v, want 2 rounds", rounds, err)
 	}
 }
 

@@ -83,6 +83,8 @@ var mutants = []mutant{
 	ledgerMutant("replication: imported versions are not recognized", check.ReplicaDiffers),
 	{"replication: an old change removes a later null version", 0, Options{},
 		[]check.ViolationKind{check.LastCopyLost}, ""},
+	{"replication: imports need a recorded version", 0, Options{}, []check.ViolationKind{check.ReplicaDiffers}, ""},
+	{"replication: imports are sought on one page", 0, Options{}, []check.ViolationKind{check.ReplicaDiffers}, ""},
 	{"mail: no look after the claim", 20, Options{Mail: true}, []check.ViolationKind{check.MailUIDReused}, ""},
 	{"mail: entry before raw", 20, Options{Mail: true}, []check.ViolationKind{check.MailUnreadable}, ""},
 	{"mail: the pointer is not read again", 20, Options{Mail: true}, []check.ViolationKind{check.MailLost}, ""},
@@ -160,10 +162,28 @@ func (m mutant) findViolation(t *testing.T) (f detection, ok bool) {
 	return f, false
 }
 
+func (m mutant) planFile() string {
+	return filepath.Join("testdata", strings.NewReplacer(": ", "-", " ", "-").Replace(m.name)+".plan")
+}
+
+// checkEveryPlanHasMutant fails for a saved plan that no mutant uses. A plan places its faults by time, so it stops
+// reaching its defect when the timing changes, and only a mutant reveals that.
+func checkEveryPlanHasMutant(t *testing.T) {
+	files, err := filepath.Glob("testdata/*.plan")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		if !slices.ContainsFunc(mutants, func(m mutant) bool { return m.seeds == 0 && m.planFile() == file }) {
+			t.Errorf("%s has no mutant that makes it fail", file)
+		}
+	}
+}
+
 // plan reads a mutant's directed plan.
 func (m mutant) plan(t *testing.T) *Plan {
 	t.Helper()
-	file := filepath.Join("testdata", strings.NewReplacer(": ", "-", " ", "-").Replace(m.name)+".plan")
+	file := m.planFile()
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -180,6 +200,7 @@ func (m mutant) plan(t *testing.T) *Plan {
 func TestMutants(t *testing.T) {
 	testtier.SkipSlow(t)
 	t.Parallel()
+	checkEveryPlanHasMutant(t)
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()

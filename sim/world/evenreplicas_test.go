@@ -96,6 +96,36 @@ func replaceHalfOfReplicas(t *testing.T, replicas, step int, mutant string) erro
 	return nil
 }
 
+// The survivor stores a null version only as an unversioned object. It must still be able to finish an interrupted
+// change of that version, because the replacement's copy waits for it.
+func TestReplicaIsReplacedDuringChangeOfNullVersion(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("conditional: a derived null version is not sent") {
+		var stuck []int
+		for step := range 6 {
+			w, c := withBucket(t, replicaOptions(2), mutant)
+			c.expect(200, "PUT", "/photos/k", []byte("old"), "X-Amz-Tagging", "a=b")
+			c.expect(200, "PUT", "/photos?versioning",
+				[]byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"))
+			w.mustRun(t, 2*time.Second)
+
+			w.Env.Go("client", func() {
+				a := &answer{ResponseRecorder: httptest.NewRecorder(), env: w.Sched}
+				target := &url.URL{Path: "/photos/k", RawQuery: "tagging&versionId=null"}
+				_ = c.from(0).ask(w.Env.Background(), a, "DELETE", target, nil, nil) // its node is about to crash
+			})
+			w.mustRun(t, time.Duration(step+1)*replicaRoundTrip*2/3)
+			c.replaceStores(w.Machines[:1])
+			w.mustRun(t, time.Minute)
+			if !w.Machines[0].InSync() {
+				stuck = append(stuck, step)
+			}
+		}
+		if (stuck != nil) != (mutant != "") {
+			t.Errorf("mutant %q: the replacement does not catch up after the steps %v", mutant, stuck)
+		}
+	}
+}
+
 // Replacements reject fast proposals, but help to recover them. Their rejections must not make a failure definite.
 func TestRefusedCreationHasNoEffectWhileHalfOfReplicasSync(t *testing.T) {
 	for _, replicas := range []int{2, 4} {

@@ -114,3 +114,16 @@ func (tn *testNode) replaceSecondDisk(d block.Disk) {
 		return nil
 	})
 }
+
+// A node has lost its metadata but kept its disk, and no other node has the block. Repair must not wait for a scrub.
+func TestRepairAdoptsUnrecordedLastCopy(t *testing.T) {
+	runCodedStory(t, 3, func(c *codedCluster) {
+		c.pause(repair.ScrubJob)
+		c.overwrite(0, c.fullCopy())
+		for i := range c.nodes {
+			c.place(i, nil, refOf(1))
+		}
+		c.Run(10 * time.Minute)
+		c.wantFiles("after the repair", "copy copy copy")
+	}, "block: repair ignores unrecorded files")
+}

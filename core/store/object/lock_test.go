@@ -291,6 +291,21 @@ func TestLateWriteCannotReplaceLockedVersion(t *testing.T) {
 	}
 }
 
+// A replica refuses to delete a version that it has yet to receive. The client must not take that for a lock.
+func TestMissingVersionIsNotReportedAsLocked(t *testing.T) {
+	newTestCluster(t, 1, 0).nodes[0].must(func(_ context.Context, s *Store) error {
+		held := model.Version{State: model.StateComplete, Lock: LockState{LegalHold: true}}
+		for want, stored := range map[error]model.Version{ErrConflict: {}, ErrLocked: held} {
+			reason := s.rows.CheckLockAllowsChange("k", stored, model.Version{State: model.StateRemoved})
+			err := translateVersionRefusal(&replica.Refusal{Code: model.RefusedVersionChange, Msg: reason.Error()})
+			if !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		}
+		return nil
+	})
+}
+
 // TestLegalHoldRacesWithDelete: a concurrent legal hold and deletion are serialized, and the second observes
 // the first.
 func TestLegalHoldRacesWithDelete(t *testing.T) {

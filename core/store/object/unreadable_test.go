@@ -191,6 +191,29 @@ func TestStoryCorruptUnacknowledgedVersion(t *testing.T) {
 	}
 }
 
+// Only one replica has a part attempt, and its block list becomes corrupt. The attempt must not stay without it.
+func TestStoryCorruptUnacknowledgedPart(t *testing.T) {
+	c := reclaimCluster(t, 53)
+	u, lonely, owner := c.upload("k"), c.nodes[2], block.Owner{9}
+	c.Run(time.Second)
+	c.isolate(lonely)
+	attempt, list := model.PartSortKey("k", u.id, 1, owner), model.ContentSortKey([]byte("k"), owner, 0)
+	lonely.must(func(ctx context.Context, s *Store) error {
+		return s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			tx := rows(model.PartitionKeyOf(testBucket))
+			part := &model.PartRow{Size: kib, BlockSize: kib, Stamp: tx.Now()}
+			return errors.Join(s.rows.Contents.Merge(tx, list, model.ContentRow{Hashes: make([]byte, model.HashLen)}),
+				s.rows.Uploads.Merge(tx, attempt, model.UploadRow{Part: part}))
+		})
+	})
+	lonely.corruptRow(replica.Content, list)
+	lonely.tables.Repairer.StartScrub()
+	c.Run(time.Second)
+	c.heal()
+	lonely.awaitRowRepair()
+	c.clean()
+}
+
 // A write reaches only one replica, and a metadata read finds that the others lack its row. The payload then
 // becomes corrupt on the first replica. The surviving version must have its content.
 func TestStoryRowSpreadsWithItsPayload(t *testing.T) {

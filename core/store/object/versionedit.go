@@ -131,9 +131,14 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 	if err != nil && (e.result.Pending || e.onlyCurrent && e.result.State == model.StateRemoved) {
 		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.Version), err)
 	}
+	return translateVersionRefusal(err)
+}
 
-	// Replicas check the lock against their own clocks, and may refuse what this node's clocks allowed. They use the
-	// same code if they lack the version, which only the message tells, also in released versions.
+// translateVersionRefusal converts the replicas' refusal of a version edit to an error of this package.
+//
+// Replicas check the lock against their own clocks, and may refuse what this node's clocks allowed. They use the
+// same code if they lack the version, which only the message tells, also in released versions.
+func translateVersionRefusal(err error) error {
 	if r := (*replica.Refusal)(nil); errors.As(err, &r) && r.Code == model.RefusedVersionChange {
 		kind := ErrLocked
 		if strings.HasSuffix(r.Msg, ErrNoSuchVersion.Error()) {

@@ -18,9 +18,8 @@
 // -shrink minimizes a failing seed or plan. -out DIR writes a full report: a summary, the plan, the nodes'
 // log, porcupine's visualization, a space-time diagram of the messages and a trace.
 //
-// A campaign first runs the regression plans in -corpus. With -rare it fails unless it reaches all required
-// rare states. With -cover FILE it writes a small subset of its seeds that reaches them all, for use with
-// -list.
+// With -rare, a campaign fails unless it reaches all required rare states. With -cover FILE it writes a small
+// subset of its seeds that reaches them all, for use with -list.
 //
 // A seed and a commit fully determine a run, which has the same trace hash on every machine.
 package main
@@ -52,7 +51,7 @@ type flags struct {
 	verbose     bool
 	shrink      bool
 	runs        int
-	out, corpus string
+	out         string
 	rare        bool
 	mutant      string
 	workers     int
@@ -86,7 +85,6 @@ func parseFlags() (f flags) {
 	flag.BoolVar(&f.shrink, "shrink", false, "minimize a failing plan and print it")
 	flag.IntVar(&f.runs, "runs", 400, "maximum number of simulations for -shrink")
 	flag.StringVar(&f.out, "out", "", "write full failure reports to this directory")
-	flag.StringVar(&f.corpus, "corpus", "", "run the regression plans in this directory first")
 	flag.BoolVar(&f.rare, "rare", false, "fail if a required rare state is never reached")
 	flag.StringVar(&f.mutant, "mutant", "",
 		"comma-separated mutants to enable; see sim/cmd/mutants")

@@ -45,16 +45,13 @@ type campaignRun struct {
 // reportsMax is the maximum number of failures that are shrunk or written to -out.
 const reportsMax = 5
 
-// runCampaign runs the regression corpus and then the campaign's seeds.
+// runCampaign runs the campaign's seeds.
 func runCampaign(f flags) error {
 	seeds, err := f.selectSeeds()
 	if err != nil {
 		return err
 	}
 	s := &campaignRun{flags: f, summary: campaign.NewSummary()}
-	if err := s.runRegressionPlans(); err != nil {
-		return err
-	}
 	runSeed := func(seed uint64) *campaign.Result { return campaign.RunSeed(seed, f.campaignOptions()) }
 	for r := range explore.RunSeeds(slices.Values(seeds), f.workers, runSeed) {
 		s.recordResult(r)
@@ -81,29 +78,6 @@ func runCampaign(f flags) error {
 	if f.cover != "" {
 		return writeSeeds(f.cover, s.summary.CoveringSeeds())
 	}
-	return nil
-}
-
-// runRegressionPlans runs the regression plans, each of which failed in the past.
-func (cr *campaignRun) runRegressionPlans() error {
-	if cr.corpus == "" {
-		return nil
-	}
-	files, err := filepath.Glob(filepath.Join(cr.corpus, "*.plan"))
-	if err != nil {
-		return err
-	}
-	for _, file := range files {
-		p, err := loadPlan(file)
-		if err != nil {
-			return err
-		}
-		if r := campaign.Run(p, campaign.Options{}); r.Failed() {
-			r.WriteReport(os.Stdout)
-			return fmt.Errorf("%s fails again: %w", file, errFailed)
-		}
-	}
-	fmt.Printf("%d regression plans passed\n", len(files))
 	return nil
 }
 
