@@ -19,6 +19,7 @@ func (c *Config) drawLongRequests(r *rand.Rand) {
 		return
 	}
 	c.TinyLimits, c.ClientTimeout = true, time.Minute
+	c.SafetyOnly = false // a GET that breaks off is a violation only at rest
 	c.Span = max(c.Span, 30*time.Second)
 	c.GCAge = pick(r, []time.Duration{15 * time.Second, time.Minute, time.Minute}) // it also limits requests
 	c.ReferenceDelayMax = pick(r, []time.Duration{5 * time.Second, 15 * time.Second, 30 * time.Second})

@@ -217,6 +217,29 @@ func TestMutants(t *testing.T) {
 	}
 }
 
+// TestLongRequestsSpanMigrations shows that generated requests still outlast the move of all their replicas. It skips
+// the seeds without long requests.
+func TestLongRequestsSpanMigrations(t *testing.T) {
+	testtier.SkipSlow(t)
+	t.Parallel()
+	const seeds = 600
+	for _, name := range []string{"object: a layout change strands the block lists of an upload",
+		"object: a layout change strands the block lists of a copy"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			lacksList := func(v check.Violation) bool { return strings.Contains(v.Text, "block list") }
+			for seed := range uint64(seeds) {
+				p := DrawPlan(seed, Options{Focus: modelTopic, Mutants: []string{name}})
+				if p.Config.hasLongRequests() && slices.ContainsFunc(Run(p, Options{}).Violations, lacksList) {
+					t.Logf("found by seed %d", seed)
+					return
+				}
+			}
+			t.Errorf("no checker found it in %d seeds", seeds)
+		})
+	}
+}
+
 // TestShrink shrinks a plan that fails because of three of its operations. The result must fail in the same
 // way, with a fraction of the lines.
 func TestShrink(t *testing.T) {

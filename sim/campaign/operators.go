@@ -149,6 +149,9 @@ func (d *disturbanceDrawer) drawFaults() {
 	}
 	scope := fault.Constraints{Topology: t, Length: d.c.Span}
 	keptPercent := pick(d.r, []int{25, 50, 100})
+	if d.c.hasLongRequests() { // few of them would survive
+		keptPercent /= 5
+	}
 	for _, e := range fault.DrawFocusedPlan(d.r, scope, []string{d.victim}, kinds) {
 		if d.r.IntN(100) < keptPercent {
 			d.add(e)
@@ -181,6 +184,9 @@ func (d *disturbanceDrawer) drawOfflineDisks() {
 // drawLayoutChanges draws one or two layout changes, and reverts most of them.
 func (d *disturbanceDrawer) drawLayoutChanges() {
 	at := d.c.Span/8 + d.drawUpTo(d.c.Span*5/8)
+	if d.c.hasLongRequests() { // the migration should end before they do
+		at = d.c.Span/4 + d.drawUpTo(d.c.Span/4)
+	}
 	for n := 0; n < 2 && at < d.c.Span; n++ {
 		before, staging := slices.Clone(d.storage), 200*time.Millisecond+d.drawUpTo(time.Second)
 		shrunk := d.drawLayoutChange(at, staging)
@@ -194,7 +200,11 @@ func (d *disturbanceDrawer) drawLayoutChanges() {
 
 		// The reversal comes while the change is staged, at any time of the migration or after it, or in the drop.
 		revert := fault.Event{At: at + staging, Kind: fault.RevertLayout, On: shrunk, For: time.Second}
-		switch choice := d.r.IntN(10); {
+		choices := 10
+		if d.c.hasLongRequests() { // they should mostly end on other replicas than they began on
+			choices = 30
+		}
+		switch choice := d.r.IntN(choices); {
 		case choice == 0:
 			revert.At = at + d.drawUpTo(staging)
 		case choice < 3:

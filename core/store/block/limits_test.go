@@ -12,6 +12,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // These mirror unexported limits.
@@ -82,6 +83,7 @@ func TestBlockWithUncheckedOwnersIsMissing(t *testing.T) {
 
 // A trim reads only so many references, and a later one might need full copies.
 func TestBlockWithManyReferencesKeepsItsCopies(t *testing.T) {
+	testtier.SkipSlow(t)
 	for extra, want := range []string{allFragments, "copy copy copy"} {
 		runCodedStory(t, 3, func(c *codedCluster) {
 			c.placeCopies(refOf(1), 0, 1, 2)
