@@ -102,8 +102,10 @@ func TestReplicaIsReplacedDuringChangeOfNullVersion(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("conditional: a derived null version is not sent") {
 		var stuck []int
 		for step := range 6 {
-			w, c := withBucket(t, replicaOptions(2), mutant)
-			c.expect(200, "PUT", "/photos/k", []byte("old"), "X-Amz-Tagging", "a=b")
+			o := replicaOptions(2)
+			o.PauseAntiEntropy = true // it would bring the row back from the replacement, unless the object is old
+			w, c := withBucket(t, o, mutant)
+			c.expect(200, "PUT", "/photos/k", []byte("old"))
 			c.expect(200, "PUT", "/photos?versioning",
 				[]byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"))
 			w.mustRun(t, 2*time.Second)
