@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
 	"granary/core/rt"
+	"granary/netsim"
 	"granary/sim/sched"
 )
 
@@ -330,4 +331,42 @@ func TestInviterPassesOnNoFirstFence(t *testing.T) {
 			t.Errorf("mutant %q: the inviter counts the lost fence: %v", mutant, isCounted)
 		}
 	}
+}
+
+// A node loses its store, and rejoins through a member that has missed its first join. The new store must count as a
+// replacement from the start.
+func TestRejoinThroughOutdatedMember(t *testing.T) {
+	w := newTestCluster(t, 48, 4)
+	w.form(3)
+	inviter, added := w.machines[2], w.machines[3]
+	token := w.token(inviter)
+	inviter.env.Kill()
+	w.join(added, added.role())
+	w.run(10 * time.Second)
+
+	// The join reaches the inviter before any gossip does.
+	for _, m := range w.machines[:2] {
+		err := w.net.Model().Degrade(m.name, inviter.name, netsim.Degradation{Delay: 300 * time.Millisecond})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.restore(added, memkv.NewDiskImage())
+	w.boot(inviter)
+	w.must(added, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, added.role()) })
+	if p := inviter.c.doc.progressOf(added.env.Self()); !p.IsReplacement() {
+		t.Errorf("the new store has generation %d, and is no replacement", p.Generation)
+	}
+}
+
+// A recovery may need a new node while no quorum is left.
+func TestJoinNeedsNoQuorum(t *testing.T) {
+	w := newTestCluster(t, 48, 4)
+	w.form(3)
+	for _, m := range w.machines[1:3] {
+		if err := w.net.Model().Isolate(m.name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.join(w.machines[3], w.machines[3].role())
 }

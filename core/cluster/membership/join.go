@@ -239,6 +239,8 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if err := req.validate(from); err != nil {
 		return nil, err
 	}
+	c.learnEarlierStores(ctx, req.Node)
+
 	refused := fmt.Errorf("node %s: %w, or declared lost: start it with an empty data directory, which gives it a "+
 		"new key", req.Node.Short(), ErrRemoved)
 	if doc, _ := c.snapshot(); doc.progressOf(req.Node).Lost {
@@ -268,6 +270,18 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	c.env.Info("node joined", "node", req.Node.Short(), "name", req.Member.Name, "addr", req.Member.Addr)
 	doc, _ := c.snapshot()
 	return &joinResponse{Doc: doc, Confirmed: hlc.At(c.clock.Confirmed())}, nil
+}
+
+// learnEarlierStores asks the voters about a joining node that this member does not know. The node may have joined
+// and lost a store while this member was offline. Its new store would then pass for its first, and vote at once.
+// The join continues without a quorum, because a recovery may depend on it.
+func (c *Cluster) learnEarlierStores(ctx context.Context, id rt.NodeID) {
+	if c.currentDocument().progressOf(id).Generation > 0 {
+		return
+	}
+	if err := c.SyncWithVoters(ctx); err != nil {
+		c.env.Info("too few voters confirmed that a joining node is new", "node", id.Short(), "err", err)
+	}
 }
 
 // roleOnJoin returns the role to stage for a joining node. A member that rejoins after losing its store keeps
