@@ -130,7 +130,7 @@ func TestDisablingOverridesEarlierEnabling(t *testing.T) {
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
 		a.create(identity.Key{ID: invitee, Disabled: true})
 		enable := a.DelayEnabling(a.ctx, invitee)
-		a.expect(nil)(a.DisableIdentity(a.ctx, invitee, func(k *identity.Key) error { k.Disabled = true; return nil }))
+		a.expect(nil)(nil, disableIdentity(a.ctx, a.Store, invitee))
 		a.expect(nil)(nil, enable())
 		a.expect(identity.ErrDenied)(a.CallerFor(a.ctx, invitee, ""))
 	})

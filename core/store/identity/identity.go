@@ -179,22 +179,12 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 
 // UpdateIdentity applies change to a row of any kind, as read from a quorum. It stores Name, Expires, Policy,
 // Groups, Trust, Scope, Disabled, the permissions and the quota, and ignores changes to other fields. Only the fields,
-// groups and rules that changed get a new timestamp, so an update never undoes a concurrent revocation. With
-// membership.FeatureLongSessions, disabling or enabling a user also does what EndSessions does. So does
-// removing the single sign-on of a user who has a password.
+// groups and rules that changed or are named get a new timestamp, so an update never undoes a concurrent
+// revocation of another. With membership.FeatureLongSessions, disabling or enabling a user also does what
+// EndSessions does. So does removing the single sign-on of a user who has a password.
 //
 // Errors: the error from change; otherwise those of CreateIdentity, and ErrNoSuchKey.
-func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) error) (Key, error) {
-	return s.updateIdentity(ctx, id, change, false)
-}
-
-// DisableIdentity is UpdateIdentity for a change that sets Disabled. That field gets a new timestamp even if it was
-// already set, because an earlier attempt to enable the row may have failed after reaching a node outside the quorum.
-func (s *Store) DisableIdentity(ctx context.Context, id KeyID, change func(*Key) error) (Key, error) {
-	return s.updateIdentity(ctx, id, change, true)
-}
-
-func (s *Store) updateIdentity(ctx context.Context, id KeyID, change func(*Key) error, disable bool) (Key, error) {
+func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) error, named ...Field) (Key, error) {
 	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
@@ -221,9 +211,7 @@ func (s *Store) updateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {
 		return Key{}, err
 	}
-	if disable {
-		row.Disabled = row.Disabled.Set(stamp, true)
-	}
+	row.stampFields(k, named, stamp)
 	if k.Disabled { // this takes effect at the reachable nodes even if there is no write quorum
 		previous.Disabled = row.Disabled
 	}
@@ -245,6 +233,41 @@ func (s *Store) updateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 		err = quorum.WrapPartialFailure(string(id), err)
 	}
 	return updated, err
+}
+
+// Field identifies a field of a Key that a request sets explicitly.
+type Field uint8
+
+// The fields that a call of UpdateIdentity can name.
+const (
+	FieldPolicy Field = iota
+	FieldScope
+	FieldDisabled
+	FieldCreateBuckets
+	FieldEnableObjectLock
+	FieldSetDates
+)
+
+// stampFields writes the named fields of want even if they seem unchanged, because an earlier grant may have
+// failed after reaching a node outside the quorum. A flag is written only if it denies access, so that repeating
+// a grant cannot undo a concurrent revocation.
+func (k *keyRow) stampFields(want Key, named []Field, stamp hlc.Stamp) {
+	for _, field := range named {
+		switch {
+		case field == FieldPolicy:
+			k.Policy = k.Policy.Set(stamp, want.Policy)
+		case field == FieldScope:
+			k.Scope = k.Scope.Set(stamp, want.Scope)
+		case field == FieldDisabled && want.Disabled:
+			k.Disabled = k.Disabled.Set(stamp, true)
+		case field == FieldCreateBuckets && !want.CreateBuckets:
+			k.Settings.CreateBuckets = k.Settings.CreateBuckets.Set(stamp, false)
+		case field == FieldEnableObjectLock && !want.EnableObjectLock:
+			k.Settings.ObjectLock = k.Settings.ObjectLock.Set(stamp, false)
+		case field == FieldSetDates && !want.SetDates:
+			k.Settings.SetDates = k.Settings.SetDates.Set(stamp, false)
+		}
+	}
 }
 
 // setIfChanged writes a value to a register unless it already has that value.

@@ -23,7 +23,8 @@ type revocation struct {
 }
 
 func disableIdentity(ctx context.Context, s *identity.Store, id identity.KeyID) error {
-	_, err := s.DisableIdentity(ctx, id, func(k *identity.Key) error { k.Disabled = true; return nil })
+	_, err := s.UpdateIdentity(ctx, id, func(k *identity.Key) error { k.Disabled = true; return nil },
+		identity.FieldDisabled)
 	return err
 }
 

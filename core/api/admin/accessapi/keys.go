@@ -185,7 +185,8 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 	if err == nil {
 		// This node's copy may be outdated, so writing it back could undo a change of the quota or the expiry.
 		update := func(k *identity.Key) error { return h.reimportKey(k, in, expires) }
-		old, err = h.Keys.UpdateIdentity(r.Ctx, old.ID, update)
+		old, err = h.Keys.UpdateIdentity(r.Ctx, old.ID, update,
+			identity.FieldCreateBuckets, identity.FieldEnableObjectLock, identity.FieldSetDates)
 	}
 	if err == nil || route.ToError(err).Code != "no_such_key" {
 		return h.DescribeKey(old), err

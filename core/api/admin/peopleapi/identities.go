@@ -89,6 +89,21 @@ type IdentityChange struct {
 	EnableObjectLock *bool   `json:"enable_object_lock,omitempty"`
 }
 
+// namedFields returns the fields that the change sets.
+func (c IdentityChange) namedFields() (named []identity.Field) {
+	add := func(field identity.Field, isSet bool) {
+		if isSet {
+			named = append(named, field)
+		}
+	}
+	add(identity.FieldPolicy, c.Policy != nil)
+	add(identity.FieldScope, c.Scope != nil)
+	add(identity.FieldDisabled, c.Disabled != nil)
+	add(identity.FieldCreateBuckets, c.CreateBuckets != nil)
+	add(identity.FieldEnableObjectLock, c.EnableObjectLock != nil)
+	return named
+}
+
 // CreateIdentityRequest is a request to create a user, group or role.
 type CreateIdentityRequest struct {
 	ID string `json:"id"` // user/NAME, group/NAME or role/NAME
@@ -228,13 +243,10 @@ func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Ide
 
 // UpdateIdentity serves POST /v1/identities/{id}.
 func (h *Handler) UpdateIdentity(r route.Request, in IdentityChange) (Identity, error) {
-	update := h.Accounts.UpdateIdentity
-	if in.Disabled != nil && *in.Disabled {
-		update = h.Accounts.DisableIdentity
-	}
 	k, providers, err := h.findIdentity(r)
 	if err == nil {
-		k, err = update(r.Ctx, k.ID, func(k *identity.Key) error { return h.applyIdentityChange(r, k, in, providers) })
+		change := func(k *identity.Key) error { return h.applyIdentityChange(r, k, in, providers) }
+		k, err = h.Accounts.UpdateIdentity(r.Ctx, k.ID, change, in.namedFields()...)
 	}
 	return identityOf(k, providers), err
 }
