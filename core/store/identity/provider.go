@@ -51,13 +51,17 @@ var kindProvider = codec.Register(0x57, 1, "identity provider row")
 // providerRow is a row of the provider table. Its sort key is the issuer, and its value is nil after deletion.
 type providerRow struct {
 	State crdt.LWW[*Provider] `cbor:"1,keyasint"`
+	// Reserved is like keyRow.Reserved.
+	Reserved hlc.Stamp `cbor:"2,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice.
-func (p providerRow) Join(o providerRow) providerRow { return providerRow{p.State.Join(o.State)} }
+func (p providerRow) Join(o providerRow) providerRow {
+	return providerRow{State: p.State.Join(o.State), Reserved: max(p.Reserved, o.Reserved)}
+}
 
 // MaxStamp implements global.TimestampedRow.
-func (p providerRow) MaxStamp() hlc.Stamp { return p.State.Stamp }
+func (p providerRow) MaxStamp() hlc.Stamp { return max(p.State.Stamp, p.Reserved) }
 
 // validate checks a provider, also against the others of the cluster.
 func (p Provider) validate(all []Provider) error {
@@ -111,12 +115,19 @@ func (s *Store) PutProvider(ctx context.Context, p Provider) error {
 	if err := p.validate(all); err != nil {
 		return err
 	}
-	_, stamp, err := global.ReadForChange(ctx, s.global, s.rows.providers, "provider", p.Issuer)
+	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.providers, "provider", p.Issuer)
 	if err != nil {
 		return err
 	}
+
+	if s.requireFeature(FeatureReservedStamps) == nil { // see reserveStamp
+		row.Reserved = stamp
+		if err := global.Write(ctx, s.global, s.rows.providers, p.Issuer, row); err != nil {
+			return err
+		}
+	}
 	return global.Write(ctx, s.global, s.rows.providers, p.Issuer,
-		providerRow{crdt.LWW[*Provider]{Stamp: stamp, Value: &p}})
+		providerRow{State: crdt.LWW[*Provider]{Stamp: stamp, Value: &p}})
 }
 
 // DeleteProvider removes a provider. Within table.LeaseDuration, the sessions and group memberships that its
@@ -128,8 +139,9 @@ func (s *Store) DeleteProvider(ctx context.Context, issuer string) error {
 	if err != nil {
 		return err
 	}
-	if row.State.Stamp != 0 { // also completes an interrupted deletion
-		err = global.Write(ctx, s.global, s.rows.providers, issuer, providerRow{crdt.LWW[*Provider]{Stamp: stamp}})
+	if row.MaxStamp() != 0 { // also completes an interrupted deletion
+		err = global.Write(ctx, s.global, s.rows.providers, issuer,
+			providerRow{State: crdt.LWW[*Provider]{Stamp: stamp}})
 	}
 	if err == nil && row.State.Value == nil {
 		err = fmt.Errorf("provider %.100q: %w", issuer, ErrNoSuchProvider)

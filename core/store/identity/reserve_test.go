@@ -113,3 +113,15 @@ func TestNamedFieldsOverrideFailedGrant(t *testing.T) {
 		}
 	}
 }
+
+// A node whose clock is ahead is cut off before each write of a provider. A later deletion must be final.
+func TestFailedChangeRevivesNoProvider(t *testing.T) {
+	p := identity.Provider{Name: "home", Issuer: "https://id.example.org", ClientID: "console"}
+	put := func(a accountTest) error { return a.PutProvider(a.ctx, p) }
+	for _, cut := range []time.Duration{15 * time.Millisecond, 35 * time.Millisecond} {
+		w := newTestCluster(t, 0)
+		w.withAccount(0, func(a accountTest) { a.expect(nil)(nil, put(a)) })
+		w.revokeAfterFailure(put, func(a accountTest) error { return a.DeleteProvider(a.ctx, p.Issuer) }, cut)
+		w.withAccount(1, func(a accountTest) { a.expect(identity.ErrNoSuchProvider)(a.Provider(a.ctx, p.Issuer)) })
+	}
+}
