@@ -6,8 +6,11 @@ import "granary/core/api/admin/route"
 // These are the only exceptions. An operation that needs a quorum anyway does not belong here, unless it is frequent.
 func init() {
 	// Commands that form or recover a cluster, and the operator's way into the console of a node that is cut off.
-	route.ExemptFromCatchUp(InitCluster, JoinCluster, InviteNode, ConnectNode, AcceptNodeLoss, MergeReplicas,
+	route.ExemptFromCatchUp(InitCluster, JoinCluster, ConnectNode, AcceptNodeLoss, MergeReplicas,
 		ConfirmMerge, ConfirmDate, MarkBlocksLost, DiscardLostRows, CreateSignInLink, SignIn)
+
+	// A recovery needs join tokens too, but a credential that was just revoked must not obtain one.
+	route.ExemptOperatorFromCatchUp(InviteNode)
 
 	// Revocations that take effect at this node without a quorum.
 	route.ExemptFromCatchUp(RemoveNode, RemoveNodeNow, SignOut, SignOutAll, EndMySession)

@@ -99,7 +99,7 @@ func TestChangesWithoutQuorum(t *testing.T) {
 	}
 	for _, d := range admin.Operations() {
 		if d.CatchesUp && d.Method != "" {
-			expectRefusal(d.Method, placeholders.Replace(d.Path), true)
+			expectRefusal(d.Method, placeholders.Replace(d.Path), !d.ExemptsOperator)
 		}
 	}
 	expectRefusal("PUT", s3Path("/photos?policy"), true)
@@ -108,4 +108,24 @@ func TestChangesWithoutQuorum(t *testing.T) {
 	expectRefusal("POST", "/v1/sign-in-links", false)
 	expectRefusal("POST", "/v1/nodes/there/remove-now", false)
 	w.must("DELETE", "/v1/sessions", "", nil)
+}
+
+// A node that has missed the revocation of a token gives it no join token. Its operator still gets one.
+func TestRevokedTokenInvitesNoNode(t *testing.T) {
+	testtier.SkipSlow(t)
+	w := newConsoleCluster(t)
+	expectInvitation := func(who, secret string, want int) {
+		if got := w.ask("POST", "/v1/nodes", secret); got.Code != want {
+			t.Errorf("%s: %d %s", who, got.Code, got.Body)
+		}
+	}
+	expectInvitation("a valid token", w.tokens["admin"], http.StatusOK)
+
+	w.check(w.Net.Model().Isolate(w.Machines[0].Name))
+	w.at = 1
+	w.must("DELETE", "/v1/tokens/admin", "", nil)
+	w.at = 0
+	expectInvitation("the session of a sign-in link", w.signIn(w.link("admin")), http.StatusOK)
+	expectInvitation("a revoked token", w.tokens["admin"], http.StatusServiceUnavailable)
+	w.must("POST", "/v1/nodes", "", nil)
 }

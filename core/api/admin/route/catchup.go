@@ -20,6 +20,16 @@ func ExemptFromCatchUp(operations ...AnyOperation) {
 	}
 }
 
+// ExemptOperatorFromCatchUp is like ExemptFromCatchUp, but only for requests from the node's own operator.
+func ExemptOperatorFromCatchUp(o AnyOperation) { o.describe().ExemptsOperator = true }
+
+// isOperator reports whether an authorized request came over the local socket, or with the session of a sign-in
+// link. No other node can revoke either, and they are the only ways in before the first layout.
+func (a *Authenticator) isOperator(r *http.Request) bool {
+	_, isSession := a.Sessions.Find(BearerSecret(r), false)
+	return isSession || TokenOf(r).Name == ""
+}
+
 // AccessClassifier is implemented by the input of an operation of which only some requests can change access.
 type AccessClassifier interface{ MayChangeAccess(method string) bool }
 
@@ -28,6 +38,9 @@ type AccessClassifier interface{ MayChangeAccess(method string) bool }
 // this node's copy, which the lease alone allows to be several seconds old.
 func (router *Router) catchUp(ctx context.Context, d *Description, r *http.Request, in any) error {
 	if c, ok := in.(AccessClassifier); !d.CatchesUp || ok && !c.MayChangeAccess(r.Method) {
+		return nil
+	}
+	if d.ExemptsOperator && router.auth.isOperator(r) {
 		return nil
 	}
 	if err := router.auth.CatchUp(ctx); err != nil {

@@ -34,6 +34,8 @@ type Description struct {
 	// CatchesUp is set if the node must catch up with a quorum before it runs the handler. That is the default for
 	// every method but GET; see ExemptFromCatchUp.
 	CatchesUp bool
+	// ExemptsOperator is set by ExemptOperatorFromCatchUp.
+	ExemptsOperator bool
 	// Query lists the query parameters. Requests with any other parameter are rejected, unless Unparsed is set.
 	Query []QueryParam
 	// Body is the type of the JSON request body, or nil if there is none. BodyOptional allows an empty body.
