@@ -48,6 +48,12 @@ type appendRequest struct {
 	done    *rt.Future[UID]      // the first assigned UID, or errConflict if ready was set too late
 }
 
+// claimError is a failure to claim UIDs. Unlike a later failure, it proves that no entry was sent to the log.
+type claimError struct{ error }
+
+// Unwrap returns the cause.
+func (e claimError) Unwrap() error { return e.error }
+
 func (u *user) appenderFor(id MailboxID) *appender {
 	u.lock.Lock()
 	defer u.lock.Unlock()
@@ -116,6 +122,8 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 	uids, err := u.appenderFor(id).addEntries(ctx, entries, store)
 	if err == nil {
 		u.addUsage(size)
+	} else if errors.As(err, new(claimError)) {
+		u.discardUploads(entries[len(uids):])
 	}
 	return uids, err
 }
@@ -194,6 +202,8 @@ func (a *appender) startWorker() {
 				return nil
 			} else if err == nil {
 				err = rt.Guard(a.env, "mail append", func() error { return a.commitBatch(ctx, batch, n) })
+			} else {
+				err = claimError{err}
 			}
 			for _, req := range batch {
 				req.done.Set(0, err) // affects only requests that received no UID
@@ -227,7 +237,7 @@ func (a *appender) nextBatch() (batch []*appendRequest, n int) {
 func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n int) error {
 	r, prev, err := a.claimUIDs(ctx, n)
 	if err != nil {
-		return err
+		return claimError{err}
 	}
 
 	// An entry is written only after its blob. It is visible as soon as the row is, so a crash would otherwise

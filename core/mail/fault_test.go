@@ -223,6 +223,8 @@ func TestPauseStopsGC(t *testing.T) {
 		c.CheckResumed = func() error { return paused }
 		a := must(mail.New(s.Env, c).Login(s.ctx, world.MailAddress, world.MailPassword))
 		s.want("the sweep is refused", errors.Is(a.Sweep(s.ctx), paused), true)
+		_, _, err := a.PurgeUnreferenced(s.ctx)
+		s.want("the purge is refused", errors.Is(err, paused), true)
 	})
 }
 
@@ -243,6 +245,9 @@ func TestPauseStopsRunningGC(t *testing.T) {
 		a := must(mail.New(s.Env, c).Login(s.ctx, world.MailAddress, world.MailPassword))
 		sweeping = true
 		s.want("the sweep is stopped", errors.Is(a.Sweep(s.ctx), paused), true)
+		pause = nil
+		_, _, err := a.PurgeUnreferenced(s.ctx)
+		s.want("the purge is stopped", errors.Is(err, paused), true)
 	})
 }
 

@@ -58,7 +58,8 @@ func TestUnreferencedMessagesAreKept(t *testing.T) {
 		s.want("unreferenced", subjects, []string{"", "appended", "moved"})
 
 		for _, want := range []int{2, 0} {
-			s.want("restored", must(later.RestoreUnreferenced(s.ctx, "Sent")), want)
+			restored, _, err := later.RestoreUnreferenced(s.ctx, "Sent")
+			s.want("restored", must(restored, err), want)
 		}
 		s.want("Sent", s.show(later, "Sent"), "1 Subject: appended, 2 Subject: moved")
 		s.want("kept by the purge", second(later.PurgeUnreferenced(s.ctx)), 0)
@@ -173,5 +174,32 @@ func TestAbandonedUploadIsDeleted(t *testing.T) {
 			s.want("the message is intact", s.show(b, "Sent") == "1 "+text, true)
 			s.want("unreferenced", len(must(b.ListUnreferenced(s.ctx))), 0)
 		}
+	})
+}
+
+// TestDeliveryInProgressIsNotRestored restores between the upload of a message and the write of its entry.
+func TestDeliveryInProgressIsNotRestored(t *testing.T) {
+	play(t, func(s *scene) {
+		a, writes := s.loginAtNewServer(), 0
+		server := s.observeRows(0, "m", func(rowWrite) bool {
+			writes++
+			if writes == 2 {
+				s.want("skipped", second(a.RestoreUnreferenced(s.ctx, "Sent")), 1)
+			}
+			return true
+		})
+		check(s.deliver(server, "once"))
+		s.want("INBOX", s.show(a, mail.Inbox), "1 once")
+		s.want("Sent", s.show(a, "Sent"), "")
+	})
+}
+
+// TestFailedClaimLeavesNoUpload rejects every write to the log.
+func TestFailedClaimLeavesNoUpload(t *testing.T) {
+	play(t, func(s *scene) {
+		server := s.observeRows(0, "m", func(rowWrite) bool { return false })
+		s.want("the delivery fails", s.deliver(server, "refused") != nil, true)
+		s.sleep(time.Second)
+		s.want("objects", s.countObjects(s.bucket(), "raw/"), 0)
 	})
 }

@@ -73,40 +73,55 @@ func (a *Account) describeUnreferenced(ctx context.Context, blob BlobID) (Unrefe
 	return m, nil
 }
 
+// deliveryCutoff returns the time before which a blob must have been created for its delivery to have ended.
+func (a *Account) deliveryCutoff() time.Time { return a.config.ConfirmedDate().Add(-clockSkewMax) }
+
 // RestoreUnreferenced adds the restorable unreferenced messages to the named mailbox, which it creates if
-// necessary, and returns their number. They have no flags. The quota is not enforced.
-func (a *Account) RestoreUnreferenced(ctx context.Context, name string) (int, error) {
+// necessary. They have no flags. The quota is not enforced. It skips those of the last hour, whose writer may
+// still add or delete them, and returns both numbers.
+func (a *Account) RestoreUnreferenced(ctx context.Context, name string) (restored, skipped int, err error) {
+	before := a.deliveryCutoff()
 	list, err := a.ListUnreferenced(ctx)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	var entries []messageEntry
 	for _, m := range list {
-		if m.Restorable {
+		if !m.Stored.Before(before) {
+			skipped++
+		} else if m.Restorable {
 			entries = append(entries, messageEntry{Blob: m.Blob, Size: uint32(m.Size), Date: packDate(m.Stored)})
 		}
 	}
 	if len(entries) == 0 {
-		return 0, nil
+		return 0, skipped, nil
 	}
 
 	if _, err := a.CreateMailbox(ctx, name, ""); err != nil && !errors.Is(err, ErrExists) {
-		return 0, err
+		return 0, 0, err
 	}
 	var uids []UID
 	_, err = a.withMailbox(ctx, name, func(id MailboxID, confirm func(context.Context) error) (err error) {
 		uids, err = a.appenderFor(id).addEntries(ctx, entries, confirm)
 		return err
 	})
-	return len(uids), err
+	return len(uids), skipped, err
 }
 
 // PurgeUnreferenced permanently deletes the unreferenced messages. It keeps those of the last hour, whose
 // delivery may be in progress, and returns both numbers.
 func (a *Account) PurgeUnreferenced(ctx context.Context) (purged, kept int, err error) {
-	before := a.config.ConfirmedDate().Add(-clockSkewMax)
+	if err := a.checkResumed(); err != nil {
+		return 0, 0, err
+	}
+	before := a.deliveryCutoff()
 	blobs, err := a.findUnreferencedBlobs(ctx)
 	if err != nil {
+		return 0, 0, err
+	}
+
+	// A node that was restored since the first check may have served mailboxes that lack some references.
+	if err := a.checkResumed(); err != nil {
 		return 0, 0, err
 	}
 	total := len(blobs)

@@ -129,8 +129,8 @@ func TestMail(t *testing.T) {
 	want(0, "second", "mail check "+alice, "Checked 0 messages.*Found 1 unreferenced message.*STORED")
 	want(ExitUsage, "", "mail check "+alice+" --purge", "--yes")
 	want(0, "second", "mail check "+alice+" --purge --yes", "Purged 0 .*Kept 1 message")
-	want(0, "second", "mail check "+alice+" --restore", "Restored 1 unreferenced message")
-	want(0, "second", "mail check "+alice+" --json", `"messages": ?1,.*"unreferenced": ?\[\]`)
+	want(0, "second", "mail check "+alice+" --restore", "Restored 0 .*Skipped 1 message")
+	want(0, "second", "mail check "+alice+" --json", `"messages": ?0,.*"unreferenced": ?\[\s*\{`)
 
 	want(ExitUsage, "", "mail user remove "+alice, "--yes")
 	want(0, "", "mail user remove "+alice+" --yes", "Removed")

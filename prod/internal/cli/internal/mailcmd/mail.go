@@ -71,6 +71,7 @@ func openMailStore(a *app.App) (*mail.Store, error) {
 	env := sched.New(rt.NodeID{}, sched.Options{})
 	c := mailserver.NewStoreConfig(env, mailGatewayClient{server})
 	c.MessageMax, c.KeepDeleted = m.MessageMax, time.Duration(m.KeepDeletedSeconds)*time.Second
+	c.CheckResumed = func() error { return checkResumed(a) }
 	return mail.New(env, c), nil
 }
 

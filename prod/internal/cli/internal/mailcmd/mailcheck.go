@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/mail"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -100,13 +102,32 @@ func printMailCheck(a *app.App, r mailCheckResult) {
 }
 
 func restoreUnreferenced(a *app.App, account *mail.Account) error {
-	n, err := account.RestoreUnreferenced(a.Ctx, recoveredMailbox)
+	n, skipped, err := account.RestoreUnreferenced(a.Ctx, recoveredMailbox)
 	if err != nil {
 		return err
 	}
-	return a.PrintResult(map[string]int{"restored": n}, func() {
+	return a.PrintResult(map[string]int{"restored": n, "skipped": skipped}, func() {
 		a.Printf("Restored %s to the mailbox %s.\n", display.Count(n, "unreferenced message"), recoveredMailbox)
+		if skipped > 0 {
+			a.Printf("Skipped %s from the last hour, whose delivery may be in progress.\n",
+				display.Count(skipped, "message"))
+		}
 	})
+}
+
+// checkResumed fails while the server reports an unfinished recovery, which may have lost references to mail.
+func checkResumed(a *app.App) error {
+	var s statusapi.Status
+	if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{}, &s); err != nil {
+		return err
+	}
+	for _, w := range s.Warnings {
+		switch w.Kind {
+		case "replicas-deadlocked", "replicas-merging", "merge-unconfirmed", "recovery-unconfirmed":
+			return errors.New("no mail is purged until the recovery is confirmed: see granary status")
+		}
+	}
+	return nil
 }
 
 func purgeUnreferenced(a *app.App, account *mail.Account) error {
