@@ -83,11 +83,12 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 	return resp, nil
 }
 
-var errWritePending = errors.New("a conditional write of an item is pending: retry the request")
+var errWritePending = rpc.RegisterError("k2v.write_pending",
+	errors.New("a conditional write of an item is pending: retry the request"))
 
 const (
 	// emptyAttempts is how many times CheckNoItems checks while a replica reports a live item, which may be one
-	// whose deletion has not reached it yet. emptyRetryDelay is the time between these checks.
+	// whose deletion has not reached it yet, or a pending write. emptyRetryDelay is the time between the checks.
 	emptyAttempts   = 3
 	emptyRetryDelay = 500 * time.Millisecond
 )
@@ -102,11 +103,12 @@ func (s *Store) CheckNoItems(ctx context.Context, b bucket.BucketID, lock *table
 	from []byte) (next []byte, err error) {
 	for attempt := 1; ; attempt++ {
 		next, err = s.checkEmpty(ctx, b, lock, from)
-		if err == nil && from == nil && next == nil {
+		if err == nil && from == nil {
 			// A single check can miss a pending write that is being recovered between two of its replies.
 			next, err = s.checkEmpty(ctx, b, lock, from)
 		}
-		if !errors.Is(err, bucket.ErrBucketNotEmpty) || attempt == emptyAttempts {
+		mayBeTransient := errors.Is(err, bucket.ErrBucketNotEmpty) || errors.Is(err, errWritePending)
+		if !mayBeTransient || attempt == emptyAttempts {
 			return next, err
 		}
 		if err := s.env.Sleep(ctx, emptyRetryDelay); err != nil {
