@@ -54,13 +54,6 @@ func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 	}
 	p.drawSteps(r, o)
 	p.drawStalledUpload(r)
-
-	// The guide warns that the null version can be wrong before the upgrade to level 3, if versioning is suspended.
-	for i := range p.Steps {
-		if s := &p.Steps[i].Settings; p.Config.Operators.PreviousLevel && s.Versioning == model.Suspended {
-			s.Versioning = model.Enabled
-		}
-	}
 }
 
 // drawStalledUpload adds an upload if the plan pauses a migration. It begins with the plan, so that garbage collection
