@@ -10,7 +10,6 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/layout"
-	"granary/core/node"
 	"granary/core/store/block"
 	"granary/core/store/table/repair"
 	"granary/sim/check"
@@ -115,8 +114,8 @@ func TestReplacementKeepsWriteFence(t *testing.T) {
 
 // releaseReference sends an unvoted write through a machine, and reports whether it was acknowledged.
 func (s script) releaseReference(m *world.Machine) bool {
-	return s.w.RunOn(s.ctx, m, func(ctx context.Context, n *node.Node) error {
-		return n.Blocks().DeleteReferences(ctx, []block.RefID{{Owner: block.Owner{1}}})
+	return s.w.WithCluster(s.ctx, m, func(ctx context.Context, _ *membership.Cluster) error {
+		return m.Node.Blocks().DeleteReferences(ctx, []block.RefID{{Owner: block.Owner{1}}})
 	}) == nil
 }
 

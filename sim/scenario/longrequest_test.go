@@ -232,7 +232,9 @@ func TestOldUploadsDuringMigration(t *testing.T) {
 	const requestMax = 2 * time.Minute
 	for _, mutant := range sched.MutantsToTest("multipart: a part carries the row of an old upload",
 		"multipart: a new replica refuses to end an old upload") {
-		configure := func(o *world.Options) { o.GC, o.Sched.Mutants = table.GCForRequestMax(requestMax), []string{mutant} }
+		configure := func(o *world.Options) {
+			o.GC, o.Sched.Mutants = table.GCForRequestMax(requestMax), []string{mutant}
+		}
 		err := runMovingCluster(t, 3, configure, func(c *movingCluster) {
 			completed, aborted := c.createUpload("k"), c.createUpload("other")
 			c.wait(requestMax + 10*time.Second)

@@ -23,7 +23,7 @@ const (
 	// copyIndexAgeMax is the age at which a copyIndex is rebuilt. That finds the changes that have arrived behind its
 	// cursor, and drops those that another node has acknowledged.
 	copyIndexAgeMax = 10 * time.Minute
-	// overwriteWaitMax limits the wait of an overwrite. A copy that the destination always refuses, or a steady stream of
+	// overwriteWaitMax limits the wait of an overwrite. A copy that the destination always refuses, or a stream of
 	// copies of the same size, would otherwise keep all later states of the key from being replicated.
 	overwriteWaitMax = 24 * time.Hour
 )

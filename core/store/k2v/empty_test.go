@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/node"
+	"granary/core/cluster/membership"
 	"granary/core/store/k2v"
 	"granary/core/store/table"
 	"granary/netsim"
@@ -28,7 +28,8 @@ func TestFirstPageIsCheckedTwice(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	check := func(ctx context.Context, n *node.Node) error {
+	check := func(ctx context.Context, _ *membership.Cluster) error {
+		n := w.Machines[0].Node
 		owner, err := n.Identities().CreateKey(ctx, "owner", true)
 		if err != nil {
 			return err
@@ -51,7 +52,7 @@ func TestFirstPageIsCheckedTwice(t *testing.T) {
 		}
 		return err
 	}
-	err = w.Do(time.Minute, func(ctx context.Context) error { return w.RunOn(ctx, w.Machines[0], check) })
+	err = w.Do(time.Minute, func(ctx context.Context) error { return w.WithCluster(ctx, w.Machines[0], check) })
 	if err != nil {
 		t.Fatal(err)
 	}
