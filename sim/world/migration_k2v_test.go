@@ -270,6 +270,7 @@ func TestK2VSyncingStoreDoesNotCountForQuorum(t *testing.T) {
 		if err := insert(); err != nil {
 			t.Errorf("mutant %q: two replicas in sync: %v", mutant, err)
 		}
+		w.mustRun(t, 3*time.Second) // enough to recover the write fence, but not to start the copy
 		w.Crash(away)
 		var refused *k2v.Error
 		err := insert()

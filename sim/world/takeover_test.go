@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,6 +11,8 @@ import (
 	k2v "granary/core/api/k2v/client"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/node"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
@@ -38,15 +41,10 @@ func TestMigrationKeepsOldK2VSiblings(t *testing.T) {
 		pk, _ := f.exportItems(target)
 		f.do("take over", func(ctx context.Context) error {
 			return f.RunOn(ctx, target, func(ctx context.Context, n *node.Node) error {
-				err := n.Tables().Store.ChangeGCStates(ctx, 1, []layout.Prefix{layout.PrefixOf(pk)},
-					func(s *replica.GCState) error {
-						if watermarkBehind {
-							s.Watermark, s.Purged, s.PendingPurge = 0, 0, 0
-						}
-						return nil
-					})
-				if err != nil {
-					return err
+				if watermarkBehind {
+					if err := forgetWatermark(ctx, n.Tables().Store, layout.PrefixOf(pk)); err != nil {
+						return err
+					}
 				}
 				done, err := n.Tables().TakeOver(ctx, source.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 					migration.SourceRequirement{}, func(context.Context, int) error { return nil })
@@ -60,4 +58,24 @@ func TestMigrationKeepsOldK2VSiblings(t *testing.T) {
 			t.Errorf("watermark behind: %v: reads show %s, want both values", watermarkBehind, got)
 		}
 	}
+}
+
+// forgetWatermark leaves only the closed timestamp of a GC state. It starts from an empty state, because a store
+// refuses to lower its marks.
+func forgetWatermark(ctx context.Context, s *replica.Store, p layout.Prefix) error {
+	var closed replica.GCState
+	err := s.KV().Update(ctx, func(w kv.Writer) error {
+		defer w.Delete(binary.BigEndian.AppendUint16([]byte(keyspace.GCState), uint16(p)))
+		return replica.EachGCState(w, p, p, func(g replica.GCState) bool {
+			closed = replica.GCState{Prefix: p, Closed: g.Closed}
+			return false
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return s.ChangeGCStates(ctx, 1, []layout.Prefix{p}, func(g *replica.GCState) error {
+		*g = closed
+		return nil
+	})
 }

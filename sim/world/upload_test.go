@@ -3,7 +3,6 @@ package world
 import (
 	"bytes"
 	"context"
-	"encoding/xml"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -218,31 +217,5 @@ func TestConcurrentUploadsAdvanceEvenly(t *testing.T) {
 	}
 	if n := w.Sched.Counter("block_write_hedges_total") + w.Sched.Counter("block_resync_total"); n > 0 {
 		t.Errorf("%v blocks were hedged or fetched", n)
-	}
-}
-
-// A conditional completion is acknowledged before the replicas have stored its rows. A read in between takes the
-// object from their proposals, and must not report its content as lost.
-func TestReadRightAfterConditionalCompletion(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("object: a proposal without block lists counts as lost") {
-		w, c := withBucket(t, replicaOptions(3), mutant)
-		var upload struct {
-			ID string `xml:"UploadId"`
-		}
-		c.ok(xml.Unmarshal(c.expect(200, "POST", "/photos/k?uploads", nil).Body.Bytes(), &upload))
-		target := "/photos/k?uploadId=" + upload.ID
-		etag := c.expect(200, "PUT", target+"&partNumber=1", []byte("content")).Header().Get("ETag")
-
-		for _, m := range w.Machines {
-			m.SyncDelay = 10 * replicaRoundTrip
-		}
-		parts := fmt.Appendf(nil, "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>%s</ETag></Part>"+
-			"</CompleteMultipartUpload>", etag)
-		if a := c.do("POST", target, parts, "If-None-Match", "*"); a.Code != 200 {
-			t.Fatalf("completion: status %d: %s", a.Code, a.Body)
-		}
-		if got := c.from(1).do("GET", "/photos/k", nil).Body.String(); (got != "content") != (mutant != "") {
-			t.Errorf("mutant %q: read %q", mutant, got)
-		}
 	}
 }

@@ -94,7 +94,7 @@ var bucketWrites = map[string]func(context.Context, *node.Node, bucket.Bucket) e
 func deletionRaces(t *testing.T, w *World, what string, write func(context.Context, *node.Node,
 	bucket.Bucket) error) (both []time.Duration, refused, full int) {
 	t.Helper()
-	for later := time.Duration(0); later < 700*time.Millisecond; later += 35 * time.Millisecond {
+	for later := time.Duration(0); later < time.Second; later += 35 * time.Millisecond {
 		b := w.makeBucket(t, fmt.Sprintf("race-%s-%d", what, later.Milliseconds()))
 		deleted, put := deletionRace(t, w, b, later, write)
 		switch {

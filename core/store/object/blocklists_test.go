@@ -136,3 +136,32 @@ func TestRepairCombinesDifferentSegments(t *testing.T) {
 		expectDetected(t, mutant, problems)
 	}
 }
+
+// The proposals of a completion and of a large PUT carry no block list. A read that takes the object from them, before
+// the replicas have learned the decision, must not report its content as lost.
+func TestReadOfProposalWithoutBlockLists(t *testing.T) {
+	const blockSize = 16 << 10
+	data, ifAbsent := content(1, 3*blockSize), Condition{Absent: true}
+	for _, mutant := range sched.MutantsToTest("object: a proposal without block lists counts as lost") {
+		for _, multipart := range []bool{true, false} {
+			c := newClusterOf(t, 1, blockSize, flat(), table.GCConfig{}, mutant)
+			for _, n := range c.nodes {
+				n.store.rows.SegmentBlocks = 1
+			}
+			u, a := c.upload("k"), c.nodes[0]
+			refs := u.parts(data)
+			c.Run(time.Second)
+
+			c.inject(requestFault{from: a, to: "abc", method: "table.paxos", first: 2, holds: true})
+			a.Env.Go("write", func() {
+				if ctx := a.Env.Background(); multipart {
+					_, _ = u.completeIf(ctx, a.store, ifAbsent, refs...)
+				} else {
+					_, _ = putWith(ctx, a.store, plainBucket, "k", data, WriteOptions{Condition: ifAbsent})
+				}
+			})
+			c.Run(time.Second)
+			expectDetected(t, mutant, problemsOf(c.nodes[1].reads("k", data)))
+		}
+	}
+}

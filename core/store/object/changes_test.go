@@ -128,6 +128,20 @@ func TestChangeFeedHasVersionDeletionSpreadByReader(t *testing.T) {
 		coordinator.crash()
 		coordinator.boot()
 		c.Run(time.Second)
+
+		// A reader of version 0.3 spreads the row by read repair, without announcing the decision.
+		for _, n := range c.nodes {
+			n.update(func(open func([]byte) *replica.Tx) error {
+				tx := open(model.PartitionKeyOf(testBucket))
+				sort, _ := model.VersionSortKey("k", version)
+				a, _, err := tx.Acceptor(replica.Version, sort)
+				if err != nil || a.Accepted == nil {
+					return fmt.Errorf("the replica has no pending proposal (%v)", err)
+				}
+				_, err = tx.MergeFrom(replica.ReadRepair, a.Accepted.Rows)
+				return err
+			})
+		}
 		if reader.version("k", version) == "1" {
 			t.Fatal("the deletion was not decided")
 		}

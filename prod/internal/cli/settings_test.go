@@ -149,6 +149,7 @@ var blockPublicCase = settingCase{name: "public-access-block", fields: []string{
 var notSettings = map[string]string{"ID": "fixed", "Name": "fixed", "Owner": "fixed", "Created": "fixed",
 	"Place":             "fixed",
 	"BypassTrash":       "never stored",
+	"PolicyBindings":    "derived from the policy",
 	"ReservedFor":       "derived from the owner",
 	"Grants":            "permissions, which have their own commands and tests",
 	"MFADeleteDisabled": "it has no effect, and only records how an S3 client wrote the versioning configuration"}
