@@ -20,7 +20,7 @@ func (n *Node) createAlertWorker(c Config) {
 		return handler
 	}
 	env := wallClockEnv{n.env, n.clock.Estimate}
-	n.alerts = alert.New(alert.Config{Env: env, KV: c.KV, Files: n.buckets, Members: n.cluster,
+	n.alerts = alert.New(alert.Config{Env: env, KV: c.KV, Files: n.buckets.Cluster(), Members: n.cluster,
 		Endpoint: n.endpoint, Group: n.group, Sender: c.AlertSender, NodeName: c.Name,
 		LocalWarnings:  func(ctx context.Context) (health.Warnings, error) { return status().LocalWarnings(ctx) },
 		StatusWarnings: func(ctx context.Context) (health.Warnings, error) { return status().StatusWarnings(ctx) }})

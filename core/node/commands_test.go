@@ -231,7 +231,7 @@ func TestParallelWebhookChanges(t *testing.T) {
 		rotate := command{"PUT", "webhooks/hook", `{"new_secret":true,` + url + "}"}
 		secret := func() string {
 			w.run(time.Second)
-			all, err := w.Machines[0].Node.Buckets().Webhooks()
+			all, err := w.Machines[0].Node.Buckets().Cluster().Webhooks()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -384,8 +384,8 @@ func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
 		Registers: n.registers, Clock: n.clock, Passwords: n.passwords, RequireFeature: n.cluster.RequireFeature,
 		Challenges:      passkey.NewChallenges(env, n.endpoint, n.cluster.MemberIDs),
 		IsUncorrectable: n.isUncorrectable, CheckBucketName: bucket.CheckName,
-		DefaultQuota: func() (int64, error) { return n.buckets.DefaultQuota() },
-		LinkLifetime: func() (time.Duration, error) { return n.buckets.MaxLinkLifetime() },
+		DefaultQuota: func() (int64, error) { return n.buckets.Cluster().DefaultQuota() },
+		LinkLifetime: func() (time.Duration, error) { return n.buckets.Cluster().MaxLinkLifetime() },
 		RemoveFromBuckets: func(ctx context.Context, id identity.KeyID, principals []string) error {
 			return n.buckets.RemovePrincipal(ctx, id, principals)
 		}})

@@ -266,7 +266,7 @@ func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err err
 	case "sign out user":
 		return s.Identities().EndSessions(ctx, user)
 	case "limit lifetime":
-		return s.SetMaxLinkSeconds(ctx, 1)
+		return s.Cluster().SetMaxLinkSeconds(ctx, 1)
 	case "block public access":
 		b, err := s.ByName(ctx, bucketName)
 		if err != nil {

@@ -35,7 +35,7 @@ func (sim *simulation) configureWebhooks() error {
 			if _, err := s.SetPrivateWebhook(ctx, b, private, false); err != nil {
 				return err
 			}
-			if _, err := s.SetWebhook(ctx, shared, false); err != nil {
+			if _, err := s.Cluster().SetWebhook(ctx, shared, false); err != nil {
 				return err
 			}
 			return s.SetNotificationRules(ctx, b, rules)

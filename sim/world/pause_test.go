@@ -130,7 +130,9 @@ func TestConfirmationKeepsEarlierLosses(t *testing.T) {
 	testtier.SkipSlow(t)
 	const file, unknown = "merge/confirmed-losses", "0123456789abcdef"
 	w, c := withBucket(t, threeSites(1))
-	c.withStore(func(ctx context.Context, s *bucket.Store) error { return s.WriteFile(ctx, file, []byte(unknown)) })
+	c.withStore(func(ctx context.Context, s *bucket.Store) error {
+		return s.Cluster().WriteFile(ctx, file, []byte(unknown))
+	})
 	lost := w.Machines[2]
 	w.Destroy(lost)
 	w.mustRun(t, time.Minute)
@@ -142,7 +144,7 @@ func TestConfirmationKeepsEarlierLosses(t *testing.T) {
 	w.mustRun(t, 2*time.Minute)
 	c.ok(w.Do(time.Minute, w.ConfirmRecovery))
 
-	got, err := w.Machines[0].Node.Buckets().LocalFile(file)
+	got, err := w.Machines[0].Node.Buckets().Cluster().LocalFile(file)
 	if want := unknown + " " + lost.ID.Short(); err != nil || string(got) != want {
 		t.Errorf("the confirmed losses are %q, %v; want %q", got, err, want)
 	}

@@ -32,7 +32,7 @@ func TestRemovalsAtNodeThatIsCutOff(t *testing.T) {
 				identity.Provider{Name: "home", Issuer: "https://id.example", Audience: "granary"})
 		}},
 		{"/v1/object-lock/requests/abc", func(ctx context.Context) error {
-			return buckets.PutDelayedRequest(ctx,
+			return buckets.Cluster().PutDelayedRequest(ctx,
 				bucket.DelayedRequest{ID: "abc", Expires: w.Env.Wall().Add(time.Hour).UnixMilli()})
 		}},
 	} {

@@ -37,7 +37,8 @@ func TestNotificationConfiguration(t *testing.T) {
 	w := newWorld(t)
 	for _, name := range []string{"hook", "hook2"} {
 		w.run(func(ctx context.Context) error {
-			_, err := w.buckets.SetWebhook(ctx, bucket.Webhook{Name: name, URL: "http://hooks.example.org"}, true)
+			hook := bucket.Webhook{Name: name, URL: "http://hooks.example.org"}
+			_, err := w.buckets.Cluster().SetWebhook(ctx, hook, true)
 			return err
 		})
 	}

@@ -28,7 +28,7 @@ type Members interface {
 type Config struct {
 	Env      rt.Env
 	KV       kv.Store
-	Files    *bucket.Store // its replicated files store the destinations
+	Files    *bucket.ClusterStore // its replicated files store the destinations
 	Members  Members
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group

@@ -43,7 +43,7 @@ func (v *Verifier) UnresolvedReports() ([]*Report, error) {
 }
 
 func (v *Verifier) readUnreadableReports() (reports []*Report, err error) {
-	names, err := v.Buckets.ListFiles(unreadableDir)
+	names, err := v.Buckets.Cluster().ListFiles(unreadableDir)
 	for _, name := range names {
 		r, failed := v.readReport(name)
 		err = errors.Join(err, failed)
@@ -65,14 +65,14 @@ func (v *Verifier) updateUnresolved(ctx context.Context, r *Report, raw []byte) 
 	written := ""
 	if r.Verdict == Unreadable {
 		written = unreadableFile(r)
-		if err := v.Buckets.WriteFile(ctx, written, raw); err != nil {
+		if err := v.Buckets.Cluster().WriteFile(ctx, written, raw); err != nil {
 			return err
 		}
 	}
 
 	for _, old := range earlier {
 		if name := unreadableFile(old); name != written && r.supersedes(old) {
-			if err := v.Buckets.WriteFile(ctx, name, nil); err != nil {
+			if err := v.Buckets.Cluster().WriteFile(ctx, name, nil); err != nil {
 				return err
 			}
 		}

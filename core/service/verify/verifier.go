@@ -157,7 +157,7 @@ func (v *Verifier) LatestReports() (last, complete *Report, err error) {
 
 // readReport returns the report in a replicated file, or nil if there is no such file.
 func (v *Verifier) readReport(name string) (*Report, error) {
-	raw, err := v.Buckets.LocalFile(name)
+	raw, err := v.Buckets.Cluster().LocalFile(name)
 	if raw == nil {
 		return nil, err
 	}
@@ -180,10 +180,10 @@ func (v *Verifier) publishReport(ctx context.Context, r *Report) error {
 		err = v.updateUnresolved(ctx, r, raw)
 	}
 	if err == nil && r.CoversAllData() {
-		err = v.Buckets.WriteFile(ctx, fileComplete, raw)
+		err = v.Buckets.Cluster().WriteFile(ctx, fileComplete, raw)
 	}
 	if err != nil {
 		return err
 	}
-	return v.Buckets.WriteFile(ctx, fileLast, raw)
+	return v.Buckets.Cluster().WriteFile(ctx, fileLast, raw)
 }

@@ -137,7 +137,7 @@ func TestBackupKeepsTrustAndLinkRules(t *testing.T) {
 	// The role's rule for anna's OpenID subject does not admit her other keys.
 	o.assumeReader(o.addKey(identity.Key{Parent: anna}), identity.ErrDenied)
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		return errors.Join(s.SetMaxLinkSeconds(ctx, 60), blockHome(ctx, s))
+		return errors.Join(s.Cluster().SetMaxLinkSeconds(ctx, 60), blockHome(ctx, s))
 	})
 	// Version 0.1 accepted any action of an unknown service.
 	o.change(reader, func(k *identity.Key) { k.Policy = policyOf(`"Effect":"Allow","Action":"granary:Read"`) })
@@ -155,7 +155,7 @@ func TestBackupKeepsTrustAndLinkRules(t *testing.T) {
 			}
 		}
 		b, err := s.ByNameFromQuorum(ctx, "home")
-		if seconds, _ := s.MaxLinkSeconds(); seconds != 60 || !b.BlocksShareLinks() {
+		if seconds, _ := s.Cluster().MaxLinkSeconds(); seconds != 60 || !b.BlocksShareLinks() {
 			t.Errorf("restored a lifetime of %d s and the block %+v", seconds, b.PublicAccessBlock)
 		}
 		return err

@@ -31,7 +31,7 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
-	if all, err = s.backupClusterSettings(); err != nil {
+	if all, err = s.cluster.backupClusterSettings(); err != nil {
 		return nil, err
 	}
 
@@ -97,7 +97,7 @@ func (s *Store) withoutObsoleteAccess(name string, row bucketRow) bucketRow {
 // *quorum.Error.
 func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *ReplicationTarget, err error) {
 	if entry.Setting != "" {
-		return nil, s.restoreClusterSetting(ctx, entry)
+		return nil, s.cluster.restoreClusterSetting(ctx, entry)
 	}
 	if entry.Provider != "" {
 		return nil, s.identities.RestoreProvider(ctx, entry.Row)
@@ -105,7 +105,7 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	if entry.Webhook != "" {
 		row, err := codec.Load[webhookRow](entry.Row, kindWebhook)
 		if err == nil {
-			_, err = s.SetWebhook(ctx, row.State.Value, false)
+			_, err = s.cluster.SetWebhook(ctx, row.State.Value, false)
 		}
 		return nil, err
 	}

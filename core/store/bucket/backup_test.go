@@ -41,7 +41,7 @@ func TestBackup(t *testing.T) {
 		_, grant := s.ChangeGrant(ctx, "photos", "GKother", func(g *bucket.Grant) { g.Read = true })
 		_, quota := s.SetQuota(ctx, b, func(q *bucket.Quota) { q.Bytes = 7 })
 		_, hook := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "http://hook/"}, false)
-		_, shared := s.SetWebhook(ctx, bucket.Webhook{Name: "x", URL: "http://x/", Secret: "hush"}, false)
+		_, shared := s.Cluster().SetWebhook(ctx, bucket.Webhook{Name: "x", URL: "http://x/", Secret: "hush"}, false)
 		err = errors.Join(grant, quota, hook, shared,
 			s.SetNotificationRules(ctx, b, []bucket.NotificationRule{{Webhook: "x", Events: []string{"*"}}}),
 			s.SetVersioning(ctx, b, bucket.Versioned),

@@ -10,6 +10,8 @@
 // Package identity resolves the sender of a request, and [Bucket.Decide] makes every access decision. The package
 // knows no application: one that needs protected buckets gets a [Reservation].
 //
+// [Store] holds the buckets, and [ClusterStore] the settings, files and locks of the whole cluster.
+//
 // A Paxos register per bucket name decides who owns the name, so only one of two concurrent creations
 // succeeds. The decision is then published to the bucket's row.
 //

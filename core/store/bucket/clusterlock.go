@@ -31,11 +31,11 @@ type clusterLockState struct {
 // errLockHeld means that another node holds a cluster lock.
 var errLockHeld = errors.New("the lock is held by another node")
 
-// AcquireClusterLock blocks until it acquires the named cluster-wide lock. A holder that fails to renew the lock for 30
+// AcquireLock blocks until it acquires the named cluster-wide lock. A holder that fails to renew the lock for 30
 // seconds loses it, so two nodes may briefly hold it at the same time: use it to avoid duplicate work, not to
 // protect data. The timeout does not depend on synchronized clocks. release must be called at most once, and
 // may be called after ctx has ended.
-func (s *Store) AcquireClusterLock(ctx context.Context, name string) (release func(), err error) {
+func (s *ClusterStore) AcquireLock(ctx context.Context, name string) (release func(), err error) {
 	id, last, since := s.env.Secret(16), []byte(nil), s.env.Now()
 	for {
 		var seen []byte
@@ -66,7 +66,7 @@ func (s *Store) AcquireClusterLock(ctx context.Context, name string) (release fu
 }
 
 // renewClusterLock renews a cluster lock in the background until release is called.
-func (s *Store) renewClusterLock(name string, id []byte) (release func()) {
+func (s *ClusterStore) renewClusterLock(name string, id []byte) (release func()) {
 	ctx, cancel := s.env.WithCancel(s.env.Background())
 	s.group.Go("hold lock", func(node context.Context) error {
 		to := clusterLockState{Holder: id}
@@ -97,7 +97,7 @@ func decodeClusterLock(raw []byte) (clusterLockState, error) {
 }
 
 // readClusterLock returns the state of a cluster lock. Cost: one round trip.
-func (s *Store) readClusterLock(ctx context.Context, name string) (clusterLockState, error) {
+func (s *ClusterStore) readClusterLock(ctx context.Context, name string) (clusterLockState, error) {
 	raw, err := s.registers.Read(ctx, lockPrefix+name)
 	if err != nil {
 		return clusterLockState{}, err
@@ -106,7 +106,7 @@ func (s *Store) readClusterLock(ctx context.Context, name string) (clusterLockSt
 }
 
 // changeClusterLock atomically applies f to the Paxos register of a cluster lock. It raises the version, unless f has.
-func (s *Store) changeClusterLock(ctx context.Context, name string,
+func (s *ClusterStore) changeClusterLock(ctx context.Context, name string,
 	f func(now clusterLockState, raw []byte) (clusterLockState, error)) error {
 	_, err := s.registers.Change(ctx, lockPrefix+name, func(raw []byte) ([]byte, error) {
 		now, err := decodeClusterLock(raw)

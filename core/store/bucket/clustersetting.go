@@ -13,7 +13,7 @@ import (
 var clusterSettings = []string{defaultQuotaFile, linkLifetimeFile}
 
 // readClusterSetting returns a setting from this node's copy, or fallback if it was never set.
-func (s *Store) readClusterSetting(name string, fallback int64) (value int64, err error) {
+func (s *ClusterStore) readClusterSetting(name string, fallback int64) (value int64, err error) {
 	raw, err := s.LocalFile(name)
 	if err != nil || raw == nil {
 		return fallback, err
@@ -23,7 +23,7 @@ func (s *Store) readClusterSetting(name string, fallback int64) (value int64, er
 }
 
 // writeClusterSetting replaces a setting. It requires feature level 2, because older nodes would ignore it.
-func (s *Store) writeClusterSetting(ctx context.Context, name string, value int64) error {
+func (s *ClusterStore) writeClusterSetting(ctx context.Context, name string, value int64) error {
 	if err := s.requireFeature(membership.FeatureClusterSettings); err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (s *Store) writeClusterSetting(ctx context.Context, name string, value int6
 }
 
 // backupClusterSettings returns an entry for each setting that has been set.
-func (s *Store) backupClusterSettings() (all []BackupEntry, err error) {
+func (s *ClusterStore) backupClusterSettings() (all []BackupEntry, err error) {
 	for _, name := range clusterSettings {
 		raw, err := s.LocalFile(name)
 		if err != nil {
@@ -49,7 +49,7 @@ func (s *Store) backupClusterSettings() (all []BackupEntry, err error) {
 }
 
 // restoreClusterSetting accepts only known names, so that an entry cannot replace another replicated file.
-func (s *Store) restoreClusterSetting(ctx context.Context, entry BackupEntry) error {
+func (s *ClusterStore) restoreClusterSetting(ctx context.Context, entry BackupEntry) error {
 	var value int64
 	if err := codec.Unmarshal(entry.Row, &value); err != nil {
 		return err

@@ -109,14 +109,14 @@ func TestConfirmationsAreShared(t *testing.T) {
 				t.Errorf("another address: %v", err)
 			}
 		case 102:
-			if _, err := s.ReadFile(ctx, "accounts/a"); !errors.Is(err, bucket.ErrNoSuchFile) {
+			if _, err := s.Cluster().ReadFile(ctx, "accounts/a"); !errors.Is(err, bucket.ErrNoSuchFile) {
 				t.Errorf("a file of another folder: %v", err)
 			}
 		default:
 			if asked%2 == 0 {
 				s.CORS(from("a"), "nowhere")
 			} else {
-				s.ReadFile(ctx, "challenges/a")
+				s.Cluster().ReadFile(ctx, "challenges/a")
 			}
 		}
 		return nil

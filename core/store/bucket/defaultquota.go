@@ -16,7 +16,7 @@ const (
 
 // DefaultQuota returns the quota of new users and places in bytes, according to this node's copy. Zero means none.
 // There is none before feature level 2, so that a user's quota does not depend on which node created the user.
-func (s *Store) DefaultQuota() (int64, error) {
+func (s *ClusterStore) DefaultQuota() (int64, error) {
 	if errors.Is(s.requireFeature(membership.FeatureClusterSettings), membership.ErrUpgradeUnfinished) {
 		return 0, nil
 	}
@@ -26,7 +26,7 @@ func (s *Store) DefaultQuota() (int64, error) {
 // SetDefaultQuota replaces the default quota. Existing users and places keep theirs. Cost: two round trips.
 //
 // Errors: ErrInvalidQuota, membership.ErrUpgradeUnfinished; *quorum.Error.
-func (s *Store) SetDefaultQuota(ctx context.Context, bytes int64) error {
+func (s *ClusterStore) SetDefaultQuota(ctx context.Context, bytes int64) error {
 	if err := (Quota{Bytes: bytes}).validate(); err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ type DelayedRequest struct {
 }
 
 // DelayedRequests returns the unexpired delayed requests in this node's copy, sorted by ID.
-func (s *Store) DelayedRequests() (all []DelayedRequest, err error) {
+func (s *ClusterStore) DelayedRequests() (all []DelayedRequest, err error) {
 	names, err := s.ListFiles(delayedRequestPrefix)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (s *Store) DelayedRequests() (all []DelayedRequest, err error) {
 // trips.
 //
 // Errors: *quorum.Error.
-func (s *Store) PutDelayedRequest(ctx context.Context, r DelayedRequest) error {
+func (s *ClusterStore) PutDelayedRequest(ctx context.Context, r DelayedRequest) error {
 	raw, err := codec.Marshal(r)
 	if err != nil {
 		return err
@@ -68,12 +68,12 @@ func (s *Store) PutDelayedRequest(ctx context.Context, r DelayedRequest) error {
 // the lock.
 //
 // Errors: ErrNoSuchFile if the request no longer exists; *quorum.Error.
-func (s *Store) ClaimDelayedRequest(ctx context.Context, r DelayedRequest) (release func(), err error) {
-	if release, err = s.AcquireClusterLock(ctx, delayedRequestPrefix); err != nil {
+func (s *ClusterStore) ClaimDelayedRequest(ctx context.Context, r DelayedRequest) (release func(), err error) {
+	if release, err = s.AcquireLock(ctx, delayedRequestPrefix); err != nil {
 		return nil, err
 	}
 	var stored DelayedRequest
-	row, err := global.ReadQuorum(ctx, s.global, s.rows.files, "file", delayedRequestPrefix+r.ID)
+	row, err := global.ReadQuorum(ctx, s.global, s.files, "file", delayedRequestPrefix+r.ID)
 	if err == nil && row.State.Value.Live {
 		err = codec.Unmarshal(row.State.Value.Data, &stored)
 	}
@@ -90,6 +90,6 @@ func (s *Store) ClaimDelayedRequest(ctx context.Context, r DelayedRequest) (rele
 // DeleteDelayedRequest removes a delayed request. Cost: two round trips.
 //
 // Errors: *quorum.Error.
-func (s *Store) DeleteDelayedRequest(ctx context.Context, id string) error {
+func (s *ClusterStore) DeleteDelayedRequest(ctx context.Context, id string) error {
 	return s.WriteFile(ctx, delayedRequestPrefix+id, nil)
 }

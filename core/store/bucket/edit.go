@@ -37,7 +37,7 @@ func (s *Store) withSettingsLock(ctx context.Context, name string, edit func(con
 	if err != nil {
 		return err
 	}
-	return s.withEditLock(ctx, "bucket "+name, edit)
+	return s.cluster.withEditLock(ctx, "bucket "+name, edit)
 }
 
 // rowEdit assigns fields of delta, given the current row of a bucket and the timestamp for the new values.

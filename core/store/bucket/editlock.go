@@ -44,7 +44,7 @@ var (
 //
 // An editLock must be used by one task at a time.
 type editLock struct {
-	s      *Store
+	s      *ClusterStore
 	name   string
 	holder []byte // this node's ID, followed by random bytes
 
@@ -64,7 +64,8 @@ type editLockKey string
 //
 // Errors: the error from edit; *quorum.Error, which matches quorum.ErrUnknown if edit may have taken effect.
 // Cost: about seven round trips, and the wait for other edits of the subject.
-func (s *Store) withEditLock(ctx context.Context, subject string, edit func(context.Context, *editLock) error) error {
+func (s *ClusterStore) withEditLock(ctx context.Context, subject string,
+	edit func(context.Context, *editLock) error) error {
 	name := editLockPrefix + subject
 	if l, ok := ctx.Value(editLockKey(name)).(*editLock); ok {
 		return edit(ctx, l)

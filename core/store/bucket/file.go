@@ -53,16 +53,16 @@ func (f fileRow) MaxStamp() hlc.Stamp { return f.State.Stamp }
 
 // ReadFile returns a replicated file. A miss is confirmed with a quorum. These confirmations are rate limited
 // per directory, because unauthenticated clients can trigger them.
-func (s *Store) ReadFile(ctx context.Context, name string) (ReplicatedFile, error) {
+func (s *ClusterStore) ReadFile(ctx context.Context, name string) (ReplicatedFile, error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return ReplicatedFile{}, fmt.Errorf("file %.80q: %w", name, err)
 	}
-	row, err := global.ReadLocal(s.global, s.rows.files, name)
+	row, err := global.ReadLocal(s.global, s.files, name)
 	if err == nil && !row.State.Value.Live {
 		if err := s.global.AdmitLookupMiss(ctx, "file in "+path.Dir(name), path.Base(name)); err != nil {
 			return ReplicatedFile{}, err
 		}
-		row, err = global.ReadQuorum(ctx, s.global, s.rows.files, "file", name)
+		row, err = global.ReadQuorum(ctx, s.global, s.files, "file", name)
 	}
 	if state := row.State.Value; err == nil && state.Live {
 		return ReplicatedFile{Data: state.Data, Modified: time.UnixMilli(state.Modified).UTC()}, nil
@@ -74,8 +74,8 @@ func (s *Store) ReadFile(ctx context.Context, name string) (ReplicatedFile, erro
 }
 
 // LocalFile returns the data of a file from this node's copy, or nil if the file is not there.
-func (s *Store) LocalFile(name string) ([]byte, error) {
-	row, err := global.ReadLocal(s.global, s.rows.files, name)
+func (s *ClusterStore) LocalFile(name string) ([]byte, error) {
+	row, err := global.ReadLocal(s.global, s.files, name)
 	return row.State.Value.Data, err
 }
 
@@ -83,22 +83,22 @@ func (s *Store) LocalFile(name string) ([]byte, error) {
 // resolved by last writer wins. Cost: two round trips.
 //
 // Errors: *quorum.Error; an error if the name or the data exceeds its size limit.
-func (s *Store) WriteFile(ctx context.Context, name string, data []byte) error {
+func (s *ClusterStore) WriteFile(ctx context.Context, name string, data []byte) error {
 	if name == "" || len(name) > fileNameMax || len(data) > fileMax {
 		return fmt.Errorf("file %.80q of %d bytes: want a name of 1 to %d bytes and at most %d bytes of data",
 			name, len(data), fileNameMax, fileMax)
 	}
-	_, stamp, err := global.ReadForChange(ctx, s.global, s.rows.files, "file", name)
+	_, stamp, err := global.ReadForChange(ctx, s.global, s.files, "file", name)
 	if err != nil {
 		return err
 	}
-	return global.Write(ctx, s.global, s.rows.files, name, newFileRow(stamp, data))
+	return global.Write(ctx, s.global, s.files, name, newFileRow(stamp, data))
 }
 
 // WriteLocalFile is like WriteFile, but changes only this node's copy, and so works without a quorum. Anti-entropy
 // delivers the file to the other nodes. The caller must observe the size limits.
-func (s *Store) WriteLocalFile(ctx context.Context, name string, data []byte) error {
-	old, err := global.ReadLocal(s.global, s.rows.files, name)
+func (s *ClusterStore) WriteLocalFile(ctx context.Context, name string, data []byte) error {
+	old, err := global.ReadLocal(s.global, s.files, name)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (s *Store) WriteLocalFile(ctx context.Context, name string, data []byte) er
 	if err != nil {
 		return err
 	}
-	row, err := s.rows.files.EncodeRow([]byte(name), newFileRow(stamp, data))
+	row, err := s.files.EncodeRow([]byte(name), newFileRow(stamp, data))
 	if err != nil {
 		return err
 	}
@@ -122,9 +122,9 @@ func newFileRow(stamp hlc.Stamp, data []byte) fileRow {
 }
 
 // ListFiles returns the sorted names of the files in this node's copy that start with prefix.
-func (s *Store) ListFiles(prefix string) (names []string, err error) {
+func (s *ClusterStore) ListFiles(prefix string) (names []string, err error) {
 	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return s.rows.files.Scan(r, []byte(prefix), nil, func(name []byte, row fileRow) bool {
+		return s.files.Scan(r, []byte(prefix), nil, func(name []byte, row fileRow) bool {
 			if !strings.HasPrefix(string(name), prefix) {
 				return false
 			}

@@ -17,14 +17,14 @@ func TestFiles(t *testing.T) {
 	write := func(node int, name string, data []byte) {
 		t.Helper()
 		if err := w.on(node, func(ctx context.Context, s *bucket.Store) error {
-			return s.WriteFile(ctx, name, data)
+			return s.Cluster().WriteFile(ctx, name, data)
 		}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	read := func(node int, name string) (data string, err error) {
 		err = w.on(node, func(ctx context.Context, s *bucket.Store) error {
-			f, err := s.ReadFile(ctx, name)
+			f, err := s.Cluster().ReadFile(ctx, name)
 			data = string(f.Data)
 			return err
 		})
@@ -42,7 +42,7 @@ func TestFiles(t *testing.T) {
 			t.Errorf("replaced, node %d: %q, %v", node, got, err)
 		}
 		err := w.on(node, func(_ context.Context, s *bucket.Store) error {
-			names, err := s.ListFiles("a/")
+			names, err := s.Cluster().ListFiles("a/")
 			if !slices.Equal(names, []string{"a/answer"}) {
 				t.Errorf("node %d lists %q", node, names)
 			}
@@ -65,7 +65,7 @@ func TestLock(t *testing.T) {
 	w := newTestCluster(t, 13)
 	holders, most := 0, 0
 	visit := func(ctx context.Context, s *bucket.Store) error {
-		release, err := s.AcquireClusterLock(ctx, "work")
+		release, err := s.Cluster().AcquireLock(ctx, "work")
 		if err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func TestLock(t *testing.T) {
 		t.Errorf("%d nodes had the lock at once", most)
 	}
 	take := func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.AcquireClusterLock(ctx, "work")
+		_, err := s.Cluster().AcquireLock(ctx, "work")
 		return err
 	}
 	if err := w.on(0, take); err != nil {

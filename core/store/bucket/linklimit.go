@@ -10,17 +10,19 @@ import (
 const linkLifetimeFile = "share-links/max-lifetime"
 
 // MaxLinkSeconds returns the maximum lifetime of share links according to this node's copy, or 0 for no limit.
-func (s *Store) MaxLinkSeconds() (int64, error) { return s.readClusterSetting(linkLifetimeFile, 0) }
+func (s *ClusterStore) MaxLinkSeconds() (int64, error) {
+	return s.readClusterSetting(linkLifetimeFile, 0)
+}
 
 // SetMaxLinkSeconds limits the lifetime of all share links, including existing ones. Zero removes the limit.
 //
 // Errors: membership.ErrUpgradeUnfinished; *quorum.Error.
-func (s *Store) SetMaxLinkSeconds(ctx context.Context, seconds int64) error {
+func (s *ClusterStore) SetMaxLinkSeconds(ctx context.Context, seconds int64) error {
 	return s.writeClusterSetting(ctx, linkLifetimeFile, seconds)
 }
 
 // MaxLinkLifetime is MaxLinkSeconds as a duration.
-func (s *Store) MaxLinkLifetime() (time.Duration, error) {
+func (s *ClusterStore) MaxLinkLifetime() (time.Duration, error) {
 	seconds, err := s.MaxLinkSeconds()
 	return time.Duration(seconds) * time.Second, err
 }

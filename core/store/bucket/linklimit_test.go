@@ -88,7 +88,7 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 	call("POST", "upgrade/finish", "", http.StatusOK)
 	expectLink(true)
 	o.must(0, func(_ context.Context, s *bucket.Store) error {
-		raw, err := s.LocalFile("share-links/max-lifetime")
+		raw, err := s.Cluster().LocalFile("share-links/max-lifetime")
 		if raw != nil {
 			t.Error("the upgrade has stored a limit")
 		}

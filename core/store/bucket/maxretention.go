@@ -33,8 +33,8 @@ func (l ObjectLock) retentionDays() int64 {
 	return 365*clamp(l.Years) + clamp(l.Days)
 }
 
-// ClusterMaxRetention returns the cluster's maximum retention in days, according to this node's copy.
-func (s *Store) ClusterMaxRetention() (days int, err error) {
+// MaxRetention returns the cluster's maximum retention in days, according to this node's copy.
+func (s *ClusterStore) MaxRetention() (days int, err error) {
 	raw, err := s.LocalFile(maxRetentionFile)
 	if err == nil && raw != nil {
 		err = codec.Unmarshal(raw, &days)
@@ -52,7 +52,7 @@ func (s *Store) CheckRetention(b *Bucket, until time.Time) error {
 }
 
 func (s *Store) checkRetentionDays(b *Bucket, days int64) error {
-	limit, err := s.ClusterMaxRetention()
+	limit, err := s.cluster.MaxRetention()
 	if err != nil {
 		return err
 	}
@@ -108,5 +108,5 @@ func (s *Store) SetClusterMaxRetention(ctx context.Context, days int) error {
 	if err != nil {
 		return err
 	}
-	return s.WriteFile(ctx, maxRetentionFile, raw)
+	return s.cluster.WriteFile(ctx, maxRetentionFile, raw)
 }

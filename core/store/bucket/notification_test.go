@@ -122,13 +122,14 @@ func TestSharedWebhook(t *testing.T) {
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) error {
 		for _, bad := range []bucket.Webhook{{Name: "a:b", URL: "http://a/"}, {Name: "a"},
 			{Name: "a", URL: "http://a/", Buckets: []string{"["}}} {
-			if _, err := s.SetWebhook(ctx, bad, false); !errors.Is(err, bucket.ErrInvalidNotification) {
+			if _, err := s.Cluster().SetWebhook(ctx, bad, false); !errors.Is(err, bucket.ErrInvalidNotification) {
 				t.Errorf("%v: %v", bad, err)
 			}
 		}
-		first, err1 := s.SetWebhook(ctx, bucket.Webhook{Name: "a", URL: "http://a/"}, false)
-		same, err2 := s.SetWebhook(ctx, bucket.Webhook{Name: "a", URL: "http://a/"}, false)
-		moved, err3 := s.SetWebhook(ctx, bucket.Webhook{Name: "a", URL: "http://b/", Buckets: []string{"app-*"}}, false)
+		first, err1 := s.Cluster().SetWebhook(ctx, bucket.Webhook{Name: "a", URL: "http://a/"}, false)
+		same, err2 := s.Cluster().SetWebhook(ctx, bucket.Webhook{Name: "a", URL: "http://a/"}, false)
+		moved, err3 := s.Cluster().SetWebhook(ctx,
+			bucket.Webhook{Name: "a", URL: "http://b/", Buckets: []string{"app-*"}}, false)
 		if first.Secret == "" || same.Secret != first.Secret || moved.Secret == first.Secret {
 			t.Error("the secret must change with the URL, and only then")
 		}
@@ -139,7 +140,7 @@ func TestSharedWebhook(t *testing.T) {
 			t.Errorf("a bucket that may not use the webhook: %v", err)
 		}
 		_, allowed := s.WebhookFor(ctx, "app-1", "a")
-		deleted := s.DeleteWebhook(ctx, "a")
+		deleted := s.Cluster().DeleteWebhook(ctx, "a")
 		if _, err := s.WebhookFor(ctx, "app-1", "a"); !errors.Is(err, bucket.ErrNoSuchWebhook) {
 			t.Errorf("a deleted webhook: %v", err)
 		}

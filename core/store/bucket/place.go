@@ -60,7 +60,7 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	if err != nil {
 		return Bucket{}, err
 	}
-	fallback, err := s.DefaultQuota()
+	fallback, err := s.cluster.DefaultQuota()
 	if err != nil {
 		return Bucket{}, err
 	}

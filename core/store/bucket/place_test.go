@@ -143,7 +143,7 @@ func TestInterruptedPlaceCreation(t *testing.T) {
 func TestPlaceBackupAndFeatureLevel(t *testing.T) {
 	w := newTestCluster(t, 0)
 	w.must(0, createAnna)
-	w.must(0, func(ctx context.Context, s *bucket.Store) error { return s.SetDefaultQuota(ctx, 9) })
+	w.must(0, func(ctx context.Context, s *bucket.Store) error { return s.Cluster().SetDefaultQuota(ctx, 9) })
 	w.expectPlace(0, "anna", anna, 0, nil)
 	var saved []bucket.BackupEntry
 	w.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
@@ -158,7 +158,7 @@ func TestPlaceBackupAndFeatureLevel(t *testing.T) {
 			}
 		}
 		places, _ := s.Places(anna)
-		size, _ := s.DefaultQuota()
+		size, _ := s.Cluster().DefaultQuota()
 		user, _ := s.Identities().Key(ctx, anna)
 		if len(places) != 1 || places[0].Quota.Bytes != 9 || !places[0].Trash || size != 9 || user.QuotaBytes != 0 {
 			t.Errorf("restored the places %+v, the default %d and the user's quota %d", places, size, user.QuotaBytes)
@@ -189,7 +189,7 @@ func TestPlaceBackupAndFeatureLevel(t *testing.T) {
 				t.Errorf("restoring %+v at level 1: %v", entry, err)
 			}
 		}
-		size, err := s.DefaultQuota()
+		size, err := s.Cluster().DefaultQuota()
 		if size != 0 {
 			t.Errorf("the default quota at level 1 is %d", size)
 		}

@@ -52,6 +52,7 @@ type Store struct {
 	clock          *hlc.Clock
 	group          *rt.Group
 	identities     *identity.Store
+	cluster        *ClusterStore
 	requireFeature func(membership.Feature) error
 	reservations   []Reservation
 	deletion       []DeletionStep
@@ -63,7 +64,6 @@ type Store struct {
 	accepted   acceptedNames
 	sweep      sweepState
 	recoveries recoveryLog
-	editQueues editQueues
 }
 
 // New returns the node's bucket store.
@@ -73,18 +73,19 @@ func New(c Config) *Store {
 		deletion: c.DeletionSteps, finishWrites: c.FinishConditionalWrites,
 		global:  global.NewClient(c.Env, c.Tables, c.Clock),
 		buckets: global.NewRowCache[bucketRow](c.Env), policies: global.NewPolicyCache(c.Env),
-		editQueues: editQueues{lock: c.Env.NewLock(), byName: map[string]*editQueue{}},
 		running:    runningRequests{lock: c.Env.NewLock()},
 		accepted:   acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}},
 		sweep:      sweepState{unfinished: map[string]unfinishedChange{}},
 		recoveries: recoveryLog{lock: c.Env.NewLock(), byName: map[string]Recovery{}}}
+	s.cluster = newClusterStore(c, s.global)
 
 	c.Registers.OnAccept(s.accepted.addRegister)
 	global.RegisterFetch(s.global, c.Rows.buckets, "bucket")
-	global.RegisterFetch(s.global, c.Rows.webhooks, "webhook")
-	global.RegisterFetch(s.global, c.Rows.files, "file")
 	return s
 }
+
+// Cluster returns the store of the settings, files and locks that belong to no bucket.
+func (s *Store) Cluster() *ClusterStore { return s.cluster }
 
 // Identities returns the store of the access keys, users and groups that grants refer to.
 func (s *Store) Identities() *identity.Store { return s.identities }

@@ -21,15 +21,15 @@ func unlistedFileName(b BucketID, key string) string {
 // Errors: *quorum.Error.
 func (s *Store) RecordUnlistedKey(ctx context.Context, b BucketID, key string) error {
 	name := unlistedFileName(b, key)
-	if data, err := s.LocalFile(name); err != nil || data != nil {
+	if data, err := s.cluster.LocalFile(name); err != nil || data != nil {
 		return err
 	}
-	return s.WriteFile(ctx, name, []byte(key))
+	return s.cluster.WriteFile(ctx, name, []byte(key))
 }
 
 // RecordUnlistedKey fails with table.ErrOffline unless this node already has the record.
 func (o *OfflineRead) RecordUnlistedKey(b BucketID, key string) error {
-	if data, err := o.s.LocalFile(unlistedFileName(b, key)); err != nil || data != nil {
+	if data, err := o.s.cluster.LocalFile(unlistedFileName(b, key)); err != nil || data != nil {
 		return err
 	}
 	return fmt.Errorf("record unlisted key %.80q: %w", key, table.ErrOffline)
@@ -43,10 +43,10 @@ func (s *Store) UnlistedKeys(ctx context.Context, b BucketID) (keys []string, er
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
-	names, err := s.ListFiles(unlistedPrefix(b))
+	names, err := s.cluster.ListFiles(unlistedPrefix(b))
 	for i := 0; i < len(names) && err == nil; i++ {
 		var key []byte
-		key, err = s.LocalFile(names[i])
+		key, err = s.cluster.LocalFile(names[i])
 		if key != nil { // nil if the file was just deleted
 			keys = append(keys, string(key))
 		}
@@ -56,9 +56,9 @@ func (s *Store) UnlistedKeys(ctx context.Context, b BucketID) (keys []string, er
 
 // deleteUnlistedKeys deletes a bucket's records. After an error, calling it again deletes the rest.
 func (s *Store) deleteUnlistedKeys(ctx context.Context, b BucketID) error {
-	names, err := s.ListFiles(unlistedPrefix(b))
+	names, err := s.cluster.ListFiles(unlistedPrefix(b))
 	for i := 0; i < len(names) && err == nil; i++ {
-		err = s.WriteFile(ctx, names[i], nil)
+		err = s.cluster.WriteFile(ctx, names[i], nil)
 	}
 	return err
 }

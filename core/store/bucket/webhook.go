@@ -103,7 +103,7 @@ func (w webhookRow) MaxStamp() hlc.Stamp { return w.State.Stamp }
 // old secret. Undelivered events are sent to the new URL.
 //
 // Errors: ErrInvalidNotification; *quorum.Error.
-func (s *Store) SetWebhook(ctx context.Context, w Webhook, newSecret bool) (Webhook, error) {
+func (s *ClusterStore) SetWebhook(ctx context.Context, w Webhook, newSecret bool) (Webhook, error) {
 	if err := w.validate(); err != nil {
 		return w, err
 	}
@@ -119,9 +119,9 @@ func (s *Store) SetWebhook(ctx context.Context, w Webhook, newSecret bool) (Webh
 }
 
 // editWebhook replaces a shared webhook with the result of edit, under its edit lock. A missing one is the zero value.
-func (s *Store) editWebhook(ctx context.Context, name string, edit func(Webhook) (Webhook, error)) error {
+func (s *ClusterStore) editWebhook(ctx context.Context, name string, edit func(Webhook) (Webhook, error)) error {
 	return s.withEditLock(ctx, "webhook "+name, func(ctx context.Context, l *editLock) error {
-		row, err := global.ReadQuorum(ctx, s.global, s.rows.webhooks, "webhook", name)
+		row, err := global.ReadQuorum(ctx, s.global, s.webhooks, "webhook", name)
 		if err != nil {
 			return err
 		}
@@ -134,7 +134,7 @@ func (s *Store) editWebhook(ctx context.Context, name string, edit func(Webhook)
 			return err
 		}
 		row.State = crdt.LWW[Webhook]{Stamp: stamp, Value: next}
-		return global.Write(ctx, s.global, s.rows.webhooks, name, row)
+		return global.Write(ctx, s.global, s.webhooks, name, row)
 	})
 }
 
@@ -142,7 +142,7 @@ func (s *Store) editWebhook(ctx context.Context, name string, edit func(Webhook)
 // that name.
 //
 // Errors: ErrNoSuchWebhook; *quorum.Error.
-func (s *Store) DeleteWebhook(ctx context.Context, name string) error {
+func (s *ClusterStore) DeleteWebhook(ctx context.Context, name string) error {
 	missing := fmt.Errorf("%w: %.90q", ErrNoSuchWebhook, name)
 	if CheckWebhookName(name) != nil {
 		return missing
@@ -174,9 +174,9 @@ func (s *Store) WebhookFor(ctx context.Context, bucket, name string) (Webhook, e
 }
 
 // Webhooks returns the shared webhooks in this node's copy, ordered by name.
-func (s *Store) Webhooks() (all []Webhook, err error) {
+func (s *ClusterStore) Webhooks() (all []Webhook, err error) {
 	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return s.rows.webhooks.Scan(r, nil, nil, func(_ []byte, row webhookRow) bool {
+		return s.webhooks.Scan(r, nil, nil, func(_ []byte, row webhookRow) bool {
 			if row.State.Value.URL != "" {
 				all = append(all, row.State.Value)
 			}

@@ -62,7 +62,7 @@ type Options struct {
 	Email     string // contact address for the authority
 	// Root is a PEM file with the authority's root certificates. If empty, the system roots are used.
 	Root  string
-	Files *bucket.Store
+	Files *bucket.ClusterStore
 	// Allow decides whether a host name may get a certificate, and returns an error if not. It returns the
 	// tenant that owns the name, or "" for the operator's own names.
 	Allow func(ctx context.Context, name string) (tenant string, err error)

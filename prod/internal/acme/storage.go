@@ -17,7 +17,7 @@ const filePrefix = "acme/"
 
 // clusterStorage implements certmagic.Storage with the cluster's replicated files and locks.
 type clusterStorage struct {
-	files *bucket.Store
+	files *bucket.ClusterStore
 	held  sync.Map // release functions of held locks, by name
 }
 
@@ -25,7 +25,7 @@ var _ certmagic.Storage = (*clusterStorage)(nil)
 
 // Lock implements certmagic.Locker. It acquires the named cluster-wide lock and holds it until Unlock.
 func (s *clusterStorage) Lock(ctx context.Context, name string) error {
-	release, err := s.files.AcquireClusterLock(ctx, filePrefix+name)
+	release, err := s.files.AcquireLock(ctx, filePrefix+name)
 	if err == nil {
 		s.held.Store(name, release)
 	}

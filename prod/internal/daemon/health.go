@@ -45,7 +45,7 @@ func (d *Daemon) registerHealthGauges() {
 		"Number of admin requests held by the object lock delay, either "+
 			"waiting or ready to run.",
 		func() float64 {
-			if all, err := d.node.Buckets().DelayedRequests(); err == nil {
+			if all, err := d.node.Buckets().Cluster().DelayedRequests(); err == nil {
 				return float64(len(all))
 			}
 			return math.NaN()

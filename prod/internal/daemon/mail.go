@@ -81,7 +81,7 @@ type mailService struct {
 // openMail configures the mail service without sending any request.
 func (d *Daemon) openMail() (err error) {
 	c, env := d.opts.Config.Mail, d.node.Env()
-	g := &mail.Gateway{Env: env, Keys: d.node.Identities(), Locks: d.node.Buckets(), Ready: d.node.Ready,
+	g := &mail.Gateway{Env: env, Keys: d.node.Identities(), Locks: d.node.Buckets().Cluster(), Ready: d.node.Ready,
 		Region: d.opts.Config.S3.Region}
 	g.S3, g.K2V = d.node.InternalEndpoints()
 	m := &mailService{Gateway: g, demoLock: rt.NewMutex(env), config: mail.Config{Env: env,

@@ -130,7 +130,8 @@ func (d *Daemon) openACME() (err error) {
 
 	addr := tlsListener.Addr().(*net.TCPAddr)
 	o := acme.Options{Env: d.env, Directory: c.ACME.Directory, Email: c.ACME.Email, Root: c.ACME.CAFile,
-		Files: d.node.Buckets(), Allow: d.findHostOwner, Log: d.log.LineWriter("certificates"), TLSPort: addr.Port,
+		Files: d.node.Buckets().Cluster(), Allow: d.findHostOwner, Log: d.log.LineWriter("certificates"),
+		TLSPort:        addr.Port,
 		MaxTenantNames: c.ACME.MaxTenantNames}
 	if !addr.IP.IsUnspecified() {
 		o.Host = addr.IP.String()

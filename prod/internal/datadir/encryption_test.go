@@ -71,7 +71,7 @@ func storeSecrets(t *testing.T, d *testNode, all map[string][]byte) {
 	_, err = d.node.Identities().PutKey(ctx,
 		identity.Key{ID: "GKother", Secret: string(all["secret of an access key"])})
 	if err == nil { // certificates are such files
-		err = d.node.Buckets().WriteFile(ctx, "acme/key", all["file"])
+		err = d.node.Buckets().Cluster().WriteFile(ctx, "acme/key", all["file"])
 	}
 	if err == nil {
 		_, err = d.node.K2VStore().Insert(ctx, k2v.Write{

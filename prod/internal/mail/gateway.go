@@ -26,8 +26,8 @@ import (
 type Gateway struct {
 	Env     rt.Env
 	Keys    *identity.Store
-	Locks   *bucket.Store // its cluster locks let one node at a time create the access key
-	Ready   func() error  // returns an error while the node cannot serve requests
+	Locks   *bucket.ClusterStore // its cluster locks let one node at a time create the access key
+	Ready   func() error         // returns an error while the node cannot serve requests
 	Region  string
 	S3, K2V http.Handler
 }
@@ -46,7 +46,7 @@ func (g *Gateway) EnsureAccessKey(ctx context.Context) error {
 	if _, err := g.accessKey(ctx); !errors.Is(err, identity.ErrNoSuchKey) {
 		return err
 	}
-	release, err := g.Locks.AcquireClusterLock(ctx, "mail key")
+	release, err := g.Locks.AcquireLock(ctx, "mail key")
 	if err != nil {
 		return err
 	}

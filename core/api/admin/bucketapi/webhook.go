@@ -35,7 +35,7 @@ func describeWebhook(w bucket.Webhook, users []bucket.Bucket) Webhook {
 
 // ListWebhooks serves GET /v1/webhooks.
 func (h *Handler) ListWebhooks(route.Request, route.NoBody) ([]Webhook, error) {
-	all, err := h.Buckets.Webhooks()
+	all, err := h.Buckets.Cluster().Webhooks()
 	out := []Webhook{}
 	for _, w := range all {
 		buckets, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithWebhook(w.Name)})
@@ -53,7 +53,7 @@ func (h *Handler) SetWebhook(r route.Request, in SetWebhookRequest) (Webhook, er
 	if err != nil {
 		return Webhook{}, err
 	}
-	w, err := h.Buckets.SetWebhook(r.Ctx,
+	w, err := h.Buckets.Cluster().SetWebhook(r.Ctx,
 		bucket.Webhook{Name: r.HTTP.PathValue("name"), URL: in.URL, Buckets: in.Buckets}, in.NewSecret)
 	out := describeWebhook(w, buckets)
 	out.Secret = w.Secret
@@ -67,5 +67,5 @@ func (h *Handler) DeleteWebhook(r route.Request, _ route.NoBody) (Webhook, error
 	if err != nil {
 		return Webhook{}, err
 	}
-	return describeWebhook(bucket.Webhook{Name: name}, buckets), h.Buckets.DeleteWebhook(r.Ctx, name)
+	return describeWebhook(bucket.Webhook{Name: name}, buckets), h.Buckets.Cluster().DeleteWebhook(r.Ctx, name)
 }

@@ -85,7 +85,7 @@ func (h *Handler) RunProtected(r route.Request, op Operation, run func() error) 
 	}
 
 	// The claim keeps concurrent requests from using the same waiting period twice.
-	release, err := h.Buckets.ClaimDelayedRequest(r.Ctx, delayed)
+	release, err := h.Buckets.Cluster().ClaimDelayedRequest(r.Ctx, delayed)
 	if errors.Is(err, bucket.ErrNoSuchFile) {
 		return &route.Error{Status: http.StatusConflict, Code: "waiting_period",
 			Message: "the waiting period for the request to " + op.Text + " has been used or cancelled",
@@ -100,7 +100,7 @@ func (h *Handler) RunProtected(r route.Request, op Operation, run func() error) 
 		return err
 	}
 	h.Env.Warn("delayed admin request executed", "token", token.Name, "operation", op.Text)
-	if err := h.Buckets.DeleteDelayedRequest(r.Ctx, delayed.ID); err != nil {
+	if err := h.Buckets.Cluster().DeleteDelayedRequest(r.Ctx, delayed.ID); err != nil {
 		return fmt.Errorf("%w: the waiting period could not be closed: %w", quorum.ErrUnknown, err)
 	}
 	return nil
@@ -121,7 +121,7 @@ func (h *Handler) anyBucketHasObjectLock(r route.Request) (bool, error) {
 // findOrStartWaitingPeriod returns the stored delayed request with the ID of d. If there is none, it stores
 // d, which starts its waiting period.
 func (h *Handler) findOrStartWaitingPeriod(r route.Request, d bucket.DelayedRequest) (bucket.DelayedRequest, error) {
-	all, err := h.Buckets.DelayedRequests()
+	all, err := h.Buckets.Cluster().DelayedRequests()
 	if err != nil {
 		return d, err
 	}
@@ -142,7 +142,7 @@ func (h *Handler) findOrStartWaitingPeriod(r route.Request, d bucket.DelayedRequ
 
 	h.Env.Warn("admin request delayed because of object lock", "token", d.Token, "operation",
 		d.Operation, "until", ready)
-	return d, h.Buckets.PutDelayedRequest(r.Ctx, d)
+	return d, h.Buckets.Cluster().PutDelayedRequest(r.Ctx, d)
 }
 
 func (h *Handler) describeDelayedRequest(d bucket.DelayedRequest) DelayedRequest {
@@ -154,7 +154,7 @@ func (h *Handler) describeDelayedRequest(d bucket.DelayedRequest) DelayedRequest
 // DelayedRequestWarnings returns a status warning for each admin request that is waiting because of object
 // lock, so that an operator can cancel an unexpected one.
 func (h *Handler) DelayedRequestWarnings() (warnings health.Warnings) {
-	all, err := h.Buckets.DelayedRequests()
+	all, err := h.Buckets.Cluster().DelayedRequests()
 	if err != nil {
 		warnings.Add("request-delayed", "", "cannot read the admin requests delayed by object lock: %v", err)
 		return warnings

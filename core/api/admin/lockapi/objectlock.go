@@ -40,10 +40,10 @@ type SetMaxRetentionRequest struct {
 // GetObjectLockStatus serves GET /v1/object-lock.
 func (h *Handler) GetObjectLockStatus(route.Request, route.NoBody) (s ObjectLockStatus, err error) {
 	s = ObjectLockStatus{DelaySeconds: int64(h.waitingPeriod() / time.Second), Requests: []DelayedRequest{}}
-	if s.MaxRetentionDays, err = h.Buckets.ClusterMaxRetention(); err != nil {
+	if s.MaxRetentionDays, err = h.Buckets.Cluster().MaxRetention(); err != nil {
 		return s, err
 	}
-	all, err := h.Buckets.DelayedRequests()
+	all, err := h.Buckets.Cluster().DelayedRequests()
 	for _, d := range all {
 		s.Requests = append(s.Requests, h.describeDelayedRequest(d))
 	}
@@ -53,7 +53,7 @@ func (h *Handler) GetObjectLockStatus(route.Request, route.NoBody) (s ObjectLock
 // CancelDelayedRequest deletes every delayed request with the given short ID. There can be several, because a token
 // holder could search for two requests with colliding short IDs.
 func (h *Handler) CancelDelayedRequest(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	all, err := h.Buckets.DelayedRequests()
+	all, err := h.Buckets.Cluster().DelayedRequests()
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
@@ -63,7 +63,7 @@ func (h *Handler) CancelDelayedRequest(r route.Request, _ route.NoBody) (route.E
 		if h.describeDelayedRequest(d).ID != id {
 			continue
 		}
-		if err := h.Buckets.DeleteDelayedRequest(r.Ctx, d.ID); err != nil {
+		if err := h.Buckets.Cluster().DeleteDelayedRequest(r.Ctx, d.ID); err != nil {
 			return route.EmptyResponse{}, err
 		}
 		found = true
@@ -85,7 +85,7 @@ func (h *Handler) SetClusterMaxRetention(r route.Request, in SetMaxRetentionRequ
 		return ObjectLockStatus{}, route.BadRequest("no max_retention_days given")
 	}
 	days := cmp.Or(*in.Days, bucket.DefaultMaxRetentionDays)
-	current, err := h.Buckets.ClusterMaxRetention()
+	current, err := h.Buckets.Cluster().MaxRetention()
 	if err = cmp.Or(err, bucket.CheckMaxRetention(days)); err != nil {
 		return ObjectLockStatus{}, err
 	}

@@ -229,7 +229,7 @@ func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Ide
 	providers, err := h.Accounts.Providers()
 	k := identity.Key{ID: identity.KeyID(in.ID)}
 	if err == nil && k.Kind() == identity.KindUser {
-		k.QuotaBytes, err = h.Buckets.DefaultQuota()
+		k.QuotaBytes, err = h.Buckets.Cluster().DefaultQuota()
 	}
 	assignIfSet(&k.QuotaBytes, in.QuotaBytes)
 	if err == nil {

@@ -62,13 +62,13 @@ func (h *Handler) CreatePlace(r route.Request, in Place) (Place, error) {
 
 // GetDefaultQuota serves GET /v1/default-quota.
 func (h *Handler) GetDefaultQuota(route.Request, route.NoBody) (DefaultQuota, error) {
-	bytes, err := h.Buckets.DefaultQuota()
+	bytes, err := h.Buckets.Cluster().DefaultQuota()
 	return DefaultQuota{bytes}, err
 }
 
 // SetDefaultQuota serves PUT /v1/default-quota.
 func (h *Handler) SetDefaultQuota(r route.Request, in DefaultQuota) (DefaultQuota, error) {
-	return in, h.Buckets.SetDefaultQuota(r.Ctx, in.QuotaBytes)
+	return in, h.Buckets.Cluster().SetDefaultQuota(r.Ctx, in.QuotaBytes)
 }
 
 // ListMyUsage serves GET /v1/my/usage.

@@ -20,7 +20,7 @@ type ShareLimits struct {
 
 // GetShareLimits serves GET /v1/share-limits.
 func (h *Handler) GetShareLimits(route.Request, route.NoBody) (ShareLimits, error) {
-	seconds, err := h.Buckets.MaxLinkSeconds()
+	seconds, err := h.Buckets.Cluster().MaxLinkSeconds()
 	return ShareLimits{seconds}, err
 }
 
@@ -29,7 +29,7 @@ func (h *Handler) SetShareLimits(r route.Request, in ShareLimits) (ShareLimits, 
 	if _, err := h.Access.ExpiryAfter(in.MaxLifetimeSeconds); err != nil {
 		return in, err
 	}
-	return in, h.Buckets.SetMaxLinkSeconds(r.Ctx, in.MaxLifetimeSeconds)
+	return in, h.Buckets.Cluster().SetMaxLinkSeconds(r.Ctx, in.MaxLifetimeSeconds)
 }
 
 // GetMyShareLimits serves GET /v1/my/share-limits.

@@ -111,7 +111,7 @@ func (c Causes) toError() error {
 //
 // Errors: store errors.
 func (g *Gate) Causes() (Causes, error) {
-	record, err := g.config.Buckets.LocalFile(recordFile)
+	record, err := g.config.Buckets.Cluster().LocalFile(recordFile)
 	if err != nil {
 		return Causes{}, err
 	}
@@ -122,7 +122,7 @@ func (g *Gate) Causes() (Causes, error) {
 	if len(lost) == 0 {
 		return c, nil
 	}
-	confirmed, err := g.config.Buckets.LocalFile(confirmedLossesFile)
+	confirmed, err := g.config.Buckets.Cluster().LocalFile(confirmedLossesFile)
 	c.Lost = withoutListed(lost, string(confirmed))
 	return c, err
 }
@@ -165,13 +165,13 @@ func (g *Gate) CheckReplication(ctx context.Context, to bucket.ReplicationTarget
 
 // BeginMerge pauses the jobs by storing the approval of a merge on this node. It needs no quorum.
 func (g *Gate) BeginMerge(ctx context.Context, approval []byte) error {
-	return g.config.Buckets.WriteLocalFile(ctx, recordFile, approval)
+	return g.config.Buckets.Cluster().WriteLocalFile(ctx, recordFile, approval)
 }
 
 // MergeApproval returns the argument of the latest BeginMerge on any node, or nil if a confirmation or a restore has
 // followed it.
 func (g *Gate) MergeApproval() ([]byte, error) {
-	record, err := g.config.Buckets.LocalFile(recordFile)
+	record, err := g.config.Buckets.Cluster().LocalFile(recordFile)
 	if string(record) == restoreRecord {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (g *Gate) MergeApproval() ([]byte, error) {
 // Errors: store and context errors, after which it must be called again.
 func (g *Gate) BeginAfterRestore(ctx context.Context) error {
 	// A record that the snapshot already has is written again, because another node may know of its confirmation.
-	err := g.config.Buckets.WriteLocalFile(ctx, recordFile, []byte(restoreRecord))
+	err := g.config.Buckets.Cluster().WriteLocalFile(ctx, recordFile, []byte(restoreRecord))
 	if errors.Is(err, codec.ErrCorrupt) {
 		return nil // the unreadable record makes Check fail, and must not keep the node from serving
 	} else if err != nil {
@@ -245,16 +245,16 @@ func (g *Gate) Confirm(ctx context.Context) error {
 	if !c.Merged && !c.Restored {
 		return nil
 	}
-	return g.config.Buckets.WriteFile(ctx, recordFile, nil)
+	return g.config.Buckets.Cluster().WriteFile(ctx, recordFile, nil)
 }
 
 // confirmLosses adds nodes to the list of confirmed losses. The earlier entries stay, because this node may know one of
 // them only as removed while other members know it as lost.
 func (g *Gate) confirmLosses(ctx context.Context, lost []string) error {
-	confirmed, err := g.config.Buckets.LocalFile(confirmedLossesFile)
+	confirmed, err := g.config.Buckets.Cluster().LocalFile(confirmedLossesFile)
 	if err != nil {
 		return err
 	}
 	all := append(strings.Fields(string(confirmed)), lost...)
-	return g.config.Buckets.WriteFile(ctx, confirmedLossesFile, []byte(strings.Join(all, " ")))
+	return g.config.Buckets.Cluster().WriteFile(ctx, confirmedLossesFile, []byte(strings.Join(all, " ")))
 }
