@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/s3"
 	"granary/core/lib/limit"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
@@ -86,13 +87,13 @@ func TestAnonymousConcurrencyLimit(t *testing.T) {
 	get := ask{method: "GET", target: "/bucket/a", key: "-"}
 	others := limit.Client{}
 	for range 1024 {
-		if !w.h.AnonymousRequests().TryAcquire(others) {
+		if !s3.AnonymousRequestsForTest(w.h).TryAcquire(others) {
 			t.Fatal("the share is not 1024")
 		}
 	}
 	w.refused(503, "SlowDown", get)
 	w.must(200, ask{method: "GET", target: "/bucket/a"})
-	w.h.AnonymousRequests().Release(others, 1)
+	s3.AnonymousRequestsForTest(w.h).Release(others, 1)
 	w.must(200, get)
 	w.must(200, get) // the first has given its place back
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/s3"
 	"granary/core/api/s3/internal/ingest"
 	"granary/core/api/s3/internal/operation"
 	"granary/core/api/s3/internal/request"
@@ -104,7 +105,7 @@ func FuzzRoute(f *testing.F) {
 		if header != "" {
 			r.Header.Set(header, "1")
 		}
-		if routed, err := w.h.Route(r); err == nil && method != "OPTIONS" {
+		if routed, err := s3.RouteForTest(w.h, httptest.NewRecorder(), r); err == nil && method != "OPTIONS" {
 			op := routed.Op
 			if op == nil || op.Method != method && !(op.AlsoPost && method == "POST") || op.Level != routed.Level {
 				t.Fatalf("%s %s: %+v", method, target, op)

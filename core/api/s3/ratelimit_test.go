@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/s3"
 	"granary/core/lib/limit"
 	"granary/core/store/identity"
 )
@@ -86,9 +87,9 @@ func TestBucketsMax(t *testing.T) {
 	w.refused(400, "TooManyBuckets", create("third"))
 	w.must(204, ask{method: "DELETE", target: "/second"})
 	another := limit.Client{Credential: adminKey} // a creation that is under way
-	w.h.BucketCreations().TryAcquire(another)
+	s3.BucketCreationsForTest(w.h).TryAcquire(another)
 	w.refused(503, "SlowDown", create("third"))
-	w.h.BucketCreations().Release(another, 1)
+	s3.BucketCreationsForTest(w.h).Release(another, 1)
 	w.must(200, create("third"))
 }
 

@@ -2,6 +2,7 @@ package s3_test
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/s3"
 	"granary/core/api/s3/internal/operation"
 	"granary/core/api/s3/internal/request"
 	"granary/core/s3/auth"
@@ -82,7 +84,7 @@ func (r *replay) send(record string) {
 		r.presign(&a)
 	}
 	req := r.request(a)
-	routed, err := r.h.Route(req)
+	routed, err := s3.RouteForTest(r.h, httptest.NewRecorder(), req)
 	if err != nil {
 		r.t.Fatal(lines[0], err)
 	}

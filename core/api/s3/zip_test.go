@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"granary/core/api/audit"
+	"granary/core/api/s3"
 	"granary/core/lib/limit"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
@@ -42,7 +43,7 @@ func newZipWorld(t *testing.T) *world {
 		w.put(key, data)
 	}
 	t.Cleanup(func() {
-		m := w.h.ZipMemory()
+		m := s3.ZipMemoryForTest(w.h)
 		if n := m.Indexes.UnitsInUse() + m.Guests.UnitsInUse() + m.Prefetches.UnitsInUse(); n != 0 {
 			t.Errorf("%d bytes are still reserved", n)
 		}
@@ -130,10 +131,10 @@ func TestZipRefusals(t *testing.T) {
 	w.refused(400, "InvalidRequest", askZip(slices.Repeat([]string{"a"}, zipNamesMax+1)...))
 
 	guest := limit.Client{Credential: guestKey}
-	w.h.ZipMemory().Indexes.TryAcquireShare(guest, zipNodeIndexBytesMax/2)
+	s3.ZipMemoryForTest(w.h).Indexes.TryAcquireShare(guest, zipNodeIndexBytesMax/2)
 	w.refused(503, "SlowDown", askZip())
 	w.must(200, ask{method: "GET", target: askZip().target})
-	w.h.ZipMemory().Indexes.Release(guest, zipNodeIndexBytesMax/2)
+	s3.ZipMemoryForTest(w.h).Indexes.Release(guest, zipNodeIndexBytesMax/2)
 
 	w.setPolicy(everything)
 	w.refused(403, "AccessDenied", ask{method: "GET", target: askZip().target, key: "-"})
@@ -149,10 +150,10 @@ func TestZipGuestLeavesMemoryForOthers(t *testing.T) {
 		}
 		refused = true
 		other := limit.Client{Address: "elsewhere", Credential: guestKey}
-		if !w.h.ZipMemory().ReserveIndex(other, zipIndexBytesMax) {
+		if !s3.ZipMemoryForTest(w.h).ReserveIndex(other, zipIndexBytesMax) {
 			t.Fatal("another guest of the link gets no memory")
 		}
-		w.h.ZipMemory().ReleaseIndex(other, zipIndexBytesMax)
+		s3.ZipMemoryForTest(w.h).ReleaseIndex(other, zipIndexBytesMax)
 	}
 	w.restart()
 	if w.must(200, askZip()); !refused {

@@ -11,7 +11,7 @@ import (
 	"granary/sim/sched"
 )
 
-// The Controller is tested together with TCP and real queues, in core/lib/rpc/uplink_test.go.
+// The Controller is tested together with TCP and real queues, in core/lib/rpc/integration/uplink_test.go.
 
 const ms = time.Millisecond
 

@@ -26,7 +26,7 @@ func (tn *testNode) met(p migration.Plan, blocks ...[]byte) (took time.Duration,
 			pending = append(pending, block.PendingBlock{Hash: block.HashOf(b), Owner: block.Owner{1},
 				Holders: []rt.NodeID{tn.ID}, Plan: p})
 		}
-		err := s.AwaitPending(ctx, pending...)
+		err := block.AwaitPendingForTest(ctx, s.Store, pending...)
 		took = tn.Env.Now() - start
 		return err
 	})

@@ -1,4 +1,4 @@
-package block
+package block_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/store/block"
 	"granary/core/store/block/transfer"
 )
 
@@ -31,14 +32,14 @@ func replicaSet(letters string, k int) layout.QuorumSet {
 	return set
 }
 
-func describePlan(p writePlan) string {
+func describePlan(p transfer.Route, k, n int) string {
 	var names []byte
 	for _, id := range p.Targets {
 		names = append(names, id[0])
 	}
 	text := fmt.Sprintf("copies to %s", names[:p.Direct])
-	if p.k > 0 {
-		text = fmt.Sprintf("%d of %d fragments to %s", p.k, p.n, names[:p.Direct])
+	if k > 0 {
+		text = fmt.Sprintf("%d of %d fragments to %s", k, n, names[:p.Direct])
 	}
 	if p.Forwarder != transfer.NoForwarder {
 		text += fmt.Sprintf(", %c forwards to %s", names[p.Forwarder], names[p.Direct:])
@@ -97,16 +98,17 @@ func TestPlanWrite(t *testing.T) {
 	} {
 		view := migration.View{Live: c.live}
 		replicas := slices.SortedFunc(slices.Values(view.Targets()), rt.NodeID.Compare)
-		links := writeLinks{replicas: slices.Clone(replicas), preferred: rt.NodeID{c.preferred}}
+		var classes []transfer.LinkClass
 		for _, class := range c.classes {
-			links.classes = append(links.classes, classOf[class])
+			classes = append(classes, classOf[class])
 		}
+		var accepts func(rt.NodeID) bool
 		if c.accepting != "" {
-			links.acceptsFragments = func(id rt.NodeID) bool { return slices.Contains(nodesNamed(c.accepting), id) }
+			accepts = func(id rt.NodeID) bool { return slices.Contains(nodesNamed(c.accepting), id) }
 		}
 
-		plan := planWrite(view, links)
-		if got := describePlan(plan); got != c.want {
+		plan, k, n := block.PlanWriteForTest(view, replicas, accepts, classes, rt.NodeID{c.preferred})
+		if got := describePlan(plan, k, n); got != c.want {
 			t.Errorf("%s: %s; want %s", c.name, got, c.want)
 		}
 		for _, set := range c.live {
@@ -114,7 +116,7 @@ func TestPlanWrite(t *testing.T) {
 				t.Errorf("%s: the direct targets are no write quorum", c.name)
 			}
 		}
-		if !slices.Equal(links.replicas, replicas) {
+		if !slices.IsSortedFunc(replicas, rt.NodeID.Compare) {
 			t.Errorf("%s: planWrite reordered its argument", c.name)
 		}
 	}

@@ -11,6 +11,7 @@
 //  4. Sizes. [CheckSizeLimits] limits the length of files and lines, and [LongFuncs] lists long functions.
 //  5. Formats. Nothing that a released version stores or sends may change; see the subpackage schema.
 //  6. Invariants. Each numbered invariant of a design page names a test that exists; see invariants_test.go.
+//  7. Build time. Tests must not force other packages to be compiled again; see recompile_test.go.
 //
 // go test -run . ./sim/tools/internal/lint applies all rules to the whole module. The analyzer is also a vet tool:
 //

@@ -17,10 +17,11 @@ const Module = "granary"
 
 // Package is one package of the module with its imports.
 type Package struct {
-	Path        string   // relative to the module: core/lib/kv
-	Imports     []string // full import paths of the non-test files
-	TestImports []string // full import paths of the test files, including package x_test
-	Err         string   // the error from go list, or empty
+	Path              string   // relative to the module: core/lib/kv
+	Imports           []string // full import paths of the non-test files
+	TestImports       []string // full import paths of the test files, including package x_test
+	HasInPackageTests bool     // some test files belong to the package itself, and not to x_test
+	Err               string   // the error from go list, or empty
 }
 
 // FindModuleRoot returns the root of the module that contains dir: the nearest directory with a go.mod.
@@ -42,7 +43,7 @@ func FindModuleRoot(dir string) (string, error) {
 // ListPackages runs go list and returns every package of the module in root. A package that cannot be loaded has Err
 // set.
 func ListPackages(root string) ([]Package, error) {
-	fields := "-json=ImportPath,Imports,TestImports,XTestImports,Error"
+	fields := "-json=ImportPath,Imports,TestImports,XTestImports,TestGoFiles,Error"
 	cmd := exec.Command("go", "list", "-e", fields, "./...")
 	cmd.Dir = root
 	var stderr strings.Builder
@@ -61,6 +62,7 @@ func decodeGoList(r io.Reader) ([]Package, error) {
 		var p struct {
 			ImportPath                         string
 			Imports, TestImports, XTestImports []string
+			TestGoFiles                        []string
 			Error                              *struct{ Pos, Err string }
 		}
 		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
@@ -68,7 +70,7 @@ func decodeGoList(r io.Reader) ([]Package, error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("decode the output of go list: %w", err)
 		}
-		pkg := Package{Path: relativePath(p.ImportPath), Imports: p.Imports}
+		pkg := Package{Path: relativePath(p.ImportPath), Imports: p.Imports, HasInPackageTests: len(p.TestGoFiles) > 0}
 		pkg.TestImports = append(p.TestImports, p.XTestImports...)
 		if p.Error != nil {
 			pkg.Err = strings.TrimPrefix(p.Error.Pos+": "+p.Error.Err, ": ")

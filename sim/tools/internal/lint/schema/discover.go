@@ -54,6 +54,9 @@ func Discover(module string, pkgs []*packages.Package, rules Rules) (File, error
 	for _, p := range pkgs {
 		for _, syntax := range p.Syntax {
 			name := filepath.Base(p.Fset.File(syntax.Pos()).Name())
+			if name == "testhooks.go" {
+				continue // only tests run this code
+			}
 			d.files = append(d.files, &sourceFile{p.TypesInfo, syntax, p.Types,
 				path.Join(strings.TrimPrefix(p.PkgPath, module+"/"), name)})
 		}

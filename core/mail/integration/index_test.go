@@ -1,0 +1,36 @@
+package integration
+
+import (
+	"testing"
+	"time"
+
+	"granary/core/mail"
+)
+
+// TestIndexIsSharedRebuiltAndCollected checks that a server uses the filters that another has saved, that a
+// damaged page is rebuilt, and that garbage collection deletes only the pages without messages.
+func TestIndexIsSharedRebuiltAndCollected(t *testing.T) {
+	play(t, func(s *scene) {
+		const text = "\r\nparsnip"
+		a, uid := s.login(0), []mail.UID{1}
+		s.add(a, mail.Inbox, text)
+		here, there := s.open(a, mail.Inbox), s.open(s.login(1), mail.Inbox)
+		m := here.View().Messages.At(0)
+		excludes := func(word string) bool { return there.LoadIndex(s.ctx, uid).Filter(m).Excludes(word) }
+		build := func() {
+			s.want("an absent filter excludes a word", excludes("TURNIP"), false)
+			index := here.LoadIndex(s.ctx, uid)
+			index.Add(m, must(a.Summaries(s.ctx, []mail.BlobID{m.Blob}))[0], []byte(text))
+			index.Save(s.ctx)
+			s.want("excluded words", []bool{excludes("TURNIP"), excludes("ARSNI")}, []bool{true, false})
+		}
+		build()
+		check(mail.DamageIndexForTest(s.ctx, here, m.UID))
+		build()
+		check(mail.SweepAsOfForTest(s.ctx, a, time.Minute))
+		s.want("the page of a message is kept", excludes("TURNIP"), true)
+		must(here.Expunge(s.ctx, uids(1, 1)))
+		check(mail.SweepAsOfForTest(s.ctx, a, time.Minute))
+		s.want("the page of an empty mailbox is kept", excludes("TURNIP"), false)
+	})
+}

@@ -1,0 +1,80 @@
+package integration
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+
+	"granary/core/api/k2v/client"
+	"granary/core/mail"
+	"granary/sim/world"
+)
+
+// TestRestoreRightAfterRemoval takes a user back to a snapshot while a server has cached the user's profile, and a
+// content key that the snapshot lacks. That server must not write to the restored account with this key.
+func TestRestoreRightAfterRemoval(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		archive, server := memoryArchive{}, s.newServer()
+		s.add(s.loginAtNewServer(), mail.Inbox, "saved")
+		onlyResult(s.newServer().BackUp(s.ctx, archive, 0))
+		check(s.deliver(server, "rolled back"))
+
+		check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
+		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{}))
+		if err := s.deliver(server, "new"); err != nil { // the sender retries
+			check(s.deliver(server, "new"))
+		}
+		got := s.show(s.loginAtNewServer(), mail.Inbox)
+		require(got == "1 saved, 2 new", "INBOX has %q", got)
+	}, "mail: a restore does not wait for the servers")
+}
+
+// TestRestoreOverObjectsWithoutSummaries restores into a bucket that has lost its K2V items, but not its objects.
+func TestRestoreOverObjectsWithoutSummaries(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		archive, a, raw := memoryArchive{}, s.loginAtNewServer(), s.bucket()
+		s.add(a, mail.Inbox, "saved")
+		inbox := s.open(a, mail.Inbox)
+		inbox.Close()
+		onlyResult(s.newServer().BackUp(s.ctx, archive, 0))
+
+		blob := inbox.View().Messages.At(0).Blob.String()
+		must(raw.K2V.DeleteBatch(s.ctx, []client.DeleteRange{{PK: "account"}, {PK: "summary/" + blob[30:]}}))
+		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{}))
+		s.want("INBOX", s.show(s.loginAtNewServer(), mail.Inbox), "1 saved")
+	})
+}
+
+// TestRetryAfterRestoreIsDelivered lets a delivery to a shared alias fail for one user, after a backup has read the
+// mailboxes of the other. The snapshot lacks the message, so the restored account must accept the sender's retry.
+func TestRetryAfterRestoreIsDelivered(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		const bob, family = "bob@example.org", "family@example.org"
+		archive, store := memoryArchive{}, s.newServer()
+		must(store.AddUser(s.ctx, bob, "secret", 0))
+		check(errors.Join(store.AddAlias(s.ctx, world.MailAddress, family), store.AddAlias(s.ctx, bob, family)))
+		broken := must(store.UserID(s.ctx, bob))
+		flaky := s.faulty(0, func(r *http.Request) *http.Response {
+			if r.Method == http.MethodPut && strings.Contains(r.URL.Path, broken) {
+				return &http.Response{StatusCode: 503, Body: http.NoBody}
+			}
+			return nil
+		})
+
+		attempted := false
+		must(s.faulty(0, func(r *http.Request) *http.Response {
+			if !attempted && strings.HasPrefix(r.URL.Query().Get("prefix"), "summary/") {
+				attempted = true
+				require(s.deliverTo(flaky, family, "hello") != nil, "the first attempt succeeded")
+			}
+			return nil
+		}).BackUp(s.ctx, archive, 0))
+		require(attempted, "the backup did not count the summaries")
+
+		check(store.RemoveUser(s.ctx, world.MailAddress))
+		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{Address: world.MailAddress}))
+		check(s.deliverTo(s.newServer(), family, "hello"))
+		s.want("INBOX", s.show(s.loginAtNewServer(), mail.Inbox), "1 hello")
+	})
+}

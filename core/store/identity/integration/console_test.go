@@ -1,0 +1,137 @@
+package integration
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"granary/core/store/identity"
+	"granary/netsim"
+	"granary/sim/testtier"
+	"granary/sim/world"
+)
+
+// openConsole returns the bearer token of a session as the admin API would open it.
+func (a accountTest) openConsole(login identity.Login, err error) string {
+	a.t.Helper()
+	a.expect(nil)(nil, err)
+	session, err := a.OpenConsoleSession(login, "")
+	a.expect(nil)(nil, err)
+	return session.Bearer()
+}
+
+func (a accountTest) expectSession(want error, bearers ...string) {
+	a.t.Helper()
+	for _, bearer := range bearers {
+		a.expect(want)(a.ConsoleCaller(a.ctx, bearer))
+	}
+}
+
+func (a accountTest) signOut(bearer string) {
+	a.t.Helper()
+	c, err := a.ConsoleCaller(a.ctx, bearer)
+	if err == nil {
+		err = a.EndConsoleSession(a.ctx, c)
+	}
+	a.expect(nil)(nil, err)
+}
+
+func (a accountTest) setDisabled(disabled bool) {
+	a.t.Helper()
+	a.expect(nil)(a.UpdateIdentity(a.ctx, invitee, func(k *identity.Key) error { k.Disabled = disabled; return nil }))
+}
+
+// Sessions from before the end of an upgrade follow the old rules, and gain nothing from the new ones.
+func TestSessionsAcrossUpgrade(t *testing.T) {
+	testtier.SkipSlow(t)
+	for _, after := range []struct {
+		name string
+		skip time.Duration
+		run  func(a accountTest, old string)
+		want error
+	}{
+		{"expiry", identity.SessionLifetime, func(accountTest, string) {}, identity.ErrSessionExpired},
+		{"sign-out", 0, accountTest.signOut, identity.ErrInvalidSession},
+		{"enabling", 0, func(a accountTest, _ string) { a.setDisabled(false) }, identity.ErrInvalidSession},
+	} {
+		o := world.DefaultOptions(1, netsim.UniformTopology("town", 1, 1, netsim.Path{}, netsim.Path{}))
+		o.Replicas, o.PreviousLevel = 1, true
+		tc := formTestCluster(t, o)
+		var old string
+		tc.withAccount(0, func(a accountTest) {
+			a.create(identity.Key{ID: invitee})
+			first := a.openConsole(a.AcceptInvitation(a.ctx, a.invite(identity.InviteOptions{}), goodPassword))
+			a.signOut(a.openConsole(a.signIn(goodPassword)))
+			a.expectSession(identity.ErrInvalidSession, first)
+
+			old = a.openConsole(a.signIn(goodPassword))
+			a.setDisabled(true)
+			a.setDisabled(false)
+			a.expectSession(nil, old)
+			a.setDisabled(after.name == "enabling")
+			a.expect(nil)(tc.Machines[0].Node.Cluster().FinishUpgrade(a.ctx))
+		})
+		if err := tc.SkipTime(after.skip); err != nil {
+			t.Fatal(err)
+		}
+		tc.withAccount(0, func(a accountTest) {
+			after.run(a, old)
+			a.expectSession(after.want, old)
+			kept := a.openConsole(a.signIn(goodPassword))
+			a.signOut(a.openConsole(a.signIn(goodPassword)))
+			a.expectSession(nil, kept)
+		})
+	}
+}
+
+// A backup has the secret that signs a user's sessions, but not the sign-outs that follow it.
+func TestBackupRestoresNoSession(t *testing.T) {
+	var bearer string
+	var backup []identity.BackupEntry
+	newTestCluster(t, 1).withAccount(0, func(a accountTest) {
+		a.create(identity.Key{ID: invitee})
+		bearer = a.openConsole(a.AcceptInvitation(a.ctx, a.invite(identity.InviteOptions{}), goodPassword))
+		var err error
+		backup, err = a.BackupIdentities()
+		a.expect(nil)(nil, err)
+	})
+	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
+		for _, entry := range backup {
+			a.expect(nil)(nil, a.RestoreKey(a.ctx, entry.Key, entry.Row))
+		}
+		a.expectSession(identity.ErrDenied, bearer)
+		a.expectSession(nil, a.openConsole(a.signIn(goodPassword)))
+	})
+}
+
+func TestRemovedPasskeyEndsItsSessions(t *testing.T) {
+	f := newPasskeyFixture(t)
+	f.must(0, func(ctx context.Context, s *identity.Store) error {
+		a := accountTest{s, t, ctx, f.Machines[0].Env}
+		challenge, err := s.StartPasskeySignIn()
+		a.expect(nil)(nil, err)
+		phone := a.openConsole(s.SignInWithPasskey(ctx, homeParty, f.phone.Assert(challenge)))
+		laptop := a.openConsole(a.signIn("a long password"))
+		a.expectSession(nil, phone, laptop)
+
+		passkeys, err := s.Passkeys(ctx, f.caller)
+		if err != nil {
+			return err
+		}
+		a.expect(nil)(nil, s.RemovePasskey(ctx, f.caller, passkeys[0].ID))
+		a.expectSession(identity.ErrDenied, phone)
+		a.expectSession(nil, laptop)
+		return nil
+	})
+}
+
+// An operator whose attempt to enable a user has failed can make sure that it never takes effect.
+func TestDisablingOverridesEarlierEnabling(t *testing.T) {
+	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
+		a.create(identity.Key{ID: invitee, Disabled: true})
+		enable := identity.DelayEnablingForTest(a.ctx, a.Store, invitee)
+		a.expect(nil)(nil, disableIdentity(a.ctx, a.Store, invitee))
+		a.expect(nil)(nil, enable())
+		a.expect(identity.ErrDenied)(a.CallerFor(a.ctx, invitee, ""))
+	})
+}

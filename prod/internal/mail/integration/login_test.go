@@ -1,0 +1,49 @@
+package integration
+
+import (
+	"crypto/tls"
+	"fmt"
+	"testing"
+
+	"granary/prod/internal/config"
+)
+
+// tryLogin logs in from an address, and expects a reply code of SMTP.
+func (r *rig) tryLogin(from, user, password string, code int) {
+	r.Helper()
+	c := tls.Client(r.dial(config.Submissions, from), r.trust)
+	defer c.Close()
+	r.smtp(c, "EHLO").say(authPlainCommand(user, password), code)
+}
+
+// TestUnknownAddressesShareLoginQueue checks rule 2 over loopback: all nonexistent addresses count as one
+// client of the password hashing queue, so they get at most half of it (see TestPasswordHashingIsBounded).
+// Each existing account is a separate client.
+func TestUnknownAddressesShareLoginQueue(t *testing.T) {
+	r := newRig(t, nil)
+	clients := map[any]int{}
+	for _, user := range []string{"a@example.org", "b@example.org", "no address", alice, bob} {
+		r.tryLogin(near, user, "wrong", 535)
+		clients[r.stretchedFor.Load()]++
+	}
+	if len(clients) != 3 {
+		t.Errorf("password checks by client: %v", clients)
+	}
+}
+
+// TestFailedLoginsLimitedPerAccount checks rule 2: guesses from many IP addresses are limited per account,
+// whether or not it exists. The limit does not affect other accounts, loopback, or an IP address from which
+// the user has logged in before.
+func TestFailedLoginsLimitedPerAccount(t *testing.T) {
+	r := newRig(t, nil)
+	r.tryLogin(far, alice, password, 235)
+	for n, user := range []string{alice, "nobody@example.org"} {
+		for i := range 50 {
+			r.tryLogin(fmt.Sprintf("198.51.%d.%d", n, i), user, "wrong", 535)
+		}
+		r.tryLogin("203.0.113.1", user, password, 454)
+	}
+	r.tryLogin("203.0.113.1", bob, password, 235)
+	r.tryLogin(far, alice, password, 235)
+	r.tryLogin(near, alice, password, 235)
+}
