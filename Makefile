@@ -2,6 +2,9 @@
 SHELL := /bin/bash
 GO ?= go
 BIN := bin
+# Debug information slows the compiler, and only debuggers need it; DEBUG=1 keeps it. The flag is part of the build
+# cache's keys, so all targets get it, and share their compiled packages. Releases set their own GOFLAGS.
+export GOFLAGS := $(if $(DEBUG),,-gcflags=all=-dwarf=false) $(shell $(GO) env GOFLAGS)
 SEEDS ?= 1000
 COVER_SEEDS ?= 200
 MAIL_SEEDS ?= 100
@@ -35,7 +38,7 @@ help:
 ##@ Build and run
 
 .PHONY: build
-build: ## Build bin/granary
+build: ## Build bin/granary; DEBUG=1 adds information for debuggers
 	$(GO) build $(STAMP) -o $(BIN)/granary ./prod/cmd/granary
 
 run: build ## Start a single-node store, with S3 on 127.0.0.1:3900
@@ -44,17 +47,18 @@ run: build ## Start a single-node store, with S3 on 127.0.0.1:3900
 ##@ Tests and static checks
 
 # Simulations, the compiler and the linker allocate heavily but retain little, so a high GOGC speeds them up.
-test test-long mutants race sim sim-fixed sim-cover: export GOGC ?= 400
+build test test-long mutants next-level race sim sim-fixed sim-cover: export GOGC ?= 400
 
 # Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
 # first, or they would end up running alone. "make check" runs vet.
 GO_TEST := $(GO) test -vet=off -timeout 20m -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 TEST_PACKAGES := ./sim/world ./prod/internal/cli ./prod/internal/datadir ./sim/campaign ./...
+QUICK_PACKAGES := ./sim/consistency ./core/... ./prod/...
 
 # A slow test runs only if -run selects it; see sim/testtier.
-test: ## Run the quick Go tests of every package; ALL=1 adds the slow ones
-	$(GO_TEST) $(if $(ALL),-run .) $(TEST_PACKAGES)
-	$(if $(ALL),,@echo 'The slow tests were skipped. "make test ALL=1" runs them too.')
+test: ## Run the quick tests of core and prod, and the consistency checks; ALL=1 runs all Go tests
+	$(GO_TEST) $(if $(ALL),-run . $(TEST_PACKAGES),$(QUICK_PACKAGES))
+	$(if $(ALL),,@echo '"make test ALL=1" adds the slow tests and those of the simulator and the tools.')
 
 test-long: ## Run all Go tests with more seeds and random cases
 	LONG_TESTS=1 $(GO_TEST) -count=1 -run . $(TEST_PACKAGES)
@@ -73,8 +77,7 @@ check: ## Run gofmt, vet, the determinism analyzer, staticcheck and the vulnerab
 	@! git grep -nE '^(<<<<<<<|>>>>>>>) ' || { echo "finish merging these"; exit 1; }
 	$(GO) vet ./...
 	$(GO) vet -tags damage ./prod/cmd/granary
-	$(GO) build -o $(BIN)/detlint ./sim/tools/detlint
-	$(GO) vet -vettool=$(CURDIR)/$(BIN)/detlint ./...
+	$(GO) test -vet=off -run '^TestDeterminism$$' ./sim/tools/internal/lint
 	$(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
 	$(GO) run ./sim/tools/detlint -funcs
 	@$(MAKE) --no-print-directory vulnerabilities
