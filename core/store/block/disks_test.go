@@ -11,6 +11,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/block/disktest"
+	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
 	"granary/sim/disk"
 	"granary/sim/sched"
@@ -179,4 +180,47 @@ func TestCorruptionWarningEndsWithLostBlock(t *testing.T) {
 	if a.scrubbed(false); len(a.store.CorruptDisks()) != 0 {
 		t.Errorf("corrupt disks after the block was marked lost: %v", a.store.CorruptDisks())
 	}
+}
+
+// Blocks leave a disk whose space the metadata needs, even if their next choice is full. They return only when the
+// pressure has ended.
+func TestBlocksGiveWayToMetadata(t *testing.T) {
+	c := newTestCluster(t, 1, sched.Options{Seed: 6})
+	a, blocks := c.nodes[0], some(40, 5000)
+	putAll := func(blocks [][]byte) {
+		for _, b := range blocks {
+			if err := a.put(b, 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	setPressure := func(pressure local.SpacePressure) {
+		a.must(func(_ context.Context, s *testStore) error {
+			s.disk.(*array.Array).SetPressure("disk 0", pressure)
+			return nil
+		})
+		c.Run(time.Minute)
+	}
+	a.crash()
+	a.more = []*disk.Image{disk.NewImage(), disk.NewImage()}
+	a.more[0].Capacity = 1
+	a.boot()
+	putAll(blocks[:20])
+	c.Run(time.Minute)
+
+	setPressure(local.Evacuate)
+	if n := len(a.disk.Files()); n != 0 {
+		t.Errorf("%d blocks were not evacuated", n)
+	}
+	setPressure(local.AvoidWrites)
+	putAll(blocks[20:])
+	if n := len(a.disk.Files()); n != 0 {
+		t.Errorf("%d blocks were written or moved to the disk under pressure", n)
+	}
+	setPressure(local.NoPressure)
+	a.scrubbed(false)
+	if len(a.disk.Files()) == 0 {
+		t.Error("no block has returned")
+	}
+	c.wantAll(blocks...)
 }

@@ -58,7 +58,9 @@ func (a *Array) rankOnlineDisks(h block.Hash) []local.MemberDisk {
 	members := a.currentMembers()
 	weights := make([]int64, len(members))
 	for i, m := range members {
-		weights[i] = m.Weight
+		if !m.IsDraining() {
+			weights[i] = m.Weight
+		}
 	}
 	ranked := make([]local.MemberDisk, 0, len(members))
 	for _, i := range rankDisks(a.ids, weights, h) {
@@ -100,7 +102,9 @@ func (a *Array) notFoundError() error {
 // others. A disk that fails without being full or read-only is taken offline, unless it is the last disk.
 func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 	var full, readOnly error
-	for _, m := range a.preferredDisks(h) {
+	disks := a.preferredDisks(h)
+	slices.SortStableFunc(disks, func(x, y local.MemberDisk) int { return cmp.Compare(writeRank(x), writeRank(y)) })
+	for _, m := range disks {
 		err := m.Disk.Write(ctx, h, data)
 		switch {
 		case err == nil:
@@ -121,6 +125,14 @@ func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 		return err
 	}
 	return fmt.Errorf("write block %v: %w", h, a.noDiskError())
+}
+
+// writeRank orders disks by their pressure, followed by those that the operator drains and those that are read-only.
+func writeRank(m local.MemberDisk) local.SpacePressure {
+	if m.Weight == 0 || m.ReadOnly != nil {
+		return local.Evacuate + 1
+	}
+	return m.Pressure
 }
 
 // noDiskError returns the error for an operation that found no disk in use.

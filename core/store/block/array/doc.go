@@ -14,6 +14,8 @@
 //  4. A disk that could not be opened, because it is missing or is not the expected disk, is offline from the
 //     start. [Array.TakeOffline] and [Array.BringOnline] follow a disk that disappears and appears. Without
 //     any disk in use, all operations fail.
+//  5. A disk whose space the metadata store needs is written only if the others are full, and is home to no block
+//     while it is being evacuated. See [Array.SetPressure].
 //
 // Reading a block that is on no disk in use returns [block.ErrNotFound], with the cause if a disk is offline.
 // Package block resyncs such blocks from other nodes, and its scrub moves misplaced blocks to their home

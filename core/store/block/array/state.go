@@ -103,3 +103,15 @@ func (a *Array) setReadOnly(used local.MemberDisk, cause error) {
 		a.env.Info("a disk is writable again", "disk", used.ID, "at", used.Name)
 	}
 }
+
+// SetPressure sets MemberDisk.Pressure of a disk.
+func (a *Array) SetPressure(id string, pressure local.SpacePressure) {
+	changed := a.updateMember(id, func(m *local.MemberDisk) bool {
+		change := m.Pressure != pressure
+		m.Pressure = pressure
+		return change
+	})
+	if changed && pressure == local.Evacuate {
+		a.env.Info("moving blocks to other disks to make room for metadata", "disk", id)
+	}
+}

@@ -17,7 +17,22 @@ type MemberDisk struct {
 	// Weight determines the disk's share of the blocks, in bytes. Zero drains the disk: its blocks move to
 	// the other disks.
 	Weight int64
+	// Pressure is NoPressure unless the disk shares scarce space with the metadata store.
+	Pressure SpacePressure
 }
+
+// SpacePressure is the degree to which the blocks on a disk must give way to metadata, which cannot use another disk.
+type SpacePressure int
+
+// The degrees of SpacePressure, in ascending order.
+const (
+	NoPressure  SpacePressure = iota
+	AvoidWrites               // the disk receives only the blocks that fit nowhere else
+	Evacuate                  // in addition, its blocks move to other disks
+)
+
+// IsDraining reports whether the disk's blocks are to move to other disks.
+func (m MemberDisk) IsDraining() bool { return m.Weight == 0 || m.Pressure == Evacuate }
 
 // MultiDisk is a Disk that spans several physical disks. Read finds a block on any disk in use. Write stores
 // a block on its home disk and removes it from the others, except from those that are read-only.
@@ -28,7 +43,7 @@ type MultiDisk interface {
 	// HomeDisk returns the index in MemberDisks of the disk on which a block belongs, or -1 if no disk is in
 	// use.
 	HomeDisk(Hash) int
-	// OnDiskChange registers f to be called whenever a disk goes offline or online, or becomes read-only or writable.
+	// OnDiskChange registers f to be called whenever a disk goes offline or online, or otherwise changes its state.
 	// It replaces any earlier function. f must not block.
 	OnDiskChange(f func())
 }

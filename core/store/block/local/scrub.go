@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -234,16 +235,40 @@ func (fs *FileScrubber) repairDamaged(ctx context.Context, part int, h Hash, buf
 	return fs.s.reconcileFiles(ctx, h, buf)
 }
 
-// moveToHomeDisk moves an intact block to the disk that its hash assigns it to, unless that disk is full. The
-// caller must hold the hash lock.
-func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
-	home := fs.s.homeDisk(h)
+// listMoveTargets returns the disks to which a block on the given disk should move, best first. That is its home disk,
+// but any other will do to empty a draining disk.
+func (s *Store) listMoveTargets(part int, h Hash) (targets []MemberDisk) {
+	home := s.homeDisk(h)
 	if home == part || home < 0 {
 		return nil
 	}
-	err := fs.s.MemberDisks()[home].Disk.Write(ctx, h, stored)
+	members := s.MemberDisks()
+	if !members[part].IsDraining() {
+		if members[home].Pressure != NoPressure {
+			return nil
+		}
+		return members[home : home+1]
+	}
+	for i := range members {
+		if m := members[(home+i)%len(members)]; m.Failed == nil && m.ReadOnly == nil && !m.IsDraining() {
+			targets = append(targets, m)
+		}
+	}
+	slices.SortStableFunc(targets, func(a, b MemberDisk) int { return cmp.Compare(a.Pressure, b.Pressure) })
+	return targets
+}
+
+// moveToHomeDisk moves an intact block to the first of listMoveTargets that is not full. The caller must hold the hash
+// lock.
+func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+	err := ErrDiskFull
+	for _, target := range fs.s.listMoveTargets(part, h) {
+		if err = target.Disk.Write(ctx, h, stored); !errors.Is(err, ErrDiskFull) {
+			break
+		}
+	}
 	if errors.Is(err, ErrDiskFull) {
-		return nil // the home disk is full, so leave the block in place
+		return nil // the block stays in place
 	}
 	if err == nil {
 		err = d.Remove(ctx, h)

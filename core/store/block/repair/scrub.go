@@ -184,7 +184,7 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 func (j *scrubJob) disksInUse() (ids []string) {
 	for i, p := range j.local.MemberDisks() {
 		if p.Failed == nil {
-			ids = append(ids, fmt.Sprintf("%d %s %t", i, p.ID, p.Weight > 0 && p.ReadOnly == nil))
+			ids = append(ids, fmt.Sprintf("%d %s %t", i, p.ID, !p.IsDraining() && p.ReadOnly == nil))
 		}
 	}
 	return ids
