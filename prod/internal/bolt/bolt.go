@@ -51,6 +51,9 @@ type Options struct {
 	// FreeSpace, if not nil, returns the free space of the disk outside its reserve, and the part of the reserve
 	// that compaction may use temporarily, in bytes. It must not call the store.
 	FreeSpace func() (spare, borrowable int64)
+	// MakeRoom, if not nil, is called with the error of a write to the log or of a checkpoint's value file, and reports
+	// whether another attempt may succeed. It must not call the store.
+	MakeRoom func(error) bool
 	// IsBookkeeping, if not nil, selects the keys whose changes do not advance Store.Revision.
 	IsBookkeeping func(key []byte) bool
 	// VerifyBytes is the file size up to which Open verifies all keys and pages. A larger file is verified

@@ -45,6 +45,9 @@ func (e *commitEngine) replayLog(path string, writes *overlay.Layer) (err error)
 	}
 	e.position = at
 	e.log, err = wal.Create(e.dir, path, at.log, e.opts.Fsync)
+	if err == nil {
+		e.log.MakeRoom = e.opts.MakeRoom
+	}
 	return err
 }
 
@@ -169,6 +172,16 @@ func (s *Store) changeTree(f func() error) error {
 	}
 	s.updateSizes()
 	return nil
+}
+
+// PauseWrites runs f while the store makes no write whose failure would be fatal. Views continue. f must not call the
+// store.
+func (s *Store) PauseWrites(f func()) {
+	s.commitMu.Lock()
+	defer s.commitMu.Unlock()
+	s.treeMu.Lock()
+	defer s.treeMu.Unlock()
+	f()
 }
 
 // runCheckpoint applies sealed writes to the file and publishes the result to new views.

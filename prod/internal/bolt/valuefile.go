@@ -230,6 +230,9 @@ func (s *Store) separateLargeValues(writes []overlay.Write) {
 		return
 	}
 	refs, err := s.writeValueFile(entries)
+	if err != nil && s.opts.MakeRoom != nil && s.opts.MakeRoom(err) {
+		refs, err = s.writeValueFile(entries)
+	}
 	if err != nil {
 		s.env.Warn("cannot write a value file; the values are stored in the main metadata file", "err", err)
 		return

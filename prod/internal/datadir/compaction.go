@@ -3,12 +3,12 @@ package datadir
 import (
 	"context"
 	"errors"
-	"syscall"
 	"time"
 
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/prod/internal/bolt"
+	"granary/prod/internal/durable"
 )
 
 const (
@@ -49,7 +49,7 @@ func (st *Storage) startCompaction() {
 // compactionWarnings reports that compaction has no room, because deletions of small objects then free nothing.
 func (st *Storage) compactionWarnings() (list health.Warnings) {
 	err := st.compactionError.get()
-	list.AddIf(errors.Is(err, bolt.ErrNoRoom) || errors.Is(err, syscall.ENOSPC), "compaction-stalled", "",
+	list.AddIf(errors.Is(err, bolt.ErrNoRoom) || durable.IsOutOfSpace(err), "compaction-stalled", "",
 		"the space of deleted metadata and small objects cannot be freed, because compaction has no room for a "+
 			"temporary copy: move other files off the disk, enlarge it, or delete large objects; see "+
 			"docs/how-to/disk-space.md")

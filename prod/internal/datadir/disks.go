@@ -131,6 +131,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		s.opts.ReadOnly = readOnly
 		if !readOnly {
 			s.opts.UsePacks, s.opts.IsHeld = user.mayWritePacks, user.hold.isActive
+			s.opts.MetadataQuota = user.ballast.Quota
 		}
 		s.opts.Failed = func(cause error) { // Open itself calls this for a new disk, before there is an array
 			if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {

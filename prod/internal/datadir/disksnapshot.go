@@ -138,7 +138,7 @@ func (s *diskSnapshotter) evictableBytes() int64 {
 	if bytes == 0 || place == nil || s.hold.isActive() {
 		return 0
 	}
-	free, _ := measureSpareSpace(string(*place), int64(s.opts.Config.Data.Reserve)) // 0 if it is unknown
+	free, _ := measureSpareSpace(nil, string(*place), int64(s.opts.Config.Data.Reserve)) // 0 if it is unknown
 	return max(0, bytes+min(0, free))
 }
 

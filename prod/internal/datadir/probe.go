@@ -11,7 +11,6 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/store/block"
-	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/refusal"
 )
@@ -118,14 +117,4 @@ func (st *Storage) describeDisks(ctx context.Context, f *nodeinfo.Process) {
 			}
 		}
 	}
-}
-
-// restoreBallastLoop creates the ballast again once the disk has room for it.
-func (st *Storage) restoreBallastLoop(ctx context.Context) error {
-	for st.env.Sleep(ctx, freespace.BallastInterval) == nil {
-		if st.dir.checkPresence() == nil {
-			st.ballast.CreateIfRoom()
-		}
-	}
-	return nil
 }

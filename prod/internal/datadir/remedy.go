@@ -26,6 +26,7 @@ import (
 	"granary/prod/internal/datadir/internal/formatfile"
 	"granary/prod/internal/datadir/internal/fscheck"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/refusal"
 	"granary/prod/internal/sched"
@@ -100,8 +101,8 @@ func ExplainFailure(c config.Config, err error) error {
 			"names the way back, "+sameFlags+":", "granary check")
 	case errors.Is(err, syscall.EROFS):
 		advice = fscheck.ReadOnlyAdvice
-	case errors.Is(err, syscall.ENOSPC):
-		advice = "The disk is full. Stop whatever is filling it, and start the node again: see " +
+	case durable.IsOutOfSpace(err):
+		advice = "The disk is full, or at its quota. Stop whatever is filling it, and start the node again: see " +
 			"docs/how-to/disk-space.md."
 	}
 	return fmt.Errorf("%w\n%s", err, advice)

@@ -10,9 +10,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 
+	"granary/prod/internal/config"
+	"granary/prod/internal/diskfs"
 	"granary/sim/testtier"
 )
 
@@ -86,4 +89,38 @@ func TestSnapshotsYieldToWrites(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A new disk makes room for the metadata too, even if its weight would attract no block.
+func TestAddDiskToFullNode(t *testing.T) {
+	onSmallDisk(t, func(dir string) {
+		opts := options(filepath.Join(dir, "data"))
+		opts.Config.Data.Reserve = 1 << 20
+		d := start(t, opts)
+		ctx, cancel := context.WithTimeout(t.Context(), waitMax)
+		defer cancel()
+		put := func(size int64) error {
+			content := make([]byte, size)
+			rand.Read(content)
+			_, err := s3Client(t, d).PutObject(ctx, devBucket, rand.Text(), bytes.NewReader(content), size,
+				minio.PutObjectOptions{DisableContentSha256: true})
+			return err
+		}
+		mustSucceed(t, put(12<<20), d.StopWithShortTimeout())
+
+		_, free, err := diskfs.UsableSpace(dir, -1)
+		mustSucceed(t, err)
+		opts.Config.Data.Reserve = config.Size(free + 2<<20)
+		opts.Config.Data.Disks = []string{d.dir.filePath(blocksName) + "=1000T", t.TempDir() + "=1G"}
+		d = start(t, opts)
+		for d.space.Check() != nil || d.snapshots.lacks(4<<20) {
+			if d.env.Sleep(ctx, 20*time.Millisecond) != nil {
+				t.Fatal("the blocks have not made room")
+			}
+		}
+		mustSucceed(t, put(20<<10), put(12<<20))
+		if d.snapshots.lacks(2 << 20) {
+			t.Error("new blocks have taken the room")
+		}
+	})
 }

@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +27,8 @@ type snapshotSpace struct {
 	env     rt.Env
 	dataDir string
 	hold    *recoveryHold
-	// free returns the result of measureSpareSpace for the file system of the snapshots.
+	quota   *diskfs.Quota // nil unless the node is running
+	// free returns diskfs.Space.Spare for the file system of the snapshots.
 	free func() (int64, error)
 	// removedValueFiles counts the files that the store has removed, each of which may now belong to snapshots alone.
 	removedValueFiles func() uint64
@@ -48,13 +48,14 @@ type snapshotSpace struct {
 
 // newSnapshotSpace returns a snapshotSpace that can measure. To delete snapshots, it also needs an environment.
 func (in *Inspection) newSnapshotSpace(hold *recoveryHold) *snapshotSpace {
-	free := func() (int64, error) {
+	s := &snapshotSpace{dataDir: in.path, hold: hold, removedValueFiles: func() uint64 { return 0 }}
+	s.free = func() (int64, error) {
 		if err := in.checkPresence(); err != nil {
 			return 0, err // so that no snapshot is deleted from another directory
 		}
-		return measureSpareSpace(findSnapshotDevice(in.path), int64(in.opts.Config.Data.Reserve))
+		return measureSpareSpace(s.quota, findSnapshotDevice(in.path), int64(in.opts.Config.Data.Reserve))
 	}
-	return &snapshotSpace{dataDir: in.path, hold: hold, free: free, removedValueFiles: func() uint64 { return 0 }}
+	return s
 }
 
 // snapshotSizes caches the sizes of the snapshots, since measuring them takes a system call for every link.
@@ -108,9 +109,9 @@ func (s *snapshotSpace) listExpendable() (spare, newest, protected []MetadataSna
 }
 
 // measureSpareSpace returns the free space outside the reserve, in bytes. It is negative if the reserve is partly used.
-func measureSpareSpace(path string, reserve int64) (int64, error) {
-	total, free, err := diskfs.UsableSpace(path, -1)
-	return free - max(0, cmp.Or(reserve, diskfs.DefaultReserve(total))), err
+func measureSpareSpace(quota *diskfs.Quota, path string, reserve int64) (int64, error) {
+	space, err := quota.MeasureSpace(path, reserve)
+	return space.Spare(), err
 }
 
 // findSnapshotDevice returns a directory on the file system that holds the snapshots.

@@ -57,6 +57,8 @@ func (in *Inspection) Open(ctx context.Context, opts StartOptions) (*Storage, er
 	if err := in.claim(ctx); err != nil {
 		return nil, err
 	}
+	ballast := freespace.NewBallast(in.path, opts.Log)
+	ballast.ReleaseIfDiskFull()
 	if err := errors.Join(in.initialize(opts.kind(), opts.Init.Requested), in.rebuildFiles()); err != nil {
 		return nil, err
 	}
@@ -66,9 +68,7 @@ func (in *Inspection) Open(ctx context.Context, opts StartOptions) (*Storage, er
 	}
 
 	st := &Storage{opts: in.opts, start: opts, log: opts.Log, dir: in, hold: loadHold(in.opts.Config.Data),
-		ballast: freespace.NewBallast(in.path, opts.Log), nodeFiles: map[string]string{},
-		storeChanged: make(chan struct{}, 1)}
-	st.ballast.ReleaseIfDiskFull()
+		ballast: ballast, nodeFiles: map[string]string{}, storeChanged: make(chan struct{}, 1)}
 	st.holdIfStoreWasSwapped()
 	if err := st.loadKeys(); err != nil {
 		return nil, err

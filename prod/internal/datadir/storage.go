@@ -93,9 +93,9 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	c := st.opts.Config
 	st.env = env
 	st.snapshots = st.dir.newSnapshotSpace(st.hold)
-	st.snapshots.env = env
+	st.snapshots.env, st.snapshots.quota = env, st.ballast.Quota
 	st.space = freespace.MetadataChecker{Path: st.dir.path, Reserve: int64(c.Data.Reserve),
-		MakeRoom: st.snapshots.makeRoom}
+		Quota: st.ballast.Quota, MakeRoom: st.snapshots.makeRoom}
 	if err := errors.Join(removeSnapshotLeftovers(st.dir.path, st.hold), st.detachReplacedStores()); err != nil {
 		st.log.Warn("cannot remove the remains of an interrupted snapshot or restore", "err", err)
 	}
@@ -110,6 +110,7 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 		return err
 	}
 	st.disk.shareSpaceWith(st.snapshots)
+	st.updatePressure(ctx)
 
 	if err := errors.Join(st.dir.admitStore(st.kv), st.keepNodeFiles(diskName, disksName)); err != nil {
 		return err
@@ -128,7 +129,7 @@ func (st *Storage) openMetadataStore() error {
 	path, opts := st.dir.filePath(metadataName), st.dir.storeOptions()
 	opts.Fsync, opts.Failed = st.opts.Config.Metadata.Fsync, st.start.Failed
 	opts.SlowDisk = opts.Fsync && congestion.ProbeDisk(path+".probe")
-	opts.LogAdvanced = st.NoteChange
+	opts.LogAdvanced, opts.MakeRoom = st.NoteChange, st.ballast.Quota.NoteError
 	opts.FreeSpace, opts.IsBookkeeping = st.space.MeasureFreeSpace, node.IsBookkeepingKey
 	store, err := bolt.Open(st.env, path, opts)
 	if err != nil {
@@ -185,8 +186,8 @@ func (st *Storage) StartJobs() {
 	st.startSnapshots()
 	st.startCompaction()
 	st.startPackMaintenance()
-	st.ballast.CreateIfRoom()
-	rt.NewGroup(st.env, st.env.Background()).Keep("ballast", st.restoreBallastLoop)
+	st.ballast.Restore(st.kv.PauseWrites)
+	rt.NewGroup(st.env, st.env.Background()).Keep("free space", st.watchSpaceLoop)
 	rt.NewGroup(st.env, st.env.Background()).Keep("disk watch", st.watchDisksLoop)
 	rt.NewGroup(st.env, st.env.Background()).Keep("upgrade state", st.watchUpgradeLoop)
 }
@@ -225,7 +226,8 @@ func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership
 
 	congested, slowState := st.checkCongestion()
 	f.Warnings = slices.Concat(st.snapshotWarnings(), st.holdWarnings(), st.compactionWarnings(), congested,
-		st.keyWarnings, st.unlistedDiskWarnings(), st.packWarnings(), st.ignoredSecret.Load().Warnings())
+		st.keyWarnings, st.unlistedDiskWarnings(), st.packWarnings(), st.quotaWarnings(),
+		st.ignoredSecret.Load().Warnings())
 	st.describeDisks(ctx, f)
 	return f.DiskState() | slowState
 }

@@ -67,6 +67,9 @@ type Options struct {
 	UsePacks func() bool
 	// IsHeld, if not nil, keeps the records of removed and replaced blocks from being erased while it returns true.
 	IsHeld func() bool
+	// MetadataQuota, if not nil, is the quota of the data directory. A disk on the same file system shares it, and
+	// leaves the probes to its owner.
+	MetadataQuota *Quota
 
 	packSizeMax int64 // lets tests use tiny packs, on any file system
 }
@@ -77,6 +80,7 @@ type Disk struct {
 	opts     Options
 	id       ID
 	root     dirIdentity
+	quota    *Quota
 	key      *encryption.Key // encrypts blocks; nil if encryption is disabled
 	lock     *os.File        // nil while a read-only disk has no usable lock file
 	writes   chan struct{}
@@ -155,6 +159,7 @@ func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 	}
 	defer func() { <-d.writes }()
 	if err := d.writeBlock(h, data); err != nil {
+		d.quota.NoteError(err)
 		return fmt.Errorf("write block %s: %w", h, err)
 	}
 	d.env.Count("disk_bytes_total", float64(len(data)), "operation", "write")
@@ -233,7 +238,7 @@ func (d *Disk) writeTemp(dir durable.Dir, temp string, content io.WriterTo, sync
 	if sync {
 		if err := d.syncAndRecordLatency(func() error { return syncFile(f) }); err != nil {
 			_ = f.Close()
-			if isOutOfSpace(err) {
+			if durable.IsOutOfSpace(err) {
 				return wrapDiskError(err)
 			}
 			return d.markFailed(err)
@@ -300,15 +305,15 @@ func (d *Disk) checkFreeSpace(n int64) error {
 
 // usableSpace returns the size of the disk's file system and its free space outside the reserve.
 func (d *Disk) usableSpace() (total, free int64, err error) {
-	return UsableSpace(d.opts.Root, d.opts.Reserve)
+	s, err := d.quota.MeasureSpace(d.opts.Root, d.opts.Reserve)
+	return s.Total, max(0, s.Spare()), err
 }
 
 // UsableSpace returns the size of the file system that contains path, and its free space outside the reserve,
-// in bytes. reserve has the same meaning as Options.Reserve.
+// in bytes. reserve has the same meaning as Options.Reserve. It ignores any Quota.
 func UsableSpace(path string, reserve int64) (total, free int64, err error) {
-	total, free, err = statSpace(path)
-	reserve = cmp.Or(reserve, DefaultReserve(total))
-	return total, max(0, free-max(0, reserve)), err
+	s, err := (*Quota)(nil).MeasureSpace(path, reserve)
+	return s.Total, max(0, s.Spare()), err
 }
 
 // DefaultReserve returns the default reserve for a file system of total bytes.

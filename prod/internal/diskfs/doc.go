@@ -24,11 +24,11 @@
 //  3. Writes to the same directory share a sync, but only a sync that started after their renames.
 //  4. A failed sync is never retried, because the kernel may have dropped the dirty pages and would then
 //     report success. The disk rejects all further writes, including concurrent ones whose own sync
-//     succeeded, and calls Options.Failed. The exception is a temporary file whose sync fails for lack of
-//     space: it is removed, and the disk is reported as full.
+//     succeeded, and calls Options.Failed. The exception is a temporary file or a pack whose sync fails for
+//     lack of space: the file is removed or the pack is ended, and the disk is reported as full.
 //  5. Write fails if free space would fall below the reserve, so that metadata updates and removals keep
 //     working. The check ignores concurrent writes, which amount to at most WritesMax files. Inodes have a
-//     reserve too.
+//     reserve too. After a refusal for space, the disk is full whatever statfs reports; see [Quota].
 //  6. A directory that does not contain the expected disk is rejected and left unmodified.
 //  7. A disk whose file system or permissions refuse a change serves reads, and rejects all changes until Usage
 //     finds every directory writable. If it is opened in that state, the syncs of rule 2 wait until then.

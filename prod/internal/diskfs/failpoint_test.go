@@ -156,6 +156,7 @@ func errorAt(t *testing.T, name, errno string) {
 	if left, err := os.ReadDir(m.opts.Root + "/tmp"); err != nil || len(left) != 0 {
 		t.Errorf("tmp holds %v, error %v", left, err)
 	}
+	mustSucceed(t, d.Maintain(ctx)) // notices that there is room
 	for range 2 {
 		err := d.Write(ctx, other, []byte("other"))
 		if errors.Is(err, block.ErrDisk) != sticky || (err == nil) == sticky {
@@ -301,7 +302,7 @@ func packErrorAt(t *testing.T, step, suffix, errno string) {
 	err := d.Write(ctx, h, []byte("new"))
 	mustSucceed(t, failpoint.Disable("pack/"+step+suffix))
 
-	sticky, want := step == "folder" || step == "sync", old
+	sticky, want := step == "folder" || step == "sync" && errno == "EIO", old
 	if step == "punch" {
 		want = "new"
 		mustSucceed(t, err)
@@ -311,6 +312,7 @@ func packErrorAt(t *testing.T, step, suffix, errno string) {
 	if got, err := d.Read(ctx, h, nil); err != nil || string(got) != want {
 		t.Errorf("read %.10q, %v, want %.10q", got, err, want)
 	}
+	mustSucceed(t, d.Maintain(ctx)) // notices that there is room
 	if err := d.Write(ctx, block.Hash{2}, nil); (err != nil) != sticky || (d.FailureCause() != nil) != sticky {
 		t.Errorf("the next write: %v, want refusal: %t", err, sticky)
 	}

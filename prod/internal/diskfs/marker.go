@@ -129,7 +129,7 @@ func (d *Disk) updateWrappedKey(m diskMarker) error {
 	m.wrappedKey = d.opts.WrappedKey
 	err := durable.WriteFile(filepath.Join(d.opts.Root, markerName), []byte(m.encode()),
 		func(step string) error { return point.Pass("diskfs/marker-" + step) })
-	if err != nil && !isOutOfSpace(err) && !isRefusal(err) {
+	if err != nil && !durable.IsOutOfSpace(err) && !isRefusal(err) {
 		return wrapDiskError(err)
 	}
 	d.wrappedKeyErr = err // a full or read-only disk must still serve reads

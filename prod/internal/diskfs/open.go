@@ -65,6 +65,10 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 		}
 	}()
 	err := d.open()
+	d.quota = opts.MetadataQuota
+	if !d.quota.Covers(opts.Root) {
+		d.quota = &Quota{Dir: filepath.Join(opts.Root, "tmp")}
+	}
 	if err == nil {
 		err = d.openPacks()
 	}

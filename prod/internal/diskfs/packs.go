@@ -221,7 +221,7 @@ func (d *Disk) readRecord(ctx context.Context, h block.Hash, dst []byte) (got []
 
 // Maintain erases the records whose erasure was deferred, deletes empty packs and saves their index. It should be
 // called every few seconds. It does nothing on a disk that is read-only or has failed, and does not access an idle
-// drive.
+// drive, except to find out whether a quota is still reached.
 func (d *Disk) Maintain(ctx context.Context) (err error) {
 	for more := true; more && err == nil; {
 		if err = d.acquireSlot(ctx, d.writes); err != nil {
@@ -230,6 +230,10 @@ func (d *Disk) Maintain(ctx context.Context) (err error) {
 		more = false
 		err = d.changePacks(func(dir durable.Dir) (err error) {
 			more, err = d.packs.Maintain(ctx, dir)
+			if d.quota != d.opts.MetadataQuota && d.quota.IsProbeDue() {
+				_, probeErr := d.quota.Probe(resumeBytes)
+				err = errors.Join(err, probeErr)
+			}
 			return err
 		})
 		<-d.writes

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"granary/core/store/block"
+	"granary/prod/internal/durable"
 )
 
 // accessWrite is W_OK of access(2).
@@ -111,7 +112,7 @@ func (d *Disk) resumeWrites() {
 
 // fallBackToReadOnly lets Open continue with an existing disk after err, if the error only prevents changes.
 func (d *Disk) fallBackToReadOnly(err error) error {
-	if err == nil || d.id == (ID{}) || !isRefusal(err) && !isOutOfSpace(err) {
+	if err == nil || d.id == (ID{}) || !isRefusal(err) && !durable.IsOutOfSpace(err) {
 		return err
 	}
 	_ = d.markReadOnly(err)

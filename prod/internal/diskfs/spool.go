@@ -18,6 +18,7 @@ func (d *Disk) Spool() (transfer.SpoolFile, error) {
 	f, err := d.createUnlinked(d.spools.Add(1) * block.SizeMax)
 	if err != nil {
 		d.spools.Add(-1)
+		d.quota.NoteError(err)
 		return nil, err
 	}
 	return &spoolFile{f, d, time.Now()}, nil
@@ -71,6 +72,7 @@ func (f *spoolFile) Close() error {
 func (f *spoolFile) WriteAt(p []byte, off int64) (int, error) {
 	n, err := f.File.WriteAt(p, off)
 	if err != nil {
+		f.disk.quota.NoteError(err)
 		return n, wrapDiskError(err)
 	}
 	if now := time.Now(); now.Sub(f.flushed) >= writebackInterval {

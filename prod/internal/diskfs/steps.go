@@ -1,7 +1,6 @@
 package diskfs
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -49,14 +48,9 @@ func removeFile(dir durable.Dir, path string) error {
 	return withFailpoints("remove", func() error { return dir.Remove(path) })
 }
 
-// isOutOfSpace reports whether err means that the file system is full or the user's quota is exceeded.
-func isOutOfSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
 // wrapDiskError wraps a file system error in block.ErrDiskFull or block.ErrDisk.
 func wrapDiskError(err error) error {
-	if isOutOfSpace(err) {
+	if durable.IsOutOfSpace(err) {
 		return fmt.Errorf("%w: %w", block.ErrDiskFull, err)
 	}
 	return fmt.Errorf("%w: %w", block.ErrDisk, err)
@@ -65,7 +59,7 @@ func wrapDiskError(err error) error {
 // statSpace returns the size of a file system and the space available to unprivileged users, in bytes.
 func statSpace(path string) (total, free int64, err error) {
 	s, err := statFileSystem(path)
-	unit := int64(s.Bsize)
+	unit := blockUnit(s)
 	return int64(s.Blocks) * unit, int64(s.Bavail) * unit, err
 }
 

@@ -33,16 +33,16 @@ func fdatasync(f *os.File) error {
 // zfsMagic is the file system type that statfs reports for ZFS.
 const zfsMagic = 0x2fc12fc1
 
-// allocate reserves size bytes for an empty file without writing them.
+// allocate reserves size bytes at an offset of a file without writing them.
 //
 // Errors: errors.ErrUnsupported if the file system cannot do that.
-func allocate(f *os.File, size int64) error {
+func allocate(f *os.File, offset, size int64) error {
 	var fs syscall.Statfs_t
 	if err := syscall.Fstatfs(int(f.Fd()), &fs); err != nil || fs.Type == zfsMagic {
 		return errors.ErrUnsupported // fallocate on ZFS succeeds without reserving space
 	}
 	for {
-		if err := syscall.Fallocate(int(f.Fd()), 0, 0, size); err != syscall.EINTR {
+		if err := syscall.Fallocate(int(f.Fd()), 0, offset, size); err != syscall.EINTR {
 			return os.NewSyscallError("fallocate", err)
 		}
 	}

@@ -16,4 +16,4 @@ func syncfs(f *os.File) error { return errors.Join(syscall.Sync(), f.Sync()) }
 func fdatasync(f *os.File) error { return f.Sync() }
 
 // allocate always returns errors.ErrUnsupported.
-func allocate(*os.File, int64) error { return errors.ErrUnsupported }
+func allocate(*os.File, int64, int64) error { return errors.ErrUnsupported }

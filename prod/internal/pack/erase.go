@@ -117,7 +117,7 @@ func (s *Store) noteLinks(p *pack, stat unix.Stat_t) bool {
 // extent.
 func eraseRange(f recordFile, from, to int64) error {
 	err := punchHole(f.File, from, to-from)
-	if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, unix.ENOSPC) && !errors.Is(err, unix.EDQUOT) {
+	if !errors.Is(err, errors.ErrUnsupported) && !durable.IsOutOfSpace(err) {
 		return err
 	}
 
@@ -248,7 +248,7 @@ func (s *Store) syncHoles(dir durable.Dir, p *pack) error {
 		return hideSecret(err)
 	}
 	defer f.Close()
-	return s.runSync("sync", func() error { return durable.SyncData(f) })
+	return s.runPackSync(p, func() error { return durable.SyncData(f) })
 }
 
 // removeEmptyPacks deletes the packs that have no records in the table, and nothing but zeros in their files.

@@ -156,7 +156,11 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 
 	// A killed process leaves records that are not durable, and a failed sync leaves some that are only in the cache.
 	if !s.opts.ReadOnly && !s.opts.NoSync {
-		err := step("sync", func() error { return durable.SyncFile(f) })
+		sync := func() error { return durable.SyncFile(f) }
+		err := step("sync", sync)
+		if durable.IsOutOfSpace(err) {
+			err = step("sync", sync) // the scan finds out which records the refusal has cost
+		}
 		if err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) {
 			return err
 		}

@@ -94,6 +94,7 @@ type pack struct {
 
 	// These are used only in packs that this process has created.
 	isActive bool
+	syncErr  error    // of a sync that was refused for space, after which the pack gets no more records
 	appends  int      // in progress
 	file     *os.File // shared by those, so that each sync sees the write errors of all
 	next     uint32   // the page of the next record
@@ -239,6 +240,31 @@ func (s *Store) runSync(name string, sync func() error) error {
 		s.failure.CompareAndSwap(nil, &err)
 	}
 	return err
+}
+
+// runPackSync is runSync for the content of a pack. A refusal for lack of space ends only that pack.
+func (s *Store) runPackSync(p *pack, sync func() error) error {
+	if err := s.failureErr(); err != nil || s.opts.NoSync {
+		return err
+	}
+	var refusal error
+	err := s.opts.RunSync(func() error {
+		err := step("sync", sync)
+		if durable.IsOutOfSpace(err) {
+			refusal, err = err, nil
+		}
+		return err
+	})
+	if err != nil {
+		s.failure.CompareAndSwap(nil, &err)
+		return err
+	}
+	if refusal != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		p.syncErr, p.isSuspect = refusal, true
+	}
+	return refusal
 }
 
 func (s *Store) failureErr() error {

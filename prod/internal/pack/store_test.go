@@ -13,6 +13,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"granary/core/store/block"
@@ -528,6 +529,29 @@ func TestNothingFollowsFailedSync(t *testing.T) {
 		!bytes.Equal(f.rawBytes(), before) {
 		t.Errorf("errors %v and %v, or the pack has changed", err, again)
 	}
+	f.expect(blocks)
+}
+
+func TestSyncRefusedForSpace(t *testing.T) {
+	f := newFixture(t, Options{})
+	blocks := f.fill(1)
+	ended := f.active
+	f.must(f.beginAppend(byPath, ended)) // a concurrent write
+	stop := durable.Intercept(func(durable.Op, func() error) error { return syscall.EDQUOT })
+	err := f.Write(byPath, testHash(0), []byte("refused"), func() {})
+	stop()
+	if concurrent := f.syncAppends(ended); !errors.Is(err, syscall.EDQUOT) || !errors.Is(concurrent, syscall.EDQUOT) {
+		t.Errorf("the pending writes returned %v and %v", err, concurrent)
+	}
+	f.endAppend(ended)
+
+	blocks[testHash(1)] = []byte("later")
+	f.write(testHash(1), blocks[testHash(1)])
+	if f.locate(testHash(1)).Path == ended.path {
+		t.Error("the pack got another record")
+	}
+	f.expect(blocks)
+	f.restart()
 	f.expect(blocks)
 }
 

@@ -30,16 +30,17 @@ func (s *Store) Write(dir durable.Dir, h block.Hash, content []byte, release fun
 	}
 	defer s.endAppend(p)
 
+	if err == nil && !s.opts.NoSync {
+		err = p.syncs.Run(func() error { return s.syncAppends(p) })
+		if err != nil && s.failureErr() != nil {
+			return err
+		}
+	}
 	if err != nil {
 		r.state = torn
 		s.add(h, r)
 		_ = s.erase(dir, r) // or else Maintain does
 		return err
-	}
-	if !s.opts.NoSync {
-		if err := p.syncs.Run(func() error { return s.syncAppends(p) }); err != nil {
-			return err
-		}
 	}
 
 	// The newest live record wins, so it only costs space if an older one cannot be retired.
@@ -116,7 +117,7 @@ func (s *Store) canAppend(dir durable.Dir) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return err == nil && uint64(stat.Ino) == p.inode && stat.Nlink == 1 && stat.Size >= p.size &&
-		stat.Mode&0o200 != 0 && offsetOf(p.next) < s.opts.SizeMax
+		stat.Mode&0o200 != 0 && offsetOf(p.next) < s.opts.SizeMax && p.syncErr == nil
 }
 
 // startPack durably creates an empty pack, and makes it the active one. The caller must hold s.appendTurn.
@@ -198,9 +199,12 @@ func (s *Store) endAppend(p *pack) {
 // syncAppends makes the records that have been appended to a pack durable.
 func (s *Store) syncAppends(p *pack) error {
 	s.mu.Lock()
-	written := p.written
+	written, refusal := p.written, p.syncErr
 	s.mu.Unlock()
-	if err := s.runSync("sync", func() error { return durable.SyncData(p.file) }); err != nil {
+	if refusal != nil {
+		return refusal // the kernel may have dropped these records too, and would now report success
+	}
+	if err := s.runPackSync(p, func() error { return durable.SyncData(p.file) }); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -84,7 +84,7 @@ func (d *destination) finish(err error) error {
 		}
 		return durable.SyncDir(d.root.Name())
 	}
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+	if durable.IsOutOfSpace(err) {
 		return fmt.Errorf("the destination is full: %w\nThe %d files written so far are complete. Use a larger disk, "+
 			"or divide the buckets among several with --bucket", err, d.summary.Recovered+d.summary.Stale)
 	}

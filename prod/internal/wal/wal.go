@@ -64,6 +64,10 @@ func FilePaths(path string) []string { return []string{segmentPath(path, 0), seg
 
 // Log is a write-ahead log that is open for appending. It is not safe for concurrent use.
 type Log struct {
+	// MakeRoom, if not nil, is called with the error of a write, and reports whether to repeat that write once. A sync
+	// is never repeated.
+	MakeRoom func(error) bool
+
 	segmentID
 	dir      durable.Dir
 	path     string
@@ -119,15 +123,13 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 	if cap(b) <= bufferMax {
 		l.buf = b
 	}
-	if err := point.Pass("wal/append-before"); err != nil {
-		return err
-	}
 
 	f := l.files[l.number%2]
-	if err := l.preallocate(f, l.used+int64(len(b))); err != nil {
-		return err
+	err := l.writeRecords(f, b)
+	if err != nil && l.MakeRoom != nil && l.MakeRoom(err) {
+		err = l.writeRecords(f, b)
 	}
-	if _, err := f.WriteAt(b, l.used); err != nil {
+	if err != nil {
 		return err
 	}
 	if err := point.Pass("wal/written"); err != nil {
@@ -140,6 +142,18 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 	}
 	l.used += int64(len(b))
 	return point.Pass("wal/synced")
+}
+
+// writeRecords writes b at the end of the current segment. It is idempotent.
+func (l *Log) writeRecords(f *os.File, b []byte) error {
+	if err := point.Pass("wal/append-before"); err != nil {
+		return err
+	}
+	if err := l.preallocate(f, l.used+int64(len(b))); err != nil {
+		return err
+	}
+	_, err := f.WriteAt(b, l.used)
+	return err
 }
 
 // preallocate extends the current file with zeros to at least size bytes.

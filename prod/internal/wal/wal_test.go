@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -317,5 +318,29 @@ func BenchmarkAppend(b *testing.B) {
 		if err := l.Append(func(b []byte) []byte { return append(b, record...) }); err != nil {
 			b.Fatal(err)
 		}
+	}
+}
+
+func TestOnlyWritesAreRepeated(t *testing.T) {
+	path, l := create(t, 7)
+	var limit syscall.Rlimit
+	err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &limit)
+	if err != nil || syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 500_000, Max: limit.Max}) != nil {
+		t.Fatal("cannot limit the size of files")
+	}
+	defer syscall.Setrlimit(syscall.RLIMIT_FSIZE, &limit)
+	calls := 0
+	l.MakeRoom = func(error) bool {
+		calls++
+		return syscall.Setrlimit(syscall.RLIMIT_FSIZE, &limit) == nil
+	}
+	add(t, l, "a", "b")
+	if got, err := replay(path, 7, 0); err != nil || got != "a b" {
+		t.Errorf("replayed %q, %v", got, err)
+	}
+
+	defer durable.Intercept(func(durable.Op, func() error) error { return syscall.EDQUOT })()
+	if err := l.Append(func(b []byte) []byte { return append(b, 'c') }); err == nil || calls != 1 {
+		t.Errorf("a refused sync returned %v, after %d calls of MakeRoom", err, calls)
 	}
 }

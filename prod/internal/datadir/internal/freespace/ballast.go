@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"granary/prod/internal/diskfs"
@@ -16,62 +17,142 @@ const (
 	BallastName = "BALLAST"
 	// BallastMax is the size of the ballast on all but tiny file systems, in bytes. It covers the replay of the
 	// write-ahead log and a new log, which take up to 12 MiB each, and leaves the rest for deletions.
-	BallastMax = 64 << 20
+	BallastMax = 2 * diskfs.QuotaReserve
 	// BallastInterval is how often a running node tries to restore a released ballast.
-	BallastInterval = time.Minute
+	BallastInterval = time.Second
 )
 
 // Ballast is a file without content that holds disk space for the next start. A node must write to its metadata
-// store before it can serve, and data.reserve does not keep other programs from filling the disk. The file is
+// store before it can serve, and data.reserve does not keep other programs from filling the disk. All of the file is
 // released only at a start, because a program that is still filling the disk would take the space at once.
+//
+// A quota that statfs does not show is reached without any reserve, so half of the file is released to serve as one.
+// The quota then counts as reached until twice the ballast fits. A Ballast is safe for concurrent use.
 //
 // Source: the emergency ballast of CockroachDB.
 type Ballast struct {
+	// Quota is that of the data directory.
+	Quota *diskfs.Quota
+
 	dir string
 	log *telemetry.Log
-	// space returns the size and the free space of the file system, in bytes.
+	// space returns the size and the free space that statfs reports, in bytes.
 	space func() (total, free int64, err error)
+
+	mu        sync.Mutex // guards the file and notBefore; acquired while the store's writes are paused
+	notBefore time.Time  // delays Restore after a failure
 }
 
 // NewBallast returns the ballast of a data directory, without creating its file.
 func NewBallast(dir string, log *telemetry.Log) *Ballast {
-	return &Ballast{dir, log, func() (int64, int64, error) { return diskfs.UsableSpace(dir, -1) }}
+	b := &Ballast{dir: dir, log: log, space: func() (int64, int64, error) { return diskfs.UsableSpace(dir, -1) }}
+	b.Quota = &diskfs.Quota{Dir: dir, ReleaseSpace: b.releaseHalf}
+	return b
 }
 
-func ballastSize(diskTotal int64) int64 { return min(BallastMax, diskTotal/8) }
-
-// ReleaseIfDiskFull deletes the ballast if the disk has less free space than the ballast holds. A failure is only
-// logged, since the start may succeed anyway.
-func (b *Ballast) ReleaseIfDiskFull() {
-	total, free, err := b.space()
-	if err == nil && free >= ballastSize(total) {
-		return
+// measure returns the current and the full size of the file, and the free space that statfs reports. The last two are
+// zero if statfs fails, which the node's status reports.
+func (b *Ballast) measure() (held, full, free int64) {
+	if info, err := os.Stat(filepath.Join(b.dir, BallastName)); err == nil {
+		held = info.Size()
 	}
-	if err == nil {
-		err = os.Remove(filepath.Join(b.dir, BallastName))
-	}
-	if err == nil {
-		b.log.Warn("the disk is full; released the ballast file in order to start: free up space or delete objects",
-			"data", b.dir, "free", free)
-		err = durable.SyncDir(b.dir) // some file systems reuse the space only after a commit
-	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		b.log.Warn("cannot release the ballast file", "err", err)
-	}
+	total, free, _ := b.space()
+	return held, min(BallastMax, total/8), free
 }
 
-// CreateIfRoom creates or completes the ballast, if that leaves twice its size free.
-func (b *Ballast) CreateIfRoom() {
+// resize replaces the file, since only a deletion is sure to need no space.
+func (b *Ballast) resize(size int64) error {
 	path := filepath.Join(b.dir, BallastName)
-	total, free, err := b.space()
-	size := ballastSize(total)
-	if info, statErr := os.Stat(path); err == nil && (free < 3*size || statErr == nil && info.Size() >= size) {
+	err := os.Remove(path)
+	if err == nil {
+		err = durable.SyncDir(b.dir) // some file systems reuse the space only after a commit
+	} else if errors.Is(err, os.ErrNotExist) {
+		err = nil
+	}
+	if err != nil || size == 0 {
+		return err
+	}
+	return durable.AllocateFile(path, size)
+}
+
+// ReleaseIfDiskFull deletes the ballast if a start may need its space. It must precede the other methods.
+// A failure is only logged, since the start may succeed anyway.
+func (b *Ballast) ReleaseIfDiskFull() {
+	held, full, free := b.measure()
+	if held == 0 {
 		return
 	}
-	if err == nil {
-		err = durable.AllocateFile(path, size)
+	want := full / 2
+	if held < full {
+		want = 2*full - held // the last run may have reached a quota
 	}
-	if err != nil {
-		b.log.Warn("cannot create the ballast file, so the node may be unable to start on a full disk", "err", err)
+	granted, err := b.Quota.Probe(want)
+	if free >= full && (err != nil || granted >= full/2) {
+		return
 	}
+	if err := b.resize(0); err != nil {
+		b.log.Warn("cannot release the ballast file", "err", err)
+		return
+	}
+	b.log.Warn("the disk is full; released the ballast file in order to start: free up space or delete objects",
+		"data", b.dir, "free", min(free, granted))
+}
+
+func (b *Ballast) releaseHalf() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if held, full, _ := b.measure(); full > 0 && held > full/2 {
+		b.log.Warn("the file system refuses writes although it reports free space; releasing half of the ballast "+
+			"file: raise its quota or delete objects", "data", b.dir)
+		if err := b.resize(full / 2); err != nil {
+			b.log.Warn("cannot resize the ballast file", "err", err)
+		}
+	}
+}
+
+// Restore lets the ballast grow to half of the space that would be free without it, so that a disk that fills up again
+// still allows a start. It also notices that a quota is no longer reached. Either can take all free space for a moment,
+// and therefore runs inside pauseWrites.
+func (b *Ballast) Restore(pauseWrites func(func())) {
+	held, full, free := b.measure()
+	isDue := chooseSize(held, full, free) > held
+	if b.Quota.IsReached() {
+		isDue = held == 0 || b.Quota.IsProbeDue()
+	}
+	if !isDue {
+		return
+	}
+	pauseWrites(func() {
+		if err := b.grow(); err != nil && !b.Quota.NoteError(err) {
+			b.log.Warn("cannot create the ballast file, so the node may be unable to start on a full disk", "err", err)
+		}
+	})
+}
+
+func (b *Ballast) grow() (err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if time.Now().Before(b.notBefore) {
+		return nil
+	}
+	held, full, free := b.measure()
+	if b.Quota.IsReached() {
+		free, err = b.Quota.Probe(2*full - held)
+	}
+	if size := chooseSize(held, full, free); size > held {
+		err = b.resize(size)
+	}
+	if err != nil && !durable.IsOutOfSpace(err) {
+		b.notBefore = time.Now().Add(time.Minute)
+	}
+	return err
+}
+
+// chooseSize returns the size that the ballast should have. It does not replace the file for a small gain.
+func chooseSize(held, full, free int64) int64 {
+	size := min(full, (held+free)/2)
+	if size < full && size < held+full/16 {
+		return held
+	}
+	return size
 }

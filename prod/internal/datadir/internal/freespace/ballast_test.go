@@ -20,6 +20,7 @@ func TestBallast(t *testing.T) {
 	b, free := NewBallast(t.TempDir(), log), int64(0)
 	b.space = func() (int64, int64, error) { return 8 * size, free, nil }
 	path := filepath.Join(b.dir, BallastName)
+	restore := func() { b.Restore(func(f func()) { f() }) }
 	for _, step := range []struct {
 		name string
 		free int64
@@ -27,11 +28,11 @@ func TestBallast(t *testing.T) {
 		want bool
 	}{
 		{name: "a full disk without a ballast", free: 0, do: b.ReleaseIfDiskFull, want: false},
-		{name: "little room", free: 2 * size, do: b.CreateIfRoom, want: false},
+		{name: "little room", free: size, do: restore, want: false},
 		{name: "an interrupted creation", free: 0, do: func() { os.WriteFile(path, []byte("x"), 0o600) }, want: false},
-		{name: "enough room", free: 3 * size, do: b.CreateIfRoom, want: true},
+		{name: "enough room", free: 2 * size, do: restore, want: true},
 		{name: "a start with room", free: size, do: b.ReleaseIfDiskFull, want: true},
-		{name: "a disk that fills up while the node runs", free: 0, do: b.CreateIfRoom, want: true},
+		{name: "a disk that fills up while the node runs", free: 0, do: restore, want: true},
 		{name: "a start on a full disk", free: 0, do: b.ReleaseIfDiskFull, want: false},
 	} {
 		free = step.free
@@ -42,4 +43,51 @@ func TestBallast(t *testing.T) {
 			t.Errorf("%s: the space is held: %v, want %v", step.name, held, step.want)
 		}
 	}
+}
+
+// Under a quota that statfs does not show, the ballast provides a reserve, and then room for one start after another.
+func TestBallastAtQuota(t *testing.T) {
+	log, err := telemetry.NewLog(telemetry.LogOptions{Out: io.Discard, Level: "info"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const full = 1 << 20
+	dir, allowed := t.TempDir(), int64(2*full) // the part of the quota that other files leave
+	var b *Ballast
+	start := func() {
+		b = NewBallast(dir, log)
+		b.space = func() (int64, int64, error) { return 8 * full, 8 * full, nil }
+		b.Quota.ProbeSpace = func(_ string, limit int64) (int64, error) {
+			held, _, _ := b.measure()
+			return min(limit, allowed-held), nil
+		}
+		b.ReleaseIfDiskFull()
+	}
+	expect := func(when string, wantHeld int64, wantFull bool) {
+		t.Helper()
+		checker := MetadataChecker{Path: dir, Reserve: full, Quota: b.Quota,
+			FreePageBytes: func() int64 { return 0 }, MakeRoom: func(int64) bool { return false }}
+		if held, _, _ := b.measure(); held != wantHeld || (checker.Check() != nil) != wantFull {
+			t.Errorf("%s: the ballast has %d bytes, want %d; check: %v", when, held, wantHeld, checker.Check())
+		}
+	}
+	start()
+	b.Restore(func(f func()) { f() })
+	b.Quota.NoteError(syscall.EIO)
+	expect("with room", full, false)
+	for range 2 {
+		b.Quota.NoteError(syscall.EDQUOT)
+		expect("after a refusal", full/2, true)
+	}
+	for _, allowed = range []int64{full / 2, full / 4, full / 8} {
+		start()
+		expect("during a start", 0, true)
+		b.Restore(func(f func()) { f() })
+		expect("after a start", allowed/2, true)
+	}
+	allowed = 2 * full
+	if err := b.grow(); err != nil {
+		t.Fatal(err)
+	}
+	expect("with room again", full, false)
 }

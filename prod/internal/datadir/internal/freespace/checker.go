@@ -1,7 +1,6 @@
 package freespace
 
 import (
-	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -15,6 +14,7 @@ import (
 type MetadataChecker struct {
 	Path    string // the data directory
 	Reserve int64  // in bytes, as diskfs.UsableSpace takes it
+	Quota   *diskfs.Quota
 	// FreePageBytes returns the free space inside the metadata file.
 	FreePageBytes func() int64
 	// MakeRoom deletes expendable snapshots until that many bytes are free, and reports whether they are.
@@ -43,7 +43,7 @@ func (c *MetadataChecker) Check() error {
 }
 
 func (c *MetadataChecker) checkUncached() error {
-	_, free, err := diskfs.UsableSpace(c.Path, c.Reserve)
+	space, err := c.Quota.MeasureSpace(c.Path, c.Reserve)
 	if err != nil {
 		return fmt.Errorf("cannot determine the free space of %s: %w", c.Path, err)
 	}
@@ -52,7 +52,7 @@ func (c *MetadataChecker) checkUncached() error {
 	}
 	// Free pages may be too scattered for large values. The file then grows, which must not use up the reserve.
 	inside := c.FreePageBytes() - deletionReserve
-	if free > 0 || inside > 0 && c.hasHalfOfReserve() || c.MakeRoom(1) {
+	if space.Spare() > 0 || inside > 0 && c.hasHalfOfReserve() || c.MakeRoom(1) {
 		return nil
 	}
 	return fmt.Errorf("%w: only the reserve is left: free up space on %s", replica.ErrFull, c.Path)
@@ -68,18 +68,18 @@ func (c *MetadataChecker) CheckRepair() error {
 }
 
 func (c *MetadataChecker) hasHalfOfReserve() bool {
-	total, free, err := diskfs.UsableSpace(c.Path, -1)
-	return err == nil && free > cmp.Or(c.Reserve, diskfs.DefaultReserve(total))/2 &&
-		diskfs.CheckInodes(c.Path, -1) == nil
+	space, err := c.Quota.MeasureSpace(c.Path, c.Reserve)
+	return err == nil && space.Free > space.Reserve/2 && diskfs.CheckInodes(c.Path, -1) == nil
 }
 
 // MeasureFreeSpace implements bolt.Options.FreeSpace. Compaction may borrow three quarters of the reserve, so that
-// it can still free space after repairs have used their half.
+// it can still free space after repairs have used their half. With less, as after the release of the ballast, it
+// may borrow half of the rest.
 func (c *MetadataChecker) MeasureFreeSpace() (spare, borrowable int64) {
-	total, free, err := diskfs.UsableSpace(c.Path, -1)
+	space, err := c.Quota.MeasureSpace(c.Path, c.Reserve)
 	if err != nil {
 		return 0, 0
 	}
-	reserve := max(0, cmp.Or(c.Reserve, diskfs.DefaultReserve(total)))
-	return max(0, free-reserve), max(0, min(free, reserve)-reserve/4)
+	kept := min(space.Reserve/4, max(space.Free/2, diskfs.QuotaReserve/4))
+	return max(0, space.Spare()), max(0, min(space.Free, space.Reserve)-kept)
 }

@@ -44,9 +44,9 @@ func ExplainError(err error, dataDir string, blockDirs []string) error {
 	case is(syscall.ENOSPC) && diskfs.CheckInodes(dataDir, 0) != nil:
 		return refusal.New(CodeDiskFull, err, "The file system is out of inodes, as df -i shows. Delete files of "+
 			"other programs"+startAgain)
-	case is(syscall.ENOSPC) || is(syscall.EDQUOT):
-		return refusal.New(CodeDiskFull, err, "The disk or the user's quota is full. Stop whatever is filling it, and "+
-			"delete files of other programs"+startAgain)
+	case durable.IsOutOfSpace(err):
+		return refusal.New(CodeDiskFull, err, "The disk or its quota is full. Stop whatever is filling it, and "+
+			"raise the quota, delete files of other programs"+startAgain)
 	case !slices.ContainsFunc(unsupportedErrors, is):
 		return err
 	}

@@ -1,0 +1,90 @@
+package datadir
+
+import (
+	"context"
+
+	"granary/core/service/health"
+	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/prod/internal/datadir/internal/freespace"
+	"granary/prod/internal/diskfs"
+)
+
+// watchSpaceLoop restores the ballast, and keeps blocks from taking the space that the metadata needs.
+func (st *Storage) watchSpaceLoop(ctx context.Context) error {
+	for st.env.Sleep(ctx, freespace.BallastInterval) == nil {
+		if st.dir.checkPresence() == nil {
+			st.ballast.Restore(st.kv.PauseWrites)
+			st.updatePressure(ctx)
+		}
+	}
+	return nil
+}
+
+// updatePressure sets the pressure of the block disks on the file system of the data directory. Otherwise
+// they could fill it, and small objects would be refused, while other disks have room.
+func (st *Storage) updatePressure(ctx context.Context) {
+	quota := st.ballast.Quota
+	var shared, others []local.MemberDisk
+	for _, m := range st.disk.MemberDisks() {
+		switch {
+		case m.Failed != nil:
+		case m.Disk.(*diskfs.Disk).Quota() == quota:
+			shared = append(shared, m)
+		case m.Weight > 0 && m.ReadOnly == nil:
+			others = append(others, m)
+		}
+	}
+	space, err := quota.MeasureSpace(st.dir.path, int64(st.opts.Config.Data.Reserve))
+	if err != nil {
+		return
+	}
+	measureOthers := func() (most int64) {
+		if st.hold.isActive() {
+			return 0 // a moved block would not be erased
+		}
+		for _, m := range others {
+			usage, _ := m.Disk.Usage(ctx) // zero after an error
+			most = max(most, usage.Free)
+		}
+		return most
+	}
+	for _, m := range shared {
+		pressure := choosePressure(m.Pressure, space, measureOthers)
+		if len(others) == 0 {
+			pressure = local.NoPressure
+		} else if quota.WasReached() {
+			pressure = max(pressure, local.AvoidWrites)
+		}
+		st.disk.SetPressure(m.ID, pressure)
+	}
+}
+
+// choosePressure returns the next pressure of a disk that shares the given space with the metadata. The thresholds are
+// far apart, because each evacuation costs a pass over all disks, and its blocks must not move back.
+func choosePressure(now local.SpacePressure, space diskfs.Space, freeElsewhere func() int64) local.SpacePressure {
+	headroom := diskfs.DefaultReserve(space.Total)
+	switch spare := space.Spare(); {
+	case spare >= 2*headroom:
+		return local.NoPressure
+	case now == local.Evacuate && spare < headroom && freeElsewhere() > 2*block.SizeMax,
+		spare < headroom/2 && freeElsewhere() > 32*block.SizeMax:
+		return local.Evacuate
+	}
+	return local.AvoidWrites
+}
+
+// quotaWarnings explains why a disk is full although df shows free space.
+func (st *Storage) quotaWarnings() (list health.Warnings) {
+	add := func(quota *diskfs.Quota, path string) {
+		list.AddIf(quota.IsReached(), "disk-full", path, "the file system of %s refuses writes although it reports "+
+			"free space, so it has probably reached a quota: raise the quota, or free up at least 128 MiB", path)
+	}
+	add(st.ballast.Quota, st.dir.path)
+	for _, m := range st.disk.MemberDisks() {
+		if disk, open := m.Disk.(*diskfs.Disk); open && m.Failed == nil && disk.Quota() != st.ballast.Quota {
+			add(disk.Quota(), m.Name)
+		}
+	}
+	return list
+}
