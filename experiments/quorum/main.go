@@ -30,12 +30,17 @@ func defaultParams() params {
 	for _, ms := range []time.Duration{0, 1, 10, 20, 30, 40, 50} {
 		p.jitters = append(p.jitters, ms*time.Millisecond)
 	}
-	for w := 1; w <= p.zones; w++ {
-		for r := 1; r <= p.zones; r++ {
-			p.sizes = append(p.sizes, quorumSizes{w, r})
+	p.sizes = allQuorumSizes(p.zones)
+	return p
+}
+
+func allQuorumSizes(replicas int) (sizes []quorumSizes) {
+	for w := 1; w <= replicas; w++ {
+		for r := 1; r <= replicas; r++ {
+			sizes = append(sizes, quorumSizes{w, r})
 		}
 	}
-	return p
+	return sizes
 }
 
 func main() {
@@ -43,7 +48,13 @@ func main() {
 	p := defaultParams()
 	flag.IntVar(&p.reads, "reads", p.reads, "reads for each pair of quorum sizes and jitter")
 	flag.Uint64Var(&p.seed, "seed", p.seed, "`seed` of the simulator")
+	flag.IntVar(&p.zones, "replicas", p.zones, "`number` of replicas, each in its own zone")
 	flag.Parse()
+	if p.zones < 2 || p.zones > 9 || p.reads < 1 {
+		fmt.Fprintf(os.Stderr, "quorum: -replicas %d -reads %d: want 2 to 9, and at least 1\n", p.zones, p.reads)
+		os.Exit(2)
+	}
+	p.sizes = allQuorumSizes(p.zones)
 	if err := writeResults(*out, p); err != nil {
 		fmt.Fprintln(os.Stderr, "quorum:", err)
 		os.Exit(1)

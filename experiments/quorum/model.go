@@ -2,6 +2,9 @@ package main
 
 import "time"
 
+// modelZones is the number of zones for which the model predicts stale reads.
+const modelZones = 3
+
 // predictedStaleFraction returns the theoretically predicted fraction of stale reads for three zones.
 //
 // Message delays are uniform in delay ± jitter and independent, except that messages from one zone to another

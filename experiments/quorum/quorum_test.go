@@ -206,3 +206,17 @@ func TestWilson(t *testing.T) {
 		}
 	}
 }
+
+// The model's predictions for three replicas are not reported for five.
+func TestNoPredictionForOtherReplicaCounts(t *testing.T) {
+	for zones, want := range map[int]string{3: "10000", 5: ""} {
+		p := defaultParams()
+		p.zones = zones
+		var r result
+		r.size = quorumSizes{write: 1, read: 1}
+		fields := bytes.Split(resultsCSV(p, []result{r})[len(header):], []byte(","))
+		if got := string(fields[7]); got != want {
+			t.Errorf("%d replicas: the model column is %q, want %q", zones, got, want)
+		}
+	}
+}

@@ -8,7 +8,7 @@ import (
 )
 
 // header names the columns of data.csv. stale_low and stale_high are the 95 % confidence interval, model is
-// the predicted number of stale reads, and times are in ms.
+// the predicted number of stale reads (empty if there is no prediction), and times are in ms.
 const header = "write,read,jitter_ms,reads,stale,stale_low,stale_high,model," +
 	"write_min_ms,write_mean_ms,write_max_ms,read_min_ms,read_mean_ms,read_max_ms\n"
 
@@ -18,8 +18,11 @@ func resultsCSV(p params, results []result) []byte {
 	b.WriteString(header)
 	for _, c := range results {
 		low, high := wilsonInterval(c.stale, p.reads)
-		model := predictedStaleFraction(p, c.size, c.jitter) * float64(p.reads)
-		fmt.Fprintf(&b, "%d,%d,%d,%d,%d,%.0f,%.0f,%.0f,%s,%s\n", c.size.write, c.size.read,
+		model := ""
+		if p.zones == modelZones || c.size.alwaysIntersect(p.zones) {
+			model = fmt.Sprintf("%.0f", predictedStaleFraction(p, c.size, c.jitter)*float64(p.reads))
+		}
+		fmt.Fprintf(&b, "%d,%d,%d,%d,%d,%.0f,%.0f,%s,%s,%s\n", c.size.write, c.size.read,
 			c.jitter.Milliseconds(), p.reads, c.stale, low, high, model,
 			c.write.formatCSV(p.reads), c.read.formatCSV(p.reads))
 	}
