@@ -260,13 +260,18 @@ console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulate
 
 ##@ Experiments
 
-latency-real: ## Measure the latency of real processes in three zones 100 ms apart (needs root)
-	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
+latency: ## Simulate S3 latency between distant zones, and draw it; takes RTT, JITTER, REPLICAS and TOPOLOGY
+	@$(GO) run ./experiments/latency -out $(BIN)/results -version '$(VERSION)' \
+		-rtt '$(RTT)' -jitter '$(JITTER)' -replicas '$(REPLICAS)' -topology '$(TOPOLOGY)' $(FLAGS)
+	@$(GO) run ./plots/cmd/plots $(BIN)/results
+
+latency-real: build ## Measure real processes 100 ms apart; GARAGE=FILE and MINIO=FILE add comparisons (needs root)
+	$(if $(RTT)$(JITTER)$(REPLICAS)$(TOPOLOGY),$(error RTT, JITTER, REPLICAS and TOPOLOGY apply only to "make latency"))
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -o $(BIN)/latency-real ./experiments/latency/real
 	$(GO) build -o $(BIN)/plots ./plots/cmd/plots
 	@status=0; $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5) $(BIN)/latency-real \
-		-granary $(BIN)/granary -wan $(BIN)/wan $(FLAGS) || status=$$?; \
+		-granary $(BIN)/granary -wan $(BIN)/wan -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS) || status=$$?; \
 		$(BIN)/plots experiments/latency && exit $$status
 
 uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO=FILE add comparisons (needs root)
@@ -275,11 +280,11 @@ uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO
 		-wan $(BIN)/wan -before '$(BEFORE)' -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS) || status=$$?; \
 		$(BIN)/plots experiments/uplink && exit $$status
 
-figures: ## Run the experiments and render their figures
+figures: ## Run the simulated experiments and render their figures
 	$(GO) run ./experiments/quorum
 	$(GO) run ./experiments/placement
 	$(GO) run ./experiments/availability
-	$(GO) run ./experiments/latency
+	$(GO) run ./experiments/latency -all -out experiments/latency -version '$(VERSION)'
 	$(GO) run ./experiments/consistency
 	$(GO) run ./experiments/conditions
 	$(GO) run ./experiments/k2v-conflict
@@ -287,10 +292,6 @@ figures: ## Run the experiments and render their figures
 	$(GO) run ./sim/cmd/mutants -build
 	$(GO) run -tags mutants -overlay $(BIN)/_mutants/overlay.json ./experiments/rebalance
 	$(GO) run ./plots/cmd/plots experiments
-
-latency: ## Measure S3 latency between three distant zones in the simulator
-	$(GO) run ./experiments/latency
-	$(GO) run ./plots/cmd/plots experiments/latency
 
 ##@ Packages and releases
 

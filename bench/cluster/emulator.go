@@ -86,7 +86,7 @@ func (e *Emulator) StartGarage(ctx context.Context, o Options) (*Cluster, error)
 	return &g.Cluster, nil
 }
 
-// StartMinIO starts a MinIO server for each of the network's three nodes; see StartMinIOCluster.
+// StartMinIO starts a MinIO server for each node of the network; see StartMinIOCluster.
 func (e *Emulator) StartMinIO(ctx context.Context, o Options) (*Cluster, error) {
 	c := &Cluster{dial: e.Dial}
 	var addresses []string
@@ -110,7 +110,7 @@ func wanSpecs(wanBinary, network string, nodes []wan.NodeInfo) (specs []NodeSpec
 	return specs
 }
 
-// StartSystem starts a system on the network's three nodes, and waits until it is ready.
+// StartSystem starts a system on the network's nodes, and waits until it is ready.
 func (e *Emulator) StartSystem(ctx context.Context, system report.System, o Options) (*Cluster, error) {
 	switch system {
 	case report.Garage:

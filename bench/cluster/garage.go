@@ -55,16 +55,20 @@ func StartGarage(ctx context.Context, o Options, nodes int) (*GarageCluster, err
 	return startGarageFromSpecs(ctx, o, specs, nil)
 }
 
-// startGarageFromSpecs implements StartGarage. dial is as in Cluster.
+// startGarageFromSpecs implements StartGarage, with one replica per zone. dial is as in Cluster.
 func startGarageFromSpecs(ctx context.Context, o Options, specs []NodeSpec, dial dialFunc) (*GarageCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 	defer cancel()
 	g := &GarageCluster{Token: randomHex(32)}
 	g.Key = AccessKey{ID: "GK" + randomHex(12), Secret: randomHex(32)}
 	g.dial = dial
+	zones := map[string]bool{}
+	for _, spec := range specs {
+		zones[spec.Zone] = true
+	}
 	err := os.MkdirAll(o.Folder, 0o700)
 	for len(g.Nodes) < len(specs) && err == nil {
-		err = g.addNode(ctx, o, specs[len(g.Nodes)], len(specs))
+		err = g.addNode(ctx, o, specs[len(g.Nodes)], len(zones))
 	}
 	if err == nil {
 		err = g.finishSetup(ctx)

@@ -117,11 +117,12 @@ func (c *Cluster) startMinIONodes(ctx context.Context, addresses []string,
 	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 	defer cancel()
 	c.Key = AccessKey{ID: randomHex(10), Secret: randomHex(20)}
+	parity := len(c.Nodes) / 2 // MinIO's default for up to nine drives
 	var drives []string
 	for i, n := range c.Nodes {
 		// MINIO_CI_CD allows drives on the root file system.
 		n.env = append(n.env, "MINIO_ROOT_USER="+c.Key.ID, "MINIO_ROOT_PASSWORD="+c.Key.Secret, "MINIO_BROWSER=off",
-			"MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_STORAGE_CLASS_STANDARD=EC:1")
+			"MINIO_UPDATE=off", "MINIO_CI_CD=on", fmt.Sprint("MINIO_STORAGE_CLASS_STANDARD=EC:", parity))
 		drives = append(drives, "http://"+addresses[i]+n.DataDir)
 	}
 	for _, n := range c.Nodes {

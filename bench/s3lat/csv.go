@@ -16,7 +16,7 @@ import (
 )
 
 var columns = []string{"world", "system", "topology", "operation", "size_bytes", "idle_s", "count",
-	"mean_ms", "min_ms", "max_ms", "p50_ms", "p99_ms", "rtts", "bound_ms", "over_bound"}
+	"mean_ms", "min_ms", "max_ms", "p50_ms", "p99_ms", "rtts", "bound_ms", "over_bound", "version"}
 
 // ErrCSV is wrapped by every error caused by a malformed results file.
 var ErrCSV = errors.New("malformed latency file")
@@ -34,7 +34,7 @@ func WriteCSV(w io.Writer, rows []Row) error {
 		out.Write([]string{r.Source, r.System, r.Topology, string(r.Operation), fmt.Sprint(r.Size), idle,
 			fmt.Sprint(r.Count), formatMillis(r.Mean), formatMillis(r.Min), formatMillis(r.Max),
 			formatMillis(r.P50), formatMillis(r.P99),
-			fmt.Sprintf("%.3f", r.RoundTrips()), formatMillis(r.Bound), over})
+			fmt.Sprintf("%.3f", r.RoundTrips()), formatMillis(r.Bound), over, r.Version})
 	}
 	out.Flush()
 	return out.Error()
@@ -90,7 +90,7 @@ func parseRow(texts []string) (Row, error) {
 	r := Row{RowKey: RowKey{Source: texts[0], System: texts[1], Topology: texts[2], Operation: Operation(texts[3]),
 		Size: int64(number(4)), Idle: time.Duration(number(5) * float64(time.Second))},
 		Count: int(number(6)), Mean: span(7), Min: span(8), Max: span(9), P50: span(10), P99: span(11),
-		Bound: span(13)}
+		Bound: span(13), Version: texts[15]}
 	if !slices.Contains(Operations, r.Operation) {
 		errs = append(errs, fmt.Errorf("operation %q: there are %q", r.Operation, Operations))
 	}

@@ -30,6 +30,8 @@ type Row struct {
 	RTT time.Duration
 	// Bound is the lower bound on the mean, or 0 if there is none.
 	Bound time.Duration
+	// Version is the version of the measured software, or empty if unknown.
+	Version string
 }
 
 // RoundTrips returns the mean as a multiple of RTT, or 0 if RTT is unknown.

@@ -137,7 +137,7 @@ func TestCSVRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := exampleRows()[1]
-	again.Count = 7
+	again.Count, again.Version = 7, "1.2.3"
 	if err := UpdateCSV(name, []Row{again}, func(b RowKey) bool { return b.Source == Real }); err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func TestCSVRoundTrip(t *testing.T) {
 // The experiments and the plots depend on these columns.
 func TestFileFormat(t *testing.T) {
 	for i, name := range []string{"world", "system", "topology", "operation", "size_bytes", "idle_s", "count",
-		"mean_ms", "min_ms", "max_ms", "p50_ms", "p99_ms", "rtts", "bound_ms", "over_bound"} {
+		"mean_ms", "min_ms", "max_ms", "p50_ms", "p99_ms", "rtts", "bound_ms", "over_bound", "version"} {
 		if columns[i] != name {
 			t.Errorf("column %d is %s, want %s", i+1, columns[i], name)
 		}
@@ -171,9 +171,9 @@ func TestFileFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := strings.Join(columns, ",") + `
-real,granary,t,ListBuckets,0,0,2,1.790,1.234,2.345,1.234,2.345,0.018,0.000,
+real,granary,t,ListBuckets,0,0,2,1.790,1.234,2.345,1.234,2.345,0.018,0.000,,
 sim,"raftlog, leader's site",t,PutObject after last byte,1048576,10,1,222.000,222.000,222.000,` +
-		"222.000,222.000,2.220,190.600,1.165\n"
+		"222.000,222.000,2.220,190.600,1.165,\n"
 	if diff := cmp.Diff(want, b.String()); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}

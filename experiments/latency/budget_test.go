@@ -17,7 +17,7 @@ const ms = time.Millisecond
 
 func mustOpen(t *testing.T, topology netsim.Topology, gateways ...string) *testCluster {
 	t.Helper()
-	p, err := openCluster(1, topology, gateways...)
+	p, err := openCluster(1, topology, talkReplicas, gateways...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,19 +22,20 @@ const (
 type testCluster struct {
 	world    *world.World
 	topology netsim.Topology
+	replicas int
 	clients  []*stopwatch.Client // one per machine, in topology order
 }
 
 // openCluster forms a testCluster. The caller must close its world.
-func openCluster(seed uint64, topology netsim.Topology, gateways ...string) (*testCluster, error) {
+func openCluster(seed uint64, topology netsim.Topology, replicas int, gateways ...string) (*testCluster, error) {
 	o := world.DefaultOptions(seed, topology)
-	o.Gateways = gateways
+	o.Replicas, o.Gateways = replicas, gateways
 	o.Sched.CPU = sched.MeasuredCPU()
 	w, err := world.New(o)
 	if err != nil {
 		return nil, err
 	}
-	p := &testCluster{world: w, topology: topology}
+	p := &testCluster{world: w, topology: topology, replicas: replicas}
 	if err := w.FormCluster(); err != nil {
 		w.Close()
 		return nil, err
@@ -57,9 +58,12 @@ func (c *testCluster) measurePlan(machine int, plan s3lat.Plan) ([]s3lat.Row, er
 	if err != nil {
 		return nil, err
 	}
-	quorum, err := s3lat.QuorumLatencyBound(c.topology, node, 2)
-	if err != nil {
-		return nil, err
+	// The bound assumes that reads and writes have quorums of one size, and that no zone has two replicas.
+	var quorum time.Duration
+	if c.replicas%2 == 1 && c.replicas <= len(c.topology.Zones) {
+		if quorum, err = s3lat.QuorumLatencyBound(c.topology, node, c.replicas/2+1); err != nil {
+			return nil, err
+		}
 	}
 	var times s3lat.Latencies
 	err = c.world.Do(runTimeout, func(ctx context.Context) (err error) {

@@ -1,9 +1,11 @@
 // Command latency measures the latency of S3 requests to a simulated granary cluster and to stores of other
-// designs. The base network has three zones with 100 ms round trips; distance, jitter and bandwidth are also
-// varied. README.md describes the questions, the expectation and the verdict.
+// designs. By default it repeats the benchmark of the talk, on three zones with 100 ms round trips:
 //
-//	go run ./experiments/latency
+//	make latency
+//	make latency RTT=300ms REPLICAS=5
 //
-// The command writes its data files deterministically; ./plots/cmd/plots draws the figures defined in
-// figures.toml. Rows that experiments/latency/real has added to data.csv are preserved.
+// With -all, it also varies the object size, distance, jitter and bandwidth, and preserves the rows that
+// experiments/latency/real has added to data.csv. README.md describes the questions and the verdict.
+//
+// The command writes its data deterministically, together with a figures.toml for ./plots/cmd/plots.
 package main

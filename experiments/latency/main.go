@@ -1,9 +1,11 @@
 package main
 
 import (
+	_ "embed"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -58,21 +60,58 @@ type dataFileJob struct {
 
 // experiment holds the state of one invocation.
 type experiment struct {
-	seed   uint64
-	folder string
-	slots  chan struct{} // semaphore that limits parallel simulations to the number of processors
+	seed    uint64
+	folder  string
+	version string
+	slots   chan struct{} // semaphore that limits parallel simulations to the number of processors
 }
 
 func main() {
-	r := &experiment{slots: make(chan struct{}, runtime.GOMAXPROCS(0))}
-	flag.StringVar(&r.folder, "out", folder, "output `directory`")
-	flag.Uint64Var(&r.seed, "seed", 1, "`seed` of the simulator")
-	flag.Parse()
-	if err := r.runJobs(); err != nil {
+	if err := run(os.Args[1:], os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "latency:", err)
 		os.Exit(1)
 	}
 }
+
+// run executes a command line, and prints the table of the talk's benchmark to out.
+func run(args []string, out io.Writer) error {
+	e := &experiment{slots: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	var p parameters
+	flags := flag.NewFlagSet("latency", flag.ExitOnError)
+	flags.StringVar(&p.rtt, "rtt", "", "round-trip `time` between zones (default 100ms)")
+	flags.StringVar(&p.jitter, "jitter", "", "`time` by which a round trip may vary (default: a fifth of -rtt)")
+	flags.StringVar(&p.replicas, "replicas", "", "`number` of replicas (default 3, or one per zone of -topology)")
+	flags.StringVar(&p.topology, "topology", "", "netsim preset or `file` (default: one zone per replica)")
+	all := flags.Bool("all", false, "measure all data of "+folder+", instead of only the talk's benchmark")
+	flags.StringVar(&e.folder, "out", "bin/results", "output `directory`")
+	flags.StringVar(&e.version, "version", "", "`version` of the source tree, which is stored with the results")
+	flags.Uint64Var(&e.seed, "seed", 1, "`seed` of the simulator")
+	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	if flags.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q; -h lists the flags", flags.Arg(0))
+	}
+	if *all && p != (parameters{}) {
+		return errors.New("-all has fixed settings; omit -rtt, -jitter, -replicas and -topology")
+	}
+	s, err := p.parse()
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(e.folder, 0o755); err != nil {
+		return err
+	}
+	if *all {
+		return errors.Join(e.writeFile("figures.toml", allFigures), e.runJobs())
+	}
+	return e.measureTalk(s, out)
+}
+
+// allFigures is copied to the output directory, so that the figures can be drawn wherever the data is.
+//
+//go:embed figures.toml
+var allFigures []byte
 
 // runJobs generates all data files.
 func (e *experiment) runJobs() error {

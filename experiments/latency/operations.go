@@ -10,35 +10,47 @@ import (
 	"granary/experiments/internal/baseline"
 )
 
-// measureOperations writes data.csv and prints it as a table. It covers granary, the baseline stores on the
-// same network, and published measurements. Existing rows from real processes are preserved.
+// measureOperations writes data.csv and prints it as a table. It covers all plans and all baseline stores in
+// the setting of the talk. Existing rows from real processes are preserved.
 func (e *experiment) measureOperations() error {
-	var granary [4][]s3lat.Row
-	topology, err := loadTopology("3dc-100ms")
+	rows, err := e.compareSystems(talkSetting(), baseline.Systems(), latencyPlans(s3lat.BaseOperations))
 	if err != nil {
 		return err
 	}
-	all := latencyPlans(s3lat.BaseOperations)
-	err = e.runSimulations(len(all), func(i int) error {
-		p, err := openCluster(e.seed, topology)
+	fmt.Print(s3lat.FormatTable(rows))
+	return s3lat.UpdateCSV(filepath.Join(e.folder, "data.csv"), rows,
+		func(b s3lat.RowKey) bool { return b.Source != s3lat.Real })
+}
+
+// compareSystems runs the plans on granary, and those without idle periods on the baselines. It adds the
+// published results if s is the setting in which they were measured.
+func (e *experiment) compareSystems(s setting, baselines []baseline.System, plans []s3lat.Plan) ([]s3lat.Row, error) {
+	granary := make([][]s3lat.Row, len(plans))
+	err := e.runSimulations(len(plans), func(i int) error {
+		p, err := openCluster(e.seed, s.topology, s.replicas)
 		if err != nil {
 			return err
 		}
 		defer p.world.Close()
-		granary[i], err = p.measurePlan(0, all[i])
+		granary[i], err = p.measurePlan(0, plans[i])
 		return err
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	others, err := baseline.Measure(e.seed, topology, all[:2])
+	plans = slices.DeleteFunc(slices.Clone(plans), func(p s3lat.Plan) bool { return p.Idle > 0 })
+	others, err := baseline.Measure(e.seed, s.topology, baselines, plans)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	rows := slices.Concat(slices.Concat(granary[:]...), others, publishedRows(topology.Name))
-	fmt.Print(s3lat.FormatTable(rows))
-	return s3lat.UpdateCSV(filepath.Join(e.folder, "data.csv"), rows,
-		func(b s3lat.RowKey) bool { return b.Source != s3lat.Real && b.Topology == topology.Name })
+	rows := append(slices.Concat(granary...), others...)
+	for i := range rows {
+		rows[i].Version = e.version
+	}
+	if s.isPublished() {
+		rows = append(rows, publishedRows(s.topology.Name)...)
+	}
+	return rows, nil
 }
 
 // publishedRows returns the mean latencies, in ms, read off the chart that this experiment reproduces. The

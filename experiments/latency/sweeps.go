@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"granary/bench/s3lat"
-	"granary/netsim"
 	"granary/sim/stopwatch"
 )
 
@@ -21,9 +20,7 @@ func (e *experiment) measureDistance() error {
 	cells := make([][]s3lat.Row, 2*len(zoneRTTs))
 	err := e.runSimulations(len(cells), func(i int) error {
 		trip, size := zoneRTTs[i/2]*time.Millisecond, []int64{smallSize, mediumSize}[i%2]
-		topology := netsim.UniformTopology(fmt.Sprint(trip), 3, 2, netsim.Path{Delay: trip / 2, Jitter: trip / 10},
-			netsim.Path{Delay: min(trip/2, 250*time.Microsecond)})
-		p, err := openCluster(e.seed, topology)
+		p, err := openCluster(e.seed, uniformZones(talkReplicas, trip, trip/5), talkReplicas)
 		if err != nil {
 			return err
 		}
@@ -68,7 +65,7 @@ func (e *experiment) measureThroughput() error {
 		topology := base
 		topology.Between.Delay = zoneRTTs[i] * time.Millisecond / 2
 		topology.Inside.Delay = min(topology.Between.Delay, topology.Inside.Delay)
-		p, err := openCluster(e.seed, topology, gateway)
+		p, err := openCluster(e.seed, topology, talkReplicas, gateway)
 		if err != nil {
 			return err
 		}

@@ -22,14 +22,18 @@ type System struct {
 	ClientZone int // index of the zone in the topology
 }
 
-// Systems returns all baselines in the order used by the figures. The Raft leader is in the first zone.
-func Systems() []System {
+// RaftSystems returns the Raft store twice: with a client in the first zone, which has the leader, and with a
+// client in the second.
+func RaftSystems() []System {
 	return []System{
-		{"raftlog, leader's site", raftlog.Open, 0},
-		{"raftlog, another site", raftlog.Open, 1},
-		{"lockstore", lockstore.Open, 0},
-		{"fourround", fourround.Open, 0},
+		{"Raft, leader's zone", raftlog.OpenWithFixedLeader, 0},
+		{"Raft, another zone", raftlog.OpenWithFixedLeader, 1},
 	}
+}
+
+// Systems returns all baselines.
+func Systems() []System {
+	return append(RaftSystems(), System{"lockstore", lockstore.Open, 0}, System{"fourround", fourround.Open, 0})
 }
 
 // planTimeout bounds the virtual time of a plan.
@@ -38,8 +42,7 @@ const planTimeout = 24 * time.Hour
 // Measure runs the plans on each system and returns the rows ordered by system, then by plan. The simulations
 // are independent and run in parallel, and the result depends only on the arguments. The baselines do not
 // stream, so there are no first-byte or last-byte rows.
-func Measure(seed uint64, t netsim.Topology, plans []s3lat.Plan) ([]s3lat.Row, error) {
-	systems := Systems()
+func Measure(seed uint64, t netsim.Topology, systems []System, plans []s3lat.Plan) ([]s3lat.Row, error) {
 	rows := make([][]s3lat.Row, len(systems)*len(plans))
 	err := parallel.PerCPU(len(rows), func(i int) (err error) {
 		s, p := systems[i/len(plans)], plans[i%len(plans)]

@@ -18,7 +18,7 @@ func measure(t *testing.T, seed uint64, preset string) []s3lat.Row {
 		t.Fatal(err)
 	}
 	plan := s3lat.Plan{Count: 10, WarmUp: 2, Size: 256, Operations: s3lat.BaseOperations}
-	rows, err := Measure(seed, topology, []s3lat.Plan{plan})
+	rows, err := Measure(seed, topology, Systems(), []s3lat.Plan{plan})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,10 +28,10 @@ func measure(t *testing.T, seed uint64, preset string) []s3lat.Row {
 // Without jitter, the latency of a request equals the round trips that its design requires.
 func TestLatencyMatchesRoundTrips(t *testing.T) {
 	want := map[string][]int{ // ListBuckets, ListObjects, GetObject, PutObject, RemoveObject
-		"raftlog, leader's site": {1, 1, 1, 1, 1},
-		"raftlog, another site":  {2, 2, 2, 2, 2},
-		"lockstore":              {1, 1, 2, 2, 2},
-		"fourround":              {1, 1, 1, 4, 2},
+		"Raft, leader's zone": {1, 1, 1, 1, 1},
+		"Raft, another zone":  {2, 2, 2, 2, 2},
+		"lockstore":           {1, 1, 2, 2, 2},
+		"fourround":           {1, 1, 1, 4, 2},
 	}
 	order := []s3lat.Operation{s3lat.ListBuckets, s3lat.ListObjects, s3lat.GetObject, s3lat.PutObject,
 		s3lat.RemoveObject}
@@ -61,5 +61,19 @@ func TestMeasureIsDeterministic(t *testing.T) {
 	}
 	if files[0].String() == files[2].String() {
 		t.Error("another seed gives the same rows")
+	}
+}
+
+// The leader is in the first zone even if its election takes longer than the other members' timeouts.
+func TestLeaderZoneOnSlowNetwork(t *testing.T) {
+	topology := netsim.UniformTopology("slow", 7, 1,
+		netsim.Path{Delay: 250 * time.Millisecond, Jitter: 50 * time.Millisecond}, netsim.Path{})
+	plan := s3lat.Plan{Count: 3, WarmUp: 1, Size: 256, Operations: []s3lat.Operation{s3lat.PutObject}}
+	rows, err := Measure(1, topology, RaftSystems(), []s3lat.Plan{plan})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if near, far := rows[0].RoundTrips(), rows[1].RoundTrips(); near > 1.5 || far < 1.5 {
+		t.Errorf("a PUT takes %.1f round trips in the first zone and %.1f in the second, want 1 and 2", near, far)
 	}
 }

@@ -1,8 +1,8 @@
 //go:build linux
 
-// Command real measures the request latency of real granary processes. They run on the local machine, in
-// network namespaces (netsim/wan) that emulate three zones with 100 ms round trips. The command adds its rows
-// to the experiment's data and updates the table in README.md. It must run as root.
+// Command real measures the request latency of real granary, Garage and MinIO processes. They run on the
+// local machine, in network namespaces (netsim/wan) that emulate three zones with 100 ms round trips. The
+// command adds its rows to the experiment's data and updates the tables in README.md. It must run as root.
 //
 // The network and the nodes are child processes that exit with the command, however it ends.
 package main
@@ -28,20 +28,21 @@ import (
 
 // experiment holds the options and results of one invocation.
 type experiment struct {
-	granary, wan string // paths of the binaries
-	count        int    // requests per operation
-	idleCount    int    // requests per operation in the measurements with idle periods
-	bigCount     int    // requests per operation on the largest objects
-	idle         time.Duration
-	attempts     int // maximum attempts per measurement when the network emulation is inaccurate
-	congestion   string
-	queue        time.Duration // maximum queueing delay of a link; packets that would wait longer are dropped
-	resyncSpeed  int           // MiB/s
-	only         regexp.Regexp
-	keep         bool
-	rows         []s3lat.Row
-	discarded    []string // names of measurements discarded because the emulation was inaccurate
-	machine      string
+	programs    map[report.System]program // the systems to measure
+	wan         string                    // path of the binary
+	count       int                       // requests per operation
+	idleCount   int                       // requests per operation in the measurements with idle periods
+	bigCount    int                       // requests per operation on the largest objects
+	idle        time.Duration
+	attempts    int // maximum attempts per measurement when the network emulation is inaccurate
+	congestion  string
+	queue       time.Duration // maximum queueing delay of a link; packets that would wait longer are dropped
+	resyncSpeed int           // MiB/s
+	only        regexp.Regexp
+	keep        bool
+	rows        []s3lat.Row
+	discarded   []string // names of measurements discarded because the emulation was inaccurate
+	machine     string
 }
 
 func main() {
@@ -53,7 +54,8 @@ func main() {
 
 func realMain() (err error) {
 	r := &experiment{}
-	binaries := cluster.SelectionFlags(flag.CommandLine, report.AllSystems[:2], nil).Binaries
+	binaries := cluster.SelectionFlags(flag.CommandLine, report.AllSystems, nil).Binaries
+	garageVersion := flag.String("garage-version", "", "`version` of a Garage binary that reports only a commit")
 	cluster.ProgramFlag(flag.CommandLine, &r.wan, "wan", "bin/wan", "path of the `binary`")
 	flag.IntVar(&r.count, "n", 100, "requests per operation")
 	flag.IntVar(&r.idleCount, "rest-n", 5, "requests per operation in the measurements with idle periods")
@@ -65,7 +67,8 @@ func realMain() (err error) {
 		"`name` of a TCP congestion control that namespaces may select; its results are stored in separate rows")
 	flag.DurationVar(&r.queue, "queue", 100*time.Millisecond, "maximum queueing delay of a link")
 	flag.IntVar(&r.resyncSpeed, "resync-speed", 8, "resync rate limit in MiB/s; a higher limit needs more test data")
-	flag.TextVar(&r.only, "only", regexp.MustCompile(""), "run only the measurements whose names match this `regexp`")
+	flag.TextVar(&r.only, "only", regexp.MustCompile("^"+talkScenario),
+		"run the measurements whose names match this `regexp`; a dot selects all")
 	rounds := flag.Int("rounds", 3, "with -before: turns of each binary; the results are only printed")
 	flag.BoolVar(&r.keep, "keep", false, "keep data directories and logs")
 	out := flag.String("out", "experiments/latency", "`directory` of the experiment; if empty, results are only "+
@@ -76,10 +79,12 @@ func realMain() (err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if *binaries[report.Before] != "" {
-		return r.compareBuilds(ctx, binaries, *rounds)
+	if r.programs, err = identifyPrograms(ctx, binaries, *garageVersion); err != nil {
+		return err
 	}
-	r.granary = *binaries[report.Current]
+	if _, ok := r.programs[report.Before]; ok {
+		return r.compareBuilds(ctx, *rounds)
+	}
 	if r.machine, err = report.DescribeMachine(ctx, os.TempDir()); err != nil {
 		return err
 	}
@@ -94,12 +99,12 @@ func realMain() (err error) {
 
 // compareBuilds runs the selected measurements with the binary under test and an earlier one in turn, each time on a
 // new cluster, and prints the ratios of their medians. It stores nothing.
-func (e *experiment) compareBuilds(ctx context.Context, binaries map[report.System]*string, rounds int) error {
-	results := &report.Results{}
+func (e *experiment) compareBuilds(ctx context.Context, rounds int) error {
+	results, builds := &report.Results{}, e.programs
 	for round := range rounds {
 		for _, system := range report.AllSystems[:2] {
 			fmt.Printf("round %d: %s\n", round+1, system)
-			e.granary, e.rows = *binaries[system], nil
+			e.programs, e.rows = map[report.System]program{report.Current: builds[system]}, nil
 			if err := e.runScenarios(ctx); err != nil {
 				return err
 			}

@@ -6,6 +6,7 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -129,11 +130,30 @@ func nameScenario(row s3lat.Row) string {
 	return name
 }
 
-// formatReport returns a Markdown table of granary's real-process results next to the simulated ones.
+func isRealGranary(row s3lat.Row) bool {
+	return row.Source == s3lat.Real && row.System == string(report.Current)
+}
+
+// formatReport returns a Markdown table for each version of granary that has real-process results.
 func formatReport(rows []s3lat.Row, machine string) string {
+	versions := map[string]bool{}
+	for _, row := range rows {
+		if isRealGranary(row) {
+			versions[row.Version] = true
+		}
+	}
+	text := "The last run had " + machine + ".\n"
+	for _, version := range slices.Sorted(maps.Keys(versions)) {
+		text += "\nMeasured with granary " + version + ":\n\n" + formatVersion(rows, version)
+	}
+	return text
+}
+
+// formatVersion returns a table of one version's real-process results next to the latest simulated ones.
+func formatVersion(rows []s3lat.Row, version string) string {
 	results, targets := &report.Results{}, map[string]report.Target{}
 	for _, row := range rows {
-		if row.Source != s3lat.Real || row.System != "granary" {
+		if !isRealGranary(row) || row.Version != version {
 			continue
 		}
 		t := report.Trial{Results: results, Scenario: nameScenario(row), System: report.Current}
@@ -154,9 +174,8 @@ func formatReport(rows []s3lat.Row, machine string) string {
 			targets[t.Scenario] = target
 		}
 	}
-	return "The last run had " + machine + ".\n\n" +
-		results.FormatOverview(report.Overview{Title: scenarioTitle, Targets: targets,
-			Columns: []string{count, mean, median, least, most, overBound, simulated, difference},
-			Formats: map[string]string{mean: "%.1f", median: "%.1f", least: "%.1f", most: "%.1f",
-				overBound: "%.2f", simulated: "%.1f", difference: "%+.1f"}})
+	return results.FormatOverview(report.Overview{Title: scenarioTitle, Targets: targets,
+		Columns: []string{count, mean, median, least, most, overBound, simulated, difference},
+		Formats: map[string]string{mean: "%.1f", median: "%.1f", least: "%.1f", most: "%.1f",
+			overBound: "%.2f", simulated: "%.1f", difference: "%+.1f"}})
 }

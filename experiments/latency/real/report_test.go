@@ -34,6 +34,7 @@ func TestPublish(t *testing.T) {
 	bar := s3lat.RowKey{Source: s3lat.Real, System: "granary", Topology: "200mbit", Operation: s3lat.PutObject,
 		Size: largeSize}
 	row := s3lat.Summarize(bar, []time.Duration{4321 * time.Millisecond}, 0, time.Second)
+	row.Version = "9.8.7"
 	r := &experiment{rows: []s3lat.Row{row}}
 	for range 2 { // the second time changes nothing
 		if err := r.publishResults(folder); err != nil {
@@ -41,7 +42,7 @@ func TestPublish(t *testing.T) {
 		}
 		page := read(filepath.Join(folder, "real", "README.md"))
 		head, _, _ := strings.Cut(read("README.md"), tableBegins)
-		if !strings.HasPrefix(page, head) ||
+		if !strings.HasPrefix(page, head) || !strings.Contains(page, "Measured with granary 9.8.7:") ||
 			strings.Count(page, "| 4321.0 | 4.32 |") != 1 ||
 			!strings.Contains(page, "| over its bound at most 1.25: **missed** |") {
 			t.Errorf("the page is\n%s", page)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/bench/report"
 	"granary/bench/s3lat"
 )
 
@@ -15,12 +16,15 @@ type scenario struct {
 	name         string
 	topology     string // preset or file
 	gateway      string // name of the gateway node, if any
-	system       string // system name in data.csv
+	system       report.System
 	sysctl       map[string]string
 	stress       string // label of the disturbance in the data and the table; empty if there is none
 	resync       bool   // the measured node has lost its blocks
 	measurements []measurement
 }
+
+// talkScenario begins the names of the scenarios that repeat the benchmark of the talk, one for each system.
+const talkScenario = "talk"
 
 // stressSeparator separates the topology name from the stress label in data.csv.
 const stressSeparator = " with "
@@ -82,15 +86,22 @@ func allScenarios(r *experiment) []scenario {
 		return s3lat.Plan{Count: count, WarmUp: warm, Size: size, Idle: idle, Operations: ops}
 	}
 	all, moving := s3lat.BaseOperations, []s3lat.Operation{s3lat.PutObject, s3lat.GetObject}
-	system, near, long := "granary", reno, hostDefault
+	system, near, long := report.Current, reno, hostDefault
 	if r.congestion != "" {
-		system, near, long = system+", "+r.congestion, r.congestion, r.congestion
+		near, long = r.congestion, r.congestion
 	}
 	stressed := []measurement{{node: "a1", plan: plan(smallSize, r.count, 3, 0, all...)}}
-	return []scenario{{
-		name: "three sites", topology: "3dc-100ms", system: system, sysctl: hostSysctls(near),
+	var talk []scenario
+	for _, s := range []report.System{report.Current, report.Garage, report.MinIO} {
+		if _, ok := r.programs[s]; ok {
+			talk = append(talk, scenario{name: talkScenario + ": " + string(s), topology: "3dc-100ms", system: s,
+				sysctl:       hostSysctls(near),
+				measurements: []measurement{{node: "a1", plan: plan(smallSize, r.count, 10, 0, all...)}}})
+		}
+	}
+	return slices.Concat(talk, []scenario{{
+		name: "three zones", topology: "3dc-100ms", system: system, sysctl: hostSysctls(near),
 		measurements: []measurement{
-			{node: "a1", plan: plan(smallSize, r.count, 10, 0, all...)},
 			{node: "a1", plan: plan(smallSize, r.count, 10, 0, s3lat.ReplaceObject)},
 			{node: "a1", plan: plan(mediumSize, r.count, 20, 0, all...)},
 			{node: "a1", plan: plan(smallSize, r.idleCount, 0, r.idle, moving...)},
@@ -112,5 +123,5 @@ func allScenarios(r *experiment) []scenario {
 	}, {
 		name: "stress: long links, resync", stress: "resync on long links", gateway: "d1", resync: true,
 		topology: "experiments/latency/200mbit.toml", system: system, sysctl: hostSysctls(long), measurements: stressed,
-	}}
+	}})
 }

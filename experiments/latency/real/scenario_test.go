@@ -9,13 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"granary/bench/report"
 	"granary/bench/s3lat"
 	"granary/netsim"
 )
 
 // Every scenario names an existing topology, uses only nodes of that topology, and has valid plans.
 func TestScenariosAreValid(t *testing.T) {
-	r := &experiment{count: 1, idleCount: 1, bigCount: 1, idle: time.Second}
+	r := &experiment{count: 1, idleCount: 1, bigCount: 1, idle: time.Second,
+		programs: map[report.System]program{report.Current: {}, report.Garage: {}, report.MinIO: {}}}
 	names := map[string]bool{}
 	for _, s := range allScenarios(r) {
 		if names[s.name] {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/report"
 	"granary/bench/s3lat"
 	"granary/netsim"
 )
@@ -41,11 +42,16 @@ func (e *experiment) startTestbed(ctx context.Context, s scenario, folder string
 	if w.network, err = cluster.StartEmulator(e.wan, s.topology, flags...); err != nil {
 		return nil, err
 	}
+	options := cluster.Options{Binary: e.programs[s.system].path, Folder: folder}
+	if s.system != report.Current {
+		w.cluster, err = w.network.StartSystem(ctx, s.system, options)
+		return w, err
+	}
 	places := w.network.Specs()
 	for i := range places {
 		places[i].Gateway = places[i].Name == s.gateway
 	}
-	w.cluster, err = cluster.StartFromSpecs(ctx, cluster.Options{Binary: e.granary, Folder: folder}, places)
+	w.cluster, err = cluster.StartFromSpecs(ctx, options, places)
 	if err != nil {
 		return nil, err
 	}
@@ -125,11 +131,17 @@ func (e *experiment) measureOnce(ctx context.Context, w *testbed, m measurement)
 	if err != nil {
 		return nil, false, err
 	}
-	like := s3lat.RowKey{Source: s3lat.Real, System: w.scenario.system, Topology: w.topology.Name}
+	like := s3lat.RowKey{Source: s3lat.Real, System: string(w.scenario.system), Topology: w.topology.Name}
+	if e.congestion != "" {
+		like.System += ", " + e.congestion
+	}
 	if w.scenario.stress != "" {
 		like.Topology += stressSeparator + w.scenario.stress
 	}
 	rows = times.SummaryRows(like, m.plan, round, quorum)
+	for i := range rows {
+		rows[i].Version = e.programs[w.scenario.system].version
+	}
 	if m.rate > 0 {
 		rows = throughputRows(rows, m.rate)
 	}

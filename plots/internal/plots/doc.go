@@ -27,10 +27,10 @@
 // A figure also accepts height and width, in points, and an axis accepts min and max. A line series accepts
 // style ("both", "points", "line" or "dashed") and spread ("bars" or "band"). Any series accepts color (1 to
 // 7, by default its position in the list) and optional = true, which omits it if no row matches. Unknown
-// settings are errors.
+// settings are errors. A label may contain {column} placeholders, which the series' first row fills.
 //
 // The colors are from Okabe and Ito's palette, which color-blind readers can distinguish. Each series also
-// has its own marker.
+// has its own marker. Two series of one color are an error, except for lines without a label.
 //
 // Determinism: the same input files produce the same bytes. The output depends on neither the clock nor map
 // iteration order.

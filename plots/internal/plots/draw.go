@@ -15,7 +15,7 @@ import (
 )
 
 // DrawAll renders the figures of every SpecFileName file under root, and returns the paths written, in order. It
-// stops at the first error, and keeps the figures already written.
+// stops at the first error, and keeps the figures already written. A root without such a file is an error.
 func DrawAll(root string) ([]string, error) {
 	var drawn []string
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
@@ -40,6 +40,9 @@ func DrawAll(root string) ([]string, error) {
 		}
 		return nil
 	})
+	if err == nil && len(drawn) == 0 {
+		return nil, fmt.Errorf("%s: nothing to draw: %s: %w", root, SpecFileName, fs.ErrNotExist)
+	}
 	return drawn, err
 }
 
@@ -51,7 +54,7 @@ func (f *Figure) Render(dir string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("figure %q: %w", f.File, err)
 	}
-	if f, err = f.withoutEmptySeries(t); err != nil {
+	if f, err = f.resolveSeries(t); err != nil {
 		return nil, fmt.Errorf("figure %q: %w", f.File, err)
 	}
 	p, legend := newPlot(f), newLegend()
@@ -70,9 +73,9 @@ func (f *Figure) Render(dir string) ([]byte, error) {
 	return f.renderSVG(p, &legend)
 }
 
-// withoutEmptySeries returns a copy of the figure without the optional series that have no data. The
-// remaining series keep their colors.
-func (f *Figure) withoutEmptySeries(t *CSVTable) (*Figure, error) {
+// resolveSeries returns a copy of the figure without the optional series that have no data. The
+// remaining series keep their colors, and their labels are expanded from their first rows.
+func (f *Figure) resolveSeries(t *CSVTable) (*Figure, error) {
 	result := *f
 	result.Series = nil
 	for i, s := range f.Series {
@@ -80,7 +83,12 @@ func (f *Figure) withoutEmptySeries(t *CSVTable) (*Figure, error) {
 		if err != nil {
 			return f, err
 		}
-		s.Color = cmp.Or(s.Color, i%len(palette)+1)
+		s.Color = s.colorAt(i)
+		if len(rows) > 0 {
+			if s.Label, err = t.expandTemplate(s.Label, rows[0]); err != nil {
+				return f, err
+			}
+		}
 		if len(rows) > 0 || !s.Optional {
 			result.Series = append(result.Series, s)
 		}

@@ -197,6 +197,11 @@ func TestBadSpec(t *testing.T) {
 		{name: "half a spread", spec: swap("low = \"least\"\n", ""), want: []string{"one of low and high"}},
 		{name: "x of bars", spec: swap(`category = "{disk}, {operation}"`, `column = "km"`),
 			want: []string{"bars want x.category"}},
+		{name: "same color", spec: swap(`label = "read"`, "label = \"read\"\ncolor = 2"),
+			want: []string{`"read" and "write <fsync>" both have color 2`}},
+		{name: "more bars than colors", spec: func(s string) string {
+			return s + strings.Repeat("[[figure.series]]\ny = \"mean\"\n", 7)
+		}, want: []string{"both have color 1"}},
 		{name: "no figure", spec: func(string) string { return "" }, want: []string{"no [[figure]]"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -219,6 +224,11 @@ func TestBadSpec(t *testing.T) {
 			refused(t, err, plots.ErrData, append(c.want, "figures.toml"))
 		})
 	}
+}
+
+func TestNothingToDraw(t *testing.T) {
+	_, err := plots.DrawAll(t.TempDir())
+	refused(t, err, fs.ErrNotExist, []string{"nothing to draw", plots.SpecFileName})
 }
 
 func refused(t *testing.T, err, kind error, words []string) {
@@ -247,7 +257,7 @@ func TestOmittedSeriesAndCategories(t *testing.T) {
 		X: plots.XAxis{Axis: plots.Axis{Label: "fruit"}, Category: "{fruit}",
 			Only: []string{"plum", "pear"}},
 		Y:      plots.Axis{Label: "mass"},
-		Series: []plots.Series{series("greenish", "green"), series("none", "grey")}}
+		Series: []plots.Series{series("{colour}ish", "green"), series("none", "grey")}}
 	if _, err := f.Render(folder); !errors.Is(err, plots.ErrData) {
 		t.Errorf("a series without data: %v, want ErrData", err)
 	}

@@ -1,6 +1,7 @@
 package plots
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -66,7 +67,7 @@ type XAxis struct {
 
 // Series describes one data series, drawn in one color.
 type Series struct {
-	Label string            `toml:"label"` // legend entry; empty for none
+	Label string            `toml:"label"` // legend entry, with {column} placeholders; empty for none
 	Where map[string]string `toml:"where"` // column values that select rows; empty selects all
 	Y     string            `toml:"y"`     // column to plot
 	// Low and High name the columns with the ends of the error bars. Set both or neither.
@@ -163,8 +164,29 @@ func (f *Figure) listProblems() []string {
 			check(false, "series %d, %q: %s", i+1, f.Series[i].Label, fault)
 		}
 	}
+	return append(faults, f.listSharedColors()...)
+}
+
+// listSharedColors reports the series that a reader could not tell apart in the legend. A line without a label
+// may share a color, so that one legend entry can describe several lines.
+func (f *Figure) listSharedColors() (faults []string) {
+	labels := map[int]string{}
+	for i, s := range f.Series {
+		if f.Kind == Lines && s.Label == "" {
+			continue
+		}
+		color := s.colorAt(i)
+		if other, taken := labels[color]; taken {
+			faults = append(faults, fmt.Sprintf("series %q and %q both have color %d of %d", other, s.Label, color,
+				len(palette)))
+		}
+		labels[color] = s.Label
+	}
 	return faults
 }
+
+// colorAt returns the 1-based palette index of the series, given its index in the figure.
+func (s *Series) colorAt(i int) int { return cmp.Or(s.Color, i%len(palette)+1) }
 
 func (s *Series) listProblems(kind string) []string {
 	var faults []string

@@ -61,10 +61,7 @@ type seriesStyle struct {
 
 // styleOf returns the style of the series at index i.
 func styleOf(s *Series, i int) seriesStyle {
-	if s.Color > 0 {
-		i = s.Color - 1
-	}
-	i %= len(palette)
+	i = s.colorAt(i) - 1
 	return seriesStyle{palette[i], marks[i]}
 }
 

@@ -136,7 +136,7 @@ func (t *CSVTable) expandTemplate(template string, row Row) (string, error) {
 		}
 		name, after, closed := strings.Cut(rest, "}")
 		if !closed {
-			return "", fmt.Errorf("category %q: %w: a { without its }", template, ErrData)
+			return "", fmt.Errorf("template %q: %w: a { without its }", template, ErrData)
 		}
 		i, err := t.columnIndex(name)
 		if err != nil {

@@ -29,7 +29,7 @@ func (m *member) tick() {
 	if m.election.ticks == electionTicks {
 		_ = m.raw.ForgetLeader() // from now on this member grants pre-votes
 	}
-	if m.election.ticks >= m.election.timeoutTicks {
+	if m.electable && m.election.ticks >= m.election.timeoutTicks {
 		m.campaign()
 	}
 }

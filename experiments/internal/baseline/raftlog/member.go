@@ -48,17 +48,27 @@ type member struct {
 	lastReadID     uint64           // last id given to a read
 	attempts       []*leaderCall
 	inFlight       []int // number of messages in flight to each member
+	electable      bool  // the member campaigns when its election timer expires
 }
 
 // Open starts a Raft member on a node. It is a testbed.OpenFunc. With a new log, the member in the first zone
 // campaigns immediately.
-func Open(n *testbed.Node) (testbed.Store, error) {
+func Open(n *testbed.Node) (testbed.Store, error) { return openMember(n, true) }
+
+// OpenWithFixedLeader is like Open, but only the member in the first zone ever campaigns. On a slow network,
+// another member could otherwise win the first election.
+func OpenWithFixedLeader(n *testbed.Node) (testbed.Store, error) {
+	return openMember(n, n.MemberIndex() == 0)
+}
+
+func openMember(n *testbed.Node, electable bool) (testbed.Store, error) {
 	log, fresh, err := loadLog(n)
 	if err != nil {
 		return nil, err
 	}
 	m := &member{n: n, log: log, inbox: rt.NewQueue[func()](n.Env, inboxMax), state: newStateMachine(),
-		locks: newLockTable(), pending: map[uint64]*rt.Future[*response]{}, reads: map[uint64]*command{},
+		electable: electable,
+		locks:     newLockTable(), pending: map[uint64]*rt.Future[*response]{}, reads: map[uint64]*command{},
 		inFlight: make([]int, len(n.Members))}
 	m.election.reset(n.Env)
 	m.raw, err = raft.NewRawNode(&raft.Config{
