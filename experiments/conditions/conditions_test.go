@@ -2,7 +2,9 @@ package main
 
 import (
 	"encoding/csv"
+	"math"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -87,6 +89,28 @@ func TestDataSupportsVerdict(t *testing.T) {
 	gap := table(t, "outages.csv", 3, 5)
 	if a, b := gap["granary,a,own"], gap["raft,a,own"]; a > 800 || b < 1500 {
 		t.Errorf("without site a nobody takes a lock of granary for %v ms, and of raft for %v ms", a, b)
+	}
+}
+
+// The committed latencies of a free lock, before and after a zone fails, agree with a short new measurement.
+func TestCommittedLatenciesAreCurrent(t *testing.T) {
+	testtier.SkipSlow(t)
+	p := defaultParams()
+	p.seeds, p.window = 1, 2*recoveryTime
+	cells := p.failureRuns()[:1]
+	if err := measureAll(cells[0]); err != nil {
+		t.Fatal(err)
+	}
+	fresh := filepath.Join(t.TempDir(), "outages.csv")
+	if err := os.WriteFile(fresh, outagesCSV(cells), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	const row = "granary,a,own"
+	for name, column := range map[string]int{"before_ms": 8, "after_ms": 9} {
+		got, want := table(t, fresh, 3, column)[row], table(t, "outages.csv", 3, column)[row]
+		if math.Abs(got-want) >= want/10 {
+			t.Errorf("%s is %v, but outages.csv has %v; rerun the experiment and update README.md", name, got, want)
+		}
 	}
 }
 
