@@ -47,7 +47,7 @@ run: build ## Start a single-node store, with S3 on 127.0.0.1:3900
 ##@ Tests and static checks
 
 # Simulations, the compiler and the linker allocate heavily but retain little, so a high GOGC speeds them up.
-build test test-long mutants next-level race sim sim-fixed sim-cover: export GOGC ?= 400
+build latency test test-long mutants next-level race sim sim-fixed sim-cover: export GOGC ?= 400
 
 # Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
 # first, or they would end up running alone. "make check" runs vet.
