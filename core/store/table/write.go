@@ -178,7 +178,7 @@ func (t *Tables) maxAcceptableStamp(floor hlc.Stamp) hlc.Stamp {
 const deadlineGrace = 100 * time.Millisecond
 
 // Write sends the batch to every replica of every live replica set, and returns one WriteResult per item once
-// each item has reached a write quorum or failed.
+// each item has reached a write quorum or failed. It adds timestamps and retries to writeToQuorum.
 //
 // If ctx is cancelled, Write returns immediately and reports the outcome as unknown. The write continues in
 // the background until ctx's deadline, so that a client disconnect does not leave it partially sent.
@@ -388,32 +388,9 @@ func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []
 			}
 		}
 
-		// Send to all replicas at once. One whose call fails, even after the quorum is reached, gets a hint,
-		// so that it catches up before the next regular anti-entropy pass.
-		targets, view, req, parts := a.view.Targets(), a.view, a.req, a.Parts
-		send, priority := t.senderFor(a, len(targets)), rpc.PriorityOf(ctx)
-		round := quorum.StartRound(t.quorum, t.topology.Nearest(targets), 0, replica.WriteTimeout,
-			func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
-				ctx = rpc.WithPriority(ctx, priority)
-				resp, err := send(ctx, to, req)
-				if err == nil {
-					resp, err = t.resendWithParts(ctx, to, req, parts, resp)
-				}
-				if err != nil {
-					t.Repairer.HintMissedWrite(to, view)
-				}
-				return resp, err
-			})
-
-		// After the hedge delay, stop waiting for replicas that could only confirm that the write was
-		// superseded.
-		for reply := range round.Gather(ctx, t.topology.HedgeDelay(targets), tallies...) {
-			t.tallyReply(reply, tallies)
-		}
-
 		// A replica rejects an outdated layout for the whole batch, so the first tally speaks for all items.
-		round.FinishInBackground(req.size())
-		if allAcked(tallies) || !t.replanAttempt(ctx, a, tallies[0].Failures()) {
+		acked := t.writeToQuorum(ctx, a, tallies)
+		if acked || !t.replanAttempt(ctx, a, tallies[0].Failures()) {
 			return tallies
 		}
 	}
@@ -428,15 +405,6 @@ func (t *Tables) senderFor(a *writeAttempt, replicas int) func(context.Context, 
 	return func(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {
 		return methodWrite.Call(ctx, t.endpoint, to, req)
 	}
-}
-
-func allAcked(tallies []*quorum.Tally) bool {
-	for _, tally := range tallies {
-		if tally.Verdict(false) != quorum.Acked {
-			return false
-		}
-	}
-	return true
 }
 
 // replanAttempt fetches the newer layout from a replica that rejected the attempt, and updates the attempt to
