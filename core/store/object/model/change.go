@@ -106,7 +106,7 @@ func (c ChangeRow) needsCorrection() bool {
 // usageOfChange returns a count of 1 for an encoded change row that its consumer has not yet acknowledged,
 // and otherwise 0. The sum of these counts is the consumer's backlog.
 func usageOfChange(_, row []byte) (u merkle.Usage) {
-	if replica.PickUint(row, 7) == 0 {
+	if replica.PickUint(row, fieldChangeAcked) == 0 {
 		u.Count = 1
 	}
 	return u

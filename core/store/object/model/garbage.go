@@ -185,8 +185,8 @@ func (t *Tables) isContentAbandoned(reader *replica.Reader, at replica.Address) 
 	}
 	if referencesOwner(object, owner) {
 		// The chain of a conditional write also names the write that it has replaced. Only then is the row decoded,
-		// because it may have 10,000 parts.
-		if !bytes.Contains(replica.PickAt(object.Value, 1, 16), owner[:]) { // Version.Chain and the later fields
+		// because it may have 10,000 parts. PickAt returns the chain and the later fields.
+		if !bytes.Contains(replica.PickAt(object.Value, fieldObjectWinner, fieldVersionChain), owner[:]) {
 			return false, nil
 		}
 		current, err := t.currentOwners(reader, key)
@@ -349,7 +349,7 @@ func (t *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old Upload
 	}
 	// A replica copy may have removed the upload row first, and that row names only one of several concurrent
 	// completions, so a version may still reference the owner.
-	unsure := !known || replica.PickUint(up.Value, 7, 20) != 0 // UploadRow.Completion.Versioning
+	unsure := !known || replica.PickUint(up.Value, fieldUploadCompletion, fieldVersionVersioning) != 0
 	// The upload ended before the purge mark, so its content need not wait for another GC round.
 	return t.Garbage.Merge(tx, GarbageSortKey([]byte(k), owner), GarbageRow{At: cmp.Or(gc.Purged, tx.Now()),
 		Owners: owner[:], Size: old.Part.Size, Unreferenced: unsure})
@@ -359,11 +359,13 @@ func (t *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old Upload
 // references owner.
 func (t *Tables) completionUsesOwner(reader *replica.Reader, k []byte, up replica.Row, owner block.Owner) (found bool,
 	err error) {
-	if replica.PickUint(up.Value, 7, 20) == 0 { // UploadRow.Completion.Versioning
+	if replica.PickUint(up.Value, fieldUploadCompletion, fieldVersionVersioning) == 0 {
 		return false, nil
 	}
 	key := EscapeKey(Key(k))
-	root := cmp.Or(replica.PickUint(up.Value, 7, 16, 1, 1), replica.PickUint(up.Value, 7, 2))
+	completion := replica.PickAt(up.Value, fieldUploadCompletion)
+	root := cmp.Or(replica.PickUint(completion, fieldVersionChain, fieldChainRoot, fieldBallotStamp),
+		replica.PickUint(completion, fieldVersionStamp))
 	placed := binary.BigEndian.AppendUint64(append(slices.Clip(key), sortOrder), ^root)
 	for _, start := range [][]byte{placed, append(slices.Clip(key), sortNull)} {
 		err = errors.Join(err, t.Versions.ScanRows(reader, start, PrefixEnd(start), func(row replica.Row) bool {

@@ -97,7 +97,7 @@ func findByOwner[T any](t replica.Table[T], reader *replica.Reader, key []byte, 
 // referencesOwner reports whether an object or version row holds an existing version that references owner. It does not
 // decode the version, which may have 10,000 parts: a random ID cannot occur in it by accident.
 func referencesOwner(row replica.Row, owner block.Owner) bool {
-	return bytes.Contains(row.Value, owner[:]) && versionState(replica.PickUint(row.Value, 1, 3)) == StateComplete
+	return bytes.Contains(row.Value, owner[:]) && pickState(row.Value) == StateComplete
 }
 
 // findVersionByOwner returns the sort key of an existing version that references owner, or nil if there is none.

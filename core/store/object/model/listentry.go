@@ -34,14 +34,14 @@ func ListEntryOf(v Version, k Key) ListEntry {
 // DecodeEntry is equivalent to ListEntryOf on an encoded object row, but decodes only the fields that
 // a ListEntry needs.
 func DecodeEntry(k Key, row []byte) (ListEntry, error) {
-	const stamp, size, tag, checksums, class, modified = 2, 4, 5, 7, 15, 26 // CBOR keys of the version fields
-	var f [modified + 1][]byte
-	err := replica.SplitFields(f[:], replica.PickAt(row, 1))
-	sum := replica.PickFirstElement(f[checksums])
-	return ListEntry{Key: k, Size: int64(replica.PickUint(f[size])),
-		ETag:         ETag(replica.PickBytes(f[tag])).String(),
-		Modified:     ModifiedTime(int64(replica.PickUint(f[modified])), hlc.Stamp(replica.PickUint(f[stamp]))),
-		Checksum:     checksumAlgorithm(replica.PickUint(sum, 1)).String(),
-		ChecksumType: checksumType(replica.PickUint(sum, 3)).String(),
-		Class:        cmp.Or(string(replica.PickBytes(f[class])), lifecycle.ClassStandard)}, err
+	var f [fieldVersionModified + 1][]byte
+	err := replica.SplitFields(f[:], replica.PickAt(row, fieldObjectWinner))
+	sum := replica.PickFirstElement(f[fieldVersionChecksums])
+	stamp := hlc.Stamp(replica.PickUint(f[fieldVersionStamp]))
+	return ListEntry{Key: k, Size: int64(replica.PickUint(f[fieldVersionSize])),
+		ETag:         ETag(replica.PickBytes(f[fieldVersionETag])).String(),
+		Modified:     ModifiedTime(int64(replica.PickUint(f[fieldVersionModified])), stamp),
+		Checksum:     checksumAlgorithm(replica.PickUint(sum, fieldChecksumAlgo)).String(),
+		ChecksumType: checksumType(replica.PickUint(sum, fieldChecksumType)).String(),
+		Class:        cmp.Or(string(replica.PickBytes(f[fieldVersionClass])), lifecycle.ClassStandard)}, err
 }

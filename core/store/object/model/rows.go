@@ -282,24 +282,27 @@ func (o ObjectRow) projectForListing() ObjectRow {
 }
 
 // listingFields are the CBOR keys of the fields that projectForListing keeps.
-var listingFields = []replica.FieldSelector{{Key: 1, In: []replica.FieldSelector{
-	{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}, {Key: 7}, {Key: 15}, {Key: 16}, {Key: 19}, {Key: 20},
-	{Key: 23}, {Key: 25}, {Key: 26}, {Key: 28}, {Key: 29},
+var listingFields = []replica.FieldSelector{{Key: fieldObjectWinner, In: []replica.FieldSelector{
+	{Key: fieldVersionID}, {Key: fieldVersionStamp}, {Key: fieldVersionState},
+	{Key: fieldVersionSize}, {Key: fieldVersionETag}, {Key: fieldVersionChecksums},
+	{Key: fieldVersionClass}, {Key: fieldVersionChain}, {Key: fieldVersionAmended},
+	{Key: fieldVersionVersioning}, {Key: fieldVersionLockChanged}, {Key: fieldVersionPending},
+	{Key: fieldVersionModified}, {Key: fieldVersionRenamed}, {Key: fieldVersionFormer},
 }}}
 
 // projectEncodedObject applies projectForListing to an encoded row without decoding it, and reports whether the
 // object exists.
 func projectEncodedObject(dst, row []byte) (projected []byte, live bool, err error) {
 	dst, err = replica.PickSubset(dst, row, listingFields)
-	return dst, versionState(replica.PickUint(row, 1, 3)) == StateComplete, err
+	return dst, pickState(row) == StateComplete, err
 }
 
 // usageOfObject returns the usage of an encoded object row: one object, plus its size unless a version row
 // counts that. Every row except a tombstone is charged as metadata.
 func usageOfObject(sort, row []byte) (u merkle.Usage) {
-	versioned := bucket.Versioning(replica.PickUint(row, 1, 20)) != bucket.Unversioned
-	size, charge := int64(replica.PickUint(row, 1, 4)), replica.RowCharge(len(sort), len(row))
-	switch s := versionState(replica.PickUint(row, 1, 3)); {
+	versioned := pickVersioning(row) != bucket.Unversioned
+	size, charge := pickSize(row), replica.RowCharge(len(sort), len(row))
+	switch s := pickState(row); {
 	case s == StateComplete && !versioned:
 		return merkle.Usage{Count: 1, Bytes: size, Metadata: charge}
 	case s == StateComplete:
@@ -316,24 +319,25 @@ func usageOfObject(sort, row []byte) (u merkle.Usage) {
 // the result, so it must not change.
 func estimateVersionRowCharge(k Key, row []byte) int64 {
 	sortLen := len(NullSortKey(k))
-	if bucket.Versioning(replica.PickUint(row, 1, 20)) == bucket.Versioned {
+	if pickVersioning(row) == bucket.Versioned {
 		sortLen += len(VersionOrder{})
 	}
 
-	var fields [2][]byte
-	var winner [20][]byte
-	isAmended := replica.PickUint(row, 1, 21) != 0
-	if isAmended || replica.SplitFields(fields[:], row) != nil || replica.SplitFields(winner[:], fields[1]) != nil {
+	var fields [fieldObjectWinner + 1][]byte
+	var winner [fieldVersionAmended + 1][]byte
+	isAmended := replica.PickUint(row, fieldObjectWinner, fieldVersionSourceAmended) != 0
+	if isAmended || replica.SplitFields(fields[:], row) != nil ||
+		replica.SplitFields(winner[:], fields[fieldObjectWinner]) != nil {
 		return replica.RowCharge(sortLen, len(row))
 	}
 
 	// The version row has only Winner, after one byte each for the map's head and the key. In the object row,
 	// Amended then records its restoration, which did not change the version row.
-	valueLen := 2 + len(fields[1])
-	if restoration := winner[19]; restoration != nil {
+	valueLen := 2 + len(fields[fieldObjectWinner])
+	if restoration := winner[fieldVersionAmended]; restoration != nil {
 		valueLen -= 1 + len(restoration)
 	}
-	if replica.PickAt(row, 1, 30) != nil {
+	if replica.PickAt(row, fieldObjectWinner, fieldVersionSourceHasBallot) != nil {
 		const decidedLen, flagLen = 30, 3 // ObjectRow.Decided and Version.SourceHasBallot, with their keys
 		valueLen += decidedLen - flagLen
 	}
@@ -343,9 +347,9 @@ func estimateVersionRowCharge(k Key, row []byte) int64 {
 // usageOfVersion returns the usage of an encoded version row: one version and its size.
 func usageOfVersion(sort, row []byte) (u merkle.Usage) {
 	charge := replica.RowCharge(len(sort), len(row))
-	switch versionState(replica.PickUint(row, 1, 3)) {
+	switch pickState(row) {
 	case StateComplete:
-		return merkle.Usage{Count: 1, Bytes: int64(replica.PickUint(row, 1, 4)), Metadata: charge}
+		return merkle.Usage{Count: 1, Bytes: pickSize(row), Metadata: charge}
 	case StateMarker:
 		return merkle.Usage{Count: 1, Metadata: charge}
 	}

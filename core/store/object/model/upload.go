@@ -77,12 +77,13 @@ type PartRow struct {
 // the size of their attempts. The attempts of an ended upload remain until they are collected, so the
 // upload's own row offsets them with a negative size and metadata charge.
 func usageOfUpload(sort, row []byte) merkle.Usage {
-	if UploadState(replica.PickUint(row, 5)) != UploadOpen {
-		return merkle.Usage{Bytes: -int64(replica.PickUint(row, 11)),
-			Metadata: -int64(replica.PickUint(row, 13))}
+	if UploadState(replica.PickUint(row, fieldUploadState)) != UploadOpen {
+		return merkle.Usage{Bytes: -int64(replica.PickUint(row, fieldUploadSize)),
+			Metadata: -int64(replica.PickUint(row, fieldUploadPartsCharge))}
 	}
-	if replica.PickUint(row, 8, 1) > 0 { // UploadRow.Part.Stamp
-		return merkle.Usage{Bytes: int64(replica.PickUint(row, 8, 2)), Metadata: PartCharge(ObjectKeyOf(sort))}
+	if replica.PickUint(row, fieldUploadPart, fieldPartStamp) > 0 {
+		return merkle.Usage{Bytes: int64(replica.PickUint(row, fieldUploadPart, fieldPartSize)),
+			Metadata: PartCharge(ObjectKeyOf(sort))}
 	}
 	return merkle.Usage{Count: 1, Metadata: replica.RowCharge(len(sort), len(row))}
 }
@@ -112,7 +113,7 @@ func (t *Tables) retainUpload(reader *replica.Reader, at replica.Address, u Uplo
 	if err != nil || !ok {
 		return false, err
 	}
-	ended := hlc.Stamp(replica.PickUint(up.Value, 6)) // avoid decoding the row, which may list 10,000 parts
+	ended := hlc.Stamp(replica.PickUint(up.Value, fieldUploadEnded))
 	return ended == 0 || ended > gc.Purged, err
 }
 

@@ -158,8 +158,9 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 		ListHooks: replica.ListHooks[ObjectRow]{
 			Live:    func(o ObjectRow) bool { return o.Winner.IsListable() },
 			Project: ObjectRow.projectForListing, Summary: projectEncodedVersion, Foldable: EscapedKeyLen,
-			Unfinished: func(row []byte) bool { // the fields are version.State and version.Pending
-				return versionState(replica.PickUint(row, 1, 3)) == StateRemoved && replica.PickAt(row, 1, 25) != nil
+			Unfinished: func(row []byte) bool {
+				return pickState(row) == StateRemoved &&
+					replica.PickAt(row, fieldObjectWinner, fieldVersionPending) != nil
 			},
 		},
 		PartHooks: replica.PartHooks[ObjectRow]{
@@ -196,7 +197,7 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 // projectEncodedVersion is like projectEncodedObject for version rows, for which delete markers also count as live.
 func projectEncodedVersion(dst, row []byte) (projected []byte, live bool, err error) {
 	dst, live, err = projectEncodedObject(dst, row)
-	return dst, live || versionState(replica.PickUint(row, 1, 3)) == StateMarker, err
+	return dst, live || pickState(row) == StateMarker, err
 }
 
 // admitObject refuses a coordinator's write to a closed bucket, or a write that assumed the wrong versioning
