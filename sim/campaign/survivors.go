@@ -256,6 +256,7 @@ func (d *disasterRun) checkNewWrites(ctx context.Context) error {
 	broken, _ := check.ConditionalWrites(h, stepBudget)
 	for _, v := range slices.Concat(failed, verdict.Violations, broken) {
 		d.report(v.Kind, "after the loss: %v", v) // its indexes do not refer to Result.History
+		d.Violations[len(d.Violations)-1].Picture = v.Picture
 	}
 	return err
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/anishathalye/porcupine"
+
+	"granary/sim/check/picture"
 )
 
 // WasAbsent is the Op.Condition of a write that requires the object not to exist. Any other condition is an
@@ -61,7 +63,8 @@ func checkConditions(h *History, budget int, mixed bool) (all []Violation, unkno
 			unknown++
 		default:
 			all = append(all, Violation{Kind: ConditionViolated, Key: key, Op: -1, By: -1,
-				Text: fmt.Sprintf("no linearization of its %d operations explains their results", len(ops))})
+				Picture: &picture.Picture{Model: conditionalModel, Ops: ops},
+				Text:    fmt.Sprintf("no linearization of its %d operations explains their results", len(ops))})
 		}
 	}
 	slices.SortFunc(all, func(a, b Violation) int { return cmp.Compare(a.Key, b.Key) })
@@ -91,8 +94,27 @@ func conditionalModel(steps *int) porcupine.Model {
 			}
 			return stepConditionalModel(state.(string), input.(*Op))
 		},
-		DescribeOperation: func(input, _ any) string { return input.(*Op).String() },
+		DescribeOperation: func(input, _ any) string { return describeConditionalOp(input.(*Op)) },
+		DescribeState:     func(state any) string { return shortETag(state.(string)) },
 	}
+}
+
+// shortETag abbreviates an ETag or a condition for a picture.
+func shortETag(etag string) string { return fmt.Sprintf("%.6s", cmp.Or(etag, WasAbsent)) }
+
+// describeConditionalOp returns the label of an operation in a picture.
+func describeConditionalOp(op *Op) string {
+	text := op.Kind.String()
+	if op.Kind != Delete {
+		text += " " + shortETag(op.ETag)
+	}
+	if op.Condition != "" {
+		text += " if " + shortETag(op.Condition)
+	}
+	if op.Outcome != OK {
+		text += ": " + op.Outcome.String()
+	}
+	return text
 }
 
 // stepConditionalModel applies op to a register whose current ETag is now. It reports whether op's result is

@@ -18,6 +18,7 @@ type CrossCheckResult struct {
 // Errors: the checkers disagree, which indicates a bug in this package. The verdict still holds both results.
 func CrossCheck(h *History, budget int) (CrossCheckResult, error) {
 	v := CrossCheckResult{Violations: ReadAfterWriteDirect(h), Report: ReadAfterWriteModel(h, budget)}
+	addRegularPictures(h, v.Violations)
 	var broken []string
 	for _, x := range v.Violations {
 		if x.isPerKeyReadViolation() && !slices.Contains(v.Report.Unknown, x.Key) {

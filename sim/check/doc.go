@@ -60,7 +60,9 @@
 // page of its lower neighbor to the page of its upper neighbor. A common prefix asserts that at least one key
 // under it exists.
 //
-// Histories and checkers are not safe for concurrent use. The package never blocks or reads a clock, and
+// A violation that porcupine has found or confirmed carries a [picture.Picture].
+//
+// Histories and checkers are not safe for concurrent use. Checkers never block or read a clock, and
 // budgets are counted in steps, so verdicts are the same on every machine.
 //
 // This package is part of granary's public API.

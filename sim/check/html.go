@@ -1,22 +1,22 @@
 package check
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
 	"github.com/anishathalye/porcupine"
+
+	"granary/sim/check/picture"
 )
 
 // Limits of the HTML visualization.
 const (
 	visualizeOpsMax   = 300 // operations shown around the violation
 	visualizeOpsAfter = 20  // at most this many of them follow the violation
-	visualizeBudget   = 200_000
 )
 
-// RenderKeyHistory renders the operations on a key around its first violation as a self-contained page, showing each
-// client's operations and how far the model could follow them. A key without a violation is rendered from the
+// RenderKeyHistory renders the operations on a key around its first violation as a self-contained page, showing the
+// operations and how far the model could follow them. A key without a violation is rendered from the
 // start.
 //
 // Errors: the history has no operation on the key.
@@ -29,26 +29,37 @@ func RenderKeyHistory(h *History, key string) ([]byte, error) {
 	}
 	violations = append(violations, b.checkRegister(r)...)
 	sortViolations(violations)
-	at := slices.IndexFunc(violations, func(v Violation) bool { return v.Key == key })
-	end := int64(Never)
-	if at >= 0 {
-		end = h.Ops[violations[at].Op].Return
+	caption, end := "", int64(Never)
+	if at := slices.IndexFunc(violations, func(v Violation) bool { return v.Key == key }); at >= 0 {
+		caption, end = violations[at].String(), h.Ops[violations[at].Op].Return
 	}
+	return b.regularPicture(r, end).Render(caption), nil
+}
+
+// regularPicture returns the picture of a key's read-after-write model around event number end.
+func (h *keyedHistory) regularPicture(r *keyHistory, end int64) *picture.Picture {
 	part := r.excerptBefore(end)
-	_, info := b.searchRegularModel(part, displayIntervals, visualizeBudget, true)
-	if at >= 0 {
-		op := &h.Ops[violations[at].Op]
-		info.AddAnnotations([]porcupine.Annotation{{
-			Tag: string(violations[at].Kind), Start: 2 * op.Call, End: 2 * min(op.Return, Never/4),
-			Description: string(violations[at].Kind), Details: violations[at].Text, BackgroundColor: "#efaefc",
-		}})
+	return &picture.Picture{Ops: h.porcupineOperations(part, displayIntervals),
+		Model: func(steps *int) porcupine.Model { return h.regularModel(part, steps) }}
+}
+
+// addRegularPictures gives the violations of read-after-write consistency one picture for each key, which shows
+// the key's first violation.
+func addRegularPictures(h *History, violations []Violation) {
+	if len(violations) == 0 {
+		return
 	}
-	var out bytes.Buffer
-	steps := visualizeBudget
-	if err := porcupine.Visualize(b.regularModel(part, &steps), info, &out); err != nil {
-		return nil, fmt.Errorf("draw key %q: %w", key, err)
+	b := newKeyedHistory(h)
+	b.addListings()
+	pictures := map[string]*picture.Picture{}
+	for i, v := range violations {
+		if r := b.registers[v.Key]; r != nil && v.isPerKeyReadViolation() {
+			if pictures[v.Key] == nil {
+				pictures[v.Key] = b.regularPicture(r, h.Ops[v.Op].Return)
+			}
+			violations[i].Picture = pictures[v.Key]
+		}
 	}
-	return out.Bytes(), nil
 }
 
 // excerptBefore returns a copy of the key's history with at most visualizeOpsMax operations around event

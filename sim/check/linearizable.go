@@ -33,7 +33,7 @@ func Linearizable(h *History, budget int) (all []Violation, unknown int, err err
 		case verdict == porcupine.Ok && len(direct) > 0:
 			err = fmt.Errorf("check: porcupine finds an order for %q, but: %v", key, direct[0])
 		case len(direct) > 0:
-			direct[0].Kind = NotLinearizable
+			direct[0].Kind, direct[0].Picture = NotLinearizable, b.atomicPicture(r)
 			all = append(all, direct[0])
 		case verdict == porcupine.Unknown:
 			unknown++
@@ -54,13 +54,16 @@ func (h *keyedHistory) explainIllegal(r *keyHistory, budget int) Violation {
 	}
 	last := sort.Search(len(reads)-1, func(i int) bool { return illegal(0, i) })
 	first := sort.Search(last, func(i int) bool { return !illegal(i+1, last) })
-	v := Violation{Kind: NotLinearizable, Key: r.key, Op: reads[last].op, By: -1,
+	v := Violation{Kind: NotLinearizable, Key: r.key, Op: reads[last].op, By: -1, Picture: h.atomicPicture(r),
 		Text: "saw " + h.observationText(&reads[last])}
 	if first == last {
 		v.Text += ", which no order of the writes explains"
 	} else {
 		v.By = reads[first].op
 		v.Text += fmt.Sprintf(", although #%d saw %s", v.By, h.observationText(&reads[first]))
+		if reads[first].value != 0 && reads[first].value == reads[last].value {
+			v.Text += " before it was replaced"
+		}
 	}
 	return v
 }

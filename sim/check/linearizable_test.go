@@ -34,7 +34,7 @@ func TestLinearizableRegister(t *testing.T) {
 		{name: "present after a deletion", ops: []Op{op(Put, 1, 1, 2), op(Delete, 0, 3, 4), op(Get, 1, 5, 6)},
 			want: "#2: saw v1, which no order of the writes explains"},
 		{name: "effect twice", ops: []Op{op(Put, 1, 1, 0), op(Put, 2, 2, 3), op(Get, 1, 4, 5), op(Put, 3, 6, 7),
-			op(Get, 1, 8, 9)}, want: "#4: saw v1, although #2 saw v1"},
+			op(Get, 1, 8, 9)}, want: "#4: saw v1, although #2 saw v1 before it was replaced"},
 		{name: "value from nowhere", ops: []Op{op(Get, 7, 1, 2)},
 			want: "#0: saw v7, which no order of the writes explains"},
 	} {

@@ -31,7 +31,7 @@ func ReadAfterWriteModel(h *History, budget int) ModelReport {
 	b.addListings()
 	rep := ModelReport{Keys: len(b.keys)}
 	for _, key := range b.keys {
-		switch verdict, _ := b.searchRegularModel(b.registers[key], pointIntervals, budget, false); verdict {
+		switch b.searchRegularModel(b.registers[key], pointIntervals, budget) {
 		case porcupine.Illegal:
 			rep.Illegal = append(rep.Illegal, key)
 		case porcupine.Unknown:
@@ -142,25 +142,19 @@ func (h *keyedHistory) stepRegularModel(r *keyHistory, now modelState, in modelS
 	return ok, now
 }
 
-// searchRegularModel runs porcupine on one key. The linearization info is set only if verbose is, for
-// visualization.
-func (h *keyedHistory) searchRegularModel(r *keyHistory, f intervalMode, budget int,
-	verbose bool) (porcupine.CheckResult, porcupine.LinearizationInfo) {
+// searchRegularModel runs porcupine on one key.
+func (h *keyedHistory) searchRegularModel(r *keyHistory, f intervalMode, budget int) porcupine.CheckResult {
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
-	m, ops := h.regularModel(r, &budget), h.porcupineOperations(r, f)
-	var info porcupine.LinearizationInfo
-	verdict := porcupine.Ok
-	if verbose {
-		verdict, info = porcupine.CheckOperationsVerbose(m, ops, 0)
-	} else if !porcupine.CheckOperations(m, ops) {
-		verdict = porcupine.Illegal
+	legal := porcupine.CheckOperations(h.regularModel(r, &budget), h.porcupineOperations(r, f))
+	switch {
+	case budget < 0:
+		return porcupine.Unknown
+	case legal:
+		return porcupine.Ok
 	}
-	if budget < 0 {
-		verdict = porcupine.Unknown
-	}
-	return verdict, info
+	return porcupine.Illegal
 }
 
 // porcupineOperations converts a key's history into porcupine operations. Event numbers are doubled to leave room
@@ -229,7 +223,7 @@ func (h *keyedHistory) describeStep(r *keyHistory, in modelStep) string {
 	if in.s.list {
 		kind = "listing"
 	}
-	return fmt.Sprintf("%s: %s", kind, h.observationText(in.s))
+	return fmt.Sprintf("%s #%d: %s", kind, in.s.op, h.observationText(in.s))
 }
 
 func (h *keyedHistory) describeState(r *keyHistory, now modelState) string {

@@ -147,8 +147,7 @@ func TestCheckersAgreeWithBruteForce(t *testing.T) {
 		for _, key := range b.keys {
 			want := len(broken) == 0
 			for _, f := range []intervalMode{pointIntervals, readIntervals, displayIntervals} {
-				if verdict, _ := b.searchRegularModel(b.registers[key], f, 0,
-					false); (verdict == porcupine.Ok) != want {
+				if verdict := b.searchRegularModel(b.registers[key], f, 0); (verdict == porcupine.Ok) != want {
 					t.Fatalf("seed %d: form %d says %s, the rule %v\n%s",
 						seed, f, verdict, want, strings.Join(h.FormatKeyOps("k"), "\n"))
 				}

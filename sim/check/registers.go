@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/anishathalye/porcupine"
+
+	"granary/sim/check/picture"
 )
 
 // MonotonicReads checks the monotonic consistency level: each key that is written only at that level must behave
@@ -32,6 +34,12 @@ func MonotonicReads(h *History, budget int) (all []Violation, unknown int, err e
 			continue
 		}
 		direct := b.checkIntervalConflicts(r)
+		if len(direct) > 0 {
+			shared := b.atomicPicture(r)
+			for i := range direct {
+				direct[i].Picture = shared
+			}
+		}
 		all = append(all, direct...)
 		switch verdict := b.searchLinearization(r, budget); {
 		case verdict == porcupine.Unknown:
@@ -39,7 +47,7 @@ func MonotonicReads(h *History, budget int) (all []Violation, unknown int, err e
 		case verdict == porcupine.Ok && len(direct) > 0:
 			err = fmt.Errorf("check: porcupine finds an order for %q, but: %v", key, direct[0])
 		case verdict == porcupine.Illegal && len(direct) == 0:
-			all = append(all, Violation{Kind: NonMonotonic, Key: key, Op: -1, By: -1,
+			all = append(all, Violation{Kind: NonMonotonic, Key: key, Op: -1, By: -1, Picture: b.atomicPicture(r),
 				Text: "no order of its writes explains the reads"})
 		}
 	}
@@ -161,6 +169,23 @@ func (h *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
+	if porcupine.CheckOperations(h.atomicRegisterModel(r, &budget), h.atomicOperations(r)) {
+		return porcupine.Ok
+	}
+	if budget < 0 {
+		return porcupine.Unknown
+	}
+	return porcupine.Illegal
+}
+
+// atomicPicture returns the picture of searchLinearization.
+func (h *keyedHistory) atomicPicture(r *keyHistory) *picture.Picture {
+	return &picture.Picture{Ops: h.atomicOperations(r),
+		Model: func(steps *int) porcupine.Model { return h.atomicRegisterModel(r, steps) }}
+}
+
+// atomicOperations converts a key's history into the inputs of atomicRegisterModel.
+func (h *keyedHistory) atomicOperations(r *keyHistory) []porcupine.Operation {
 	var ops []porcupine.Operation
 	for i := 1; i < len(r.writes); i++ {
 		w := &r.writes[i]
@@ -173,13 +198,7 @@ func (h *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.
 		s := &r.observations[i]
 		ops = append(ops, porcupine.Operation{Input: s, Call: s.call, Return: s.ret})
 	}
-	if porcupine.CheckOperations(h.atomicRegisterModel(r, &budget), ops) {
-		return porcupine.Ok
-	}
-	if budget < 0 {
-		return porcupine.Unknown
-	}
-	return porcupine.Illegal
+	return ops
 }
 
 // atomicRegisterModel returns the model of an atomic register whose state is the index of a write. Every step fails
@@ -196,5 +215,12 @@ func (h *keyedHistory) atomicRegisterModel(r *keyHistory, steps *int) porcupine.
 			}
 			return true, input
 		},
+		DescribeOperation: func(input, _ any) string {
+			if s, ok := input.(*keyObservation); ok {
+				return h.describeStep(r, modelStep{kind: stepRead, s: s})
+			}
+			return h.writeText(&r.writes[input.(int)])
+		},
+		DescribeState: func(state any) string { return h.writeText(&r.writes[state.(int)]) },
 	}
 }

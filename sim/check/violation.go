@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"granary/sim/check/picture"
 )
 
 // ViolationKind classifies a Violation. Its values are stable, because tests and campaigns refer to them.
@@ -67,6 +69,8 @@ type Violation struct {
 	Op   int    // index of the operation that reveals the violation, or -1
 	By   int    // index of the write that should have been observed, or -1
 	Text string
+	// Picture is set if porcupine has rejected the history. Violations of one key may share it.
+	Picture *picture.Picture
 }
 
 // String describes the violation in one line.

@@ -133,17 +133,17 @@ func (rec *Recorder) Observe(e net.Event) { rec.diagram.AddNetEvent(e) }
 type Files map[string][]byte
 
 // Files renders the recorded run, which r describes. It may be called once. The files are the nodes' log
-// (nodes.log), a space-time diagram (space-time.svg), a Perfetto trace (trace.json) and, for a violation of
-// read-after-write consistency, porcupine's visualization of the key (history.html).
+// (nodes.log), a space-time diagram (space-time.svg), a Perfetto trace (trace.json) and porcupine's picture of
+// each history that it has rejected (history.html, history-2.html and so on).
 func (rec *Recorder) Files(r *Report) Files {
 	files := Files{"nodes.log": []byte(rec.log.String())}
-	for _, v := range r.Violations {
-		if v.Kind == check.NotLinearizable {
-			continue
+	maps.Insert(files, check.RenderPictures(r.Violations))
+	for _, v := range r.Violations { // the history of a key also helps with the violations of other checkers
+		if files["history.html"] != nil {
+			break
 		}
 		if page, err := check.RenderKeyHistory(r.History, v.Key); err == nil { // fails for keys of other histories
 			files["history.html"] = page
-			break
 		}
 	}
 	for _, e := range r.Faults {

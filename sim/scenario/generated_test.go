@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/sim/check"
 	"granary/sim/internal/enumerate"
 	"granary/sim/testtier"
 )
@@ -29,6 +30,7 @@ func TestGeneratedCases(t *testing.T) {
 		})
 		if result.Failed() {
 			t.Errorf("%v\nviolations %v, error %v", result.Scenario, result.Violations, result.Err)
+			t.Log(check.SavePictures(result.Violations...))
 		}
 		if placed > 0 { // a node reads a bucket's settings without any message
 			left--

@@ -21,6 +21,11 @@ func play(t *testing.T, o Options, text string) enumerate.Result {
 		t.Fatal(err)
 	}
 	result := o.Run(s)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(check.SavePictures(result.Violations...))
+		}
+	})
 	if unreached := result.Unreached(); len(unreached) > 0 && !result.Failed() {
 		t.Errorf("the messages of these steps never arrived: %v", unreached)
 	}
@@ -205,6 +210,7 @@ func TestSampleOfSearches(t *testing.T) {
 	for n := range testtier.Repetitions(12, 300) {
 		if r := search.Case(n, Options{}.Run); r.Failed() || len(r.Unreached()) > 0 {
 			t.Errorf("%v\nviolations %v, error %v, unreached steps %v", r.Scenario, r.Violations, r.Err, r.Unreached())
+			t.Log(check.SavePictures(r.Violations...))
 		}
 	}
 }

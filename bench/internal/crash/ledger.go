@@ -80,7 +80,7 @@ func describeViolations(all []check.Violation, lines func(key string) []string) 
 	if key := all[0].Key; key != "" && lines != nil {
 		text += "\nall operations on " + key + ":\n" + strings.Join(lines(key), "\n")
 	}
-	return fmt.Errorf("%s", text)
+	return fmt.Errorf("%s\n%s", text, check.SavePictures(all...))
 }
 
 // opCounts holds the number of recorded operations by outcome and by kind.

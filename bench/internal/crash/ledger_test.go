@@ -24,6 +24,7 @@ func (r *historyRecorder) read(key string, v check.ValueID) {
 
 // The recorder accepts correct histories, and reports objects that were lost, read stale or never read again.
 func TestRecorderDetectsViolations(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir()) // for the pictures
 	for _, c := range []struct {
 		name string
 		play func(l *historyRecorder) (since int64)

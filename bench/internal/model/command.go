@@ -157,6 +157,7 @@ func runRound(c *cluster.Cluster, seed, number uint64) roundResult {
 	for _, v := range checked.Violations {
 		fmt.Fprintf(&details, "%v\n\t%s\n", v, strings.Join(history.Describe(v), "\n\t"))
 	}
+	details.WriteString(check.SavePictures(checked.Violations...))
 	if unanswered != nil {
 		t.violations++
 		fmt.Fprintln(&details, unanswered)

@@ -38,6 +38,7 @@ func TestLinearizable(t *testing.T) {
 		c.Workload.ValueSize = 40 << 10
 		for _, r := range append(results, c.Run(c.DrawPlan(11))) {
 			if r.Failed() || r.Undecided > 0 {
+				t.Log(check.SavePictures(r.Violations...))
 				t.Errorf("%s: %v", s.name, r)
 			}
 			answered, all = answered+r.History.CountOutcome(check.OK), all+len(r.History.Ops)

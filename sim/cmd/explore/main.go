@@ -21,6 +21,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"granary/sim/check"
 	"granary/sim/explore"
 	"granary/sim/internal/enumerate"
 	"granary/sim/scenario"
@@ -186,6 +187,7 @@ func (f *flags) printFailure(r enumerate.Result) {
 	for _, v := range r.Violations {
 		fmt.Println(v)
 	}
+	fmt.Print(check.SavePictures(r.Violations...))
 	fmt.Printf("replay: go run ./sim/cmd/explore -replay '%s'", strings.ReplaceAll(text, "\n", "; "))
 	if f.mutants != "" {
 		fmt.Printf(" -mutant %q", f.mutants)

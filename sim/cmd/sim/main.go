@@ -182,8 +182,11 @@ func replayPlan(f flags, p *campaign.Plan) error {
 	r := campaign.Run(p, logOptions(f.verbose))
 	t := campaign.NewSummary()
 	t.Add(r)
-	if r.Failed() {
+	switch {
+	case r.Failed() && f.out == "":
 		r.WriteReport(os.Stdout)
+	case r.Failed():
+		r.WriteSummary(os.Stdout)
 	}
 	fmt.Print(r.Responses, r.VersionResponses, t.FormatRareStates())
 	fmt.Println(t)

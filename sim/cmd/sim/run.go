@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"granary/sim/campaign"
+	"granary/sim/check"
 	"granary/sim/explore"
 	"granary/sim/sched"
 )
@@ -42,7 +43,7 @@ type campaignRun struct {
 	lastErr error
 }
 
-// reportsMax is the maximum number of failures that are shrunk or written to -out.
+// reportsMax is the maximum number of failures that are pictured, shrunk or written to -out.
 const reportsMax = 5
 
 // runCampaign runs the campaign's seeds.
@@ -84,7 +85,10 @@ func runCampaign(f flags) error {
 func (cr *campaignRun) recordResult(r *campaign.Result) {
 	cr.summary.Add(r)
 	if r.Failed() {
-		r.WriteReport(os.Stdout)
+		r.WriteSummary(os.Stdout)
+		if cr.out == "" && cr.failed < reportsMax {
+			fmt.Print(check.SavePictures(r.Violations...))
+		}
 		if cr.failed++; cr.failed <= reportsMax && (cr.out != "" || cr.shrink) {
 			dir := ""
 			if cr.out != "" {

@@ -95,7 +95,13 @@ func (b *bucketHistory) record(subject string, v verdict) {
 	}
 	if v.illegal {
 		b.report(Disagrees, subject, v.culprit)
+		b.attachPicture(v)
 	}
+}
+
+// attachPicture adds the picture of a search to the violation that was reported last.
+func (b *bucketHistory) attachPicture(v verdict) {
+	b.result.Violations[len(b.result.Violations)-1].Picture = v.picture
 }
 
 func (b *bucketHistory) report(kind check.ViolationKind, subject string, op *Operation) {

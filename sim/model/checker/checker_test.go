@@ -1,6 +1,7 @@
 package checker
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 	"time"
@@ -98,8 +99,17 @@ func TestCheck(t *testing.T) {
 	} {
 		h := &History{Monotonic: c.monotonic, Day: time.Minute,
 			Ops: append([]*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{})}, c.ops...)}
-		if r := Check(h); (len(r.Violations) == 0) != c.legal || r.Undecided > 0 {
+		r := Check(h)
+		if (len(r.Violations) == 0) != c.legal || r.Undecided > 0 {
 			t.Errorf("%s: %+v, want legal: %v", c.name, r, c.legal)
+		}
+		for _, v := range r.Violations {
+			if v.Key == "b" && v.Picture == nil { // some rules for whole buckets need no search
+				continue
+			}
+			if !bytes.Contains(v.Picture.Render(""), []byte(`"Description":"end"`)) {
+				t.Errorf("%s: no picture of %v", c.name, v)
+			}
 		}
 	}
 }

@@ -120,9 +120,13 @@ func (f *folderEvents) checkDelivery() {
 	}
 
 	// A history that is illegal even without events has another defect, which checkFolders reports.
-	if f.check(nil).legal() && strict.check(nil).illegal {
+	if !f.check(nil).legal() {
+		return
+	}
+	if v := strict.check(nil); v.illegal {
 		f.reportEvent(check.Undelivered, f.ops[len(f.ops)-1],
 			fmt.Sprintf("one of %+v is missing; these have arrived: %+v", missing, f.events))
+		f.attachPicture(v)
 	}
 }
 

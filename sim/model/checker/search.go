@@ -2,10 +2,13 @@ package checker
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"granary/sim/check/picture"
 )
 
 // stepBudget bounds one search, in transitions of the model.
@@ -29,8 +32,9 @@ type state[S any] interface {
 // verdict is the result of a search.
 type verdict struct {
 	illegal   bool
-	undecided bool       // the budget ran out
-	culprit   *Operation // of an illegal history: the operation at which the search got stuck
+	undecided bool             // the budget ran out
+	culprit   *Operation       // of an illegal history: the operation at which the search got stuck
+	picture   *picture.Picture // of an illegal history, if porcupine has found it
 }
 
 func (v verdict) legal() bool { return !v.illegal && !v.undecided }
@@ -45,42 +49,64 @@ func search[S state[S]](initial []S, events []event[S]) verdict {
 
 // searchWithCosts is like search. costs has the number of additional transitions that each event of an operation tries.
 func searchWithCosts[S state[S]](initial []S, events []event[S], costs map[*Operation]int) verdict {
-	// The optional events that have not happened are placed behind a last one, after which the set is empty.
-	const last = -1
-	ops := []porcupine.Operation{{Input: last, Call: int64(never) - 1, Return: int64(never) - 1}}
+	ops := []porcupine.Operation{{Input: lastEvent, Call: int64(never) - 1, Return: int64(never) - 1}}
 	for i, e := range events {
 		ops = append(ops, porcupine.Operation{Input: i, Call: int64(e.call), Return: int64(e.until)})
 	}
 
-	budget, placed := stepBudget, make([]bool, len(events))
+	placed := make([]bool, len(events))
+	model := func(budget *int) porcupine.Model { return newSearchModel(initial, events, costs, placed, budget) }
+	budget := stepBudget
+	if porcupine.CheckOperations(model(&budget), ops) {
+		return verdict{undecided: budget < 0}
+	}
+	return verdict{illegal: true, culprit: findCulprit(events, placed),
+		picture: &picture.Picture{Model: model, Ops: ops}}
+}
+
+// lastEvent is the input that ends a search. The optional events that have not happened are placed behind it, where
+// the set of states is empty.
+const lastEvent = -1
+
+// newSearchModel returns a model whose inputs are indexes of events. It marks in placed those that could happen, and
+// accepts everything once *budget is negative.
+func newSearchModel[S state[S]](initial []S, events []event[S], costs map[*Operation]int, placed []bool,
+	budget *int) porcupine.Model {
 	step := func(current, input, _ any) (bool, any) {
 		i, states := input.(int), current.(stateSet[S])
-		if len(states) == 0 || i == last || budget < 0 {
+		if len(states) == 0 || i == lastEvent || *budget < 0 {
 			return true, stateSet[S]{}
 		}
 		var next []S
 		for _, s := range states {
-			if budget -= 1 + costs[events[i].op]; len(next) > budget {
-				budget = -1
+			if *budget -= 1 + costs[events[i].op]; len(next) > *budget {
+				*budget = -1
 				return true, stateSet[S]{}
 			}
 			next = append(next, events[i].next(s.state)...)
 		}
-		budget -= len(next)
+		*budget -= len(next)
 		placed[i] = placed[i] || len(next) > 0
 		return len(next) > 0, newStateSet(next)
 	}
 
-	legal := porcupine.CheckOperations(porcupine.Model{
+	return porcupine.Model{
 		Init:  func() any { return newStateSet(initial) },
 		Step:  step,
 		Equal: func(a, b any) bool { return a.(stateSet[S]).equal(b.(stateSet[S])) },
 		Hash:  func(a any) uint64 { return a.(stateSet[S]).hash() },
-	}, ops)
-	if legal {
-		return verdict{undecided: budget < 0}
+		DescribeOperation: func(input, _ any) string {
+			switch i := input.(int); {
+			case i == lastEvent:
+				return "end"
+			case events[i].op == nil:
+				return "background work"
+			default:
+				return events[i].op.String()
+			}
+		},
+		DescribeState: func(a any) string { return fmt.Sprint("possible states: ", len(a.(stateSet[S]))) },
 	}
-	return verdict{illegal: true, culprit: findCulprit(events, placed)}
 }
 
 // stateSet holds distinct states, in the order of their hashes.

@@ -19,6 +19,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/netsim"
+	"granary/sim/check/picture"
 	simnet "granary/sim/net"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -178,13 +179,17 @@ var model = porcupine.Model{
 
 // linearizable checks the history.
 func (c *testCluster) linearizable() porcupine.CheckResult {
-	var known []porcupine.Operation
+	return porcupine.CheckOperationsTimeout(model, c.sentOperations(), time.Minute)
+}
+
+// sentOperations returns the history without the swaps that definitely failed.
+func (c *testCluster) sentOperations() (known []porcupine.Operation) {
 	for _, op := range c.history {
 		if op.Input != nil {
 			known = append(known, op)
 		}
 	}
-	return porcupine.CheckOperationsTimeout(model, known, time.Minute)
+	return known
 }
 
 // storm lets clients on all nodes swap and read while nodes crash and are cut off. Then it heals the network
@@ -243,7 +248,7 @@ func TestLinearizable(t *testing.T) {
 			}
 		}
 		if got := c.linearizable(); got != porcupine.Ok {
-			t.Fatalf("seed %d: %s: %v", seed, got, c.history)
+			t.Fatalf("seed %d: %s: %v", seed, got, picture.SaveHistory(model, c.sentOperations()))
 		}
 	}
 	if swaps < 800 || unknown == 0 || unknown > swaps/2 {
