@@ -16,8 +16,8 @@ type Dot struct {
 // AllNodes is the wildcard node of a Context: its time is a lower bound for the time of every node.
 const AllNodes uint64 = 0
 
-// Context is a version vector: for each node, the time up to which all of that node's writes have been seen.
-// It is sorted by node and has no duplicates. The nil Context covers no writes.
+// Context is a vector clock, or version vector: for each node, the time up to which all of that node's writes
+// have been seen. It is sorted by node and has no duplicates. The nil Context covers no writes.
 type Context []Dot
 
 func (c Context) searchNode(node uint64) (int, bool) {

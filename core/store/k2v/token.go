@@ -11,8 +11,8 @@ import (
 // write one item.
 const tokenMax = 1024
 
-// EncodeToken encodes a causal context as a causality token for clients. The token is the unpadded URL-safe base64
-// of
+// EncodeToken encodes a causal context, which is a vector clock, as a causality token for clients. The token is
+// the unpadded URL-safe base64 of
 //
 //	checksum, 8 | node, 8 | time, 8 | node, 8 | time, 8 | …
 //

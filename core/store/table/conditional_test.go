@@ -17,6 +17,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/store/table/replica"
 	"granary/netsim"
+	"granary/sim/check/picture"
 	"granary/sim/sched"
 	"granary/sim/testtier"
 )
@@ -219,9 +220,10 @@ func (c *testCluster) injectNetworkFaults(random func(int) int) {
 	}
 }
 
-// A row that receives only conditional writes is a linearizable register, even for reads at the default
-// level. With concurrent plain writes, this holds for monotonic reads.
-func TestLinearizableConditionalWrites(t *testing.T) {
+// The control of TestConditionalMutants: its histories are linearizable if no rule is disabled. Package
+// sim/consistency checks the guarantee itself, on whole nodes.
+func TestLockContentionWithAllRules(t *testing.T) {
+	testtier.SkipSlow(t)
 	seeds := testtier.Repetitions(25, 60)
 	for _, tc := range []struct {
 		level Consistency
@@ -241,7 +243,8 @@ func TestLinearizableConditionalWrites(t *testing.T) {
 				}
 			}
 			if got := porcupine.CheckOperationsTimeout(lockModel, history, time.Minute); got != porcupine.Ok {
-				t.Fatalf("%v, plain %v, seed %d: %s: %v", tc.level, tc.plain, seed, got, history)
+				t.Fatalf("%v, plain %v, seed %d: %s: %v", tc.level, tc.plain, seed, got,
+					picture.SaveHistory(lockModel, history))
 			}
 			c.Sched.Stop()
 		}
@@ -272,7 +275,7 @@ func TestConditionalAcrossPurgeMarks(t *testing.T) {
 		}
 		history := c.runLockContention(ReadAfterWrite, false)
 		if got := porcupine.CheckOperationsTimeout(lockModel, history, time.Minute); got != porcupine.Ok {
-			t.Fatalf("seed %d: %s: %v", seed, got, history)
+			t.Fatalf("seed %d: %s: %v", seed, got, picture.SaveHistory(lockModel, history))
 		}
 		c.Sched.Stop()
 	}

@@ -3,18 +3,13 @@ package table
 import (
 	"context"
 	"errors"
-	"fmt"
 	"testing"
 	"time"
 
-	"github.com/anishathalye/porcupine"
-
-	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/store/table/replica"
-	"granary/netsim"
 	"granary/sim/sched"
 )
 
@@ -213,129 +208,6 @@ func TestConsistencyNames(t *testing.T) {
 	}
 	if _, err := ParseConsistency("strong"); !errors.Is(err, ErrBadConsistency) {
 		t.Errorf("strong: %v", err)
-	}
-}
-
-// registerInput is an operation on the register: a write of id, or a read if that is 0.
-type registerInput struct{ id byte }
-
-var registerModel = porcupine.Model{
-	Init: func() any { return byte(0) },
-	Step: func(state, input, output any) (bool, any) {
-		if in := input.(registerInput); in.id != 0 {
-			return true, in.id
-		}
-		return state == output, state
-	},
-	DescribeOperation: func(input, output any) string {
-		if in := input.(registerInput); in.id != 0 {
-			return fmt.Sprintf("set %d", in.id)
-		}
-		return fmt.Sprintf("get %v", output)
-	},
-}
-
-// runRegisterWorkload lets clients on all nodes set and get one register at a level. Meanwhile clocks are
-// wrong, links are slow and nodes are cut off. It returns the history.
-func (c *testCluster) runRegisterWorkload(level Consistency) (history []porcupine.Operation) {
-	random := c.Sched.Rand("storm")
-	for _, n := range c.nodes {
-		n.Env.SetWallOffset(time.Duration(random.Int64N(int64(2 * time.Second))))
-	}
-	fail := func(err error) {
-		if err != nil {
-			c.Sched.Fail(err)
-		}
-	}
-	for number := range 48 {
-		n, id := c.nodes[random.IntN(3)], byte(0)
-		if number%2 == 0 {
-			id = byte(number/2 + 1)
-		}
-		c.Sched.After(time.Duration(random.Int64N(int64(10*time.Second))), func() {
-			n.Env.Go("client", func() {
-				ctx, cancel := n.Env.WithTimeout(n.Env.Background(), 2*time.Second)
-				defer cancel()
-				op := porcupine.Operation{ClientId: number, Input: registerInput{id}, Call: int64(c.Sched.Now())}
-				var err error
-				if id == 0 {
-					op.Output, err = n.get(ctx, level)
-				} else {
-					_, err = n.set(ctx, level, id)
-				}
-				op.Return = int64(c.Sched.Now())
-				switch {
-				case err == nil:
-				case id == 0 || !errors.Is(err, quorum.ErrUnknown):
-					return // nothing was learnt, or nothing happened
-				default:
-					op.Return = int64(time.Hour) // it may happen yet
-				}
-				history = append(history, op)
-			})
-		})
-	}
-	for range 14 {
-		from, to := c.nodes[random.IntN(3)].Name, c.nodes[random.IntN(3)].Name
-		at := time.Duration(random.Int64N(int64(10 * time.Second)))
-		lasts := time.Duration(random.Int64N(int64(3 * time.Second)))
-		if random.IntN(3) == 0 {
-			c.Sched.After(at, func() { fail(c.Model.Isolate(from)) })
-			c.Sched.After(at+lasts, func() { fail(c.Model.EndIsolation(from)) })
-			continue
-		}
-		slow := netsim.Degradation{Delay: time.Duration(random.Int64N(int64(2 * time.Second)))}
-		c.Sched.After(at, func() { fail(c.Model.Degrade(from, to, slow)) })
-		c.Sched.After(at+lasts, func() { fail(c.Model.Degrade(from, to, netsim.Degradation{})) })
-	}
-	if err := c.Sched.Run(30 * time.Second); err != nil {
-		c.T.Fatal(err)
-	}
-	return history
-}
-
-// At the monotonic level, a row is a linearizable register despite wrong clocks and partitions. porcupine
-// compares writes by their id, so a write that is retried with a higher stamp is the same write.
-func TestLinearizableAtMonotonicLevel(t *testing.T) {
-	ops, seeds := 0, 40
-	for seed := range uint64(seeds) {
-		c := newTestCluster(t, seed, false)
-		history := c.runRegisterWorkload(Monotonic)
-		ops += len(history)
-		if got := porcupine.CheckOperationsTimeout(registerModel, history, time.Minute); got != porcupine.Ok {
-			t.Fatalf("seed %d: %s: %v", seed, got, history)
-		}
-	}
-	if ops < seeds*25 {
-		t.Errorf("%d operations of %d: the storm lets too few through to test anything", ops, seeds*48)
-	}
-}
-
-// requireNonLinearizableHistory fails the test unless porcupine rejects the history of some seed.
-func requireNonLinearizableHistory(t *testing.T, level Consistency, mutant string) {
-	for seed := range uint64(400) {
-		c := newTestCluster(t, seed, false, mutant)
-		got := porcupine.CheckOperationsTimeout(registerModel, c.runRegisterWorkload(level), time.Minute)
-		c.Sched.Stop()
-		if got == porcupine.Illegal {
-			t.Logf("noticed by porcupine after %d seeds", seed+1)
-			return
-		}
-	}
-	t.Error("no seed of 400 noticed")
-}
-
-// The default level guarantees read-after-write consistency, but not linearizability.
-func TestNotLinearizableAtDefaultLevel(t *testing.T) {
-	requireNonLinearizableHistory(t, ReadAfterWrite, "")
-}
-
-// Disabling any single rule of the monotonic protocol produces a history that is not linearizable.
-func TestMonotonicMutants(t *testing.T) {
-	for _, mutant := range []string{"monotonic: no write-back", "monotonic: hedged retry"} {
-		if sched.MutantRunsInThisBuild(mutant) {
-			t.Run(mutant, func(t *testing.T) { requireNonLinearizableHistory(t, Monotonic, mutant) })
-		}
 	}
 }
 

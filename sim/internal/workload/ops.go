@@ -171,7 +171,7 @@ func (r *runner) recordRead(op *Op, i int, ans response, v *contentVerifier) {
 		}
 	}
 	ans.outcome = outcome
-	if strings.HasPrefix(op.Key, conditionalPrefix) && outcome == check.OK && rec.ETag != "" {
+	if strings.HasPrefix(op.Key, ConditionalPrefix) && outcome == check.OK && rec.ETag != "" {
 		r.etags[op.Key] = rec.ETag
 	}
 	r.countResponse(op, ans)

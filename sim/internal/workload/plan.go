@@ -87,8 +87,8 @@ type Options struct {
 // partSize is the minimum size in bytes of every part but the last.
 const partSize = 5 << 20
 
-// conditionalPrefix is the prefix of the keys that are only written conditionally.
-const conditionalPrefix = "if/"
+// ConditionalPrefix is the prefix of the keys for conditional writes, whose ETags the clients remember.
+const ConditionalPrefix = "if/"
 
 // DrawConditionalOps draws operations for clients that contend for a few keys with conditional writes. Operation IDs
 // start at first, and client numbers at client.
@@ -98,7 +98,7 @@ func DrawConditionalOps(r *rand.Rand, nodes int, span time.Duration, client int,
 	n := 30 + r.IntN(30)
 	for i := range n {
 		op := Op{ID: first + uint64(i), Client: client + r.IntN(clients), Node: r.IntN(nodes),
-			Kind: kinds[r.IntN(len(kinds))], Key: fmt.Sprint(conditionalPrefix, r.IntN(keys)), Signed: "hash"}
+			Kind: kinds[r.IntN(len(kinds))], Key: fmt.Sprint(ConditionalPrefix, r.IntN(keys)), Signed: "hash"}
 		if r.IntN(4) > 0 {
 			op.Pause = time.Duration(r.Int64N(2 * int64(span) * int64(clients) / int64(n)))
 		}

@@ -20,11 +20,12 @@ var (
 	claimSection = regexp.MustCompile(`(?m)^### (.*)\n((?:[^#\n].*\n|\n)*)`)
 	claimField   = regexp.MustCompile(`(?m)^\* \*\*([\w-]+):\*\* (.*(?:\n  .*)*)`)
 	testLink     = regexp.MustCompile(`\[(Test\w+)\]\(([^)]+)\)`)
+	codeLink     = regexp.MustCompile(`\[(?:(\w+)\.)?(\w+)\]\(([^)]+\.go)\)`)
 	testCommand  = regexp.MustCompile("^`go test -run '?([^' ]+)'? ([^`]+)`$")
 )
 
-// TestClaimIndex checks that every claim in experiments/README.md names existing tests and figures, that its
-// command runs its tests, and that the index lists every experiment.
+// TestClaimIndex checks that every claim in experiments/README.md names existing code, tests and figures, that
+// its command runs its tests, and that the index lists every experiment.
 func TestClaimIndex(t *testing.T) {
 	for _, problem := range checkClaimIndex(os.DirFS(rootOf(t))) {
 		t.Errorf("%s: %s", claimIndex, problem)
@@ -34,12 +35,14 @@ func TestClaimIndex(t *testing.T) {
 func TestClaimIndexReportsProblems(t *testing.T) {
 	const page = `# Index
 ### Good
+* **Code:** [T](a/a.go), [T.Join](a/a.go), [Join](a/a.go)
 * **Test:** [TestA](a/a_test.go)
 * **Counter-example:** None.
 * **Figure:** [figure](a/README.md)
 * **Command:** ` + "`go test -run 'A|X' ./...`" + `
 * **Verdict:** Confirmed.
 ### Bad
+* **Code:** [U.Join](a/a.go), [Joi](a/a.go)
 * **Test:** [TestA](a/a_test.go),
   [TestGone](a/a_test.go)
 * **Counter-example:** [TestSlow](a/a_test.go)
@@ -49,12 +52,14 @@ func TestClaimIndexReportsProblems(t *testing.T) {
 * **Test:** None.
 `
 	tree := fstest.MapFS{claimIndex: {Data: []byte(page)}, "experiments/a/README.md": {}, "experiments/b/README.md": {},
+		"experiments/a/a.go":      {Data: []byte("type T[V any] int\nfunc (t *T[V]) Join() {}\n")},
 		"experiments/a/a_test.go": {Data: []byte("\nfunc TestA(t) {\n}\n\nfunc TestSlow(t) {\n\tt.Skip()\n}\n")}}
 	want := []string{
 		`"Bad": no Verdict`, `"Bad": the command does not run TestA`, `"Bad": a/a_test.go has no TestGone`,
 		`"Bad": TestSlow skips itself`, `"Bad": no figure a/gone.svg`,
+		`"Bad": no declaration for [U.Join](a/a.go)`, `"Bad": no declaration for [Joi](a/a.go)`,
 		`"Untested": no Counter-example`, `"Untested": no Figure`, `"Untested": no Command`,
-		`"Untested": no Verdict`, `"Untested": no test`, "no link to b/README.md",
+		`"Untested": no Verdict`, `"Untested": no test`, `"Untested": no code`, "no link to b/README.md",
 	}
 	if diff := cmp.Diff(want, checkClaimIndex(tree)); diff != "" {
 		t.Errorf("problems (-want +got):\n%s", diff)
@@ -111,6 +116,24 @@ func checkClaim(tree fs.FS, text string) (problems []string) {
 	for _, figure := range relativeLinks(fields["Figure"]) {
 		if !targetExists(tree, path.Join("experiments", figure), "") {
 			problems = append(problems, "no figure "+figure)
+		}
+	}
+	return append(problems, checkCodeLinks(tree, fields["Code"])...)
+}
+
+// checkCodeLinks checks that each link of the form [Name](file.go) or [Type.Method](file.go) leads to a declaration.
+func checkCodeLinks(tree fs.FS, text string) (problems []string) {
+	if !codeLink.MatchString(text) {
+		return []string{"no code"}
+	}
+	for _, link := range codeLink.FindAllStringSubmatch(text, -1) {
+		prefix := `(type|func|func \([^)]*\))`
+		if receiver := link[1]; receiver != "" {
+			prefix = `func \(\w+ \*?` + receiver + `\b[^)]*\)`
+		}
+		source, _ := fs.ReadFile(tree, path.Join("experiments", link[3])) // a missing file declares nothing
+		if !regexp.MustCompile(`(?m)^` + prefix + ` ` + link[2] + `\b`).Match(source) {
+			problems = append(problems, "no declaration for "+link[0])
 		}
 	}
 	return problems

@@ -1,0 +1,118 @@
+package consistency
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/sim/campaign"
+	"granary/sim/check"
+	"granary/sim/fault"
+	"granary/sim/internal/workload"
+	"granary/sim/sched"
+)
+
+// request is a step of a script. Puts write the values v1, v2 and so on.
+type request struct {
+	at   time.Duration
+	kind workload.Kind
+	node int
+}
+
+// runScript sends requests for one key, which must be in order of time, and checks that they are linearizable. It
+// also returns the values that they have read.
+func runScript(p *campaign.Plan, script []request) (s simulation, reads []check.ValueID) {
+	p.Config.PauseAntiEntropy = true
+	var value uint64
+	for i, r := range script {
+		if r.kind == workload.Put {
+			value++
+		}
+		p.Ops = append(p.Ops, workload.Op{ID: value, Client: i, Pause: r.at, Kind: r.kind, Node: r.node, Key: "k",
+			Size: 20, Signed: "hash"})
+	}
+	s = simulate(p, check.Linearizable)
+	for i := range min(len(script), len(s.History.Ops)) {
+		op := &s.History.Ops[i]
+		op.Node = nodes[script[i].node].Name // places it in the diagram
+		if op.Kind == check.Get {
+			reads = append(reads, op.Value)
+		}
+	}
+	return s, reads
+}
+
+// readDuringSlowWrite reads twice while the write of v2 has reached only replica A. The first read's quorum is
+// {A, B}, and the second one's is {B, C}.
+func readDuringSlowWrite(level check.ConsistencyLevel) (simulation, []check.ValueID) {
+	p := newPlan(1, level, "")
+	p.Faults = []fault.Event{
+		slowLink(gateway, replicaB, 600*ms, 1190*ms, time.Second),
+		slowLink(gateway, replicaC, 600*ms, 1190*ms, time.Second),
+		slowLink(replicaA, replicaC, 600*ms, 1190*ms, time.Second),
+	}
+	return runScript(p, []request{
+		{1000 * ms, workload.Put, gateway},
+		{1200 * ms, workload.Put, gateway},
+		{1280 * ms, workload.Get, replicaA},
+		{1500 * ms, workload.Get, replicaC},
+	})
+}
+
+// The anomaly of the talk (see experiments/README.md): quorum reads can go back in time. That is not linearizable,
+// but read-after-write consistency allows it, because the write has not been acknowledged. A monotonic read prevents
+// it, by writing the value back to a quorum before it returns.
+func TestNotLinearizableAtDefaultLevel(t *testing.T) {
+	s, reads := readDuringSlowWrite(check.ReadAfterWrite)
+	dir := s.draw(t, "anomaly")
+	if !slices.Equal(reads, []check.ValueID{2, 1}) || s.Err != nil || len(s.Violations) != 1 ||
+		s.Violations[0].Kind != check.NotLinearizable {
+		t.Fatalf("read %v, want v2 and v1, which violates only linearizability; see %s\n%v", reads, dir, s.Report())
+	}
+	report(t, "as expected, porcupine rejects a read of v2 that is followed by a read of v1")
+	for _, name := range []string{"history.html", "space-time.svg"} {
+		picture, err := os.ReadFile(filepath.Join("..", "..", dir, name))
+		if err != nil || !strings.Contains(string(picture), s.Violations[0].Text) {
+			t.Errorf("%s does not show the violation: %v", name, err)
+		}
+		report(t, "picture: %s", filepath.Join(dir, name))
+	}
+
+	s, reads = readDuringSlowWrite(check.Monotonic)
+	s.requireConsistent(t)
+	if !slices.Equal(reads, []check.ValueID{2, 2}) {
+		t.Fatalf("read %v at the monotonic level, want v2 twice", reads)
+	}
+	report(t, "at the monotonic level, both reads return v2")
+}
+
+// A and B store v1, but B's vote is delayed. v1 is read and overwritten before it reaches C, which answers that it is
+// superseded. If the gateway retried it with a higher timestamp instead of waiting for B, v1 would return.
+func TestMonotonicWriteTakesEffectOnce(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("monotonic: hedged retry") {
+		p := newPlan(1, check.Monotonic, mutant)
+		p.Faults = []fault.Event{
+			slowLink(replicaB, gateway, 2500*ms, 990*ms, time.Second),
+			slowLink(gateway, replicaC, 800*ms, 990*ms, time.Second),
+			slowLink(replicaA, replicaC, 1200*ms, 990*ms, time.Second), // delays read repair
+		}
+		s, reads := runScript(p, []request{
+			{1000 * ms, workload.Put, gateway},
+			{1100 * ms, workload.Get, replicaA},
+			{1500 * ms, workload.Put, replicaB},
+			{5000 * ms, workload.Get, replicaA},
+		})
+		want := []check.ValueID{1, 1}
+		if mutant == "" {
+			s.requireConsistent(t)
+			want = []check.ValueID{1, 2}
+		}
+		if !slices.Equal(reads, want) {
+			t.Fatalf("mutant %q: read %v, want %v; see %s", mutant, reads, want, s.draw(t, t.Name()))
+		}
+		report(t, "v1 is overwritten with v2 while its votes are delayed; reads return %v", reads)
+	}
+}

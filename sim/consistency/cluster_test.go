@@ -1,0 +1,127 @@
+package consistency
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/netsim"
+	"granary/sim/campaign"
+	"granary/sim/check"
+	"granary/sim/explore"
+	"granary/sim/fault"
+	"granary/sim/internal/workload"
+)
+
+// The nodes, each in a zone of its own. The gateway stores nothing, so its requests reach each replica over a
+// different link.
+const (
+	replicaA = iota
+	replicaB
+	replicaC
+	gateway
+)
+
+var nodes = []netsim.Node{{Name: "a1", Zone: "a"}, {Name: "b1", Zone: "b"}, {Name: "c1", Zone: "c"},
+	{Name: "d1", Zone: "d"}}
+
+const ms = time.Millisecond
+
+// newPlan returns a simulation without requests or faults, in which a round trip between zones takes 100 ms.
+func newPlan(seed uint64, level check.ConsistencyLevel, mutant string) *campaign.Plan {
+	p := &campaign.Plan{Seed: seed, Config: campaign.Config{Zones: len(nodes), Gateways: []string{nodes[gateway].Name},
+		Delay: 50 * ms, Level: level, Focused: true, SafetyOnly: true}}
+	for _, n := range nodes {
+		p.Config.Nodes = append(p.Config.Nodes, n.Name)
+	}
+	if mutant != "" {
+		p.Mutants = []string{mutant}
+	}
+	return p
+}
+
+// slowLink returns a fault that delays the messages from one node to another.
+func slowLink(from, to int, delay, at, duration time.Duration) fault.Event {
+	return fault.Event{Kind: fault.Latency, On: nodes[from].Zone, To: nodes[to].Zone, Amount: int64(delay), At: at,
+		For: duration}
+}
+
+// addRandomRounds adds jitter and several rounds to a plan. In each round, requests of the given kinds compete for a
+// new key, while links are slow, clocks are wrong, a zone is partitioned and a machine loses power. Changing the key
+// bounds porcupine's search, which is exponential in the number of writes with an unknown outcome.
+func addRandomRounds(p *campaign.Plan, kinds []workload.Kind, requests int) {
+	const rounds, length = 5, 8 * time.Second
+	r := rand.New(rand.NewPCG(p.Seed, 0))
+	upTo := func(limit time.Duration) time.Duration { return time.Duration(1+r.Int64N(int64(limit/ms))) * ms }
+	p.Config.Jitter, p.Config.Shuffle, p.Config.CommitLatency = 10*ms, true, 2*ms
+	for round := range rounds {
+		start := time.Duration(round) * length
+		for range requests {
+			n := len(p.Ops) // each request has its own client, so that a stalled one delays no other
+			p.Ops = append(p.Ops, workload.Op{ID: uint64(n + 1), Client: n, Node: r.IntN(len(nodes)), Size: 20,
+				Pause: start + upTo(length), Kind: kinds[r.IntN(len(kinds))], Signed: "hash",
+				Key: fmt.Sprint(workload.ConditionalPrefix, round)})
+		}
+		for range 12 {
+			ends := r.Perm(len(nodes))
+			p.Faults = append(p.Faults, slowLink(ends[0], ends[1], upTo(1500*ms), start+upTo(length), upTo(3000*ms)))
+		}
+		for _, e := range []fault.Event{
+			{Kind: fault.Partition, On: nodes[r.IntN(len(nodes))].Zone, For: upTo(2000 * ms)},
+			{Kind: fault.Crash, On: nodes[r.IntN(len(nodes))].Name, For: upTo(1000 * ms)},
+			{Kind: fault.ClockSkew, On: nodes[r.IntN(len(nodes))].Name, For: length, Amount: int64(upTo(2000 * ms))},
+		} {
+			e.At = start + upTo(length)
+			p.Faults = append(p.Faults, e)
+		}
+	}
+}
+
+// checker runs porcupine on each key of a history. undecided counts the keys that exhausted the budget of steps.
+type checker func(h *check.History, budget int) (violations []check.Violation, undecided int, err error)
+
+// simulation is a finished and recorded run.
+type simulation struct {
+	*campaign.Result
+	recorder *explore.Recorder
+}
+
+// simulate runs a plan, and checks its history with c in addition to the checkers of every campaign.
+func simulate(p *campaign.Plan, c checker) simulation {
+	recorder := explore.NewRecorder(nodes)
+	r := campaign.Run(p, campaign.Options{Log: recorder.Log, Observe: recorder.Observe})
+	violations, undecided, err := c(r.History, check.BudgetDefault)
+	r.Violations = slices.DeleteFunc(r.Violations, func(v check.Violation) bool { // found by both
+		return slices.ContainsFunc(violations, func(w check.Violation) bool { return v.String() == w.String() })
+	})
+	r.Violations, r.Unknown, r.Err = append(violations, r.Violations...), undecided, errors.Join(r.Err, err)
+	return simulation{r, recorder}
+}
+
+// draw writes the pictures and the log of the run to a directory that Git ignores. It returns that directory,
+// relative to the root of the repository.
+func (s simulation) draw(t *testing.T, name string) string {
+	t.Helper()
+	dir := filepath.Join("bin", "consistency", name)
+	path := filepath.Join("..", "..", dir)
+	if err := errors.Join(os.RemoveAll(path), s.recorder.Files(s.Report()).WriteDir(path)); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// requireConsistent fails the test, and draws the run, if it has a violation.
+func (s simulation) requireConsistent(t *testing.T) {
+	t.Helper()
+	if s.Failed() {
+		t.Fatalf("%vpictures: %s", s.Report(), s.draw(t, t.Name()))
+	}
+}
+
+// report prints a line for go test -v, without the source position of t.Log.
+func report(t *testing.T, format string, args ...any) { fmt.Fprintf(t.Output(), format+"\n", args...) }
