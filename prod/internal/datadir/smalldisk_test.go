@@ -97,12 +97,10 @@ func TestAddDiskToFullNode(t *testing.T) {
 		opts := options(filepath.Join(dir, "data"))
 		opts.Config.Data.Reserve = 1 << 20
 		d := start(t, opts)
-		ctx, cancel := context.WithTimeout(t.Context(), waitMax)
-		defer cancel()
 		put := func(size int64) error {
 			content := make([]byte, size)
 			rand.Read(content)
-			_, err := s3Client(t, d).PutObject(ctx, devBucket, rand.Text(), bytes.NewReader(content), size,
+			_, err := s3Client(t, d).PutObject(t.Context(), devBucket, rand.Text(), bytes.NewReader(content), size,
 				minio.PutObjectOptions{DisableContentSha256: true})
 			return err
 		}
@@ -113,6 +111,8 @@ func TestAddDiskToFullNode(t *testing.T) {
 		opts.Config.Data.Reserve = config.Size(free + 2<<20)
 		opts.Config.Data.Disks = []string{d.dir.filePath(blocksName) + "=1000T", t.TempDir() + "=1G"}
 		d = start(t, opts)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*waitMax)
+		defer cancel()
 		for d.space.Check() != nil || d.snapshots.lacks(4<<20) {
 			if d.env.Sleep(ctx, 20*time.Millisecond) != nil {
 				t.Fatal("the blocks have not made room")

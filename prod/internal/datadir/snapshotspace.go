@@ -125,6 +125,9 @@ func findSnapshotDevice(data string) string {
 
 // expendableBytes returns the space that makeRoom can add to that outside the reserve.
 func (s *snapshotSpace) expendableBytes() int64 {
+	if s.isAtQuota() {
+		return 0
+	}
 	free, _ := s.free() // 0 if it is unknown
 	return max(0, s.deletableBytes()+min(0, free))
 }
@@ -159,8 +162,29 @@ func (s *snapshotSpace) lacks(bytes int64) bool {
 	return err == nil && free < bytes
 }
 
+// isAtQuota reports whether the snapshots are subject to a quota that is reached. Deletions then do not show in s.free.
+func (s *snapshotSpace) isAtQuota() bool {
+	return s.quota.IsReached() && s.quota.Covers(findSnapshotDevice(s.dataDir))
+}
+
+// yieldToQuota deletes the next expendable snapshot, if all of them together hold the bytes that a probe of the quota
+// has just found missing. The next probe shows whether that was enough.
+func (s *snapshotSpace) yieldToQuota(missing int64) {
+	if missing <= 0 || s.deletableBytes() < missing {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch spare, newest, _ := s.listExpendable(); {
+	case len(spare) > 0:
+		s.deleteSnapshot(spare[0])
+	case len(newest) > 0 && s.partial == nil:
+		s.deleteLastSnapshot(newest[0])
+	}
+}
+
 // makeRoom deletes snapshots until the given number of bytes is free, and reports whether it succeeded. It deletes
-// none if that cannot succeed.
+// none if that cannot succeed. At a quota it only abandons a partial snapshot; see yieldToQuota.
 func (s *snapshotSpace) makeRoom(bytes int64) bool {
 	if deletable := s.deletableBytes(); deletable == 0 || s.lacks(bytes-deletable) {
 		same, _ := isOnSameDevice(s.dataDir, findSnapshotDevice(s.dataDir))
@@ -182,26 +206,34 @@ func (s *snapshotSpace) makeRoom(bytes int64) bool {
 		s.starved.Store(true)
 	}
 
-	if len(newest) > 0 && s.lacks(bytes) {
-		s.env.Warn("the disk is nearly full, so the last metadata snapshot is deleted: free up space")
-		s.starved.Store(true)
-		s.deleteUntilFree(newest, bytes)
+	if len(newest) > 0 && s.lacks(bytes) && !s.isAtQuota() {
+		s.deleteLastSnapshot(newest[0])
 	}
 	return !s.lacks(bytes)
 }
 
 // deleteUntilFree deletes snapshots in the given order until enough bytes are free. The caller must hold s.mu.
 func (s *snapshotSpace) deleteUntilFree(list []MetadataSnapshot, bytes int64) {
-	dir := filepath.Join(s.dataDir, snapshotsName)
-	for ; len(list) > 0 && s.lacks(bytes); list = list[1:] {
-		err := removeSnapshot(s.dataDir, list[0].Name)
-		if err == nil {
-			s.env.Info("deleted a metadata snapshot to free up space", "snapshot", list[0].Name)
-			err = durable.SyncDir(dir) // some file systems reuse the space only after a commit
-		}
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			s.env.Warn("cannot delete a metadata snapshot", "err", err)
-		}
+	for ; len(list) > 0 && s.lacks(bytes) && !s.isAtQuota(); list = list[1:] {
+		s.deleteSnapshot(list[0])
+	}
+}
+
+func (s *snapshotSpace) deleteLastSnapshot(snap MetadataSnapshot) {
+	s.env.Warn("the disk is nearly full, so the last metadata snapshot is deleted: free up space")
+	s.starved.Store(true)
+	s.deleteSnapshot(snap)
+}
+
+func (s *snapshotSpace) deleteSnapshot(snap MetadataSnapshot) {
+	err := removeSnapshot(s.dataDir, snap.Name)
+	if err == nil {
+		s.env.Info("deleted a metadata snapshot to free up space", "snapshot", snap.Name)
+		// Some file systems reuse the space only after a commit.
+		err = durable.SyncDir(filepath.Join(s.dataDir, snapshotsName))
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		s.env.Warn("cannot delete a metadata snapshot", "err", err)
 	}
 }
 

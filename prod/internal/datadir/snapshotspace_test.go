@@ -5,13 +5,16 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
 )
 
@@ -70,6 +73,31 @@ func TestSnapshotEvictionOrder(t *testing.T) {
 	total = 2*size + snapshotHeadroom
 	expect("a successor of the same size", s.admitSnapshot(f, size, false) != nil, "61", true)
 	expect("a successor after a mass deletion", s.admitSnapshot(f, 1, false) == nil, "1", false)
+}
+
+// At a quota, deletions do not show in the free space, so each probe may cost only one snapshot.
+func TestSnapshotEvictionAtQuota(t *testing.T) {
+	const size = 2 * diskfs.QuotaReserve
+	data := t.TempDir()
+	mustSucceed(t, createPrivateDir(filepath.Join(data, snapshotsName)))
+	for day := range 3 {
+		path := snapshotPath(data, time.Date(2020, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(snapshotTimeFormat))
+		mustSucceed(t, os.WriteFile(path, nil, 0o600), os.Truncate(path, size))
+	}
+	all, quota := listSnapshotNames(t, data), &diskfs.Quota{Dir: data}
+	s := &snapshotSpace{env: sched.New(rt.NodeID{1}, sched.Options{}), dataDir: data, hold: &recoveryHold{},
+		quota: quota, removedValueFiles: func() uint64 { return 0 },
+		free: func() (int64, error) { return measureSpareSpace(quota, data, 0) }}
+	quota.NoteError(syscall.EDQUOT)
+	if s.makeRoom(1) || s.admitSnapshot(nil, 1, false) == nil {
+		t.Error("found room at the quota")
+	}
+	for _, step := range []struct{ missing, deleted int64 }{{0, 0}, {3*size + 1, 0}, {size, 1}, {1, 2}, {1, 3}} {
+		s.yieldToQuota(step.missing)
+		if left := listSnapshotNames(t, data); !slices.Equal(left, all[step.deleted:]) {
+			t.Fatalf("%+v: %v are left", step, left)
+		}
+	}
 }
 
 func TestIsUpgradeFinished(t *testing.T) {

@@ -10,11 +10,21 @@ import (
 	"granary/prod/internal/diskfs"
 )
 
-// watchSpaceLoop restores the ballast, and keeps blocks from taking the space that the metadata needs.
+// watchSpaceLoop restores the ballast, and looks for room while a quota is reached.
 func (st *Storage) watchSpaceLoop(ctx context.Context) error {
 	for st.env.Sleep(ctx, freespace.BallastInterval) == nil {
 		if st.dir.checkPresence() == nil {
-			st.ballast.Restore(st.kv.PauseWrites)
+			missing := st.ballast.Restore(st.kv.PauseWrites)
+			st.snapshots.yieldToQuota(missing)
+		}
+	}
+	return nil
+}
+
+// watchPressureLoop is separate from watchSpaceLoop, because a block disk that hangs can stall it.
+func (st *Storage) watchPressureLoop(ctx context.Context) error {
+	for st.env.Sleep(ctx, freespace.BallastInterval) == nil {
+		if st.dir.checkPresence() == nil {
 			st.updatePressure(ctx)
 		}
 	}
@@ -38,6 +48,9 @@ func (st *Storage) updatePressure(ctx context.Context) {
 	space, err := quota.MeasureSpace(st.dir.path, int64(st.opts.Config.Data.Reserve))
 	if err != nil {
 		return
+	}
+	if len(shared) > 0 && len(others) > 0 && !quota.IsReached() {
+		space.Free += st.snapshots.deletableBytes() // or blocks would move back and forth with each snapshot
 	}
 	measureOthers := func() (most int64) {
 		if st.hold.isActive() {

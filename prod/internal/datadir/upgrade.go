@@ -12,12 +12,16 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/job"
 	"granary/prod/internal/bolt"
+	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/refusal"
 )
 
 // upgradesKept is the number of pre-upgrade snapshots to keep. It is two so that a downgrade does not delete
 // the snapshot taken before the upgrade.
 const upgradesKept = 2
+
+// startHeadroom is the part of a quota that a pre-upgrade snapshot must leave for the rest of the start, in bytes.
+const startHeadroom = 4 << 20
 
 func (st *Storage) programInfo() membership.BuildInfo {
 	return membership.BuildInfo{Version: st.opts.Version, Level: membership.LevelMax}
@@ -39,9 +43,7 @@ func (st *Storage) snapshotBeforeUpgrade(ctx context.Context) error {
 
 	if state.isInCluster() && st.opts.Config.Metadata.Snapshots > 0 {
 		st.log.Info("version changed since the last start; taking a metadata snapshot")
-		s := st.newSnapshotter(job.NewRegistry(st.env))
-		s.prefix, s.keep, s.pause = upgradePrefix, upgradesKept, 0
-		switch err := s.takeSnapshot(ctx); {
+		switch err := st.takeUpgradeSnapshot(ctx); {
 		case errors.Is(err, ErrSnapshotDamaged), errors.Is(err, bolt.ErrValueFileMissing):
 			// The node must run to be repaired. The failure begins a hold, which keeps the earlier snapshots.
 		case errors.Is(err, fs.ErrPermission):
@@ -51,6 +53,36 @@ func (st *Storage) snapshotBeforeUpgrade(ctx context.Context) error {
 		}
 	}
 	return writeDurable(st.dir.filePath(versionName), now)
+}
+
+// takeUpgradeSnapshot takes the pre-upgrade snapshot. At a quota, which it may be the first to reach, the snapshot may
+// use the space of the ballast, and the free space is measured by probing.
+func (st *Storage) takeUpgradeSnapshot(ctx context.Context) error {
+	s, quota := st.newSnapshotter(job.NewRegistry(st.env)), st.ballast.Quota
+	s.prefix, s.keep, s.pause = upgradePrefix, upgradesKept, 0
+	if !s.space.isAtQuota() {
+		err := s.takeSnapshot(ctx)
+		if !quota.Covers(findSnapshotDevice(st.dir.path)) || !quota.NoteError(err) {
+			return err
+		}
+	}
+
+	st.ballast.Release()
+	tree, _ := st.kv.FileBytes()
+	want := tree + s.copiedValueBytes() + 2*freespace.BallastMax // with less, the quota must remain reached
+	s.space = st.dir.newSnapshotSpace(st.hold)
+	s.space.env = st.env
+	measureWithoutQuota := s.space.free
+	s.space.free = func() (int64, error) {
+		spare, err := measureWithoutQuota()
+		if err != nil {
+			return 0, err
+		}
+		var granted int64
+		st.kv.PauseWrites(func() { granted, err = quota.Probe(want) })
+		return min(spare, granted-startHeadroom), err
+	}
+	return s.takeSnapshot(ctx)
 }
 
 // versionText returns the content of the file VERSION after a start of this program.

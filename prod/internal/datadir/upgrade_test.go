@@ -1,11 +1,15 @@
 package datadir
 
 import (
+	"os"
+	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/minio/minio-go/v7"
 
 	"granary/prod/internal/config"
+	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/refusal"
 )
 
@@ -42,6 +46,41 @@ func TestSnapshotBeforeUpgrade(t *testing.T) {
 	for name, want := range map[string]bool{"third": true, "fourth": false} {
 		if got, err := client.BucketExists(t.Context(), name); got != want || err != nil {
 			t.Errorf("bucket %s exists: %v, %v", name, got, err)
+		}
+	}
+}
+
+// At a quota, the snapshot takes the space of the ballast before that of other snapshots.
+func TestUpgradeSnapshotAtQuota(t *testing.T) {
+	opts := options(t.TempDir())
+	opts.Config.Metadata.SnapshotEvery = 0
+	d := start(t, opts)
+	mustSucceed(t, newTestSnapshotter(d).takeSnapshot(t.Context()))
+	for _, c := range []struct {
+		room      int64
+		want      refusal.Code
+		snapshots int
+	}{{room: 0, want: codeUpgradeSnapshot, snapshots: 1}, {room: freespace.BallastMax / 2, snapshots: 2}} {
+		// The jobs of the running node must not see this ballast and its quota.
+		path := filepath.Join(t.TempDir(), freespace.BallastName)
+		mustSucceed(t, os.WriteFile(path, []byte{0}, 0o600))
+		st := &Storage{opts: d.dir.opts, log: d.Storage.log, dir: d.dir, env: d.env, kv: d.kv, hold: d.hold,
+			recorder: &runRecorder{store: d.kv}, snapshots: d.dir.newSnapshotSpace(d.hold),
+			ballast: freespace.NewBallast(filepath.Dir(path), d.Storage.log)}
+		quota := st.ballast.Quota
+		st.opts.Version, st.snapshots.env, st.snapshots.quota = "new", d.env, quota
+		quota.ProbeSpace = func(_ string, limit int64) (int64, error) {
+			if sumFileSizes(path) > 0 {
+				return 0, nil
+			}
+			return min(limit, c.room), nil
+		}
+		quota.NoteError(syscall.EDQUOT)
+
+		err := st.snapshotBeforeUpgrade(t.Context())
+		list, _ := ListSnapshots(d.dir.path)
+		if refusal.CodeOf(err) != c.want || len(list) != c.snapshots || !quota.IsReached() {
+			t.Errorf("%+v: error %v, snapshots %v, quota reached %t", c, err, list, quota.IsReached())
 		}
 	}
 }

@@ -90,12 +90,22 @@ func (b *Ballast) ReleaseIfDiskFull() {
 	if free >= full && (err != nil || granted >= full/2) {
 		return
 	}
+	b.Release()
+}
+
+// Release deletes the ballast during a start. A failure is only logged.
+func (b *Ballast) Release() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if held, _, _ := b.measure(); held == 0 {
+		return
+	}
 	if err := b.resize(0); err != nil {
 		b.log.Warn("cannot release the ballast file", "err", err)
 		return
 	}
 	b.log.Warn("the disk is full; released the ballast file in order to start: free up space or delete objects",
-		"data", b.dir, "free", min(free, granted))
+		"data", b.dir)
 }
 
 func (b *Ballast) releaseHalf() {
@@ -112,32 +122,38 @@ func (b *Ballast) releaseHalf() {
 
 // Restore lets the ballast grow to half of the space that would be free without it, so that a disk that fills up again
 // still allows a start. It also notices that a quota is no longer reached. Either can take all free space for a moment,
-// and therefore runs inside pauseWrites.
-func (b *Ballast) Restore(pauseWrites func(func())) {
+// and therefore runs inside pauseWrites. If it has probed a quota that is still reached, it returns the number of bytes
+// that must be freed to end that.
+func (b *Ballast) Restore(pauseWrites func(func())) (missing int64) {
 	held, full, free := b.measure()
 	isDue := chooseSize(held, full, free) > held
 	if b.Quota.IsReached() {
 		isDue = held == 0 || b.Quota.IsProbeDue()
 	}
 	if !isDue {
-		return
+		return 0
 	}
 	pauseWrites(func() {
-		if err := b.grow(); err != nil && !b.Quota.NoteError(err) {
+		var err error
+		if missing, err = b.grow(); err != nil && !b.Quota.NoteError(err) {
 			b.log.Warn("cannot create the ballast file, so the node may be unable to start on a full disk", "err", err)
 		}
 	})
+	return missing
 }
 
-func (b *Ballast) grow() (err error) {
+func (b *Ballast) grow() (missing int64, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if time.Now().Before(b.notBefore) {
-		return nil
+		return 0, nil
 	}
 	held, full, free := b.measure()
 	if b.Quota.IsReached() {
 		free, err = b.Quota.Probe(2*full - held)
+		if err == nil && b.Quota.IsReached() {
+			missing = 2*full - held - free
+		}
 	}
 	if size := chooseSize(held, full, free); size > held {
 		err = b.resize(size)
@@ -145,7 +161,7 @@ func (b *Ballast) grow() (err error) {
 	if err != nil && !durable.IsOutOfSpace(err) {
 		b.notBefore = time.Now().Add(time.Minute)
 	}
-	return err
+	return missing, err
 }
 
 // chooseSize returns the size that the ballast should have. It does not replace the file for a small gain.

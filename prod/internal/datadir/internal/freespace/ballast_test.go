@@ -82,11 +82,13 @@ func TestBallastAtQuota(t *testing.T) {
 	for _, allowed = range []int64{full / 2, full / 4, full / 8} {
 		start()
 		expect("during a start", 0, true)
-		b.Restore(func(f func()) { f() })
+		if missing := b.Restore(func(f func()) { f() }); missing != 2*full-allowed {
+			t.Errorf("%d bytes are missing, want %d", missing, 2*full-allowed)
+		}
 		expect("after a start", allowed/2, true)
 	}
 	allowed = 2 * full
-	if err := b.grow(); err != nil {
+	if _, err := b.grow(); err != nil {
 		t.Fatal(err)
 	}
 	expect("with room again", full, false)
