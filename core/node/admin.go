@@ -32,10 +32,12 @@ func (n *Node) createAdminComponents(c Config) {
 // capacity first, and then calls disk if that is not nil.
 func (n *Node) freeSpaceCheck(capacity func(*health.Monitor) error, disk func() error) func() error {
 	return func() error {
-		if err := capacity(n.health); err != nil || disk == nil {
-			return err
+		if disk != nil { // first, because only its error can wrap replica.ErrReserveLow
+			if err := disk(); err != nil {
+				return err
+			}
 		}
-		return disk()
+		return capacity(n.health)
 	}
 }
 

@@ -303,7 +303,7 @@ func (n *Node) createComponents(c Config) error {
 
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
-		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, nil),
+		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace),
 		MayRecordSaving: func() bool { return n.cluster.RequireFeature(membership.FeatureCompressionSaving) == nil },
 		CodedSizeMin:    c.CodedSizeMin, TrimDelay: c.TrimDelay,
 		KeepUnreferenced: func() bool {
@@ -321,7 +321,9 @@ func (n *Node) createComponents(c Config) error {
 		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.reclaimer.FindUnusedOwners})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
-		ValueMax: c.ValueMax, ThrottleScrub: n.jobs.Find(rowrepair.ScrubJob).Throttle})
+		ValueMax: c.ValueMax, ThrottleScrub: n.jobs.Find(rowrepair.ScrubJob).Throttle,
+		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
+		CheckContentFits: func(pk []byte) error { return n.health.CheckContentFits(pk) }})
 
 	env := n.Env()
 	n.passwords = password.NewHasher(env, c.PasswordKDF)
@@ -357,9 +359,10 @@ func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
 		LookUpBucket: func(ctx context.Context, name string) (bucket.Bucket, error) {
 			return n.buckets.ByNameLocal(ctx, name)
 		},
-		HasFeature:   func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
-		CheckRowFits: func(pk []byte) error { return n.health.CheckRowFits(pk) },
-		IsBlockLost:  func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
+		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
+		CheckRowFits:     func(pk []byte) error { return n.health.CheckRowFits(pk) },
+		IsBlockLost:      func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
+		CheckContentFits: func(pk []byte) error { return n.health.CheckContentFits(pk) },
 		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {
 			return n.health.CheckUploadFits(ctx, size, coded)
 		}})

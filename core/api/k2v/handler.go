@@ -33,6 +33,9 @@ const SigningService = "k2v"
 // CausalityTokenHeader carries the causality token in both requests and responses.
 const CausalityTokenHeader = "X-Garage-Causality-Token"
 
+// UseReserveHeader, with the value "true", lets full nodes accept an InsertItem request from a bounded allowance.
+const UseReserveHeader = "X-Granary-Use-Reserve"
+
 // jsonBodyMax is the maximum size of a JSON request body, in bytes.
 const jsonBodyMax = 32 << 20
 

@@ -112,6 +112,22 @@ func (m *Monitor) CheckRowFits(pk []byte) error {
 	return fmt.Errorf("%w: no free space on %s: see granary usage", replica.ErrFull, strings.Join(full, ", "))
 }
 
+// CheckContentFits is like CheckRowFits for a row with content. A replica with free space would store that row although
+// the others refuse it, and then pass it on to their reserves. If all replicas are full, the decision is left to
+// them, because their metadata stores may still have room.
+func (m *Monitor) CheckContentFits(pk []byte) error {
+	full := m.CheckRowFits(pk)
+	if full == nil {
+		return nil
+	}
+	view, err := m.Cluster.View(layout.PrefixOf(pk))
+	hasSpace := func(node rt.NodeID) bool { return !m.Cluster.DiskStateOf(node).Full() }
+	if err == nil && slices.ContainsFunc(view.ReadSet().Nodes, hasSpace) {
+		return full
+	}
+	return nil
+}
+
 // countBlockedPartitions returns the number of partitions that have no write quorum without the full nodes.
 func countBlockedPartitions(v *layout.Version, full []rt.NodeID) (blocked int64) {
 	for p := range v.Params.Partitions {

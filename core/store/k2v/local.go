@@ -170,6 +170,7 @@ func (l *localWriter) storeItems() (parts []partitionRows, err error) {
 		sk := []byte(item.keys.SK)
 		if item.changed {
 			row := itemRow{PK: item.keys.PK, State: item.state}
+			item.tx.UseReserve(item.keys.UseReserve)
 			if err := l.Store.rows.items.Merge(item.tx, sk, row); err != nil {
 				return nil, err
 			}
@@ -187,6 +188,7 @@ func (l *localWriter) storeItems() (parts []partitionRows, err error) {
 			index[string(item.pk)], parts = at, append(parts, partitionRows{PK: item.pk, plan: item.plan})
 		}
 		parts[at].Rows = append(parts[at].Rows, row)
+		parts[at].UseReserve = parts[at].UseReserve || item.keys.UseReserve
 	}
 	return parts, nil
 }

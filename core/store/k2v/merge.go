@@ -23,6 +23,8 @@ type partitionRows struct {
 	PK   []byte         `cbor:"1,keyasint"`
 	Rows []replica.Row  `cbor:"2,keyasint"`
 	plan migration.Plan // plan under which this node has stored the rows, or zero if it has not
+	// UseReserve is set if it was set in a write of these rows.
+	UseReserve bool `cbor:"3,keyasint,omitempty"`
 }
 
 // mergeResponse acknowledges that the items are stored.
@@ -90,7 +92,7 @@ func splitIntoMessages(parts []partitionRows, sizeMax int) (chunks []mergeReques
 			}
 			c := &chunks[len(chunks)-1]
 			if !open {
-				c.Parts, open = append(c.Parts, partitionRows{PK: p.PK, plan: p.plan}), true
+				c.Parts, open = append(c.Parts, partitionRows{PK: p.PK, plan: p.plan, UseReserve: p.UseReserve}), true
 			}
 			last := &c.Parts[len(c.Parts)-1]
 			last.Rows = append(last.Rows, row)
@@ -183,7 +185,9 @@ func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeReque
 			if err := s.checkWriteLock(rows, bucket.BucketID(p.PK[:len(bucket.BucketID{})])); err != nil {
 				return err
 			}
-			if err := rows(p.PK).ApplyRows(p.Rows); err != nil {
+			tx := rows(p.PK)
+			tx.UseReserve(p.UseReserve)
+			if err := tx.ApplyRows(p.Rows); err != nil {
 				return err
 			}
 		}

@@ -69,6 +69,17 @@ func (r itemRow) hasValuesOf(o itemRow) bool {
 	return true
 }
 
+// growthOfItem implements replica.SpaceHooks.Growth.
+func growthOfItem(stored *itemRow, in itemRow) replica.Growth {
+	switch {
+	case in.isLive() && (stored == nil || !stored.hasValuesOf(in)):
+		return replica.AddsData
+	case stored == nil || sizeOfValues(in.State) > sizeOfValues(stored.State):
+		return replica.AddsRecord // a deletion that replaces no value
+	}
+	return replica.InPlace
+}
+
 // isEmpty reports whether the row has no values, and only records Paxos state.
 func (r itemRow) isEmpty() bool {
 	for range r.State.AllValues {
@@ -119,7 +130,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 			Replaceable: func(*replica.Reader, replica.Address) bool { return true },
 			OnMove:      rows.onItemMove, Verify: verifyItem,
 		},
-		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.isLive, HasDataOf: itemRow.hasValuesOf},
+		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.isLive, Growth: growthOfItem},
 	})
 
 	rows.index = replica.Register(r, replica.TableDef[indexRow]{ID: replica.K2VIndex, Name: "k2v index",

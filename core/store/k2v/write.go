@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/internal/lib/timing"
@@ -25,7 +26,12 @@ type Write struct {
 	// be nil.
 	Seen  crdt.Context
 	Value Value
+	// UseReserve lets full replicas store the value from a bounded allowance; see replica.Tx.UseReserve.
+	UseReserve bool
 }
+
+// featureUseReserve lets a coordinator pass Write.UseReserve on to the replicas.
+const featureUseReserve membership.Feature = 4
 
 // writeItemsRequest asks a replica to write a set of values that all have the same replicas.
 type writeItemsRequest struct {
@@ -40,6 +46,8 @@ type wireWrite struct {
 	ID      crdt.WriteID    `cbor:"5,keyasint"`
 	Deleted bool            `cbor:"6,keyasint,omitempty"`
 	Bytes   []byte          `cbor:"7,keyasint,omitempty"`
+	// UseReserve needs featureUseReserve.
+	UseReserve bool `cbor:"8,keyasint,omitempty"`
 }
 
 func (w *wireWrite) key() Key { return Key{w.Bucket, w.PK, w.SK} }
@@ -76,7 +84,8 @@ const chunkMax = 3 << 20
 // Insert writes one value. If that is the item's only value afterwards, Insert returns the item's new causal
 // context. Otherwise it returns nil, and the client must read the concurrent values to obtain a context.
 //
-// Errors: ErrInvalid; ErrFull; *quorum.Error, which indicates whether the write may have taken effect.
+// Errors: ErrInvalid; ErrFull; replica.ErrFull; *quorum.Error, which indicates whether the write may have taken
+// effect.
 // Cost: one quorum round trip, plus a round trip within the zone if this node is not a replica.
 func (s *Store) Insert(ctx context.Context, w Write) (crdt.Context, error) {
 	done, err := s.insertAll(ctx, []Write{w})
@@ -114,7 +123,7 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 	for i, w := range writes {
 		b.writes[i] = wireWrite{Bucket: w.Bucket, PK: w.PK, SK: w.SK, Seen: w.Seen,
 			ID: crdt.WriteID(s.env.Secret(len(crdt.WriteID{}))), Deleted: w.Value.Deleted,
-			Bytes: w.Value.Bytes}
+			Bytes: w.Value.Bytes, UseReserve: w.UseReserve && s.hasFeature(featureUseReserve)}
 	}
 	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
@@ -193,6 +202,11 @@ func (s *Store) validateWrites(writes []Write) error {
 		}
 		if n := len(w.Value.Bytes); n > s.valueMax {
 			return invalidf("value of %v: %d bytes; at most %d", w.Key, n, s.valueMax)
+		}
+		if !w.Value.Deleted && !w.UseReserve {
+			if err := s.checkContentFits(itemPK(w.Bucket, w.PK)); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -102,6 +102,8 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v model.Version, d
 	sums, err := body.Sums()
 	if err == nil && len(data) == 0 {
 		err = s.checkRowFits(model.PartitionKeyOf(b))
+	} else if err == nil && s.checkContentFits != nil {
+		err = s.checkContentFits(model.PartitionKeyOf(b))
 	}
 	if err != nil {
 		return Info{}, err

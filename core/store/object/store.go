@@ -54,9 +54,12 @@ type Config struct {
 	// CheckUploadFits returns an error that wraps block.ErrDiskFull if the cluster has no room for size bytes of
 	// blocks. If it is nil, only the replicas refuse blocks.
 	CheckUploadFits func(ctx context.Context, size int64, coded bool) error
-	// CheckRowFits, if not nil, returns such an error if the replicas of a partition key are full. Replicas refuse only
-	// content, so this keeps empty objects, copies, uploads and needless delete markers from using up their reserve.
+	// CheckRowFits, if not nil, returns such an error if the replicas of a partition key are full. They still
+	// accept rows without content, so this keeps empty objects, copies, uploads, tags and needless delete markers
+	// out of their reserve.
 	CheckRowFits func(pk []byte) error
+	// CheckContentFits, if not nil, takes the place of CheckRowFits for objects with inline content.
+	CheckContentFits func(pk []byte) error
 	// IsBlockLost, if not nil, reports whether every member has searched all its disks for a block in vain.
 	IsBlockLost func(context.Context, block.Hash) bool
 }
@@ -86,10 +89,11 @@ type sharedState struct {
 	failedUploads *failedUploadReleaser
 	versions      *versionRepairJob
 
-	lookUpBucket    func(ctx context.Context, name string) (bucket.Bucket, error)
-	hasFeature      func(membership.Feature) bool
-	checkUploadFits func(ctx context.Context, size int64, coded bool) error
-	checkRowFits    func(pk []byte) error
+	lookUpBucket     func(ctx context.Context, name string) (bucket.Bucket, error)
+	hasFeature       func(membership.Feature) bool
+	checkUploadFits  func(ctx context.Context, size int64, coded bool) error
+	checkRowFits     func(pk []byte) error
+	checkContentFits func(pk []byte) error // may be nil
 
 	blockSize   int64
 	partSizeMin int64
@@ -118,7 +122,7 @@ func New(c Config) *Store {
 	if s.checkUploadFits == nil {
 		s.checkUploadFits = func(context.Context, int64, bool) error { return nil }
 	}
-	s.checkRowFits = c.CheckRowFits
+	s.checkRowFits, s.checkContentFits = c.CheckRowFits, c.CheckContentFits
 	if s.checkRowFits == nil {
 		s.checkRowFits = func([]byte) error { return nil }
 	}

@@ -40,6 +40,8 @@ type ConditionalWrite struct {
 	// validated before there is a proposal, and never stored. Without a probe, a write that only one outdated replica
 	// has accepted can take effect behind a Barrier.
 	Probe []replica.Row
+	// UseReserve sets replica.PaxosRequest.UseReserve.
+	UseReserve bool
 }
 
 // ErrConflict means that a conditional write lost against concurrent conditional writes of the same row until
@@ -120,7 +122,7 @@ func runConditional[R any](ctx context.Context, t *Tables, c ConditionalWrite,
 	defer revoke()
 	write := conditional.Write{Subject: c.Subject, Row: c.Row, ID: c.ID, Began: c.Began, Build: c.Build,
 		Check: func(read conditional.Read) error { return c.Check(read.(rowRead).FetchResult) },
-		Probe: c.Probe, Lasting: c.Lasting}
+		Probe: c.Probe, Lasting: c.Lasting, UseReserve: c.UseReserve}
 
 	type result struct {
 		value R

@@ -38,6 +38,8 @@ type Client struct {
 	Secret   auth.Secret
 	// Now returns the time used to sign requests. It is time.Now outside the simulator.
 	Now func() time.Time
+	// UseReserve is optional, and makes Insert and InsertIf send k2v.UseReserveHeader.
+	UseReserve bool
 }
 
 // CausalityToken is an opaque causality token that identifies the values a client has read. It is empty if the client
@@ -98,6 +100,9 @@ func (c *Client) DoRaw(ctx context.Context, method, target string, header http.H
 	}
 	if header == nil {
 		header = http.Header{}
+	}
+	if c.UseReserve && method == http.MethodPut {
+		header.Set(k2v.UseReserveHeader, "true")
 	}
 	req := (&http.Request{Method: method, URL: u, Host: u.Host, Header: header, Body: http.NoBody,
 		ContentLength: int64(len(body))}).WithContext(ctx)

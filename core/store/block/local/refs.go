@@ -106,8 +106,20 @@ func RegisterTables(r *replica.Registry) *RefTable {
 			},
 			OnMerge: rows.onMerge, OnRepair: rows.onRepair, OnLoss: rows.onLoss, OnMove: rows.onMove,
 		},
+		SpaceHooks: replica.SpaceHooks[refRow]{Growth: growthOfRef},
 	})
 	return rows
+}
+
+// growthOfRef implements replica.SpaceHooks.Growth.
+func growthOfRef(stored *refRow, in refRow) replica.Growth {
+	switch {
+	case stored != nil:
+		return replica.InPlace
+	case in.isLive():
+		return replica.AddsData
+	}
+	return replica.AddsRecord
 }
 
 // onMove updates the repair and delete queues when a layout migration moves a reference to other nodes.

@@ -108,7 +108,9 @@ func (s *Store) RestoreReference(ctx context.Context, h Hash, ref Ref) (restored
 		return false, err
 	}
 	err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-		return rows(h[:]).ApplyRows([]replica.Row{row})
+		tx := rows(h[:])
+		tx.SkipSpaceChecks() // no block is freed until the references are restored
+		return tx.ApplyRows([]replica.Row{row})
 	})
 	return err == nil, err
 }

@@ -61,7 +61,8 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 
 		// Only a refusal proves that nothing was committed. After any other error, the file has to stay.
 		held, err = written.Holding, s.commitReference(ctx, h, &written, ref, p)
-		if errors.Is(err, ErrReferenceDeleted) || errors.Is(err, migration.ErrOldLayout) {
+		if errors.Is(err, ErrReferenceDeleted) || errors.Is(err, migration.ErrOldLayout) ||
+			errors.Is(err, ErrDiskFull) {
 			err = errors.Join(err, s.settleUnrecorded(ctx, h, written))
 		}
 		if err != nil && have {

@@ -457,8 +457,10 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 
 			IsAbandoned: rows.isContentAbandoned, OnAbandoned: rows.onContentAbandoned,
 		},
-		TxHooks:    replica.TxHooks[ContentRow]{OnMerge: rows.onContentMerge, Verify: verifyContent},
-		SpaceHooks: replica.SpaceHooks[ContentRow]{Data: func(c ContentRow) bool { return len(c.Data) > 0 }},
+		TxHooks: replica.TxHooks[ContentRow]{OnMerge: rows.onContentMerge, Verify: verifyContent},
+		SpaceHooks: replica.SpaceHooks[ContentRow]{
+			Data: func(c ContentRow) bool { return len(c.Data) > 0 }, Growth: growthOfContent,
+		},
 	})
 
 	rows.Uploads = replica.Register(r, replica.TableDef[UploadRow]{ID: replica.Upload, Name: "upload",
@@ -476,7 +478,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 				return rows.MarkKeyContentAsGarbage(tx, []byte(ObjectKeyOf(at.Sort)))
 			},
 		},
-		SpaceHooks: replica.SpaceHooks[UploadRow]{Usage: usageOfUpload},
+		SpaceHooks: replica.SpaceHooks[UploadRow]{Usage: usageOfUpload, Growth: growthOfUpload},
 	})
 
 	rows.registerObjects(r)
@@ -523,7 +525,7 @@ func (t *Tables) registerObjects(to *replica.Registry) {
 				return t.verifyObject(reader, at.Sort, o)
 			},
 		},
-		SpaceHooks: replica.SpaceHooks[ObjectRow]{Usage: usageOfObject},
+		SpaceHooks: replica.SpaceHooks[ObjectRow]{Usage: usageOfObject, Growth: growthOfObject},
 	})
 }
 

@@ -190,7 +190,7 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 				return t.verifyObject(reader, []byte(ObjectKeyOf(at.Sort)), o)
 			},
 		},
-		SpaceHooks: replica.SpaceHooks[ObjectRow]{Usage: usageOfVersion},
+		SpaceHooks: replica.SpaceHooks[ObjectRow]{Usage: usageOfVersion, Growth: growthOfObject},
 	})
 }
 

@@ -372,7 +372,7 @@ func (t *typedTable[T]) completeFromProposal(tx *Tx, at Address, v T) (whole boo
 		return err == nil && !s.Derived()
 	})
 	learned := *tx
-	learned.checkSpace = nil // the parts only move from the acceptor to their table
+	learned.SkipSpaceChecks() // the parts only move from the acceptor to their table
 	if _, err := learned.MergeFrom(Learned, parts); err != nil {
 		return false, err
 	}
@@ -446,6 +446,8 @@ type PaxosRequest struct {
 	Plan       migration.Plan `cbor:"8,keyasint,omitzero"`
 	// Parts must be present on the replica. It is set only from feature level 4.
 	Parts *RequiredParts `cbor:"9,keyasint,omitempty"`
+	// UseReserve is the argument of Tx.UseReserve. It is set only from feature level 4.
+	UseReserve bool `cbor:"10,keyasint,omitempty"`
 }
 
 // PaxosReply is a replica's reply to a PaxosRequest.
@@ -488,6 +490,7 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 		}
 		tx := s.newTx(w, q.Row.PK, &after)
 		tx.origin, tx.stampMax, tx.began, tx.unsynced = Coordinator, stampMax, q.Began, !p.InSync
+		tx.UseReserve(q.UseReserve)
 		d := &paxosStep{PaxosRequest: q, Schema: schema, env: s.env, tx: tx, key: tx.KeyOf(q.Row.Table, q.Row.Sort)}
 		if !p.InSync {
 			d.unsyncedFloor = s.unsyncedFloor(w)
@@ -596,8 +599,11 @@ func (ps *paxosStep) assertTransition(before Acceptor) bool {
 // validateProbe refuses a Prepare phase if the write that follows would be refused. Once any replica has accepted a
 // proposal, a recovery may have to decide it without validation.
 func (ps *paxosStep) validateProbe() error {
-	if ps.Phase != Prepare || ps.Proposal == nil {
+	if ps.Phase != Prepare {
 		return nil
+	}
+	if ps.Proposal == nil {
+		return ps.checkSpaceForPromise()
 	}
 	return ps.validateRows(ps.Proposal.Rows)
 }
@@ -708,7 +714,7 @@ func (ps *paxosStep) applyDecision() (ok bool, err error) {
 	// Accepted rows only move from the acceptor to their tables. A full replica must allow that, or reads that have to
 	// store the decision first would fail.
 	if ps.hasAcceptedProposal() {
-		ps.tx.checkSpace = nil
+		ps.tx.SkipSpaceChecks()
 	}
 	purged, err := ps.tx.MergeFrom(Learned, rows)
 	if err != nil {

@@ -163,12 +163,11 @@ type TxHooks[T any] struct {
 
 // SpaceHooks account for the storage that rows use. Each is optional.
 type SpaceHooks[T any] struct {
-	// Data reports whether a row carries content that occupies space permanently. Such rows, from any sender,
-	// are rejected while StoreConfig.CheckSpace returns an error.
+	// Data reports whether a row carries content, which a client cannot add while StoreConfig.CheckSpace fails.
 	Data func(T) bool
-	// HasDataOf reports whether the stored row already has all content of an incoming row, which a full node then
-	// accepts. It lets a client delete a part of a row's content.
-	HasDataOf func(stored, in T) bool
+	// Growth classifies an incoming row for a node that is out of space. stored is nil if the row is missing. By
+	// default, a row with content is AddsData, and any other is AddsRecord if it is missing, and otherwise InPlace.
+	Growth func(stored *T, in T) Growth
 	// Usage returns the counters that an encoded row contributes to Store.LocalUsage. It runs on every change,
 	// so it should extract fields with PickUint instead of decoding the row.
 	Usage func(sort, row []byte) merkle.Usage

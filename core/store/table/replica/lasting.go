@@ -94,6 +94,7 @@ func (tx *Tx) mergeLastingRows(state PaxosState, p *Proposal) error {
 	}
 	learned := *tx
 	learned.began = 0
+	learned.SkipSpaceChecks() // the rows only move from the acceptor to their tables
 	_, err := learned.MergeFrom(Learned, missing)
 	return err
 }

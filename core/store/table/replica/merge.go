@@ -188,20 +188,6 @@ func (tx *Tx) MergeFrom(origin Origin, rows []Row) (purged hlc.Stamp, err error)
 	return 0, err
 }
 
-// checkSpaceForRow returns an error if a row would add data to a full node. encoded is the encoding of row.
-func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []byte) error {
-	if tx.checkSpace == nil || t.def.Data == nil || !t.def.Data(row) || tx.hasExactRow(t, at.Sort, encoded) {
-		return nil
-	}
-	full := tx.checkSpace(tx.origin)
-	if full != nil && t.def.HasDataOf != nil {
-		if stored, ok, err := t.Get(&tx.Reader, at.Sort); err != nil || ok && t.def.HasDataOf(stored, row) {
-			return err
-		}
-	}
-	return full
-}
-
 // hasExactRow reports whether the local row at sort has exactly the given encoded value.
 func (tx *Tx) hasExactRow(s Schema, sort, value []byte) bool {
 	id, _, _ := s.Describe()

@@ -22,9 +22,9 @@ type StoreConfig struct {
 	// CheckSpace returns an error that wraps ErrFull if the node has no free space for more data. It must not
 	// block. If it is nil, space is unlimited.
 	CheckSpace func() error
-	// CheckRepairSpace, if not nil, replaces CheckSpace for rows that some replica has already accepted, and should
-	// fail later. GC rounds need identical replicas, and listings and migrations must complete pending conditional
-	// writes, so a full replica that refused these rows could not be emptied.
+	// CheckRepairSpace, if not nil, replaces CheckSpace for rows that have no content or that some replica has already
+	// accepted, and should fail later. GC rounds need identical replicas, and listings and migrations must complete
+	// pending conditional writes. Its error may also wrap ErrReserveLow.
 	CheckRepairSpace func() error
 	// MinAge is the minimum age at which a tombstone may be collected. Zero disables collection.
 	MinAge time.Duration
@@ -40,26 +40,15 @@ type StoreConfig struct {
 	DigestsParts func() bool
 }
 
-// checkSpace returns an error if the node has no free space for data of the given origin.
-func (c StoreConfig) checkSpace(origin Origin) error {
-	switch {
-	case origin != Coordinator && origin != Local && c.CheckRepairSpace != nil:
-		return c.CheckRepairSpace()
-	case c.CheckSpace != nil:
-		return c.CheckSpace()
-	}
-	return nil
-}
-
 // Store holds one node's local copy of the table rows.
 type Store struct {
-	env        rt.Env
-	kv         kv.Store
-	clock      *hlc.Clock
-	registry   *Registry
-	checkSpace func(Origin) error
-	minAge     time.Duration
-	closed     *closedStampSummary
+	env      rt.Env
+	kv       kv.Store
+	clock    *hlc.Clock
+	registry *Registry
+	space    *spaceAdmission
+	minAge   time.Duration
+	closed   *closedStampSummary
 	// purgeDelay is the time between raising the GC watermark and purging, as measured by complianceClock.
 	complianceClock func() time.Duration
 	purgeDelay      time.Duration
@@ -75,8 +64,10 @@ type Store struct {
 // ExpeditedRequestMax is the maximum duration of a request while garbage collection is expedited.
 const ExpeditedRequestMax = time.Minute
 
-// ExpediteGC caps the purge delay at ExpeditedRequestMax for the duration d.
+// ExpediteGC caps the purge delay at ExpeditedRequestMax for the duration d, and renews the allowances of a
+// full node.
 func (s *Store) ExpediteGC(d time.Duration) {
+	s.space.renewAllowances()
 	s.expeditedUntil.Store(int64(s.env.Now() + d))
 	for _, f := range s.onExpedite {
 		f()
@@ -103,7 +94,7 @@ func NewStore(c StoreConfig) *Store {
 		c.ComplianceClock = c.Env.Now
 	}
 	s := &Store{env: c.Env, onUnreadable: c.OnUnreadable, clock: c.Clock, registry: c.Registry,
-		checkSpace: c.checkSpace, minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
+		space: newSpaceAdmission(c), minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
 		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay, digestsParts: c.DigestsParts}
 	s.kv = reportingStore{c.KV, s}
 	return s
@@ -130,7 +121,7 @@ func (s *Store) UpdateLocal(ctx context.Context, f func(rows func(pk []byte) *Tx
 
 // newTx returns a Tx for a partition key in a local write transaction.
 func (s *Store) newTx(w kv.Writer, pk []byte, after *[]func()) *Tx {
-	return &Tx{Reader: *NewReader(w, pk), w: w, registry: s.registry, origin: Local, checkSpace: s.checkSpace,
+	return &Tx{Reader: *NewReader(w, pk), w: w, registry: s.registry, origin: Local, space: s.space,
 		afterCommit: after, closed: s.closed, store: s}
 }
 

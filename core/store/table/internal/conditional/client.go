@@ -33,6 +33,8 @@ type client struct {
 	countsReplaced bool
 	// closesAtQuorum makes a recovery end with closeBallotAtQuorum.
 	closesAtQuorum bool
+	// useReserve is Write.UseReserve.
+	useReserve bool
 
 	maxStampSeen hlc.Stamp               // highest ballot timestamp in any reply
 	causes       []quorum.ReplicaFailure // failures of the last unsuccessful round
@@ -82,6 +84,7 @@ func (c *client) sendToAll(view migration.View, req replica.PaxosRequest) *Round
 // partition. It is therefore asked about the newest layout, with which it is in sync only once it has copied the rows.
 func (c *client) call(ctx context.Context, view migration.View, to rt.NodeID,
 	req replica.PaxosRequest) (*replica.FetchResponse, error) {
+	req.UseReserve = c.useReserve
 	req.Plan = view.Plan()
 	if !slices.Contains(view.ReadSet().Nodes, to) {
 		req.Plan.Anchor, req.Plan.Salvage = req.Plan.Newest, false

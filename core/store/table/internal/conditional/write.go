@@ -26,6 +26,8 @@ type Write struct {
 	Probe []replica.Row
 	// Lasting sets replica.Proposal.Lasting.
 	Lasting bool
+	// UseReserve sets replica.PaxosRequest.UseReserve.
+	UseReserve bool
 	// Check evaluates the condition on a Read that Replicas has returned, and returns an error if it is false. It may
 	// be called several times, and on stale states.
 	Check func(Read) error
@@ -56,6 +58,7 @@ var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Mil
 // Source: DESIGN.md, "A write".
 func (c *Coordinator) Decide(ctx context.Context, w Write) (*Decision, error) {
 	p := &proposer{client: c.newClient(w.Row, w.Subject), write: w}
+	p.useReserve = w.UseReserve
 	head, err := p.run(ctx)
 	if err != nil {
 		return nil, err

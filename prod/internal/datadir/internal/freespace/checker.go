@@ -58,11 +58,16 @@ func (c *MetadataChecker) checkUncached() error {
 	return fmt.Errorf("%w: only the reserve is left: free up space on %s", replica.ErrFull, c.Path)
 }
 
-// CheckRepair is like check for rows of other replicas, which may use half of the reserve.
+// CheckRepair is like check for rows of other replicas, which may use half of the reserve. Its error wraps
+// replica.ErrReserveLow if only a quarter is left, or less than the three allowances.
 func (c *MetadataChecker) CheckRepair() error {
 	full := c.Check()
 	if full == nil || c.hasHalfOfReserve() {
 		return nil
+	}
+	space, err := c.Quota.MeasureSpace(c.Path, c.Reserve)
+	if err != nil || space.Free <= max(space.Reserve/4, 3*replica.AllowanceBytes) {
+		return fmt.Errorf("%w; %w", full, replica.ErrReserveLow)
 	}
 	return full
 }

@@ -1,0 +1,171 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+)
+
+// AllowanceBytes is the size of each of the three allowances from which a node admits rows after a space check has
+// failed. Together they leave enough of the smallest default reserve for the compaction of metadata.
+const AllowanceBytes = 8 << 20
+
+// ErrReserveLow accompanies ErrFull in the result of StoreConfig.CheckRepairSpace if the disk has no room for new
+// allowances.
+var ErrReserveLow = errors.New("the reserve is nearly used up")
+
+// Growth classifies a row by the space that merging it takes.
+type Growth uint8
+
+// The classes of rows.
+const (
+	// InPlace rows delete or amend a stored row, and cannot enlarge it without bound. They are always admitted.
+	InPlace Growth = iota
+	// AddsRecord rows take new space, but a deletion may need them. An example is a delete marker.
+	AddsRecord
+	// AddsData rows describe new data.
+	AddsData
+)
+
+// allowance counts the bytes that a node has admitted since a space check last succeeded.
+type allowance struct{ used atomic.Int64 }
+
+func (a *allowance) renew() { a.used.Store(0) }
+
+// charge takes bytes from the allowance. If they do not fit, it returns an error that wraps full.
+func (a *allowance) charge(bytes int64, full error) error {
+	if a.used.Add(bytes) <= AllowanceBytes {
+		return nil
+	}
+	a.used.Add(-bytes)
+	if errors.Is(full, ErrReserveLow) {
+		return full
+	}
+	return fmt.Errorf("%w; the allowance for deletions is used up: renew it with granary gc --now --yes", full)
+}
+
+// spaceAdmission holds a node's space checks and allowances. The allowances are separate so that one kind of write
+// cannot starve the others.
+//
+// Source: DESIGN.md, "Space".
+type spaceAdmission struct {
+	checkSpace, checkRepairSpace func() error // see StoreConfig
+
+	values  allowance // for content in a transaction that has called UseReserve
+	records allowance // for AddsRecord rows
+	catchUp allowance // for the AddsData rows of other replicas, while garbage collection is expedited
+}
+
+func newSpaceAdmission(c StoreConfig) *spaceAdmission {
+	a := &spaceAdmission{checkSpace: c.CheckSpace, checkRepairSpace: c.CheckRepairSpace}
+	if a.checkSpace == nil {
+		a.checkSpace = func() error { return nil }
+	}
+	if a.checkRepairSpace == nil {
+		a.checkRepairSpace = a.checkSpace
+	}
+	return a
+}
+
+// checkFreeSpace runs the check for new content or for any other row. If that succeeds, the rows that were admitted
+// beyond it fit by now, so their allowances are renewed.
+func (a *spaceAdmission) checkFreeSpace(isNewContent bool) error {
+	if isNewContent {
+		err := a.checkSpace()
+		if err == nil {
+			a.values.renew()
+		}
+		return err
+	}
+	err := a.checkRepairSpace()
+	if err == nil {
+		a.records.renew()
+		a.catchUp.renew()
+	}
+	return err
+}
+
+// renewAllowances renews all allowances at an operator's request, if the disk has room for them.
+func (a *spaceAdmission) renewAllowances() {
+	if !errors.Is(a.checkRepairSpace(), ErrReserveLow) {
+		a.values.renew()
+		a.records.renew()
+		a.catchUp.renew()
+	}
+}
+
+// UseReserve sets whether a full node admits the transaction's content from a bounded allowance. It is for
+// applications that have to write in order to delete.
+func (tx *Tx) UseReserve(use bool) { tx.useReserve = use }
+
+// SkipSpaceChecks admits the transaction's rows however full the node is. It is for rows whose number is bounded by
+// data that the node already stores.
+func (tx *Tx) SkipSpaceChecks() { tx.space = nil }
+
+// checkSpaceForRow returns an error if the node has no space for a row. encoded is the encoding of row.
+func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []byte) error {
+	// Global rows must always arrive, because they revoke access. The rows that hooks write follow from one that has
+	// been admitted, but a client's K2V write is a local one too.
+	if tx.space == nil || t.def.Global || tx.origin == Local && t.def.Data == nil {
+		return nil
+	}
+	isNew := tx.origin == Coordinator || tx.origin == Local
+	hasContent := t.def.Data != nil && t.def.Data(row)
+	full := tx.space.checkFreeSpace(isNew && hasContent)
+	if full == nil || tx.hasExactRow(t, at.Sort, encoded) {
+		return nil
+	}
+
+	growth, err := t.classifyGrowth(tx, at, row)
+	if err != nil || growth == InPlace {
+		return err
+	}
+	bytes := RowCharge(len(at.Sort), len(encoded))
+	if growth == AddsRecord {
+		// A learned row takes the place of its acceptor, whose promise could otherwise never be resolved.
+		if tx.origin == Learned && tx.w.Get(acceptorKey(tx.KeyOf(t.def.ID, at.Sort))) != nil {
+			return nil
+		}
+		return tx.space.records.charge(bytes, full)
+	}
+	if tx.useReserve {
+		return tx.space.values.charge(bytes, full)
+	}
+
+	// The block references and parts of deleted data stay live until a GC round, which needs them on every replica.
+	// Content is needed only by a conditional deletion, which first brings its predecessor to a quorum.
+	isNeeded := !isNew && (!hasContent || tx.origin == Learned || tx.origin == WriteBack)
+	if isNeeded && tx.store.GCExpedited() && !errors.Is(full, ErrReserveLow) {
+		return tx.space.catchUp.charge(bytes, full)
+	}
+	return full
+}
+
+// checkSpaceForPromise treats the first promise for a missing row like the AddsRecord row that will replace it.
+func (ps *paxosStep) checkSpaceForPromise() error {
+	if ps.row.Value != nil || ps.acceptor.Promised != (Ballot{}) {
+		return nil
+	}
+	if full := ps.tx.space.checkFreeSpace(false); full != nil {
+		return ps.tx.space.records.charge(RowCharge(len(ps.key), len(ps.Row.Query.Args)), full)
+	}
+	return nil
+}
+
+// classifyGrowth applies SpaceHooks.Growth or its default.
+func (t *typedTable[T]) classifyGrowth(tx *Tx, at Address, row T) (Growth, error) {
+	stored, exists, err := t.Get(&tx.Reader, at.Sort)
+	switch {
+	case err != nil:
+		return 0, err
+	case t.def.Growth != nil && exists:
+		return t.def.Growth(&stored, row), nil
+	case t.def.Growth != nil:
+		return t.def.Growth(nil, row), nil
+	case t.def.Data != nil && t.def.Data(row):
+		return AddsData, nil
+	case exists:
+		return InPlace, nil
+	}
+	return AddsRecord, nil
+}
