@@ -308,6 +308,7 @@ func (a *Account) checkCopyLimit(ctx context.Context, n int) error {
 // Errors: ErrNoMessage.
 func (a *Account) checkBlobsRetained(ctx context.Context, list []Message) error {
 	list = slices.Clone(list)
+	var expunged []Message
 	for _, m := range a.loadedMailboxes() {
 		v := m.View()
 		if v == nil || !slices.ContainsFunc(list, func(msg Message) bool { return v.retainsMessage(msg, 0) }) {
@@ -317,13 +318,18 @@ func (a *Account) checkBlobsRetained(ctx context.Context, list []Message) error 
 		if err != nil {
 			return err
 		}
+		for _, msg := range list {
+			if _, live := v.Messages.Find(msg.UID); !live && v.retainsMessage(msg, 0) {
+				expunged = append(expunged, msg)
+			}
+		}
 		since := stampAt(a.env.Wall().Add(-a.config.KeepDeleted))
 		list = slices.DeleteFunc(list, func(msg Message) bool { return v.retainsMessage(msg, since) })
 	}
 	if len(list) > 0 {
 		return fmt.Errorf("%w: UID %d was expunged", ErrNoMessage, list[0].UID)
 	}
-	return nil
+	return a.checkNotPurged(ctx, expunged)
 }
 
 // checkStillListed retires the account if its address has left the directory. The profile does not show that while

@@ -46,6 +46,7 @@ type appendRequest struct {
 	entries []messageEntry
 	ready   *rt.Future[struct{}] // set once the blobs are stored
 	done    *rt.Future[UID]      // the first assigned UID, or errConflict if ready was set too late
+	isCopy  bool                 // the blobs were stored before the request
 }
 
 // claimError is a failure to claim UIDs. Unlike a later failure, it proves that no entry was sent to the log.
@@ -119,7 +120,7 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 		store = noop
 	}
 
-	uids, err := u.appenderFor(id).addEntries(ctx, entries, store)
+	uids, err := u.appenderFor(id).appendEntries(ctx, entries, false, store)
 	if err == nil {
 		u.addUsage(size)
 	} else if errors.As(err, new(claimError)) {
@@ -138,10 +139,16 @@ func (u *user) discardUploads(entries []messageEntry) {
 	u.runInBackground("discard uploads", func(ctx context.Context) error { return u.bucket.deleteBlobs(ctx, blobs) })
 }
 
-// addEntries adds entries to the mailbox and returns their UIDs. prepare runs concurrently with the UID
-// claim, and the entries become visible only after it has succeeded.
+// addEntries is appendEntries for messages that are already stored.
 func (a *appender) addEntries(ctx context.Context, entries []messageEntry, prepare func(context.Context) error) (
-	uids []UID, err error) {
+	[]UID, error) {
+	return a.appendEntries(ctx, entries, true, prepare)
+}
+
+// appendEntries adds entries to the mailbox and returns their UIDs. prepare runs concurrently with the UID
+// claim, and the entries become visible only after it has succeeded. A full store accepts only copies.
+func (a *appender) appendEntries(ctx context.Context, entries []messageEntry, isCopy bool,
+	prepare func(context.Context) error) (uids []UID, err error) {
 	ready := rt.NewFuture[struct{}](a.env)
 	waitPrepare := a.runAsync(ctx, func(ctx context.Context) error {
 		err := rt.Guard(a.env, "mail blobs", func() error { return prepare(ctx) })
@@ -151,9 +158,9 @@ func (a *appender) addEntries(ctx context.Context, entries []messageEntry, prepa
 
 	for part := range slices.Chunk(entries, claimBatchLimit(a.env)) {
 		var first UID
-		if first, err = a.enqueueRequest(part, ready).Get(ctx); errors.Is(err, errConflict) {
+		if first, err = a.enqueueRequest(part, isCopy, ready).Get(ctx); errors.Is(err, errConflict) {
 			if _, err = ready.Get(ctx); err == nil {
-				first, err = a.enqueueRequest(part, ready).Get(ctx)
+				first, err = a.enqueueRequest(part, isCopy, ready).Get(ctx)
 			}
 		}
 		if err != nil {
@@ -176,8 +183,8 @@ func (a *appender) addEntries(ctx context.Context, entries []messageEntry, prepa
 	return uids, err
 }
 
-func (a *appender) enqueueRequest(entries []messageEntry, ready *rt.Future[struct{}]) *rt.Future[UID] {
-	req := &appendRequest{entries, ready, rt.NewFuture[UID](a.env)}
+func (a *appender) enqueueRequest(entries []messageEntry, isCopy bool, ready *rt.Future[struct{}]) *rt.Future[UID] {
+	req := &appendRequest{entries, ready, rt.NewFuture[UID](a.env), isCopy}
 	a.lock.Lock()
 	a.waiting = append(a.waiting, req)
 	a.lock.Unlock()
@@ -235,7 +242,8 @@ func (a *appender) nextBatch() (batch []*appendRequest, n int) {
 
 // commitBatch claims n UIDs and writes the entries of the requests whose blobs are stored within blobWait.
 func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n int) error {
-	r, prev, err := a.claimUIDs(ctx, n)
+	forUploads := !slices.ContainsFunc(batch, func(req *appendRequest) bool { return req.isCopy })
+	r, prev, err := a.claimUIDs(ctx, n, forUploads)
 	if err != nil {
 		return claimError{err}
 	}
@@ -297,12 +305,12 @@ func (a *appender) finishClaim(ctx context.Context, r *logRow, prev uint64) erro
 //
 // Errors: ErrLimit. Cost: two round trips, or three if another server has claimed UIDs since this server's
 // last claim.
-func (a *appender) claimUIDs(ctx context.Context, n int) (r *logRow, prev uint64, err error) {
+func (a *appender) claimUIDs(ctx context.Context, n int, forUploads bool) (r *logRow, prev uint64, err error) {
 	err = a.retryOnConflict(ctx, func(attempt int) error {
 		// After two conflicts, skip a random number of UIDs. Otherwise a busy server could starve this one.
 		skip := a.env.Rand("mail").Uint64N(1 << max(0, 2*min(attempt-1, 5)))
-		if r, prev, err = a.tryClaim(ctx, n, skip); errors.Is(err, errStaleHighestUID) {
-			r, prev, err = a.tryClaim(ctx, n, skip)
+		if r, prev, err = a.tryClaim(ctx, n, skip, forUploads); errors.Is(err, errStaleHighestUID) {
+			r, prev, err = a.tryClaim(ctx, n, skip, forUploads)
 		}
 		return err
 	})
@@ -317,7 +325,8 @@ var errStaleHighestUID = fmt.Errorf("%w: the cached highest UID was stale", errC
 // expired, it also reads concurrently with the write to detect a conflict sooner.
 //
 // Errors: errConflict, errStaleHighestUID, ErrLimit.
-func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow, prev uint64, err error) {
+func (a *appender) tryClaim(ctx context.Context, n int, skip uint64, forUploads bool) (r *logRow, prev uint64,
+	err error) {
 	a.lock.Lock()
 	first, fresh := uint64(a.highestUID)+1+skip, a.env.Now() < a.highestUIDExpiry
 	a.highestUID = UID(min(first+uint64(n)-1, math.MaxUint32))
@@ -327,7 +336,7 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow,
 		return nil, 0, fmt.Errorf("%w: the mailbox has run out of UIDs; move its messages to a new mailbox", ErrLimit)
 	}
 	r = &logRow{First: UID(first), last: UID(first) + UID(n) - 1, Since: max(a.env.Wall().Unix(), 1)}
-	r.key = claimKey(r.last, a.randomSuffix())
+	r.key, r.forUploads = claimKey(r.last, a.randomSuffix()), forUploads
 	waitEarlyCheck := func() error { return nil }
 	if !fresh {
 		waitEarlyCheck = a.runAsync(ctx, func(ctx context.Context) error {

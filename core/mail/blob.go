@@ -87,7 +87,7 @@ func (u *user) storeBlob(ctx context.Context, id BlobID, message []byte) error {
 	if putErr := waitPut(); putErr != nil {
 		return putErr
 	} else if err == nil {
-		_, err = u.bucket.insertItem(ctx, summaryPartition(name), name, "", sealed)
+		_, err = u.bucket.withoutReserve().insertItem(ctx, summaryPartition(name), name, "", sealed)
 	}
 	return err
 }

@@ -37,7 +37,15 @@ type bucketClient struct {
 func (s *server) newBucket(name string) *bucketClient {
 	b := &bucketClient{server: s, name: name, k2v: s.config.K2V, s3: s.config.S3}
 	b.k2v.Bucket, b.s3.Name = name, name
+	b.k2v.UseReserve = true // see DESIGN.md, "A full store"
 	return b
+}
+
+// withoutReserve returns a client whose writes a full store refuses. It is for the items of new messages.
+func (b *bucketClient) withoutReserve() *bucketClient {
+	plain := *b
+	plain.k2v.UseReserve = false
+	return &plain
 }
 
 // itemSearch returns a K2V search for a single item. It includes tombstones, because overwriting a deleted

@@ -72,7 +72,7 @@ func (a *Account) CollectGarbage(ctx context.Context) error {
 	if err := a.checkResumed(); err != nil {
 		return err
 	}
-	scan, err := a.scanAccount(ctx)
+	scan, err := a.scanAccount(ctx, deletionSet{})
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (a *Account) CollectGarbage(ctx context.Context) error {
 	}
 
 	// The records are dropped last, because an interrupted collection needs them again.
-	if err := a.deleteExpiredMessages(ctx, scan); err != nil {
+	if _, err := a.deleteExpiredMessages(ctx, scan); err != nil {
 		return err
 	}
 	if err := a.deleteObsoleteObjects(ctx, scan); err != nil {
@@ -92,23 +92,23 @@ func (a *Account) CollectGarbage(ctx context.Context) error {
 	return a.dropExpiredRecords(ctx, scan)
 }
 
-// deleteExpiredMessages deletes the blobs that are garbage. It starts from a listing, so that it does not
-// repeat the work of a collection that has timed out.
-func (a *Account) deleteExpiredMessages(ctx context.Context, scan *accountScan) error {
+// deleteExpiredMessages deletes the blobs that are garbage, and returns their number. It starts from a listing, so
+// that it does not repeat the work of a collection that has timed out.
+func (a *Account) deleteExpiredMessages(ctx context.Context, scan *accountScan) (int, error) {
 	blobs, err := a.bucket.listBlobs(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	blobs = slices.DeleteFunc(blobs, func(blob BlobID) bool { return !scan.blobs[blob].isGarbage() })
 	for _, blob := range blobs {
 		r := scan.blobs[blob]
 		if !a.env.Always(r.deleted, "a collected message was expunged, or its mailbox was deleted") ||
 			!a.env.Always(!r.live && !r.retained, "no mailbox contains or retains a collected message") {
-			return rt.ErrAssertion
+			return 0, rt.ErrAssertion
 		}
 	}
 	a.env.Sometimes("mail blob swept", len(blobs) > 0)
-	return a.bucket.deleteBlobs(ctx, blobs)
+	return len(blobs), a.bucket.deleteBlobs(ctx, blobs)
 }
 
 // deleteObsoleteObjects deletes the old checkpoints and index pages that no mailbox uses.
@@ -143,7 +143,8 @@ func (a *Account) dropExpiredRecords(ctx context.Context, scan *accountScan) err
 		if scan.expiredBoxes[box.ID] {
 			purge[box.ID] = len(needless) == len(expired)
 		} else if len(needless) > 0 {
-			if err := a.privateMailbox(box.ID).writeCheckpointWithout(ctx, uidsOf(needless)); err != nil {
+			err := a.privateMailbox(box.ID).writeCheckpointWithout(ctx, uidsOf(needless))
+			if err != nil && !hasErrorCode(err, "InsufficientStorage") { // the records can wait for free space
 				return err
 			}
 		}

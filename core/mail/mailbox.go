@@ -401,3 +401,22 @@ func (m *Mailbox) removeMessages(ctx context.Context, uids UIDSet, op FlagOp) (*
 		return present
 	}, func(part UIDSet) logRecord { return logRecord{Changed: part, Op: op, Flags: Deleted, Expunged: part} })
 }
+
+// repeatExpunges logs the removal of expunged messages again. That has no effect unless the earlier rows are lost.
+func (m *Mailbox) repeatExpunges(ctx context.Context, list []Message) error {
+	for _, op := range []FlagOp{AddFlags, RemoveFlags} {
+		var uids UIDSet
+		for _, msg := range list {
+			if msg.Flags.Has(Deleted) == (op == AddFlags) {
+				uids = uids.Add(msg.UID)
+			}
+		}
+		_, err := m.logChanges(ctx, func(*View) UIDSet { return uids }, func(part UIDSet) logRecord {
+			return logRecord{Changed: part, Op: op, Flags: Deleted, Expunged: part}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

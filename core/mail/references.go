@@ -31,6 +31,9 @@ type accountScan struct {
 	// those mailboxes, and the expired expunges of the others.
 	expiredBoxes   map[MailboxID]bool
 	expiredRecords map[MailboxID][]Message
+	// loggedRecords holds the expired expunges that no checkpoint has yet.
+	loggedRecords map[MailboxID][]Message
+	purged        deletionSet // these count as expired, whatever their age
 }
 
 // isEvidenceNeeded reports whether an expired record must be kept for a later collection. That is so while its
@@ -39,11 +42,13 @@ func (s *accountScan) isEvidenceNeeded(m Message) bool {
 	return s.blobs[m.Blob] == blobReferences{deleted: true, retained: true}
 }
 
-// scanAccount reads the references of all mailboxes. It may write checkpoints, but drops no record.
-func (a *Account) scanAccount(ctx context.Context) (*accountScan, error) {
+// scanAccount reads the references of all mailboxes. The deletions in purged count as expired. It may write log
+// rows, but drops no record.
+func (a *Account) scanAccount(ctx context.Context, purged deletionSet) (*accountScan, error) {
 	began := a.env.Wall()
 	s := &accountScan{retentionStart: a.retentionStart(), blobs: map[BlobID]blobReferences{},
-		objects: map[string]bool{}, expiredBoxes: map[MailboxID]bool{}, expiredRecords: map[MailboxID][]Message{}}
+		objects: map[string]bool{}, expiredBoxes: map[MailboxID]bool{}, expiredRecords: map[MailboxID][]Message{},
+		loggedRecords: map[MailboxID][]Message{}, purged: purged}
 	t, err := a.readTree(ctx)
 	if err != nil {
 		return nil, err
@@ -52,7 +57,7 @@ func (a *Account) scanAccount(ctx context.Context) (*accountScan, error) {
 		return nil, err
 	}
 	for _, d := range t.Deleted {
-		s.expiredBoxes[d.Info.ID] = d.At < s.retentionStart.Unix()
+		s.expiredBoxes[d.Info.ID] = d.At < s.retentionStart.Unix() || purged.mailboxes[d.Info.ID]
 	}
 
 	for _, box := range s.boxes { // one at a time and uncached, as the account may not fit in memory
@@ -65,12 +70,33 @@ func (a *Account) scanAccount(ctx context.Context) (*accountScan, error) {
 		}
 	}
 
+	if err := a.makeExpungesDurable(ctx, s); err != nil {
+		return nil, err
+	}
+
 	// Timeouts do not advance while the machine is suspended, so check the wall clock. Unix times carry no
 	// monotonic reading.
 	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
 		return nil, fmt.Errorf("the wall clock moved by %v while the mailboxes were read", elapsed)
 	}
 	return s, nil
+}
+
+// makeExpungesDurable repeats the logged expunges of the blobs that a scan has found to be unused. An unacknowledged
+// row may be on a single replica, and its message would return without content if that replica were lost. A
+// checkpoint would serve as well, but a full store has no room for one.
+func (a *Account) makeExpungesDurable(ctx context.Context, s *accountScan) error {
+	isUsed := func(msg Message) bool { return s.blobs[msg.Blob].live || s.blobs[msg.Blob].retained }
+	for _, box := range s.boxes {
+		list := slices.DeleteFunc(slices.Clone(s.loggedRecords[box.ID]), isUsed)
+		if len(list) == 0 {
+			continue
+		}
+		if err := a.privateMailbox(box.ID).repeatExpunges(ctx, list); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // privateMailbox returns a Mailbox that is not shared with sessions, and writes no background checkpoints.
@@ -90,22 +116,6 @@ func (s *accountScan) addMailbox(ctx context.Context, m *Mailbox) error {
 		return err
 	}
 
-	// An unacknowledged log row may be on a single replica, and its message returns if that replica is lost. An
-	// expunge therefore expires only once it is in a checkpoint.
-	isOld := func(msg Message) bool { return msg.ModSeq < stampAt(s.retentionStart) }
-	isDurable := func(msg Message) bool {
-		_, ok := m.base.view.expunged.Find(msg.UID)
-		return ok
-	}
-	if slices.ContainsFunc(v.expunged.Slice(), func(msg Message) bool { return isOld(msg) && !isDurable(msg) }) {
-		if err := m.writeCheckpoint(ctx); err != nil {
-			return err
-		}
-		if v, err = m.Sync(ctx); err != nil {
-			return err
-		}
-	}
-
 	s.objects[checkpointObjectKey(m.id, m.base.id)] = true
 	for _, p := range v.Messages.pages {
 		s.objects[indexObjectKey(m.id, p.messages[0].UID)] = true
@@ -114,10 +124,13 @@ func (s *accountScan) addMailbox(ctx context.Context, m *Mailbox) error {
 		s.addReferences(msg.Blob, blobReferences{live: true})
 	}
 	for _, msg := range v.expunged.Slice() {
-		if isOld(msg) && isDurable(msg) {
-			s.addExpiredRecord(m.id, msg, msg.Flags.Has(Deleted))
-		} else {
+		if msg.ModSeq >= stampAt(s.retentionStart) && !s.purged.expunges[m.id].Has(msg.UID) {
 			s.addReferences(msg.Blob, blobReferences{retained: true})
+			continue
+		}
+		s.addExpiredRecord(m.id, msg, msg.Flags.Has(Deleted))
+		if _, ok := m.base.view.expunged.Find(msg.UID); !ok {
+			s.loggedRecords[m.id] = append(s.loggedRecords[m.id], msg)
 		}
 	}
 	return nil

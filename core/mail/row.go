@@ -49,6 +49,9 @@ type logRow struct {
 	Bytes  int64  `cbor:"5,keyasint,omitempty"` // total size of the entries, for the quota
 	Sealed []byte `cbor:"6,keyasint,omitempty"` // the encrypted logRecord
 
+	// forUploads is set in a claim that this server makes only for messages that it uploads.
+	forUploads bool
+
 	key    string
 	token  client.CausalityToken
 	last   UID
@@ -173,6 +176,8 @@ func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error
 	insert := u.bucket.insertItem
 	if strings.HasPrefix(r.key, conditionalPrefix) {
 		insert = u.bucket.compareAndSwap
+	} else if r.forUploads && r.isPending() {
+		insert = u.bucket.withoutReserve().insertItem
 	}
 
 	token, err := insert(ctx, mailboxPartition(id), r.key, r.token, value)

@@ -307,7 +307,7 @@ func (m *Mailbox) logChangeAt(ctx context.Context, key string, rec logRecord) er
 // claims the UIDs first and then waits for all lower claims before it decides which messages are still late.
 func (m *Mailbox) renumberLateMessages(ctx context.Context, n int) error {
 	a := m.appenderFor(m.id)
-	r, _, err := a.claimUIDs(ctx, n)
+	r, _, err := a.claimUIDs(ctx, n, false)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func (a *Account) findUnreferencedBlobs(ctx context.Context) ([]BlobID, error) {
 	if err != nil {
 		return nil, err
 	}
-	scan, err := a.scanAccount(ctx)
+	scan, err := a.scanAccount(ctx, deletionSet{})
 	if err != nil {
 		return nil, err
 	}

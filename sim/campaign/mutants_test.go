@@ -93,7 +93,7 @@ var mutants = []mutant{
 	{"mail: a late change is not written again", 40, Options{Mail: true}, []check.ViolationKind{check.MailStale}, ""},
 	{"mail: a gap is not written down", 200, Options{Mail: true}, []check.ViolationKind{check.MailBelowUIDNext}, ""},
 	{"mail: absence counts as evidence", 3, Options{Mail: true}, []check.ViolationKind{check.MailCollected}, ""},
-	{"mail: any checkpoint drops expired expunges", 10, Options{Mail: true},
+	{"mail: only a checkpointed expunge expires", 10, Options{Mail: true},
 		[]check.ViolationKind{check.MailLeaked}, ""},
 	{"mail: an error of the store as 550", 10, Options{Mail: true}, []check.ViolationKind{check.MailRefused}, ""},
 	{"mail: a claim is recognized only by its key", 0, Options{}, []check.ViolationKind{check.MailDuplicated}, ""},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/zeebo/blake3"
 
+	"granary/core/lib/kv"
 	"granary/core/store/identity"
 	"granary/sim/wire"
 )
@@ -25,6 +26,19 @@ func (w *World) UsedBytesMax() (used int64) {
 		used = max(used, size)
 	}
 	return used
+}
+
+// paddedStore adds Machine.MetadataPadding to the reported size of a store.
+type paddedStore struct {
+	kv.Store
+	machine *Machine
+}
+
+// Stats implements kv.Store.
+func (s paddedStore) Stats() kv.Stats {
+	stats := s.Store.Stats()
+	stats.SizeBytes += s.machine.MetadataPadding
+	return stats
 }
 
 // SendS3 sends a request through machine i and returns the response's status. It runs the simulation until the

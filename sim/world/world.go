@@ -118,6 +118,8 @@ type Machine struct {
 	SyncDelay time.Duration
 	// WriteDelay is like SyncDelay, but is added for each record of a commit.
 	WriteDelay time.Duration
+	// MetadataPadding is a number of bytes that count toward the machine's capacity without being stored.
+	MetadataPadding int64
 	// Congested is whether the machine's metadata store reports that its disk cannot keep up.
 	Congested bool
 	// RecoveryHold stands for the daemon's recovery hold; see node.Config.KeepUnreferenced.
@@ -242,6 +244,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		OnDurable: func(before kv.Reader, keys [][]byte) { w.destruction.onCommit(m, before, keys) },
 		OnFailure: func(err error) { w.onStoreFailure(m, env, err) },
 	})
+	store = paddedStore{store, m}
 	if w.opts.wrapStore != nil {
 		store = w.opts.wrapStore(env, store)
 	}

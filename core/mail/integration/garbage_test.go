@@ -103,6 +103,19 @@ func TestCollectionInterruptedAtEveryWrite(t *testing.T) {
 			require(objects+records == 0, "after %d writes, %d objects and %d records remain", writes, objects, records)
 			s.want("restored", must(a.RestoreDeleted(s.ctx, time.Time{})), 0)
 		}
+	})
+}
+
+// TestCheckpointKeepsExpiredExpunges writes a checkpoint between the end of the retention and the collection.
+func TestCheckpointKeepsExpiredExpunges(t *testing.T) {
+	play(t, func(s *scene) {
+		a, raw := s.loginAtNewServer(), s.bucket()
+		s.add(a, mail.Inbox, "expunged")
+		must(s.open(a, mail.Inbox).Expunge(s.ctx, uids(1, 1)))
+		later := must(s.loginNextWeek())
+		s.addAndCheckpoint(later, mail.Inbox, "kept")
+		check(later.CollectGarbage(s.ctx))
+		s.want("objects", s.countObjects(raw, "raw/"), 1)
 	}, "mail: any checkpoint drops expired expunges")
 }
 
@@ -113,16 +126,17 @@ func TestCollectedMessageStaysExpunged(t *testing.T) {
 		a, raw := s.loginAtNewServer(), s.bucket()
 		s.add(a, mail.Inbox, "expunged")
 		must(s.open(a, mail.Inbox).Expunge(s.ctx, uids(1, 1)))
+		row := must(raw.K2V.ReadBatch(s.ctx, []client.Search{{PK: "box/1", Prefix: "c"}}))[0].Items[0]
 		for writes := 1; s.countObjects(raw, "raw/") > 0; writes++ {
 			require(s.loginWithWriteLimit(new(writes)).CollectGarbage(s.ctx) != nil,
 				"the collection was not interrupted")
 		}
-		must(raw.K2V.DeleteBatch(s.ctx, []client.DeleteRange{{PK: "box/1", Prefix: "c"}}))
+		must(raw.K2V.DeleteBatch(s.ctx, []client.DeleteRange{{PK: "box/1", Prefix: row.SortKey}}))
 		a = s.loginAtNewServer()
 		s.want("records", mail.ExpungedRecordsForTest(s.open(a, mail.Inbox).View()), 1)
 		must(a.RestoreDeleted(s.ctx, time.Time{}))
 		s.want("INBOX", s.show(a, mail.Inbox), "")
-	}, "mail: an expunge expires without a checkpoint")
+	}, "mail: a logged expunge is not repeated")
 }
 
 // TestEvidenceOutlastsMove deletes messages at the destination of a move before the move has removed them from

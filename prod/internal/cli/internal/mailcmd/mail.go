@@ -40,6 +40,7 @@ type Mail struct {
 	Settings mailSettingsCmd `cmd:"" help:"Print the settings for a mail client."`
 	Import   mailImportCmd   `cmd:"" help:"Import a user's mail from another IMAP server."`
 	Restore  mailRestoreCmd  `cmd:"" help:"Restore a user's deleted mail."`
+	Purge    mailPurgeCmd    `cmd:"" help:"Permanently remove a user's deleted mail, to free its space."`
 	Check    mailCheckCmd    `cmd:"" help:"Check a user's mail for missing, corrupt or unreferenced messages."`
 	Resync   mailResyncCmd   `cmd:"" help:"Force a user's clients to download all mail again."`
 	Backup   mailBackupCmd   `cmd:"" help:"Back up and restore all mail, without the users' keys."`
@@ -171,6 +172,28 @@ func (c mailRestoreCmd) Run(a *app.App) error {
 		return a.PrintResult(map[string]int{"restored": n}, func() {
 			a.Printf("Restored %s deleted since %s.\n", display.Count(n, "message"),
 				since.UTC().Format(display.TimestampLayout))
+		})
+	})
+}
+
+type mailPurgeCmd struct {
+	mailLoginArgs
+	Yes bool `help:"Confirm that the deleted mail can no longer be restored."`
+}
+
+// Run removes a user's deleted mail without waiting for the end of its retention.
+func (c mailPurgeCmd) Run(a *app.App) error {
+	if !c.Yes {
+		return app.UsageError(errors.New("after this, the user's deleted mail cannot be restored: confirm with --yes"))
+	}
+	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
+		n, err := account.PurgeDeleted(a.Ctx)
+		if err != nil {
+			return err
+		}
+		return a.PrintResult(map[string]int{"purged": n}, func() {
+			a.Printf("Purged %s. To free the space within minutes, run granary gc --now --yes.\n",
+				display.Count(n, "deleted message"))
 		})
 	})
 }
