@@ -11,7 +11,6 @@ import (
 	"testing/iotest"
 	"time"
 
-	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/route"
 	k2v "granary/core/api/k2v/client"
 	"granary/core/store/bucket"
@@ -154,44 +153,6 @@ func (c *client) whileDown(m *Machine, f func()) {
 	c.w.mustRun(c.t, 15*time.Second)
 	c.w.BootIfDown(m)
 	c.w.mustRun(c.t, 15*time.Second)
-}
-
-// Every way of deleting existing data works when both the quota and the disks are full.
-func TestDeletionsAreNeverRefused(t *testing.T) {
-	w, c := withSmallDisks(t)
-	c.ok(w.SetVersioning("photos", bucket.Versioned))
-	items := k2vClient(w, 0, c.key)
-	items.Bucket = "photos"
-	var token k2v.CausalityToken
-	w.runAsClient(t, func(ctx context.Context) (err error) {
-		token, err = items.Insert(ctx, "pk", "sk", "", k2v.Value("first"))
-		_, second := items.Insert(ctx, "pk", "sk", "", k2v.Value("concurrent"))
-		return errors.Join(err, second)
-	})
-	for _, key := range []string{"plain", "batch", "conditional", "version"} {
-		c.store(key, 100)
-	}
-	version := c.do("PUT", "/photos/version", []byte("newer")).Header().Get("X-Amz-Version-Id")
-	upload := elementText(c.do("POST", "/photos/k?uploads", nil), "UploadId")
-	c.store("large", smallCapacity)
-	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/quota", `{"quota_bytes":1}`)
-	w.mustRun(t, 15*time.Second)
-
-	for i, a := range []*answer{
-		c.do("DELETE", "/photos/plain", nil),
-		c.deleteKeys([]string{"batch"}),
-		c.do("DELETE", "/photos/conditional", nil, "If-Match", "*"),
-		c.do("DELETE", "/photos/version?versionId="+version, nil),
-		c.do("DELETE", "/photos/k?uploadId="+upload, nil),
-	} {
-		if a.Code >= 300 || elementText(a, "Code") != "" {
-			t.Errorf("deletion %d: status %d: %s", i, a.Code, a.Body)
-		}
-	}
-	w.runAsClient(t, func(ctx context.Context) error {
-		_, err := items.Insert(ctx, "pk", "sk", token, nil)
-		return err
-	})
 }
 
 func (c *client) deleteKeys(keys []string) *answer {

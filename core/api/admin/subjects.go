@@ -55,7 +55,8 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 		Env: n.Env, Cluster: n.Cluster, ProcessInfo: c.ProcessInfo, Health: n.Health, Delays: s.lock,
 	}
 	s.status = &statusapi.Handler{
-		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Keys: n.Keys, ProcessInfo: c.ProcessInfo,
+		MailKey: n.MailKey,
+		Env:     n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Keys: n.Keys, ProcessInfo: c.ProcessInfo,
 		Ready: c.Ready, Blocks: n.Blocks, Tables: n.Tables, Usage: n.Usage, Webhooks: n.Webhooks,
 		Replicator: n.Replicator, Health: n.Health, Verifier: n.Verifier, Alerts: n.Alerts, Merger: n.Merger,
 		Pause: n.Pause, PolicyScan: n.PolicyScan,

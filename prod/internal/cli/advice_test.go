@@ -155,6 +155,9 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow("granary alert test phone", "granary bucket notify vault", "granary bucket replicate vault",
 		"granary bucket versioning vault --enable", "granary bucket policy vault", "granary verify",
 		"granary clock confirm "+time.Now().UTC().Format(time.DateOnly))
+	f.run("granary group create family; granary place create group/family")
+	f.follow("granary place trash empty family --yes")
+	f.followed = append(f.followed, "granary mail purge ADDRESS --yes") // TestMailOnFullDisk runs it
 	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {
 		// TestMergeAfterAllNodesWereRestored runs these.
 		return strings.Contains(command, "merge") || strings.Contains(command, "confirm-recovery")

@@ -136,3 +136,51 @@ func TestMail(t *testing.T) {
 	want(0, "", "mail user remove "+alice+" --yes", "Removed")
 	want(ExitFailed, "", "bucket info "+bucket, "no such bucket")
 }
+
+// TestMailOnFullDisk deletes a message as mail clients do, and follows the advice of the status to remove it.
+func TestMailOnFullDisk(t *testing.T) {
+	dir := t.TempDir()
+	check := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	serve := func(reserve string) (c *imapclient.Client, stop func()) {
+		server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0", "--set=data.reserve="+reserve)
+		demo := server.awaitOutput(`(?s)demo@localhost, password (\w+)\s+imap://(\S+), .*Ctrl-C`)
+		c, err := imapclient.DialInsecure(demo[2], nil)
+		check(c, err)
+		check(nil, c.Login("demo@localhost", demo[1]).Wait())
+		return c, func() {
+			c.Close()
+			server.signal(syscall.SIGINT)
+			server.awaitExit()
+		}
+	}
+
+	c, stop := serve("1M")
+	upload := c.Append("INBOX", 4, nil)
+	check(upload.Write([]byte("\r\nhi")))
+	check(nil, upload.Close())
+	check(upload.Wait())
+	stop()
+
+	c, stop = serve("1000T")
+	defer stop()
+	check(c.Select("INBOX", nil).Wait())
+	check(c.Move(imap.SeqSetNum(1), "Trash").Wait())
+	check(c.Select("Trash", nil).Wait())
+	check(c.Store(imap.SeqSetNum(1), &imap.StoreFlags{Flags: []imap.Flag{imap.FlagDeleted}}, nil).Collect())
+	check(c.Expunge().Collect())
+	check(nil, c.Delete("Archive").Wait())
+	for _, step := range [][2]string{
+		{"status", "granary mail purge ADDRESS --yes"},
+		{"mail purge demo@localhost", "confirm with --yes"},
+		{"mail purge demo@localhost --yes", "Purged 1 deleted message"},
+	} {
+		if _, text := startGranary(t, dir, strings.Fields(step[0])...).awaitExit(); !strings.Contains(text, step[1]) {
+			t.Errorf("%s: want %q:\n%s", step[0], step[1], text)
+		}
+	}
+}

@@ -51,6 +51,7 @@ type Handler struct {
 	GarbageBytes func() int64            // returns the space that overwritten and deleted objects still occupy
 	Ready        func() error            // returns the reason why S3 requests are not served, or nil
 	Console      nodeinfo.ConsoleOrigins // an empty URL means that no console is served
+	MailKey      identity.KeyID          // owns the buckets of the mail server
 
 	garbage atomic.Pointer[garbageSample]
 }

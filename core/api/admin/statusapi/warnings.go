@@ -27,6 +27,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 	if s.Space != nil {
 		list = slices.Concat(list, spaceWarnings(s.Space.Nodes), s.Integrity.unreadableWarnings())
 	}
+	list = append(list, h.reclaimWarnings(f, c)...)
 	return append(health.Warnings{}, list...), err
 }
 
