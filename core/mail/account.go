@@ -255,7 +255,8 @@ func (a *Account) Move(ctx context.Context, from *Mailbox, name string, list []M
 
 func (a *Account) copyMessages(ctx context.Context, name string, list []Message) (info MailboxInfo, uids []UID,
 	err error) {
-	if err := a.checkBlobsRetained(ctx, list); err != nil {
+	sources, err := a.checkBlobsRetained(ctx, list)
+	if err != nil {
 		return info, nil, err
 	}
 	if err := a.checkCopyLimit(ctx, len(list)); err != nil {
@@ -268,6 +269,9 @@ func (a *Account) copyMessages(ctx context.Context, name string, list []Message)
 		uids, err = a.appenderFor(id).addEntries(ctx, entriesOf(list), confirm)
 		return err
 	})
+	if err == nil {
+		err = a.confirmCopies(ctx, sources, list, info.ID, uids)
+	}
 	return info, uids, err
 }
 
@@ -303,11 +307,12 @@ func (a *Account) checkCopyLimit(ctx context.Context, n int) error {
 }
 
 // checkBlobsRetained verifies that garbage collection cannot delete the messages' blobs before they are
-// copied. Each message must be present in a recent view, or have been expunged within Config.KeepDeleted.
+// copied. Each message must be present in a recent view, or have been expunged within Config.KeepDeleted. It returns
+// the mailboxes that have any of the messages.
 //
 // Errors: ErrNoMessage.
-func (a *Account) checkBlobsRetained(ctx context.Context, list []Message) error {
-	list = slices.Clone(list)
+func (a *Account) checkBlobsRetained(ctx context.Context, list []Message) (sources []MailboxID, _ error) {
+	missing := slices.Clone(list)
 	var expunged []Message
 	for _, m := range a.loadedMailboxes() {
 		v := m.View()
@@ -316,20 +321,21 @@ func (a *Account) checkBlobsRetained(ctx context.Context, list []Message) error 
 		}
 		v, err := m.recentView(ctx)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		for _, msg := range list {
+		sources = append(sources, m.id)
+		for _, msg := range missing {
 			if _, live := v.Messages.Find(msg.UID); !live && v.retainsMessage(msg, 0) {
 				expunged = append(expunged, msg)
 			}
 		}
 		since := stampAt(a.env.Wall().Add(-a.config.KeepDeleted))
-		list = slices.DeleteFunc(list, func(msg Message) bool { return v.retainsMessage(msg, since) })
+		missing = slices.DeleteFunc(missing, func(msg Message) bool { return v.retainsMessage(msg, since) })
 	}
-	if len(list) > 0 {
-		return fmt.Errorf("%w: UID %d was expunged", ErrNoMessage, list[0].UID)
+	if len(missing) > 0 {
+		return nil, fmt.Errorf("%w: UID %d was expunged", ErrNoMessage, missing[0].UID)
 	}
-	return a.checkNotPurged(ctx, expunged)
+	return sources, a.checkNotPurged(ctx, expunged)
 }
 
 // checkStillListed retires the account if its address has left the directory. The profile does not show that while

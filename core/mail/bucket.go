@@ -24,6 +24,7 @@ var (
 	kindLastGC  = codec.Register(0x93, 1, "mail GC time")
 	kindRow     = codec.Register(0x94, 1, "mailbox row")
 	kindPointer = codec.Register(0x95, 1, "mailbox checkpoint")
+	kindPurged  = codec.Register(0x98, 1, "mail purge marks")
 )
 
 // bucketClient provides K2V and S3 access to one bucket: either the address directory or a user's bucket.

@@ -107,6 +107,9 @@ func (a *Account) deleteExpiredMessages(ctx context.Context, scan *accountScan) 
 			return 0, rt.ErrAssertion
 		}
 	}
+	if err := a.makeExpungesDurable(ctx, scan, blobs); err != nil {
+		return 0, err
+	}
 	a.env.Sometimes("mail blob swept", len(blobs) > 0)
 	return len(blobs), a.bucket.deleteBlobs(ctx, blobs)
 }
@@ -257,43 +260,26 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 		return 0, err
 	}
 
-	type location struct {
-		box int
-		msg Message
+	marks, err := a.readPurgeMarks(ctx)
+	if err != nil {
+		return 0, err
 	}
 
-	// A move also expunges the message, so an expunged message is lost only if no mailbox has its blob.
-	live, last := map[BlobID]bool{}, map[BlobID]location{} // a moved message is restored to its most recent mailbox
-	for i, v := range views {
-		for _, m := range v.Messages.All() {
-			live[m.Blob] = true
-			if undeleted[boxes[i].ID] {
-				n++
-			}
-		}
-		for _, m := range v.expunged.All() {
-			if m.ModSeq >= max(stampAt(since), last[m.Blob].msg.ModSeq) {
-				last[m.Blob] = location{i, *m}
-			}
-		}
-	}
-
-	for i, v := range views {
-		var list []Message
-		for _, m := range v.expunged.Slice() {
-			if !live[m.Blob] && last[m.Blob] == (location{i, m}) {
-				m.Flags = m.Flags.Apply(RemoveFlags, Deleted)
-				list = append(list, m)
-			}
+	for i, list := range selectRestorable(boxes, views, stampAt(since), marks) {
+		if undeleted[boxes[i].ID] {
+			n += views[i].Messages.Len()
 		}
 		if list, err = a.omitCollected(ctx, list); err != nil {
 			return n, err
 		}
 		uids, err := a.appenderFor(boxes[i].ID).addEntries(ctx, entriesOf(list), noop)
-		n += len(uids)
 		if err != nil {
+			return n + len(uids), err
+		}
+		if err := a.confirmCopies(ctx, []MailboxID{boxes[i].ID}, list, boxes[i].ID, uids); err != nil {
 			return n, err
 		}
+		n += len(uids)
 
 		found, err := a.mailboxByID(boxes[i].ID).restoreLostMessages(ctx)
 		n += found
@@ -302,6 +288,48 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 		}
 	}
 	return n, nil
+}
+
+// selectRestorable returns the expunged messages to restore to each mailbox, without their Deleted flag.
+func selectRestorable(boxes []MailboxInfo, views []*View, since uint64, marks purgeMarks) [][]Message {
+	type location struct {
+		box int
+		msg Message
+	}
+
+	// A move also expunges the message, so an expunged message is lost only if no mailbox has its blob.
+	live, last := map[BlobID]bool{}, map[BlobID]location{} // a moved message is restored to its most recent mailbox
+	purged := map[BlobID]bool{}
+	for i, v := range views {
+		for _, m := range v.Messages.All() {
+			live[m.Blob] = true
+		}
+		for _, m := range v.expunged.All() {
+			purged[m.Blob] = purged[m.Blob] || marks.covers(boxes[i].ID, *m)
+		}
+	}
+	for i, v := range views {
+		for _, m := range v.expunged.All() {
+			// A record without the flag may be that of a copy which confirmCopies has removed.
+			if marks.covers(boxes[i].ID, *m) || purged[m.Blob] && !m.Flags.Has(Deleted) {
+				continue
+			}
+			if m.ModSeq >= max(since, last[m.Blob].msg.ModSeq) {
+				last[m.Blob] = location{i, *m}
+			}
+		}
+	}
+
+	lists := make([][]Message, len(views))
+	for i, v := range views {
+		for _, m := range v.expunged.Slice() {
+			if !live[m.Blob] && last[m.Blob] == (location{i, m}) {
+				m.Flags = m.Flags.Apply(RemoveFlags, Deleted)
+				lists[i] = append(lists[i], m)
+			}
+		}
+	}
+	return lists
 }
 
 // omitCollected removes the messages whose content is gone from list. An interrupted collection leaves their

@@ -2,7 +2,12 @@ package mail
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
+
+	"granary/core/lib/codec"
 )
 
 // deletionSet identifies deletions by their records, and so independently of any clock. The zero value is empty.
@@ -11,8 +16,18 @@ type deletionSet struct {
 	expunges  map[MailboxID]UIDSet
 }
 
+// purgeMarks has an entry for each mailbox whose deletions a purge has chosen, with the highest ModSeq among its
+// expunges. A purge stores the marks before its scan, and a copy reads them after it has written its entries. Either
+// the scan finds the copy, or the copy finds the mark.
+type purgeMarks map[MailboxID]uint64
+
+// covers reports whether a purge has ended the retention of an expunged message.
+func (p purgeMarks) covers(box MailboxID, expunged Message) bool { return expunged.ModSeq <= p[box] }
+
+var errPurged = fmt.Errorf("%w: it was deleted and purged", ErrNoMessage)
+
 // PurgeDeleted permanently deletes the messages that were expunged, or whose mailboxes were deleted, before the call.
-// It returns their number, and works in a full store. It must not overlap with a backup or a restore of the account.
+// It returns their number, and works in a full store. It must not overlap with a backup of the account.
 //
 // Source: DESIGN.md, "A full store".
 func (a *Account) PurgeDeleted(ctx context.Context) (int, error) {
@@ -38,16 +53,19 @@ func (a *Account) PurgeDeleted(ctx context.Context) (int, error) {
 	return a.deleteExpiredMessages(ctx, scan)
 }
 
-// beginPurge returns the account's deletions. It backdates those of mailboxes, so that they cannot be restored without
-// their content. Their records must still outlast any collection that is running.
+// beginPurge marks and returns the account's deletions. It backdates those of mailboxes, so that they cannot be
+// restored without their content. Their records must still outlast any collection that is running.
 func (a *Account) beginPurge(ctx context.Context) (deletionSet, error) {
 	set := deletionSet{mailboxes: map[MailboxID]bool{}, expunges: map[MailboxID]UIDSet{}}
 	var boxes []MailboxInfo
+	marks := purgeMarks{}
 	err := a.updateTree(ctx, func(t *mailboxTree) error {
 		clear(set.mailboxes)
+		clear(marks)
 		for i, d := range t.Deleted {
 			t.Deleted[i].At = min(d.At, a.retentionStart().Add(gcTimeout).Unix())
 			set.mailboxes[d.Info.ID] = true
+			marks[d.Info.ID] = 0
 		}
 		boxes = t.existingMailboxes()
 		return nil
@@ -62,8 +80,96 @@ func (a *Account) beginPurge(ctx context.Context) (deletionSet, error) {
 			return set, err
 		}
 		set.expunges[box.ID] = uidsOf(v.expunged.Slice())
+		for _, m := range v.expunged.All() {
+			marks[box.ID] = max(marks[box.ID], m.ModSeq)
+		}
 	}
-	return set, nil
+	return set, a.raisePurgeMarks(ctx, marks)
+}
+
+// raisePurgeMarks merges marks into the stored ones.
+func (a *Account) raisePurgeMarks(ctx context.Context, marks purgeMarks) error {
+	return a.bucket.updateItem(ctx, accountPartition, purgedKey, func(old []byte) ([]byte, error) {
+		stored, err := decodeUnencrypted[purgeMarks](old, kindPurged)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range slices.Sorted(maps.Keys(stored)) {
+			marks[id] = max(marks[id], stored[id])
+		}
+		return codec.Seal(kindPurged, 1, marks)
+	})
+}
+
+func (a *Account) readPurgeMarks(ctx context.Context) (purgeMarks, error) {
+	found, err := a.bucket.readBatch(ctx, itemSearch(accountPartition, purgedKey))
+	if err != nil {
+		return nil, err
+	}
+	return decodeUnencrypted[purgeMarks](firstLiveValue(found[0]...), kindPurged)
+}
+
+// confirmCopies must follow the addition of list to a mailbox under the given UIDs. If a purge may delete the content
+// of any of the messages, it removes all copies again. sources are the mailboxes that have the originals.
+//
+// Errors: ErrNoMessage. Cost: one round trip, or three if a source has ever been purged.
+func (a *Account) confirmCopies(ctx context.Context, sources []MailboxID, list []Message, to MailboxID,
+	uids []UID) error {
+	if len(uids) == 0 {
+		return nil
+	}
+	purged, err := a.isAnyPurged(ctx, sources, list)
+	if err != nil || !purged {
+		return err
+	}
+
+	var copies UIDSet
+	for _, uid := range uids {
+		copies = copies.Add(uid)
+	}
+	m := a.mailboxByID(to)
+	if _, err = m.Sync(ctx); err == nil {
+		_, err = m.removeMessages(ctx, copies, RemoveFlags)
+	}
+	return errors.Join(errPurged, err)
+}
+
+// isAnyPurged reports whether a purge has chosen the deletion of a message that none of the sources still contains.
+func (a *Account) isAnyPurged(ctx context.Context, sources []MailboxID, list []Message) (bool, error) {
+	marks, err := a.readPurgeMarks(ctx)
+	isMarked := func(id MailboxID) bool {
+		_, ok := marks[id]
+		return ok
+	}
+	if err != nil || !slices.ContainsFunc(sources, isMarked) {
+		return false, err
+	}
+	t, err := a.readTree(ctx)
+	if err != nil {
+		return false, err
+	}
+
+	live, purged := map[BlobID]bool{}, map[BlobID]bool{}
+	hasDeletedSource := false
+	for _, id := range sources {
+		if !slices.ContainsFunc(t.Names, func(box MailboxInfo) bool { return box.ID == id }) {
+			hasDeletedSource = true
+			continue
+		}
+		v, err := a.mailboxByID(id).Sync(ctx)
+		if err != nil {
+			return false, err
+		}
+		for _, m := range list {
+			if i, ok := v.Messages.Find(m.UID); ok {
+				live[v.Messages.At(i).Blob] = true
+			} else if i, ok := v.expunged.Find(m.UID); ok && marks.covers(id, *v.expunged.At(i)) {
+				purged[v.expunged.At(i).Blob] = true
+			}
+		}
+	}
+	isPurged := func(m Message) bool { return !live[m.Blob] && (purged[m.Blob] || hasDeletedSource) }
+	return slices.ContainsFunc(list, isPurged), nil
 }
 
 // checkNotPurged returns ErrNoMessage if the content of an expunged message is gone. It modifies the list.
@@ -73,7 +179,7 @@ func (a *Account) checkNotPurged(ctx context.Context, expunged []Message) error 
 	}
 	present, err := a.omitCollected(ctx, expunged)
 	if err == nil && len(present) < len(expunged) {
-		return fmt.Errorf("%w: it was expunged and purged", ErrNoMessage)
+		return errPurged
 	}
 	return err
 }

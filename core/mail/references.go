@@ -42,8 +42,8 @@ func (s *accountScan) isEvidenceNeeded(m Message) bool {
 	return s.blobs[m.Blob] == blobReferences{deleted: true, retained: true}
 }
 
-// scanAccount reads the references of all mailboxes. The deletions in purged count as expired. It may write log
-// rows, but drops no record.
+// scanAccount reads the references of all mailboxes. The deletions in purged count as expired. It drops no
+// record.
 func (a *Account) scanAccount(ctx context.Context, purged deletionSet) (*accountScan, error) {
 	began := a.env.Wall()
 	s := &accountScan{retentionStart: a.retentionStart(), blobs: map[BlobID]blobReferences{},
@@ -70,10 +70,6 @@ func (a *Account) scanAccount(ctx context.Context, purged deletionSet) (*account
 		}
 	}
 
-	if err := a.makeExpungesDurable(ctx, s); err != nil {
-		return nil, err
-	}
-
 	// Timeouts do not advance while the machine is suspended, so check the wall clock. Unix times carry no
 	// monotonic reading.
 	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
@@ -82,13 +78,17 @@ func (a *Account) scanAccount(ctx context.Context, purged deletionSet) (*account
 	return s, nil
 }
 
-// makeExpungesDurable repeats the logged expunges of the blobs that a scan has found to be unused. An unacknowledged
+// makeExpungesDurable repeats the logged expunges of the blobs that are about to be deleted. An unacknowledged
 // row may be on a single replica, and its message would return without content if that replica were lost. A
 // checkpoint would serve as well, but a full store has no room for one.
-func (a *Account) makeExpungesDurable(ctx context.Context, s *accountScan) error {
-	isUsed := func(msg Message) bool { return s.blobs[msg.Blob].live || s.blobs[msg.Blob].retained }
+func (a *Account) makeExpungesDurable(ctx context.Context, s *accountScan, blobs []BlobID) error {
+	selected := map[BlobID]bool{}
+	for _, blob := range blobs {
+		selected[blob] = true
+	}
+	isOther := func(msg Message) bool { return !selected[msg.Blob] }
 	for _, box := range s.boxes {
-		list := slices.DeleteFunc(slices.Clone(s.loggedRecords[box.ID]), isUsed)
+		list := slices.DeleteFunc(slices.Clone(s.loggedRecords[box.ID]), isOther)
 		if len(list) == 0 {
 			continue
 		}

@@ -17,6 +17,7 @@ const (
 	treeKey          = "tree"
 	usageKey         = "usage"
 	lastGCKey        = "last-gc"
+	purgedKey        = "purged"
 )
 
 // profile is a user's stored account record. A cached profile is immutable.

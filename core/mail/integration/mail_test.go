@@ -241,7 +241,7 @@ func TestRoundTrips(t *testing.T) {
 			_, shown := inbox.View().Messages.Find(uid)
 			s.want("shown", shown, true)
 		})
-		rounds("copy 10,000", 3, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
+		rounds("copy 10,000", 4, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
 		for _, op := range []mail.FlagOp{mail.AddFlags, mail.RemoveFlags} {
 			rounds("store", 1, func() { must(inbox.StoreFlags(s.ctx, uids(1, 1<<20), op, mail.Seen)) })
 		}

@@ -48,6 +48,9 @@ func (s *scene) deleteInFullStore(padding []int64) {
 	must(s.open(a, "Trash").Expunge(s.ctx, uids(1, 2)))
 	check(a.DeleteMailbox(s.ctx, "Archive"))
 	s.want("purged", must(a.PurgeDeleted(s.ctx)), 3)
+	before := must(inbox.Sync(s.ctx)).HighestModSeq
+	must(a.PurgeDeleted(s.ctx))
+	s.want("MODSEQ after a needless purge", must(inbox.Sync(s.ctx)).HighestModSeq, before)
 
 	s.want("restored", must(a.RestoreDeleted(s.ctx, time.Time{})), 0)
 	_, _, err := a.Copy(s.ctx, "Sent", list[:1])
@@ -86,4 +89,46 @@ func TestPurgeKeepsMessageThatChangesMailbox(t *testing.T) {
 		must(must(server.Login(s.ctx, world.MailAddress, world.MailPassword)).PurgeDeleted(s.ctx))
 		s.want("INBOX", s.show(a, mail.Inbox), "1 wanted")
 	}, "mail: a purge covers deletions during its scan")
+}
+
+// TestCopyDuringPurge purges a message after a copy or restore has checked it, and before that writes its entry.
+func TestCopyDuringPurge(t *testing.T) {
+	play(t, func(s *scene) {
+		other := s.login(1)
+		s.add(other, "Trash", "copied", "restored", "kept")
+		s.add(other, "Junk", "moved")
+		var deleteOriginal func()
+		server := s.faulty(0, func(r *http.Request) *http.Response {
+			if f := deleteOriginal; f != nil && r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/box/") {
+				deleteOriginal = nil
+				f()
+				must(other.PurgeDeleted(s.ctx))
+			}
+			return nil
+		})
+		a := must(server.Login(s.ctx, world.MailAddress, world.MailPassword))
+		trash, junk := s.open(a, "Trash"), s.open(a, "Junk")
+		list := trash.View().Messages.Slice()
+
+		deleteOriginal = func() { must(s.open(other, "Trash").Expunge(s.ctx, uids(1, 1))) }
+		_, _, err := a.Copy(s.ctx, mail.Inbox, list[:1])
+		s.refused("copy", err, mail.ErrNoMessage)
+
+		deleteOriginal = func() { check(other.DeleteMailbox(s.ctx, "Junk")) }
+		_, _, err = a.Move(s.ctx, junk, mail.Inbox, junk.View().Messages.Slice())
+		s.refused("move", err, mail.ErrNoMessage)
+
+		must(trash.Expunge(s.ctx, uids(2, 2)))
+		deleteOriginal = func() {}
+		_, err = a.RestoreDeleted(s.ctx, time.Time{})
+		s.refused("restore", err, mail.ErrNoMessage)
+
+		second(a.Move(s.ctx, trash, "Sent", list[2:]))
+		must(other.PurgeDeleted(s.ctx))
+		must(s.open(a, "Sent").Expunge(s.ctx, uids(1, 1)))
+		s.want("restored after the purge", must(a.RestoreDeleted(s.ctx, time.Time{})), 1)
+		n, problems, err := a.VerifyMessages(s.ctx)
+		check(err)
+		s.want("messages and problems", []int{n, len(problems)}, []int{1, 0})
+	}, "mail: a copy ignores a purge")
 }
