@@ -38,7 +38,7 @@ func (n *Node) createAPIHandlers(c Config) {
 
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Keys: n.identities, Region: c.Region,
 		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas, Tracer: n.tracer,
-		NewRequestID: s3Handler.NewRequestID, OnClientTime: n.clock.ObserveClient}
+		NewRequestID: s3Handler.NewRequestID, OnClientTime: n.clock.ObserveClient, ReserveKey: mailReservation.Owner}
 	n.k2v = k2vapi.New(n.k2vConfig)
 }
 

@@ -37,6 +37,16 @@ func (c *client) itemsOfPhotos() *k2v.Client {
 	return items
 }
 
+// itemsWithReserve returns a client that may use the allowance for values.
+func (c *client) itemsWithReserve() *k2v.Client {
+	key, err := c.w.MakeMailKey()
+	c.ok(err)
+	answerOf[any](c, "POST", "/v1/buckets/photos/allow", fmt.Sprintf(`{"key":%q,"write":true}`, key.ID))
+	items := k2vClient(c.w, c.at, key)
+	items.Bucket, items.UseReserve = "photos", true
+	return items
+}
+
 // Every way of deleting existing data works when the quota is full, and any number of replicas are out of space.
 func TestDeletionsAreNeverRefused(t *testing.T) {
 	for full, o := range []Options{singleNode(), threeSites(1), threeSites(1), threeSites(1)} {
@@ -184,12 +194,42 @@ func TestFullReplicaRefusesRowsOfNewObjects(t *testing.T) {
 
 // If only one replica has space, it must not store the refused writes and spread them to the others.
 func TestWriteWithoutQuorumOfSpaceStoresNothing(t *testing.T) {
-	w, c := withSmallDisks(t)
-	c.padMetadata(smallCapacity, w.Machines[1:]...)
+	o := threeSites(1)
+	o.Capacity = 100 << 20
+	w, c := withBucket(t, o)
+	c.padMetadata(100<<20, w.Machines[1:]...)
 	c.expect(507, "PUT", "/photos/small", content(100))
 	c.expect(404, "GET", "/photos/small", nil)
 	if n := c.countAcceptedValues(c.itemsOfPhotos()); n != 0 {
 		t.Errorf("%d K2V values were accepted", n)
+	}
+
+	items := c.itemsWithReserve()
+	c.countAcceptedValues(items)
+	store := w.Machines[0].Node.Tables().Store.KV()
+	before := store.Stats().SizeBytes
+	c.countAcceptedValues(items)
+	c.deleteKeys(longKeys("missing", 20))
+	if grown := store.Stats().SizeBytes - before; grown > 10_000 {
+		t.Errorf("refused values and deletions of missing keys took %d bytes", grown)
+	}
+}
+
+// A replica that has missed a small value must get it, or its partition could not be collected.
+func TestFullReplicaCatchesUpOnSmallValues(t *testing.T) {
+	w, c := withSmallDisks(t)
+	w.ResumeAntiEntropy()
+	c.padMetadata(beyondRepairLimit, w.Machines[2])
+	w.runAsClient(t, func(ctx context.Context) error {
+		_, err := c.itemsOfPhotos().Insert(ctx, "pk", "sk", "", content(100_000))
+		return err
+	})
+	store := w.Machines[2].Node.Tables().Store.KV()
+	before := store.Stats().SizeBytes
+	c.expediteGC()
+	w.mustRun(t, 3*time.Minute)
+	if grown := store.Stats().SizeBytes - before; grown < 90_000 {
+		t.Errorf("the full replica grew by only %d bytes", grown)
 	}
 }
 
@@ -210,7 +250,7 @@ func (c *client) countAcceptedValues(items *k2v.Client) (n int) {
 	return n
 }
 
-// Clients can use up the allowance for values, which does not stop other deletions. An operator can renew it.
+// Only mail can use up the allowance for values, which does not stop other deletions. An operator can renew it.
 func TestReserveAllowanceIsBounded(t *testing.T) {
 	o := singleNode()
 	o.Capacity = smallCapacity
@@ -219,8 +259,9 @@ func TestReserveAllowanceIsBounded(t *testing.T) {
 	c.store("k", 100)
 	c.padMetadata(beyondRepairLimit, w.Machines...)
 	items := c.itemsOfPhotos()
+	items.UseReserve = true // ignored for this key
 	got := []int{c.countAcceptedValues(items)}
-	items.UseReserve = true
+	items = c.itemsWithReserve()
 	got = append(got, c.countAcceptedValues(items), c.countAcceptedValues(items))
 	c.expect(204, "DELETE", "/photos/k", nil)
 	c.expediteGC()

@@ -34,6 +34,7 @@ const SigningService = "k2v"
 const CausalityTokenHeader = "X-Garage-Causality-Token"
 
 // UseReserveHeader, with the value "true", lets full nodes accept an InsertItem request from a bounded allowance.
+// It is ignored unless Config.ReserveKey has signed the request.
 const UseReserveHeader = "X-Granary-Use-Reserve"
 
 // jsonBodyMax is the maximum size of a JSON request body, in bytes.
@@ -104,6 +105,8 @@ type Config struct {
 	NewRequestID func() string
 	// Quotas checks writes against quotas. If nil, all writes are admitted.
 	Quotas *quota.Enforcer
+	// ReserveKey is the only access key that may send UseReserveHeader. Any other could use up the allowance.
+	ReserveKey identity.KeyID
 }
 
 // Handler serves the K2V API on one node.

@@ -120,7 +120,8 @@ func (r *request) deleteItem() error {
 // writeValue writes a value with the request's causality token and condition, if any. The response includes a
 // token if no concurrent values remain, or if the condition failed.
 func (r *request) writeValue(v k2v.Value) error {
-	w := k2v.Write{Key: r.itemKey(), Value: v, UseReserve: r.http.Header.Get(UseReserveHeader) == "true"}
+	w := k2v.Write{Key: r.itemKey(), Value: v}
+	w.UseReserve = r.http.Header.Get(UseReserveHeader) == "true" && string(r.verified.Key) == string(r.ReserveKey)
 	condition, token, err := r.parseCondition(v)
 	if err != nil {
 		return err

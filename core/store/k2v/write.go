@@ -203,13 +203,23 @@ func (s *Store) validateWrites(writes []Write) error {
 		if n := len(w.Value.Bytes); n > s.valueMax {
 			return invalidf("value of %v: %d bytes; at most %d", w.Key, n, s.valueMax)
 		}
-		if !w.Value.Deleted && !w.UseReserve {
-			if err := s.checkContentFits(itemPK(w.Bucket, w.PK)); err != nil {
-				return err
-			}
+		if err := s.admitValue(w); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// admitValue returns an error that wraps replica.ErrFull if too many replicas are full to send them a write.
+func (s *Store) admitValue(w Write) error {
+	if w.Value.Deleted {
+		return nil
+	}
+	full := s.checkContentFits(itemPK(w.Bucket, w.PK))
+	if full == nil || !w.UseReserve || !s.hasFeature(featureUseReserve) {
+		return full
+	}
+	return s.tables.Store.ChargeCoordinatedValue(replica.RowCharge(len(w.SK), len(w.PK)+len(w.Value.Bytes)), full)
 }
 
 // groupByReplicas splits the writes at the given indexes into groups with the same replicas, each of at most

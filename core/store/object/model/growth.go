@@ -22,6 +22,9 @@ func growthOfObject(stored *ObjectRow, in ObjectRow) replica.Growth {
 	case v.Exists() && v.ID != old.ID && !isRestored,
 		v.ID == old.ID && sizeOfHeaders(v.Headers) > sizeOfHeaders(old.Headers):
 		return replica.AddsData
+	case v.Exists() && v.ID == old.ID && v.SourceAmended == old.SourceAmended:
+		// An amendment adds an entry to the change feed, unless it is only copied from a version row.
+		return replica.AddsRecord
 	}
 	return replica.InPlace
 }

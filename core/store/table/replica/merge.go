@@ -166,9 +166,11 @@ func (tx *Tx) applyRow(s Schema, row Row, answer *quorum.WriteAnswer) error {
 // applyAtomically merges rows, and rolls all of them back if any merge fails.
 func (tx *Tx) applyAtomically(rows []Row) (answer quorum.WriteAnswer, err error) {
 	after := len(*tx.afterCommit)
-	err = tx.w.Try(func() (err error) {
-		answer, err = tx.applyItem(rows)
-		return err
+	err = tx.w.Try(func() error {
+		return tx.space.refundOnError(func() (err error) {
+			answer, err = tx.applyItem(rows)
+			return err
+		})
 	})
 	if err != nil {
 		*tx.afterCommit = (*tx.afterCommit)[:after]

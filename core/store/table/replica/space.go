@@ -10,6 +10,9 @@ import (
 // failed. Together they leave enough of the smallest default reserve for the compaction of metadata.
 const AllowanceBytes = 8 << 20
 
+// catchUpContentMax is the size of the largest row with content that anti-entropy may take from an allowance.
+const catchUpContentMax = 256 << 10
+
 // ErrReserveLow accompanies ErrFull in the result of StoreConfig.CheckRepairSpace if the disk has no room for new
 // allowances.
 var ErrReserveLow = errors.New("the reserve is nearly used up")
@@ -31,6 +34,13 @@ const (
 type allowance struct{ used atomic.Int64 }
 
 func (a *allowance) renew() { a.used.Store(0) }
+
+// lowerTo takes back the charges above used. A concurrent renewal prevails.
+func (a *allowance) lowerTo(used int64) {
+	if now := a.used.Load(); now > used {
+		a.used.CompareAndSwap(now, used)
+	}
+}
 
 // charge takes bytes from the allowance. If they do not fit, it returns an error that wraps full.
 func (a *allowance) charge(bytes int64, full error) error {
@@ -54,6 +64,8 @@ type spaceAdmission struct {
 	values  allowance // for content in a transaction that has called UseReserve
 	records allowance // for AddsRecord rows
 	catchUp allowance // for the AddsData rows of other replicas, while garbage collection is expedited
+
+	coordinated allowance // see ChargeCoordinatedValue
 }
 
 func newSpaceAdmission(c StoreConfig) *spaceAdmission {
@@ -91,7 +103,31 @@ func (a *spaceAdmission) renewAllowances() {
 		a.values.renew()
 		a.records.renew()
 		a.catchUp.renew()
+		a.coordinated.renew()
 	}
+}
+
+// refundOnError runs f, whose writes are rolled back if it fails, and then takes back its charges. It must be called
+// in a write transaction, which excludes other charges.
+func (a *spaceAdmission) refundOnError(f func() error) error {
+	if a == nil {
+		return f()
+	}
+	values, records, catchUp := a.values.used.Load(), a.records.used.Load(), a.catchUp.used.Load()
+	err := f()
+	if err != nil {
+		a.values.lowerTo(values)
+		a.records.lowerTo(records)
+		a.catchUp.lowerTo(catchUp)
+	}
+	return err
+}
+
+// ChargeCoordinatedValue accounts for a value that this node sends although its write quorum needs the allowances of
+// full replicas. A replica with free space stores it even if those refuse, so only the coordinator can bound how far
+// they diverge. The error wraps full.
+func (s *Store) ChargeCoordinatedValue(bytes int64, full error) error {
+	return s.space.coordinated.charge(bytes, full)
 }
 
 // UseReserve sets whether a full node admits the transaction's content from a bounded allowance. It is for
@@ -122,8 +158,9 @@ func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []by
 	}
 	bytes := RowCharge(len(at.Sort), len(encoded))
 	if growth == AddsRecord {
-		// A learned row takes the place of its acceptor, whose promise could otherwise never be resolved.
-		if tx.origin == Learned && tx.w.Get(acceptorKey(tx.KeyOf(t.def.ID, at.Sort))) != nil {
+		// A missing row was charged with its promise, which could otherwise never be resolved.
+		isMissing := tx.storedRecord(t.def.ID, at.Sort) == nil
+		if tx.origin == Learned && isMissing && tx.w.Get(acceptorKey(tx.KeyOf(t.def.ID, at.Sort))) != nil {
 			return nil
 		}
 		return tx.space.records.charge(bytes, full)
@@ -133,8 +170,10 @@ func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []by
 	}
 
 	// The block references and parts of deleted data stay live until a GC round, which needs them on every replica.
-	// Content is needed only by a conditional deletion, which first brings its predecessor to a quorum.
-	isNeeded := !isNew && (!hasContent || tx.origin == Learned || tx.origin == WriteBack)
+	// So do the values that record deletions. Large content is needed only by a conditional deletion, which first
+	// brings its predecessor to a quorum.
+	isLarge := hasContent && len(encoded) > catchUpContentMax
+	isNeeded := !isNew && (!isLarge || tx.origin == Learned || tx.origin == WriteBack)
 	if isNeeded && tx.store.GCExpedited() && !errors.Is(full, ErrReserveLow) {
 		return tx.space.catchUp.charge(bytes, full)
 	}

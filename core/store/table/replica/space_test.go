@@ -28,3 +28,13 @@ func TestAllowanceIsRenewedOnlyWithRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestRollbackRefundsAllowance(t *testing.T) {
+	a := newSpaceAdmission(StoreConfig{})
+	for _, result := range []error{nil, ErrFull} {
+		_ = a.refundOnError(func() error { return errors.Join(a.records.charge(100, ErrFull), result) })
+		if used := a.records.used.Load(); used != 100 {
+			t.Errorf("%d bytes are used after the result %v, want 100", used, result)
+		}
+	}
+}

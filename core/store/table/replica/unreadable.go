@@ -91,7 +91,9 @@ func (s reportingStore) View(f func(kv.Reader) error) error {
 
 // Update implements kv.Store.
 func (s reportingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
-	err := s.Store.Update(ctx, f)
+	err := s.Store.Update(ctx, func(w kv.Writer) error {
+		return s.rows.space.refundOnError(func() error { return f(w) })
+	})
 	s.rows.ReportRowError(err)
 	return err
 }
