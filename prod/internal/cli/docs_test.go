@@ -17,9 +17,9 @@ var (
 	commandsIn = regexp.MustCompile("(?m)\\bgranary ([a-z0-9][a-z0-9-]*(?: [^`#|>);\\\\\n]*)?)")
 	// incomplete are errors of commands that a page names without their arguments.
 	incomplete = regexp.MustCompile(`^expected |^missing flags|must be one of`)
-	// formatConstants are the strings of the on-disk format that resemble commands.
+	// formatConstants are the strings of the on-disk format and of the output that resemble commands.
 	formatConstants = regexp.MustCompile(
-		`granary (data folder|disk [23])|"granary (values|data|data key 1|public test constant/SSE-C)"`)
+		`granary (data folder|disk [23]|is ready:)|"granary (values|data|data key 1|public test constant/SSE-C)"`)
 )
 
 // TestPages checks that every granary command in the documentation parses.
