@@ -60,7 +60,10 @@ func (st *Storage) snapshotBeforeUpgrade(ctx context.Context) error {
 func (st *Storage) takeUpgradeSnapshot(ctx context.Context) error {
 	s, quota := st.newSnapshotter(job.NewRegistry(st.env)), st.ballast.Quota
 	s.prefix, s.keep, s.pause = upgradePrefix, upgradesKept, 0
-	if !s.space.isAtQuota() {
+	isAtQuota := s.space.isAtQuota()
+	s.space = st.dir.newUpgradeSpace(st.hold)
+	s.space.env = st.env
+	if !isAtQuota {
 		err := s.takeSnapshot(ctx)
 		if !quota.Covers(findSnapshotDevice(st.dir.path)) || !quota.NoteError(err) {
 			return err
@@ -70,8 +73,6 @@ func (st *Storage) takeUpgradeSnapshot(ctx context.Context) error {
 	st.ballast.Release()
 	tree, _ := st.kv.FileBytes()
 	want := tree + s.copiedValueBytes() + 2*freespace.BallastMax // with less, the quota must remain reached
-	s.space = st.dir.newSnapshotSpace(st.hold)
-	s.space.env = st.env
 	measureWithoutQuota := s.space.free
 	s.space.free = func() (int64, error) {
 		spare, err := measureWithoutQuota()
@@ -83,6 +84,22 @@ func (st *Storage) takeUpgradeSnapshot(ctx context.Context) error {
 		return min(spare, granted-startHeadroom), err
 	}
 	return s.takeSnapshot(ctx)
+}
+
+// newUpgradeSpace is like newSnapshotSpace, but lets the snapshot use a quarter of the reserve. A full node could
+// otherwise not start the new version, which it may need in order to make room.
+func (in *Inspection) newUpgradeSpace(hold *recoveryHold) *snapshotSpace {
+	s := in.newSnapshotSpace(hold)
+	outsideReserve := s.free
+	s.free = func() (int64, error) {
+		spare, err := outsideReserve()
+		if err != nil {
+			return 0, err
+		}
+		space, err := s.quota.MeasureSpace(findSnapshotDevice(in.path), int64(in.opts.Config.Data.Reserve))
+		return spare + space.Reserve/4, err
+	}
+	return s
 }
 
 // versionText returns the content of the file VERSION after a start of this program.
@@ -114,7 +131,7 @@ func (in *Inspection) checkUpgradeSnapshot() error {
 		files = append(files, values...)
 	}
 
-	space := in.newSnapshotSpace(loadHold(c.Data))
+	space := in.newUpgradeSpace(loadHold(c.Data))
 	_, spareBytes, newestBytes := space.measureSnapshots()
 	needed := sumFileSizes(files...)
 	free, err := space.free()

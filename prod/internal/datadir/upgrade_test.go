@@ -10,6 +10,7 @@ import (
 
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir/internal/freespace"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/refusal"
 )
 
@@ -89,6 +90,8 @@ func TestUpgradeSnapshotAtQuota(t *testing.T) {
 // snapshot.
 func TestRestartCheckKnowsUpgradeSnapshot(t *testing.T) {
 	const noRoom = 1 << 60
+	space, err := new(diskfs.Quota).MeasureSpace(t.TempDir(), -1)
+	mustSucceed(t, err)
 	for name, tt := range map[string]struct {
 		version   string
 		reserve   config.Size
@@ -98,6 +101,7 @@ func TestRestartCheckKnowsUpgradeSnapshot(t *testing.T) {
 		"an upgrade":              {version: "new", snapshots: 1},
 		"an upgrade without room": {version: "new", reserve: noRoom, snapshots: 1, want: codeUpgradeSnapshot},
 		"the same, as advised":    {version: "new", reserve: noRoom},
+		"a full node":             {version: "new", reserve: config.Size(space.Free + space.Free/20), snapshots: 1},
 		"a restart without room":  {version: "test", reserve: noRoom, snapshots: 1},
 	} {
 		d := start(t, options(t.TempDir()))
