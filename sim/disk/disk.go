@@ -82,7 +82,7 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 	size := allocatedBytes(len(data))
 	// A real disk lends its reserve to a write that frees more than it takes.
 	shrinks := len(d.image.Peek(h)) > len(data) && !d.image.defersErasure
-	if d.image.used+size > d.image.capacityBytes() && !shrinks {
+	if size > d.image.freeBytes() && !shrinks {
 		d.env.Sometimes("disk: full", true)
 		return fmt.Errorf("%w: %d bytes in use of %d, %d more asked", block.ErrDiskFull, d.image.used,
 			d.image.capacityBytes(), size)
@@ -216,7 +216,7 @@ func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 		return block.DiskUsage{}, fmt.Errorf("usage: %w", err)
 	}
 	total := d.image.capacityBytes()
-	return block.DiskUsage{Total: total, Free: max(0, total-d.image.used) / PageSize * PageSize,
+	return block.DiskUsage{Total: total, Free: max(0, d.image.freeBytes()) / PageSize * PageSize,
 		ReadOnly: d.image.checkWritable()}, nil
 }
 

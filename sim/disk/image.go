@@ -24,6 +24,8 @@ type Image struct {
 	Slow int64
 	// Capacity is the size in bytes; 0 means 1 TiB.
 	Capacity int64
+	// Withheld, if not nil, returns the bytes of Capacity that blocks may not use, such as a reserve and the metadata.
+	Withheld func() int64
 	// Dead makes every call fail with ErrDisk.
 	Dead bool
 	// ReadOnly makes Write and Remove fail with ErrDiskReadOnly, unless they have already changed the directory.
@@ -249,6 +251,14 @@ func (i *Image) capacityBytes() int64 {
 		return 1 << 40
 	}
 	return i.Capacity
+}
+
+// freeBytes returns the space that is left for blocks. It may be negative.
+func (i *Image) freeBytes() int64 {
+	if i.Withheld == nil {
+		return i.capacityBytes() - i.used
+	}
+	return i.capacityBytes() - i.used - i.Withheld()
 }
 
 // UsedBytes returns the number of used bytes.

@@ -10,9 +10,13 @@ import (
 
 // processInfoOf returns the function that describes the process of m to its admin API and its alerts.
 func (w *World) processInfoOf(m *Machine) func(context.Context) nodeinfo.Process {
-	return func(context.Context) nodeinfo.Process {
-		return nodeinfo.Process{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
+	return func(ctx context.Context) nodeinfo.Process {
+		info := nodeinfo.Process{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
 			S3Region: Region, MetadataFsync: true, BlocksFsync: true, DiskFaults: w.LostDisks[m.Name]}
+		if m.space != nil {
+			m.space.describe(ctx, &info)
+		}
+		return info
 	}
 }
 

@@ -32,6 +32,9 @@ const violationsMax = 10
 type DestructionWatcher struct {
 	// Violations holds the first violations, all of the kind check.Destroyed.
 	Violations []check.Violation
+	// CopiesMin, if positive, is the number of machines that must still have a block of a held version when another
+	// has removed its last file of it.
+	CopiesMin int
 
 	w       *World
 	held    func() []HeldVersion
@@ -129,7 +132,22 @@ func (d *DestructionWatcher) onDiscard(m *Machine, image *disk.Image, h block.Ha
 		}
 		if users[v.Bucket][model.Key(v.Key)] {
 			d.checkVersion(v, was, "a change of a block file on "+m.Name)
+			d.checkCopiesLeft(m, h, v)
 		}
+	}
+}
+
+// checkCopiesLeft enforces CopiesMin after m has discarded a file of a block that a version needs.
+func (d *DestructionWatcher) checkCopiesLeft(m *Machine, h block.Hash, v HeldVersion) {
+	copies := 0
+	for _, other := range d.w.Machines {
+		if other.hasFile(h) {
+			copies++
+		}
+	}
+	if copies < d.CopiesMin && !m.hasFile(h) && d.isActive() {
+		d.Violations = append(d.Violations, check.Violation{Kind: check.Destroyed, Op: -1, By: -1, Key: v.Key,
+			Text: fmt.Sprintf("at %v, %s removed block %v, which left %d copies", d.w.Sched.Now(), m.Name, h, copies)})
 	}
 }
 

@@ -40,6 +40,11 @@ func (m *Machine) openDisks(env rt.Env, open func(*disk.Image) (block.Disk, erro
 	for i, image := range m.Disks() {
 		d, err := open(image)
 		member := local.MemberDisk{ID: m.diskID(i), Name: m.diskID(i), Disk: d, Weight: diskWeight}
+		if image == m.draining {
+			member.Weight = 0
+		} else if m.space != nil {
+			member.Weight = image.Capacity
+		}
 		if err != nil && image == m.Disk {
 			return nil, err
 		}

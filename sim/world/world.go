@@ -88,6 +88,10 @@ type Options struct {
 	PreviousLevel bool
 	// Capacities overrides Capacity for single machines, by name.
 	Capacities map[string]uint64
+	// DiskSizes gives single machines, by name, disks that both their rows and their blocks can fill.
+	DiskSizes map[string]DiskSize
+	// Spares names the machines that are neither booted nor part of World.Machines until World.JoinSpare adds them.
+	Spares []string
 	// Intercept, if not nil, is the rpc.Config.Intercept of all nodes. It runs in a task of the machine to.
 	Intercept func(ctx context.Context, from rt.NodeID, to *Machine, method string,
 		handle func(context.Context) error) error
@@ -128,6 +132,8 @@ type Machine struct {
 	// Snapshots counts the metadata snapshots that the machine's nodes were asked to take.
 	Snapshots int
 
+	space      *finiteSpace // nil unless the machine is in Options.DiskSizes
+	draining   *disk.Image  // see World.DrainDisk
 	extraDisks []*disk.Image
 	diskArray  *array.Array // of the latest incarnation, if the machine has several disks
 	probesDisk bool         // set by disconnectLastDisk
@@ -155,6 +161,7 @@ type World struct {
 	// LostDisks holds the disks that each machine reports as lost, by machine name. They keep working.
 	LostDisks map[string][]nodeinfo.DiskFault
 	opts      Options
+	spares    []*Machine
 	watcher   *BlockWatcher // nil until WatchBlocks is called
 
 	destruction *DestructionWatcher // nil until WatchDestruction is called
@@ -183,6 +190,13 @@ func New(o Options) (*World, error) {
 			Start:    func(env *sched.Env) error { return w.startNode(m, env) },
 			Stopping: func() { m.Node = nil },
 		}
+		if size, ok := o.DiskSizes[m.Name]; ok {
+			m.space = &finiteSpace{DiskSize: size, w: w, m: m}
+		}
+		if slices.Contains(o.Spares, m.Name) {
+			w.spares = append(w.spares, m)
+			continue
+		}
 		w.Machines = append(w.Machines, m)
 		w.Boot(m)
 	}
@@ -206,6 +220,9 @@ func (w *World) startNode(m *Machine, env *sched.Env) error {
 	n.Merger().EnableSnapshots(m.takeSnapshot)
 	n.Start()
 	m.Node = n
+	if m.space != nil {
+		m.space.startPublishing()
+	}
 	if m.probesDisk {
 		m.startDiskProbe()
 	}
@@ -225,6 +242,9 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	transport, err := w.Net.NewTransport(env, m.Name, m.Identity)
 	if err != nil {
 		return nil, err
+	}
+	if m.space != nil {
+		m.space.limitDisks()
 	}
 	d, err := m.openDisks(env, func(image *disk.Image) (block.Disk, error) {
 		image.OnChange = func(h block.Hash) { w.watcher.onFileChange(h) }
@@ -264,7 +284,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 			return intercept(ctx, from, m, method, f)
 		}
 	}
-	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
+	config := node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool: m.Disk.Spool, BucketsMax: w.opts.BucketsMax, IsCongested: func() bool { return m.Congested },
 		Identity: m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.recordLevel,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
@@ -275,7 +295,11 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,
 		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m), PasswordKDF: FastKDF, Audit: w.opts.Audit,
 		SlowRequest: w.opts.SlowRequest, Instruments: passiveInstruments{w.Sched},
-		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }})
+		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }}
+	if m.space != nil {
+		m.space.attach(&config)
+	}
+	return node.Open(env.Background(), config)
 }
 
 // joinVia joins m to the cluster with a join token issued by via.

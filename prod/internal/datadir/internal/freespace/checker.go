@@ -66,7 +66,7 @@ func (c *MetadataChecker) CheckRepair() error {
 		return nil
 	}
 	space, err := c.Quota.MeasureSpace(c.Path, c.Reserve)
-	if err != nil || space.Free <= max(space.Reserve/4, 3*replica.AllowanceBytes) {
+	if err != nil || !replica.HasRoomForAllowances(space.Free, space.Reserve) {
 		return fmt.Errorf("%w; %w", full, replica.ErrReserveLow)
 	}
 	return full
@@ -74,7 +74,7 @@ func (c *MetadataChecker) CheckRepair() error {
 
 func (c *MetadataChecker) hasHalfOfReserve() bool {
 	space, err := c.Quota.MeasureSpace(c.Path, c.Reserve)
-	return err == nil && space.Free > space.Reserve/2 && diskfs.CheckInodes(c.Path, -1) == nil
+	return err == nil && replica.HasRoomForRepair(space.Free, space.Reserve) && diskfs.CheckInodes(c.Path, -1) == nil
 }
 
 // MeasureFreeSpace implements bolt.Options.FreeSpace. Compaction may borrow three quarters of the reserve, so that
