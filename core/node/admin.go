@@ -18,7 +18,8 @@ func (n *Node) createAdminComponents(c Config) {
 	env := n.Env()
 	n.createAlertWorker(c)
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks, Repair: n.repair,
-		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured})
+		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured,
+		CheckRepairLimits: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace)})
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
 		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
 		Inspector: n.inspector, Jobs: n.jobs})

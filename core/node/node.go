@@ -296,7 +296,7 @@ func (n *Node) createComponents(c Config) error {
 		Quorum: n.quorum, UncountedStore: c.KV, PutClocks: n.cluster.PutClocks, Scan: c.Scan,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
 		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
-		CheckRepairSpace: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace),
+		CheckRepairSpace: func() error { return n.health.CheckRepairSpace() },
 		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
 		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime,
 		IsConfirmedBy: n.cluster.IsConfirmedBy, IsCongested: c.IsCongested})
@@ -306,6 +306,7 @@ func (n *Node) createComponents(c Config) error {
 		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace),
 		MayRecordSaving: func() bool { return n.cluster.RequireFeature(membership.FeatureCompressionSaving) == nil },
 		CodedSizeMin:    c.CodedSizeMin, TrimDelay: c.TrimDelay,
+		HandsOverBlocks: func() bool { return n.cluster.RequireFeature(membership.FeatureFullNodes) == nil },
 		KeepUnreferenced: func() bool {
 			return c.KeepUnreferenced != nil && c.KeepUnreferenced() || n.reclaimer.IsRestoringReferences()
 		}})

@@ -23,6 +23,9 @@ type pingPayload struct {
 // rpc.Hooks.
 func (n *Node) encodePiggyback(isResponse bool) []byte {
 	state := pingPayload{Store: n.cluster.Heartbeat(), Disks: n.cluster.DiskStateOf(n.env.Self())}
+	if n.cluster.RequireFeature(membership.FeatureFullNodes) != nil {
+		state.Disks &^= membership.NoRoomForRows
+	}
 	state.Free = n.health.ScarceSpace()
 	state.Congested = n.tables.Throttle().IsSelfCongested() &&
 		n.cluster.RequireFeature(membership.FeatureCongestion) == nil

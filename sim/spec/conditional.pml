@@ -138,7 +138,8 @@ mtype = {
 	version_stored,
 	barrier_reached,   /* the node stores the bucket's new state, and answers the listing behind the barrier */
 
-	plain_write, repair, mark_raised, purged, store_lost, store_renewed, copy_begun, source_asked, layout_retired
+	plain_write, repair, mark_raised, purged, store_lost, store_renewed, copy_begun, source_asked, copy_skipped,
+	layout_retired
 }
 
 /* option is an argument of the event: a view, a source, or the kind of a request or a store. */
@@ -228,6 +229,7 @@ proctype events() {
 		IN_ANY_VIEW(CAN_ASK_SOURCE, source_asked)
 #endif
 #if MOVES
+		ON(FIRST && CAN_SKIP_COPY, copy_skipped)
 		ON(FIRST && CAN_RETIRE, layout_retired)
 #endif
 		fi;

@@ -86,6 +86,10 @@ inline endCopy() {
 
 /* A layout change. Fences only reject requests, so the model raises each as late as it can. */
 
+/* A full replica that stays in the set skips its copy once the new one is in sync; see plain_copy.pml. */
+#define CAN_SKIP_COPY (MOVES == 1 && !here.inSync && !isCopyRunning && HAS(OLD_SET, node) && HAS(NEW_SET, node) && \
+	replica[NODES - 1].inSync)
+
 #define CAN_RETIRE (isNewSetReadable && !isOldSetRetired && HAS(OLD_SET, node))
 
 /* A write quorum of the old set raises its read fences. With three replicas, this node is the one that does not. */
@@ -133,6 +137,9 @@ inline runStoreEvent() {
 		isCopyDue = !MUST_RESOLVE
 #endif
 #if MOVES
+	:: event == copy_skipped ->
+		printf("%c is in sync without a copy\n", nodeName[node]);
+		here.inSync = true; here.hasWriteFence = true; isNewSetReadable = true
 	:: event == layout_retired -> retireOldSet()
 #endif
 	:: else

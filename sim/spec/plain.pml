@@ -47,6 +47,9 @@
 #ifndef ROUNDS
 #define ROUNDS 0        /* GC rounds */
 #endif
+#ifndef FULL_DISKS
+#define FULL_DISKS 0    /* a replica that stays in the set may have no room for the row, and skips its copy */
+#endif
 #ifndef UNVOTED
 #define UNVOTED 0       /* writes need no votes, like those of global tables and block references */
 #endif
@@ -160,6 +163,9 @@ active [4] proctype node() {
     :: d_step { NEXT_VIEW(self) <= latestView -> view[self] = NEXT_VIEW(self); updateGuard(self) }
     :: d_step { CAN_FENCE(self) -> raiseReadFence(self) }
     :: d_step { CAN_UNLEARN_FENCE(self) -> unlearnFence(self) }
+#endif
+#if FULL_DISKS
+    :: d_step { CAN_SKIP_COPY(self) -> skipCopy(self) }
 #endif
 #if LOSSES
     :: d_step { CAN_LOSE_STORE(self) -> restoreOldImage(self, 0) }

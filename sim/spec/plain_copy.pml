@@ -115,6 +115,28 @@ inline reportIfInSync() {
     chosenAtLoss = (IN(copier, replaced) && !IS_REPLACEMENT(copier) -> 0 : chosenAtLoss)
 }
 
+/* rule SKIP_AFTER_NEW_REPLICAS: A full replica that stays in the set skips its copy only when every other replica has
+ * either stayed in sync too, or has finished copying.
+ * function: core/cluster/migration.(*RoutingState).CanSkipCopy
+ * mutant: space: a full replica skips its copy before the new ones have theirs
+ */
+#ifndef SKIP_AFTER_NEW_REPLICAS
+#define SKIP_AFTER_NEW_REPLICAS 1
+#endif
+
+#define CAN_SKIP_COPY(n) (copyStep == idle && newest[n] > 1 && LACKS(n, newest[n]) && \
+    IN(n, REPLICAS(newest[n] - 1)) && IN(newest[n] - 1, inSync[n]) && \
+    ((REPLICAS(newest[n]) & ~everSynced[newest[n]] & ~everSynced[newest[n] - 1]) == 0 || !SKIP_AFTER_NEW_REPLICAS))
+
+inline skipCopy(n) {
+    printf("node %d skips its copy\n", n);
+    copier = n;
+    markSynced(newest[n]);
+    copied[n] = 0;
+    updateServing(n);
+    endCopy()
+}
+
 /* ---- Copying one source; see rule 7 of the GC design ---- */
 
 /* rule WAIT_FOR_WRITES: A replacement store starts copying only when every write that counted the lost store has

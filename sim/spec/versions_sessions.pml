@@ -288,6 +288,14 @@ inline changeLayout() {
 			copiedFrom[RESTORED] = 0;
 			endSession()
 		}
+	:: MIGRATING && mustCopy != 0 && (mustCopy & ~(inSync & OLD_SET)) == 0 && session == 0 ->
+		printf("the replicas that stay in the set are full, and skip the rest of their copies\n");
+		d_step {
+			for (i : 0 .. NODES - 1) {
+				copiedFrom[i] = 0
+			}
+			mustCopy = 0
+		}
 	:: MIGRATING && mustCopy == 0 ->
 		printf("node 0 drops its rows\n");
 		d_step {

@@ -178,7 +178,7 @@ func TestDestructionAfterInterruptedDrop(t *testing.T) {
 func TestDestructionOnReturningDisk(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: an offline disk has no blocks") {
 		o := optionsWithSpare(1)
-		o.ExtraDisks = 1
+		o.ExtraDisks, o.PreviousLevel = 1, true // from level 4, the handover would keep the files anyway
 		w, c := withBucket(t, o, mutant)
 		var held heldVersions
 		watcher, m := w.WatchDestruction(held.list), w.Machines[0]

@@ -119,7 +119,7 @@ func TestRevertRecoversBlocksOfOvertakenSearch(t *testing.T) {
 	c.ok(w.pollUntil(5*time.Minute, w.LayoutSettled))
 	search.Resume()
 	w.mustRun(t, 30*time.Second)
-	if c.countUnreadable(objects) == 0 {
+	if len(c.verify(`{"full":true}`).Nodes) == 0 { // they are readable, but their replica lacks them
 		t.Fatal("the migration has left no block behind, so the backup guide's warning is obsolete")
 	}
 

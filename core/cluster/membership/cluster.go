@@ -123,8 +123,8 @@ type Cluster struct {
 	newerPeer        rt.NodeID                 // a peer that has a newer layout; zero if none is known
 	incarnations     rollbackDetector
 	disks            map[rt.NodeID]DiskState     // only nodes that report a disk problem
-	atCapacity       bool                        // whether this node is at capacity
-	stragglerSince   map[rt.NodeID]time.Duration // when each straggler became unreachable
+	spaceState       DiskState                   // see SetSpaceState
+	stragglerSince   map[rt.NodeID]time.Duration // when each straggler became unreachable or ran out of room
 	unreachableSince map[rt.NodeID]time.Duration // when each member became unreachable
 	// readsBlockedSince is when stragglers began to block reads, or 0 if they do not.
 	readsBlockedSince time.Duration

@@ -19,7 +19,14 @@ const (
 	// MetadataSlow means that the metadata disk has been unable to keep up with the writes for minutes. It needs
 	// FeatureCongestion.
 	MetadataSlow
+	// NoRoomForRows means that the node has also used up its allowance for the rows of other replicas, and so cannot
+	// catch up with them. Sending it needs FeatureFullNodes.
+	NoRoomForRows
 )
+
+// FeatureFullNodes lets migrations end without waiting for the nodes that have run out of space. In return, a former
+// replica keeps each block until the current replicas have it.
+const FeatureFullNodes Feature = 4
 
 // Full reports whether the node rejects requests that need more space.
 func (s DiskState) Full() bool { return s&(DisksFull|AtCapacity) != 0 }
@@ -27,11 +34,11 @@ func (s DiskState) Full() bool { return s&(DisksFull|AtCapacity) != 0 }
 // AcceptsWrites reports whether the node can store new data, and so counts toward write quorums.
 func (s DiskState) AcceptsWrites() bool { return !s.Full() && s&NoUsableDisk == 0 }
 
-// SetAtCapacity records whether this node has filled the storage capacity of its role.
-func (c *Cluster) SetAtCapacity(reached bool) {
+// SetSpaceState records which of AtCapacity and NoRoomForRows apply to this node.
+func (c *Cluster) SetSpaceState(s DiskState) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.atCapacity = reached
+	c.spaceState = s
 }
 
 // SetDiskState records a node's disk state: either this node's, which is then sent with pings, or a peer's.
@@ -49,8 +56,8 @@ func (c *Cluster) SetDiskState(node rt.NodeID, s DiskState) {
 func (c *Cluster) DiskStateOf(node rt.NodeID) DiskState {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if c.atCapacity && node == c.env.Self() {
-		return c.disks[node] | AtCapacity
+	if node == c.env.Self() {
+		return c.disks[node] | c.spaceState
 	}
 	return c.disks[node]
 }

@@ -17,20 +17,22 @@ const (
 )
 
 // watchStragglers records when each straggler, a node that has not finished copying its data for a migration,
-// became unreachable, and when waiting for stragglers began to block reads.
+// became unreachable or ran out of room for rows, and when waiting for stragglers began to block reads.
 func (c *Cluster) watchStragglers(cache *derivedState) {
-	now, unreachable, blocked := c.env.Now(), []rt.NodeID(nil), false
+	now, stalled, blocked := c.env.Now(), []rt.NodeID(nil), false
 	if cache.Migrating() {
 		stragglers := cache.UnsyncedNodes()
 		blocked = len(stragglers) > 0 && cache.ReadsBlocked(c.isReachable)
-		unreachable = slices.DeleteFunc(stragglers, c.isReachable)
+		stalled = slices.DeleteFunc(stragglers, func(id rt.NodeID) bool {
+			return c.isReachable(id) && c.DiskStateOf(id)&NoRoomForRows == 0
+		})
 	}
 
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	before := c.stragglerSince
 	c.stragglerSince = map[rt.NodeID]time.Duration{}
-	for _, id := range unreachable {
+	for _, id := range stalled {
 		c.stragglerSince[id] = now
 		if since, ok := before[id]; ok {
 			c.stragglerSince[id] = since
@@ -51,7 +53,7 @@ func (c *Cluster) isReachable(id rt.NodeID) bool {
 }
 
 // waitsForStragglers reports whether the migration must still wait for node id to copy its data. It stops
-// waiting once the node has been unreachable for stragglerTimeout, or reads have been blocked for
+// waiting once the node has been unreachable or out of room for stragglerTimeout, or reads have been blocked for
 // blockedReadsTimeout.
 func (c *Cluster) waitsForStragglers(id rt.NodeID) bool {
 	c.lock.Lock()

@@ -121,8 +121,8 @@ func (l Layouts) RolesAt(number uint64) ([]layout.Role, layout.Params, error) {
 	}
 }
 
-// wasStorageNode reports whether a version in the history has changed or ended a node's role as a storage node.
-func (l Layouts) wasStorageNode(id rt.NodeID) bool {
+// WasStorageNode reports whether a version in the history has changed or ended a node's role as a storage node.
+func (l Layouts) WasStorageNode(id rt.NodeID) bool {
 	for _, made := range l.Past.All() {
 		for _, c := range made.Value.Changes {
 			if c.Node == id && c.From != nil && c.From.IsStorageNode() {

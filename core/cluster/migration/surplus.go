@@ -48,7 +48,7 @@ func (s *RoutingState) canDropPartition(v View, former rt.NodeID) bool {
 // That is the case while losses or stragglers leave a partition with fewer replicas in sync than its code has data
 // fragments.
 func (s *RoutingState) MayHoldLastFragments(id rt.NodeID) bool {
-	if s.Node(id).Lost || !s.wasStorageNode(id) {
+	if s.Node(id).Lost || !s.WasStorageNode(id) {
 		return false
 	}
 	return slices.ContainsFunc(s.Parts, func(v View) bool {

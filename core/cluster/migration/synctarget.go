@@ -72,3 +72,33 @@ func (s SyncTarget) HasEnoughSources(copied func(rt.NodeID) bool) bool {
 		return copied(id)
 	}) && (from > 0 || !s.needsOtherSource)
 }
+
+// WithoutCopy returns the target for a node that skips its copy; see RoutingState.CanSkipCopy.
+func (s SyncTarget) WithoutCopy() SyncTarget {
+	s.complete = true
+	return s
+}
+
+// CanSkipCopy reports whether a node may count as in sync with the newest version, in the partition that contains a
+// hash prefix, without the rows that it has missed. That is how a full node keeps its vote.
+//
+// The node must be an in-sync replica of the previous version too. Each other replica must either be one as well, and
+// so has the writes that it has acknowledged, or have finished its copy, and so has those of the replica that it
+// replaces. Every acknowledged write is then on a write quorum of the new set, as it is between migrations.
+func (s *RoutingState) CanSkipCopy(self rt.NodeID, prefix layout.Prefix) bool {
+	if s.Before == nil {
+		return false
+	}
+	old, newest := s.Before.QuorumSet(prefix), s.Layout.QuorumSet(prefix)
+	if len(old.Nodes) != len(newest.Nodes) || old.Write != newest.Write {
+		return false
+	}
+
+	stays := func(id rt.NodeID) bool {
+		return slices.Contains(old.Nodes, id) && s.Node(id).holdsData(old.Version, 0)
+	}
+	mayLackWrites := func(id rt.NodeID) bool {
+		return s.Node(id).Lost || !stays(id) && !s.Node(id).holdsData(newest.Version, s.steps.stepAt(prefix))
+	}
+	return stays(self) && !slices.ContainsFunc(newest.Nodes, mayLackWrites)
+}

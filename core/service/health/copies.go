@@ -27,7 +27,7 @@ func (s ClusterSurvey) classifyReplicas(p int, lists ...func(nodeReport) []layou
 			_, found := slices.BinarySearch(list(s.reports[id]), first)
 			return found
 		})
-		if lacks || parts[p].Read.Set.Salvage || s.reports[id].failed {
+		if lacks || s.lacksRows[id] || parts[p].Read.Set.Salvage || s.reports[id].failed {
 			partial = append(partial, id)
 		} else {
 			complete = append(complete, id)
@@ -73,8 +73,45 @@ func (s ClusterSurvey) Status() membership.Status {
 			others := slices.DeleteFunc(slices.Clone(needs.Read.Set.Nodes), needs.Read.Eligible)
 			needs.Partial = append(needs.Partial, others...)
 		}
+
+		// Former replicas keep the blocks that did not fit. Those count even if the latest survey has not found them.
+		complete, partial = s.classifyReplicas(p, func(r nodeReport) []layout.Prefix { return r.Missing })
+		if len(partial) > 0 && len(complete) < max(1, code.Data) {
+			needs := &c.Needs.Partitions[p]
+			needs.Partial = append(needs.Partial, s.possibleFormerReplicas(needs.Read.Set)...)
+		}
 	}
 	return c
+}
+
+// possibleFormerReplicas returns the connected nodes outside a replica set that may be keeping blocks for it.
+func (s ClusterSurvey) possibleFormerReplicas(set layout.QuorumSet) (nodes []rt.NodeID) {
+	for _, n := range s.cluster.Nodes {
+		r := s.reports[n.ID]
+		hasSurplus := r.failed || r.Unreferenced > 0 || n.Partitions == 0 && r.Blocks > 0
+		if hasSurplus && !n.Lost && !slices.Contains(set.Nodes, n.ID) {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	return nodes
+}
+
+// DependsOnFormerReplica reports whether a node that has left the layout may hold blocks of which the current replicas
+// have less than a write quorum. A migration can end in that state if the new replicas are full.
+func (s ClusterSurvey) DependsOnFormerReplica(n membership.NodeStatus) bool {
+	r := s.reports[n.ID]
+	isUncounted := !r.Counted || n.Disks&membership.DisksFailed != 0
+	mayHoldBlocks := r.Blocks > 0 || isUncounted && s.routing.WasStorageNode(n.ID)
+	if !mayHoldBlocks || n.Partitions > 0 || n.Lost || n.Removed {
+		return false
+	}
+	for p, needs := range s.cluster.Needs.Partitions {
+		complete, _ := s.classifyReplicas(p, func(r nodeReport) []layout.Prefix { return r.Missing })
+		if len(complete) < max(needs.Read.Set.Write, needs.Read.Set.Code.Data) {
+			return true
+		}
+	}
+	return false
 }
 
 // ReplicaCountHistogram returns a histogram of redundancy: entry i is the number of partitions with i complete

@@ -47,14 +47,16 @@ func TestSmallDisk(t *testing.T) {
 		"others leave enough": {used: 100, diskFree: 2000, diskTotal: 9000,
 			want: SpaceUsage{Free: 900, Percent: 10}},
 	} {
-		c.want.Capacity, c.want.Used = 1000, c.used
+		c.want.Capacity, c.want.Used, c.want.DiskFree = 1000, c.used, c.diskFree
 		r := nodeReport{Blocks: c.used, DiskFree: c.diskFree, DiskTotal: c.diskTotal, Counted: true}
 		if got := r.spaceUsage(1000); got != c.want || got.plus(got).Percent != got.Percent {
 			t.Errorf("%s: %+v, want %+v; a zone of two: %+v", name, got, c.want, got.plus(got))
 		}
 	}
 	got := nodeReport{Blocks: 80, Metadata: 10, DiskFree: 10, Growth: 4, Counted: true}.spaceUsage(1000)
-	if want := (SpaceUsage{Capacity: 1000, Used: 90, Free: 10, Percent: 90, DaysLeft: 3, growth: 4}); got != want {
+	want := SpaceUsage{Capacity: 1000, Used: 90, Free: 10, Percent: 90, DaysLeft: 3, Metadata: 10, DiskFree: 10,
+		growth: 4}
+	if got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }

@@ -10,6 +10,7 @@ package health
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -32,8 +33,10 @@ const (
 	// recountInterval is how often a node recounts the size of its blocks.
 	recountInterval = 24 * time.Hour
 	// shrinkDelay is how long after a layout migration a reduced capacity takes effect. It leaves time to
-	// remove the blocks that moved to other nodes.
+	// remove the blocks that moved to other nodes, and starts again while those have no room for them.
 	shrinkDelay = time.Hour
+	// refusalMemory is how long a refused row counts as a lack of room. A migration retries its copy sooner.
+	refusalMemory = time.Minute
 	// reportTTL is how long node reports are cached. reportTimeout is the timeout for collecting them.
 	reportTTL     = time.Second
 	reportTimeout = 2 * time.Second
@@ -49,6 +52,8 @@ type Config struct {
 	Repair   *repair.Service
 	Cluster  *membership.Cluster
 	Endpoint *rpc.Endpoint
+	// CheckRepairLimits fails if the capacity or the disk has no room for the rows of other replicas.
+	CheckRepairLimits func() error
 	// OnMeasure is called after each periodic measurement, and must not block.
 	OnMeasure func()
 }
@@ -61,6 +66,8 @@ type Monitor struct {
 	metadata atomic.Int64 // bytes
 	growth   atomic.Int64 // bytes per day
 	counted  atomic.Bool
+
+	refusesRowsUntil atomic.Int64 // on the Env.Now clock
 
 	contacts atomic.Pointer[map[rt.NodeID]time.Time] // replaced, never modified; see LastContact
 
@@ -128,14 +135,14 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 			migrated = m.Env.Now()
 		} else {
 			limit = m.capacityIn(layouts.Layout)
-			if m.Env.Now()-migrated < shrinkDelay {
+			if m.Env.Now()-max(migrated, m.Blocks.Local.Index.Deletions.PostponedAt()) < shrinkDelay {
 				limit = max(limit, m.capacityIn(layouts.Before))
 			}
 		}
 
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
 		m.limit.Store(limit)
-		m.Cluster.SetAtCapacity(m.CheckCapacity() != nil)
+		m.Cluster.SetSpaceState(m.spaceState())
 		m.measureFreeSpace(ctx)
 		peers = m.logPeerChanges(peers)
 		m.OnMeasure()
@@ -144,6 +151,27 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// CheckRepairSpace implements replica.StoreConfig.CheckRepairSpace. It remembers a refusal, because a node that hovers
+// around its limit cannot catch up either, even if every periodic measurement finds a little room.
+func (m *Monitor) CheckRepairSpace() error {
+	err := m.CheckRepairLimits()
+	if errors.Is(err, replica.ErrFull) {
+		m.refusesRowsUntil.Store(int64(m.Env.Now() + refusalMemory))
+	}
+	return err
+}
+
+// spaceState returns the limits that this node has reached.
+func (m *Monitor) spaceState() (s membership.DiskState) {
+	if m.CheckCapacity() != nil {
+		s |= membership.AtCapacity
+	}
+	if errors.Is(m.CheckRepairLimits(), replica.ErrFull) || int64(m.Env.Now()) < m.refusesRowsUntil.Load() {
+		s |= membership.NoRoomForRows
+	}
+	return s
 }
 
 // capacityIn returns this node's capacity in layout version v, or 0 if v is nil.
@@ -179,6 +207,9 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	r.Panics = m.Env.PanicCount()
 	if m.Cluster.RequireFeature(featureAssertionReports) == nil {
 		r.AssertionFailures = m.Env.AssertionFailures()
+	}
+	if m.Cluster.RequireFeature(membership.FeatureFullNodes) == nil {
+		r.Unreferenced = m.Blocks.Local.Index.Deletions.Len()
 	}
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.Forwarder.Backlog()
@@ -237,7 +268,11 @@ func (m *Monitor) Survey(ctx context.Context) (ClusterSurvey, error) {
 	if err != nil {
 		return ClusterSurvey{}, err
 	}
-	return ClusterSurvey{c, reports}, nil
+	lacksRows := map[rt.NodeID]bool{}
+	for _, n := range c.Nodes {
+		lacksRows[n.ID] = n.Disks&membership.NoRoomForRows != 0 && c.Layout.Params.Replicas > 1
+	}
+	return ClusterSurvey{c, reports, m.Cluster.Routing(), lacksRows}, nil
 }
 
 // DiskSizes returns the total size of the disks of each node that reports it, in bytes. Unlike Survey, it needs no

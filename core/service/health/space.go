@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/store/block/local"
@@ -59,6 +60,11 @@ type SpaceUsage struct {
 	// Unknown is set if a node did not report its usage. Only Capacity is then valid.
 	Unknown bool `json:"unknown,omitempty"`
 
+	// These are set only for nodes, and determine the advice.
+	Metadata     int64 `json:"-"` // the part of Used that rows take
+	DiskFree     int64 `json:"-"` // free space for blocks, regardless of the capacity
+	Unreferenced int64 `json:"-"` // number of blocks that await their removal
+
 	growth int64 // bytes per day
 }
 
@@ -108,6 +114,8 @@ type nodeReport struct {
 	Saved int64 `cbor:"24,keyasint,omitempty"`
 	// AssertionFailures is the number of assertions that have failed on the node since it started.
 	AssertionFailures int64 `cbor:"25,keyasint,omitempty"`
+	// Unreferenced is the number of blocks that await their removal, because they were deleted or have moved away.
+	Unreferenced int64 `cbor:"30,keyasint,omitempty"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }
@@ -117,8 +125,9 @@ func (r nodeReport) spaceUsage(capacity int64) SpaceUsage {
 	used := r.Blocks + r.Metadata
 	free := max(0, min(capacity-used, r.DiskFree))
 	other := max(0, min(capacity, r.DiskTotal)-used-free)
-	return SpaceUsage{Capacity: capacity, Used: used, Free: free, Other: other,
-		growth: r.Growth, Unknown: !r.Counted}.withPercentAndForecast()
+	return SpaceUsage{Capacity: capacity, Used: used, Free: free, Other: other, Metadata: r.Metadata,
+		DiskFree: r.DiskFree, Unreferenced: r.Unreferenced, growth: r.Growth,
+		Unknown: !r.Counted}.withPercentAndForecast()
 }
 
 func (u SpaceUsage) plus(o SpaceUsage) SpaceUsage {
@@ -148,6 +157,10 @@ func mulDiv(n, by, per int64) int64 {
 type ClusterSurvey struct {
 	cluster membership.Status
 	reports map[rt.NodeID]nodeReport
+	routing *migration.RoutingState
+	// lacksRows holds the nodes that have no room for the rows of other replicas. They may not even know which blocks
+	// they are missing.
+	lacksRows map[rt.NodeID]bool
 }
 
 // Space returns the used and free space of the cluster.

@@ -19,6 +19,8 @@
 //     are still moving, and never earlier.
 //  6. The exception to 1 to 3 is a deadlocked partition whose merge an operator has approved (package merge). A node
 //     then copies it from every member.
+//  7. A node that is out of space is the other exception to 1. It does not wait for blocks, which their former
+//     replicas then keep, or for rows that a write quorum of the new replicas is certain to have.
 //
 // This package is not public API, and may change at any time.
 package rebalance

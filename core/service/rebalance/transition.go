@@ -24,6 +24,8 @@ import (
 const (
 	// retryInterval is the mean delay before a failed step or a busy source is retried.
 	retryInterval = 2 * time.Second
+	// fullRetryInterval replaces it after rows were transferred in vain, because this node had no room for them.
+	fullRetryInterval = 30 * time.Second
 	// defaultSpeed is the migration job's default rate limit, in bytes per second.
 	defaultSpeed = 64 << 20
 	// replacementDelay is how long a replacement store waits before it starts copying: 1.5 times the longest
@@ -49,6 +51,8 @@ type Blocks interface {
 	CountRecoverable(first, last layout.Prefix) (int64, error)
 	// CountUnconfirmed returns the number of missing blocks that only an offline node or disk may hold.
 	CountUnconfirmed() (int64, error)
+	// IsOutOfSpace reports whether the missing blocks are not being fetched because the disks are full.
+	IsOutOfSpace() bool
 	// ReviewHoldings makes CountRecoverable reflect the newest layout.
 	ReviewHoldings(context.Context) error
 	// VerifyRemainingCopies makes it include the damaged blocks of partitions that will have fewer replicas.
@@ -140,6 +144,9 @@ func (m *Migrator) runStep(ctx context.Context) (rest time.Duration, err error) 
 	} else {
 		err = m.dropUnassignedRows(ctx)
 	}
+	if errors.Is(err, replica.ErrFull) {
+		return rt.Jitter(m.Env.Rand("transition"), fullRetryInterval), err
+	}
 	if err != nil {
 		return rt.Jitter(m.Env.Rand("transition"), retryInterval), err
 	}
@@ -208,7 +215,8 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 
 	m.mayMerge = m.Cluster.Routing().HasDeadlock() && m.Merger.IsApproved()
 	if err := m.copyRows(ctx); err != nil {
-		return err
+		// The remaining rows may need the space of the partitions that this node gives away.
+		return errors.Join(err, m.reportCompletedSteps(ctx), m.dropUnassignedRows(ctx))
 	}
 	if m.merged {
 		if err := m.Merger.BeforeServing(ctx); err != nil {
@@ -224,7 +232,7 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 		return err
 	}
 
-	// Rows are not enough: this node's report allows the old replicas to delete their blocks. But the cluster is down
+	// Rows are not enough: this node's report tells operators that the old replicas can go. But the cluster is down
 	// until a merge is reported, so outside a migration its blocks are left to repair, like those of a failed disk.
 	if !m.merged || m.Cluster.Layouts().Migrating() {
 		if err := m.checkBlocksArrived(); err != nil {
@@ -233,7 +241,7 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	}
 
 	m.Env.Sometimes("deadlocked replicas were merged", m.merged)
-	m.Env.Info("this node holds all data that the layout assigns to it", "version", pending.Version)
+	m.Env.Info("this node is in sync with the layout", "version", pending.Version)
 	m.Env.Sometimes("a lost store synced while a layout changed",
 		pending.Lost && m.Cluster.Status().Before != nil)
 	return m.markSynced(ctx, pending.Version)
@@ -529,10 +537,16 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 // retired for them.
 func (m *Migrator) partitionsToCopy() (all []partitionToCopy) {
 	routing, members := m.Cluster.Routing(), m.Cluster.DataHolders()
+	skipsCopies := m.Cluster.DiskStateOf(m.Env.Self())&membership.NoRoomForRows != 0 && !m.pending.Lost &&
+		m.pending.Version == routing.NewestNumber()
 	add := func(p partition, v migration.View, transfer layout.Transfer) {
 		s, ok := m.pending.SyncTargetFor(m.Env.Self(), v)
 		if !ok && !(p.global && m.pending.Lost) {
 			return
+		}
+		if skipsCopies && !p.global && routing.CanSkipCopy(m.Env.Self(), p.first) {
+			m.Env.Sometimes("a full replica skipped its copy", true)
+			s = s.WithoutCopy()
 		}
 		if m.mayMerge && routing.IsDeadlocked(v) {
 			s = m.pending.MergeTarget(m.Env.Self(), members)
@@ -617,9 +631,15 @@ func (m *Migrator) checkBlocksArrived() error {
 }
 
 // countMissingBlocks returns the number of a partition's blocks that this node is missing and another replica
-// may hold.
+// may hold. It returns 0 if the node has no room for them. Waiting would then prevent both garbage collection and the
+// next layout, which are the ways to make room. The former replicas keep those blocks until this node has them.
 func (m *Migrator) countMissingBlocks(s partitionToCopy) (int64, error) {
 	if s.global {
+		return 0, nil
+	}
+	if m.Blocks.IsOutOfSpace() && m.Cluster.RequireFeature(membership.FeatureFullNodes) == nil {
+		m.Env.Sometimes("a full node migrated without its blocks", m.Cluster.Layouts().Migrating())
+		m.Env.Sometimes("a full node caught up without its blocks", !m.Cluster.Layouts().Migrating())
 		return 0, nil
 	}
 	return m.Blocks.CountRecoverable(s.first, s.last)

@@ -149,12 +149,28 @@ func (vf *verification) verifyBlocks(ctx context.Context, hashes []block.Hash, o
 
 	results := vf.inspectReplicas(ctx, requests)
 	for i, o := range owners {
-		copies := results.popNextPerNode(replicas[i])
+		copies := vf.withFormerReplica(ctx, hashes[i], results.popNextPerNode(replicas[i]))
 		vf.tallyCopies(o, copies)
 		vf.noteLoss(o, &hashes[i], copies)
 		vf.sampleDecoding(ctx, o, hashes[i], copies)
 	}
 	return ctx.Err()
+}
+
+// withFormerReplica adds one intact copy to the results for a block that its replicas lack, but that clients can read.
+// Such a block is still with a former replica, because the current ones have had no room for it.
+func (vf *verification) withFormerReplica(ctx context.Context, h block.Hash, copies []copyResult) []copyResult {
+	distinct, needed := countDistinct(copies)
+	isMissing := func(c copyResult) bool { return c.State == copyMissing }
+	if distinct >= max(1, needed) || !slices.ContainsFunc(copies, isMissing) {
+		return copies
+	}
+	buf, err := vf.Blocks.Get(rpc.WithPriority(ctx, rpc.Background), h, block.SizeMax)
+	if err != nil {
+		return copies
+	}
+	buf.Release()
+	return append(copies, copyResult{State: copyIntact})
 }
 
 // tallyCopies updates an object's redundancy with the copies of one of its rows or blocks, and records the
@@ -163,7 +179,10 @@ func (vf *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 	n, zones := 0, map[layout.ZoneName]bool{}
 	for _, c := range copies {
 		if c.State == copyIntact {
-			n, zones[vf.Cluster.Zone(c.node)] = n+1, true
+			zones[vf.Cluster.Zone(c.node)] = true
+		}
+		if c.State == copyIntact && !c.node.IsZero() { // the copy of a former replica excuses no current one
+			n++
 		}
 	}
 

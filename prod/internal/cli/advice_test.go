@@ -19,6 +19,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
+	"granary/prod/internal/diskfs"
 )
 
 var commandTree = sync.OnceValue(func() *kong.Node {
@@ -73,7 +74,7 @@ func textOf(n ast.Node) string {
 
 // adviceInSource returns the commands in all functions that produce the warnings and remedies of the status.
 func adviceInSource(t *testing.T) (commands []string) {
-	givesAdvice := regexp.MustCompile(`Warning|Remedy|Integrity|Verification`)
+	givesAdvice := regexp.MustCompile(`Warning|Remedy|remedies|Integrity|Verification`)
 	paths, _ := filepath.Glob("../../../core/*/*/*.go")
 	private, _ := filepath.Glob("../../../core/internal/*/*/*.go")
 	subjects, _ := filepath.Glob("../../../core/api/admin/*/*.go")
@@ -192,4 +193,28 @@ func TestStatusAdvice(t *testing.T) {
 	if t.Logf("commands: %q", all); len(all) < 20 {
 		t.Errorf("found only %d commands", len(all))
 	}
+}
+
+// A move to a node without room ends, the old node keeps serving the blocks, and the move can be undone.
+func TestMoveToFullNode(t *testing.T) {
+	t.Parallel()
+	f := &adviceFollower{sandbox: newSandbox(t)}
+	f.startSingleNode("alpha")
+	f.run(withBuckets("photos") + "head -c 3000000 /dev/urandom >files/film\n" + withObjects)
+
+	// With this reserve, the disk refuses blocks, but still takes the rows of other replicas.
+	space, err := new(diskfs.Quota).MeasureSpace(f.dir, -1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.startNode("beta", "granary join TOKEN --zone paris --set=data.reserve="+strconv.FormatInt(space.Free*3/2, 10))
+	f.run("granary layout remove alpha; granary layout apply --yes")
+	f.awaitAdvice("node-still-needed")
+	f.find("may hold blocks", "! granary node remove alpha")
+	f.run("granary verify --full --wait")
+
+	f.run("granary layout revert --to 1; granary layout apply --yes")
+	f.awaitStatus(func(s statusapi.Status) bool { return s.Cluster.Migration == nil && s.Integrity.Degraded == 0 })
+	f.run("granary node remove beta")
+	f.run("granary verify --full --wait")
 }

@@ -186,7 +186,7 @@ func TestFullDiskIsReportedToPeers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
 	for _, d := range ds[:2] {
-		for d.node.Cluster().DiskStateOf(ds[2].env.Self()) != membership.DisksFull {
+		for d.node.Cluster().DiskStateOf(ds[2].env.Self()) != membership.DisksFull|membership.NoRoomForRows {
 			if d.env.Sleep(ctx, 10*time.Millisecond) != nil {
 				t.Fatal("no other node shows the full disk")
 			}

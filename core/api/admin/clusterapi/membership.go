@@ -3,6 +3,7 @@ package clusterapi
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"granary/core/api/admin/internal/members"
@@ -17,8 +18,27 @@ func (h *Handler) RemoveNode(r route.Request, _ route.NoBody) (route.EmptyRespon
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
-	return route.EmptyResponse{}, h.Delays.RunProtected(r, protectedNodeOperation("remove node %s", n),
-		func() error { return h.Cluster.RemoveEmptyMember(r.Ctx, n.ID) })
+	return route.EmptyResponse{}, h.Delays.RunProtected(r, protectedNodeOperation("remove node %s", n), func() error {
+		if err := h.checkBlocksHandedOver(r, n); err != nil {
+			return err
+		}
+		return h.Cluster.RemoveEmptyMember(r.Ctx, n.ID)
+	})
+}
+
+// checkBlocksHandedOver returns an error if a node without partitions may hold blocks that the cluster still needs.
+func (h *Handler) checkBlocksHandedOver(r route.Request, n membership.NodeStatus) error {
+	survey, err := h.Health.Survey(r.Ctx)
+	if errors.Is(err, membership.ErrNoLayout) {
+		return nil
+	}
+	if err != nil || !survey.DependsOnFormerReplica(n) {
+		return err
+	}
+	return &route.Error{Status: http.StatusConflict, Code: "node_has_data",
+		Message: fmt.Sprintf("node %s may hold blocks that their new replicas still lack", members.DisplayName(n)),
+		Hint: "keep it online, and follow granary status until the other nodes are online and have all blocks; if " +
+			"it is permanently lost, use granary node remove --now"}
 }
 
 // RemoveNodeNow serves POST /v1/nodes/{node}/remove-now.

@@ -57,9 +57,9 @@ func freeSpaceWarnings(f nodeinfo.Process) (list health.Warnings) {
 	list.AddIf(f.SnapshotsStarved, "disk-nearly-full", "snapshots", "the disk has no room for a metadata snapshot, "+
 		"so this node has no recent one to restore: free up space")
 	list.AddIf(f.DataDiskFull() && !f.HasDiskFault(nodeinfo.DiskOutOfInodes), "disk-full", "data",
-		"the disk is full: uploads are rejected; reads and deletions still work; free up space or enlarge the disk")
+		"the disk is full: uploads are rejected; reads and deletions still work; granary usage lists the remedies")
 	list.AddIf(!f.DataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
 		"disk-nearly-full", "", "the disk is nearly full: uploads will be rejected once only the reserve is left; "+
-			"free up space or enlarge the disk")
+			"granary usage lists the remedies")
 	return list
 }

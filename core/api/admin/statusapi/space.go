@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -76,37 +75,6 @@ func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
 	return nil
 }
 
-// spaceWarnings returns a warning for each node that is nearly full or forecast to fill up soon.
-func spaceWarnings(nodes []health.NodeSpace) health.Warnings {
-	list := health.Warnings{}
-	for _, n := range nodes {
-		if n.Percent < health.WarnPercent && (n.DaysLeft == 0 || n.DaysLeft > diskFullWarningDays) {
-			continue
-		}
-		text := fmt.Sprintf("node %s is %d %% full", n.Name, n.Percent)
-		switch {
-		case n.Free == 0:
-			text += " and accepts no more data"
-		case n.DaysLeft == 1:
-			text += ", and will be full within a day"
-		case n.DaysLeft > 1:
-			text += fmt.Sprintf(", and will be full within %d days", n.DaysLeft)
-		}
-
-		remedy := "enlarge its disks"
-		switch {
-		case n.Used+n.Free >= n.Capacity:
-			remedy = fmt.Sprintf("raise its capacity with granary layout assign %.8s --capacity SIZE and granary "+
-				"layout apply", n.ID)
-		case n.Other > n.Used:
-			remedy = "remove other files from its disks, which use more space than granary does"
-		}
-		list = append(list, health.Warning{Kind: "node-nearly-full", Node: n.ID,
-			Text: text + ": delete objects, add a node, or " + remedy})
-	}
-	return list
-}
-
 // GetUsage serves GET /v1/usage.
 func (h *Handler) GetUsage(r route.Request, _ route.NoBody) (out UsageReport, err error) {
 	s, err := h.Health.Survey(r.Ctx)
@@ -114,7 +82,7 @@ func (h *Handler) GetUsage(r route.Request, _ route.NoBody) (out UsageReport, er
 		return out, err
 	}
 	out.ClusterSpace = s.Space()
-	out.Warnings = spaceWarnings(out.Nodes)
+	out.Warnings = spaceWarnings(h.Cluster.Status(), out.Nodes)
 	buckets, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return out, err

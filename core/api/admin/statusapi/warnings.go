@@ -25,7 +25,8 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 		DuplicateNameWarnings(s.Nodes), h.Delays.DelayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
 		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.conditionWarnings(), h.Alerts.Warnings())
 	if s.Space != nil {
-		list = slices.Concat(list, spaceWarnings(s.Space.Nodes), s.Integrity.unreadableWarnings())
+		list = slices.Concat(list, spaceWarnings(c, s.Space.Nodes), h.handoverWarnings(ctx, c),
+			s.Integrity.unreadableWarnings())
 	}
 	list = append(list, h.reclaimWarnings(f, c)...)
 	return append(health.Warnings{}, list...), err
@@ -130,9 +131,12 @@ func (h *Handler) peerWarnings(c membership.Status) (list health.Warnings) {
 			continue
 		}
 		reported := bugWarnings("node "+members.DisplayName(n), n.Panics, n.AssertionFailures)
+		remedy := "delete data, or add disks or nodes, as granary usage advises"
+		if n.Partitions == 0 {
+			remedy = "it has no partitions, so wait until their data has left it, or remove other files from its disks"
+		}
 		reported.AddIf(n.Disks&membership.DisksFull != 0, "disk-full", "", "a disk of node %s is full, so the node "+
-			"rejects new data: free up space or enlarge the disk; to place less data on it, run granary layout "+
-			"assign %s --capacity SIZE and granary layout apply", members.DisplayName(n), n.ID.Short())
+			"rejects new data: %s", members.DisplayName(n), remedy)
 		reported.AddIf(n.Disks&membership.DisksFailed != 0, "disk-failed", "",
 			"a disk of node %s failed or is read-only: run granary status on that node for details",
 			members.DisplayName(n))
@@ -233,7 +237,7 @@ func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 	}
 	remedy := fmt.Sprintf("add a new node with granary node invite, then run granary layout remove %s and granary "+
 		"layout apply", n.ID.Short())
-	if c.Change != nil { // an interrupted upload is enough to make the migration wait for the node
+	if c.Change != nil { // the migration waits for the node if it may have the last copy of a block
 		remedy += fmt.Sprintf("; if the current migration makes no progress, granary node accept-loss %s --yes "+
 			"lets it finish without the data that only this node held", n.ID.Short()) + lossCaveat
 	}
@@ -247,7 +251,7 @@ func (h *Handler) LocalWarnings(ctx context.Context) (health.Warnings, error) {
 	list, err := h.localWarnings(f, h.Cluster.Status())
 	self := health.NodeSpace{ID: h.Env.Self().String(), Name: f.Name, SpaceUsage: h.Health.LocalSpace(ctx)}
 	if !self.Unknown {
-		list = append(list, spaceWarnings([]health.NodeSpace{self})...)
+		list = append(list, spaceWarnings(h.Cluster.Status(), []health.NodeSpace{self})...)
 	}
 	return list, err
 }

@@ -34,7 +34,7 @@ func newIndex(c Config) *Index {
 	return &Index{env: c.Env, kv: c.KV, clock: c.Clock, tables: c.Tables, rows: c.Rows, Placement: placement,
 		mayRecordSaving: c.MayRecordSaving,
 		Repairs: &RepairQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Resync), env: c.Env, kv: c.KV,
-			placement: placement, checkSpace: c.CheckSpace},
+			placement: placement, checkSpace: c.CheckSpace, handsOverBlocks: c.HandsOverBlocks},
 		Deletions: &DeleteQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Removal), env: c.Env, kv: c.KV,
 			tables: c.Tables, removeDelay: c.RemoveDelay, isSuspended: c.KeepUnreferenced},
 		Trims: &TrimQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Trim), env: c.Env, kv: c.KV, tables: c.Tables,

@@ -24,9 +24,16 @@ func (q *RepairQueue) countsAsMissing(key, record []byte) bool {
 // CountRecoverable is like CountMissing, but counts the blocks that may still arrive. It includes blocks in
 // transit, and excludes blocks that every other replica has confirmed it lacks. Most of the latter are left by
 // uploads that ended before a second replica had the block.
+//
+// If former replicas hand over their blocks, it also excludes those that no reachable node has and no object uses. A
+// full cluster refuses many uploads halfway, and each would otherwise hold up the replacement of a dead node.
 func (q *RepairQueue) CountRecoverable(first, last layout.Prefix) (n int64, err error) {
 	lo, hi := repairRange(first, last)
+	skipsUnused := q.handsOverBlocks()
 	return countKeys(q.kv, lo, hi, func(_, record []byte) bool {
+		if skipsUnused && repairCause(record[1]) == reasonUnused {
+			return false
+		}
 		return Rank(record[0]) != RankConfirmedMissing && Rank(record[0]) != RankMarkedLost
 	})
 }

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -14,6 +16,10 @@ import (
 const (
 	// defaultRemoveDelay is the default for Config.RemoveDelay.
 	defaultRemoveDelay = 10 * time.Minute
+	// Postponed removals are retried after one removal delay for every retriesPerPeriod queued blocks, up to
+	// retryPeriodsMax delays.
+	retriesPerPeriod = 100_000
+	retryPeriodsMax  = 5
 )
 
 // DeleteQueue is the durable queue of the present blocks without a live reference, ordered by the time at which
@@ -24,21 +30,40 @@ type DeleteQueue struct {
 	kv          kv.Store
 	tables      *replica.Store
 	removeDelay time.Duration
-	isSuspended func() bool // Config.KeepUnreferenced
+	isSuspended func() bool  // Config.KeepUnreferenced
+	postponedAt atomic.Int64 // see PostponedAt
 }
 
-// Dequeue deletes entries whose blocks have been removed.
+// PostponedAt returns the reading of Env.Now at which a removal was last postponed, or 0 if none was.
+func (q *DeleteQueue) PostponedAt() time.Duration { return time.Duration(q.postponedAt.Load()) }
+
+// Dequeue deletes entries whose blocks have been removed, and schedules the postponed ones again.
 func (q *DeleteQueue) Dequeue(ctx context.Context, page []DeleteQueueEntry) error {
+	// Every scrub queues a postponed block once more. Rounding the time merges those entries. A long queue is
+	// retried less often, so that the retries do not keep the node busy.
+	saved := q.timeSaved()
+	period := max(1, (q.removeDelay-saved).Milliseconds()) * min(1+q.Len()/retriesPerPeriod, retryPeriodsMax)
+	due := (wallMillis(q.env, saved)/period + 1) * period
+
+	var remaining int
 	err := q.kv.Update(ctx, func(w kv.Writer) error {
+		remaining = 0
 		for _, e := range page {
 			w.Delete(e.key)
+			if later := deleteQueueKey(due, e.Hash); e.Postponed && w.Get(later) == nil {
+				w.Put(later, []byte{})
+				remaining++
+			}
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	for range page {
+	if remaining > 0 {
+		q.postponedAt.Store(int64(q.env.Now()))
+	}
+	for range len(page) - remaining {
 		q.countDequeued()
 	}
 	return nil
@@ -53,6 +78,8 @@ func deleteQueueKey(due int64, h Hash) []byte {
 type DeleteQueueEntry struct {
 	key  []byte
 	Hash Hash
+	// Postponed is set by the caller of Dequeue if the block cannot be removed yet.
+	Postponed bool
 }
 
 // ListDue returns up to limit entries of the delete queue that are due, and the time until the next
@@ -64,7 +91,7 @@ func (q *DeleteQueue) ListDue(limit int) (page []DeleteQueueEntry, next time.Dur
 	now := wallMillis(q.env, q.timeSaved())
 	next = q.removeDelay // cap the wait, so that a wall clock set backward cannot delay removals indefinitely
 	add := func(k, _ []byte) bool {
-		page = append(page, DeleteQueueEntry{bytes.Clone(k), Hash(k[len(keyDelete)+8:])})
+		page = append(page, DeleteQueueEntry{key: bytes.Clone(k), Hash: Hash(k[len(keyDelete)+8:])})
 		return len(page) < limit
 	}
 
@@ -104,7 +131,12 @@ func (s *Store) KeepsUnreferenced() bool { return s.Index.Deletions.isSuspended(
 
 // Remove removes a block unless it has a live reference, and returns the bytes freed. It takes the hash
 // lock and deletes the presence record before the file.
-func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {
+//
+// If plan is not nil, the lack of a reference counts only if this node may serve a read with that plan. Otherwise a
+// migration may have dropped the reference, or may not have brought it yet.
+//
+// Errors: migration.ErrOldLayout or migration.ErrSyncing if it may not; errors of the disk and the metadata store.
+func (s *Store) Remove(ctx context.Context, h Hash, plan *migration.Plan) (freed int64, err error) {
 	var removed presence
 	locked := func() error {
 		// The queue entry is only a hint, since the block may have gained a reference after it was queued. Check that
@@ -117,6 +149,11 @@ func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {
 			}
 			if live {
 				return nil
+			}
+			if plan != nil {
+				if err := migration.AdmitRead(s.env, tx.Records(), *plan); err != nil {
+					return err
+				}
 			}
 			if p, present := readPresence(tx.Records(), h); present {
 				removed = p

@@ -17,10 +17,11 @@ import (
 // concurrent use.
 type RepairQueue struct {
 	*QueueBacklog
-	env        rt.Env
-	kv         kv.Store
-	placement  *Placement
-	checkSpace func() error
+	env             rt.Env
+	kv              kv.Store
+	placement       *Placement
+	checkSpace      func() error
+	handsOverBlocks func() bool
 	// incoming holds the time until which an absent block is expected to arrive. It is guarded by the backlog's
 	// lock, and is kept in memory only, so that a restart suppresses no repair.
 	incoming RecentBlocks[time.Duration]
@@ -75,7 +76,7 @@ const (
 	// for it.
 	reasonMarkedLost
 	// reasonUnused means that the latest survey could not restore the block, and that no object needed it then. The
-	// block is not reported as missing, but resync and migrations treat it like any other.
+	// block is not reported as missing, but resync treats it like any other.
 	reasonUnused
 )
 

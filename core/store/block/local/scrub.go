@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -283,10 +284,14 @@ func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h 
 // handleUnrecordedFile handles a file without a presence record, left by an interrupted write or removal or unknown
 // to a restored metadata store. An intact, referenced file is recorded as present; an unreferenced file is
 // removed after scrubGrace. The caller must hold the hash lock.
+//
+// An intact file of another node's block is recorded too, and left to the removal job. It may be on a disk that was
+// offline during a migration, and the new replicas may still need it.
 func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Disk, h Hash, stored []byte,
 	intact bool) error {
 	s, now := fs.s, wallMillis(fs.s.env, 0)
 	keep, old, adopted, awaitsRepair := s.Index.Deletions.isSuspended(), false, false, false
+	handsOver := s.mustHandOver(h)
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		w := tx.Records()
@@ -299,7 +304,11 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		// not keep the disk from passing a scrub.
 		why, _ := repairReason(w, h)
 		awaitsRepair = live && !intact && why != reasonUnused && why != reasonMarkedLost
-		adopted = live && intact
+		adopted = intact && (live || handsOver)
+		if adopted && !live {
+			w.Put(deleteQueueKey(wallMillis(s.env, s.Index.Deletions.removeDelay), h), []byte{})
+			tx.AfterCommit(s.Index.Deletions.countEnqueued)
+		}
 		if adopted {
 			w.Delete(unrecordedFileKey(h))
 			_, err := s.Index.recordPresent(tx, h, s.Index.presenceOf(stored))
@@ -312,7 +321,8 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		if seen := w.Get(unrecordedFileKey(h)); seen == nil || decodeStoredSize(seen) > now {
 			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
 		} else {
-			old = !live && !keep && now-decodeStoredSize(seen) > scrubGrace.Milliseconds()
+			mayGainReference := intact && s.HandsOverBlocks() && !migration.InSync(s.env, w)
+			old = !live && !keep && !mayGainReference && now-decodeStoredSize(seen) > scrubGrace.Milliseconds()
 			if old {
 				w.Delete(unrecordedFileKey(h))
 			}

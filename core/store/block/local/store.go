@@ -41,6 +41,9 @@ type Config struct {
 	// KeepUnreferenced suspends the removal of unreferenced blocks while it returns true. After a loss of metadata,
 	// such blocks may be all that is left of some objects. It must not block.
 	KeepUnreferenced func() bool
+	// HandsOverBlocks reports whether the cluster's feature level lets a migration end before the new replicas have
+	// their blocks. A former replica must then ask them before it removes one. It must not block. Nil means false.
+	HandsOverBlocks func() bool
 }
 
 // Jobs holds the background jobs that drain the queues of a Store. The store wakes them and reports their
@@ -60,6 +63,7 @@ type Store struct {
 	rows             *RefTable
 	disk             Disk
 	checkSpace       func() error
+	handsOverBlocks  func() bool
 	checking         *BufferPool   // stored blocks being verified
 	backgroundWrites *rt.Semaphore // see backgroundWritesMax
 	scrubbing        *BufferPool   // ScrubReadsMax buffers for each disk, so that a scrub takes none from writes
@@ -77,6 +81,9 @@ type Store struct {
 // New returns a node's local block store, and attaches it to the hooks of the reference table. The caller must
 // call Index.LoadBacklogs before it uses a metadata store that is not empty.
 func New(c Config) *Store {
+	if c.HandsOverBlocks == nil {
+		c.HandsOverBlocks = func() bool { return false }
+	}
 	if c.CheckSpace == nil {
 		c.CheckSpace = func() error { return nil }
 	}
@@ -95,6 +102,7 @@ func New(c Config) *Store {
 	c.Rows.index = newIndex(c)
 	s := &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,
 		env: c.Env, kv: c.KV, tables: c.Tables, rows: c.Rows, disk: c.Disk, checkSpace: c.CheckSpace,
+		handsOverBlocks:  c.HandsOverBlocks,
 		checking:         memory.NewPool("checking", checkingMax),
 		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
 		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},

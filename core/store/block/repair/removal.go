@@ -3,9 +3,11 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/store/block/local"
@@ -20,8 +22,9 @@ const (
 	removalBatch = 256
 )
 
-// removalJob removes blocks whose last live reference has been deleted.
+// removalJob removes blocks whose last live reference has been deleted, or has moved to other nodes.
 type removalJob struct {
+	s     *Service
 	env   rt.Env
 	local *local.Store
 	job   *job.Job
@@ -39,10 +42,22 @@ func (j *removalJob) removeDue(ctx context.Context) (rest time.Duration, err err
 		return next, nil
 	}
 
+	plans, err := j.s.checkHandover(ctx, page)
+	if err != nil {
+		return 0, err
+	}
+
 	began := j.env.Now()
 	var freed atomic.Int64
 	err = rt.Each(ctx, j.env, BlockGCJob, len(page), len(page), func(ctx context.Context, i int) error {
-		size, err := j.local.Remove(ctx, page[i].Hash)
+		if page[i].Postponed {
+			return nil
+		}
+		size, err := j.local.Remove(ctx, page[i].Hash, plans[i])
+		if errors.Is(err, migration.ErrSyncing) || errors.Is(err, migration.ErrOldLayout) {
+			page[i].Postponed = true
+			return nil
+		}
 		freed.Add(size)
 		return err
 	})

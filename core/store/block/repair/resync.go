@@ -55,6 +55,8 @@ type resyncJob struct {
 	backoff time.Duration // current interval between retries
 	retryAt time.Duration // 0 if no retry is scheduled
 	fetched atomic.Int64  // blocks fetched since the last retry
+	// outOfSpace is set if the latest step ended because the disks were full.
+	outOfSpace atomic.Bool
 	// recheckAt is when the blocks in transit are surveyed again.
 	recheckAt time.Duration
 	// silent names the members that did not respond to the latest survey of all members.
@@ -64,7 +66,13 @@ type resyncJob struct {
 // runStep fetches blocks for some time. If no block can be fetched now, it returns the time until the
 // next retry.
 func (j *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error) {
-	if busy, err := j.surveyAndFetch(ctx); busy || err != nil {
+	busy, err := j.surveyAndFetch(ctx)
+	j.outOfSpace.Store(errors.Is(err, local.ErrDiskFull))
+	if j.outOfSpace.Load() {
+		// This can last for months. Meanwhile, a block whose holder has returned must stop counting as unavailable.
+		_, _ = j.retryStalled(ctx, 0) // the full disk is the error to report
+	}
+	if busy || err != nil {
 		return 0, err
 	}
 	j.window.reset()

@@ -67,13 +67,14 @@ func New(c Config) *Service {
 		resyncing: store.Memory.NewSizedPool("healing", windowBytes)}
 	r.resync = &resyncJob{s: r, job: store.Jobs.Resync, queue: store.Index.Repairs,
 		window: newFetchWindow(c.Env), urgent: rt.NewSemaphore(c.Env, urgentMax)}
-	r.removal = &removalJob{env: c.Env, local: store, job: store.Jobs.Removal, queue: store.Index.Deletions}
+	r.removal = &removalJob{s: r, env: c.Env, local: store, job: store.Jobs.Removal, queue: store.Index.Deletions}
 	store.Index.Deletions.WakeOnExpedite()
 	r.trim = &trimJob{s: r, job: store.Jobs.Trim, queue: store.Index.Trims}
 	r.scrub = &scrubJob{env: c.Env, kv: c.KV, local: store, job: store.Jobs.Scrub, lock: c.Env.NewLock()}
 	r.scrub.files = store.NewFileScrubber(r.scrub)
 	store.OnCorruptFile(r.scrub.recordCorruption)
 	rpc.Handle(c.Endpoint, methodSearchDisks, r.handleSearchDisks)
+	rpc.Handle(c.Endpoint, methodHandover, r.handleHandover)
 	rpc.Handle(c.Endpoint, methodMarkLost, r.handleMarkLost)
 	rpc.Handle(c.Endpoint, transfer.MethodRebuildFragment, r.handleRebuildFragment)
 	return r
@@ -108,3 +109,6 @@ func (s *Service) VerifyRemainingCopies(ctx context.Context, throttle func(conte
 func (s *Service) CountRecoverable(first, last layout.Prefix) (int64, error) {
 	return s.index.Repairs.CountRecoverable(first, last)
 }
+
+// IsOutOfSpace reports whether resync has stopped because the disks are full.
+func (s *Service) IsOutOfSpace() bool { return s.resync.outOfSpace.Load() }

@@ -71,6 +71,9 @@ func (s *Service) surveyBlocks(ctx context.Context, page []local.Hash) ([]local.
 
 	// The remaining steps are expensive, and apply only to the blocks that the replicas cannot restore.
 	if err == nil {
+		err = s.surveyFormerReplicas(ctx, page, views, results)
+	}
+	if err == nil {
 		err = s.surveyAllMembers(ctx, page, results)
 	}
 	if err == nil {

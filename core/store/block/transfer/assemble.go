@@ -51,8 +51,8 @@ func (a *assembler) close() {
 	}
 }
 
-// withOtherMembers appends the remaining members to a block's replicas. A former replica keeps its fragment until
-// all new replicas are in sync, which may be long after its layout version was retired.
+// withOtherMembers appends the remaining members to a block's replicas. A former replica keeps its file until
+// all new replicas have theirs, which may be long after its layout version was retired.
 func (f *Fetcher) withOtherMembers(replicas []rt.NodeID) []rt.NodeID {
 	others := slices.DeleteFunc(f.topology.DataHolders(), func(id rt.NodeID) bool {
 		return slices.Contains(replicas, id) || id != f.env.Self() && !f.endpoint.Connected(id)

@@ -45,8 +45,29 @@ type Fetcher struct {
 // readCopy reads a block from one replica, as described at Read. It returns ErrFragment as soon as a replica sends a
 // fragment.
 func (f *Fetcher) readCopy(ctx context.Context, view migration.View, h local.Hash,
+	size int64) (*local.Buffer, error) {
+	replicas := f.links.orderForRead(view.Targets())
+	buf, err := f.readCopyFrom(ctx, replicas, h, size)
+	if _, allFailed := errors.AsType[*quorum.Error](err); !allFailed {
+		return buf, err
+	}
+
+	// Replicas that are full leave their blocks with the former ones. Those are asked separately, so that they get no
+	// hedged requests, and do not appear in the error.
+	if others := f.withOtherMembers(replicas)[len(replicas):]; len(others) > 0 {
+		buf, err := f.readCopyFrom(ctx, f.links.orderForRead(others), h, size)
+		if _, allFailed := errors.AsType[*quorum.Error](err); !allFailed {
+			f.env.Sometimes("a block was read from a former replica", err == nil)
+			return buf, err
+		}
+	}
+	f.quorum.CountFailure("read")
+	return nil, err
+}
+
+// readCopyFrom is like readCopy, but asks only the given nodes, in their order.
+func (f *Fetcher) readCopyFrom(ctx context.Context, nodes []rt.NodeID, h local.Hash,
 	size int64) (_ *local.Buffer, err error) {
-	nodes := f.links.orderForRead(view.Targets())
 	read := f.newHedgedRead(nodes)
 	if read.calls[0].buf, err = f.reading.Acquire(ctx); err != nil {
 		return nil, err
@@ -73,7 +94,6 @@ func (f *Fetcher) readCopy(ctx context.Context, view migration.View, h local.Has
 		reply, err := read.nextReply(ctx, 1)
 		switch {
 		case errors.Is(err, quorum.ErrAllAnswered):
-			f.quorum.CountFailure("read")
 			return nil, &quorum.Error{Op: "read", Subject: fmt.Sprintf("block %v", h), Need: 1, Of: len(nodes),
 				Causes: causes}
 		case err != nil:

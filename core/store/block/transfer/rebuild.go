@@ -136,10 +136,8 @@ func (f *Fetcher) FetchForRepair(ctx context.Context, view migration.View, h loc
 	if (need.Coded || need.Present) && buf.IsFullSize() {
 		return f.rebuild(ctx, view, h, need.Want, buf)
 	}
-	sources := f.orderForRepair(view.Targets())
-	if view.MayHaveFormerReplicas() {
-		sources = slices.DeleteFunc(f.withOtherMembers(sources), func(id rt.NodeID) bool { return id == f.env.Self() })
-	}
+	sources := f.withOtherMembers(f.orderForRepair(view.Targets()))
+	sources = slices.DeleteFunc(sources, func(id rt.NodeID) bool { return id == f.env.Self() })
 
 	failures := []error{local.ErrNotFound}
 	for _, from := range sources {

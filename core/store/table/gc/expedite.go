@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -25,8 +27,8 @@ var methodExpedite = rpc.NewMethod[expediteRequest, expediteResponse]("table.gc_
 // Expedite asks all nodes to collect garbage now. For the next 15 minutes, requests are limited to
 // replica.ExpeditedRequestMax: longer uploads are refused, and the blocks of longer downloads may be deleted.
 //
-// Errors: one for each node that did not answer, naming the node. The partitions of these nodes are not
-// collected.
+// Errors: one for each storage node that did not answer, naming the node. The partitions of these nodes
+// are not collected.
 func (c *Collector) Expedite(ctx context.Context) error {
 	view, err := c.Topology.GlobalView()
 	if err != nil {
@@ -38,7 +40,11 @@ func (c *Collector) Expedite(ctx context.Context) error {
 		func(ctx context.Context, i int) error {
 			ctx, cancel := c.Env.WithTimeout(ctx, replica.ReadTimeout)
 			defer cancel()
-			if _, err := methodExpedite.Call(ctx, c.Endpoint, nodes[i], &expediteRequest{}); err != nil {
+			_, err := methodExpedite.Call(ctx, c.Endpoint, nodes[i], &expediteRequest{})
+
+			// A dead node that has been replaced is still a member, but holds nothing up.
+			includesNode := func(set layout.QuorumSet) bool { return slices.Contains(set.Nodes, nodes[i]) }
+			if err != nil && slices.ContainsFunc(view.Live, includesNode) {
 				fails[i] = fmt.Errorf("%s: %w", c.Topology.Describe(nodes[i]), err)
 			}
 			return nil

@@ -198,7 +198,16 @@ func (c *Collector) callAllReplicas(ctx context.Context, method rpc.Method[round
 		// a longer timeout, the round could count the lost store's answer although its replacement has closed nothing.
 		ctx, cancel := c.Env.WithTimeout(ctx, replica.WriteTimeout)
 		defer cancel()
-		if _, err := method.Call(ctx, c.Endpoint, g.Set.Nodes[i], req); err != nil {
+		_, err := method.Call(ctx, c.Endpoint, g.Set.Nodes[i], req)
+		if errors.Is(err, migration.ErrOldLayout) || errors.Is(err, migration.ErrSyncing) {
+			return fmt.Errorf("garbage collection resumes when %s has finished migrating or syncing: %w",
+				c.Topology.Describe(g.Set.Nodes[i]), err)
+		}
+		if errors.Is(err, rpc.ErrRemote) {
+			return fmt.Errorf("the next pass repeats a GC round that failed on %s: %w",
+				c.Topology.Describe(g.Set.Nodes[i]), err)
+		}
+		if err != nil {
 			return fmt.Errorf("garbage collection requires every replica; replace the node if it is permanently "+
 				"offline: %s: %w", c.Topology.Describe(g.Set.Nodes[i]), err)
 		}
@@ -227,6 +236,7 @@ func (c *Collector) SyncReplicas(ctx context.Context, g ReplicaGroup) error {
 		_, err := c.Repair.SyncCompletely(ctx, peer, ranges, source, c.Repair.Throttle(c.job))
 		if some, ok := errors.AsType[*repair.SkippedRowsError](err); ok {
 			skipped.Add(some.Prefixes)
+			skipped.Cause = cmp.Or(skipped.Cause, some.Cause)
 		} else if err != nil {
 			return fmt.Errorf("sync rows with %s: %w", c.Topology.Describe(peer), err)
 		}

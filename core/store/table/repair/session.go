@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -68,6 +69,7 @@ type syncSession struct {
 	keyBytes   int           // size of the keys in toPull and toOffer
 	stats      SyncStats
 	skipped    error            // ErrFull or ErrAhead if either side skipped rows
+	refused    SkippedRowsError // includes the hash prefixes of those rows
 	undecoded  SkippedRowsError // rows that either side could not read
 	notPulled  map[string]bool  // the keys of such rows in the current transfer; nil outside of one
 	// pulledSums has the hashes of the rows that the current transfer of a TakeOver has pulled, by local key. They do
@@ -78,6 +80,7 @@ type syncSession struct {
 	// comparesTwice is set if the session must not miss a converted row; see SyncCompletely.
 	comparesTwice bool
 	differed      bool                 // some range has differed
+	finished      bool                 // all ranges have been compared and transferred, apart from skipped rows
 	pulled        map[string]pulledRow // by local key; nil except during pullConvertibleRows
 }
 
@@ -109,10 +112,19 @@ func (r *Repairer) Sync(ctx context.Context, peer rt.NodeID, ranges []rowkey.Ran
 // replica.GCHooks.ConvertedFrom. Sync misses one if its new row is compared before the move, and its original row is
 // transferred after it.
 //
-// Errors: as Sync. Cost: a second comparison, if the first has found a difference.
+// Errors: as Sync, but replica.ErrFull is wrapped in a *SkippedRowsError, so that garbage collection can free space
+// under the other hash prefixes.
+// Cost: a second comparison, if the first has found a difference.
 func (r *Repairer) SyncCompletely(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
 	source migration.SourceRequirement, pace ThrottleFunc) (SyncStats, error) {
-	return (&syncSession{r: r, peer: peer, source: source, pace: pace, comparesTwice: true}).run(ctx, ranges)
+	s := &syncSession{r: r, peer: peer, source: source, pace: pace, comparesTwice: true}
+	stats, err := s.run(ctx, ranges)
+	if errors.Is(err, replica.ErrFull) && s.finished {
+		s.refused.Add(s.undecoded.Prefixes)
+		s.refused.Cause = err
+		return stats, &s.refused
+	}
+	return stats, err
 }
 
 func (s *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats, error) {
@@ -122,6 +134,7 @@ func (s *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats
 	if err == nil && s.comparesTwice && s.differed {
 		err = s.syncRanges(ctx, partitionedRanges(ranges))
 	}
+	s.finished = err == nil
 
 	if s.readableOnly && s.undecoded.OrNil() != nil {
 		s.r.env.Warn("damaged rows were left out of a merge", "peer", s.r.topology.Describe(s.peer),

@@ -12,10 +12,19 @@ import (
 type SkippedRowsError struct {
 	// Prefixes are the hash prefixes of these rows, in ascending order. All other prefixes are in sync.
 	Prefixes []layout.Prefix
+	// Cause, if not nil, wraps replica.ErrFull. The rows then include some for which a node had no room.
+	Cause error
 }
+
+// Unwrap returns Cause.
+func (e *SkippedRowsError) Unwrap() error { return e.Cause }
 
 // Error implements error.
 func (e *SkippedRowsError) Error() string {
+	if e.Cause != nil {
+		return fmt.Sprintf("a replica has no room for the rows that it has missed under %d hash prefixes: %v",
+			len(e.Prefixes), e.Cause)
+	}
 	return fmt.Sprintf("damaged, unsupported or future-dated rows were skipped under %d hash prefixes: see granary "+
 		"status and the log on each replica", len(e.Prefixes))
 }

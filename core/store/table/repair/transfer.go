@@ -140,6 +140,7 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		// error is kept, so that the session does not count as a complete sync.
 		if errors.Is(err, replica.ErrFull) || errors.Is(err, hlc.ErrAhead) {
 			s.skipped, p.Full, err = s.r.ReportFutureStamp(s.peer, err), errors.Is(err, replica.ErrFull), nil
+			s.recordRefusal(keys[:len(got.Batches)])
 		}
 		if err != nil {
 			return p, err
@@ -211,8 +212,14 @@ func (s *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 		}
 
 		s.undecoded.Add(got.Skipped)
+		if got.Full && s.watermarks != nil {
+			// A copy needs only the rows of its source. What the source lacks is left to anti-entropy.
+			s.r.env.Sometimes("the source of a copy was full", true)
+			return nil
+		}
 		if got.Full {
 			s.skipped = fmt.Errorf("%s: %w", s.r.topology.Describe(s.peer), replica.ErrFull)
+			s.recordRefusal(keys[:min(got.Whole+1, len(keys))])
 		}
 
 		if s.watermarks == nil {
@@ -230,6 +237,15 @@ func (s *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 		keys, skip = keys[got.Whole:], got.Next
 	}
 	return nil
+}
+
+// recordRefusal notes that either side has refused some of the rows with the given keys.
+func (s *syncSession) recordRefusal(keys [][]byte) {
+	for _, key := range keys {
+		if len(key) >= rowkey.GroupLen {
+			s.refused.Add([]layout.Prefix{rowkey.Prefix(key)})
+		}
+	}
 }
 
 func (r *Repairer) sendOffer(ctx context.Context, to rt.NodeID, req *offerRequest) (*offerResponse, error) {

@@ -1,0 +1,144 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+	"granary/core/store/block/transfer"
+	"granary/core/store/table/replica"
+)
+
+// handoverRequest names blocks, each with the plan of a read of its references.
+type handoverRequest struct {
+	Hashes [][]byte         `cbor:"1,keyasint"`
+	Plans  []migration.Plan `cbor:"2,keyasint"`
+}
+
+type handoverResponse struct {
+	States []local.HandoverState `cbor:"1,keyasint"` // one for each block
+}
+
+// methodHandover is sent by a former replica of blocks to the current ones, to ask whether it may remove its files.
+var methodHandover = rpc.NewMethod[handoverRequest, handoverResponse]("block.handover", rpc.Meta)
+
+func (s *Service) handleHandover(_ context.Context, _ rt.NodeID, req *handoverRequest) (*handoverResponse, error) {
+	hashes, err := transfer.ParseHashes(req.Hashes, removalBatch)
+	if err != nil {
+		return nil, err
+	}
+	if len(req.Plans) != len(hashes) {
+		return nil, fmt.Errorf("%d plans for %d blocks: %w", len(req.Plans), len(hashes), rpc.ErrMalformed)
+	}
+	resp := &handoverResponse{}
+	for i, h := range hashes {
+		resp.States = append(resp.States, s.local.HandoverStateOf(h, req.Plans[i]))
+	}
+	return resp, nil
+}
+
+// checkHandover postpones the removal of the blocks whose replicas may still need this node's file. A former replica
+// has dropped its references, so only the current replicas can tell. They must all have the block, or all agree that
+// it is unreferenced.
+//
+// If this node is itself a replica of a block, its own references decide. The result then has the plan for
+// local.Store.Remove at the block's index.
+func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEntry) ([]*migration.Plan, error) {
+	own := make([]*migration.Plan, len(page))
+	if !s.local.HandsOverBlocks() {
+		return own, nil
+	}
+
+	plans := make([]migration.Plan, len(page))
+	var replicas []transfer.ReplicaBatch
+	for i, entry := range page {
+		view, err := s.topology.View(layout.PrefixOf(entry.Hash[:]))
+		if err != nil {
+			return nil, err
+		}
+		plans[i] = view.Plan()
+		switch set := view.ReadSet(); {
+		case set.Salvage: // no node is known to have all references
+			page[i].Postponed = true
+		case slices.Contains(set.Nodes, s.env.Self()):
+			own[i] = &plans[i]
+		default:
+			for _, id := range set.Nodes {
+				replicas = addToBatch(replicas, id, i)
+			}
+		}
+	}
+
+	answers := make([][]local.HandoverState, len(replicas))
+	err := rt.Each(ctx, s.env, "handover", len(replicas), len(replicas), func(ctx context.Context, i int) error {
+		req := &handoverRequest{}
+		for _, at := range replicas[i].Indexes {
+			req.Hashes, req.Plans = append(req.Hashes, page[at].Hash[:]), append(req.Plans, plans[at])
+		}
+		answers[i] = s.askForHandover(ctx, replicas[i].Node, req)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	previous := map[int]local.HandoverState{}
+	for i, batch := range replicas {
+		for n, at := range batch.Indexes {
+			state := answers[i][n]
+			if other, ok := previous[at]; state == local.HandoverPending || ok && other != state {
+				s.env.Sometimes("a former replica kept a block", true)
+				page[at].Postponed = true
+			}
+			previous[at] = state
+		}
+	}
+	return own, nil
+}
+
+// askForHandover returns a replica's state of each requested block. All are pending if it does not answer.
+func (s *Service) askForHandover(ctx context.Context, node rt.NodeID, req *handoverRequest) []local.HandoverState {
+	if s.endpoint.Connected(node) {
+		ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
+		defer cancel()
+		resp, err := methodHandover.Call(ctx, s.endpoint, node, req)
+		if err == nil && len(resp.States) == len(req.Hashes) {
+			return resp.States
+		}
+	}
+	return make([]local.HandoverState, len(req.Hashes))
+}
+
+// surveyFormerReplicas asks the other connected members for copies of the blocks that the replicas cannot restore.
+// Their silence delays no migration, because they remove no block that a replica lacks.
+func (s *Service) surveyFormerReplicas(ctx context.Context, page []local.Hash, views []migration.View,
+	results []local.SurveyResult) error {
+	var others []transfer.ReplicaBatch
+	members := s.topology.DataHolders()
+	for at, view := range views {
+		if results[at].InTransit || local.Redundancy(results[at].Holdings) > 0 {
+			continue
+		}
+		for _, id := range members {
+			if id != s.env.Self() && !slices.Contains(view.Targets(), id) && s.endpoint.Connected(id) {
+				others = addToBatch(others, id, at)
+			}
+		}
+	}
+
+	answers, err := s.fetcher.QueryPresence(ctx, page, others, false)
+	for i, answer := range answers {
+		for n, at := range others[i].Indexes {
+			if held, ok := answer.Holding(n); ok && held.IsCopy() { // fragments are left to surveyAllMembers
+				s.env.Sometimes("only a former replica had a block", true)
+				results[at].Holdings = append(results[at].Holdings, held)
+			}
+		}
+	}
+	return err
+}

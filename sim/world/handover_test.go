@@ -1,0 +1,206 @@
+package world
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/admin/statusapi"
+	"granary/core/store/table"
+	"granary/netsim"
+	"granary/sim/sched"
+	"granary/sim/testtier"
+)
+
+const handoverObjects, handoverSize = 12, 50_000
+
+// moveToFullNode fills a single node, and starts to move its data to one that has room for a third of it.
+func moveToFullNode(t *testing.T, configure func(*Options)) (c *client, from, to *Machine) {
+	testtier.SkipSlow(t)
+	o := DefaultOptions(1, netsim.UniformTopology("near", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
+	o.Replicas, o.Gateways, o.Partitions, o.GC = 1, []string{"b1"}, 16, table.GCForRequestMax(time.Minute)
+	configure(&o)
+	w, c := withBucket(t, o)
+	for i := range handoverObjects {
+		c.store(fmt.Sprint(i), handoverSize)
+	}
+
+	from, to = w.Machines[0], w.Machines[1]
+	to.limitBlocks(220_000)
+	c.moveRole(from, to)
+	return c, from, to
+}
+
+// limitBlocks divides a size in bytes among the machine's disks. 0 removes the limit.
+func (m *Machine) limitBlocks(size int64) {
+	for _, d := range m.Disks() {
+		d.Capacity = size / int64(len(m.Disks()))
+	}
+}
+
+func (c *client) moveRole(from, to *Machine) {
+	c.ok(c.w.stage(from, to, 1<<30))
+	c.ok(c.w.stage(from, from, 0))
+	c.ok(c.w.apply(from))
+}
+
+func (c *client) expectHandoverObjects() {
+	c.t.Helper()
+	for i := range handoverObjects {
+		got := c.expect(200, "GET", fmt.Sprint("/photos/", i), nil).Body.Bytes()
+		if !bytes.Equal(got, uniqueContent(fmt.Sprint(i), handoverSize)) {
+			c.t.Errorf("object %d differs", i)
+		}
+	}
+}
+
+func (c *client) expectRemoval(want int, m *Machine) {
+	c.t.Helper()
+	if code, text := sendAdminRequest(c.t, c.w, 1, "DELETE", "/v1/nodes/"+m.Name, "", nil); code != want {
+		c.t.Fatalf("removing %s: status %d, want %d: %s", m.Name, code, want, text)
+	}
+}
+
+// A migration to a full node ends. The former replica serves the blocks that did not fit, and can neither stop nor
+// leave until they do.
+func TestFormerReplicaKeepsWhatDoesNotFit(t *testing.T) {
+	c, from, to := moveToFullNode(t, func(*Options) {})
+	c.w.mustSettle(t, 1)
+	c.w.Crash(from)
+	c.w.mustRun(t, 5*time.Minute)
+	c.expectRemoval(409, from)
+	c.w.BootIfDown(from)
+	c.w.mustRun(t, 10*time.Minute)
+
+	c.expectHandoverObjects()
+	c.expectRemoval(409, from)
+	status := answerOf[statusapi.Status](c, "GET", "/v1/status?brief=true", "")
+	if status.Stop.OKToStop || status.Integrity.Degraded == 0 ||
+		!strings.Contains(status.Warnings.String(), "keep it online") {
+		t.Errorf("%+v; %s; warnings:\n%v", status.Stop, status.Integrity.Text, status.Warnings)
+	}
+	unavailable, err := to.Node.BlockRepair().CountUnavailable()
+	unreadable := c.verify(`{"full":true}`).ObjectsWithFewerCopies(1)
+	if unreadable > 0 || unavailable > 0 || err != nil {
+		t.Errorf("%d objects count as unreadable, and %d blocks as unavailable: %v", unreadable, unavailable, err)
+	}
+
+	to.limitBlocks(0)
+	c.w.mustRun(t, 5*time.Minute)
+	if left := len(from.Disk.Files()); left > 0 {
+		t.Errorf("the former replica still has %d blocks", left)
+	}
+	c.expectHandoverObjects()
+	c.expectRemoval(200, from)
+}
+
+// A node that regains a partition has no references to the blocks that it has kept until it has copied them again.
+func TestMoveToFullNodeCanBeUndone(t *testing.T) {
+	c, from, to := moveToFullNode(t, func(*Options) {})
+	c.w.mustSettle(t, 1)
+	c.w.mustRun(t, time.Minute)
+	from.Node.Jobs().Find("rebalance").Pause()
+	c.moveRole(to, from)
+	c.w.mustRun(t, 5*time.Minute)
+	from.Node.Jobs().Find("rebalance").Resume()
+	c.w.mustSettle(t, 2)
+	c.w.mustRun(t, 5*time.Minute)
+	if kept, left := len(from.Disk.Files()), len(to.Disk.Files()); kept != handoverObjects || left > 0 {
+		t.Errorf("%d blocks are back, and %d are left behind", kept, left)
+	}
+	c.expectHandoverObjects()
+}
+
+// The blocks on a disk that was offline have neither references nor presence records when it returns.
+func TestFormerReplicaHandsOverReturnedDisk(t *testing.T) {
+	c, from, to := moveToFullNode(t, func(o *Options) { o.ExtraDisks = 1 })
+	c.w.mustSettle(t, 1)
+	from.disconnectLastDisk()
+	c.w.mustRun(t, time.Minute)
+	to.limitBlocks(0)
+	c.w.mustRun(t, 5*time.Minute)
+	if len(from.lastDisk().Files()) == 0 {
+		t.Fatal("the offline disk has no blocks")
+	}
+
+	from.lastDisk().Dead = false
+	c.w.mustRun(t, 10*time.Minute)
+	c.w.Crash(from)
+	c.at = 1
+	c.expediteGC() // an offline node without a role is no obstacle
+	c.expectHandoverObjects()
+}
+
+// Version 0.3 removes blocks without asking, so a migration must wait for them until the upgrade is finished.
+func TestFullNodeHoldsUpMigrationAtPreviousLevel(t *testing.T) {
+	c, _, _ := moveToFullNode(t, func(o *Options) { o.PreviousLevel = true })
+	c.w.mustRun(t, 5*time.Minute)
+	status := answerOf[statusapi.Status](c, "GET", "/v1/status", "")
+	if status.Cluster.Migration == nil || !strings.Contains(status.Warnings.String(), "upgrade finish first") {
+		t.Fatalf("migration %+v; warnings:\n%v", status.Cluster.Migration, status.Warnings)
+	}
+	answerOf[any](c, "POST", "/v1/upgrade/finish", "")
+	c.w.mustSettle(t, 1)
+	c.expectHandoverObjects()
+}
+
+// withReplicaLackingRows returns three replicas and the gateway a2. The bucket "other" has one large object. b1 has had
+// no room for the small object "last" in the client's bucket.
+func withReplicaLackingRows(t *testing.T, mutant string) (c, other *client) {
+	testtier.SkipSlow(t)
+	o := threeSites(1)
+	o.Topology.Nodes = append(o.Topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
+	o.Gateways, o.Partitions, o.GC = []string{"a2"}, 16, table.GCForRequestMax(time.Minute)
+	o.DiskSizes = map[string]DiskSize{"b1": {Blocks: 1 << 30, Metadata: 500_000, Reserve: 400_000}}
+	w, c := withBucket(t, o, mutant)
+	key, err := w.MakeBucket("other")
+	c.ok(err)
+	other = &client{t: t, w: w, key: key}
+	other.expect(200, "PUT", "/other/large", uniqueContent("large", handoverSize))
+
+	for i := range 15 {
+		c.store(fmt.Sprint(i), 30_000)
+	}
+	w.mustRun(t, time.Minute)
+	c.store("last", 100)
+	return c, other
+}
+
+// A straggler copies from a single replica of the new set, so that one must have all writes of the leaving one.
+func TestFullReplicaWaitsForNewReplica(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("space: a full replica skips its copy before the new ones have theirs") {
+		c, _ := withReplicaLackingRows(t, mutant)
+		leaving, complete, joining := c.w.Machines[0], c.w.Machines[2], c.w.Machines[3]
+		c.w.Crash(joining)
+		c.moveRole(leaving, joining)
+		c.w.mustRun(t, 4*time.Minute)
+
+		c.w.Crash(complete)
+		c.w.BootIfDown(joining)
+		c.w.mustRun(t, 4*time.Minute)
+		if code := c.do("GET", "/photos/last", nil).Code; (code == 200) != (mutant == "") {
+			t.Errorf("mutant %q: status %d", mutant, code)
+		}
+	}
+}
+
+// A replica without room for rows stays in sync across a layout change, and holds up garbage collection only in the
+// buckets whose rows it lacks.
+func TestReplicaLackingRowsBlocksNoOtherBucket(t *testing.T) {
+	c, other := withReplicaLackingRows(t, "")
+	c.moveRole(c.w.Machines[0], c.w.Machines[3])
+	c.w.mustSettle(t, 1)
+	c.expect(204, "DELETE", "/photos/last", nil)
+	other.expect(204, "DELETE", "/other/large", nil)
+	c.w.mustRun(t, 10*time.Minute)
+	for _, m := range c.w.Machines {
+		if len(m.Disk.Files()) > 0 {
+			t.Errorf("%s still has the deleted block", m.Name)
+		}
+	}
+	if i := answerOf[statusapi.Integrity](c, "GET", "/v1/verify", ""); i.Degraded == 0 {
+		t.Errorf("the missing rows do not count against the redundancy: %s", i.Text)
+	}
+}
