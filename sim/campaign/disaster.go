@@ -53,7 +53,7 @@ func (d *Disaster) isEnabled() bool { return len(d.Lost) > 0 }
 func (c *Config) drawDisaster(r *rand.Rand, o Options) {
 	skip := r.IntN(4) > 0 || c.SafetyOnly || c.Erasure.Replacement.Lost != "" || o.NoFaults || o.Ops > 0
 	if skip && !o.Disaster || c.Mail || len(c.Credentials) > 0 || c.Household.isEnabled() || c.Rollback.isEnabled() ||
-		c.Topic == modelTopic || c.Topic == ledgerTopic {
+		c.Topic == modelTopic || c.Topic == ledgerTopic || c.Topic == spaceTopic {
 		return
 	}
 	c.SafetyOnly, c.Erasure.Replacement = false, Replacement{}

@@ -100,7 +100,7 @@ func (sim *simulation) survivorsCanConnect() bool {
 func (p *Plan) isCalm() bool {
 	abandons := slices.ContainsFunc(p.Ops, func(op workload.Op) bool { return op.Kind == workload.Abandon })
 	return len(p.Faults) == 0 && !p.Config.Buggify && !p.Config.Mail && !abandons && !p.Config.Erasure.isEnabled() &&
-		p.Config.SmallDisks.Capacity == 0 && p.Config.Topic != ledgerTopic
+		p.Config.SmallDisks.Capacity == 0 && p.Config.Topic != ledgerTopic && p.Config.Topic != spaceTopic
 }
 
 // missingCopyInterval is the interval at which a calm run asks every node for missing blocks.

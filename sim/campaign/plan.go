@@ -72,7 +72,7 @@ type Config struct {
 
 	// Focused marks a plan of swarm testing; see Options.Swarm. It has K2V pollers only if it has K2V steps.
 	Focused bool `json:"focused,omitempty"`
-	// Topic is the value of Options.Focus with which the plan was drawn. Only the model and ledger topics use it.
+	// Topic is the value of Options.Focus with which the plan was drawn. Only some topics use it.
 	Topic string `json:"topic,omitempty"`
 	// Credentials is not empty in plans of the identity topic, which have no other clients.
 	Credentials []Credential `json:"credentials,omitempty"`
@@ -190,7 +190,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	c.Erasure.applyTo(&w)
 	p.applyModelTo(&w)
 	c.Operators.applyTo(&w)
-	w.Capacity = cmp.Or(uint64(c.SmallDisks.Capacity), w.Capacity)
+	c.SmallDisks.applyTo(&w)
 	if c.SSD {
 		w.Disk = disk.SSDTiming()
 	}
@@ -373,6 +373,7 @@ func newWorkloadPlan(ops []workload.Op) workload.Plan {
 // clone returns a copy of the plan whose operation, fault and node lists can be modified without affecting p.
 func (p *Plan) clone() *Plan {
 	q := *p
+	q.Config.SmallDisks.Steps = slices.Clone(p.Config.SmallDisks.Steps)
 	q.Faults, q.Ops, q.Late = slices.Clone(p.Faults), slices.Clone(p.Ops), slices.Clone(p.Late)
 	q.Versions, q.Expiring, q.Mail = slices.Clone(p.Versions), slices.Clone(p.Expiring), slices.Clone(p.Mail)
 	q.Items, q.Config.Nodes = slices.Clone(p.Items), slices.Clone(p.Config.Nodes)

@@ -74,7 +74,7 @@ type Options struct {
 	// shape plans are ignored.
 	Focus string
 	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
-	// mail, identities, households, rollbacks and ledgers have none.
+	// mail, identities, households, rollbacks, ledgers and space have none.
 	Disaster bool
 	// TinyLimits sets Config.TinyLimits in every plan, not just some. It can be combined with all other options.
 	TinyLimits bool
@@ -215,6 +215,9 @@ func (sim *simulation) runPhases() error {
 	}
 	if sim.plan.Config.Topic == ledgerTopic {
 		return sim.runLedger()
+	}
+	if sim.plan.Config.Topic == spaceTopic {
+		return sim.runSpace()
 	}
 	if sim.plan.Config.Mail {
 		return sim.runMail()

@@ -31,6 +31,8 @@ func Shrink(p *Plan, runs int, report func(string)) (*Plan, error) {
 			explore.MinimizeList(s, "faults", func(p *Plan) *[]fault.Event { return &p.Faults }, nil)
 			explore.MinimizeList(s, "code changes",
 				func(p *Plan) *[]CodeChange { return &p.Config.Erasure.Changes }, nil)
+			explore.MinimizeList(s, "space steps",
+				func(p *Plan) *[]SpaceStep { return &p.Config.SmallDisks.Steps }, nil)
 			dropOperations(s)
 			dropNodes(s)
 			simplifyConfig(s)
@@ -105,7 +107,7 @@ func dropNodes(s *shrinker) {
 			}
 			q.Faults = slices.DeleteFunc(q.Faults, func(e fault.Event) bool { return e.On == name })
 			x := q.Config.Erasure.Replacement
-			return len(q.Config.Nodes) >= 3 && name != x.Lost && name != x.Spare
+			return len(q.Config.Nodes) >= 3 && name != x.Lost && name != x.Spare && q.Config.Topic != spaceTopic
 		})
 	}
 }
@@ -123,7 +125,7 @@ func simplifyConfig(s *shrinker) {
 		func(c *Config) { c.GCAge = 0 }, func(c *Config) { c.MailFaults = 0 },
 		func(c *Config) { c.MailRepeats = 0 },
 		func(c *Config) { c.ClockStart, c.StartTime = 0, 0 }, func(c *Config) { c.Webhook = false },
-		func(c *Config) { c.Replication = false }, func(c *Config) { c.SmallDisks = SmallDisks{} },
+		func(c *Config) { c.Replication = false }, func(c *Config) { c.SmallDisks.Capacity = 0 },
 		func(c *Config) { c.Erasure.ExtraDisks = 0 }, func(c *Config) { c.Erasure.Transition = false },
 		func(c *Config) { c.Erasure.Replacement.Code, c.Erasure.Replacement.Resized = "", "" },
 		func(c *Config) { c.Erasure.Replacement = Replacement{} },

@@ -1,6 +1,7 @@
 package campaign
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -28,6 +29,24 @@ const (
 type SmallDisks struct {
 	Capacity int64 `json:"capacity"` // of each node, in bytes
 	Free     int64 `json:"free"`     // bytes that the filler leaves on the fullest node
+
+	// The plans of the space topic have the following fields instead. Their disks differ, and only an owner who follows
+	// the advice of the status makes room.
+	Disks      map[string]world.DiskSize `json:"disks,omitempty"`
+	Capacities map[string]uint64         `json:"capacities,omitempty"`
+	Spares     []string                  `json:"spares,omitempty"`
+	Steps      []SpaceStep               `json:"steps,omitempty"`
+	// Preferences lists the remedies, of which the owner takes the first that is offered. Without any, the owner
+	// chooses anew each time.
+	Preferences []string `json:"preferences,omitempty"`
+}
+
+func (d SmallDisks) applyTo(w *world.Options) {
+	w.Capacity = cmp.Or(uint64(d.Capacity), w.Capacity)
+	if len(d.Disks) > 0 {
+		w.DiskSizes, w.Capacities, w.Spares = d.Disks, d.Capacities, d.Spares
+		w.BlockSize, w.Partitions = spaceBlockSize, spacePartitions
+	}
 }
 
 // filler records the objects that fill the disks. Their keys are the numbers below count.

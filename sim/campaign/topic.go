@@ -24,6 +24,7 @@ var topics = []topic{
 	{"rollback", (*Plan).drawRollback, rollbackRareStates},
 	{modelTopic, (*Plan).drawModel, modelRareStates},
 	{ledgerTopic, (*Plan).drawLedger, ledgerRareStates},
+	{spaceTopic, (*Plan).drawSpace, spaceRareStates},
 }
 
 // Topics returns the valid values of Options.Focus.

@@ -22,6 +22,8 @@ const (
 	// StillFlagged means that a replica's object row still disagrees with its version rows, or that the change of a
 	// version has not been finished.
 	StillFlagged ViolationKind = "row stays flagged for repair"
+	// StaysFull means that the advice of the status does not free a cluster that has run out of space.
+	StaysFull ViolationKind = "full cluster does not recover"
 )
 
 // BucketContents is the state of a bucket according to its listings.

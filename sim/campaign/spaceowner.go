@@ -1,0 +1,314 @@
+package campaign
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
+	"granary/core/service/health"
+	"granary/core/service/rebalance"
+	"granary/core/store/table/replica"
+	"granary/sim/check"
+	"granary/sim/wire"
+	"granary/sim/world"
+)
+
+// The remedies for a full node, in the words by which the owner recognizes them in the status.
+const (
+	remedyDelete  = "delete data"
+	remedyAddDisk = "add a disk"
+	remedyMove    = "move its data directory"
+	remedyAddNode = "add a node"
+	remedyReplace = "replace it with a larger node"
+	remedyRaise   = "raise its capacity"
+)
+
+const (
+	// The owner looks at the status every statusInterval, and gives each remedy remedyPatience to work. That covers
+	// garbage collection, the wait for a straggler, and the longest pause of resync.
+	statusInterval = 20 * time.Second
+	remedyPatience = 4 * time.Minute
+	// adviceRoundsMax is the number of times that the owner follows the advice. It suffices to delete everything.
+	adviceRoundsMax = 12
+)
+
+var (
+	advisedZone     = regexp.MustCompile(`in zone (\w+)`)
+	advisedCapacity = regexp.MustCompile(`--capacity (\d+)K`)
+)
+
+func shuffledRemedies(r *rand.Rand) []string {
+	list := []string{remedyDelete, remedyAddDisk, remedyMove, remedyAddNode, remedyReplace, remedyRaise}
+	r.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	return list
+}
+
+// runCommand calls the admin API of any node, and reports whether the command has succeeded. A refusal is only logged,
+// since the status must then lead the owner on.
+func runCommand[In, Out any](sr *spaceRun, op route.Operation[In, Out], in In) (out Out, ok bool) {
+	err := sr.w.Do(phaseTimeout, func(ctx context.Context) error {
+		err := op.Call(ctx, sr.w.AdminClient(sr.w.Machines[sr.anyRunning()]), in, &out)
+		if ok = err == nil; !ok {
+			sr.w.Env.Info("a command of the owner failed", "request", fmt.Sprintf("%T", in), "err", err)
+		}
+		return sr.w.Env.Sleep(ctx, time.Second)
+	})
+	return out, ok && err == nil
+}
+
+func (sr *spaceRun) stageCapacity(m *world.Machine, capacity int64) {
+	runCommand(sr, admin.StageRole, layoutapi.AssignRoleRequest{Node: m.ID.String(), Capacity: uint64(capacity)})
+}
+
+func (sr *spaceRun) stageRemoval(m *world.Machine) {
+	runCommand(sr, admin.StageRoleRemoval, layoutapi.RetireRequest{Node: m.ID.String()})
+}
+
+func (sr *spaceRun) applyLayout() bool {
+	_, ok := runCommand(sr, admin.ApplyLayout, layoutapi.ApplyRequest{Confirmation: layoutapi.Confirmation{Yes: true}})
+	return ok
+}
+
+// followAdvice has the owner read the status and follow it, until the cluster is healthy and accepts uploads.
+func (sr *spaceRun) followAdvice() error {
+	patience := pick(sr.random, []time.Duration{statusInterval, remedyPatience})
+	for round := 0; ; round++ {
+		status, recovered, err := sr.awaitRecovery(patience)
+		if recovered || err != nil {
+			return err
+		}
+		sr.w.Env.Info("the owner reads the status", "health", status.Health, "warnings", status.Warnings.String())
+		report := func(problem string) error {
+			text := fmt.Sprintf("%s: the status is %v, and warns:\n%v\n%s", problem, status.Health, status.Warnings,
+				sr.w.DescribeMigration())
+			sr.Violations = append(sr.Violations, check.Violation{Kind: check.StaysFull, Op: -1, By: -1, Text: text})
+			return nil
+		}
+
+		hasSettled := patience == remedyPatience
+		if problem := sr.findWaitForSpace(); problem != "" && hasSettled {
+			return report(problem)
+		}
+		if round == adviceRoundsMax {
+			return report("the advice does not lead out")
+		}
+		if err := sr.readBack(8, hasSettled && !slices.ContainsFunc(sr.w.Machines, (*world.Machine).Down)); err != nil {
+			return err
+		}
+
+		found, err := sr.followWarnings(status, round)
+		if err != nil {
+			return report(err.Error())
+		}
+		if !found && hasSettled {
+			return report("no remedy is offered")
+		}
+		patience = remedyPatience
+	}
+}
+
+// awaitRecovery watches the status for some time. The cluster has recovered if it is healthy, has no warning that the
+// owner would act on, and accepts uploads of both sizes.
+func (sr *spaceRun) awaitRecovery(patience time.Duration) (status statusapi.Status, recovered bool, err error) {
+	for end := sr.w.Sched.Now() + patience; sr.w.Sched.Now() < end; {
+		if err := sr.w.Sched.Run(statusInterval); err != nil {
+			return status, false, err
+		}
+		var ok bool
+		if status, ok = runCommand(sr, admin.GetStatus, statusapi.StatusQuery{Brief: true}); !ok {
+			return status, false, errors.New("the status is unavailable")
+		}
+		isFull := func(w health.Warning) bool { return w.Kind == "node-nearly-full" }
+		if status.Health.State != statusapi.Healthy || status.Cluster.Migration != nil ||
+			slices.ContainsFunc(status.Warnings, isFull) {
+			continue
+		}
+
+		for _, size := range []int64{inlineObjectSize, largeObjectSize} {
+			if ok, err := sr.upload(pick(sr.random, spaceBuckets[1:]), size); !ok {
+				return status, false, cmp.Or(err, errors.New("a healthy cluster has refused an upload"))
+			}
+		}
+		for _, m := range sr.w.Machines { // the final checks also cover a node that has left the layout
+			if m != sr.dead {
+				sr.w.BootIfDown(m)
+			}
+		}
+		return status, true, sr.w.Sched.Run(reconnectTime)
+	}
+	return status, false, nil
+}
+
+// findWaitForSpace describes a node that a lack of space needlessly keeps out of sync, or returns "". The owner might
+// get around that with another remedy, so the outcome alone would not reveal it.
+func (sr *spaceRun) findWaitForSpace() string {
+	for _, m := range sr.w.Machines {
+		if m.Down() {
+			continue
+		}
+		waitsFor := m.Node.Jobs().Find(rebalance.JobName).State().Error
+		if m.Disk.Capacity >= ampleDiskSize && strings.Contains(waitsFor, replica.ErrFull.Error()) {
+			return m.Name + " has room, but waits for a node that has none"
+		}
+		if m.Node.Cluster().DiskStateOf(m.ID).Full() && strings.HasSuffix(waitsFor, "blocks have not been copied yet") {
+			return m.Name + " waits for blocks that do not fit"
+		}
+	}
+	return ""
+}
+
+// followWarnings follows one remedy of each warning, and reports whether there was any. The owner may put off dealing
+// with an offline node in the first rounds.
+func (sr *spaceRun) followWarnings(status statusapi.Status, round int) (found bool, err error) {
+	mayChangeLayout, hasDeleted := status.Cluster.Migration == nil, false
+	for _, w := range status.Warnings {
+		switch w.Kind {
+		case "node-offline", "node-still-needed":
+			m := sr.findMachine(w.Subject)
+			found = found || m.Down()
+			if m.Down() && (round > 1 || sr.random.IntN(2) == 0) {
+				err = sr.handleOfflineNode(m, w.Text, mayChangeLayout)
+			}
+		case "node-nearly-full":
+			remedy := sr.chooseRemedy(w.Text)
+			found = found || remedy != ""
+			switch m := sr.findMachine(w.Node); {
+			case remedy == remedyDelete && !hasDeleted:
+				hasDeleted, err = true, sr.deleteSome(strings.Contains(w.Text, "beginning with"))
+				if strings.Contains(w.Text, "gc --now") {
+					runCommand(sr, admin.ExpediteGC, repairapi.ExpediteGCRequest{Yes: true})
+				}
+			case remedy == remedyMove:
+				sr.w.MoveDataDirectory(m, ampleDiskSize, strings.Contains(w.Text, "and blocks"))
+				err = sr.awaitNewDisk(m, w.Text)
+			case remedy == remedyAddDisk:
+				sr.w.AddDisk(m, ampleDiskSize)
+				err = sr.awaitNewDisk(m, w.Text)
+			case mayChangeLayout:
+				err = sr.stageRemedy(m, remedy, w.Text)
+			}
+		}
+		if err != nil {
+			return found, err
+		}
+	}
+	if mayChangeLayout && sr.applyLayout() {
+		sr.extendedZones = nil
+	}
+	return found, nil
+}
+
+// awaitNewDisk waits for the restart of a machine that has got a disk, and raises its capacity if that is advised.
+func (sr *spaceRun) awaitNewDisk(m *world.Machine, text string) error {
+	if err := sr.w.Sched.Run(reconnectTime); err != nil || !strings.Contains(text, "a higher capacity") {
+		return err
+	}
+	return sr.stageRemedy(m, remedyRaise, text)
+}
+
+// chooseRemedy returns the remedy that the owner prefers among those in the text of a warning, or "".
+func (sr *spaceRun) chooseRemedy(text string) string {
+	preferences := sr.plan.Config.SmallDisks.Preferences
+	if len(preferences) == 0 {
+		preferences = shuffledRemedies(sr.random)
+	}
+	for _, remedy := range preferences {
+		if strings.Contains(text, remedy) {
+			sr.w.Env.Sometimes("the owner chose to "+remedy, true)
+			sr.w.Env.Info("the owner follows a remedy", "remedy", remedy)
+			return remedy
+		}
+	}
+	return ""
+}
+
+// stageRemedy stages the layout change of a remedy for m, if it has one.
+func (sr *spaceRun) stageRemedy(m *world.Machine, remedy, text string) error {
+	if remedy == remedyRaise {
+		room := m.Node.Tables().Store.KV().Stats().SizeBytes
+		for _, d := range m.Disks() {
+			room += d.Capacity - spaceReserve
+		}
+		sr.stageCapacity(m, room)
+	}
+	if remedy != remedyAddNode && remedy != remedyReplace {
+		return nil
+	}
+
+	for _, match := range advisedZone.FindAllStringSubmatch(text, -1) {
+		if err := sr.extendZone(match[1]); err != nil {
+			return err
+		}
+	}
+	if remedy == remedyReplace {
+		sr.stageRemoval(m)
+	} else if match := advisedCapacity.FindStringSubmatch(text); match != nil {
+		kilobytes, err := strconv.ParseInt(match[1], 10, 64)
+		sr.stageCapacity(m, 1000*kilobytes)
+		return err
+	}
+	return nil
+}
+
+// extendZone joins a new machine in a zone, unless one is already waiting for the next layout.
+func (sr *spaceRun) extendZone(zone string) error {
+	if slices.Contains(sr.extendedZones, zone) {
+		return nil
+	}
+	sr.extendedZones = append(sr.extendedZones, zone)
+	_, err := sr.w.JoinSpare(zone)
+	return err
+}
+
+// handleOfflineNode starts a machine again, or replaces it if it is dead.
+func (sr *spaceRun) handleOfflineNode(m *world.Machine, text string, mayChangeLayout bool) error {
+	switch {
+	case m != sr.dead:
+		sr.w.BootIfDown(m)
+		return sr.w.Sched.Run(reconnectTime)
+	case mayChangeLayout && strings.Contains(text, "add a new node"):
+		sr.w.Env.Sometimes("the owner replaced a dead node", true)
+		err := sr.extendZone(m.Zone)
+		sr.stageRemoval(m)
+		return err
+	}
+	return nil
+}
+
+// deleteSome deletes half of the objects. A deletion may fail only while a node is down.
+func (sr *spaceRun) deleteSome(smallFirst bool) error {
+	list := slices.Clone(sr.objects)
+	sr.random.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	if smallFirst {
+		slices.SortStableFunc(list, func(a, b *spaceObject) int { return cmp.Compare(a.size, b.size) })
+	}
+
+	for _, o := range list[:(len(list)+1)/2] {
+		o.ETag = ""
+		resp, body, err := sr.send(o, wire.Request{Method: "DELETE", Target: o.target()})
+		switch {
+		case err != nil:
+			return err
+		case resp.Status == http.StatusNoContent:
+			sr.objects = slices.DeleteFunc(sr.objects, func(other *spaceObject) bool { return other == o })
+		case slices.ContainsFunc(sr.w.Machines, (*world.Machine).Down):
+			return nil
+		default:
+			return fmt.Errorf("a deletion has failed: DELETE %s: status %d, body %q", o.target(), resp.Status, body)
+		}
+	}
+	return nil
+}
