@@ -209,9 +209,8 @@ func TestWriteWithoutQuorumOfSpaceStoresNothing(t *testing.T) {
 	store := w.Machines[0].Node.Tables().Store.KV()
 	before := store.Stats().SizeBytes
 	c.countAcceptedValues(items)
-	c.deleteKeys(longKeys("missing", 20))
 	if grown := store.Stats().SizeBytes - before; grown > 10_000 {
-		t.Errorf("refused values and deletions of missing keys took %d bytes", grown)
+		t.Errorf("refused values took %d bytes", grown)
 	}
 }
 

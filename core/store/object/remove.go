@@ -100,11 +100,9 @@ func (s *Store) selectNeededDeletions(ctx context.Context, b bucket.BucketID, re
 	results []RemoveResult) (needed []int) {
 	var err error
 	deletions := make([]table.Deletion, len(indexes))
-	full := s.checkRowFits(model.PartitionKeyOf(b)) != nil
 	for n := 0; n < len(indexes) && err == nil; n++ {
 		k := removals[indexes[n]].Key
 		deletions[n].Bytes = EstimateQuotaBytes(k, nil)
-		deletions[n].Full = full
 		deletions[n].Row, err = model.RowQuery(b, k, "", model.FetchObjectArgs{})
 	}
 

@@ -3,7 +3,6 @@ package table
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"granary/core/rt"
@@ -30,8 +29,6 @@ type Deletion struct {
 	// AllReplicas requires every replica to lack the row, and not only a read quorum. It is for deletions that must
 	// also override an unacknowledged write.
 	AllReplicas bool
-	// Full is set if the replicas are out of space. The budget then does not apply.
-	Full bool
 }
 
 // FindNeedlessDeletions reports which deletions the caller should acknowledge without writing a tombstone. Within
@@ -47,8 +44,7 @@ func (t *Tables) FindNeedlessDeletions(ctx context.Context, deletions []Deletion
 	for _, d := range deletions {
 		bytes += d.Bytes
 	}
-	full := slices.ContainsFunc(deletions, func(d Deletion) bool { return d.Full })
-	if _, ok := t.tombstoneBudget.Reserve("", int(bytes), 0); ok && !full {
+	if _, ok := t.tombstoneBudget.Reserve("", int(bytes), 0); ok {
 		return needless, nil
 	}
 
