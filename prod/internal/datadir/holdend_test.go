@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/layout"
+	"granary/core/node"
 	"granary/prod/internal/datadir/provision"
 )
 
@@ -40,10 +41,18 @@ func (p *nodePair) join(joiner, member *testNode, role layout.Role) {
 	mustSucceed(p.T, err, joiner.node.Cluster().JoinWith(p.ctx, token, role))
 }
 
+// readSummary uses the recorder of a running node, whose own loop uses it too.
+func (d *testNode) readSummary() (node.StoreSummary, error) {
+	d.watchMu.Lock()
+	defer d.watchMu.Unlock()
+	_, summary, err := d.recorder.readState()
+	return summary, err
+}
+
 // awaitSync waits until the store of a is in sync, and its hold has taken that into account.
 func (p *nodePair) awaitSync() {
 	for {
-		_, summary, err := p.a.recorder.readState()
+		summary, err := p.a.readSummary()
 		mustSucceed(p.T, err, p.a.watchStore())
 		if summary.InSync {
 			return

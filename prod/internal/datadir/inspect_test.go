@@ -294,7 +294,7 @@ func TestAdviceForReplica(t *testing.T) {
 	d = start(t, d.opts)
 	token, err := ds[1].node.Cluster().NewJoinToken(t.Context())
 	mustSucceed(t, err, d.node.Cluster().JoinWith(t.Context(), token, layout.Role{Zone: "a", Capacity: 1 << 40}))
-	_, summary, err := d.recorder.readState()
+	summary, err := d.readSummary()
 	mustSucceed(t, err)
 	d.watchMu.Lock()
 	defer d.watchMu.Unlock()
