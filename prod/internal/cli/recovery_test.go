@@ -251,6 +251,13 @@ var backupGuide = guide{
 		"bucket quota":   (*sandbox).awaitSettled,
 		"granary import": copyItemsBack,
 		"k2v export":     checkRecovered,
+	},
+}
+
+// snapshotsGuide takes a single node back to a snapshot, and then resets it.
+var snapshotsGuide = guide{
+	start: withReplica(startOak),
+	before: hooks{
 		"snapshot list": func(s *sandbox) {
 			s.define("2026-11-26T23-00-13.120Z", s.find(`(?s).*(\d{4}-\S+Z)`, "granary snapshot list"))
 			changeAndReplicate(s)

@@ -119,7 +119,7 @@ func (st *Storage) snapshotWarnings() (list health.Warnings) {
 	if s := st.disk.snapshotter.Load(); s != nil {
 		err := s.failure.get()
 		list.AddIf(err != nil, "snapshot-failed", "disk", "the metadata snapshot on a block disk needs attention: "+
-			"%v; see docs/how-to/backup.md", err)
+			"%v; see docs/how-to/snapshots.md", err)
 	}
 	return list
 }
