@@ -1,0 +1,141 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/kopia/kopia/repo/blob"
+	"github.com/kopia/kopia/repo/content"
+)
+
+// CheckReport is the result of Check.
+type CheckReport struct {
+	Runs     int
+	Bytes    int64    // the size of the packs that were read
+	Problems []string // one for each missing or changed file of the destination
+	Damaged  []DamagedRun
+}
+
+// DamagedRun lists the files of a run that cannot be restored.
+type DamagedRun struct {
+	Run   Run
+	Count int
+	Paths []string // the first 100; an unreadable folder ends with a slash, and counts as one
+}
+
+// Check reads and authenticates everything in the repository, and verifies that each run has all of its content. If it
+// can write, it repairs the keys and the index, and notes damaged packs for the next run to replace. progress may be
+// nil.
+//
+// Errors: ErrDamaged and ErrNoRuns, with a valid report. Any other error means that the check is unfinished.
+func (r *Repository) Check(ctx context.Context, progress func(doneBytes, totalBytes int64)) (CheckReport, error) {
+	if err := r.repairIndex(ctx, true); err != nil {
+		return CheckReport{}, err
+	}
+	report := CheckReport{Problems: slices.Clone(r.badCopies)}
+	lost, err := r.checkPacks(ctx, &report, progress)
+	r.noteRepair(r.saveSuspects(ctx))
+	if err == nil {
+		err = r.checkRuns(ctx, &report, lost)
+	}
+	if err != nil {
+		return report, err
+	}
+	if report.Runs == 0 {
+		err = ErrNoRuns
+	}
+	if len(report.Problems)+len(report.Damaged) > 0 {
+		err = errors.Join(err, ErrDamaged)
+	}
+	return report, err
+}
+
+// checkPacks verifies every live chunk, and returns those that are unreadable.
+func (r *Repository) checkPacks(ctx context.Context, report *CheckReport,
+	progress func(int64, int64)) (map[content.ID]bool, error) {
+	listed, err := r.storage.listPrefixes(ctx, content.PackBlobIDPrefixes...)
+	if err != nil {
+		return nil, err
+	}
+	packs, err := r.groupChunks(ctx, func(content.Info) bool { return true })
+	if err != nil {
+		return nil, err
+	}
+	var total int64
+	for pack := range packs {
+		total += listed[pack].Length
+	}
+	lost := map[content.ID]bool{}
+	for _, pack := range slices.Sorted(maps.Keys(packs)) {
+		d, err := r.confirmDamage(ctx, pack, packs[pack])
+		if err != nil {
+			// A bad sector must not hide the state of the other packs, but an outage ends the check.
+			if _, probeErr := r.storage.readBlob(ctx, keysBlob); probeErr != nil {
+				return nil, err
+			}
+			d.problem = fmt.Sprintf("is unreadable (%v); if that persists, move it out of the backup", err)
+			for _, c := range packs[pack] {
+				d.lost[c.id] = true
+			}
+		} else if d.problem != "" {
+			r.suspects[pack] = true
+		}
+		if d.problem != "" {
+			report.Problems = append(report.Problems, r.storage.backend.path(pack)+" "+d.problem)
+		}
+		maps.Copy(lost, d.lost)
+		report.Bytes += listed[pack].Length
+		if progress != nil {
+			progress(report.Bytes, total)
+		}
+	}
+	return lost, nil
+}
+
+func (r *Repository) checkRuns(ctx context.Context, report *CheckReport, lost map[content.ID]bool) error {
+	c, err := r.loadCatalog(ctx)
+	if err != nil {
+		return err
+	}
+	missingPacks := map[blob.ID]bool{}
+	walker := treeWalker{r: r, visit: func(id content.ID) error {
+		if lost[id] {
+			return ErrDamaged
+		}
+		_, err := r.probeChunk(ctx, id, missingPacks)
+		if errors.Is(err, ErrDamaged) {
+			lost[id] = true
+		}
+		return err
+	}}
+	for _, run := range c.runs {
+		damage, err := walker.walkRun(ctx, run)
+		if err != nil {
+			return err
+		}
+		report.Runs++
+		if damage.Count > 0 {
+			report.Damaged = append(report.Damaged, damage)
+		}
+	}
+	return nil
+}
+
+// probeChunk returns ErrDamaged unless a chunk is live, or is deleted but still readable, as it is when a missing pack
+// has returned. missingPacks saves repeated requests.
+func (r *Repository) probeChunk(ctx context.Context, id content.ID,
+	missingPacks map[blob.ID]bool) (deleted bool, err error) {
+	info, err := r.contents.ContentInfo(ctx, id)
+	if errors.Is(err, content.ErrContentNotFound) || info.Deleted && missingPacks[info.PackBlobID] {
+		return true, ErrDamaged
+	} else if err != nil || !info.Deleted {
+		return false, err
+	}
+	_, err = r.storage.blobSize(ctx, info.PackBlobID)
+	missingPacks[info.PackBlobID] = errors.Is(err, blob.ErrBlobNotFound)
+	_, err = r.readChunk(ctx, id)
+	return true, err
+}

@@ -1,0 +1,160 @@
+package repository
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kopia/kopia/repo/blob"
+	"github.com/kopia/kopia/repo/content"
+)
+
+// suspectsBlob lists the packs in which a command found damage, one on each line. It is only a hint: healIndex reads
+// them again.
+const suspectsBlob = "granary.suspects"
+
+// packedChunk is the part of an index entry that is needed to go through a pack.
+type packedChunk struct {
+	id     content.ID
+	offset uint32
+}
+
+// groupChunks returns the selected live chunks by pack, in the order in which they were written.
+func (r *Repository) groupChunks(ctx context.Context,
+	selected func(content.Info) bool) (map[blob.ID][]packedChunk, error) {
+	packs := map[blob.ID][]packedChunk{}
+	err := r.contents.IterateContents(ctx, content.IterateOptions{}, func(info content.Info) error {
+		if selected(info) {
+			packs[info.PackBlobID] = append(packs[info.PackBlobID], packedChunk{info.ContentID, info.PackOffset})
+		}
+		return ctx.Err()
+	})
+	for _, chunks := range packs {
+		slices.SortFunc(chunks, func(a, b packedChunk) int { return cmp.Compare(a.offset, b.offset) })
+	}
+	return packs, err
+}
+
+// packDamage is the result of verifying a pack.
+type packDamage struct {
+	problem string // completes a sentence about the pack; empty if it is intact
+	lost    map[content.ID]bool
+}
+
+// verifyPack reads a pack with one request, and authenticates the given chunks.
+func (r *Repository) verifyPack(ctx context.Context, pack blob.ID, chunks []packedChunk) (packDamage, error) {
+	d := packDamage{lost: map[content.ID]bool{}}
+	data, err := r.storage.loadPack(ctx, pack)
+	missing := errors.Is(err, blob.ErrBlobNotFound)
+	if err != nil && !missing {
+		return d, err
+	}
+	for _, c := range chunks {
+		if !missing {
+			_, err = r.contents.GetContent(ctx, c.id)
+		}
+		if isFault(err) {
+			return d, err
+		} else if err != nil {
+			d.lost[c.id] = true
+		}
+	}
+	if missing {
+		d.problem = "is missing"
+	} else if len(d.lost) > 0 || isPackChanged(data) {
+		d.problem = "has changed"
+	}
+	return d, ctx.Err()
+}
+
+// confirmDamage is like verifyPack, but reports damage only if a second read finds some too.
+func (r *Repository) confirmDamage(ctx context.Context, pack blob.ID, chunks []packedChunk) (packDamage, error) {
+	d, err := r.verifyPack(ctx, pack, chunks)
+	if err != nil || d.problem == "" {
+		return d, err
+	}
+	r.storage.forgetBlob(pack)
+	return r.verifyPack(ctx, pack, chunks)
+}
+
+// moveChunks copies chunks to a new pack, except for the lost ones, which it drops from the index.
+func (r *Repository) moveChunks(ctx context.Context, pack blob.ID, chunks []packedChunk, d packDamage) error {
+	if d.problem != "" {
+		r.warnf("%s %s; runs store its content again if the source still has it", r.storage.backend.path(pack),
+			d.problem)
+	}
+	for _, c := range chunks {
+		change := r.contents.RewriteContent
+		if d.lost[c.id] {
+			change = r.contents.DeleteContent
+		}
+		if err := r.countChange(ctx, change(ctx, c.id)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// saveSuspects leaves the packs in which this process has found damage to the next healIndex.
+func (r *Repository) saveSuspects(ctx context.Context) error {
+	var lines []byte
+	r.damageMu.Lock()
+	for pack := range r.suspects {
+		lines = append(lines, pack+"\n"...)
+	}
+	r.damageMu.Unlock()
+	if len(lines) == 0 {
+		return nil
+	}
+	return r.storage.writeBlob(ctx, suspectsBlob, lines)
+}
+
+// healIndex makes the index stop relying on packs that are missing, truncated, or known to have changed. Kopia would
+// otherwise deduplicate new content against lost chunks.
+func (r *Repository) healIndex(ctx context.Context) error {
+	if r.storage.readOnly || r.repairErr != nil {
+		return cmp.Or(r.repairErr, errReadOnly)
+	}
+	hints, err := r.storage.readBlob(ctx, suspectsBlob)
+	if ignoreNotFound(err) != nil {
+		return err
+	}
+	for pack := range strings.FieldsSeq(string(hints)) {
+		r.suspects[blob.ID(pack)] = true
+	}
+	listed, err := r.storage.listPrefixes(ctx, content.PackBlobIDPrefixes...)
+	if err != nil {
+		return err
+	}
+	err = r.contents.IterateContents(ctx, content.IterateOptions{}, func(info content.Info) error {
+		if listed[info.PackBlobID].Length < int64(info.PackOffset)+int64(info.PackedLength) {
+			r.suspects[info.PackBlobID] = true
+		}
+		return nil
+	})
+	if err != nil || len(r.suspects) == 0 {
+		return err
+	}
+
+	packs, err := r.groupChunks(ctx, func(info content.Info) bool { return r.suspects[info.PackBlobID] })
+	if err != nil {
+		return err
+	}
+	for _, pack := range slices.Sorted(maps.Keys(packs)) {
+		d, err := r.confirmDamage(ctx, pack, packs[pack])
+		if err == nil && d.problem != "" {
+			err = r.moveChunks(ctx, pack, packs[pack], d)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	clear(r.suspects)
+	if err := r.contents.Flush(ctx); err != nil || len(hints) == 0 {
+		return err
+	}
+	return r.storage.writeBlob(ctx, suspectsBlob, nil)
+}

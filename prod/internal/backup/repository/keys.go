@@ -1,0 +1,156 @@
+package repository
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/kopia/kopia/repo/blob"
+	"github.com/kopia/kopia/repo/content"
+	"github.com/kopia/kopia/repo/encryption"
+	"github.com/kopia/kopia/repo/format"
+)
+
+const (
+	toolName = "granary"
+	// keysBlob holds the format and the keys, encrypted with the passphrase. keysCopyBlob has the same bytes.
+	keysBlob     = format.KopiaRepositoryBlobID
+	keysCopyBlob = "granary.repository"
+)
+
+// Tests replace these to save time.
+var (
+	keyDerivation = format.DefaultKeyDerivationAlgorithm
+	unlockKeys    = decryptKeys
+)
+
+// keysStorage holds keysBlob in memory, for Kopia's package format. It discards the optional kopia.blobcfg, which
+// would add a step to the creation, and a file whose damage keeps the repository from opening.
+type keysStorage struct {
+	blob.Storage
+	data []byte
+}
+
+// GetBlob implements blob.Storage.
+func (s *keysStorage) GetBlob(_ context.Context, id blob.ID, _, _ int64, out blob.OutputBuffer) error {
+	if id != keysBlob || s.data == nil {
+		return blob.ErrBlobNotFound
+	}
+	_, err := out.Write(s.data)
+	return err
+}
+
+// PutBlob implements blob.Storage.
+func (s *keysStorage) PutBlob(_ context.Context, id blob.ID, data blob.Bytes, _ blob.PutOptions) (err error) {
+	if id == keysBlob {
+		s.data, err = io.ReadAll(data.Reader())
+	}
+	return err
+}
+
+func randomBytes(n int) []byte {
+	b := make([]byte, n)
+	rand.Read(b)
+	return b
+}
+
+// generateKeys returns the content of keysBlob for a new repository.
+func generateKeys(ctx context.Context, passphrase string) ([]byte, error) {
+	config := &format.RepositoryConfig{
+		ContentFormat: format.ContentFormat{Hash: "BLAKE3-256-128", Encryption: encryption.DefaultAlgorithm,
+			HMACSecret: randomBytes(32), MasterKey: randomBytes(32),
+			MutableParameters: format.MutableParameters{Version: format.FormatVersion3, MaxPackSize: 20 << 20,
+				IndexVersion: content.DefaultIndexVersion}},
+		// Half of Kopia's default, because each concurrent transfer buffers a chunk.
+		ObjectFormat: format.ObjectFormat{Splitter: "DYNAMIC-2M-BUZHASH"},
+	}
+	if err := config.ResolveFormatVersion(); err != nil {
+		return nil, err
+	}
+	var s keysStorage
+	header := &format.KopiaRepositoryJSON{Tool: toolName, KeyDerivationAlgorithm: keyDerivation}
+	err := format.Initialize(ctx, &s, header, config, format.BlobStorageConfiguration{}, passphrase)
+	return s.data, err
+}
+
+func decryptKeys(ctx context.Context, data []byte, passphrase string) (*format.Manager, error) {
+	header, err := format.ParseKopiaRepositoryJSON(data)
+	if err != nil || header == nil {
+		return nil, fmt.Errorf("%w: %s is malformed", ErrDamaged, keysBlob)
+	}
+	if header.Tool != toolName {
+		return nil, fmt.Errorf("%w: it has a Kopia repository of another program", ErrNotEmpty)
+	}
+	keys, err := format.NewManager(ctx, &keysStorage{data: data}, "", format.DefaultRepositoryBlobCacheDuration,
+		passphrase, time.Now)
+	if errors.Is(err, format.ErrInvalidPassword) {
+		return nil, ErrPassphrase
+	}
+	return keys, err
+}
+
+// createKeys initializes an empty destination in one durable step.
+func (r *Repository) createKeys(ctx context.Context, passphrase string) error {
+	if passphrase == "" {
+		return errors.New("the passphrase is empty")
+	}
+	empty, err := r.storage.backend.isEmpty(ctx)
+	if err != nil || !empty {
+		return cmp.Or(err, ErrNotEmpty)
+	}
+	data, err := generateKeys(ctx, passphrase)
+	if err != nil {
+		return err
+	}
+	return r.storage.writeBlob(ctx, keysBlob, data)
+}
+
+// loadKeys decrypts either copy of the keys, and repairs the other.
+func (r *Repository) loadKeys(ctx context.Context, passphrase string) error {
+	var failure error
+	for _, id := range []blob.ID{keysBlob, keysCopyBlob} {
+		data, err := r.storage.readBlob(ctx, id)
+		if err == nil {
+			r.keys, err = unlockKeys(ctx, data, passphrase)
+		}
+		if err != nil {
+			failure = cmp.Or(ignoreNotFound(err), failure)
+			continue
+		}
+		if b, ok := r.storage.backend.(*bucket); ok { // an endpoint can have several names
+			if err := b.addLock(r.ID()); err != nil {
+				return err
+			}
+		}
+		if err := r.storage.refreshIndexListing(ctx); err != nil {
+			return err
+		}
+		r.repairFile(ctx, keysBlob, data)
+		r.repairFile(ctx, keysCopyBlob, data)
+		if _, ok := r.storage.backend.(*directory); ok {
+			r.repairFile(ctx, layoutFile, []byte(layoutContent))
+		}
+		return nil
+	}
+	return cmp.Or(failure, ErrNoRepository)
+}
+
+// repairFile rewrites a file unless it has the given content.
+func (r *Repository) repairFile(ctx context.Context, id blob.ID, want []byte) {
+	got, err := r.storage.readBlob(ctx, id)
+	if isFault(err) {
+		r.noteRepair(err)
+	}
+	if isFault(err) || bytes.Equal(got, want) {
+		return
+	}
+	if len(r.storage.listIndex(ctx, indexPrefix)) > 0 { // otherwise this completes the creation
+		r.noteBadCopy(id)
+	}
+	r.noteRepair(r.storage.writeBlob(ctx, id, want))
+}

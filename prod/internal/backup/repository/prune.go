@@ -1,0 +1,321 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kopia/kopia/repo/blob"
+	"github.com/kopia/kopia/repo/content"
+)
+
+// The safety margins protect commands on other machines. None is shorter than in Kopia's maintenance.SafetyFull.
+const (
+	garbageAgeMin   = 24 * time.Hour // before a chunk is deleted, and before a file is removed or repacked
+	tombstoneAgeMin = 12 * time.Hour // during which a deleted chunk can be revived
+	sessionAgeMin   = 96 * time.Hour // before the packs of an unfinished write are removed
+	repackAgeMin    = time.Hour      // between repacking and the removal of packs
+)
+
+const (
+	// These blobs are empty, and are written for their timestamps.
+	clockBlob    = "granary.clock"
+	repackedBlob = "granary.repacked"
+
+	repacksPerFlush = 16 // limits the work that an interruption or a full disk wastes
+)
+
+// PruneReport is the result of Prune. Runs are ordered oldest first.
+type PruneReport struct {
+	Removed, Remaining []Run
+	FreedBytes         int64
+}
+
+// selectRuns splits the runs into those that Prune retains, and the others.
+func (c *catalog) selectRuns(keep int) (retained, removed []storedRun) {
+	keepers := slices.Collect(maps.Values(c.keptBy))
+	complete := 0
+	for i, run := range slices.Backward(c.runs) {
+		if run.Complete {
+			complete++
+		}
+		if len(c.runs)-i <= keep || run.Complete && complete <= keep || run.Kept || slices.Contains(keepers, run.ID) {
+			retained = append(retained, run)
+		} else {
+			removed = append(removed, run)
+		}
+	}
+	slices.Reverse(retained)
+	slices.Reverse(removed)
+	return retained, removed
+}
+
+// pruner holds the state of one call of Prune.
+type pruner struct {
+	*Repository
+	catalog *catalog
+	now     time.Time           // the earlier of this machine's and the destination's time
+	needed  map[content.ID]bool // the chunks that are in use; false for those that are lost
+	anyLost bool
+	report  PruneReport
+}
+
+// Prune removes all runs except the newest keep, the newest keep complete ones, and each kept run together with the
+// run that keeps it. Because of the safety margins, their space returns only in later calls, after a day or two.
+//
+// Errors: ErrNoRuns; ErrDamaged if it would remove a complete run, and retain only damaged ones.
+func (r *Repository) Prune(ctx context.Context, keep int) (PruneReport, error) {
+	if keep < 1 {
+		return PruneReport{}, fmt.Errorf("cannot keep %d runs: the minimum is 1", keep)
+	}
+	c, err := r.loadCatalog(ctx)
+	if err != nil {
+		return PruneReport{}, err
+	} else if len(c.runs) == 0 {
+		return PruneReport{}, ErrNoRuns
+	}
+	p := &pruner{Repository: r, catalog: c, needed: map[content.ID]bool{}}
+	err = p.pruneRuns(ctx, keep)
+	return p.report, err
+}
+
+func (p *pruner) pruneRuns(ctx context.Context, keep int) (err error) {
+	if d, ok := p.storage.backend.(*directory); ok && !p.storage.readOnly {
+		if p.report.FreedBytes, err = d.removeTempFiles(p.storage.now().Add(-garbageAgeMin)); err != nil {
+			return err
+		}
+	}
+	if err := p.readClocks(ctx); err != nil {
+		return err
+	}
+	if err := p.healIndex(ctx); err != nil {
+		return err
+	}
+	retained, removed := p.catalog.selectRuns(keep)
+	anyIntact, allKnown, err := p.markChunks(ctx, retained)
+	if err != nil {
+		return err
+	}
+	p.noteRepair(p.saveSuspects(ctx))
+	if !anyIntact && slices.ContainsFunc(removed, func(run storedRun) bool { return run.Complete }) {
+		return fmt.Errorf("%w: no intact, complete run would remain; create a new run first", ErrDamaged)
+	}
+	if err := p.removeRuns(ctx, retained, removed); err != nil {
+		return err
+	}
+	if !allKnown {
+		p.warnf("a run has an unreadable folder, so no space is freed until that run is repaired or pruned")
+		return nil
+	}
+	// The steps that need much space come after those that free some.
+	for _, step := range []func(context.Context) error{
+		p.expireTombstones, p.removeUnusedPacks, p.deleteUnusedChunks, p.repackSparsePacks, p.compactIndex,
+	} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readClocks sets now, so that one clock that is ahead cannot shorten the safety margins.
+func (p *pruner) readClocks(ctx context.Context) error {
+	if err := p.storage.writeBlob(ctx, clockBlob, nil); err != nil {
+		return err
+	}
+	m, err := p.storage.GetMetadata(ctx, clockBlob)
+	p.now = slices.MinFunc([]time.Time{p.storage.now(), m.Timestamp}, time.Time.Compare)
+	return err
+}
+
+// markChunks fills needed, and revives needed chunks that were deleted. It reports whether any complete run is intact,
+// and whether all folders were readable.
+func (p *pruner) markChunks(ctx context.Context, retained []storedRun) (anyIntact, allKnown bool, err error) {
+	missingPacks := map[blob.ID]bool{}
+	walker := treeWalker{r: p.Repository, visit: func(id content.ID) error {
+		if present, seen := p.needed[id]; present {
+			return nil
+		} else if seen {
+			return ErrDamaged
+		}
+		deleted, err := p.probeChunk(ctx, id, missingPacks)
+		if err == nil && deleted {
+			err = p.countChange(ctx, p.contents.UndeleteContent(ctx, id))
+		}
+		p.needed[id], p.anyLost = err == nil, p.anyLost || err != nil
+		return err
+	}}
+	for _, run := range slices.Concat(retained, p.catalog.foreign, p.catalog.checkpoints) {
+		damage, err := walker.walkRun(ctx, run)
+		if err != nil {
+			return false, false, err
+		}
+		anyIntact = anyIntact || run.Complete && damage.Count == 0
+	}
+	return anyIntact, !walker.lostFolder, p.contents.Flush(ctx)
+}
+
+func (p *pruner) removeRuns(ctx context.Context, retained, removed []storedRun) error {
+	ids := map[string]bool{}
+	for _, run := range slices.Concat(removed, p.catalog.obsolete) {
+		ids[run.recordID] = true
+	}
+	for _, rec := range p.catalog.releases {
+		isReleased := func(run storedRun) bool { return string(run.ID) == rec.Labels["by"] }
+		ids[rec.ID] = !slices.ContainsFunc(p.catalog.runs, isReleased)
+	}
+	if err := p.removeRecords(ctx, ids); err != nil {
+		return err
+	}
+	p.report.Removed, p.report.Remaining = describeRuns(removed), describeRuns(retained)
+	return nil
+}
+
+// expireTombstones drops the chunks that an earlier call deleted, and that markChunks has not revived.
+func (p *pruner) expireTombstones(ctx context.Context) error {
+	epochs, _, err := p.contents.EpochManager(ctx)
+	if err != nil {
+		return err
+	}
+	if err := epochs.AdvanceDeletionWatermark(ctx, p.now.Add(-tombstoneAgeMin)); err != nil {
+		return err
+	}
+	return p.contents.Refresh(ctx)
+}
+
+// removeUnusedPacks removes the packs to which no index entry refers, and the markers of abandoned sessions.
+func (p *pruner) removeUnusedPacks(ctx context.Context) error {
+	markers, err := p.storage.listPrefixes(ctx, content.BlobIDPrefixSession, repackedBlob)
+	if err != nil || p.now.Sub(markers[repackedBlob].Timestamp).Abs() < repackAgeMin {
+		return err
+	}
+	active := map[content.SessionID]bool{}
+	for id, m := range markers {
+		active[content.SessionIDFromBlobID(id)] = p.now.Sub(m.Timestamp) < sessionAgeMin
+	}
+	unused, err := p.storage.listPrefixes(ctx, content.PackBlobIDPrefixRegular, content.PackBlobIDPrefixSpecial,
+		content.BlobIDPrefixSession)
+	if err != nil {
+		return err
+	}
+	err = p.contents.IterateContents(ctx, content.IterateOptions{IncludeDeleted: true}, func(info content.Info) error {
+		delete(unused, info.PackBlobID)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for id, m := range unused {
+		if p.now.Sub(m.Timestamp) < garbageAgeMin || active[content.SessionIDFromBlobID(id)] ||
+			p.mayHoldLostChunk(ctx, m) {
+			continue
+		}
+		if err := p.storage.removeBlob(ctx, id); err != nil {
+			return err
+		}
+		p.report.FreedBytes += m.Length
+	}
+	return nil
+}
+
+// mayHoldLostChunk reports whether "kopia index recover" might find a needed chunk in a pack that the index omits.
+func (p *pruner) mayHoldLostChunk(ctx context.Context, m blob.Metadata) bool {
+	if !p.anyLost || !isPack(m.BlobID) {
+		return false
+	}
+	infos, err := p.contents.RecoverIndexFromPackBlob(ctx, m.BlobID, m.Length, false)
+	return err != nil || slices.ContainsFunc(infos, func(info content.Info) bool {
+		present, needed := p.needed[info.ContentID]
+		return needed && !present && !info.Deleted
+	})
+}
+
+// deleteUnusedChunks writes tombstones. It spares the chunks of interrupted attempts, which are in no tree yet.
+func (p *pruner) deleteUnusedChunks(ctx context.Context) error {
+	before := p.now.Add(-garbageAgeMin)
+	for _, checkpoint := range p.catalog.checkpoints {
+		if checkpoint.Began.Before(before) {
+			before = checkpoint.Began
+		}
+	}
+	err := p.contents.IterateContents(ctx, content.IterateOptions{}, func(info content.Info) error {
+		_, needed := p.needed[info.ContentID]
+		if needed || info.ContentID.Prefix() == recordPrefix || !info.Timestamp().Before(before) {
+			return ctx.Err()
+		}
+		return p.countChange(ctx, p.contents.DeleteContent(ctx, info.ContentID))
+	})
+	if err != nil {
+		return err
+	}
+	return p.contents.Flush(ctx)
+}
+
+// findSparsePacks returns the live chunks of the packs that are less than 60% in use. It omits packs with records,
+// whose copies must stay apart.
+func (p *pruner) findSparsePacks(ctx context.Context) (map[blob.ID][]packedChunk, error) {
+	const chunkOverhead, packOverhead = 40, 8 << 10 // a pack's own index, and its padding
+	listed, err := p.storage.listPrefixes(ctx, content.PackBlobIDPrefixes...)
+	if err != nil {
+		return nil, err
+	}
+	used := map[blob.ID]int64{}
+	err = p.contents.IterateContents(ctx, content.IterateOptions{IncludeDeleted: true}, func(info content.Info) error {
+		used[info.PackBlobID] += int64(info.PackedLength) + chunkOverhead
+		if info.ContentID.Prefix() == recordPrefix && !info.Deleted {
+			delete(listed, info.PackBlobID)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return p.groupChunks(ctx, func(info content.Info) bool {
+		m := listed[info.PackBlobID]
+		return used[info.PackBlobID]+packOverhead < m.Length*6/10 && p.now.Sub(m.Timestamp) >= garbageAgeMin
+	})
+}
+
+// repackSparsePacks copies the live chunks out of sparse packs, which a later call then removes.
+func (p *pruner) repackSparsePacks(ctx context.Context) error {
+	packs, err := p.findSparsePacks(ctx)
+	if err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(slices.Sorted(maps.Keys(packs)), repacksPerFlush) {
+		for _, pack := range batch {
+			d, err := p.confirmDamage(ctx, pack, packs[pack])
+			if err == nil {
+				err = p.moveChunks(ctx, pack, packs[pack], d)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if err := errors.Join(p.storage.writeBlob(ctx, repackedBlob, nil), p.contents.Flush(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compactIndex runs Kopia's maintenance of the index, which has its own safety margins.
+func (p *pruner) compactIndex(ctx context.Context) error {
+	p.needed = nil // compaction needs the memory
+	epochs, _, err := p.contents.EpochManager(ctx)
+	if err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{
+		epochs.MaybeCompactSingleEpoch, epochs.MaybeAdvanceWriteEpoch, epochs.MaybeGenerateRangeCheckpoint,
+		epochs.CleanupMarkers, epochs.CleanupSupersededIndexes,
+	} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
