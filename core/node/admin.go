@@ -4,6 +4,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/peer"
 	"granary/core/api/s3"
+	"granary/core/internal/service/backuplog"
 	"granary/core/internal/service/merge"
 	"granary/core/internal/service/pause"
 	"granary/core/service/health"
@@ -59,13 +60,22 @@ func (n *Node) adminComponents() admin.Components {
 		Buckets: n.buckets, Objects: n.objects, Usage: n.quotas, Previews: n.lifecycle, Lifecycle: n.expirer,
 		Webhooks: n.notifier, Replicator: n.replicator, Health: n.health, Verifier: n.verifier, Losses: losses,
 		Alerts: n.alerts, Permits: n.permits, Merger: n.merger, Passwords: n.passwords, OIDC: n.oidc, Jobs: n.jobs,
-		Pause: n.pause, PolicyScan: &n.policyScan,
+		Pause: n.pause, Backups: n.BackupLog(), PolicyScan: &n.policyScan,
 		Tracer: n.tracer, Peers: n.adminPeers, CodeEnabled: n.blocks.CodeEnabled,
 		GarbageBytes: n.reclaimer.GarbageBytes, CheckPort: n.transport.CheckPort, MailKey: mailReservation.Owner}
 }
 
 // OperatorS3 returns a new endpoint for the S3 requests of operators, for admin.Config.S3.
-func (n *Node) OperatorS3() *s3.OperatorHandler { return s3.NewOperatorHandler(n.s3Config) }
+func (n *Node) OperatorS3() *s3.OperatorHandler {
+	c := n.s3Config
+	c.Ready = n.Ready
+	return s3.NewOperatorHandler(c)
+}
+
+// BackupLog returns the record of the cluster's backups.
+func (n *Node) BackupLog() *backuplog.Log {
+	return &backuplog.Log{Env: n.Env(), Cluster: n.cluster, Files: n.buckets.Cluster()}
+}
 
 // Health returns the monitor of the nodes' space usage and replica health.
 func (n *Node) Health() *health.Monitor { return n.health }

@@ -21,7 +21,7 @@ func (n *Node) createAlertWorker(c Config) {
 	}
 	env := wallClockEnv{n.env, n.clock.Estimate}
 	n.alerts = alert.New(alert.Config{Env: env, KV: c.KV, Files: n.buckets.Cluster(), Members: n.cluster,
-		Endpoint: n.endpoint, Group: n.group, Sender: c.AlertSender, NodeName: c.Name,
+		Endpoint: n.endpoint, Group: n.group, Sender: c.AlertSender, NodeName: c.Name, IsPaused: n.pause.MayBeRehearsal,
 		LocalWarnings:  func(ctx context.Context) (health.Warnings, error) { return status().LocalWarnings(ctx) },
 		StatusWarnings: func(ctx context.Context) (health.Warnings, error) { return status().StatusWarnings(ctx) }})
 }

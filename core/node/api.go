@@ -21,7 +21,7 @@ func (n *Node) createAPIHandlers(c Config) {
 	documents := intake.NewMemoryBudget(c.Env)
 
 	n.s3Config = s3.Config{Env: env, Objects: s3.AdaptObjectStore(n.objects), Buckets: n.buckets, Keys: n.identities,
-		Region: c.Region, SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.Ready,
+		Region: c.Region, SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.ReadyForClients,
 		Documents: documents, Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax,
 		Quotas: n.quotas, Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets,
 		Tracer: n.tracer, OnClientTime: n.clock.ObserveClient,
@@ -29,15 +29,16 @@ func (n *Node) createAPIHandlers(c Config) {
 	s3Handler := s3.New(n.s3Config)
 
 	links := share.New(share.Config{Env: env, Buckets: n.buckets, Keys: n.identities, Region: c.Region,
-		Domains: c.Domains, Ready: n.Ready, Rates: c.Rates, Audit: c.Audit, Passwords: n.passwords})
+		Domains: c.Domains, Ready: n.ReadyForClients, Rates: c.Rates, Audit: c.Audit, Passwords: n.passwords})
 	n.s3 = s3Router{s3: s3Handler, links: links}
 
-	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, S3: s3Handler,
+	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, S3: s3Handler, CheckRestored: n.cluster.CheckRestored,
 		Objects: func(o table.ReadOptions) web.Objects { return n.objects.WithOptions(o) },
 		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
 
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Keys: n.identities, Region: c.Region,
-		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas, Tracer: n.tracer,
+		Ready: n.ReadyForClients, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas,
+		Tracer:       n.tracer,
 		NewRequestID: s3Handler.NewRequestID, OnClientTime: n.clock.ObserveClient, ReserveKey: mailReservation.Owner}
 	n.k2v = k2vapi.New(n.k2vConfig)
 }

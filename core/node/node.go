@@ -414,7 +414,7 @@ func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
 	rows.objects.OnChange, rows.items.OnIndexChange = signals.Signal, signals.Signal
 	n.notifier = notification.New(notification.Config{Env: env, Changes: n.changes, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region,
-		ConfirmedDate: n.clock.Confirmed, Watcher: signals})
+		ConfirmedDate: n.clock.Confirmed, Watcher: signals, IsPaused: n.pause.MayBeRehearsal})
 	n.replicator = replication.New(replication.Config{Env: wallClockEnv{c.Env, n.clock.Estimate}, KV: n.kv,
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
 		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env), DepartedNodes: n.cluster.DepartedNodes,
@@ -590,6 +590,14 @@ func (n *Node) Ready() error {
 		return fmt.Errorf("%w: %s", membership.ErrNotReady, why)
 	}
 	return nil
+}
+
+// ReadyForClients is like Ready, but also fails while a backup is being restored, when only operators are served.
+func (n *Node) ReadyForClients() error {
+	if err := n.Ready(); err != nil {
+		return err
+	}
+	return n.cluster.CheckRestored()
 }
 
 // CheckServing returns nil if the node is ready, has synchronized its buckets and access keys with a quorum of the

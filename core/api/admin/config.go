@@ -19,6 +19,7 @@ import (
 	"granary/core/internal/cluster/nat"
 	"granary/core/internal/lib/oidc"
 	"granary/core/internal/lib/password"
+	"granary/core/internal/service/backuplog"
 	"granary/core/internal/service/expiration"
 	"granary/core/internal/service/merge"
 	"granary/core/internal/service/notification"
@@ -61,6 +62,7 @@ type Components struct {
 	Permits    *restart.Coordinator
 	Merger     *merge.Merger
 	Pause      *pause.Gate
+	Backups    *backuplog.Log
 	Passwords  *password.Hasher
 	OIDC       *oidc.Client
 	Jobs       *job.Registry
@@ -113,6 +115,8 @@ type Config struct {
 	Metrics func(withBuckets bool) http.Handler
 	// OpenAPI is the document served at /v1/openapi.json. If empty, that path returns 404.
 	OpenAPI string
+	// ConfigFile is the text of the node's configuration, for backups.
+	ConfigFile string
 }
 
 // optionalFields names the fields of Config that may be nil. The subjects' handlers use the same names.

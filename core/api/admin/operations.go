@@ -38,9 +38,24 @@ var (
 	FinishUpgrade = route.JSON(route.ScopeAdmin, "POST /v1/upgrade/finish", (*clusterapi.Handler).FinishUpgrade)
 	// CreateBackup returns the cluster's configuration, including secrets.
 	CreateBackup = route.JSON(route.ScopeAdmin, "GET /v1/backup", (*backupapi.Handler).CreateBackup)
-	// RestoreBackupEntry restores one access key, shared webhook, bucket or alert destination from a backup.
+	// RestoreBackupEntry restores one entry of a backup in a cluster that is being restored.
 	RestoreBackupEntry = route.JSON(route.ScopeAdmin, "POST /v1/backup/restore",
 		(*backupapi.Handler).RestoreBackupEntry)
+	// FinishRestore opens a cluster that was created from a backup to its clients.
+	FinishRestore = route.JSON(route.ScopeAdmin, "POST /v1/backup/finish", (*backupapi.Handler).FinishRestore)
+	// InspectRestoreTarget reports the risks of restoring objects into a bucket.
+	InspectRestoreTarget = route.JSON(route.ScopeAdmin, "POST /v1/backup/inspect",
+		(*backupapi.Handler).InspectRestoreTarget)
+	// RecreateBucket creates a deleted bucket from a backup, without granting access.
+	RecreateBucket = route.JSON(route.ScopeAdmin, "POST /v1/backup/recreate", (*backupapi.Handler).RecreateBucket)
+	// RecordBackupRun records the start or the result of a backup.
+	RecordBackupRun = route.JSON(route.ScopeAdmin, "POST /v1/backup/runs", (*backupapi.Handler).RecordBackupRun)
+	// ListBackupDestinations lists the last complete backup to each destination.
+	ListBackupDestinations = route.JSON(route.ScopeRead, "GET /v1/backup/runs",
+		(*backupapi.Handler).ListBackupDestinations)
+	// ForgetBackupDestination ends the warnings about a retired destination.
+	ForgetBackupDestination = route.JSON(route.ScopeAdmin, "POST /v1/backup/forget",
+		(*backupapi.Handler).ForgetBackupDestination)
 )
 
 // Nodes: adding, stopping and removing the members of a cluster.

@@ -59,7 +59,7 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 		Env:     n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Keys: n.Keys, ProcessInfo: c.ProcessInfo,
 		Ready: c.Ready, Blocks: n.Blocks, Tables: n.Tables, Usage: n.Usage, Webhooks: n.Webhooks,
 		Replicator: n.Replicator, Health: n.Health, Verifier: n.Verifier, Alerts: n.Alerts, Merger: n.Merger,
-		Pause: n.Pause, PolicyScan: n.PolicyScan,
+		Pause: n.Pause, Backups: n.Backups, PolicyScan: n.PolicyScan,
 		GarbageBytes: n.GarbageBytes, Jobs: n.Jobs, Console: c.Console, Delays: s.lock, BucketInfo: s.buckets,
 		Passwords: n.Passwords,
 	}
@@ -89,7 +89,10 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 		Access: s.access,
 	}
 
-	s.backup = &backupapi.Handler{Buckets: n.Buckets, Alerts: n.Alerts, Layouts: s.layout, Monitor: s.monitor}
+	s.backup = &backupapi.Handler{
+		Cluster: n.Cluster, Buckets: n.Buckets, Alerts: n.Alerts, Log: n.Backups, ProcessInfo: c.ProcessInfo,
+		ConfigFile: c.ConfigFile, Layouts: s.layout, Monitor: s.monitor,
+	}
 	s.mail = &mailapi.Handler{ProcessInfo: c.ProcessInfo, Audit: c.Audit, Mail: c.Mail, Auth: auth}
 
 	for _, h := range s.handlers() {

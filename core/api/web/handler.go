@@ -58,6 +58,8 @@ type Config struct {
 	Rates *limit.ClientRateLimiter
 	// Audit receives an entry for each page request that caused no S3 request.
 	Audit audit.Sink
+	// CheckRestored, if not nil, fails while the cluster is being restored, when a website may not exist yet.
+	CheckRestored func() error
 }
 
 // Handler serves the static websites of all buckets. It is safe for concurrent use.
@@ -199,6 +201,11 @@ func (p *pageRequest) resolveWebsite() pageError {
 	if website.IsDomainValidationKey(p.key) { // check before redirect rules, which a certificate authority would follow
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchKey",
 			Message: "This path is reserved for certificate validation."}
+	}
+
+	if p.h.CheckRestored != nil && p.h.CheckRestored() != nil {
+		return pageError{Status: http.StatusServiceUnavailable, Code: "ServiceUnavailable",
+			Message: "The website is being restored from a backup: try again later.", RetryAfter: "60"}
 	}
 
 	name := p.h.bucketNameForHost(p.http.Host)

@@ -76,13 +76,14 @@ type document struct {
 	Staged  layout.StagedChanges `cbor:"4,keyasint"`
 	// Layouts occupies CBOR keys 5 to 8.
 	migration.Layouts
-	Level FeatureLevel `cbor:"9,keyasint,omitempty"`
+	Level  FeatureLevel `cbor:"9,keyasint,omitempty"`
+	Origin Origin       `cbor:"10,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice. ID and Founder are set once, by the founder. Documents of different clusters
 // are never joined; if they were, the lower ID would win.
 func (d document) Join(o document) document {
-	j := document{ID: d.ID, Founder: d.Founder, Members: d.Members.Join(o.Members),
+	j := document{ID: d.ID, Founder: d.Founder, Members: d.Members.Join(o.Members), Origin: d.Origin.Join(o.Origin),
 		Staged: d.Staged.Join(o.Staged), Layouts: d.Layouts.Join(o.Layouts), Level: max(d.Level, o.Level)}
 	if len(d.ID) == 0 || len(o.ID) > 0 && bytes.Compare(o.ID, d.ID) < 0 {
 		j.ID, j.Founder = o.ID, o.Founder

@@ -31,6 +31,7 @@ const (
 func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
 	if len(ours.ID) > 0 {
 		theirs.Level = ours.Level // a member learns the level only through adoptPeerLevel
+		theirs.Origin = ours.Origin.filterPeerClaim(theirs.Origin)
 	}
 	if ours.Layout == nil {
 		return theirs

@@ -17,6 +17,10 @@ import (
 //
 // Errors: ErrInCluster, ErrUnsuitable, ErrBadMember.
 func (c *Cluster) Bootstrap(ctx context.Context, params layout.Params, role layout.Role) error {
+	return c.bootstrap(ctx, params, role, Origin{})
+}
+
+func (c *Cluster) bootstrap(ctx context.Context, params layout.Params, role layout.Role, origin Origin) error {
 	if err := c.joinMu.Lock(ctx); err != nil {
 		return err
 	}
@@ -37,7 +41,7 @@ func (c *Cluster) Bootstrap(ctx context.Context, params layout.Params, role layo
 		if err := role.Validate(); err != nil {
 			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
-		return document{ID: c.env.Secret(16), Founder: self, Level: c.program.Level,
+		return document{ID: c.env.Secret(16), Founder: self, Level: c.program.Level, Origin: origin,
 			Members: memberDelta(self, stamp, c.self, migration.NodeProgress{Generation: 1, Store: c.storeID}),
 			Staged:  layout.StagedChanges{}.WithParams(stamp, params).WithRole(stamp, role)}, nil
 	})

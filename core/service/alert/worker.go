@@ -34,6 +34,8 @@ type Config struct {
 	Group    *rt.Group
 	Sender   Sender
 	NodeName string
+	// IsPaused reports whether the worker must not start yet.
+	IsPaused func() bool
 	// LocalWarnings returns the warnings that rest on this node's own observation. It must be cheap.
 	// StatusWarnings returns all warnings of the status, and may contact other nodes. After an error, either
 	// list is incomplete.
@@ -67,7 +69,7 @@ func New(c Config) *Worker {
 // Cost: one read of the local store.
 func (w *Worker) StartIfConfigured() {
 	destinations, err := w.Destinations()
-	if err != nil || len(destinations) == 0 { // an error appears in the status; see Warnings
+	if err != nil || len(destinations) == 0 || w.IsPaused() { // an error appears in the status; see Warnings
 		return
 	}
 	w.lock.Lock()

@@ -211,8 +211,10 @@ func (br *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket
 // enableChangeFeed starts the backfill of existing keys and registers replication as a consumer of the
 // bucket's changes.
 func (br *bucketReplicator) enableChangeFeed(ctx context.Context, b bucket.Bucket) error {
-	if err := br.w.Changes.StartBackfill(ctx, b.ID, bucket.Replicator); err != nil {
-		return err
+	if !b.Replication.Restored {
+		if err := br.w.Changes.StartBackfill(ctx, b.ID, bucket.Replicator); err != nil {
+			return err
+		}
 	}
 	return br.w.Buckets.SetConsumers(ctx, b, func(c bucket.ChangeConsumers) bucket.ChangeConsumers {
 		return c | bucket.Replicator

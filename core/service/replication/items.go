@@ -93,7 +93,10 @@ func (br *bucketReplicator) replicateItems(ctx context.Context) error {
 		br.w.markActive(br)
 		began := br.w.Env.Wall()
 		dest := itemDestination{br.w.DialItems(target, suspendableClient{br.w, target}), target}
-		err := br.syncChangedPartitions(ctx, dest, progress)
+		err := errItemsRestored
+		if !target.Restored {
+			err = br.syncChangedPartitions(ctx, dest, progress)
+		}
 
 		br.lock.Lock()
 		if err == nil {

@@ -1,12 +1,17 @@
 package replication
 
 import (
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
 
 	"granary/core/store/bucket"
 )
+
+// errItemsRestored stops the replication of items, which would make the destination equal to an older backup.
+var errItemsRestored = errors.New("the bucket was restored from a backup, and the destination may have newer K2V " +
+	"items: copy those back, then set the destination again")
 
 // withDepartedNodes returns a copy of a target that the losses so far do not pause. It includes the removed nodes,
 // because other members may know one of them as lost.

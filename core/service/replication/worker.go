@@ -124,6 +124,7 @@ func (w *Worker) Start(g *rt.Group) {
 func (w *Worker) SetDestination(ctx context.Context, b bucket.Bucket, to *bucket.ReplicationTarget) error {
 	if to != nil {
 		to = w.withDepartedNodes(*to)
+		to.Restored = false
 		if err := to.Validate(b.Name); err != nil {
 			return err
 		}

@@ -11,22 +11,25 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// BackupEntry is an entry of a configuration backup: a row of the table of access keys, an identity provider or a
-// shared webhook with its secrets, a cluster setting, or a bucket with its settings and grants. Exactly one of
-// the names is set.
+// BackupEntry is an entry of a configuration backup: a row of the table of access keys, an admin token, an identity
+// provider or a shared webhook with its secrets, a cluster setting, or a bucket with its settings and grants. Exactly
+// one of the names is set.
 type BackupEntry struct {
 	Provider string // the issuer
 	Key      identity.KeyID
+	Token    string // the hash of the secret
 	Webhook  string
 	Bucket   string
 	Setting  string // one of clusterSettings
 	Row      []byte // the encoded table row
 	// Deleted is set if Key was deleted, and the entry only keeps sign-ins from taking its name.
 	Deleted bool
+	// Prepare restores a bucket without the settings that would refuse or announce its restored contents.
+	Prepare bool
 }
 
-// BackupConfig returns all cluster settings, identity providers, rows of the table of access keys, shared webhooks
-// and buckets from this node's copy, in an order in which they can be restored.
+// BackupConfig returns all cluster settings, identity providers, rows of the table of access keys, admin tokens,
+// shared webhooks and buckets from this node's copy, in an order in which they can be restored.
 func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, err
@@ -41,7 +44,7 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 	}
 
 	for _, e := range identities {
-		all = append(all, BackupEntry{Provider: e.Provider, Key: e.Key, Row: e.Row, Deleted: e.Deleted})
+		all = append(all, BackupEntry{Provider: e.Provider, Key: e.Key, Token: e.Token, Row: e.Row, Deleted: e.Deleted})
 	}
 	var names []string
 	var rows []bucketRow
@@ -89,9 +92,8 @@ func (s *Store) withoutObsoleteAccess(name string, row bucketRow) bucketRow {
 }
 
 // RestoreEntry recreates an entry of a backup, in the case of a bucket without its objects. If the bucket
-// already exists with the same owner, its settings are updated. Bucket replication is not restored, because
-// an empty bucket could delete objects at the destination; the saved target, if any, is returned instead.
-// RestoreEntry is idempotent.
+// already exists with the same owner, its settings are updated. It returns the restored replication target, if any.
+// RestoreEntry is idempotent. It undoes later revocations, so it is only for a cluster that is being restored.
 //
 // Errors: identity.ErrKeyExists; ErrBucketExists if the bucket has another owner; errors from codec.Load;
 // *quorum.Error.
@@ -101,6 +103,9 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	}
 	if entry.Provider != "" {
 		return nil, s.identities.RestoreProvider(ctx, entry.Row)
+	}
+	if entry.Token != "" {
+		return nil, s.identities.RestoreToken(ctx, entry.Token, entry.Row)
 	}
 	if entry.Webhook != "" {
 		row, err := codec.Load[webhookRow](entry.Row, kindWebhook)
@@ -112,18 +117,19 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	if entry.Bucket == "" {
 		return nil, s.identities.RestoreKey(ctx, entry.Key, entry.Row)
 	}
-	row, err := codec.Load[bucketRow](entry.Row, kindBucket)
-	if err == nil && row.Incarnation.Value.PlaceBytes != 0 {
-		err = s.requireFeature(membership.FeaturePlaces)
-	}
-	if block := row.PublicAccessBlock.Value; err == nil && block != nil && block.BlockShareLinks {
-		err = s.requireFeature(membership.FeatureLinkBlocking)
-	}
+
+	row, err := s.loadSavedRow(entry)
 	if err != nil {
 		return nil, err
 	}
+	if entry.Prepare {
+		row.Quota.Value, row.Replication.Value, row.Source.Value = Quota{}, nil, nil
+		row.PrivateWebhooks.Value, row.NotificationRules.Value = ruleList{}, ruleList{}
+	}
+	if to := row.Replication.Value; to != nil {
+		to.Restored, to.DepartedNodes = true, ""
+	}
 
-	saved, _ := s.toBucket(row, entry.Bucket)
 	// The bucket keeps its creation time, by which the restored share links recognize it.
 	b, err := s.createBucket(ctx, entry.Bucket, nameRecord{Incarnation: row.Incarnation.Value})
 	if errors.Is(err, ErrBucketOwned) && b.Place { // its record does not show whether it has a trash by now
@@ -132,31 +138,111 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	if err != nil && !errors.Is(err, ErrBucketOwned) {
 		return nil, err
 	}
-	if b.Trash && !saved.Trash {
+	if err := s.applySavedRow(ctx, b, row); err != nil || row.Replication.Value == nil {
+		return nil, err
+	}
+	// No backfill makes up for a late feed, so it must exist before the first client writes.
+	return row.Replication.Value, s.SetConsumers(ctx, b, func(c ChangeConsumers) ChangeConsumers {
+		return c | Replicator
+	})
+}
+
+// DecodeBucket returns the bucket of an entry as it was backed up.
+//
+// Errors: those of codec.Load.
+func (e BackupEntry) DecodeBucket() (Bucket, error) {
+	row, err := codec.Load[bucketRow](e.Row, kindBucket)
+	b, _ := row.toBucket(e.Bucket, nil)
+	return b, err
+}
+
+// loadSavedRow decodes the entry of a bucket, and checks that the cluster's feature level supports it.
+func (s *Store) loadSavedRow(entry BackupEntry) (bucketRow, error) {
+	row, err := codec.Load[bucketRow](entry.Row, kindBucket)
+	if err == nil && row.Incarnation.Value.PlaceBytes != 0 {
+		err = s.requireFeature(membership.FeaturePlaces)
+	}
+	if block := row.PublicAccessBlock.Value; err == nil && block != nil && block.BlockShareLinks {
+		err = s.requireFeature(membership.FeatureLinkBlocking)
+	}
+	saved, _ := row.toBucket(entry.Bucket, nil)
+	row.Quota.Value = saved.Quota // a place may have it only in its incarnation
+	return row, err
+}
+
+// applySavedRow gives a bucket the grants and all settings of a backed-up row.
+func (s *Store) applySavedRow(ctx context.Context, b Bucket, row bucketRow) (err error) {
+	if b.Trash && !row.hasTrash() {
 		if b, err = s.SetTrash(ctx, b, false); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if v := row.Versioning.Value; v != Unversioned && v != b.Versioning {
 		if err := s.SetVersioning(ctx, b, v); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if lock := row.ObjectLock.Value; lock != nil {
 		if err := s.SetObjectLock(ctx, b, *lock); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if err := s.restoreSettings(ctx, b, row); err != nil {
-		return nil, err
+		return err
 	}
-	if saved.Trash && !b.Trash {
-		b.Lifecycle = saved.Lifecycle
+	if row.hasTrash() && !b.Trash {
+		b.Lifecycle = row.Lifecycle.Value
 		if _, err := s.SetTrash(ctx, b, true); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return row.Replication.Value, s.SyncNotificationFeeds(ctx, b)
+	return s.SyncNotificationFeeds(ctx, b)
+}
+
+// Recreate creates a deleted bucket from its entry, with only the settings that neither grant access nor delete or send
+// data. It gets a new creation time, so that old share links do not open it. RestoreLimits completes it.
+//
+// Errors: those of Create and codec.Load. After a *quorum.Error, an empty bucket may exist that lacks settings, and in
+// which its owner has the grant of a new bucket.
+func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
+	saved, err := s.loadSavedRow(entry)
+	if err != nil {
+		return err
+	}
+	row := bucketRow{Incarnation: saved.Incarnation, Versioning: saved.Versioning, Trash: saved.Trash, Tags: saved.Tags,
+		CORS: saved.CORS, Consistency: saved.Consistency, StorageClass: saved.StorageClass,
+		PublicAccessBlock: saved.PublicAccessBlock, Encryption: saved.Encryption,
+		MFADeleteDisabled: saved.MFADeleteDisabled, MaxRetention: saved.MaxRetention}
+	record := nameRecord{Incarnation: saved.Incarnation.Value, ObjectLock: saved.ObjectLock.Value != nil}
+	record.Incarnation.Created = 0
+	b, err := s.createBucket(ctx, entry.Bucket, record)
+	if err != nil {
+		return err
+	}
+
+	if b.ReservedFor == "" {
+		row.Grants = row.Grants.JoinKey(b.Owner, grantEntry{Stamp: 1})
+	}
+	return s.applySavedRow(ctx, b, row)
+}
+
+// RestoreLimits gives a recreated bucket the quota and the default retention of its entry, once it
+// has its contents. It replaces no limit that the bucket has, and is idempotent.
+//
+// Errors: ErrNoSuchBucket, ErrRetentionTooLong; those of codec.Load; *quorum.Error.
+func (s *Store) RestoreLimits(ctx context.Context, entry BackupEntry) error {
+	saved, err := entry.DecodeBucket()
+	if err != nil {
+		return err
+	}
+	b, err := s.ByNameFromQuorum(ctx, entry.Bucket)
+	if err == nil && b.Quota == (Quota{}) {
+		_, err = s.SetQuota(ctx, b, func(q *Quota) { *q = saved.Quota })
+	}
+	if err == nil && saved.ObjectLock != nil && b.ObjectLock != nil && b.ObjectLock.Mode == NoRetention {
+		err = s.SetObjectLock(ctx, b, *saved.ObjectLock)
+	}
+	return err
 }
 
 // restoreSettings writes the grants and settings of a backed-up row. The grants and the policy are bound to the keys

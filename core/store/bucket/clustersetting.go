@@ -10,7 +10,7 @@ import (
 )
 
 // clusterSettings lists the replicated files that each hold one non-negative number, and are part of a backup.
-var clusterSettings = []string{defaultQuotaFile, linkLifetimeFile}
+var clusterSettings = []string{defaultQuotaFile, linkLifetimeFile, maxRetentionFile}
 
 // readClusterSetting returns a setting from this node's copy, or fallback if it was never set.
 func (s *ClusterStore) readClusterSetting(name string, fallback int64) (value int64, err error) {
@@ -54,7 +54,8 @@ func (s *ClusterStore) restoreClusterSetting(ctx context.Context, entry BackupEn
 	if err := codec.Unmarshal(entry.Row, &value); err != nil {
 		return err
 	}
-	if !slices.Contains(clusterSettings, entry.Setting) || value < 0 {
+	tooLong := entry.Setting == maxRetentionFile && value > maxRetentionLimit
+	if !slices.Contains(clusterSettings, entry.Setting) || value < 0 || tooLong {
 		return fmt.Errorf("setting %.80q with the value %d: %w", entry.Setting, value, codec.ErrUnsupported)
 	}
 	return s.writeClusterSetting(ctx, entry.Setting, value)

@@ -25,6 +25,9 @@ type ReplicationTarget struct {
 	// DepartedNodes holds the short IDs of the nodes that were already lost or removed when the target was set,
 	// separated by spaces. The loss of any other node pauses replication until it is confirmed.
 	DepartedNodes string `cbor:"10,keyasint,omitempty"`
+	// Restored is set from the restore of a backup until the target is set again. The destination may be newer than
+	// the backup, so it receives only the objects that change, and no K2V items.
+	Restored bool `cbor:"11,keyasint,omitempty"`
 }
 
 // String returns the destination's URL, without credentials.

@@ -42,11 +42,12 @@ var (
 	notificationRulesSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[ruleList] { return &r.NotificationRules })
 
 	// Object lock and the trash also change the settings that replicas check on every write, so RestoreEntry calls
-	// their setters. Replication and read-through are never restored.
-	trashSetting       = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[bool] { return &r.Trash })
-	objectLockSetting  = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })
-	replicationSetting = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ReplicationTarget] { return &r.Replication })
-	sourceSetting      = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ImportSource] { return &r.Source })
+	// their setters.
+	trashSetting      = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[bool] { return &r.Trash })
+	objectLockSetting = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })
+
+	replicationSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[*ReplicationTarget] { return &r.Replication })
+	sourceSetting      = restoredSetting(func(r *bucketRow) *crdt.LWW[*ImportSource] { return &r.Source })
 
 	// A restored policy is bound to the identities of the new cluster.
 	policyBindingsSetting = nonRestoredSetting(

@@ -12,8 +12,7 @@ import (
 // for the row's timestamp, is visible in Bucket, and is restored from a backup unless it is exempt.
 func TestEverySettingIsDeclared(t *testing.T) {
 	const stamp = hlc.Stamp(7)
-	notCopied := map[string]bool{"Versioning": true, "ObjectLock": true, "Replication": true,
-		"Source": true, "Trash": true, "PolicyBindings": true}
+	notCopied := map[string]bool{"Versioning": true, "ObjectLock": true, "Trash": true, "PolicyBindings": true}
 	empty := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: 1,
 		Value: bucketIncarnation{Live: true, ID: make([]byte, len(BucketID{}))}}}
 	defaults, _ := empty.toBucket("name", nil)

@@ -9,13 +9,15 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
 	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 
-// BackupEntry is an identity provider or a row of the table of access keys, with its secrets.
+// BackupEntry is an identity provider, a row of the table of access keys or an admin token, with its secrets.
 type BackupEntry struct {
-	Provider string // the issuer; empty if Key is set
+	Provider string // the issuer
+	Token    string // the hash of the secret
 	Key      KeyID
 	Row      []byte // the encoded table row
 	// Deleted is set if Key was deleted, and the entry only keeps sign-ins from taking its name.
@@ -26,6 +28,10 @@ type BackupEntry struct {
 // have waited for the lease.
 func (s *Store) BackupIdentities() (all []BackupEntry, err error) {
 	keys, err := s.keysInRestoreOrder()
+	if err != nil {
+		return nil, err
+	}
+	tokens, err := s.backupTokens(keys)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +58,80 @@ func (s *Store) BackupIdentities() (all []BackupEntry, err error) {
 		}
 		return errors.Join(err, failed)
 	})
-	return all, err
+	return append(all, tokens...), err
+}
+
+// backupTokens returns the admin tokens, except those that were revoked through their owner. A restore binds a token to
+// its owner by name.
+func (s *Store) backupTokens(keys []namedRow) (all []BackupEntry, failed error) {
+	err := s.scanTokens(func(hash string, row tokenRow) {
+		owner := row.State.Value.Owner
+		isOwner := func(k namedRow) bool {
+			return k.id == owner.User && k.Generation == owner.Generation && k.TokenEpoch <= owner.Epoch
+		}
+		if owner.User == "" || slices.ContainsFunc(keys, isOwner) {
+			sealed, err := codec.Seal(kindToken, 1, row)
+			all, failed = append(all, BackupEntry{Token: hash, Row: sealed}), errors.Join(failed, err)
+		}
+	})
+	return all, errors.Join(err, failed)
+}
+
+// DescribeCredential returns the kind and the name of the credential that restoring the entry revives. The kind is
+// empty if there is none.
+func (e BackupEntry) DescribeCredential() (kind, name string) {
+	switch {
+	case e.Provider != "":
+		return "identity provider", e.Provider
+	case e.Token != "":
+		row, _ := codec.Load[tokenRow](e.Row, kindToken) // the restore reports an undecodable row
+		return "admin token", row.State.Value.Name
+	}
+
+	row, _ := codec.Load[keyRow](e.Row, kindKey)
+	switch k, live := row.toKey(e.Key); {
+	case !live || k.Kind() == KindGroup:
+		return "", ""
+	case k.Share != nil:
+		return k.Kind().String(), fmt.Sprintf("%s to %q", k.ID, k.Share.Bucket+"/"+k.Share.Prefix)
+	case k.Kind() == KindAccessKey && k.Name != "":
+		return k.Kind().String(), fmt.Sprintf("%s (%s)", k.ID, k.Name)
+	default:
+		return k.Kind().String(), k.ID.Name()
+	}
+}
+
+// RestoreToken recreates an admin token from its BackupEntry, unless it has been deleted in this cluster. The caller
+// must have caught up. It is idempotent.
+//
+// Errors: ErrInvalidToken; ErrNoSuchIdentity if its owner is missing; those of codec.Load; *quorum.Error.
+func (s *Store) RestoreToken(ctx context.Context, hash string, saved []byte) error {
+	row, err := codec.Load[tokenRow](saved, kindToken)
+	if err != nil || len(hash) != len(hashSecret("")) {
+		return cmp.Or(err, ErrInvalidToken)
+	}
+	existing, err := global.ReadLocal(s.global, s.rows.tokens, hash)
+	if err != nil {
+		return err
+	}
+	if existing.State.Stamp != 0 { // an earlier attempt may not have reached a quorum
+		return global.Write(ctx, s.global, s.rows.tokens, hash, existing)
+	}
+
+	if owner := &row.State.Value.Owner; owner.User != "" {
+		user, err := s.readQuorumKey(ctx, owner.User)
+		if err != nil || !user.State.Value.Live {
+			return cmp.Or(err, errMissing(owner.User))
+		}
+		owner.Generation, owner.Epoch = user.Generation, user.TokenEpoch
+	}
+	if row.State.Stamp, err = s.clock.Now(ctx); err != nil {
+		return err
+	}
+	return s.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) error {
+		row.Born = born
+		return global.Write(ctx, s.global, s.rows.tokens, hash, row)
+	})
 }
 
 // keysInRestoreOrder returns the live rows of the table of access keys, each after the rows that it refers to. A
@@ -153,7 +232,23 @@ func (s *Store) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
 	if err := s.restoreSignIn(ctx, k.ID, row.Claimed.Value); err != nil {
 		return err
 	}
+	if err := s.restoreSessionLog(ctx, k.ID, row.Sessions); err != nil {
+		return err
+	}
 	return s.restoreCredential(ctx, k.ID, row.Credential)
+}
+
+// restoreSessionLog keeps signed-out sessions ended, because the restored user has the secret that signed them.
+func (s *Store) restoreSessionLog(ctx context.Context, id KeyID, saved sessionLog) error {
+	if saved.Floor == 0 && saved.Entries.Len() == 0 {
+		return nil
+	}
+	row, _, err := s.readKeyForChange(ctx, id)
+	if err != nil || !row.State.Value.Live {
+		return err
+	}
+	row.Sessions = row.Sessions.Join(saved)
+	return global.Write(ctx, s.global, s.rows.keys, string(id), row)
 }
 
 // reservesUserName reports whether a row with the ID, even a deleted one, keeps sign-ins from taking a name. The

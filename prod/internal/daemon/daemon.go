@@ -55,6 +55,8 @@ const StopTimeout = 30 * time.Second
 // Options configures Start. Config must be valid.
 type Options struct {
 	Config config.Config
+	// ConfigText is the source of Config, for backups.
+	ConfigText string
 	// Dev runs a single-node store for local experiments, with a ready-made access key and bucket.
 	Dev bool
 	// FromDev runs an existing --dev store as a cluster node. datadir.ConvertDevDataDir makes that permanent.
@@ -279,7 +281,8 @@ func (d *Daemon) startServers() {
 	h := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady, OnJoin: d.opts.Joined,
 		Metrics: d.meter.Handler, Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
 		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3(), OpenAPI: openapi.Document,
-		TakeSnapshot: d.storage.SnapshotFunc(), AllowHTTPPasswords: d.opts.Config.Admin.AllowHTTPPasswords})
+		TakeSnapshot: d.storage.SnapshotFunc(), AllowHTTPPasswords: d.opts.Config.Admin.AllowHTTPPasswords,
+		ConfigFile: d.opts.ConfigText})
 	d.registerGauges()
 	d.registerHealthGauges()
 	limits := d.opts.Config.S3
@@ -351,7 +354,7 @@ func (d *Daemon) checkReady() error {
 func (d *Daemon) registerGauges() {
 	g := d.meter.RegisterGaugeFunc
 	g("ready", "1 if the node is ready to serve S3 requests, otherwise 0.", func() float64 {
-		if d.checkReady() != nil {
+		if d.checkReady() != nil || d.node.ReadyForClients() != nil {
 			return 0
 		}
 		return 1

@@ -51,6 +51,22 @@ func (d *Daemon) registerHealthGauges() {
 			return math.NaN()
 		})
 	d.meter.RegisterGaugeTable("report", verifyColumns, d.yieldVerificationMetrics)
+	d.meter.RegisterGaugeFunc("backup_completed_timestamp_seconds",
+		"Unix time at which the last complete backup ended; 0 if there has been none.", d.lastBackupTime)
+}
+
+func (d *Daemon) lastBackupTime() (ended float64) {
+	log := d.node.BackupLog()
+	all, err := log.Destinations()
+	if err != nil || !log.IsEnabled() {
+		return math.NaN()
+	}
+	for _, destination := range all {
+		for _, run := range destination.Runs {
+			ended = max(ended, float64(run.Ended))
+		}
+	}
+	return ended
 }
 
 // verifyColumns lists the verification metrics, in the order in which yieldVerificationMetrics yields their values.

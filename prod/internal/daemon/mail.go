@@ -147,7 +147,9 @@ func (d *Daemon) serveMail() {
 		d.mail.demoPassword = d.dev.MailPassword()
 	}
 	c, env := d.opts.Config.Mail, d.mail.Env
-	store := mail.NewStoreConfig(env, d.mail.Gateway)
+	forClients := *d.mail.Gateway
+	forClients.Ready = d.node.ReadyForClients
+	store := mail.NewStoreConfig(env, &forClients)
 	store.MessageMax, store.KeepDeleted = int64(c.MaxMessageSize), c.KeepDeleted
 	store.ConfirmedDate = d.node.Clock().Confirmed
 	store.CheckResumed = d.node.Pause().Check

@@ -2,12 +2,17 @@ package backupapi
 
 import (
 	"cmp"
+	"encoding/hex"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/route"
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/store/bucket"
@@ -17,15 +22,50 @@ import (
 // Backup holds the configuration needed to recreate a cluster without its objects. It contains secrets.
 type Backup struct {
 	Layout layoutapi.Layout `json:"layout"`
-	// Entries lists all identity providers, groups, roles, users, access keys, share links, shared webhooks, buckets,
-	// cluster settings and alert destinations, in the order in which they must be restored.
+	// Entries lists all cluster settings, identity providers, groups, roles, users, access keys, share links, admin
+	// tokens, shared webhooks, buckets and alert destinations, in the order in which they must be restored.
 	Entries []BackupEntry `json:"entries"`
+	// Cluster is the ID of the cluster. Backups of versions up to 0.3 lack it and the following fields.
+	Cluster string `json:"cluster,omitempty"`
+	// RestoredFrom lists the clusters that this one has replaced by a complete and confirmed restore.
+	RestoredFrom []string `json:"restored_from,omitempty"`
+	// Unconfirmed is set if the cluster was created from a backup, and may be a rehearsal.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Encrypted is set if the responding node, or every storage node, encrypts data at rest.
+	Encrypted bool `json:"encrypted,omitempty"`
+	// ConfigFile is the configuration with which the responding node has started. A restore does not apply it.
+	ConfigFile string `json:"config_file,omitempty"`
+}
+
+// Continues reports whether b may be added to a repository whose newest run is of the given cluster.
+func (b *Backup) Continues(cluster string) bool {
+	return cluster == b.Cluster || slices.Contains(b.RestoredFrom, cluster)
+}
+
+// Origin returns the origin of a cluster that restores b as a part of the given run.
+func (b *Backup) Origin(run string) *clusterapi.BackupOrigin {
+	return &clusterapi.BackupOrigin{Run: run, Clusters: append(strings.Fields(b.Cluster), b.RestoredFrom...)}
+}
+
+// Credential names an access key, user, role, share link, admin token or identity provider.
+type Credential struct{ Kind, Name string }
+
+// Credentials returns the credentials that a restore of b revives.
+func (b *Backup) Credentials() (all []Credential) {
+	for _, e := range b.Entries {
+		entry := identity.BackupEntry{Provider: e.Provider, Key: identity.KeyID(e.Key), Token: e.Token, Row: e.Row}
+		if kind, name := entry.DescribeCredential(); kind != "" {
+			all = append(all, Credential{kind, name})
+		}
+	}
+	return all
 }
 
 // BackupEntry is one entry of a Backup, with all its settings. Key also names users, groups, roles and share links.
 type BackupEntry struct {
 	Provider string `json:"provider,omitempty"`
 	Key      string `json:"key,omitempty"`
+	Token    string `json:"token,omitempty"` // hash of the secret of an admin token
 	Webhook  string `json:"webhook,omitempty"`
 	Bucket   string `json:"bucket,omitempty"`
 	Alert    string `json:"alert,omitempty"`
@@ -33,16 +73,44 @@ type BackupEntry struct {
 	Row      []byte `json:"row"`
 	// Deleted marks a user or access key that was deleted. Its entry keeps sign-ins from taking the name.
 	Deleted bool `json:"deleted,omitempty"`
+	// Prepare is set in a request that precedes the restore of a bucket's contents. It holds back the settings that
+	// would refuse or announce them, until the request is repeated without it.
+	Prepare bool `json:"prepare,omitempty"`
 }
 
-// RestoreResult is the response to restoring a BackupEntry. A restored bucket has replication disabled.
+// Name returns the name of the entry, whatever its kind.
+func (e BackupEntry) Name() string {
+	return cmp.Or(e.Key, e.Token, e.Webhook, e.Bucket, e.Alert, e.Provider, e.Setting)
+}
+
+// DecodeBucket returns the bucket of an entry as it was backed up.
+func (e BackupEntry) DecodeBucket() (bucket.Bucket, error) { return e.toStoreEntry().DecodeBucket() }
+
+func (e BackupEntry) toStoreEntry() bucket.BackupEntry {
+	return bucket.BackupEntry{Key: identity.KeyID(e.Key), Token: e.Token, Bucket: e.Bucket, Webhook: e.Webhook,
+		Provider: e.Provider, Setting: e.Setting, Row: e.Row, Prepare: e.Prepare}
+}
+
+// RestoreResult is the response to restoring a BackupEntry.
 type RestoreResult struct {
-	// ReplicatedTo is the bucket's former replication target, which may still hold its objects.
+	// ReplicatedTo is the bucket's replication target, which may hold newer objects than the backup.
 	ReplicatedTo *bucketapi.ReplicationTarget `json:"replicated_to,omitempty"`
+	// Notes describes what the operator still has to do.
+	Notes []string `json:"notes,omitempty"`
+}
+
+// FinishRestoreRequest is a request to open a restored cluster to its clients.
+type FinishRestoreRequest struct {
+	// Incomplete states that data is missing. Bucket replication and read-through are then disabled, and the cluster
+	// cannot add runs to the backup, whose complete runs they would displace.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // CreateBackup serves GET /v1/backup.
 func (h *Handler) CreateBackup(r route.Request, _ route.NoBody) (Backup, error) {
+	if err := h.Cluster.CheckRestored(); err != nil {
+		return Backup{}, err
+	}
 	l, err := h.Layouts.GetLayout(r, nil)
 	if err != nil {
 		return Backup{}, err
@@ -51,11 +119,18 @@ func (h *Handler) CreateBackup(r route.Request, _ route.NoBody) (Backup, error) 
 	if err != nil {
 		return Backup{}, err
 	}
-	out := Backup{Layout: l, Entries: []BackupEntry{}}
+
+	origin := h.Cluster.Origin()
+	out := Backup{Layout: l, Entries: []BackupEntry{}, Cluster: hex.EncodeToString(h.Cluster.Status().ID),
+		Unconfirmed: origin.IsUnconfirmed(), Encrypted: h.Cluster.Encrypted() || h.ProcessInfo(r.Ctx).Encrypted,
+		ConfigFile: h.ConfigFile}
+	if origin.Confirmed && !origin.Incomplete {
+		out.RestoredFrom = strings.Fields(origin.Clusters)
+	}
 	for _, one := range all {
 		out.Entries = append(out.Entries,
 			BackupEntry{Key: string(one.Key), Webhook: one.Webhook, Bucket: one.Bucket, Row: one.Row,
-				Provider: one.Provider, Deleted: one.Deleted, Setting: one.Setting})
+				Provider: one.Provider, Deleted: one.Deleted, Setting: one.Setting, Token: one.Token})
 	}
 
 	alerts, err := h.Alerts.Destinations()
@@ -67,28 +142,61 @@ func (h *Handler) CreateBackup(r route.Request, _ route.NoBody) (Backup, error) 
 
 // RestoreBackupEntry serves POST /v1/backup/restore.
 func (h *Handler) RestoreBackupEntry(r route.Request, in BackupEntry) (RestoreResult, error) {
-	name := cmp.Or(in.Key, in.Webhook, in.Bucket, in.Alert, in.Provider, in.Setting)
-	if name == "" || name != in.Key+in.Webhook+in.Bucket+in.Alert+in.Provider+in.Setting {
-		return RestoreResult{}, route.BadRequest("specify either a key, a webhook, a bucket or an alert destination, " +
-			"or an identity provider or a setting")
+	if !h.Cluster.Origin().IsRestoring() {
+		return RestoreResult{}, membership.ErrNotRestoring
+	}
+	if name := in.Name(); name == "" || name != in.Key+in.Token+in.Webhook+in.Bucket+in.Alert+in.Provider+in.Setting {
+		return RestoreResult{}, route.BadRequest("specify exactly one of key, token, webhook, bucket, alert, " +
+			"provider and setting")
 	}
 	if in.Alert != "" {
 		_, err := h.Monitor.PutAlertDestination(r, in.Alert, string(in.Row))
 		return RestoreResult{}, err
 	}
 
-	target, err := h.Buckets.RestoreEntry(r.Ctx, bucket.BackupEntry{Key: identity.KeyID(in.Key), Bucket: in.Bucket,
-		Webhook: in.Webhook, Provider: in.Provider, Setting: in.Setting, Row: in.Row})
-	if isUndecodable(err) {
-		e := route.BadRequest("the backup entry is invalid: %v", err)
-		e.Hint = "send the entry unchanged, to the version of granary that made the backup or a later one"
-		return RestoreResult{}, e
-	}
+	target, err := h.Buckets.RestoreEntry(r.Ctx, in.toStoreEntry())
 	if err != nil || target == nil {
-		return RestoreResult{}, err
+		return RestoreResult{}, explainUndecodable(err)
 	}
 	to := bucketapi.ReplicationTargetOf(target)
-	return RestoreResult{ReplicatedTo: &to}, nil
+	note := fmt.Sprintf("%s may be newer than the restored bucket %s, so replication will send only objects that "+
+		"change. To replicate everything, copy back the newer data, then set the destination again.", target, in.Bucket)
+	return RestoreResult{ReplicatedTo: &to, Notes: []string{note}}, nil
+}
+
+// FinishRestore serves POST /v1/backup/finish.
+func (h *Handler) FinishRestore(r route.Request, in FinishRestoreRequest) (out route.EmptyResponse, err error) {
+	if in.Incomplete && h.Cluster.Origin().IsRestoring() {
+		if err := h.disconnectBuckets(r); err != nil {
+			return out, err
+		}
+	}
+	return out, h.Cluster.FinishRestore(r.Ctx, in.Incomplete)
+}
+
+// disconnectBuckets disables replication and read-through. A destination may have the only copy of the missing objects,
+// and a source would serve outdated ones in their place.
+func (h *Handler) disconnectBuckets(r route.Request) error {
+	all, err := h.Buckets.LocalBuckets()
+	for _, b := range all {
+		if err == nil && b.Replication != nil {
+			err = h.Buckets.SetReplication(r.Ctx, b, nil)
+		}
+		if err == nil && b.Source != nil {
+			err = h.Buckets.SetImportSource(r.Ctx, b, nil)
+		}
+	}
+	return err
+}
+
+// explainUndecodable turns the error of an undecodable entry into a client error, and returns any other unchanged.
+func explainUndecodable(err error) error {
+	if !isUndecodable(err) {
+		return err
+	}
+	e := route.BadRequest("the backup entry is invalid: %v", err)
+	e.Hint = "send the entry unchanged, to the version of granary that made the backup or a later one"
+	return e
 }
 
 // isUndecodable reports whether restoring failed because the supplied row cannot be decoded, as opposed to a row

@@ -1,8 +1,13 @@
 package backupapi
 
 import (
+	"context"
+
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/monitorapi"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/cluster/membership"
+	"granary/core/internal/service/backuplog"
 	"granary/core/service/alert"
 	"granary/core/store/bucket"
 )
@@ -10,8 +15,13 @@ import (
 // Handler serves the operations on configuration backups. Its fields must not change once it is in use. It is
 // safe for concurrent use.
 type Handler struct {
+	Cluster *membership.Cluster
 	Buckets *bucket.Store
+	Log     *backuplog.Log
 	Alerts  *alert.Worker
 	Layouts *layoutapi.Handler
 	Monitor *monitorapi.Handler
+
+	ProcessInfo func(context.Context) nodeinfo.Process
+	ConfigFile  string // text of the node's configuration
 }

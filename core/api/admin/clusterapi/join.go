@@ -2,7 +2,9 @@ package clusterapi
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"granary/core/api/admin/internal/members"
@@ -88,11 +90,30 @@ func (h *Handler) InitCluster(r route.Request, in InitRequest) (statusapi.Status
 		return statusapi.Status{}, err
 	}
 
-	if err := h.Cluster.Bootstrap(r.Ctx, params, role); err != nil {
+	if err := h.bootstrap(r, params, role, in.From); err != nil {
 		return statusapi.Status{}, err
 	}
 	h.Env.Info("cluster created", "replicas", params.Replicas, "zone", role.Zone)
 	return h.finishJoin(r)
+}
+
+func (h *Handler) bootstrap(r route.Request, params layout.Params, role layout.Role, from *BackupOrigin) error {
+	if from == nil {
+		return h.Cluster.Bootstrap(r.Ctx, params, role)
+	}
+	clusters := from.Clusters[:min(len(from.Clusters), predecessorsMax)]
+	for _, id := range append([]string{from.Run}, clusters...) {
+		if id == "" || len(id) > 128 || strings.ContainsFunc(id, func(c rune) bool { return c <= ' ' || c > '~' }) {
+			return route.BadRequest("invalid ID %.40q in the backup: want 1 to 128 visible ASCII characters", id)
+		}
+	}
+
+	err := h.Cluster.BootstrapFromBackup(r.Ctx, params, role, from.Run, strings.Join(clusters, " "))
+	if errors.Is(err, membership.ErrRestoring) { // the first attempt may have ended before it saved the settings
+		_, failed := h.finishJoin(r)
+		return cmp.Or(failed, err)
+	}
+	return err
 }
 
 // finishJoin calls OnJoin after the node has created or joined a cluster, and returns the new status.
@@ -151,7 +172,20 @@ type JoinToken struct {
 type InitRequest struct {
 	layoutapi.Params // zero values select the defaults
 	InitialRole
+	// From makes the cluster refuse clients until its restore has finished. If the node is already restoring this run,
+	// the request fails with restore_in_progress instead of already_in_cluster.
+	From *BackupOrigin `json:"from,omitempty"`
 }
+
+// BackupOrigin identifies the backup from which a cluster is created.
+type BackupOrigin struct {
+	Run string `json:"run"`
+	// Clusters holds the ID of the cluster that was backed up, and those from which that one was restored.
+	Clusters []string `json:"clusters,omitempty"`
+}
+
+// predecessorsMax is the number of BackupOrigin.Clusters that a cluster remembers.
+const predecessorsMax = 16
 
 // JoinRequest is a request to make the responding node join an existing cluster.
 type JoinRequest struct {

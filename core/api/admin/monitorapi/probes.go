@@ -1,6 +1,7 @@
 package monitorapi
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 
@@ -22,7 +23,7 @@ func (h *Handler) CheckLiveness(w http.ResponseWriter, _ *http.Request, _ route.
 // CheckReadiness serves GET /readyz.
 func (h *Handler) CheckReadiness(w http.ResponseWriter, _ *http.Request, _ route.Unparsed) error {
 	status, text := http.StatusOK, "ok"
-	if err := h.Ready(); err != nil {
+	if err := cmp.Or(h.Ready(), h.Cluster.CheckRestored()); err != nil {
 		status, text = http.StatusServiceUnavailable, err.Error()
 	}
 	writeText(w, status, text)

@@ -26,6 +26,8 @@ type Authenticator struct {
 	AwaitLease func(context.Context) error
 	// CatchUp blocks until this node has seen all changes of access that were acknowledged before the call.
 	CatchUp func(context.Context) error
+	// CheckRestored fails while the cluster is being restored from a backup.
+	CheckRestored func() error
 }
 
 // ReauthorizeOnRead wraps a body so that reads fail with an *Error once the request's token is no longer valid.

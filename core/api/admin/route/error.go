@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/internal/lib/oidc"
 	"granary/core/internal/lib/password"
+	"granary/core/internal/service/backuplog"
 	"granary/core/internal/service/merge"
 	"granary/core/internal/service/pause"
 	"granary/core/layout"
@@ -88,6 +89,9 @@ var errorKinds = []struct {
 	{membership.ErrInCluster, http.StatusConflict, "already_in_cluster",
 		"start the node with its service or granary server; to use another cluster, start with an empty data " +
 			"directory"},
+	{membership.ErrRestoring, http.StatusConflict, "restore_in_progress", "see granary status"},
+	{membership.ErrNotRestoring, http.StatusConflict, "not_restoring", "see granary status"},
+	{backuplog.ErrNoSuchDestination, http.StatusNotFound, "no_such_backup_destination", "see granary status"},
 	{restart.ErrWouldNotStart, http.StatusConflict, "would_not_start",
 		"the node is still running: correct its configuration or installation, and try again"},
 	{merge.ErrNotNeeded, http.StatusConflict, "merge_not_needed", "see granary status"},

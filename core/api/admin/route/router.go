@@ -68,7 +68,17 @@ func (router *Router) WithoutAuth() http.Handler { return router.mux }
 // machine can read the metrics that name no bucket without a token.
 func (router *Router) WithTokenAuth() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, needed := router.Match(r)
+		pattern, needed := router.Match(r)
+		// The sign-in page also serves operators, and must still load.
+		isSignInPage := needed == ScopeNone && r.Method == http.MethodGet
+		if router.forMembers[pattern] && !isSignInPage {
+			if err := router.auth.CheckRestored(); err != nil {
+				router.denyRequest(w, r, &Error{Status: http.StatusServiceUnavailable, Code: "not_ready",
+					Message: err.Error(), Hint: "try again later"})
+				return
+			}
+		}
+
 		token, err := router.auth.authorize(r, needed)
 		r = WithToken(r, token)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/internal/lib/password"
+	"granary/core/internal/service/backuplog"
 	"granary/core/internal/service/merge"
 	"granary/core/internal/service/notification"
 	"granary/core/internal/service/pause"
@@ -42,6 +43,7 @@ type Handler struct {
 	Alerts       *alert.Worker
 	Merger       *merge.Merger
 	Pause        *pause.Gate
+	Backups      *backuplog.Log
 	Passwords    *password.Hasher
 	Jobs         *job.Registry
 	PolicyScan   *PolicyScanCache

@@ -44,6 +44,7 @@ func summarizeHealth(s Status) Health {
 		}
 	}
 	add(!s.Ready, "this node does not serve S3")
+	add(s.Restore != nil, "a backup is being restored")
 	add(tolerance.Stopped, "requests are failing")
 	state := Degraded
 	if len(reasons) > 0 {

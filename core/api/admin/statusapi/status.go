@@ -30,6 +30,10 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 		Nodes: h.describeNodes(f, c),
 	}
 	s.Uplink = describeUplink(c.Uplink)
+	s.Restore = describeRestore(h.Cluster.Origin())
+	if c.Layout != nil {
+		s.Backup = h.summarizeBackups()
+	}
 
 	// The order matters: the warnings rest on the space and the integrity, and the health on the warnings.
 	var err error

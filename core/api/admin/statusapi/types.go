@@ -35,6 +35,10 @@ type Status struct {
 	Backlog *CopyBacklog `json:"copy_backlog,omitempty"`
 	// Coding describes the erasure code and the trim backlog. It is absent if the layout has no code.
 	Coding *health.CodingStatus `json:"erasure_coding,omitempty"`
+	// Backup summarizes the cluster's backups. It is absent before the first layout.
+	Backup *BackupSummary `json:"backup,omitempty"`
+	// Restore is present while the cluster is being restored. It then serves only operators, even if Ready is set.
+	Restore *Restore `json:"restore,omitempty"`
 	// Ready is set if S3 requests are being served. Otherwise NotReadyReason explains why not.
 	Ready          bool       `json:"ready"`
 	NotReadyReason string     `json:"not_ready_reason,omitempty"`

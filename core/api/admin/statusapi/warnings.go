@@ -29,6 +29,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 			s.Integrity.unreadableWarnings())
 	}
 	list = append(list, h.reclaimWarnings(f, c)...)
+	list = append(list, h.backupWarnings()...)
 	return append(health.Warnings{}, list...), err
 }
 

@@ -50,7 +50,7 @@ export default async function ({ text, from }) {
 export const bucketBadges = b => [
   b.public && badge("warn", "public"),
   b.object_lock ? badge("plain", "locked") : b.versioning === "enabled" && badge("plain", "versioned"),
-  b.replication && badge("plain", "replicated"),
+  b.replication && badge("plain", "replication on"),
   b.erasure_coding && codingBadge(b),
 ];
 

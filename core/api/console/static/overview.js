@@ -55,6 +55,7 @@ export default async function () {
       ),
       summaryCard("Storage", spaceSummary(s.space, stored), command`granary usage`, link("#usage", "Details")),
     ),
+    s.backup && summaryCard("Backup", backupSummary(s), command`granary backup create DEST`),
     migrationCard(s.cluster.layout_change),
     section(
       "Zones and nodes",
@@ -191,6 +192,13 @@ const summaryCard = (heading, [tone, headline, ...details], ...footer) =>
   );
 const asParagraph = text => (text && typeof text === "string" ? h("p", capitalize(text) + ".") : text);
 const noLayout = ["plain", "No data yet", "the cluster has no layout"];
+
+function backupSummary({ backup, warnings }) {
+  const warns = kind => warnings.some(w => w.kind === kind);
+  if (warns("backup-failed")) return ["warn", "Failed", backup.text];
+  if (warns("backup-overdue")) return ["warn", "Overdue", backup.text];
+  return [...(backup.last_complete ? ["good", "Backed up"] : ["plain", "No backup recorded"]), backup.text];
+}
 
 function faultToleranceSummary({ loss, text, stopped, buckets }) {
   if (!loss) return ["plain", "Unknown", text];

@@ -110,6 +110,8 @@ type Config struct {
 	// ConfirmedDate returns a time that is not ahead of the true time, by which old changes are dropped. Nil means
 	// the wall clock.
 	ConfirmedDate func() time.Time
+	// IsPaused, if not nil, reports whether events must stay in their feeds for now.
+	IsPaused func() bool
 }
 
 // Worker delivers the event notifications of the buckets assigned to one node. It is safe for concurrent use.
@@ -193,6 +195,9 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 			return pollInterval, err
 		}
 		w.discoverAt = w.Env.Now() + discoverInterval
+	}
+	if w.IsPaused != nil && w.IsPaused() {
+		return pollInterval, nil
 	}
 
 	w.lock.Lock()

@@ -4,7 +4,7 @@
 // write from one that never happened, so they could delete a version whose legal hold was lost, or roll back a
 // replication destination that has the last copy of newer data.
 //
-// A pause has one or more of three causes:
+// A pause has one or more of four causes:
 //
 //   - An operator has approved a merge of the replicas. The approval is the record of the pause.
 //   - A store was restored or emptied, and no other replica is certain to have all that it has lost. The node writes
@@ -12,8 +12,9 @@
 //     form of an approval that covers no merge, so version 0.2 honors it too.
 //   - A node was declared lost. The cluster document is the record, so the pause begins on each node together with the
 //     change of its quorums. It lasts until a confirmation lists the node.
+//   - The cluster was created from a backup. membership.Origin records both that and its confirmation.
 //
-// Pauses and confirmations are replicated files. They survive restarts, are independent of the recovery hold, and are
+// The other records are replicated files. They survive restarts, are independent of the recovery hold, and are
 // not part of a configuration backup. They need no feature level, because an operator must be able to end a pause
 // without giving up the rollback of an upgrade. Older versions ignore the list of confirmed losses, and at worst keep
 // replication paused.

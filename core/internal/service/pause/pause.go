@@ -67,14 +67,19 @@ type Causes struct {
 	Merged, Restored bool
 	// Lost holds the short IDs of the nodes that were declared lost.
 	Lost []string
+	// FromBackup is set if the cluster was created from a backup.
+	FromBackup bool
 }
 
 // Any reports whether there is a cause, so that the jobs are paused.
-func (c Causes) Any() bool { return c.Merged || c.Restored || len(c.Lost) > 0 }
+func (c Causes) Any() bool { return c.Merged || c.Restored || c.FromBackup || len(c.Lost) > 0 }
 
 // String describes the causes as a clause, such as "the replicas were merged".
 func (c Causes) String() string {
 	var events []string
+	if c.FromBackup {
+		events = append(events, "the cluster was created from a backup")
+	}
 	if c.Merged {
 		events = append(events, "the replicas were merged")
 	}
@@ -118,6 +123,7 @@ func (g *Gate) Causes() (Causes, error) {
 	c := Causes{Restored: string(record) == restoreRecord}
 	c.Merged = record != nil && !c.Restored
 
+	c.FromBackup = g.MayBeRehearsal()
 	lost := g.lostNodes()
 	if len(lost) == 0 {
 		return c, nil
@@ -126,6 +132,10 @@ func (g *Gate) Causes() (Causes, error) {
 	c.Lost = withoutListed(lost, string(confirmed))
 	return c, err
 }
+
+// MayBeRehearsal reports whether the cluster was created from a backup, and is not yet confirmed. That also pauses
+// event notifications and alerts.
+func (g *Gate) MayBeRehearsal() bool { return g.config.Cluster.Origin().IsUnconfirmed() }
 
 // lostNodes returns the short IDs of all nodes that were ever declared lost.
 func (g *Gate) lostNodes() (ids []string) {
@@ -225,7 +235,7 @@ func (g *Gate) Announce(ctx context.Context, member rt.NodeID) error {
 // Confirm ends the pause, whatever its causes. Other nodes follow within table.LeaseDuration. After an error, some
 // causes may remain, and the call can be repeated.
 //
-// Errors: ErrNotPaused, ErrDeadlocked; *quorum.Error.
+// Errors: ErrNotPaused, ErrDeadlocked, membership.ErrRestoring; *quorum.Error.
 func (g *Gate) Confirm(ctx context.Context) error {
 	c, err := g.Causes()
 	switch {
@@ -237,6 +247,11 @@ func (g *Gate) Confirm(ctx context.Context) error {
 		return ErrDeadlocked
 	}
 
+	if c.FromBackup {
+		if err := g.config.Cluster.ConfirmRestore(ctx); err != nil {
+			return err
+		}
+	}
 	if len(c.Lost) > 0 {
 		if err := g.confirmLosses(ctx, c.Lost); err != nil {
 			return err

@@ -89,7 +89,7 @@ func hasExpiry(b bucket.Bucket) bool { return len(b.Lifecycle) > 0 || b.Trash }
 func (g *Gate) previewBucket(ctx context.Context, b bucket.Bucket, causes Causes) Effect {
 	e := Effect{Bucket: b.Name}
 	if b.Replication != nil && causes.forTarget(*b.Replication).Any() {
-		e.Items = b.Replication.K2VEndpoint != ""
+		e.Items = b.Replication.K2VEndpoint != "" && !b.Replication.Restored
 		e.Incomplete = ctx.Err() != nil || g.addReplication(ctx, b, &e) != nil
 	}
 	if hasExpiry(b) && (ctx.Err() != nil || g.addExpiry(ctx, b, &e) != nil) {

@@ -45,7 +45,7 @@ func (backup Backup) Run(a *app.App) error {
 	counts := CountBackupEntries(b.Entries)
 	return a.PrintResult(counts, func() {
 		a.Printf("%s contains %v, including secrets and settings.\n"+
-			"Left out: objects, K2V items and admin API tokens.\n"+
+			"Left out: objects and K2V items.\n"+
 			"Store it outside the cluster, separately from the passphrase. To restore: granary init --from %s\n",
 			backup.File, counts, display.ShellQuoteIfNeeded(backup.File))
 	})
@@ -65,7 +65,7 @@ type Counts struct {
 func CountBackupEntries(all []backupapi.BackupEntry) (n Counts) {
 	for _, entry := range all {
 		switch {
-		case entry.Deleted, entry.Setting != "":
+		case entry.Deleted, entry.Setting != "", entry.Token != "":
 		case entry.Provider != "" || strings.Contains(entry.Key, "/"):
 			n.Identities++
 		case entry.Key != "":

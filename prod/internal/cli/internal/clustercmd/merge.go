@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/clusterapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/statuscmd"
@@ -37,10 +38,18 @@ Lifecycle rules and bucket replication are paused until you run granary node con
 Find objects whose blocks did not survive with granary verify --full --wait.
 `
 
-type nodeConfirmCmd struct{}
+type nodeConfirmCmd struct {
+	Incomplete bool `help:"Only give up an unfinished init --from, and serve clients with what it has restored."`
+}
 
 // Run resumes the jobs that a merge, a restore or the loss of a node has paused.
-func (nodeConfirmCmd) Run(a *app.App) error {
+func (c nodeConfirmCmd) Run(a *app.App) error {
+	if c.Incomplete {
+		return app.CallAndPrintSuccess(a, admin.FinishRestore, backupapi.FinishRestoreRequest{Incomplete: true},
+			"the cluster serves clients with the data that has been restored\n"+
+				"Set bucket replication and read-through again, and check quotas and notifications\n"+
+				"Background jobs stay paused until you run granary node confirm-recovery\n")
+	}
 	return app.CallAndPrintSuccess(a, admin.ConfirmMerge, nil, "lifecycle rules and bucket replication are resumed\n"+
 		"Replication sends only changes. To compare all objects, repeat the command that set each destination\n"+
 		"That can overwrite newer objects there, so first copy those back with granary import\n")

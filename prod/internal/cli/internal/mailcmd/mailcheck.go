@@ -123,7 +123,8 @@ func checkResumed(a *app.App) error {
 	}
 	for _, w := range s.Warnings {
 		switch w.Kind {
-		case "replicas-deadlocked", "replicas-merging", "merge-unconfirmed", "recovery-unconfirmed":
+		case "replicas-deadlocked", "replicas-merging", "merge-unconfirmed", "recovery-unconfirmed",
+			"restore-unfinished":
 			return errors.New("no mail is purged until the recovery is confirmed: see granary status")
 		}
 	}

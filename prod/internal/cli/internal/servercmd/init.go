@@ -3,6 +3,7 @@ package servercmd
 import (
 	"bufio"
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net"
@@ -136,6 +137,9 @@ func (i Init) Run(a *app.App) error {
 	createCluster := func(server *app.Client, o clusterapi.InitialRole) (s statusapi.Status, err error) {
 		o.Gateway, o.Confirm = i.Gateway, i.Confirm
 		in := clusterapi.InitRequest{Params: params, InitialRole: o}
+		if backup != nil {
+			in.From = backup.Origin(fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, backup.Entries))))
+		}
 		if err = admin.InitCluster.Call(a.Ctx, server, in, &s); err != nil {
 			return s, err
 		}

@@ -18,14 +18,14 @@ import (
 )
 
 // withBackupRestore wraps createCluster, an action for initOrJoinCluster, so that it also waits until the cluster
-// is ready and then restores the backup's entries. If the cluster already exists, the restore resumes there.
+// is ready and then restores the backup's entries. An unfinished restore of the same backup resumes.
 func withBackupRestore(a *app.App, b *backupapi.Backup, createCluster func(*app.Client, clusterapi.InitialRole) (
 	statusapi.Status, error)) func(*app.Client, clusterapi.InitialRole) (statusapi.Status, error) {
 	return func(server *app.Client, o clusterapi.InitialRole) (s statusapi.Status, err error) {
 		var apiErr *route.Error
-		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "already_in_cluster" {
+		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "restore_in_progress" {
 			if err = admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err == nil {
-				s = awaitLayoutAndPrintMembership(a, server, s, "This node already belongs to a cluster.\n")
+				s = awaitLayoutAndPrintMembership(a, server, s, "Resuming the restore.\n")
 			}
 		}
 		if err != nil {
@@ -78,7 +78,7 @@ func restoreBackupEntries(a *app.App, server *app.Client, all []backupapi.Backup
 	a.PrintfUnlessJSON("Restored %v, without objects.\n", backupcmd.CountBackupEntries(restored))
 	if len(restored) < len(all) {
 		return fmt.Errorf("%d of the backup's entries could not be restored: repeat the command to try again, or "+
-			"start the node with granary server to continue without them", len(all)-len(restored))
+			"continue without them with granary node confirm-recovery --incomplete", len(all)-len(restored))
 	}
-	return nil
+	return admin.FinishRestore.Call(a.Ctx, server, backupapi.FinishRestoreRequest{Incomplete: true}, nil)
 }

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
+	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
@@ -120,7 +122,7 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 	}
 
 	return daemon.Start(a.Ctx, daemon.Options{Config: c, Dev: dev, Version: a.Version, Log: a.Err,
-		Init: loaded.Init, FromDev: a.FromDev, Signals: a.Signals, Tuning: a.Tuning,
+		Init: loaded.Init, FromDev: a.FromDev, Signals: a.Signals, Tuning: a.Tuning, ConfigText: configText(loaded),
 		Joined: func() error { return saveConfig(a, loaded) }, CheckRestart: next.checkRestart})
 }
 
@@ -168,4 +170,23 @@ func devMailBanner(d *daemon.Daemon) string {
 	}
 	return fmt.Sprintf("  mail       %s, password %s\n             %s\n", daemon.DevMailAddress,
 		d.DevCredentials().MailPassword(), mailcmd.FormatMailListeners(listen))
+}
+
+// configText returns the configuration file, followed by comments with the settings from flags and variables.
+func configText(loaded *config.Loaded) string {
+	file, err := os.ReadFile(loaded.File)
+	if err != nil {
+		return loaded.OverridesTOML()
+	}
+	omit := []string{"data.dir"}
+	for _, v := range loaded.Values() {
+		if strings.Contains(v.Origin, loaded.File) {
+			omit = append(omit, v.Key)
+		}
+	}
+	others := strings.TrimSpace(loaded.OverridesTOML(omit...))
+	if others == "" {
+		return string(file)
+	}
+	return string(file) + strings.ReplaceAll("\nSet by flags and variables:\n"+others, "\n", "\n# ") + "\n"
 }

@@ -27,6 +27,9 @@ func (status Status) Run(a *app.App) error {
 	if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: status.Ready}, &s); err != nil {
 		return err
 	}
+	if s.Ready && s.Restore != nil {
+		s.Ready, s.NotReadyReason = false, "a backup is being restored"
+	}
 	if status.Ready && !s.Ready {
 		return fmt.Errorf("S3 is not ready: %s", s.NotReadyReason)
 	}
@@ -67,6 +70,9 @@ func printStatus(a *app.App, s statusapi.Status) {
 	printCopyBacklog(a, s.Backlog)
 	printCoding(a, s.Coding)
 	printFreeSpace(a, s.Space)
+	if s.Backup != nil {
+		a.Printf("backup   %s\n", s.Backup.Text)
+	}
 
 	ready := "ready"
 	if !s.Ready {

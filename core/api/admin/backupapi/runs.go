@@ -1,0 +1,101 @@
+package backupapi
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
+	"granary/core/internal/service/backuplog"
+)
+
+// The values of RunReport.Event.
+const (
+	RunStarted   = "started"
+	RunCompleted = "completed"
+	RunFailed    = "failed"
+)
+
+// HeartbeatInterval is how often a running command repeats RunStarted.
+const HeartbeatInterval = 10 * time.Minute
+
+// idMax is the maximum length of the ID of a repository or run, in bytes.
+const idMax = 128
+
+// RunReport is a report of a backup command. It must contain no secrets.
+type RunReport struct {
+	Destination string `json:"destination"` // absolute path or URL
+	// Event is started, completed or failed. A run that has not repeated started for an hour counts as failed.
+	Event string `json:"event"`
+	// Repository and Run identify a completed run.
+	Repository string `json:"repository,omitempty"`
+	Run        string `json:"run,omitempty"`
+	Error      string `json:"error,omitempty"` // why the run failed
+}
+
+// RunReceipt is the response to a RunReport.
+type RunReceipt struct {
+	// Recorded is false below feature level 4.
+	Recorded bool `json:"recorded"`
+}
+
+// Destinations lists the destinations of backups.
+type Destinations struct {
+	// Recorded is false below feature level 4.
+	Recorded     bool                          `json:"recorded"`
+	Destinations []statusapi.BackupDestination `json:"destinations"`
+}
+
+// ForgetRequest is a request to remove the cluster's record of a destination.
+type ForgetRequest struct {
+	Destination string `json:"destination"`
+}
+
+// RecordBackupRun serves POST /v1/backup/runs.
+func (h *Handler) RecordBackupRun(r route.Request, in RunReport) (RunReceipt, error) {
+	name, receipt := in.Destination, RunReceipt{Recorded: h.Log.IsEnabled()}
+	switch {
+	case name == "" || len(name) > backuplog.NameMax || strings.ContainsFunc(name, unicode.IsControl):
+		return receipt, route.BadRequest("the destination must have 1 to %d printable bytes", backuplog.NameMax)
+	case !receipt.Recorded:
+		return receipt, nil
+	case in.Event == RunStarted:
+		return receipt, h.Log.RecordHeartbeat(r.Ctx, name)
+	case in.Event == RunFailed:
+		line := strings.Join(strings.FieldsFunc(in.Error, unicode.IsControl), " ")
+		return receipt, h.Log.RecordFailure(r.Ctx, name, fmt.Sprintf("%.300s", cmp.Or(line, "no reason was given")))
+	case in.Event != RunCompleted:
+		return receipt, route.BadRequest("unknown event %.40q: want started, completed or failed", in.Event)
+	case in.Repository == "" || in.Run == "" || max(len(in.Repository), len(in.Run)) > idMax:
+		return receipt, route.BadRequest("the IDs of the repository and the run must have 1 to %d bytes", idMax)
+	}
+	return receipt, h.Log.RecordCompletion(r.Ctx, name, in.Repository, in.Run)
+}
+
+// ListBackupDestinations serves GET /v1/backup/runs.
+func (h *Handler) ListBackupDestinations(r route.Request, _ route.NoBody) (Destinations, error) {
+	if err := h.Buckets.CatchUp(r.Ctx); err != nil {
+		return Destinations{}, err
+	}
+	out := Destinations{Recorded: h.Log.IsEnabled(), Destinations: []statusapi.BackupDestination{}}
+	all, err := h.Log.Destinations()
+	for _, d := range all {
+		e := statusapi.BackupDestination{Destination: d.Name, Running: d.Running, Overdue: d.Overdue, Error: d.Failure}
+		if len(d.Runs) == 0 {
+			out.Destinations = append(out.Destinations, e)
+		}
+		for _, run := range d.Runs {
+			e.Repository, e.LastRun, e.LastComplete = run.Repository, run.ID, time.Unix(run.Ended, 0).UTC()
+			out.Destinations = append(out.Destinations, e)
+		}
+	}
+	return out, err
+}
+
+// ForgetBackupDestination serves POST /v1/backup/forget.
+func (h *Handler) ForgetBackupDestination(r route.Request, in ForgetRequest) (route.EmptyResponse, error) {
+	return route.EmptyResponse{}, h.Log.Forget(r.Ctx, in.Destination)
+}

@@ -1,0 +1,75 @@
+package backupapi
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"granary/core/api/admin/internal/phrase"
+	"granary/core/api/admin/route"
+	"granary/core/store/bucket"
+	"granary/core/store/identity"
+)
+
+// RestoreTarget describes the bucket that has the name of a backed-up one in a running cluster.
+type RestoreTarget struct {
+	Exists bool `json:"exists"`
+	// CreatedAnew is set if it is not the bucket that was backed up, so that it may belong to other people.
+	CreatedAnew bool `json:"created_anew,omitempty"`
+	// Public lists the ways in which people without an account may reach restored objects, such as "its policy".
+	Public []string `json:"public,omitempty"`
+	// Expiry lists the rules that may delete restored objects, which keep their dates.
+	Expiry []string `json:"expiry,omitempty"`
+}
+
+// InspectRestoreTarget serves POST /v1/backup/inspect.
+func (h *Handler) InspectRestoreTarget(r route.Request, in BackupEntry) (RestoreTarget, error) {
+	saved, err := in.DecodeBucket()
+	if err != nil {
+		return RestoreTarget{}, explainUndecodable(err)
+	}
+	b, err := h.Buckets.ByName(r.Ctx, in.Bucket)
+	if errors.Is(err, bucket.ErrNoSuchBucket) {
+		return RestoreTarget{}, nil
+	} else if err != nil {
+		return RestoreTarget{}, err
+	}
+
+	// Unlike its ID, the creation time of a bucket survives the restore of its cluster.
+	out := RestoreTarget{Exists: true, CreatedAnew: !b.Created.Equal(saved.Created)}
+	for _, rule := range b.Lifecycle {
+		if !rule.Disabled && (rule.Days > 0 || rule.Date != 0) {
+			out.Expiry = append(out.Expiry, fmt.Sprintf("lifecycle rule %q", rule.ID))
+		}
+	}
+	out.Public, err = h.describePublicAccess(b)
+	return out, err
+}
+
+func (h *Handler) describePublicAccess(b bucket.Bucket) (ways []string, err error) {
+	if b.Policy.IsPublic() {
+		ways = append(ways, "its policy")
+	}
+	if b.PublicRead && b.HonorsPublicACLs() {
+		ways = append(ways, "its ACL")
+	}
+	if b.Website != nil {
+		ways = append(ways, "its website")
+	}
+	links, err := h.Buckets.Identities().LinksTo(b.Name)
+	links = slices.DeleteFunc(links, func(k identity.Key) bool { return k.Share.Upload || !k.OpensBucket(b.Created) })
+	if len(links) > 0 {
+		ways = append(ways, phrase.Count(int64(len(links)), "share link"))
+	}
+	return ways, err
+}
+
+// RecreateBucket serves POST /v1/backup/recreate.
+func (h *Handler) RecreateBucket(r route.Request, in BackupEntry) (RestoreResult, error) {
+	if !in.Prepare {
+		return RestoreResult{}, explainUndecodable(h.Buckets.RestoreLimits(r.Ctx, in.toStoreEntry()))
+	}
+	note := fmt.Sprintf("Bucket %s was recreated without grants, policy, ACL, website, share links, lifecycle rules, "+
+		"notifications, replication, read-through and offline reads. Give access with granary bucket allow.", in.Bucket)
+	return RestoreResult{Notes: []string{note}}, explainUndecodable(h.Buckets.Recreate(r.Ctx, in.toStoreEntry()))
+}
