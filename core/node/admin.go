@@ -61,7 +61,7 @@ func (n *Node) adminComponents() admin.Components {
 		Webhooks: n.notifier, Replicator: n.replicator, Health: n.health, Verifier: n.verifier, Losses: losses,
 		Alerts: n.alerts, Permits: n.permits, Merger: n.merger, Passwords: n.passwords, OIDC: n.oidc, Jobs: n.jobs,
 		Pause: n.pause, Backups: n.BackupLog(), PolicyScan: &n.policyScan,
-		Tracer: n.tracer, Peers: n.adminPeers, CodeEnabled: n.blocks.CodeEnabled,
+		Items: n.items, Tracer: n.tracer, Peers: n.adminPeers, CodeEnabled: n.blocks.CodeEnabled,
 		GarbageBytes: n.reclaimer.GarbageBytes, CheckPort: n.transport.CheckPort, MailKey: mailReservation.Owner}
 }
 

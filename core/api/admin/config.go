@@ -37,6 +37,7 @@ import (
 	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
+	"granary/core/store/k2v"
 	"granary/core/store/object"
 	"granary/core/store/table"
 )
@@ -50,6 +51,7 @@ type Components struct {
 	Keys       *identity.Store
 	Buckets    *bucket.Store
 	Objects    *object.Store
+	Items      *k2v.Store
 	Usage      *quota.Enforcer
 	Previews   *expiry.Expirer
 	Lifecycle  *expiration.Worker

@@ -5,6 +5,7 @@ import (
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/contentapi"
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/mailapi"
@@ -559,6 +560,29 @@ var (
 	// GetOpenAPI returns the OpenAPI document that describes this API.
 	GetOpenAPI = route.Raw[map[string]any](route.ScopeRead, "GET /v1/openapi.json", route.MediaJSON,
 		(*monitorapi.Handler).GetOpenAPI)
+)
+
+// Contents: the object versions and K2V items of a bucket, as backups save and restore them.
+var (
+	// ExportVersions lists one page of a bucket's versions and delete markers.
+	ExportVersions = route.JSON(route.ScopeAdmin, "GET /v1/contents/versions", (*contentapi.Handler).ExportVersions)
+	// ExportVersion reads a version, whatever the bucket's policy.
+	//
+	// The response is one line of JSON with all attributes, followed by the content.
+	ExportVersion = route.Raw[[]byte](route.ScopeAdmin, "GET /v1/contents/version", route.MediaBinary,
+		(*contentapi.Handler).ExportVersion)
+	// RestoreVersion writes an exported version.
+	//
+	// The body has the form of a response of ExportVersion.
+	RestoreVersion = route.Raw[contentapi.RestoredVersion](route.ScopeAdmin, "POST /v1/contents/version",
+		route.MediaJSON, (*contentapi.Handler).RestoreVersion)
+	// ExportItems reads one page of a bucket's K2V items.
+	ExportItems = route.JSON(route.ScopeAdmin, "GET /v1/contents/items", (*contentapi.Handler).ExportItems)
+	// RestoreItems writes exported K2V items.
+	//
+	// The body is a JSON array of up to 1,000 items in 16 MiB, in the form and the order of ExportItems.
+	RestoreItems = route.Raw[contentapi.RestoredItems](route.ScopeAdmin, "POST /v1/contents/items", route.MediaJSON,
+		(*contentapi.Handler).RestoreItems)
 )
 
 // Mail: the mail server's configuration and buckets.

@@ -34,6 +34,8 @@ func (s *subjects) servePeer(ctx context.Context, req *peer.Request) (out any, e
 	case peer.ActionRunLifecycle:
 		s.buckets.Lifecycle.RequestScan(req.Job)
 		out = self
+	case peer.ActionFlushIndex:
+		out, err = self, s.content.Items.FlushIndex(ctx)
 	case peer.ActionLostBlocks:
 		out, err = s.repair.LocalLostBlocks(req.Blocks)
 	case peer.ActionMarkLost:

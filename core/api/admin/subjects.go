@@ -5,6 +5,7 @@ import (
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/contentapi"
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/mailapi"
@@ -27,6 +28,7 @@ type subjects struct {
 	cluster *clusterapi.Handler
 	people  *peopleapi.Handler
 	trash   *trashapi.Handler
+	content *contentapi.Handler
 	repair  *repairapi.Handler
 	monitor *monitorapi.Handler
 	backup  *backupapi.Handler
@@ -77,6 +79,10 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 	}
 
 	s.trash = &trashapi.Handler{Env: n.Env, Buckets: n.Buckets, Objects: n.Objects, Auth: auth}
+	s.content = &contentapi.Handler{
+		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Objects: n.Objects, Items: n.Items, Usage: n.Usage,
+		Peers: peers, Auth: auth, Audit: c.Audit,
+	}
 
 	s.repair = &repairapi.Handler{
 		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Blocks: n.Blocks, Tables: n.Tables, Verifier: n.Verifier,
@@ -104,5 +110,5 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 // handlers returns the handlers for the router.
 func (s *subjects) handlers() []any {
 	return []any{s.access, s.lock, s.buckets, s.layout, s.status, s.cluster, s.people, s.repair, s.monitor, s.backup,
-		s.mail, s.trash}
+		s.mail, s.trash, s.content}
 }

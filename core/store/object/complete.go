@@ -25,14 +25,8 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	if err := checkPartOrder(o.Parts); err != nil {
 		return Info{}, err
 	}
-	c := &completion{s: s, w: newObjectWrite(in, k, WriteOptions{Condition: o.Condition}), id: id, options: o,
-		versionID: model.CompletedVersionID(id, o.Parts)}
-	for c.nonce == 0 {
-		c.nonce = s.env.Rand("object/id").Uint64()
-	}
-
-	var err error
-	if c.w.uploadRead, err = s.stampReadOfUpload(ctx, id); err != nil {
+	c, err := s.newCompletion(ctx, newObjectWrite(in, k, WriteOptions{Condition: o.Condition}), id, o)
+	if err != nil {
 		return Info{}, err
 	}
 
@@ -61,6 +55,16 @@ type completion struct {
 	options   CompleteOptions
 	versionID VersionID
 	nonce     uint64 // see UploadRow.CompletionNonce
+}
+
+func (s *Store) newCompletion(ctx context.Context, w objectWrite, id UploadID, o CompleteOptions) (c *completion,
+	err error) {
+	c = &completion{s: s, w: w, id: id, options: o, versionID: model.CompletedVersionID(id, o.Parts)}
+	for c.nonce == 0 {
+		c.nonce = s.env.Rand("object/id").Uint64()
+	}
+	c.w.uploadRead, err = s.stampReadOfUpload(ctx, id)
+	return c, err
 }
 
 // completeSpeculatively completes the upload in one round trip, based on the nearest replica's rows. If

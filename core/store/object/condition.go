@@ -92,7 +92,8 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	if err != nil {
 		return v, err
 	}
-	probe, err := s.rows.Objects.EncodeRow(row.Sort, model.ObjectRow{Winner: model.Version{Versioning: v.Versioning}})
+	probe, err := s.rows.Objects.EncodeRow(row.Sort,
+		model.ObjectRow{Winner: model.Version{Versioning: v.Versioning, Original: v.Original}})
 	if err != nil {
 		return v, err
 	}

@@ -14,6 +14,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // VersionEntry is one version in a listing.
@@ -29,6 +30,22 @@ type VersionEntry struct {
 	Renamed bool
 	// Former lists the removed versions of which this one is a copy, oldest first.
 	Former []model.FormerVersion
+	// FirstWritten equals Written, except that a restore from a backup does not change it.
+	FirstWritten time.Time
+	// Order is the version's position among those of its key.
+	Order model.VersionOrder
+	// Amendment identifies the latest change of the version's tags, lock, ACL or class. It is zero if there was none.
+	Amendment replica.Ballot
+	// Original is nil unless the version was restored from a backup in the mode RestoreExact.
+	Original *model.OriginalWrite
+}
+
+// versionEntryOf describes a version or a delete marker, except for Latest.
+func versionEntryOf(k Key, v model.Version) VersionEntry {
+	return VersionEntry{ListEntry: model.ListEntryOf(v, k), ID: v.ID, Renamed: v.Renamed, Former: v.Former,
+		Version: v.RowVersionID(), Marker: v.State == model.StateMarker, Written: v.Stamp.Time(),
+		FirstWritten: v.FirstWritten(), Order: v.OrderKey(), Original: v.Original,
+		Amendment: replica.Ballot{Stamp: v.Amended.Stamp, ID: v.Amended.ID}}
 }
 
 // VersionsQuery requests one page of a bucket's versions. The markers come from the previous page and are
@@ -236,9 +253,9 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *versionsEnd, current 
 			continue
 		}
 		latest := v.key != prevKey && (!q.mayHaveListed(v.key) || v.S3VersionID() == current)
-		page.Versions = append(page.Versions, VersionEntry{ListEntry: model.ListEntryOf(v.Version, Key(v.key)),
-			ID: v.ID, Renamed: v.Renamed, Former: v.Former,
-			Version: v.S3VersionID(), Latest: latest, Marker: v.State == model.StateMarker, Written: v.Stamp.Time()})
+		entry := versionEntryOf(Key(v.key), v.Version)
+		entry.Latest = latest
+		page.Versions = append(page.Versions, entry)
 		prevKey = v.key
 	}
 

@@ -28,7 +28,7 @@ func (c retentionClock) readClocks() model.ClockReading {
 // Errors: those of Config.LookUpBucket, other than bucket.ErrNoSuchBucket.
 func (s *Store) applyDefaultRetention(ctx context.Context, w objectWrite) (LockState, error) {
 	l := w.Lock
-	if l.Mode != bucket.NoRetention {
+	if l.Mode != bucket.NoRetention || w.fromBackup {
 		return l, nil
 	}
 

@@ -81,6 +81,8 @@ type objectWrite struct {
 	nextKeys   []Key                 // tried in order if key is taken; see PutAtFreeKey
 	former     []model.FormerVersion // the versions that the object replaces in a place with a trash
 	uploadRead hlc.Stamp             // in a completion, the result of stampReadOfUpload
+	fromBackup bool                  // the default retention does not apply
+	original   *model.OriginalWrite  // see model.Version.Original
 }
 
 // newObjectWrite combines a request's options with the bucket's settings.

@@ -187,7 +187,7 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 	speculative *table.SpeculativeCommit, extraRows func(model.Version) ([]replica.Row, error)) (info Info, err error) {
 	v.Modified = s.chooseExplicitDate(w.Modified)
 	v.Class, v.Cause = model.HeaderValue(v.Headers, HeaderClass), w.Cause
-	v.Former = w.former
+	v.Former, v.Original = w.former, w.original
 	requested, err := s.applyDefaultRetention(ctx, w)
 	if err != nil {
 		return Info{}, err
@@ -202,7 +202,7 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 	conditional := w.Condition.IsSet()
 	err = s.retryOnVersioningChange(ctx, w.bucket, w.versioning, conditional, func(as bucket.Versioning) (err error) {
 		v.Versioning = as
-		if v.Lock != (LockState{}) {
+		if v.Lock != (LockState{}) && v.Original == nil {
 			v.Versioning = bucket.Versioned // a locked version needs a version row, or the next write would replace it
 		}
 		info, err = s.commitWithVersioning(ctx, w, v, with, speculative, extraRows)

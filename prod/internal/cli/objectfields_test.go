@@ -149,6 +149,11 @@ func (n *modelNode) readState(bucket string) bucketState {
 
 func (n *modelNode) readVersion(b *s3client.Bucket, v s3client.Version) record {
 	r := record{fieldID: v.VersionId, fieldDate: v.LastModified.UTC().Format(time.RFC3339)}
+	if v.FormerVersions != nil { // their IDs differ in a copy like all others
+		for i := range v.FormerVersions.All {
+			v.FormerVersions.All[i].VersionId = ""
+		}
+	}
 	if v.IsRenamed || v.FormerVersions != nil {
 		r[fieldRename] = fmt.Sprint(v.IsRenamed, v.FormerVersions)
 	}
@@ -198,8 +203,8 @@ var fieldsOfTypes = map[reflect.Type]map[string]string{
 
 		"Inline": internalField, "BlockSize": internalField, "Upload": internalField, "Chain": internalField,
 		"RequestID": internalField, "Began": internalField, "Amended": internalField, "SourceAmended": internalField,
-		"SourceHasBallot": internalField,
-		"LockChanged":     internalField, "Bypass": internalField, "Pending": internalField, "Coded": internalField,
+		"SourceHasBallot": internalField, "Original": internalField,
+		"LockChanged": internalField, "Bypass": internalField, "Pending": internalField, "Coded": internalField,
 		"Cause": internalField, "StampHistory": internalField},
 	reflect.TypeFor[objectmodel.LockState](): {"Mode": fieldLock, "Until": fieldLock, "LegalHold": fieldLock,
 		"HoldReleased": internalField, "ComplianceEnd": internalField},

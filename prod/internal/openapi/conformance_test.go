@@ -259,6 +259,7 @@ func (n *checkedNode) readEverything(mustSucceed bool) {
 	n.t.Helper()
 	names := strings.NewReplacer("buckets/{name}/trash", "buckets/family/trash",
 		"buckets/{name}", "buckets/photos", "{id}", "GKTEST", "{node}", "alpha",
+		"contents/versions", "contents/versions?bucket=photos", "contents/items", "contents/items?bucket=photos",
 		"/presign", "/presign?op=list&key=GKTEST")
 	for _, d := range admin.Operations() {
 		if d.Method != http.MethodGet || d.MediaType != route.MediaJSON && d.MediaType != route.MediaText {

@@ -52,6 +52,8 @@ const (
 	ActionMarkLost   Action = "mark-lost"
 
 	ActionRunLifecycle Action = "run-lifecycle" // Request.Job is the name of a bucket
+
+	ActionFlushIndex Action = "flush-k2v-index" // needs feature level 4
 )
 
 // Request asks a node for a report on itself, or for an action that only it can perform.

@@ -25,18 +25,24 @@ type Client interface {
 // Errors: *Error if the node rejected the request. After any other error, the request may have taken effect.
 func (o Operation[In, Out]) Call(ctx context.Context, c Client, in In, out *Out) error {
 	if out == nil {
-		return endpoint(o).call(ctx, c, in, nil)
+		return endpoint(o).call(ctx, c, in, http.NoBody, nil)
 	}
 	var result Out // decoding into out would keep its old values for absent fields
-	err := endpoint(o).call(ctx, c, in, &result)
+	err := endpoint(o).call(ctx, c, in, http.NoBody, &result)
 	if err == nil {
 		*out = result
 	}
 	return err
 }
 
-func (e endpoint) call(ctx context.Context, c Client, in, out any) error {
-	body, err := e.open(ctx, c, in)
+// Upload is like Call for a raw operation whose handler reads a request body.
+func (o Operation[In, Out]) Upload(ctx context.Context, c Client, in In, body io.Reader) (out Out, err error) {
+	err = endpoint(o).call(ctx, c, in, body, &out)
+	return out, err
+}
+
+func (e endpoint) call(ctx context.Context, c Client, in any, upload io.Reader, out any) error {
+	body, err := e.open(ctx, c, in, upload)
 	if err != nil {
 		return err
 	}
@@ -57,16 +63,15 @@ func (e endpoint) call(ctx context.Context, c Client, in, out any) error {
 // Open starts an operation and returns the body of its response, which the caller must close. It is meant for
 // streams and for responses that are not JSON. Its errors are those of Call.
 func (o Operation[In, Out]) Open(ctx context.Context, c Client, in In) (io.ReadCloser, error) {
-	return endpoint(o).open(ctx, c, in)
+	return endpoint(o).open(ctx, c, in, http.NoBody)
 }
 
-func (e endpoint) open(ctx context.Context, c Client, in any) (io.ReadCloser, error) {
+func (e endpoint) open(ctx context.Context, c Client, in any, body io.Reader) (io.ReadCloser, error) {
 	d, target := e.description, e.path
 	if query := d.encodeQuery(in); query != "" {
 		target += "?" + query
 	}
 
-	var body io.Reader = http.NoBody
 	if d.Body != nil {
 		raw, err := json.Marshal(in)
 		if err != nil {

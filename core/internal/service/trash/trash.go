@@ -99,7 +99,8 @@ func (t Trash) scanPage(ctx context.Context, prefix, from string, size int) (all
 		} else {
 			f.Since, f.Deleted = c.Written, c.OnlyMarkers && !c.Renamed
 		}
-		c.Key, c.Written, c.OnlyMarkers, c.Renamed = []byte(v.Key), v.Written, c.OnlyMarkers && v.Marker, v.Renamed
+		c.Key, c.Written = []byte(v.Key), v.FirstWritten
+		c.OnlyMarkers, c.Renamed = c.OnlyMarkers && v.Marker, v.Renamed
 		all = append(all, f)
 	}
 	if !page.Truncated {

@@ -27,6 +27,7 @@ const (
 	fieldVersionRenamed         = 28
 	fieldVersionFormer          = 29
 	fieldVersionSourceHasBallot = 30
+	fieldVersionOriginal        = 31
 
 	fieldChainRoot = 1
 

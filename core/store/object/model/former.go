@@ -14,7 +14,7 @@ const FormerVersionsMax = 4
 // The copy records it, so that the history of the old key can be reconstructed.
 type FormerVersion struct {
 	Key Key `cbor:"1,keyasint"`
-	// Name is the client-visible version ID.
+	// Name is the client-visible version ID. It is empty after a restore from a backup, which changes all IDs.
 	Name string `cbor:"2,keyasint"`
 	// Modified is the modification date in Unix seconds.
 	Modified int64 `cbor:"3,keyasint"`

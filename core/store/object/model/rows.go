@@ -105,6 +105,8 @@ type Version struct {
 	// SourceHasBallot is used in object rows, from feature level 4 on. It is set if the restoration of the version has
 	// left a ballot in its version row, which the usage of a trash must not include.
 	SourceHasBallot bool `cbor:"30,keyasint,omitempty"`
+	// Original is set, from feature level 4 on, if the version was restored from a backup along with its key's history.
+	Original *OriginalWrite `cbor:"31,keyasint,omitempty"`
 	// Cause is the request that produced this state. Every write and amendment replaces it.
 	Cause Cause `cbor:"10,keyasint,omitempty"`
 
@@ -278,7 +280,8 @@ func (o ObjectRow) projectForListing() ObjectRow {
 	v := o.Winner
 	return ObjectRow{Winner: Version{ID: v.ID, Stamp: v.Stamp, State: v.State, Size: v.Size, ETag: v.ETag,
 		Checksums: v.Checksums, Class: v.Class, Chain: v.Chain, Amended: v.Amended, Versioning: v.Versioning,
-		LockChanged: v.LockChanged, Pending: v.Pending, Modified: v.Modified, Renamed: v.Renamed, Former: v.Former}}
+		LockChanged: v.LockChanged, Pending: v.Pending, Modified: v.Modified, Renamed: v.Renamed, Former: v.Former,
+		Original: v.Original}}
 }
 
 // listingFields are the CBOR keys of the fields that projectForListing keeps.
@@ -287,7 +290,7 @@ var listingFields = []replica.FieldSelector{{Key: fieldObjectWinner, In: []repli
 	{Key: fieldVersionSize}, {Key: fieldVersionETag}, {Key: fieldVersionChecksums},
 	{Key: fieldVersionClass}, {Key: fieldVersionChain}, {Key: fieldVersionAmended},
 	{Key: fieldVersionVersioning}, {Key: fieldVersionLockChanged}, {Key: fieldVersionPending},
-	{Key: fieldVersionModified}, {Key: fieldVersionRenamed}, {Key: fieldVersionFormer},
+	{Key: fieldVersionModified}, {Key: fieldVersionRenamed}, {Key: fieldVersionFormer}, {Key: fieldVersionOriginal},
 }}}
 
 // projectEncodedObject applies projectForListing to an encoded row without decoding it, and reports whether the

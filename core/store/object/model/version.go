@@ -203,6 +203,9 @@ func projectEncodedVersion(dst, row []byte) (projected []byte, live bool, err er
 // admitObject refuses a coordinator's write to a closed bucket, or a write that assumed the wrong versioning
 // state.
 func (t *Tables) admitObject(tx *replica.Tx, at replica.Address, _ *ObjectRow, in ObjectRow) error {
+	if v := in.Winner; v.Original != nil && v.Versioning != bucket.Unversioned { // written under an earlier state
+		return t.writeLocks.CheckWritable(&tx.Reader, BucketOf(at.PK))
+	}
 	if v := in.Winner; tx.Origin() != replica.Coordinator || v.Amended != (replica.Head{}) {
 		return t.writeLocks.CheckWritable(&tx.Reader, BucketOf(at.PK))
 	}

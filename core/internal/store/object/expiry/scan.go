@@ -192,7 +192,7 @@ func (s *lifecycleScan) lifecycleVersionOf(v model.Version) lifecycle.Version {
 	out := lifecycle.Version{Marker: v.State == model.StateMarker, Size: v.Size, Tags: tags,
 		Modified: model.ModifiedTime(v.Modified, v.Stamp)}
 	if s.b.Trash { // a client that may set dates could otherwise backdate a deletion
-		out.Written = v.Stamp.Time()
+		out.Written = v.FirstWritten()
 	}
 	return out
 }

@@ -1,0 +1,116 @@
+package contentapi
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"granary/core/api/admin/peer"
+	"granary/core/api/admin/route"
+	"granary/core/api/audit"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/quorum"
+	"granary/core/internal/service/quota"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/k2v"
+	"granary/core/store/object"
+)
+
+// Handler serves the operations on the contents of buckets. Its fields must not change once it is in use. It is safe
+// for concurrent use.
+type Handler struct {
+	Env     rt.Env
+	Cluster *membership.Cluster
+	Buckets *bucket.Store
+	Objects *object.Store
+	Items   *k2v.Store
+	Usage   *quota.Enforcer
+	Peers   *peer.Client
+	Auth    *route.Authenticator
+	Audit   audit.Sink // may be nil
+}
+
+// Error codes on which clients act.
+const (
+	CodeGone      = "version_gone"      // the version was deleted or overwritten
+	CodeEncrypted = "version_encrypted" // the version uses SSE-C
+	CodeLost      = "data_lost"
+)
+
+// findBucket looks up a bucket, which must have the given ID unless that is empty.
+func (h *Handler) findBucket(ctx context.Context, name, id string) (*bucket.Bucket, error) {
+	b, err := h.Buckets.ByName(ctx, name)
+	if err == nil && id != "" && id != b.ID.String() {
+		err = fmt.Errorf("bucket %q with the ID %.40q: %w", name, id, bucket.ErrNoSuchBucket)
+	}
+	return &b, err
+}
+
+// respond ends a raw operation that has a JSON response.
+func (h *Handler) respond(w http.ResponseWriter, r *http.Request, out any, err error) error {
+	if err == nil {
+		route.AuditRequest(h.Audit, r, true, nil)
+		route.WriteJSON(w, out, nil)
+	}
+	return convertError(err)
+}
+
+func isAny(err error, kinds ...error) bool {
+	for _, kind := range kinds {
+		if errors.Is(err, kind) {
+			return true
+		}
+	}
+	return false
+}
+
+// convertError converts the errors of the stores that the rest of the admin API does not know.
+func convertError(err error) error {
+	_, isQuorum := errors.AsType[*quorum.Error](err)
+	switch {
+	case errors.Is(err, block.ErrLost):
+		return &route.Error{Status: http.StatusInternalServerError, Code: CodeLost, Message: err.Error(),
+			Hint: "see granary lost list"}
+	case quorum.BlockedBy(err, block.ErrDiskFull), !isQuorum && isAny(err, block.ErrDiskFull, quota.ErrExceeded):
+		return &route.Error{Status: http.StatusInsufficientStorage, Code: "insufficient_storage", Message: err.Error()}
+	case isQuorum: // it also matches the errors of single replicas
+	case isAny(err, object.ErrNoSuchKey, object.ErrNoSuchVersion):
+		return &route.Error{Status: http.StatusNotFound, Code: CodeGone, Message: err.Error()}
+	case errors.Is(err, object.ErrEncrypted):
+		return &route.Error{Status: http.StatusConflict, Code: CodeEncrypted, Message: err.Error()}
+	case isAny(err, object.ErrBadKey, object.ErrBadVersion, object.ErrInvalidRange, object.ErrTooLarge,
+		object.ErrNotRestorable, k2v.ErrInvalid, io.ErrUnexpectedEOF):
+		return route.BadRequest("%v", err)
+	}
+	return err
+}
+
+func checkMode(mode object.RestoreMode) error {
+	if mode != object.RestoreExact && mode != object.RestoreMissing && mode != object.RestoreReplace {
+		return route.BadRequest("mode=%.40q: want exact, missing or replace", mode)
+	}
+	return nil
+}
+
+// encodeCursor returns the opaque form of a position that consists of two strings with any bytes.
+func encodeCursor(major, minor string) string {
+	encode := base64.RawURLEncoding.EncodeToString
+	return encode([]byte(major)) + "." + encode([]byte(minor))
+}
+
+// decodeCursor is the inverse of encodeCursor. The empty cursor has two empty strings.
+func decodeCursor(cursor string) (major, minor string, err error) {
+	first, second, _ := strings.Cut(cursor, ".")
+	a, errA := base64.RawURLEncoding.DecodeString(first)
+	b, errB := base64.RawURLEncoding.DecodeString(second)
+	if errA != nil || errB != nil {
+		return "", "", route.BadRequest("cursor=%.40q: want the field next of the previous page", cursor)
+	}
+	return string(a), string(b), nil
+}

@@ -1,0 +1,173 @@
+package contents
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"iter"
+	"sync"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/contentapi"
+)
+
+const (
+	// eagerMax is the size in bytes up to which content is sent without asking whether it is needed.
+	eagerMax = 32 << 10
+	// itemBatchBytes is the size of keys and values at which a batch of items is sent.
+	itemBatchBytes = 1 << 20
+)
+
+// Restore writes a version. It calls open for the content any number of times, but never if that is empty.
+//
+// Exact rebuilds a bucket that clients cannot use yet, once it has its versioning state and object lock. Pass all
+// versions and delete markers of a key one at a time, oldest first. After an interruption, pass them all again. Quotas
+// do not apply, and Entry.RestoredFrom maps the new version IDs to the old ones.
+//
+// Missing and Replace are for a bucket in use. Pass only current objects, so that nothing deleted becomes visible.
+// Missing writes the object if the key has none, or has this one but has lost its data. Replace also overwrites a
+// different one, as a client would. Both drop the ACL, and the lock if the bucket has no object lock. They keep the
+// date unless the key has other versions, which an old date could expire.
+//
+// No mode applies the bucket's default retention.
+func (b Bucket) Restore(ctx context.Context, v Version, mode Mode, open func() (io.ReadCloser, error)) (result Result,
+	err error) {
+	line, err := v.EncodeLine()
+	if err != nil {
+		return result, err
+	}
+	send := func(body io.Reader, dryRun bool) (err error) {
+		q := contentapi.RestoreVersionQuery{Bucket: b.Name, BucketID: b.ID, Key: v.Key, Mode: mode, DryRun: dryRun}
+		result, err = admin.RestoreVersion.Upload(ctx, b.Client, q, body)
+		return err
+	}
+	err = b.retry(ctx, func() error {
+		if v.Size == 0 {
+			return send(bytes.NewReader(line), false)
+		}
+		if v.Size > eagerMax {
+			err := send(bytes.NewReader(line), true)
+			if err != nil || result.Outcome == Unchanged || result.Outcome == Kept {
+				return err
+			}
+		}
+		content, err := open()
+		if err != nil {
+			return finalError{error: err}
+		}
+		source := &contentSource{content: content}
+		body := io.MultiReader(bytes.NewReader(line), source)
+		if v.Size <= eagerMax { // a body in memory is sent together with its header
+			buffer := bytes.NewBuffer(make([]byte, 0, len(line)+int(max(v.Size, 0))+bytes.MinRead))
+			_, err = buffer.ReadFrom(io.LimitReader(body, int64(len(line))+v.Size+1))
+			body = buffer
+		}
+		if err == nil {
+			err = send(body, false)
+		}
+		if failure := source.finish(); failure != nil {
+			return finalError{error: failure}
+		}
+		return err
+	})
+	return result, err
+}
+
+// contentSource tells the failures of a backup from those of a request. It also stops an HTTP transport from reading
+// the content after the request has returned.
+type contentSource struct {
+	mu      sync.Mutex
+	content io.ReadCloser // nil after finish
+	failure error
+}
+
+// Read implements io.Reader.
+func (s *contentSource) Read(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.content == nil {
+		return 0, io.ErrClosedPipe
+	}
+	n, err := s.content.Read(p)
+	if err != nil && err != io.EOF {
+		s.failure = err
+	}
+	return n, err
+}
+
+// finish closes the content, and returns the error with which it has failed, if any.
+func (s *contentSource) finish() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.content.Close()
+	s.content = nil
+	return s.failure
+}
+
+// RestoreItems writes K2V items, given in the order of Items, and counts their outcomes. Missing writes only those that
+// have no value. Exact and Replace give each item exactly the saved values. Other items and concurrent writes are left
+// alone. If items exceed the cluster's limits on values, it restores the others and then fails.
+func (b Bucket) RestoreItems(ctx context.Context, items iter.Seq2[Item, error], mode Mode) (map[Outcome]int, error) {
+	r := itemRestore{bucket: b, mode: mode, outcomes: map[Outcome]int{}}
+	for item, err := range items {
+		if err == nil && !item.Lost {
+			err = r.addItem(ctx, item)
+		}
+		if err != nil {
+			return r.outcomes, err
+		}
+	}
+	err := r.sendBatch(ctx)
+	if err == nil && r.refused > 0 {
+		err = fmt.Errorf("bucket %s has refused %d of the K2V items, such as %s", b.Name, r.refused, r.lastRefusal)
+	}
+	return r.outcomes, err
+}
+
+// itemRestore is the state of a call of RestoreItems.
+type itemRestore struct {
+	bucket     Bucket
+	mode       Mode
+	batch      []Item
+	batchBytes int
+
+	outcomes    map[Outcome]int
+	refused     int
+	lastRefusal string
+}
+
+func (r *itemRestore) addItem(ctx context.Context, item Item) error {
+	r.batch = append(r.batch, item)
+	r.batchBytes += len(item.PK) + len(item.SK)
+	for _, value := range item.Values {
+		r.batchBytes += len(value)
+	}
+	if len(r.batch) < contentapi.ItemsMax && r.batchBytes < itemBatchBytes {
+		return nil
+	}
+	return r.sendBatch(ctx)
+}
+
+func (r *itemRestore) sendBatch(ctx context.Context) error {
+	body, err := json.Marshal(r.batch)
+	if err != nil || len(r.batch) == 0 {
+		return err
+	}
+	r.batch, r.batchBytes = nil, 0
+	q := contentapi.RestoreItemsQuery{Bucket: r.bucket.Name, BucketID: r.bucket.ID, Mode: r.mode}
+	return r.bucket.retry(ctx, func() error {
+		result, err := admin.RestoreItems.Upload(ctx, r.bucket.Client, q, bytes.NewReader(body))
+		if err != nil {
+			return err
+		}
+		for outcome, n := range result.Outcomes {
+			r.outcomes[outcome] += n
+		}
+		for _, r.lastRefusal = range result.Refused {
+			r.refused++
+		}
+		return nil
+	})
+}
