@@ -156,17 +156,8 @@ func (b *bucket) write(ctx context.Context, id blob.ID, size int64, open func() 
 		return err
 	}
 	return b.retryRequest(ctx, func(ctx context.Context, meter meter) error {
-		// The transport can read a body after the request has ended, when Kopia has reused its buffer.
-		body, sender := io.Pipe()
-		done := make(chan error)
-		go func() {
-			_, err := io.Copy(sender, open())
-			done <- sender.CloseWithError(err)
-		}()
 		h := http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum.Sum(nil))}}
-		_, err := b.client.Put(ctx, b.path(id), h, meter(body), size)
-		body.Close()
-		<-done
+		_, err := b.client.Put(ctx, b.path(id), h, meter(open()), size)
 		return err
 	})
 }

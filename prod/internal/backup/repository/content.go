@@ -147,7 +147,30 @@ func (r *Repository) readChunk(ctx context.Context, id content.ID) ([]byte, erro
 }
 
 func (r *Repository) openObject(ctx context.Context, id object.ID) (io.ReadSeekCloser, error) {
-	return object.Open(ctx, chunkSource{r.contents, r}, id)
+	in, err := object.Open(ctx, chunkSource{r.contents, r}, id)
+	if err != nil {
+		return nil, err
+	}
+	return &objectReader{Reader: in}, nil
+}
+
+// objectReader repeats its first error. Kopia's reader discards the bytes that a failed Read has already copied, so a
+// caller that continued, as json.Decoder.More does, would get a gap.
+type objectReader struct {
+	object.Reader
+	err error
+}
+
+// Read implements io.Reader.
+func (r *objectReader) Read(p []byte) (int, error) {
+	if r.err != nil {
+		return 0, r.err
+	}
+	n, err := r.Reader.Read(p)
+	if err != io.EOF {
+		r.err = err
+	}
+	return n, err
 }
 
 type emptyContent struct{ bytes.Reader }

@@ -116,7 +116,8 @@ func (m *memory) list(_ context.Context, prefix blob.ID) (blobs []blob.Metadata,
 	err = m.do("list", prefix, func() {
 		for _, id := range m.names(string(prefix)) {
 			if m.hook("entry", id) == nil {
-				blobs = append(blobs, blob.Metadata{BlobID: id, Length: int64(len(m.blobs[id])), Timestamp: m.times[id]})
+				size := int64(len(m.blobs[id]))
+				blobs = append(blobs, blob.Metadata{BlobID: id, Length: size, Timestamp: m.times[id]})
 			}
 		}
 	})
@@ -223,7 +224,8 @@ func verifyRun(r *Repository, run Run, want files) error {
 	return err
 }
 
-// verifyAll checks the repository and restores each run. Run n must have history[n-1], and the required runs must exist.
+// verifyAll checks the repository and restores each run. Run n must have history[n-1], and the required runs
+// must exist.
 func verifyAll(r *Repository, history []files, required ...int) error {
 	if report, err := r.Check(ctx, nil); err != nil {
 		return fmt.Errorf("%w: %+v", err, report)

@@ -164,8 +164,8 @@ func (p *pruner) removeRuns(ctx context.Context, retained, removed []storedRun) 
 		ids[run.recordID] = true
 	}
 	for _, rec := range p.catalog.releases {
-		isReleased := func(run storedRun) bool { return string(run.ID) == rec.Labels["by"] }
-		ids[rec.ID] = !slices.ContainsFunc(p.catalog.runs, isReleased)
+		isKeeper := func(run storedRun) bool { return string(run.ID) == rec.Labels["by"] }
+		ids[rec.ID] = !slices.ContainsFunc(p.catalog.runs, isKeeper)
 	}
 	if err := p.removeRecords(ctx, ids); err != nil {
 		return err

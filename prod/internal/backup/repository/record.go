@@ -121,7 +121,8 @@ func (r *Repository) saveRecords(ctx context.Context, records ...record) error {
 	}
 	r.recordsMu.Lock()
 	defer r.recordsMu.Unlock()
-	if chunk, _, _ := id.ContentID(); err == nil && r.records != nil {
+	if err == nil && r.records != nil {
+		chunk, _, _ := id.ContentID()
 		r.records[chunk] = records
 	}
 	return err

@@ -126,8 +126,8 @@ func (r *Repository) loadIndex(ctx context.Context) error {
 	shared, err := content.NewSharedManager(ctx, r.storage, r.keys, nil,
 		&content.ManagerOptions{TimeNow: r.indexTime, DisableInternalLog: true}, nil, nil)
 	if err != nil && !isFault(err) && ctx.Err() == nil {
-		return fmt.Errorf(`%w: %w; move both copies of that file away, and run "kopia index recover --commit"`,
-			ErrDamaged, err)
+		return fmt.Errorf(`%w: %w; if that persists, move the file and its copy out of the backup, `+
+			`and run "kopia index recover --commit"`, ErrDamaged, err)
 	} else if err != nil {
 		return err
 	}

@@ -125,7 +125,8 @@ func (r *Repository) loadCatalog(ctx context.Context) (*catalog, error) {
 		}
 		c.runs = append(c.runs, run)
 		for _, kept := range run.Keep {
-			if !c.isReleased(kept, run.ID) {
+			exists := slices.ContainsFunc(c.runs, func(other storedRun) bool { return other.ID == kept })
+			if exists && !c.isReleased(kept, run.ID) {
 				c.keptBy[kept] = run.ID
 			}
 		}

@@ -167,13 +167,7 @@ func (r *Repository) readFolder(ctx context.Context, id object.ID, visit func(di
 		return err
 	}
 	defer in.Close()
-	var readErr error // Decoder.More discards errors, and Kopia's reader skips bytes if it is used after one
-	d := json.NewDecoder(readerFunc(func(p []byte) (n int, _ error) {
-		if readErr == nil {
-			n, readErr = in.Read(p)
-		}
-		return n, readErr
-	}))
+	d := json.NewDecoder(in)
 	for token := json.Token(nil); token != "entries"; {
 		if token, err = d.Token(); err != nil {
 			return err

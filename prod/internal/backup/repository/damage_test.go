@@ -1,0 +1,254 @@
+package repository
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kopia/kopia/repo/blob"
+
+	"granary/sim/testtier"
+)
+
+// TestEveryBlobDamaged damages each blob in turn. Check must name it, every run must stay listed, only a pack may
+// prevent a restore, and saving the same files again must repair the earlier runs too.
+func TestEveryBlobDamaged(t *testing.T) {
+	testtier.SkipSlow(t)
+	base := newMemory()
+	history := []files{{"b/a": "1", "b/d/e": "2"}, {"b/a": "1", "b/d/e": "3"}}
+	for _, f := range history {
+		base.backUp(f)
+	}
+	must(base.open().Prune(ctx, 2))
+	delete(base.blobs, clockBlob)
+	for name, damage := range map[string]func(*memory, blob.ID){
+		"removed":   func(m *memory, id blob.ID) { delete(m.blobs, id) },
+		"emptied":   func(m *memory, id blob.ID) { m.blobs[id] = nil },
+		"shortened": func(m *memory, id blob.ID) { m.blobs[id] = m.blobs[id][:len(m.blobs[id])-3] },
+		"header":    func(m *memory, id blob.ID) { m.flip(id, 0) },
+		"content":   func(m *memory, id blob.ID) { m.flip(id, min(40, len(m.blobs[id])-1)) },
+		"middle":    func(m *memory, id blob.ID) { m.flip(id, len(m.blobs[id])/2) },
+	} {
+		for _, id := range base.names("") {
+			t.Run(fmt.Sprintf("%s/%.2s", name, id), func(t *testing.T) {
+				m := base.clone()
+				damage(m, id)
+				report, err := m.open().Check(ctx, nil)
+				named := string(id)
+				if id == keysBlob { // after a harmless change, either copy may be the original
+					named = ".repository"
+				}
+				if name != "removed" || id[:1] != copyPrefix { // which an interruption can cause too
+					wantError(t, err, ErrDamaged)
+					if len(report.Problems) != 1 || !strings.Contains(report.Problems[0], named) {
+						t.Errorf("problems: %q", report.Problems)
+					}
+				}
+				r := m.open()
+				for i, run := range must(r.Runs(ctx)) {
+					err := verifyRun(r, run, history[i])
+					isRun := func(d DamagedRun) bool { return d.Run.ID == run.ID }
+					reported := slices.ContainsFunc(report.Damaged, isRun)
+					if err != nil && !(errors.Is(err, ErrDamaged) && reported && isPack(id)) {
+						t.Errorf("run %d: %v; reported: %v", run.Number, err, reported)
+					}
+				}
+				for _, f := range history {
+					m.backUp(f)
+				}
+				check(t, verifyAll(m.open(), slices.Concat(history, history), 1, 2, 3, 4))
+			})
+		}
+	}
+}
+
+func TestNewRunReplacesLostPack(t *testing.T) {
+	base, f := newMemory(), files{"b/a": "1"}
+	base.backUp(f)
+	for _, pack := range append(base.names("p"), base.names("q")...) {
+		m := base.clone()
+		delete(m.blobs, pack)
+		m.backUp(f)
+		check(t, verifyAll(m.open(), []files{f, f}, 1, 2))
+	}
+}
+
+func TestRunReplacesChunkListThatItFindsDamaged(t *testing.T) {
+	m, body := newMemory(), noise(4<<20+1)
+	w := must(m.open().Begin(ctx, "cluster", m.now))
+	id := must(w.WriteContent(ctx, strings.NewReader(body), -1))
+	check(t, w.Checkpoint(ctx))
+	list, _ := must(id.parse()).IndexObjectID()
+	chunk, _, _ := list.ContentID()
+	info := must(w.r.contents.ContentInfo(ctx, chunk))
+	m.flip(info.PackBlobID, int(info.PackOffset))
+	w = must(m.open().Begin(ctx, "cluster", m.now))
+	if must(w.HasContent(ctx, id)) {
+		t.Error("damaged content is present")
+	}
+	check(t, writeFiles(w, files{"b/a": body}))
+	run := must(w.Commit(ctx, Outcome{}))
+	check(t, verifyRun(m.open(), run, files{"b/a": body}))
+}
+
+func TestPassingFaultsDropNothing(t *testing.T) {
+	for _, faulty := range []string{"entry", "size", "read", "bytes"} {
+		m := newMemory()
+		m.backUp(files{"b/a": "1"})
+		before, failed := m.names(""), false
+		m.hook = func(op string, id blob.ID) error {
+			if id[0] == 'p' && (op == "entry" || op == faulty && !failed) {
+				failed = failed || op == faulty
+				return errInjected
+			}
+			return nil
+		}
+		m.open().Begin(ctx, "cluster", m.now)
+		if !failed || !slices.Equal(before, m.names("")) {
+			t.Errorf("%s: injected: %v; blobs %v became %v", faulty, failed, before, m.names(""))
+		}
+	}
+}
+
+func TestCheckContinuesAfterUnreadablePack(t *testing.T) {
+	m := newMemory()
+	m.backUp(files{"b/a": "1"})
+	bad := m.names("p")[0]
+	m.backUp(files{"b/a": "2"})
+	m.hook = func(op string, id blob.ID) error {
+		if op == "read" && id == bad {
+			return syscall.EIO
+		}
+		return nil
+	}
+	report, err := m.open().Check(ctx, nil)
+	wantError(t, err, ErrDamaged)
+	if len(report.Damaged) != 1 || !slices.Equal(report.Damaged[0].Paths, []string{"current/b/a"}) {
+		t.Errorf("report: %+v", report)
+	}
+}
+
+func TestLostIndex(t *testing.T) {
+	m, f := newMemory(), files{"b/a": "1"}
+	m.backUp(f)
+	for _, id := range m.names(indexPrefix) {
+		delete(m.blobs, id)
+	}
+	check(t, verifyRun(m.open(), must(m.open().Runs(ctx))[0], f))
+	for _, id := range m.names(indexPrefix) {
+		delete(m.blobs, id)
+		delete(m.blobs, copyPrefix+id)
+	}
+	wantError(t, errorOf(m.open().Check(ctx, nil)), ErrNoRuns)
+	wantError(t, errorOf(m.open().Prune(ctx, 1)), ErrNoRuns)
+}
+
+func TestLostKeysOnReadOnlyMedium(t *testing.T) {
+	m, f := newMemory(), files{"b/a": "1"}
+	run := m.backUp(f)
+	delete(m.blobs, keysBlob)
+	r := must(openRepository(ctx, m, Options{Passphrase: passphrase, ReadOnly: true}, false, time.Now))
+	check(t, verifyRun(r, run, f))
+	m.hook = func(op string, _ blob.ID) error { return map[string]error{"write": syscall.EROFS}[op] }
+	wantError(t, errorOf(m.open().Check(ctx, nil)), ErrDamaged)
+	m.hook = noFaults
+	wantError(t, errorOf(m.connect(true)), ErrExists)
+	check(t, verifyAll(m.open(), []files{f}, 1))
+}
+
+// interruptEverywhere runs a command on copies of base, and makes each of its operations in turn the point at which the
+// process dies, the destination fills up, or a single request fails.
+func interruptEverywhere(t *testing.T, base *memory, command func(*Repository) error,
+	verify func(*memory, error) error) {
+	for _, mode := range []string{"killed", "full", "once"} {
+		for at, reached := 1, true; reached; at++ {
+			m, n := base.clone(), 0
+			m.hook = func(op string, _ blob.ID) error {
+				counts := op == "write" || op == "remove" && mode != "full" ||
+					mode == "once" && op != "entry" && op != "bytes"
+				if counts {
+					n++
+				}
+				if counts && (n == at || n > at && mode != "once") {
+					return errInjected
+				}
+				return nil
+			}
+			r, err := m.connect(false)
+			if err == nil {
+				err = command(r)
+			}
+			reached, m.hook = n >= at, noFaults
+			if err != nil {
+				wantError(t, err, errInjected)
+			}
+			if err := verify(m, err); err != nil {
+				t.Fatalf("%s at operation %d: %v", mode, at, err)
+			}
+		}
+	}
+}
+
+func TestInterruptedFirstRun(t *testing.T) {
+	f := files{"b/a": "1"}
+	command := func(r *Repository) error { return errorOf(backUp(r, f, Outcome{Complete: true})) }
+	interruptEverywhere(t, newMemory(), command, func(m *memory, _ error) error {
+		if r, err := m.connect(true); !errors.Is(err, ErrExists) {
+			check(t, command(must(r, err)))
+		}
+		return verifyAll(m.open(), []files{f}, 1)
+	})
+}
+
+func TestInterruptedRun(t *testing.T) {
+	testtier.SkipSlow(t)
+	base, f := newMemory(), files{"b/a": "1", "b/b": "2"}
+	history := []files{{"b/a": "1", "b/old": "0"}, f, f}
+	first := base.backUp(history[0])
+	base.flip(base.names("p")[0], 0) // the run has to move this pack's chunks
+	wantError(t, errorOf(base.open().Check(ctx, nil)), ErrDamaged)
+	command := func(r *Repository) error { return errorOf(backUp(r, f, Outcome{Keep: []RunID{first.ID}})) }
+	interruptEverywhere(t, base, command, func(m *memory, err error) error {
+		r := m.open()
+		if runs := must(r.Runs(ctx)); runs[0].Kept != (len(runs) == 2) || err == nil && len(runs) != 2 {
+			return fmt.Errorf("runs: %+v", runs)
+		}
+		return errors.Join(verifyRun(r, first, history[0]), command(r), verifyAll(m.open(), history, 1, 2))
+	})
+}
+
+func TestInterruptedPrune(t *testing.T) {
+	testtier.SkipSlow(t)
+	base := newMemory()
+	history := []files{{"b/a": "1", "b/old": noise(50 << 10)}, {"b/a": "1", "b/b": "2"}}
+	for _, f := range history {
+		base.backUp(f)
+	}
+	command := func(r *Repository) error { return errorOf(r.Prune(ctx, 1)) }
+	for range 3 { // these delete chunks, repack, and remove packs
+		base.advance(day)
+		interruptEverywhere(t, base, command, func(m *memory, _ error) error {
+			err := verifyAll(m.open(), history, 2)
+			m.advance(5 * day)
+			return errors.Join(err, command(m.open()), verifyAll(m.open(), history, 2))
+		})
+		check(t, command(base.open()))
+	}
+	if base.totalSize("p") > 20<<10 {
+		t.Errorf("no space was freed: %v", slices.Sorted(maps.Keys(base.blobs)))
+	}
+}
+
+// TestFailedListingEndsRun covers the listing of the index, which Kopia retries without limit.
+func TestFailedListingEndsRun(t *testing.T) {
+	m := newMemory()
+	w := must(m.open().Begin(ctx, "cluster", m.now))
+	m.hook = func(op string, _ blob.ID) error { return map[string]error{"list": errInjected}[op] }
+	m.advance(time.Hour)
+	wantError(t, errorOf(w.Commit(ctx, Outcome{})), errInjected)
+}

@@ -1,0 +1,176 @@
+package repository
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kopia/kopia/repo/blob"
+
+	"granary/sim/testtier"
+)
+
+func TestRetention(t *testing.T) {
+	m := newMemory()
+	add := func(complete bool, keep ...RunID) RunID {
+		m.advance(-day) // the order must not depend on the clock
+		return must(backUp(m.open(), files{"b/a": "1"}, Outcome{Complete: complete, Keep: keep})).ID
+	}
+	prune := func(keep int, want ...int) {
+		t.Helper()
+		report := must(m.open().Prune(ctx, keep))
+		got := numbers(must(m.open().Runs(ctx)))
+		if !slices.Equal(got, want) || !slices.Equal(numbers(report.Remaining), want) {
+			t.Fatalf("runs %v remain, reported %v, want %v", got, numbers(report.Remaining), want)
+		}
+	}
+	first := add(true)
+	add(false, first)
+	check(t, m.open().Release(ctx, first))
+	add(false, first)
+	add(false, first)
+	for _, complete := range []bool{true, true, true, false, false, false} {
+		add(complete, "a lost run")
+	}
+	prune(2, 1, 4, 6, 7, 9, 10)
+	prune(1, 1, 4, 7, 10)
+	check(t, m.open().Release(ctx, first))
+	prune(1, 7, 10)
+	if _, err := m.open().Prune(ctx, 0); err == nil {
+		t.Error("pruned all runs")
+	}
+}
+
+func TestPruneWithLostContent(t *testing.T) {
+	m := newMemory()
+	history := []files{{"b/a": noise(100 << 10)}, {"b/a": "lost"}, {"b/a": "new"}}
+	m.backUp(history[0])
+	old := m.names("p")[0]
+	m.backUp(history[1])
+	delete(m.blobs, slices.DeleteFunc(m.names("p"), func(id blob.ID) bool { return id == old })[0])
+	wantError(t, errorOf(m.open().Prune(ctx, 1)), ErrDamaged)
+	m.backUp(history[2])
+	m.pruneDaily(2)
+	report, _ := m.open().Check(ctx, nil)
+	if m.blobs[old] != nil || len(report.Damaged) != 1 || report.Damaged[0].Run.Number != 2 {
+		t.Errorf("packs %v, report %+v", m.names("p"), report)
+	}
+	must(m.open().Prune(ctx, 1))
+	check(t, verifyAll(m.open(), history, 3))
+}
+
+func TestPruneRevivesReturnedPack(t *testing.T) {
+	m := newMemory()
+	history := []files{{"b/a": "1"}, {"b/a": "2"}}
+	m.backUp(history[0])
+	pack := m.names("p")[0]
+	data := m.blobs[pack]
+	delete(m.blobs, pack)
+	m.backUp(history[1])
+	m.blobs[pack] = data
+	m.pruneDaily(2)
+	check(t, verifyAll(m.open(), history, 1, 2))
+}
+
+func TestPruneSparesContentOfLostFolder(t *testing.T) {
+	m, f := newMemory(), files{"b/a": "1"}
+	run := m.backUp(f)
+	r := m.open()
+	root, _, _ := must(r.loadCatalog(ctx)).runs[0].root.Object.ContentID()
+	info := must(r.contents.ContentInfo(ctx, root))
+	m.flip(info.PackBlobID, int(info.PackOffset))
+	m.pruneDaily(1)
+	check(t, verifyRun(m.open(), run, f))
+}
+
+func TestPruneSparesUnindexedAndForeignFiles(t *testing.T) {
+	m := newMemory()
+	r := m.open()
+	must(copyToObject(ctx, r.objects, strings.NewReader("1"), 1))
+	check(t, r.contents.Flush(ctx))
+	index := m.names(indexPrefix)[0]
+	m.backUp(files{"b/a": "1"})
+	delete(m.blobs, index)
+	delete(m.blobs, copyPrefix+index)
+	m.blobs["photo.jpg"] = []byte("not ours")
+	m.pruneDaily(1)
+	if len(m.names("p")) != 2 {
+		t.Errorf("left %v", m.names("p"))
+	}
+}
+
+// TestSafetyMargins prunes from another machine, whose clock is ahead, while a run is in progress. The run reuses
+// content of a pruned run, and has written a pack without an index.
+func TestSafetyMargins(t *testing.T) {
+	m := newMemory()
+	history := []files{{"b/a": "1"}, {"b/a": "2"}, {"b/a": "1", "b/b": "3"}}
+	m.backUp(history[0])
+	m.backUp(history[1])
+	w := must(m.open().Begin(ctx, "cluster", m.now))
+	check(t, writeFiles(w, history[2]))
+	w.r.contents.DisableIndexFlush(ctx)
+	check(t, w.r.contents.Flush(ctx))
+	w.r.contents.EnableIndexFlush(ctx)
+	m.advance(3 * day)
+	for _, ahead := range []time.Duration{0, 0, 100 * day} {
+		m.advance(2 * time.Hour)
+		now := func() time.Time { return m.now.Add(ahead) }
+		must(must(openRepository(ctx, m, Options{Passphrase: passphrase}, false, now)).Prune(ctx, 1))
+	}
+	must(w.Commit(ctx, Outcome{Complete: true}))
+	m.pruneDaily(1)
+	check(t, verifyAll(m.open(), history, 3))
+}
+
+func TestClockSetBackAfterPrune(t *testing.T) {
+	m := newMemory()
+	history := []files{{"b/a": "1"}, {"b/a": "2", "b/folder/": ""}, {"b/a": "1"}}
+	m.backUp(history[0])
+	m.backUp(history[1])
+	m.pruneDaily(1)
+	m.advance(-30 * day)
+	m.backUp(history[2])
+	check(t, verifyAll(m.open(), history, 2, 3))
+	m.pruneDaily(1)
+	check(t, verifyAll(m.open(), history, 3))
+}
+
+// TestManyNights runs until Kopia has merged a range of epochs. Content disappears and returns at random, and every
+// third prune is killed.
+func TestManyNights(t *testing.T) {
+	testtier.SkipSlow(t)
+	m, random := newMemory(), rand.New(rand.NewPCG(1, 2))
+	var history []files
+	for night := 1; night <= 70; night++ {
+		f := files{}
+		for i := range 4 {
+			f[fmt.Sprint("b/", i)] = strings.Repeat(fmt.Sprint(100+random.IntN(40)), 7000)
+		}
+		history = append(history, f)
+		m.advance(day)
+		m.backUp(f)
+		changesLeft := random.IntN(30)
+		m.hook = func(op string, _ blob.ID) error {
+			if night%3 == 0 && (op == "write" || op == "remove") {
+				changesLeft--
+			}
+			if changesLeft < 0 {
+				return errInjected
+			}
+			return nil
+		}
+		if _, err := m.open().Prune(ctx, 2); err != nil {
+			wantError(t, err, errInjected)
+		}
+		m.hook = noFaults
+		check(t, verifyAll(m.open(), history, max(1, night-1), night))
+	}
+	m.pruneDaily(2)
+	if len(m.names("xr")) == 0 || len(m.names("xn")) > 80 || len(m.names("s")) > 0 ||
+		m.totalSize("p")+m.totalSize("q") > 400<<10 {
+		t.Errorf("%d bytes in %v", m.totalSize(""), m.names(""))
+	}
+}

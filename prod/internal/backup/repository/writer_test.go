@@ -1,0 +1,164 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/iotest"
+
+	"github.com/kopia/kopia/repo/blob"
+)
+
+func TestBadBodies(t *testing.T) {
+	m := newMemory()
+	w := must(m.open().Begin(ctx, "cluster", m.now))
+	for _, body := range []io.Reader{strings.NewReader("abc"), strings.NewReader("abcde"),
+		io.MultiReader(strings.NewReader("abcd"), iotest.ErrReader(io.ErrUnexpectedEOF))} {
+		if _, err := w.WriteContent(ctx, body, 4); !errors.As(err, new(*SourceError)) {
+			t.Errorf("got %v, want a SourceError", err)
+		}
+	}
+	must(w.Commit(ctx, Outcome{Summary: []byte(`{"unsaved":3}`)}))
+	run := must(m.open().Runs(ctx))[0]
+	if run.Complete || run.Cluster != "cluster" || string(run.Summary) != `{"unsaved":3}` {
+		t.Errorf("stored %+v", run)
+	}
+}
+
+func TestFailedWritePreventsCommit(t *testing.T) {
+	m := newMemory()
+	w := must(m.open().Begin(ctx, "cluster", m.now))
+	m.hook = func(string, blob.ID) error { return errInjected }
+	wantError(t, errorOf(w.WriteContent(ctx, strings.NewReader("a"), 1)), errInjected)
+	m.hook = noFaults
+	wantError(t, errorOf(w.Commit(ctx, Outcome{Complete: true})), errInjected)
+}
+
+func TestOverwriteWithEqualSizeAndDate(t *testing.T) {
+	m := newMemory()
+	large := noise(4<<20 + 1)
+	history := []files{{"b/a": large + "old"}, {"b/a": large + "new"}}
+	m.backUp(history[0])
+	w := must(m.open().Begin(ctx, "cluster", m.now))
+	id := must(w.WriteContent(ctx, strings.NewReader(history[0]["b/a"]), -1))
+	for i, f := range history {
+		if got := must(w.MatchContent(ctx, id, strings.NewReader(f["b/a"]), -1)); got != (i == 0) {
+			t.Errorf("version %d matches: %v", i, got)
+		}
+	}
+	if w.StoredBytes() > 0 {
+		t.Errorf("stored %d bytes", w.StoredBytes())
+	}
+	m.backUp(history[1])
+	check(t, verifyAll(m.open(), history, 1, 2))
+}
+
+func TestResume(t *testing.T) {
+	m := newMemory()
+	m.backUp(files{"b/a": "a"})
+	for attempt, count := range []int{8, 2} {
+		interruptible, cancel := context.WithCancel(ctx)
+		w := must(m.open().Begin(interruptible, "cluster", m.now))
+		list := must(w.CreateFile(interruptible, "lists/b"))
+		check(t, w.Checkpoint(ctx))
+		var wg sync.WaitGroup
+		for i := range count {
+			wg.Go(func() {
+				must(0, w.Checkpoint(ctx))
+				fmt.Fprintln(list, must(w.WriteContent(interruptible, strings.NewReader(fmt.Sprint(attempt, i)), -1)))
+			})
+		}
+		wg.Wait()
+		cancel()
+		check(t, w.Checkpoint(ctx))
+	}
+	m.pruneDaily(1)
+
+	r := m.open()
+	w := must(r.Begin(ctx, "cluster", m.now))
+	var counts []int
+	var ids []string
+	for _, checkpoint := range must(r.Checkpoints(ctx)) {
+		wantError(t, errorOf(r.OpenFile(ctx, checkpoint, "other")), fs.ErrNotExist)
+		lines := strings.Fields(must(readAll(r.OpenFile(ctx, checkpoint, must(r.ListFiles(ctx, checkpoint))[0]))))
+		counts, ids = append(counts, len(lines)), append(ids, lines...)
+	}
+	isPresent := func(id string) bool { return must(w.HasContent(ctx, ContentID(id))) }
+	if lost := slices.DeleteFunc(slices.Clone(ids), isPresent); len(lost) > 0 || !slices.Equal(counts, []int{2, 8}) {
+		t.Fatalf("the checkpoints have %v lines, and have lost %v", counts, lost)
+	}
+	must(w.Commit(ctx, Outcome{Complete: true}))
+	m.pruneDaily(1)
+	w = must(m.open().Begin(ctx, "cluster", m.now))
+	if slices.ContainsFunc(ids, isPresent) || len(must(w.r.findRecords(ctx, checkpointType))) > 0 {
+		t.Error("obsolete checkpoints remain")
+	}
+}
+
+// TestOnlyPruneDeletes exceeds Kopia's thresholds for retention, and for compacting manifests and epochs.
+func TestOnlyPruneDeletes(t *testing.T) {
+	m := newMemory()
+	m.hook = func(op string, id blob.ID) error {
+		if op == "remove" && id[0] != 's' || op == "write" && m.blobs[id] != nil {
+			t.Errorf("%s %s", op, id)
+		}
+		return nil
+	}
+	var history []files
+	for i := range 17 {
+		history = append(history, files{"b/a": fmt.Sprint(i)})
+		w := must(m.open().Begin(ctx, "cluster", m.now))
+		check(t, writeFiles(w, history[i]))
+		m.advance(day)
+		check(t, w.Checkpoint(ctx))
+		must(w.Commit(ctx, Outcome{Complete: true}))
+	}
+	check(t, verifyAll(m.open(), history, 1, 2, 9, 17))
+}
+
+func TestFewRequests(t *testing.T) {
+	m, f := newMemory(), files{}
+	var run Run
+	for night := range 3 { // the last run alternates between three packs
+		for i := night; i < 1500; i += 3 {
+			f[fmt.Sprintf("b/%04d", i)] = noise(1024)
+		}
+		run = m.backUp(f)
+	}
+	r, reads := m.open(), map[blob.ID]int{}
+	m.hook = func(op string, id blob.ID) error {
+		if op == "read" && id[0] == 'p' {
+			reads[id]++
+		}
+		return nil
+	}
+	check(t, verifyRun(r, run, f))
+	if slices.Max(slices.Collect(maps.Values(reads))) > 3 {
+		t.Errorf("requests to restore: %v", reads)
+	}
+	clear(reads)
+	must(m.open().Check(ctx, nil))
+	if !slices.Equal(slices.Collect(maps.Values(reads)), []int{1, 1, 1}) {
+		t.Errorf("requests to check: %v", reads)
+	}
+}
+
+func TestReadHasNoGapAfterFault(t *testing.T) {
+	m := newMemory()
+	w := must(m.open().Begin(ctx, "cluster", m.now))
+	id := must(w.WriteContent(ctx, strings.NewReader(noise(5<<20)), -1))
+	check(t, w.Checkpoint(ctx))
+	in := must(m.open().OpenContent(ctx, id))
+	must(in.Read(make([]byte, 1)))
+	m.hook = func(string, blob.ID) error { return errInjected }
+	wantError(t, errorOf(io.ReadAll(in)), errInjected)
+	m.hook = noFaults
+	wantError(t, errorOf(io.ReadAll(in)), errInjected)
+}
