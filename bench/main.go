@@ -40,6 +40,7 @@ var commands = []harness.Command{
 	{Name: "hostile", Main: hostile.Main, Summary: "test latency and restarts among 10,000 hostile connections"},
 	{Name: "identity", Main: identity.Main, Summary: "measure the CPU time of 10,000 users and temporary credentials"},
 	{Name: "import", Main: importer.Main, Summary: "test an import from granary or Garage that is killed twice"},
+	{Name: "slow-line", Main: importer.SlowLineMain, Summary: "measure replication, import and backup at 2 Mbit/s"},
 	{Name: "k2v", Main: k2v.Main, Summary: "measure K2V inserts, reads, batches, listings and polls"},
 	{Name: "load", Main: load.Main, Summary: "measure S3 throughput, latency, CPU time and memory"},
 	{Name: "model", Main: model.Main, Summary: "compare three nodes with the reference model"},

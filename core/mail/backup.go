@@ -144,9 +144,7 @@ func usersOf(directory *archiveFile) (users []TransferResult, err error) {
 
 // listPartitions returns the partition keys in the index, which lags behind, and the given ones, sorted.
 func (b *bucketClient) listPartitions(ctx context.Context, known ...string) ([]string, error) {
-	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	keys, err := b.k2v.ListPartitionKeys(ctx)
+	keys, err := b.bulkK2V(requestTimeout).ListPartitionKeys(ctx)
 	return slices.Compact(slices.Sorted(slices.Values(append(keys, known...)))), err
 }
 

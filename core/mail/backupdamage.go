@@ -62,12 +62,11 @@ func (b *bucketClient) findSuspectMessages(ctx context.Context, objects map[stri
 
 // countSummaries returns the number of summaries in each partition, according to the K2V index.
 func (b *bucketClient) countSummaries(ctx context.Context) (map[string]int64, error) {
-	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
-	defer cancel()
+	k2v := b.bulkK2V(requestTimeout)
 	counts := map[string]int64{}
 	for page := (client.IndexPage{More: true}); page.More; {
 		var err error
-		if page, err = b.k2v.ReadIndex(ctx, client.Search{Prefix: "summary/", Start: page.NextStart}); err != nil {
+		if page, err = k2v.ReadIndex(ctx, client.Search{Prefix: "summary/", Start: page.NextStart}); err != nil {
 			return nil, err
 		}
 		for _, p := range page.Partitions {

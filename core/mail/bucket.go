@@ -13,6 +13,7 @@ import (
 	"granary/core/api/k2v/client"
 	"granary/core/lib/codec"
 	"granary/core/rt"
+	"granary/core/rt/outbound"
 	s3client "granary/core/s3/client"
 )
 
@@ -49,6 +50,14 @@ func (b *bucketClient) withoutReserve() *bucketClient {
 	return &plain
 }
 
+// bulkK2V returns a client for large transfers, whose requests time out only if they make no progress. Writes to a live
+// account must not use it, because staleWriteWindow relies on their fixed timeout.
+func (b *bucketClient) bulkK2V(stallTimeout time.Duration) *client.Client {
+	c := b.k2v
+	c.HTTP = outbound.WithStallTimeout(b.env, c.HTTP, stallTimeout)
+	return &c
+}
+
 // itemSearch returns a K2V search for a single item. It includes tombstones, because overwriting a deleted
 // item requires its causality token.
 func itemSearch(pk, sk string) client.Search {
@@ -58,9 +67,7 @@ func itemSearch(pk, sk string) client.Search {
 // readBatch runs K2V searches against a read quorum and returns the items of each. It follows pagination when
 // a response is truncated.
 func (b *bucketClient) readBatch(ctx context.Context, searches ...client.Search) ([][]client.Item, error) {
-	request, cancel := b.env.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	found, err := b.k2v.ReadBatch(request, searches)
+	found, err := b.bulkK2V(requestTimeout).ReadBatch(ctx, searches)
 	if err == nil && len(found) != len(searches) {
 		err = fmt.Errorf("K2V returned %d results for %d searches", len(found), len(searches))
 	}

@@ -226,10 +226,7 @@ func (b *bucketClient) restoreMailboxItems(ctx context.Context, f *archiveFile, 
 // storeArchiveFile writes the items of f to the bucket, and then its objects.
 func (b *bucketClient) storeArchiveFile(ctx context.Context, f *archiveFile) error {
 	for part := range slices.Chunk(f.items, 500) {
-		request, cancel := b.env.WithTimeout(ctx, 4*requestTimeout)
-		err := b.k2v.Replace(request, part)
-		cancel()
-		if err != nil {
+		if err := b.bulkK2V(4*requestTimeout).Replace(ctx, part); err != nil {
 			return err
 		}
 	}

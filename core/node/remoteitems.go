@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"granary/core/api/k2v/client"
 	"granary/core/rt"
@@ -14,19 +13,16 @@ import (
 	"granary/core/store/k2v"
 )
 
-// remoteItemsTimeout bounds the transfer of one page of items, which has up to about 8 MiB.
-const remoteItemsTimeout = 5 * time.Minute
-
 // remoteItems implements replication.RemoteItems with the K2V client, which is in a higher layer than
 // replication.
 type remoteItems struct {
-	env    rt.Env
 	client client.Client
 }
 
 func remoteItemsDialer(env rt.Env) func(bucket.ReplicationTarget, outbound.Client) replication.RemoteItems {
 	return func(to bucket.ReplicationTarget, http outbound.Client) replication.RemoteItems {
-		return &remoteItems{env, client.Client{HTTP: http, Endpoint: to.K2VEndpoint, Bucket: to.Bucket,
+		http = outbound.WithStallTimeout(env, http, outbound.StallTimeout)
+		return &remoteItems{client.Client{HTTP: http, Endpoint: to.K2VEndpoint, Bucket: to.Bucket,
 			Region: cmp.Or(to.Region, "us-east-1"), Key: auth.KeyID(to.Key), Secret: auth.Secret(to.Secret),
 			Now: env.Wall}}
 	}
@@ -34,8 +30,6 @@ func remoteItemsDialer(env rt.Env) func(bucket.ReplicationTarget, outbound.Clien
 
 // Replace implements replication.RemoteItems.
 func (r *remoteItems) Replace(ctx context.Context, pk string, items []k2v.Item) error {
-	ctx, cancel := r.env.WithTimeout(ctx, remoteItemsTimeout)
-	defer cancel()
 	entries := make([]client.Entry, len(items))
 	for i, item := range items {
 		entries[i] = client.Entry{PK: pk, SK: item.SortKey}
@@ -48,8 +42,6 @@ func (r *remoteItems) Replace(ctx context.Context, pk string, items []k2v.Item) 
 
 // ListSortKeys implements replication.RemoteItems.
 func (r *remoteItems) ListSortKeys(ctx context.Context, pk, start string) (keys []string, next string, err error) {
-	ctx, cancel := r.env.WithTimeout(ctx, remoteItemsTimeout)
-	defer cancel()
 	items, next, err := r.client.ReadPage(ctx, pk, start)
 	for _, item := range items {
 		keys = append(keys, item.SortKey)

@@ -5,6 +5,8 @@
 // The source is another granary, or a real Garage if -garage is given. In that case the objects are read with
 // an access key that was imported from Garage, and one more command moves the rest of it: a bucket with only a
 // local name, K2V items, a quota and a website.
+//
+// The package also implements "bench slow-line"; see SlowLineMain.
 package importer
 
 import (

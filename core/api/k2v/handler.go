@@ -185,6 +185,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.received != nil {
 		c.received.Release()
 	}
+	if c.caller != nil && !c.interrupter.Interrupted() {
+		intake.AllowSlowDrain(w)
+	}
 
 	entry := c.auditEntry()
 	h.Tracer.FinishRequest(c.timing, &entry)

@@ -25,10 +25,11 @@ type exchange struct {
 	r *request.Request
 	a *access.Authorization // nil until the request is authorized
 
-	timedWriter timing.ResponseWriter // the writer below w
-	running     bool                  // all checks have passed and the operation has started
-	wrapsErrors bool                  // errors have the ErrorResponse form of STS and S3 Control
-	stsResponse *sts.Response         // nil unless the request is for STS
+	timedWriter   timing.ResponseWriter // the writer below w
+	authenticated bool                  // the request has a valid signature
+	running       bool                  // all checks have passed and the operation has started
+	wrapsErrors   bool                  // errors have the ErrorResponse form of STS and S3 Control
+	stsResponse   *sts.Response         // nil unless the request is for STS
 }
 
 // newExchange starts the timing and throttling of a request, and sets the headers that every response has.
@@ -97,6 +98,7 @@ func (exc *exchange) serveOperation() error {
 	if err != nil {
 		return err
 	}
+	exc.authenticated = who != nil
 	if exc.r.Offline != nil { // without a lease, the caller cannot be resolved again
 		err = exc.applyClientRateLimit(who)
 	} else {

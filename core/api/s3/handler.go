@@ -175,6 +175,9 @@ func (h *Handler) ServeSubrequest(w http.ResponseWriter, r *http.Request, offlin
 	if err != nil {
 		err = x.sendError(err)
 	}
+	if x.authenticated && !x.w.Interrupted() {
+		intake.AllowSlowDrain(w)
+	}
 
 	x.recordRequest()
 	x.r.Release()

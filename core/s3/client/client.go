@@ -2,7 +2,8 @@
 //
 // A [Bucket] makes path-style requests signed with Signature Version 4. It streams request bodies, and
 // verifies each upload against the MD5 or CRC-64/NVME in the response. It never retries, because only the
-// caller knows which requests are safe to repeat, and when.
+// caller knows which requests are safe to repeat, and when. A request may take any time, but fails with
+// [outbound.ErrStalled] if it stops making progress.
 //
 // Some stores ignore a sub-resource that they lack, and apply the request to the object or bucket itself. Every
 // response must therefore be the document that was requested (see [ErrUnexpectedDocument]), and the tags or
@@ -28,15 +29,9 @@ import (
 	"granary/core/s3/auth"
 )
 
-const (
-	// responseDocumentMax limits a response body that is read into memory. It is enough for a listing of
-	// 1,000 versions that each have the longest key and four former keys, all three times as long in URL encoding.
-	responseDocumentMax = 20 << 20
-	// The timeout of a request is requestTimeoutBase plus the time to transfer its content at
-	// transferRateMin.
-	requestTimeoutBase = 2 * time.Minute
-	transferRateMin    = 64 << 10 // bytes per second
-)
+// responseDocumentMax limits a response body that is read into memory. It is enough for a listing of
+// 1,000 versions that each have the longest key and four former keys, all three times as long in URL encoding.
+const responseDocumentMax = 20 << 20
 
 // Bucket is a client for one bucket on a remote S3 endpoint. Env, HTTP, Endpoint and Name are required. It is
 // safe for concurrent use.
@@ -140,12 +135,11 @@ func IsUnsupported(err error) bool {
 
 // request describes an S3 request on the bucket or, if key is not empty, on an object.
 type request struct {
-	method, key  string
-	query        url.Values
-	header       http.Header
-	body         io.Reader // may be nil
-	size         int64     // length of body
-	responseSize int64     // expected length of object content in the response
+	method, key string
+	query       url.Values
+	header      http.Header
+	body        io.Reader // may be nil
+	size        int64     // length of body
 }
 
 // doRequest signs and sends a request, and passes a successful response to handle, which may be nil and must
@@ -156,16 +150,12 @@ func (b *Bucket) doRequest(ctx context.Context, q request, handle func(*http.Res
 	if b.RefuseDotSegments && hasDotSegment(q.key) {
 		return fmt.Errorf("%s: %w", b.describeRequest(q), ErrDotSegment)
 	}
-	transferTime := time.Duration(max(q.size, q.responseSize)/transferRateMin) * time.Second
-	ctx, cancel := b.Env.WithTimeout(ctx, requestTimeoutBase+transferTime)
-	defer cancel()
-
 	r, sent, err := b.newSignedRequest(ctx, q)
 	if err != nil {
 		return err
 	}
 
-	resp, err := b.HTTP.Do(r)
+	resp, err := outbound.WithStallTimeout(b.Env, b.HTTP, outbound.StallTimeout).Do(r)
 	if err == nil {
 		err = b.handleResponse(q, resp, handle)
 		resp.Body.Close()

@@ -11,7 +11,7 @@ import (
 //
 // Errors: ErrLength if it is larger than sizeMax bytes.
 func (b *Bucket) Get(ctx context.Context, key string, sizeMax int64) (content []byte, err error) {
-	err = b.doRequest(ctx, request{method: http.MethodGet, key: key, responseSize: sizeMax},
+	err = b.doRequest(ctx, request{method: http.MethodGet, key: key},
 		func(answer *http.Response) error {
 			if answer.ContentLength < 0 || answer.ContentLength > sizeMax {
 				return fmt.Errorf("%w: %d bytes, the limit is %d", ErrLength, answer.ContentLength, sizeMax)

@@ -107,8 +107,8 @@ func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use fun
 		h.Set("Range", fmt.Sprintf("bytes=%d-%d", off, off+n-1))
 	}
 
-	return b.doRequest(ctx, request{method: http.MethodGet, key: v.Key, query: versionQuery(v.VersionId), header: h,
-		responseSize: n}, func(answer *http.Response) error {
+	q := request{method: http.MethodGet, key: v.Key, query: versionQuery(v.VersionId), header: h}
+	return b.doRequest(ctx, q, func(answer *http.Response) error {
 		// SeaweedFS would evaluate If-Match against the current version, and not against the requested one.
 		if v.VersionId == "null" && v.ETag != "" && parsePutResult(answer.Header).ETag != v.ETag {
 			return &Error{Op: fmt.Sprintf("GET %q", v.Key), Status: http.StatusPreconditionFailed,

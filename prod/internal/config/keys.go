@@ -124,7 +124,7 @@ func (c *Config) keySpecs() []keySpec {
 		{"s3.header_timeout", &c.S3.HeaderTimeout,
 			"Timeout for receiving a request's headers."},
 		{"s3.stall_timeout", &c.S3.StallTimeout,
-			"A client that neither sends nor receives data for this long is disconnected."},
+			"In this time, an upload must send some data, and a download must average 128 KiB."},
 		{"s3.idle_timeout", &c.S3.IdleTimeout,
 			"How long an idle connection stays open between requests."},
 		{"s3.max_connections", &c.S3.MaxConnections,

@@ -43,7 +43,8 @@ const (
 // retryBackoff is the delay before a failed request is retried. The importer gives up once it reaches Max.
 var retryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
 
-// RateMin is the lowest supported rate limit, in bytes per second. Slower requests would fail.
+// RateMin is the lowest supported rate limit, in bytes per second. Some stores disconnect a client
+// that reads more slowly than each worker then does.
 const RateMin = workers * 64 << 10
 
 // BucketTask describes the import of one bucket.

@@ -14,6 +14,7 @@ import (
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
 	k2v "granary/core/api/k2v/client"
+	"granary/core/rt/outbound"
 	"granary/core/s3/auth"
 	k2vstore "granary/core/store/k2v"
 )
@@ -21,7 +22,6 @@ import (
 const (
 	itemPageMax       = 200     // items that are read from the source in one request
 	itemBatchBytesMax = 4 << 20 // size of the values that are written in one request
-	itemTimeout       = 10 * time.Minute
 )
 
 // itemStores holds the K2V clients of one bucket.
@@ -40,7 +40,8 @@ type itemStores struct {
 func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here bucketapi.Bucket) (*itemStores, error) {
 	g := t.move
 	s := &itemStores{shared: here.ReadThrough != nil, hadItems: t.hadItems}
-	s.from = &k2v.Client{HTTP: serverCheck{g.From.HTTP, false}, Endpoint: g.FromK2V, Bucket: from.Name,
+	client := outbound.WithStallTimeout(g.From.Env, g.From.HTTP, outbound.StallTimeout)
+	s.from = &k2v.Client{HTTP: serverCheck{client, false}, Endpoint: g.FromK2V, Bucket: from.Name,
 		Region: cmp.Or(from.Region, "us-east-1"), Key: auth.KeyID(from.Key), Secret: auth.Secret(from.Secret),
 		Now: time.Now}
 
@@ -59,7 +60,7 @@ func (t *garageTask) openItemStores(ctx context.Context, from *Bucket, here buck
 			return nil, err
 		}
 		if err == nil && !k.Disabled && (k.Expires.IsZero() || k.Expires.After(time.Now())) {
-			s.to = &k2v.Client{HTTP: serverCheck{g.From.HTTP, true}, Endpoint: endpoint, Bucket: t.name,
+			s.to = &k2v.Client{HTTP: serverCheck{client, true}, Endpoint: endpoint, Bucket: t.name,
 				Region: g.status.S3.Region, Key: auth.KeyID(k.ID), Secret: auth.Secret(k.Secret), Now: time.Now}
 			return s, nil
 		}
@@ -106,8 +107,6 @@ func (i *Importer) importItems(ctx context.Context, m *BucketTask) error {
 // listPartitions returns the partition keys of both stores. It does not retry, and its errors are permanent, because
 // an endpoint that fails the first request most likely has another address.
 func (s *itemStores) listPartitions(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, itemTimeout)
-	defer cancel()
 	there, err := s.from.ListPartitionKeys(ctx)
 	switch {
 	case err != nil:
@@ -127,20 +126,11 @@ func (s *itemStores) listPartitions(ctx context.Context) ([]string, error) {
 	return slices.Compact(slices.Sorted(slices.Values(append(there, here...)))), nil
 }
 
-// retryItems retries a function that sends K2V requests, which have no timeout of their own.
-func (i *Importer) retryItems(ctx context.Context, f func(context.Context) error) error {
-	return retry(ctx, i.env, func() error {
-		ctx, cancel := context.WithTimeout(ctx, itemTimeout)
-		defer cancel()
-		return f(ctx)
-	})
-}
-
 // forEachItemPage calls visit for the items of a partition key that have a value, a page at a time.
 func (i *Importer) forEachItemPage(ctx context.Context, c *k2v.Client, pk string, visit func([]k2v.Item) error) error {
 	for page := (k2v.SearchResult{More: true}); page.More; {
 		search := k2v.Search{PK: pk, Start: page.NextStart, Limit: itemPageMax}
-		err := i.retryItems(ctx, func(ctx context.Context) error {
+		err := retry(ctx, i.env, func() error {
 			found, err := c.ReadBatch(ctx, []k2v.Search{search})
 			if err == nil && (len(found) != 1 || found[0].More && found[0].NextStart <= search.Start) {
 				err = permanentError{fmt.Errorf("the listing of the partition key %q does not advance", pk)}
@@ -203,7 +193,7 @@ func (i *Importer) syncItems(ctx context.Context, m *BucketTask, pk string, item
 	var err error
 	tooLarge := size > itemBatchBytesMax && len(items) > 1
 	if !tooLarge {
-		err = i.retryItems(ctx, func(ctx context.Context) (err error) {
+		err = retry(ctx, i.env, func() (err error) {
 			copies, err = i.copyItems(ctx, m, pk, items)
 			return err
 		})

@@ -11,9 +11,12 @@ import (
 	"github.com/alecthomas/kong"
 
 	k2v "granary/core/api/k2v/client"
+	"granary/core/rt"
+	"granary/core/rt/outbound"
 	"granary/core/s3/auth"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/sched"
 )
 
 // K2V groups the commands that read and write K2V items.
@@ -52,7 +55,9 @@ type k2vRangeFlags struct {
 // granary env prints, or else from the --dev store in the data directory. wait extends the request timeout
 // for polls.
 func newK2VClient(a *app.App, bucket string, wait time.Duration) (*k2v.Client, error) {
-	c := &k2v.Client{HTTP: &http.Client{Timeout: app.RequestTimeout + wait}, Bucket: bucket, Now: time.Now,
+	env := sched.New(rt.NodeID{}, sched.Options{})
+	client := outbound.WithStallTimeout(env, http.DefaultClient, app.RequestTimeout+wait)
+	c := &k2v.Client{HTTP: client, Bucket: bucket, Now: time.Now,
 		Endpoint: a.Getenv("K2V_ENDPOINT"), Region: a.Getenv("AWS_REGION"),
 		Key:    auth.KeyID(a.Getenv("AWS_ACCESS_KEY_ID")),
 		Secret: auth.Secret(a.Getenv("AWS_SECRET_ACCESS_KEY"))}

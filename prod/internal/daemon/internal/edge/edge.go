@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"granary/core/api/intake"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/sched"
 )
@@ -22,9 +23,20 @@ type Handler struct {
 }
 
 const (
-	// writeChunkSize is the number of bytes that a client must receive within each stall timeout.
+	// writeChunkSize is the size of the pieces in which a response is written.
 	writeChunkSize = 256 << 10
-	// lingerTimeout is how long a client may keep sending a body that the handler did not read.
+	// downloadBytesMin is the number of bytes that a client must receive per stall timeout, on average.
+	downloadBytesMin = 128 << 10
+	// creditMax is the number of stall timeouts that a client can earn by receiving faster. The buffers of kernels and
+	// proxies turn a steady download into bursts of a megabyte or more, with long pauses in between.
+	creditMax = 9
+	// drainBytesMin is the number of bytes of a refused body that an authenticated client must send in each stall
+	// timeout. drainBytesMax exceeds the size of the largest upload.
+	drainBytesMin = 32 << 10
+	drainBytesMax = 6 << 30
+	// flushDrainMax is the number of bytes of a body that net/http may discard itself before it sends the response.
+	flushDrainMax = 256 << 10
+	// lingerTimeout is how long any other client may keep sending a body that the handler did not read.
 	lingerTimeout = 5 * time.Second
 )
 
@@ -35,7 +47,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer inbound.AbortOnPanic(h.Env)
 	s := &deadlineExtendingWriter{ResponseWriter: w, control: http.NewResponseController(w),
 		stallTimeout: h.StallTimeout}
-	s.extendWriteDeadline() // the previous request's deadline may have passed
+	s.extendWriteDeadline(0) // the previous request's deadline may have passed
 	if r.Body == nil || r.Body == http.NoBody {
 		if r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1) {
 			// net/http omits the 100 Continue for an empty body, but botocore waits for it
@@ -46,7 +58,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveBody(s, r)
 	}
 	// Leave time for net/http to flush the rest of the response.
-	s.control.SetWriteDeadline(time.Now().Add(2 * h.StallTimeout))
+	s.control.SetWriteDeadline(time.Now().Add(max(time.Until(s.receivedBy), 0) + 2*h.StallTimeout))
 }
 
 // admitRequest rejects disallowed plain HTTP and oversized headers, and passes other requests to the next
@@ -81,8 +93,29 @@ func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	// Drain the body: closing a connection while the client is still sending resets it, and the response may
 	// be lost.
 	s.control.SetReadDeadline(time.Now().Add(lingerTimeout))
-	if s.control.Flush() == nil {
+	if s.slowDrain {
+		s.drainSlowly(r, !body.started && r.Header.Get("Expect") != "")
+	} else if s.control.Flush() == nil {
 		io.Copy(io.Discard, r.Body)
+	}
+}
+
+// drainSlowly sends the response, and discards the rest of the body for as long as it arrives at the minimum rate. A
+// client that awaits 100 Continue will probably send nothing, so its first byte must arrive by the current deadline.
+func (w *deadlineExtendingWriter) drainSlowly(r *http.Request, awaitsContinue bool) {
+	if !awaitsContinue {
+		pieces := 1 + min(uint64(r.ContentLength), flushDrainMax)/drainBytesMin // an unknown length is negative
+		deadline := time.Now().Add(time.Duration(pieces) * w.stallTimeout)
+		w.control.SetReadDeadline(deadline)
+		w.control.SetWriteDeadline(deadline.Add(w.stallTimeout))
+	}
+	err := w.control.Flush()
+	if err == nil && awaitsContinue {
+		_, err = io.CopyN(io.Discard, r.Body, 1)
+	}
+	for i := 0; err == nil && i < drainBytesMax/drainBytesMin && r.Context().Err() == nil; i++ {
+		w.control.SetReadDeadline(time.Now().Add(w.stallTimeout))
+		_, err = io.CopyN(io.Discard, r.Body, drainBytesMin)
 	}
 }
 
@@ -91,33 +124,43 @@ type deadlineExtendingWriter struct {
 	http.ResponseWriter
 	control       *http.ResponseController
 	stallTimeout  time.Duration
-	readExtended  time.Time // when the read deadline was last extended
-	writeExtended time.Time
+	readDeadline  time.Time
+	writeDeadline time.Time
+	receivedBy    time.Time // when a client at the minimum rate will have received everything written so far
+	slowDrain     bool
 }
+
+var _ intake.SlowDrainer = (*deadlineExtendingWriter)(nil)
+
+// AllowSlowDrain implements intake.SlowDrainer.
+func (w *deadlineExtendingWriter) AllowSlowDrain() { w.slowDrain = true }
 
 // Unwrap returns the underlying writer for http.ResponseController.
 func (w *deadlineExtendingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// shouldExtend reports whether an eighth of the stall timeout has passed since *last, and if so sets *last to
-// now. This limits deadline updates, so that small reads and writes stay cheap.
-func (w *deadlineExtendingWriter) shouldExtend(last *time.Time) bool {
-	now := time.Now()
-	if now.Sub(*last) < w.stallTimeout/8 {
+// shouldExtend reports whether next is at least an eighth of the stall timeout after *deadline, and if so stores it
+// there. This limits deadline updates, so that small reads and writes stay cheap.
+func (w *deadlineExtendingWriter) shouldExtend(deadline *time.Time, next time.Time) bool {
+	if next.Sub(*deadline) < w.stallTimeout/8 {
 		return false
 	}
-	*last = now
+	*deadline = next
 	return true
 }
 
 func (w *deadlineExtendingWriter) extendReadDeadline() {
-	if w.shouldExtend(&w.readExtended) {
-		w.control.SetReadDeadline(w.readExtended.Add(w.stallTimeout))
+	if w.shouldExtend(&w.readDeadline, time.Now().Add(w.stallTimeout)) {
+		w.control.SetReadDeadline(w.readDeadline)
 	}
 }
 
-func (w *deadlineExtendingWriter) extendWriteDeadline() {
-	if w.shouldExtend(&w.writeExtended) {
-		w.control.SetWriteDeadline(w.writeExtended.Add(w.stallTimeout))
+// extendWriteDeadline gives the client the time to receive n more bytes at the minimum rate, and one stall timeout.
+func (w *deadlineExtendingWriter) extendWriteDeadline(n int) {
+	now := time.Now()
+	credit := max(w.receivedBy.Sub(now), 0) + w.stallTimeout/downloadBytesMin*time.Duration(n)
+	w.receivedBy = now.Add(min(credit, creditMax*w.stallTimeout))
+	if w.shouldExtend(&w.writeDeadline, w.receivedBy.Add(w.stallTimeout)) {
+		w.control.SetWriteDeadline(w.writeDeadline)
 	}
 }
 
@@ -125,8 +168,8 @@ func (w *deadlineExtendingWriter) extendWriteDeadline() {
 // client is not mistaken for a stalled one.
 func (w *deadlineExtendingWriter) Write(p []byte) (n int, err error) {
 	for {
-		w.extendWriteDeadline()
 		piece := p[n:min(len(p), n+writeChunkSize)]
+		w.extendWriteDeadline(len(piece))
 		m, err := w.ResponseWriter.Write(piece)
 		n += m
 		if err != nil || n == len(p) {
@@ -137,9 +180,10 @@ func (w *deadlineExtendingWriter) Write(p []byte) (n int, err error) {
 
 // deadlineExtendingBody is a request body that extends the read deadline on each Read.
 type deadlineExtendingBody struct {
-	body  io.ReadCloser
-	s     *deadlineExtendingWriter
-	ended bool // Read has returned an error
+	body    io.ReadCloser
+	s       *deadlineExtendingWriter
+	started bool // Read has been called
+	ended   bool // Read has returned an error
 }
 
 // Read extends the connection's read deadline and reads from the request body. It clears the deadline at the
@@ -148,6 +192,7 @@ func (b *deadlineExtendingBody) Read(p []byte) (int, error) {
 	if b.ended {
 		return b.body.Read(p)
 	}
+	b.started = true
 	b.s.extendReadDeadline()
 	n, err := b.body.Read(p)
 	if err != nil {

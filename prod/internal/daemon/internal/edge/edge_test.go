@@ -1,0 +1,111 @@
+package edge
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"granary/core/api/intake"
+	"granary/core/rt"
+	"granary/prod/internal/sched"
+)
+
+// pipeListener accepts the connections that are sent to it.
+type pipeListener chan net.Conn
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	if c, ok := <-l; ok {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (l pipeListener) Close() error   { close(l); return nil }
+func (l pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+
+// withConnection calls f with an unbuffered connection to a server of h. Time is virtual.
+func withConnection(t *testing.T, h http.HandlerFunc, f func(net.Conn)) {
+	env := sched.New(rt.NodeID{}, sched.Options{})
+	synctest.Test(t, func(*testing.T) {
+		s := http.Server{Handler: &Handler{Env: env, Next: h, StallTimeout: 30 * time.Second, AllowPlainHTTP: true}}
+		l := make(pipeListener)
+		go s.Serve(l)
+		client, server := net.Pipe()
+		l <- server
+		f(client)
+		client.Close()
+		s.Close()
+		time.Sleep(time.Minute) // net/http lingers after closing a connection
+	})
+}
+
+func TestDownloadRate(t *testing.T) {
+	content := make([]byte, 4<<20)
+	for _, c := range []struct {
+		burst    int64
+		pause    time.Duration
+		complete bool
+	}{
+		{4500, time.Second, true},
+		{1 << 20, 230 * time.Second, true},
+		{2200, time.Second, false},
+		{1, 91 * time.Second, false},
+		{3 << 20, 301 * time.Second, false},
+	} {
+		var received int64
+		withConnection(t, func(w http.ResponseWriter, _ *http.Request) { w.Write(content) }, func(conn net.Conn) {
+			_, err := fmt.Fprint(conn, "GET / HTTP/1.0\r\n\r\n")
+			for n := int64(0); err == nil; received += n {
+				n, err = io.CopyN(io.Discard, conn, c.burst)
+				time.Sleep(c.pause)
+			}
+		})
+		if received > int64(len(content)) != c.complete {
+			t.Errorf("%+v: received %d bytes", c, received)
+		}
+	}
+}
+
+// TestRefusedUpload checks which clients can send their whole body, as many do before they look at the response.
+func TestRefusedUpload(t *testing.T) {
+	for _, c := range []struct {
+		authenticated bool
+		size, rate    int
+		header        string
+		complete      bool
+	}{
+		{authenticated: true, size: 1_200_000, rate: 1200, complete: true},
+		{authenticated: true, size: 240_000, rate: 1200, complete: true}, // below flushDrainMax
+		{authenticated: true, size: 240_000, rate: 1200, header: "Expect: 100-continue\r\n", complete: true},
+		{authenticated: true, size: 1_200_000, rate: 1000},
+		{size: 1_200_000, rate: 300_000, complete: true},
+		{size: 1_200_000, rate: 100_000},
+	} {
+		withConnection(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusPreconditionFailed)
+			if c.authenticated {
+				intake.AllowSlowDrain(w)
+			}
+		}, func(conn net.Conn) {
+			status := make(chan string, 1)
+			go func() { // stands in for the kernel's receive buffer
+				line, _ := bufio.NewReader(conn).ReadString('\r')
+				status <- line
+				io.Copy(io.Discard, conn)
+			}()
+			_, err := fmt.Fprintf(conn, "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n%s\r\n", c.size, c.header)
+			for sent := 0; err == nil && sent < c.size; sent += c.rate {
+				time.Sleep(time.Second)
+				_, err = conn.Write(make([]byte, c.rate))
+			}
+			if got := <-status; (err == nil) != c.complete || got != "HTTP/1.1 412 Precondition Failed\r" {
+				t.Errorf("%+v: %q, %v", c, got, err)
+			}
+		})
+	}
+}
