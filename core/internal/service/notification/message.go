@@ -26,10 +26,6 @@ func signBody(secret string, body []byte) string {
 	return "sha256=" + hex.EncodeToString(mac.Sum(nil))
 }
 
-// messageSizeMax is the size in bytes at which no more events are added to a webhook request body. The events
-// of the last change may exceed it.
-const messageSizeMax = 64 << 10
-
 // eventRecord is one event in the S3 notification format. Some receivers require fields that granary leaves
 // empty.
 //
@@ -125,31 +121,19 @@ func newEventRecord(region, bucketName, ruleID string, c *changefeed.Change) (r 
 	return r
 }
 
-// buildMessage encodes the first n changes of page as one webhook request body, with a record for each rule that
-// matches a change. The body is nil if there are no such records.
-func buildMessage(region, bucketName string, rules []bucket.NotificationRule, page []changefeed.Change,
-	sizeMax int) (body []byte, n int, err error) {
-	for ; n < len(page) && len(body) < sizeMax; n++ {
-		c := &page[n]
-		for _, rule := range rules {
-			if name := eventName(c); name == "" || !rule.Matches(name, string(c.Key)) {
-				continue
-			}
-			encoded, err := json.Marshal(newEventRecord(region, bucketName, rule.ID, c))
-			if err != nil {
-				return nil, 0, err
-			}
-			if body == nil {
-				body = []byte(`{"Records":[`)
-			} else {
-				body = append(body, ',')
-			}
-			body = append(body, encoded...)
+// matchingRules returns the rules that select a change.
+func matchingRules(rules []bucket.NotificationRule, c *changefeed.Change) (matching []bucket.NotificationRule) {
+	name := eventName(c)
+	for _, rule := range rules {
+		if name != "" && rule.Matches(name, string(c.Key)) {
+			matching = append(matching, rule)
 		}
 	}
+	return matching
+}
 
-	if body != nil {
-		body = append(body, "]}"...)
-	}
-	return body, n, nil
+// buildMessage encodes a change as a webhook request body. The format allows several records, but AWS and MinIO send
+// one, and many receivers ignore any others.
+func buildMessage(region, bucketName, ruleID string, c *changefeed.Change) ([]byte, error) {
+	return json.Marshal(map[string][]eventRecord{"Records": {newEventRecord(region, bucketName, ruleID, c)}})
 }

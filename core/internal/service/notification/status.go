@@ -17,7 +17,7 @@ type DeliveryStatus struct {
 	// Dropped is the number of changes dropped for exceeding the backlog limits since the current node took
 	// over delivery.
 	Dropped int64
-	// Error is the error of the last delivery attempt, or empty if it succeeded.
+	// Error is the error and the key of the oldest change that has failed, or empty if there is none.
 	Error string
 }
 
@@ -41,11 +41,11 @@ func (w *Worker) handleStatus(_ context.Context, _ rt.NodeID, req *statusRequest
 	for _, h := range w.byBucket[req.Bucket] {
 		if h.feed == req.Feed {
 			resp := &statusResponse{Dropped: h.dropped}
-			if !h.oldest.IsZero() {
-				resp.Oldest = h.oldest.UnixMilli()
+			if !h.first.oldest.IsZero() {
+				resp.Oldest = h.first.oldest.UnixMilli()
 			}
-			if h.err != nil {
-				resp.Error = h.err.Error()
+			if err := h.lastError(); err != nil {
+				resp.Error = err.Error()
 			}
 			return resp, nil
 		}
@@ -85,7 +85,7 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) 
 	defer w.lock.Unlock()
 	report := &assignment.LagReport{}
 	for _, h := range w.active {
-		if age := w.Env.Wall().Sub(h.oldest); !h.oldest.IsZero() && age >= assignment.LagThreshold {
+		if age := w.Env.Wall().Sub(h.first.oldest); !h.first.oldest.IsZero() && age >= assignment.LagThreshold {
 			report.Lags = append(report.Lags, assignment.Lag{Bucket: h.name, Consumer: h.label, Age: age})
 		}
 	}

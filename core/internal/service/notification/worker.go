@@ -7,6 +7,10 @@
 // While nodes disagree about which of them are up, two may post the same changes. Receivers can detect
 // duplicates by each event's sequencer.
 //
+// Each message has one event, and a few keys are delivered concurrently. A change that fails stays in the feed, and
+// holds back only the later changes of its key, until a second scan of the feed has retried it. The held keys are not
+// stored: a successor starts at the beginning of the feed, and finds them again.
+//
 // An empty feed is not polled again until assignment.Watcher reports a reason.
 //
 // Webhooks share no feed, task or concurrency limit, so one that fails or hangs does not delay another.
@@ -14,6 +18,7 @@ package notification
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,9 +47,19 @@ const (
 	discoverInterval = 5 * time.Second
 	// postTimeout is the timeout of one request to a webhook.
 	postTimeout = 10 * time.Second
-	// deliveriesMax is the number of buckets whose events a node posts to one webhook concurrently.
-	deliveriesMax = 32
-	// pagesPerPoll is the maximum number of pages of changes delivered per poll.
+	// deliveriesMax is the number of concurrent messages from a node to one webhook, and concurrentKeys the number of
+	// those that belong to one bucket.
+	deliveriesMax  = 32
+	concurrentKeys = 4
+	// batchChangesMax is the number of changes that are sent between two acknowledgements.
+	batchChangesMax = 64
+	// outageFailuresMin is the number of consecutive failures after which a webhook is presumed to be down.
+	outageFailuresMin = 4
+	// refusedBatchDelay is the pause after a batch of retries that have all failed again.
+	refusedBatchDelay = 5 * time.Second
+	// scanTimeMax is the time after which a scan yields to the other one, and the delivery status is updated.
+	scanTimeMax = 10 * time.Second
+	// pagesPerPoll is the maximum number of pages of changes that a scan reads per poll.
 	pagesPerPoll = 16
 	// rewindInterval is the minimum interval between rescans of a feed from its start, which find changes
 	// that arrived late.
@@ -144,18 +159,12 @@ type webhookState struct {
 	signaled    bool          // a change may have arrived since the last poll began
 	pollAt      time.Duration // earliest time of the next poll
 	backoff     time.Duration // delay after the last failure; 0 after a success
-	err         error
+	err         error         // why the last poll failed, unless the webhook itself was the reason
 	deliveryProgress
 }
 
-// deliveryProgress is a webhook's position in its bucket's change feed.
-type deliveryProgress struct {
-	cursor   []byte        // position of the last delivered change; nil to read from the start
-	rewindAt time.Duration // earliest time at which cursor may be reset
-	oldest   time.Time     // time of the oldest undelivered change; zero if there is none
-	dropped  int64
-	drained  bool // the last poll found no backlog
-}
+// lastError returns the reason why changes are undelivered, or nil.
+func (h *webhookState) lastError() error { return cmp.Or(h.err, h.first.err) }
 
 // New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
@@ -209,10 +218,10 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 
 	var failed error
 	for _, h := range w.active {
-		if h.err != nil {
-			failed = fmt.Errorf("%s of bucket %q: %w", h.label, h.name, h.err)
+		if err := h.lastError(); err != nil {
+			failed = fmt.Errorf("%s of bucket %q: %w", h.label, h.name, err)
 		}
-		if !h.busy && w.Env.Now() >= h.pollAt {
+		if now := w.Env.Now(); !h.busy && now >= h.pollAt && h.isDue(now, h.signaled) {
 			h.busy, h.signaled = true, false
 			w.group.Go("notify", func(ctx context.Context) error { w.runDelivery(ctx, h); return nil })
 		}
@@ -222,62 +231,20 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 
 // runDelivery delivers a webhook's backlog, and then records the outcome and schedules the next attempt.
 func (w *Worker) runDelivery(ctx context.Context, h *webhookState) {
-	updated := h.deliveryProgress // no lock needed: only this task modifies it
-	err := rt.Guard(w.Env, "notify", func() error { return w.deliverBacklog(ctx, h, &updated) })
+	p := &poll{Worker: w, hook: h, deliveryProgress: h.deliveryProgress} // no lock needed: only this task modifies it
+	err := rt.Guard(w.Env, "notify", func() error { return p.deliverBacklog(ctx) })
+	if errors.Is(err, errRulesRemoved) {
+		p.deliveryProgress, err = deliveryProgress{dropped: p.dropped}, nil
+	}
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	h.busy, h.err, h.deliveryProgress = false, err, updated
+	h.busy, h.err, h.deliveryProgress = false, err, p.deliveryProgress
 	if err == nil {
 		h.backoff, h.pollAt = 0, 0
 		return
 	}
 	h.backoff = deliveryBackoff.Next(h.backoff)
 	h.pollAt = w.Env.Now() + rt.Jitter(w.Env.Rand("notify"), h.backoff)
-}
-
-// deliverBacklog delivers up to pagesPerPoll pages of changes to a webhook, dropping changes that exceed the
-// backlog limits.
-func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliveryProgress) error {
-	backlog, err := w.Changes.ChangeBacklog(ctx, h.id, h.feed)
-	p.drained = err == nil && backlog == 0
-	if err != nil || p.drained {
-		p.oldest = time.Time{}
-		return err
-	}
-
-	delivered, more := 0, true
-	for more && delivered < w.Env.BatchLimit("notification: pages per poll", pagesPerPoll) {
-		var page []changefeed.Change
-		if page, more, err = w.readStableChanges(ctx, h, p.cursor); err != nil {
-			return err
-		}
-		if len(page) == 0 {
-			break
-		}
-
-		p.oldest = page[0].At
-		expired := w.countChangesToDrop(page, backlog)
-		if err := w.dropChanges(ctx, h, page[:expired], p); err != nil {
-			return err
-		}
-		if expired < len(page) {
-			delivered++
-			if err := w.deliverPage(ctx, h, page[expired:]); errors.Is(err, errRulesRemoved) {
-				p.oldest = time.Time{}
-				return nil
-			} else if err != nil {
-				return err
-			}
-		}
-
-		// The cursor passes a page only once it has been delivered or dropped, so a failure repeats the page.
-		p.cursor, p.oldest, backlog = page[len(page)-1].Position, time.Time{}, backlog-int64(len(page))
-	}
-
-	if now := w.Env.Now(); !more && backlog > 0 && now >= p.rewindAt { // some changes arrived behind the cursor
-		p.cursor, p.rewindAt = nil, now+rewindInterval
-	}
-	return nil
 }
 
 // readStableChanges returns the next page of changes and whether more follow. A recent change may be
@@ -310,22 +277,6 @@ func (w *Worker) readStableChanges(ctx context.Context, h *webhookState, from []
 	return page, next != nil, err
 }
 
-// dropChanges acknowledges changes without delivering them.
-func (w *Worker) dropChanges(ctx context.Context, h *webhookState, page []changefeed.Change,
-	p *deliveryProgress) error {
-	if len(page) == 0 {
-		return nil
-	}
-	if err := w.ackChanges(ctx, h, page); err != nil {
-		return err
-	}
-	p.dropped += int64(len(page))
-	w.Env.Count("notifications_dropped_total", float64(len(page)))
-	w.Env.Warn("dropped event notifications that a webhook did not accept in time", "bucket", h.name,
-		"webhook", h.label, "changes", len(page), "until", page[len(page)-1].At)
-	return nil
-}
-
 // countChangesToDrop returns how many changes at the start of page must be dropped because they are too old or the
 // backlog is too long.
 func (w *Worker) countChangesToDrop(page []changefeed.Change, backlog int64) int {
@@ -334,49 +285,6 @@ func (w *Worker) countChangesToDrop(page []changefeed.Change, backlog int64) int
 		n++
 	}
 	return n
-}
-
-// deliverPage posts a page of changes to the webhook in one or more messages, acknowledging each message's
-// changes once it is accepted.
-func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []changefeed.Change) error {
-	if err := h.slots.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer h.slots.Release(1)
-
-	// The rules are read after the page, so that no change is filtered by rules that it postdates.
-	rules, to, err := w.readRules(ctx, h)
-	if err != nil {
-		return err
-	}
-
-	// The mark precedes the first message. If the node crashed after a message but before the mark, a retry of the
-	// write could withdraw a version ID that the webhook has seen, and no deletion event would follow.
-	if err := w.Changes.MarkPublished(ctx, h.id, h.feed, page); err != nil {
-		return err
-	}
-
-	sizeMax := w.Env.BatchLimit("notification: bytes per message", messageSizeMax)
-	for len(page) > 0 {
-		if err := w.job.WaitWhilePaused(ctx); err != nil {
-			return err
-		}
-		body, n, err := buildMessage(w.Region, h.name, rules, page, sizeMax)
-		if err == nil && body != nil {
-			err = w.postMessage(ctx, to, body)
-		}
-
-		// A change is acknowledged only after its message. A crash in between repeats an event, whereas the
-		// opposite order would lose it.
-		if err == nil {
-			err = w.ackChanges(ctx, h, page[:n])
-		}
-		if err != nil {
-			return err
-		}
-		page = page[n:]
-	}
-	return nil
 }
 
 // errRulesRemoved means that a feed no longer belongs to the webhook that it was discovered for.
@@ -402,12 +310,22 @@ func (w *Worker) readRules(ctx context.Context, h *webhookState) (rules []bucket
 	return rules, to, err
 }
 
-func (w *Worker) ackChanges(ctx context.Context, h *webhookState, page []changefeed.Change) error {
-	err := w.Changes.AckChanges(ctx, h.id, h.feed, page)
-	if err == nil {
-		w.job.AddDone(int64(len(page)))
+// statusError is a response of a webhook with a status other than 2xx.
+type statusError int
+
+// Error names the status.
+func (e statusError) Error() string {
+	return fmt.Sprintf("webhook returned status %d %s", int(e), http.StatusText(int(e)))
+}
+
+// suggestsOutage reports whether an error from postMessage probably concerns the webhook, and not just one event.
+func suggestsOutage(err error) bool {
+	switch status, responded := errors.AsType[statusError](err); status {
+	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	default:
+		return err != nil && !responded
 	}
-	return err
 }
 
 // postMessage sends one signed message to a webhook. Any status other than 2xx is an error.
@@ -435,7 +353,7 @@ func (w *Worker) postMessage(ctx context.Context, to bucket.Webhook, body []byte
 		return err
 	}
 	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("webhook returned status %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
+		return statusError(resp.StatusCode)
 	}
 	return nil
 }

@@ -38,6 +38,7 @@ type testCluster struct {
 	addrs   map[rt.NodeID]string
 	down    []bool
 	feed    map[bucket.BucketID][]changefeed.Change
+	pageMax int
 	many    int64 // more changes that wait than feed has
 	hooks   map[string]*receiver
 	marked  []object.Key // of the provisional changes that were marked as published
@@ -47,14 +48,17 @@ type testCluster struct {
 type receiver struct {
 	status int // that it answers; 0: 204
 	broken int // how many answers are lost
+	// handle, if set, returns the status for an event; 0 accepts it.
+	handle func(ctx context.Context, event string) int
 	got    []string
 	last   map[string]string // sequencers by key
 }
 
 var photos, docs = bucket.BucketID{1}, bucket.BucketID{2}
 
-func newTestCluster(t *testing.T) *testCluster {
-	w := &testCluster{t: t, s: sched.New(sched.Options{Seed: 1}), addrs: map[rt.NodeID]string{},
+func newTestCluster(t *testing.T, mutants ...string) *testCluster {
+	w := &testCluster{t: t, s: sched.New(sched.Options{Seed: 1, Mutants: mutants}),
+		addrs: map[rt.NodeID]string{}, pageMax: 3,
 		feed: map[bucket.BucketID][]changefeed.Change{}, down: make([]bool, 2),
 		hooks: map[string]*receiver{"photos": {}, "docs": {}}}
 	t.Cleanup(w.s.Stop)
@@ -162,8 +166,8 @@ func (tc *testCluster) ListChanges(_ context.Context, b bucket.BucketID, c bucke
 		if one.Kind == 0 || string(one.Position) <= string(from) {
 			continue
 		}
-		if len(page) == 3 {
-			return page, page[2].Position, nil
+		if len(page) == tc.pageMax {
+			return page, page[len(page)-1].Position, nil
 		}
 		page = append(page, one)
 	}
@@ -210,12 +214,19 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	body, _ := io.ReadAll(req.Body)
 	var m struct{ Records []eventRecord }
 	err := json.Unmarshal(body, &m)
-	if err != nil || req.Header.Get(SignatureHeader) != signBody("secret", body) {
+	if err != nil || len(m.Records) != 1 || req.Header.Get(SignatureHeader) != signBody("secret", body) {
 		r.got = append(r.got, fmt.Sprint("bad message: ", err))
 	}
 	for _, one := range m.Records {
 		o := one.S3.Object
-		r.got = append(r.got, o.Key+" "+strings.TrimPrefix(one.Name, "Object"))
+		event := o.Key + " " + strings.TrimPrefix(one.Name, "Object")
+		if r.handle != nil {
+			if status := r.handle(req.Context(), event); status != 0 {
+				w.WriteHeader(status)
+				return
+			}
+		}
+		r.got = append(r.got, event)
 		if r.last == nil {
 			r.last = map[string]string{}
 		}
@@ -228,9 +239,12 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// expect compares what a webhook was told since.
+// expect compares what a webhook has accepted since the last call. Only the order within each key matters.
 func (tc *testCluster) expect(name string, want ...string) {
 	tc.t.Helper()
+	byKey := func(a, b string) int { return strings.Compare(strings.Fields(a)[0], strings.Fields(b)[0]) }
+	slices.SortStableFunc(tc.hooks[name].got, byKey)
+	slices.SortStableFunc(want, byKey)
 	if got := tc.hooks[name].got; !slices.Equal(got, want) {
 		tc.t.Errorf("%s was told %q, want %q", name, got, want)
 	}
@@ -336,7 +350,8 @@ func TestFailingWebhookIsIsolated(t *testing.T) {
 	w.change(docs, model.Created, "c.jpg")
 	w.run(2 * pollInterval)
 	w.expect("docs", "c.jpg Created:Put")
-	want := DeliveryStatus{Backlog: 2, Oldest: began, Error: "webhook returned status 301 Moved Permanently"}
+	want := DeliveryStatus{Backlog: 2, Oldest: began,
+		Error: `webhook returned status 301 Moved Permanently (key "a.jpg")`}
 	if got := state(); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
@@ -361,4 +376,112 @@ func TestBacklogLimitDropsOldest(t *testing.T) {
 	}
 	w.run(2 * pollInterval)
 	w.expect("photos", "e.jpg Created:Put")
+}
+
+// createObjects adds the creations of n keys to the feed of photos, and returns their events.
+func (tc *testCluster) createObjects(prefix string, n int) (events []string) {
+	for i := range n {
+		key := fmt.Sprint(prefix, i, ".jpg")
+		tc.change(photos, model.Created, key)
+		events = append(events, key+" Created:Put")
+	}
+	return events
+}
+
+// TestSlowReceiver: a receiver that needs a second per event gets each event of a burst once, a few at a time.
+func TestSlowReceiver(t *testing.T) {
+	w := newTestCluster(t)
+	w.pageMax = 1000
+	running, peak := 0, 0
+	w.hooks["photos"].handle = func(ctx context.Context, _ string) int {
+		running++
+		peak = max(peak, running)
+		w.nodes[0].Sleep(ctx, time.Second)
+		running--
+		return 0
+	}
+	want := w.createObjects("k", 200)
+	w.run(time.Minute)
+	w.expect("photos", want...)
+	if peak != concurrentKeys {
+		t.Errorf("%d concurrent messages, want %d", peak, concurrentKeys)
+	}
+}
+
+// TestRefusedEventsDelayNoOtherKey: other keys are delivered and retried behind any number of refused events, even if
+// these look like an outage. The refused events arrive once the receiver accepts them.
+func TestRefusedEventsDelayNoOtherKey(t *testing.T) {
+	for _, c := range []struct{ status, refused, pageMax int }{{400, 1, 1}, {500, 150, 100}, {503, 10, 100}} {
+		w := newTestCluster(t)
+		w.pageMax = c.pageMax
+		busy := true
+		w.hooks["photos"].handle = func(_ context.Context, event string) int {
+			if strings.HasPrefix(event, "bad") || busy && strings.HasPrefix(event, "busy") {
+				return c.status
+			}
+			return 0
+		}
+		bad := w.createObjects("bad", c.refused)
+		for range 2 {
+			good := w.createObjects("good", 5)
+			w.run(10 * time.Second)
+			w.expect("photos", good...)
+			w.run(assignment.LagThreshold)
+		}
+		if e := w.workers[0].job.State().Error; !strings.Contains(e, `"bad0.jpg"`) {
+			t.Errorf("%+v: the job reports %q", c, e)
+		}
+		if report, _ := w.workers[0].handleLags(t.Context(), rt.NodeID{}, nil); len(report.Lags) != 1 {
+			t.Errorf("%+v: the lags are %v", c, report.Lags)
+		}
+
+		retried := w.createObjects("busy", 1)
+		w.run(10 * time.Second)
+		busy = false
+		w.run(4 * deliveryBackoff.Max)
+		w.expect("photos", retried...)
+		w.hooks["photos"].handle = nil
+		w.run(2 * deliveryBackoff.Max)
+		w.expect("photos", bad...)
+	}
+}
+
+// TestRefusedEventHoldsItsKey: later events of a key wait for a refused one, in the same batch and in later ones.
+func TestRefusedEventHoldsItsKey(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("notify: later events overtake a refused one") {
+		w := newTestCluster(t, mutant)
+		want := []string{"a.jpg Created:Put", "a.jpg Removed:Delete", "a.jpg Removed:DeleteMarkerCreated"}
+		w.hooks["photos"].handle = func(_ context.Context, event string) int {
+			return map[string]int{want[0]: http.StatusBadRequest}[event]
+		}
+		w.change(photos, model.Created, "a.jpg")
+		w.change(photos, model.Deleted, "a.jpg")
+		w.run(time.Minute)
+		w.change(photos, model.MarkerCreated, "a.jpg")
+		w.run(time.Minute)
+		w.hooks["photos"].handle = nil
+		w.run(2 * deliveryBackoff.Max)
+		if got := w.hooks["photos"].got; slices.Equal(got, want) != (mutant == "") {
+			t.Errorf("mutant %q: got %q", mutant, got)
+		}
+	}
+}
+
+// TestOutageBacksOff: a receiver that is down is not sent its whole backlog, and gets all of it afterwards.
+func TestOutageBacksOff(t *testing.T) {
+	w := newTestCluster(t)
+	w.pageMax = 1000
+	messages := 0
+	w.hooks["photos"].handle = func(context.Context, string) int {
+		messages++
+		return http.StatusServiceUnavailable
+	}
+	want := w.createObjects("k", 500)
+	w.run(10 * time.Minute)
+	if messages > len(want)/2 {
+		t.Errorf("%d messages during the outage", messages)
+	}
+	w.hooks["photos"].handle = nil
+	w.run(2 * deliveryBackoff.Max)
+	w.expect("photos", want...)
 }
