@@ -430,6 +430,7 @@ func TestRacingGuestsKeepTheirFiles(t *testing.T) {
 func TestBrokenGuestUploadsRevealNoNames(t *testing.T) {
 	const roundTrip = 50 * time.Millisecond
 	w, c := withBucket(t, ThreeZoneOptions(1, roundTrip))
+	c.expect(200, "PUT", "/photos/trip/folder/a", nil)
 	c.expect(200, "PUT", "/photos/trip/taken", nil)
 	inbox := newLinkGuest(c, `,"upload":true`)
 	timeProbe := func(name string) time.Duration {
@@ -439,8 +440,23 @@ func TestBrokenGuestUploadsRevealNoNames(t *testing.T) {
 		inbox.expectStatus(400, r)
 		return w.Sched.Now() - start
 	}
-	if taken, free := timeProbe("taken"), timeProbe("free"); (taken - free).Abs() > roundTrip/10 {
-		t.Errorf("the refusal takes %v for a taken name, and %v for a free one", taken, free)
+	for _, name := range []string{"taken", "folder"} {
+		if taken, free := timeProbe(name), timeProbe("free"); (taken - free).Abs() > roundTrip/10 {
+			t.Errorf("the refusal takes %v for the name %q, and %v for a free one", taken, name, free)
+		}
+	}
+}
+
+func TestGuestUploadAvoidsFolderNames(t *testing.T) {
+	_, c := withBucket(t, threeSites(1))
+	c.expect(200, "PUT", "/photos/trip/full/a", nil)
+	c.expect(200, "PUT", "/photos/trip/empty/", nil)
+	inbox := newLinkGuest(c, `,"upload":true`)
+	for _, name := range []string{"full", "empty", "ful"} {
+		inbox.expectStatus(204, inbox.sign(200, "upload", name).uploadRequest([]byte("x")))
+	}
+	if files := c.readTripFolder(); len(files) != 5 || files["full"]+files["empty"] != "" || files["ful"] != "x" {
+		t.Errorf("the folder has %q", files)
 	}
 }
 

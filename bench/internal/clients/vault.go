@@ -39,8 +39,8 @@ func (t *objectLockTrial) run(ctx context.Context, s *testEnv) (cells []string, 
 		if err != nil {
 			return err
 		}
-		at := newestModTime(all)
-		harness.Sleep(ctx, time.Until(at.Add(time.Second))) // S3 timestamps have a resolution of one second
+		at := newestModTime(all).Truncate(time.Second).Add(time.Second) // clients take whole seconds
+		harness.Sleep(ctx, time.Until(at.Add(time.Second)))
 		if denied, err = attackBucket(ctx, thief, all); err != nil {
 			return err
 		}

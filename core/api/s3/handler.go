@@ -38,7 +38,7 @@ type Config struct {
 	Objects backend.Objects
 	Buckets Buckets
 	Keys    Keys
-	// Region is the only region accepted in signatures.
+	// Region is the region accepted in signatures, besides "auto".
 	Region string
 	// SigV2 selects the requests that may use Signature Version 2 instead of Version 4.
 	SigV2 auth.SigV2Mode

@@ -1,6 +1,7 @@
 package s3_test
 
 import (
+	"encoding/xml"
 	"fmt"
 	"strings"
 	"testing"
@@ -88,7 +89,7 @@ func TestStorageClass(t *testing.T) {
 }
 
 // TestListAndHeadTimesMatch checks that listings and HEAD report the same modification time, which some tools
-// compare.
+// compare. Only version listings add milliseconds.
 func TestListAndHeadTimesMatch(t *testing.T) {
 	w := newWorld(t)
 	for range 3 {
@@ -103,5 +104,17 @@ func TestListAndHeadTimesMatch(t *testing.T) {
 		if _, body := w.must(200, ask{method: "GET", target: "/bucket"}); !strings.Contains(body, want) {
 			t.Errorf("no %s in %s", want, body)
 		}
+
+		_, body := w.must(200, ask{method: "GET", target: "/bucket?versions"})
+		var listing struct {
+			Version struct{ LastModified time.Time }
+		}
+		w.check(xml.Unmarshal([]byte(body), &listing))
+		if exact := listing.Version.LastModified; exact.Equal(at) || !exact.Truncate(time.Second).Equal(at) {
+			t.Errorf("the version has the time %v, want %v with milliseconds", exact, at)
+		}
+		get, date := ask{method: "GET", target: "/bucket/a"}, resp.Header.Get("Last-Modified")
+		w.must(304, withHeader(get, "If-Modified-Since", date))
+		w.must(200, withHeader(get, "If-Unmodified-Since", date))
 	}
 }

@@ -30,7 +30,7 @@ type Locker interface {
 type Verifier struct {
 	Region  string
 	Service string // "s3", "k2v"
-	// AnyRegion accepts signatures for every region, including the empty one. It disables the cache.
+	// AnyRegion accepts signatures for every region, including the empty one.
 	AnyRegion bool
 	// PathTwice escapes the path a second time before signing, as every AWS service except S3 does.
 	PathTwice bool
@@ -230,9 +230,12 @@ func findSessionToken(r *Request, params []queryParam) (token string, err error)
 // sessionTokenName is the name of the header, query parameter or form field that holds a session token.
 const sessionTokenName = "X-Amz-Security-Token"
 
+// regionAuto is accepted besides the verifier's region. Clients that were written for Cloudflare R2 sign for it.
+const regionAuto = "auto"
+
 // checkScope compares the credential's region and service with the verifier's.
 func (v *Verifier) checkScope(c *authClaim) error {
-	if c.scope.region != v.Region && !v.AnyRegion {
+	if c.scope.region != v.Region && c.scope.region != regionAuto && !v.AnyRegion {
 		e := c.malformedError("Credential", "the region is wrong; expecting '"+v.Region+"'")
 		e.Region = v.Region
 		return e
@@ -386,7 +389,7 @@ func (c *authClaim) parsePayloadMode(r *Request) (Payload, error) {
 
 // cachedSigningKey returns the signing key for a secret and scope, deriving and caching it on a miss.
 func (v *Verifier) cachedSigningKey(id KeyID, secret Secret, s credentialScope) signingKey {
-	if v.Lock == nil || v.AnyRegion {
+	if v.Lock == nil || s.region != v.Region { // the cache has the keys of one region
 		return deriveKey(secret, s)
 	}
 	v.Lock.Lock()

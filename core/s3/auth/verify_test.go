@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -276,6 +278,22 @@ func TestWrongRegionNamesTheRightOne(t *testing.T) {
 	var e *Error
 	if !errors.As(err, &e) || e.Region != "us-east-1" {
 		t.Fatalf("got %+v", err)
+	}
+}
+
+// TestRegionAuto alternates the regions, whose signing keys the cache must not confuse.
+func TestRegionAuto(t *testing.T) {
+	v := docVerifier()
+	v.Lock = new(sync.Mutex)
+	for _, region := range []string{"auto", v.Region, "auto"} {
+		signer := Signer{Key: docKey, Secret: docSecret, Region: region, Service: "s3"}
+		r := &Request{Method: "GET", Path: "/", Host: "example.org", Header: http.Header{}}
+		if _, err := signer.Sign(r, docTime, PayloadHash(Unsigned, [32]byte{})); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := v.Verify(r, docTime, docLookup); err != nil {
+			t.Errorf("%s: %v", region, err)
+		}
 	}
 }
 

@@ -69,6 +69,20 @@ func (c *condition) matchesValue(r *Request, have string) bool {
 	})
 }
 
+// epochTimeKey is the only condition key that accepts operators of two types, dates and numbers.
+const epochTimeKey = "aws:EpochTime"
+
+func (c *condition) isNumericTime() bool {
+	return c.key.name == epochTimeKey && c.op != nil && c.op.typ == numberType
+}
+
+// HasNumericTime reports whether the policy applies a numeric operator to aws:EpochTime. p may be nil.
+func (p *Policy) HasNumericTime() bool {
+	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
+		return slices.ContainsFunc(s.conditions, func(c condition) bool { return c.isNumericTime() })
+	})
+}
+
 // valueType is the type of the values of a condition key.
 type valueType uint8
 
@@ -155,7 +169,7 @@ var conditionKeys = []conditionKey{
 		return r.TLSVersion, r.TLSVersion != ""
 	}},
 	{name: "aws:CurrentTime", typ: dateType, actions: allActions, value: currentTime},
-	{name: "aws:EpochTime", typ: dateType, actions: allActions, value: currentTime},
+	{name: epochTimeKey, typ: dateType, actions: allActions, value: currentTime},
 	{name: "aws:Referer", actions: allActions, value: headerGetter("Referer")},
 	{name: "aws:UserAgent", actions: allActions, value: headerGetter("User-Agent")},
 	{name: "aws:userid", actions: allActions, value: principalID},

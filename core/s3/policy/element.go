@@ -89,7 +89,7 @@ func (ps *parser) parseCondition(c *condition, m jsonMember) bool {
 	typ := boolType // the value type of Null
 	if c.op != nil {
 		typ = c.op.typ
-		if typ != c.key.typ {
+		if typ != c.key.typ && !c.isNumericTime() {
 			ps.addProblem("Condition %s: %s cannot be applied to %s", c.key.name, c.op.name, typeNames[c.key.typ])
 			return false
 		}

@@ -7,6 +7,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
+	"granary/core/s3/policy"
 	"granary/core/store/identity"
 	"granary/core/store/table/replica"
 )
@@ -164,6 +165,9 @@ func (s *Store) loadSavedRow(entry BackupEntry) (bucketRow, error) {
 	}
 	if block := row.PublicAccessBlock.Value; err == nil && block != nil && block.BlockShareLinks {
 		err = s.requireFeature(membership.FeatureLinkBlocking)
+	}
+	if err == nil {
+		err = s.identities.CheckPolicyLevel(policy.ParseOrDenyAll(entry.Bucket, row.Policy.Value))
 	}
 	saved, _ := row.toBucket(entry.Bucket, nil)
 	row.Quota.Value = saved.Quota // a place may have it only in its incarnation

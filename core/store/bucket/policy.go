@@ -47,6 +47,9 @@ func (s *Store) checkPolicy(ctx context.Context, b *Bucket, p *policy.Policy) er
 	if b.PublicAccessBlock != nil && b.PublicAccessBlock.BlockPublicPolicy && p.IsPublic() {
 		return fmt.Errorf("bucket %q: %w", b.Name, ErrPublicBlocked)
 	}
+	if err := s.identities.CheckPolicyLevel(p); err != nil {
+		return err
+	}
 	known := b.Policy.AccessKeys()
 	for _, id := range p.AccessKeys() {
 		if slices.Contains(known, id) {

@@ -279,6 +279,11 @@ func setIfChanged[T comparable](r *crdt.LWW[T], stamp hlc.Stamp, value T) {
 
 // applyAttributes returns row with the policy, scope, status, groups and trust rules of k.
 func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hlc.Stamp) (keyRow, error) {
+	if k.Limit != "" {
+		if err := s.CheckPolicyLevel(s.policies.LoadIdentity(k.Limit)); err != nil {
+			return row, err
+		}
+	}
 	if k.Policy != "" && k.Policy != row.Policy.Value {
 		if err := s.checkNewPolicy(k.Policy); err != nil {
 			return row, err

@@ -21,11 +21,29 @@ func (s *Store) LinkExpiry(link Key) (time.Time, error) {
 // checkNewPolicy checks an identity policy that is about to be stored. Version 0.1 would ignore a Deny of
 // policy.CreateShareLink, so that action needs membership.FeatureLinkPolicies.
 func (s *Store) checkNewPolicy(document string) error {
-	if !policy.ParseIdentityOrDenyAll(document).NamesOwnAction() {
-		return nil
+	p := policy.ParseIdentityOrDenyAll(document)
+	if err := s.CheckPolicyLevel(p); err != nil || !p.NamesOwnAction() {
+		return err
 	}
 	if err := s.requireFeature(membership.FeatureLinkPolicies); err != nil {
 		return fmt.Errorf("policy with the action %s: %w", policy.CreateShareLink, err)
+	}
+	return nil
+}
+
+// featureNumericTime allows numeric conditions on aws:EpochTime. Earlier versions cannot parse such a policy, and
+// would deny all requests.
+const featureNumericTime membership.Feature = 4
+
+// CheckPolicyLevel checks that all nodes can parse a policy, which may be nil.
+//
+// Errors: policy.ErrMalformed.
+func (s *Store) CheckPolicyLevel(p *policy.Policy) error {
+	if !p.HasNumericTime() {
+		return nil
+	}
+	if err := s.requireFeature(featureNumericTime); err != nil {
+		return fmt.Errorf("%w: numeric condition on aws:EpochTime: %w", policy.ErrMalformed, err)
 	}
 	return nil
 }

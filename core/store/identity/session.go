@@ -2,6 +2,7 @@ package identity
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -145,7 +146,7 @@ func (s *Session) suits(kind Kind) bool {
 // Errors: policy.ErrMalformed, ErrSessionPolicyTooLarge, ErrInvalidSession.
 func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 	var err error
-	if session.Policy, err = compactSessionPolicy(session.Policy); err != nil {
+	if session.Policy, err = s.compactSessionPolicy(session.Policy); err != nil {
 		return Credentials{}, err
 	}
 	if !session.suits(k.Kind()) || k.Secret == "" {
@@ -168,7 +169,7 @@ func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 }
 
 // compactSessionPolicy validates a session policy, and removes its white space.
-func compactSessionPolicy(document string) (string, error) {
+func (s *Store) compactSessionPolicy(document string) (string, error) {
 	if document == "" {
 		return "", nil
 	}
@@ -184,7 +185,7 @@ func compactSessionPolicy(document string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return document, p.CheckConditionKeys(nil)
+	return document, cmp.Or(p.CheckConditionKeys(nil), s.CheckPolicyLevel(p))
 }
 
 // parseSession decodes a token that has not been verified yet. It does not parse the session policy.

@@ -260,7 +260,7 @@ func listVersionsText(t *testing.T, b *s3client.Bucket) string {
 			t.Fatal(err)
 		}
 		for _, v := range page.Versions {
-			text += fmt.Sprintln(v.XMLName.Local, v.Key, v.Size, v.ETag, v.LastModified)
+			text += fmt.Sprintln(v.XMLName.Local, v.Key, v.Size, v.ETag, v.LastModified.Unix())
 		}
 		if key, id = page.NextKey, page.NextVersion; key == "" {
 			return text

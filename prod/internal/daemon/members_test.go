@@ -170,7 +170,8 @@ type proxyRecipe struct {
 }
 
 const (
-	nginxArgs = "-p . -e stderr -c FILE"
+	proxyConfigName = "proxy.toml" // Traefik needs the extension, and the others ignore it
+	nginxArgs       = "-p . -e stderr -c FILE"
 	// nginxPreamble keeps nginx in one process and in its working directory. It leaves the http block open.
 	nginxPreamble = "daemon off; master_process off; pid nginx.pid; events {} http { access_log off; " +
 		"client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e; "
@@ -193,6 +194,15 @@ var proxyRecipes = []proxyRecipe{
 				fmt.Sprintf(server, host, port, "s3", recipe) +
 				fmt.Sprintf(server, host, port, "files", strings.ReplaceAll(recipe, ":3900", ":3905")) + "}"
 		}},
+	{program: "traefik", args: "--configFile FILE",
+		configure: func(t *testing.T, host, port string) string {
+			// The file is both the static and the dynamic configuration.
+			text := "global.checkNewVersion = false\nproviders.file.filename = '" + proxyConfigName + "'\n" +
+				strings.ReplaceAll(guideBlock(t, "entryPoints"), ":443", host+":"+port)
+			route := "[http.routers.%s]\nrule = 'Host(`%[1]s.example.org`)'\nservice = '%[1]s'\ntls = {}\n" +
+				"[[http.services.%[1]s.loadBalancer.servers]]\nurl = 'http://127.0.0.1:%d'\n"
+			return text + fmt.Sprintf(route, "s3", 3900) + fmt.Sprintf(route, "files", 3905)
+		}},
 }
 
 // proxyAddress returns a free address for a proxy in front of a node.
@@ -212,9 +222,13 @@ func proxyAddress(t *testing.T, d *Daemon) (host, port string) {
 // it is ready, so runProxy returns when dial succeeds.
 func runProxy(t *testing.T, d *Daemon, program, args, configuration string, dial func(context.Context) error) {
 	fields := strings.Fields(args)
-	fields[slices.Index(fields, "FILE")] = writeTempFile(t, configuration)
+	file := filepath.Join(t.TempDir(), proxyConfigName)
+	if err := os.WriteFile(file, []byte(configuration), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	fields[slices.Index(fields, "FILE")] = file
 	cmd, log := exec.Command(program, fields...), &logBuffer{}
-	cmd.Dir, cmd.Stdout, cmd.Stderr = t.TempDir(), log, log
+	cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Dir(file), log, log
 	cmd.Env = []string{"HOME=" + cmd.Dir}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -243,20 +257,23 @@ func (p proxyRecipe) start(t *testing.T, d *Daemon) *http.Client {
 	host, port := proxyAddress(t, d)
 	upstreams := strings.NewReplacer("127.0.0.1:3900", d.listeners.s3.Addr().String(),
 		"127.0.0.1:3905", d.listeners.members.Addr().String())
-	addresses := map[string]string{}
-	runProxy(t, d, p.program, p.args, upstreams.Replace(p.configure(t, host, port)), func(ctx context.Context) error {
-		for _, name := range []string{"files.example.org", "s3.example.org"} { // each needs its certificate
-			dialer := tls.Dialer{Config: &tls.Config{ServerName: name, InsecureSkipVerify: true}}
-			conn, err := dialer.DialContext(ctx, "tcp", host+":"+port)
+	addresses := map[string]string{"files.example.org:443": host + ":" + port, "s3.example.org:443": host + ":" + port}
+	client := clientWithHosts(t, &tls.Config{InsecureSkipVerify: true}, addresses)
+	runProxy(t, d, p.program, p.args, upstreams.Replace(p.configure(t, host, port)), func(context.Context) error {
+		defer client.CloseIdleConnections()
+		for name := range addresses { // each needs its certificate and its route
+			resp, err := client.Head("https://" + name)
 			if err != nil {
 				return err
 			}
-			conn.Close()
-			addresses[name+":443"] = host + ":" + port
+			resp.Body.Close()
+			if resp.StatusCode == http.StatusNotFound {
+				return fmt.Errorf("no route for %s", name)
+			}
 		}
 		return nil
 	})
-	return clientWithHosts(t, &tls.Config{InsecureSkipVerify: true}, addresses)
+	return client
 }
 
 // TestProxyRecipes runs the guide's recipes, with a member and with the S3 requests that proxies tend to alter.

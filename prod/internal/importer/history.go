@@ -28,7 +28,7 @@ func orderHistory(ctx context.Context, from Source, listed []s3client.Version) (
 	})
 
 	for n := 0; n+1 < len(all) && all[n].VersionId == nullVersion &&
-		all[n+1].LastModified.Before(all[n].LastModified); n++ {
+		all[n+1].LastModified.Unix() < all[n].LastModified.Unix(); n++ {
 		all[n], all[n+1] = all[n+1], all[n]
 	}
 

@@ -103,7 +103,7 @@ type Info struct {
 	ExplicitDate int64
 }
 
-// Modified returns the object's Last-Modified time in UTC. S3 responses show it in whole seconds.
+// Modified returns the object's Last-Modified time in UTC. Only version listings show its milliseconds.
 func (i Info) Modified() time.Time { return ModifiedTime(i.ExplicitDate, i.Stamp) }
 
 // PartInfo describes an uploaded part.

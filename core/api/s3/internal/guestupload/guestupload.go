@@ -61,7 +61,7 @@ func (h *Handlers) storeUpload(w *response.Writer, r *request.Request, a *access
 	body := &reservingBody{Body: form.Body, reservation: reservation, metadataBytes: metadata}
 
 	keys := []object.Key{r.Key, keyWithSuffix}
-	if h.mayHoldHiddenObject(r, a) {
+	if h.mayHoldHiddenObject(r, a) || h.mayBeFolder(r, a) {
 		keys = keys[1:]
 	}
 	info, err := a.Objects.PutAtFreeKey(r.Context, &a.Bucket, keys, form.Headers, -1, body, form.Options)
@@ -81,6 +81,17 @@ func insertSuffix(name, suffix string) string {
 	}
 	stem := name[:min(len(name), space)-len(extension)]
 	return strings.ToValidUTF8(stem, "") + suffix + extension
+}
+
+// mayBeFolder reports whether the request's key could be the name of a folder. No file system can hold a file of the
+// same name, so sync tools would fail.
+func (h *Handlers) mayBeFolder(r *request.Request, a *access.Authorization) bool {
+	q := object.ListQuery{Prefix: string(r.Key) + "/", Max: 1}
+	page, err := a.Objects.List(r.Context, a.Bucket.ID, q)
+	if err == nil {
+		page, err = h.Imports.MergeListing(r, a, page, q)
+	}
+	return err != nil || len(page.Entries) > 0 || page.Truncated
 }
 
 // mayHoldHiddenObject reports whether a write to the request's key could displace an object that the write's

@@ -114,6 +114,7 @@ func (l *listParams) writeEntries(d *s3xml.Writer, page *object.ListPage) {
 	for i := range page.Entries {
 		d.Open("Contents")
 		d.WriteKey("Key", string(page.Entries[i].Key))
+		d.WriteTime("LastModified", page.Entries[i].Modified)
 		writeEntryFields(d, &page.Entries[i], l)
 		d.Close("Contents")
 	}
@@ -130,10 +131,9 @@ func (l *listParams) writePageInfo(d *s3xml.Writer, truncated bool) {
 	d.WriteBool("IsTruncated", truncated)
 }
 
-// writeEntryFields appends the metadata of a listed object or version: time, ETag, checksum algorithm and
+// writeEntryFields appends the metadata of a listed object or version: ETag, checksum algorithm and
 // type, size, owner, storage class and restore status.
 func writeEntryFields(d *s3xml.Writer, e *object.ListEntry, l *listParams) {
-	d.WriteTime("LastModified", e.Modified)
 	d.WriteETag(e.ETag)
 	d.WriteTextIfNotEmpty("ChecksumAlgorithm", e.Checksum)
 	d.WriteTextIfNotEmpty("ChecksumType", e.ChecksumType)
@@ -194,8 +194,9 @@ func writeVersion(d *s3xml.Writer, v *object.VersionEntry, l *listParams) {
 	d.WriteKey("Key", string(v.Key))
 	d.WriteText("VersionId", v.Version)
 	d.WriteBool("IsLatest", v.Latest)
+	// SDKs return versions and delete markers as two lists, which clients can merge only by their times.
+	d.WriteTimeMillis("LastModified", v.Modified)
 	if v.Marker {
-		d.WriteTime("LastModified", v.Modified)
 		d.Buf = append(d.Buf, l.owner.Buf...)
 	} else {
 		writeEntryFields(d, &v.ListEntry, l)

@@ -16,9 +16,9 @@ const (
 var errXMLLimits = errors.New("the XML is nested too deeply, or has too many attributes or an overlong text")
 
 // NewDecoder returns an XML decoder that rejects documents with too deep nesting, too many
-// attributes or overlong tokens.
+// attributes or overlong tokens. It skips a byte order mark (XML 1.0, section 4.3.3).
 func NewDecoder(b []byte) *xml.Decoder {
-	t := &limitedTokenReader{Reader: bytes.NewReader(b)}
+	t := &limitedTokenReader{Reader: bytes.NewReader(bytes.TrimPrefix(b, []byte("\uFEFF")))}
 	t.raw = xml.NewDecoder(t)
 	return xml.NewTokenDecoder(t)
 }

@@ -108,9 +108,15 @@ func (w *Writer) WriteBool(name string, value bool) {
 // WriteTime appends an element with a timestamp truncated to whole seconds. This matches the precision of
 // HTTP headers, which tools compare with listings.
 func (w *Writer) WriteTime(name string, value time.Time) {
+	w.WriteTimeMillis(name, value.Truncate(time.Second))
+}
+
+// WriteTimeMillis appends an element with a timestamp truncated to milliseconds.
+func (w *Writer) WriteTimeMillis(name string, value time.Time) {
+	ms := value.Nanosecond() / 1e6
 	w.Open(name)
 	w.Buf = value.UTC().AppendFormat(w.Buf, time.RFC3339) // RFC3339 formats several times faster than any other layout
-	w.Buf = append(w.Buf[:len(w.Buf)-len("Z")], ".000Z"...)
+	w.Buf = append(w.Buf[:len(w.Buf)-len("Z")], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z')
 	w.Close(name)
 }
 

@@ -57,7 +57,7 @@ func (c objectHistoryCmd) Run(a *app.App) error {
 			if v.Latest {
 				note = "latest"
 			}
-			t.AddRow(v.Time.Format(display.TimestampLayout), size, v.Version, note)
+			t.AddRow(v.Time.Format(versionTimeLayout), size, v.Version, note)
 		}
 		t.Flush("the object has no versions")
 	})
@@ -147,3 +147,6 @@ func printKeys(a *app.App, label string, keys []string) {
 		a.Printf("and %d more, which --json lists\n", len(keys)-printedKeysMax)
 	}
 }
+
+// versionTimeLayout is the time format that object history prints and object restore accepts.
+const versionTimeLayout = "2006-01-02T15:04:05.000Z"

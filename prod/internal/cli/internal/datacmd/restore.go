@@ -44,6 +44,15 @@ type restoreResult struct {
 	LeftOut  string            `json:"left_out,omitempty"` // restoreOmissions, if any object was restored
 }
 
+// lastIncludedTime returns the time of the last change that a restore keeps, given --at and its parsed value. A time
+// without a fraction includes its whole second, because Last-Modified and most tools omit the milliseconds.
+func lastIncludedTime(text string, at time.Time) time.Time {
+	if at.Nanosecond() == 0 && !strings.ContainsAny(text, ".,") {
+		return at.Add(time.Second - 1)
+	}
+	return at
+}
+
 // Run restores objects to their state at a point in time. It only adds versions and never removes any.
 func (c objectRestoreCmd) Run(a *app.App) error {
 	at, err := app.ParsePastTime(c.At, time.Now())
@@ -65,7 +74,7 @@ func (c objectRestoreCmd) Run(a *app.App) error {
 		return scope.noVersionsError(c.Bucket)
 	}
 
-	plan := planRestore(histories, at)
+	plan := planRestore(histories, lastIncludedTime(c.At, at))
 	restored, err := findRestoredKeys(a.Ctx, b, plan, histories)
 	if err != nil {
 		return err
@@ -213,7 +222,7 @@ func copyVersion(ctx context.Context, b *s3client.Bucket, key string, v *s3clien
 }
 
 func (c objectRestoreCmd) printResult(a *app.App, at time.Time, r restoreResult) {
-	a.Printf("State as of %s UTC:\n", at.UTC().Format(time.DateTime))
+	a.Printf("State as of %s UTC:\n", at.UTC().Format(time.DateTime+".999"))
 	if c.DryRun {
 		a.Printf("Dry run, no objects were changed:\n")
 	}

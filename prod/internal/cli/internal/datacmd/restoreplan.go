@@ -2,6 +2,7 @@ package datacmd
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -23,13 +24,13 @@ type historyEntry struct {
 	copiedAt time.Time
 }
 
-// compareEntries orders entries from the newest to the oldest. Dates have a resolution of one second, so it compares
-// granary's version IDs where both entries have one.
+// compareEntries orders entries from the newest to the oldest. The dates of former versions have whole seconds, so it
+// compares granary's version IDs where both entries have one.
 func compareEntries(a, b historyEntry) int {
 	sortA, errA := model.VersionSortKey("", a.id)
 	sortB, errB := model.VersionSortKey("", b.id)
 	if errA != nil || errB != nil || a.id == model.NullVersion || b.id == model.NullVersion {
-		return b.modified.Compare(a.modified)
+		return cmp.Compare(b.modified.Unix(), a.modified.Unix())
 	}
 	return bytes.Compare(sortA, sortB)
 }
@@ -93,7 +94,7 @@ func insertFormerVersions(listed, former []historyEntry) (merged []historyEntry)
 		}
 
 		// An interrupted rename has not removed the version, and may not even have written its marker.
-		isListed := len(listed) > 0 && listed[0].id == f.id && listed[0].modified.Equal(f.modified)
+		isListed := len(listed) > 0 && listed[0].id == f.id && listed[0].modified.Unix() == f.modified.Unix()
 		if !isListed {
 			merged = append(merged, f)
 		} else if len(merged) > 0 && merged[len(merged)-1].listed.IsRenamed {
@@ -111,7 +112,7 @@ func (h keyHistory) versionAt(at time.Time) (*s3client.Version, error) {
 	for _, e := range h.entries {
 		// The marker of a rename is removed once it hides nothing, so the date of the copy ends a version too.
 		hasMoved := !e.copiedAt.IsZero() && !e.copiedAt.After(at) && !wasRenamed()
-		if e.modified.Truncate(time.Second).After(at) || hasMoved {
+		if e.modified.After(at) || hasMoved {
 			successor = e.listed
 			continue
 		}

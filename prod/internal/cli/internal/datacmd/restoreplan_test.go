@@ -14,6 +14,7 @@ import (
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
 	"granary/core/store/object/model"
+	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/sched"
 	"granary/sim/testtier"
 )
@@ -27,7 +28,7 @@ func parseListing(text string) (all []s3client.Version) {
 		var n byte
 		fmt.Sscanf(rest, "%d%s", &n, &kind)
 		id := base64.RawURLEncoding.EncodeToString(slices.Repeat([]byte{n}, 16))
-		return s3client.FormerVersion{Key: key, VersionId: id, LastModified: time.Unix(int64(n/10), 0)}, kind
+		return s3client.FormerVersion{Key: key, VersionId: id, LastModified: time.UnixMilli(int64(n) * 100)}, kind
 	}
 	for entry := range strings.FieldsSeq(text) {
 		chain := strings.Split(entry, "<")
@@ -39,11 +40,23 @@ func parseListing(text string) (all []s3client.Version) {
 		}
 		for _, entry := range slices.Backward(chain[1:]) {
 			former, _ := parse(entry)
+			former.LastModified = former.LastModified.Truncate(time.Second)
 			v.FormerVersions.All = append(v.FormerVersions.All, former)
 		}
 		all = append(all, v)
 	}
 	return all
+}
+
+func TestRestoreResolvesMilliseconds(t *testing.T) {
+	histories := buildHistories(parseListing("a@30 a@29 a@21 a@20"), keyScope{"", true})
+	for seconds, want := range map[string]string{"02": "a@29", "02.000": "a@20", "02.100": "a@21", "02.899": "a@21"} {
+		text := "1970-01-01 00:00:" + seconds
+		at, err := app.ParsePastTime(text, time.Now())
+		if got := planRestore(histories, lastIncludedTime(text, at)).copies["a"]; err != nil || got.ETag != want {
+			t.Errorf("%s: got %v, %v, want %s", text, got, err, want)
+		}
+	}
 }
 
 // TestPlanRestore restores the state after the writes up to number 29.
@@ -62,14 +75,14 @@ func TestPlanRestore(t *testing.T) {
 		{"edited afterwards and renamed", "", "a@41r a@10 b@40<a@30", "a=a@10 newer:b"},
 		{"renamed out of the prefix", "a", "b@30<a@10", "a=b@30"},
 		{"renamed into the prefix", "b", "b@30<a@10", "protected:b"},
-		{"interrupted before the marker", "", "a@10 b@30<a@10", "protected:b"},
+		{"interrupted before the marker", "", "a@11 b@30<a@11", "protected:b"},
 		{"interrupted after the marker", "", "a@31r a@10 b@30<a@10", "a=a@10 protected:b"},
 		{"renamed without a record", "", "a@31r a@10 b@30 c@33r", "protected:b unknown:a unknown:c"},
 		{"edited and renamed without a record", "", "a@41r a@30 a@10 b@40", "a=a@10 newer:b"},
 		{"restored from the trash", "", "a@40<a@11 a@30 a@10 b@41<b@12 b@13", "b=b@13"},
 	} {
 		scope := keyScope{c.prefix, true}
-		p := planRestore(buildHistories(parseListing(c.listing), scope), time.Unix(2, 0))
+		p := planRestore(buildHistories(parseListing(c.listing), scope), time.UnixMilli(2900))
 		var got []string
 		for key, v := range p.copies {
 			got = append(got, key+"="+v.ETag)

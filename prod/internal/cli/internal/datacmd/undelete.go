@@ -54,7 +54,7 @@ func (c objectUndeleteCmd) Run(a *app.App) error {
 		return scope.noVersionsError(c.Bucket)
 	}
 
-	markers, skipped := selectHidingMarkers(all, since.Truncate(time.Second))
+	markers, skipped := selectHidingMarkers(all, since)
 	keys := slices.Sorted(maps.Keys(markers))
 	if !c.DryRun {
 		err = forEachKeyConcurrently(a.Ctx, keys, func(ctx context.Context, key string) error {

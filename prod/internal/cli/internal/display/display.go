@@ -19,7 +19,7 @@ func Choose(condition bool, ifTrue, ifFalse string) string {
 	return ifFalse
 }
 
-// TimestampLayout is the time format that object history prints and object restore accepts.
+// TimestampLayout is a time format in whole seconds that flags accept.
 const TimestampLayout = "2006-01-02T15:04:05Z"
 
 // Quota formats the limits of a quota, or returns "" if it has none.

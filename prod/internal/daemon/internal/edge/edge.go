@@ -164,6 +164,16 @@ func (w *deadlineExtendingWriter) extendWriteDeadline(n int) {
 	}
 }
 
+// WriteHeader sends the header with the spelling "ETag", which some clients require. Handlers use Go's canonical
+// "Etag", because http.Header finds no other.
+func (w *deadlineExtendingWriter) WriteHeader(status int) {
+	if h := w.Header(); h["Etag"] != nil {
+		h["ETag"] = h["Etag"]
+		delete(h, "Etag")
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
 // Write sends p in pieces of writeChunkSize bytes and extends the write deadline before each, so that a slow
 // client is not mistaken for a stalled one.
 func (w *deadlineExtendingWriter) Write(p []byte) (n int, err error) {

@@ -2,6 +2,7 @@ package edge
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -108,4 +109,17 @@ func TestRefusedUpload(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestETagSpelling(t *testing.T) {
+	withConnection(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Etag", "1")
+		w.WriteHeader(http.StatusOK)
+	}, func(conn net.Conn) {
+		fmt.Fprint(conn, "GET / HTTP/1.0\r\n\r\n")
+		got, err := io.ReadAll(conn)
+		if !bytes.Contains(got, []byte("\nETag: 1\r")) || bytes.Contains(got, []byte("Etag")) {
+			t.Errorf("%q, %v", got, err)
+		}
+	})
 }
