@@ -203,6 +203,12 @@ on home '
 	granary status --ready
 	systemd-analyze verify granary.service
 	systemd-analyze security --no-pager --threshold=20 granary.service | tail -1
+	systemd-analyze verify granary-backup.timer granary-backup.service
+	install -d -o granary /mnt/backup
+	printf "GRANARY_BACKUP_DESTINATION=/mnt/backup\nGRANARY_PASSPHRASE=only-for-this-check\n" >>/etc/granary/backup.env
+	GRANARY_PASSPHRASE=only-for-this-check runuser -u granary -- granary backup create /mnt/backup --new
+	systemctl start granary-backup || { journalctl --no-pager -u granary-backup; exit 1; }
+	cp /usr/share/granary/backup.env /etc/granary/
 	key=$(granary key create check --create-buckets --json --show-secret)
 	field() { sed -n "s/.*\"$1\": \"\(.*\)\".*/\1/p" <<<"$key"; }
 	s3() {
