@@ -142,13 +142,10 @@ func (c *client) readTripFolder() map[string]string {
 // restoreIntoNewCluster restores a backup of the configuration in a cluster whose clocks are a minute ahead.
 func restoreIntoNewCluster(c *client) *client {
 	c.t.Helper()
-	restored := &client{t: c.t, w: newUnjoinedMachines(c.t, 1, 3, membership.BuildInfo{Level: membership.LevelMax})}
-	restored.ok(restored.w.FormCluster())
-	restored.w.mustRun(c.t, c.w.Sched.Now()+time.Minute)
-	for _, entry := range answerOf[backupapi.Backup](c, "GET", "/v1/backup", "").Entries {
-		body, _ := json.Marshal(entry)
-		answerOf[json.RawMessage](restored, "POST", "/v1/backup/restore", string(body))
-	}
+	b := answerOf[backupapi.Backup](c, "GET", "/v1/backup", "")
+	restored := c.initFromBackup(b, 3)
+	restored.restoreEntries(b, false)
+	restored.post("/v1/backup/finish", backupapi.FinishRestoreRequest{}, "")
 	return restored
 }
 

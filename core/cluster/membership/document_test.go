@@ -28,6 +28,8 @@ func drawDocument(t *rapid.T) document {
 	var d document
 	if rapid.Bool().Draw(t, "founded") {
 		d.ID, d.Founder = []byte("0123456789abcdef"), someNode(1)
+		d.Origin = Origin{Run: "run", Finished: rapid.Bool().Draw(t, "finished"),
+			Incomplete: rapid.Bool().Draw(t, "incomplete"), Confirmed: rapid.Bool().Draw(t, "confirmed")}
 	}
 	stamp := func() hlc.Stamp { return hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")) }
 	for range rapid.IntRange(0, 3).Draw(t, "members") {
@@ -101,6 +103,18 @@ func TestMemberValidate(t *testing.T) {
 		for _, want := range tt.want {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("%v lacks %q", err, want)
+			}
+		}
+	}
+}
+
+func TestOriginCannotBeForged(t *testing.T) {
+	for _, origin := range []Origin{{}, {Run: "a", Clusters: "a"}} {
+		for _, forged := range []Origin{{Run: "b", Clusters: "a"}, {Run: "a", Clusters: "b"}} {
+			ours := document{ID: []byte("id"), Origin: origin}
+			accepted := new(Cluster).filterGossip(someNode(2), ours, document{Origin: forged})
+			if got := ours.Join(accepted).Origin; got != origin {
+				t.Errorf("gossip changed the origin from %+v to %+v", origin, got)
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"encoding/base64"
 	"net/http"
 	"slices"
 	"strings"
@@ -28,6 +29,14 @@ func importedDate(h http.Header) int64 {
 func isImportedFrom(info *object.Info, h http.Header) bool {
 	return info.ExplicitDate != 0 && info.ExplicitDate == importedDate(h) &&
 		replicatedFrom(info) == h.Get(s3client.HeaderSourceVersion) && mayHaveETag(h, info.ETag)
+}
+
+// formerVersionID returns the value of sourceVersion.RestoredFrom.
+func formerVersionID(v object.VersionEntry) string {
+	if v.Original == nil {
+		return ""
+	}
+	return base64.RawURLEncoding.EncodeToString(v.Original.Order)
 }
 
 // mayHaveETag reports whether a destination object with headers h may be the replica of content with the given ETag.
@@ -88,13 +97,21 @@ func (r *versionReconciler) hasOriginal(ctx context.Context, info *object.Info) 
 	return i >= 0 && r.history.versions[i].ID == info.Version, err
 }
 
-// findImportedVersion returns the ID of the source version that was imported from v, and its index in the source list,
-// which is -1 if a pending change has deleted it. If there is no such version, it returns the ID that v records and -1.
+// findImportedVersion returns the ID of the source version that was imported from v, or restored from a backup of its
+// original, and its index in the source list, which is -1 if a pending change has deleted it. If there is no such
+// version, it returns the ID that v records and -1.
 func (r *versionReconciler) findImportedVersion(ctx context.Context, v remoteVersion) (sourceID string, at int,
 	err error) {
 	date := importedDate(v.header)
 	if err := r.source.readWrittenSince(ctx, date); err != nil { // an import is written after the date that it keeps
 		return "", -1, err
+	}
+
+	recorded := v.header.Get(s3client.HeaderSourceVersion)
+	for i, c := range r.source.versions {
+		if recorded != "" && c.RestoredFrom == recorded && !c.Marker {
+			return sourceVersionID(c.Version, c.ID), i, nil
+		}
 	}
 	for i, c := range r.source.versions {
 		if !c.Dated || c.Marker || c.Date != date || c.Size != v.size {
@@ -102,12 +119,13 @@ func (r *versionReconciler) findImportedVersion(ctx context.Context, v remoteVer
 		}
 		id := sourceVersionID(c.Version, c.ID)
 		info, found, err := r.source.readVersion(ctx, id)
-		if err != nil || found && isImportedFrom(&info, v.header) {
+		// The former ID does not identify a null version, or one that has been restored twice.
+		isRestored := c.RestoredFrom != "" && hasSameContent(&info, v.header, v.size)
+		if err != nil || found && (isRestored || isImportedFrom(&info, v.header)) {
 			return id, i, err
 		}
 	}
 
-	recorded := v.header.Get(s3client.HeaderSourceVersion)
 	i := slices.IndexFunc(r.deletedImports, func(c changefeed.Change) bool {
 		hadContent := c.ETag != "" && c.Size == v.size && mayHaveETag(v.header, c.ETag)
 		return r.changed[c.Version] && c.ExplicitDate == date && hadContent

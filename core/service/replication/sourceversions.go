@@ -19,6 +19,8 @@ type sourceVersion struct {
 	// Date is the modification date in Unix seconds, and Dated is set if the writer has specified it.
 	Date  int64
 	Dated bool
+	// RestoredFrom is the ID of the write that the version had in a backup, or empty if it was not restored from one.
+	RestoredFrom string
 }
 
 // sourceVersionList is a window on a key's versions in the source bucket, newest first. It grows page by page at its
@@ -50,7 +52,7 @@ func (l *sourceVersionList) readPage(ctx context.Context) error {
 	}
 	for _, v := range page.Versions {
 		l.versions = append(l.versions, sourceVersion{Version: v.Version, ID: v.ID, Size: v.Size, Marker: v.Marker,
-			Date: v.Modified.Unix(), Dated: !v.Modified.Equal(v.Written)})
+			Date: v.Modified.Unix(), Dated: !v.Modified.Equal(v.Written), RestoredFrom: formerVersionID(v)})
 		l.reached = cmp.Or(object.VersionRank(v.Version), l.reached)
 		l.oldestWrite = v.Written.Unix()
 	}

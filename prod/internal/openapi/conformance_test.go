@@ -332,15 +332,16 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/scrub
 		POST /v1/snapshots
 		POST /v1/upgrade/finish
+		POST /v1/backup/runs {"destination":"/disk","event":"completed","repository":"a","run":"b"}
 		POST /v1/layout/assign {"node":"alpha","capacity_bytes":20000000000,"tags":["ssd"]}
 		POST /v1/layout/simulate {"add":[{"name":"beta","zone":"lyon","capacity_bytes":10000000000}]}
 		POST /v1/layout/capacity-plan {"target_bytes":50000000000,"prices":{"paris":20}}
 		GET /v1/status?brief`)
 	n.readEverything(true)
-	for _, kind := range []string{"key", "webhook", "bucket"} {
-		status, body := n.send(`POST /v1/backup/restore {"` + kind + `":"name","row":""}`)
+	for _, action := range []string{"inspect", "recreate"} {
+		status, body := n.send(`POST /v1/backup/` + action + ` {"bucket":"name","row":""}`)
 		if status != http.StatusBadRequest {
-			t.Errorf("restoring a %s from an empty row: %d %s, want status 400", kind, status, body)
+			t.Errorf("%s with an empty row: %d %s, want status 400", action, status, body)
 		}
 	}
 	n.mustSend(`POST /v1/layout/params {"replicas":3}`)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"strconv"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 	"granary/core/store/table"
 )
 
-// Buckets and access keys are restored unchanged in another cluster, except that replication stays disabled.
+// Buckets and access keys are restored unchanged in another cluster, except that replication is marked.
 // An existing key with a different secret is not overwritten.
 func TestBackup(t *testing.T) {
 	before, after := newTestCluster(t, 1), newTestCluster(t, 2)
@@ -42,7 +43,8 @@ func TestBackup(t *testing.T) {
 		_, quota := s.SetQuota(ctx, b, func(q *bucket.Quota) { q.Bytes = 7 })
 		_, hook := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "http://hook/"}, false)
 		_, shared := s.Cluster().SetWebhook(ctx, bucket.Webhook{Name: "x", URL: "http://x/", Secret: "hush"}, false)
-		err = errors.Join(grant, quota, hook, shared,
+		err = errors.Join(grant, quota, hook, shared, s.SetClusterMaxRetention(ctx, 90),
+			s.SetImportSource(ctx, b, &bucket.ImportSource{Endpoint: "http://old", Bucket: "c", Key: "k", Secret: "s"}),
 			s.SetNotificationRules(ctx, b, []bucket.NotificationRule{{Webhook: "x", Events: []string{"*"}}}),
 			s.SetVersioning(ctx, b, bucket.Versioned),
 			s.SetObjectLock(ctx, b, bucket.ObjectLock{Mode: bucket.Governance, Days: 3}),
@@ -84,8 +86,13 @@ func TestBackup(t *testing.T) {
 	after.run(time.Second)
 	err = after.on(2, func(ctx context.Context, s *bucket.Store) error {
 		got, err := s.ByName(ctx, "photos")
-		want.Replication = nil
-		if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(bucket.Bucket{}, "ID", "Created", "Policy"),
+		target := *want.Replication
+		target.Restored = true
+		want.Replication = &target
+		if days, err := s.Cluster().MaxRetention(); days != 90 {
+			t.Errorf("the maximum retention is %d days: %v", days, err)
+		}
+		if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(bucket.Bucket{}, "ID", "Policy"),
 			cmpopts.IgnoreUnexported(bucket.Grant{}),
 			cmpopts.EquateEmpty()); diff != "" || got.Policy.Document() != want.Policy.Document() {
 			t.Errorf("(-want +got)\n%s%s", diff, got.Policy.Document())
@@ -93,7 +100,7 @@ func TestBackup(t *testing.T) {
 		if x, err := s.WebhookFor(ctx, "photos", "x"); x.URL != "http://x/" || x.Secret != "hush" {
 			t.Errorf("shared webhook with URL %q: %v", x.URL, err)
 		}
-		if enabled, err := s.ConsumersOf(got.ID); enabled != want.NotificationFeeds() {
+		if enabled, err := s.ConsumersOf(got.ID); enabled != want.NotificationFeeds()|bucket.Replicator {
 			t.Errorf("enabled feeds %b, want %b: %v", enabled, want.NotificationFeeds(), err)
 		}
 		k, failed := s.Identities().Key(ctx, key.ID)
@@ -103,7 +110,7 @@ func TestBackup(t *testing.T) {
 		if _, err := s.Identities().RotateKey(ctx, key.ID, 0); err != nil {
 			return err
 		}
-		if _, err := s.RestoreEntry(ctx, saved[0]); !errors.Is(err, identity.ErrKeyExists) {
+		if _, err := s.RestoreEntry(ctx, saved[1]); !errors.Is(err, identity.ErrKeyExists) {
 			t.Errorf("a key that was rotated: %v", err)
 		}
 		return errors.Join(err, failed)
@@ -111,4 +118,40 @@ func TestBackup(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+// A restore revives the admin tokens that worked at the time of the backup, and no others.
+func TestBackupOfTokens(t *testing.T) {
+	before, after := newTestCluster(t, 1), newTestCluster(t, 2)
+	var saved []bucket.BackupEntry
+	owners := []identity.TokenOwner{{}, {User: anna, Generation: 1}, {User: anna}}
+	secrets := make([]string, len(owners))
+	before.must(0, createAnna)
+	before.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
+		ids := s.Identities()
+		deleted := ids.DeleteKey(ctx, anna)
+		admins, group := ids.CreateIdentity(ctx, identity.Key{ID: "group/admins", Scope: identity.AdminScope})
+		_, user := ids.CreateIdentity(ctx, identity.Key{ID: anna, Groups: []identity.KeyID{admins.ID}})
+		for i, owner := range owners {
+			_, secrets[i], err = ids.CreateToken(ctx, identity.AdminToken{Name: strconv.Itoa(i), Owner: owner})
+			if err != nil {
+				return err
+			}
+		}
+		saved, err = s.BackupConfig(ctx)
+		return errors.Join(deleted, group, user, err)
+	})
+	after.must(0, func(ctx context.Context, s *bucket.Store) error {
+		for _, entry := range append(saved, saved...) {
+			if _, err := s.RestoreEntry(ctx, entry); err != nil {
+				return err
+			}
+		}
+		for i, want := range []error{nil, nil, identity.ErrNoSuchToken} {
+			if _, err := s.Identities().Token(secrets[i]); !errors.Is(err, want) {
+				t.Errorf("the token of %+v: %v, want %v", owners[i], err, want)
+			}
+		}
+		return nil
+	})
 }

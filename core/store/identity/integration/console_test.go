@@ -104,6 +104,28 @@ func TestBackupRestoresNoSession(t *testing.T) {
 	})
 }
 
+// The session of a sign-in through a provider does not depend on a password, which a restore would renew.
+func TestBackupKeepsSignOuts(t *testing.T) {
+	rule := identity.TrustRule{Issuer: "https://id.example.org", Claims: map[string]string{"sub": "1"}}
+	var bearer string
+	var backup []identity.BackupEntry
+	newTestCluster(t, 1).withAccount(0, func(a accountTest) {
+		a.expect(nil)(nil, a.PutProvider(a.ctx, identity.Provider{Issuer: rule.Issuer, Name: "id", ClientID: "c",
+			UsernameClaim: "name"}))
+		a.create(identity.Key{ID: invitee, Trust: []identity.TrustRule{rule}})
+		user, id, err := a.SignIn(a.ctx, rule.Issuer, map[string]any{"sub": "1"}, invitee.Name())
+		bearer = a.openConsole(identity.Login{User: user, Rule: id}, err)
+		a.signOut(bearer)
+		backup, err = a.BackupIdentities()
+		a.expect(nil)(nil, err)
+	})
+	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
+		a.expect(nil)(nil, a.RestoreProvider(a.ctx, backup[0].Row))
+		a.expect(nil)(nil, a.RestoreKey(a.ctx, invitee, backup[1].Row))
+		a.expectSession(identity.ErrDenied, bearer)
+	})
+}
+
 func TestRemovedPasskeyEndsItsSessions(t *testing.T) {
 	f := newPasskeyFixture(t)
 	f.must(0, func(ctx context.Context, s *identity.Store) error {
