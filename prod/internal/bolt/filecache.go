@@ -11,10 +11,11 @@ import (
 	"time"
 
 	"granary/prod/internal/durable"
+	"granary/prod/internal/fdlimit"
 )
 
 const (
-	// openFilesMax is the number of value files that are kept open.
+	// openFilesMax is the number of value files that are kept open, unless descriptors are scarce.
 	openFilesMax = 512
 	// descriptorWait is how long a read waits for a file descriptor if the process has none left.
 	descriptorWait = 5 * time.Second
@@ -55,7 +56,7 @@ func (c *valueFileCache) readValue(buf, key []byte, ref valueRef) ([]byte, error
 			err = errors.New("checksum mismatch")
 		case errors.Is(err, fs.ErrClosed): // evicted by another reader
 			continue
-		case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		case fdlimit.IsExhausted(err):
 			waited += pause
 			if waited > descriptorWait {
 				return nil, err
@@ -90,9 +91,10 @@ func (c *valueFileCache) openFile(id fileID) (*os.File, error) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.closeLocked(id)             // another reader may have opened it too
+	c.closeLocked(id) // another reader may have opened it too
+	limit := min(openFilesMax, fdlimit.Current()/8)
 	for victim := range c.files { // in random order
-		if len(c.files) < openFilesMax {
+		if len(c.files) < limit {
 			break
 		}
 		c.closeLocked(victim)

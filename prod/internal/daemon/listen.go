@@ -23,6 +23,7 @@ import (
 	"granary/prod/internal/daemon/internal/certfile"
 	"granary/prod/internal/daemon/internal/edge"
 	"granary/prod/internal/datadir/adminsock"
+	"granary/prod/internal/fdlimit"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/telemetry"
 )
@@ -32,9 +33,10 @@ const adminConnectionsMax = 256
 
 // listeners holds a node's client and admin listeners.
 type listeners struct {
-	log     *telemetry.Log
-	meter   *telemetry.Meter
-	proxies inbound.TrustedProxies
+	log      *telemetry.Log
+	meter    *telemetry.Meter
+	proxies  inbound.TrustedProxies
+	limiters []*inbound.ConnLimiter
 
 	s3      net.Listener
 	k2v     net.Listener // nil if disabled
@@ -116,12 +118,24 @@ func openListeners(c config.Config, log *telemetry.Log, meter *telemetry.Meter) 
 
 	l.socket = &inbound.Listener{Listener: socket, Limiter: l.newConnLimiter("socket", adminConnectionsMax)}
 	l.cleanup = func() { os.Remove(socketPath) }
+	l.reserveDescriptors(fdlimit.Current(), max(1, len(c.Data.Disks)))
 	return l, nil
+}
+
+// reserveDescriptors lowers the connection limits if clients could otherwise take the descriptors that the disks need.
+func (l *listeners) reserveDescriptors(limit, disks int) {
+	allowed := fdlimit.Connections(limit, disks)
+	if wanted := inbound.FitLimits(l.limiters, allowed); wanted > allowed {
+		l.log.Info("the limit of open files allows fewer connections than configured; raise it with LimitNOFILE or "+
+			"ulimit -n", "limit", limit, "needed", fdlimit.Needed(wanted, disks), "connections", allowed)
+	}
 }
 
 // newConnLimiter returns the connection limiter for the named listener.
 func (l *listeners) newConnLimiter(name string, limit int) *inbound.ConnLimiter {
-	return inbound.NewConnLimiter(inbound.LimiterOptions{Listener: name, Max: limit, Log: l.log, Meter: l.meter})
+	limiter := inbound.NewConnLimiter(inbound.LimiterOptions{Listener: name, Max: limit, Log: l.log, Meter: l.meter})
+	l.limiters = append(l.limiters, limiter)
+	return limiter
 }
 
 // http1 is the ALPN list for S3 clients. HTTP/1.1 needs less memory per connection than HTTP/2.

@@ -7,7 +7,9 @@ import (
 	"syscall"
 
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
+	"granary/prod/internal/fdlimit"
 	"granary/prod/internal/point"
 )
 
@@ -48,8 +50,11 @@ func removeFile(dir durable.Dir, path string) error {
 	return withFailpoints("remove", func() error { return dir.Remove(path) })
 }
 
-// wrapDiskError wraps a file system error in block.ErrDiskFull or block.ErrDisk.
+// wrapDiskError wraps a file system error in block.ErrDiskFull, local.ErrDiskUnavailable or block.ErrDisk.
 func wrapDiskError(err error) error {
+	if fdlimit.IsExhausted(err) {
+		return fmt.Errorf("%w: %w", local.ErrDiskUnavailable, err)
+	}
 	if durable.IsOutOfSpace(err) {
 		return fmt.Errorf("%w: %w", block.ErrDiskFull, err)
 	}

@@ -4,7 +4,13 @@ import (
 	"errors"
 	"os"
 	"sync/atomic"
+	"time"
+
+	"granary/prod/internal/fdlimit"
 )
+
+// descriptorWait is how long the sync of a directory waits for a file descriptor.
+const descriptorWait = 5 * time.Minute
 
 // SyncFile makes a file's content and metadata durable, but not its directory entry. f must still be at the path
 // under which it was opened.
@@ -17,12 +23,19 @@ func SyncData(f *os.File) error {
 }
 
 // SyncDir makes the entries of a directory durable.
-func SyncDir(path string) error { return syncAndClose(os.Open(path)) }
+func SyncDir(path string) error { return syncAndClose(os.Open, path) }
 
 // SyncDir makes the entries of d, or of a directory below it, durable.
-func (d Dir) SyncDir(path string) error { return syncAndClose(d.Open(path)) }
+func (d Dir) SyncDir(path string) error { return syncAndClose(d.Open, path) }
 
-func syncAndClose(dir *os.File, err error) error {
+// syncAndClose waits for a file descriptor if there is none, because callers treat any error as a failed sync, which
+// stops a disk or the node.
+func syncAndClose(open func(string) (*os.File, error), path string) error {
+	dir, err := open(path)
+	for began := time.Now(); fdlimit.IsExhausted(err) && time.Since(began) < descriptorWait; {
+		time.Sleep(10 * time.Millisecond)
+		dir, err = open(path)
+	}
 	if err != nil {
 		return err
 	}

@@ -62,6 +62,20 @@ func NewConnLimiter(o LimiterOptions) *ConnLimiter {
 	return &ConnLimiter{opts: o, addrs: map[netip.Prefix]*addressConns{}}
 }
 
+// FitLimits lowers the limits of listeners in proportion, so that their sum is about total at most. It returns their
+// former sum. The limiters must not be in use yet.
+func FitLimits(limiters []*ConnLimiter, total int) (wanted int) {
+	const usableMin = 8
+	for _, l := range limiters {
+		wanted += l.opts.Max
+	}
+	for _, l := range limiters {
+		share := int64(l.opts.Max) * int64(total) / int64(wanted)
+		l.opts.Max = min(l.opts.Max, max(usableMin, int(share)))
+	}
+	return wanted
+}
+
 // Acquire returns a slot for conn, or nil if none is available, in which case the caller must close conn.
 // Acquire may evict an idle connection, and later calls may evict conn.
 func (l *ConnLimiter) Acquire(conn net.Conn) *ConnSlot {

@@ -6,6 +6,7 @@ import (
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/prod/internal/fdlimit"
 )
 
 // Config configures a Transport. All fields except Identity have usable zero values.
@@ -21,7 +22,8 @@ type Config struct {
 	// HandshakeTimeout limits the duration of incoming and outgoing handshakes. The default is 5 s.
 	HandshakeTimeout time.Duration
 	// HandshakesMax limits concurrent incoming handshakes with an inbound.ConnLimiter. The limit applies
-	// separately to the addresses of known members and to all others. The default is 256.
+	// separately to the addresses of known members and to all others. The default is 256, or less if file
+	// descriptors are scarce.
 	HandshakesMax int
 	// Log and Meter receive reports of evicted and refused handshakes. Either may be nil.
 	Log   rt.Logger
@@ -30,7 +32,7 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 5*time.Second)
-	c.HandshakesMax = cmp.Or(c.HandshakesMax, 256)
+	c.HandshakesMax = cmp.Or(c.HandshakesMax, min(256, 1+fdlimit.Current()/32))
 	return c
 }
 

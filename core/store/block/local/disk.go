@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"granary/core/lib/limit"
 	"granary/core/store/table/replica"
 )
 
@@ -33,14 +34,24 @@ var (
 	// ErrUnsearched is the ErrNotFound of a disk that cannot search all of its files at present, and so may still have
 	// the block.
 	ErrUnsearched = fmt.Errorf("%w, but a part of the disk cannot be searched", ErrNotFound)
+	// ErrDiskUnavailable means that the disk hangs, or that the process is out of file descriptors. Any call may return
+	// it, and a change may or may not take effect. Unlike ErrDisk, it is no evidence of damage.
+	ErrDiskUnavailable error = diskUnavailableError{}
 )
+
+type diskUnavailableError struct{}
+
+func (diskUnavailableError) Error() string { return "the disk is temporarily unavailable" }
+
+// Unwrap makes jobs, peers and clients try again later.
+func (diskUnavailableError) Unwrap() error { return limit.ErrOverloaded }
 
 // Disk stores opaque files addressed by hash. It does not verify their content; Store does. A Disk is safe
 // for concurrent use, but the caller must serialize calls for the same hash. Every file visible on a freshly
 // opened Disk is durable.
 //
 // The context only bounds the wait before an operation starts. If it ends first, the call returns its error
-// and has no effect; an operation that has started is not interrupted. Methods do not retain the slices
+// and has no effect; a change that has started is not interrupted. Methods do not retain the slices
 // passed to them.
 type Disk interface {
 	// Write atomically stores data under h, replacing any existing file, and returns once it is durable. A
