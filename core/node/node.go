@@ -46,6 +46,7 @@ import (
 	"granary/core/lib/pace"
 	"granary/core/lib/passkey"
 	"granary/core/lib/rpc"
+	"granary/core/lib/stall"
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
@@ -118,6 +119,8 @@ type Config struct {
 	// IsCongested, if not nil, reports whether the metadata disk cannot keep up with the writes. It must not block.
 	IsCongested func() bool
 	Audit       audit.Sink // audit log for client requests; may be nil
+	// DataDirWatchdog, if not nil, watches the probes of the metadata disk. The node itself watches the commits.
+	DataDirWatchdog *stall.Watchdog
 	// Program is the version and feature level of this node. The level is membership.LevelMax except in
 	// simulations.
 	Program membership.BuildInfo
@@ -216,6 +219,9 @@ type Node struct {
 	web        *web.Handler
 	storeID    storeIdentity
 
+	commits         *watchedStore
+	dataDirWatchdog *stall.Watchdog // may be nil
+
 	format      StoreFormat // after Open, only raiseStoreLevel uses it
 	recordLevel func(membership.FeatureLevel) error
 }
@@ -226,8 +232,11 @@ type Node struct {
 // Errors: errors from the store; codec.ErrCorrupt if one of the node's own records is corrupt; ErrFormat,
 // in which case nothing was written.
 func Open(ctx context.Context, c Config) (*Node, error) {
+	commits := &watchedStore{Store: c.KV, env: c.Env}
+	c.KV = commits
 	n := &Node{env: c.Env, kv: &commitCountingStore{Store: c.KV}, onRollback: c.OnRollback,
-		group: rt.NewGroup(c.Env, c.Env.Background()), recordLevel: c.RecordLevel}
+		group: rt.NewGroup(c.Env, c.Env.Background()), recordLevel: c.RecordLevel, commits: commits,
+		dataDirWatchdog: c.DataDirWatchdog}
 	if n.onRollback == nil {
 		n.onRollback = func(error) {}
 	}
@@ -303,7 +312,8 @@ func (n *Node) createComponents(c Config) error {
 
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
-		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace),
+		Compress:        c.Compress,
+		CheckSpace:      n.blockAdmissionCheck(n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace)),
 		MayRecordSaving: func() bool { return n.cluster.RequireFeature(membership.FeatureCompressionSaving) == nil },
 		CodedSizeMin:    c.CodedSizeMin, TrimDelay: c.TrimDelay,
 		HandsOverBlocks: func() bool { return n.cluster.RequireFeature(membership.FeatureFullNodes) == nil },
@@ -601,9 +611,12 @@ func (n *Node) ReadyForClients() error {
 }
 
 // CheckServing returns nil if the node is ready, has synchronized its buckets and access keys with a quorum of the
-// storage nodes within the last few seconds, and has passed its rollback check. Otherwise it returns an error with the
-// reason.
+// storage nodes within the last few seconds, has passed its rollback check, and needs no disk that hangs. Otherwise it
+// returns an error with the reason.
 func (n *Node) CheckServing() error {
+	if err := n.checkDisksRespond(); err != nil {
+		return err
+	}
 	if err := n.Ready(); err != nil {
 		return err
 	}

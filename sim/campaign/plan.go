@@ -187,6 +187,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	if c.Topic == ledgerTopic && !c.Ledger.Place {
 		w.LifecycleDay = ledgerDay
 	}
+	w.WatchDisks = c.Topic == hangTopic
 	c.Erasure.applyTo(&w)
 	p.applyModelTo(&w)
 	c.Operators.applyTo(&w)

@@ -282,6 +282,9 @@ func (sim *simulation) runPhases() error {
 		return err
 	}
 	stopWatching()
+	if err := sim.checkLastingHang(); err != nil {
+		return fmt.Errorf("with a disk that hangs: %w", err)
+	}
 	if err := sim.emptyDisks(); err != nil {
 		return fmt.Errorf("empty the disks: %w", err)
 	}

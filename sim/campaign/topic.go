@@ -25,6 +25,7 @@ var topics = []topic{
 	{modelTopic, (*Plan).drawModel, modelRareStates},
 	{ledgerTopic, (*Plan).drawLedger, ledgerRareStates},
 	{spaceTopic, (*Plan).drawSpace, spaceRareStates},
+	{hangTopic, (*Plan).drawHangs, hangRareStates},
 }
 
 // Topics returns the valid values of Options.Focus.

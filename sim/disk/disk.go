@@ -16,6 +16,9 @@ const (
 	ReadsMax  = 32 // concurrent Reads, Lists and Walks; further calls block
 )
 
+// HangInterval is how often a blocked call checks whether its disk still hangs.
+const HangInterval = 250 * time.Millisecond
+
 // Disk is a node's handle on an Image, valid for one incarnation of the node.
 type Disk struct {
 	env       rt.Env
@@ -78,6 +81,12 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 	}
 	if err := d.image.checkWritable(); err != nil {
 		return cmp.Or(d.checkUsable(), err)
+	}
+	if err := d.waitWhile(&d.image.Frozen); err != nil {
+		return err
+	}
+	if err := d.waitWhile(&d.image.Hung); err != nil {
+		return err
 	}
 	size := allocatedBytes(len(data))
 	// A real disk lends its reserve to a write that frees more than it takes.
@@ -163,7 +172,7 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 		return fmt.Errorf("remove %s: %w", h, err)
 	}
 	defer d.writes.Release(1)
-	if err := cmp.Or(d.simulateIO(0), d.image.checkWritable()); err != nil {
+	if err := cmp.Or(d.waitWhile(&d.image.Frozen), d.simulateIO(0), d.image.checkWritable()); err != nil {
 		return fmt.Errorf("remove %s: %w", h, err)
 	}
 	if d.image.lookupInode(h) != nil {
@@ -207,12 +216,12 @@ func (d *Disk) Walk(ctx context.Context, after block.Position) (page []block.Pos
 	return page, next, nil
 }
 
-// Usage returns the disk's capacity and free space in bytes. It takes no virtual time.
+// Usage returns the disk's capacity and free space in bytes. It takes no virtual time, unless the disk hangs.
 func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 	if err := ctx.Err(); err != nil {
 		return block.DiskUsage{}, fmt.Errorf("usage: %w", err)
 	}
-	if err := d.checkUsable(); err != nil {
+	if err := cmp.Or(d.waitWhile(&d.image.Hung), d.checkUsable()); err != nil {
 		return block.DiskUsage{}, fmt.Errorf("usage: %w", err)
 	}
 	total := d.image.capacityBytes()
@@ -293,7 +302,18 @@ func (d *Disk) sleepIO(t time.Duration) error {
 	if err := d.env.Sleep(d.env.Background(), t); err != nil {
 		return err
 	}
-	return d.checkUsable()
+	return cmp.Or(d.waitWhile(&d.image.Hung), d.checkUsable())
+}
+
+// waitWhile blocks while a fault is set. Only the death of the node interrupts it.
+func (d *Disk) waitWhile(fault *bool) error {
+	for *fault {
+		d.env.Sometimes("disk: a call hung", true)
+		if err := d.env.Sleep(d.env.Background(), HangInterval); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *Disk) checkUsable() error {

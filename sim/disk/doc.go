@@ -15,7 +15,7 @@
 //
 // [Disk.Walk] returns the files as a disk with packs does, in an order that depends on when they were written.
 //
-// Faults can be injected at any moment: slow I/O, a full, read-only or dead disk, deferred erasure, failing
+// Faults can be injected at any moment: slow I/O, a full, read-only, hung or dead disk, deferred erasure, failing
 // syncs, bit flips, unreadable sectors and misdirected writes. Two faults are not modelled: a failed directory sync
 // whose renames a later sync falsely reports as durable, and corruption of the directories themselves.
 //

@@ -16,6 +16,9 @@ func (w *World) processInfoOf(m *Machine) func(context.Context) nodeinfo.Process
 		if m.space != nil {
 			m.space.describe(ctx, &info)
 		}
+		if m.watchesDisks && !m.Down() {
+			m.Node.DescribeDiskFaults(&info, DataDir)
+		}
 		return info
 	}
 }

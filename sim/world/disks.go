@@ -33,7 +33,7 @@ func (m *Machine) hasFile(h block.Hash) bool {
 
 // openDisks opens each of the machine's disks with open, and combines them if there are several.
 func (m *Machine) openDisks(env rt.Env, open func(*disk.Image) (block.Disk, error)) (block.Disk, error) {
-	if len(m.extraDisks) == 0 {
+	if len(m.extraDisks) == 0 && !m.watchesDisks {
 		return open(m.Disk)
 	}
 	var members []local.MemberDisk

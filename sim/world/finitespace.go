@@ -103,16 +103,6 @@ func (s *finiteSpace) describe(ctx context.Context, info *nodeinfo.Process) {
 	}
 }
 
-// startPublishing starts a task of the running node that keeps its disk state current, as the daemon does.
-func (s *finiteSpace) startPublishing() {
-	env, cluster := s.m.Env, s.m.Node.Cluster()
-	env.Go("publish disk state", func() {
-		for env.Sleep(env.Background(), diskStateInterval) == nil {
-			cluster.SetDiskState(env.Self(), s.w.processInfoOf(s.m)(env.Background()).DiskState())
-		}
-	})
-}
-
 // growingStore counts the growth of a store while its transactions are still running. A real reserve is far larger than
 // a transaction, but a simulated one is not.
 type growingStore struct {

@@ -66,6 +66,8 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 			return c.StageRole(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
 				Capacity: uint64(e.Amount) << 30})
 		})
+	case fault.HungDisk, fault.FrozenDisk, fault.HungStore:
+		f.applyHangs(m)
 	default:
 		f.beginOperatorStep(e, m, r)
 	}
@@ -92,6 +94,8 @@ func (f *Faults) End(e fault.Event, host *machine.Machine) {
 			f.w.Env.Sometimes("a layout was applied under faults", err == nil && after > before)
 			return err
 		})
+	case fault.HungDisk, fault.FrozenDisk, fault.HungStore:
+		f.applyHangs(m)
 	default:
 		f.endOperatorStep(e, m)
 	}

@@ -78,6 +78,9 @@ type Options struct {
 	BucketsMax int
 	// ExtraDisks is the number of block disks that each machine has besides Machine.Disk. Faults do not affect them.
 	ExtraDisks int
+	// WatchDisks makes the nodes notice block disks that hang, and report all disk faults, as the daemon does.
+	// It costs a task for each disk operation.
+	WatchDisks bool
 	// BlockSize, PartSizeMin, CodedSizeMin and TrimDelay are passed to node.Config.
 	BlockSize, PartSizeMin, CodedSizeMin int
 	TrimDelay                            time.Duration
@@ -120,6 +123,8 @@ type Machine struct {
 	Encrypted bool
 	// SyncDelay is extra latency added to every commit of the machine's metadata store.
 	SyncDelay time.Duration
+	// StoreHung blocks the commits of the machine's metadata store.
+	StoreHung bool
 	// WriteDelay is like SyncDelay, but is added for each record of a commit.
 	WriteDelay time.Duration
 	// MetadataPadding is a number of bytes that count toward the machine's capacity without being stored.
@@ -132,12 +137,13 @@ type Machine struct {
 	// Snapshots counts the metadata snapshots that the machine's nodes were asked to take.
 	Snapshots int
 
-	space      *finiteSpace // nil unless the machine is in Options.DiskSizes
-	draining   *disk.Image  // see World.DrainDisk
-	extraDisks []*disk.Image
-	diskArray  *array.Array // of the latest incarnation, if the machine has several disks
-	probesDisk bool         // set by disconnectLastDisk
-	destroyed  bool
+	space        *finiteSpace // nil unless the machine is in Options.DiskSizes
+	draining     *disk.Image  // see World.DrainDisk
+	extraDisks   []*disk.Image
+	diskArray    *array.Array // of the latest incarnation, if the machine has several disks or watches them
+	probesDisk   bool         // set by disconnectLastDisk
+	watchesDisks bool         // Options.WatchDisks
+	destroyed    bool
 	// restoredSnapshot is the store that RollBackToSnapshot installed, until it has been given a new identity. A fault
 	// may replace the store before that.
 	restoredSnapshot *memkv.DiskImage
@@ -176,7 +182,7 @@ func New(o Options) (*World, error) {
 	}
 	w := &World{Cluster: c, opts: o, Outside: outside.Servers{}}
 	for _, host := range c.Machines {
-		m := &Machine{Machine: host}
+		m := &Machine{Machine: host, watchesDisks: o.WatchDisks}
 		m.Program.Level = membership.LevelMax
 		if o.PreviousLevel && len(w.Machines) == 0 {
 			m.Program.Level-- // a cluster starts at the level of its founder
@@ -220,8 +226,8 @@ func (w *World) startNode(m *Machine, env *sched.Env) error {
 	n.Merger().EnableSnapshots(m.takeSnapshot)
 	n.Start()
 	m.Node = n
-	if m.space != nil {
-		m.space.startPublishing()
+	if m.space != nil || m.watchesDisks {
+		w.startPublishingDiskState(m)
 	}
 	if m.probesDisk {
 		m.startDiskProbe()
@@ -255,11 +261,16 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		return nil, err
 	}
 	m.diskArray, _ = d.(*array.Array)
+	spool := m.Disk.Spool
+	if m.watchesDisks {
+		m.diskArray.WatchForHangs()
+		spool = m.createWatchedSpoolFile
+	}
 	var store kv.Store = memkv.Open(env, m.KV, memkv.Options{
 		Latency: func(writes int, _ int64) time.Duration {
 			return w.opts.CommitLatency + m.SyncDelay + time.Duration(writes)*m.WriteDelay
 		},
-		Sync:      m.SyncError,
+		Sync:      func() error { return m.syncStore(env) },
 		OnCommit:  func(key []byte) { w.watcher.onCommit(m, key) },
 		OnDurable: func(before kv.Reader, keys [][]byte) { w.destruction.onCommit(m, before, keys) },
 		OnFailure: func(err error) { w.onStoreFailure(m, env, err) },
@@ -285,7 +296,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		}
 	}
 	config := node.Config{Env: env, Transport: transport, KV: store, Disk: d,
-		Spool: m.Disk.Spool, BucketsMax: w.opts.BucketsMax, IsCongested: func() bool { return m.Congested },
+		Spool: spool, BucketsMax: w.opts.BucketsMax, IsCongested: func() bool { return m.Congested },
 		Identity: m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.recordLevel,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,

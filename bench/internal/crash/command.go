@@ -26,11 +26,13 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "",
-		"run one part: kills, power, frozen, full, alerts, network, nat, erasure, conversion or leaks (20 minutes)")
+		"run one part: kills, power, frozen, hang, full, alerts, network, nat, erasure, conversion or "+
+			"leaks (20 minutes)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	names := []string{"kills", "power", "frozen", "full", "alerts", "network", "nat", "erasure", "conversion", "leaks"}
+	names := []string{"kills", "power", "frozen", "hang", "full", "alerts", "network", "nat", "erasure",
+		"conversion", "leaks"}
 	if *only != "" && !slices.Contains(names, *only) {
 		return fmt.Errorf("-only %s: want one of %s", *only, strings.Join(names, ", "))
 	}
@@ -43,6 +45,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		{"kills", runAndReportKills},
 		{"power", CheckPowerCuts},
 		{"frozen", CheckFrozenNodes},
+		{"hang", CheckHungDisk},
 		{"full", CheckFullDisk},
 		{"alerts", CheckAlerts},
 		{"network", NetworkFaults},

@@ -12,3 +12,8 @@ import (
 func CheckPowerCuts(context.Context, Options) error {
 	return fmt.Errorf("%w: power cuts need Linux", errors.ErrUnsupported)
 }
+
+// CheckHungDisk needs the loop devices of Linux.
+func CheckHungDisk(context.Context, Options) error {
+	return fmt.Errorf("%w: freezing a disk needs Linux", errors.ErrUnsupported)
+}

@@ -166,7 +166,10 @@ func (w *Worker) saveLedger(ctx context.Context) {
 
 	sealed, err := codec.Seal(kindLedger, 1, current)
 	if err == nil {
-		err = w.KV.Update(limited, func(tx kv.Writer) error { tx.Put(keyLedger, sealed); return nil })
+		// An update that has begun ignores its context, and the disk may hang.
+		_, err = rt.Await(limited, w.Group, "save alerts", func() (struct{}, error) {
+			return struct{}{}, w.KV.Update(limited, func(tx kv.Writer) error { tx.Put(keyLedger, sealed); return nil })
+		})
 	}
 	if err != nil && ctx.Err() == nil {
 		w.Env.Warn("cannot store the record of sent alerts; some may be repeated", "err", err)

@@ -109,6 +109,9 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 		d, ok := before[key]
 		if !ok || d.from != r.Change.Stamp {
 			d = difference{from: r.Change.Stamp, since: now}
+			if differing[key].Kind == health.KindDiskHung && !r.Change.Value.Active {
+				d.since -= holdDown - tickInterval/2 // the hang has outlasted a hold-down, so one more tick suffices
+			}
 		}
 		if mayRecord && now-d.since >= r.Change.Value.holdDown() {
 			o.recordChange(key, r.Change, differing[key])

@@ -69,6 +69,8 @@ type Monitor struct {
 
 	refusesRowsUntil atomic.Int64 // on the Env.Now clock
 
+	failedDisks atomic.Pointer[[]FailedDisk] // nil if there are none
+
 	contacts atomic.Pointer[map[rt.NodeID]time.Time] // replaced, never modified; see LastContact
 
 	scarceMu rt.Locker
@@ -210,6 +212,9 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	}
 	if m.Cluster.RequireFeature(membership.FeatureFullNodes) == nil {
 		r.Unreferenced = m.Blocks.Local.Index.Deletions.Len()
+	}
+	if disks := m.failedDisks.Load(); disks != nil && m.Cluster.RequireFeature(featureDiskReports) == nil {
+		r.FailedDisks = *disks
 	}
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.Forwarder.Backlog()

@@ -108,6 +108,8 @@ type nodeReport struct {
 	Trimming local.TrimBacklog `cbor:"14,keyasint,omitzero"`
 	// Corrupt counts the corrupt blocks on the node's disks since their last clean scrub.
 	Corrupt int64 `cbor:"21,keyasint,omitempty"`
+	// FailedDisks names the disks that the node cannot fully use.
+	FailedDisks []FailedDisk `cbor:"40,keyasint,omitempty"`
 	// Panics is the number of panics from which the node has recovered since it started.
 	Panics int64 `cbor:"23,keyasint,omitempty"`
 	// Saved is the number of bytes by which compression reduces Blocks.

@@ -557,8 +557,7 @@ func (d *Daemon) Stop(ctx context.Context) (err error) {
 			}
 		}
 
-		d.node.Stop(ctx)
-		err = errors.Join(err, d.close())
+		err = errors.Join(err, d.stopNodeAndClose(ctx))
 		if err != nil {
 			d.log.Warn("stopped with errors", "err", err)
 		} else {
@@ -567,6 +566,27 @@ func (d *Daemon) Stop(ctx context.Context) (err error) {
 		d.log.ReportSuppressed()
 	})
 	return err
+}
+
+// closeTimeout limits stopNodeAndClose, for a disk whose hang has not been noticed before. It allows for the last
+// checkpoint on a slow disk.
+const closeTimeout = 5 * time.Minute
+
+// stopNodeAndClose stops the node and closes its storage. It gives up if a disk hangs, which is as safe as a crash.
+func (d *Daemon) stopNodeAndClose(ctx context.Context) error {
+	done := make(chan error, 1)
+	go func() {
+		d.node.Stop(ctx)
+		done <- d.close()
+	}()
+	for began := time.Now(); time.Since(began) < closeTimeout && !d.node.IsMetadataHung(); {
+		select {
+		case err := <-done:
+			return err
+		case <-time.After(time.Second):
+		}
+	}
+	return errors.New("a disk does not respond, so the storage was not closed; the next start recovers it")
 }
 
 // taskTimeout is how long to wait for canceled tasks to exit.

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"granary/core/api/admin/nodeinfo"
+	"granary/core/lib/stall"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/block/local"
@@ -26,6 +27,29 @@ type blockDisks struct {
 	snapshots *snapshotSpace
 	// snapshotter is nil until the node has started.
 	snapshotter atomic.Pointer[diskSnapshotter]
+	// expendable and evictable measure the space that deleting either kind of snapshot would free.
+	expendable, evictable *stall.Sampler[int64]
+}
+
+// newSampler returns a sampler for a measurement whose delay cannot be blamed on one particular disk.
+func newSampler[T any](env *sched.Env, measure func() T) *stall.Sampler[T] {
+	return stall.NewSampler(stall.NewWatchdog(env, nil), func() (T, error) { return measure(), nil })
+}
+
+// fileDisk returns the handle of a disk, or nil if it was never opened. Its calls block while the disk hangs.
+func fileDisk(m local.MemberDisk) *diskfs.Disk {
+	disk, _ := array.Unwrap(m).(*diskfs.Disk)
+	return disk
+}
+
+// watchForHangs keeps a disk that hangs from blocking the callers of a running node.
+func (b *blockDisks) watchForHangs(env *sched.Env) {
+	b.WatchForHangs()
+	for _, s := range b.slots {
+		s.attachWatchdog(b.Watchdog(s.opts.ID.String()))
+	}
+	b.expendable = newSampler(env, func() int64 { return b.snapshots.expendableBytes() })
+	b.evictable = newSampler(env, func() int64 { return b.snapshotter.Load().evictableBytes() })
 }
 
 // shareSpaceWith lets blocks displace snapshots, if a disk that receives blocks is on their file system.
@@ -45,67 +69,72 @@ func (b *blockDisks) Write(ctx context.Context, h block.Hash, data []byte) error
 	// ways that snapshots do not help with, such as a quota.
 	const attemptsMax = 8
 	for attempt := 1; ; attempt++ {
-		evictable := b.diskSnapshotBytes() > 0 // read first, because a concurrent write may evict the snapshot
+		hadSnapshot := b.hasDiskSnapshot() // read first, because a concurrent write may evict the snapshot
 		err := b.Array.Write(ctx, h, data)
 		switch {
 		case !errors.Is(err, block.ErrDiskFull) || errors.Is(err, diskfs.ErrNoInodes) || attempt == attemptsMax:
 			return err
 		case b.snapshots != nil && b.snapshots.makeRoom(int64(len(data))):
-		case evictable:
-			b.snapshotter.Load().evict()
+		case b.diskSnapshotBytes(ctx) > 0 && b.snapshotter.Load().evict():
+		case hadSnapshot && !b.hasDiskSnapshot():
 		default:
 			return err
 		}
 	}
 }
 
-func (b *blockDisks) diskSnapshotBytes() int64 {
-	if s := b.snapshotter.Load(); s != nil {
-		return s.evictableBytes()
+func (b *blockDisks) hasDiskSnapshot() bool {
+	s := b.snapshotter.Load()
+	return s != nil && s.bytes.Load() > 0
+}
+
+func (b *blockDisks) diskSnapshotBytes(ctx context.Context) (bytes int64) {
+	if b.hasDiskSnapshot() {
+		bytes, _ = b.evictable.Get(ctx) // 0 if it is unknown
 	}
-	return 0
+	return bytes
 }
 
 // Usage implements local.Disk. The space of snapshots that Write would delete counts as free.
 func (b *blockDisks) Usage(ctx context.Context) (local.DiskUsage, error) {
 	usage, err := b.Array.Usage(ctx)
-	if err != nil || usage.ReadOnly != nil || usage.Free == 0 && slices.ContainsFunc(b.MemberDisks(), lacksInodes) {
+	if err != nil || usage.ReadOnly != nil || usage.Free == 0 && b.lacksInodes(ctx) {
 		return usage, err
 	}
 	if b.snapshots != nil {
-		usage.Free += b.snapshots.expendableBytes()
+		bytes, _ := b.expendable.Get(ctx) // 0 if it is unknown
+		usage.Free += bytes
 	}
-	usage.Free += b.diskSnapshotBytes()
+	usage.Free += b.diskSnapshotBytes(ctx)
 	return usage, nil
 }
 
 // lacksInodes reports whether a disk would accept blocks if it had inodes left.
-func lacksInodes(m local.MemberDisk) bool {
-	disk, open := m.Disk.(*diskfs.Disk)
-	return open && m.Failed == nil && m.ReadOnly == nil && m.Weight > 0 && disk.CheckInodes() != nil
+func (b *blockDisks) lacksInodes(ctx context.Context) bool {
+	for i, m := range b.MemberDisks() {
+		if b.slots[i].findFaults(ctx, m).inodes != nil {
+			return true
+		}
+	}
+	return false
 }
 
-// Close closes all block disks.
+// Close closes all block disks, except those that hang. The next start treats them as after a crash.
 func (b *blockDisks) Close() error {
 	var errs []error
 	for _, s := range b.slots {
+		if s.watchdog != nil && s.watchdog.Err() != nil {
+			errs = append(errs, fmt.Errorf("the disk at %s was not closed: %w", s.opts.Root, stall.ErrHung))
+			continue
+		}
 		errs = append(errs, s.close())
 	}
 	return errors.Join(errs...)
 }
 
 // Spool implements transfer.SpoolFileFactory on the first disk with enough free space.
-func (b *blockDisks) Spool() (f transfer.SpoolFile, err error) {
-	err = fmt.Errorf("%w: every disk is offline: see granary status", block.ErrDisk)
-	for _, m := range b.MemberDisks() {
-		if m.Failed != nil {
-			continue
-		}
-		if f, err = m.Disk.(*diskfs.Disk).Spool(); err == nil {
-			return f, nil
-		}
-	}
-	return nil, err
+func (b *blockDisks) Spool() (transfer.SpoolFile, error) {
+	return b.CreateSpoolFile(func(m local.MemberDisk) (transfer.SpoolFile, error) { return fileDisk(m).Spool() })
 }
 
 // openDisks opens the block disks and verifies that they are the ones used at the last start. A node starts without
@@ -150,6 +179,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		b.Array, err = array.New(env, parts)
 	}
 	if err == nil && !readOnly {
+		b.watchForHangs(env)
 		err = in.recordOpenDisks(c, known, parts)
 	}
 	if err != nil {

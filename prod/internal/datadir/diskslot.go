@@ -1,9 +1,12 @@
 package datadir
 
 import (
+	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
+	"granary/core/lib/stall"
 	"granary/core/store/block/local"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
@@ -15,6 +18,14 @@ type diskSlot struct {
 	opts     diskfs.Options // the ID is zero until a new disk has been created
 	capacity int64          // the disk's weight; if negative, its size is used
 
+	// These are nil unless the disk belongs to a running node.
+	watchdog *stall.Watchdog
+	presence *stall.Sampler[struct{}] // updates absence
+	faults   *stall.Sampler[diskFaults]
+
+	isReopening atomic.Bool
+
+	// mu is never held during a system call, which may hang.
 	mu      sync.Mutex
 	disk    *diskfs.Disk  // nil unless it is open
 	probe   *diskfs.Probe // of the disk that was opened last; nil if there was none
@@ -56,13 +67,18 @@ func (s *diskSlot) open(env *sched.Env) (disk *diskfs.Disk, weight int64, err er
 		}
 	}
 
+	var probe *diskfs.Probe
+	if err == nil {
+		probe = disk.Probe()
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.absence = err
 	if err != nil {
 		return nil, 0, err
 	}
-	s.disk, s.probe = disk, disk.Probe()
+	s.disk, s.probe = disk, probe
 	return disk, weight, nil
 }
 
@@ -77,12 +93,61 @@ func (s *diskSlot) close() error {
 	return disk.Close()
 }
 
-// checkPresence returns an error if the disk is not open, or has been missing at any time since it was opened.
-func (s *diskSlot) checkPresence() error {
+func (s *diskSlot) attachWatchdog(w *stall.Watchdog) {
+	s.watchdog, s.faults = w, stall.NewSampler(w, s.probeFaults)
+	s.presence = stall.NewSampler(w, func() (struct{}, error) { return struct{}{}, s.probePresence() })
+}
+
+// checkPresence is like probePresence, but does not wait for a disk that is slow to respond.
+func (s *diskSlot) checkPresence(ctx context.Context) error {
+	_, _ = s.presence.Get(ctx) // an old result may precede the last open
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.absence == nil {
-		s.absence = s.probe.Check()
+	return s.absence
+}
+
+// probePresence returns an error if the disk is not open, or has been missing at any time since it was opened.
+func (s *diskSlot) probePresence() error {
+	s.mu.Lock()
+	probe, err := s.probe, s.absence
+	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	err = probe.Check()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.probe == probe && s.absence == nil {
+		s.absence = err
 	}
 	return s.absence
+}
+
+// diskFaults holds the faults that leave a disk in use.
+type diskFaults struct{ inodes, permission error }
+
+func (s *diskSlot) probeFaults() (f diskFaults, _ error) {
+	s.mu.Lock()
+	disk := s.disk
+	s.mu.Unlock()
+	if disk == nil {
+		return f, nil
+	}
+	if disk.CheckInodes() != nil {
+		f.inodes = diskfs.ErrNoInodes
+	}
+	f.permission = disk.CheckReadPermission()
+	return f, nil
+}
+
+// findFaults returns the faults that matter in the disk's state m. It does not wait for a disk that is slow to respond.
+func (s *diskSlot) findFaults(ctx context.Context, m local.MemberDisk) (f diskFaults) {
+	if s.faults != nil {
+		f, _ = s.faults.Get(ctx) // a hang is reported separately
+	}
+	if m.Failed != nil || m.ReadOnly != nil || m.Weight == 0 {
+		f.inodes = nil
+	}
+	return f
 }

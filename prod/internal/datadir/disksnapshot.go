@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"granary/core/lib/job"
+	"granary/core/lib/stall"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/array"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/diskfs"
 )
@@ -75,11 +77,15 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 	s.retired = nil
 	isEnabled, isDiskAway := s.opts.Config.Metadata.DiskSnapshot, false
 	for i, disk := range s.disk.MemberDisks() {
+		slot := s.disk.slots[i]
+		if disk.Failed != nil || disk.ReadOnly != nil || slot.watchdog.Run(slot.probePresence) != nil {
+			isDiskAway = true
+			continue
+		}
+
 		// Ask about a file in the data directory, because an empty mount point is on another file system.
 		sameDevice, statErr := isOnSameDevice(disk.Name, s.dir.filePath(formatName))
 		switch place := diskSnapshot(disk.Name); {
-		case disk.Failed != nil || disk.ReadOnly != nil || s.disk.slots[i].checkPresence() != nil:
-			isDiskAway = true
 		case !isEnabled:
 			s.retired = append(s.retired, place)
 		case place.isForeign(s.owner):
@@ -232,9 +238,14 @@ func (s *diskSnapshotter) choosePlace(places []diskSnapshot) (best diskSnapshot,
 	return best, nil
 }
 
-// evict deletes the snapshot, and any that is being written, because blocks need the space.
-func (s *diskSnapshotter) evict() {
+// evict deletes the snapshot, and any that is being written, because blocks need the space. It returns false if it
+// has given up waiting for an update, whose disk may hang.
+func (s *diskSnapshotter) evict() bool {
+	deadline := s.env.Now() + stall.Timeout
 	for !s.mu.TryLock() { // Lock could wait for a whole update that has not yet published its abort function
+		if s.env.Now() > deadline || slices.ContainsFunc(s.disk.MemberDisks(), array.IsHung) {
+			return false
+		}
 		if abort := s.abort.Load(); abort != nil {
 			(*abort)(errSnapshotEvicted)
 		}
@@ -243,16 +254,18 @@ func (s *diskSnapshotter) evict() {
 	defer s.mu.Unlock()
 
 	if s.bytes.Load() == 0 {
-		return
+		return true
 	}
 	s.attemptErr = errSnapshotEvicted
 	for _, disk := range s.disk.MemberDisks() {
 		if _, ours := s.due[diskSnapshot(disk.Name)]; ours && disk.Failed == nil {
-			s.attemptErr = errors.Join(s.attemptErr, diskSnapshot(disk.Name).removeContent())
+			err := s.disk.Watchdog(disk.ID).Run(diskSnapshot(disk.Name).removeContent)
+			s.attemptErr = errors.Join(s.attemptErr, err)
 		}
 	}
 
 	s.env.Warn("the block disks have no metadata snapshot any more: free up space", "cause", s.attemptErr)
 	s.failure.set(s.attemptErr)
 	s.bytes.Store(0)
+	return true
 }

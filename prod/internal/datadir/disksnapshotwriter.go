@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/stall"
 	"granary/core/node"
+	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/diskfs"
@@ -31,6 +33,22 @@ type diskSnapshotWriter struct {
 
 func (s *diskSnapshotter) liveValueDir() string {
 	return s.dir.filePath(metadataName) + bolt.ValueDirSuffix
+}
+
+// watchdog returns the watchdog of the target. It must cover every access while a snapshot of the store is open,
+// because the store can neither reuse space nor grow without limit meanwhile.
+func (w *diskSnapshotWriter) watchdog() *stall.Watchdog {
+	for _, s := range w.disk.slots {
+		if diskSnapshot(s.opts.Root) == w.target {
+			return s.watchdog
+		}
+	}
+	return stall.NewWatchdog(w.env, nil)
+}
+
+// readCopy reads a file on the target.
+func (w *diskSnapshotWriter) readCopy(path string) ([]byte, error) {
+	return stall.Call(rt.Forever, w.watchdog(), func() ([]byte, error) { return os.ReadFile(path) })
 }
 
 // writeSnapshot atomically replaces the target's snapshot. Value files with the same name have the same content, so
@@ -97,7 +115,8 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 		return nil, err
 	}
 	needed = map[string]bool{}
-	paced := &pacedSnapshotWriter{env: w.env, job: w.job, pause: snapshotPause, ctx: w.ctx, file: f}
+	paced := &pacedSnapshotWriter{env: w.env, job: w.job, pause: snapshotPause, ctx: w.ctx, file: f,
+		watchdog: w.watchdog()}
 	err = w.kv.WriteSnapshot(paced, func(treeBytes int64, files []string) error {
 		for _, file := range files {
 			needed[w.target.valuePath(file)] = true
@@ -113,7 +132,10 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 
 // claimSpace accounts for a file that is about to be written, unless it would use the disk's reserve.
 func (w *diskSnapshotWriter) claimSpace(size int64) error {
-	_, free, err := diskfs.UsableSpace(string(w.target), int64(w.opts.Config.Data.Reserve))
+	free, err := stall.Call(rt.Forever, w.watchdog(), func() (int64, error) {
+		_, free, err := diskfs.UsableSpace(string(w.target), int64(w.opts.Config.Data.Reserve))
+		return free, err
+	})
 	if err == nil && free < size {
 		return fmt.Errorf("%w: the snapshot was abandoned to leave room for blocks", block.ErrDiskFull)
 	}
@@ -130,7 +152,10 @@ func (w *diskSnapshotWriter) copyValueFile(from string) error {
 		return err
 	}
 
-	content, readErr := os.ReadFile(to)
+	content, readErr := w.readCopy(to)
+	if errors.Is(readErr, stall.ErrHung) {
+		return readErr
+	}
 	if errors.Is(readErr, os.ErrNotExist) {
 		w.added = append(w.added, to)
 	}
@@ -172,10 +197,11 @@ func (w *diskSnapshotWriter) copyAndReadBack(from string) error {
 	if err := w.claimSpace(int64(len(content))); err != nil {
 		return err
 	}
-	if err := durable.WriteFile(path, content, func(string) error { return nil }); err != nil {
+	err = w.watchdog().Run(func() error { return durable.WriteFile(path, content, func(string) error { return nil }) })
+	if err != nil {
 		return err
 	}
-	stored, err := os.ReadFile(path)
+	stored, err := w.readCopy(path)
 	if err == nil && !bytes.Equal(stored, content) {
 		err = fmt.Errorf("%w: %s differs from the data that was written", ErrSnapshotDamaged, path)
 	}

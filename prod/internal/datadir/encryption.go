@@ -12,7 +12,6 @@ import (
 
 	"granary/core/service/health"
 	"granary/prod/internal/config"
-	"granary/prod/internal/diskfs"
 	"granary/prod/internal/encryption"
 )
 
@@ -57,7 +56,7 @@ func (st *Storage) reportKeyRotation() {
 	for _, member := range st.disk.MemberDisks() {
 		former = slices.DeleteFunc(former, func(k knownDisk) bool { return k.id.String() == member.ID })
 		var cause error
-		if disk, open := member.Disk.(*diskfs.Disk); open {
+		if disk := fileDisk(member); disk != nil {
 			cause = disk.WrappedKeyError()
 		} else if st.isRotating {
 			cause = member.Failed

@@ -8,7 +8,6 @@ import (
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/prod/internal/config"
-	"granary/prod/internal/diskfs"
 )
 
 // featurePacks stores blocks in packs, which version 0.2 cannot read.
@@ -33,7 +32,7 @@ func (st *Storage) startPackMaintenance() {
 				if member.Failed != nil {
 					continue
 				}
-				err := member.Disk.(*diskfs.Disk).Maintain(ctx)
+				err := fileDisk(member).Maintain(ctx)
 				if err != nil && last == nil && ctx.Err() == nil {
 					st.log.Warn("the space of removed blocks may not be freed", "err", err)
 				}
@@ -50,7 +49,7 @@ func (st *Storage) packWarnings() (list health.Warnings) {
 		if m.Failed != nil {
 			continue
 		}
-		size := m.Disk.(*diskfs.Disk).LinkedGarbage()
+		size := fileDisk(m).LinkedGarbage()
 		list.AddIf(size > 0, "packs-hard-linked", m.Name, "%s of deleted blocks on the disk at %s cannot be erased, "+
 			"because their pack files have other hard links: delete the copy that has those links, such as one made "+
 			"by cp -al", config.Size(size).FormatRounded(), m.Name)

@@ -22,7 +22,7 @@ func TestPacksInRunningNode(t *testing.T) {
 	d := start(t, options(filepath.Join(base, "data")))
 	defer d.StopWithShortTimeout()
 	ctx, h, content := t.Context(), block.Hash{1}, []byte("to be deleted")
-	disk := d.disk.MemberDisks()[0].Disk.(*diskfs.Disk)
+	disk := fileDisk(d.disk.MemberDisks()[0])
 	mustSucceed(t, disk.Write(ctx, h, content))
 	blocks, err := diskfs.LocateBlocks(d.dir.filePath(blocksName))
 	if err != nil || len(blocks) != 1 || blocks[0].Offset == 0 {

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"syscall"
 	"time"
 
 	"granary/core/api/admin/nodeinfo"
-	"granary/core/store/block"
+	"granary/core/lib/stall"
+	"granary/core/rt"
+	"granary/core/service/health"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/refusal"
 )
@@ -21,12 +22,13 @@ const diskWatchInterval = time.Second
 // watchDisksLoop takes block disks offline when they disappear, and back online when they appear. It stops the node if
 // the data directory leaves its path.
 func (st *Storage) watchDisksLoop(ctx context.Context) error {
+	tasks := rt.NewGroup(st.env, ctx)
 	for st.env.Sleep(ctx, diskWatchInterval) == nil {
 		if err := st.dir.checkPresence(); err != nil {
 			st.stopWithoutDataDir(err)
 			return nil
 		}
-		st.reopenAbsentDisks()
+		st.reopenAbsentDisks(ctx, tasks)
 	}
 	return nil
 }
@@ -61,60 +63,88 @@ func (dd *dataDir) checkPresence() error {
 
 // reopenAbsentDisks tries to open each disk that is or was absent. A disk that went offline because of I/O errors
 // stays offline, since opening it would succeed without proving anything.
-func (st *Storage) reopenAbsentDisks() {
+func (st *Storage) reopenAbsentDisks(ctx context.Context, tasks *rt.Group) {
 	for _, s := range st.disk.slots {
-		cause := s.checkPresence()
+		if s.isReopening.Load() {
+			continue
+		}
+		cause := s.checkPresence(ctx)
 		if cause == nil {
 			continue
 		}
 		st.disk.TakeOffline(s.opts.ID.String(), cause)
-		if disk, weight, err := s.open(st.env); err == nil {
-			st.disk.BringOnline(s.opts.ID.String(), disk, weight)
-		}
+
+		// Closing and opening may hang, which must not end the watch over the other disks.
+		s.isReopening.Store(true)
+		tasks.Go("reopen disk", func(context.Context) error {
+			defer s.isReopening.Store(false)
+			if disk, weight, err := s.open(st.env); err == nil {
+				st.disk.BringOnline(s.opts.ID.String(), disk, weight)
+			}
+			return nil
+		})
 	}
+}
+
+// statusSamplers takes the measurements for the status that may wait for a disk, directly or through a lock.
+type statusSamplers struct {
+	dataDirWatchdog            *stall.Watchdog
+	dataDir                    *stall.Sampler[dataDirFaults]
+	metadataFull               *stall.Sampler[error]
+	snapshotBytes              *stall.Sampler[int64]
+	holdWarnings, packWarnings *stall.Sampler[health.Warnings]
+}
+
+func (st *Storage) newStatusSamplers() statusSamplers {
+	w := stall.NewWatchdog(st.env, nil)
+	return statusSamplers{dataDirWatchdog: w, dataDir: stall.NewSampler(w, st.probeDataDir),
+		metadataFull: newSampler(st.env, st.space.Check), snapshotBytes: newSampler(st.env, st.snapshots.totalBytes),
+		holdWarnings: newSampler(st.env, st.holdWarnings), packWarnings: newSampler(st.env, st.packWarnings)}
+}
+
+// sampleOf returns the result of a sampler, or the zero value if there is none yet.
+func sampleOf[T any](ctx context.Context, s *stall.Sampler[T]) T {
+	value, _ := s.Get(ctx)
+	return value
+}
+
+// dataDirFaults is the result of a probe of the data directory.
+type dataDirFaults struct{ lost, readOnly error }
+
+func (st *Storage) probeDataDir() (f dataDirFaults, _ error) {
+	if err := st.dirProbe.Check(); err != nil {
+		f.lost = err
+	} else if err := diskfs.CheckWritable(st.dir.path, st.dir.filePath(lockName)); errors.Is(err, syscall.EROFS) ||
+		errors.Is(err, os.ErrPermission) {
+		f.readOnly = err
+	}
+	return f, nil
 }
 
 // describeDisks fills in the state of the data directory and the block disks, which it probes so that an idle node
 // notices faults too.
 func (st *Storage) describeDisks(ctx context.Context, f *nodeinfo.Process) {
-	addFault := func(path string, kind nodeinfo.DiskFaultKind, cause error) {
-		text := strings.TrimPrefix(cause.Error(), block.ErrDiskReadOnly.Error()+": ")
-		f.DiskFaults = append(f.DiskFaults, nodeinfo.DiskFault{Path: path, Kind: kind, Cause: text})
-	}
-	if err := st.dirProbe.Check(); err != nil {
-		addFault(st.dir.path, nodeinfo.DataDirLost, err)
-	} else if err := diskfs.CheckWritable(st.dir.path, st.dir.filePath(lockName)); errors.Is(err, syscall.EROFS) ||
-		errors.Is(err, os.ErrPermission) {
-		addFault(st.dir.path, nodeinfo.DataDirReadOnly, err)
-	}
+	dir := sampleOf(ctx, st.samplers.dataDir)
+	f.AddDiskFault(st.dir.path, nodeinfo.DataDirLost, dir.lost)
+	f.AddDiskFault(st.dir.path, nodeinfo.DataDirReadOnly, dir.readOnly)
 
 	usage, err := st.disk.Usage(ctx) // also notices read-only disks
 	f.DiskTotal, f.DiskFree = usage.Total, usage.Free
 	if err != nil {
 		f.DiskError = err.Error()
 	}
-	f.Disks, f.NoWritableDisk = st.disk.diskStatuses(ctx), true
+	f.Disks = st.disk.diskStatuses(ctx)
 	for i, m := range st.disk.MemberDisks() {
-		switch absence := st.disk.slots[i].checkPresence(); {
-		case absence != nil:
-			addFault(m.Name, nodeinfo.DiskAbsent, absence)
+		if absence := st.disk.slots[i].checkPresence(ctx); absence != nil {
+			f.AddDiskFault(m.Name, nodeinfo.DiskAbsent, absence)
 			if f.Disks != nil {
 				f.Disks[i] = nodeinfo.Disk{ID: m.ID, Path: m.Name, Share: m.Weight, Error: absence.Error()}
 			}
-		case m.Failed != nil:
-			addFault(m.Name, nodeinfo.DiskBroken, m.Failed)
-		case m.ReadOnly != nil:
-			addFault(m.Name, nodeinfo.DiskReadOnly, m.ReadOnly)
-		default:
-			f.NoWritableDisk = false
-			if lacksInodes(m) {
-				addFault(m.Name, nodeinfo.DiskOutOfInodes, diskfs.ErrNoInodes)
-			}
+			continue
 		}
-		if disk, open := m.Disk.(*diskfs.Disk); open {
-			if err := disk.CheckReadPermission(); err != nil {
-				addFault(m.Name, nodeinfo.DiskFileUnreadable, err)
-			}
-		}
+		faults := st.disk.slots[i].findFaults(ctx, m)
+		f.AddDiskFault(m.Name, nodeinfo.DiskOutOfInodes, faults.inodes)
+		f.AddDiskFault(m.Name, nodeinfo.DiskFileUnreadable, faults.permission)
 	}
+	st.node.DescribeDiskFaults(f, st.dir.path)
 }

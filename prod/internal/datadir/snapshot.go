@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -17,6 +18,7 @@ import (
 
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/stall"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/prod/internal/bolt"
@@ -323,7 +325,16 @@ type pacedSnapshotWriter struct {
 	noSync   bool
 	ctx      context.Context
 	file     *os.File
-	unsynced int64 // bytes since the last pause
+	watchdog *stall.Watchdog // of the file's disk, if that is a block disk
+	unsynced int64           // bytes since the last pause
+}
+
+// runWatched runs f as an operation of w, or directly if w is nil.
+func runWatched(w *stall.Watchdog, f func() error) error {
+	if w == nil {
+		return f()
+	}
+	return w.Run(f)
 }
 
 // Write appends b to the snapshot file and reports the progress to the job. After every snapshotStep bytes it
@@ -332,15 +343,21 @@ func (p *pacedSnapshotWriter) Write(b []byte) (int, error) {
 	if err := p.ctx.Err(); err != nil {
 		return 0, err
 	}
-	n, err := p.file.Write(b)
+	if p.watchdog != nil {
+		b = bytes.Clone(b) // the write may outlive this call
+	}
+	n, err := len(b), runWatched(p.watchdog, func() error { _, err := p.file.Write(b); return err })
+	if err != nil {
+		return 0, err
+	}
 	p.job.AddDone(int64(n))
 	p.unsynced += int64(n)
-	if err != nil || p.unsynced < snapshotStep {
-		return n, err
+	if p.unsynced < snapshotStep {
+		return n, nil
 	}
 	p.unsynced = 0
 	if !p.noSync {
-		err = durable.SyncFile(p.file)
+		err = runWatched(p.watchdog, func() error { return durable.SyncFile(p.file) })
 	}
 	if err == nil {
 		err = p.env.Sleep(p.ctx, p.pause)

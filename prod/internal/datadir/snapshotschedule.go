@@ -41,11 +41,13 @@ func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group
 
 	return rt.Await(ctx, tasks, "requested snapshot", func() (string, error) {
 		defer s.requested.Store(false)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		err := s.takeSnapshot(s.env.Background())
-		name := s.lastName
-		s.job.SetError(err)
+		name, err := func() (string, error) { // the lock must not wait for a block disk, which may hang
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			err := s.takeSnapshot(s.env.Background())
+			s.job.SetError(err)
+			return s.lastName, err
+		}()
 		if err != nil {
 			return "", err
 		}

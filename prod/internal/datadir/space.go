@@ -21,7 +21,7 @@ func (st *Storage) watchSpaceLoop(ctx context.Context) error {
 	return nil
 }
 
-// watchPressureLoop is separate from watchSpaceLoop, because a block disk that hangs can stall it.
+// watchPressureLoop is separate from watchSpaceLoop, because slow block disks can delay it.
 func (st *Storage) watchPressureLoop(ctx context.Context) error {
 	for st.env.Sleep(ctx, freespace.BallastInterval) == nil {
 		if st.dir.checkPresence() == nil {
@@ -39,7 +39,7 @@ func (st *Storage) updatePressure(ctx context.Context) {
 	for _, m := range st.disk.MemberDisks() {
 		switch {
 		case m.Failed != nil:
-		case m.Disk.(*diskfs.Disk).Quota() == quota:
+		case fileDisk(m).Quota() == quota:
 			shared = append(shared, m)
 		case m.Weight > 0 && m.ReadOnly == nil:
 			others = append(others, m)
@@ -95,7 +95,7 @@ func (st *Storage) quotaWarnings() (list health.Warnings) {
 	}
 	add(st.ballast.Quota, st.dir.path)
 	for _, m := range st.disk.MemberDisks() {
-		if disk, open := m.Disk.(*diskfs.Disk); open && m.Failed == nil && disk.Quota() != st.ballast.Quota {
+		if disk := fileDisk(m); m.Failed == nil && disk.Quota() != st.ballast.Quota {
 			add(disk.Quota(), m.Name)
 		}
 	}

@@ -46,6 +46,7 @@ type Storage struct {
 	snapshots   *snapshotSpace
 	space       freespace.MetadataChecker
 	dirProbe    *diskfs.Probe
+	samplers    statusSamplers
 	keyWarnings health.Warnings // about an unfinished key rotation
 
 	node         *node.Node                                     // set by Attach
@@ -120,6 +121,7 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	st.reportKeyRotation()
 	st.logUnlistedDisks()
 	st.dirProbe = diskfs.NewProbe(st.dir.filePath(keyName))
+	st.samplers = st.newStatusSamplers()
 
 	// The snapshot must precede node.Open, which writes to the store.
 	return st.snapshotBeforeUpgrade(ctx)
@@ -149,6 +151,7 @@ func (st *Storage) FillNodeConfig(c *node.Config) {
 	c.KV, c.IsCongested = st.kv, st.kv.IsCongested
 	c.Disk, c.Spool = st.disk, st.disk.Spool
 	c.CheckFreeSpace, c.CheckRepairSpace = st.space.Check, st.space.CheckRepair
+	c.DataDirWatchdog = st.samplers.dataDirWatchdog
 	c.KeepUnreferenced = st.hold.isActive
 	c.Program, c.RecordLevel = st.programInfo(), st.dir.raiseLevel
 }
@@ -203,7 +206,9 @@ func (st *Storage) IsEncrypted() bool { return st.dir.key != nil }
 func (st *Storage) MetadataStats() kv.Stats { return st.kv.Stats() }
 
 // SnapshotBytes returns the space that the snapshots in the data directory take in addition to the store.
-func (st *Storage) SnapshotBytes() int64 { return st.snapshots.totalBytes() }
+func (st *Storage) SnapshotBytes() int64 {
+	return sampleOf(context.Background(), st.samplers.snapshotBytes)
+}
 
 // SnapshotFunc returns the function that takes a snapshot on request, or nil if snapshots are disabled.
 func (st *Storage) SnapshotFunc() func(context.Context) (name string, err error) {
@@ -216,18 +221,19 @@ func (st *Storage) SaveDevCredentials(text string) error {
 }
 
 // Describe fills in the fields of a node's status that concern its storage, and returns the state of its disks that the
-// other nodes should know.
+// other nodes should know. It does not wait for a disk that is slow to respond.
 func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership.DiskState {
 	f.Encrypted = st.IsEncrypted()
 	f.MetadataBytes, f.MetadataFaults = st.kv.Stats().SizeBytes, st.countMetadataFaults()
-	if err := st.space.Check(); err != nil {
+	if err := sampleOf(ctx, st.samplers.metadataFull); err != nil {
 		f.MetadataFull = err.Error()
 	}
 	f.SnapshotBytes, f.SnapshotsStarved = st.SnapshotBytes(), st.snapshots.starved.Load()
 
 	congested, slowState := st.checkCongestion()
-	f.Warnings = slices.Concat(st.snapshotWarnings(), st.holdWarnings(), st.compactionWarnings(), congested,
-		st.keyWarnings, st.unlistedDiskWarnings(), st.packWarnings(), st.quotaWarnings(),
+	hold, packs := sampleOf(ctx, st.samplers.holdWarnings), sampleOf(ctx, st.samplers.packWarnings)
+	f.Warnings = slices.Concat(st.snapshotWarnings(), hold, st.compactionWarnings(), congested,
+		st.keyWarnings, st.unlistedDiskWarnings(), packs, st.quotaWarnings(),
 		st.ignoredSecret.Load().Warnings())
 	st.describeDisks(ctx, f)
 	return f.DiskState() | slowState

@@ -2,8 +2,11 @@ package nodeinfo
 
 import (
 	"slices"
+	"strings"
 
 	"granary/core/cluster/membership"
+	"granary/core/service/health"
+	"granary/core/store/block"
 )
 
 // DiskFault describes why a node cannot fully use its data directory or one of its data disks.
@@ -32,17 +35,43 @@ const (
 	DataDirLost
 	// DataDirReadOnly means that the data directory cannot be changed.
 	DataDirReadOnly
+	// DiskHung means that a data disk is offline until it responds again.
+	DiskHung
+	// DataDirHung means that the disk of the data directory does not respond.
+	DataDirHung
+	// DiskWritesFail means that the latest write to the last data disk in use has failed.
+	DiskWritesFail
 )
+
+// AddDiskFault appends a fault to DiskFaults, unless cause is nil.
+func (p *Process) AddDiskFault(path string, kind DiskFaultKind, cause error) {
+	if cause != nil {
+		text := strings.TrimPrefix(cause.Error(), block.ErrDiskReadOnly.Error()+": ")
+		p.DiskFaults = append(p.DiskFaults, DiskFault{Path: path, Kind: kind, Cause: text})
+	}
+}
+
+// FailedDisks lists the disks with a fault other than a lack of space.
+func (p Process) FailedDisks() (list []health.FailedDisk) {
+	for _, d := range p.DiskFaults {
+		disk := health.FailedDisk{Path: strings.ToValidUTF8(d.Path, "?"),
+			IsHung: d.Kind == DiskHung || d.Kind == DataDirHung}
+		if d.Kind != DiskOutOfInodes && !slices.Contains(list, disk) {
+			list = append(list, disk)
+		}
+	}
+	return list
+}
 
 // DiskState summarizes the state of the disks for gossip to other nodes.
 func (p Process) DiskState() (s membership.DiskState) {
 	if p.MetadataFull != "" || p.DataDiskFull() {
 		s |= membership.DisksFull
 	}
-	if p.DiskError != "" || p.HasDiskFault(DiskAbsent, DiskBroken, DiskReadOnly, DiskFileUnreadable) {
+	if p.DiskError != "" || len(p.FailedDisks()) > 0 {
 		s |= membership.DisksFailed
 	}
-	if p.NoWritableDisk || p.HasDiskFault(DataDirLost, DataDirReadOnly) {
+	if p.NoWritableDisk || p.HasDiskFault(DataDirLost, DataDirReadOnly, DataDirHung) {
 		s |= membership.DisksFailed | membership.NoUsableDisk
 	}
 	return s

@@ -68,7 +68,7 @@ type Process struct {
 	Disks []Disk
 	// DiskFaults lists the faults of the data directory and of the data disks.
 	DiskFaults []DiskFault
-	// NoWritableDisk is set if every data disk is offline or read-only.
+	// NoWritableDisk is set if every data disk is offline or read-only, or fails its writes.
 	NoWritableDisk bool
 
 	// Zone and Capacity are the defaults used when the node creates or joins a cluster.

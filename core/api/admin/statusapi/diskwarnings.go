@@ -1,10 +1,43 @@
 package statusapi
 
 import (
+	"context"
+	"strings"
+
+	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
 )
+
+// hangRemedy is the advice for a disk that does not respond.
+const hangRemedy = "check its cable, power supply or network mount, and the kernel log; the node uses it again as " +
+	"soon as it responds; if it does not, see docs/how-to/disks.md"
+
+// peerDiskWarnings returns the warnings about the failed disks of another node.
+func (h *Handler) peerDiskWarnings(ctx context.Context, n membership.NodeStatus) (list health.Warnings) {
+	if n.Disks&membership.DisksFailed == 0 {
+		return nil
+	}
+	survey, _ := h.Health.Survey(ctx) // without it, only the node can be named
+	var paths []string
+	for _, d := range survey.FailedDisks(n.ID) {
+		if d.IsHung {
+			list.Add(health.KindDiskHung, d.Path, "the disk at %s on node %s does not respond: "+hangRemedy, d.Path,
+				members.DisplayName(n))
+		} else {
+			paths = append(paths, d.Path)
+		}
+	}
+	subject := ""
+	if len(paths) > 0 {
+		subject = " about " + strings.Join(paths, ", ")
+	}
+	list.AddIf(len(paths) > 0 || len(list) == 0, "disk-failed", "",
+		"a disk of node %s failed or is read-only: run granary status on that node for details%s",
+		members.DisplayName(n), subject)
+	return list
+}
 
 // diskWarnings returns warnings about the faults and the free space of this node's disks.
 func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
@@ -27,6 +60,16 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 		case nodeinfo.DiskBroken:
 			list.Add("disk-failed", d.Path, "the disk at %[1]s is offline after errors: %[2]s; %[3]s; check the disk "+
 				"and restart the node; to replace it with an empty disk, "+adopt, d.Path, d.Cause, blocks)
+		case nodeinfo.DiskHung:
+			list.Add(health.KindDiskHung, d.Path, "the disk at %s does not respond: %s; %s; %s; "+hangRemedy, d.Path,
+				d.Cause, writes, blocks)
+		case nodeinfo.DataDirHung:
+			list.Add(health.KindDiskHung, d.Path, "the disk of the data directory %s does not respond, so this node "+
+				"cannot store anything: %s; "+hangRemedy, d.Path, d.Cause)
+		case nodeinfo.DiskWritesFail:
+			list.Add("disk-failed", d.Path, "writes to the disk at %s fail: %s; check the disk and its file system, "+
+				"or replace it as docs/how-to/disks.md describes; the next successful write clears this warning",
+				d.Path, d.Cause)
 		case nodeinfo.DiskReadOnly:
 			list.Add("disk-read-only", d.Path, "the disk at %s is read-only: %s; its blocks are still served, but %s; "+
 				makeWritable+"; no restart is needed", d.Path, d.Cause, writes)

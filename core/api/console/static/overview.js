@@ -117,6 +117,7 @@ const urgentKinds = [
   "rows-lost",
   "metadata-damaged",
   "disk-failed",
+  "disk-hung",
   "disk-read-only",
   "disk-full",
   "disk-out-of-inodes",

@@ -7,22 +7,25 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/lib/stall"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 )
-
-// readFailuresMax is the number of consecutive failed reads after which a disk is taken offline.
-const readFailuresMax = 16
 
 // Array is a local.MultiDisk that distributes blocks over several disks. It is safe for concurrent use.
 type Array struct {
 	env rt.Env
 	ids []string
 
+	// These are set by WatchForHangs.
+	watchdogs       []*stall.Watchdog // by disk
+	spoolSlots      []*rt.Semaphore   // by disk
+	buffers, chunks rt.Pool           // of *[]byte, for blocks and for spool files
+	tasks           *rt.Group
+
 	lock     rt.Locker
 	members  []local.MemberDisk // replaced rather than modified, so that it can be read without the lock
-	failures []int              // consecutive failed reads, by disk
 	onChange func()
 }
 
@@ -31,7 +34,7 @@ var _ local.MultiDisk = (*Array)(nil)
 // New returns an array of the given disks. Each part needs a unique ID, a Name and a Weight, and either a
 // Disk or, in Failed, the reason why it could not be opened.
 func New(env rt.Env, parts []local.MemberDisk) (*Array, error) {
-	a := &Array{env: env, lock: env.NewLock(), failures: make([]int, len(parts)), onChange: func() {}}
+	a := &Array{env: env, lock: env.NewLock(), onChange: func() {}}
 	for _, p := range parts {
 		if slices.Contains(a.ids, p.ID) {
 			return nil, fmt.Errorf("disk %s at %s is listed twice", p.ID, p.Name)
@@ -88,9 +91,13 @@ func (a *Array) preferredDisks(h block.Hash) []local.MemberDisk {
 }
 
 // notFoundError returns the error for a block that is on no disk in use: block.ErrNotFound, annotated with
-// the cause if a disk is offline.
+// the cause if a disk is offline. If all disks hang, there is nowhere to repair the block, so it is only unavailable.
 func (a *Array) notFoundError() error {
-	for _, m := range a.currentMembers() {
+	members := a.currentMembers()
+	if !slices.ContainsFunc(members, func(m local.MemberDisk) bool { return !IsHung(m) }) {
+		return classifyHang(stall.ErrHung)
+	}
+	for _, m := range members {
 		if m.Failed != nil {
 			return fmt.Errorf("%w: it may be on disk %s, which is not in use: %w", block.ErrNotFound, m.Name, m.Failed)
 		}
@@ -99,15 +106,18 @@ func (a *Array) notFoundError() error {
 }
 
 // Write stores a block on the first disk in its order of preference that accepts it, and removes it from the
-// others. A disk that fails without being full or read-only is taken offline, unless it is the last disk.
+// others. A disk that fails with an I/O error is taken offline, unless it is the last disk.
 func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
-	var full, readOnly error
+	var full, readOnly, unavailable error
 	disks := a.preferredDisks(h)
 	slices.SortStableFunc(disks, func(x, y local.MemberDisk) int { return cmp.Compare(writeRank(x), writeRank(y)) })
 	for _, m := range disks {
 		err := m.Disk.Write(ctx, h, data)
 		switch {
 		case err == nil:
+			if m.WriteError != nil {
+				a.setWriteError(m, nil)
+			}
 			a.removeFromOtherDisks(ctx, h, m.ID)
 			return nil
 		case errors.Is(err, block.ErrDiskFull):
@@ -116,12 +126,14 @@ func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 		case errors.Is(err, block.ErrDiskReadOnly):
 			readOnly = err
 			a.setReadOnly(m, err)
-		case !errors.Is(err, block.ErrDisk) || !a.recordFailure(m, err):
+		case errors.Is(err, local.ErrDiskUnavailable):
+			unavailable = err
+		case !errors.Is(err, block.ErrDisk) || !a.recordWriteFailure(m, err):
 			return err
 		}
 	}
 
-	if err := cmp.Or(full, readOnly); err != nil {
+	if err := cmp.Or(unavailable, full, readOnly); err != nil {
 		return err
 	}
 	return fmt.Errorf("write block %v: %w", h, a.noDiskError())
@@ -158,23 +170,19 @@ func (a *Array) removeFromOtherDisks(ctx context.Context, h block.Hash, keep str
 	}
 }
 
-// Read tries the online disks in the block's order of preference and returns the first file found. A disk
-// whose reads fail persistently is taken offline.
+// Read tries the online disks in the block's order of preference and returns the first file found.
 func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
 	var failure error
 	for _, m := range a.preferredDisks(h) {
 		got, err := m.Disk.Read(ctx, h, dst)
-		if err == nil || errors.Is(err, block.ErrNotFound) {
-			a.lock.Lock()
-			a.failures[slices.Index(a.ids, m.ID)] = 0
-			a.lock.Unlock()
-		}
 		switch {
 		case err == nil:
 			return got, nil
 		case errors.Is(err, block.ErrDisk):
 			failure = err
 			a.recordReadFailure(ctx, m, err)
+		case errors.Is(err, local.ErrDiskUnavailable):
+			failure = cmp.Or(failure, err)
 		case !errors.Is(err, block.ErrNotFound):
 			return dst, err
 		}
@@ -186,15 +194,10 @@ func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, err
 	return dst, fmt.Errorf("read block %v: %w", h, failure)
 }
 
-// recordReadFailure counts a failed read. It takes the disk offline after readFailuresMax consecutive failures,
-// or immediately if the disk cannot report its usage either.
+// recordReadFailure takes a disk offline if it cannot report its usage either. No number of failed reads suffices,
+// because they may all concern one pack, and the disk may have the only copies of its other blocks.
 func (a *Array) recordReadFailure(ctx context.Context, m local.MemberDisk, cause error) {
-	i := slices.Index(a.ids, m.ID)
-	a.lock.Lock()
-	a.failures[i]++
-	out := a.failures[i] >= readFailuresMax
-	a.lock.Unlock()
-	if _, err := m.Disk.Usage(ctx); out || errors.Is(err, block.ErrDisk) {
+	if _, err := m.Disk.Usage(ctx); errors.Is(err, block.ErrDisk) {
 		a.recordFailure(m, cause)
 	}
 }

@@ -22,6 +22,7 @@ type rig struct {
 	images  []*disk.Image
 	weights []int64
 	seed    uint64
+	mutant  string
 }
 
 func newRig(t testing.TB, weights ...int64) *rig {
@@ -44,14 +45,22 @@ func (r *rig) open(env rt.Env) (*array.Array, error) {
 		}
 		parts = append(parts, p)
 	}
-	return array.New(env, parts)
+	a, err := array.New(env, parts)
+	if err == nil {
+		a.WatchForHangs()
+	}
+	return a, err
 }
 
 // run runs f as a task of a node, for at most so many steps; it reports whether f was cut short.
 func (r *rig) run(crashAt int, f disktest.DiskTask) (cut bool) {
 	r.t.Helper()
 	r.seed++
-	s := sched.New(sched.Options{Seed: r.seed})
+	o := sched.Options{Seed: r.seed}
+	if r.mutant != "" {
+		o.Mutants = []string{r.mutant}
+	}
+	s := sched.New(o)
 	defer s.Stop()
 	env := s.NewEnv(rt.NodeID{1}, "node")
 	done := false

@@ -8,14 +8,17 @@
 //     order of preference. It then removes the block from all other writable disks.
 //  2. Read tries the disks in the block's order of preference, read-only disks last, and returns the first
 //     file found.
-//  3. A disk goes offline if a write fails although the disk is neither full nor read-only, or if its reads
-//     fail persistently. Its blocks then count as absent, and the other disks continue. The last disk stays
-//     in use after such failures; the array returns its errors.
+//  3. A disk goes offline if a write fails although the disk is neither full nor read-only, or if it cannot
+//     list its files or report its usage. Its blocks then count as absent, and the other disks continue. The last
+//     disk stays in use after such failures; the array returns its errors. A failed read costs only its block.
 //  4. A disk that could not be opened, because it is missing or is not the expected disk, is offline from the
 //     start. [Array.TakeOffline] and [Array.BringOnline] follow a disk that disappears and appears. Without
 //     any disk in use, all operations fail.
 //  5. A disk whose space the metadata store needs is written only if the others are full, and is home to no block
 //     while it is being evacuated. See [Array.SetPressure].
+//  6. With [Array.WatchForHangs], a disk that hangs is offline, even the last one, until all of its operations have
+//     ended. Their callers continue on the other disks. Nothing can observe the disk meanwhile, so a late write
+//     or removal has the same effect as one just before the disk went offline.
 //
 // Reading a block that is on no disk in use returns [block.ErrNotFound], with the cause if a disk is offline.
 // Package block resyncs such blocks from other nodes, and its scrub moves misplaced blocks to their home

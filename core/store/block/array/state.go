@@ -37,7 +37,7 @@ func (a *Array) updateMember(id string, change func(*local.MemberDisk) bool) boo
 	changed := change(&m)
 	if changed {
 		a.members = slices.Clone(a.members)
-		a.members[i], a.failures[i] = m, 0
+		a.members[i] = m
 	}
 	a.lock.Unlock()
 	if changed {
@@ -59,13 +59,31 @@ func (a *Array) recordFailure(used local.MemberDisk, cause error) bool {
 	})
 }
 
+// recordWriteFailure is like recordFailure, but marks the last disk as unable to write.
+func (a *Array) recordWriteFailure(used local.MemberDisk, cause error) bool {
+	othersInUse := a.recordFailure(used, cause)
+	if !othersInUse {
+		a.setWriteError(used, cause)
+	}
+	return othersInUse
+}
+
+// setWriteError sets MemberDisk.WriteError, unless the disk has been reopened since the write began.
+func (a *Array) setWriteError(used local.MemberDisk, cause error) {
+	a.updateMember(used.ID, func(m *local.MemberDisk) bool {
+		change := m.Disk == used.Disk && (m.WriteError == nil) != (cause == nil)
+		m.WriteError = cause
+		return change
+	})
+}
+
 func (a *Array) takeOfflineIf(id string, cause error, cond func(now local.MemberDisk, othersInUse bool) bool) bool {
 	name, othersInUse := "", false
 	if a.updateMember(id, func(m *local.MemberDisk) bool {
 		othersInUse = slices.ContainsFunc(a.members, func(o local.MemberDisk) bool {
 			return o.ID != id && o.Failed == nil
 		})
-		change := m.Failed == nil && cond(*m, othersInUse)
+		change := (m.Failed == nil || IsHung(*m)) && cond(*m, othersInUse)
 		name, m.Failed, m.ReadOnly = m.Name, cause, nil
 		return change
 	}) {
@@ -79,10 +97,13 @@ func (a *Array) takeOfflineIf(id string, cause error, cond func(now local.Member
 // BringOnline puts an offline disk back in use, with a newly opened handle and the given weight. It does nothing if
 // the disk is in use.
 func (a *Array) BringOnline(id string, d block.Disk, weight int64) {
-	name := ""
+	name, d := "", a.watchDisk(id, d)
 	if a.updateMember(id, func(m *local.MemberDisk) bool {
 		wasOffline := m.Failed != nil
-		name, m.Disk, m.Weight, m.Failed = m.Name, d, weight, nil
+		name, m.Disk, m.Weight, m.Failed, m.WriteError = m.Name, d, weight, nil, nil
+		if a.watchdogs != nil {
+			m.Failed = a.Watchdog(id).Err()
+		}
 		return wasOffline
 	}) {
 		a.env.Info("a disk has appeared and is in use", "disk", id, "at", name)

@@ -114,8 +114,9 @@ type BufferPool struct {
 	timeout    time.Duration // longest wait for a buffer
 	lock       rt.Locker
 	limit      *limit.Semaphore
-	free       freeList // shared with other pools
-	onRelease  func()   // if not nil, runs after a buffer has been returned
+	free       freeList    // shared with other pools
+	onRelease  func()      // if not nil, runs after a buffer has been returned
+	isDiskSlow func() bool // may be nil
 	stragglers []*stragglingWrite
 	waiting    int  // number of requests waiting for a buffer
 	watching   bool // watchStragglers is running
@@ -136,7 +137,8 @@ func (p *BufferPool) TryAcquire(ctx context.Context) *Buffer {
 }
 
 // Acquire waits up to p.timeout for a buffer, and then fails with limit.ErrOverloaded. While it waits, slow
-// background writes that hold buffers are cancelled.
+// background writes that hold buffers are cancelled. It waits twice if a disk is slow, which is long enough for that
+// disk to spin up or to go offline.
 func (p *BufferPool) Acquire(ctx context.Context) (*Buffer, error) {
 	if b := p.TryAcquire(ctx); b != nil {
 		return b, nil
@@ -149,7 +151,13 @@ func (p *BufferPool) Acquire(ctx context.Context) (*Buffer, error) {
 
 	wait, cancel := p.env.WithTimeout(ctx, p.timeout)
 	defer cancel()
-	switch err := p.limit.Acquire(wait, c); {
+	err := p.limit.Acquire(wait, c)
+	if err != nil && ctx.Err() == nil && p.isDiskSlow != nil && p.isDiskSlow() {
+		again, cancel := p.env.WithTimeout(ctx, p.timeout)
+		defer cancel()
+		err = p.limit.Acquire(again, c)
+	}
+	switch {
 	case err == nil:
 		return p.newBuffer(c), nil
 	case ctx.Err() != nil:
@@ -251,6 +259,7 @@ type Memory struct {
 	env               rt.Env
 	blocks, fragments freeList
 	pools             []*BufferPool
+	isDiskSlow        func() bool // MultiDisk.IsSlow, or nil
 }
 
 // NewMemory returns a Memory without pools.
@@ -268,6 +277,7 @@ func (m *Memory) NewFragmentPool(name string, size int64) *BufferPool {
 
 func (m *Memory) addPool(free freeList, name string, size int64) *BufferPool {
 	p := newBufferPool(m.env, free, name, size)
+	p.isDiskSlow = m.isDiskSlow
 	m.pools = append(m.pools, p)
 	return p
 }

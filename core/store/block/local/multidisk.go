@@ -14,6 +14,8 @@ type MemberDisk struct {
 	Failed error
 	// ReadOnly is the reason why a disk in use only serves reads, or nil if it was writable when it was last used.
 	ReadOnly error
+	// WriteError is the error of the latest write to a disk that stays in use because it is the last one, or nil.
+	WriteError error
 	// Weight determines the disk's share of the blocks, in bytes. Zero drains the disk: its blocks move to
 	// the other disks.
 	Weight int64
@@ -46,6 +48,8 @@ type MultiDisk interface {
 	// OnDiskChange registers f to be called whenever a disk goes offline or online, or otherwise changes its state.
 	// It replaces any earlier function. f must not block.
 	OnDiskChange(f func())
+	// IsSlow reports whether calls are waiting for a disk, as they do while it spins up. It does not block.
+	IsSlow() bool
 }
 
 // SoleDisk is the ID and name of a node's disk if it is not a MultiDisk.

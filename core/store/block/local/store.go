@@ -98,6 +98,9 @@ func New(c Config) *Store {
 	c.CodedSizeMin = cmp.Or(c.CodedSizeMin, defaultCodedSizeMin)
 
 	memory, codecs := NewMemory(c.Env), newBlockCodec(c.Env, c.Compress)
+	if disks, ok := c.Disk.(MultiDisk); ok {
+		memory.isDiskSlow = disks.IsSlow
+	}
 	codecs.codedSizeMin, codecs.reencoding = c.CodedSizeMin, memory.NewFragmentPool("reencoding", reencodingMax)
 	c.Rows.index = newIndex(c)
 	s := &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,

@@ -170,7 +170,8 @@ func (s nameSet) addDeclared(f *File, n ast.Node) {
 			s.add("layout-notice", value)
 		case admin && strings.HasPrefix(name, "Code"):
 			s.add("error", value)
-		case (admin || isUnder(f.Path, "core/service/alert")) && strings.HasPrefix(name, "kind"):
+		case (admin || isUnder(f.Path, "core/service/alert")) && strings.HasPrefix(name, "kind"),
+			isUnder(f.Path, "core/service/health") && strings.HasPrefix(name, "Kind"):
 			s.add("warning", value)
 		}
 	case *ast.CallExpr:

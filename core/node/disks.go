@@ -1,0 +1,126 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/cluster/membership"
+	"granary/core/lib/kv"
+	"granary/core/lib/stall"
+	"granary/core/rt"
+	"granary/core/store/block/array"
+	"granary/core/store/block/local"
+)
+
+// hungStoreInterval is how often an update checks whether a hung metadata disk has returned.
+const hungStoreInterval = time.Second
+
+// watchedStore is a kv.Store that notices when its commits hang. Commits are sequential, and cannot be left behind
+// like the operations of a block disk, so it only needs the time of the last one.
+type watchedStore struct {
+	kv.Store
+	env        rt.Env
+	updates    atomic.Int64 // calls in progress
+	progressAt atomic.Int64 // when the last commit ended, or an idle store got work; on the Env.Now clock
+}
+
+// Update implements kv.Store. While the disk hangs, it waits outside the queue of the store, which would keep the data
+// of every abandoned update.
+func (s *watchedStore) Update(ctx context.Context, f func(kv.Writer) error) error {
+	for s.isHung() {
+		if err := s.env.Sleep(ctx, hungStoreInterval); err != nil {
+			return err
+		}
+	}
+
+	// The time is stored first, so that isHung never combines this update with the time of an old one.
+	if s.updates.Load() == 0 {
+		s.progressAt.Store(int64(s.env.Now()))
+	}
+	s.updates.Add(1)
+	defer s.updates.Add(-1)
+	err := s.Store.Update(ctx, f)
+	if err == nil || !errors.Is(err, ctx.Err()) {
+		s.progressAt.Store(int64(s.env.Now()))
+	}
+	return err
+}
+
+func (s *watchedStore) isHung() bool {
+	return s.updates.Load() > 0 && s.env.Now()-time.Duration(s.progressAt.Load()) >= stall.Timeout
+}
+
+// IsMetadataHung reports whether the metadata disk has stopped responding. It does not block.
+func (n *Node) IsMetadataHung() bool {
+	return n.commits.isHung() || n.dataDirWatchdog != nil && n.dataDirWatchdog.Err() != nil
+}
+
+// blockAdmissionCheck extends a check of the free space for a block. Each block that a node accepted without its
+// metadata disk would leave a task waiting to record it.
+func (n *Node) blockAdmissionCheck(checkSpace func() error) func() error {
+	return func() error {
+		if n.IsMetadataHung() {
+			return fmt.Errorf("metadata: %w: %w", local.ErrDiskUnavailable, stall.ErrHung)
+		}
+		return checkSpace()
+	}
+}
+
+// checkDisksRespond returns an error if hung disks keep the node from serving requests. It can do without its block
+// disks if the other replicas form a quorum.
+func (n *Node) checkDisksRespond() error {
+	if n.IsMetadataHung() {
+		return errors.New("the metadata disk does not respond: see granary status")
+	}
+	disks := n.blocks.Local.MemberDisks()
+	if !slices.ContainsFunc(disks, array.IsHung) || len(local.OfflineDiskErrors(disks)) < len(disks) {
+		return nil
+	}
+	v := n.cluster.Layouts().Layout
+	if v == nil {
+		return nil
+	}
+	others := 0
+	for _, r := range v.Roles {
+		if r.IsStorageNode() && r.Node != n.env.Self() && n.cluster.Reaches(r.Node) &&
+			n.cluster.DiskStateOf(r.Node)&membership.NoUsableDisk == 0 {
+			others++
+		}
+	}
+	if role, _ := v.Role(n.env.Self()); role.IsStorageNode() &&
+		min(others, v.Params.Replicas-1) < v.Params.WriteQuorum() {
+		return errors.New("no block disk responds: see granary status")
+	}
+	return nil
+}
+
+// DescribeDiskFaults adds the faults that the node has met in using its disks to those that the host's probes have
+// found, and sets NoWritableDisk. dataDir is the path of the metadata. It does not access any disk.
+func (n *Node) DescribeDiskFaults(f *nodeinfo.Process, dataDir string) {
+	if n.IsMetadataHung() {
+		f.AddDiskFault(dataDir, nodeinfo.DataDirHung, stall.ErrHung)
+	}
+	f.NoWritableDisk = true
+	for _, m := range n.blocks.Local.MemberDisks() {
+		isAbsent := func(d nodeinfo.DiskFault) bool { return d.Path == m.Name && d.Kind == nodeinfo.DiskAbsent }
+		switch {
+		case slices.ContainsFunc(f.DiskFaults, isAbsent):
+		case array.IsHung(m):
+			f.AddDiskFault(m.Name, nodeinfo.DiskHung, m.Failed)
+		case m.Failed != nil:
+			f.AddDiskFault(m.Name, nodeinfo.DiskBroken, m.Failed)
+		case m.ReadOnly != nil:
+			f.AddDiskFault(m.Name, nodeinfo.DiskReadOnly, m.ReadOnly)
+		case m.WriteError != nil:
+			f.AddDiskFault(m.Name, nodeinfo.DiskWritesFail, m.WriteError)
+		default:
+			f.NoWritableDisk = false
+		}
+	}
+	n.health.SetFailedDisks(f.FailedDisks())
+}

@@ -1,0 +1,30 @@
+package health
+
+import (
+	"granary/core/cluster/membership"
+	"granary/core/rt"
+)
+
+// KindDiskHung is the kind of the warning about a disk that does not respond.
+const KindDiskHung = "disk-hung"
+
+// featureDiskReports lets a node name its failed disks to other nodes.
+const featureDiskReports membership.Feature = 4
+
+// FailedDisk is a block disk or a data directory that its node cannot fully use.
+type FailedDisk struct {
+	Path   string `cbor:"1,keyasint"`
+	IsHung bool   `cbor:"2,keyasint,omitempty"`
+}
+
+// SetFailedDisks records the disks that this node reports to others.
+func (m *Monitor) SetFailedDisks(disks []FailedDisk) {
+	if len(disks) == 0 {
+		m.failedDisks.Store(nil)
+		return
+	}
+	m.failedDisks.Store(&disks)
+}
+
+// FailedDisks returns the failed disks that a node has reported. It reports none below feature level 4.
+func (s ClusterSurvey) FailedDisks(node rt.NodeID) []FailedDisk { return s.reports[node].FailedDisks }

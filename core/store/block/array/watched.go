@@ -1,0 +1,152 @@
+package array
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"granary/core/lib/stall"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/local"
+)
+
+// WatchForHangs takes each disk offline while it hangs (rule 6). It must precede all other calls. Offline tools do
+// without it, because they should rather wait than miss a disk.
+func (a *Array) WatchForHangs() {
+	a.buffers, a.chunks, a.tasks = a.env.NewPool(), a.env.NewPool(), rt.NewGroup(a.env, a.env.Background())
+	for i, m := range a.members {
+		a.watchdogs = append(a.watchdogs, stall.NewWatchdog(a.env, func() { a.updateHangState(m.ID) }))
+		a.spoolSlots = append(a.spoolSlots, rt.NewSemaphore(a.env, spoolCallsMax))
+		a.members[i].Disk = a.watchDisk(m.ID, m.Disk)
+	}
+}
+
+// Watchdog returns the watchdog of a disk, for other operations on its file system. It needs WatchForHangs.
+func (a *Array) Watchdog(id string) *stall.Watchdog { return a.watchdogs[slices.Index(a.ids, id)] }
+
+// IsSlow implements local.MultiDisk.
+func (a *Array) IsSlow() bool { return slices.ContainsFunc(a.watchdogs, (*stall.Watchdog).IsSlow) }
+
+// IsHung reports whether a disk is offline only until it responds again.
+func IsHung(m local.MemberDisk) bool { return errors.Is(m.Failed, stall.ErrHung) }
+
+// Unwrap returns the handle that was passed to New or BringOnline. Its calls wait for as long as the disk hangs.
+func Unwrap(m local.MemberDisk) block.Disk {
+	if d, ok := m.Disk.(*watchedDisk); ok {
+		return d.inner
+	}
+	return m.Disk
+}
+
+// updateHangState makes a disk follow its watchdog, unless it is offline for another reason.
+func (a *Array) updateHangState(id string) {
+	name, cause := "", a.Watchdog(id).Err()
+	changed := a.updateMember(id, func(m *local.MemberDisk) bool {
+		change := m.Failed == nil && cause != nil || IsHung(*m) && cause == nil
+		name, m.Failed = m.Name, cause
+		return change
+	})
+	switch {
+	case changed && cause != nil:
+		a.env.Error("a disk does not respond, and is offline until it does", "disk", id, "at", name, "cause", cause)
+		a.env.Count("disk_failures_total", 1)
+	case changed:
+		a.env.Info("a disk responds again and is in use", "disk", id, "at", name)
+		a.env.Sometimes("a hung disk returned", true)
+	}
+}
+
+// watchedDisk is a disk whose calls fail with local.ErrDiskUnavailable while it hangs. Its operations work on private
+// buffers, because they can outlive their calls.
+type watchedDisk struct {
+	array    *Array
+	id       string
+	inner    block.Disk
+	watchdog *stall.Watchdog
+	usage    *stall.Sampler[block.DiskUsage]
+}
+
+func (a *Array) watchDisk(id string, d block.Disk) block.Disk {
+	if d == nil || a.watchdogs == nil {
+		return d
+	}
+	w := a.Watchdog(id)
+	return &watchedDisk{array: a, id: id, inner: d, watchdog: w,
+		usage: stall.NewSampler(w, func() (block.DiskUsage, error) { return d.Usage(a.env.Background()) })}
+}
+
+// classifyHang turns stall.ErrHung into the error that block.Disk specifies.
+func classifyHang(err error) error {
+	if errors.Is(err, stall.ErrHung) {
+		return fmt.Errorf("%w: %w", local.ErrDiskUnavailable, err)
+	}
+	return err
+}
+
+// Write implements block.Disk.
+func (d *watchedDisk) Write(ctx context.Context, h block.Hash, data []byte) error {
+	buf := rt.Reuse[[]byte](d.array.buffers)
+	*buf = append((*buf)[:0], data...)
+	return classifyHang(d.watchdog.Run(func() error {
+		err := d.inner.Write(ctx, h, *buf)
+		d.array.buffers.Put(buf)
+
+		// Nobody receives a late error. A drive that takes minutes to fail each write would return again and again.
+		if d.watchdog.Err() != nil && errors.Is(err, block.ErrDisk) && !errors.Is(err, block.ErrDiskReadOnly) {
+			d.array.recordWriteFailure(local.MemberDisk{ID: d.id, Disk: d}, err)
+		}
+		return err
+	}))
+}
+
+// Read implements block.Disk. It returns as soon as ctx is done, so that a read that another replica has answered
+// releases its buffer.
+func (d *watchedDisk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
+	buf, err := stall.Call(ctx, d.watchdog, func() (buf *[]byte, err error) {
+		buf = rt.Reuse[[]byte](d.array.buffers)
+		*buf, err = d.inner.Read(ctx, h, (*buf)[:0])
+		return buf, err
+	})
+	if err == nil {
+		dst = append(dst, *buf...)
+	}
+	if buf != nil {
+		d.array.buffers.Put(buf)
+	}
+	return dst, classifyHang(err)
+}
+
+// Remove implements block.Disk.
+func (d *watchedDisk) Remove(ctx context.Context, h block.Hash) error {
+	return classifyHang(d.watchdog.Run(func() error { return d.inner.Remove(ctx, h) }))
+}
+
+// List implements block.Disk.
+func (d *watchedDisk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
+	hashes, err := stall.Call(ctx, d.watchdog, func() ([]block.Hash, error) { return d.inner.List(ctx, shard) })
+	return hashes, classifyHang(err)
+}
+
+// Walk implements block.Disk. A hang ends the walk.
+func (d *watchedDisk) Walk(ctx context.Context, after block.Position) ([]block.Position, block.Position, error) {
+	type step struct {
+		page []block.Position
+		next block.Position
+	}
+	s, err := stall.Call(ctx, d.watchdog, func() (s step, err error) {
+		s.page, s.next, err = d.inner.Walk(ctx, after)
+		return s, err
+	})
+	return s.page, s.next, classifyHang(err)
+}
+
+// Usage implements block.Disk. It returns the previous result if the disk is slow to respond.
+func (d *watchedDisk) Usage(ctx context.Context) (block.DiskUsage, error) {
+	if err := ctx.Err(); err != nil {
+		return block.DiskUsage{}, err
+	}
+	usage, err := d.usage.Get(ctx)
+	return usage, classifyHang(err)
+}
