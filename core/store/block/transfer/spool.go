@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"granary/core/lib/limit"
@@ -40,6 +41,8 @@ const (
 	// spoolChunk is the number of bytes buffered between a spool file and its client. With its authentication
 	// tag, a chunk fills two pages.
 	spoolChunk = 8<<10 - 16
+	// spoolBatch is the number of chunks in one write, if the content is already in memory.
+	spoolBatch = 8
 	// holdTimeMin is how long a client may always hold a block buffer when no spool file is available.
 	holdTimeMin = 5 * time.Second
 	// uploadRateMin is the rate, in bytes per second, below which an upload is moved to a spool file when
@@ -85,10 +88,20 @@ func (s *spoolStream) chunkLocation(at int64) (nonce []byte, off int64) {
 }
 
 // appendChunk encrypts and appends a chunk. Every chunk except the last must have spoolChunk bytes.
-func (s *spoolStream) appendChunk(content []byte) error {
-	nonce, off := s.chunkLocation(s.size)
-	s.size += int64(len(content))
-	_, err := s.file.WriteAt(s.aead.Seal(s.chunk[:0], nonce, content, nil), off)
+func (s *spoolStream) appendChunk(content []byte) error { return s.appendChunks(content, s.chunk[:0]) }
+
+// appendChunks is like appendChunk for any number of chunks, which it encrypts into buf and writes at once.
+func (s *spoolStream) appendChunks(content, buf []byte) error {
+	if len(content) == 0 {
+		return nil
+	}
+	_, off := s.chunkLocation(s.size)
+	for chunk := range slices.Chunk(content, spoolChunk) {
+		nonce, _ := s.chunkLocation(s.size)
+		s.size += int64(len(chunk))
+		buf = s.aead.Seal(buf, nonce, chunk, nil)
+	}
+	_, err := s.file.WriteAt(buf, off)
 	return err
 }
 
@@ -180,13 +193,12 @@ func (cb *ClientBuffers) spoolAll(op string, data []byte) (*spoolStream, error) 
 	if err != nil {
 		return nil, err
 	}
-	for len(data) > 0 {
-		n := min(spoolChunk, len(data))
-		if err := f.appendChunk(data[:n]); err != nil {
+	buf := make([]byte, 0, spoolBatch*len(f.chunk))
+	for batch := range slices.Chunk(data, spoolBatch*spoolChunk) {
+		if err := f.appendChunks(batch, buf); err != nil {
 			f.Close()
 			return nil, err
 		}
-		data = data[n:]
 	}
 	return f, nil
 }
