@@ -83,7 +83,8 @@ func convertError(err error) error {
 	case isAny(err, object.ErrNoSuchKey, object.ErrNoSuchVersion):
 		return &route.Error{Status: http.StatusNotFound, Code: CodeGone, Message: err.Error()}
 	case errors.Is(err, object.ErrEncrypted):
-		return &route.Error{Status: http.StatusConflict, Code: CodeEncrypted, Message: err.Error()}
+		return &route.Error{Status: http.StatusConflict, Code: CodeEncrypted,
+			Message: "the object is encrypted with SSE-C, and cannot be backed up"}
 	case isAny(err, object.ErrBadKey, object.ErrBadVersion, object.ErrInvalidRange, object.ErrTooLarge,
 		object.ErrNotRestorable, k2v.ErrInvalid, io.ErrUnexpectedEOF):
 		return route.BadRequest("%v", err)
