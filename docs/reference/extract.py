@@ -264,7 +264,7 @@ def current_objects(tables):
 
 
 def scan_pack(path):
-    """Yields the block name, content offset and content length of each record."""
+    """Yields the block name, content offset and content length of each apparent record, even in a renamed pack."""
     with open(path, "rb", buffering=0) as file:
         page, pages = 0, -(-path.stat().st_size // PAGE)
         while page < pages:
@@ -274,17 +274,18 @@ def scan_pack(path):
             except OSError:  # An unreadable page costs only its own record.
                 header = b""
             signed = path.name.encode() + struct.pack(">I", page) + header[:48]
-            if header[:4] == b"GRB1" and header[48:] == hashlib.sha256(signed).digest()[:16]:
-                length = be(header[36:40])
+            length = be(header[36:40])
+            if header[:4] == b"GRB1" and length < (pages - page) * PAGE:
                 yield header[4:36].hex(), page * PAGE + 64, length
-                page += (64 + length) // PAGE
+                if header[48:] == hashlib.sha256(signed).digest()[:16]:  # An imitation must not hide a record.
+                    page += (64 + length) // PAGE
             page += 1
 
 
 class Blocks:
     def __init__(self, disks):
         self.disks, self.records = disks, {}
-        for path in sorted(path for disk in disks for path in disk.glob("packs/*.pack")):
+        for path in sorted(path for disk in disks for path in disk.glob("packs/*") if path.is_file()):
             try:
                 for name, offset, length in scan_pack(path):
                     self.records.setdefault(name, []).insert(0, (path, offset, length))

@@ -58,6 +58,12 @@ func TestExtractProgram(t *testing.T) {
 
 	moveIntoPack(t, filepath.Join(c.dataDir(0), "blocks"), blocks)
 	checkExtraction(c, damaged)
+
+	// A file system check gives the pack another name.
+	packs, err := filepath.Glob(filepath.Join(c.dataDir(0), "blocks/packs/*.pack"))
+	check(t, err)
+	check(t, os.Rename(packs[0], filepath.Join(filepath.Dir(packs[0]), "#12")))
+	checkExtraction(c, damaged)
 }
 
 // moveIntoPack replaces block files with a pack in which each block has four records: one with a damaged header, one

@@ -76,6 +76,8 @@ type testNode struct {
 	local *memkv.Store
 	store *testStore
 	rows  *table.Tables
+
+	wrapMember func(block.Disk) block.Disk // if not nil, wraps each of several disks
 }
 
 // topologyOf returns a node's stale view, if it has one, until the node learns the new layout.
@@ -176,6 +178,8 @@ func (tn *testNode) openDisks() (block.Disk, error) {
 		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: 1 << 40}
 		if d, err := disk.Open(tn.Env, image); err != nil {
 			p.Failed = err
+		} else if tn.wrapMember != nil {
+			p.Disk = tn.wrapMember(d)
 		} else {
 			p.Disk = d
 		}

@@ -163,6 +163,15 @@ var guides = map[string]guide{
 	}},
 	"disk-space":     {before: hooks{"layout assign": defines("NODE", "oak", "SIZE", "3G")}},
 	"erasure-coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
+	"disks": {
+		setup: withBuckets("photos") + "head -c 99999 /dev/urandom > files/large\n" + withObjects,
+		before: hooks{
+			"systemctl stop":  func(s *sandbox) { s.stopNode("oak") },
+			"cp -a":           defines("/var/lib/granary", "oak", "/mnt/new", "new"),
+			"sudo mount":      func(s *sandbox) { s.run("rm -r oak; mv new oak") },
+			"systemctl start": func(s *sandbox) { s.startNode("oak", "granary server"); s.awaitSettled() },
+		},
+	},
 	"event-notifications": {setup: withBuckets("photos"), before: hooks{"bucket notify": func(s *sandbox) {
 		s.define("https://example.org", "http://"+startReceiver(s))
 		useOwnKey(s)

@@ -13,8 +13,11 @@ import (
 // featurePacks stores blocks in packs, which version 0.2 cannot read.
 const featurePacks = membership.Feature(membership.Level3)
 
-// packMaintenanceInterval bounds the writes that a start has to scan after a crash.
+// packMaintenanceInterval bounds the writes that a start has to scan after a crash, and the rate of compaction.
 const packMaintenanceInterval = 2 * time.Second
+
+// packCompactionRetryDelay follows a failed compaction, each of which may end a pack.
+const packCompactionRetryDelay = 10 * time.Minute
 
 // mayWritePacks implements diskfs.Options.UsePacks.
 func (st *Storage) mayWritePacks() bool {
@@ -27,6 +30,7 @@ func (st *Storage) startPackMaintenance() {
 	for i := range st.disk.slots {
 		rt.NewGroup(st.env, st.env.Background()).Keep("pack maintenance", func(ctx context.Context) error {
 			var last error
+			var compactFrom time.Duration
 			for st.env.Sleep(ctx, packMaintenanceInterval) == nil {
 				member := st.disk.MemberDisks()[i]
 				if member.Failed != nil {
@@ -37,6 +41,15 @@ func (st *Storage) startPackMaintenance() {
 					st.log.Warn("the space of removed blocks may not be freed", "err", err)
 				}
 				last = err
+
+				// A drain is one walk of the disk, which would miss the blocks that are moved to a new pack.
+				if member.IsDraining() || st.env.Now() < compactFrom {
+					continue
+				}
+				if err := fileDisk(member).Compact(ctx); err != nil && ctx.Err() == nil {
+					st.log.Warn("the compaction of packs has failed, and will be retried", "err", err)
+					compactFrom = st.env.Now() + packCompactionRetryDelay
+				}
 			}
 			return nil
 		})

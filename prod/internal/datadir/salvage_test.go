@@ -108,6 +108,13 @@ func TestSalvageTwoNodesOfEncryptedErasureCode(t *testing.T) {
 			f.must(os.RemoveAll(disk + name))
 		}
 		f.expect(salvage.Summary{Recovered: 8, Encrypted: 2}, a, b)
+
+		// A file system check gives them other names.
+		packs, _ := filepath.Glob(a + "/blocks/packs/*.pack")
+		for i, path := range packs {
+			f.must(os.Rename(path, fmt.Sprint(a, "/blocks/packs/#", i)))
+		}
+		f.expect(salvage.Summary{Recovered: 8, Encrypted: 2}, a, b)
 	}
 }
 

@@ -333,7 +333,7 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 		d.denied.Store(new(h))
 	}
 	if err != nil {
-		return dst, fmt.Errorf("read block %s: %w", h, d.qualifyAbsence(d.classifyReadError(err)))
+		return dst, fmt.Errorf("read block %s: %w", h, d.qualifyAbsence(h, d.classifyReadError(err)))
 	}
 	d.env.Count("disk_bytes_total", float64(len(got)-len(dst)), "operation", "read")
 	return got, nil
@@ -388,7 +388,7 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 }
 
 func (d *Disk) removeBlock(dir durable.Dir, h block.Hash) error {
-	if !d.packs.MayHave(h) {
+	if !d.packs.MayHave(h) && !d.packs.IsQuarantined(h) {
 		return removeFile(dir, d.blockPath(h))
 	}
 	if err := d.removeHiddenFile(dir, h); err != nil {

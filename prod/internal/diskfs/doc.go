@@ -29,6 +29,7 @@
 //  5. Write fails if free space would fall below the reserve, so that metadata updates and removals keep
 //     working. The check ignores concurrent writes, which amount to at most WritesMax files. Inodes have a
 //     reserve too. After a refusal for space, the disk is full whatever statfs reports; see [Quota].
+//     Compaction may borrow a part of the reserve.
 //  6. A directory that does not contain the expected disk is rejected and left unmodified.
 //  7. A disk whose file system or permissions refuse a change serves reads, and rejects all changes until Usage
 //     finds every directory writable. If it is opened in that state, the syncs of rule 2 wait until then.

@@ -58,7 +58,7 @@ func (d *Disk) openPacks() (err error) {
 	d.packs, err = pack.Open(byPath, pack.Options{
 		Dir: packDir(d.opts.Root), NoSync: d.opts.NoSync, ReadOnly: d.opts.ReadOnly, HardDisk: isHardDisk,
 		SizeMax: d.opts.packSizeMax, IsHeld: d.opts.IsHeld, RunSync: d.runSync, Warn: d.env.Warn,
-		HasRoom: func(size int64) bool { return d.checkFreeSpace(size) == nil },
+		HasRoom: func(size int64) bool { return d.checkFreeSpace(size) == nil }, HolesKeepSpace: !d.suitsPacks,
 	})
 	if err != nil {
 		return wrapDiskError(err)
@@ -200,13 +200,16 @@ func (d *Disk) readBlock(ctx context.Context, h block.Hash, dst []byte) ([]byte,
 }
 
 // qualifyAbsence turns block.ErrNotFound into local.ErrUnsearched while a pack could not be scanned. A disk error would
-// take the disk offline, although it serves its other blocks.
-func (d *Disk) qualifyAbsence(err error) error {
+// take the disk offline, although it serves its other blocks. A quarantined record yields local.ErrIncomplete.
+func (d *Disk) qualifyAbsence(h block.Hash, err error) error {
 	if !errors.Is(err, block.ErrNotFound) {
 		return err
 	}
 	if cause := d.packs.ScanError(byPath); cause != nil {
 		return fmt.Errorf("%w: %w", local.ErrUnsearched, cause)
+	}
+	if d.packs.IsQuarantined(h) {
+		return local.ErrIncomplete
 	}
 	return err
 }

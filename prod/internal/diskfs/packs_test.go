@@ -96,7 +96,7 @@ func TestPacksWithoutOtherFiles(t *testing.T) {
 	if raw, err := os.ReadFile(all[0].Path); err != nil || bytes.Contains(raw, []byte("secret text")) {
 		t.Errorf("the pack is not encrypted: %v", err)
 	}
-	if got, err := NewBlockReader(root, m.opts.Encryption)(h); err != nil || !bytes.Equal(got, data) {
+	if got, err := NewBlockReader(root, m.opts.Encryption).Read(h); err != nil || !bytes.Equal(got, data) {
 		t.Errorf("salvaged %d bytes, %v", len(got), err)
 	}
 	if err := Check(Options{Root: root}); !errors.Is(err, ErrNotEmpty) {
@@ -248,7 +248,7 @@ func TestPowerCutsAfterPackIsRestored(t *testing.T) {
 	env, _, stop := m.open()
 	defer env.Stop(time.Minute)
 	r.Promise("the block is readable", func() error {
-		_, err := NewBlockReader(m.opts.Root, nil)(h)
+		_, err := NewBlockReader(m.opts.Root, nil).Read(h)
 		return err
 	})
 	stop()
@@ -272,7 +272,7 @@ func TestPowerCutsInUpgradeToPacks(t *testing.T) {
 			if _, err := os.Stat(packDir(m.opts.Root)); err == nil && !hasPackFormat(m.opts.Root) {
 				return errors.New("the format is the old one")
 			}
-			if got, _ := NewBlockReader(m.opts.Root, nil)(h); !slices.Contains(allowed, string(got)) {
+			if got, _ := NewBlockReader(m.opts.Root, nil).Read(h); !slices.Contains(allowed, string(got)) {
 				return fmt.Errorf("it is %q", got)
 			}
 			return nil

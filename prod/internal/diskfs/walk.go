@@ -11,7 +11,7 @@ import (
 )
 
 // Walk implements block.Disk. It walks the packs, and then the block files. The places of those are unknown, so they
-// are walked in the order of their hashes.
+// are walked in the order of their hashes, together with the quarantined records.
 func (d *Disk) Walk(ctx context.Context, after block.Position) (page []block.Position, next block.Position, err error) {
 	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return nil, after, fmt.Errorf("walk blocks: %w", err)
@@ -31,6 +31,12 @@ func (d *Disk) Walk(ctx context.Context, after block.Position) (page []block.Pos
 	// This also notices if the packs have only seemed to end, because the disk is gone.
 	return local.WalkShards(ctx, after, func(_ context.Context, shard byte) ([]block.Hash, error) {
 		files, err := d.listFiles(shard)
-		return slices.DeleteFunc(files, d.packs.MayHave), err
+		for _, h := range d.packs.ListQuarantined() {
+			if h[0] == shard {
+				files = append(files, h)
+			}
+		}
+		slices.SortFunc(files, block.Hash.Compare)
+		return slices.DeleteFunc(slices.Compact(files), d.packs.MayHave), err
 	})
 }

@@ -25,10 +25,12 @@ type erasure struct {
 
 // Remove makes a block invisible, and erases its records if it may. Maintain erases the others later.
 func (s *Store) Remove(dir durable.Dir, h block.Hash) error {
+	defer s.lockBlock(h)()
 	return s.removeRecords(dir, h, s.lookUp(h))
 }
 
-// removeRecords retires those of the candidates that belong to a block, oldest first, and tries to erase them.
+// removeRecords retires those of the candidates that belong to a block, oldest first, and tries to erase them. It
+// also ends the block's quarantine.
 func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record) error {
 	for _, r := range candidates {
 		if r.state != live {
@@ -42,11 +44,12 @@ func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record
 			return err
 		}
 		f.Close()
-		if f.head.hash == h && s.retire(h, r, dead) {
+		if f.head.hash == h && s.retire(h, r) {
 			r.state = dead
 			_ = s.erase(dir, r) // Maintain tries again, and reports the error
 		}
 	}
+	s.releaseQuarantined(h)
 	return nil
 }
 
@@ -217,7 +220,7 @@ func (s *Store) commitErasures(dir durable.Dir) (int, error) {
 	s.mu.Unlock()
 	synced := map[uint32]bool{}
 	for _, e := range batch {
-		if synced[e.slot] {
+		if synced[e.slot] || s.opts.NoSync {
 			continue
 		}
 		if err := s.syncHoles(dir, s.packOf(e.record)); err != nil {
@@ -254,7 +257,7 @@ func (s *Store) syncHoles(dir durable.Dir, p *pack) error {
 // removeEmptyPacks deletes the packs that have no records in the table, and nothing but zeros in their files.
 func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (first error) {
 	for _, p := range s.selectPacks(func(p *pack) bool {
-		return p.records == 0 && !p.isActive && p.appends == 0 && !p.isSettled && p.scanErr == nil
+		return p.records+p.quarantined == 0 && !p.isActive && p.appends == 0 && !p.isSettled && p.scanErr == nil
 	}) {
 		if ctx.Err() != nil {
 			break

@@ -69,12 +69,18 @@ func (h header) encode(name string, page uint32) []byte {
 
 // parseHeader is the inverse of header.encode. raw may be longer than a header.
 func parseHeader(raw []byte, name string, page uint32) (h header, ok bool) {
+	h, ok = decodeHeader(raw)
+	return h, ok && bytes.Equal(h.encode(name, page), raw[:HeaderSize])
+}
+
+// decodeHeader is like parseHeader, but does not authenticate the header.
+func decodeHeader(raw []byte) (h header, ok bool) {
 	if len(raw) < HeaderSize || !bytes.HasPrefix(raw, []byte(recordMagic)) {
 		return header{}, false
 	}
 	h = header{hash: block.Hash(raw[4:36]), size: binary.BigEndian.Uint32(raw[36:]),
 		checksum: binary.BigEndian.Uint32(raw[40:]), durable: binary.BigEndian.Uint32(raw[44:])}
-	return h, h.size <= ContentMax && bytes.Equal(h.encode(name, page), raw[:HeaderSize])
+	return h, h.size <= ContentMax
 }
 
 // isZero reports whether at most one page of bytes consists of zeros.

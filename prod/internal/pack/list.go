@@ -15,17 +15,46 @@ import (
 // walkPageMax is the number of records in a page of Walk.
 const walkPageMax = 32 << 10
 
-// List returns the hashes that begin with the byte shard, in no particular order.
+// List returns the hashes that begin with the byte shard, in no particular order, and perhaps repeatedly.
 //
 // Cost: a sequential read of the index.
 func (s *Store) List(dir durable.Dir, shard byte) (hashes []block.Hash) {
 	s.mu.Lock()
 	records := s.table.appendShard(nil, int(shard), func(r record) bool { return r.state == live })
 	s.mu.Unlock()
-	for _, at := range s.identify(dir, records, 0, math.MaxInt64, int(shard)) {
-		hashes = append(hashes, at.Hash)
+	return s.listRecords(dir, records, shard)
+}
+
+// listRecords returns the hashes of records that were live, even if compaction has moved them since.
+func (s *Store) listRecords(dir durable.Dir, records []record, shard byte) (hashes []block.Hash) {
+	for len(records) > 0 {
+		found := s.identify(dir, slices.Clone(records), 0, math.MaxInt64, int(shard))
+		for _, at := range found {
+			hashes = append(hashes, at.Hash)
+		}
+		if len(found) == len(records) {
+			break
+		}
+		records = s.findSuccessors(records)
 	}
 	return hashes
+}
+
+// findSuccessors returns the live records that may have replaced some of the given ones.
+func (s *Store) findSuccessors(records []record) (successors []record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range records {
+		if now, ok := s.table.get(r); ok && now == r {
+			continue
+		}
+		for _, other := range s.table.lookUp(r.key) {
+			if other.state == live && other.position() > r.position() {
+				successors = append(successors, other)
+			}
+		}
+	}
+	return successors
 }
 
 // Position is the place of a record in a walk. It stays valid when the store is reopened.
@@ -36,7 +65,8 @@ type Position struct {
 }
 
 // Walk returns some records that follow a position, or none at the end. It begins at the zero Position, and visits the
-// packs from the newest to the oldest, so that writes cannot prolong it.
+// packs from the newest to the oldest, so that writes cannot prolong it. It can therefore miss a record that
+// compaction verifies and moves meanwhile.
 func (s *Store) Walk(dir durable.Dir, after Position) []Position {
 	packs := s.selectPacks(func(p *pack) bool { return p.records > 0 && (after.Pack == 0 || p.rank() <= after.Pack) })
 	for len(packs) > 0 {

@@ -20,6 +20,7 @@ import (
 // Cost: reading the index, of 56 to 112 bytes per record, and a stat of each pack. Without an index, a seek per record.
 func Open(dir durable.Dir, opts Options) (*Store, error) {
 	s := &Store{opts: opts.withDefaults(), byID: map[uint64]*pack{}, appendTurn: make(chan struct{}, 1)}
+	s.quarantined = map[block.Hash][]record{}
 	s.table.seed, s.table.keyMask = maphash.MakeSeed(), s.opts.keyMask
 	packs, err := listPacks(dir, opts.Dir)
 	if err != nil || len(packs) == 0 {
@@ -127,7 +128,11 @@ func (s *Store) reconcilePacks(dir durable.Dir, packs []*pack) error {
 			}
 		}
 	}
-	return s.resolveDuplicates(dir)
+	if err := s.resolveDuplicates(dir); err != nil {
+		return err
+	}
+	s.releaseRedundant(dir)
+	return nil
 }
 
 // reconcilePack compares the records that the index has for a pack with the file's holes, and scans the rest of the
@@ -155,7 +160,7 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	}
 
 	// A killed process leaves records that are not durable, and a failed sync leaves some that are only in the cache.
-	if !s.opts.ReadOnly && !s.opts.NoSync {
+	if !s.opts.ReadOnly {
 		sync := func() error { return durable.SyncFile(f) }
 		err := step("sync", sync)
 		if durable.IsOutOfSpace(err) {
@@ -168,8 +173,12 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	}
 
 	spans := listDataSpans(f, stat.Size)
-	found, debris := scanPack(f, spans, s.dropUnconfirmed(known, spans, stat.Size))
+	known = s.dropUnconfirmed(known, spans, stat.Size)
+	found, zeros, debris := scanPack(f, spans, known)
 	s.addFound(p, f, stat.Size, found)
+	if !s.opts.ReadOnly && len(known)+len(found) > 0 { // a pack that has lost its name is left alone
+		punchZeros(dir, p.path, stat, zeros)
+	}
 	if debris > 0 || stat.Size > offsetOf(pagesMax) {
 		s.opts.Warn("a pack has pages that belong to no record, and will be kept", "pack", maskSecret(p.path),
 			"pages", debris)
@@ -236,7 +245,10 @@ func (s *Store) addFound(p *pack, f *os.File, size int64, found []foundRecord) {
 			// A record that cannot be read is not known to be torn.
 			intact, err := recordFile{File: f, head: at.header, page: r.page}.matchesChecksum()
 			if !intact && err == nil {
-				r.state = torn
+				s.mu.Lock()
+				s.quarantineLocked(at.hash, r)
+				s.mu.Unlock()
+				continue
 			}
 		}
 		s.add(at.hash, r)
@@ -293,7 +305,7 @@ func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record
 		if err != nil {
 			return nil
 		} else if !intact {
-			s.retire(h, newest, torn)
+			s.quarantineLive(h, newest)
 			continue
 		}
 
@@ -306,7 +318,7 @@ func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record
 			s.changeState(h, newest, dead, live)
 		}
 		for _, older := range records[:i] {
-			s.retire(h, older, dead)
+			s.retire(h, older)
 		}
 		break
 	}

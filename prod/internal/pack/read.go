@@ -111,7 +111,7 @@ func (f recordFile) matchesChecksum() (bool, error) {
 	return n == int64(f.head.size) && sum.Sum32() == f.head.checksum, hideSecret(err)
 }
 
-// isPartlyErased recognizes a record whose erasure was interrupted by a power failure.
+// isPartlyErased recognizes a record whose erasure was interrupted by a power failure. Damage can look the same.
 func (f recordFile) isPartlyErased() bool {
 	var marker [1]byte
 	if _, err := f.ReadAt(marker[:], offsetOf(f.page)+HeaderSize+int64(f.head.size)); err != nil || marker[0] != 0 {
@@ -187,7 +187,7 @@ func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r
 		return errDamaged
 	case f.isPartlyErased():
 		if isOriginal {
-			s.retire(h, r, torn)
+			s.quarantineLive(h, r)
 		}
 		return errAbsent
 	}
@@ -212,7 +212,7 @@ func (s *Store) HasContent(dir durable.Dir, h block.Hash, matches func(content i
 		return false
 	}
 	defer f.Close()
-	return f.head.hash == h && matches(f.content(), int64(f.head.size))
+	return f.head.hash == h && matches(f.content(), int64(f.head.size)) && s.isCurrent(r)
 }
 
 // MayHave reports whether a block may have a record that is visible. It is rarely true by mistake, and needs no I/O.
@@ -221,10 +221,11 @@ func (s *Store) MayHave(h block.Hash) bool {
 }
 
 // MayRecover is like MayHave, but includes the records that a crash could make visible again.
-func (s *Store) MayRecover(h block.Hash) bool { return len(s.lookUp(h)) > 0 }
+func (s *Store) MayRecover(h block.Hash) bool { return len(s.lookUp(h)) > 0 || s.IsQuarantined(h) }
 
 // ErasableSize returns the size of a block's content if replacing the block would erase it at once, and otherwise 0.
 func (s *Store) ErasableSize(dir durable.Dir, h block.Hash) int64 {
+	defer s.lockBlock(h)()
 	for _, r := range s.lookUp(h) {
 		if r.state != live || s.opts.IsHeld() {
 			continue

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"granary/core/store/block"
 	"granary/prod/internal/durable"
 )
@@ -35,8 +37,8 @@ type foundRecord struct {
 }
 
 // scanPack returns the records that begin in spans, except for the known ones, which are sorted. It reads only their
-// headers. debris counts the pages outside all records that are unreadable or not zero.
-func scanPack(f *os.File, spans []span, known []record) (found []foundRecord, debris int) {
+// headers. debris counts the pages outside all records that are unreadable or not zero, and zeros has the others.
+func scanPack(f *os.File, spans []span, known []record) (found []foundRecord, zeros []span, debris int) {
 	name, raw := filepath.Base(f.Name()), make([]byte, PageSize)
 	page := uint32(0)
 	for _, data := range spans {
@@ -51,13 +53,38 @@ func scanPack(f *os.File, spans []span, known []record) (found []foundRecord, de
 				page += head.pages()
 				continue
 			}
-			if err != nil && err != io.EOF || !isZero(raw[:n]) {
+			switch last := len(zeros) - 1; {
+			case err != nil && err != io.EOF || !isZero(raw[:n]):
 				debris++
+			case last >= 0 && zeros[last].to == page:
+				zeros[last].to++
+			default:
+				zeros = append(zeros, span{page, page + 1})
 			}
 			page++
 		}
 	}
-	return found, debris
+	return found, zeros, debris
+}
+
+// punchZeros restores the holes that a copy has filled. The content stays the same, so a failure only costs space.
+func punchZeros(dir durable.Dir, path string, scanned unix.Stat_t, zeros []span) {
+	if len(zeros) == 0 {
+		return
+	}
+	f, err := dir.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	if stat, err := statFile(f); err != nil || stat.Ino != scanned.Ino || stat.Size != scanned.Size || stat.Nlink > 1 {
+		return
+	}
+	for _, run := range zeros {
+		if punchHole(f, offsetOf(run.from), offsetOf(run.to-run.from)) != nil {
+			return
+		}
+	}
 }
 
 // holdsData reports whether a file exists, and has anything but zeros.
@@ -120,7 +147,7 @@ func Locate(path string) (all []Location, err error) {
 			return nil, err
 		}
 		stat, err := statFile(f)
-		found, _ := scanPack(f, listDataSpans(f, stat.Size), nil)
+		found, _, _ := scanPack(f, listDataSpans(f, stat.Size), nil)
 		if err := errors.Join(err, f.Close()); err != nil {
 			return nil, err
 		}

@@ -17,7 +17,7 @@ import (
 type Options struct {
 	// Dir is the directory of the packs. The first Write creates it.
 	Dir string
-	// NoSync skips all syncs.
+	// NoSync skips the syncs of writes, erasures and the index, but not those on which compaction relies.
 	NoSync bool
 	// ReadOnly keeps Open from syncing and from writing the index. Only the reading methods may be called.
 	ReadOnly bool
@@ -25,6 +25,8 @@ type Options struct {
 	IncludeRemoved bool
 	// HardDisk makes reads take turns in the order of their positions and read ahead, and writes start early.
 	HardDisk bool
+	// HolesKeepSpace makes compaction start earlier, for a file system on which a hole may free nothing.
+	HolesKeepSpace bool
 	// SizeMax is the size from which a pack gets no more records, in bytes. Zero selects 1 GiB, which is the maximum.
 	SizeMax int64
 
@@ -46,17 +48,19 @@ type Options struct {
 type Store struct {
 	opts     Options
 	elevator elevator
+	keyLocks keyLocks
 	failure  atomic.Pointer[error] // set by the first failed sync
 
 	// appendTurn is held while a record is copied to the page cache, and guards the next two fields. Unlike a mutex, it
 	// keeps the order of arrival, in which the blocks of an object will be read.
 	appendTurn chan struct{}
-	active     *pack // receives the next record; nil until the first Write
+	active     *pack // receives the next record; nil if that begins a new pack
 	lastNumber uint64
 
-	maintainMu sync.Mutex // held by Maintain and Close, which alone write the index; guards the next two fields
+	maintainMu sync.Mutex // held by Maintain, Compact and Close; guards the index file and the next three fields
 	indexSize  int64      // in bytes, as far as known
 	indexErr   error      // the result of the last attempt to write the index
+	moveQueue  []record   // the rest of the pack that is being compacted
 
 	mu       sync.Mutex // guards the rest, and is never held during I/O
 	table    table
@@ -66,6 +70,7 @@ type Store struct {
 	unsaved  []byte    // the index entries that are not in the file; its bytes are never overwritten
 	// indexIsStale is set when a scan has dropped a record from the table, which cannot be logged without its hash.
 	indexIsStale bool
+	quarantined  map[block.Hash][]record // see quarantine.go
 }
 
 // pack is the state of one file. Store.mu guards the fields after syncs.
@@ -82,6 +87,10 @@ type pack struct {
 	garbage int64  // bytes in torn and dead records
 	digest  uint64 // of the records in the table
 	stamp   uint64 // the last one in the index; see computeStamp
+
+	liveBytes      int64 // in live records
+	unmovableBytes int64 // in the records that the last compaction had to leave
+	quarantined    int   // records
 
 	// indexFrom and indexTo enclose the entries of the live records in the index file, in bytes.
 	indexFrom, indexTo int64
@@ -174,6 +183,9 @@ func (s *Store) deleteLocked(r record) {
 // account updates the totals of a pack for a record that enters the table (sign 1) or leaves it (sign -1).
 func (p *pack) account(r record, sign int) {
 	p.records += sign
+	if r.state == live {
+		p.liveBytes += int64(sign) * offsetOf(r.pages)
+	}
 	if r.state == torn || r.state == dead {
 		p.garbage += int64(sign) * offsetOf(r.pages)
 	}
@@ -196,8 +208,8 @@ func (s *Store) add(h block.Hash, r record) {
 	s.logLocked(h, r)
 }
 
-// retire changes the state of a live record of block h to torn or dead. It reports whether the record was live.
-func (s *Store) retire(h block.Hash, r record, to state) bool { return s.changeState(h, r, live, to) }
+// retire changes the state of a live record of block h to dead. It reports whether the record was live.
+func (s *Store) retire(h block.Hash, r record) bool { return s.changeState(h, r, live, dead) }
 
 // changeState reports whether a record of block h had the state from, and if so gives it the state to.
 func (s *Store) changeState(h block.Hash, r record, from, to state) bool {
@@ -217,22 +229,36 @@ func (s *Store) changeState(h block.Hash, r record, from, to state) bool {
 func (s *Store) forget(h *block.Hash, r record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now, ok := s.table.get(r); ok && now == r {
-		s.deleteLocked(r)
-		s.packs[r.slot].isSuspect = true
-		if h != nil {
-			r.state = erased
-			s.logLocked(*h, r)
-		}
+	s.forgetLocked(h, r)
+}
+
+// forgetLocked reports whether the record was current.
+func (s *Store) forgetLocked(h *block.Hash, r record) bool {
+	if now, ok := s.table.get(r); !ok || now != r {
+		return false
 	}
+	s.deleteLocked(r)
+	s.packs[r.slot].isSuspect = true
+	if h != nil {
+		r.state = erased
+		s.logLocked(*h, r)
+	}
+	return true
+}
+
+// lockBlock waits until compaction is not moving a block, and keeps it from doing so.
+func (s *Store) lockBlock(h block.Hash) (unlock func()) {
+	k := s.table.keyOf(h)
+	s.keyLocks.lock(k)
+	return func() { s.keyLocks.unlock(k) }
 }
 
 // step runs one operation of the file system between two failpoints.
 func step(name string, f func() error) error { return hideSecret(point.Around("pack/"+name, f)) }
 
-// runSync performs a sync, unless syncs are disabled or one has failed.
+// runSync performs a sync, unless one has failed.
 func (s *Store) runSync(name string, sync func() error) error {
-	if err := s.failureErr(); err != nil || s.opts.NoSync {
+	if err := s.failureErr(); err != nil {
 		return err
 	}
 	err := s.opts.RunSync(func() error { return step(name, sync) })
@@ -244,7 +270,7 @@ func (s *Store) runSync(name string, sync func() error) error {
 
 // runPackSync is runSync for the content of a pack. A refusal for lack of space ends only that pack.
 func (s *Store) runPackSync(p *pack, sync func() error) error {
-	if err := s.failureErr(); err != nil || s.opts.NoSync {
+	if err := s.failureErr(); err != nil {
 		return err
 	}
 	var refusal error

@@ -217,6 +217,8 @@ func (m *modelTest) runStep(version int) {
 		}
 		delete(m.blocks, h)
 		m.must(m.Remove(byPath, h))
+	case n < 70:
+		m.must(m.Compact(m.t.Context(), byPath, anyRoom))
 	case n < 75:
 		m.maintain()
 		raw, _ := os.ReadFile(m.indexPath())
@@ -428,7 +430,7 @@ func TestDamagedAndForgedHeaders(t *testing.T) {
 	}
 }
 
-// A torn record neither replaces a complete one nor appears by itself, and is erased.
+// A torn record neither replaces a complete one nor appears by itself. It is erased if its block is intact.
 func TestTornRecords(t *testing.T) {
 	f := newFixture(t, Options{})
 	blocks := f.fill(1)
@@ -441,8 +443,8 @@ func TestTornRecords(t *testing.T) {
 		f.crash()
 		f.maintain()
 		f.expect(blocks)
-		if bytes.Contains(f.rawBytes(), testContent(10+n, 16)) {
-			t.Errorf("torn record %d is still readable", n)
+		if bytes.Contains(f.rawBytes(), testContent(10+n, 16)) != (blocks[h] == nil) {
+			t.Errorf("torn record %d was wrongly kept or erased", n)
 		}
 	}
 }
@@ -582,7 +584,7 @@ func TestReadDuringReplacement(t *testing.T) {
 	}
 }
 
-// Writes share a sync, even across packs that fill up and beside Maintain.
+// Writes share a sync, even across packs that fill up and beside Maintain and Compact.
 func TestConcurrentWrites(t *testing.T) {
 	const tasks, each = 8, 30
 	f := newFixture(t, Options{SizeMax: 20 * PageSize, HardDisk: true})
@@ -594,8 +596,11 @@ func TestConcurrentWrites(t *testing.T) {
 			for version := range each {
 				err := f.Write(byPath, testHash(task), testContent(version, 5000), func() {})
 				_, maintainErr := f.Maintain(t.Context(), byPath)
-				if err := cmp.Or(err, maintainErr); err != nil {
+				if err := cmp.Or(err, maintainErr, f.Compact(t.Context(), byPath, anyRoom)); err != nil {
 					t.Error(err)
+				}
+				if got := f.read(testHash(task)); !bytes.Equal(got, testContent(version, 5000)) {
+					t.Errorf("read %.20q, want version %d", got, version)
 				}
 			}
 		})

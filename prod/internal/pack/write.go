@@ -22,31 +22,59 @@ func (s *Store) Write(dir durable.Dir, h block.Hash, content []byte, release fun
 		release()
 		return fmt.Errorf("a record of %d bytes exceeds the maximum of %d", len(content), ContentMax)
 	}
-	head := header{hash: h, size: uint32(len(content))}
-	p, r, err := s.appendRecord(dir, head, content)
+	defer s.lockBlock(h)()
+	w := s.beginWrite(dir, h, content)
 	release()
-	if p == nil {
-		return err
+	if w.pack == nil {
+		return w.err
 	}
-	defer s.endAppend(p)
+	if !s.opts.NoSync {
+		w.err = s.awaitDurable(w)
+	}
+	return s.finishWrite(dir, w)
+}
 
-	if err == nil && !s.opts.NoSync {
-		err = p.syncs.Run(func() error { return s.syncAppends(p) })
-		if err != nil && s.failureErr() != nil {
-			return err
-		}
+// pendingWrite is a record that is not in the table yet.
+type pendingWrite struct {
+	record
+	hash block.Hash
+	pack *pack // nil if the record has got no place; otherwise finishWrite must follow, even after an error
+	err  error
+}
+
+// beginWrite appends a record. The block must stay locked until the write is finished.
+func (s *Store) beginWrite(dir durable.Dir, h block.Hash, content []byte) pendingWrite {
+	p, r, err := s.appendRecord(dir, header{hash: h, size: uint32(len(content))}, content)
+	return pendingWrite{r, h, p, err}
+}
+
+// awaitDurable syncs a write, unless it has failed or an earlier sync has covered it. It returns the write's error.
+func (s *Store) awaitDurable(w pendingWrite) error {
+	s.mu.Lock()
+	isDurable := w.end() <= w.pack.durable
+	s.mu.Unlock()
+	if w.err != nil || isDurable {
+		return w.err
 	}
-	if err != nil {
-		r.state = torn
-		s.add(h, r)
-		_ = s.erase(dir, r) // or else Maintain does
-		return err
+	return w.pack.syncs.Run(func() error { return s.syncAppends(w.pack) })
+}
+
+// finishWrite makes a record replace the older ones of its block, or erases it if its write has failed.
+func (s *Store) finishWrite(dir durable.Dir, w pendingWrite) error {
+	defer s.endAppend(w.pack)
+	if w.err != nil {
+		if s.failureErr() == nil {
+			w.state = torn
+			s.add(w.hash, w.record)
+			_ = s.erase(dir, w.record) // or else Maintain does
+		}
+		return w.err
 	}
 
 	// The newest live record wins, so it only costs space if an older one cannot be retired.
-	older := s.lookUp(h)
-	s.add(h, r)
-	_ = s.removeRecords(dir, h, older)
+	older := s.lookUp(w.hash)
+	s.add(w.hash, w.record)
+	_ = s.removeRecords(dir, w.hash, older)
 	return nil
 }
 

@@ -217,13 +217,22 @@ func (m *mergedSource) RowCopies(key []byte) iter.Seq2[[]byte, error] {
 func (m *mergedSource) ReadBlock(h block.Hash) ([]byte, error) {
 	var failed error
 	content, err := m.blocks.RestoreBlock(h, func(yield func([]byte) bool) {
-		for _, read := range m.Disks {
-			stored, err := read(h)
-			if err == nil && !yield(stored) {
-				return
-			}
+		offer := func(stored []byte, err error) (needsMore bool) {
 			if !errors.Is(err, fs.ErrNotExist) {
 				failed = cmp.Or(failed, err)
+			}
+			return err != nil || yield(stored)
+		}
+		for _, disk := range m.Disks {
+			if !offer(disk.Read(h)) {
+				return
+			}
+		}
+		for _, disk := range m.Disks {
+			for stored, err := range disk.SearchUnnamed(h) {
+				if !offer(stored, err) {
+					return
+				}
 			}
 		}
 	})

@@ -18,6 +18,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
@@ -41,11 +42,18 @@ type Node struct {
 	Snapshots []string // newest first
 }
 
+// BlockSource reads the stored form of blocks from a disk, without verifying it.
+type BlockSource interface {
+	// Read returns fs.ErrNotExist for a block that the disk lacks.
+	Read(block.Hash) ([]byte, error)
+	// SearchUnnamed yields further candidates from the files that have lost their names. Its first call is slow.
+	SearchUnnamed(block.Hash) iter.Seq2[[]byte, error]
+}
+
 // Sources is everything that remains of a cluster.
 type Sources struct {
-	Nodes []Node
-	// Disks read block files, and return fs.ErrNotExist for a block that they lack.
-	Disks    []func(block.Hash) ([]byte, error)
+	Nodes    []Node
+	Disks    []BlockSource
 	DataKeys []*encryption.Key
 	// ReadCoverage determines the rows that a store should have. Any error but ErrUnsupported counts as damage.
 	ReadCoverage func(kv.Reader) (membership.StoreCoverage, error)

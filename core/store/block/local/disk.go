@@ -37,6 +37,9 @@ var (
 	// ErrDiskUnavailable means that the disk hangs, or that the process is out of file descriptors. Any call may return
 	// it, and a change may or may not take effect. Unlike ErrDisk, it is no evidence of damage.
 	ErrDiskUnavailable error = diskUnavailableError{}
+	// ErrIncomplete is the ErrNotFound of a disk that has a part of the file, and cannot tell an interrupted write from
+	// damage. It keeps that part until the block is written or removed. Walk returns such a block, but List does not.
+	ErrIncomplete = fmt.Errorf("%w, except for an incomplete file", ErrNotFound)
 )
 
 type diskUnavailableError struct{}
@@ -79,7 +82,7 @@ type Disk interface {
 	//
 	// A walk returns each file once, except that one written or removed meanwhile may be left out or repeated. It must
 	// not follow the writes, or it might never end: a disk that appends to packs walks them from the newest to the
-	// oldest, each by ascending offset.
+	// oldest, each by ascending offset. A file that such a disk verifies and moves to a new pack counts as written.
 	//
 	// Errors: ErrDisk, with a next that skips the part of the disk that could not be listed.
 	Walk(ctx context.Context, after Position) (page []Position, next Position, err error)

@@ -34,6 +34,9 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 			continue
 		}
 		stored, intact, err := s.readVerified(ctx, member.Disk, h, buf)
+		if errors.Is(err, ErrIncomplete) { // a power cut can cause this, so the disk is not blamed
+			best.others = append(best.others, member.Disk)
+		}
 		if errors.Is(err, ErrNotFound) {
 			continue
 		} else if err != nil {

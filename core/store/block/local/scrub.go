@@ -163,7 +163,7 @@ func (fs *FileScrubber) FindUnreferenced(ctx context.Context, shard byte) error 
 //
 // For a file that needs no action, it reads only the presence record from the metadata store, and writes nothing.
 func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
-	mayBeMissing := false
+	mayBeMissing, isIncomplete := false, false
 	err = fs.s.withHashLock(ctx, h, func() error {
 		recorded, here, err := fs.s.Index.lookUpPresence(h)
 		if err != nil {
@@ -199,6 +199,11 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash)
 		}
 
 		switch {
+		case errors.Is(err, ErrIncomplete) && !here:
+			return fs.handleUnrecordedFile(ctx, part, d, h, nil, false)
+		case errors.Is(err, ErrIncomplete):
+			mayBeMissing, isIncomplete = true, true
+			return nil
 		case errors.Is(err, ErrNotFound):
 			mayBeMissing = here // otherwise it was removed since the listing
 			return nil
@@ -215,6 +220,9 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash)
 	// A pack lists a record whose header has been zeroed until it is read, so FindMissing has not noticed the loss.
 	if err == nil && mayBeMissing {
 		err = fs.s.withHashLock(ctx, h, func() error { return fs.confirmMissing(ctx, h) })
+	}
+	if err == nil && isIncomplete {
+		err = fs.s.Reconcile(ctx, h) // removes the file if another disk has an intact one
 	}
 	return read, ignoreReadOnly(err)
 }

@@ -1,0 +1,199 @@
+package pack
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/crc32"
+	"io"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"granary/core/store/block"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/point"
+)
+
+// One call of Compact ends after this many bytes or records. Either takes a hard disk about a third of a second.
+const (
+	compactBytesMax   = 8 << 20
+	compactRecordsMax = 64
+)
+
+// Reasons why an intact record is not moved.
+var (
+	errLinked     = errors.New("the pack has other hard links")
+	errSuperseded = errors.New("the block may have a newer record")
+)
+
+// NeedsCompaction reports whether Compact may have work to do. It needs no I/O.
+func (s *Store) NeedsCompaction() bool { return s.pickSparsestPack() != nil && !s.opts.IsHeld() }
+
+// pickSparsestPack returns the pack with the smallest share of live records among those that are worth compacting.
+func (s *Store) pickSparsestPack() (best *pack) {
+	isForced := point.Pass("pack/force-compaction") != nil // the stores of the crash tests are small and young
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.packs {
+		hasWork := p.isActive || p.liveBytes > 0 && p.liveBytes != p.unmovableBytes
+		switch {
+		case p.scanErr != nil: // it may supersede any record of the older packs
+			best = nil
+		case !hasWork || p.appends > 0 || p.isLinked && p.garbage > 0 || !isForced && !s.isSparseLocked(p):
+		case best == nil || p.liveShare() < best.liveShare():
+			best = p
+		}
+	}
+	return best
+}
+
+func (p *pack) liveShare() float64 { return float64(p.liveBytes) / float64(max(1, p.size)) }
+
+// isSparseLocked reports whether enough of a pack is dead to justify copying the rest.
+func (s *Store) isSparseLocked(p *pack) bool {
+	tolerated, negligible := p.size/2, s.opts.SizeMax/256
+	if s.opts.HolesKeepSpace {
+		tolerated = p.size / 8
+	}
+	if p.isActive {
+		negligible = s.opts.SizeMax / 16
+	}
+	return p.size-p.liveBytes > max(tolerated, negligible)
+}
+
+// Compact moves a few live records from a sparse pack to the active one, so that Maintain can eventually delete the
+// former. The caller limits the rate by pausing between calls. It does nothing during a hold, or unless hasRoom grants
+// the size of the next record, in bytes. A record that cannot be read stays in its place, and is not an error.
+func (s *Store) Compact(ctx context.Context, dir durable.Dir, hasRoom func(size int64) bool) error {
+	s.maintainMu.Lock()
+	defer s.maintainMu.Unlock()
+	if s.opts.IsHeld() {
+		return nil
+	}
+	if len(s.moveQueue) == 0 {
+		s.queueSparsestPack()
+	}
+
+	// All copies are appended first, so that they share a sync. That ignores Options.NoSync, which puts recent writes
+	// at risk, but not old ones.
+	copies, err := s.appendCopies(ctx, dir, hasRoom)
+	for _, w := range copies {
+		_ = point.Pass("pack/move-appended")
+		w.err = s.awaitDurable(w)
+		_ = point.Pass("pack/move-synced")
+		err = cmp.Or(err, s.finishWrite(dir, w))
+		_ = point.Pass("pack/move-finished")
+		s.keyLocks.unlock(w.key)
+	}
+	return err
+}
+
+// queueSparsestPack fills s.moveQueue, and ends the appends to that pack.
+func (s *Store) queueSparsestPack() {
+	p := s.pickSparsestPack()
+	if p == nil {
+		return
+	}
+	s.appendTurn <- struct{}{}
+	s.mu.Lock()
+	if s.active == p {
+		s.active, p.isActive = nil, false
+	}
+	p.unmovableBytes = 0
+	s.mu.Unlock()
+	<-s.appendTurn
+
+	s.moveQueue = s.selectRecords(func(r record) bool { return r.slot == p.slot && r.state == live })
+	slices.SortFunc(s.moveQueue, comparePositions)
+}
+
+// appendCopies appends the next records of s.moveQueue to the active pack. Even after an error, the caller must finish
+// the returned writes and unlock their keys.
+func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
+	hasRoom func(int64) bool) (copies []pendingWrite, err error) {
+	for count, size := 0, int64(0); len(s.moveQueue) > 0 && count < compactRecordsMax && size < compactBytesMax; {
+		r := s.moveQueue[0]
+		if ctx.Err() != nil || !hasRoom(offsetOf(r.pages)) || !s.keyLocks.tryLock(r.key) {
+			break
+		}
+		s.moveQueue = s.moveQueue[1:]
+
+		var w pendingWrite
+		if s.isCurrent(r) { // or else the block has been removed or replaced since it was queued
+			w = s.appendCopy(dir, r)
+			count, size = count+1, size+offsetOf(r.pages)
+		}
+		if w.pack == nil {
+			s.keyLocks.unlock(r.key)
+		} else {
+			copies = append(copies, w)
+		}
+		if w.err != nil {
+			return copies, w.err
+		}
+	}
+	return copies, nil
+}
+
+// appendCopy begins to write a record again, or counts it as unmovable. The caller must have locked its key.
+func (s *Store) appendCopy(dir durable.Dir, r record) pendingWrite {
+	h, content, err := s.readMovable(dir, r)
+	if err == nil {
+		return s.beginWrite(dir, h, content)
+	}
+	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOMEM) {
+		return pendingWrite{err: err} // the record is not at fault
+	}
+
+	s.mu.Lock()
+	p := s.packs[r.slot]
+	isFirst := p.unmovableBytes == 0
+	p.unmovableBytes += offsetOf(r.pages)
+	s.mu.Unlock()
+	if isFirst {
+		s.opts.Warn("compaction cannot move a record, so its pack is kept", "pack", maskSecret(p.path), "err", err)
+	}
+	return pendingWrite{}
+}
+
+// readMovable returns the verified content of a record, provided that it is its block's newest, and can be erased.
+func (s *Store) readMovable(dir durable.Dir, r record) (h block.Hash, content []byte, err error) {
+	f, err := s.openRecord(dir, r, os.O_RDWR)
+	if err != nil {
+		return h, nil, err
+	}
+	defer f.Close()
+	if s.noteLinks(s.packOf(r), f.stat) {
+		return h, nil, errLinked
+	}
+	if s.mayBeSuperseded(dir, f.head.hash, r) {
+		return h, nil, errSuperseded
+	}
+
+	content = make([]byte, f.head.size)
+	if _, err := io.ReadFull(f.content(), content); err != nil {
+		return h, nil, hideSecret(err)
+	}
+	if crc32.Checksum(content, castagnoli) != f.head.checksum {
+		return h, nil, errDamaged
+	}
+	return f.head.hash, content, nil
+}
+
+// mayBeSuperseded reports whether a live record after r belongs to block h, or cannot be identified. A replaced record
+// stays live if it could not be opened at the time, and its copy would undo the replacement.
+func (s *Store) mayBeSuperseded(dir durable.Dir, h block.Hash, r record) bool {
+	return slices.ContainsFunc(s.lookUp(h), func(other record) bool {
+		if other.state != live || other.position() <= r.position() {
+			return false
+		}
+		f, err := s.openRecord(dir, other, os.O_RDONLY)
+		if err != nil {
+			return true
+		}
+		defer f.Close()
+		return f.head.hash == h
+	})
+}

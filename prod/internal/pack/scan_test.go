@@ -1,0 +1,116 @@
+package pack
+
+import (
+	"bytes"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"granary/core/store/block"
+)
+
+// Damage that looks like an interrupted write or erasure is kept until its block is written or removed.
+func TestQuarantine(t *testing.T) {
+	h := testHash(2)
+	for name, damage := range map[string]func(*fixture, Location){
+		"found by a scan": func(f *fixture, at Location) {
+			f.overwrite(at.Path, at.Offset, []byte("x"))
+			f.must(os.Remove(f.indexPath()))
+		},
+		"found by a read": func(f *fixture, at Location) { f.overwrite(at.Path, at.Offset+8000, make([]byte, 2000)) },
+		"truncated":       func(f *fixture, at Location) { f.must(os.Truncate(at.Path, at.Offset+5000)) },
+	} {
+		for _, isRepaired := range []bool{false, true} {
+			f, blocks, path := newSparseFixture(t, Options{})
+			damage(f, f.locate(h))
+			delete(blocks, h)
+			for range 2 {
+				f.restart()
+				got := f.read(h)
+				f.compact()
+				if got != nil || !f.IsQuarantined(h) || !bytes.Contains(f.rawBytes(), testContent(2, 4000)) {
+					t.Fatalf("%s: the record is visible, or was not kept", name)
+				}
+			}
+
+			if isRepaired {
+				blocks[h] = []byte("repaired")
+				f.write(h, blocks[h])
+			} else {
+				f.must(f.Remove(byPath, h))
+			}
+			f.compact()
+			f.expect(blocks)
+			f.expectPack(path, name == "truncated") // which has made it dense
+			if f.IsQuarantined(h) || bytes.Contains(f.rawBytes(), testContent(2, 16)) {
+				t.Errorf("%s: the record remains", name)
+			}
+		}
+	}
+}
+
+// A scan restores the holes of a copy, unless that has other links or has lost its name.
+func TestScanPunchesZeros(t *testing.T) {
+	for _, kind := range []string{"plain", "linked", "renamed"} {
+		f, blocks, path := newSparseFixture(t, Options{})
+		apparent, sparse := f.measurePacks()
+		if sparse >= apparent {
+			t.Skip("the file system has no holes")
+		}
+		raw := f.rawBytes()
+		f.must(os.WriteFile(path+".new", raw, 0o600), os.Rename(path+".new", path))
+		switch kind {
+		case "linked":
+			f.must(os.Link(path, f.opts.Dir+".link"))
+		case "renamed":
+			f.must(os.Rename(path, filepath.Join(f.opts.Dir, formatName(1, make([]byte, secretSize)))))
+			blocks = nil
+		}
+		f.crash()
+		f.expect(blocks)
+		_, allocated := f.measurePacks()
+		if (allocated <= sparse) != (kind == "plain") || !bytes.Equal(f.rawBytes(), raw) {
+			t.Errorf("%s: %d of %d bytes are allocated, or the content has changed", kind, allocated, apparent)
+		}
+	}
+}
+
+// The store neither uses nor changes a pack that has lost its name, but finds its records for a salvage. Imitated
+// headers in an upload, which a damaged header exposes, hide none of them.
+func TestPackWithoutName(t *testing.T) {
+	for _, name := range []string{"#12", formatName(1, make([]byte, secretSize))} {
+		f, _, path := newSparseFixture(t, Options{})
+		upload := make([]byte, 3*PageSize)
+		forged := header{hash: testHash(0), size: 1, checksum: crc32.Checksum([]byte{0}, castagnoli)}
+		copy(upload[PageSize-HeaderSize:], forged.encode("", 0))
+		forged.size = 3 * PageSize
+		copy(upload[2*PageSize-HeaderSize:], forged.encode("", 0))
+		f.write(testHash(8), upload)
+		f.write(testHash(9), testContent(9, 9000))
+		f.overwrite(path, f.locate(testHash(8)).Offset-HeaderSize, []byte("damage"))
+		before, renamed := f.rawBytes(), filepath.Join(f.opts.Dir, name)
+		f.must(f.Close(byPath), os.Rename(path, renamed))
+
+		f.crash()
+		blocks := f.fill(1)
+		f.must(f.Remove(byPath, testHash(1)))
+		f.compact()
+		f.restart()
+		f.expect(blocks)
+		if now, err := os.ReadFile(renamed); !bytes.Equal(now, before) {
+			t.Errorf("%s has changed: %v", name, err)
+		}
+
+		all, err := f.LocateUnnamed(byPath)
+		var got []block.Hash
+		for _, at := range all {
+			got = append(got, at.Hash)
+		}
+		want := []block.Hash{testHash(0), testHash(1), testHash(2), testHash(0), testHash(9)}
+		if !slices.Equal(got, want) || err != nil {
+			t.Errorf("%s has %.4v, want %.4v: %v", name, got, want, err)
+		}
+	}
+}
