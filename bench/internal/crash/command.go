@@ -26,13 +26,13 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "",
-		"run one part: kills, power, frozen, hang, full, alerts, network, nat, erasure, conversion or "+
-			"leaks (20 minutes)")
+		"run one part: kills, power, frozen, hang, full, alerts, network, nat, erasure or conversion; or one "+
+			"that runs only on request: packs (power cuts during their compaction) or leaks (20 minutes)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
 	names := []string{"kills", "power", "frozen", "hang", "full", "alerts", "network", "nat", "erasure",
-		"conversion", "leaks"}
+		"conversion", "packs", "leaks"}
 	if *only != "" && !slices.Contains(names, *only) {
 		return fmt.Errorf("-only %s: want one of %s", *only, strings.Join(names, ", "))
 	}
@@ -52,9 +52,10 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		{"nat", NATFaults},
 		{"erasure", CheckErasureKills},
 		{"conversion", CheckConversion},
+		{"packs", CheckPackCompaction},
 		{"leaks", CheckBlockLeaks},
 	} {
-		if *only != part.name && (*only != "" || part.name == "leaks") {
+		if *only != part.name && (*only != "" || part.name == "packs" || part.name == "leaks") {
 			continue
 		}
 		if err := part.run(ctx, o); errors.Is(err, errors.ErrUnsupported) && *only == "" {

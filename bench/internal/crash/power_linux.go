@@ -48,6 +48,12 @@ var erasureFailpoints = []Failpoint{
 	{"pack", "punch-before", 5}, {"pack", "punch-after", 5}, {"pack", "remove-before", 1}, {"pack", "remove-after", 1},
 }
 
+// packMoveFailpoints lists the failpoints that only the compaction of a pack reaches, and the deletion that ends it.
+var packMoveFailpoints = []Failpoint{
+	{"pack", "move-appended", 1}, {"pack", "move-synced", 1}, {"pack", "move-finished", 8},
+	{"pack", "remove-before", 1}, {"pack", "remove-after", 1},
+}
+
 // errNotRecovered marks the failures for which the cluster is responsible, rather than the test's machinery.
 var errNotRecovered = errors.New("the cluster did not recover")
 
@@ -60,10 +66,26 @@ var errNotRecovered = errors.New("the cluster did not recover")
 //
 // Errors: errors.ErrUnsupported without root or the mkfs programs. The images of a failing cluster are kept.
 func CheckPowerCuts(ctx context.Context, o Options) error {
+	p := &powerTest{Options: o}
+	if err := p.runRounds(ctx); err != nil {
+		return err
+	}
+	return p.runControls(ctx)
+}
+
+// CheckPackCompaction is like CheckPowerCuts, but the nodes compact their packs all the time, and every cut waits until
+// one has reached a failpoint in that. The other replicas cannot hide a loss, because granary check looks for every
+// block that a node has recorded.
+func CheckPackCompaction(ctx context.Context, o Options) error {
+	return (&powerTest{Options: o, movesPacks: true}).runRounds(ctx)
+}
+
+func (p *powerTest) runRounds(ctx context.Context) error {
 	if err := checkLoopDiskSupport(powerCutFileSystems); err != nil {
 		return err
 	}
-	p := &powerTest{Options: o, rand: rand.New(rand.NewPCG(o.Seed, 0)), causes: map[string]int{}}
+	o := p.Options
+	p.rand, p.causes = rand.New(rand.NewPCG(o.Seed, 0)), map[string]int{}
 	perRound := min(cutsPerRound, (o.PowerCuts+1)/2)
 	for round := 0; p.cuts < o.PowerCuts; round++ {
 		fileSystem := powerCutFileSystems[round%len(powerCutFileSystems)]
@@ -75,7 +97,11 @@ func CheckPowerCuts(ctx context.Context, o Options) error {
 	for _, cause := range slices.Sorted(maps.Keys(p.causes)) {
 		o.Logf("%6d  %s", p.causes[cause], cause)
 	}
+	return nil
+}
 
+// runControls fails unless power cuts do harm without fsync.
+func (p *powerTest) runControls(ctx context.Context) error {
 	p.noSync = true
 	for _, fileSystem := range powerCutFileSystems {
 		err := p.runRound(ctx, fileSystem, p.cuts+5)
@@ -85,7 +111,7 @@ func CheckPowerCuts(ctx context.Context, o Options) error {
 		if !errors.Is(err, errNotRecovered) || ctx.Err() != nil {
 			return err
 		}
-		o.Logf("on %s without fsync, as expected: %.300q", fileSystem, err)
+		p.Logf("on %s without fsync, as expected: %.300q", fileSystem, err)
 	}
 	return nil
 }
@@ -93,8 +119,9 @@ func CheckPowerCuts(ctx context.Context, o Options) error {
 // powerTest is the state of CheckPowerCuts.
 type powerTest struct {
 	Options
-	rand   *rand.Rand
-	noSync bool
+	rand       *rand.Rand
+	noSync     bool
+	movesPacks bool // see CheckPackCompaction
 
 	cuts, clusterCuts, compactionCuts int
 	causes                            map[string]int
@@ -151,6 +178,9 @@ func (p *powerTest) startCluster(ctx context.Context, folder string) error {
 		Env: []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", "GRANARY_GC_MAX_REQUEST_DURATION=15s", testSwitches}}
 	if p.noSync {
 		opts.Env = []string{"GRANARY_METADATA_FSYNC=false", "GRANARY_DATA_FSYNC=false"}
+	} else if p.movesPacks {
+		opts.Env = []string{"GRANARY_GC_MAX_REQUEST_DURATION=15s",
+			`GO_FAILPOINTS=pack/force-compaction=return("yes");config/short-requests=return("yes")`}
 	} else if err := p.cutFirstStart(ctx, opts); err != nil {
 		return err
 	}
@@ -163,6 +193,9 @@ func (p *powerTest) startCluster(ctx context.Context, folder string) error {
 		return err
 	}
 	p.load.outages.essential = []int{allNodes}
+	if p.movesPacks {
+		return nil
+	}
 	if !p.noSync {
 		p.load.useBlockFiles()
 		return nil
@@ -227,6 +260,9 @@ func (p *powerTest) planCut(i, cutsLeft int) cutPlan {
 		plan.nodes = plan.nodes[:1]
 	}
 	switch kind := i / 2 % 3; {
+	case p.movesPacks:
+		plan.point, plan.activity = packMoveFailpoints[p.cuts%len(packMoveFailpoints)], "the compaction of a pack"
+		plan.point.Pass = 1 + p.rand.IntN(plan.point.Pass)
 	case cutsLeft <= len(erasureFailpoints):
 		plan.nodes = p.rand.Perm(blockFileNode)
 		if p.rand.IntN(2) == 0 {
@@ -299,7 +335,7 @@ func (p *powerTest) awaitFailpoint(ctx context.Context, plan cutPlan) (cause str
 	}
 
 	// A node may never get an empty pack, because the parts of one abandoned upload suffice to keep it.
-	timeout, isOptional := requiredPointTimeout, strings.HasPrefix(plan.point.Name, "remove-")
+	timeout, isOptional := requiredPointTimeout, strings.HasPrefix(plan.point.Name, "remove-") && !p.movesPacks
 	if isOptional {
 		timeout = emptyPackTimeout
 	}

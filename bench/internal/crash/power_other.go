@@ -17,3 +17,6 @@ func CheckPowerCuts(context.Context, Options) error {
 func CheckHungDisk(context.Context, Options) error {
 	return fmt.Errorf("%w: freezing a disk needs Linux", errors.ErrUnsupported)
 }
+
+// CheckPackCompaction is unsupported, like CheckPowerCuts.
+func CheckPackCompaction(ctx context.Context, o Options) error { return CheckPowerCuts(ctx, o) }
