@@ -188,6 +188,7 @@ func TestRestoredClusterAwaitsConfirmation(t *testing.T) {
 
 		c.restoreEntries(b, true)
 		c.restoreVersions("photos", w.versions(t, "photos"), "older")
+		c.insertReplicatedItem()
 		c.restoreEntries(b, false)
 		c.post("/v1/backup/finish", backupapi.FinishRestoreRequest{}, "")
 		there := &client{t: t, w: c.w, key: remote}
