@@ -1,6 +1,7 @@
 package main
 
 import (
+	"granary/bench/internal/backup"
 	"granary/bench/internal/clients"
 	"granary/bench/internal/damage"
 	"granary/bench/internal/harddisk"
@@ -14,6 +15,7 @@ import (
 // These subcommands use network namespaces, /proc or Debian's Dovecot.
 func init() {
 	commands = append(commands, []harness.Command{
+		{Name: "backup", Main: backup.Main, Summary: "measure the time, requests and memory of backups, beside rclone"},
 		{Name: "clients", Main: clients.Main, Summary: "test popular S3 and mail clients, and third-party test suites"},
 		{Name: "damage", Main: damage.Main, Summary: "start nodes on damaged directories, and follow their advice"},
 		{Name: "harddisk", Main: harddisk.Main, Summary: "measure S3 requests, the scrub and starts on a hard disk"},

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"granary/bench/parallel"
+	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 )
 
 // Region is the S3 region of every test cluster.
@@ -118,6 +120,27 @@ func Resume(o Options, key AccessKey) (*Cluster, error) {
 		return nil, err
 	}
 	return &Cluster{Nodes: []*Node{n}, Key: key}, n.Start()
+}
+
+// StartWithoutCluster starts a node that waits for granary init. key is the access key that its cluster will have.
+func StartWithoutCluster(ctx context.Context, o Options, key AccessKey) (*Cluster, error) {
+	c, err := Resume(o, key)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.Nodes[0].WaitAdmin(ctx); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
+// WaitAdmin waits until the node's admin API reports its status, which it does without a cluster too.
+func (n *Node) WaitAdmin(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	return n.awaitCondition(ctx, "serve its admin API", func() error {
+		return admin.GetStatus.Call(ctx, n.AdminClient(readyTimeout), statusapi.StatusQuery{Brief: true}, nil)
+	})
 }
 
 // Init starts the node with "granary init" and waits until it prints a join token. With one replica it prints

@@ -103,6 +103,13 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 	return users, pruneDirectorySnapshots(ctx, archive, keep)
 }
 
+// OwnsObject reports whether an object in a user's bucket belongs to the account. BackUp covers these objects and all
+// K2V items, but no other objects.
+func OwnsObject(key string) bool {
+	return strings.HasPrefix(key, rawPrefix) || strings.HasPrefix(key, statePrefix) ||
+		strings.HasPrefix(key, indexPrefix)
+}
+
 // readDirectory returns all items of the directory and the users in it. With Config.Bucket, there is no
 // directory and one user.
 func (d *directory) readDirectory(ctx context.Context) (*archiveFile, []TransferResult, error) {

@@ -20,6 +20,8 @@ const staleWriteWindow = cacheTTL + requestTimeout
 type RestoreOptions struct {
 	At      time.Time // use the newest snapshots that are not later than this
 	Address string    // restore only the user with this primary address
+	// NewCluster states that no server has used this store yet, although its buckets may exist.
+	NewCluster bool
 }
 
 // Restore recreates users from an archive, without their keys. With Config.Bucket, it restores only that
@@ -40,7 +42,7 @@ func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) 
 	mustWait := true
 	if s.config.Bucket == "" {
 		_, err := s.newBucket(DirectoryBucket).readBatch(ctx, itemSearch(accountPartition, profileKey))
-		mustWait = !isNoSuchBucket(err)
+		mustWait = !isNoSuchBucket(err) && !o.NewCluster
 		if users, lacksAccount, err = s.directory.restoreDirectory(ctx, archive, o); err != nil {
 			return nil, err
 		}

@@ -26,13 +26,13 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "",
-		"run one part: kills, power, frozen, hang, full, alerts, network, nat, erasure or conversion; or one "+
+		"run one part: kills, power, frozen, hang, full, alerts, network, nat, erasure, conversion or backup; or one "+
 			"that runs only on request: packs (power cuts during their compaction) or leaks (20 minutes)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
 	names := []string{"kills", "power", "frozen", "hang", "full", "alerts", "network", "nat", "erasure",
-		"conversion", "packs", "leaks"}
+		"conversion", "backup", "packs", "leaks"}
 	if *only != "" && !slices.Contains(names, *only) {
 		return fmt.Errorf("-only %s: want one of %s", *only, strings.Join(names, ", "))
 	}
@@ -52,6 +52,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		{"nat", NATFaults},
 		{"erasure", CheckErasureKills},
 		{"conversion", CheckConversion},
+		{"backup", CheckBackups},
 		{"packs", CheckPackCompaction},
 		{"leaks", CheckBlockLeaks},
 	} {

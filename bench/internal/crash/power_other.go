@@ -20,3 +20,6 @@ func CheckHungDisk(context.Context, Options) error {
 
 // CheckPackCompaction is unsupported, like CheckPowerCuts.
 func CheckPackCompaction(ctx context.Context, o Options) error { return CheckPowerCuts(ctx, o) }
+
+// CheckBackups needs the loop devices of Linux.
+func CheckBackups(ctx context.Context, o Options) error { return CheckPowerCuts(ctx, o) }

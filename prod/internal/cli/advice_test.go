@@ -156,6 +156,8 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow("granary alert test phone", "granary bucket notify vault", "granary bucket replicate vault",
 		"granary bucket versioning vault --enable", "granary bucket policy vault", "granary verify",
 		"granary clock confirm "+time.Now().UTC().Format(time.DateOnly))
+	f.run("granary backup create disk --new; mv disk unmounted; ! granary backup create disk; mv unmounted disk")
+	f.follow(f.awaitAdvice("backup-failed")...)
 	f.run("granary group create family; granary place create group/family")
 	f.follow("granary place trash empty family --yes")
 	f.followed = append(f.followed, "granary mail purge ADDRESS --yes") // TestMailOnFullDisk runs it

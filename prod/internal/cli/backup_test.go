@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestBackupRestoresIntoNewCluster checks that a backup recreates the access keys and buckets in a new
-// cluster after all nodes are lost, and that repeating the command resumes the restore.
+// TestBackupRestoresIntoNewCluster checks that a file recreates the access keys and buckets in a new
+// cluster after all nodes are lost, and that the finished cluster refuses a second restore.
 func TestBackupRestoresIntoNewCluster(t *testing.T) {
 	const word = "correct horse\n"
 	dir := t.TempDir()
@@ -43,18 +43,12 @@ func TestBackupRestoresIntoNewCluster(t *testing.T) {
 	second.awaitOutput("Restored 1 access key and 1 bucket, without objects")
 	second.awaitOutput("This process is the node")
 	putAndGet(t, awaitReady(t, dir, "b"), key[1], key[2], "photos")
-	ok("Restored .*, without objects", "init", "--from", "file", "--data", "b", "--zone", "z")
-	ok("", "key", "rotate", key[1], "--data", "b")
 	if code, text := startGranaryWithInput(t, dir, word, "init", "--from", "file", "--data", "b", "--zone",
-		"z").awaitExit(); code != ExitFailed || !strings.Contains(text, "not restored: "+key[1]) {
-		t.Errorf("a key that has another secret: exit %d: %s", code, text)
+		"z").awaitExit(); code != ExitFailed || !strings.Contains(text, "already belongs to a cluster") {
+		t.Errorf("a second restore: exit %d: %s", code, text)
 	}
 	if code, text := startGranaryWithInput(t, dir, "another horse\n", "init", "--from", "file", "--data", "c", "--zone",
 		"z").awaitExit(); code != ExitFailed || !strings.Contains(text, "wrong key") {
 		t.Errorf("another passphrase: exit %d: %s", code, text)
-	}
-	if code, text := node("d", "--from", "file", "--replicas", "2").awaitExit(); code != ExitUsage ||
-		!strings.Contains(text, "from the backup") {
-		t.Errorf("another replica count: exit %d: %s", code, text)
 	}
 }

@@ -55,7 +55,7 @@ type copyingFeature struct {
 }
 
 // copyingFeatures is in an order in which each finds the buckets in their original state. Mail backups are missing,
-// because they copy mailboxes and not buckets; package mail tests them.
+// because they copy mailboxes and not buckets; package mail tests them. TestBackupOfWholeCluster covers backups.
 var copyingFeatures = []copyingFeature{
 	{name: "import", run: copyByImport, guide: "import.md", listStart: "Never imported",
 		leftOut: []omission{{term: fieldID}, {term: fieldACL}, {term: fieldChecksums}, {term: fieldRename},
@@ -64,10 +64,8 @@ var copyingFeatures = []copyingFeature{
 	{name: "replication", run: copyByReplication, guide: "replication.md", listStart: "What is not replicated",
 		leftOut: []omission{{term: fieldID}, {term: fieldACL}, {term: fieldClass}, {term: fieldChecksums},
 			{term: fieldRename}, {term: fieldToken}, noUploads, noEncrypted}},
-	{name: "k2v export", run: copyByK2VExport, guide: "backup.md", listStart: "An export leaves out",
+	{name: "k2v export", run: copyByK2VExport, guide: "../reference/k2v.md", listStart: "An export leaves out",
 		leftOut: []omission{{term: fieldToken}, noObjects}},
-	{name: "backup", run: copyByBackup, guide: "backup.md", listStart: "It does not include",
-		leftOut: []omission{noObjects, noItems}},
 	{name: "undelete", run: copyByUndelete},
 	{name: "snapshot", run: copyBySnapshot},
 	{name: "salvage", run: copyBySalvage, guide: "salvage.md", listStart: "K2V items are only counted",
@@ -274,12 +272,6 @@ func copyByK2VExport(n *modelNode, originals map[string]bucketState, compare fun
 }
 
 // copyByBackup only takes a backup, which has no contents of buckets. TestBackupRestoresIntoNewCluster restores one.
-func copyByBackup(n *modelNode, originals map[string]bucketState, compare func(_, _ bucketState)) string {
-	n.in = "correct horse\n"
-	compare(withoutUploads(originals[plainBucket]), nil)
-	return n.run(0, "", "backup DIR/backup")
-}
-
 // currentObjects returns the current version of each key that has an object.
 func currentObjects(state bucketState) bucketState {
 	current := bucketState{}

@@ -73,7 +73,7 @@ type commandGrammar struct {
 	Disk     repaircmd.Disk     `cmd:"" help:"Replace a block disk, or repair its identity."`
 	Lost     repaircmd.Lost     `cmd:"" help:"List data that is lost for good, and clean up after it."`
 	GC       repaircmd.GC       `cmd:"" help:"Free the space of overwritten and deleted data early."`
-	Backup   backupcmd.Backup   `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
+	Backup   backupcmd.Backup   `cmd:"" help:"Back up the whole cluster, and restore files."`
 	Snapshot repaircmd.Snapshot `cmd:"" help:"Take, list and restore snapshots of a node's metadata."`
 	Salvage  repaircmd.Salvage  `cmd:"" help:"Write the objects on stopped nodes' disks as ordinary files."`
 

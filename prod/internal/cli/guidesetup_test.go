@@ -129,6 +129,7 @@ var guides = map[string]guide{
 		s.define("ntfy.example.org/my-secret-topic", startReceiver(s)+"/topic?scheme=http")
 	}}},
 	"backup":    backupGuide,
+	"failback":  failbackGuide,
 	"snapshots": snapshotsGuide,
 	"household": {skip: map[string]string{"rclone ": "make e2e runs it, with a person's key"}},
 	"places": {before: hooks{"user delete": func(s *sandbox) {

@@ -60,7 +60,8 @@ func startModelNode(t *testing.T) *modelNode {
 // connect finds the endpoints of the running server.
 func (n *modelNode) connect() {
 	var vars map[string]string
-	n.must(json.Unmarshal([]byte(n.run(0, "", "env --key main --json --show-secret")), &vars))
+	text := n.run(0, "{", "env --key main --json --show-secret") // may begin with a note
+	n.must(json.Unmarshal([]byte(text[strings.Index(text, "{"):]), &vars))
 	n.key = driver.Credentials{ID: vars["AWS_ACCESS_KEY_ID"], Secret: vars["AWS_SECRET_ACCESS_KEY"]}
 	n.endpoints = map[driver.API]string{driver.S3: vars["AWS_ENDPOINT_URL"], driver.K2V: vars["K2V_ENDPOINT"]}
 

@@ -25,6 +25,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/netsim/loopback"
+	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"
@@ -35,6 +36,7 @@ const runAsGranaryEnv = "CLI_TEST_IS_GRANARY"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(runAsGranaryEnv) == "" {
+		repository.UseCheapKeysForTest()
 		os.Exit(m.Run())
 	}
 	os.Exit(Main(context.Background(), Invocation{Args: os.Args[1:], Env: os.Environ(), In: os.Stdin,

@@ -238,20 +238,35 @@ func checkRecovered(s *sandbox) {
 	s.awaitStatus(func(status statusapi.Status) bool { return !strings.Contains(status.Warnings.String(), "paused") })
 }
 
-// backupGuide loses the whole store, and later restores a snapshot that lacks a round of changes.
+// backupGuide loses the whole store, whose replication must then go on as before.
 var backupGuide = guide{
 	start: withReplica(startOak),
-	setup: "granary mail user add alice@example.org",
+	before: hooks{
+		"backup create": defines("/mnt/backup/granary", "./backup", "photos/2026/cat.jpg --at 1d",
+			"photos/edited --at 0s --yes"),
+		"init --from": func(s *sandbox) {
+			s.stopNode("oak")
+			s.at = ""
+		},
+	},
+	check: func(s *sandbox) {
+		s.runForBuckets(s.fill(replicateCommand))
+		checkRecovered(s)
+	},
+}
+
+// failbackGuide loses the whole store, and rebuilds it from a file with its configuration and from its replica.
+var failbackGuide = guide{
+	start: withReplica(startOak),
 	before: hooks{
 		"init --from": func(s *sandbox) {
 			changeAndReplicate(s)
 			s.stopNode("oak")
 			s.at = ""
 		},
-		"bucket quota":   (*sandbox).awaitSettled,
 		"granary import": copyItemsBack,
-		"k2v export":     checkRecovered,
 	},
+	check: checkRecovered,
 }
 
 // snapshotsGuide takes a single node back to a snapshot, and then resets it.
@@ -307,6 +322,7 @@ func loadSalvagedFiles(s *sandbox) {
 	s.awaitSettled()
 	s.runForBuckets("granary import rescued/objects/photos photos --apply-rules")
 	copyItemsBack(s)
+	s.run("granary node confirm-recovery")
 	s.runForBuckets(s.fill(replicateCommand))
 	checkRecovered(s)
 }

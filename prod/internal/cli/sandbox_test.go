@@ -131,7 +131,7 @@ func (s *sandbox) startNode(name, command string) string {
 	s.nodes[name] = s.start("exec env "+command, "GRANARY_DATA_DIR="+name, "GRANARY_NODE_NAME="+name,
 		"GRANARY_NODE_CAPACITY=2G", "GRANARY_PEERS_ADVERTISE="+address, "GRANARY_S3_LISTEN=127.0.0.1:0",
 		"GRANARY_K2V_LISTEN=127.0.0.1:0", "GRANARY_WEB_LISTEN=127.0.0.1:0")
-	s.nodes[name].awaitOutput("This process is the node|Press Ctrl-C|is running in")
+	s.nodes[name].awaitOutput("This process is the node|Press Ctrl-C|is running in|once enough nodes have joined. For")
 	if s.at = cmp.Or(s.at, name); joins {
 		s.awaitStatus(func(status statusapi.Status) bool {
 			return slices.ContainsFunc(status.Nodes,

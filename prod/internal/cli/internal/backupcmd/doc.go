@@ -1,2 +1,2 @@
-// Package backupcmd implements the command that backs up the configuration, and reads its files.
+// Package backupcmd implements granary backup, and the restore that granary init --from runs.
 package backupcmd

@@ -45,7 +45,7 @@ type Mail struct {
 	Purge    mailPurgeCmd    `cmd:"" help:"Permanently remove a user's deleted mail, to free its space."`
 	Check    mailCheckCmd    `cmd:"" help:"Check a user's mail for missing, corrupt or unreferenced messages."`
 	Resync   mailResyncCmd   `cmd:"" help:"Force a user's clients to download all mail again."`
-	Backup   mailBackupCmd   `cmd:"" help:"Back up and restore all mail, without the users' keys."`
+	Backup   mailBackupCmd   `cmd:"" hidden:"" help:"Back up and restore all mail, without the users' keys."`
 	Promote  mailPromoteCmd  `cmd:"" help:"Make replicated mail usable after a failover."`
 	Init     mailInitCmd     `cmd:"" help:"Create an account in your own bucket, with keys from this machine."`
 	Serve    mailServeCmd    `cmd:"" help:"Serve one user's mail locally from a remote store."`
@@ -66,6 +66,11 @@ func openMailStore(a *app.App) (*mail.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	return OpenStore(a, server)
+}
+
+// OpenStore returns a mail store that is backed by a server. It removes the client's timeout.
+func OpenStore(a *app.App, server *app.Client) (*mail.Store, error) {
 	var m nodeinfo.MailConfig
 	if err := admin.GetMailConfig.Call(a.Ctx, server, nil, &m); err != nil {
 		return nil, err

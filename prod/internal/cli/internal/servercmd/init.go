@@ -3,7 +3,6 @@ package servercmd
 import (
 	"bufio"
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net"
@@ -14,14 +13,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"granary/core/api/admin"
-	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
-	"granary/core/layout/plan"
 	"granary/prod/internal/cli/internal/accesscmd"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/backupcmd"
@@ -76,17 +75,20 @@ type Init struct {
 	Gateway  bool `help:"Make this node a gateway, which stores no data."`
 	// Code overrides Replicas.
 	Code string `placeholder:"K+M" help:"Erasure code, such as 2+1; sets the replicas to K+M."`
-	// From is a backup file to restore. If the cluster was already created from that backup, the restore
-	// resumes.
-	From    string   `xor:"from" placeholder:"FILE" help:"Restore keys, buckets and layout parameters from a backup."`
+	// From is a backup, or a file with only the configuration. An unfinished restore of the same run resumes.
+	From    string   `xor:"from" placeholder:"DEST" help:"Restore a backup, by default with its number of replicas."`
 	Confirm []string `placeholder:"CODE" help:"Confirm the warnings with these codes."`
+	backupcmd.RecoveryFlags
 	app.ConfigFlags
 }
 
 // Run creates a cluster with this machine as its first node, or converts the --dev store in the data
 // directory into one. If no server is running there, the command starts the node and runs until it is
 // stopped.
-func (i Init) Run(a *app.App) error {
+func (i Init) Run(a *app.App, line *kong.Context) error {
+	if i.From == "" && i.RecoveryFlags != (backupcmd.RecoveryFlags{}) {
+		return app.UsageError(errors.New("--at, --key, --backup-region and --yes need --from"))
+	}
 	if i.Replicas < 1 {
 		return app.UsageError(fmt.Errorf("--replicas %d: must be at least 1; use 3 to survive the loss of a node",
 			i.Replicas))
@@ -111,51 +113,35 @@ func (i Init) Run(a *app.App) error {
 	if isDevStore {
 		return i.convertDevStore(a, loaded)
 	}
+	if i.From != "" {
+		isReplicas := func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "replicas" }
+		return i.restoreCluster(a, loaded.Config, slices.ContainsFunc(line.Path, isReplicas))
+	}
 
 	zones, err := i.chooseMinZones(a, app.IsTerminal(a.In) && app.IsTerminal(a.Out) && !a.JSON)
 	if err != nil {
 		return err
 	}
 	params := layoutapi.Params{Replicas: i.Replicas, MinZones: zones, Code: coded.CodeName()}
-	var backup *backupapi.Backup
-	if i.From != "" {
-		if backup, err = backupcmd.ReadBackupFile(a, i.From); err != nil {
-			return err
-		}
-		params = backup.Layout.Params
-		if i.Replicas != params.Replicas && i.Replicas != layout.DefaultParams().Replicas ||
-			i.MinZones != params.MinZones && i.MinZones != 0 {
-			return app.UsageError(errors.New("--from takes --replicas and --min-zones from the backup; change them " +
-				"afterwards with granary layout params"))
-		}
-		i.Replicas = params.Replicas
-		if params.Code != "" { // the risks of the code were accepted in the cluster that was backed up
-			i.Confirm = append(i.Confirm, string(plan.NoSpareFragment), string(plan.ZoneLossDestroysData))
-		}
-	}
+	return initOrJoinCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
+		statusapi.Status, error) {
+		return i.createCluster(a, server, clusterapi.InitRequest{Params: params, InitialRole: o})
+	})
+}
 
-	createCluster := func(server *app.Client, o clusterapi.InitialRole) (s statusapi.Status, err error) {
-		o.Gateway, o.Confirm = i.Gateway, i.Confirm
-		in := clusterapi.InitRequest{Params: params, InitialRole: o}
-		if backup != nil {
-			in.From = backup.Origin(fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, backup.Entries))))
-		}
-		if err = admin.InitCluster.Call(a.Ctx, server, in, &s); err != nil {
-			return s, err
-		}
-		s = awaitLayoutAndPrintMembership(a, server, s,
-			"Created a cluster with %s and this machine as its first node.\n",
-			display.Count(i.Replicas, "replica"))
-		missing := i.Replicas
-		if !i.Gateway {
-			missing--
-		}
-		return s, printJoinCommands(a, server, s, missing)
+// createCluster makes a node the first of a new cluster, and prints the join commands for the others.
+func (i Init) createCluster(a *app.App, server *app.Client, in clusterapi.InitRequest) (s statusapi.Status, err error) {
+	in.Gateway, in.Confirm = i.Gateway, i.Confirm
+	if err = admin.InitCluster.Call(a.Ctx, server, in, &s); err != nil {
+		return s, err
 	}
-	if backup != nil {
-		createCluster = withBackupRestore(a, backup, createCluster)
+	s = awaitLayoutAndPrintMembership(a, server, s, "Created a cluster with %s and this machine as its first node.\n",
+		display.Count(in.Params.Replicas, "replica"))
+	missing := in.Params.Replicas
+	if !i.Gateway {
+		missing--
 	}
-	return initOrJoinCluster(a, i.ConfigFlags, nil, createCluster)
+	return s, printJoinCommands(a, server, s, missing)
 }
 
 // printJoinCommands issues a join token and prints a join command for each node that the cluster still needs.
@@ -490,7 +476,7 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 // it prompts for the number of zones unless a flag provides it.
 func (i Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
 	zones := i.Zones
-	if zones == 0 && i.MinZones == 0 && i.From == "" && i.Replicas > 1 && interactive {
+	if zones == 0 && i.MinZones == 0 && i.Replicas > 1 && interactive {
 		fmt.Fprintf(a.Err, "How many zones (sites, homes or racks) will the nodes span? [%d] ", i.Replicas)
 		line, err := bufio.NewReader(a.In).ReadString('\n')
 		zones, line = i.Replicas, strings.TrimSpace(line)

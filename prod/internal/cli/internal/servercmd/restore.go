@@ -1,84 +1,98 @@
 package servercmd
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
-	"net/http"
-	"strings"
 
 	"granary/core/api/admin"
-	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/clusterapi"
-	"granary/core/api/admin/route"
+	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/layout/plan"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/backupcmd"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/config"
 )
 
-// withBackupRestore wraps createCluster, an action for initOrJoinCluster, so that it also waits until the cluster
-// is ready and then restores the backup's entries. An unfinished restore of the same backup resumes.
-func withBackupRestore(a *app.App, b *backupapi.Backup, createCluster func(*app.Client, clusterapi.InitialRole) (
-	statusapi.Status, error)) func(*app.Client, clusterapi.InitialRole) (statusapi.Status, error) {
-	return func(server *app.Client, o clusterapi.InitialRole) (s statusapi.Status, err error) {
-		var apiErr *route.Error
-		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "restore_in_progress" {
-			if err = admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err == nil {
-				s = awaitLayoutAndPrintMembership(a, server, s, "Resuming the restore.\n")
-			}
-		}
-		if err != nil {
-			return s, err
-		}
+// restoreCluster creates a cluster from a backup, or resumes that. hasReplicas reports whether --replicas was given.
+func (i Init) restoreCluster(a *app.App, c config.Config, hasReplicas bool) error {
+	recovery, err := backupcmd.OpenRecovery(a, i.From, i.RecoveryFlags)
+	if err != nil {
+		return err
+	}
+	defer recovery.Close()
 
+	// The questions precede the start of a node, which would decide whether its data directory is encrypted.
+	var s statusapi.Status
+	err = admin.GetStatus.Call(a.Ctx, app.NewSocketClient(c.Data.Dir), statusapi.StatusQuery{}, &s)
+	if errors.Is(err, app.ErrNoServer) {
+		s.Storage.Encrypted = c.Encryption.KeyFile != ""
+	} else if err != nil {
+		return err
+	}
+	if err := recovery.CheckNode(s); err != nil {
+		return err
+	}
+	if err := recovery.ConfirmRisks(a, s.Storage.Encrypted); err != nil {
+		return err
+	}
+
+	params := recovery.Config.Layout.Params
+	if hasReplicas && i.Replicas != params.Replicas {
+		params = layoutapi.Params{Replicas: i.Replicas, Partitions: params.Partitions, Tolerance: params.Tolerance}
+	}
+	if i.MinZones != 0 {
+		params.MinZones, params.MinRegions = i.MinZones, min(params.MinRegions, i.MinZones)
+	}
+	if params.Code != "" { // the risks of the code were accepted in the cluster that was backed up
+		i.Confirm = append(i.Confirm, string(plan.NoSpareFragment), string(plan.ZoneLossDestroysData))
+	}
+	return initOrJoinCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
+		statusapi.Status, error) {
+		defer recovery.Close()
+		return i.runRecovery(a, server, recovery,
+			clusterapi.InitRequest{Params: params, InitialRole: o, From: recovery.Origin()})
+	})
+}
+
+// runRecovery creates the cluster unless an earlier attempt has, waits for its nodes, and restores the backup.
+func (i Init) runRecovery(a *app.App, server *app.Client, recovery *backupcmd.Recovery, in clusterapi.InitRequest) (
+	s statusapi.Status, err error) {
+	refreshStatus := func() error {
+		s = statusapi.Status{}
+		return admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s)
+	}
+	if err := refreshStatus(); err != nil {
+		return s, err
+	}
+	if err := recovery.CheckNode(s); err != nil {
+		return s, err
+	}
+	if s.Cluster != nil {
+		s = awaitLayoutAndPrintMembership(a, server, s, "Resuming the restore, with %s.\n",
+			display.Count(s.Cluster.Replicas, "replica"))
+	} else if s, err = i.createCluster(a, server, in); err != nil {
+		return s, err
+	}
+
+	if !s.Ready {
 		a.PrintfUnlessJSON("\nThe backed-up cluster had these nodes:\n")
-		for _, r := range b.Layout.Roles {
+		for _, r := range recovery.Config.Layout.Roles {
 			a.PrintfUnlessJSON("  %s: --zone %s --capacity %d\n", r.Name, display.ShellQuoteIfNeeded(r.Zone),
 				r.Capacity)
 		}
-
-		a.PrintfUnlessJSON("\nKeep this command running: %v will be restored once enough nodes have joined.\n",
-			backupcmd.CountBackupEntries(b.Entries))
-		for !s.Ready {
-			if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
-				return s, err
-			}
-			a.SleepPollInterval()
-		}
-		err = restoreBackupEntries(a, server, b.Entries)
-		return s, cmp.Or(a.Ctx.Err(), err)
+		a.PrintfUnlessJSON("\nKeep this command running: the restore begins once enough nodes have joined. For a " +
+			"single node, run: granary layout params --replicas 1 --min-zones 1\n")
 	}
-}
-
-// restoreBackupEntries restores the access keys and buckets of a backup. Entries that fail are reported on
-// standard error and skipped, and make it return an error at the end.
-func restoreBackupEntries(a *app.App, server *app.Client, all []backupapi.BackupEntry) error {
-	var restored []backupapi.BackupEntry
-	for _, entry := range all {
-		var done backupapi.RestoreResult
-		err := admin.RestoreBackupEntry.Call(a.Ctx, server, entry, &done)
-		for apiErr := new(route.Error); errors.As(err, &apiErr) && a.Ctx.Err() == nil &&
-			apiErr.Status == http.StatusServiceUnavailable; { // retry while the cluster is unavailable
-			a.SleepPollInterval()
-			err = admin.RestoreBackupEntry.Call(a.Ctx, server, entry, &done)
-		}
-		if err != nil {
-			fmt.Fprintf(a.Err, "not restored: %s: %v\n",
-				entry.Provider+entry.Key+entry.Webhook+entry.Bucket+entry.Alert+entry.Setting, err)
-			continue
-		}
-
-		restored = append(restored, entry)
-		if to := done.ReplicatedTo; to != nil {
-			a.PrintfUnlessJSON("Replication of %s is disabled. Its replicated objects are in %s/%s/%s\n", entry.Bucket,
-				strings.TrimSuffix(to.Endpoint, "/"), to.Bucket, to.Prefix)
+	for !s.Ready {
+		a.SleepPollInterval()
+		if err := refreshStatus(); err != nil {
+			return s, err
 		}
 	}
-	a.PrintfUnlessJSON("Restored %v, without objects.\n", backupcmd.CountBackupEntries(restored))
-	if len(restored) < len(all) {
-		return fmt.Errorf("%d of the backup's entries could not be restored: repeat the command to try again, or "+
-			"continue without them with granary node confirm-recovery --incomplete", len(all)-len(restored))
+	if err := recovery.Restore(a, server, s); err != nil {
+		return s, err
 	}
-	return admin.FinishRestore.Call(a.Ctx, server, backupapi.FinishRestoreRequest{Incomplete: true}, nil)
+	err = refreshStatus()
+	return s, err
 }

@@ -2,8 +2,10 @@ package backupcmd
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"granary/core/api/admin"
@@ -14,13 +16,23 @@ import (
 	"granary/prod/internal/encryption"
 )
 
-// Backup is the command granary backup.
-type Backup struct {
-	File string `arg:"" help:"Backup file to create or overwrite."`
+// configFileCmd is the command granary backup FILE of versions up to 0.3, which scripts may still use.
+type configFileCmd struct {
+	File string `arg:"" optional:"" help:"Backup file to create or overwrite."`
 }
 
 // Run writes an encrypted backup of the access keys, bucket settings and layout. Objects are not included.
-func (backup Backup) Run(a *app.App) error {
+func (c configFileCmd) Run(a *app.App) error {
+	const expected = "expected one of create, list, check, restore, prune and forget"
+	if c.File == "" {
+		return app.UsageError(errors.New(expected))
+	}
+	if info, err := os.Stat(c.File); err == nil && info.IsDir() || strings.Contains(c.File, "://") {
+		return app.UsageError(fmt.Errorf("%s before the destination", expected))
+	} else if err != nil && resemblesCommand(c.File) {
+		return app.UsageError(fmt.Errorf("%s; if %s is a file for keys and settings, write ./%[2]s", expected, c.File))
+	}
+
 	var b backupapi.Backup
 	if err := app.Call(a, admin.CreateBackup, nil, &b); err != nil {
 		return err
@@ -38,21 +50,40 @@ func (backup Backup) Run(a *app.App) error {
 	if raw, err = encryption.EncryptWithPassphrase(raw, passphrase); err != nil {
 		return app.UsageError(err)
 	}
-	if err := durable.WriteFile(backup.File, raw, func(string) error { return nil }); err != nil {
+	if err := durable.WriteFile(c.File, raw, func(string) error { return nil }); err != nil {
 		return err
 	}
 
-	counts := CountBackupEntries(b.Entries)
+	counts := countEntries(b.Entries)
 	return a.PrintResult(counts, func() {
 		a.Printf("%s contains %v, including secrets and settings.\n"+
-			"Left out: objects and K2V items.\n"+
+			"Left out: objects, K2V items and mail. To back up everything: granary backup create DEST\n"+
 			"Store it outside the cluster, separately from the passphrase. To restore: granary init --from %s\n",
-			backup.File, counts, display.ShellQuoteIfNeeded(backup.File))
+			c.File, counts, display.ShellQuoteIfNeeded(c.File))
 	})
 }
 
-// Counts counts the entries of a backup. It is the --json output of granary backup.
-type Counts struct {
+// resemblesCommand reports whether a word is probably a mistyped or guessed subcommand.
+func resemblesCommand(word string) bool {
+	// Two words differ by one typing error if they are equal after each has lost at most one letter.
+	variants := func(s string) []string {
+		all := []string{s}
+		for i := range len(s) {
+			all = append(all, s[:i]+s[i+1:])
+		}
+		return all
+	}
+	word = strings.ToLower(word)
+	for command := range strings.FieldsSeq("create list check restore prune forget status verify") {
+		if slices.ContainsFunc(variants(command), func(v string) bool { return slices.Contains(variants(word), v) }) {
+			return true
+		}
+	}
+	return slices.Contains(strings.Fields("delete help info init ls new now remove run show start"), word)
+}
+
+// entryCounts counts the entries of a backup. It is the --json output of granary backup FILE.
+type entryCounts struct {
 	Keys     int `json:"keys"`
 	Buckets  int `json:"buckets"`
 	Webhooks int `json:"webhooks,omitempty"`
@@ -61,8 +92,8 @@ type Counts struct {
 	Identities int `json:"identities,omitempty"`
 }
 
-// CountBackupEntries counts the entries of a backup by kind.
-func CountBackupEntries(all []backupapi.BackupEntry) (n Counts) {
+// countEntries counts the entries of a backup by kind.
+func countEntries(all []backupapi.BackupEntry) (n entryCounts) {
 	for _, entry := range all {
 		switch {
 		case entry.Deleted, entry.Setting != "", entry.Token != "":
@@ -82,7 +113,7 @@ func CountBackupEntries(all []backupapi.BackupEntry) (n Counts) {
 }
 
 // String formats the counts as text, such as "2 access keys and 1 bucket".
-func (c Counts) String() string {
+func (c entryCounts) String() string {
 	text := display.Count(c.Keys, "access key")
 	if c.Identities > 0 {
 		text += ", " + display.Count(c.Identities, "identity record")
@@ -96,8 +127,8 @@ func (c Counts) String() string {
 	return text + " and " + display.Count(c.Buckets, "bucket")
 }
 
-// ReadBackupFile reads and decrypts a backup file.
-func ReadBackupFile(a *app.App, path string) (*backupapi.Backup, error) {
+// readConfigFile reads and decrypts a backup file.
+func readConfigFile(a *app.App, path string) (*backupapi.Backup, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err

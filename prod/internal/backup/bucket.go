@@ -1,0 +1,332 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"granary/core/mail"
+	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/backup/repository"
+)
+
+const (
+	// windowSize is the number of versions by which the listing may be ahead of the manifest.
+	windowSize = 1024
+	// clockSkew is how much earlier a retention may end by the cluster's clock than by the command's.
+	clockSkew = time.Minute
+)
+
+// bucketBackup saves one bucket. One goroutine merges the listing with the earlier manifests, several fetch what is
+// new, and one appends the results to the manifest in listing order.
+type bucketBackup struct {
+	*creation
+	name     string
+	source   Bucket // nil if the bucket no longer exists
+	base     repository.Run
+	counts   *BucketReport
+	manifest *fileWriter
+	key      keyState
+}
+
+// step is a version that is in the listing, in the base run, or in both.
+type step struct {
+	listed  *contents.Entry
+	isFirst bool    // listed was the current version
+	isMail  bool    // listed is only reread, because the mail archive has it
+	old     *record // from the base run
+	known   *record // from a checkpoint or the base run, if the repository has its content
+
+	done  chan struct{} // closed once the fields below are set; nil if the step needs no request
+	saved *record       // nil if the version is gone
+	// newest is set if the current version has gone since the listing. It is the Write that is current instead, or
+	// empty if the key has no version left.
+	newest *string
+	loss   error // why the cluster does not return the content that an earlier run has saved
+}
+
+// keyState summarizes the steps of the key that is being appended.
+type keyState struct {
+	name                     string
+	existed, exists, differs bool
+	hasRecord, hasNull       bool
+	newest                   *string // see step
+}
+
+// saveBucket saves the bucket with the given ID. If that is empty, it only reports what has gone with the bucket.
+func (c *creation) saveBucket(ctx context.Context, name, id string) (err error) {
+	b := &bucketBackup{creation: c, name: name, base: c.findBase(name),
+		counts: &BucketReport{Name: name, Mail: c.mailBuckets[name]}}
+	c.report.Buckets = append(c.report.Buckets, b.counts)
+	if id != "" {
+		b.source = c.cluster.OpenBucket(name, id)
+		if b.manifest, err = createFile(ctx, c.writer, versionsFile(name)); err != nil {
+			return err
+		}
+	}
+
+	// Items come first, because applications store an object before the item that refers to it.
+	if !b.counts.Mail {
+		if err := b.saveItems(ctx); err != nil {
+			return err
+		}
+	}
+	if err := b.saveVersions(ctx); err != nil || b.manifest == nil {
+		return err
+	}
+	return b.manifest.Close()
+}
+
+func (b *bucketBackup) saveVersions(parent context.Context) error {
+	ctx, cancel := context.WithCancelCause(parent)
+	defer cancel(nil)
+	fail := func(err error) {
+		if err != nil {
+			cancel(err)
+		}
+	}
+
+	var tasks sync.WaitGroup
+	window, fetches := make(chan *step, windowSize), make(chan *step, windowSize)
+	for range concurrency {
+		tasks.Go(func() {
+			for s := range fetches {
+				if ctx.Err() == nil {
+					fail(b.fetchVersion(ctx, s))
+				}
+				close(s.done)
+			}
+		})
+	}
+	tasks.Go(func() {
+		for s := range window {
+			if s.done != nil {
+				<-s.done
+			}
+			if ctx.Err() == nil {
+				fail(b.appendStep(ctx, s))
+			}
+		}
+		b.beginKey("")
+	})
+
+	listErr, err := b.mergeListing(ctx, func(s *step) {
+		if s.done != nil {
+			fetches <- s
+		}
+		window <- s
+	})
+	fail(err)
+	close(fetches)
+	close(window)
+	tasks.Wait()
+	if ctx.Err() == nil && listErr != nil {
+		return b.reportPartial(ctx, "objects", listErr)
+	}
+	return context.Cause(ctx)
+}
+
+// mergeListing emits a step for each version. If the listing fails, it does not take the remaining ones for removed.
+func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (listErr, err error) {
+	var cursors []*cursor[record]
+	for _, run := range append([]repository.Run{b.base}, b.checkpoints...) {
+		c := newCursor(readEarlier[record](ctx, b.creation, run, versionsFile(b.name)))
+		defer c.close()
+		cursors = append(cursors, c)
+	}
+	base, lastKey := cursors[0], ""
+	emitRemoved := func(old *record) {
+		if !b.Exclude.matches(b.name, old.Key) && !b.isMailObject(old.Key) {
+			emit(&step{old: old})
+		}
+	}
+
+	for e, err := range listUnlessDeleted(ctx, b.source, listVersions) {
+		if err != nil || ctx.Err() != nil || base.err != nil {
+			return err, base.err
+		}
+		s := &step{listed: &e, isFirst: e.Key != lastKey, isMail: b.isMailObject(e.Key)}
+		lastKey = e.Key
+		if b.Exclude.matches(b.name, e.Key) {
+			continue
+		}
+
+		s.old = seekRecord(base, e.Key, b.writeInBase(e), emitRemoved)
+		candidates := []*record{s.old}
+		for _, c := range cursors[1:] {
+			candidates = append(candidates, seekRecord(c, e.Key, e.Write, func(*record) {}))
+		}
+		if err := b.planStep(ctx, s, candidates); err != nil {
+			return nil, err
+		}
+		emit(s)
+	}
+	for base.head != nil && ctx.Err() == nil {
+		emitRemoved(base.pop())
+	}
+	return nil, base.err
+}
+
+func (b *bucketBackup) isMailObject(key string) bool { return b.counts.Mail && mail.OwnsObject(key) }
+
+// writeInBase returns the Write that a version has in the base run, which may be from before a restore.
+func (b *bucketBackup) writeInBase(e contents.Entry) string {
+	if b.base.Cluster != b.clusterID {
+		return e.RestoredWrite
+	}
+	return e.Write
+}
+
+// appendStep adds the result of a step to the manifest, the tree and the report.
+func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
+	if s.loss != nil {
+		b.report.Losses.Addf("%s: %v", describeVersion(b.name, *s.listed), s.loss)
+		if s.old == nil || !s.old.Suspect {
+			b.keepBase()
+		}
+	}
+	if s.isMail {
+		return nil
+	}
+
+	if s.listed != nil {
+		b.beginKey(s.listed.Key)
+	} else {
+		b.beginKey(s.old.Key)
+	}
+	k, r := &b.key, s.saved
+	k.newest = cmp.Or(s.newest, k.newest)
+	if r != nil && (k.newest != nil && r.Write > *k.newest || k.hasNull && r.ID == nullVersion) {
+		r = nil // it was deleted or replaced after the listing
+	}
+	b.compareWithBase(s.old, r)
+	if r == nil {
+		return nil
+	}
+
+	r.Noncurrent = k.hasRecord
+	k.hasRecord, k.hasNull, k.exists = true, k.hasNull || r.ID == nullVersion, k.exists || r.isCurrentObject()
+	b.counts.Versions++
+	b.Progress.Entries.Add(1)
+	if r.Unsaved != "" && (r.Unsaved != unsavedSSEC || !b.Exclude.SSEC) {
+		b.report.Unsaved.Addf("%s: %s", describeVersion(b.name, r.Entry), r.Unsaved)
+	}
+	if err := b.manifest.Encode(r); err != nil || r.Content == "" {
+		return err
+	}
+	b.counts.Bytes += r.Size
+	if r.Noncurrent {
+		return b.writer.Tree("versions").Add(ctx, r.treeEntry(b.name))
+	}
+	return b.writer.Tree("current").Add(ctx, r.treeEntry(b.name))
+}
+
+// beginKey counts the previous key, unless it is the same.
+func (b *bucketBackup) beginKey(key string) {
+	if key != b.key.name {
+		b.counts.Objects.count(b.key.existed, b.key.exists, b.key.differs)
+		b.key = keyState{name: key}
+	}
+}
+
+// compareWithBase notes the difference between the records of a step, either of which may be nil. No request can
+// remove a version under a compliance lock, or shorten the lock, so that is evidence of a loss.
+func (b *bucketBackup) compareWithBase(old, now *record) {
+	if old == nil {
+		b.key.differs = b.key.differs || now != nil
+		return
+	}
+	isGone := now == nil || b.writeInBase(now.Entry) != old.Write
+	b.key.existed = b.key.existed || old.isCurrentObject()
+	b.key.differs = b.key.differs || isGone || now.Write == old.Write && now.State != old.State
+
+	lock := old.Lock
+	if lock.Mode != "COMPLIANCE" || !lock.Until.After(b.Now().Add(clockSkew)) {
+		return
+	}
+	change := "has vanished"
+	if !isGone {
+		if now.Lock.Mode == lock.Mode && !now.Lock.Until.Before(lock.Until) {
+			return
+		}
+		change = "has a weaker lock"
+	}
+	b.report.Losses.Addf("%s %s, although it was under a compliance lock until %s", describeVersion(b.name, old.Entry),
+		change, lock.Until.UTC().Format(time.RFC3339))
+	b.keepBase()
+}
+
+func (b *bucketBackup) keepBase() {
+	if b.base.ID != "" {
+		b.keep[b.base.ID] = true
+	}
+}
+
+// reportPartial records that a listing has failed, or returns an error if the run cannot go on.
+func (b *bucketBackup) reportPartial(ctx context.Context, what string, cause error) error {
+	if errors.Is(cause, contents.ErrLost) {
+		b.keepBase()
+	}
+	b.report.Unsaved.Addf("the remaining %s of %s: %v", what, b.name, cause)
+	b.report.Partial = slices.Compact(append(b.report.Partial, b.name))
+	return checkCanContinue(ctx, b.cluster)
+}
+
+// saveItems saves all K2V items of the bucket, and counts their differences from the base run.
+func (b *bucketBackup) saveItems(ctx context.Context) (err error) {
+	base := newCursor(readEarlier[contents.Item](ctx, b.creation, b.base, itemsFile(b.name)))
+	defer base.close()
+	var file *fileWriter
+	defer func() {
+		if file != nil && err == nil {
+			err = file.Close()
+		}
+	}()
+
+	for item, err := range listUnlessDeleted(ctx, b.source, Bucket.Items) {
+		if err != nil {
+			return b.reportPartial(ctx, "K2V items", err)
+		}
+		old := b.seekItem(base, item)
+		if item.Lost {
+			b.report.Unsaved.Addf("the K2V item %q %q of %s: the cluster has lost it", item.PK, item.SK, b.name)
+			if old != nil || item.SK == "" && base.head != nil && base.head.PK == item.PK {
+				b.keepBase()
+			}
+			continue
+		}
+
+		b.counts.Items.count(old != nil, true, old != nil && !slices.EqualFunc(old.Values, item.Values, bytes.Equal))
+		b.Progress.Entries.Add(1)
+		if file == nil {
+			if file, err = createFile(ctx, b.writer, itemsFile(b.name)); err != nil {
+				return err
+			}
+		}
+		if err := file.Encode(item); err != nil {
+			return err
+		}
+	}
+	for ; base.head != nil; base.pop() {
+		b.counts.Items.Removed++
+	}
+	return base.err
+}
+
+// seekItem advances past an item, and returns its earlier state or nil. It counts the items before it as removed.
+func (b *bucketBackup) seekItem(base *cursor[contents.Item], item contents.Item) *contents.Item {
+	for ; base.head != nil; base.pop() {
+		switch cmp.Or(cmp.Compare(base.head.PK, item.PK), cmp.Compare(base.head.SK, item.SK)) {
+		case 0:
+			return base.pop()
+		case 1:
+			return nil
+		}
+		b.counts.Items.Removed++
+	}
+	return nil
+}

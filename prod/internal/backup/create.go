@@ -1,0 +1,270 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"granary/core/api/admin/bucketapi"
+	"granary/prod/internal/backup/repository"
+)
+
+const (
+	// checkpointInterval bounds the work that a killed run loses.
+	checkpointInterval = 5 * time.Minute
+	// finalCheckpointTimeout limits the checkpoint of a run that was interrupted or has failed.
+	finalCheckpointTimeout = time.Minute
+	// checkpointsMax is the number of interrupted attempts whose manifests a run merges.
+	checkpointsMax = 6
+)
+
+// ErrOtherCluster means that a repository holds the backup of a cluster that this one does not continue.
+var ErrOtherCluster = errors.New("the destination holds the backup of another cluster")
+
+// CreateOptions configures a run.
+type CreateOptions struct {
+	Exclude Exclusions
+	// RereadRuns is the number of runs over which all saved content is compared with the cluster's. 0 means never.
+	RereadRuns int
+	Now        func() time.Time
+	Progress   *Progress
+	Started    func() // called once the repository is known to hold this cluster's backup
+}
+
+// creation is a run that is being written.
+type creation struct {
+	CreateOptions
+	cluster   Cluster
+	clusterID string
+	repo      *repository.Repository
+	writer    *repository.Writer
+	report    *Report
+
+	earlier     []earlierRun // newest first
+	checkpoints []repository.Run
+	mailBuckets map[string]bool
+	keep        map[repository.RunID]bool // the earlier runs that have something which the cluster has lost
+}
+
+type earlierRun struct {
+	repository.Run
+	partial []string // see Summary.Partial
+}
+
+// Create adds a run to a repository. What it cannot read, and what the cluster has lost, is not an error: the report
+// names it, and the run is incomplete. After an error there is no new run, and the next call resumes the work.
+//
+// Errors: ErrOtherCluster and ErrFormat, before anything is written.
+func Create(ctx context.Context, repo *repository.Repository, cluster Cluster, o CreateOptions) (repository.Run,
+	*Report, error) {
+	c := &creation{CreateOptions: o, cluster: cluster, repo: repo, mailBuckets: map[string]bool{},
+		keep: map[repository.RunID]bool{}, report: &Report{Buckets: []*BucketReport{}}}
+	c.report.Summary = Summary{Format: formatVersion, Excluded: o.Exclude}
+	if err := c.beginRun(ctx); err != nil {
+		return repository.Run{}, nil, err
+	}
+	if err := c.withCheckpoints(ctx, c.saveCluster); err != nil {
+		return repository.Run{}, nil, err
+	}
+
+	summary, err := json.Marshal(c.report.Summary)
+	if err != nil {
+		return repository.Run{}, nil, err
+	}
+	run, err := c.writer.Commit(ctx, repository.Outcome{End: c.Now(), Summary: summary,
+		Complete: c.report.Unsaved.Count+c.report.Losses.Count == 0, Keep: slices.Sorted(maps.Keys(c.keep))})
+	return run, c.report, err
+}
+
+func (c *creation) beginRun(ctx context.Context) error {
+	config, err := c.cluster.ReadConfig(ctx)
+	if err != nil {
+		return err
+	}
+	if config.Cluster == "" {
+		return errors.New("the node runs an earlier version of granary: upgrade and restart it")
+	}
+	c.clusterID = config.Cluster
+
+	runs, err := c.repo.Runs(ctx)
+	if err != nil {
+		return err
+	}
+	for _, run := range slices.Backward(runs) {
+		summary, err := SummaryOf(run)
+		if err != nil {
+			return err
+		}
+		c.earlier = append(c.earlier, earlierRun{run, summary.Partial})
+	}
+	if len(runs) > 0 && !config.Continues(c.earlier[0].Cluster) {
+		if config.Unconfirmed {
+			return fmt.Errorf("%w: if this cluster replaces it, first run granary node confirm-recovery",
+				ErrOtherCluster)
+		}
+		return fmt.Errorf("%w: start a new backup elsewhere, with --new", ErrOtherCluster)
+	}
+
+	c.Started()
+	if c.writer, err = c.repo.Begin(ctx, c.clusterID, c.Now()); err != nil {
+		return err
+	}
+	checkpoints, err := c.repo.Checkpoints(ctx)
+	checkpoints = slices.DeleteFunc(checkpoints, func(r repository.Run) bool { return r.Cluster != c.clusterID })
+	c.checkpoints = checkpoints[:min(len(checkpoints), checkpointsMax)]
+	return err
+}
+
+// withCheckpoints calls save, and writes checkpoints while it runs and if it fails.
+func (c *creation) withCheckpoints(parent context.Context, save func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(parent)
+	defer cancel(nil)
+	var background sync.WaitGroup
+	done := make(chan struct{})
+	background.Go(func() {
+		for tick := time.Tick(checkpointInterval); ; {
+			select {
+			case <-done:
+				return
+			case <-tick:
+				if err := c.writer.Checkpoint(ctx); err != nil {
+					cancel(err)
+				}
+			}
+		}
+	})
+	err := save(ctx)
+	close(done)
+	background.Wait()
+
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		final, stop := context.WithTimeout(context.WithoutCancel(ctx), finalCheckpointTimeout)
+		defer stop()
+		_ = c.writer.Checkpoint(final) // it only saves time, and fails if the destination has caused err
+	}
+	return err
+}
+
+func (c *creation) saveCluster(ctx context.Context) error {
+	buckets, err := c.cluster.ListBuckets(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.saveMail(ctx, buckets); err != nil {
+		return fmt.Errorf("mail: %w", err)
+	}
+
+	ids := bucketIDs(buckets)
+	names, err := c.listEarlierBuckets(ctx)
+	if err != nil {
+		return err
+	}
+	names = slices.AppendSeq(names, maps.Keys(ids))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if c.Exclude.matches(name, "") {
+			continue
+		}
+		if err := c.saveBucket(ctx, name, ids[name]); err != nil {
+			return fmt.Errorf("bucket %s: %w", name, err)
+		}
+	}
+
+	// The settings are read last, because a version can be restored only if versioning and object lock are on.
+	config, err := c.cluster.ReadConfig(ctx)
+	if err != nil {
+		return err
+	}
+	if config.Cluster != c.clusterID {
+		return ErrOtherCluster
+	}
+	if buckets, err = c.cluster.ListBuckets(ctx); err != nil {
+		return err
+	}
+	finalIDs := bucketIDs(buckets)
+	for _, b := range c.report.Buckets {
+		b.Deleted = ids[b.Name] == "" || ids[b.Name] != finalIDs[b.Name]
+		c.report.Versions += b.Versions
+		c.report.Items += b.Items.Total
+		c.report.Bytes += b.Bytes
+	}
+	return errors.Join(writeValue(ctx, c.writer, configFile, config), writeValue(ctx, c.writer, reportFile, c.report))
+}
+
+func bucketIDs(buckets []bucketapi.Bucket) map[string]string {
+	ids := map[string]string{}
+	for _, b := range buckets {
+		ids[b.Name] = b.ID
+	}
+	return ids
+}
+
+// listEarlierBuckets returns the buckets of the previous run, so that one which has vanished is noticed.
+func (c *creation) listEarlierBuckets(ctx context.Context) (names []string, err error) {
+	if len(c.earlier) == 0 {
+		return nil, nil
+	}
+	files, err := c.repo.ListFiles(ctx, c.earlier[0].Run)
+	for _, file := range files {
+		if name, ok := strings.CutPrefix(file, versionsFolder); ok {
+			names = append(names, strings.TrimSuffix(name, fileSuffix))
+		}
+	}
+	return names, c.tolerateDamage(err)
+}
+
+// findBase returns the run with which a bucket is compared: the newest that has listed all of it. Its ID is empty if
+// there is none.
+func (c *creation) findBase(bucket string) repository.Run {
+	for _, run := range c.earlier {
+		if !slices.Contains(run.partial, bucket) {
+			return run.Run
+		}
+	}
+	return repository.Run{}
+}
+
+// readEarlier is like readFile, but a missing run or file is empty, and a damaged file ends early.
+func readEarlier[T any](ctx context.Context, c *creation, run repository.Run, name string) iter.Seq2[*T, error] {
+	return func(yield func(*T, error) bool) {
+		if run.ID == "" {
+			return
+		}
+		for value, err := range readFile[T](ctx, c.repo, run, name) {
+			if err != nil && c.tolerateDamage(err) == nil || !yield(value, err) {
+				return
+			}
+		}
+	}
+}
+
+// tolerateDamage filters the errors of reading an earlier run, whose damage must not prevent a new one.
+func (c *creation) tolerateDamage(err error) error {
+	switch {
+	case isDamaged(err):
+		c.report.Notes.Addf("a part of an earlier run was not compared with the cluster; run granary backup check: %v",
+			err)
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	}
+	return nil
+}
+
+// checkCanContinue follows a failed read. It returns an error if all other reads would fail too.
+func checkCanContinue(ctx context.Context, cluster Cluster) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return cluster.CheckReady(ctx)
+}

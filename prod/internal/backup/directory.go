@@ -1,0 +1,216 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"time"
+
+	k2v "granary/core/api/k2v/client"
+	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/durable"
+)
+
+// extrasFolder receives everything but the current objects. No bucket can have this name.
+const extrasFolder = "_granary/"
+
+// DirectoryOptions configures RestoreToDirectory.
+type DirectoryOptions struct {
+	Selector
+	Replace  bool // overwrite existing files
+	Versions bool // also write the noncurrent versions
+}
+
+// directory is the target of RestoreToDirectory.
+type directory struct {
+	*Restore
+	DirectoryOptions
+	root *os.Root
+}
+
+// RestoreToDirectory writes the selected part of the run as files, and never writes outside dir:
+//
+//	BUCKET/KEY                       the current objects, named by repository.Namer
+//	_granary/versions/BUCKET/KEY…    the noncurrent versions
+//	_granary/k2v/BUCKET.jsonl        the input of granary k2v import
+//	_granary/mail/                   the input of granary mail backup restore
+//	_granary/granary.toml            the node's configuration
+func (r *Restore) RestoreToDirectory(ctx context.Context, dir string, o DirectoryOptions) error {
+	if err := durable.MkdirAll(dir); err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	top, err := root.Open(".")
+	if err != nil {
+		return err
+	}
+	defer top.Close()
+
+	d := &directory{r, o, root}
+	return errors.Join(d.writeSelection(ctx), durable.SyncFileSystem(top))
+}
+
+func (d *directory) writeSelection(ctx context.Context) error {
+	for _, b := range d.SelectBuckets(d.Selector) {
+		d.reportIfPartial(b.Name)
+		if err := d.tolerateDamage(b.Name, d.writeObjects(ctx, b.Name)); err != nil {
+			return err
+		}
+		if b.Items.Total == 0 || d.Prefix != "" {
+			continue
+		}
+		export := func(w io.Writer) error { return d.exportItems(ctx, b.Name, w) }
+		if err := d.writeFile(ctx, extrasFolder+itemsFile(b.Name), d.Run.Start, export); err != nil {
+			return err
+		}
+	}
+	if d.Report.Mail != nil && (d.Bucket == "" || d.SelectsMail(d.Selector)) {
+		if err := d.tolerateDamage("mail", d.writeMail(ctx)); err != nil {
+			return err
+		}
+	}
+	if d.Bucket != "" || d.Config.ConfigFile == "" {
+		return nil
+	}
+	return d.writeFile(ctx, extrasFolder+"granary.toml", d.Run.Start, func(w io.Writer) error {
+		_, err := io.WriteString(w, d.Config.ConfigFile)
+		return err
+	})
+}
+
+func (d *directory) writeObjects(ctx context.Context, bucket string) error {
+	var current, noncurrent repository.Namer
+	for v, err := range d.readRecords(ctx, Selector{bucket, d.Prefix}) {
+		switch {
+		case err != nil:
+			return err
+		case v.Marker || v.Noncurrent && !d.Versions:
+			continue
+		case v.Unsaved != "":
+			d.reportUnsaved(bucket, v)
+			continue
+		}
+
+		namer, folder := &current, ""
+		if v.Noncurrent {
+			namer, folder = &noncurrent, extrasFolder+"versions/"
+		}
+		name, isDir, err := namer.Name(v.treeEntry(bucket))
+		if err == nil && isDir {
+			err = d.tolerateFailure(ctx, folder+name, d.root.MkdirAll(folder+name, 0o700))
+		} else if err == nil {
+			err = d.writeContent(ctx, folder+name, v.Modified, v.Content)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *directory) writeMail(ctx context.Context) error {
+	for file, err := range readFile[mailRecord](ctx, d.repo, d.Run, mailFile) {
+		if err == nil {
+			err = d.writeContent(ctx, extrasFolder+"mail/"+file.Name, d.Run.Start, file.Content)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// exportItems writes a bucket's K2V items in the format that k2v.ReadExport reads.
+func (d *directory) exportItems(ctx context.Context, bucket string, w io.Writer) error {
+	out, count := json.NewEncoder(w), 0
+	for item, err := range readFile[contents.Item](ctx, d.repo, d.Run, itemsFile(bucket)) {
+		if err != nil {
+			return err
+		}
+		entry := k2v.Entry{PK: item.PK, SK: item.SK}
+		for _, value := range item.Values {
+			if value != nil {
+				entry.Values = append(entry.Values, value)
+			}
+		}
+		if err := out.Encode(entry); err != nil {
+			return err
+		}
+		count++
+	}
+	return out.Encode(map[string]int{"items": count})
+}
+
+func (d *directory) writeContent(ctx context.Context, name string, modified time.Time, id repository.ContentID) error {
+	return d.writeFile(ctx, name, modified, func(w io.Writer) error {
+		content, err := d.openContent(ctx, id)
+		if err != nil {
+			return err
+		}
+		defer content.Close()
+		_, err = io.Copy(w, content)
+		return err
+	})
+}
+
+func (d *directory) writeFile(ctx context.Context, name string, modified time.Time, write func(io.Writer) error) error {
+	d.Progress.Entries.Add(1)
+	outcome := contents.Replaced
+	_, err := d.root.Lstat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		outcome, err = contents.Restored, d.root.MkdirAll(path.Dir(name), 0o700)
+	case !d.Replace:
+		outcome = contents.Kept
+	}
+	if err == nil && outcome != contents.Kept {
+		err = d.installFile(name, modified, write)
+	}
+	if err == nil {
+		d.Result.Versions.add(outcome, 1)
+	}
+	return d.tolerateFailure(ctx, name, err)
+}
+
+// installFile gives a file its name once it is complete, so that a repeated restore does not keep a truncated one.
+func (d *directory) installFile(name string, modified time.Time, write func(io.Writer) error) error {
+	// A Namer escapes any key of this form. The name is fixed, so that a repeat removes what a kill has left.
+	temp := path.Join(path.Dir(name), fmt.Sprintf("unfinished%%~%.16x", d.repo.ID()))
+	if err := d.root.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f, err := d.root.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(write(f), f.Close(), d.root.Chtimes(temp, modified, modified))
+	if _, statErr := d.root.Lstat(name); err == nil && statErr == nil && !d.Replace {
+		err = fs.ErrExist // it has appeared meanwhile
+	}
+	if err == nil {
+		err = d.root.Rename(temp, name)
+	}
+	if err != nil {
+		return errors.Join(err, d.root.Remove(temp))
+	}
+	return nil
+}
+
+// tolerateFailure reports the error of one file, and returns it only if the other files would fail too.
+func (d *directory) tolerateFailure(ctx context.Context, name string, err error) error {
+	if err == nil || ctx.Err() != nil || durable.IsOutOfSpace(err) {
+		return errors.Join(err, context.Cause(ctx))
+	}
+	d.Result.Failures.Addf("%q: %v", name, err)
+	return nil
+}

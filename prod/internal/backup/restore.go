@@ -1,0 +1,267 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"net/http"
+	"slices"
+	"sync"
+
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/route"
+	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/backup/repository"
+)
+
+// Restore restores data from one run. Its methods add to Result, and can be repeated after an interruption. They
+// return an error only if they cannot go on; what they skip is in Result.Failures.
+type Restore struct {
+	Run    repository.Run
+	Config *backupapi.Backup
+	Report *Report
+
+	// MapVersion, if not nil, receives the new ID of each restored version. Calls do not overlap.
+	MapVersion func(VersionMapping) error
+	Progress   Progress
+	Result     RestoreResult
+
+	repo *repository.Repository
+	mu   sync.Mutex // guards Result.Versions and MapVersion
+}
+
+// VersionMapping relates the ID that a version has in the backup to its new one.
+type VersionMapping struct {
+	Bucket string `json:"bucket,omitempty"`
+	Key    string `json:"key,omitempty"`
+	Old    string `json:"old_version_id"`
+	New    string `json:"new_version_id"`
+}
+
+// RestoreResult describes what a restore has done.
+type RestoreResult struct {
+	Run       int      `json:"run"`
+	Versions  Outcomes `json:"objects"` // or files
+	Items     Outcomes `json:"k2v_items"`
+	MailUsers Outcomes `json:"mail_users"`
+	Failures  Messages `json:"failures"`
+	Notes     Messages `json:"notes"`
+}
+
+// Outcomes counts each contents.Outcome.
+type Outcomes struct {
+	Restored  int `json:"restored"`
+	Replaced  int `json:"replaced"`
+	Unchanged int `json:"unchanged"`
+	Kept      int `json:"kept"`
+}
+
+func (o *Outcomes) add(outcome contents.Outcome, n int) {
+	switch outcome {
+	case contents.Restored:
+		o.Restored += n
+	case contents.Replaced:
+		o.Replaced += n
+	case contents.Unchanged:
+		o.Unchanged += n
+	default:
+		o.Kept += n
+	}
+}
+
+// OpenRun prepares to restore from a run. Errors: ErrFormat, repository.ErrDamaged.
+func OpenRun(ctx context.Context, repo *repository.Repository, run repository.Run) (r *Restore, err error) {
+	if _, err := SummaryOf(run); err != nil {
+		return nil, err
+	}
+	r = &Restore{Run: run, repo: repo, Result: RestoreResult{Run: run.Number}}
+	if r.Config, err = readValue[backupapi.Backup](ctx, repo, run, configFile); err != nil {
+		return nil, err
+	}
+	r.Report, err = readValue[Report](ctx, repo, run, reportFile)
+	return r, err
+}
+
+// SelectBuckets returns the run's buckets that s names, except those that hold nothing but mail.
+func (r *Restore) SelectBuckets(s Selector) []*BucketReport {
+	return slices.DeleteFunc(slices.Clone(r.Report.Buckets), func(b *BucketReport) bool {
+		return b.Deleted || b.Mail && b.Versions == 0 || !s.matches(b.Name, s.Prefix)
+	})
+}
+
+// Contains reports whether the run has what s selects. Noncurrent versions count only if withVersions is set.
+func (r *Restore) Contains(ctx context.Context, s Selector, withVersions bool) (bool, error) {
+	if s.Bucket == "" || r.SelectsMail(s) {
+		return true, nil
+	}
+	if found := len(r.SelectBuckets(s)) > 0; !found || s.Prefix == "" {
+		return found, nil
+	}
+	for v, err := range r.readRecords(ctx, s) {
+		if err != nil || v.isCurrentObject() || withVersions && !v.Marker {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// readRecords streams the records that s selects in its bucket.
+func (r *Restore) readRecords(ctx context.Context, s Selector) iter.Seq2[*record, error] {
+	return func(yield func(*record, error) bool) {
+		for v, err := range readFile[record](ctx, r.repo, r.Run, versionsFile(s.Bucket)) {
+			switch {
+			case ctx.Err() != nil:
+				yield(nil, context.Cause(ctx))
+				return
+			case err == nil && v.Key < s.Prefix:
+			case err == nil && !s.matches(s.Bucket, v.Key), !yield(v, err):
+				return
+			}
+		}
+	}
+}
+
+// tolerateDamage reports damage in the backup as a failure, and returns any other error.
+func (r *Restore) tolerateDamage(subject string, err error) error {
+	if !isDamaged(err) {
+		return err
+	}
+	r.Result.Failures.Addf("%s: %v", subject, err)
+	return nil
+}
+
+// skipFailure reports err, unless it is nil, so that one object cannot prevent the restore of the others. It returns an
+// error if the cluster is down or full.
+func (r *Restore) skipFailure(ctx context.Context, cluster Cluster, err error) error {
+	if e, ok := errors.AsType[*route.Error](err); err == nil || ok && e.Status == http.StatusInsufficientStorage {
+		return err
+	}
+	r.Result.Failures.Addf("%v", err)
+	return checkCanContinue(ctx, cluster)
+}
+
+// reportUnsaved reports a selected version whose content the run lacks, unless that was intended.
+func (r *Restore) reportUnsaved(bucket string, v *record) {
+	if v.Unsaved != unsavedSSEC || !r.Report.Excluded.SSEC {
+		r.Result.Failures.Addf("%s is not in this run: %s", describeVersion(bucket, v.Entry), v.Unsaved)
+	}
+}
+
+func (r *Restore) reportIfPartial(bucket string) {
+	if slices.Contains(r.Report.Partial, bucket) {
+		r.Result.Failures.Addf("this run has only a part of %s", bucket)
+	}
+}
+
+func (r *Restore) openContent(ctx context.Context, id repository.ContentID) (io.ReadCloser, error) {
+	f, err := r.repo.OpenContent(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return countingReader{f, &r.Progress}, nil
+}
+
+// RestoreCurrent restores the current objects under a prefix into the bucket with the given ID of a running cluster,
+// and without a prefix the K2V items too. The mode is contents.Missing or contents.Replace.
+func (r *Restore) RestoreCurrent(ctx context.Context, cluster Cluster, b *BucketReport, id, prefix string,
+	mode contents.Mode) error {
+	r.reportIfPartial(b.Name)
+	target := cluster.OpenBucket(b.Name, id)
+	err := forEach(ctx, r.readRecords(ctx, Selector{b.Name, prefix}), func(ctx context.Context, v *record) error {
+		if !v.isCurrentObject() {
+			return nil
+		} else if v.Unsaved != "" {
+			r.reportUnsaved(b.Name, v)
+			return nil
+		}
+		result, err := r.restoreVersion(ctx, target, v, mode)
+		if errors.Is(err, contents.ErrNoSuchBucket) {
+			return err
+		} else if err != nil {
+			return r.skipFailure(ctx, cluster, fmt.Errorf("%s: %w", describeVersion(b.Name, v.Entry), err))
+		}
+		return r.mapVersion(VersionMapping{b.Name, v.Key, v.ID, result.ID})
+	})
+	if err = r.tolerateDamage(b.Name, err); err != nil || prefix != "" {
+		return err
+	}
+	return r.skipFailure(ctx, cluster, r.restoreItems(ctx, target, b, mode))
+}
+
+func (r *Restore) restoreVersion(ctx context.Context, target Bucket, v *record, mode contents.Mode) (contents.Result,
+	error) {
+	result, err := target.Restore(ctx, v.Version, mode,
+		func() (io.ReadCloser, error) { return r.openContent(ctx, v.Content) })
+	r.Progress.Entries.Add(1)
+	if err == nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.Result.Versions.add(result.Outcome, 1)
+	}
+	return result, err
+}
+
+func (r *Restore) mapVersion(m VersionMapping) error {
+	if r.MapVersion == nil || m.New == "" || m.New == m.Old {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.MapVersion(m)
+}
+
+func (r *Restore) restoreItems(ctx context.Context, target Bucket, b *BucketReport, mode contents.Mode) error {
+	if b.Items.Total == 0 {
+		return nil
+	}
+	outcomes, err := target.RestoreItems(ctx, func(yield func(contents.Item, error) bool) {
+		for item, err := range readFile[contents.Item](ctx, r.repo, r.Run, itemsFile(b.Name)) {
+			if err != nil {
+				item = &contents.Item{}
+			}
+			r.Progress.Entries.Add(1)
+			if !yield(*item, err) {
+				return
+			}
+		}
+	}, mode)
+	for outcome, n := range outcomes {
+		r.Result.Items.add(outcome, n)
+	}
+	if err != nil {
+		return fmt.Errorf("the K2V items of %s: %w", b.Name, err)
+	}
+	return nil
+}
+
+// forEach calls f for each value, concurrently. An error of f cancels the other calls, whereas an error of the
+// sequence lets them finish.
+func forEach[T any](parent context.Context, values iter.Seq2[T, error], f func(context.Context, T) error) (err error) {
+	ctx, cancel := context.WithCancelCause(parent)
+	defer cancel(nil)
+	var workers sync.WaitGroup
+	queue := make(chan T)
+	for range concurrency {
+		workers.Go(func() {
+			for value := range queue {
+				if err := f(ctx, value); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	for value, readErr := range values {
+		if err = readErr; err != nil || ctx.Err() != nil {
+			break
+		}
+		queue <- value
+	}
+	close(queue)
+	workers.Wait()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}

@@ -1,0 +1,158 @@
+package backup
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	k2v "granary/core/api/k2v/client"
+	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/powercut"
+	"granary/sim/testtier"
+)
+
+// TestLongHistory exceeds historyChunk and windowSize.
+func TestLongHistory(t *testing.T) {
+	testtier.SkipSlow(t)
+	f := newFixture(t)
+	for i := range 2*historyChunk + 1 {
+		f.put("a", fmt.Sprint(i))
+	}
+	f.create(0, 0)
+	f.expect("restored", f.restoreAll(), f.fakeCluster)
+}
+
+func TestResumedRestoreIsVerified(t *testing.T) {
+	f := newFixture(t)
+	f.put("a", "1")
+	f.put("a", "2")
+	f.create(0, 0)
+	c := f.restoreAll()
+	c.keys["a"] = c.keys["a"][:1]
+
+	r := f.openNewest()
+	var mapping []VersionMapping
+	r.MapVersion = func(m VersionMapping) error { mapping = append(mapping, m); return nil }
+	f.must(r.RestoreAll(t.Context(), c))
+	f.expect("failures", r.Result.Failures.Count, 1)
+	f.expect("mapping", mapping, "[{b a vA000002 vB000002}]")
+}
+
+func TestRestoreCurrentRevivesNothing(t *testing.T) {
+	f := newFixture(t)
+	for _, key := range []string{"a", "d/deleted", "d/edited", "d/encrypted", "e"} {
+		f.put(key, "1")
+	}
+	f.put("d/deleted", "-")
+	f.put("d/edited", "2")
+	f.put("d/encrypted", "2").readErr = contents.ErrEncrypted
+	f.items = []contents.Item{newItem("a", "1")}
+	f.create(1, 0)
+
+	c, r := newFakeCluster("B"), f.openNewest()
+	f.must(r.RestoreCurrent(t.Context(), c, r.Report.Buckets[0], "", "d/", contents.Missing))
+	f.expect("restored", c, "d/edited=2")
+	f.expect("items", c.items, "[]")
+	f.expect("failures", r.Result.Failures.Count, 1)
+}
+
+// readTree returns the sorted contents of the regular files below dir.
+func (f *fixture) readTree(dir string) (texts []string) {
+	f.must(filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || !d.Type().IsRegular() {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		texts = append(texts, string(text))
+		return err
+	}))
+	slices.Sort(texts)
+	return texts
+}
+
+func TestRestoreStaysInItsDirectory(t *testing.T) {
+	f, parent := newFixture(t), t.TempDir()
+	for i, key := range []string{"../../outside/a", "/a", "a", "a/b", "a/../..", "\x00", strings.Repeat("x", 1000),
+		"existing", "file-link", "folder-link/a"} {
+		f.put(key, fmt.Sprint(i))
+	}
+	f.put("deleted", "old")
+	f.put("deleted", "-")
+	f.items = []contents.Item{newItem("a", "1")}
+	f.create(0, 0)
+
+	dir, outside := filepath.Join(parent, "target"), filepath.Join(parent, "outside")
+	f.must(errors.Join(os.MkdirAll(dir+"/b", 0o700), os.Mkdir(outside, 0o700),
+		os.WriteFile(dir+"/b/existing", []byte("mine"), 0o600), os.WriteFile(outside+"/a", []byte("safe"), 0o600),
+		os.Symlink(outside+"/a", dir+"/b/file-link"), os.Symlink(outside, dir+"/b/folder-link")))
+	for i, want := range []string{"[0 1 2 3 4 5 6 mine]", "[0 1 2 3 4 5 6 7 8]"} {
+		r := f.openNewest()
+		f.must(r.RestoreToDirectory(t.Context(), dir, DirectoryOptions{Replace: i == 1, Versions: i == 1}))
+		f.expect("inside", f.readTree(dir+"/b"), want)
+		f.expect("outside", f.readTree(outside), "[safe]")
+		f.expect("failures", r.Result.Failures.Count, 1)
+	}
+	f.expect("versions", f.readTree(dir+"/_granary/versions"), "[old]")
+	f.must(k2v.ReadExport(strings.NewReader(f.readTree(dir + "/_granary/k2v")[0]),
+		func(k2v.Entry) error { return nil }))
+}
+
+func TestPowerCutAfterRestoreToDirectory(t *testing.T) {
+	f, dir := newFixture(t), t.TempDir()
+	f.put("a", "content")
+	f.create(0, 0)
+	r := f.openNewest()
+	cuts := powercut.Record(t, dir)
+	f.must(r.RestoreToDirectory(t.Context(), dir, DirectoryOptions{}))
+	cuts.Promise("the file is complete", func() error {
+		if text, err := os.ReadFile(dir + "/b/a"); string(text) != "content" {
+			return fmt.Errorf("the file has %q: %v", text, err)
+		}
+		return nil
+	})
+	cuts.Verify()
+}
+
+// TestFormat pins the names and the fields of a run's files, which later versions must be able to read.
+func TestFormat(t *testing.T) {
+	f := newFixture(t)
+	f.put("a", "1").Lock = contents.Lock{Mode: "COMPLIANCE", Until: testTime, LegalHold: true}
+	f.put("a", "-")
+	f.put("b", "1").readErr = contents.ErrEncrypted
+	f.items = []contents.Item{newItem("a", "1")}
+	f.options.Exclude = Exclusions{SSEC: true, Paths: []Selector{{"b", "tmp/"}}}
+	f.create(0, 0)
+	run := f.listRuns()[0]
+	names, err := f.repo.ListFiles(t.Context(), run)
+	f.must(err)
+	got := fmt.Sprintf("summary %s\n", run.Summary)
+	for _, name := range names {
+		for line, err := range readFile[json.RawMessage](t.Context(), f.repo, run, name) {
+			f.must(err)
+			if name == configFile { // the admin API pins its fields
+				*line = []byte("{}")
+			}
+			got += fmt.Sprintf("%s %s\n", name, *line)
+		}
+	}
+	line, err := json.Marshal(mailRecord{"mail/snapshots/TIME", 1, "ID"})
+	f.must(err)
+	got = regexp.MustCompile(`[0-9a-f]{32,}`).ReplaceAllString(fmt.Sprintf("%s%s %s\n", got, mailFile, line), "ID")
+	if want, _ := os.ReadFile("testdata/format1.txt"); got != string(want) {
+		t.Errorf("the format has changed to:\n%s", got)
+	}
+}
+
+func TestLaterFormatIsRefused(t *testing.T) {
+	err := decodeValues(strings.NewReader(`{"granary_backup_format":2} {}`), func(*record) bool { return true })
+	if !errors.Is(err, ErrFormat) {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,129 @@
+package cli
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// startBackedUpNode starts a node with a public bucket and an expiry rule, and backs it up to DIR/backup after it has
+// deleted the file "mistake".
+func startBackedUpNode(t *testing.T) backupCluster {
+	c := startBackupCluster(t, 1, "granary init")
+	c.s.runLines(`granary key create main
+		granary key create leaked
+		granary bucket create photos --owner main
+		granary bucket allow photos --key leaked --read
+		granary bucket versioning photos --enable
+		granary bucket public photos
+		granary bucket lifecycle photos --expire 7d --yes`)
+	c.connect()
+	for _, key := range []string{"edited", "kept", "mistake"} {
+		c.send("PUT", "/photos/"+key, "saved")
+	}
+	c.run(ExitFailed, "--new", "backup create DIR/backup")
+	c.run(0, `photos +3 objects +15 ?B +3 +0 +0`, "backup create DIR/backup --new")
+	c.s.run("cp -a backup older")
+	c.send("DELETE", "/photos/mistake", "")
+	c.run(0, `"removed": 1`, "backup create DIR/backup --json")
+	return c
+}
+
+func (c backupCluster) expectAnonymous(key string, status int) {
+	c.t.Helper()
+	response, err := http.Get(c.s3Client("").Endpoint + "/photos/" + key)
+	c.must(err)
+	response.Body.Close()
+	if (response.StatusCode == http.StatusOK) != (status == http.StatusOK) {
+		c.t.Errorf("an anonymous GET of %s has status %d, want %d", key, response.StatusCode, status)
+	}
+}
+
+func TestRestoreIntoRunningCluster(t *testing.T) {
+	t.Parallel()
+	c := startBackedUpNode(t)
+	c.run(ExitFailed, "lacks the run that the cluster completed", "backup check DIR/older")
+	c.send("PUT", "/photos/edited", "newer")
+	c.send("DELETE", "/photos/kept", "")
+
+	const restore = "backup restore DIR/backup "
+	c.run(ExitFailed, `(?s)is public through its policy.*may expire.*--yes`, restore)
+	c.expectAnonymous("kept", http.StatusNotFound)
+	c.run(0, "1 restored, 1 skipped", restore+"--yes --mapping DIR/ids")
+	c.s.find(`"key":"kept"`, "cat ids")
+	c.expectAnonymous("kept", http.StatusOK)
+	c.expectAnonymous("mistake", http.StatusNotFound)
+	c.run(ExitFailed, "earlier run with --at", restore+"photos/mistake --yes")
+
+	c.s.runLines(`granary key delete leaked
+		granary bucket private photos
+		granary bucket lifecycle photos --remove expire`)
+	settings := func() string { return c.run(0, "", "key list") + c.run(0, "", "bucket list --json") }
+	before := settings()
+	c.run(ExitFailed, "already belongs to a cluster", "init --from DIR/backup")
+	c.run(0, "1 restored, 1 replaced, 1 already there", restore+"photos --at 1 --replace")
+	if after := settings(); after != before {
+		t.Errorf("the settings have changed from\n%s\nto\n%s", before, after)
+	}
+
+	deleteBucket := func() {
+		for key, history := range c.readState("photos") {
+			for _, version := range history {
+				c.send("DELETE", "/photos/"+key+"?versionId="+version[fieldID], "")
+			}
+		}
+		c.send("DELETE", "/photos", "")
+	}
+	deleteBucket()
+	c.run(0, "(?s)without grants.*2 restored", restore)
+	c.expectAnonymous("kept", http.StatusForbidden)
+	c.run(0, "", "bucket allow photos --key main --read --write --owner")
+	deleteBucket()
+	c.run(0, "", "bucket create photos --owner main")
+	c.run(ExitFailed, "created anew", restore)
+}
+
+func TestRecoveryPublishesNoDeletedFile(t *testing.T) {
+	t.Parallel()
+	lost := startBackedUpNode(t)
+	lost.destroy()
+	c := startBackupCluster(t, 1, "granary init --from "+filepath.Join(lost.dir, "backup"))
+	c.s.nodes[c.s.at].awaitOutput("access key .*leaked")
+	c.connect()
+	c.expectAnonymous("kept", http.StatusOK)
+	c.expectAnonymous("mistake", http.StatusNotFound)
+}
+
+// TestRestoreAsksAboutEncryptionAndMail also restores mail into a running cluster.
+func TestRestoreAsksAboutEncryptionAndMail(t *testing.T) {
+	t.Parallel()
+	key, dest := filepath.Join(t.TempDir(), "key"), t.TempDir()
+	if err := os.WriteFile(key, []byte(strings.Repeat("0123456789abcdef", 4)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	lost := startBackupCluster(t, 1, "granary init --set encryption.key_file="+key)
+	lost.run(0, "", "mail user add "+backupMailUser)
+	lost.run(0, "", "backup create --new "+dest)
+	lost.destroy()
+	lost.run(ExitFailed, "was encrypted at rest", "init --zone z --from "+dest)
+	lost.run(0, "", "backup restore --to DIR/files "+dest)
+	lost.run(0, "SNAPSHOT", "mail backup list DIR/files/_granary/mail")
+
+	c := startBackupCluster(t, 1, "granary init")
+	c.run(0, "mail is restored only by", "backup restore "+dest)
+	c.run(ExitFailed, "passwords", "backup restore "+dest+" mail")
+	c.run(0, "Mail users: 1 restored", "backup restore --yes "+dest+" mail/"+backupMailUser)
+	c.openInbox().Close()
+}
+
+func TestMistypedBackupCommandIsNoFileName(t *testing.T) {
+	s := &testStore{t: t, dir: t.TempDir()}
+	for _, word := range []string{"", "lst", "ls", "craete", "Restore", "status", "DIR", "https://host/bucket"} {
+		s.run(ExitUsage, "expected one of create", "backup "+word)
+	}
+	for _, name := range []string{"saved", "./lst", "granary.backup"} {
+		s.run(ExitFailed, "no server is running", "backup "+name)
+	}
+}

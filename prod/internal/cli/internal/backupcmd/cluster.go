@@ -1,0 +1,69 @@
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/backup"
+	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/mailcmd"
+)
+
+// idleConnections exceeds the number of concurrent transfers, so that none of them has to reconnect.
+const idleConnections = 32
+
+// adminCluster implements backup.Cluster through a node's admin API.
+type adminCluster struct {
+	app       *app.App
+	server    *app.Client
+	transfers *app.Client // has no timeout
+}
+
+func newAdminCluster(a *app.App, server *app.Client) adminCluster {
+	transport, ok := server.HTTP.Transport.(*http.Transport)
+	if !ok {
+		transport = http.DefaultTransport.(*http.Transport)
+	}
+	transport = transport.Clone()
+	transport.MaxIdleConnsPerHost, transport.DisableCompression = idleConnections, true
+	transfers := *server
+	transfers.HTTP = &http.Client{Transport: transport}
+	return adminCluster{a, server, &transfers}
+}
+
+// ReadConfig implements backup.Cluster.
+func (c adminCluster) ReadConfig(ctx context.Context) (*backupapi.Backup, error) {
+	b := new(backupapi.Backup)
+	return b, admin.CreateBackup.Call(ctx, c.server, nil, b)
+}
+
+// ListBuckets implements backup.Cluster.
+func (c adminCluster) ListBuckets(ctx context.Context) (buckets []bucketapi.Bucket, err error) {
+	err = admin.ListBuckets.Call(ctx, c.server, nil, &buckets)
+	return buckets, err
+}
+
+// OpenBucket implements backup.Cluster.
+func (c adminCluster) OpenBucket(name, id string) backup.Bucket {
+	return contents.Bucket{Client: c.transfers, Name: name, ID: id}
+}
+
+// OpenMail implements backup.Cluster.
+func (c adminCluster) OpenMail() (backup.MailStore, error) {
+	return mailcmd.OpenStore(c.app, c.transfers)
+}
+
+// CheckReady implements backup.Cluster.
+func (c adminCluster) CheckReady(ctx context.Context) error {
+	var s statusapi.Status
+	if err := admin.GetStatus.Call(ctx, c.server, statusapi.StatusQuery{Brief: true}, &s); err != nil || s.Ready {
+		return err
+	}
+	return fmt.Errorf("the node is not ready: %s", s.NotReadyReason)
+}

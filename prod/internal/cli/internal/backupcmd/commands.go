@@ -1,0 +1,167 @@
+package backupcmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"granary/prod/internal/backup"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/config"
+	"granary/prod/internal/encryption"
+)
+
+// Backup groups the backup commands.
+type Backup struct {
+	Create  createCmd  `cmd:"" help:"Add a run with everything in the cluster to a backup."`
+	List    listCmd    `cmd:"" help:"List the runs of a backup."`
+	Check   checkCmd   `cmd:"" help:"Read a whole backup, and report any damage."`
+	Restore restoreCmd `cmd:"" help:"Restore files into this cluster or a directory (see also: init --from)."`
+	Prune   pruneCmd   `cmd:"" help:"Delete old runs from a backup."`
+	Forget  forgetCmd  `cmd:"" help:"Stop warning about a destination that is no longer used."`
+
+	ConfigFile configFileCmd `cmd:"" default:"withargs" hidden:"" help:"Write only keys and settings to a file."`
+}
+
+// Destination holds the arguments that identify a backup.
+type Destination struct {
+	Location string `arg:"" name:"dest" help:"Directory, or https://HOST/BUCKET[/PREFIX] on an S3 endpoint."`
+	Key      string `placeholder:"KEY" help:"Access key of an S3 destination (default: GRANARY_BACKUP_KEY)."`
+	Region   string `placeholder:"REGION" help:"Its region (default: GRANARY_BACKUP_REGION, or us-east-1)."`
+	Rate     string `placeholder:"SIZE" help:"Bandwidth limit in bytes per second, such as 20M."`
+}
+
+// access is the way in which a command opens a backup.
+type access int
+
+const (
+	readOnly access = iota
+	readWrite
+	createNew
+)
+
+// recordName returns the name under which the cluster records the runs to a location.
+func recordName(location string) string {
+	if (repository.Destination{Location: location}).IsS3() {
+		if u, err := url.Parse(location); err == nil && u.User != nil {
+			location = u.Redacted()
+		}
+		return strings.TrimRight(location, "/")
+	}
+	absolute, _ := filepath.Abs(location)
+	return cmp.Or(absolute, location)
+}
+
+// openRepository opens the backup. It reads the secret of an S3 destination first, and then the passphrase.
+func (d Destination) openRepository(a *app.App, mode access) (repo *repository.Repository, err error) {
+	o := repository.Options{Destination: repository.Destination{Location: d.Location, Key: d.Key, Region: d.Region},
+		ReadOnly: mode == readOnly, Warn: func(text string) { printWarning(a, text) }}
+	if o.IsS3() {
+		o.Key, o.Secret = cmp.Or(d.Key, a.Getenv("GRANARY_BACKUP_KEY")), a.Getenv("GRANARY_BACKUP_SECRET")
+		o.Region = cmp.Or(d.Region, a.Getenv("GRANARY_BACKUP_REGION"))
+	}
+	if err := o.Destination.Validate(); err != nil {
+		return nil, app.UsageError(err)
+	}
+	if d.Rate != "" {
+		rate, err := config.ParseSize(d.Rate)
+		if err != nil {
+			return nil, app.UsageError(fmt.Errorf("--rate: %w", err))
+		}
+		o.RateLimit = int64(rate)
+	}
+	if o.IsS3() && o.Secret == "" {
+		if o.Secret, err = a.ReadTrimmedSecret("secret"); err != nil {
+			return nil, err
+		}
+	}
+	if o.Passphrase, err = a.ReadPassphrase(mode == createNew); err != nil {
+		return nil, err
+	}
+	open := repository.Open
+	if mode == createNew {
+		open = repository.Create
+		if len(o.Passphrase) < encryption.PassphraseMin {
+			return nil, app.UsageError(fmt.Errorf("the passphrase needs at least %d bytes", encryption.PassphraseMin))
+		}
+	}
+	if repo, err = open(a.Ctx, o); err != nil {
+		return nil, fmt.Errorf("%s: %w", d.Location, err)
+	}
+	return repo, nil
+}
+
+// withRepository calls f with the opened backup.
+func (d Destination) withRepository(a *app.App, mode access, f func(*repository.Repository) error) error {
+	defer repository.LimitMemory()()
+	repo, err := d.openRepository(a, mode)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(repo), repo.Close())
+}
+
+// chooseRun returns the run with the number at, or the last one that had begun by that time. An empty at selects the
+// newest run.
+func chooseRun(runs []repository.Run, at string, now time.Time) (repository.Run, error) {
+	if len(runs) == 0 {
+		return repository.Run{}, repository.ErrNoRuns
+	}
+	matches := func(repository.Run) bool { return true }
+	if number, err := strconv.Atoi(at); err == nil {
+		matches = func(run repository.Run) bool { return run.Number == number }
+	} else if at != "" {
+		limit, err := app.ParsePastTime(at, now)
+		if err != nil {
+			return repository.Run{}, app.UsageError(fmt.Errorf("--at: %w", err))
+		}
+		matches = func(run repository.Run) bool { return !run.Start.Truncate(time.Second).After(limit) }
+	}
+	for _, run := range slices.Backward(runs) {
+		if matches(run) {
+			return run, nil
+		}
+	}
+	return repository.Run{}, fmt.Errorf("--at %s: the backup has no such run; its oldest is %s", at,
+		describeRun(runs[0]))
+}
+
+func describeRun(run repository.Run) string {
+	return fmt.Sprintf("run %d of %s", run.Number, run.Start.UTC().Format(display.TimestampLayout))
+}
+
+// confirmRisks returns an error unless there are no risks, or the user accepts them.
+func confirmRisks(a *app.App, yes bool, risks []string) error {
+	text := strings.Join(risks, ";\n")
+	if len(risks) == 0 || yes || a.AskToContinue(text) {
+		return nil
+	}
+	return fmt.Errorf("%s.\nNothing was restored. To restore anyway, add --yes", text)
+}
+
+func showProgress(a *app.App, p *backup.Progress) (stop func()) {
+	return a.ShowProgress(func() string {
+		return fmt.Sprintf("%d versions, items and messages; %s read", p.Entries.Load(), display.Size(p.Bytes.Load()))
+	})
+}
+
+func printWarning(a *app.App, text string) {
+	fmt.Fprintf(a.Err, "warning: %s\n", app.EscapeTerminalText(text))
+}
+
+func printMessages(a *app.App, label string, m *backup.Messages) {
+	for _, text := range m.First {
+		a.Printf("%s: %s\n", label, text)
+	}
+	if more := m.Count - len(m.First); more > 0 {
+		a.Printf("%s: %d more\n", label, more)
+	}
+}

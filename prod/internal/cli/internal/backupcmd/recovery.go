@@ -1,0 +1,253 @@
+package backupcmd
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/backup"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/durable"
+)
+
+// The files that a recovery leaves in the data directory, for the owner. The node never reads them.
+const (
+	restoredConfigName  = "restored-granary.toml"
+	restoredMappingName = "restored-version-ids.jsonl"
+)
+
+// RecoveryFlags are the flags of granary init that go with --from.
+type RecoveryFlags struct {
+	At           string `placeholder:"TIME" help:"With --from: use the last run up to a time, or a run's number."`
+	Key          string `placeholder:"KEY" help:"With --from: access key of a backup on an S3 endpoint."`
+	BackupRegion string `placeholder:"REGION" help:"With --from: region of that endpoint."`
+	Yes          bool   `help:"With --from: restore even an incomplete run, or without encryption."`
+}
+
+// Recovery restores a backup, or a file with only the configuration, into a new cluster.
+type Recovery struct {
+	Config *backupapi.Backup
+
+	flags RecoveryFlags
+	id    string // of the run or file
+	// The remaining fields are nil for a file.
+	repo *repository.Repository
+	runs []repository.Run
+	run  *backup.Restore
+}
+
+// OpenRecovery opens a backup or a file. The caller must close the result.
+func OpenRecovery(a *app.App, location string, flags RecoveryFlags) (r *Recovery, err error) {
+	r = &Recovery{flags: flags}
+	if info, err := os.Stat(location); err == nil && !info.IsDir() {
+		if flags != (RecoveryFlags{Yes: flags.Yes}) {
+			return nil, app.UsageError(errors.New("--at, --key and --backup-region do not apply to a file"))
+		}
+		if r.Config, err = readConfigFile(a, location); err != nil {
+			return nil, err
+		}
+		entries, err := json.Marshal(r.Config.Entries)
+		r.id = fmt.Sprintf("%x", sha256.Sum256(entries))
+		return r, err
+	}
+
+	d := Destination{Location: location, Key: flags.Key, Region: flags.BackupRegion}
+	if r.repo, err = d.openRepository(a, readOnly); err != nil {
+		return nil, err
+	}
+	if r.run, r.runs, err = openRun(a, r.repo, flags.At); err != nil {
+		r.Close()
+		return nil, err
+	}
+	r.Config, r.id = r.run.Config, string(r.run.Run.ID)
+	a.PrintfUnlessJSON("Using %s (%s).\n", describeRun(r.run.Run), describeState(r.run.Run))
+	printExclusions(a, r.run.Report)
+	return r, nil
+}
+
+// Close releases the backup's lock and memory, since the process may go on as the node. It can be called again.
+func (r *Recovery) Close() {
+	if r.repo != nil {
+		r.repo.Close()
+	}
+	*r = Recovery{}
+}
+
+// Origin returns the value that marks a new cluster as the target of this recovery.
+func (r *Recovery) Origin() *clusterapi.BackupOrigin { return r.Config.Origin(r.id) }
+
+// ConfirmRisks asks before an incomplete run is restored, or an encrypted cluster on a node without encryption.
+func (r *Recovery) ConfirmRisks(a *app.App, isEncrypted bool) error {
+	var risks []string
+	if r.Config.Encrypted && !isEncrypted {
+		risks = append(risks, "the cluster was encrypted at rest, but this node has no encryption.key_file")
+	}
+	if r.run != nil && !r.run.Run.Complete {
+		if !a.JSON {
+			printMessages(a, "not in this run", &r.run.Report.Unsaved)
+			printMessages(a, "lost before this run", &r.run.Report.Losses)
+		}
+		risk := describeRun(r.run.Run) + " is incomplete"
+		for _, run := range slices.Backward(r.runs) {
+			if run.Complete {
+				risk += fmt.Sprintf(", unlike %s (--at %d)", describeRun(run), run.Number)
+				break
+			}
+		}
+		risks = append(risks, risk)
+	}
+	return confirmRisks(a, r.flags.Yes, risks)
+}
+
+// CheckNode returns an error if a node has a cluster, unless that is an unfinished restore of this run. The node
+// enforces the same rule, but cannot name the run.
+func (r *Recovery) CheckNode(s statusapi.Status) error {
+	if s.Cluster == nil || s.Restore != nil && s.Restore.Run == r.id {
+		return nil
+	}
+	for _, run := range r.runs {
+		if s.Restore != nil && s.Restore.Run == string(run.ID) {
+			return fmt.Errorf("this node has begun to restore %s: resume with --at %d, or use an empty data directory",
+				describeRun(run), run.Number)
+		}
+	}
+	return errors.New("this node already belongs to a cluster, and --from only creates new ones: get files back with " +
+		"granary backup restore, or choose an empty data directory with --data")
+}
+
+// Restore fills the new cluster, whose node has the status s, and opens it to clients.
+func (r *Recovery) Restore(a *app.App, server *app.Client, s statusapi.Status) error {
+	if a.Signals == nil { // otherwise this process is the node too, which the limit would slow down
+		defer repository.LimitMemory()()
+	}
+	r.printCredentials(a)
+	if err := r.saveNodeConfig(a, server.DataDir); err != nil {
+		return err
+	}
+
+	var failure error
+	if r.run != nil {
+		failure = errors.Join(r.restoreEntries(a, server, true), r.restoreContents(a, server, s.Storage.Encrypted))
+	}
+	// The settings are restored even after a failure, because the owner may open the cluster as it is.
+	if err := errors.Join(failure, r.restoreEntries(a, server, false)); err != nil {
+		return fmt.Errorf("%w\nRepeat the command to resume. To use the cluster as it is, with files that are "+
+			"missing, outdated or were deleted, start the node and run: granary node confirm-recovery --incomplete",
+			err)
+	}
+	finish := backupapi.FinishRestoreRequest{Incomplete: !r.isComplete()}
+	if err := callWhenAvailable(a, server, admin.FinishRestore, finish, nil); err != nil {
+		return err
+	}
+	a.PrintfUnlessJSON("Restored %v%s.\nReplication, expiry, webhooks and alerts are paused. Unless this is a "+
+		"rehearsal, resume them with: granary node confirm-recovery\n", countEntries(r.Config.Entries),
+		display.Choose(r.run == nil, ", without objects", ""))
+	return nil
+}
+
+func (r *Recovery) isComplete() bool { return r.run != nil && r.run.Run.Complete }
+
+// printCredentials uses standard error with --json, so that the list is never lost.
+func (r *Recovery) printCredentials(a *app.App) {
+	out := a.Out
+	if a.JSON {
+		out = a.Err
+	}
+	for i, c := range r.Config.Credentials() {
+		if i == 0 {
+			fmt.Fprintln(out, "\nThese credentials will work again, even if they were revoked after the backup:")
+		}
+		fmt.Fprintf(out, "  %s %s\n", c.Kind, app.EscapeTerminalLine(c.Name))
+	}
+}
+
+func (r *Recovery) saveNodeConfig(a *app.App, dataDir string) error {
+	if r.Config.ConfigFile == "" {
+		return nil
+	}
+	path := filepath.Join(dataDir, restoredConfigName)
+	a.PrintfUnlessJSON("The former node's configuration is not applied. Review it in %s\n", path)
+	return durable.WriteFile(path, []byte(r.Config.ConfigFile), func(string) error { return nil })
+}
+
+// restoreContents restores the objects, items and mail, and writes the mapping of version IDs.
+func (r *Recovery) restoreContents(a *app.App, server *app.Client, isEncrypted bool) error {
+	path := filepath.Join(server.DataDir, restoredMappingName)
+	stop := showProgress(a, &r.run.Progress)
+	err := durable.WriteStream(path, func(w io.Writer) error {
+		buffer := bufio.NewWriter(w)
+		r.run.MapVersion = func(m backup.VersionMapping) error {
+			if isEncrypted { // the file is not
+				m.Bucket, m.Key = "", ""
+			}
+			return json.NewEncoder(buffer).Encode(m)
+		}
+		return errors.Join(r.run.RestoreAll(a.Ctx, newAdminCluster(a, server)), buffer.Flush())
+	})
+	stop()
+	if err != nil {
+		return err
+	}
+	if !a.JSON {
+		printRestoreResult(a, "Versions", &r.run.Result)
+		a.Printf("Left out: incomplete uploads and causality tokens. The new version IDs are in %s\n", path)
+	}
+	if failures := &r.run.Result.Failures; failures.Count > 0 {
+		return fmt.Errorf("the restore had %s, such as: %s", display.Count(failures.Count, "failure"),
+			failures.First[0])
+	}
+	return nil
+}
+
+// restoreEntries restores the identities, buckets and settings; see backupapi.BackupEntry.Prepare. It skips the
+// entries that the cluster refuses, and then returns their errors.
+func (r *Recovery) restoreEntries(a *app.App, server *app.Client, prepare bool) (refused error) {
+	for _, entry := range r.Config.Entries {
+		var result backupapi.RestoreResult
+		entry.Prepare = prepare
+		err := callWhenAvailable(a, server, admin.RestoreBackupEntry, entry, &result)
+		if _, ok := errors.AsType[*route.Error](err); ok {
+			refused = errors.Join(refused, fmt.Errorf("not restored: %s: %v", entry.Name(), err))
+		} else if err != nil {
+			return errors.Join(refused, err)
+		}
+		if prepare {
+			continue
+		}
+		if to := result.ReplicatedTo; to != nil && !r.isComplete() {
+			a.PrintfUnlessJSON("Replication of %s is disabled. Its replicated objects are in %s/%s/%s\n", entry.Bucket,
+				strings.TrimSuffix(to.Endpoint, "/"), to.Bucket, to.Prefix)
+			continue
+		}
+		for _, note := range result.Notes {
+			a.PrintfUnlessJSON("note: %s\n", note)
+		}
+	}
+	return refused
+}
+
+// callWhenAvailable repeats an operation for as long as the cluster is unavailable.
+func callWhenAvailable[In, Out any](a *app.App, server *app.Client, op route.Operation[In, Out], in In,
+	out *Out) error {
+	for ; ; a.SleepPollInterval() {
+		err := op.Call(a.Ctx, server, in, out)
+		if e, ok := errors.AsType[*route.Error](err); !ok || e.Status != http.StatusServiceUnavailable {
+			return err
+		}
+	}
+}

@@ -1,0 +1,234 @@
+package backupcmd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/statusapi"
+	"granary/core/mail"
+	"granary/prod/internal/backup"
+	"granary/prod/internal/backup/contents"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+)
+
+type restoreCmd struct {
+	Destination
+	Path backup.Selector `arg:"" optional:"" help:"BUCKET[/PREFIX], or mail[/ADDRESS] (default: all buckets)."`
+
+	At       string `placeholder:"TIME" help:"Use the last run up to a time, a duration ago (1d), or a run's number."`
+	To       string `xor:"to" placeholder:"DIR" help:"Write files to a directory, without a cluster."`
+	Versions bool   `help:"With --to, also write older versions and the trash."`
+	Replace  bool   `help:"Replace existing objects, items or files."`
+	Mapping  string `xor:"to" placeholder:"FILE" help:"Append the old and new version IDs to a file."`
+	Yes      bool   `help:"Restore even into a new, public or expiring bucket, and mail with its passwords."`
+}
+
+// Run restores from one run into the running cluster or a directory.
+func (c restoreCmd) Run(a *app.App) error {
+	if c.Versions && c.To == "" {
+		return app.UsageError(errors.New("--versions needs --to"))
+	}
+	return c.withRepository(a, readOnly, func(repo *repository.Repository) error {
+		r, _, err := openRun(a, repo, c.At)
+		if err != nil {
+			return err
+		}
+		a.PrintfUnlessJSON("Using %s (%s).\n", describeRun(r.Run), describeState(r.Run))
+		printExclusions(a, r.Report)
+		if found, err := r.Contains(a.Ctx, c.Path, c.Versions); err != nil {
+			return err
+		} else if !found {
+			return fmt.Errorf("%s has no %s: if it had been deleted by then, choose an earlier run with --at",
+				describeRun(r.Run), c.Path)
+		}
+
+		noun := "Files"
+		if c.To == "" {
+			noun, err = "Objects", c.restoreIntoCluster(a, r)
+		} else {
+			stop := showProgress(a, &r.Progress)
+			err = r.RestoreToDirectory(a.Ctx, c.To,
+				backup.DirectoryOptions{Selector: c.Path, Replace: c.Replace, Versions: c.Versions})
+			stop()
+		}
+		if err != nil {
+			return err
+		}
+		err = a.PrintResult(&r.Result, func() { printRestoreResult(a, noun, &r.Result) })
+		if n := r.Result.Failures.Count; n > 0 {
+			return fmt.Errorf("the restore had %s: repeat it, or choose another run with --at",
+				display.Count(n, "failure"))
+		}
+		return err
+	})
+}
+
+// openRun opens the run that --at selects, and also returns all runs.
+func openRun(a *app.App, repo *repository.Repository, at string) (*backup.Restore, []repository.Run, error) {
+	runs, err := repo.Runs(a.Ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	run, err := chooseRun(runs, at, time.Now())
+	if err != nil {
+		return nil, nil, err
+	}
+	r, err := backup.OpenRun(a.Ctx, repo, run)
+	if errors.Is(err, repository.ErrDamaged) {
+		err = fmt.Errorf("%w: choose an earlier run with --at", err)
+	}
+	return r, runs, err
+}
+
+// restoreTarget is a bucket of a running cluster that is to be restored.
+type restoreTarget struct {
+	saved *backup.BucketReport
+	entry backupapi.BackupEntry
+	id    string // empty if the bucket does not exist
+}
+
+// restoreIntoCluster asks all its questions before it changes anything.
+func (c restoreCmd) restoreIntoCluster(a *app.App, r *backup.Restore) (err error) {
+	server, err := a.NewAdminClient()
+	if err != nil {
+		return err
+	}
+	var status statusapi.Status
+	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &status); err != nil {
+		return fmt.Errorf("%w\nWithout a cluster, add --to DIR, or create one with granary init --from", err)
+	} else if status.Restore != nil || status.Cluster == nil {
+		return errors.New("this node has no cluster yet, or its restore is unfinished: run granary init --from")
+	}
+	cluster := newAdminCluster(a, server)
+	targets, risks, err := c.inspectTargets(a, cluster, r)
+	if err != nil {
+		return err
+	}
+	if err := confirmRisks(a, c.Yes, risks); err != nil {
+		return err
+	}
+
+	if c.Mapping != "" {
+		f, openErr := os.OpenFile(c.Mapping, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+		if openErr != nil {
+			return openErr
+		}
+		defer func() { err = errors.Join(err, f.Close()) }()
+		r.MapVersion = func(m backup.VersionMapping) error { return json.NewEncoder(f).Encode(m) }
+	}
+	defer showProgress(a, &r.Progress)()
+	for _, t := range targets {
+		if err := c.restoreBucket(a, cluster, r, t); err != nil {
+			r.Result.Failures.Addf("bucket %s: %v", t.saved.Name, err)
+		}
+	}
+	if r.SelectsMail(c.Path) {
+		a.PrintfUnlessJSON("A mail restore may first wait 90 seconds, so that all nodes notice removed users.\n")
+		return r.RestoreMail(a.Ctx, cluster, mail.RestoreOptions{Address: c.Path.Prefix})
+	} else if c.Path.Bucket == "" && r.Report.Mail != nil {
+		r.Result.Notes.Addf("mail is restored only by granary backup restore %s mail",
+			display.ShellQuoteIfNeeded(c.Location))
+	}
+	return nil
+}
+
+// inspectTargets returns the selected buckets, and the risks of restoring into them.
+func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.Restore) (targets []restoreTarget,
+	risks []string, err error) {
+	// The IDs are read first, so that nothing is written to a bucket that replaces an inspected one.
+	buckets, err := cluster.ListBuckets(a.Ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	ids, entries := map[string]string{}, map[string]backupapi.BackupEntry{}
+	for _, b := range buckets {
+		ids[b.Name] = b.ID
+	}
+	for _, entry := range r.Config.Entries {
+		entries[entry.Bucket] = entry
+	}
+
+	for _, b := range r.SelectBuckets(c.Path) {
+		var state backupapi.RestoreTarget
+		if err := admin.InspectRestoreTarget.Call(a.Ctx, cluster.server, entries[b.Name], &state); err != nil {
+			return nil, nil, fmt.Errorf("bucket %s: %w", b.Name, err)
+		}
+		targets = append(targets, restoreTarget{b, entries[b.Name], ids[b.Name]})
+		if state.CreatedAnew {
+			risks = append(risks, "the bucket "+b.Name+" was created anew, and may belong to somebody else")
+		}
+		if len(state.Public) > 0 {
+			risks = append(risks, "the bucket "+b.Name+" is public through "+strings.Join(state.Public, " and "))
+		}
+		if len(state.Expiry) > 0 {
+			risks = append(risks, "the bucket "+b.Name+" may expire the restored objects, which keep their dates, "+
+				"through "+strings.Join(state.Expiry, " and "))
+		}
+	}
+	if r.SelectsMail(c.Path) {
+		risks = append(risks, "removed mail users return with the passwords that they had during the run")
+	}
+	return targets, risks, nil
+}
+
+func (c restoreCmd) restoreBucket(a *app.App, cluster adminCluster, r *backup.Restore, t restoreTarget) error {
+	mode := contents.Missing
+	if c.Replace {
+		mode = contents.Replace
+	}
+	if t.id != "" {
+		return r.RestoreCurrent(a.Ctx, cluster, t.saved, t.id, c.Path.Prefix, mode)
+	}
+
+	recreate := func(prepare bool) error {
+		var result backupapi.RestoreResult
+		t.entry.Prepare = prepare
+		err := admin.RecreateBucket.Call(a.Ctx, cluster.server, t.entry, &result)
+		for _, note := range result.Notes {
+			r.Result.Notes.Addf("%s", note)
+		}
+		return err
+	}
+	if err := recreate(true); err != nil {
+		return err
+	}
+	var created bucketapi.Bucket
+	if err := admin.GetBucket.For(t.saved.Name).Call(a.Ctx, cluster.server, nil, &created); err != nil {
+		return err
+	}
+	err := r.RestoreCurrent(a.Ctx, cluster, t.saved, created.ID, c.Path.Prefix, mode)
+	if errors.Is(err, contents.ErrNoSuchBucket) {
+		return err
+	}
+	return errors.Join(err, recreate(false))
+}
+
+func printRestoreResult(a *app.App, noun string, r *backup.RestoreResult) {
+	printMessages(a, "note", &r.Notes)
+	printMessages(a, "not restored", &r.Failures)
+	printOutcomes := func(noun string, o backup.Outcomes) {
+		a.Printf("%s: %d restored", noun, o.Restored)
+		for i, n := range []int{o.Replaced, o.Unchanged, o.Kept} {
+			if n > 0 {
+				a.Printf(", %d %s", n, []string{"replaced", "already there", "skipped because the name is taken"}[i])
+			}
+		}
+		a.Printf(".%s\n", display.Choose(o.Kept > 0, " To overwrite, add --replace.", ""))
+	}
+	printOutcomes(noun, r.Versions)
+	if r.Items != (backup.Outcomes{}) {
+		printOutcomes("K2V items", r.Items)
+	}
+	if r.MailUsers != (backup.Outcomes{}) {
+		printOutcomes("Mail users", r.MailUsers)
+	}
+}

@@ -1,0 +1,214 @@
+package backupcmd
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/backup"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+)
+
+// runJSON is the --json representation of a run.
+type runJSON struct {
+	Number   int       `json:"run"`
+	ID       string    `json:"id"`
+	Cluster  string    `json:"cluster"`
+	Start    time.Time `json:"start"`
+	End      time.Time `json:"end"`
+	Complete bool      `json:"complete"`
+	Kept     bool      `json:"kept,omitempty"`
+}
+
+func runJSONOf(r repository.Run) runJSON {
+	return runJSON{r.Number, string(r.ID), r.Cluster, r.Start.UTC(), r.End.UTC(), r.Complete, r.Kept}
+}
+
+func describeState(run repository.Run) string {
+	return display.Choose(run.Complete, "complete", "incomplete") + display.Choose(run.Kept, ", kept", "")
+}
+
+func (d Destination) printKeptRuns(a *app.App, runs []repository.Run) {
+	for _, run := range runs {
+		if run.Kept {
+			a.Printf("Run %d has data that the cluster later lost. It is kept until you run: granary backup prune %s "+
+				"--keep N --release %[1]d\n", run.Number, display.ShellQuoteIfNeeded(d.Location))
+		}
+	}
+}
+
+type listCmd struct{ Destination }
+
+// Run lists the runs of a backup. It does not contact the cluster.
+func (c listCmd) Run(a *app.App) error {
+	return c.withRepository(a, readOnly, func(repo *repository.Repository) error {
+		runs, err := repo.Runs(a.Ctx)
+		if err != nil {
+			return err
+		}
+		type row struct {
+			runJSON
+			backup.Summary
+		}
+		rows := []row{}
+		for _, run := range runs {
+			summary, err := backup.SummaryOf(run)
+			if err != nil {
+				printWarning(a, err.Error())
+			}
+			rows = append(rows, row{runJSONOf(run), summary})
+		}
+		return a.PrintResult(rows, func() {
+			t := a.NewTable("RUN", "STARTED", "STATE", "VERSIONS", "K2V ITEMS", "MESSAGES", "SIZE", "EXCLUDED")
+			for i, r := range rows {
+				t.AddRow(r.Number, r.Start.Format(display.TimestampLayout), describeState(runs[i]), r.Versions, r.Items,
+					r.Messages, display.Size(r.Bytes), r.Excluded)
+			}
+			t.Flush("no runs")
+			c.printKeptRuns(a, runs)
+		})
+	})
+}
+
+type checkCmd struct{ Destination }
+
+// checkJSON is the --json output of granary backup check.
+type checkJSON struct {
+	Runs     int      `json:"runs"`
+	Bytes    int64    `json:"bytes"`
+	Problems []string `json:"problems"`
+	// Compared is set if a cluster has remembered a run of this backup.
+	Compared bool `json:"compared_with_cluster"`
+}
+
+// Run reads a whole backup, and looks for the last run that the cluster remembers.
+func (c checkCmd) Run(a *app.App) error {
+	// The cluster is asked first, because another machine may add a run during the check.
+	var recorded backupapi.Destinations
+	err := app.Call(a, admin.ListBackupDestinations, nil, &recorded)
+	if err != nil && !errors.Is(err, app.ErrNoServer) {
+		printWarning(a, "the cluster could not be asked for its last run: "+err.Error())
+	}
+
+	return c.withRepository(a, readWrite, func(repo *repository.Repository) error {
+		var done, total atomic.Int64
+		stop := a.ShowProgress(func() string {
+			return fmt.Sprintf("%s of %s read", display.Size(done.Load()), display.Size(total.Load()))
+		})
+		report, failure := repo.Check(a.Ctx, func(doneBytes, totalBytes int64) {
+			done.Store(doneBytes)
+			total.Store(totalBytes)
+		})
+		stop()
+		runs, err := repo.Runs(a.Ctx)
+		if err != nil || failure != nil && !errors.Is(failure, repository.ErrDamaged) {
+			return errors.Join(failure, err)
+		}
+
+		result := checkJSON{Runs: report.Runs, Bytes: report.Bytes, Problems: append([]string{}, report.Problems...)}
+		for _, d := range report.Damaged {
+			result.Problems = append(result.Problems, fmt.Sprintf("%s lacks %s, including %q", describeRun(d.Run),
+				display.Count(d.Count, "file"), d.Paths))
+		}
+		result.Compared, err = checkLastRun(recorded.Destinations, recordName(c.Location), repo.ID(), runs)
+		failure = errors.Join(failure, err)
+		return errors.Join(failure, a.PrintResult(result, func() {
+			for _, problem := range result.Problems {
+				a.Printf("%s\n", problem)
+			}
+			if failure == nil {
+				newest := runs[len(runs)-1]
+				a.Printf("Read %s in %s, and found no damage. The newest is %s (%s).\n", display.Size(result.Bytes),
+					display.Count(result.Runs, "run"), describeRun(newest), describeState(newest))
+			}
+			if failure == nil && !result.Compared {
+				a.Printf("No cluster has confirmed that there was no later run.\n")
+			}
+		}))
+	})
+}
+
+// checkLastRun returns an error if a backup lacks the last run that the cluster has recorded for it. It reports whether
+// there is such a record.
+func checkLastRun(records []statusapi.BackupDestination, name, id string, runs []repository.Run) (bool, error) {
+	isOwn := func(r statusapi.BackupDestination) bool { return r.Repository == id }
+	isKnown := slices.ContainsFunc(records, isOwn) // disks may take turns at one path
+	var last statusapi.BackupDestination
+	for _, r := range records {
+		if (isOwn(r) || !isKnown && r.Destination == name) && r.LastComplete.After(last.LastComplete) {
+			last = r
+		}
+	}
+	isLast := func(run repository.Run) bool { return string(run.ID) == last.LastRun }
+	if last.LastRun == "" || slices.ContainsFunc(runs, isLast) {
+		return last.LastRun != "", nil
+	}
+	return true, fmt.Errorf("the backup lacks the run that the cluster completed at %s: it is an older copy, another "+
+		"backup, or has lost files", last.LastComplete.UTC().Format(display.TimestampLayout))
+}
+
+type pruneCmd struct {
+	Destination
+	Keep    int   `required:"" placeholder:"N" help:"Number of complete runs to keep."`
+	Release []int `placeholder:"RUN" help:"Stop keeping a run that has data which the cluster has lost."`
+}
+
+// Run deletes old runs. It does not contact the cluster.
+func (c pruneCmd) Run(a *app.App) error {
+	if c.Keep < 1 {
+		return app.UsageError(fmt.Errorf("--keep %d: must be at least 1", c.Keep))
+	}
+	return c.withRepository(a, readWrite, func(repo *repository.Repository) error {
+		if err := c.releaseRuns(a, repo); err != nil {
+			return err
+		}
+		report, err := repo.Prune(a.Ctx, c.Keep)
+		if err != nil {
+			return err
+		}
+		result := struct {
+			Removed    int   `json:"removed_runs"`
+			Remaining  int   `json:"remaining_runs"`
+			FreedBytes int64 `json:"freed_bytes"`
+		}{len(report.Removed), len(report.Remaining), report.FreedBytes}
+		return a.PrintResult(result, func() {
+			a.Printf("Removed %s, kept %d, and freed %s. The space of a run is freed by the prunes of later days.\n",
+				display.Count(result.Removed, "run"), result.Remaining, display.Size(result.FreedBytes))
+			c.printKeptRuns(a, report.Remaining)
+		})
+	})
+}
+
+// releaseRuns applies --release. It fails if a later version has written a run, whose rules for pruning may differ.
+func (c pruneCmd) releaseRuns(a *app.App, repo *repository.Repository) error {
+	runs, err := repo.Runs(a.Ctx)
+	for _, run := range runs {
+		if _, err := backup.SummaryOf(run); err != nil {
+			return err
+		}
+	}
+	for _, run := range runs {
+		if err == nil && run.Kept && slices.Contains(c.Release, run.Number) {
+			err = repo.Release(a.Ctx, run.ID)
+		}
+	}
+	return err
+}
+
+type forgetCmd struct {
+	Location string `arg:"" name:"dest" help:"Destination, as granary status shows it."`
+}
+
+// Run removes the cluster's record of a destination.
+func (c forgetCmd) Run(a *app.App) error {
+	name := recordName(c.Location)
+	return app.CallAndPrintSuccess(a, admin.ForgetBackupDestination, backupapi.ForgetRequest{Destination: name},
+		"The cluster no longer expects backups to %s. Nothing was deleted there.\n", name)
+}
