@@ -24,6 +24,7 @@ type benchmark struct {
 
 	smallObjects, tinyObjects, steps, clients  int
 	jobObjects, jobObjectBytes, versionsPerKey int
+	resetObjects                               int
 	purge                                      bool
 	limit, fillLimit, idle, idleAfter          time.Duration
 
@@ -60,6 +61,7 @@ func (b *benchmark) declareFlags(h *harness.Harness) {
 	f.BoolVar(&b.purge, "purge", true, "take snapshots in small, and wait four minutes for the purge")
 	f.IntVar(&b.jobObjects, "objects", 4000, "objects or versions that a background job works on")
 	f.IntVar(&b.jobObjectBytes, "size", 64<<10, "`bytes` per object in catch-up, rebuild and free")
+	f.IntVar(&b.resetObjects, "reset", 477, "objects of 2 MiB in the scenario reset")
 	f.IntVar(&b.versionsPerKey, "versions", 4, "noncurrent versions per key in lifecycle")
 	f.DurationVar(&b.limit, "limit", 15*time.Second,
 		"report the rate reached after this time, for a job and for a deletion by -before or -garage")

@@ -8,6 +8,7 @@
 //	millions   one node: write, read, list and delete five million objects of 256 bytes
 //	catch-up   three zones: a node returns and fetches the objects that it missed
 //	rebuild    three zones: a node loses its block disk, and then everything but its key
+//	reset      three zones: a node behind a slow line is reset, and rejoins with its blocks
 //	free       three zones: space is freed after a mass deletion
 //	lifecycle  three zones: a lifecycle rule expires noncurrent versions
 //	idle       three zones: syncs and traffic without clients

@@ -30,6 +30,9 @@ const (
 	peakMemory     = "peak memory, MB"
 	idleSyncs      = "syncs of a node per hour"
 	idleTraffic    = "sent by a node, MB a day"
+	resetTime      = "time to full redundancy, s"
+	resetTraffic   = "traffic of all nodes, MB"
+	resetFetched   = "blocks fetched"
 )
 
 type scenario = harness.Scenario[*trial]
@@ -100,6 +103,12 @@ var scenarios = []scenario{{
 	Name: "rebuild", Systems: bothBuilds, Measure: (*trial).measureRebuild, Flags: blockJobFlags,
 	Description: "One of three zones loses its block disk, and then everything but its node key. Each rebuild is\n" +
 		"timed from its first block.",
+}, {
+	Name: "reset", Systems: bothBuilds, Measure: (*trial).measureReset, Flags: []string{"reset"},
+	Description: "One of three zones, with objects of 2 MiB and a downlink of 20 Mbit/s, is reset and rejoins. One\n" +
+		"block on its disk is damaged. The speed limits are the defaults, and the earlier build is version 0.3.0.",
+	Targets: []report.Target{report.AtMost(resetTime, 0.1).Times(report.Before),
+		report.AtMost(resetTraffic, 0.01).Times(report.Before), report.AtLeast(resetFetched, 1)},
 }, {
 	Name: "millions", Systems: currentOnly, Measure: (*trial).measureMillions,
 	Flags:       []string{"millions", "steps", "clients"},

@@ -23,6 +23,8 @@ var helpTexts = map[string]string{
 	"block_removed_total":                 "Number of unreferenced blocks that were deleted.",
 	"block_repaired_total":                "Number of damaged or missing blocks found by a scrub and fetched again.",
 	"block_resync_bytes_total":            "Size of the missing blocks that resync fetched, in bytes.",
+	"block_reused_bytes_total":            "Size of the missing blocks that resync found on the local disks, in bytes.",
+	"block_reused_total":                  "Missing blocks that resync found on the local disks.",
 	"block_resync_total":                  "Number of missing blocks that resync fetched.",
 	"block_slow_client_disconnects_total": "Number of slow clients disconnected to free memory when spooling failed.",
 	"block_slow_replicas_total":           "Number of background block writes cancelled to free their buffers.",

@@ -2,8 +2,10 @@ package local
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"granary/core/store/table/replica"
 )
@@ -82,10 +84,35 @@ func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte) (presence,
 		}
 	}
 
-	if err := s.disk.Write(ctx, h, stored); err != nil {
+	if err := s.writeToDisk(ctx, s.disk, h, stored); err != nil {
 		return presence{}, fmt.Errorf("store block %v: %w", h, err)
 	}
 	return s.Index.presenceOf(stored), nil
+}
+
+// hashFilter is a set of hashes that has a fixed size, and therefore false positives.
+type hashFilter [1024]atomic.Bool
+
+func (f *hashFilter) slotOf(h Hash) *atomic.Bool {
+	return &f[int(binary.BigEndian.Uint16(h[:]))%len(f)]
+}
+
+// writeToDisk is Disk.Write, but remembers a failure that may have left a file which is not durable.
+func (s *Store) writeToDisk(ctx context.Context, d Disk, h Hash, stored []byte) error {
+	err := d.Write(ctx, h, stored)
+	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrDiskReadOnly) {
+		s.failedWrites.slotOf(h).Store(true)
+	}
+	return err
+}
+
+// ensureDurable prepares the adoption of a file that was read from d. Opening a disk makes its files durable, so the
+// file is written again only if it may stem from a failed write of this process.
+func (s *Store) ensureDurable(ctx context.Context, d Disk, h Hash, stored []byte) error {
+	if !s.failedWrites.slotOf(h).Load() {
+		return nil
+	}
+	return d.Write(ctx, h, stored)
 }
 
 // reconcileFiles makes the record of a present block describe its best file, and removes its other files unless

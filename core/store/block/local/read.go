@@ -92,7 +92,7 @@ func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact b
 }
 
 // ReadStored reads a block's stored form from the local disk. A fragment is verified here, since that is cheap, and
-// a block has few fragments to spare. A missing fragment, or one that the record does not name, is
+// a block has few fragments to spare. A missing file, or a fragment that the record does not name, is
 // reported to the scrub.
 //
 // Errors: as Disk.Read, and ErrCorrupt, but ErrLost for a block that is marked lost.
@@ -103,7 +103,8 @@ func (s *Store) ReadStored(ctx context.Context, h Hash, dst []byte) ([]byte, err
 		_, err = ParseFragment(h, stored)
 	}
 	if isDamage(err) || !found.IsCopy() {
-		if recorded, present, _ := s.Index.Holding(h); present && recorded != found {
+		recorded, present, _ := s.Index.Holding(h)
+		if present && (recorded != found || errors.Is(err, ErrNotFound)) {
 			s.ReportCorruption(h)
 		}
 	}

@@ -181,7 +181,7 @@ func (q *RepairQueue) ListByRank(from, to Rank, limit int) ([]Hash, error) {
 	return q.listRankRange(repairRankKey(from, Hash{}), kv.PrefixEnd(repairRankKey(to, Hash{})[:len(keyRank)+1]), limit)
 }
 
-// listRankRange returns up to limit blocks from the key range [lo, hi) of the rank index.
+// listRankRange returns up to limit blocks from the key range [lo, hi) of the queue or its rank index.
 func (q *RepairQueue) listRankRange(lo, hi []byte, limit int) (page []Hash, err error) {
 	err = q.kv.View(func(r kv.Reader) error {
 		r.Ascend(lo, hi, func(k, _ []byte) bool {
@@ -235,6 +235,16 @@ func repairRange(first, last layout.Prefix) (lo, hi []byte) {
 func (q *RepairQueue) ListRankAfter(rank Rank, after Hash, limit int) ([]Hash, error) {
 	lo := append(repairRankKey(rank, after), 0)
 	return q.listRankRange(lo, kv.PrefixEnd(lo[:len(keyRank)+1]), limit)
+}
+
+// ListAfter returns up to limit queued blocks of any rank that follow a block in the queue, or the first ones if after
+// is nil.
+func (q *RepairQueue) ListAfter(after *Hash, limit int) ([]Hash, error) {
+	lo := keyRepair
+	if after != nil {
+		lo = append(repairQueueKey(*after), 0)
+	}
+	return q.listRankRange(lo, kv.PrefixEnd(keyRepair), limit)
 }
 
 // RepairEntry is the result of the latest survey of a queued block.

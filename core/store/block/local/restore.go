@@ -61,20 +61,47 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func(
 	})
 }
 
-// AdoptFile restores a queued block from an intact local file that has no presence record, as a node has after it
-// lost its metadata but not its disks. It does nothing if there is no such file.
-func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func()) error {
-	if present, err := s.Index.isPresent(h); err != nil || present {
-		return err
-	}
-	switch stored, intact, err := s.readVerified(ctx, s.disk, h, buf); {
-	case intact:
-		return s.Restore(ctx, h, stored, healed) // writes the file again, because it may not have been synced
-	case errors.Is(err, ErrNotFound):
+// AdoptFile records a referenced block as present if a disk has an intact file for it, as after the node has lost its
+// metadata. It needs no space on that disk. It returns the size of the file, or 0 if it recorded nothing, and calls
+// healed as Restore does. The block stays queued if the file is not the fragment that this node needs.
+//
+// Errors: those of the context and the metadata store. A file that cannot be read is ignored.
+func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func()) (size int64, err error) {
+	err = s.withHashLock(ctx, h, func() error {
+		if present, err := s.Index.isPresent(h); err != nil || present {
+			return err
+		}
+		var stored []byte
+		usable := false
+		err := s.runBackgroundWrite(ctx, func() error {
+			stored, usable, _ = s.readVerified(ctx, s.disk, h, buf)
+			usable = usable && s.ensureDurable(ctx, s.disk, h, stored) == nil
+			return ctx.Err()
+		})
+		if err != nil || !usable {
+			return err
+		}
+
+		live, why := false, reasonNew
+		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+			tx := rows(h[:])
+			if live, err = s.rows.hasLiveRef(&tx.Reader); err != nil || !live {
+				return err
+			}
+			tx.Records().Delete(unrecordedFileKey(h))
+			why, err = s.Index.recordPresent(tx, h, s.Index.presenceOf(stored))
+			return err
+		})
+		if err != nil || !live {
+			return err
+		}
+		size = int64(len(stored))
+		if why == reasonLost {
+			healed()
+		}
 		return nil
-	default:
-		return err
-	}
+	})
+	return size, err
 }
 
 // RestoreReference stores a reference that this node has lost, and reports whether it did. It does nothing if the node
@@ -132,6 +159,6 @@ func (s *Store) RebuildFragment(ctx context.Context, h Hash, buf *Buffer) error 
 		if err != nil {
 			return err
 		}
-		return s.disk.Write(ctx, h, stored)
+		return s.writeToDisk(ctx, s.disk, h, stored)
 	})
 }

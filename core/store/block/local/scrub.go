@@ -213,6 +213,8 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash)
 			return fs.handleIntactFile(ctx, part, d, h, stored)
 		case here:
 			return fs.repairDamaged(ctx, part, h, buf)
+		case intact && fs.s.ensureDurable(ctx, d, h, stored) != nil:
+			return ctx.Err() // the file is left to a later pass
 		}
 		return fs.handleUnrecordedFile(ctx, part, d, h, stored, intact)
 	})
@@ -272,7 +274,7 @@ func (s *Store) listMoveTargets(part int, h Hash) (targets []MemberDisk) {
 func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
 	err := ErrDiskFull
 	for _, target := range fs.s.listMoveTargets(part, h) {
-		if err = target.Disk.Write(ctx, h, stored); !errors.Is(err, ErrDiskFull) {
+		if err = fs.s.writeToDisk(ctx, target.Disk, h, stored); !errors.Is(err, ErrDiskFull) {
 			break
 		}
 	}

@@ -69,6 +69,7 @@ type Store struct {
 	scrubbing        *BufferPool   // ScrubReadsMax buffers for each disk, so that a scrub takes none from writes
 
 	onCorruptFile func(context.Context, MemberDisk) error
+	failedWrites  hashFilter // see ensureDurable
 
 	lock    rt.Locker // guards the following fields
 	hashes  map[Hash]*hashLock
@@ -118,7 +119,7 @@ func New(c Config) *Store {
 // operations beyond twice that number, and the block of a client must not wait behind all those of a job.
 const backgroundWritesMax = 16
 
-// runBackgroundWrite runs f, which writes or deletes a file for a job, subject to backgroundWritesMax.
+// runBackgroundWrite runs f, which adopts, writes or deletes a file for a job, subject to backgroundWritesMax.
 func (s *Store) runBackgroundWrite(ctx context.Context, f func() error) error {
 	if err := s.backgroundWrites.Acquire(ctx, 1); err != nil {
 		return err

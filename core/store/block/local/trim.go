@@ -98,7 +98,7 @@ func (s *Store) replaceCopy(ctx context.Context, c TrimCandidate, buf *Buffer, w
 	// After a crash here, the file is a copy that is recorded as a fragment, which is safe. In the opposite order, a
 	// fragment could be counted as a copy.
 	if err == nil {
-		err = s.disk.Write(ctx, h, fragment) // this frees space, so it does not depend on checkSpace
+		err = s.writeToDisk(ctx, s.disk, h, fragment) // this frees space, so it does not depend on checkSpace
 	}
 	if err == nil {
 		s.env.Sometimes("a copy was trimmed to a fragment", true)

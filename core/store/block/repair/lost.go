@@ -48,6 +48,13 @@ func (s *Service) CountUnavailable() (int64, error) {
 	return gone + silent, err
 }
 
+// CountUnavailableUpTo is like CountUnavailable, but stops counting at a positive limit.
+func (s *Service) CountUnavailableUpTo(limit int) (int, error) {
+	gone, err := s.index.Repairs.ListUsedByRank(local.RankConfirmedMissing, local.Hash{}, limit)
+	silent, failed := s.index.Repairs.ListUsedByRank(local.RankUnavailable, local.Hash{}, limit)
+	return min(len(gone)+len(silent), limit), errors.Join(err, failed)
+}
+
 // CountUnconfirmed returns the number of unavailable blocks that an unresponsive node or an offline disk may hold. A
 // migration waits for them until that node or disk returns, or is given up.
 func (s *Service) CountUnconfirmed() (int64, error) {

@@ -61,16 +61,23 @@ type resyncJob struct {
 	recheckAt time.Duration
 	// silent names the members that did not respond to the latest survey of all members.
 	silent atomic.Pointer[[]string]
+	sweep  adoptionSweep
 }
 
 // runStep fetches blocks for some time. If no block can be fetched now, it returns the time until the
 // next retry.
 func (j *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error) {
+	if j.sweep.after != nil {
+		return 0, j.continueSweep(ctx)
+	}
 	busy, err := j.surveyAndFetch(ctx)
 	j.outOfSpace.Store(errors.Is(err, local.ErrDiskFull))
 	if j.outOfSpace.Load() {
 		// This can last for months. Meanwhile, a block whose holder has returned must stop counting as unavailable.
 		_, _ = j.retryStalled(ctx, 0) // the full disk is the error to report
+	}
+	if (!busy || err != nil) && j.isSweepDue() {
+		return 0, cmp.Or(j.continueSweep(ctx), err)
 	}
 	if busy || err != nil {
 		return 0, err
@@ -278,7 +285,7 @@ func (j *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
 		if r.InTransit || r.Unused || local.Redundancy(r.Holdings) > 0 {
 			continue
 		}
-		if err := j.adoptFile(ctx, page[i]); errors.Is(err, rpc.ErrOverloaded) {
+		if _, err := j.adoptFile(ctx, page[i]); errors.Is(err, rpc.ErrOverloaded) {
 			break // fetches hold the buffers, so leave the rest to the next survey
 		} else if err != nil { // must not hold up the other blocks
 			j.s.env.Debug("failed to adopt the file of a missing block", "block", page[i], "err", err)
@@ -287,19 +294,16 @@ func (j *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
 	return j.s.index.RankBlocks(ctx, page, results)
 }
 
-func (j *resyncJob) adoptFile(ctx context.Context, h local.Hash) error {
-	buf, err := j.s.resyncing.Acquire(ctx, 0)
-	if err != nil {
-		return err
-	}
-	defer buf.Release()
-	return j.s.local.AdoptFile(ctx, h, buf, j.s.scrub.countHealed)
-}
-
-// resyncBlock fetches one block from other nodes and stores it. It returns only local errors; if the block cannot
-// be fetched, a later retry asks again.
+// resyncBlock takes one block from the local disks, or else fetches it from other nodes and stores it. It returns only
+// local errors; if the block cannot be fetched, a later retry asks again.
 func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool, buf *local.Buffer) error {
 	s := j.s
+	if size, err := j.adoptFileUsing(ctx, h, buf); err != nil {
+		return err
+	} else if size > 0 {
+		return j.throttle(ctx, size, lastCopy)
+	}
+
 	need, err := s.index.RepairNeedOf(h)
 	if err != nil || !need.Needed {
 		return errors.Join(err, s.local.CancelRepair(ctx, h))
@@ -354,10 +358,15 @@ func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 	s.env.Count("block_resync_total", 1)
 	s.env.Count("block_resync_bytes_total", float64(len(stored)))
 	s.env.Sometimes("resync brought a block", true)
+	return j.throttle(ctx, int64(len(stored)), lastCopy)
+}
+
+// throttle applies the speed limit after the repair of a block. Only a last copy does not yield to clients.
+func (j *resyncJob) throttle(ctx context.Context, size int64, lastCopy bool) error {
 	if lastCopy {
-		return j.job.Throttle(ctx, int64(len(stored)))
+		return j.job.Throttle(ctx, size)
 	}
-	return j.job.ThrottleItem(ctx, int64(len(stored)))
+	return j.job.ThrottleItem(ctx, size)
 }
 
 // recheckTransit surveys the blocks in transit again if that is due, so that resync fetches those whose sender

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"granary/core/lib/codec"
@@ -78,10 +79,15 @@ type scrubJob struct {
 	state     scrubState
 	requested bool // a pass that verifies content is wanted before it is due
 
+	foundMissing atomic.Bool // a recorded block without a file has been found since the node started
+
 	// progressStarted is set once the pass has been reported to the job. Only the worker accesses it.
 	progressStarted bool
 	// pages has the current page of each disk's walk. Only the task of that disk accesses it.
 	pages []scrubPage
+	// startup is the progress of the search for blocks that vanished while the node was stopped. Only the worker
+	// accesses it.
+	startup startupSearch
 }
 
 // StartScrub requests a scrub, which starts immediately unless one is already running.
@@ -165,6 +171,8 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	case changed:
 		// This replaces a running pass, because the blocks of a failed disk must be queued for repair at once.
 		return 0, j.beginPass(ctx, true, used)
+	case !j.startup.done && (running || !requested):
+		return j.continueStartupSearch(ctx, running)
 	case running && !j.progressStarted:
 		// The node has restarted during a pass.
 		return 0, j.resumePass(ctx)
@@ -214,6 +222,7 @@ func (j *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string)
 	j.lock.Unlock()
 
 	j.progressStarted = false
+	j.startup.done = true // every pass begins with the same search
 	j.env.Sometimes("scrub began, for the disks have changed", namesOnly)
 	return j.resumePass(ctx)
 }
@@ -268,6 +277,7 @@ func (j *scrubJob) AddMissing() {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	j.state.Current.Missing++
+	j.foundMissing.Store(true)
 }
 
 // CheckRecord is like [local.CheckRecord], but also recognizes the state of the scrub.

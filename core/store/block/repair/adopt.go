@@ -1,0 +1,66 @@
+package repair
+
+import (
+	"context"
+	"time"
+
+	"granary/core/store/block/local"
+)
+
+// sweepInterval is the pause between two adoption sweeps.
+const sweepInterval = 10 * time.Minute
+
+// adoptionSweep is a search of the local disks for all queued blocks. Resync normally looks there just before it
+// fetches a block. A full node fetches nothing, although it may be full of the very files that it needs.
+type adoptionSweep struct {
+	after *local.Hash   // the last block that was examined; nil unless a sweep is running
+	dueAt time.Duration // the earliest start of the next sweep
+}
+
+// isSweepDue reports whether queued blocks are waiting for space, and no sweep has ended recently.
+func (j *resyncJob) isSweepDue() bool {
+	postponed, _ := j.queue.ListByRank(local.RankNoSpace, local.RankNoSpace, 1) // the job's other reads report errors
+	return (j.outOfSpace.Load() || len(postponed) > 0) && j.s.env.Now() >= j.sweep.dueAt
+}
+
+// continueSweep adopts the files of the next page of queued blocks.
+func (j *resyncJob) continueSweep(ctx context.Context) error {
+	page, err := j.queue.ListAfter(j.sweep.after, j.s.env.BatchLimit("resync: blocks per page", resyncPage))
+	if err != nil || len(page) == 0 {
+		j.sweep = adoptionSweep{dueAt: j.s.env.Now() + sweepInterval}
+		return err
+	}
+	for _, h := range page {
+		j.sweep.after = &h
+		size, err := j.adoptFile(ctx, h)
+		if size > 0 {
+			err = j.job.ThrottleItem(ctx, size)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err = j.surveyDue(ctx)
+	return err
+}
+
+// adoptFile is adoptFileUsing with a buffer of its own.
+func (j *resyncJob) adoptFile(ctx context.Context, h local.Hash) (size int64, err error) {
+	buf, err := j.s.resyncing.Acquire(ctx, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer buf.Release()
+	return j.adoptFileUsing(ctx, h, buf)
+}
+
+// adoptFileUsing repairs a block from an intact local file, and returns the size of that file, or 0 if there is none.
+func (j *resyncJob) adoptFileUsing(ctx context.Context, h local.Hash, buf *local.Buffer) (size int64, err error) {
+	size, err = j.s.local.AdoptFile(ctx, h, buf, j.s.scrub.countHealed)
+	if size > 0 {
+		j.fetched.Add(1)
+		j.s.env.Count("block_reused_total", 1)
+		j.s.env.Count("block_reused_bytes_total", float64(size))
+	}
+	return size, err
+}

@@ -1,0 +1,44 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"granary/core/store/block/local"
+)
+
+// Until the startup search finds a loss, it leaves the disks to clients for startupPauseFactor times as long as a shard
+// took. With startupPauseMax, the pauses add up to less than 45 seconds.
+const (
+	startupPauseFactor = 20
+	startupPauseMax    = 170 * time.Millisecond
+)
+
+// startupSearch compares the presence records with the names of the files after every start, because files may have
+// vanished while the node was stopped. It stores nothing: a record without a file is its own evidence, and remains
+// until the block is queued for repair.
+type startupSearch struct {
+	after local.Hash // the end of the last shard that was searched
+	done  bool
+}
+
+// continueStartupSearch searches the next shard that has any records, and returns the pause that should follow.
+func (j *scrubJob) continueStartupSearch(ctx context.Context, isPassWaiting bool) (rest time.Duration, err error) {
+	next, err := j.local.Index.ListPresent(j.startup.after, 1)
+	if err != nil || len(next) == 0 {
+		j.startup.done = err == nil
+		return 0, err
+	}
+
+	began, shard := j.env.Now(), next[0][0]
+	if _, err := j.files.FindMissing(ctx, shard); err != nil {
+		return 0, err
+	}
+	j.startup.after = local.Hash(bytes.Repeat([]byte{0xff}, len(local.Hash{})))
+	j.startup.after[0] = shard
+	if isPassWaiting || j.foundMissing.Load() {
+		return 0, nil
+	}
+	return min(startupPauseFactor*(j.env.Now()-began), startupPauseMax), nil
+}
