@@ -11,23 +11,42 @@ import (
 	"granary/core/service/loss"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
+	"granary/core/store/object"
 )
 
 // createAdminComponents creates the components behind the admin API: the alert worker, the health monitor, the
-// verifier and the restart permits.
+// verifier, the loss tracker and the restart permits.
 func (n *Node) createAdminComponents(c Config) {
 	env := n.Env()
 	n.createAlertWorker(c)
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks, Repair: n.repair,
 		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured,
+		ListDataFaults:    func() (health.DataFaults, error) { return n.listDataFaults(c.MetadataFaults) },
 		CheckRepairLimits: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace)})
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
 		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
-		Inspector: n.inspector, Jobs: n.jobs})
+		Inspector: n.inspector, Jobs: n.jobs, OnSuspectedLoss: n.reportSuspectedLoss})
+	n.losses = loss.NewTracker(loss.TrackerConfig{Env: env, KV: c.KV, Tables: n.tables, Objects: n.objects,
+		Inspector: n.inspector, Verifier: n.verifier, RequireFeature: n.cluster.RequireFeature})
 	n.adminPeers = peer.NewEndpoint(n.endpoint)
 	n.permits = restart.New(restart.Config{Env: env, Cluster: n.cluster, Registers: n.registers,
 		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart,
 		Check: c.CheckRestart})
+}
+
+func (n *Node) reportSuspectedLoss(l object.SuspectedLoss) { n.losses.ReportSuspect(l) }
+
+// listDataFaults returns this node's evidence of unreadable data. metadataFaults may be nil.
+func (n *Node) listDataFaults(metadataFaults func() int64) (health.DataFaults, error) {
+	unavailable, err := n.repair.CountUnavailableUpTo(1)
+	return health.DataFaults{
+		BlocksUnavailable: unavailable > 0,
+		ObjectsLost:       n.losses.HasLostObjects(),
+		RowsLost:          n.tables.Repairer.CountLostRows() > 0,
+		RowsUnreadable:    n.tables.Repairer.HasRowsAwaitingRepair(),
+		RowsUnsupported:   n.tables.Store.UnsupportedRowError() != nil,
+		MetadataDamaged:   metadataFaults != nil && metadataFaults() > 0,
+	}, err
 }
 
 // freeSpaceCheck returns a function that fails if the node cannot accept more data. It checks the node's
@@ -55,7 +74,7 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 
 func (n *Node) adminComponents() admin.Components {
 	losses := &loss.Inventory{Env: n.Env(), Tables: n.tables, Buckets: n.buckets, Inspector: n.inspector,
-		Items: n.items, Verifier: n.verifier, IsBlockLost: n.repair.IsLost}
+		Items: n.items, Verifier: n.verifier, Tracker: n.losses, IsBlockLost: n.repair.IsLost}
 	return admin.Components{Env: n.Env(), Cluster: n.cluster, Tables: n.tables, Blocks: n.repair, Keys: n.identities,
 		Buckets: n.buckets, Objects: n.objects, Usage: n.quotas, Previews: n.lifecycle, Lifecycle: n.expirer,
 		Webhooks: n.notifier, Replicator: n.replicator, Health: n.health, Verifier: n.verifier, Losses: losses,

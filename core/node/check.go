@@ -16,6 +16,7 @@ import (
 	"granary/core/rt"
 	"granary/core/service/alert"
 	"granary/core/service/health"
+	"granary/core/service/loss"
 	"granary/core/service/replication"
 	"granary/core/service/verify"
 	"granary/core/store/block"
@@ -163,7 +164,7 @@ func (c OfflineChecker) checkRecords(report *CheckReport) {
 			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
 			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, reclaim.CheckRecord,
-			bucket.CheckRecord, object.CheckRecord} {
+			bucket.CheckRecord, object.CheckRecord, loss.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {
 				report.AddFault("record %.160q: %w", key, err)

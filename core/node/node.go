@@ -54,6 +54,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/service/alert"
 	"granary/core/service/health"
+	"granary/core/service/loss"
 	"granary/core/service/rebalance"
 	"granary/core/service/replication"
 	"granary/core/service/restart"
@@ -141,6 +142,8 @@ type Config struct {
 	// AlertSender delivers alerts, and ProcessInfo supplies the part of their warnings that concerns the process.
 	AlertSender alert.Sender
 	ProcessInfo func(context.Context) nodeinfo.Process
+	// MetadataFaults, if not nil, returns nodeinfo.Process.MetadataFaults for the other nodes. It must not block.
+	MetadataFaults func() int64
 	// PasswordKDF is argon2.IDKey, except in simulations.
 	PasswordKDF password.KDF
 	// BucketsMax is the maximum number of buckets per access key; see s3.Config.
@@ -208,6 +211,7 @@ type Node struct {
 	oidc       *oidc.Client
 	passwords  *password.Hasher
 	verifier   *verify.Verifier
+	losses     *loss.Tracker
 	permits    *restart.Coordinator
 	adminPeers *peer.Endpoint
 	tracer     *tracing.Tracer
@@ -373,6 +377,7 @@ func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
 		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
 		CheckRowFits:     func(pk []byte) error { return n.health.CheckRowFits(pk) },
 		IsBlockLost:      func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
+		OnSuspectedLoss:  n.reportSuspectedLoss,
 		CheckContentFits: func(pk []byte) error { return n.health.CheckContentFits(pk) },
 		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {
 			return n.health.CheckUploadFits(ctx, size, coded)
@@ -533,6 +538,7 @@ func (n *Node) persistClockCeiling(ctx context.Context, ceiling hlc.Stamp) error
 // Start connects the node to its peers and starts its background work.
 func (n *Node) Start() {
 	n.cluster.Start(n.endpoint, n.registers)
+	n.losses.Start(n.group)
 	n.transport.Start()
 	n.endpoint.Start()
 	n.tables.Start()

@@ -540,7 +540,7 @@ func (sim *simulation) verifyAfterHealing() error {
 		return err
 	}
 	steps := []func() error{sim.awaitExpiration, sim.checkIntegrity, sim.awaitUsageAndEvents, sim.awaitLateWebhook,
-		sim.awaitReplication, sim.checkRetentionsExpire, sim.checkErasure}
+		sim.awaitReplication, sim.checkRetentionsExpire, sim.checkErasure, sim.awaitNoLossReported}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err

@@ -184,6 +184,9 @@ func (d *disasterRun) checkService(ctx context.Context) error {
 		d.readKeys(b.client, reads, slices.Sorted(maps.Keys(b.rows)))
 		d.Violations = append(d.Violations, check.SurvivorsServe(reads, b.rows, d.unsettled)...)
 		d.checkListing(b.client, reads)
+		if err := d.checkLossReported(ctx, reads); err != nil {
+			return err
+		}
 	}
 	d.checkItems(ctx)
 	if len(d.Violations) > 0 {

@@ -11,6 +11,8 @@ import (
 const (
 	// NotSalvaged means that the survivors do not serve data that is on their disks.
 	NotSalvaged ViolationKind = "surviving data not served"
+	// WrongHealth means that a status hides a loss that a client has been told of, or reports one falsely.
+	WrongHealth ViolationKind = "status is wrong about lost data"
 	// ServedWithoutQuorum means that a minority served a request before the other nodes were declared lost.
 	ServedWithoutQuorum ViolationKind = "served without a quorum"
 )

@@ -188,6 +188,7 @@ func TestClientsCleanUpAfterLoss(t *testing.T) {
 		c.expectLost("lost object "+older, "lost object "+current, "lost object /photos/plain-content",
 			"lost object /photos/block-list", "lost object /photos/block", "lost item /photos/p/overwritten",
 			"lost item /photos/p/deleted")
+		w.mustRun(t, time.Minute) // the status includes the other replicas, which examine their rows later
 		kinds := c.warningKinds()
 		if !slices.Contains(kinds, "rows-lost") || slices.Contains(kinds, "rows-unreadable") {
 			t.Errorf("warnings %q", kinds)

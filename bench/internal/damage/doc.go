@@ -3,8 +3,9 @@
 //
 //  1. Do no harm. Starting a node and leaving it running never reduces what granary salvage can recover from
 //     its directories and snapshots.
-//  2. Tell the truth. Every acknowledged object reads correctly, or the damage has been reported. The status
-//     is not healthy while the node knows of damage or cannot store an object.
+//  2. Tell the truth. Every acknowledged object reads correctly, or the damage has been reported. No node's status
+//     is healthy while any node knows of damage or cannot store an object. A failed read counts as knowledge, and
+//     so does a start without some block files or packs.
 //  3. Name a remedy that works. After an operator has followed the advice of the refusals and warnings, the
 //     cluster is healthy and serves every object that salvage found before the start.
 //  4. Come back unaided if nothing is lost. A late file system is taken when it appears, a read-only or full

@@ -50,6 +50,7 @@ type damageKind struct {
 
 // The kinds of damage that the rules treat specially.
 const (
+	damageMissing   = "missing"
 	damageOlder     = "older"
 	damageReadOnly  = "read-only"
 	damageFull      = "full"
@@ -67,7 +68,8 @@ const (
 )
 
 var damageKinds = []damageKind{
-	{name: "missing", apply: func(v *victim) error { return errors.Join(v.detachMounts(), os.RemoveAll(v.path)) }},
+	{name: damageMissing,
+		apply: func(v *victim) error { return errors.Join(v.detachMounts(), os.RemoveAll(v.path)) }},
 	{name: "empty", obstacle: needsContent, apply: makeEmpty},
 	{name: "truncated", obstacle: needsBytes, apply: truncate},
 	{name: "flipped-bit", obstacle: needsBytes, apply: flipBit},

@@ -89,12 +89,12 @@ func (t *trial) run(ctx context.Context) error {
 	if err := t.copyTemplate(t.template); err != nil {
 		return err
 	}
-	steps := []func(context.Context) error{t.applyDamage, t.startNodes}
+	steps := []func(context.Context) error{t.applyDamage, t.startNodes, t.checkVanishedBlocks}
 	if t.kind.live {
 		steps = []func(context.Context) error{t.startBeforeDamage, t.applyDamage, t.watchLiveDamage}
 	}
-	steps = append(steps, t.leaveRunning, t.checkLinkedPacks, t.checkUnaidedRecovery, t.checkTruth, t.checkNoHarm,
-		t.followAdvice, t.checkForeignFiles, t.checkLiveProbes, t.checkDeferredErasure)
+	steps = append(steps, t.checkFailedReads, t.leaveRunning, t.checkLinkedPacks, t.checkUnaidedRecovery, t.checkTruth,
+		t.checkNoHarm, t.followAdvice, t.checkForeignFiles, t.checkLiveProbes, t.checkDeferredErasure)
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
@@ -326,6 +326,48 @@ func (t *trial) checkServed(ctx context.Context, m *machine) error {
 	return r.firstError()
 }
 
+// checkNoneHealthy returns an error if any node called the cluster healthy at the last poll.
+func (t *trial) checkNoneHealthy() error {
+	if i := slices.IndexFunc(t.machines, (*machine).isHealthy); i >= 0 {
+		return fmt.Errorf("%s says that the cluster is healthy", t.machines[i].Name)
+	}
+	return nil
+}
+
+// checkVanishedBlocks checks that the start alone, without a read or a scrub, reveals the loss of files with blocks.
+func (t *trial) checkVanishedBlocks(ctx context.Context) error {
+	lost := acknowledged.current().notIn(t.required)
+	if t.cell.Damage != damageMissing || !holdsOnlyBlocks.MatchString(t.cell.Target) || len(lost) == 0 {
+		return nil
+	}
+	if err := t.await(ctx, patience, t.checkNoneHealthy); err != nil {
+		t.violate(2, "%v after a start without the blocks of %s", err, describeNames(lost))
+	}
+	return nil
+}
+
+// checkFailedReads checks that a failed read alone, without a scrub or a verification, reaches every node's status.
+func (t *trial) checkFailedReads(ctx context.Context) error {
+	m := t.damaged[0]
+	if len(acknowledged.current().notIn(t.required)) == 0 {
+		return nil
+	}
+	err := t.await(ctx, patience, func() error {
+		claim := t.checkNoneHealthy()
+		if claim == nil || !m.isReady() {
+			return nil
+		}
+		if r, _ := readObjects(ctx, m.client); r.firstError() != nil { // checkTruth judges the content
+			return fmt.Errorf("%w, but %w", claim, r.firstError())
+		}
+		return nil
+	})
+	if err != nil {
+		t.violate(2, "%v", err)
+	}
+	return nil
+}
+
 // checkTruth checks rule 2.
 func (t *trial) checkTruth(ctx context.Context) error {
 	m := t.damaged[0]
@@ -359,13 +401,14 @@ func (t *trial) checkTruth(ctx context.Context) error {
 		}
 		fault = errors.Join(fault, r.firstError(), t.pollNodes(ctx))
 		t.served = r.answers
-		if t.recovered = fault == nil && len(acknowledged.notIn(r.answers)) == 0; !m.isHealthy() {
+		t.recovered = fault == nil && len(acknowledged.notIn(r.answers)) == 0
+		if t.checkNoneHealthy() == nil {
 			return nil
 		}
 		return fault
 	})
 	if err != nil {
-		t.violate(2, "%s says that it is healthy, but %v", m.Name, err)
+		t.violate(2, "%v, but on %s %v", t.checkNoneHealthy(), m.Name, err)
 	}
 	t.logState()
 	t.checkMessages(r)

@@ -61,7 +61,7 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 		Env:     n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Keys: n.Keys, ProcessInfo: c.ProcessInfo,
 		Ready: c.Ready, Blocks: n.Blocks, Tables: n.Tables, Usage: n.Usage, Webhooks: n.Webhooks,
 		Replicator: n.Replicator, Health: n.Health, Verifier: n.Verifier, Alerts: n.Alerts, Merger: n.Merger,
-		Pause: n.Pause, Backups: n.Backups, PolicyScan: n.PolicyScan,
+		Pause: n.Pause, Backups: n.Backups, PolicyScan: n.PolicyScan, Losses: n.Losses,
 		GarbageBytes: n.GarbageBytes, Jobs: n.Jobs, Console: c.Console, Delays: s.lock, BucketInfo: s.buckets,
 		Passwords: n.Passwords,
 	}

@@ -54,6 +54,8 @@ type Config struct {
 	Endpoint *rpc.Endpoint
 	// CheckRepairLimits fails if the capacity or the disk has no room for the rows of other replicas.
 	CheckRepairLimits func() error
+	// ListDataFaults supplies that part of this node's report.
+	ListDataFaults func() (DataFaults, error)
 	// OnMeasure is called after each periodic measurement, and must not block.
 	OnMeasure func()
 }
@@ -216,6 +218,12 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	if disks := m.failedDisks.Load(); disks != nil && m.Cluster.RequireFeature(featureDiskReports) == nil {
 		r.FailedDisks = *disks
 	}
+	if m.Cluster.RequireFeature(featureDataFaults) == nil {
+		if r.Faults, err = m.ListDataFaults(); err != nil {
+			return nil, err
+		}
+	}
+
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.Forwarder.Backlog()
 	r.Trimming = m.Repair.TrimBacklog()

@@ -118,6 +118,8 @@ type nodeReport struct {
 	AssertionFailures int64 `cbor:"25,keyasint,omitempty"`
 	// Unreferenced is the number of blocks that await their removal, because they were deleted or have moved away.
 	Unreferenced int64 `cbor:"30,keyasint,omitempty"`
+	// Faults is the node's evidence of unreadable data.
+	Faults DataFaults `cbor:"36,keyasint,omitzero"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }

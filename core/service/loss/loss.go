@@ -4,6 +4,8 @@
 // keys, which remain readable. A verification of all objects then finds those whose blocks or content are missing.
 // Both proceed in pages, so neither the node nor the caller has to hold the whole list.
 //
+// A Tracker remembers the losses that requests and jobs come across, for the status; see DESIGN.md.
+//
 // This package is not public API, and may change at any time.
 package loss
 
@@ -76,6 +78,7 @@ type Inventory struct {
 	Inspector *inspect.Inspector
 	Items     *k2v.Store
 	Verifier  *verify.Verifier
+	Tracker   *Tracker
 	// IsBlockLost reports whether every member has searched all its disks for a block in vain.
 	IsBlockLost func(context.Context, block.Hash) bool
 }
@@ -127,7 +130,7 @@ type DiscardResult struct {
 }
 
 // Discard discards this node's rows that are beyond repair, from a cursor on, for a few seconds. It ignores the object
-// locks that they may hold.
+// locks that they may hold. The last step also ends the warning about the lost objects that this node has found.
 //
 // Errors: as List. Some rows may have been discarded, and the call can be repeated.
 func (inv *Inventory) Discard(ctx context.Context, text string) (result DiscardResult, err error) {
@@ -150,6 +153,8 @@ func (inv *Inventory) Discard(ctx context.Context, text string) (result DiscardR
 	}
 	if next != nil {
 		result.Next = cursor{row: next}.String()
+	} else if err == nil {
+		inv.Tracker.forgetObjects()
 	}
 	return result, err
 }

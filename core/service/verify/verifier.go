@@ -58,6 +58,8 @@ type Config struct {
 	Blocks    *block.Store
 	Endpoint  *rpc.Endpoint
 	Jobs      *job.Registry
+	// OnSuspectedLoss is called for each unreadable object, long before the report is complete. It must not block.
+	OnSuspectedLoss func(object.SuspectedLoss)
 }
 
 // Verifier runs a node's verifications and serves the inspection requests of other nodes. It is safe for

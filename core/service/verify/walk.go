@@ -236,6 +236,14 @@ func (vf *verification) addObjectToReport(o *pendingObject) {
 		vf.Report.Changed++
 		return
 	}
+	if o.firstLoss != nil && !o.firstLoss.Unanswered {
+		suspect := object.SuspectedLoss{Bucket: vf.At.ID, Key: o.Key, Version: o.Version, ID: o.ID}
+		if o.firstLoss.Block != nil {
+			suspect.Block = *o.firstLoss.Block
+		}
+		vf.OnSuspectedLoss(suspect)
+	}
+
 	found := ObjectRedundancy{Bucket: vf.At.Name, Key: string(o.Key), Redundancy: o.redundancy}
 	if o.Version != object.NullVersion {
 		found.Version = o.Version

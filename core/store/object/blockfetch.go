@@ -3,7 +3,6 @@ package object
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"granary/core/internal/lib/timing"
 	"granary/core/rt"
@@ -56,7 +55,7 @@ func (f *blockFetcher) readBlock(ctx context.Context, h block.Hash, size int64,
 	missing := errors.Is(err, block.ErrNotFound) || errors.Is(err, block.ErrCorrupt) ||
 		errors.Is(err, block.ErrTooFewFragments)
 	if missing && f.isBlockLost != nil && f.isBlockLost(ctx, h) {
-		err = fmt.Errorf("block %v: %w", h, block.ErrLost)
+		err = lostBlockError{h}
 	}
 	return buf, err
 }

@@ -104,6 +104,7 @@ func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptio
 	o.version = v
 	if err = o.version.DecryptChecksums(b, k, opts.SSEC); err == nil {
 		err = o.awaitFirstContent(ctx, f, opts)
+		o.reportIfLost(err)
 	}
 	if err == nil && v.Inline {
 		o.payload, err = o.decryptBlock(model.BlockPosition{Owner: block.Owner(v.ID)}, o.payload)

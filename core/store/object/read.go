@@ -66,6 +66,7 @@ func (o *Object) addCacheEntry(id model.SegmentID) *rt.Future[[]byte] {
 func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id model.SegmentID) ([]byte, error) {
 	sort := model.ContentSortKey([]byte(o.key), id.Owner, id.Number)
 	row, err := s.readContentRow(ctx, o.bucket, o.key, sort, o.nearestLists)
+	o.reportIfLost(err)
 	return row.Hashes, err
 }
 
@@ -96,8 +97,12 @@ func (s *Store) readContentRow(ctx context.Context, b bucket.BucketID, k Key, so
 			return row, err
 		}
 		if !f.AwaitReply(ctx) {
+			cause := errContentMissing
+			if f.AllReplied() {
+				cause = errContentNowhere
+			}
 			return row, &quorum.Error{Op: "read", Subject: subject, Need: 1, Of: f.ReplicaCount(),
-				Causes: []quorum.ReplicaCause{{Node: "every replica that responded", Err: errContentMissing}}}
+				Causes: []quorum.ReplicaCause{{Node: "every replica that responded", Err: cause}}}
 		}
 	}
 }
@@ -258,6 +263,7 @@ func (r *blockReader) loadNextBlock() error {
 	head := r.ahead[0]
 	buf, err := head.block.await(r.ctx)
 	if err != nil {
+		r.o.reportIfLost(err)
 		return err
 	}
 

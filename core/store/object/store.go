@@ -62,6 +62,8 @@ type Config struct {
 	CheckContentFits func(pk []byte) error
 	// IsBlockLost, if not nil, reports whether every member has searched all its disks for a block in vain.
 	IsBlockLost func(context.Context, block.Hash) bool
+	// OnSuspectedLoss, if not nil, is called when a read finds content on no node. It must not block.
+	OnSuspectedLoss func(SuspectedLoss)
 }
 
 // Store gives a node access to all objects in the cluster. It coordinates requests with the replicas of each
@@ -98,6 +100,8 @@ type sharedState struct {
 	blockSize   int64
 	partSizeMin int64
 	readMax     time.Duration // the longest time for which garbage collection spares the blocks of a read
+
+	onSuspectedLoss func(SuspectedLoss) // may be nil
 }
 
 // copiesMax is the number of copies that may stream content through a node concurrently. A copy holds read
@@ -153,6 +157,7 @@ func New(c Config) *Store {
 	c.Tables.RegisterPruner(model.QueryNextVersion, func(f *table.FetchResult) {
 		table.PruneRows(f, s.rows.Versions, func([]byte) bool { return false })
 	})
+	s.onSuspectedLoss = c.OnSuspectedLoss
 	return s
 }
 

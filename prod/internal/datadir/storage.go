@@ -153,6 +153,7 @@ func (st *Storage) FillNodeConfig(c *node.Config) {
 	c.CheckFreeSpace, c.CheckRepairSpace = st.space.Check, st.space.CheckRepair
 	c.DataDirWatchdog = st.samplers.dataDirWatchdog
 	c.KeepUnreferenced = st.hold.isActive
+	c.MetadataFaults = st.metadataFaults.Load
 	c.Program, c.RecordLevel = st.programInfo(), st.dir.raiseLevel
 }
 

@@ -155,6 +155,9 @@ func (r *runner) headObject(op *Op) {
 func (r *runner) recordRead(op *Op, i int, ans response, v *contentVerifier) {
 	rec := &r.h.Ops[i]
 	rec.Note = strings.TrimSpace(rec.Note + " " + ans.name)
+	if ans.Response != nil && ans.Status == http.StatusInternalServerError {
+		rec.Note += " " + errorCode(ans.xmlBody)
+	}
 	outcome := check.Failed
 	switch {
 	case ans.Response == nil:

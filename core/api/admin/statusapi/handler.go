@@ -18,6 +18,7 @@ import (
 	"granary/core/rt"
 	"granary/core/service/alert"
 	"granary/core/service/health"
+	"granary/core/service/loss"
 	"granary/core/service/replication"
 	"granary/core/service/verify"
 	"granary/core/store/block/repair"
@@ -40,6 +41,7 @@ type Handler struct {
 	Replicator   *replication.Worker
 	Health       *health.Monitor
 	Verifier     *verify.Verifier
+	Losses       *loss.Inventory
 	Alerts       *alert.Worker
 	Merger       *merge.Merger
 	Pause        *pause.Gate

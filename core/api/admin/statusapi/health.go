@@ -56,9 +56,9 @@ func summarizeHealth(s Status) Health {
 		return slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Kind == kind })
 	}
 	add(warns("blocks-unavailable"), "some objects have blocks that are on no reachable node")
-	add(warns("objects-unreadable"), "a verification found unreadable objects")
+	add(warns("objects-unreadable"), "some objects are unreadable")
 	add(warns("rows-lost"), "some metadata is lost")
-	add(warns("metadata-damaged"), "the metadata of this node is damaged")
+	add(warns("metadata-damaged") || warns("rows-unreadable"), "the metadata of a node is damaged")
 	add(warns("rows-unsupported") || warns("document-unsupported"), "some metadata has an unsupported format")
 
 	addNodes := func(one, many string, match func(Node) bool) {

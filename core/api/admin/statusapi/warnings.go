@@ -27,6 +27,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 	if s.Space != nil {
 		list = slices.Concat(list, spaceWarnings(c, s.Space.Nodes), h.handoverWarnings(ctx, c),
 			s.Integrity.unreadableWarnings())
+		list = h.appendPeerFaults(ctx, list, c)
 	}
 	list = append(list, h.reclaimWarnings(f, c)...)
 	list = append(list, h.backupWarnings()...)
@@ -42,12 +43,9 @@ func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health
 	list = append(list, bugWarnings("this node", h.Env.PanicCount(), h.Env.AssertionFailures())...)
 	list = append(list, dateWarnings(c.Date)...)
 	list = append(list, guessingWarnings(h.Passwords.RecentFailures())...)
-	lost, err := h.Blocks.CountUnavailable()
-	list.AddIf(lost > 0, "blocks-unavailable", "", "%d blocks that objects need are on no reachable node: "+
-		"bring any offline node or disk back online; otherwise upload or delete the objects that granary block "+
-		"lost lists", lost)
-	list = slices.Concat(list, h.scrubWarnings(), h.garbageWarnings(f, c), recoveryWarnings(h.Buckets.Recoveries()),
-		certificateWarnings(f.Certificates, h.Env.Wall()))
+	lost, err := h.lossWarnings()
+	list = slices.Concat(list, lost, h.scrubWarnings(), h.garbageWarnings(f, c),
+		recoveryWarnings(h.Buckets.Recoveries()), certificateWarnings(f.Certificates, h.Env.Wall()))
 	return list.ObservedBy(h.Env.Self().String()), err
 }
 

@@ -19,6 +19,7 @@ const (
 	UsageHistory    = "\x01health/usage-history"
 	K2VClock        = "\x01k2v/clock"
 	LifecycleCursor = "\x01lifecycle/cursor"
+	LossEvidence    = "\x01loss/evidence"
 	ClockCeiling    = "\x01node/clock-ceiling"
 	CommitCount     = "\x01node/commits"
 	StoreFormat     = "\x01node/format"

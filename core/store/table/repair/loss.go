@@ -28,6 +28,32 @@ const (
 // few thousand of them.
 func (r *Repairer) CountLostRows() int { return r.unreadable.lostCount() }
 
+// DamageObserver receives the local keys of damaged rows. Its methods must not block.
+type DamageObserver interface {
+	// ReportLostRow is called each time that a row is found to be beyond repair.
+	ReportLostRow(key []byte)
+	// ReportIncompleteRow is called when the scrub finds that a row has lost a part, which other replicas may have.
+	ReportIncompleteRow(key []byte)
+}
+
+// SetDamageObserver must be called before the node starts.
+func (r *Repairer) SetDamageObserver(o DamageObserver) { r.observer = o }
+
+// HasRowsAwaitingRepair reports whether there are unreadable rows that are not known to be beyond repair.
+func (r *Repairer) HasRowsAwaitingRepair() bool {
+	waiting, _ := r.unreadable.peek()
+	return waiting.key != nil
+}
+
+// QueueIfUnreadable reports whether the local row at a key fails its checksum, and if so ensures that it is queued.
+func (r *Repairer) QueueIfUnreadable(key []byte) (unreadable bool, err error) {
+	unreadable, err = r.isStillUnreadable(key)
+	if unreadable {
+		r.unreadable.add(key)
+	}
+	return unreadable, err
+}
+
 // isStillUnreadable reports whether a local row exists and fails its checksum. It does not queue the row.
 func (r *Repairer) isStillUnreadable(key []byte) (unreadable bool, err error) {
 	err = r.store.View(func(snap kv.Reader) error {

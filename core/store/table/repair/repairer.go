@@ -60,7 +60,8 @@ type Repairer struct {
 	hints            *rt.Semaphore // limits the hint RPCs in flight
 	unreadable       *UnreadableQueue
 	scrub            *rowScrubber
-	lastClockWarning atomic.Int64 // Env.Now reading at the last warning from ReportFutureStamp
+	observer         DamageObserver // may be nil
+	lastClockWarning atomic.Int64   // Env.Now reading at the last warning from ReportFutureStamp
 }
 
 // New returns a node's Repairer and registers its RPC handlers with the endpoint.

@@ -261,6 +261,11 @@ func (rs *rowScrubber) correctPartMismatches(ctx context.Context, from, next []b
 		missing += incomplete
 		rs.r.env.Count("table_part_mismatches_total", float64(incomplete+abandoned))
 	}
+	for _, key := range keys {
+		if s, _, err := rs.r.rows.Registry().ParseKey(key); err == nil && !s.Derived() && rs.r.observer != nil {
+			rs.r.observer.ReportIncompleteRow(key)
+		}
+	}
 	rs.r.env.Sometimes("scrub found a row without its content", missing > 0)
 	if missing > 0 {
 		rs.r.env.Warn("rows lack their content, which is fetched if another replica has it: "+

@@ -52,6 +52,9 @@ func (r *Repairer) finishAttempt(key []byte, loss replica.Loss, err error) {
 	if r.unreadable.finishAttempt(key, loss, err) {
 		r.StartScrub()
 	}
+	if loss != replica.NoLoss && r.observer != nil {
+		r.observer.ReportLostRow(key)
+	}
 }
 
 // locateRow returns the table, the address and the replica sets of the row at a local key.

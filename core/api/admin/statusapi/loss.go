@@ -1,0 +1,65 @@
+package statusapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"granary/core/api/admin/internal/members"
+	"granary/core/cluster/membership"
+	"granary/core/service/health"
+)
+
+// unavailableCountMax is the number of unavailable blocks at which the status stops counting.
+const unavailableCountMax = 10_000
+
+const lostObjectsText = "has found objects whose content is on no node: granary lost list names them; restore or " +
+	"delete them, and run granary verify --full if this warning then persists"
+
+// lossWarnings returns warnings about the blocks and objects that this node has found on no node.
+func (h *Handler) lossWarnings() (list health.Warnings, err error) {
+	limit := h.Env.BatchLimit("status: unavailable blocks counted", unavailableCountMax)
+	unavailable, err := h.Blocks.CountUnavailableUpTo(limit)
+	count := fmt.Sprint(unavailable)
+	if unavailable == limit {
+		count = "at least " + count
+	}
+	list.AddIf(unavailable > 0, "blocks-unavailable", "", "%s blocks that objects need are on no reachable node: "+
+		"bring any offline node or disk back online; otherwise upload or delete the objects that granary block "+
+		"lost lists", count)
+	list.AddIf(h.Losses.Tracker.HasLostObjects(), "objects-unreadable", "", "this node %s", lostObjectsText)
+	return list, err
+}
+
+// appendPeerFaults adds the unreadable data that other nodes report. All replicas usually report the same loss, so it
+// skips the kinds of warning that the list already has.
+func (h *Handler) appendPeerFaults(ctx context.Context, list health.Warnings, c membership.Status) health.Warnings {
+	survey, err := h.Health.Survey(ctx)
+	if err != nil {
+		return list // the request has ended, or the node has left the cluster
+	}
+	for _, n := range c.Nodes {
+		if n.ID == h.Env.Self() {
+			continue
+		}
+		for _, w := range describeFaults(members.DisplayName(n), survey.DataFaults(n.ID)).ObservedBy(n.ID.String()) {
+			if !slices.ContainsFunc(list, func(known health.Warning) bool { return known.Kind == w.Kind }) {
+				list = append(list, w)
+			}
+		}
+	}
+	return list
+}
+
+func describeFaults(node string, f health.DataFaults) (list health.Warnings) {
+	const remedy = ": run granary status on that node for advice"
+	list.AddIf(f.BlocksUnavailable, "blocks-unavailable", "", "node %s finds blocks that objects need on no "+
+		"reachable node: bring any offline node or disk back online; otherwise upload or delete the objects that "+
+		"granary lost list names", node)
+	list.AddIf(f.ObjectsLost, "objects-unreadable", "", "node %s %s", node, lostObjectsText)
+	list.AddIf(f.RowsLost, "rows-lost", "", "no replica can repair some rows of node %s"+remedy, node)
+	list.AddIf(f.RowsUnreadable, "rows-unreadable", "", "rows of node %s fail their checksum"+remedy, node)
+	list.AddIf(f.RowsUnsupported, "rows-unsupported", "", "node %s has rows in an unsupported format"+remedy, node)
+	list.AddIf(f.MetadataDamaged, "metadata-damaged", "", "the metadata store of node %s is damaged"+remedy, node)
+	return list
+}

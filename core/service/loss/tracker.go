@@ -1,0 +1,284 @@
+package loss
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/internal/store/object/inspect"
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
+	"granary/core/rt"
+	"granary/core/service/verify"
+	"granary/core/store/object"
+	"granary/core/store/table"
+)
+
+const (
+	// trackedMax limits the number of suspected losses that a Tracker holds, and also that of the confirmed ones.
+	trackedMax = 64
+	// reviewInterval is how often the evidence is examined while there is any. reviewPause is the shortest time
+	// between two reviews, however many requests fail.
+	reviewInterval = 10 * time.Second
+	reviewPause    = time.Second
+)
+
+// featureStoredEvidence lets a node keep the evidence of a loss across restarts.
+const featureStoredEvidence membership.Feature = 4
+
+var (
+	keyEvidence  = []byte(keyspace.LossEvidence)
+	kindEvidence = codec.Register(0x8f, 1, "loss evidence")
+)
+
+// evidence is the persistent state of a Tracker.
+type evidence struct {
+	Objects []object.SuspectedLoss `cbor:"1,keyasint,omitempty"` // confirmed losses
+	// Overflowed is set if there may be more than those. It stays set until all data has been verified again, that is,
+	// until the latest complete verification is no longer the one that ended at LastVerified, in Unix milliseconds.
+	Overflowed   bool  `cbor:"2,keyasint,omitempty"`
+	LastVerified int64 `cbor:"3,keyasint,omitempty"`
+	// Row is the local key of one row that is beyond repair. After a restart, it keeps the warning up while the row
+	// scrub finds the others again.
+	Row []byte `cbor:"4,keyasint,omitempty"`
+}
+
+func (e evidence) isEmpty() bool { return len(e.Objects) == 0 && !e.Overflowed && e.Row == nil }
+
+// TrackerConfig holds the dependencies of a Tracker. All fields are required.
+type TrackerConfig struct {
+	Env            rt.Env
+	KV             kv.Store
+	Tables         *table.Tables
+	Objects        *object.Store
+	Inspector      *inspect.Inspector
+	Verifier       *verify.Verifier
+	RequireFeature func(membership.Feature) error
+}
+
+// Tracker keeps the evidence of the losses that no durable repair queue records, until the data is readable again or
+// deleted. It is safe for concurrent use.
+type Tracker struct {
+	TrackerConfig
+	wakeup rt.Waiter
+	saved  []byte // the stored record; only the tracker's task uses it
+
+	lock     rt.Locker
+	evidence evidence
+	suspects []object.SuspectedLoss // not confirmed yet; only the tracker's task removes elements
+	dropped  bool                   // a loss has not fit since the last review
+}
+
+// NewTracker returns a node's Tracker, and subscribes it to the findings of row repair.
+func NewTracker(c TrackerConfig) *Tracker {
+	t := &Tracker{TrackerConfig: c, wakeup: c.Env.NewWaiter(), lock: c.Env.NewLock()}
+	c.Tables.Repairer.SetDamageObserver(t)
+	return t
+}
+
+// Start loads the stored evidence, and reviews it in a task of g. It must be called before any loss is reported.
+func (t *Tracker) Start(g *rt.Group) {
+	err := t.KV.View(func(r kv.Reader) error { t.saved = bytes.Clone(r.Get(keyEvidence)); return nil })
+	if t.saved != nil {
+		t.evidence, err = codec.Load[evidence](t.saved, kindEvidence)
+	}
+	if err != nil {
+		t.Env.Error("cannot read the record of lost data: run granary verify --full", "err", err)
+	}
+	g.Keep("loss tracker", t.runReviews)
+}
+
+// HasLostObjects reports whether this node knows of objects whose content is on no node.
+func (t *Tracker) HasLostObjects() bool {
+	e := t.copyEvidence()
+	return len(e.Objects) > 0 || e.Overflowed
+}
+
+// ReportSuspect has a suspected loss examined soon. It does not block.
+func (t *Tracker) ReportSuspect(l object.SuspectedLoss) {
+	t.lock.Lock()
+	if !slices.Contains(t.evidence.Objects, l) {
+		t.addLocked(&t.suspects, l)
+	}
+	t.lock.Unlock()
+	t.wakeup.Unpark()
+}
+
+func (t *Tracker) addLocked(list *[]object.SuspectedLoss, l object.SuspectedLoss) {
+	switch {
+	case slices.Contains(*list, l):
+	case len(*list) < trackedMax:
+		*list = append(*list, l)
+	default:
+		t.dropped = true
+	}
+}
+
+// ReportIncompleteRow implements repair.DamageObserver.
+func (t *Tracker) ReportIncompleteRow(key []byte) {
+	schema, at, err := t.Tables.Store.Registry().ParseKey(key)
+	if err != nil {
+		return
+	}
+	id, _, _ := schema.Describe()
+	if s, ok, err := t.Inspector.SubjectOfRow(id, at); err == nil && ok && !s.Upload {
+		t.ReportSuspect(object.SuspectedLoss{Bucket: s.Bucket, Key: s.Key, Version: s.Version})
+	}
+}
+
+// ReportLostRow implements repair.DamageObserver.
+func (t *Tracker) ReportLostRow(key []byte) {
+	if t.copyEvidence().Row == nil {
+		t.updateEvidence(func(e *evidence) { e.Row = key })
+		t.wakeup.Unpark()
+	}
+}
+
+// forgetObjects gives up the lost objects, until they are found again.
+func (t *Tracker) forgetObjects() {
+	t.updateEvidence(func(e *evidence) { *e = evidence{Row: e.Row} })
+	t.wakeup.Unpark()
+}
+
+func (t *Tracker) copyEvidence() evidence {
+	t.lock.Lock()
+	defer t.lock.Unlock()
+	e := t.evidence
+	e.Objects = slices.Clone(e.Objects)
+	return e
+}
+
+func (t *Tracker) updateEvidence(update func(*evidence)) {
+	t.lock.Lock()
+	defer t.lock.Unlock()
+	update(&t.evidence)
+}
+
+func (t *Tracker) runReviews(ctx context.Context) error {
+	for {
+		err := errors.Join(t.reviewRow(), t.dropResolved(ctx), t.confirmSuspects(ctx), t.reviewOverflow(),
+			t.saveEvidence(ctx))
+		if err != nil {
+			t.Env.Debug("the review of lost data is incomplete", "err", err)
+		}
+		if err == nil && t.copyEvidence().isEmpty() {
+			_ = t.wakeup.Park(ctx)
+		} else if t.Env.Sleep(ctx, reviewPause) == nil {
+			_ = t.wakeup.ParkFor(ctx, reviewInterval-reviewPause)
+		}
+		if ctx.Err() != nil {
+			return nil
+		}
+	}
+}
+
+// reviewRow queues the remembered row for repair again, or forgets it if it is no longer unreadable.
+func (t *Tracker) reviewRow() error {
+	key := t.copyEvidence().Row
+	if key == nil {
+		return nil
+	}
+	unreadable, err := t.Tables.Repairer.QueueIfUnreadable(key)
+	if err == nil && !unreadable {
+		t.updateEvidence(func(e *evidence) { e.Row = nil })
+	}
+	return err
+}
+
+// dropResolved forgets the objects that are no longer lost. It stops at the first that is, since one suffices for the
+// warning.
+func (t *Tracker) dropResolved(ctx context.Context) error {
+	for _, l := range t.copyEvidence().Objects {
+		if lost, err := t.Objects.ConfirmLoss(ctx, l); lost || err != nil {
+			return err
+		}
+		t.updateEvidence(func(e *evidence) {
+			e.Objects = slices.DeleteFunc(e.Objects, func(other object.SuspectedLoss) bool { return other == l })
+		})
+	}
+	return nil
+}
+
+// confirmSuspects turns the suspected losses into evidence, or drops them. It stops at one that cannot be decided now,
+// and moves it behind the others.
+func (t *Tracker) confirmSuspects(ctx context.Context) error {
+	t.lock.Lock()
+	suspects := slices.Clone(t.suspects)
+	t.lock.Unlock()
+
+	for _, l := range suspects {
+		lost, err := t.Objects.ConfirmLoss(ctx, l)
+		t.lock.Lock()
+		t.suspects = slices.Delete(t.suspects, 0, 1)
+		if err != nil {
+			t.suspects = append(t.suspects, l)
+		} else if lost {
+			t.addLocked(&t.evidence.Objects, l)
+		}
+		t.lock.Unlock()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reviewOverflow updates evidence.Overflowed. Dropped suspects count only if another one has been confirmed.
+func (t *Tracker) reviewOverflow() error {
+	t.lock.Lock()
+	overflows, overflowed := t.dropped && len(t.evidence.Objects) > 0, t.evidence.Overflowed
+	t.dropped = false
+	t.lock.Unlock()
+	if !overflows && !overflowed {
+		return nil
+	}
+
+	var verified int64
+	_, complete, err := t.Verifier.LatestReports()
+	if complete != nil {
+		verified = complete.Ended.UnixMilli()
+	}
+	t.updateEvidence(func(e *evidence) {
+		if overflows || complete != nil && verified != e.LastVerified {
+			e.Overflowed, e.LastVerified = overflows, verified
+		}
+	})
+	return err
+}
+
+// saveEvidence stores the evidence if it has changed.
+func (t *Tracker) saveEvidence(ctx context.Context) (err error) {
+	var raw []byte
+	if e := t.copyEvidence(); !e.isEmpty() && t.RequireFeature(featureStoredEvidence) == nil {
+		raw, err = codec.Seal(kindEvidence, 1, e)
+	}
+	if err != nil || bytes.Equal(raw, t.saved) {
+		return err
+	}
+	err = t.KV.Update(ctx, func(w kv.Writer) error {
+		if raw == nil {
+			w.Delete(keyEvidence)
+		} else {
+			w.Put(keyEvidence, raw)
+		}
+		return nil
+	})
+	if err == nil {
+		t.saved = raw
+	}
+	return err
+}
+
+// CheckRecord validates this package's record in the metadata store during an offline check. known is false for
+// records of other packages.
+func CheckRecord(key, value []byte) (known bool, err error) {
+	known = bytes.Equal(key, keyEvidence)
+	if known {
+		_, err = codec.Load[evidence](value, kindEvidence)
+	}
+	return known, err
+}
