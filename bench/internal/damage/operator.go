@@ -29,6 +29,9 @@ type operator struct {
 
 var commandLine = regexp.MustCompile(`(?m)^  granary (.*)$`)
 
+// disasterCommand matches the commands that a refusal names for the case that the other replicas are damaged too.
+var disasterCommand = regexp.MustCompile("`granary ([^`]*)`")
+
 // obstacleCodes are the refusals and warnings whose remedy is to free space, or to fix a mount, permissions or
 // the list of disks.
 var obstacleCodes = []string{"permission-denied", "data-dir-read-only", "data-dir-full", "upgrade-snapshot-failed",
@@ -162,7 +165,14 @@ func (t *trial) runCommand(ctx context.Context, m *machine, args ...string) (str
 // runCommandLines runs the commands of a refusal in order, and then starts the node unless they have.
 func (t *trial) runCommandLines(ctx context.Context, a advice) error {
 	m := a.machine
-	for _, line := range commandLine.FindAllStringSubmatch(a.text, -1) {
+	lines := commandLine.FindAllStringSubmatch(a.text, -1)
+	if t.cell.Scope != oneOfThree {
+		if strings.Contains(a.text, "` instead of the commands below") {
+			lines = nil
+		}
+		lines = append(disasterCommand.FindAllStringSubmatch(a.text, -1), lines...)
+	}
+	for _, line := range lines {
 		var err error
 		switch args := strings.Fields(line[1]); args[0] {
 		case "init", "join":
@@ -173,9 +183,7 @@ func (t *trial) runCommandLines(ctx context.Context, a advice) error {
 			_, err = t.runCheck(ctx, m)
 			return err
 		case "salvage":
-			if t.cell.Scope != oneOfThree || !strings.Contains(a.text, "Skip this step") {
-				err = t.runSalvage(ctx, m, args)
-			}
+			err = t.runSalvage(ctx, m, args)
 		default:
 			_, err = t.runCommand(ctx, m, args...)
 		}

@@ -1,29 +1,93 @@
 package datadir
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
 )
 
+// ErrUnsuitableCopy means that a new node cannot use the copy of another node's block disk.
+var ErrUnsuitableCopy = errors.New("this disk cannot fill a new node")
+
 // AdoptDisk makes a configured block directory a disk of the stopped node, whatever the disk's DISK file and the data
 // directory's records of disks say. It suits an empty replacement too. No block is changed, and AdoptDisk can be
 // repeated after a crash. If the disk has blocks that may be another node's, it begins a recovery hold.
 //
-// Errors: path is not configured, ErrNotDataDir, or those of diskfs.Adopt.
-func (in *Inspection) AdoptDisk(path string) error {
-	if err := in.requireDataDir(); err != nil {
-		return err
+// A node that has never been in a cluster takes all of its configured disks for copies of another node's. isNewNode is
+// then set, and the node is ready to join.
+//
+// Errors: path is not configured, ErrNotDataDir, ErrUnsuitableCopy, or those of diskfs.Adopt and ResetNode.
+func (in *Inspection) AdoptDisk(ctx context.Context, path string) (isNewNode bool, err error) {
+	isNewNode = in.isNewWithBlocks()
+	if err := in.requireDataDir(); err != nil && !isNewNode {
+		return false, err
 	}
 	c := in.opts.Config.Data
 	i := slices.IndexFunc(in.disks.configured, func(d configuredDisk) bool { return isSamePath(d.path, path) })
 	if i < 0 {
-		return fmt.Errorf("%s is not among the block directories of this node, %q: set data.disks or data.block_dir "+
-			"first", path, listBlockDirs(c))
+		return false, fmt.Errorf("%s is not among the block directories of this node, %q: set data.disks or "+
+			"data.block_dir first", path, listBlockDirs(c))
 	}
+	if !isNewNode {
+		return false, in.adoptConfiguredDisk(i)
+	}
+
+	for _, root := range listBlockDirs(c) {
+		if err := checkCopiedDisk(ctx, root); err != nil {
+			return true, err
+		}
+	}
+	if hasAnyEntry(in.path, diskName, disksName) { // the node has run with other disks, and a reset would keep those
+		if err := in.adoptConfiguredDisk(i); err != nil {
+			return true, err
+		}
+	}
+	_, err = in.ResetNode(ctx, true)
+	return true, err
+}
+
+// isNewWithBlocks reports whether the only traces of a cluster are on the block disks.
+func (in *Inspection) isNewWithBlocks() bool {
+	lacksStore := errors.Is(in.problem, errDataDirMissing) || errors.Is(in.problem, errMetadataLost)
+	snapshots, _ := listSnapshotFiles(in.path)
+	return lacksStore && len(snapshots) == 0 && slices.ContainsFunc(listBlockDirs(in.opts.Config.Data),
+		func(root string) bool { return filepath.Dir(in.remains.data) == filepath.Clean(root) })
+}
+
+// checkCopiedDisk returns ErrUnsuitableCopy unless root is empty, or holds only unencrypted full copies of blocks.
+func checkCopiedDisk(ctx context.Context, root string) error {
+	const joinEmpty = "join with an empty disk instead"
+	if snapshot := diskSnapshot(root); snapshot.exists() {
+		return fmt.Errorf("%w: %s holds the key and the secrets of the node that wrote it: if this disk is a copy, "+
+			"delete that directory; if it is this node's own, mount the data directory, or run granary check",
+			ErrUnsuitableCopy, snapshot.dir())
+	}
+	if hasBlocks, err := diskfs.HasBlocks(root); !hasBlocks {
+		return err
+	}
+	if key, err := diskfs.ReadWrappedKey(root); err != nil {
+		return fmt.Errorf("%w: %s: %v: copy that file too", ErrUnsuitableCopy, root, err)
+	} else if key != nil {
+		return fmt.Errorf("%w: %s is encrypted, and each node must have a data key of its own: %s", ErrUnsuitableCopy,
+			root, joinEmpty)
+	}
+	found, err := diskfs.SampleHasFragments(ctx, root)
+	if found {
+		return fmt.Errorf("%w: %s holds erasure-coded fragments, and each node needs different ones: %s",
+			ErrUnsuitableCopy, root, joinEmpty)
+	}
+	return err
+}
+
+// adoptConfiguredDisk adopts and records the disk with the given index in the plan.
+func (in *Inspection) adoptConfiguredDisk(i int) error {
+	c := in.opts.Config.Data
 
 	// Replacing a damaged record is one purpose of this function, so the error of the plan does not count.
 	found, opts := in.disks.configured[i].found, in.diskOptions(in.disks.configured[i].knownDisk)

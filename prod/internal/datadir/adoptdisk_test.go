@@ -12,6 +12,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"granary/core/lib/erasure"
+	"granary/core/store/block"
 	"granary/prod/internal/diskfs"
 	"granary/sim/testtier"
 )
@@ -89,5 +91,38 @@ func TestAdoptDisk(t *testing.T) {
 	}
 	if err := runAdopt(s.opts.Config, base); err == nil {
 		t.Error("a directory that is not configured was adopted")
+	}
+}
+
+// A new node refuses the copy of a disk whose blocks it cannot use, or that has another node's secrets.
+func TestUnsuitableCopyIsRefused(t *testing.T) {
+	content := bytes.Repeat([]byte("content"), 100)
+	h := block.HashOf(content)
+	fragments, err := erasure.Encode(make([]byte, 4096), h, content, 2, 3)
+	mustSucceed(t, err)
+	marker := "granary disk 2\nid " + diskfs.ID{1}.String() + "\n"
+	blockFile := filepath.Join("blocks", h.String()[:2], h.String())
+
+	for _, test := range []struct{ file, content, reason string }{
+		{blockFile, string(fragments[0]), "fragments"},
+		{"DISK", marker + "key-check 00\ndata-key 00\n", "is encrypted"},
+		{"DISK", "", "copy that file too"},
+		{"snapshot/metadata.db", "rows", "secrets"},
+	} {
+		c := options(filepath.Join(t.TempDir(), "data")).Config
+		c.Data.BlockDir = t.TempDir()
+		files := map[string]string{"DISK": marker, blockFile: string(content) + "\x00"}
+		files[test.file] = test.content
+		for name, text := range files {
+			path := filepath.Join(c.Data.BlockDir, name)
+			mustSucceed(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600))
+		}
+		err := runAdopt(c, c.Data.BlockDir)
+		if !errors.Is(err, ErrUnsuitableCopy) || !strings.Contains(err.Error(), test.reason) {
+			t.Errorf("got %v, want a refusal with %q", err, test.reason)
+		}
+		if hasAnyEntry(c.Data.Dir, formatName) {
+			t.Errorf("%s: the data directory was initialized", test.reason)
+		}
 	}
 }

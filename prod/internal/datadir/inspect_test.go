@@ -278,9 +278,11 @@ func TestInterruptedFirstStart(t *testing.T) {
 func TestAdviceForReplica(t *testing.T) {
 	ds := startThreeNodes(t)
 	d := ds[0]
+	mustSucceed(t, newTestSnapshotter(d).takeSnapshot(t.Context()))
 	mustSucceed(t, d.watchStore(), d.StopWithShortTimeout(), os.Remove(d.dir.filePath(metadataName)))
 	advice := expectRefusal(t, d.opts, codeMetadataLost)
 	if !strings.Contains(advice, "  granary node reset --yes\n  granary join TOKEN") ||
+		!regexp.MustCompile("If they are damaged too, .*granary snapshot restore").MatchString(advice) ||
 		strings.Contains(advice, "No other node") || strings.Contains(advice, "granary init") {
 		t.Errorf("advice: %s", advice)
 	}

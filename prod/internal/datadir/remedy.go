@@ -320,15 +320,42 @@ func (a *advisor) adviseOn(code refusal.Code) (steps []string) {
 		}
 	}
 
+	if a.isNewWithBlocks() && a.snapshot == "" {
+		steps = slices.Insert(steps, 0, "If this is a new node with a copy of another node's block disk, run granary "+
+			"disk adopt PATH instead of the commands below.")
+	}
 	if s := cmp.Or(a.snapshotSummary, a.store); s != nil && a.wouldForgetPeers(s) {
 		restore = ""
 	}
 
-	steps = append(steps, a.adviseSalvage(code)...)
+	salvage := a.formatSalvageCommand(code)
+	if a.hasReplicas {
+		return slices.Concat(steps, adviseOnDisaster(salvage, restore), a.adviseReset("If they are intact, give"))
+	}
+	if salvage != "" {
+		steps = append(steps, "No other node is known to have this data. First copy the objects that can still be "+
+			"read to a new folder on another disk, from which granary import can load any that are missing later:",
+			salvage)
+	}
 	if restore == "" {
-		return append(steps, a.adviseReset()...)
+		return append(steps, a.adviseReset("No snapshot can bring this node back. Give")...)
 	}
 	return append(steps, a.adviseRestore(restore)...)
+}
+
+// adviseOnDisaster returns the exception to the rule that a replica is reset. Either argument may be empty.
+func adviseOnDisaster(salvage, restore string) []string {
+	text := "If they are damaged too, "
+	if salvage != "" {
+		text += "first save the readable objects to another disk with `" + salvage + "`, then "
+	}
+	if restore != "" {
+		text += "run `granary snapshot restore " + restore + "` instead of the commands below, and start the node"
+	} else {
+		text += "continue below all the same, because no snapshot can bring this node back"
+	}
+	return []string{"Check the other replicas, with granary status on another node.",
+		text + ": see docs/how-to/recover.md."}
 }
 
 func (a *advisor) isSnapshotNewer() bool {
@@ -337,10 +364,10 @@ func (a *advisor) isSnapshotNewer() bool {
 		(isLaterState(s, a.store) || bytes.Equal(s.Store, a.lastRun.store))
 }
 
-// adviseSalvage returns no steps if no metadata is left, without which salvage finds nothing.
-func (a *advisor) adviseSalvage(code refusal.Code) []string {
+// formatSalvageCommand returns "" if no metadata is left, without which salvage finds nothing.
+func (a *advisor) formatSalvageCommand(code refusal.Code) string {
 	if !hasStoreFiles(a.filePath(metadataName)) && len(listCandidateSnapshots(a.opts.Config.Data)) == 0 {
-		return nil
+		return ""
 	}
 	command := "granary salvage"
 	dir, _ := realPath(a.path)
@@ -361,13 +388,7 @@ func (a *advisor) adviseSalvage(code refusal.Code) []string {
 	if a.key != nil {
 		command += " --key-file " + quoteForShell(a.opts.Config.Encryption.KeyFile)
 	}
-
-	when := "No other node is known to have this data. First"
-	if a.hasReplicas {
-		when = "Skip this step if granary status on another node shows that the other replicas are intact. If not,"
-	}
-	return []string{when + " copy the objects that can still be read to a new folder on another disk, from which " +
-		"granary import can load any that are missing later:", command + " --to FOLDER"}
+	return command + " --to FOLDER"
 }
 
 func (a *advisor) adviseRestore(name string) []string {
@@ -378,20 +399,18 @@ func (a *advisor) adviseRestore(name string) []string {
 			outcome += " To go back to an earlier state instead, restore the snapshot " + a.snapshot + "."
 		}
 	}
-	if a.hasReplicas {
-		outcome = "It fetches what it lacks from the other nodes."
-	}
 	return []string{what + ", " + sameFlags + ". The present files are kept:", "granary snapshot restore " + name,
 		"Then start the node. " + outcome}
 }
 
-func (a *advisor) adviseReset() []string {
+// adviseReset returns the steps of a reset. opening is the start of the first sentence, up to its verb.
+func (a *advisor) adviseReset(opening string) []string {
 	zone := ""
 	if a.opts.Config.Node.Zone == "" {
 		zone = " --zone ZONE"
 	}
 
-	steps := []string{"No snapshot can bring this node back. Give it an empty metadata store, " + sameFlags +
+	steps := []string{opening + " this node an empty metadata store, " + sameFlags +
 		". Its blocks and the present files are kept:", "granary node reset --yes"}
 	switch {
 	case a.kind == formatfile.KindDev:

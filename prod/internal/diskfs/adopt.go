@@ -1,13 +1,18 @@
 package diskfs
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
+	"granary/prod/internal/pack"
 )
 
 // Adopt makes opts.Root a disk that Open accepts with the returned ID. opts.ID is the disk that was expected there,
@@ -74,4 +79,27 @@ func (d *Disk) saveOldMarker() error {
 		return err
 	}
 	return durable.WriteFile(path+".replaced", old, func(string) error { return nil })
+}
+
+// samplesPerShard is the number of block files, and of records, that SampleHasFragments reads in each shard.
+const samplesPerShard = 2
+
+// SampleHasFragments reports whether a few hundred blocks of the unencrypted disk in root include an erasure-coded
+// fragment. Reading all would take hours. It takes no lock, modifies nothing, and ignores unreadable blocks.
+func SampleHasFragments(ctx context.Context, root string) (found bool, err error) {
+	d := &Disk{opts: Options{Root: root}}
+	if d.packs, err = pack.Open(byPath, pack.Options{Dir: packDir(root), ReadOnly: true}); err != nil {
+		return false, err
+	}
+	isFragment := func(h block.Hash) bool {
+		stored, err := d.readBlock(ctx, h, nil)
+		return err == nil && !local.HoldingOf(stored).IsCopy()
+	}
+	for i := 0; i < local.Shards && !found && ctx.Err() == nil; i++ {
+		files, _ := listBlockDir(d.blockDir(block.Hash{byte(i)}), byte(i))
+		for _, hashes := range [][]block.Hash{files, d.packs.List(byPath, byte(i))} {
+			found = found || slices.ContainsFunc(hashes[:min(len(hashes), samplesPerShard)], isFragment)
+		}
+	}
+	return found, ctx.Err()
 }

@@ -29,11 +29,16 @@ func (c diskAdoptCmd) Run(a *app.App) error {
 		return err
 	}
 	defer dir.Close()
-	if err := dir.AdoptDisk(c.Path); err != nil {
+	isNewNode, err := dir.AdoptDisk(a.Ctx, c.Path)
+	if err != nil {
 		return err
 	}
 	return a.PrintResult(map[string]string{"adopted": c.Path}, func() {
-		a.Printf("%s is a block disk of this node. Start the node; it then checks which blocks it lacks.\n", c.Path)
+		next := "Start the node; it then checks which blocks it lacks."
+		if isNewNode {
+			next = "Now run granary join; the node then fetches only the blocks that it lacks."
+		}
+		a.Printf("%s is a block disk of this node. %s\n", c.Path, next)
 	})
 }
 
