@@ -6,7 +6,6 @@ import (
 	"crypto/md5"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -22,29 +21,17 @@ import (
 	"granary/prod/internal/sched"
 )
 
-const (
-	stallTimeout = 3 * time.Minute // of a request that transfers nothing
-	attemptsMax  = 7               // of a request; the delays between them add up to half a minute
-)
-
-var errStalled = fmt.Errorf("the request made no progress for %v", stallTimeout)
+const attemptsMax = 7 // of a request; the delays between them add up to half a minute
 
 // bucket is the backend for an S3 endpoint.
 type bucket struct {
+	env     *sched.Env
 	client  s3client.Bucket
 	http    *http.Client
 	prefix  string // empty, or ends with a slash
 	limiter *rateLimiter
 	locks   []io.Closer
 	reached atomic.Bool // a request has succeeded; until then, a mistyped address fails without retries
-}
-
-// untimedEnv disables the S3 client's deadline for a whole request, which a slow line or a rate limit would exceed.
-type untimedEnv struct{ rt.Env }
-
-// WithTimeout ignores the timeout.
-func (untimedEnv) WithTimeout(ctx context.Context, _ time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithCancel(ctx)
 }
 
 func openBucket(d Destination, limiter *rateLimiter) (backend, error) {
@@ -54,7 +41,8 @@ func openBucket(d Destination, limiter *rateLimiter) (backend, error) {
 	}
 	name, prefix, _ := strings.Cut(strings.Trim(u.Path, "/")+"/", "/")
 	b := &bucket{http: outbound.NewHTTPClient(), prefix: prefix, limiter: limiter}
-	b.client = s3client.Bucket{Env: untimedEnv{sched.New(rt.NodeID{}, sched.Options{})}, HTTP: b.http,
+	b.env = sched.New(rt.NodeID{}, sched.Options{})
+	b.client = s3client.Bucket{Env: b.env, HTTP: b.http,
 		Endpoint: u.Scheme + "://" + u.Host, Name: name, Region: d.Region, Key: d.Key, Secret: d.Secret}
 	return b, b.addLock(u.Host)
 }
@@ -69,6 +57,7 @@ func (b *bucket) addLock(scope string) error {
 }
 
 func (b *bucket) close() (err error) {
+	b.env.Stop(time.Second)
 	b.http.CloseIdleConnections()
 	for _, lock := range b.locks {
 		err = errors.Join(err, lock.Close())
@@ -78,13 +67,10 @@ func (b *bucket) close() (err error) {
 
 func (b *bucket) path(id blob.ID) string { return b.prefix + string(id) }
 
-// meter wraps the body of a request or response, to limit its rate and to notice its progress.
-type meter func(io.Reader) io.Reader
-
 // retryRequest calls request until it succeeds, fails permanently, or has failed attemptsMax times.
-func (b *bucket) retryRequest(ctx context.Context, request func(context.Context, meter) error) error {
+func (b *bucket) retryRequest(ctx context.Context, request func() error) error {
 	for attempt := 1; ; attempt++ {
-		err := b.watchRequest(ctx, request)
+		err := request()
 		switch {
 		case err == nil:
 			b.reached.Store(true)
@@ -108,26 +94,8 @@ func isTransient(err error) bool {
 	return true
 }
 
-// watchRequest calls request, and cancels it if it stalls.
-func (b *bucket) watchRequest(ctx context.Context, request func(context.Context, meter) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	watchdog := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
-	defer watchdog.Stop()
-	err := request(ctx, func(body io.Reader) io.Reader {
-		return b.limiter.limitReader(ctx, readerFunc(func(p []byte) (int, error) {
-			watchdog.Reset(stallTimeout)
-			return body.Read(p)
-		}))
-	})
-	if err != nil {
-		return cmp.Or(context.Cause(ctx), err)
-	}
-	return nil
-}
-
 func (b *bucket) size(ctx context.Context, id blob.ID) (size int64, err error) {
-	err = b.retryRequest(ctx, func(ctx context.Context, _ meter) (err error) {
+	err = b.retryRequest(ctx, func() (err error) {
 		if _, size, err = b.client.Head(ctx, b.path(id), ""); err != nil {
 			return cmp.Or(b.client.ConfirmAbsence(ctx, b.path(id), err), blob.ErrBlobNotFound)
 		}
@@ -141,9 +109,9 @@ func (b *bucket) size(ctx context.Context, id blob.ID) (size int64, err error) {
 
 func (b *bucket) read(ctx context.Context, id blob.ID, offset int64, p []byte) error {
 	object := &s3client.Version{Key: b.path(id)}
-	return b.retryRequest(ctx, func(ctx context.Context, meter meter) error {
+	return b.retryRequest(ctx, func() error {
 		return b.client.GetRange(ctx, object, offset, int64(len(p)), func(body io.Reader) error {
-			_, err := io.ReadFull(meter(body), p)
+			_, err := io.ReadFull(b.limiter.limitReader(ctx, body), p)
 			return err
 		})
 	})
@@ -155,21 +123,21 @@ func (b *bucket) write(ctx context.Context, id blob.ID, size int64, open func() 
 	if _, err := io.Copy(sum, open()); err != nil {
 		return err
 	}
-	return b.retryRequest(ctx, func(ctx context.Context, meter meter) error {
+	return b.retryRequest(ctx, func() error {
 		h := http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum.Sum(nil))}}
-		_, err := b.client.Put(ctx, b.path(id), h, meter(open()), size)
+		_, err := b.client.Put(ctx, b.path(id), h, b.limiter.limitReader(ctx, open()), size)
 		return err
 	})
 }
 
 func (b *bucket) remove(ctx context.Context, id blob.ID) error {
-	return ignoreNotFound(b.retryRequest(ctx, func(ctx context.Context, _ meter) error {
+	return ignoreNotFound(b.retryRequest(ctx, func() error {
 		return b.client.Delete(ctx, b.path(id), "")
 	}))
 }
 
 func (b *bucket) listPage(ctx context.Context, prefix blob.ID, marker string) (page s3client.ListPage, err error) {
-	err = b.retryRequest(ctx, func(ctx context.Context, _ meter) (err error) {
+	err = b.retryRequest(ctx, func() (err error) {
 		page, err = b.client.List(ctx, b.path(prefix), marker)
 		return err
 	})

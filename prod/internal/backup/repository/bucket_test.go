@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/kopia/kopia/repo/blob"
+
+	"granary/core/rt/outbound"
 )
 
 // TestEndpoint qualifies a real store. BACKUP_TEST_S3 is "URL KEY SECRET REGION", with the URL of an existing bucket.
@@ -81,8 +83,22 @@ func TestSlowTransfer(t *testing.T) {
 		})
 		start := time.Now()
 		check(t, b.write(ctx, "p", 36000, func() io.Reader { return bytes.NewReader(make([]byte, 36000)) }))
-		if took := time.Since(start).Round(time.Minute); took != stallTimeout+time.Hour || attempts != 3 {
+		if took := time.Since(start).Round(time.Minute); took != outbound.StallTimeout+time.Hour || attempts != 3 {
 			t.Errorf("%d attempts took %v", attempts, took)
 		}
+	})
+}
+
+// TestBufferedUpload: a proxy accepts the whole body at once, and needs five minutes to forward it.
+func TestBufferedUpload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFakeBucket(t, 0, func(r *http.Request) (*http.Response, error) {
+			defer r.Body.Close()
+			body, _ := io.ReadAll(r.Body)
+			response, _ := respond(http.StatusOK, "")
+			response.Header.Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(body)))
+			return response, sleep(r.Context(), 5*time.Minute)
+		})
+		check(t, b.write(ctx, "p", 1<<20, func() io.Reader { return bytes.NewReader(make([]byte, 1<<20)) }))
 	})
 }
