@@ -238,9 +238,7 @@ func DialAdmin(ctx context.Context, data string) (c net.Conn, err error) {
 func (d *Daemon) newHTTPServer(name string, h http.Handler, s config.S3) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
-	return &http.Server{
-		Handler: &edge.Handler{Env: d.env, Next: h, StallTimeout: s.StallTimeout, Proxies: d.listeners.proxies,
-			AllowPlainHTTP: s.AllowHTTP},
+	server := &http.Server{
 		ReadHeaderTimeout: s.HeaderTimeout,
 		IdleTimeout:       s.IdleTimeout,
 		MaxHeaderBytes:    int(s.MaxHeaderSize),
@@ -250,6 +248,10 @@ func (d *Daemon) newHTTPServer(name string, h http.Handler, s config.S3) *http.S
 
 		DisableGeneralOptionsHandler: true, // "OPTIONS *" would bypass edge.Handler
 	}
+	guard := &edge.Handler{Env: d.env, Next: h, StallTimeout: s.StallTimeout, Proxies: d.listeners.proxies,
+		AllowPlainHTTP: s.AllowHTTP}
+	guard.Install(server)
+	return server
 }
 
 // describeCertificates returns the certificates that may expire without the operator's help, ordered by name.

@@ -1,17 +1,19 @@
 package edge
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"time"
 
 	"granary/core/api/intake"
+	"granary/core/lib/limit"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/sched"
 )
 
 // Handler wraps every HTTP handler. It disconnects stalled clients, and makes an invariant violation
-// terminate the process instead of only the request.
+// terminate the process instead of only the request. It must be set up with Install.
 type Handler struct {
 	Env          *sched.Env
 	Next         http.Handler
@@ -20,6 +22,17 @@ type Handler struct {
 	Proxies inbound.TrustedProxies
 	// AllowPlainHTTP lets remote clients connect without TLS. Trusted proxies always may.
 	AllowPlainHTTP bool
+
+	drains, credits *limit.Semaphore
+	running         context.Context // done once the server shuts down
+}
+
+// Install makes h the handler of s.
+func (h *Handler) Install(s *http.Server) {
+	h.drains, h.credits = limit.NewSemaphore(h.Env, slowDrainsMax), limit.NewSemaphore(h.Env, creditHoldersMax)
+	running, stop := context.WithCancel(context.Background())
+	h.running, s.Handler = running, h
+	s.RegisterOnShutdown(stop)
 }
 
 const (
@@ -30,10 +43,17 @@ const (
 	// creditMax is the number of stall timeouts that a client can earn by receiving faster. The buffers of kernels and
 	// proxies turn a steady download into bursts of a megabyte or more, with long pauses in between.
 	creditMax = 9
+	// creditHoldersMax is the number of concurrent responses that earn credit, of which one address gets half. The
+	// others have one stall timeout per piece, so that a crowd of clients that read nothing is disconnected quickly.
+	creditHoldersMax = 256
 	// drainBytesMin is the number of bytes of a refused body that an authenticated client must send in each stall
 	// timeout. drainBytesMax exceeds the size of the largest upload.
 	drainBytesMin = 32 << 10
 	drainBytesMax = 6 << 30
+	// slowDrainsMax is the number of such bodies at a time, of which one address gets half, and drainTimeMax is
+	// the time for each. Their requests have ended, so neither rate limits nor revocation apply to them.
+	slowDrainsMax = 64
+	drainTimeMax  = time.Hour
 	// flushDrainMax is the number of bytes of a body that net/http may discard itself before it sends the response.
 	flushDrainMax = 256 << 10
 	// lingerTimeout is how long any other client may keep sending a body that the handler did not read.
@@ -46,7 +66,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer h.Env.ReportFatalPanic()
 	defer inbound.AbortOnPanic(h.Env)
 	s := &deadlineExtendingWriter{ResponseWriter: w, control: http.NewResponseController(w),
-		stallTimeout: h.StallTimeout}
+		stallTimeout: h.StallTimeout, request: r, credits: h.credits}
+	defer s.releaseCredit()
 	s.extendWriteDeadline(0) // the previous request's deadline may have passed
 	if r.Body == nil || r.Body == http.NoBody {
 		if r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1) {
@@ -57,8 +78,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else {
 		h.serveBody(s, r)
 	}
+	if s.hasCredit {
+		s.control.Flush() // while the credit lasts
+	}
 	// Leave time for net/http to flush the rest of the response.
-	s.control.SetWriteDeadline(time.Now().Add(max(time.Until(s.receivedBy), 0) + 2*h.StallTimeout))
+	s.control.SetWriteDeadline(time.Now().Add(2 * h.StallTimeout))
 }
 
 // admitRequest rejects disallowed plain HTTP and oversized headers, and passes other requests to the next
@@ -85,7 +109,7 @@ func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	s.extendReadDeadline()
 	body := &deadlineExtendingBody{body: r.Body, s: s}
 	inner := r.WithContext(r.Context())
-	inner.Body = body
+	inner.Body, s.request = body, inner
 	h.admitRequest(s, inner)
 	if body.ended {
 		return
@@ -93,8 +117,9 @@ func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	// Drain the body: closing a connection while the client is still sending resets it, and the response may
 	// be lost.
 	s.control.SetReadDeadline(time.Now().Add(lingerTimeout))
-	if s.slowDrain {
-		s.drainSlowly(r, !body.started && r.Header.Get("Expect") != "")
+	if s.slowDrain && h.running.Err() == nil && h.drains.TryAcquireShare(s.client(), 1) {
+		defer h.drains.Release(s.client(), 1)
+		s.drainSlowly(h.running, r, !body.started && r.Header.Get("Expect") != "")
 	} else if s.control.Flush() == nil {
 		io.Copy(io.Discard, r.Body)
 	}
@@ -102,20 +127,43 @@ func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 
 // drainSlowly sends the response, and discards the rest of the body for as long as it arrives at the minimum rate. A
 // client that awaits 100 Continue will probably send nothing, so its first byte must arrive by the current deadline.
-func (w *deadlineExtendingWriter) drainSlowly(r *http.Request, awaitsContinue bool) {
+func (w *deadlineExtendingWriter) drainSlowly(ctx context.Context, r *http.Request, awaitsContinue bool) {
 	if !awaitsContinue {
 		pieces := 1 + min(uint64(r.ContentLength), flushDrainMax)/drainBytesMin // an unknown length is negative
 		deadline := time.Now().Add(time.Duration(pieces) * w.stallTimeout)
 		w.control.SetReadDeadline(deadline)
 		w.control.SetWriteDeadline(deadline.Add(w.stallTimeout))
 	}
+
+	ctx, cancel := context.WithTimeout(ctx, drainTimeMax)
+	defer cancel()
+	defer w.interruptWhenDone(ctx)()
 	err := w.control.Flush()
 	if err == nil && awaitsContinue {
 		_, err = io.CopyN(io.Discard, r.Body, 1)
 	}
 	for i := 0; err == nil && i < drainBytesMax/drainBytesMin && r.Context().Err() == nil; i++ {
 		w.control.SetReadDeadline(time.Now().Add(w.stallTimeout))
+		if ctx.Err() != nil { // the new deadline may have undone the interruption
+			w.control.SetReadDeadline(time.Now())
+			return
+		}
 		_, err = io.CopyN(io.Discard, r.Body, drainBytesMin)
+	}
+}
+
+// interruptWhenDone ends blocked reads and writes once ctx is done. It has no effect after stop has returned.
+func (w *deadlineExtendingWriter) interruptWhenDone(ctx context.Context) (stop func()) {
+	finished := make(chan struct{})
+	cancel := context.AfterFunc(ctx, func() {
+		defer close(finished)
+		w.control.SetReadDeadline(time.Now())
+		w.control.SetWriteDeadline(time.Now().Add(lingerTimeout))
+	})
+	return func() {
+		if !cancel() {
+			<-finished
+		}
 	}
 }
 
@@ -128,6 +176,19 @@ type deadlineExtendingWriter struct {
 	writeDeadline time.Time
 	receivedBy    time.Time // when a client at the minimum rate will have received everything written so far
 	slowDrain     bool
+	request       *http.Request // as the next handler sees it, with the address that a proxy has reported
+	credits       *limit.Semaphore
+	hasCredit     bool // the response holds a unit of credits
+}
+
+func (w *deadlineExtendingWriter) client() limit.Client {
+	return limit.ClientFrom(limit.ContextForRequest(w.request))
+}
+
+func (w *deadlineExtendingWriter) releaseCredit() {
+	if w.hasCredit {
+		w.credits.Release(w.client(), 1)
+	}
 }
 
 var _ intake.SlowDrainer = (*deadlineExtendingWriter)(nil)
@@ -158,6 +219,12 @@ func (w *deadlineExtendingWriter) extendReadDeadline() {
 func (w *deadlineExtendingWriter) extendWriteDeadline(n int) {
 	now := time.Now()
 	credit := max(w.receivedBy.Sub(now), 0) + w.stallTimeout/downloadBytesMin*time.Duration(n)
+	if !w.hasCredit && credit > w.stallTimeout/8 { // small responses stay cheap
+		w.hasCredit = w.credits.TryAcquireShare(w.client(), 1)
+		if !w.hasCredit {
+			credit = 0
+		}
+	}
 	w.receivedBy = now.Add(min(credit, creditMax*w.stallTimeout))
 	if w.shouldExtend(&w.writeDeadline, w.receivedBy.Add(w.stallTimeout)) {
 		w.control.SetWriteDeadline(w.writeDeadline)

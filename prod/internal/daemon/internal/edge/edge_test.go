@@ -3,10 +3,12 @@ package edge
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +17,10 @@ import (
 	"granary/core/rt"
 	"granary/prod/internal/sched"
 )
+
+type remoteConn struct{ net.Conn }
+
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
 
 // pipeListener accepts the connections that are sent to it.
 type pipeListener chan net.Conn
@@ -31,15 +37,25 @@ func (l pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // withConnection calls f with an unbuffered connection to a server of h. Time is virtual.
 func withConnection(t *testing.T, h http.HandlerFunc, f func(net.Conn)) {
+	withServer(t, h, func(_ *http.Server, dial func() net.Conn, _ *atomic.Int32) { f(dial()) })
+}
+
+// withServer calls f with a server of h, a function that connects to it, and the number of open connections.
+func withServer(t *testing.T, h http.HandlerFunc, f func(*http.Server, func() net.Conn, *atomic.Int32)) {
 	env := sched.New(rt.NodeID{}, sched.Options{})
 	synctest.Test(t, func(*testing.T) {
-		s := http.Server{Handler: &Handler{Env: env, Next: h, StallTimeout: 30 * time.Second, AllowPlainHTTP: true}}
+		var open atomic.Int32
+		s := &http.Server{ConnState: func(_ net.Conn, state http.ConnState) {
+			open.Add(map[http.ConnState]int32{http.StateNew: 1, http.StateClosed: -1}[state])
+		}}
+		(&Handler{Env: env, Next: h, StallTimeout: 30 * time.Second, AllowPlainHTTP: true}).Install(s)
 		l := make(pipeListener)
 		go s.Serve(l)
-		client, server := net.Pipe()
-		l <- server
-		f(client)
-		client.Close()
+		f(s, func() net.Conn {
+			client, server := net.Pipe()
+			l <- remoteConn{server}
+			return client
+		}, &open)
 		s.Close()
 		time.Sleep(time.Minute) // net/http lingers after closing a connection
 	})
@@ -120,6 +136,56 @@ func TestETagSpelling(t *testing.T) {
 		got, err := io.ReadAll(conn)
 		if !bytes.Contains(got, []byte("\nETag: 1\r")) || bytes.Contains(got, []byte("Etag")) {
 			t.Errorf("%q, %v", got, err)
+		}
+	})
+}
+
+func expectOpenAfter(t *testing.T, d time.Duration, open *atomic.Int32, want int32) {
+	t.Helper()
+	time.Sleep(d)
+	if got := open.Load(); got != want {
+		t.Errorf("%d connections are open after %v, want %d", got, d, want)
+	}
+}
+
+func TestCreditIsLimited(t *testing.T) {
+	content := make([]byte, 1<<20)
+	serve := func(w http.ResponseWriter, _ *http.Request) { w.Write(content) }
+	withServer(t, serve, func(_ *http.Server, dial func() net.Conn, open *atomic.Int32) {
+		for range 2 {
+			for range creditHoldersMax {
+				fmt.Fprint(dial(), "GET / HTTP/1.0\r\n\r\n")
+			}
+			expectOpenAfter(t, 31*time.Second, open, creditHoldersMax/2)
+			expectOpenAfter(t, time.Minute, open, 0)
+		}
+	})
+}
+
+func TestSlowDrainsAreLimited(t *testing.T) {
+	piece := make([]byte, drainBytesMin)
+	refuse := func(w http.ResponseWriter, _ *http.Request) { intake.AllowSlowDrain(w) }
+	withServer(t, refuse, func(s *http.Server, dial func() net.Conn, open *atomic.Int32) {
+		upload := func() {
+			conn := dial()
+			go io.Copy(io.Discard, conn)
+			_, err := fmt.Fprint(conn, "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000000\r\n\r\n")
+			for ; err == nil; time.Sleep(29 * time.Second) {
+				_, err = conn.Write(piece)
+			}
+		}
+		for range slowDrainsMax {
+			go upload()
+		}
+		expectOpenAfter(t, lingerTimeout+time.Second, open, slowDrainsMax/2)
+		expectOpenAfter(t, drainTimeMax, open, 0)
+
+		go upload()
+		expectOpenAfter(t, time.Minute, open, 1)
+		ctx, cancel := context.WithTimeout(context.Background(), lingerTimeout)
+		defer cancel()
+		if err := s.Shutdown(ctx); err != nil {
+			t.Error(err)
 		}
 	})
 }
