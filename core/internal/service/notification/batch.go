@@ -17,6 +17,7 @@ type attempt struct {
 	rules    []bucket.NotificationRule // the matching rules, each of which yields a message
 	accepted bool                      // no message is left to send
 	err      error                     // nil if the change was accepted or not sent
+	slow     bool                      // a message took more than half of postTimeout
 }
 
 // batch is a run of consecutive changes that are acknowledged together.
@@ -43,6 +44,13 @@ func newBatch(page []changefeed.Change, rules []bucket.NotificationRule, held ma
 		b.byKey[index[c.Key]], b.toSend = append(b.byKey[index[c.Key]], a), append(b.toSend, *c)
 	}
 	return b
+}
+
+// suggestsQueueing reports whether some messages were slow to succeed and others slow to fail, as happens when they
+// wait for each other at the webhook.
+func (b batch) suggestsQueueing() bool {
+	return slices.ContainsFunc(b.attempts, func(a *attempt) bool { return a.slow && a.accepted }) &&
+		slices.ContainsFunc(b.attempts, func(a *attempt) bool { return a.slow && !a.accepted })
 }
 
 // deliverBatch delivers changes from the start of page, advances the scan past them, and returns the rest.
@@ -81,12 +89,20 @@ func (p *poll) deliverBatch(ctx context.Context, s *feedScan, page []changefeed.
 // nor held. It returns the number of changes that the cursor has passed.
 func (p *poll) recordOutcomes(s *feedScan, b batch) (passed int) {
 	if slices.ContainsFunc(b.byKey, func(key []*attempt) bool { return key[0].accepted }) {
-		s.backoff = 0
-	} else if s == &p.retry && len(b.byKey) > 0 {
-		s.resumeAt = p.Env.Now() + refusedBatchDelay
+		s.backoff, p.refusalDelay = 0, 0
+	} else if s != &p.first && len(b.byKey) > 0 {
+		p.refusalDelay = refusalBackoff.Next(p.refusalDelay)
+		s.resumeAt = p.Env.Now() + p.refusalDelay
 	}
+	if b.suggestsQueueing() {
+		p.serialUntil = p.Env.Now() + serialPeriod
+	}
+
 	for i, a := range b.attempts {
 		if a.err != nil {
+			if s == &p.first {
+				p.addRecentFailure(hashKey(a.change.Key), p.Env.Now())
+			}
 			s.holdKey(a.change, a.err)
 		} else if !a.accepted && !s.keys[hashKey(a.change.Key)] {
 			s.backOff(p.Env) // sendBatch has given up
@@ -100,8 +116,12 @@ func (p *poll) recordOutcomes(s *feedScan, b batch) (passed int) {
 // sendBatch sends the changes of several keys concurrently, and those of each key in order until one fails. It starts
 // no further key while the webhook appears to be down.
 func (p *poll) sendBatch(ctx context.Context, to bucket.Webhook, b batch) error {
+	concurrency := concurrentKeys
+	if p.Env.Now() < p.serialUntil {
+		concurrency = 1
+	}
 	var outages atomic.Int32 // consecutive failures that suggest an outage
-	return rt.Each(ctx, p.Env, "notify key", concurrentKeys, len(b.byKey), func(ctx context.Context, i int) error {
+	return rt.Each(ctx, p.Env, "notify key", concurrency, len(b.byKey), func(ctx context.Context, i int) error {
 		if outages.Load() >= outageFailuresMin {
 			return nil
 		}
@@ -133,7 +153,9 @@ func (p *poll) sendChange(ctx context.Context, to bucket.Webhook, a *attempt) er
 	for _, rule := range a.rules {
 		body, err := buildMessage(p.Region, p.hook.name, rule.ID, a.change)
 		if err == nil {
+			start := p.Env.Now()
 			err = p.postMessage(ctx, to, body)
+			a.slow = p.Env.Now()-start > postTimeout/2
 		}
 		if err != nil {
 			return err

@@ -2,6 +2,7 @@ package notification
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -59,6 +60,11 @@ type deliveryProgress struct {
 	rewindAt     time.Duration // earliest time at which findLate may be set
 	dropped      int64
 	drained      bool // the last poll found no backlog
+
+	recent         []*recentFailure // oldest first
+	recentResumeAt time.Duration    // earliest time at which one of them is retried
+	refusalDelay   time.Duration    // the last delay of refusalBackoff; 0 after a success in any scan
+	serialUntil    time.Duration    // until then, one key is sent at a time
 }
 
 func (p *deliveryProgress) isRetryDue(now time.Duration) bool {
@@ -67,7 +73,8 @@ func (p *deliveryProgress) isRetryDue(now time.Duration) bool {
 
 // isDue reports whether a poll has work to do. signaled means that a new change may have arrived.
 func (p *deliveryProgress) isDue(now time.Duration, signaled bool) bool {
-	return p.isRetryDue(now) || now >= p.first.resumeAt && (signaled || !p.caughtUp || p.first.err == nil)
+	return p.isRetryDue(now) || p.nextRecentFailure(now) != nil ||
+		now >= p.first.resumeAt && (signaled || !p.caughtUp || p.first.err == nil)
 }
 
 // poll is one round of deliveries to a webhook.
@@ -84,12 +91,15 @@ func (p *poll) deliverBacklog(ctx context.Context) (err error) {
 	p.backlog, err = p.Changes.ChangeBacklog(ctx, p.hook.id, p.hook.feed)
 	p.drained = err == nil && p.backlog == 0
 	if p.drained {
-		p.first, p.retry, p.findLate = feedScan{cursor: p.first.cursor}, feedScan{}, false
+		p.first, p.retry, p.findLate, p.recent = feedScan{cursor: p.first.cursor}, feedScan{}, false, nil
 	}
 	if err != nil || p.drained {
 		return err
 	}
 
+	if err := p.retryRecentFailures(ctx); err != nil {
+		return err
+	}
 	if p.isRetryDue(p.Env.Now()) {
 		if err := p.retryChanges(ctx); err != nil {
 			return err
@@ -107,6 +117,9 @@ func (p *poll) deliverBacklog(ctx context.Context) (err error) {
 func (p *poll) retryChanges(ctx context.Context) error {
 	complete, err := p.advanceScan(ctx, &p.retry)
 	if !complete {
+		if p.first.err != nil && p.retry.cursor != nil { // keep the status current during a long scan
+			p.first.err, p.first.oldest = cmp.Or(p.retry.err, p.first.err), p.retry.oldest
+		}
 		return err
 	}
 	backoff := p.retry.backoff
@@ -162,7 +175,7 @@ func (p *poll) readPage(ctx context.Context, s *feedScan) (page []changefeed.Cha
 	}
 
 	isNew := func(c changefeed.Change) bool { return bytes.Compare(c.Position, p.first.cursor) > 0 }
-	if i := slices.IndexFunc(page, isNew); s == &p.retry && i >= 0 {
+	if i := slices.IndexFunc(page, isNew); s != &p.first && i >= 0 {
 		return page[:i], false, err
 	}
 	return page, more, err

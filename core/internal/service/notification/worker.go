@@ -55,8 +55,8 @@ const (
 	batchChangesMax = 64
 	// outageFailuresMin is the number of consecutive failures after which a webhook is presumed to be down.
 	outageFailuresMin = 4
-	// refusedBatchDelay is the pause after a batch of retries that have all failed again.
-	refusedBatchDelay = 5 * time.Second
+	// serialPeriod is how long a webhook gets one key at a time after it could not keep up with several.
+	serialPeriod = time.Hour
 	// scanTimeMax is the time after which a scan yields to the other one, and the delivery status is updated.
 	scanTimeMax = 10 * time.Second
 	// pagesPerPoll is the maximum number of pages of changes that a scan reads per poll.
@@ -74,6 +74,9 @@ const (
 
 // deliveryBackoff is the mean delay after consecutive failed deliveries to a webhook.
 var deliveryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
+
+// refusalBackoff is the pause after a batch of retries that have all failed again.
+var refusalBackoff = rt.Backoff{Min: 5 * time.Second, Max: 2 * time.Minute}
 
 // BacklogAgeMax and BacklogMax limit the age and number of a bucket's undelivered changes for one webhook. The
 // oldest changes beyond either limit are dropped.

@@ -485,3 +485,68 @@ func TestOutageBacksOff(t *testing.T) {
 	w.run(2 * deliveryBackoff.Max)
 	w.expect("photos", want...)
 }
+
+// TestRecentFailureIsRetriedFirst: a key that fails twice does not wait for a scan of the old refused events.
+func TestRecentFailureIsRetriedFirst(t *testing.T) {
+	w := newTestCluster(t)
+	w.pageMax = 10
+	failures := 0
+	w.hooks["photos"].handle = func(_ context.Context, event string) int {
+		if event == "a.jpg Created:Put" && failures < 2 {
+			failures++
+		} else if !strings.HasPrefix(event, "bad") {
+			return 0
+		}
+		return http.StatusBadRequest
+	}
+	w.createObjects("bad", 500)
+	w.run(20 * time.Minute)
+	w.change(photos, model.Created, "a.jpg")
+	w.createObjects("bad", 3*w.pageMax)
+	w.change(photos, model.Deleted, "a.jpg")
+	w.run(refusalBackoff.Max + time.Minute)
+	w.expect("photos", "a.jpg Created:Put", "a.jpg Removed:Delete")
+	w.change(photos, model.Created, "a.jpg")
+	w.run(2 * pollInterval)
+	w.expect("photos", "a.jpg Created:Put")
+}
+
+// TestRefusalsBackOff: retries slow down if a receiver refuses everything with a status that suggests no outage.
+func TestRefusalsBackOff(t *testing.T) {
+	w := newTestCluster(t)
+	w.pageMax = 1000
+	messages := 0
+	w.hooks["photos"].handle = func(context.Context, string) int {
+		messages++
+		return http.StatusUnauthorized
+	}
+	want := w.createObjects("k", 1000)
+	w.run(10 * time.Minute)
+	if messages > 2*len(want) {
+		t.Errorf("%d messages during the outage", messages)
+	}
+	w.hooks["photos"].handle = nil
+	w.run(2 * refusalBackoff.Max)
+	w.expect("photos", want...)
+}
+
+// TestSerialReceiver: a slow receiver that handles one message at a time, even an abandoned one, gets few duplicates.
+func TestSerialReceiver(t *testing.T) {
+	w := newTestCluster(t)
+	w.pageMax = 1000
+	messages, idleAt := 0, time.Duration(0)
+	w.hooks["photos"].handle = func(ctx context.Context, _ string) int {
+		messages++
+		now := w.nodes[0].Now()
+		idleAt = max(idleAt, now) + 4*time.Second
+		if w.nodes[0].Sleep(ctx, idleAt-now) != nil {
+			return http.StatusGatewayTimeout
+		}
+		return 0
+	}
+	w.createObjects("k", 100)
+	w.run(10 * time.Minute)
+	if n, _ := w.ChangeBacklog(t.Context(), photos, bucket.Notifier); n != 0 || messages > 115 {
+		t.Errorf("%d changes wait after %d messages", n, messages)
+	}
+}
