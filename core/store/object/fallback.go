@@ -45,6 +45,21 @@ func (w *objectWrite) advanceKeyAfter(err error) bool {
 	return true
 }
 
+// commitUnlessReserved is like commitVersion, but fails with ErrPrecondition if the key is reserved. The blocks are
+// then durable, as commitFallback requires.
+func (s *Store) commitUnlessReserved(ctx context.Context, w objectWrite, v model.Version, with commitContent,
+	ahead *table.SpeculativeCommit) (Info, error) {
+	if len(w.nextKeys) == 0 || w.IsReserved == nil || !w.IsReserved(w.key) {
+		return s.commitVersion(ctx, w, v, with, ahead)
+	}
+	if ahead != nil {
+		if _, err := ahead.Ready.Get(ctx); err != nil {
+			return Info{}, err
+		}
+	}
+	return Info{}, ErrPrecondition
+}
+
 // commitFallback commits the durable blocks of version v, whose commit to another key has failed.
 //
 // A reference names the key under which the orphan scan looks for its owner, so the references of the first
@@ -68,7 +83,7 @@ func (s *Store) commitFallback(ctx context.Context, w objectWrite, v model.Versi
 
 	var info Info
 	err = g.commitUpload(ctx, -1, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
-		info, err = s.commitVersion(ctx, w, v, with, ahead)
+		info, err = s.commitUnlessReserved(ctx, w, v, with, ahead)
 		return err
 	})
 	return info, err

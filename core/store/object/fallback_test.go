@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Each write takes the first free key, whether its content is inline or in blocks, and replaces no object.
+// Each write takes the first free key that is not reserved, whether its content is inline or in blocks, and replaces
+// no object.
 func TestPutAtFreeKey(t *testing.T) {
 	c := newTestCluster(t, 4, 4*kib)
 	for _, tt := range []struct {
@@ -20,8 +21,19 @@ func TestPutAtFreeKey(t *testing.T) {
 		contents := [][]byte{content(1, tt.size), content(2, tt.size), content(3, tt.size)}
 		write := func(data []byte) (info Info, err error) {
 			err = c.nodes[0].do(func(ctx context.Context, s *Store) (err error) {
-				body := etagBody{bytes.NewReader(data), tagOf(data)}
-				info, err = s.PutAtFreeKey(ctx, plainBucket, tt.keys, nil, -1, body, WriteOptions{})
+				unread := bytes.NewReader(data)
+				body := etagBody{unread, tagOf(data)}
+				opts := WriteOptions{IsReserved: func(k Key) bool {
+					if unread.Len() > 0 {
+						t.Errorf("key %q was checked before the end of the body", k)
+					}
+					return k == "reserved"
+				}}
+				keys := tt.keys
+				if !bytes.Equal(data, contents[1]) { // that write starts at a key that has an object
+					keys = append([]Key{"reserved"}, keys...)
+				}
+				info, err = s.PutAtFreeKey(ctx, plainBucket, keys, nil, -1, body, opts)
 				return err
 			})
 			return info, err

@@ -47,6 +47,9 @@ type WriteOptions struct {
 	// Modified is the object's modification date in Unix seconds. It is only displayed and used by lifecycle
 	// rules, and never orders writes. Zero means the time of the write.
 	Modified int64
+	// IsReserved, if not nil, reports whether PutAtFreeKey must treat a key other than the last as taken. It is called
+	// only after the whole body has been accepted.
+	IsReserved func(Key) bool
 }
 
 // UploadOptions are the parameters of a multipart upload.

@@ -122,7 +122,7 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v model.Version, d
 		return Info{}, err
 	}
 
-	info, err := s.commitVersion(ctx, w, v, commitContent{rows: []replica.Row{payload}}, nil)
+	info, err := s.commitUnlessReserved(ctx, w, v, commitContent{rows: []replica.Row{payload}}, nil)
 	if w.advanceKeyAfter(err) {
 		v.ID = model.NewID(s.env)
 		return s.putInline(ctx, w, v, data, body)
@@ -167,7 +167,7 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v model.Version, f
 	// The callback may run twice. Both calls share v's ID and timestamp history, so they create one version.
 	var info Info
 	err = g.commitUpload(ctx, size, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
-		info, err = s.commitVersion(ctx, w, v, with, ahead)
+		info, err = s.commitUnlessReserved(ctx, w, v, with, ahead)
 		return err
 	})
 	for w.advanceKeyAfter(err) {

@@ -61,9 +61,10 @@ func (h *Handlers) storeUpload(w *response.Writer, r *request.Request, a *access
 	body := &reservingBody{Body: form.Body, reservation: reservation, metadataBytes: metadata}
 
 	keys := []object.Key{r.Key, keyWithSuffix}
-	if h.mayHoldHiddenObject(r, a) || h.mayBeFolder(r, a) {
+	if h.mayHoldHiddenObject(r, a) {
 		keys = keys[1:]
 	}
+	form.Options.IsReserved = func(k object.Key) bool { return h.mayBeFolder(r, a, k) }
 	info, err := a.Objects.PutAtFreeKey(r.Context, &a.Bucket, keys, form.Headers, -1, body, form.Options)
 	if err != nil {
 		return form.Body.PreferReadError(err)
@@ -83,10 +84,11 @@ func insertSuffix(name, suffix string) string {
 	return strings.ToValidUTF8(stem, "") + suffix + extension
 }
 
-// mayBeFolder reports whether the request's key could be the name of a folder. No file system can hold a file of the
-// same name, so sync tools would fail.
-func (h *Handlers) mayBeFolder(r *request.Request, a *access.Authorization) bool {
-	q := object.ListQuery{Prefix: string(r.Key) + "/", Max: 1}
+// mayBeFolder reports whether a key could be the name of a folder. No file system can hold a file of the
+// same name, so sync tools would fail. Its duration reveals the answer, so it must not run before
+// the body is complete.
+func (h *Handlers) mayBeFolder(r *request.Request, a *access.Authorization, k object.Key) bool {
+	q := object.ListQuery{Prefix: string(k) + "/", Max: 1}
 	page, err := a.Objects.List(r.Context, a.Bucket.ID, q)
 	if err == nil {
 		page, err = h.Imports.MergeListing(r, a, page, q)
