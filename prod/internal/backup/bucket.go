@@ -27,7 +27,7 @@ type bucketBackup struct {
 	*creation
 	name     string
 	source   Bucket // nil if the bucket no longer exists
-	base     repository.Run
+	bases    []repository.Run
 	counts   *BucketReport
 	manifest *fileWriter
 	key      keyState
@@ -59,7 +59,7 @@ type keyState struct {
 
 // saveBucket saves the bucket with the given ID. If that is empty, it only reports what has gone with the bucket.
 func (c *creation) saveBucket(ctx context.Context, name, id string) (err error) {
-	b := &bucketBackup{creation: c, name: name, base: c.findBase(name),
+	b := &bucketBackup{creation: c, name: name, bases: c.findBases(name),
 		counts: &BucketReport{Name: name, Mail: c.mailBuckets[name]}}
 	c.report.Buckets = append(c.report.Buckets, b.counts)
 	if id != "" {
@@ -125,20 +125,22 @@ func (b *bucketBackup) saveVersions(parent context.Context) error {
 	close(window)
 	tasks.Wait()
 	if ctx.Err() == nil && listErr != nil {
-		return b.reportPartial(ctx, "objects", listErr)
+		b.report.Partial = append(b.report.Partial, b.name)
+		return b.reportPartial(ctx, "objects", listErr, b.bases...)
 	}
 	return context.Cause(ctx)
 }
 
 // mergeListing emits a step for each version. If the listing fails, it does not take the remaining ones for removed.
 func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (listErr, err error) {
+	base, lastKey := newCursor(b.readBase(ctx)), ""
+	defer base.close()
 	var cursors []*cursor[record]
-	for _, run := range append([]repository.Run{b.base}, b.checkpoints...) {
+	for _, run := range b.checkpoints {
 		c := newCursor(readEarlier[record](ctx, b.creation, run, versionsFile(b.name)))
 		defer c.close()
 		cursors = append(cursors, c)
 	}
-	base, lastKey := cursors[0], ""
 	emitRemoved := func(old *record) {
 		if !b.Exclude.matches(b.name, old.Key) && !b.isMailObject(old.Key) {
 			emit(&step{old: old})
@@ -157,7 +159,7 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 
 		s.old = seekRecord(base, e.Key, b.writeInBase(e), emitRemoved)
 		candidates := []*record{s.old}
-		for _, c := range cursors[1:] {
+		for _, c := range cursors {
 			candidates = append(candidates, seekRecord(c, e.Key, e.Write, func(*record) {}))
 		}
 		if err := b.planStep(ctx, s, candidates); err != nil {
@@ -175,7 +177,7 @@ func (b *bucketBackup) isMailObject(key string) bool { return b.counts.Mail && m
 
 // writeInBase returns the Write that a version has in the base run, which may be from before a restore.
 func (b *bucketBackup) writeInBase(e contents.Entry) string {
-	if b.base.Cluster != b.clusterID {
+	if len(b.bases) > 0 && b.bases[0].Cluster != b.clusterID {
 		return e.RestoredWrite
 	}
 	return e.Write
@@ -184,10 +186,7 @@ func (b *bucketBackup) writeInBase(e contents.Entry) string {
 // appendStep adds the result of a step to the manifest, the tree and the report.
 func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
 	if s.loss != nil {
-		b.report.Losses.Addf("%s: %v", describeVersion(b.name, *s.listed), s.loss)
-		if s.old == nil || !s.old.Suspect {
-			b.keepBase()
-		}
+		b.reportLoss(s)
 	}
 	if s.isMail {
 		return nil
@@ -257,28 +256,37 @@ func (b *bucketBackup) compareWithBase(old, now *record) {
 	}
 	b.report.Losses.Addf("%s %s, although it was under a compliance lock until %s", describeVersion(b.name, old.Entry),
 		change, lock.Until.UTC().Format(time.RFC3339))
-	b.keepBase()
+	b.keep[old.run] = true
 }
 
-func (b *bucketBackup) keepBase() {
-	if b.base.ID != "" {
-		b.keep[b.base.ID] = true
+// reportLoss reports content that the cluster no longer returns. A restore can only put a new version on top of a lost
+// one, which a lock may then keep for years. A known loss therefore fails a run only while the version is current.
+func (b *bucketBackup) reportLoss(s *step) {
+	messages := &b.report.Losses
+	switch {
+	case s.old == nil:
+		b.keepRuns(b.bases...)
+	case !s.old.Suspect:
+		b.keep[s.old.run] = true
+	case !s.isFirst:
+		messages = &b.report.Notes
 	}
+	messages.Addf("%s: %v", describeVersion(b.name, *s.listed), s.loss)
 }
 
 // reportPartial records that a listing has failed, or returns an error if the run cannot go on.
-func (b *bucketBackup) reportPartial(ctx context.Context, what string, cause error) error {
+func (b *bucketBackup) reportPartial(ctx context.Context, what string, cause error, bases ...repository.Run) error {
 	if errors.Is(cause, contents.ErrLost) {
-		b.keepBase()
+		b.keepRuns(bases...)
 	}
 	b.report.Unsaved.Addf("the remaining %s of %s: %v", what, b.name, cause)
-	b.report.Partial = slices.Compact(append(b.report.Partial, b.name))
 	return checkCanContinue(ctx, b.cluster)
 }
 
 // saveItems saves all K2V items of the bucket, and counts their differences from the base run.
 func (b *bucketBackup) saveItems(ctx context.Context) (err error) {
-	base := newCursor(readEarlier[contents.Item](ctx, b.creation, b.base, itemsFile(b.name)))
+	run := b.findRun(func(s Summary) bool { return !slices.Contains(s.PartialItems, b.name) })
+	base := newCursor(readEarlier[contents.Item](ctx, b.creation, run, itemsFile(b.name)))
 	defer base.close()
 	var file *fileWriter
 	defer func() {
@@ -289,13 +297,14 @@ func (b *bucketBackup) saveItems(ctx context.Context) (err error) {
 
 	for item, err := range listUnlessDeleted(ctx, b.source, Bucket.Items) {
 		if err != nil {
-			return b.reportPartial(ctx, "K2V items", err)
+			b.report.PartialItems = append(b.report.PartialItems, b.name)
+			return b.reportPartial(ctx, "K2V items", err, run)
 		}
 		old := b.seekItem(base, item)
 		if item.Lost {
 			b.report.Unsaved.Addf("the K2V item %q %q of %s: the cluster has lost it", item.PK, item.SK, b.name)
 			if old != nil || item.SK == "" && base.head != nil && base.head.PK == item.PK {
-				b.keepBase()
+				b.keepRuns(run)
 			}
 			continue
 		}

@@ -56,7 +56,7 @@ type creation struct {
 
 type earlierRun struct {
 	repository.Run
-	partial []string // see Summary.Partial
+	summary Summary
 }
 
 // Create adds a run to a repository. What it cannot read, and what the cluster has lost, is not an error: the report
@@ -103,7 +103,7 @@ func (c *creation) beginRun(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		c.earlier = append(c.earlier, earlierRun{run, summary.Partial})
+		c.earlier = append(c.earlier, earlierRun{run, summary})
 	}
 	if len(runs) > 0 && !config.Continues(c.earlier[0].Cluster) {
 		if config.Unconfirmed {
@@ -222,17 +222,6 @@ func (c *creation) listEarlierBuckets(ctx context.Context) (names []string, err 
 		}
 	}
 	return names, c.tolerateDamage(err)
-}
-
-// findBase returns the run with which a bucket is compared: the newest that has listed all of it. Its ID is empty if
-// there is none.
-func (c *creation) findBase(bucket string) repository.Run {
-	for _, run := range c.earlier {
-		if !slices.Contains(run.partial, bucket) {
-			return run.Run
-		}
-	}
-	return repository.Run{}
 }
 
 // readEarlier is like readFile, but a missing run or file is empty, and a damaged file ends early.

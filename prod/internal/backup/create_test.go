@@ -106,6 +106,12 @@ func TestVanishedVersions(t *testing.T) {
 			f.listErr = nil
 			remove(f)
 		}, []int{1}},
+		"saved only by a partial run": {compliance, func(f *fixture) {
+			f.put("added", "1").Lock, f.listErr = compliance, errors.New("unavailable")
+			f.create(1, 0)
+			f.listErr = nil
+			delete(f.keys, "added")
+		}, []int{2}},
 		"expired":    {contents.Lock{Mode: "COMPLIANCE", Until: testTime}, remove, nil},
 		"governance": {contents.Lock{Mode: "GOVERNANCE", Until: compliance.Until}, remove, nil},
 		"marker":     {compliance, func(f *fixture) { f.put("locked", "-") }, nil},
@@ -149,6 +155,20 @@ func TestRereading(t *testing.T) {
 
 	f.keys["1"][0].text, f.keys["2"][0].readErr = "1", nil
 	f.create(0, 0)
+}
+
+func TestRestoreOnTopOfLostVersionEndsFailures(t *testing.T) {
+	f := newFixture(t)
+	f.options.RereadRuns = 1
+	old, current := f.put("a", "1"), f.put("a", "2")
+	f.create(0, 0)
+	old.readErr, current.readErr = contents.ErrLost, contents.ErrLost
+	f.create(0, 2)
+	f.create(0, 1)
+	f.put("a", "2")
+	f.expect("notes", f.create(0, 0).Notes.Count, 2)
+	f.expect("kept runs", f.keptRuns(), "[1]")
+	f.expect("restored", f.restoreAll(), "a=2,2,1")
 }
 
 func TestOnlyRestoredClusterContinuesBackup(t *testing.T) {

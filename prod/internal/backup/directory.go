@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -32,7 +33,17 @@ type directory struct {
 	*Restore
 	DirectoryOptions
 	root *os.Root
+	top  *os.File
+
+	pending     []string // the files that are complete, but still have temporary names
+	syncedBytes int64    // Progress.Bytes at the last sync
 }
+
+// The limits of the files that share one sync.
+const (
+	pendingFilesMax = 1000
+	pendingBytesMax = 256 << 20
+)
 
 // RestoreToDirectory writes the selected part of the run as files, and never writes outside dir:
 //
@@ -56,8 +67,8 @@ func (r *Restore) RestoreToDirectory(ctx context.Context, dir string, o Director
 	}
 	defer top.Close()
 
-	d := &directory{r, o, root}
-	return errors.Join(d.writeSelection(ctx), durable.SyncFileSystem(top))
+	d := &directory{Restore: r, DirectoryOptions: o, root: root, top: top}
+	return errors.Join(d.writeSelection(ctx), d.installPending(ctx), durable.SyncFileSystem(top))
 }
 
 func (d *directory) writeSelection(ctx context.Context) error {
@@ -165,27 +176,33 @@ func (d *directory) writeContent(ctx context.Context, name string, modified time
 
 func (d *directory) writeFile(ctx context.Context, name string, modified time.Time, write func(io.Writer) error) error {
 	d.Progress.Entries.Add(1)
-	outcome := contents.Replaced
 	_, err := d.root.Lstat(name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		outcome, err = contents.Restored, d.root.MkdirAll(path.Dir(name), 0o700)
-	case !d.Replace:
-		outcome = contents.Kept
-	}
-	if err == nil && outcome != contents.Kept {
-		err = d.installFile(name, modified, write)
+		err = d.root.MkdirAll(path.Dir(name), 0o700)
+	case err == nil && !d.Replace:
+		d.Result.Versions.Kept++
+		return context.Cause(ctx)
 	}
 	if err == nil {
-		d.Result.Versions.add(outcome, 1)
+		err = d.writeTemp(tempName(name), modified, write)
 	}
-	return d.tolerateFailure(ctx, name, err)
+	if err != nil {
+		return d.tolerateFailure(ctx, name, err)
+	}
+	d.pending = append(d.pending, name)
+	if len(d.pending) < pendingFilesMax && d.Progress.Bytes.Load()-d.syncedBytes < pendingBytesMax {
+		return context.Cause(ctx)
+	}
+	return d.installPending(ctx)
 }
 
-// installFile gives a file its name once it is complete, so that a repeated restore does not keep a truncated one.
-func (d *directory) installFile(name string, modified time.Time, write func(io.Writer) error) error {
-	// A Namer escapes any key of this form. The name is fixed, so that a repeat removes what a kill has left.
-	temp := path.Join(path.Dir(name), fmt.Sprintf("unfinished%%~%.16x", d.repo.ID()))
+// tempName is not random, so that a repeat removes what a kill has left. A Namer escapes any key of this form.
+func tempName(name string) string {
+	return path.Join(path.Dir(name), fmt.Sprintf("unfinished%%~%.16x", sha256.Sum256([]byte(name))))
+}
+
+func (d *directory) writeTemp(temp string, modified time.Time, write func(io.Writer) error) error {
 	if err := d.root.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -193,16 +210,40 @@ func (d *directory) installFile(name string, modified time.Time, write func(io.W
 	if err != nil {
 		return err
 	}
-	err = errors.Join(write(f), f.Close(), d.root.Chtimes(temp, modified, modified))
-	if _, statErr := d.root.Lstat(name); err == nil && statErr == nil && !d.Replace {
-		err = fs.ErrExist // it has appeared meanwhile
-	}
-	if err == nil {
-		err = d.root.Rename(temp, name)
-	}
-	if err != nil {
+	if err := errors.Join(write(f), f.Close(), d.root.Chtimes(temp, modified, modified)); err != nil {
 		return errors.Join(err, d.root.Remove(temp))
 	}
+	return nil
+}
+
+// installPending gives files their names once they are durable, so that a repeated restore keeps no truncated one.
+func (d *directory) installPending(ctx context.Context) error {
+	names := d.pending
+	d.pending, d.syncedBytes = nil, d.Progress.Bytes.Load()
+	err := durable.SyncFileSystem(d.top)
+	for _, name := range names {
+		if err == nil {
+			err = d.tolerateFailure(ctx, name, d.installFile(name))
+		} else {
+			d.root.Remove(tempName(name)) // otherwise a repeat removes it
+		}
+	}
+	return err
+}
+
+func (d *directory) installFile(name string) error {
+	outcome := contents.Restored
+	if _, err := d.root.Lstat(name); err == nil {
+		outcome = contents.Replaced
+	}
+	err := fs.ErrExist // it has appeared meanwhile
+	if outcome == contents.Restored || d.Replace {
+		err = d.root.Rename(tempName(name), name)
+	}
+	if err != nil {
+		return errors.Join(err, d.root.Remove(tempName(name)))
+	}
+	d.Result.Versions.add(outcome, 1)
 	return nil
 }
 

@@ -10,7 +10,6 @@ import (
 	"iter"
 	"slices"
 
-	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
 )
 
@@ -35,7 +34,7 @@ func (r *Restore) RestoreAll(ctx context.Context, cluster Cluster) error {
 	if r.Report.Mail == nil {
 		return nil
 	}
-	return r.RestoreMail(ctx, cluster, mail.RestoreOptions{NewCluster: true})
+	return r.restoreMail(ctx, cluster)
 }
 
 // restoreHistory writes the versions of a key, oldest first. A version cannot be inserted later, so it stops at
@@ -46,19 +45,22 @@ func (r *Restore) restoreHistory(ctx context.Context, target Bucket, bucket stri
 		if err != nil {
 			return err
 		}
-		if v.Unsaved != "" {
+		if v.Unsaved == "" {
+			_, err = r.restoreVersion(ctx, target, v, contents.Exact)
+		}
+		if v.Unsaved != "" || isDamaged(err) { // verifyBucket reports damaged versions
 			if v.Noncurrent || !isVisible {
 				continue
 			}
 			// The previous version had been replaced, and must not become current again.
 			v = &record{Version: contents.Version{Entry: contents.Entry{Key: v.Key, ID: v.ID, Write: v.Write,
 				Marker: true, Modified: v.Modified, Written: v.Written}}}
+			_, err = r.restoreVersion(ctx, target, v, contents.Exact)
 		}
-		if _, err = r.restoreVersion(ctx, target, v, contents.Exact); err == nil {
-			isVisible = !v.Marker
-		} else if !isDamaged(err) { // verifyBucket reports damaged versions
+		if err != nil {
 			return fmt.Errorf("%s: %w", describeVersion(bucket, v.Entry), err)
 		}
+		isVisible = !v.Marker
 	}
 	return nil
 }
@@ -70,15 +72,17 @@ func (r *Restore) verifyBucket(ctx context.Context, target Bucket, bucket string
 	defer saved.close()
 	reportMissing := func(v *record) {
 		if v.Unsaved == "" {
-			r.Result.Failures.Addf("%s is missing; granary backup check shows whether the backup is damaged",
-				describeVersion(bucket, v.Entry))
+			r.Result.Failures.Addf("%s is missing; if granary backup check finds damage, use another copy or run, "+
+				"and an empty data directory", describeVersion(bucket, v.Entry))
 		}
 	}
 	for e, err := range target.List(ctx, "") {
 		if err != nil {
 			return err
 		}
-		if v := seekRecord(saved, e.Key, e.RestoredWrite, reportMissing); v != nil && v.Unsaved == "" {
+		if v := seekRecord(saved, e.Key, e.RestoredWrite, reportMissing); v != nil && v.Marker != e.Marker {
+			reportMissing(v)
+		} else if v != nil && v.Unsaved == "" {
 			if err := r.mapVersion(VersionMapping{bucket, e.Key, v.ID, e.ID}); err != nil {
 				return err
 			}

@@ -116,6 +116,10 @@ func (c *creation) saveMail(ctx context.Context, buckets []bucketapi.Bucket) err
 		return nil
 	}
 
+	if slices.ContainsFunc(c.Exclude.Paths, func(s Selector) bool { return s.Bucket == mail.DirectoryBucket }) {
+		return errors.New("it can be excluded only as a whole, with --exclude mail")
+	}
+
 	archive, previous, err := c.loadMailArchive(ctx)
 	if err != nil {
 		return err
@@ -159,8 +163,8 @@ func (c *creation) loadMailArchive(ctx context.Context) (a *mailArchive, previou
 	if a.log, err = createFile(ctx, c.writer, mailLogFile); err != nil {
 		return nil, nil, err
 	}
-	file := mailFile
-	for _, run := range append([]repository.Run{c.findBase("")}, c.checkpoints...) {
+	file, newest := mailFile, c.findRun(func(Summary) bool { return true })
+	for _, run := range append([]repository.Run{newest}, c.checkpoints...) {
 		for r, err := range readEarlier[mailRecord](ctx, c, run, file) {
 			if err != nil {
 				return nil, nil, err
@@ -203,13 +207,13 @@ func (c *creation) writeMailFiles(ctx context.Context, files []*mailRecord, prev
 	return manifest.Close()
 }
 
-// SelectsMail reports whether s names the run's mail, or with its prefix the address of one user.
+// SelectsMail reports whether s names the run's mail.
 func (r *Restore) SelectsMail(s Selector) bool {
 	return r.Report.Mail != nil && s.Bucket == mail.DirectoryBucket
 }
 
-// RestoreMail restores the mail users that the cluster lacks, with their passwords.
-func (r *Restore) RestoreMail(ctx context.Context, cluster Cluster, o mail.RestoreOptions) error {
+// restoreMail restores the mail users that a new cluster lacks, with their passwords.
+func (r *Restore) restoreMail(ctx context.Context, cluster Cluster) error {
 	archive := &mailArchive{repo: r.repo, progress: &r.Progress}
 	for file, err := range readFile[mailRecord](ctx, r.repo, r.Run, mailFile) {
 		if err != nil {
@@ -221,7 +225,7 @@ func (r *Restore) RestoreMail(ctx context.Context, cluster Cluster, o mail.Resto
 	if err != nil {
 		return err
 	}
-	users, err := store.Restore(ctx, archive, o)
+	users, err := store.Restore(ctx, archive, mail.RestoreOptions{NewCluster: true})
 	if err != nil {
 		r.Result.Failures.Addf("mail: %v", err)
 	}

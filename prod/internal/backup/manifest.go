@@ -50,6 +50,8 @@ type record struct {
 	Unsaved string `json:"unsaved,omitempty"`
 	// Suspect is set if the cluster no longer returns Content, which an earlier run has saved.
 	Suspect bool `json:"suspect,omitempty"`
+
+	run repository.RunID // where readBase has found the record
 }
 
 // unsavedSSEC is the value of record.Unsaved for an object that is encrypted with its client's key.

@@ -16,8 +16,9 @@ type Summary struct {
 	Messages int64      `json:"messages"`
 	Bytes    int64      `json:"bytes"`
 	Excluded Exclusions `json:"excluded,omitzero"`
-	// Partial names the buckets that could not be listed to their end.
-	Partial []string `json:"partial_buckets,omitempty"`
+	// Partial and PartialItems name the buckets whose versions or K2V items could not be listed to their end.
+	Partial      []string `json:"partial_buckets,omitempty"`
+	PartialItems []string `json:"partial_k2v_buckets,omitempty"`
 }
 
 // SummaryOf decodes the summary of a run. Errors: ErrFormat.

@@ -150,7 +150,7 @@ func (r *Restore) reportUnsaved(bucket string, v *record) {
 }
 
 func (r *Restore) reportIfPartial(bucket string) {
-	if slices.Contains(r.Report.Partial, bucket) {
+	if slices.Contains(r.Report.Partial, bucket) || slices.Contains(r.Report.PartialItems, bucket) {
 		r.Result.Failures.Addf("this run has only a part of %s", bucket)
 	}
 }

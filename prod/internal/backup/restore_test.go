@@ -45,6 +45,22 @@ func TestResumedRestoreIsVerified(t *testing.T) {
 	f.expect("mapping", mapping, "[{b a vA000002 vB000002}]")
 }
 
+func TestDamageRevivesNoReplacedVersion(t *testing.T) {
+	f := newFixture(t)
+	f.put("a", "replaced")
+	f.create(0, 0)
+	sound, _ := filepath.Glob(f.destination.Location + "/p/*/*")
+	f.put("a", "current")
+	f.create(0, 0)
+	packs, _ := filepath.Glob(f.destination.Location + "/p/*/*")
+	f.must(os.Remove(slices.DeleteFunc(packs, func(p string) bool { return p == sound[0] })[0]))
+
+	c, r := newFakeCluster("B"), f.openNewest()
+	f.must(r.RestoreAll(t.Context(), c))
+	f.expect("restored", c, "a=-,replaced")
+	f.expect("failures", r.Result.Failures.Count, 1)
+}
+
 func TestRestoreCurrentRevivesNothing(t *testing.T) {
 	f := newFixture(t)
 	for _, key := range []string{"a", "d/deleted", "d/edited", "d/encrypted", "e"} {
@@ -110,6 +126,12 @@ func TestPowerCutAfterRestoreToDirectory(t *testing.T) {
 	f.create(0, 0)
 	r := f.openNewest()
 	cuts := powercut.Record(t, dir)
+	cuts.Promise("the file is complete or absent", func() error {
+		if text, err := os.ReadFile(dir + "/b/a"); err == nil && string(text) != "content" {
+			return fmt.Errorf("the file has %q", text)
+		}
+		return nil
+	})
 	f.must(r.RestoreToDirectory(t.Context(), dir, DirectoryOptions{}))
 	cuts.Promise("the file is complete", func() error {
 		if text, err := os.ReadFile(dir + "/b/a"); string(text) != "content" {

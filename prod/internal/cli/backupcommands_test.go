@@ -45,6 +45,9 @@ func TestRestoreIntoRunningCluster(t *testing.T) {
 	t.Parallel()
 	c := startBackedUpNode(t)
 	c.run(ExitFailed, "lacks the run that the cluster completed", "backup check DIR/older")
+	c.run(ExitFailed, "lacks the run.*backup forget .*/backup", "backup create DIR/older")
+	c.run(0, "", "backup forget DIR/backup")
+	c.run(0, "Saved run 2", "backup create DIR/older")
 	c.send("PUT", "/photos/edited", "newer")
 	c.send("DELETE", "/photos/kept", "")
 
@@ -105,16 +108,18 @@ func TestRestoreAsksAboutEncryptionAndMail(t *testing.T) {
 	}
 	lost := startBackupCluster(t, 1, "granary init --set encryption.key_file="+key)
 	lost.run(0, "", "mail user add "+backupMailUser)
-	lost.run(0, "", "backup create --new "+dest)
+	lost.run(ExitFailed, "only as a whole", "backup create --new "+dest+" --exclude mail/"+backupMailUser)
+	lost.run(0, "", "backup create --exclude scratch --new "+dest)
 	lost.destroy()
-	lost.run(ExitFailed, "was encrypted at rest", "init --zone z --from "+dest)
+	lost.run(ExitFailed, "(?s)was encrypted at rest.*left out scratch", "init --zone z --from "+dest)
 	lost.run(0, "", "backup restore --to DIR/files "+dest)
 	lost.run(0, "SNAPSHOT", "mail backup list DIR/files/_granary/mail")
 
 	c := startBackupCluster(t, 1, "granary init")
-	c.run(0, "mail is restored only by", "backup restore "+dest)
-	c.run(ExitFailed, "passwords", "backup restore "+dest+" mail")
-	c.run(0, "Mail users: 1 restored", "backup restore --yes "+dest+" mail/"+backupMailUser)
+	c.run(0, "mail is not restored", "backup restore "+dest)
+	c.run(ExitFailed, "passwords", "backup restore --yes "+dest+" mail/"+backupMailUser)
+	c.run(0, "", "backup restore "+dest+" mail --at 1 --to DIR/files")
+	c.run(0, "", "mail backup restore DIR/files/_granary/mail --user "+backupMailUser)
 	c.openInbox().Close()
 }
 

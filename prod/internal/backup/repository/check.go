@@ -73,17 +73,16 @@ func (r *Repository) checkPacks(ctx context.Context, report *CheckReport,
 		d, err := r.confirmDamage(ctx, pack, packs[pack])
 		if err != nil {
 			// A bad sector must not hide the state of the other packs, but an outage ends the check.
-			if _, probeErr := r.storage.readBlob(ctx, keysBlob); probeErr != nil {
+			if !r.isReachable(ctx) {
 				return nil, err
 			}
-			d.problem = fmt.Sprintf("is unreadable (%v); if that persists, move it out of the backup", err)
+			d.problem = fmt.Sprintf("is unreadable: %v", explainUnreadable(err))
 			for _, c := range packs[pack] {
 				d.lost[c.id] = true
 			}
-		} else if d.problem != "" {
-			r.suspects[pack] = true
 		}
 		if d.problem != "" {
+			r.suspects[pack] = true
 			report.Problems = append(report.Problems, r.storage.backend.path(pack)+" "+d.problem)
 		}
 		maps.Copy(lost, d.lost)
@@ -93,6 +92,16 @@ func (r *Repository) checkPacks(ctx context.Context, report *CheckReport,
 		}
 	}
 	return lost, nil
+}
+
+// isReachable follows a failed read, and distinguishes an unreadable file from an outage.
+func (r *Repository) isReachable(ctx context.Context) bool {
+	_, err := r.storage.readBlob(ctx, keysBlob)
+	return err == nil
+}
+
+func explainUnreadable(err error) error {
+	return fmt.Errorf("%w; if that persists, move the file out of the backup", err)
 }
 
 func (r *Repository) checkRuns(ctx context.Context, report *CheckReport, lost map[content.ID]bool) error {

@@ -191,6 +191,8 @@ func (r *Repository) OpenContent(ctx context.Context, id ContentID) (io.ReadSeek
 	return r.openObject(ctx, parsed)
 }
 
+var errChunkList = errors.New("cannot list the chunks of a file")
+
 // visitChunks calls visit for each chunk of an object, including those that list the others. It continues after
 // ErrDamaged as far as it can, and then returns that.
 func (r *Repository) visitChunks(ctx context.Context, id object.ID, visit func(content.ID) error) error {
@@ -199,9 +201,13 @@ func (r *Repository) visitChunks(ctx context.Context, id object.ID, visit func(c
 	}
 	list, _ := id.IndexObjectID()
 	if err := r.visitChunks(ctx, list, visit); err != nil {
-		return err
+		return fmt.Errorf("%w: %w", errChunkList, err)
 	}
-	parts, damage := object.LoadIndexObject(ctx, chunkSource{r.contents, r}, list)
+	parts, err := object.LoadIndexObject(ctx, chunkSource{r.contents, r}, list)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errChunkList, err)
+	}
+	var damage error
 	for _, part := range parts {
 		if err := r.visitChunks(ctx, part.Object, visit); errors.Is(err, ErrDamaged) {
 			damage = err

@@ -26,6 +26,7 @@ func TestEveryBlobDamaged(t *testing.T) {
 	}
 	must(base.open().Prune(ctx, 2))
 	delete(base.blobs, clockBlob)
+	delete(base.blobs, reserveBlob)
 	for name, damage := range map[string]func(*memory, blob.ID){
 		"removed":   func(m *memory, id blob.ID) { delete(m.blobs, id) },
 		"emptied":   func(m *memory, id blob.ID) { m.blobs[id] = nil },
@@ -100,6 +101,7 @@ func TestPassingFaultsDropNothing(t *testing.T) {
 	for _, faulty := range []string{"entry", "size", "read", "bytes"} {
 		m := newMemory()
 		m.backUp(files{"b/a": "1"})
+		check(t, m.open().ensureReserve(ctx, repackBytesMax))
 		before, failed := m.names(""), false
 		m.hook = func(op string, id blob.ID) error {
 			if id[0] == 'p' && (op == "entry" || op == faulty && !failed) {
@@ -130,6 +132,33 @@ func TestCheckContinuesAfterUnreadablePack(t *testing.T) {
 	wantError(t, err, ErrDamaged)
 	if len(report.Damaged) != 1 || !slices.Equal(report.Damaged[0].Paths, []string{"current/b/a"}) {
 		t.Errorf("report: %+v", report)
+	}
+}
+
+func TestUnreadablePacks(t *testing.T) {
+	base, f := newMemory(), files{"b/a": "1"}
+	base.backUp(f)
+	for _, bad := range append(base.names("p"), base.names("q")...) {
+		m := base.clone()
+		m.hook = func(op string, id blob.ID) error {
+			if op == "read" && id == bad && m.blobs[id] != nil {
+				return syscall.EIO
+			}
+			return nil
+		}
+		if runs := must(m.open().Runs(ctx)); len(runs) != 1 {
+			t.Errorf("runs: %v", runs)
+		}
+		if bad[0] == 'q' {
+			wantError(t, errorOf(m.open().Prune(ctx, 1)), syscall.EIO)
+		}
+		wantError(t, errorOf(m.open().Check(ctx, nil)), ErrDamaged)
+		if _, err := backUp(m.open(), f, Outcome{}); !strings.Contains(fmt.Sprint(err), "move the file out") {
+			t.Errorf("a run ended with: %v", err)
+		}
+		delete(m.blobs, bad)
+		m.backUp(f)
+		check(t, verifyAll(m.open(), []files{f, f}, 1, 2))
 	}
 }
 

@@ -110,7 +110,7 @@ func TestPowerCutsInBackup(t *testing.T) {
 	history := []files{{"b/a": "1"}, {"b/a": "1", "b/b": "2"}}
 	r := must(Open(ctx, o))
 	must(backUp(r, history[0], Outcome{Complete: true}))
-	recording := powercut.Record(t, o.Location)
+	recording := powercut.Record(t, o.Location, reserveBlob+blobSuffix)
 	promise := func(name string, required ...int) {
 		recording.Promise(name, func() error {
 			r, err := Open(ctx, o)

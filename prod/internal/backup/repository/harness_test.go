@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -61,6 +62,7 @@ type memory struct {
 	blobs map[blob.ID][]byte
 	times map[blob.ID]time.Time
 	now   time.Time
+	limit int // of the total size, unless it is 0
 	// hook precedes each operation, and can fail it. An error for "entry" omits a blob from a listing, and one for
 	// "bytes" garbles a read.
 	hook func(op string, id blob.ID) error
@@ -104,7 +106,13 @@ func (m *memory) read(_ context.Context, id blob.ID, offset int64, p []byte) err
 	})
 }
 
-func (m *memory) write(_ context.Context, id blob.ID, _ int64, open func() io.Reader) error {
+func (m *memory) write(_ context.Context, id blob.ID, size int64, open func() io.Reader) error {
+	m.mu.Lock()
+	isFull := m.limit > 0 && m.totalSize("")+int(size) >= m.limit
+	m.mu.Unlock()
+	if isFull {
+		return syscall.ENOSPC
+	}
 	return m.do("write", id, func() { m.blobs[id], m.times[id] = must(io.ReadAll(open())), m.now })
 }
 

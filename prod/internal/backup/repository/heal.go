@@ -145,6 +145,9 @@ func (r *Repository) healIndex(ctx context.Context) error {
 	}
 	for _, pack := range slices.Sorted(maps.Keys(packs)) {
 		d, err := r.confirmDamage(ctx, pack, packs[pack])
+		if err != nil && r.isReachable(ctx) {
+			return explainUnreadable(err)
+		}
 		if err == nil && d.problem != "" {
 			err = r.moveChunks(ctx, pack, packs[pack], d)
 		}

@@ -60,7 +60,8 @@ type pruner struct {
 	now     time.Time           // the earlier of this machine's and the destination's time
 	needed  map[content.ID]bool // the chunks that are in use; false for those that are lost
 	anyLost bool
-	report  PruneReport
+	isFull  bool // the reserve has been released
+	report  *PruneReport
 }
 
 // Prune removes all runs except the newest keep, the newest keep complete ones, and each kept run together with the
@@ -71,19 +72,21 @@ func (r *Repository) Prune(ctx context.Context, keep int) (PruneReport, error) {
 	if keep < 1 {
 		return PruneReport{}, fmt.Errorf("cannot keep %d runs: the minimum is 1", keep)
 	}
-	c, err := r.loadCatalog(ctx)
-	if err != nil {
-		return PruneReport{}, err
-	} else if len(c.runs) == 0 {
-		return PruneReport{}, ErrNoRuns
-	}
-	p := &pruner{Repository: r, catalog: c, needed: map[content.ID]bool{}}
-	err = p.pruneRuns(ctx, keep)
-	return p.report, err
+	var report PruneReport
+	err := r.retryIfFull(ctx, func(isFull bool) error {
+		p := &pruner{Repository: r, needed: map[content.ID]bool{}, isFull: isFull, report: &report}
+		return p.pruneRuns(ctx, keep)
+	})
+	return report, err
 }
 
 func (p *pruner) pruneRuns(ctx context.Context, keep int) (err error) {
-	if d, ok := p.storage.backend.(*directory); ok && !p.storage.readOnly {
+	if p.catalog, err = p.loadCatalog(ctx); err != nil {
+		return err
+	} else if len(p.catalog.runs) == 0 {
+		return ErrNoRuns
+	}
+	if d, ok := p.storage.backend.(*directory); ok && !p.storage.readOnly && !p.isFull {
 		if p.report.FreedBytes, err = d.removeTempFiles(p.storage.now().Add(-garbageAgeMin)); err != nil {
 			return err
 		}
@@ -107,18 +110,38 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int) (err error) {
 		return err
 	}
 	if !allKnown {
-		p.warnf("a run has an unreadable folder, so no space is freed until that run is repaired or pruned")
+		p.warnf("a run has unreadable metadata, so no space is freed until that run is repaired or pruned")
 		return nil
 	}
-	// The steps that need much space come after those that free some.
-	for _, step := range []func(context.Context) error{
-		p.expireTombstones, p.removeUnusedPacks, p.deleteUnusedChunks, p.repackSparsePacks, p.compactIndex,
-	} {
+	if run, err := p.findUnindexedRun(ctx, keep); err != nil {
+		return err
+	} else if run != nil {
+		p.warnf(`the index lacks run %d, so no space is freed until %d later runs exist; `+
+			`"kopia index recover --commit" brings it back`, run.Number, keep)
+		return nil
+	}
+	return p.freeSpace(ctx)
+}
+
+// freeSpace takes the steps that need much space after those that free some.
+func (p *pruner) freeSpace(ctx context.Context) error {
+	for _, step := range []func(context.Context) error{p.expireTombstones, p.removeUnusedPacks, p.deleteUnusedChunks} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-	return nil
+	err := p.ensureReserve(ctx, 0)
+	if err == nil {
+		err = p.repackSparsePacks(ctx)
+	}
+	if err == nil {
+		err = p.compactIndex(ctx)
+	}
+	if p.isFull && IsFull(err) {
+		p.warnf("the destination is still full: prune again in 12 hours")
+		return nil
+	}
+	return err
 }
 
 // readClocks sets now, so that one clock that is ahead cannot shorten the safety margins.
@@ -132,7 +155,7 @@ func (p *pruner) readClocks(ctx context.Context) error {
 }
 
 // markChunks fills needed, and revives needed chunks that were deleted. It reports whether any complete run is intact,
-// and whether all folders were readable.
+// and whether all needed chunks are known.
 func (p *pruner) markChunks(ctx context.Context, retained []storedRun) (anyIntact, allKnown bool, err error) {
 	missingPacks := map[blob.ID]bool{}
 	walker := treeWalker{r: p.Repository, visit: func(id content.ID) error {
@@ -155,7 +178,7 @@ func (p *pruner) markChunks(ctx context.Context, retained []storedRun) (anyIntac
 		}
 		anyIntact = anyIntact || run.Complete && damage.Count == 0
 	}
-	return anyIntact, !walker.lostFolder, p.contents.Flush(ctx)
+	return anyIntact, !walker.anyUnknown, p.contents.Flush(ctx)
 }
 
 func (p *pruner) removeRuns(ctx context.Context, retained, removed []storedRun) error {
@@ -170,7 +193,7 @@ func (p *pruner) removeRuns(ctx context.Context, retained, removed []storedRun) 
 	if err := p.removeRecords(ctx, ids); err != nil {
 		return err
 	}
-	p.report.Removed, p.report.Remaining = describeRuns(removed), describeRuns(retained)
+	p.report.Removed, p.report.Remaining = append(p.report.Removed, describeRuns(removed)...), describeRuns(retained)
 	return nil
 }
 
@@ -196,19 +219,13 @@ func (p *pruner) removeUnusedPacks(ctx context.Context) error {
 	for id, m := range markers {
 		active[content.SessionIDFromBlobID(id)] = p.now.Sub(m.Timestamp) < sessionAgeMin
 	}
-	unused, err := p.storage.listPrefixes(ctx, content.PackBlobIDPrefixRegular, content.PackBlobIDPrefixSpecial,
+	unused, err := p.listUnindexed(ctx, content.PackBlobIDPrefixRegular, content.PackBlobIDPrefixSpecial,
 		content.BlobIDPrefixSession)
 	if err != nil {
 		return err
 	}
-	err = p.contents.IterateContents(ctx, content.IterateOptions{IncludeDeleted: true}, func(info content.Info) error {
-		delete(unused, info.PackBlobID)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	for id, m := range unused {
+	for _, id := range slices.Sorted(maps.Keys(unused)) { // a marker must outlast its packs
+		m := unused[id]
 		if p.now.Sub(m.Timestamp) < garbageAgeMin || active[content.SessionIDFromBlobID(id)] ||
 			p.mayHoldLostChunk(ctx, m) {
 			continue
@@ -285,7 +302,11 @@ func (p *pruner) repackSparsePacks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for batch := range slices.Chunk(slices.Sorted(maps.Keys(packs)), repacksPerFlush) {
+	batchSize := repacksPerFlush
+	if p.isFull {
+		batchSize = 1
+	}
+	for batch := range slices.Chunk(slices.Sorted(maps.Keys(packs)), batchSize) {
 		for _, pack := range batch {
 			d, err := p.confirmDamage(ctx, pack, packs[pack])
 			if err == nil {

@@ -174,3 +174,68 @@ func TestManyNights(t *testing.T) {
 		t.Errorf("%d bytes in %v", m.totalSize(""), m.names(""))
 	}
 }
+
+func TestPruneSparesContentOfLostChunkList(t *testing.T) {
+	m, f := newMemory(), files{"b/a": noise(4<<20 + 1)}
+	run := m.backUp(f)
+	r := m.open()
+	list, _ := must(copyToObject(ctx, r.hasher, strings.NewReader(f["b/a"]), -1)).IndexObjectID()
+	chunk, _, _ := list.ContentID()
+	info := must(r.contents.ContentInfo(ctx, chunk))
+	m.flip(info.PackBlobID, int(info.PackOffset))
+	m.pruneDaily(1)
+	m.flip(info.PackBlobID, int(info.PackOffset))
+	check(t, verifyRun(m.open(), run, f))
+}
+
+func TestPruneSparesUnindexedRuns(t *testing.T) {
+	for _, isWhole := range []bool{false, true} {
+		m := newMemory()
+		m.backUp(files{"b/a": "1"})
+		first := m.names(indexPrefix)
+		m.backUp(files{"b/a": noise(100 << 10)})
+		for _, id := range m.names(indexPrefix) {
+			if isWhole || !slices.Contains(first, id) {
+				delete(m.blobs, id)
+				delete(m.blobs, copyPrefix+id)
+			}
+		}
+		for _, want := range []bool{true, false} {
+			m.advance(day)
+			m.backUp(files{"b/a": "3"})
+			m.pruneDaily(2)
+			if spared := m.totalSize("p") > 100<<10; spared != want {
+				t.Errorf("whole index lost: %v; spared: %v, want %v", isWhole, spared, want)
+			}
+		}
+	}
+}
+
+// TestPruneOfFullDestination continues the nightly attempts. The space returns only through repacking.
+func TestPruneOfFullDestination(t *testing.T) {
+	m, shared := newMemory(), noise(500<<10)
+	next := files{"b/a": shared, "b/new": noise(1 << 20)}
+	history := []files{{"b/a": shared, "b/old": noise(2 << 20)}, {"b/a": shared}, next}
+	first := m.backUp(history[0])
+	must(backUp(m.open(), history[1], Outcome{Complete: true, Keep: []RunID{first.ID}}))
+	m.limit = m.totalSize("")
+	check(t, m.open().Release(ctx, first.ID))
+	m.limit = 0
+	must(m.open().Begin(ctx, "cluster", m.now))
+	m.limit = m.totalSize("")
+	for night := 0; ; night++ {
+		m.advance(day)
+		_, err := backUp(m.open(), next, Outcome{Complete: true})
+		if err == nil && night > 0 {
+			break
+		} else if !IsFull(err) || night == 3 {
+			t.Fatalf("night %d: %v", night, err)
+		}
+		must(m.open().Prune(ctx, 1))
+	}
+	m.pruneDaily(2)
+	check(t, verifyAll(m.open(), history, 2, 3))
+	if size := m.totalSize("p"); size > 2<<20 {
+		t.Errorf("%d bytes remain", size)
+	}
+}

@@ -45,13 +45,25 @@ type recordChunk struct {
 	Entries []record `json:"entries"`
 }
 
+func (rec record) isLive(kind string) bool { return !rec.Deleted && rec.Labels["type"] == kind }
+
+func decodeRecords(data []byte) ([]record, error) {
+	var chunk recordChunk
+	text, err := gzip.NewReader(bytes.NewReader(data))
+	if err == nil {
+		err = json.NewDecoder(text).Decode(&chunk)
+	}
+	return chunk.Entries, err
+}
+
 func randomID() string { return hex.EncodeToString(randomBytes(16)) }
 
 func (r *Repository) newRecord(kind string, data []byte) record {
 	return record{ID: randomID(), Labels: map[string]string{"type": kind}, Modified: r.storage.now().UTC(), Data: data}
 }
 
-// loadRecordsLocked reads all records once, and skips those that are confirmed to be lost.
+// loadRecordsLocked reads all records once, and skips those that are confirmed to be lost. It also skips
+// unreadable ones, but since those may return, they prevent new runs and pruning.
 func (r *Repository) loadRecordsLocked(ctx context.Context) error {
 	if r.records != nil {
 		return nil
@@ -64,20 +76,20 @@ func (r *Repository) loadRecordsLocked(ctx context.Context) error {
 	options := content.IterateOptions{Range: index.PrefixRange(recordPrefix), Parallel: readsMax}
 	err := r.contents.IterateContents(ctx, options, func(info content.Info) error {
 		data, err := r.readChunk(ctx, info.ContentID)
-		if err != nil {
-			if ignoreDamage(err) == nil {
-				r.warnf("%v", err)
-			}
-			return ignoreDamage(err)
-		}
-		var chunk recordChunk
-		text, err := gzip.NewReader(bytes.NewReader(data))
-		if err == nil {
-			err = json.NewDecoder(text).Decode(&chunk)
-		}
+		isUnreadable := isFault(err) && r.isReachable(ctx)
 		mu.Lock()
 		defer mu.Unlock()
-		records[info.ContentID] = chunk.Entries
+		switch {
+		case err == nil:
+			records[info.ContentID], err = decodeRecords(data)
+		case isUnreadable:
+			r.repairErr = explainUnreadable(err)
+			r.warnf("%v", r.repairErr)
+			return nil
+		case ignoreDamage(err) == nil:
+			r.warnf("%v", err)
+			return nil
+		}
 		return err
 	})
 	if err != nil {
@@ -100,7 +112,7 @@ func (r *Repository) findRecords(ctx context.Context, kind string) ([]record, er
 			}
 		}
 	}
-	maps.DeleteFunc(latest, func(_ string, rec record) bool { return rec.Deleted || rec.Labels["type"] != kind })
+	maps.DeleteFunc(latest, func(_ string, rec record) bool { return !rec.isLive(kind) })
 	return slices.Collect(maps.Values(latest)), err
 }
 

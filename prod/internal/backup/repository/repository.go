@@ -57,7 +57,7 @@ type Repository struct {
 	writing   atomic.Bool  // a run has begun
 	fileLists sync.Map     // from RunID to fileList
 	badCopies []string     // the problems of redundant files, for Check
-	repairErr error        // the first failure to rewrite a redundant file
+	repairErr error        // a failure to rewrite a redundant file, or to read a record
 	close     func() error
 
 	warnMu sync.Mutex

@@ -89,8 +89,15 @@ type catalog struct {
 	keptBy      map[RunID]RunID // for each kept run, the newest run that asks for it
 }
 
-func (r *Repository) decodeRuns(ctx context.Context, kind string) (runs []storedRun, err error) {
+func (r *Repository) findRuns(ctx context.Context, kind string) ([]storedRun, error) {
 	records, err := r.findRecords(ctx, kind)
+	if err != nil {
+		return nil, err
+	}
+	return decodeRuns(records)
+}
+
+func decodeRuns(records []record) (runs []storedRun, err error) {
 	for _, rec := range records {
 		var snap snapshot
 		err := json.Unmarshal(rec.Data, &snap)
@@ -110,7 +117,7 @@ func (r *Repository) decodeRuns(ctx context.Context, kind string) (runs []stored
 }
 
 func (r *Repository) loadCatalog(ctx context.Context) (*catalog, error) {
-	snapshots, err := r.decodeRuns(ctx, snapshotType)
+	snapshots, err := r.findRuns(ctx, snapshotType)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +142,7 @@ func (r *Repository) loadCatalog(ctx context.Context) (*catalog, error) {
 		c.runs[i].Kept = c.keptBy[run.ID] != ""
 	}
 
-	checkpoints, err := r.decodeRuns(ctx, checkpointType)
+	checkpoints, err := r.findRuns(ctx, checkpointType)
 	attempts := map[string]bool{}
 	for _, checkpoint := range slices.Backward(checkpoints) {
 		if checkpoint.Number < c.nextNumber() || attempts[checkpoint.Attempt] {
@@ -202,7 +209,7 @@ func (r *Repository) Release(ctx context.Context, id RunID) error {
 			releases = append(releases, rec)
 		}
 	}
-	return r.saveRecords(ctx, releases...)
+	return r.retryIfFull(ctx, func(bool) error { return r.saveRecords(ctx, releases...) })
 }
 
 func (r *Repository) loadFileList(ctx context.Context, id RunID) (files fileList, err error) {

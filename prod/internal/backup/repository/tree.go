@@ -197,7 +197,7 @@ type treeWalker struct {
 	r          *Repository
 	visit      func(content.ID) error // returns ErrDamaged for a lost chunk
 	intact     map[object.ID]bool
-	lostFolder bool // a folder was unreadable, so some needed chunks are unknown
+	anyUnknown bool // a folder or a list of chunks was unreadable, so some needed chunks are unknown
 }
 
 // walkRun returns the damage of a run, whose Count may be zero.
@@ -225,8 +225,8 @@ func (w *treeWalker) walkEntry(ctx context.Context, parent string, e dirEntry, d
 		return err
 	}
 	name := path.Join(parent, e.Name)
+	w.anyUnknown = w.anyUnknown || e.Type == folderType || errors.Is(err, errChunkList)
 	if e.Type == folderType {
-		w.lostFolder = true
 		name += "/"
 	}
 	damage.Count++

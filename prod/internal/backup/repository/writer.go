@@ -53,6 +53,11 @@ func (r *Repository) Begin(ctx context.Context, cluster string, start time.Time)
 	if err != nil {
 		return nil, err
 	}
+	if len(c.runs) > 0 { // otherwise Prune will have nothing to remove
+		if err := r.ensureReserve(ctx, repackBytesMax); err != nil {
+			return nil, err
+		}
+	}
 	if err := r.healIndex(ctx); err != nil {
 		return nil, err
 	}

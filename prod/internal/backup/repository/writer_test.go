@@ -47,13 +47,14 @@ func TestOverwriteWithEqualSizeAndDate(t *testing.T) {
 	history := []files{{"b/a": large + "old"}, {"b/a": large + "new"}}
 	m.backUp(history[0])
 	w := must(m.open().Begin(ctx, "cluster", m.now))
+	reserve := w.StoredBytes()
 	id := must(w.WriteContent(ctx, strings.NewReader(history[0]["b/a"]), -1))
 	for i, f := range history {
 		if got := must(w.MatchContent(ctx, id, strings.NewReader(f["b/a"]), -1)); got != (i == 0) {
 			t.Errorf("version %d matches: %v", i, got)
 		}
 	}
-	if w.StoredBytes() > 0 {
+	if w.StoredBytes() > reserve {
 		t.Errorf("stored %d bytes", w.StoredBytes())
 	}
 	m.backUp(history[1])

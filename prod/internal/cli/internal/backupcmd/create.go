@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/signal"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
-	"granary/prod/internal/durable"
 )
 
 type createCmd struct {
@@ -69,6 +69,10 @@ func (c createCmd) Run(a *app.App) error {
 // addRun writes and prints a run. It fills in record once the backup is known to be this cluster's.
 func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Repository,
 	record *backupapi.RunReport) error {
+	if err := checkNoRunIsLost(a, repo); err != nil {
+		return err
+	}
+
 	// The first signal leads to a checkpoint, and a second one ends the process.
 	ctx, stop := signal.NotifyContext(a.Ctx, syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
@@ -84,9 +88,9 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	stopProgress()
 	stop()
 	heartbeats.Wait()
-	if durable.IsOutOfSpace(err) {
-		return errors.New("the destination has no space left, but its earlier runs are intact: free some space, and " +
-			"keep fewer runs with granary backup prune")
+	if repository.IsFull(err) {
+		return fmt.Errorf("the destination has no space left; its runs are intact. Keep fewer, and repeat this daily "+
+			"until it frees their space: granary backup prune %s --keep N", display.ShellQuoteIfNeeded(c.Location))
 	} else if err != nil {
 		return err
 	}
@@ -116,6 +120,25 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 			"it out with --exclude or --exclude-sse-c", run.Number)
 	}
 	return err
+}
+
+// checkNoRunIsLost keeps a new run from replacing the cluster's record of one that the backup has lost. The recorded
+// run may have been pruned if the cluster has missed a later one.
+func checkNoRunIsLost(a *app.App, repo *repository.Repository) error {
+	runs, err := repo.Runs(a.Ctx)
+	if err != nil {
+		return err
+	}
+	for _, r := range listDestinations(a) {
+		if r.Repository == repo.ID() && r.LastRun != "" && !slices.ContainsFunc(runs, func(run repository.Run) bool {
+			return string(run.ID) == r.LastRun || run.Complete && run.End.After(r.LastComplete.Add(time.Minute))
+		}) {
+			return fmt.Errorf(`the backup lacks the run that the cluster completed at %s. If it has lost its index, `+
+				`run "kopia index recover --commit". To go on without that run: granary backup forget %s`,
+				r.LastComplete.UTC().Format(display.TimestampLayout), display.ShellQuoteIfNeeded(r.Destination))
+		}
+	}
+	return nil
 }
 
 // sendHeartbeats tells the cluster that a run is in progress, until ctx ends. It never abandons a request, which could

@@ -111,6 +111,9 @@ func (r *Recovery) ConfirmRisks(a *app.App, isEncrypted bool) error {
 		}
 		risks = append(risks, risk)
 	}
+	if r.run != nil && len(r.run.Report.Excluded.Paths) > 0 {
+		risks = append(risks, "the run has left out "+r.run.Report.Excluded.String())
+	}
 	return confirmRisks(a, r.flags.Yes, risks)
 }
 

@@ -22,14 +22,14 @@ import (
 
 type restoreCmd struct {
 	Destination
-	Path backup.Selector `arg:"" optional:"" help:"BUCKET[/PREFIX], or mail[/ADDRESS] (default: all buckets)."`
+	Path backup.Selector `arg:"" optional:"" help:"BUCKET[/PREFIX] (default: all buckets)."`
 
 	At       string `placeholder:"TIME" help:"Use the last run up to a time, a duration ago (1d), or a run's number."`
 	To       string `xor:"to" placeholder:"DIR" help:"Write files to a directory, without a cluster."`
 	Versions bool   `help:"With --to, also write older versions and the trash."`
 	Replace  bool   `help:"Replace existing objects, items or files."`
 	Mapping  string `xor:"to" placeholder:"FILE" help:"Append the old and new version IDs to a file."`
-	Yes      bool   `help:"Restore even into a new, public or expiring bucket, and mail with its passwords."`
+	Yes      bool   `help:"Restore even into a new, public or expiring bucket."`
 }
 
 // Run restores from one run into the running cluster or a directory.
@@ -98,6 +98,9 @@ type restoreTarget struct {
 
 // restoreIntoCluster asks all its questions before it changes anything.
 func (c restoreCmd) restoreIntoCluster(a *app.App, r *backup.Restore) (err error) {
+	if r.SelectsMail(c.Path) {
+		return errors.New(c.explainMail(r))
+	}
 	server, err := a.NewAdminClient()
 	if err != nil {
 		return err
@@ -131,14 +134,16 @@ func (c restoreCmd) restoreIntoCluster(a *app.App, r *backup.Restore) (err error
 			r.Result.Failures.Addf("bucket %s: %v", t.saved.Name, err)
 		}
 	}
-	if r.SelectsMail(c.Path) {
-		a.PrintfUnlessJSON("A mail restore may first wait 90 seconds, so that all nodes notice removed users.\n")
-		return r.RestoreMail(a.Ctx, cluster, mail.RestoreOptions{Address: c.Path.Prefix})
-	} else if c.Path.Bucket == "" && r.Report.Mail != nil {
-		r.Result.Notes.Addf("mail is restored only by granary backup restore %s mail",
-			display.ShellQuoteIfNeeded(c.Location))
+	if c.Path.Bucket == "" && r.Report.Mail != nil {
+		r.Result.Notes.Addf("%s", c.explainMail(r))
 	}
 	return nil
+}
+
+func (c restoreCmd) explainMail(r *backup.Restore) string {
+	return fmt.Sprintf("mail is not restored into a running cluster, because old passwords would work again. To "+
+		"accept that for one user, run granary backup restore %s mail --at %d --to DIR, and then granary mail backup "+
+		"restore DIR/_granary/mail --user ADDRESS", display.ShellQuoteIfNeeded(c.Location), r.Run.Number)
 }
 
 // inspectTargets returns the selected buckets, and the risks of restoring into them.
@@ -150,14 +155,19 @@ func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.R
 		return nil, nil, err
 	}
 	ids, entries := map[string]string{}, map[string]backupapi.BackupEntry{}
+	isMail := map[string]bool{}
 	for _, b := range buckets {
-		ids[b.Name] = b.ID
+		ids[b.Name], isMail[b.Name] = b.ID, b.Owner == mail.AccessKeyID
 	}
 	for _, entry := range r.Config.Entries {
 		entries[entry.Bucket] = entry
 	}
 
 	for _, b := range r.SelectBuckets(c.Path) {
+		if isMail[b.Name] && !b.Mail { // the run has saved it like any other bucket, with its passwords
+			r.Result.Notes.Addf("the bucket %s was skipped, because it holds mail", b.Name)
+			continue
+		}
 		var state backupapi.RestoreTarget
 		if err := admin.InspectRestoreTarget.Call(a.Ctx, cluster.server, entries[b.Name], &state); err != nil {
 			return nil, nil, fmt.Errorf("bucket %s: %w", b.Name, err)
@@ -173,9 +183,6 @@ func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.R
 			risks = append(risks, "the bucket "+b.Name+" may expire the restored objects, which keep their dates, "+
 				"through "+strings.Join(state.Expiry, " and "))
 		}
-	}
-	if r.SelectsMail(c.Path) {
-		risks = append(risks, "removed mail users return with the passwords that they had during the run")
 	}
 	return targets, risks, nil
 }

@@ -91,11 +91,7 @@ type checkJSON struct {
 // Run reads a whole backup, and looks for the last run that the cluster remembers.
 func (c checkCmd) Run(a *app.App) error {
 	// The cluster is asked first, because another machine may add a run during the check.
-	var recorded backupapi.Destinations
-	err := app.Call(a, admin.ListBackupDestinations, nil, &recorded)
-	if err != nil && !errors.Is(err, app.ErrNoServer) {
-		printWarning(a, "the cluster could not be asked for its last run: "+err.Error())
-	}
+	recorded := listDestinations(a)
 
 	return c.withRepository(a, readWrite, func(repo *repository.Repository) error {
 		var done, total atomic.Int64
@@ -109,6 +105,9 @@ func (c checkCmd) Run(a *app.App) error {
 		stop()
 		runs, err := repo.Runs(a.Ctx)
 		if err != nil || failure != nil && !errors.Is(failure, repository.ErrDamaged) {
+			for _, problem := range report.Problems {
+				printWarning(a, problem)
+			}
 			return errors.Join(failure, err)
 		}
 
@@ -117,7 +116,7 @@ func (c checkCmd) Run(a *app.App) error {
 			result.Problems = append(result.Problems, fmt.Sprintf("%s lacks %s, including %q", describeRun(d.Run),
 				display.Count(d.Count, "file"), d.Paths))
 		}
-		result.Compared, err = checkLastRun(recorded.Destinations, recordName(c.Location), repo.ID(), runs)
+		result.Compared, err = checkLastRun(recorded, recordName(c.Location), repo.ID(), runs)
 		failure = errors.Join(failure, err)
 		return errors.Join(failure, a.PrintResult(result, func() {
 			for _, problem := range result.Problems {
@@ -133,6 +132,16 @@ func (c checkCmd) Run(a *app.App) error {
 			}
 		}))
 	})
+}
+
+// listDestinations returns the cluster's records of runs, or none if it cannot be asked.
+func listDestinations(a *app.App) []statusapi.BackupDestination {
+	var recorded backupapi.Destinations
+	err := app.Call(a, admin.ListBackupDestinations, nil, &recorded)
+	if err != nil && !errors.Is(err, app.ErrNoServer) {
+		printWarning(a, "the cluster could not be asked for its last run: "+err.Error())
+	}
+	return recorded.Destinations
 }
 
 // checkLastRun returns an error if a backup lacks the last run that the cluster has recorded for it. It reports whether
