@@ -2,9 +2,12 @@ package block_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"testing"
 	"time"
 
+	"granary/core/store/block"
 	"granary/core/store/block/repair"
 )
 
@@ -71,4 +74,27 @@ func TestStartFindsVanishedFile(t *testing.T) {
 		c.connect()
 		c.wantFiles("after the start", "copy copy copy")
 	}, "block: a start ignores vanished files")
+}
+
+// A disk that refuses writes still has its other files adopted, even if their hashes resemble that of a failed write.
+func TestFailedWritesDoNotHinderAdoption(t *testing.T) {
+	runCodedStory(t, 3, func(c *codedCluster) {
+		n := c.nodes[0]
+		c.overwrite(0, c.fullCopy())
+		wanted, content := c.hash, c.data
+		for i := 0; c.hash == wanted || [2]byte(c.hash[:]) != [2]byte(wanted[:]); i++ {
+			c.setContent(fmt.Append(nil, i))
+		}
+		n.disk.Interrupt = func() { n.disk.FailNthSync(0) }
+		err := n.do(func(ctx context.Context, s *testStore) error {
+			return s.putLocal(ctx, c.hash, c.fullCopy(), refOf(2), c.View.Plan())
+		})
+		c.check(errors.Is(err, block.ErrDisk), "the write returned %v", err)
+
+		c.setContent(content)
+		c.place(0, nil, refOf(1))
+		c.Run(time.Minute)
+		_, present, err := n.store.Local.Index.Holding(c.hash)
+		c.check(present, "the file was not recorded (%v)", err)
+	})
 }

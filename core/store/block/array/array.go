@@ -149,8 +149,7 @@ func writeRank(m local.MemberDisk) local.SpacePressure {
 
 // noDiskError returns the error for an operation that found no disk in use.
 func (a *Array) noDiskError() error {
-	return fmt.Errorf("%w: no disk can be used: %w", block.ErrDisk,
-		errors.Join(local.OfflineDiskErrors(a.currentMembers())...))
+	return fmt.Errorf("%w: %w", local.ErrNoDisk, errors.Join(local.OfflineDiskErrors(a.currentMembers())...))
 }
 
 // removeFromOtherDisks removes a block from every disk except keep. Failures are only logged, since the block is

@@ -31,6 +31,8 @@ var (
 	ErrDisk     = errors.New("disk error")
 	// ErrDiskReadOnly is the ErrDisk of a disk that can be read but not changed, possibly only for a while.
 	ErrDiskReadOnly = fmt.Errorf("%w: the disk is read-only", ErrDisk)
+	// ErrNoDisk is the ErrDisk of a MultiDisk whose members are all offline.
+	ErrNoDisk = fmt.Errorf("%w: no disk can be used", ErrDisk)
 	// ErrUnsearched is the ErrNotFound of a disk that cannot search all of its files at present, and so may still have
 	// the block.
 	ErrUnsearched = fmt.Errorf("%w, but a part of the disk cannot be searched", ErrNotFound)

@@ -2,10 +2,8 @@ package local
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"granary/core/store/table/replica"
 )
@@ -90,29 +88,38 @@ func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte) (presence,
 	return s.Index.presenceOf(stored), nil
 }
 
-// hashFilter is a set of hashes that has a fixed size, and therefore false positives.
-type hashFilter [1024]atomic.Bool
-
-func (f *hashFilter) slotOf(h Hash) *atomic.Bool {
-	return &f[int(binary.BigEndian.Uint16(h[:]))%len(f)]
-}
+// failedWritesMax limits Store.failedWrites to about a megabyte.
+const failedWritesMax = 1 << 14
 
 // writeToDisk is Disk.Write, but remembers a failure that may have left a file which is not durable.
 func (s *Store) writeToDisk(ctx context.Context, d Disk, h Hash, stored []byte) error {
 	err := d.Write(ctx, h, stored)
-	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrDiskReadOnly) {
-		s.failedWrites.slotOf(h).Store(true)
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	switch {
+	case len(s.failedWrites) == failedWritesMax:
+	case err == nil:
+		delete(s.failedWrites, h)
+	case errors.Is(err, ErrDiskFull), errors.Is(err, ErrDiskReadOnly), errors.Is(err, ErrNoDisk):
+	case !errors.Is(err, ctx.Err()): // a cancelled write has no effect either
+		s.failedWrites[h] = true
 	}
 	return err
+}
+
+func (s *Store) mayBeUnsynced(h Hash) bool {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	return s.failedWrites[h] || len(s.failedWrites) == failedWritesMax
 }
 
 // ensureDurable prepares the adoption of a file that was read from d. Opening a disk makes its files durable, so the
 // file is written again only if it may stem from a failed write of this process.
 func (s *Store) ensureDurable(ctx context.Context, d Disk, h Hash, stored []byte) error {
-	if !s.failedWrites.slotOf(h).Load() {
+	if !s.mayBeUnsynced(h) {
 		return nil
 	}
-	return d.Write(ctx, h, stored)
+	return s.writeToDisk(ctx, d, h, stored)
 }
 
 // reconcileFiles makes the record of a present block describe its best file, and removes its other files unless

@@ -213,8 +213,6 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash)
 			return fs.handleIntactFile(ctx, part, d, h, stored)
 		case here:
 			return fs.repairDamaged(ctx, part, h, buf)
-		case intact && fs.s.ensureDurable(ctx, d, h, stored) != nil:
-			return ctx.Err() // the file is left to a later pass
 		}
 		return fs.handleUnrecordedFile(ctx, part, d, h, stored, intact)
 	})
@@ -301,7 +299,8 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 	intact bool) error {
 	s, now := fs.s, wallMillis(fs.s.env, 0)
 	keep, old, adopted, awaitsRepair := s.Index.Deletions.isSuspended(), false, false, false
-	handsOver := s.mustHandOver(h)
+	handsOver := intact && s.mustHandOver(h)
+	adoptable := intact && s.prepareAdoption(ctx, d, h, stored, handsOver)
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		w := tx.Records()
@@ -314,7 +313,7 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		// not keep the disk from passing a scrub.
 		why, _ := repairReason(w, h)
 		awaitsRepair = live && !intact && why != reasonUnused && why != reasonMarkedLost
-		adopted = intact && (live || handsOver)
+		adopted = adoptable && (live || handsOver)
 		if adopted && !live {
 			w.Put(deleteQueueKey(wallMillis(s.env, s.Index.Deletions.removeDelay), h), []byte{})
 			tx.AfterCommit(s.Index.Deletions.countEnqueued)
@@ -331,8 +330,8 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		if seen := w.Get(unrecordedFileKey(h)); seen == nil || decodeStoredSize(seen) > now {
 			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
 		} else {
-			mayGainReference := intact && s.HandsOverBlocks() && !migration.InSync(s.env, w)
-			old = !live && !keep && !mayGainReference && now-decodeStoredSize(seen) > scrubGrace.Milliseconds()
+			mayBeNeeded := handsOver || intact && s.HandsOverBlocks() && !migration.InSync(s.env, w)
+			old = !live && !keep && !mayBeNeeded && now-decodeStoredSize(seen) > scrubGrace.Milliseconds()
 			if old {
 				w.Delete(unrecordedFileKey(h))
 			}
@@ -362,6 +361,15 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		s.env.Sometimes("unknown file removed", true)
 	}
 	return nil
+}
+
+// prepareAdoption reports whether an intact file is durable. It does not rewrite a file that nobody needs.
+func (s *Store) prepareAdoption(ctx context.Context, d Disk, h Hash, stored []byte, handsOver bool) bool {
+	if !s.mayBeUnsynced(h) {
+		return true
+	}
+	refs, _ := s.Index.LiveRefs(h) // the caller's transaction reports an error
+	return (handsOver || len(refs) > 0) && s.ensureDurable(ctx, d, h, stored) == nil
 }
 
 func unrecordedFileKey(h Hash) []byte { return append(append([]byte(nil), keyUnknown...), h[:]...) }

@@ -69,7 +69,6 @@ type Store struct {
 	scrubbing        *BufferPool   // ScrubReadsMax buffers for each disk, so that a scrub takes none from writes
 
 	onCorruptFile func(context.Context, MemberDisk) error
-	failedWrites  hashFilter // see ensureDurable
 
 	lock    rt.Locker // guards the following fields
 	hashes  map[Hash]*hashLock
@@ -77,6 +76,8 @@ type Store struct {
 	// reported lists the blocks that readers found damaged, until the scrub checks them.
 	reported          []Hash
 	reportsOverflowed bool
+	// failedWrites has the blocks whose file may not be durable. Once it has failedWritesMax, it stands for all blocks.
+	failedWrites map[Hash]bool
 }
 
 // New returns a node's local block store, and attaches it to the hooks of the reference table. The caller must
@@ -110,6 +111,7 @@ func New(c Config) *Store {
 		checking:         memory.NewPool("checking", checkingMax),
 		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
 		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
+		failedWrites:  map[Hash]bool{},
 		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
 	s.scrubbing = memory.NewPool("scrubbing", int64(ScrubReadsMax*len(s.MemberDisks())))
 	return s

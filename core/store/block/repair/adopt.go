@@ -4,17 +4,23 @@ import (
 	"context"
 	"time"
 
+	"granary/core/rt"
 	"granary/core/store/block/local"
 )
 
-// sweepInterval is the pause between two adoption sweeps.
-const sweepInterval = 10 * time.Minute
+// sweepTurn is how long a sweep runs before resync tries to fetch again.
+const sweepTurn = time.Minute
+
+// sweepBackoff is the pause between two sweeps. It is reset whenever a sweep adopts a file.
+var sweepBackoff = rt.Backoff{Min: 10 * time.Minute, Max: 6 * time.Hour}
 
 // adoptionSweep is a search of the local disks for all queued blocks. Resync normally looks there just before it
 // fetches a block. A full node fetches nothing, although it may be full of the very files that it needs.
 type adoptionSweep struct {
-	after *local.Hash   // the last block that was examined; nil unless a sweep is running
-	dueAt time.Duration // the earliest start of the next sweep
+	after    *local.Hash   // the last block that was examined; nil unless a sweep is running
+	dueAt    time.Duration // the earliest start of the next sweep
+	pause    time.Duration // the latest value of sweepBackoff
+	turnEnds time.Duration // see sweepTurn
 }
 
 // isSweepDue reports whether queued blocks are waiting for space, and no sweep has ended recently.
@@ -27,14 +33,18 @@ func (j *resyncJob) isSweepDue() bool {
 func (j *resyncJob) continueSweep(ctx context.Context) error {
 	page, err := j.queue.ListAfter(j.sweep.after, j.s.env.BatchLimit("resync: blocks per page", resyncPage))
 	if err != nil || len(page) == 0 {
-		j.sweep = adoptionSweep{dueAt: j.s.env.Now() + sweepInterval}
+		pause := sweepBackoff.Next(j.sweep.pause)
+		j.sweep = adoptionSweep{dueAt: j.s.env.Now() + pause, pause: pause}
 		return err
 	}
 	for _, h := range page {
 		j.sweep.after = &h
 		size, err := j.adoptFile(ctx, h)
 		if size > 0 {
-			err = j.job.ThrottleItem(ctx, size)
+			j.sweep.pause = 0
+		}
+		if err == nil {
+			err = j.job.ThrottleItem(ctx, size) // a miss costs a seek too
 		}
 		if err != nil {
 			return err

@@ -67,16 +67,18 @@ type resyncJob struct {
 // runStep fetches blocks for some time. If no block can be fetched now, it returns the time until the
 // next retry.
 func (j *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error) {
-	if j.sweep.after != nil {
+	if j.s.env.Now() < j.sweep.turnEnds {
 		return 0, j.continueSweep(ctx)
 	}
 	busy, err := j.surveyAndFetch(ctx)
 	j.outOfSpace.Store(errors.Is(err, local.ErrDiskFull))
-	if j.outOfSpace.Load() {
+	sweeps := (!busy || err != nil) && j.isSweepDue()
+	if j.outOfSpace.Load() || sweeps {
 		// This can last for months. Meanwhile, a block whose holder has returned must stop counting as unavailable.
 		_, _ = j.retryStalled(ctx, 0) // the full disk is the error to report
 	}
-	if (!busy || err != nil) && j.isSweepDue() {
+	if sweeps {
+		j.sweep.turnEnds = j.s.env.Now() + sweepTurn
 		return 0, cmp.Or(j.continueSweep(ctx), err)
 	}
 	if busy || err != nil {
