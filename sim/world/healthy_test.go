@@ -14,6 +14,7 @@ import (
 	"granary/core/service/alert"
 	"granary/core/service/health"
 	"granary/core/store/block"
+	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/table"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
@@ -54,16 +55,19 @@ func (c *client) expectWarningNodes(when, kind string, want int) {
 func (c *client) eraseContentRows(machines []*Machine) {
 	c.w.mustRun(c.t, time.Second) // the last replica is written after the response
 	for _, m := range machines {
-		keys := m.rowKeys(replica.Content)
-		c.onNode(m, func(ctx context.Context, n *node.Node) error {
-			return n.Tables().Store.KV().Update(ctx, func(w kv.Writer) error {
-				for _, key := range keys {
-					w.Delete(key)
-				}
-				return nil
-			})
-		})
+		c.eraseRowsAt(m, m.rowKeys(replica.Content))
 	}
+}
+
+func (c *client) eraseRowsAt(m *Machine, keys [][]byte) {
+	c.onNode(m, func(ctx context.Context, n *node.Node) error {
+		return n.Tables().Store.KV().Update(ctx, func(w kv.Writer) error {
+			for _, key := range keys {
+				w.Delete(key)
+			}
+			return nil
+		})
+	})
 }
 
 // crashAndBootAll restarts all nodes, with a row scrub that is as slow as that of a large store.
@@ -183,4 +187,30 @@ func TestMoreLostObjectsThanTracked(t *testing.T) {
 	c.expectWarningNodes("with one object left", "objects-unreadable", 1)
 	c.discardLost()
 	c.expectWarningNodes("after giving it up", "objects-unreadable", 0)
+}
+
+// The row scrub finds more incomplete rows than a node remembers, and only the last of them is on no other replica.
+func TestLossAmongManySuspects(t *testing.T) {
+	w, c := withGateway(t)
+	for i := range 70 {
+		c.store(fmt.Sprint(i), 10)
+	}
+	c.eraseContentRows(w.Machines[:1])
+	for _, m := range w.Machines[1:3] {
+		c.eraseRowsAt(m, m.rowKeys(replica.Content)[69:])
+	}
+	w.Machines[0].Node.Tables().Repairer.StartScrub()
+	w.mustRun(t, time.Minute)
+	c.expectWarningNodes("after the scrub", "objects-unreadable", 4)
+}
+
+func TestLostBlockIsReportedWhileScrubIsPaused(t *testing.T) {
+	w, c := withReplicas(t, 1)
+	h, m := c.store("lost", padding), w.Machines[0]
+	w.mustRun(t, 20*time.Second)
+	m.Node.Jobs().Find(blockrepair.ScrubJob).Pause()
+	c.onNode(m, func(ctx context.Context, n *node.Node) error { return n.Health().Disk.Remove(ctx, h) })
+	c.expectFailure("BlockLost", "GET", "/photos/lost")
+	w.mustRun(t, time.Minute)
+	c.expectWarningNodes("after the read", "blocks-unavailable", 1)
 }

@@ -38,16 +38,22 @@ var (
 // evidence is the persistent state of a Tracker.
 type evidence struct {
 	Objects []object.SuspectedLoss `cbor:"1,keyasint,omitempty"` // confirmed losses
-	// Overflowed is set if there may be more than those. It stays set until all data has been verified again, that is,
-	// until the latest complete verification is no longer the one that ended at LastVerified, in Unix milliseconds.
+	// Overflowed is set if there may be more than those. It stays set until all data has been verified by a run that
+	// began after OverflowedAt, in Unix milliseconds.
 	Overflowed   bool  `cbor:"2,keyasint,omitempty"`
-	LastVerified int64 `cbor:"3,keyasint,omitempty"`
+	OverflowedAt int64 `cbor:"3,keyasint,omitempty"`
 	// Row is the local key of one row that is beyond repair. After a restart, it keeps the warning up while the row
 	// scrub finds the others again.
 	Row []byte `cbor:"4,keyasint,omitempty"`
+	// Suspects are not confirmed yet. Only the tracker's task removes elements.
+	Suspects []object.SuspectedLoss `cbor:"5,keyasint,omitempty"`
+	// NeedsVerification is set if a suspect from the row scrub did not fit. The scrub reports each row only once.
+	NeedsVerification bool `cbor:"6,keyasint,omitempty"`
 }
 
-func (e evidence) isEmpty() bool { return len(e.Objects) == 0 && !e.Overflowed && e.Row == nil }
+func (e evidence) isEmpty() bool {
+	return len(e.Objects) == 0 && !e.Overflowed && e.Row == nil && len(e.Suspects) == 0 && !e.NeedsVerification
+}
 
 // TrackerConfig holds the dependencies of a Tracker. All fields are required.
 type TrackerConfig struct {
@@ -69,8 +75,7 @@ type Tracker struct {
 
 	lock     rt.Locker
 	evidence evidence
-	suspects []object.SuspectedLoss // not confirmed yet; only the tracker's task removes elements
-	dropped  bool                   // a loss has not fit since the last review
+	dropped  bool // a loss has not fit since the suspects were last all decided
 }
 
 // NewTracker returns a node's Tracker, and subscribes it to the findings of row repair.
@@ -99,23 +104,26 @@ func (t *Tracker) HasLostObjects() bool {
 }
 
 // ReportSuspect has a suspected loss examined soon. It does not block.
-func (t *Tracker) ReportSuspect(l object.SuspectedLoss) {
-	t.lock.Lock()
-	if !slices.Contains(t.evidence.Objects, l) {
-		t.addLocked(&t.suspects, l)
-	}
-	t.lock.Unlock()
+func (t *Tracker) ReportSuspect(l object.SuspectedLoss) { t.addSuspect(l, false) }
+
+func (t *Tracker) addSuspect(l object.SuspectedLoss, isFromScrub bool) {
+	t.updateEvidence(func(e *evidence) {
+		fits := slices.Contains(e.Objects, l) || t.addLocked(&e.Suspects, l)
+		e.NeedsVerification = e.NeedsVerification || isFromScrub && !fits
+	})
 	t.wakeup.Unpark()
 }
 
-func (t *Tracker) addLocked(list *[]object.SuspectedLoss, l object.SuspectedLoss) {
+func (t *Tracker) addLocked(list *[]object.SuspectedLoss, l object.SuspectedLoss) (fits bool) {
 	switch {
 	case slices.Contains(*list, l):
 	case len(*list) < trackedMax:
 		*list = append(*list, l)
 	default:
 		t.dropped = true
+		return false
 	}
+	return true
 }
 
 // ReportIncompleteRow implements repair.DamageObserver.
@@ -126,7 +134,7 @@ func (t *Tracker) ReportIncompleteRow(key []byte) {
 	}
 	id, _, _ := schema.Describe()
 	if s, ok, err := t.Inspector.SubjectOfRow(id, at); err == nil && ok && !s.Upload {
-		t.ReportSuspect(object.SuspectedLoss{Bucket: s.Bucket, Key: s.Key, Version: s.Version})
+		t.addSuspect(object.SuspectedLoss{Bucket: s.Bucket, Key: s.Key, Version: s.Version}, true)
 	}
 }
 
@@ -140,7 +148,7 @@ func (t *Tracker) ReportLostRow(key []byte) {
 
 // forgetObjects gives up the lost objects, until they are found again.
 func (t *Tracker) forgetObjects() {
-	t.updateEvidence(func(e *evidence) { *e = evidence{Row: e.Row} })
+	t.updateEvidence(func(e *evidence) { e.Objects, e.Overflowed = nil, false })
 	t.wakeup.Unpark()
 }
 
@@ -148,7 +156,7 @@ func (t *Tracker) copyEvidence() evidence {
 	t.lock.Lock()
 	defer t.lock.Unlock()
 	e := t.evidence
-	e.Objects = slices.Clone(e.Objects)
+	e.Objects, e.Suspects = slices.Clone(e.Objects), slices.Clone(e.Suspects)
 	return e
 }
 
@@ -161,7 +169,7 @@ func (t *Tracker) updateEvidence(update func(*evidence)) {
 func (t *Tracker) runReviews(ctx context.Context) error {
 	for {
 		err := errors.Join(t.reviewRow(), t.dropResolved(ctx), t.confirmSuspects(ctx), t.reviewOverflow(),
-			t.saveEvidence(ctx))
+			t.verifyIfNeeded(ctx), t.saveEvidence(ctx))
 		if err != nil {
 			t.Env.Debug("the review of lost data is incomplete", "err", err)
 		}
@@ -206,16 +214,12 @@ func (t *Tracker) dropResolved(ctx context.Context) error {
 // confirmSuspects turns the suspected losses into evidence, or drops them. It stops at one that cannot be decided now,
 // and moves it behind the others.
 func (t *Tracker) confirmSuspects(ctx context.Context) error {
-	t.lock.Lock()
-	suspects := slices.Clone(t.suspects)
-	t.lock.Unlock()
-
-	for _, l := range suspects {
+	for _, l := range t.copyEvidence().Suspects {
 		lost, err := t.Objects.ConfirmLoss(ctx, l)
 		t.lock.Lock()
-		t.suspects = slices.Delete(t.suspects, 0, 1)
+		t.evidence.Suspects = slices.Delete(t.evidence.Suspects, 0, 1)
 		if err != nil {
-			t.suspects = append(t.suspects, l)
+			t.evidence.Suspects = append(t.evidence.Suspects, l)
 		} else if lost {
 			t.addLocked(&t.evidence.Objects, l)
 		}
@@ -229,24 +233,34 @@ func (t *Tracker) confirmSuspects(ctx context.Context) error {
 
 // reviewOverflow updates evidence.Overflowed. Dropped suspects count only if another one has been confirmed.
 func (t *Tracker) reviewOverflow() error {
-	t.lock.Lock()
-	overflows, overflowed := t.dropped && len(t.evidence.Objects) > 0, t.evidence.Overflowed
-	t.dropped = false
-	t.lock.Unlock()
-	if !overflows && !overflowed {
+	t.updateEvidence(func(e *evidence) {
+		if (t.dropped || e.NeedsVerification) && len(e.Objects) > 0 {
+			e.Overflowed, e.OverflowedAt, e.NeedsVerification = true, t.Env.Wall().UnixMilli(), false
+		}
+		t.dropped = t.dropped && len(e.Objects) == 0 && len(e.Suspects) > 0
+	})
+	current := t.copyEvidence()
+	if !current.Overflowed {
 		return nil
 	}
 
-	var verified int64
 	_, complete, err := t.Verifier.LatestReports()
-	if complete != nil {
-		verified = complete.Ended.UnixMilli()
+	if complete != nil && complete.Started.UnixMilli() > current.OverflowedAt {
+		t.updateEvidence(func(e *evidence) { e.Overflowed = false })
 	}
-	t.updateEvidence(func(e *evidence) {
-		if overflows || complete != nil && verified != e.LastVerified {
-			e.Overflowed, e.LastVerified = overflows, verified
-		}
-	})
+	return err
+}
+
+// verifyIfNeeded has a full verification examine the dropped suspects, once all others have proved to be readable.
+func (t *Tracker) verifyIfNeeded(ctx context.Context) error {
+	if e := t.copyEvidence(); !e.NeedsVerification || len(e.Suspects) > 0 {
+		return nil
+	}
+	_, err := t.Verifier.BeginVerification(ctx, "", true)
+	if err == nil {
+		t.Env.Warn("many rows have lost their content on this node, so all objects are being verified")
+		t.updateEvidence(func(e *evidence) { e.NeedsVerification = false })
+	}
 	return err
 }
 

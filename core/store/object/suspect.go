@@ -114,12 +114,15 @@ func (s *Store) listContentRows(v model.Version) (segments []model.SegmentID) {
 	return segments
 }
 
-// isBlockLostUnnoticed reports whether a block of v is lost, unless this node's repair queue accounts for it.
+// isBlockLostUnnoticed reports whether a block of v is lost, unless it can be left to this node's repair queue.
 func (s *Store) isBlockLostUnnoticed(ctx context.Context, h block.Hash, v model.Version) (bool, error) {
 	refs, err := s.blocks.Local.Index.LiveRefs(h)
 	owners := v.BlockOwners()
-	if err != nil || slices.ContainsFunc(refs, func(r block.Ref) bool { return slices.Contains(owners, r.Owner) }) {
+	if err != nil {
 		return false, err
+	}
+	if slices.ContainsFunc(refs, func(r block.Ref) bool { return slices.Contains(owners, r.Owner) }) {
+		return false, s.blocks.Local.Reconcile(ctx, h) // the scrub would queue it too, but may be paused
 	}
 
 	buf, err := s.blocks.Get(ctx, h, block.SizeMax)
