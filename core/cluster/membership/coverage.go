@@ -68,6 +68,8 @@ type StoreMembership struct {
 	// Members that were removed or declared lost do not count.
 	HasPeers, HasReplicas bool
 	InSync                bool // see StoreCoverage.InSync
+	// IsOnlySource is set while a migration copies data of which this store was the only replica.
+	IsOnlySource bool
 
 	owners  []rt.NodeID // the member that has announced the store, or else all members
 	members memberMap
@@ -100,6 +102,8 @@ func ReadStoreMembership(r kv.Reader, storeID []byte) (StoreMembership, error) {
 	storing := len(doc.rollbackWitnesses(rt.NodeID{})) // no node has the zero ID, so none is left out
 	m.HasPeers = members > 1
 	m.HasReplicas = m.HasPeers && (doc.Layout == nil || doc.Layout.Params.Replicas > 1 && storing > 1)
+	m.IsOnlySource = doc.Migrating() && slices.ContainsFunc(m.owners, doc.Before.IsStorageNode) &&
+		(doc.Before.Params.Replicas == 1 || len(doc.Before.StorageNodes()) == 1)
 	return m, nil
 }
 

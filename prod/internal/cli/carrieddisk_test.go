@@ -23,7 +23,7 @@ func TestFillNodeFromCopiedDisk(t *testing.T) {
 	s.startNode("beta", "granary server")
 
 	setting := "GRANARY_DATA_BLOCK_DIR=" + s.dir + "/carried "
-	s.find("Now run granary join", setting+"GRANARY_DATA_DIR=delta granary disk adopt carried --yes")
+	s.find("Now run granary join", setting+"GRANARY_DATA_DIR=delta granary disk adopt carried --new-node --yes")
 	s.startNode("delta", setting+"granary join TOKEN --zone lille")
 	s.runLines("granary layout remove gamma\ngranary layout apply")
 	s.at = "delta"

@@ -19,37 +19,53 @@ var ErrUnsuitableCopy = errors.New("this disk cannot fill a new node")
 // directory's records of disks say. It suits an empty replacement too. No block is changed, and AdoptDisk can be
 // repeated after a crash. If the disk has blocks that may be another node's, it begins a recovery hold.
 //
-// A node that has never been in a cluster takes all of its configured disks for copies of another node's. isNewNode is
-// then set, and the node is ready to join.
+// Errors: path is not configured, ErrNotDataDir, or those of diskfs.Adopt.
+func (in *Inspection) AdoptDisk(path string) error {
+	if err := in.requireDataDir(); err != nil {
+		return err
+	}
+	i, err := in.findConfiguredDisk(path)
+	if err != nil {
+		return err
+	}
+	return in.adoptConfiguredDisk(i)
+}
+
+// AdoptCopiedDisks prepares a new node to join with its configured disks, which are copies of another node's. path is
+// one of them. Only the operator can tell such a node from one whose data directory is not mounted.
 //
-// Errors: path is not configured, ErrNotDataDir, ErrUnsuitableCopy, or those of diskfs.Adopt and ResetNode.
-func (in *Inspection) AdoptDisk(ctx context.Context, path string) (isNewNode bool, err error) {
-	isNewNode = in.isNewWithBlocks()
-	if err := in.requireDataDir(); err != nil && !isNewNode {
-		return false, err
+// Errors: path is not configured, ErrUnsuitableCopy, or those of diskfs.Adopt and ResetNode.
+func (in *Inspection) AdoptCopiedDisks(ctx context.Context, path string) error {
+	i, err := in.findConfiguredDisk(path)
+	if err != nil {
+		return err
 	}
-	c := in.opts.Config.Data
-	i := slices.IndexFunc(in.disks.configured, func(d configuredDisk) bool { return isSamePath(d.path, path) })
-	if i < 0 {
-		return false, fmt.Errorf("%s is not among the block directories of this node, %q: set data.disks or "+
-			"data.block_dir first", path, listBlockDirs(c))
-	}
-	if !isNewNode {
-		return false, in.adoptConfiguredDisk(i)
+	if !in.isNewWithBlocks() {
+		return fmt.Errorf("%w: it has no blocks, or %s already holds a node's metadata", ErrUnsuitableCopy, in.path)
 	}
 
-	for _, root := range listBlockDirs(c) {
+	for _, root := range listBlockDirs(in.opts.Config.Data) {
 		if err := checkCopiedDisk(ctx, root); err != nil {
-			return true, err
+			return err
 		}
 	}
 	if hasAnyEntry(in.path, diskName, disksName) { // the node has run with other disks, and a reset would keep those
 		if err := in.adoptConfiguredDisk(i); err != nil {
-			return true, err
+			return err
 		}
 	}
 	_, err = in.ResetNode(ctx, true)
-	return true, err
+	return err
+}
+
+// findConfiguredDisk returns the index of a block directory in the plan.
+func (in *Inspection) findConfiguredDisk(path string) (int, error) {
+	i := slices.IndexFunc(in.disks.configured, func(d configuredDisk) bool { return isSamePath(d.path, path) })
+	if i < 0 {
+		return 0, fmt.Errorf("%s is not among the block directories of this node, %q: set data.disks or "+
+			"data.block_dir first", path, listBlockDirs(in.opts.Config.Data))
+	}
+	return i, nil
 }
 
 // isNewWithBlocks reports whether the only traces of a cluster are on the block disks.

@@ -117,7 +117,12 @@ func TestUnsuitableCopyIsRefused(t *testing.T) {
 			path := filepath.Join(c.Data.BlockDir, name)
 			mustSucceed(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600))
 		}
-		err := runAdopt(c, c.Data.BlockDir)
+		if err := runAdopt(c, c.Data.BlockDir); !errors.Is(err, errDataDirMissing) {
+			t.Errorf("without --new-node: %v", err)
+		}
+		_, err := runOffline(t.Context(), Options{Config: c}, func(in *Inspection) (any, error) {
+			return nil, in.AdoptCopiedDisks(t.Context(), c.Data.BlockDir)
+		})
 		if !errors.Is(err, ErrUnsuitableCopy) || !strings.Contains(err.Error(), test.reason) {
 			t.Errorf("got %v, want a refusal with %q", err, test.reason)
 		}

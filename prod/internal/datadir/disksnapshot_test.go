@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -223,7 +224,11 @@ func TestDiskSnapshotSurvivesEmptyDataDir(t *testing.T) {
 
 		expectRefusal(t, opts, codeMetadataLost)
 		mustSucceed(t, os.RemoveAll(d.dir.path))
-		followAdvice(t, opts, expectRefusal(t, opts, codeDataDirMissing))
+		advice := expectRefusal(t, opts, codeDataDirMissing)
+		if !strings.Contains(advice, "--new-node") {
+			t.Errorf("with a copy of this disk, the advice would clone the node: %s", advice)
+		}
+		followAdvice(t, opts, advice)
 		d = start(t, opts)
 		if mustSucceed(t, readInline(t, d, "a"), updateDiskSnapshot(t, d, true)); d.env.Self() != self {
 			t.Error("the node has a new identity")

@@ -27,10 +27,10 @@ type lastRun struct {
 	boot    uint64 // the number of its starts
 	log     bolt.LogState
 
-	hasPeers, hasReplicas bool // see membership.StoreMembership
+	hasPeers, hasReplicas, isOnlySource bool // see membership.StoreMembership
 
 	// blockDir is where a single block disk was last found, absolute or relative to the data directory. It is empty if
-	// the node used data.disks, or a version up to 0.2.0, which ignores this last line.
+	// the node used data.disks, or a version up to 0.2.0, which ignores this line.
 	blockDir string
 }
 
@@ -38,11 +38,18 @@ const lastRunFormat = "cluster %x\nstore %x\nboot %d\nlog %d %d %d %d\npeers %t\
 
 const blockDirPrefix = "block-dir "
 
+// onlySourceLine ends the file if isOnlySource is set. Versions up to 0.3.0 ignore it.
+const onlySourceLine = "only-source\n"
+
 func (r lastRun) isInCluster() bool { return len(r.cluster) > 0 }
 
 func (r lastRun) encode() string {
-	return fmt.Sprintf(lastRunFormat, r.cluster, r.store, r.boot, r.log.ID, r.log.Segment, r.log.Sizes[0],
+	text := fmt.Sprintf(lastRunFormat, r.cluster, r.store, r.boot, r.log.ID, r.log.Segment, r.log.Sizes[0],
 		r.log.Sizes[1], r.hasPeers, r.hasReplicas) + blockDirPrefix + r.blockDir + "\n"
+	if r.isOnlySource {
+		text += onlySourceLine
+	}
+	return text
 }
 
 func readLastRun(dir string) (r lastRun) {
@@ -53,7 +60,8 @@ func readLastRun(dir string) (r lastRun) {
 		return lastRun{}
 	}
 	_, rest, _ := strings.Cut(text, "\n"+blockDirPrefix)
-	r.blockDir, _, _ = strings.Cut(rest, "\n")
+	r.blockDir, rest, _ = strings.Cut(rest, "\n")
+	r.isOnlySource = strings.HasPrefix(rest, onlySourceLine)
 	return r
 }
 
@@ -93,7 +101,7 @@ func (r *runRecorder) readState() (now lastRun, summary node.StoreSummary, err e
 	})
 	if len(summary.Cluster) > 0 {
 		now.cluster, now.store, now.boot = summary.Cluster, summary.Store, summary.Boot
-		now.hasPeers, now.hasReplicas = summary.HasPeers, summary.HasReplicas
+		now.hasPeers, now.hasReplicas, now.isOnlySource = summary.HasPeers, summary.HasReplicas, summary.IsOnlySource
 	}
 	return now, summary, err
 }

@@ -187,7 +187,7 @@ func runRelease(ctx context.Context, c config.Config, confirmed bool) (bool, err
 
 func runAdopt(c config.Config, path string) error {
 	_, err := runOffline(context.Background(), Options{Config: c}, func(in *Inspection) (any, error) {
-		return in.AdoptDisk(context.Background(), path)
+		return nil, in.AdoptDisk(path)
 	})
 	return err
 }

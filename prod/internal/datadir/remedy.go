@@ -246,7 +246,8 @@ type advisor struct {
 	snapshotPath    string
 	snapshotSummary *node.StoreSummary // nil without a snapshot
 
-	isSizeKnown, hasPeers, hasReplicas bool
+	isSizeKnown, hasPeers bool
+	hasReplicas           bool // other nodes have received all of this node's data
 }
 
 // newAdvisor collects what has survived. It verifies the snapshots, newest first, until one is intact.
@@ -266,10 +267,11 @@ func newAdvisor(ctx context.Context, opts Options) *advisor {
 		}
 	}
 
-	a.isSizeKnown, a.hasPeers, a.hasReplicas = a.lastRun.isInCluster(), a.lastRun.hasPeers, a.lastRun.hasReplicas
+	a.isSizeKnown, a.hasPeers = a.lastRun.isInCluster(), a.lastRun.hasPeers
+	a.hasReplicas = a.lastRun.hasReplicas && !a.lastRun.isOnlySource
 	for _, s := range []*node.StoreSummary{a.store, a.snapshotSummary} {
 		if s != nil && !a.isSizeKnown {
-			a.isSizeKnown, a.hasPeers, a.hasReplicas = true, s.HasPeers, s.HasReplicas
+			a.isSizeKnown, a.hasPeers, a.hasReplicas = true, s.HasPeers, s.HasReplicas && !s.IsOnlySource
 		}
 	}
 	return a
@@ -320,9 +322,9 @@ func (a *advisor) adviseOn(code refusal.Code) (steps []string) {
 		}
 	}
 
-	if a.isNewWithBlocks() && a.snapshot == "" {
+	if a.isNewWithBlocks() {
 		steps = slices.Insert(steps, 0, "If this is a new node with a copy of another node's block disk, run granary "+
-			"disk adopt PATH instead of the commands below.")
+			"disk adopt PATH --new-node instead of the commands below.")
 	}
 	if s := cmp.Or(a.snapshotSummary, a.store); s != nil && a.wouldForgetPeers(s) {
 		restore = ""
@@ -345,7 +347,7 @@ func (a *advisor) adviseOn(code refusal.Code) (steps []string) {
 
 // adviseOnDisaster returns the exception to the rule that a replica is reset. Either argument may be empty.
 func adviseOnDisaster(salvage, restore string) []string {
-	text := "If they are damaged too, "
+	text := "If they are damaged too, or have not received the data yet, "
 	if salvage != "" {
 		text += "first save the readable objects to another disk with `" + salvage + "`, then "
 	}

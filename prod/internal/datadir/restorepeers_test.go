@@ -40,3 +40,19 @@ func TestRestoreOfSnapshotWithoutPeers(t *testing.T) {
 		t.Error("the restored store does not know the second node")
 	}
 }
+
+// A reset would discard the rows that have not reached the new replica yet.
+func TestAdviceDuringGrowthFromOneReplica(t *testing.T) {
+	pair := startNodePair(t, 1)
+	ctx, first, second, cluster := pair.ctx, pair.a, pair.b, pair.a.node.Cluster()
+	name, err := first.takeSnapshot(ctx)
+	mustSucceed(t, err, second.StopWithShortTimeout(),
+		cluster.StageParams(ctx, func(p *layout.Params) { p.Replicas = 2 }))
+	_, err = cluster.ApplyStaged(ctx)
+	mustSucceed(t, err, first.watchStore(), first.StopWithShortTimeout(), os.Remove(first.dir.filePath(metadataName)))
+
+	advice := expectRefusal(t, first.opts, codeMetadataLost)
+	if !strings.Contains(advice, "  granary snapshot restore "+name) || strings.Contains(advice, "node reset") {
+		t.Errorf("advice: %s", advice)
+	}
+}

@@ -10,6 +10,8 @@ import (
 type diskAdoptCmd struct {
 	Path string `arg:"" help:"Block directory, as configured in data.disks or data.block_dir."`
 	Yes  bool   `help:"Confirm that the right disk is mounted there, and that no other node needs its blocks."`
+
+	NewNode bool `help:"Prepare a new node to join with copies of another node's block disks."`
 }
 
 // Run makes a configured directory a block disk of the stopped node.
@@ -29,15 +31,18 @@ func (c diskAdoptCmd) Run(a *app.App) error {
 		return err
 	}
 	defer dir.Close()
-	isNewNode, err := dir.AdoptDisk(a.Ctx, c.Path)
+
+	next := "Start the node; it then checks which blocks it lacks."
+	if c.NewNode {
+		next = "Now run granary join; the node then fetches only the blocks that it lacks."
+		err = dir.AdoptCopiedDisks(a.Ctx, c.Path)
+	} else {
+		err = dir.AdoptDisk(c.Path)
+	}
 	if err != nil {
 		return err
 	}
 	return a.PrintResult(map[string]string{"adopted": c.Path}, func() {
-		next := "Start the node; it then checks which blocks it lacks."
-		if isNewNode {
-			next = "Now run granary join; the node then fetches only the blocks that it lacks."
-		}
 		a.Printf("%s is a block disk of this node. %s\n", c.Path, next)
 	})
 }
