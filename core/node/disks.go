@@ -13,7 +13,6 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/stall"
 	"granary/core/rt"
-	"granary/core/store/block/array"
 	"granary/core/store/block/local"
 )
 
@@ -78,7 +77,7 @@ func (n *Node) checkDisksRespond() error {
 		return errors.New("the metadata disk does not respond: see granary status")
 	}
 	disks := n.blocks.Local.MemberDisks()
-	if !slices.ContainsFunc(disks, array.IsHung) || len(local.OfflineDiskErrors(disks)) < len(disks) {
+	if !slices.ContainsFunc(disks, local.MemberDisk.IsHung) || len(local.OfflineDiskErrors(disks)) < len(disks) {
 		return nil
 	}
 	v := n.cluster.Layouts().Layout
@@ -110,7 +109,7 @@ func (n *Node) DescribeDiskFaults(f *nodeinfo.Process, dataDir string) {
 		isAbsent := func(d nodeinfo.DiskFault) bool { return d.Path == m.Name && d.Kind == nodeinfo.DiskAbsent }
 		switch {
 		case slices.ContainsFunc(f.DiskFaults, isAbsent):
-		case array.IsHung(m):
+		case m.IsHung():
 			f.AddDiskFault(m.Name, nodeinfo.DiskHung, m.Failed)
 		case m.Failed != nil:
 			f.AddDiskFault(m.Name, nodeinfo.DiskBroken, m.Failed)

@@ -27,6 +27,9 @@ const firstConditionalOpID = 1 << 21
 // firstVersionsOpID is the ID of the first operation in Plan.Versions.
 const firstVersionsOpID = 1 << 22
 
+// watchDisksStream is the random stream of Config.WatchDisks.
+const watchDisksStream = 194
+
 // DrawPlan generates the plan for a seed: the cluster topology, the kinds and times of faults, and the client
 // operations. Half of the seeds check safety only. In the other half, the victims have permanent faults and
 // the remaining nodes must serve requests without them; see [Run]. In a third of the seeds the zones are homes,
@@ -36,6 +39,7 @@ func DrawPlan(seed uint64, o Options) *Plan {
 	p.Config.drawTinyLimits(rand.New(rand.NewPCG(seed, tinyLimitsStream)), o)
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
 	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))
+	p.Config.WatchDisks = rand.New(rand.NewPCG(seed, watchDisksStream)).IntN(4) == 0
 	return p
 }
 

@@ -123,6 +123,8 @@ type Config struct {
 	ReferenceDelayMax time.Duration `json:"referencedelaymax,omitempty"`
 	// TinyLimits lowers the batch, page and message limits of the nodes; see sched.Options.
 	TinyLimits bool `json:"tinylimits,omitempty"`
+	// WatchDisks runs the watchdog of the disks even if none hangs; see world.Options.
+	WatchDisks bool `json:"watchdisks,omitempty"`
 	// Webhook sends the event notifications of all buckets to two webhooks.
 	Webhook bool `json:"webhook,omitempty"`
 	// Replication replicates all buckets to an external store.
@@ -187,7 +189,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	if c.Topic == ledgerTopic && !c.Ledger.Place {
 		w.LifecycleDay = ledgerDay
 	}
-	w.WatchDisks = c.Topic == hangTopic
+	w.WatchDisks = c.WatchDisks || c.Topic == hangTopic
 	c.Erasure.applyTo(&w)
 	p.applyModelTo(&w)
 	c.Operators.applyTo(&w)

@@ -123,7 +123,7 @@ func simplifyConfig(s *shrinker) {
 		func(c *Config) { c.Jitter = 0 }, func(c *Config) { c.Gateways = nil },
 		func(c *Config) { c.Level = "" }, func(c *Config) { c.PauseAntiEntropy = false },
 		func(c *Config) { c.GCAge = 0 }, func(c *Config) { c.MailFaults = 0 },
-		func(c *Config) { c.MailRepeats = 0 },
+		func(c *Config) { c.MailRepeats = 0 }, func(c *Config) { c.WatchDisks = false },
 		func(c *Config) { c.ClockStart, c.StartTime = 0, 0 }, func(c *Config) { c.Webhook = false },
 		func(c *Config) { c.Replication = false }, func(c *Config) { c.SmallDisks.Capacity = 0 },
 		func(c *Config) { c.Erasure.ExtraDisks = 0 }, func(c *Config) { c.Erasure.Transition = false },

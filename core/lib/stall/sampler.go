@@ -19,6 +19,7 @@ type Sampler[T any] struct {
 	measure  func() (T, error)
 	turn     *rt.Mutex    // held during a measurement, so that a hung disk blocks only one thread
 	deadline atomic.Int64 // until which callers wait for the running measurement, on the Env.Now clock; else 0
+	started  atomic.Int64 // number of measurements
 	latest   atomic.Pointer[sample[T]]
 }
 
@@ -56,12 +57,18 @@ func (s *Sampler[T]) Get(ctx context.Context) (none T, err error) {
 
 // refresh starts a measurement unless the disk is hung, and waits for it until ctx is done.
 func (s *Sampler[T]) refresh(ctx context.Context, wait time.Duration) {
+	before := s.started.Load()
 	if s.turn.Lock(ctx) != nil {
+		return
+	}
+	if s.started.Load() != before { // another caller's measurement is new enough
+		s.turn.Unlock()
 		return
 	}
 	env := s.watchdog.env
 	op, err := s.watchdog.startOperation(func() {
 		s.deadline.Store(int64(env.Now() + wait))
+		s.started.Add(1)
 		next := &sample[T]{}
 		next.err = rt.Guard(env, "measure disk", func() (err error) { next.value, err = s.measure(); return err })
 		s.latest.Store(next)

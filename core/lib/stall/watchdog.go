@@ -21,13 +21,19 @@ const (
 	Timeout = 35 * time.Second
 	// checkInterval is the age from which an operation is watched, and the time between two checks of it.
 	checkInterval = 500 * time.Millisecond
+	// slowAfter and crawlAfter are the times without progress from which a disk is slow, and crawls.
+	slowAfter  = 2 * time.Second
+	crawlAfter = 15 * time.Second
+	// crawlMax is how much longer a busy disk may crawl than it works at normal speed.
+	crawlMax = time.Minute
 )
 
 // ErrHung means that a disk does not respond. The operation may still take effect.
 var ErrHung = fmt.Errorf("an operation has not completed for %v", Timeout)
 
 // Watchdog watches the operations of one disk. The disk is hung once the same operation has been its oldest for
-// Timeout. So the time in the queue of a busy disk does not count, and answers from a cache do not hide a hang.
+// Timeout. So the time in the queue of a busy disk does not count, and answers from a cache do not hide a hang. A
+// disk that crawls for minutes, as it does if its link is reset again and again, counts as hung too.
 //
 // A hung disk gets no new operation until all earlier ones have ended. That bounds their memory and threads, and keeps
 // a late write or removal from undoing a newer one.
@@ -43,6 +49,7 @@ type Watchdog struct {
 	operations list.List   // of *operation, oldest first
 	isWatching atomic.Bool // changed under the lock, like isHung
 	isHung     atomic.Bool
+	isSlow     atomic.Bool
 }
 
 // operation is a call that the disk has not completed.
@@ -69,8 +76,8 @@ func (w *Watchdog) Err() error {
 	return nil
 }
 
-// IsSlow reports whether operations have recently had to wait for a disk that is not hung.
-func (w *Watchdog) IsSlow() bool { return w.isWatching.Load() && !w.isHung.Load() }
+// IsSlow reports whether operations are waiting for a disk that is not hung.
+func (w *Watchdog) IsSlow() bool { return w.isSlow.Load() && !w.isHung.Load() }
 
 // Call runs f as an operation of the disk, and returns its result. If the disk hangs or ctx is done first, f keeps
 // running, so it must not use memory that the caller may then change. An operation that changes the disk must pass
@@ -147,20 +154,28 @@ func (w *Watchdog) awaitOperation(ctx context.Context, op *operation) error {
 // process does not blame the disk.
 func (w *Watchdog) watch(ctx context.Context) error {
 	var oldest *list.Element
+	var crawled time.Duration
 	for waited := time.Duration(0); ; waited += checkInterval {
 		w.lock.Lock()
 		if front := w.operations.Front(); front != oldest {
 			oldest, waited = front, checkInterval
 		}
+		if waited >= crawlAfter {
+			crawled += checkInterval
+		} else if waited < slowAfter {
+			crawled = max(0, crawled-checkInterval)
+		}
 		w.isWatching.Store(oldest != nil)
-		w.isHung.Store(waited >= Timeout)
+		w.isSlow.Store(waited >= slowAfter)
+		w.isHung.Store(waited >= Timeout || crawled >= crawlMax)
 		w.lock.Unlock()
 
 		var err error
 		switch {
 		case oldest == nil:
 			return nil
-		case waited >= Timeout:
+		case w.isHung.Load():
+			crawled = 0
 			err = w.awaitRecovery(ctx)
 		default:
 			err = w.env.Sleep(ctx, checkInterval)

@@ -77,7 +77,8 @@ type testNode struct {
 	store *testStore
 	rows  *table.Tables
 
-	wrapMember func(block.Disk) block.Disk // if not nil, wraps each of several disks
+	wrapMember   func(block.Disk) block.Disk // if not nil, wraps each of several disks
+	watchesDisks bool
 }
 
 // topologyOf returns a node's stale view, if it has one, until the node learns the new layout.
@@ -188,7 +189,11 @@ func (tn *testNode) openDisks() (block.Disk, error) {
 		}
 		parts = append(parts, p)
 	}
-	return array.New(tn.Env, parts)
+	a, err := array.New(tn.Env, parts)
+	if err == nil && tn.watchesDisks {
+		a.WatchForHangs()
+	}
+	return a, err
 }
 
 // crash cuts the node's power.

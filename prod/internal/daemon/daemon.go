@@ -150,6 +150,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		return err
 	}
 
+	datadir.SkipHungDisks(d.opts.dataDirOptions())
 	if d.inspection, err = datadir.Inspect(ctx, d.opts.dataDirOptions()); err != nil {
 		return err
 	}
@@ -579,7 +580,12 @@ func (d *Daemon) stopNodeAndClose(ctx context.Context) error {
 		d.node.Stop(ctx)
 		done <- d.close()
 	}()
-	for began := time.Now(); time.Since(began) < closeTimeout && !d.node.IsMetadataHung(); {
+	for began, wasHung := time.Now(), false; time.Since(began) < closeTimeout; {
+		isHung := d.node.IsMetadataHung()
+		if isHung && wasHung { // a single reading may be due to a pause of the process
+			break
+		}
+		wasHung = isHung
 		select {
 		case err := <-done:
 			return err

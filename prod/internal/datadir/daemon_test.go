@@ -12,7 +12,7 @@ import (
 func init() {
 	datadir.StartDaemon = func(ctx context.Context, o datadir.NodeOptions) (*datadir.RunningDaemon, error) {
 		d, err := daemon.Start(ctx, daemon.Options{Config: o.Config, Dev: o.Dev, Init: o.Init, Version: o.Version,
-			Log: o.Log, Exit: func(code int) { panic(fmt.Sprint("exit ", code)) }})
+			Log: o.Log, Tuning: o.Tuning, Exit: func(code int) { panic(fmt.Sprint("exit ", code)) }})
 		if err != nil {
 			return nil, err
 		}

@@ -37,7 +37,8 @@ func absolutePath(path string) string {
 
 // isSamePath reports whether two paths name one directory, which need not exist. An empty path names none.
 func isSamePath(a, b string) bool {
-	return a != "" && b != "" && (absolutePath(a) == absolutePath(b) || isSameFile(a, b))
+	return a != "" && b != "" && (absolutePath(a) == absolutePath(b) ||
+		!isHungDir(a) && !isHungDir(b) && isSameFile(a, b))
 }
 
 // diskRecord is the readable content of the files DISK and DISKS.
@@ -155,7 +156,7 @@ func (in *Inspection) planDisks() diskPlan {
 func matchDisks(configured []configuredDisk, known []knownDisk) []configuredDisk {
 	for i := range configured {
 		d := &configured[i]
-		d.found, _ = diskfs.ReadDiskID(d.path) // opening the disk reports the error
+		d.found = findDiskID(d.path)
 		if slices.ContainsFunc(known, func(k knownDisk) bool { return k.id == d.found }) {
 			d.id = d.found
 		}

@@ -161,6 +161,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		if !readOnly {
 			s.opts.UsePacks, s.opts.IsHeld = user.mayWritePacks, user.hold.isActive
 			s.opts.MetadataQuota = user.ballast.Quota
+			s.opts.OnDamage = func(h block.Hash) { user.node.Blocks().Local.ReportCorruption(h) }
 		}
 		s.opts.Failed = func(cause error) { // Open itself calls this for a new disk, before there is an array
 			if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {
@@ -206,7 +207,13 @@ func (in *Inspection) diskOptions(disk knownDisk) diskfs.Options {
 // absent, since they may yet be mounted. A directory that has blocks needs the operator instead.
 func checkAnyDiskUsable(parts []local.MemberDisk, mayBeLate bool) error {
 	errs := local.OfflineDiskErrors(parts)
-	isPresent := func(m local.MemberDisk) bool { found, err := diskfs.HasBlocks(m.Name); return found || err != nil }
+	isPresent := func(m local.MemberDisk) bool {
+		if errors.Is(m.Failed, errHungAtStart) {
+			return false
+		}
+		found, err := diskfs.HasBlocks(m.Name)
+		return found || err != nil
+	}
 	if len(errs) < len(parts) || mayBeLate && !slices.ContainsFunc(parts, isPresent) {
 		return nil
 	}

@@ -56,6 +56,8 @@ func (s *diskSlot) open(env *sched.Env) (disk *diskfs.Disk, weight int64, err er
 	// The file system of a detached device can still be opened, from the kernel's caches.
 	if s.probe != nil {
 		err = s.probe.CheckDevice()
+	} else if isHungDir(s.opts.Root) {
+		err = errHungAtStart
 	}
 	weight = s.capacity
 	if err == nil {

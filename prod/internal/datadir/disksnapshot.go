@@ -16,7 +16,7 @@ import (
 	"granary/core/lib/stall"
 	"granary/core/rt"
 	"granary/core/store/block"
-	"granary/core/store/block/array"
+	"granary/core/store/block/local"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/diskfs"
 )
@@ -243,7 +243,7 @@ func (s *diskSnapshotter) choosePlace(places []diskSnapshot) (best diskSnapshot,
 func (s *diskSnapshotter) evict() bool {
 	deadline := s.env.Now() + stall.Timeout
 	for !s.mu.TryLock() { // Lock could wait for a whole update that has not yet published its abort function
-		if s.env.Now() > deadline || slices.ContainsFunc(s.disk.MemberDisks(), array.IsHung) {
+		if s.env.Now() > deadline || slices.ContainsFunc(s.disk.MemberDisks(), local.MemberDisk.IsHung) {
 			return false
 		}
 		if abort := s.abort.Load(); abort != nil {

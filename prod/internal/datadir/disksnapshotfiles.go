@@ -224,7 +224,7 @@ func (in *Inspection) rebuildFrom(ctx context.Context, ds diskSnapshot) error {
 // listDiskSnapshots lists the snapshots on the configured block disks. There are several only if a node was
 // interrupted while it moved its snapshot, or if a disk has returned.
 func listDiskSnapshots(c config.Data) (list []MetadataSnapshot) {
-	for _, root := range listBlockDirs(c) {
+	for _, root := range slices.DeleteFunc(listBlockDirs(c), isHungDir) {
 		place := diskSnapshot(root)
 		if info, err := os.Stat(place.storePath()); err == nil {
 			snap := MetadataSnapshot{Time: info.ModTime().UTC(), Bytes: place.size(), prefix: "disk-", disk: place}

@@ -77,7 +77,7 @@ func (h *recoveryHold) addSnapshots(withDiskSnapshot bool) {
 
 // mayHaveDiskSnapshot reports whether a block directory has a snapshot, or may be the mount point of a disk with one.
 func mayHaveDiskSnapshot(root string) bool {
-	id, _ := diskfs.ReadDiskID(root)
+	id := findDiskID(root)
 	return id == diskfs.ID{} || diskSnapshot(root).exists()
 }
 

@@ -284,7 +284,7 @@ func (in *Inspection) findRemains() {
 		}
 	}
 
-	for _, root := range listBlockDirs(in.opts.Config.Data) {
+	for _, root := range slices.DeleteFunc(listBlockDirs(in.opts.Config.Data), isHungDir) {
 		place := &r.onDisk
 		if dir, err := realPath(in.path); err == nil && isInside(root, dir) {
 			place = &r.inDir

@@ -107,7 +107,7 @@ func (in *Inspection) inspectDataKey() error {
 		return err
 	}
 
-	for _, root := range listBlockDirs(in.opts.Config.Data) {
+	for _, root := range slices.DeleteFunc(listBlockDirs(in.opts.Config.Data), isHungDir) {
 		wrapped, _ := diskfs.ReadWrappedKey(root) // the other disks may be readable
 		key, _, unwrapErr := encryption.UnwrapDataKey(masters, wrapped)
 		if unwrapErr == nil && in.isOwnDataKey(key) {

@@ -33,6 +33,7 @@ type NodeOptions struct {
 	Init    config.Init
 	Version string
 	Log     io.Writer
+	Tuning  Tuning
 }
 
 // RunningDaemon holds the parts of a daemon.Daemon that these tests use.

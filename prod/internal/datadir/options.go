@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"granary/core/lib/stall"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
 )
@@ -51,6 +52,8 @@ type Tuning struct {
 	// ReportInterval is how often a node updates LASTRUN and its recovery hold, and publishes the health of its disks.
 	// Default: five seconds.
 	ReportInterval time.Duration
+	// DiskTimeout is how long a start waits for a block disk to respond. Default: stall.Timeout.
+	DiskTimeout time.Duration
 }
 
 // WithDefaults returns t with the default in each zero field.
@@ -63,5 +66,6 @@ func (t Tuning) WithDefaults() Tuning {
 		VerifyBytes:           cmp.Or(t.VerifyBytes, bolt.DefaultOptions().VerifyBytes),
 		RecheckInterval:       cmp.Or(t.RecheckInterval, time.Minute),
 		ReportInterval:        cmp.Or(t.ReportInterval, 5*time.Second),
+		DiskTimeout:           cmp.Or(t.DiskTimeout, stall.Timeout),
 	}
 }

@@ -36,7 +36,8 @@ func (st *Storage) startPackMaintenance() {
 				if member.Failed != nil {
 					continue
 				}
-				err := fileDisk(member).Maintain(ctx)
+				disk, watchdog := fileDisk(member), st.disk.Watchdog(member.ID)
+				err := disk.MaintainWith(ctx, watchdog.Run)
 				if err != nil && last == nil && ctx.Err() == nil {
 					st.log.Warn("the space of removed blocks may not be freed", "err", err)
 				}
@@ -46,7 +47,8 @@ func (st *Storage) startPackMaintenance() {
 				if member.IsDraining() || st.env.Now() < compactFrom {
 					continue
 				}
-				if err := fileDisk(member).Compact(ctx); err != nil && ctx.Err() == nil {
+				err = watchdog.Run(func() error { return disk.Compact(ctx) })
+				if err != nil && ctx.Err() == nil {
 					st.log.Warn("the compaction of packs has failed, and will be retried", "err", err)
 					compactFrom = st.env.Now() + packCompactionRetryDelay
 				}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -167,4 +168,28 @@ func TestDiskSnapshotSparesBareMountPoint(t *testing.T) {
 			t.Errorf("the mount point has %v", left)
 		}
 	})
+}
+
+// A node starts without a disk whose reads or writes hang, here on a named pipe, and uses it once it responds.
+func TestDiskHangsAtStart(t *testing.T) {
+	testtier.SkipSlow(t)
+	base := t.TempDir()
+	path, aside := filepath.Join(base, "disk"), filepath.Join(base, "aside")
+	s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 100_000)}
+	s.opts.Config.Data.BlockDir, s.opts.Tuning.DiskTimeout = path, 300*time.Millisecond
+	s.run(s.put)
+	for _, name := range []string{"DISK", "tmp/spool.0"} {
+		file := filepath.Join(path, name)
+		mustSucceed(t, os.WriteFile(aside, nil, 0o600))
+		_ = os.Rename(file, aside) // only DISK exists
+		mustSucceed(t, syscall.Mkfifo(file, 0o600))
+		s.run(func(ctx context.Context, d *testNode, c *minio.Client) {
+			awaitDiskWarning(ctx, t, d, path, "disk-failed")
+			mustSucceed(t, os.Rename(file, aside+".pipe"), os.Rename(aside, file))
+			pipe, err := os.OpenFile(aside+".pipe", os.O_RDWR, 0)
+			mustSucceed(t, err, pipe.Close())
+			awaitDiskWarning(ctx, t, d, path, "")
+			s.want(ctx, d, c)
+		})
+	}
 }

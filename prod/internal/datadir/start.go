@@ -125,7 +125,10 @@ func (in *Inspection) checkStart(mayBeLate bool) error {
 		if in.key == nil && in.opts.Config.Encryption.KeyFile != "" {
 			s.opts.Encryption = newDataKey() // like the one that the first start will create, it fits no existing disk
 		}
-		part := local.MemberDisk{Name: s.opts.Root, Failed: diskfs.Check(s.opts)}
+		part := local.MemberDisk{Name: s.opts.Root, Failed: errHungAtStart}
+		if !isHungDir(s.opts.Root) {
+			part.Failed = diskfs.Check(s.opts)
+		}
 		if s.isNew() {
 			err = errors.Join(err, part.Failed, checkWritableDir(s.opts.Root))
 		}

@@ -37,7 +37,7 @@ func (in *Inspection) locateDisk(k knownDisk) unlistedDisk {
 		if path == "" {
 			continue
 		}
-		if found, _ := diskfs.ReadDiskID(path); found == k.id {
+		if findDiskID(path) == k.id {
 			hasBlocks, _ := diskfs.HasBlocks(path) // a failed disk must not prevent a start
 			return unlistedDisk{knownDisk: knownDisk{k.id, absolutePath(path)}, isPresent: true, hasBlocks: hasBlocks}
 		}
@@ -106,7 +106,7 @@ func (in *Inspection) checkSingleDiskIsConfigured() error {
 	}
 
 	id, configured, last := in.recorded.single, singleDiskPath(in.opts.Config.Data), in.lastSingleDiskPath()
-	found, _ := diskfs.ReadDiskID(configured)
+	found := findDiskID(configured)
 	if id == (diskfs.ID{}) || found == id || last == "" || isSamePath(last, configured) {
 		return nil
 	}

@@ -3,6 +3,7 @@ package diskfs
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"granary/prod/internal/durable"
 )
@@ -13,11 +14,9 @@ func (d *Disk) Compact(ctx context.Context) error {
 	if !d.packs.NeedsCompaction() {
 		return nil
 	}
-	err := d.acquireSlot(ctx, d.writes)
-	if err == nil {
-		defer func() { <-d.writes }()
-		err = d.changePacks(func(dir durable.Dir) error { return d.packs.Compact(ctx, dir, d.hasRoomToCompact) })
-	}
+	err := d.changePacksInSlot(ctx, func(dir durable.Dir) error {
+		return d.packs.Compact(ctx, dir, d.hasRoomToCompact)
+	})
 	if err != nil {
 		d.quota.NoteError(err)
 		return fmt.Errorf("compact the packs of %s: %w", d.opts.Root, err)
@@ -34,5 +33,51 @@ func (d *Disk) hasRoomToCompact(size int64) bool {
 	if d.quota == d.opts.MetadataQuota {
 		loan = space.Reserve / 4
 	}
-	return err == nil && size <= space.Spare()+loan
+	switch {
+	case err != nil:
+	case size > space.Spare()+loan:
+		d.warnOfPausedCompaction("the disk is full; free 256 MiB on it")
+	case !d.compaction.spend(d.env.Now(), space, d.written.Load(), size):
+		d.warnOfPausedCompaction("it frees no space; delete old snapshots or reflink copies of the file system")
+	default:
+		return true
+	}
+	return false
+}
+
+func (d *Disk) warnOfPausedCompaction(cause string) {
+	if now := d.env.Now(); now >= d.compaction.nextWarning {
+		d.compaction.nextWarning = now + compactionPeriod
+		d.env.Warn("the compaction of packs is paused", "at", d.opts.Root, "cause", cause)
+	}
+}
+
+// In each period, compaction may use up an eighth of the spare space, within these bounds in bytes. The lower one
+// covers an extent of Btrfs, and the delay until it is freed.
+const (
+	compactionPeriod  = 24 * time.Hour
+	compactionLossMin = 256 << 20
+	compactionLossMax = 2 << 30
+)
+
+// compactionBudget keeps compaction from filling a file system whose snapshots retain the old packs. It is renewed
+// regularly, because other programs may have taken the space. pack.Store.Compact serializes its use.
+type compactionBudget struct {
+	peak  int64 // the highest sum of free space and written blocks in this period, in bytes
+	moved int64 // bytes since that peak
+
+	periodEnd, nextWarning time.Duration
+}
+
+// spend reports whether size bytes may be moved, and if so counts them. written is the total of all other writes.
+func (b *compactionBudget) spend(now time.Duration, space Space, written, size int64) bool {
+	level := space.Free + written
+	if level >= b.peak || now >= b.periodEnd {
+		b.peak, b.moved, b.periodEnd = level, 0, now+compactionPeriod
+	}
+	if lost := min(b.moved, b.peak-level); lost >= min(max(space.Spare()/8, compactionLossMin), compactionLossMax) {
+		return false
+	}
+	b.moved += size
+	return true
 }

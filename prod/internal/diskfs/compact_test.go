@@ -63,3 +63,22 @@ func TestWalkReturnsQuarantinedRecord(t *testing.T) {
 		}
 	})
 }
+
+// Compaction pauses if the space of the moved records does not return, but not because of uploads.
+func TestCompactionBudget(t *testing.T) {
+	const step, total = 1 << 20, 10 << 30
+	for hasSnapshot, want := range map[bool]int64{false: total, true: compactionLossMax} {
+		var b compactionBudget
+		var moved, written int64
+		space := Space{Free: 1 << 40}
+		for ; moved < total && b.spend(0, space, written, step); moved += step {
+			space.Free, written = space.Free-step, written+step
+			if hasSnapshot {
+				space.Free -= step
+			}
+		}
+		if moved != want || !b.spend(compactionPeriod, space, written, step) {
+			t.Errorf("snapshot %t: moved %d bytes, want %d and more in the next period", hasSnapshot, moved, want)
+		}
+	}
+}

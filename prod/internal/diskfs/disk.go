@@ -17,6 +17,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/pack"
@@ -67,6 +68,8 @@ type Options struct {
 	UsePacks func() bool
 	// IsHeld, if not nil, keeps the records of removed and replaced blocks from being erased while it returns true.
 	IsHeld func() bool
+	// OnDamage, if not nil, is called for each block that Compact finds damaged. It must not block.
+	OnDamage func(block.Hash)
 	// MetadataQuota, if not nil, is the quota of the data directory. A disk on the same file system shares it, and
 	// leaves the probes to its owner.
 	MetadataQuota *Quota
@@ -100,6 +103,8 @@ type Disk struct {
 	wrappedKeyErr error
 
 	packs         *pack.Store
+	written       atomic.Int64 // bytes of blocks
+	compaction    compactionBudget
 	suitsPacks    bool
 	recordSlots   chan struct{} // see recordBuffersMax
 	recentFiles   recentHashes  // the blocks that were last read from block files
@@ -162,6 +167,7 @@ func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 		d.quota.NoteError(err)
 		return fmt.Errorf("write block %s: %w", h, err)
 	}
+	d.written.Add(int64(len(data)))
 	d.env.Count("disk_bytes_total", float64(len(data)), "operation", "write")
 	return nil
 }
@@ -411,6 +417,17 @@ func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	found := append(files, records...)
 	slices.SortFunc(found, block.Hash.Compare)
 	return slices.Compact(found), nil
+}
+
+// OmitStored implements local.Searcher. Unlike List, it does not read the index of the packs.
+func (d *Disk) OmitStored(ctx context.Context, shard byte, hashes []block.Hash) ([]block.Hash, error) {
+	if err := d.acquireSlot(ctx, d.reads); err != nil {
+		return hashes, fmt.Errorf("list blocks: %w", err)
+	}
+	defer func() { <-d.reads }()
+	rest := d.packs.OmitStored(byPath, shard, hashes)
+	files, err := d.listFiles(shard)
+	return local.OmitListed(rest, files), err
 }
 
 // listFiles returns the block files of a shard. It fails if the disk is no longer present.

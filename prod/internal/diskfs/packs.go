@@ -59,6 +59,7 @@ func (d *Disk) openPacks() (err error) {
 		Dir: packDir(d.opts.Root), NoSync: d.opts.NoSync, ReadOnly: d.opts.ReadOnly, HardDisk: isHardDisk,
 		SizeMax: d.opts.packSizeMax, IsHeld: d.opts.IsHeld, RunSync: d.runSync, Warn: d.env.Warn,
 		HasRoom: func(size int64) bool { return d.checkFreeSpace(size) == nil }, HolesKeepSpace: !d.suitsPacks,
+		OnDamage: d.opts.OnDamage,
 	})
 	if err != nil {
 		return wrapDiskError(err)
@@ -225,26 +226,41 @@ func (d *Disk) readRecord(ctx context.Context, h block.Hash, dst []byte) (got []
 // Maintain erases the records whose erasure was deferred, deletes empty packs and saves their index. It should be
 // called every few seconds. It does nothing on a disk that is read-only or has failed, and does not access an idle
 // drive, except to find out whether a quota is still reached.
-func (d *Disk) Maintain(ctx context.Context) (err error) {
-	for more := true; more && err == nil; {
-		if err = d.acquireSlot(ctx, d.writes); err != nil {
-			break
+func (d *Disk) Maintain(ctx context.Context) error {
+	return d.MaintainWith(ctx, func(round func() error) error { return round() })
+}
+
+// MaintainWith is like Maintain, but lets run perform the work in rounds of a few seconds. If run fails, it may leave
+// its round running.
+func (d *Disk) MaintainWith(ctx context.Context, run func(round func() error) error) error {
+	scanErr := d.changePacksInSlot(ctx, d.packs.RetryScans) // this may rightly take hours
+	more := true
+	round := func(dir durable.Dir) (err error) {
+		more, err = d.packs.Maintain(ctx, dir)
+		if d.quota != d.opts.MetadataQuota && d.quota.IsProbeDue() {
+			_, probeErr := d.quota.Probe(resumeBytes)
+			err = errors.Join(err, probeErr)
 		}
-		more = false
-		err = d.changePacks(func(dir durable.Dir) (err error) {
-			more, err = d.packs.Maintain(ctx, dir)
-			if d.quota != d.opts.MetadataQuota && d.quota.IsProbeDue() {
-				_, probeErr := d.quota.Probe(resumeBytes)
-				err = errors.Join(err, probeErr)
-			}
-			return err
-		})
-		<-d.writes
+		return err
 	}
-	if err != nil {
+	var err error
+	for err == nil && more {
+		more = false
+		err = run(func() error { return d.changePacksInSlot(ctx, round) })
+	}
+	if err = cmp.Or(scanErr, err); err != nil {
 		return fmt.Errorf("maintain the packs of %s: %w", d.opts.Root, err)
 	}
 	return nil
+}
+
+// changePacksInSlot is like changePacks, but makes Close wait.
+func (d *Disk) changePacksInSlot(ctx context.Context, change func(durable.Dir) error) error {
+	if err := d.acquireSlot(ctx, d.writes); err != nil {
+		return err
+	}
+	defer func() { <-d.writes }()
+	return d.changePacks(change)
 }
 
 // changePacks calls change with the disk's directory, unless the disk rejects changes.

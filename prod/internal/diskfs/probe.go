@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"granary/prod/internal/durable"
 )
 
 // Probe detects the loss of a directory that is not being used. It only asks questions that the kernel answers
@@ -47,3 +49,10 @@ func (p *Probe) Check() error {
 
 // CheckDevice returns an error if the directory is still on its original device, and that device was detached.
 func (p *Probe) CheckDevice() error { return p.device.check(p.file) }
+
+// AwaitWrite returns once the disk in root has completed or refused a small write, or is not the expected disk.
+func AwaitWrite(root string, id ID) {
+	if found, _ := ReadDiskID(root); found == id {
+		_, _ = durable.IsSyncSlow(filepath.Join(root, "tmp", spoolPrefix+"0"), 1, 0) // Open reports the errors
+	}
+}

@@ -62,16 +62,19 @@ func NewConnLimiter(o LimiterOptions) *ConnLimiter {
 	return &ConnLimiter{opts: o, addrs: map[netip.Prefix]*addressConns{}}
 }
 
-// FitLimits lowers the limits of listeners in proportion, so that their sum is about total at most. It returns their
-// former sum. The limiters must not be in use yet.
+// FitLimits lowers the limits of listeners in proportion, so that their sum is about total at most. The first one may
+// keep half of that. It returns their former sum. The limiters must not be in use yet.
 func FitLimits(limiters []*ConnLimiter, total int) (wanted int) {
 	const usableMin = 8
 	for _, l := range limiters {
 		wanted += l.opts.Max
 	}
+	rest, least := wanted, max(usableMin, total/2)
 	for _, l := range limiters {
-		share := int64(l.opts.Max) * int64(total) / int64(wanted)
-		l.opts.Max = min(l.opts.Max, max(usableMin, int(share)))
+		share := int64(l.opts.Max) * int64(total) / int64(rest)
+		rest -= l.opts.Max
+		l.opts.Max = min(l.opts.Max, max(least, int(share)))
+		total, least = total-l.opts.Max, usableMin
 	}
 	return wanted
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -39,7 +40,7 @@ func (s *Store) pickSparsestPack() (best *pack) {
 	for _, p := range s.packs {
 		hasWork := p.isActive || p.liveBytes > 0 && p.liveBytes != p.unmovableBytes
 		switch {
-		case p.scanErr != nil: // it may supersede any record of the older packs
+		case p.scanErr != nil && !p.isGone: // it may supersede any record of the older packs
 			best = nil
 		case !hasWork || p.appends > 0 || p.isLinked && p.garbage > 0 || !isForced && !s.isSparseLocked(p):
 		case best == nil || p.liveShare() < best.liveShare():
@@ -113,9 +114,11 @@ func (s *Store) queueSparsestPack() {
 // the returned writes and unlock their keys.
 func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
 	hasRoom func(int64) bool) (copies []pendingWrite, err error) {
+	began := time.Now()
 	for count, size := 0, int64(0); len(s.moveQueue) > 0 && count < compactRecordsMax && size < compactBytesMax; {
 		r := s.moveQueue[0]
-		if ctx.Err() != nil || !hasRoom(offsetOf(r.pages)) || !s.keyLocks.tryLock(r.key) {
+		if ctx.Err() != nil || time.Since(began) > batchTimeMax ||
+			!hasRoom(offsetOf(r.pages)) || !s.keyLocks.tryLock(r.key) {
 			break
 		}
 		s.moveQueue = s.moveQueue[1:]
@@ -146,6 +149,9 @@ func (s *Store) appendCopy(dir durable.Dir, r record) pendingWrite {
 	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOMEM) {
 		return pendingWrite{err: err} // the record is not at fault
 	}
+	if isUnverifiable(err) && err != errAbsent && !s.damaged[r] {
+		s.reportDamage(dir, r)
+	}
 
 	s.mu.Lock()
 	p := s.packs[r.slot]
@@ -158,8 +164,20 @@ func (s *Store) appendCopy(dir durable.Dir, r record) pendingWrite {
 	return pendingWrite{}
 }
 
+// reportDamage asks for the repair of a record's block. The index has its hash even if the header is damaged.
+func (s *Store) reportDamage(dir durable.Dir, r record) {
+	s.damaged[r] = true
+	_, from, to := s.groupForWalk([]*pack{s.packOf(r)})
+	for _, at := range s.identify(dir, []record{r}, from, to, int(r.key>>keyRandomBits)) {
+		s.opts.OnDamage(at.Hash)
+	}
+}
+
 // readMovable returns the verified content of a record, provided that it is its block's newest, and can be erased.
 func (s *Store) readMovable(dir durable.Dir, r record) (h block.Hash, content []byte, err error) {
+	if s.damaged[r] { // a drive can take half a minute for each attempt
+		return h, nil, errDamaged
+	}
 	f, err := s.openRecord(dir, r, os.O_RDWR)
 	if err != nil {
 		return h, nil, err

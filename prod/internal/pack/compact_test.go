@@ -155,7 +155,10 @@ func TestCompactionWaits(t *testing.T) {
 				t.Error("the packs have changed")
 			}
 
-			f.restart()
+			if obstacle == "hard link" {
+				f.restart()
+			}
+			f.maintain()
 			f.compact()
 			f.expect(blocks)
 			f.expectPack(path, false)
@@ -165,13 +168,19 @@ func TestCompactionWaits(t *testing.T) {
 
 func TestCompactionKeepsDamagedRecord(t *testing.T) {
 	for part, offset := range map[string]int64{"header": -30, "content": 0} {
-		f, blocks, path := newSparseFixture(t, Options{})
+		var reported []block.Hash
+		f, blocks, path := newSparseFixture(t, Options{OnDamage: func(h block.Hash) { reported = append(reported, h) }})
 		h := testHash(1)
 		f.overwrite(path, f.locate(h).Offset+offset, []byte("damage"))
 		f.compact()
 		raw, _ := os.ReadFile(path)
 		if !bytes.Contains(raw, blocks[h][8:]) || bytes.Contains(raw, testContent(2, 16)) {
 			t.Errorf("damaged %s: want that record in the old pack, and no other", part)
+		}
+		f.packs[0].unmovableBytes = 0 // causes another attempt
+		f.compact()
+		if !slices.Equal(reported, []block.Hash{h}) {
+			t.Errorf("damaged %s: reported %.4v", part, reported)
 		}
 
 		f.write(h, blocks[h])

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -16,6 +17,9 @@ import (
 
 // erasuresPerCall bounds the deferred erasures of one call of Maintain.
 const erasuresPerCall = 4096
+
+// batchTimeMax ends a batch of erasures, deletions or moves, so that a slow disk does not seem to hang.
+const batchTimeMax = 3 * time.Second
 
 // erasure is a record whose hole may not be durable yet.
 type erasure struct {
@@ -151,7 +155,6 @@ func (s *Store) LinkedGarbage() (size int64) {
 func (s *Store) Maintain(ctx context.Context, dir durable.Dir) (more bool, err error) {
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
-	scanErr := s.retryScans(dir)
 	eraseErr := s.eraseDeferred(ctx, dir)
 	count, err := s.commitErasures(dir)
 	if err != nil {
@@ -162,7 +165,7 @@ func (s *Store) Maintain(ctx context.Context, dir durable.Dir) (more bool, err e
 
 	// The erasure of a record can allow that of a newer one.
 	more = count > 0 && len(s.selectPacks(func(p *pack) bool { return p.garbage > 0 && !p.isLinked })) > 0
-	return more, errors.Join(scanErr, eraseErr, removeErr)
+	return more, errors.Join(eraseErr, removeErr)
 }
 
 // Close syncs the holes and saves the index, so that the next Open scans nothing. It erases nothing, because a node
@@ -196,9 +199,9 @@ func (s *Store) eraseDeferred(ctx context.Context, dir durable.Dir) (first error
 		return r.state != live && unlinked[r.slot] && s.isErasableLocked(r)
 	})
 	slices.SortFunc(garbage, comparePositions)
-	count := 0
+	count, began := 0, time.Now()
 	for _, r := range garbage {
-		if ctx.Err() != nil || count == erasuresPerCall {
+		if ctx.Err() != nil || count == erasuresPerCall || time.Since(began) > batchTimeMax {
 			break
 		}
 		if !unlinked[r.slot] {
@@ -247,6 +250,11 @@ func (s *Store) syncHoles(dir durable.Dir, p *pack) error {
 	f, err := dir.Open(p.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	} else if isUnverifiable(err) { // one pack must not hold up all erasures
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		p.isSuspect = true
+		return nil
 	} else if err != nil {
 		return hideSecret(err)
 	}
@@ -256,10 +264,11 @@ func (s *Store) syncHoles(dir durable.Dir, p *pack) error {
 
 // removeEmptyPacks deletes the packs that have no records in the table, and nothing but zeros in their files.
 func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (first error) {
+	began := time.Now()
 	for _, p := range s.selectPacks(func(p *pack) bool {
 		return p.records+p.quarantined == 0 && !p.isActive && p.appends == 0 && !p.isSettled && p.scanErr == nil
 	}) {
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || time.Since(began) > batchTimeMax {
 			break
 		}
 		hasData, err := holdsData(dir, p.path)

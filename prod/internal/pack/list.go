@@ -19,10 +19,25 @@ const walkPageMax = 32 << 10
 //
 // Cost: a sequential read of the index.
 func (s *Store) List(dir durable.Dir, shard byte) (hashes []block.Hash) {
+	return s.listRecords(dir, s.selectLive(shard), shard)
+}
+
+func (s *Store) selectLive(shard byte) []record {
 	s.mu.Lock()
-	records := s.table.appendShard(nil, int(shard), func(r record) bool { return r.state == live })
-	s.mu.Unlock()
-	return s.listRecords(dir, records, shard)
+	defer s.mu.Unlock()
+	return s.table.appendShard(nil, int(shard), func(r record) bool { return r.state == live })
+}
+
+// OmitStored returns those of the given blocks of a shard that have no record, and perhaps some that compaction moves
+// meanwhile. Like MayHave, it compares only keys.
+//
+// Cost: a stat of each pack.
+func (s *Store) OmitStored(dir durable.Dir, shard byte, hashes []block.Hash) []block.Hash {
+	isStored := map[key]bool{}
+	for _, r := range s.omitCutOff(dir, s.selectLive(shard)) {
+		isStored[r.key] = true
+	}
+	return slices.DeleteFunc(slices.Clone(hashes), func(h block.Hash) bool { return isStored[s.table.keyOf(h)] })
 }
 
 // listRecords returns the hashes of records that were live, even if compaction has moved them since.

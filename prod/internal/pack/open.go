@@ -21,6 +21,7 @@ import (
 func Open(dir durable.Dir, opts Options) (*Store, error) {
 	s := &Store{opts: opts.withDefaults(), byID: map[uint64]*pack{}, appendTurn: make(chan struct{}, 1)}
 	s.quarantined = map[block.Hash][]record{}
+	s.damaged = map[record]bool{}
 	s.table.seed, s.table.keyMask = maphash.MakeSeed(), s.opts.keyMask
 	packs, err := listPacks(dir, opts.Dir)
 	if err != nil || len(packs) == 0 {
@@ -60,6 +61,9 @@ func (o Options) withDefaults() Options {
 	if o.RunSync == nil {
 		o.RunSync = func(sync func() error) error { return sync() }
 	}
+	if o.OnDamage == nil {
+		o.OnDamage = func(block.Hash) {}
+	}
 	if o.Warn == nil {
 		o.Warn = func(string, ...any) {}
 	}
@@ -86,14 +90,19 @@ func listPacks(dir durable.Dir, path string) (packs []*pack, err error) {
 // rank orders packs by age, and is the same in every process. Numbers repeat only if two copies of a disk were merged.
 func (p *pack) rank() uint64 { return p.number<<24 | p.id>>40 }
 
-// retryScans reconciles the packs that could not be opened before, and now can.
-func (s *Store) retryScans(dir durable.Dir) error {
+// RetryScans reconciles the packs that could not be opened before, and now can. That may take as long as Open.
+func (s *Store) RetryScans(dir durable.Dir) error {
+	s.maintainMu.Lock()
+	defer s.maintainMu.Unlock()
 	packs := s.selectPacks(func(p *pack) bool { return p.scanErr != nil })
 	packs = slices.DeleteFunc(packs, func(p *pack) bool {
 		f, err := dir.Open(p.path)
 		if err == nil {
 			f.Close()
 		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		p.isGone = errors.Is(err, fs.ErrNotExist)
 		return err != nil
 	})
 	if len(packs) == 0 {
@@ -149,7 +158,8 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	s.mu.Unlock()
 	defer s.setScanError(p, hideSecret(err)) // an earlier error holds until the records are in the table
 	if err != nil {
-		s.opts.Warn("cannot scan a pack, so some of its blocks may be missing", "err", hideSecret(err))
+		s.opts.Warn("cannot scan a pack, so some of its blocks may be missing, and older packs are not compacted",
+			"err", hideSecret(err))
 		s.dropUnconfirmed(known, []span{{0, pagesMax}}, offsetOf(pagesMax))
 		return nil
 	}

@@ -97,7 +97,8 @@ func (s *Store) openRecord(dir durable.Dir, r record, flag int) (recordFile, err
 // isUnverifiable reports whether an error of openRecord shows that there is no readable header, as opposed to a lack of
 // permission or of resources.
 func isUnverifiable(err error) bool {
-	return err == errAbsent || err == errBlank || err == errDamaged || errors.Is(err, unix.EIO)
+	return err == errAbsent || err == errBlank || err == errDamaged || errors.Is(err, unix.EIO) ||
+		errors.Is(err, unix.EBADMSG) || errors.Is(err, errFileSystemCorrupt)
 }
 
 func (f recordFile) content() *io.SectionReader {

@@ -36,6 +36,8 @@ type Options struct {
 	HasRoom func(size int64) bool
 	// RunSync, if not nil, performs the syncs that follow Open. Once one has failed, it must fail all later ones.
 	RunSync func(sync func() error) error
+	// OnDamage, if not nil, is called for each block that compaction finds damaged. It must not block.
+	OnDamage func(block.Hash)
 	// Warn, if not nil, logs a message with alternating keys and values.
 	Warn func(message string, args ...any)
 
@@ -57,10 +59,11 @@ type Store struct {
 	active     *pack // receives the next record; nil if that begins a new pack
 	lastNumber uint64
 
-	maintainMu sync.Mutex // held by Maintain, Compact and Close; guards the index file and the next three fields
-	indexSize  int64      // in bytes, as far as known
-	indexErr   error      // the result of the last attempt to write the index
-	moveQueue  []record   // the rest of the pack that is being compacted
+	maintainMu sync.Mutex      // held by Maintain, Compact and Close; guards the index file and the next four fields
+	indexSize  int64           // in bytes, as far as known
+	indexErr   error           // the result of the last attempt to write the index
+	moveQueue  []record        // the rest of the pack that is being compacted
+	damaged    map[record]bool // the records that compaction does not read again
 
 	mu       sync.Mutex // guards the rest, and is never held during I/O
 	table    table
@@ -100,6 +103,7 @@ type pack struct {
 	isSettled bool  // it has no records, and an attempt to delete it was made
 	isLinked  bool  // it had other hard links when a record was to be erased
 	scanErr   error // why it could not be opened for a scan that it needs
+	isGone    bool  // it has a scanErr, and has been deleted
 
 	// These are used only in packs that this process has created.
 	isActive bool

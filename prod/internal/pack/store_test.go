@@ -66,6 +66,7 @@ func (f *fixture) write(h block.Hash, content []byte) {
 
 func (f *fixture) maintain() {
 	f.t.Helper()
+	f.must(f.RetryScans(byPath))
 	for more := true; more; {
 		var err error
 		more, err = f.Maintain(f.t.Context(), byPath)
@@ -671,4 +672,24 @@ func TestPowerCutsInPacks(t *testing.T) {
 	promise(5, missing)
 	f.must(f.Remove(byPath, h))
 	r.Verify()
+}
+
+func TestOmitStored(t *testing.T) {
+	f, all := newFixture(t, Options{NoSync: true}), []block.Hash{{0, 1}, {0, 2}, {0, 3}}
+	for _, h := range all {
+		f.write(h, nil)
+	}
+	f.must(f.Remove(byPath, all[1]), os.Truncate(f.packPaths()[0], 2*PageSize))
+	if got := f.OmitStored(byPath, 0, all); !slices.Equal(got, all[1:]) {
+		t.Errorf("got %.4v, want the removed block and the one that is cut off", got)
+	}
+}
+
+// A damaged inode must not hold up removals, whereas a lack of descriptors must not drop a record.
+func TestUnverifiableErrors(t *testing.T) {
+	for cause, want := range map[error]bool{errFileSystemCorrupt: true, syscall.EBADMSG: true, syscall.EMFILE: false} {
+		if got := isUnverifiable(hideSecret(&os.PathError{Op: "open", Err: cause})); got != want {
+			t.Errorf("%v: got %t", cause, got)
+		}
+	}
 }

@@ -104,3 +104,6 @@ func isCached(f *os.File, offset, length int64) bool {
 		uintptr(unsafe.Pointer(&resident[0])))
 	return errno == 0 && !slices.ContainsFunc(resident, func(flags byte) bool { return flags&1 == 0 })
 }
+
+// errFileSystemCorrupt is what ext4 and XFS return for a damaged inode.
+const errFileSystemCorrupt = unix.EUCLEAN

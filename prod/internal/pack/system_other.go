@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"syscall"
 )
 
 // IsSupported reports whether path is on a file system that suits packs, which is so only on Linux.
@@ -29,3 +30,6 @@ func dropCache(*os.File) {}
 func isCached(*os.File, int64, int64) bool { return false }
 
 func isByteCached(*os.File, int64) bool { return false }
+
+// errFileSystemCorrupt has no number of its own on this system.
+const errFileSystemCorrupt = syscall.EIO

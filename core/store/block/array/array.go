@@ -94,7 +94,7 @@ func (a *Array) preferredDisks(h block.Hash) []local.MemberDisk {
 // the cause if a disk is offline. If all disks hang, there is nowhere to repair the block, so it is only unavailable.
 func (a *Array) notFoundError() error {
 	members := a.currentMembers()
-	if !slices.ContainsFunc(members, func(m local.MemberDisk) bool { return !IsHung(m) }) {
+	if !slices.ContainsFunc(members, func(m local.MemberDisk) bool { return !m.IsHung() }) {
 		return classifyHang(stall.ErrHung)
 	}
 	for _, m := range members {
@@ -236,6 +236,18 @@ func (a *Array) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	}
 	slices.SortFunc(all, block.Hash.Compare)
 	return slices.Compact(all), nil
+}
+
+// OmitStored implements local.Searcher.
+func (a *Array) OmitStored(ctx context.Context, shard byte, hashes []block.Hash) ([]block.Hash, error) {
+	err := a.eachOnlineDisk(func(m local.MemberDisk) error {
+		rest, err := local.OmitStored(ctx, m.Disk, shard, hashes)
+		if err == nil {
+			hashes = rest
+		}
+		return err
+	})
+	return hashes, err
 }
 
 // Walk implements block.Disk, in the order of hashes. It is faster to walk each of MemberDisks, as the scrub does.

@@ -3,6 +3,7 @@ package array
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"granary/core/lib/stall"
 	"granary/core/rt"
@@ -67,10 +68,13 @@ func (f *watchedSpoolFile) runOperation(op func() (int, error)) (int, error) {
 	return n, classifyHang(err)
 }
 
-// transferChunk runs op on a private copy of p, and copies the result back if isRead is set.
+// transferChunk runs op on a private buffer, which is copied from p or, if isRead is set, to p.
 func (f *watchedSpoolFile) transferChunk(p []byte, isRead bool, op func([]byte) (int, error)) (int, error) {
 	buf := rt.Reuse[[]byte](f.array.chunks)
-	*buf = append((*buf)[:0], p...)
+	*buf = slices.Grow((*buf)[:0], len(p))[:len(p)]
+	if !isRead {
+		copy(*buf, p)
+	}
 	n, err := f.runOperation(func() (int, error) { return op(*buf) })
 	if isRead {
 		copy(p, (*buf)[:n])

@@ -83,7 +83,7 @@ func (a *Array) takeOfflineIf(id string, cause error, cond func(now local.Member
 		othersInUse = slices.ContainsFunc(a.members, func(o local.MemberDisk) bool {
 			return o.ID != id && o.Failed == nil
 		})
-		change := (m.Failed == nil || IsHung(*m)) && cond(*m, othersInUse)
+		change := (m.Failed == nil || m.IsHung()) && cond(*m, othersInUse)
 		name, m.Failed, m.ReadOnly = m.Name, cause, nil
 		return change
 	}) {

@@ -29,9 +29,6 @@ func (a *Array) Watchdog(id string) *stall.Watchdog { return a.watchdogs[slices.
 // IsSlow implements local.MultiDisk.
 func (a *Array) IsSlow() bool { return slices.ContainsFunc(a.watchdogs, (*stall.Watchdog).IsSlow) }
 
-// IsHung reports whether a disk is offline only until it responds again.
-func IsHung(m local.MemberDisk) bool { return errors.Is(m.Failed, stall.ErrHung) }
-
 // Unwrap returns the handle that was passed to New or BringOnline. Its calls wait for as long as the disk hangs.
 func Unwrap(m local.MemberDisk) block.Disk {
 	if d, ok := m.Disk.(*watchedDisk); ok {
@@ -44,8 +41,8 @@ func Unwrap(m local.MemberDisk) block.Disk {
 func (a *Array) updateHangState(id string) {
 	name, cause := "", a.Watchdog(id).Err()
 	changed := a.updateMember(id, func(m *local.MemberDisk) bool {
-		change := m.Failed == nil && cause != nil || IsHung(*m) && cause == nil
-		name, m.Failed = m.Name, cause
+		change := m.Failed == nil && cause != nil || m.IsHung() && cause == nil
+		name, m.Failed, m.HungAt = m.Name, cause, a.env.Now()
 		return change
 	})
 	switch {
@@ -66,6 +63,7 @@ type watchedDisk struct {
 	inner    block.Disk
 	watchdog *stall.Watchdog
 	usage    *stall.Sampler[block.DiskUsage]
+	bad      badBlocks
 }
 
 func (a *Array) watchDisk(id string, d block.Disk) block.Disk {
@@ -73,7 +71,7 @@ func (a *Array) watchDisk(id string, d block.Disk) block.Disk {
 		return d
 	}
 	w := a.Watchdog(id)
-	return &watchedDisk{array: a, id: id, inner: d, watchdog: w,
+	return &watchedDisk{array: a, id: id, inner: d, watchdog: w, bad: badBlocks{env: a.env, lock: a.env.NewLock()},
 		usage: stall.NewSampler(w, func() (block.DiskUsage, error) { return d.Usage(a.env.Background()) })}
 }
 
@@ -92,6 +90,9 @@ func (d *watchedDisk) Write(ctx context.Context, h block.Hash, data []byte) erro
 	return classifyHang(d.watchdog.Run(func() error {
 		err := d.inner.Write(ctx, h, *buf)
 		d.array.buffers.Put(buf)
+		if err == nil {
+			d.bad.remove(h)
+		}
 
 		// Nobody receives a late error. A drive that takes minutes to fail each write would return again and again.
 		if d.watchdog.Err() != nil && errors.Is(err, block.ErrDisk) && !errors.Is(err, block.ErrDiskReadOnly) {
@@ -104,9 +105,15 @@ func (d *watchedDisk) Write(ctx context.Context, h block.Hash, data []byte) erro
 // Read implements block.Disk. It returns as soon as ctx is done, so that a read that another replica has answered
 // releases its buffer.
 func (d *watchedDisk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
+	if err := d.bad.check(h); err != nil {
+		return dst, err
+	}
 	buf, err := stall.Call(ctx, d.watchdog, func() (buf *[]byte, err error) {
 		buf = rt.Reuse[[]byte](d.array.buffers)
 		*buf, err = d.inner.Read(ctx, h, (*buf)[:0])
+		if d.watchdog.Err() != nil && errors.Is(err, block.ErrDisk) {
+			d.bad.add(h, err)
+		}
 		return buf, err
 	})
 	if err == nil {
@@ -120,7 +127,22 @@ func (d *watchedDisk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byt
 
 // Remove implements block.Disk.
 func (d *watchedDisk) Remove(ctx context.Context, h block.Hash) error {
-	return classifyHang(d.watchdog.Run(func() error { return d.inner.Remove(ctx, h) }))
+	return classifyHang(d.watchdog.Run(func() error {
+		err := d.inner.Remove(ctx, h)
+		if err == nil {
+			d.bad.remove(h)
+		}
+		return err
+	}))
+}
+
+// OmitStored implements local.Searcher.
+func (d *watchedDisk) OmitStored(ctx context.Context, shard byte, hashes []block.Hash) ([]block.Hash, error) {
+	hashes = slices.Clone(hashes)
+	rest, err := stall.Call(ctx, d.watchdog, func() ([]block.Hash, error) {
+		return local.OmitStored(ctx, d.inner, shard, hashes)
+	})
+	return rest, classifyHang(err)
 }
 
 // List implements block.Disk.
@@ -129,7 +151,7 @@ func (d *watchedDisk) List(ctx context.Context, shard byte) ([]block.Hash, error
 	return hashes, classifyHang(err)
 }
 
-// Walk implements block.Disk. A hang ends the walk.
+// Walk implements block.Disk.
 func (d *watchedDisk) Walk(ctx context.Context, after block.Position) ([]block.Position, block.Position, error) {
 	type step struct {
 		page []block.Position

@@ -145,3 +145,17 @@ func TestSpoolFileAvoidsHungDisk(t *testing.T) {
 		}
 	})
 }
+
+// A disk is reported if every operation takes almost as long as a hang.
+func TestCrawlingDisk(t *testing.T) {
+	newRig(t, 1).run(-1, func(ctx context.Context, env rt.Env, _ block.Disk) {
+		w := stall.NewWatchdog(env, nil)
+		var err error
+		for i := 0; i < 10 && err == nil; i++ {
+			err = w.Run(func() error { return env.Sleep(ctx, 25*time.Second+time.Millisecond) })
+		}
+		if !errors.Is(err, stall.ErrHung) {
+			t.Errorf("the last operation returned %v", err)
+		}
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 
 	"granary/core/lib/limit"
 	"granary/core/store/table/replica"
@@ -137,4 +138,37 @@ type DiskUsage struct {
 	Free  int64 // space available to Write, excluding any reserve
 	// ReadOnly is nil, or the ErrDiskReadOnly that Write would return.
 	ReadOnly error
+}
+
+// Searcher is a Disk that can look for known blocks at a lower cost than that of List.
+type Searcher interface {
+	// OmitStored returns those of the given blocks of a shard that it does not find, and leaves hashes unchanged. With
+	// ErrDisk, it returns those that it has not found in the readable part of the disk.
+	OmitStored(ctx context.Context, shard byte, hashes []Hash) ([]Hash, error)
+}
+
+// OmitStored is Searcher.OmitStored for any disk. It returns ErrDisk only if the whole disk has failed, so the caller
+// must confirm each absence with a read.
+func OmitStored(ctx context.Context, d Disk, shard byte, hashes []Hash) (rest []Hash, err error) {
+	if s, ok := d.(Searcher); ok {
+		rest, err = s.OmitStored(ctx, shard, hashes)
+	} else {
+		var files []Hash
+		files, err = d.List(ctx, shard)
+		rest = OmitListed(hashes, files)
+	}
+	if errors.Is(err, ErrDisk) {
+		_, err = d.Usage(ctx)
+	}
+	return rest, err
+}
+
+// OmitListed returns the hashes that are not in a sorted list.
+func OmitListed(hashes, list []Hash) (rest []Hash) {
+	for _, h := range hashes {
+		if _, found := slices.BinarySearchFunc(list, h, Hash.Compare); !found {
+			rest = append(rest, h)
+		}
+	}
+	return rest
 }

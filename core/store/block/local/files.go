@@ -129,6 +129,9 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 	if err != nil || !present {
 		return err
 	}
+	if s.AwaitsHungDisk() {
+		return ErrDiskUnavailable
+	}
 	best, err := s.findBestFile(ctx, h, buf)
 	if err != nil {
 		return err

@@ -2,8 +2,16 @@ package local
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/lib/stall"
 )
+
+// hungDiskGrace is how long a disk may hang before its blocks are rebuilt on the others.
+const hungDiskGrace = 10 * time.Minute
 
 // MemberDisk describes one member disk of a MultiDisk.
 type MemberDisk struct {
@@ -12,6 +20,8 @@ type MemberDisk struct {
 	Disk Disk   // nil if it could not be opened
 	// Failed is the reason why the disk is offline, or nil if the disk is in use.
 	Failed error
+	// HungAt is when a hung disk went offline, on the Env.Now clock.
+	HungAt time.Duration
 	// ReadOnly is the reason why a disk in use only serves reads, or nil if it was writable when it was last used.
 	ReadOnly error
 	// WriteError is the error of the latest write to a disk that stays in use because it is the last one, or nil.
@@ -35,6 +45,9 @@ const (
 
 // IsDraining reports whether the disk's blocks are to move to other disks.
 func (m MemberDisk) IsDraining() bool { return m.Weight == 0 || m.Pressure == Evacuate }
+
+// IsHung reports whether the disk is offline only until it responds again.
+func (m MemberDisk) IsHung() bool { return errors.Is(m.Failed, stall.ErrHung) }
 
 // MultiDisk is a Disk that spans several physical disks. Read finds a block on any disk in use. Write stores
 // a block on its home disk and removes it from the others, except from those that are read-only.
@@ -61,6 +74,15 @@ func (s *Store) MemberDisks() []MemberDisk {
 		return p.MemberDisks()
 	}
 	return []MemberDisk{{ID: SoleDisk, Name: SoleDisk, Disk: s.disk, Weight: 1}}
+}
+
+// AwaitsHungDisk reports whether a disk hangs whose blocks do not count as missing, because it may return soon or no
+// other disk could take them.
+func (s *Store) AwaitsHungDisk() bool {
+	members := s.MemberDisks()
+	return slices.ContainsFunc(members, func(m MemberDisk) bool {
+		return m.IsHung() && (s.env.Now()-m.HungAt < hungDiskGrace || len(OfflineDiskErrors(members)) == len(members))
+	})
 }
 
 // homeDisk returns the index in MemberDisks of the disk on which a block belongs.

@@ -65,7 +65,12 @@ func (s *Store) NewFileScrubber(progress ScrubProgress) *FileScrubber {
 // FindMissing queues the repair of the recorded blocks of a shard that have no file, and returns the number of
 // records in the shard.
 func (fs *FileScrubber) FindMissing(ctx context.Context, shard byte) (records int64, err error) {
-	missing, records, err := listWithoutFile(ctx, fs.s.kv, fs.s.disk, shard)
+	var recorded []Hash
+	records, err = scanPresent(fs.s.kv, shard, func(h Hash) { recorded = append(recorded, h) })
+	if err != nil {
+		return 0, err
+	}
+	missing, err := OmitStored(ctx, fs.s.disk, shard, recorded)
 	if err != nil {
 		return 0, err
 	}
@@ -111,6 +116,9 @@ func scanPresent(store kv.Store, shard byte, visit func(Hash)) (records int64, e
 func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 	if here, err := fs.s.Index.isPresent(h); err != nil || !here {
 		return err
+	}
+	if fs.s.AwaitsHungDisk() {
+		return ErrDiskUnavailable
 	}
 	buf, err := fs.s.scrubbing.Acquire(ctx)
 	if err != nil {

@@ -28,6 +28,8 @@ const (
 	scrubPollInterval = time.Hour
 	// scrubStepTime is the interval between saves of the scrub's cursors.
 	scrubStepTime = 5 * time.Second
+	// hungDiskPollInterval is how often the scrub checks whether it should still wait for a hung disk.
+	hungDiskPollInterval = time.Minute
 )
 
 var (
@@ -83,6 +85,8 @@ type scrubJob struct {
 
 	// progressStarted is set once the pass has been reported to the job. Only the worker accesses it.
 	progressStarted bool
+	// hasWaited is set if a disk has hung since the last pass began. Only the worker accesses it.
+	hasWaited bool
 	// pages has the current page of each disk's walk. Only the task of that disk accesses it.
 	pages []scrubPage
 	// startup is the progress of the search for blocks that vanished while the node was stopped. Only the worker
@@ -143,6 +147,10 @@ func (j *scrubJob) saveState(ctx context.Context) error {
 // runStep checks the blocks reported as corrupt, and then starts a scrub pass that is due or continues
 // the running pass. If there is no work, it returns how long to sleep.
 func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
+	if j.local.AwaitsHungDisk() {
+		j.hasWaited = true
+		return hungDiskPollInterval, nil
+	}
 	complete, err := j.files.CheckReported(ctx)
 	if !complete && ctx.Err() == nil {
 		j.env.Warn("some reports of damaged blocks could not be checked, so all blocks will be scrubbed")
@@ -161,6 +169,8 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	j.lock.Unlock()
 
 	switch {
+	case changed && j.local.AwaitsHungDisk():
+		return 0, nil // the hang has begun during this step
 	case neverRun && !requested && j.state.Last.Began == 0:
 		// On the first start the store is empty, so the first scrub is due after scrubInterval.
 		j.lock.Lock()
@@ -183,6 +193,9 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 		j.requested = false
 		j.lock.Unlock()
 		return 0, j.beginPass(ctx, false, used)
+	case j.hasWaited:
+		// The disk has missed writes and removals.
+		return 0, j.beginPass(ctx, true, used)
 	}
 	return min(due, scrubPollInterval), nil
 }
@@ -221,7 +234,7 @@ func (j *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string)
 	}
 	j.lock.Unlock()
 
-	j.progressStarted = false
+	j.progressStarted, j.hasWaited = false, false
 	j.startup.done = true // every pass begins with the same search
 	j.env.Sometimes("scrub began, for the disks have changed", namesOnly)
 	return j.resumePass(ctx)

@@ -3,6 +3,7 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -87,6 +88,9 @@ func (j *scrubJob) checkDisk(ctx context.Context, disk int, deadline time.Durati
 	page := &j.pages[disk]
 	for more := true; more && j.cursorOf(disk).hasMore(); more = j.mayContinue(deadline) {
 		members := j.local.MemberDisks()
+		if j.local.AwaitsHungDisk() {
+			return nil
+		}
 		if disk >= len(members) || members[disk].Failed != nil {
 			j.advanceCursor(disk, 0, local.Position{})
 			return nil
@@ -96,6 +100,9 @@ func (j *scrubJob) checkDisk(ctx context.Context, disk int, deadline time.Durati
 			files, next, err := members[disk].Disk.Walk(ctx, j.cursorOf(disk).position())
 			if ctx.Err() != nil {
 				return ctx.Err() // the node is stopping, which is no fault of the disk
+			}
+			if errors.Is(err, local.ErrDiskUnavailable) {
+				return err
 			}
 			if err != nil { // the rest of the disk is still checked, but it is reported as incomplete
 				j.UpdateDiskResult(disk, func(r *local.ScrubResult) { r.Failed = err.Error() })

@@ -41,7 +41,7 @@ const (
 	// spoolChunk is the number of bytes buffered between a spool file and its client. With its authentication
 	// tag, a chunk fills two pages.
 	spoolChunk = 8<<10 - 16
-	// spoolBatch is the number of chunks in one write, if the content is already in memory.
+	// spoolBatch is the number of chunks in one write or read, if the content has a buffer anyway.
 	spoolBatch = 8
 	// holdTimeMin is how long a client may always hold a block buffer when no spool file is available.
 	holdTimeMin = 5 * time.Second
@@ -120,15 +120,40 @@ func (s *spoolStream) loadChunk() error {
 		s.rest, err = s.aead.Open(sealed[:0], nonce, sealed, nil)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: spool file is corrupt: %w", local.ErrDisk, err)
+		return corruptSpoolError(err)
 	}
 	s.next += n
 	return nil
 }
 
+// readChunks fills p with whole encrypted chunks, decrypts them to its start, and returns the size of their content.
+func (s *spoolStream) readChunks(p []byte) (n int, _ error) {
+	_, off := s.chunkLocation(s.next)
+	if _, err := s.file.ReadAt(p, off); err != nil && err != io.EOF {
+		return 0, corruptSpoolError(err)
+	}
+	for sealed := range slices.Chunk(p, len(s.chunk)) {
+		nonce, _ := s.chunkLocation(s.next)
+		content, err := s.aead.Open(sealed[:0], nonce, sealed, nil)
+		if err != nil {
+			return n, corruptSpoolError(err)
+		}
+		n += copy(p[n:], content)
+		s.next += spoolChunk
+	}
+	return n, nil
+}
+
+func corruptSpoolError(cause error) error {
+	return fmt.Errorf("%w: spool file is corrupt: %w", local.ErrDisk, cause)
+}
+
 // Read implements io.Reader.
 func (s *spoolStream) Read(p []byte) (int, error) {
 	if len(s.rest) == 0 {
+		if count := min(spoolBatch, len(p)/len(s.chunk), int((s.size-s.next)/spoolChunk)); count > 1 {
+			return s.readChunks(p[:count*len(s.chunk)])
+		}
 		if err := s.loadChunk(); err != nil {
 			return 0, err
 		}

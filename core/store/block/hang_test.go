@@ -1,0 +1,90 @@
+package block_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/sim/disk"
+	"granary/sim/sched"
+)
+
+// wornDisk takes 40 seconds to fail a read, and has a directory that cannot be listed. It also refuses its first walk.
+type wornDisk struct {
+	block.Disk
+	env       rt.Env
+	badShard  byte
+	wasWalked bool
+}
+
+func (d *wornDisk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
+	got, err := d.Disk.Read(ctx, h, dst)
+	if errors.Is(err, block.ErrDisk) {
+		_ = d.env.Sleep(d.env.Background(), 40*time.Second)
+	}
+	return got, err
+}
+
+func (d *wornDisk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
+	if shard == d.badShard {
+		return nil, block.ErrDisk
+	}
+	return d.Disk.List(ctx, shard)
+}
+
+func (d *wornDisk) Walk(ctx context.Context, after block.Position) ([]block.Position, block.Position, error) {
+	if !d.wasWalked {
+		d.wasWalked = true
+		return nil, block.Position{}, local.ErrDiskUnavailable
+	}
+	return d.Disk.Walk(ctx, after)
+}
+
+// newWornNode returns a node whose blocks have been spread over two wornDisks.
+func newWornNode(t *testing.T, blocks [][]byte) *testNode {
+	a := clusterWithBlocks(t, sched.Options{Seed: 1}, blocks).nodes[0]
+	a.crash()
+	a.more, a.watchesDisks = []*disk.Image{disk.NewImage()}, true
+	a.wrapMember = func(d block.Disk) block.Disk {
+		return &wornDisk{Disk: d, env: a.Env, badShard: block.HashOf(blocks[0])[0]}
+	}
+	a.boot()
+	pass := a.scrubbed(true)
+	if pass.Missing > 0 || pass.Disks[0].Moved == 0 || pass.Disks[0].Failed+pass.Disks[1].Failed != "" {
+		t.Fatalf("pass %+v", pass)
+	}
+	return a
+}
+
+// A sector that fails slowly costs one hang, after which the scrub continues and repairs its block.
+func TestScrubPassesSlowBadSector(t *testing.T) {
+	blocks := some(20, 5000)
+	a := newWornNode(t, blocks)
+	a.disk.BreakSector(a.disk.Files()[3])
+	began := a.Env.Wall().Add(time.Second).UnixMilli()
+	a.store.StartScrub()
+	a.c.Run(5 * time.Minute)
+	_, pass := a.store.ScrubStatus()
+	hangs := a.c.Sched.Counter("disk_failures_total")
+	if hangs != 1 || pass.Began > began || len(pass.Disks) == 0 || pass.Disks[0].Bad != 1 || pass.Missing > 0 {
+		t.Errorf("%v hangs; pass %+v", hangs, pass)
+	}
+	a.c.wantAll(blocks...)
+}
+
+func TestHungDiskIsRebuiltAfterGrace(t *testing.T) {
+	blocks := some(20, 5000)
+	a := newWornNode(t, blocks)
+	a.disk.Hung = true
+	a.store.StartScrub()
+	for _, want := range []int{len(a.more[0].Files()), len(blocks)} {
+		a.c.Run(8 * time.Minute)
+		if got := len(a.more[0].Files()); got != want {
+			t.Errorf("the other disk has %d blocks, want %d", got, want)
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package datadir
+
+import (
+	"errors"
+	"os"
+	"sync"
+	"time"
+
+	"granary/prod/internal/diskfs"
+)
+
+// errHungAtStart differs from stall.ErrHung in that the disk has yet to be opened.
+var errHungAtStart = errors.New("the disk has not responded since the node started")
+
+// hungDirs has the absolute paths of the block directories in which a probe of a starting node is stuck. They count as
+// not mounted. Like the blocked thread, an entry belongs to the process, and outlives a restart of the node within it.
+var hungDirs sync.Map
+
+func isHungDir(path string) bool {
+	_, found := hungDirs.Load(absolutePath(path))
+	return found
+}
+
+// probeDir waits for probe. After the timeout it returns, and the directory counts as hung until probe ends.
+func probeDir(path string, timeout time.Duration, probe func()) {
+	if isHungDir(path) {
+		return
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		probe()
+	}()
+	select {
+	case <-done:
+	case <-time.After(timeout):
+		hungDirs.Store(absolutePath(path), true)
+		go func() {
+			<-done
+			hungDirs.Delete(absolutePath(path))
+		}()
+	}
+}
+
+// SkipHungDisks lets a node start without those of its disks that do not respond. It must precede Inspect. Other
+// commands should rather wait than miss a disk, and so does a start without metadata, whose snapshot may be there.
+//
+// The probe is a write, which no cache can answer. Opening a disk has no time limit, because it may scan the packs.
+func SkipHungDisks(opts Options) {
+	in := readRecords(opts)
+	if info, err := os.Stat(in.filePath(metadataName)); err != nil || info.Size() == 0 {
+		return
+	}
+	var wg sync.WaitGroup
+	for _, k := range in.recorded.listDisks(singleDiskPath(opts.Config.Data)) {
+		wg.Go(func() { probeDir(k.path, in.tuning.DiskTimeout, func() { diskfs.AwaitWrite(k.path, k.id) }) })
+	}
+	wg.Wait()
+}
+
+// findDiskID returns the ID of the disk in a directory, or zero if it is absent, unreadable or hung.
+func findDiskID(root string) (id diskfs.ID) {
+	if !isHungDir(root) {
+		id, _ = diskfs.ReadDiskID(root) // opening the disk reports the error
+	}
+	return id
+}
