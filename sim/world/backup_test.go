@@ -140,7 +140,7 @@ func TestRestoreState(t *testing.T) {
 		c.post("/v1/backup/finish", backupapi.FinishRestoreRequest{}, "")
 		c.at = 1
 		c.expect(200, "PUT", "/photos/new", nil)
-		c.post("/v1/backup/finish", backupapi.FinishRestoreRequest{Incomplete: true}, "") // too late to count
+		c.post("/v1/backup/finish", backupapi.FinishRestoreRequest{Incomplete: true}, "not_restoring")
 		c.w.Boot(c.w.Machines[2])
 		c.w.mustRun(t, time.Minute)
 		if n := c.countRefusals(); n > 0 {
@@ -166,12 +166,14 @@ func TestRestoreState(t *testing.T) {
 func TestRestoredClusterAwaitsConfirmation(t *testing.T) {
 	w, old := withBucket(t, threeSites(1))
 	old.expect(200, "PUT", "/photos/restored", []byte("older"))
+	old.expect(200, "PUT", "/photos/expired", []byte("older"))
 	remote, err := w.MakeBucket("there")
 	old.ok(err)
 	old.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		_, err := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "http://hook/"}, false)
 		return errors.Join(err, s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://s3.example.org",
-			K2VEndpoint: "http://k2v", Bucket: "there", Region: Region, Key: string(remote.ID), Secret: remote.Secret}))
+			K2VEndpoint: "http://k2v", Bucket: "there", Region: Region, Key: string(remote.ID), Secret: remote.Secret,
+			Deletions: true}))
 	}))
 	answerOf[json.RawMessage](old, "PUT", "/v1/alerts/phone", `{"url":"`+alertURL+`"}`)
 	b := old.backUpConfig()
@@ -193,21 +195,27 @@ func TestRestoredClusterAwaitsConfirmation(t *testing.T) {
 		c.post("/v1/backup/finish", backupapi.FinishRestoreRequest{}, "")
 		there := &client{t: t, w: c.w, key: remote}
 		there.expect(200, "PUT", "/there/restored", []byte("newer"))
+		there.expect(200, "PUT", "/there/expired", []byte("newer"))
 		c.expect(200, "PUT", "/photos/new", []byte("new"))
 		c.w.mustRun(t, 5*time.Minute)
 		paused := len(e.log)+events+alerts == 0 && c.w.Machines[0].isPaused() && hasWarning(t, c.w, 0, "rehearsal")
+		c.expect(204, "DELETE", "/photos/expired", nil)
 		if paused {
 			c.post("/v1/merge/confirm", nil, "")
 			c.w.mustRun(t, 15*time.Minute)
+			if events != 2 || !hasWarning(t, c.w, 0, "replicates only objects that change") {
+				t.Errorf("mutant %q: %d events, or no warning about the partial replication", mutant, events)
+			}
 		}
 
 		if safe := paused && items == 0; safe != (mutant == "") {
 			t.Errorf("mutant %q: paused: %t; %d requests for items", mutant, paused, items)
 		}
 		there.expectBody("/there/restored", "newer")
+		there.expectBody("/there/expired", "newer")
 		there.expectBody("/there/new", "new")
-		if events != 1 || alerts == 0 || c.w.Machines[0].isPaused() {
-			t.Errorf("mutant %q: %d events and %d alerts after the confirmation", mutant, events, alerts)
+		if alerts == 0 || c.w.Machines[0].isPaused() {
+			t.Errorf("mutant %q: %d alerts after the confirmation", mutant, alerts)
 		}
 	}
 
@@ -218,6 +226,10 @@ func TestRestoredClusterAwaitsConfirmation(t *testing.T) {
 	c.expect(200, "PUT", "/photos/new", nil)
 	if next := c.backUpConfig(); next.Continues(b.Cluster) || c.readPhotos().Replication != nil {
 		t.Error("an incomplete restore continues the backup, or replicates")
+	}
+	c.post("/v1/backup/runs", backupapi.RunReport{Destination: "/disk", Event: backupapi.RunFailed}, "")
+	if !hasWarning(t, c.w, 0, "the last backup to /disk failed") {
+		t.Error("the first backup after a restore fails without a warning")
 	}
 }
 
@@ -305,12 +317,18 @@ func TestRecreatedBucketRevivesNoAccess(t *testing.T) {
 			Expiry: []string{`lifecycle rule "old"`}})
 	}
 
-	prepare := entry
-	prepare.Prepare = true
-	c.post("/v1/backup/recreate", prepare, "bucket_exists")
+	c.post("/v1/backup/recreate", entry, "bucket_exists")
 	c.expect(204, "DELETE", "/photos", nil)
 	expectTarget(c, backupapi.RestoreTarget{})
-	c.post("/v1/backup/recreate", prepare, "")
+	c.ok(w.Do(time.Minute, func(ctx context.Context) error {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+			_, err := n.Buckets().Create(ctx, "photos", c.key.ID)
+			return err
+		})
+	}))
+	expectTarget(c, backupapi.RestoreTarget{Exists: true, CreatedAnew: true,
+		Lacks: []string{"versioning", "default retention", "quota"}})
+	c.expect(204, "DELETE", "/photos", nil)
 	c.post("/v1/backup/recreate", entry, "")
 	expectTarget(c, backupapi.RestoreTarget{Exists: true, CreatedAnew: true})
 	c.expect(403, "GET", "/photos", nil)
@@ -327,11 +345,12 @@ func TestBackupLog(t *testing.T) {
 		wait               time.Duration
 		want               string // kinds of warnings
 	}{
-		{started, "/disk", 0, ""}, {failed, "/disk", 0, ""}, {completed, "/disk", 0, ""}, {failed, "/typo", 0, ""},
+		{started, "/disk", 0, ""}, {failed, "/disk", 0, ""}, {failed, "/typo", 0, ""}, {completed, "/disk", 0, ""},
 		{failed, "/disk", 0, "backup-failed"}, {started, "/disk", 0, "backup-failed"}, {completed, "/disk", 0, ""},
 		{started, "/disk", 40 * time.Minute, ""}, {started, "/disk", 40 * time.Minute, ""},
 		{started, "/disk", 61 * time.Minute, "backup-failed"},
 		{completed, "/disk", 11 * 24 * time.Hour, "backup-overdue"},
+		{completed, "/disk", 0, ""}, {failed, "/typo", 0, "backup-failed"},
 	}
 	for _, mutant := range sched.MutantsToTest("backup: a killed run stays running",
 		"backup: a start clears the failure") {
@@ -352,7 +371,7 @@ func TestBackupLog(t *testing.T) {
 					got += warning.Kind
 				}
 			}
-			if got != step.want || s.Backup.LastComplete.IsZero() != (i < 2) {
+			if got != step.want || s.Backup.LastComplete.IsZero() != (i < 3) {
 				faults = append(faults, fmt.Sprintf("step %d: warnings %q, summary %q", i, got, s.Backup.Text))
 			}
 		}

@@ -89,6 +89,8 @@ type Options struct {
 	// PreviousLevel makes FormCluster create the cluster at the feature level before membership.LevelMax, as after a
 	// rolling upgrade that has not been finished.
 	PreviousLevel bool
+	// RestoredRun, if not empty, makes FormCluster create a cluster that is restoring this run of a backup.
+	RestoredRun string
 	// Capacities overrides Capacity for single machines, by name.
 	Capacities map[string]uint64
 	// DiskSizes gives single machines, by name, disks that both their rows and their blocks can fill.
@@ -487,6 +489,9 @@ func (w *World) addMember(ctx context.Context, i int, m *Machine) error {
 		params.Replicas = len(w.Machines) + 1
 	}
 	err := w.WithCluster(ctx, m, func(ctx context.Context, c *membership.Cluster) error {
+		if w.opts.RestoredRun != "" {
+			return c.BootstrapFromBackup(ctx, params, role, w.opts.RestoredRun, "")
+		}
 		return c.Bootstrap(ctx, params, role)
 	})
 	if err != nil || !w.opts.PreviousLevel {

@@ -77,7 +77,7 @@ func (br *bucketReplicator) syncLock(ctx context.Context, dest *destination, inf
 	}
 	key, l := dest.target.Prefix+string(info.Key), info.Lock
 	var err error
-	if held := h.Get(headerHold) == "ON"; l.LegalHold != held && (l.LegalHold || dest.target.Deletions) {
+	if held := h.Get(headerHold) == "ON"; l.LegalHold != held && (l.LegalHold || dest.target.SendsDeletions()) {
 		err = dest.SetLegalHold(ctx, key, id, l.LegalHold)
 	}
 	if lacksFeature(err) {

@@ -97,7 +97,7 @@ func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, 
 
 	info, err := br.w.monotonicObjects().Head(ctx, br.id, k, "")
 	switch {
-	case errors.Is(err, object.ErrNoSuchKey) && !dest.target.Deletions:
+	case errors.Is(err, object.ErrNoSuchKey) && !dest.target.SendsDeletions():
 		return copied, false, nil
 	case errors.Is(err, object.ErrNoSuchKey) && !found:
 		return copied, false, dest.ConfirmAbsence(ctx, key, headErr)

@@ -92,7 +92,7 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 		// Every write of the null version replaces the previous one.
 		removes := change.Kind == model.VersionDeleted ||
 			name == object.NullVersion && change.Kind != model.MetadataChanged
-		removes = removes && dest.target.Deletions
+		removes = removes && dest.target.SendsDeletions()
 		if removes || change.Kind == model.MetadataChanged {
 			s.changed[name] = true
 			if name != object.NullVersion {
@@ -343,7 +343,7 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 // a mass deletion, every page of changes would examine the versions of all later pages again. The evidence is the
 // version's tombstone, so a version that the source has merely lost is kept.
 func (r *versionReconciler) applyLaterDeletion(ctx context.Context, v remoteVersion, sourceID string) error {
-	if !r.dest.target.Deletions || object.VersionRank(sourceID) == "" {
+	if !r.dest.target.SendsDeletions() || object.VersionRank(sourceID) == "" {
 		return nil
 	}
 	at, err := r.c.w.Objects.VersionDeletedAt(ctx, r.c.id, r.source.key, sourceID)
@@ -368,7 +368,7 @@ func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 			if info != nil && (r.fullScan || len(r.changed) > 0) {
 				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header)
 			}
-		case r.deleted || v.header == nil && r.dest.target.Deletions:
+		case r.deleted || v.header == nil && r.dest.target.SendsDeletions():
 			err = r.deleteVersion(ctx, v)
 		}
 		if err := r.deferRefusal(err); err != nil {
@@ -405,7 +405,7 @@ func (r *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion
 		}
 
 		skipped := r.c.isSkipped(r.source.key, sourceVersionID(c.Version, c.ID))
-		if adjacent && !skipped && (!c.Marker || r.dest.target.Deletions) {
+		if adjacent && !skipped && (!c.Marker || r.dest.target.SendsDeletions()) {
 			break
 		}
 	}
@@ -472,7 +472,7 @@ func replicatedFrom(info *object.Info) string {
 // replicateVersion replicates one version or delete marker.
 func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersion) error {
 	if v.Marker {
-		if !r.dest.target.Deletions {
+		if !r.dest.target.SendsDeletions() {
 			return nil
 		}
 		if err := r.skipUnreadable(ctx); err != nil {

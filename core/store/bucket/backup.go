@@ -204,19 +204,22 @@ func (s *Store) applySavedRow(ctx context.Context, b Bucket, row bucketRow) (err
 }
 
 // Recreate creates a deleted bucket from its entry, with only the settings that neither grant access nor delete or send
-// data. It gets a new creation time, so that old share links do not open it. RestoreLimits completes it.
+// data. It gets a new creation time, so that old share links do not open it.
 //
-// Errors: those of Create and codec.Load. After a *quorum.Error, an empty bucket may exist that lacks settings, and in
-// which its owner has the grant of a new bucket.
+// Errors: ErrRetentionTooLong; those of Create and codec.Load. After a *quorum.Error, an empty bucket may exist that
+// lacks settings, and in which its owner has the grant of a new bucket.
 func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
 	saved, err := s.loadSavedRow(entry)
+	if lock := saved.ObjectLock.Value; err == nil && lock != nil {
+		err = s.checkRetentionDays(&Bucket{}, lock.retentionDays())
+	}
 	if err != nil {
 		return err
 	}
 	row := bucketRow{Incarnation: saved.Incarnation, Versioning: saved.Versioning, Trash: saved.Trash, Tags: saved.Tags,
 		CORS: saved.CORS, Consistency: saved.Consistency, StorageClass: saved.StorageClass,
-		PublicAccessBlock: saved.PublicAccessBlock, Encryption: saved.Encryption,
-		MFADeleteDisabled: saved.MFADeleteDisabled, MaxRetention: saved.MaxRetention}
+		PublicAccessBlock: saved.PublicAccessBlock, Encryption: saved.Encryption, Quota: saved.Quota,
+		MFADeleteDisabled: saved.MFADeleteDisabled, MaxRetention: saved.MaxRetention, ObjectLock: saved.ObjectLock}
 	record := nameRecord{Incarnation: saved.Incarnation.Value, ObjectLock: saved.ObjectLock.Value != nil}
 	record.Incarnation.Created = 0
 	b, err := s.createBucket(ctx, entry.Bucket, record)
@@ -228,25 +231,6 @@ func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
 		row.Grants = row.Grants.JoinKey(b.Owner, grantEntry{Stamp: 1})
 	}
 	return s.applySavedRow(ctx, b, row)
-}
-
-// RestoreLimits gives a recreated bucket the quota and the default retention of its entry, once it
-// has its contents. It replaces no limit that the bucket has, and is idempotent.
-//
-// Errors: ErrNoSuchBucket, ErrRetentionTooLong; those of codec.Load; *quorum.Error.
-func (s *Store) RestoreLimits(ctx context.Context, entry BackupEntry) error {
-	saved, err := entry.DecodeBucket()
-	if err != nil {
-		return err
-	}
-	b, err := s.ByNameFromQuorum(ctx, entry.Bucket)
-	if err == nil && b.Quota == (Quota{}) {
-		_, err = s.SetQuota(ctx, b, func(q *Quota) { *q = saved.Quota })
-	}
-	if err == nil && saved.ObjectLock != nil && b.ObjectLock != nil && b.ObjectLock.Mode == NoRetention {
-		err = s.SetObjectLock(ctx, b, *saved.ObjectLock)
-	}
-	return err
 }
 
 // restoreSettings writes the grants and settings of a backed-up row. The grants and the policy are bound to the keys

@@ -26,9 +26,13 @@ type ReplicationTarget struct {
 	// separated by spaces. The loss of any other node pauses replication until it is confirmed.
 	DepartedNodes string `cbor:"10,keyasint,omitempty"`
 	// Restored is set from the restore of a backup until the target is set again. The destination may be newer than
-	// the backup, so it receives only the objects that change, and no K2V items.
+	// the backup, so it receives only the objects that change, and no deletions or K2V items.
 	Restored bool `cbor:"11,keyasint,omitempty"`
 }
+
+// SendsDeletions reports whether deletions are replicated at present. The expiry of a restored object must not delete
+// its newer copy.
+func (t ReplicationTarget) SendsDeletions() bool { return t.Deletions && !t.Restored }
 
 // String returns the destination's URL, without credentials.
 func (t ReplicationTarget) String() string { return t.Endpoint + "/" + t.Bucket + "/" + t.Prefix }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"granary/core/store/bucket"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -21,8 +22,8 @@ type ExportPosition struct{ PK, SK string }
 type ExportedPartition struct {
 	PK    string
 	Items []Item
-	// Lost is set if the remaining items are left out, because no replica can read one of the next few.
-	Lost bool
+	// Lost, if not empty, is the sort key of the following item, which no replica can read.
+	Lost string
 }
 
 // Export returns one page of a bucket's live items, in order, and the start of the next page, which is zero after the
@@ -41,15 +42,22 @@ func (s *Store) Export(ctx context.Context, b bucket.BucketID, from ExportPositi
 	}
 
 	// A lost item fails its whole batch, so the batch shrinks until it ends before that item.
-	found, err := s.ReadBatch(ctx, b, searches)
-	for ; errors.Is(err, replica.ErrLost); found, err = s.ReadBatch(ctx, b, searches) {
-		switch {
-		case len(searches) > 1:
-			searches, nextPK = searches[:1], searches[1].PK
-		case searches[0].Limit > 1:
-			searches[0].Limit /= 2
-		default:
-			return []ExportedPartition{{PK: searches[0].PK, Lost: true}}, ExportPosition{PK: nextPK}, nil
+	found, err := s.runSearches(ctx, b, searches)
+	if errors.Is(err, replica.ErrLost) && len(searches) > 1 {
+		searches, nextPK = searches[:1], searches[1].PK
+		found, err = s.runSearches(ctx, b, searches)
+	}
+	if errors.Is(err, replica.ErrLost) {
+		q := &searches[0]
+		var lost []byte
+		if lost, err = table.FindLostRow(ctx, s.tables, s.rows.items, itemPK(b, q.PK), []byte(q.Start)); err != nil {
+			return nil, next, err
+		}
+		q.End = string(lost)
+		found, err = s.runSearches(ctx, b, searches)
+		if err == nil && lost != nil && !found[0].More {
+			page = []ExportedPartition{{PK: q.PK, Items: found[0].Items, Lost: q.End}}
+			return page, ExportPosition{q.PK, q.End + "\x00"}, nil
 		}
 	}
 

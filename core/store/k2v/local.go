@@ -271,7 +271,7 @@ func (l *localWriter) addValue(item *itemWrite, w *wireWrite) (crdt.DVVS, error)
 		Bytes: w.Bytes})
 	l.now = t
 	values, length := next.UsageByNode(l.actor)
-	if size := length + values*valueOverhead; values > ValuesMax || size > item.share {
+	if size := length + values*valueOverhead; !w.FromBackup && (values > ValuesMax || size > item.share) {
 		return state, fmt.Errorf("%w: %v would hold %d concurrent values of %d bytes of one "+
 			"replica; at most %d, and %d bytes; read it and write with its causality token", ErrFull, w.key(),
 			values, length, ValuesMax, item.share)

@@ -142,14 +142,20 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 	if len(searches) > BatchMax {
 		return nil, invalidf("%d searches; at most %d", len(searches), BatchMax)
 	}
+	for _, q := range searches {
+		if err := q.validate(); err != nil {
+			return nil, err
+		}
+	}
+	return s.runSearches(ctx, b, searches)
+}
 
+// runSearches is ReadBatch without validation, so that a range can start right after a key of the maximum length.
+func (s *Store) runSearches(ctx context.Context, b bucket.BucketID, searches []Search) ([]SearchResult, error) {
 	answerMax := s.env.BatchLimit("k2v: bytes per batch of searches", AnswerMax)
 	found, left := make([]SearchResult, len(searches)), answerMax
 	var open []*searchState
 	for i, q := range searches {
-		if err := q.validate(); err != nil {
-			return nil, err
-		}
 		if rows, ok := q.rangeRequest(b); ok {
 			open = append(open, &searchState{Search: q, rangeScan: rangeScan{rest: rows, start: q.Start},
 				out: &found[i]})

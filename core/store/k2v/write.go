@@ -28,7 +28,12 @@ type Write struct {
 	Value Value
 	// UseReserve lets full replicas store the value from a bounded allowance; see replica.Tx.UseReserve.
 	UseReserve bool
+	// FromBackup limits the value only by ItemMax, because a cluster with other replicas and settings has accepted it.
+	FromBackup bool
 }
+
+// featureFromBackup lets a coordinator pass Write.FromBackup on to the replicas.
+const featureFromBackup membership.Feature = 4
 
 // featureUseReserve lets a coordinator pass Write.UseReserve on to the replicas.
 const featureUseReserve membership.Feature = 4
@@ -48,6 +53,8 @@ type wireWrite struct {
 	Bytes   []byte          `cbor:"7,keyasint,omitempty"`
 	// UseReserve needs featureUseReserve.
 	UseReserve bool `cbor:"8,keyasint,omitempty"`
+	// FromBackup needs featureFromBackup.
+	FromBackup bool `cbor:"9,keyasint,omitempty"`
 }
 
 func (w *wireWrite) key() Key { return Key{w.Bucket, w.PK, w.SK} }
@@ -123,7 +130,8 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 	for i, w := range writes {
 		b.writes[i] = wireWrite{Bucket: w.Bucket, PK: w.PK, SK: w.SK, Seen: w.Seen,
 			ID: crdt.WriteID(s.env.Secret(len(crdt.WriteID{}))), Deleted: w.Value.Deleted,
-			Bytes: w.Value.Bytes, UseReserve: w.UseReserve && s.hasFeature(featureUseReserve)}
+			Bytes: w.Value.Bytes, UseReserve: w.UseReserve && s.hasFeature(featureUseReserve),
+			FromBackup: w.FromBackup && s.hasFeature(featureFromBackup)}
 	}
 	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
@@ -200,7 +208,7 @@ func (s *Store) validateWrites(writes []Write) error {
 		if err := errors.Join(CheckKey("partition key", w.PK), CheckKey("sort key", w.SK)); err != nil {
 			return err
 		}
-		if n := len(w.Value.Bytes); n > s.valueMax {
+		if n := len(w.Value.Bytes); n > s.valueMax && (!w.FromBackup || n > ItemMax) {
 			return invalidf("value of %v: %d bytes; at most %d", w.Key, n, s.valueMax)
 		}
 		if err := s.admitValue(w); err != nil {

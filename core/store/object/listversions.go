@@ -38,6 +38,8 @@ type VersionEntry struct {
 	Amendment replica.Ballot
 	// Original is nil unless the version was restored from a backup in the mode RestoreExact.
 	Original *model.OriginalWrite
+	// Lost marks the place of a lost row, of which only Key is known; see VersionsQuery.ReportLost.
+	Lost bool
 }
 
 // versionEntryOf describes a version or a delete marker, except for Latest.
@@ -57,6 +59,9 @@ type VersionsQuery struct {
 	// ExactKey restricts the listing to the key that equals Prefix. A delete marker that it returns as the key's only
 	// version hides no acknowledged one.
 	ExactKey bool
+	// ReportLost ends the page with an entry for a lost row instead of failing. The next page skips the older versions
+	// of its key, one of which could otherwise appear to be current. Delimiter must be empty.
+	ReportLost bool
 }
 
 // VersionsPage is one page of a version listing. Versions are ordered by key and then newest first; common
@@ -73,6 +78,7 @@ type VersionsPage struct {
 type listedVersion struct {
 	key    string
 	prefix bool
+	lost   bool
 	order  model.VersionOrder // listed in descending order
 	model.Version
 }
@@ -198,7 +204,7 @@ func (s *Store) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	if end != nil {
 		req.End = end.sortKeyLimit()
 	}
-	stored, storedEnd, err := s.listStoredVersions(ctx, b, req)
+	stored, storedEnd, err := s.listStoredVersions(ctx, b, req, q.ReportLost)
 	if err != nil {
 		return VersionsPage{}, err
 	}
@@ -247,6 +253,10 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *versionsEnd, current 
 
 	prevKey := ""
 	for _, v := range all {
+		if v.lost {
+			lost := VersionEntry{ListEntry: ListEntry{Key: Key(v.key)}, Lost: true}
+			return VersionsPage{Versions: append(page.Versions, lost), Truncated: true, NextKey: v.key}
+		}
 		page.NextKey, page.NextVersion = v.key, v.S3VersionID()
 		if v.prefix {
 			page.Prefixes = append(page.Prefixes, v.key)
@@ -334,15 +344,24 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 
 // listStoredVersions lists the versions that have their own version rows. The result is complete up to end,
 // or entirely if end is nil.
-func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req table.ListRequest) (
+func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req table.ListRequest, reportLost bool) (
 	all []listedVersion, end *versionsEnd, err error) {
-	res, err := s.listVersionRows(ctx, b, req)
+	res, err := s.listDespiteLoss(ctx, s.rows.Versions, req, reportLost,
+		func(req table.ListRequest) (rowPage, error) { return s.listVersionRows(ctx, b, req) })
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, item := range res.Items {
 		if item.Prefix {
 			all = append(all, listedVersion{key: model.UnescapePrefix(item.Sort), prefix: true})
+			continue
+		}
+		if item.Lost {
+			lost := lostVersionOf(model.ObjectKeyOf(item.Sort))
+			if order, ok := model.VersionOrderOf(item.Sort); ok {
+				lost.order = order
+			}
+			all = append(all, lost)
 			continue
 		}
 		v := item.Value.Winner
@@ -369,7 +388,7 @@ func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req t
 		return all, &versionsEnd{key: all[n-2].key, prefix: all[n-2].prefix}, nil
 	}
 	req.From, req.End = res.Next, end.sortKeyLimit()
-	rest, restEnd, err := s.listStoredVersions(ctx, b, req)
+	rest, restEnd, err := s.listStoredVersions(ctx, b, req, reportLost)
 	return append(all, rest...), cmp.Or(restEnd, end), err
 }
 
@@ -410,11 +429,14 @@ func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 		req.End = append([]byte(q.Prefix), 0)
 	}
 
-	res, err := listObjects(ctx, s, s.rows.Objects.Decode, req)
+	res, err := s.listDespiteLoss(ctx, s.rows.Objects, req, q.ReportLost,
+		func(req table.ListRequest) (rowPage, error) { return listObjects(ctx, s, s.rows.Objects.Decode, req) })
 	for _, item := range res.Items {
 		v := item.Value.Winner
 		if item.Prefix {
 			all = append(all, listedVersion{key: string(item.Sort), prefix: true})
+		} else if item.Lost {
+			all = append(all, lostVersionOf(Key(item.Sort)))
 		} else if v.Versioning == bucket.Unversioned {
 			v.Versioning = bucket.Suspended
 			all = append(all, listedVersion{key: string(item.Sort), order: v.OrderKey(), Version: v})

@@ -30,8 +30,10 @@ const (
 	RestoreExact RestoreMode = "exact"
 	// RestoreMissing writes a private current object if the key has none, or has this one but has lost its data.
 	RestoreMissing RestoreMode = "missing"
-	// RestoreReplace is like RestoreMissing, but also overwrites a different object.
+	// RestoreReplace is like RestoreMissing, but also overwrites a different object, or one with a damaged block.
 	RestoreReplace RestoreMode = "replace"
+	// RestoreRepair is RestoreReplace for a caller that has read wrong content despite the right ETag.
+	RestoreRepair RestoreMode = "repair"
 )
 
 // RestoreOutcome is the effect of the restore of a version.
@@ -75,7 +77,7 @@ func (s *Store) PlanRestore(ctx context.Context, b *bucket.Bucket, v ExportedVer
 	if mode == RestoreExact {
 		p.Outcome, err = s.planHistoryEntry(ctx, b, p)
 	} else {
-		p.Outcome, err = s.planCurrentObject(ctx, b, p, mode == RestoreReplace)
+		p.Outcome, err = s.planCurrentObject(ctx, b, p, mode)
 	}
 	return p, err
 }
@@ -129,8 +131,8 @@ func (s *Store) displacesNullVersion(ctx context.Context, w *objectWrite) (bool,
 	return null.Exists(), err
 }
 
-// planCurrentObject completes a plan in the mode RestoreMissing or RestoreReplace.
-func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *RestorePlan, replace bool) (
+// planCurrentObject completes a plan in any mode but RestoreExact.
+func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *RestorePlan, mode RestoreMode) (
 	RestoreOutcome, error) {
 	v, w := &p.version, &p.write
 	if v.Marker {
@@ -155,7 +157,7 @@ func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Rest
 
 	outcome := Restored
 	if current.Exists() {
-		outcome, err = s.compareWithCurrent(ctx, p, current, replace)
+		outcome, err = s.compareWithCurrent(ctx, p, current, mode)
 		if err != nil || outcome != Restored || current.RowVersionID() == NullVersion {
 			return outcome, err
 		}
@@ -164,7 +166,7 @@ func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Rest
 		return outcome, nil
 	}
 	switch displaces, err := s.displacesNullVersion(ctx, w); {
-	case displaces && replace:
+	case displaces && mode != RestoreMissing:
 		return Replaced, nil
 	case displaces:
 		return Kept, nil
@@ -174,9 +176,9 @@ func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Rest
 }
 
 // compareWithCurrent returns the outcome for a key that has an object. Restored means that its data is lost.
-func (s *Store) compareWithCurrent(ctx context.Context, p *RestorePlan, current model.Version, replace bool) (
+func (s *Store) compareWithCurrent(ctx context.Context, p *RestorePlan, current model.Version, mode RestoreMode) (
 	RestoreOutcome, error) {
-	v := &p.version
+	v, replace := &p.version, mode != RestoreMissing
 	sameContent := current.EncryptedSums == nil && current.Size == v.Size && current.ETag.String() == v.ETag
 	same := sameContent && slices.Equal(comparableHeaders(current.Headers), comparableHeaders(v.Headers))
 	if !sameContent && !replace {
@@ -185,7 +187,7 @@ func (s *Store) compareWithCurrent(ctx context.Context, p *RestorePlan, current 
 
 	overwrites := replace && !same
 	err := s.checkReadable(ctx, p.write.bucket, v.Key, !overwrites)
-	isLost := errors.Is(err, block.ErrLost)
+	isLost := errors.Is(err, block.ErrLost) || replace && isBlockDamage(err) || mode == RestoreRepair && err == nil
 	if errors.Is(err, replica.ErrLost) {
 		isLost, p.write.Condition = true, Condition{} // a conditional write would have to read the lost row
 	}
@@ -201,6 +203,12 @@ func (s *Store) compareWithCurrent(ctx context.Context, p *RestorePlan, current 
 		return Unchanged, nil
 	}
 	return Kept, nil
+}
+
+// isBlockDamage reports whether a read has failed on a damaged block, of which an absent node or disk may have a copy.
+func isBlockDamage(err error) bool {
+	return slices.ContainsFunc([]error{block.ErrNotFound, block.ErrCorrupt, block.ErrTooFewFragments, block.ErrDisk},
+		func(kind error) bool { return errors.Is(err, kind) })
 }
 
 // comparableHeaders omits the ACL, which is not restored, and the storage class, which lifecycle rules change.

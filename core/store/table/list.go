@@ -56,7 +56,8 @@ type ListRequest struct {
 type ListItem[T any] struct {
 	Sort   []byte // the row's sort key, or the common prefix
 	Prefix bool
-	Value  T // the projected row; zero for a common prefix
+	Lost   bool // see ListUpToLostRow
+	Value  T    // the projected row; zero for a common prefix
 }
 
 // ListResult is one page of a listing. Items holds rows and common prefixes, interleaved in ascending order

@@ -155,18 +155,30 @@ func (h *Handler) RestoreBackupEntry(r route.Request, in BackupEntry) (RestoreRe
 	}
 
 	target, err := h.Buckets.RestoreEntry(r.Ctx, in.toStoreEntry())
-	if err != nil || target == nil {
+	if err != nil || in.Bucket == "" || in.Prepare {
 		return RestoreResult{}, explainUndecodable(err)
 	}
-	to := bucketapi.ReplicationTargetOf(target)
-	note := fmt.Sprintf("%s may be newer than the restored bucket %s, so replication will send only objects that "+
-		"change. To replicate everything, copy back the newer data, then set the destination again.", target, in.Bucket)
-	return RestoreResult{ReplicatedTo: &to, Notes: []string{note}}, nil
+	var out RestoreResult
+	if target != nil {
+		out.ReplicatedTo = new(bucketapi.ReplicationTargetOf(target))
+		out.Notes = append(out.Notes, fmt.Sprintf("%s may be newer than the restored bucket %s, so replication will "+
+			"send only objects that change, and no deletions. To replicate everything, copy back the newer data, then "+
+			"set the destination again.", target, in.Bucket))
+	}
+	saved, err := in.DecodeBucket()
+	if saved.Source != nil {
+		out.Notes = append(out.Notes, fmt.Sprintf("Bucket %s reads through to the source of its import again. If that "+
+			"is retired, run granary bucket read-through %[1]s --disable.", in.Bucket))
+	}
+	return out, err
 }
 
 // FinishRestore serves POST /v1/backup/finish.
 func (h *Handler) FinishRestore(r route.Request, in FinishRestoreRequest) (out route.EmptyResponse, err error) {
-	if in.Incomplete && h.Cluster.Origin().IsRestoring() {
+	if origin := h.Cluster.Origin(); in.Incomplete && !origin.Incomplete {
+		if !origin.IsRestoring() {
+			return out, membership.ErrNotRestoring
+		}
 		if err := h.disconnectBuckets(r); err != nil {
 			return out, err
 		}

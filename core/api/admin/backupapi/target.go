@@ -16,6 +16,8 @@ type RestoreTarget struct {
 	Exists bool `json:"exists"`
 	// CreatedAnew is set if it is not the bucket that was backed up, so that it may belong to other people.
 	CreatedAnew bool `json:"created_anew,omitempty"`
+	// Lacks lists the protections that the backed-up bucket had and the new one does not, such as "quota".
+	Lacks []string `json:"lacks,omitempty"`
 	// Public lists the ways in which people without an account may reach restored objects, such as "its policy".
 	Public []string `json:"public,omitempty"`
 	// Expiry lists the rules that may delete restored objects, which keep their dates.
@@ -37,6 +39,10 @@ func (h *Handler) InspectRestoreTarget(r route.Request, in BackupEntry) (Restore
 
 	// Unlike its ID, the creation time of a bucket survives the restore of its cluster.
 	out := RestoreTarget{Exists: true, CreatedAnew: !b.Created.Equal(saved.Created)}
+	if out.CreatedAnew {
+		has := listProtections(b)
+		out.Lacks = slices.DeleteFunc(listProtections(saved), func(p string) bool { return slices.Contains(has, p) })
+	}
 	for _, rule := range b.Lifecycle {
 		if !rule.Disabled && (rule.Days > 0 || rule.Date != 0) {
 			out.Expiry = append(out.Expiry, fmt.Sprintf("lifecycle rule %q", rule.ID))
@@ -44,6 +50,22 @@ func (h *Handler) InspectRestoreTarget(r route.Request, in BackupEntry) (Restore
 	}
 	out.Public, err = h.describePublicAccess(b)
 	return out, err
+}
+
+func listProtections(b bucket.Bucket) (names []string) {
+	if b.Versioning == bucket.Versioned {
+		names = append(names, "versioning")
+	}
+	if b.ObjectLock != nil && b.ObjectLock.Mode != bucket.NoRetention {
+		names = append(names, "default retention")
+	}
+	if b.Quota != (bucket.Quota{}) {
+		names = append(names, "quota")
+	}
+	if b.PublicAccessBlock != nil {
+		names = append(names, "public access block")
+	}
+	return names
 }
 
 func (h *Handler) describePublicAccess(b bucket.Bucket) (ways []string, err error) {
@@ -66,9 +88,6 @@ func (h *Handler) describePublicAccess(b bucket.Bucket) (ways []string, err erro
 
 // RecreateBucket serves POST /v1/backup/recreate.
 func (h *Handler) RecreateBucket(r route.Request, in BackupEntry) (RestoreResult, error) {
-	if !in.Prepare {
-		return RestoreResult{}, explainUndecodable(h.Buckets.RestoreLimits(r.Ctx, in.toStoreEntry()))
-	}
 	note := fmt.Sprintf("Bucket %s was recreated without grants, policy, ACL, website, share links, lifecycle rules, "+
 		"notifications, replication, read-through and offline reads. Give access with granary bucket allow.", in.Bucket)
 	return RestoreResult{Notes: []string{note}}, explainUndecodable(h.Buckets.Recreate(r.Ctx, in.toStoreEntry()))

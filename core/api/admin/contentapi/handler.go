@@ -92,9 +92,17 @@ func convertError(err error) error {
 	return err
 }
 
-func checkMode(mode object.RestoreMode) error {
-	if mode != object.RestoreExact && mode != object.RestoreMissing && mode != object.RestoreReplace {
-		return route.BadRequest("mode=%.40q: want exact, missing or replace", mode)
+// checkMode allows the mode exact only in a cluster that is being restored, because it bypasses the quotas, the maximum
+// retention and the time that a deleted file spends in the trash.
+func (h *Handler) checkMode(mode object.RestoreMode) error {
+	switch mode {
+	case object.RestoreMissing, object.RestoreReplace, object.RestoreRepair:
+	case object.RestoreExact:
+		if !h.Cluster.Origin().IsRestoring() {
+			return membership.ErrNotRestoring
+		}
+	default:
+		return route.BadRequest("mode=%.40q: want exact, missing, replace or repair", mode)
 	}
 	return nil
 }

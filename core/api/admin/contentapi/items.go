@@ -39,7 +39,7 @@ type Item struct {
 	SK string `json:"sk"`
 	// Values holds the concurrent values, sorted. A null stands for a deletion that is concurrent with the others.
 	Values [][]byte `json:"values,omitempty"`
-	// Lost is set, without a sort key, if the rest of the partition is left out because an item is lost.
+	// Lost is set, without values, if no replica can read the item.
 	Lost bool `json:"lost,omitempty"`
 }
 
@@ -98,8 +98,8 @@ func (h *Handler) ExportItems(r route.Request, q ItemsQuery) (out ItemsPage, err
 		for _, item := range partition.Items {
 			out.Items = append(out.Items, Item{PK: partition.PK, SK: item.SortKey, Values: sortedValues(item)})
 		}
-		if partition.Lost {
-			out.Items = append(out.Items, Item{PK: partition.PK, Lost: true})
+		if partition.Lost != "" {
+			out.Items = append(out.Items, Item{PK: partition.PK, SK: partition.Lost, Lost: true})
 		}
 	}
 	if next.PK != "" {
@@ -125,7 +125,7 @@ type RestoreItemsQuery struct {
 	// BucketID, if given, is the ID that the bucket must have.
 	BucketID string `query:"bucket_id" json:"-"`
 	// Mode is missing to write only the items that have no value, replace to overwrite different values too, or exact
-	// to do that regardless of quotas.
+	// to do that regardless of quotas in a cluster that is being restored.
 	Mode object.RestoreMode `query:"mode" json:"-"`
 }
 
@@ -139,7 +139,7 @@ type RestoredItems struct {
 
 // RestoreItems serves POST /v1/contents/items.
 func (h *Handler) RestoreItems(w http.ResponseWriter, r *http.Request, q RestoreItemsQuery) error {
-	if err := checkMode(q.Mode); err != nil {
+	if err := h.checkMode(q.Mode); err != nil {
 		return err
 	}
 	items, err := decodeItems(r.Body)
@@ -212,7 +212,8 @@ func (h *Handler) restoreItem(ctx context.Context, b *bucket.Bucket, item Item, 
 	var writes []k2v.Write
 	var size quota.Size
 	for _, value := range slices.Backward(item.Values) { // a deletion comes last
-		w := k2v.Write{Key: key, Seen: current.Context, Value: k2v.Value{Deleted: value == nil, Bytes: value}}
+		w := k2v.Write{Key: key, Seen: current.Context, Value: k2v.Value{Deleted: value == nil, Bytes: value},
+			FromBackup: true}
 		writes, size.Bytes = append(writes, w), size.Bytes+w.EstimateQuotaBytes()
 	}
 	if mode != object.RestoreExact {

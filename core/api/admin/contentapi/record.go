@@ -40,6 +40,8 @@ type ListedVersion struct {
 	RestoredFrom string `json:"restored_from,omitempty"`
 	// RestoredWrite identifies its write in that backup.
 	RestoredWrite string `json:"restored_write,omitempty"`
+	// Lost is set, with only a key, if its remaining versions are left out because no replica can read one of them.
+	Lost bool `json:"lost,omitempty"`
 }
 
 // FormerVersion describes a version that a place has replaced with a copy, for example to rename it.
@@ -100,6 +102,9 @@ func (v Version) Header(name string) string {
 }
 
 func describeEntry(v object.VersionEntry) Entry {
+	if v.Lost {
+		return Entry{Key: string(v.Key), Lost: true}
+	}
 	e := Entry{Key: string(v.Key), ID: v.Version, Write: hex.EncodeToString(v.Order.Bytes()), Marker: v.Marker,
 		Size: v.Size, ETag: v.ETag, Modified: v.Modified.Truncate(time.Second), Written: v.FirstWritten,
 		Renamed: v.Renamed}

@@ -42,7 +42,8 @@ func (h *Handler) ExportVersions(r route.Request, q VersionsQuery) (out Versions
 	if err != nil {
 		return out, err
 	}
-	query := object.VersionsQuery{Prefix: q.Prefix, Max: h.Env.BatchLimit("backup: versions per page", object.PageMax)}
+	query := object.VersionsQuery{Prefix: q.Prefix, ReportLost: true,
+		Max: h.Env.BatchLimit("backup: versions per page", object.PageMax)}
 	if query.KeyMarker, query.VersionMarker, err = decodeCursor(q.Cursor); err != nil {
 		return out, err
 	}
@@ -50,7 +51,8 @@ func (h *Handler) ExportVersions(r route.Request, q VersionsQuery) (out Versions
 	for _, v := range page.Versions {
 		out.Versions = append(out.Versions, describeEntry(v))
 	}
-	if n := len(page.Versions); n > 0 { // the marker "null" would move if that version were overwritten
+	// The marker "null" would move if that version were overwritten.
+	if n := len(page.Versions); n > 0 && !page.Versions[n-1].Lost {
 		page.NextVersion = base64.RawURLEncoding.EncodeToString(page.Versions[n-1].Order.Bytes())
 	}
 	if page.Truncated {
@@ -150,8 +152,9 @@ type RestoreVersionQuery struct {
 	BucketID string `query:"bucket_id" json:"-"`
 	// Key repeats the object key, for the audit log.
 	Key string `query:"key" json:"-"`
-	// Mode is exact to rebuild a key's history, oldest version first and regardless of quotas; missing to write a
-	// private current object if the key has none, or has lost its data; or replace to overwrite a different one too.
+	// Mode is missing to write a private current object if the key has none, or has lost its data; replace to overwrite
+	// a different one too; or repair to overwrite even one that seems equal. A cluster that is being restored also
+	// accepts exact, to rebuild a key's history, oldest version first and regardless of quotas.
 	Mode object.RestoreMode `query:"mode" json:"-"`
 	// DryRun only predicts the outcome, and needs no content.
 	DryRun bool `query:"dry_run" json:"-"`
@@ -167,7 +170,7 @@ type RestoredVersion struct {
 
 // RestoreVersion serves POST /v1/contents/version.
 func (h *Handler) RestoreVersion(w http.ResponseWriter, r *http.Request, q RestoreVersionQuery) error {
-	if err := checkMode(q.Mode); err != nil {
+	if err := h.checkMode(q.Mode); err != nil {
 		return err
 	}
 	record, content, err := DecodeLine(r.Body)
@@ -183,8 +186,9 @@ func (h *Handler) RestoreVersion(w http.ResponseWriter, r *http.Request, q Resto
 	}
 
 	out, err := h.restoreVersion(r.Context(), q, v, content)
+	overwrites := q.Mode == object.RestoreReplace || q.Mode == object.RestoreRepair
 	switch {
-	case q.Mode == object.RestoreReplace && isAny(err, object.ErrPrecondition, model.ErrStateChanged):
+	case overwrites && isAny(err, object.ErrPrecondition, model.ErrStateChanged):
 		out, err = RestoredVersion{Outcome: object.Kept}, nil // a retry would overwrite what a client has just written
 	case isAny(err, object.ErrPrecondition, model.ErrStateChanged, object.ErrNoSuchKey, object.ErrConflict):
 		err = errKeyChanged(q.Key)

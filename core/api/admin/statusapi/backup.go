@@ -2,7 +2,6 @@ package statusapi
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/internal/service/backuplog"
 	"granary/core/service/health"
+	"granary/core/store/bucket"
 )
 
 // Restore identifies the backup that is being restored.
@@ -81,7 +81,7 @@ func (h *Handler) summarizeBackups() *BackupSummary {
 // backupWarnings reports failed and overdue backups, once any backup has been completed.
 func (h *Handler) backupWarnings() (list health.Warnings) {
 	all, err := h.Backups.Destinations()
-	if err != nil || !slices.ContainsFunc(all, func(d backuplog.Destination) bool { return len(d.Runs) > 0 }) {
+	if err != nil || !h.Backups.ExpectsBackups(all) {
 		return nil // damaged metadata has its own warning
 	}
 	for _, d := range all {
@@ -93,6 +93,21 @@ func (h *Handler) backupWarnings() (list health.Warnings) {
 			list.Add("backup-overdue", d.Name, "no backup to %s has been completed since %s: %s", d.Name,
 				formatRunEnd(d.Runs[0]), remedy)
 		}
+	}
+	return list
+}
+
+// restoredReplicationWarnings reports the buckets whose replication is partial since a restore, whatever its backlog.
+func (h *Handler) restoredReplicationWarnings() (list health.Warnings) {
+	if !h.Cluster.Origin().Confirmed {
+		return nil
+	}
+	all, _ := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithDestinations()}) // damaged metadata has its own warning
+	for _, b := range all {
+		list.AddIf(b.Replication != nil && b.Replication.Restored && len(list) < effectsMax, "replication-restored",
+			b.Name, "since the restore, bucket %s replicates only objects that change, and no deletions or K2V items: "+
+				"copy back what only its destination has, then set the destination again; see granary bucket "+
+				"replicate %s", b.Name, b.Name)
 	}
 	return list
 }

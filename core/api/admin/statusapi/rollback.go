@@ -42,8 +42,8 @@ func (h *Handler) rollbackWarnings(ctx context.Context, c membership.Status) (li
 			"finished: keep all nodes running, and see granary job list on the syncing nodes")
 	case h.Cluster.Origin().IsRestoring():
 		list.Add("restore-unfinished", "", "the cluster refuses clients until its backup is restored: if the command "+
-			"that created it has ended, repeat that; to do without the missing data, run granary node "+
-			"confirm-recovery --incomplete")
+			"that created it has ended, repeat that; to do without the missing data, which can expose deleted "+
+			"files, run granary node confirm-recovery --incomplete")
 	default:
 		return h.pauseWarnings(ctx)
 	}
@@ -66,8 +66,8 @@ func (h *Handler) pauseWarnings(ctx context.Context) (list health.Warnings) {
 		"confirm-recovery", causes, MergeLosses, outcome)
 	if causes.FromBackup {
 		text = fmt.Sprintf("%v, so lifecycle rules, bucket replication, event notifications and alerts are paused; "+
-			"%s; unless this is a rehearsal, repeat the revocations and legal holds since the backup, then run "+
-			"granary node confirm-recovery", causes, outcome)
+			"%s; unless this is a rehearsal, repeat the revocations and legal holds since the backup, copy back "+
+			"what only replication destinations have, then run granary node confirm-recovery", causes, outcome)
 	}
 	list.AddIf(causes.Merged, "merge-unconfirmed", "", "%s", text)
 	list.AddIf(!causes.Merged, "recovery-unconfirmed", "", "%s", text)

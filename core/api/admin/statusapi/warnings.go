@@ -30,7 +30,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 		list = h.appendPeerFaults(ctx, list, c)
 	}
 	list = append(list, h.reclaimWarnings(f, c)...)
-	list = append(list, h.backupWarnings()...)
+	list = slices.Concat(list, h.backupWarnings(), h.restoredReplicationWarnings())
 	return append(health.Warnings{}, list...), err
 }
 

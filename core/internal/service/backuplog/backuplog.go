@@ -92,11 +92,17 @@ func (l *Log) RecordHeartbeat(ctx context.Context, name string) error {
 	return l.writeFile(ctx, attemptPrefix+name, raw)
 }
 
-// RecordFailure records that a run has failed. It ignores a destination at which no run has ever started, because that
-// is probably a typing error.
+// ExpectsBackups reports whether the cluster, or one that it has replaced, has completed a backup to any destination.
+func (l *Log) ExpectsBackups(all []Destination) bool {
+	return l.Cluster.Origin().Confirmed || slices.ContainsFunc(all, func(d Destination) bool { return len(d.Runs) > 0 })
+}
+
+// RecordFailure records that a run has failed. Until backups are expected, it ignores a destination at which no run has
+// started, because the operator is still trying the command out.
 func (l *Log) RecordFailure(ctx context.Context, name, reason string) error {
-	names, err := l.listNames()
-	if err != nil || !slices.Contains(names, name) {
+	all, err := l.Destinations()
+	isKnown := slices.ContainsFunc(all, func(d Destination) bool { return d.Name == name })
+	if err != nil || !isKnown && !l.ExpectsBackups(all) {
 		return err
 	}
 	raw, err := codec.Marshal(attempt{Failure: reason})

@@ -115,7 +115,7 @@ func (g *Gate) addReplication(ctx context.Context, b bucket.Bucket, e *Effect) e
 	// A backfill is about to start, is running, or may be in the part of the backlog that was not read.
 	isBackfill := func(c changefeed.Change) bool { return c.Kind == model.BackfillCursor }
 	e.AllKeys = consumers&bucket.Replicator == 0 || slices.ContainsFunc(page, isBackfill) || next != nil
-	e.Deletions = b.Replication.Deletions && (e.Changes > 0 || e.AllKeys)
+	e.Deletions = b.Replication.SendsDeletions() && (e.Changes > 0 || e.AllKeys)
 	return nil
 }
 

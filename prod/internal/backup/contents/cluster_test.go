@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/backupapi"
 	"granary/core/s3/auth"
 	"granary/netsim"
 	"granary/prod/internal/backup/contents"
@@ -52,12 +53,32 @@ func newCluster(t *testing.T, nodes int, configure ...func(*world.Options)) *clu
 	t.Cleanup(w.Close)
 	c.must(w.FormCluster())
 	c.owner, c.clients = driver.Credentials{ID: "GKOWNER", Secret: "the-secret-of-the-owner"}, w.NewClients()
-	c.send(driver.Admin, "POST /v1/keys/import", fmt.Sprintf(`{"id":%q,"secret":%q,"name":"owner",`+
-		`"create_buckets":true,"enable_object_lock":true,"set_dates":true}`, c.owner.ID, c.owner.Secret))
+	if o.RestoredRun == "" {
+		c.send(driver.Admin, "POST /v1/keys/import", fmt.Sprintf(`{"id":%q,"secret":%q,"name":"owner",`+
+			`"create_buckets":true,"enable_object_lock":true,"set_dates":true}`, c.owner.ID, c.owner.Secret))
+	}
 	for _, m := range w.Machines { // a simulated node starts its admin API at the first request
 		c.must(w.ServeAdmin(m, httptest.NewRecorder(), httptest.NewRequest("GET", "/healthz", nil)))
 	}
 	return c
+}
+
+// newSuccessor returns a cluster that is being restored, and has the keys and the empty buckets of c.
+func (c *cluster) newSuccessor(nodes int, configure ...func(*world.Options)) *cluster {
+	var config backupapi.Backup
+	c.must(json.Unmarshal(c.send(driver.Admin, "GET /v1/backup", "").Body, &config))
+	to := newCluster(c.t, nodes, append(configure, func(o *world.Options) { o.RestoredRun = "1" })...)
+	for _, entry := range config.Entries {
+		body, err := json.Marshal(entry)
+		c.must(err)
+		to.send(driver.Admin, "POST /v1/backup/restore", string(body))
+	}
+	return to
+}
+
+func (c *cluster) finishRestore() {
+	c.send(driver.Admin, "POST /v1/backup/finish", "{}")
+	c.send(driver.Admin, "POST /v1/merge/confirm", "")
 }
 
 func (c *cluster) must(err error) {

@@ -20,6 +20,7 @@ import (
 	"granary/core/api/audit"
 	"granary/core/s3/auth"
 	"granary/core/store/identity"
+	"granary/core/store/k2v"
 	"granary/core/store/object"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
@@ -82,11 +83,9 @@ func TestRestoreIntoRunningCluster(t *testing.T) {
 		}
 	}
 
-	_, err := c.tryRestore(c.bucket("source"), saved, contents.Exact)
-	expectCode(t, "upgrade_unfinished", err)
 	c.s3("PUT /full", "")
 	c.send(driver.Admin, "PUT /v1/buckets/full/quota", `{"quota_bytes":1}`)
-	_, err = c.tryRestore(c.bucket("full"), saved, contents.Missing)
+	_, err := c.tryRestore(c.bucket("full"), saved, contents.Missing)
 	expectCode(t, "insufficient_storage", err)
 }
 
@@ -103,7 +102,7 @@ func TestRestoreKeepsConcurrentWrite(t *testing.T) {
 		saved := c.saveObject(large)
 		line, err := saved.Version.EncodeLine()
 		c.must(err)
-		for _, mode := range []string{"exact", "missing", "replace"} {
+		for _, mode := range []string{"missing", "replace"} {
 			c.s3("PUT /"+mode, "")
 			if mode == "replace" {
 				c.s3("PUT /replace/k", "older")
@@ -125,7 +124,7 @@ func TestRestoreKeepsConcurrentWrite(t *testing.T) {
 
 func TestRepeatedRestoreAddsNothing(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("backup: older versions are restored again") {
-		c := newCluster(t, 1, func(o *world.Options) { o.Sched.Mutants = []string{mutant} })
+		c := newCluster(t, 1)
 		for _, name := range []string{"old", "new"} {
 			c.s3("PUT /"+name, "")
 			c.setVersioning(name, "Enabled")
@@ -134,12 +133,14 @@ func TestRepeatedRestoreAddsNothing(t *testing.T) {
 			c.s3("PUT /old/%00/../%0A%E2%80%A8%20%2B%26", "same")
 		}
 		saved := c.save(c.bucket("old"))
+		c = c.newSuccessor(1, func(o *world.Options) { o.Sched.Mutants = []string{mutant} })
 		c.restoreExactly(c.bucket("new"), saved)
 		c.restoreExactly(c.bucket("new"), saved)
 		copied := c.list(c.bucket("new"))
 		expectEqual(t, "there are three versions", mutant == "", len(copied) == 3)
 		expectEqual(t, "key", "\x00/../\n\u2028 +&", copied[0].Key)
-		expectEqual(t, "outcome over a client's version", contents.Kept,
+		c.restore(c.bucket("old"), saved.Versions[0], contents.Missing)
+		expectEqual(t, "outcome over an ordinary version", contents.Kept,
 			c.restore(c.bucket("old"), saved.Versions[0], contents.Exact))
 	}
 }
@@ -211,15 +212,20 @@ func (c *cluster) expectReadError(b contents.Bucket, e contents.Entry, want erro
 	}
 }
 
-// damageRow corrupts the row of a table whose key contains name, on the first machine.
+// damageRow corrupts the row of a table whose key contains name, on all machines that have it.
 func (c *cluster) damageRow(table replica.TableID, name string) {
-	var key []byte
-	c.Machines[0].KV.Reader().Ascend([]byte{rowkey.First}, nil, func(k, _ []byte) bool {
-		key = slices.Clone(k)
-		return replica.TableID(k[3]) != table || !bytes.Contains(k, []byte(name))
-	})
-	draw := uint64(77)
-	c.Machines[0].KV.FlipValueBitFrom(key, func() uint64 { draw ^= 77; return draw }) // this row, and then bit 77
+	for _, m := range c.Machines {
+		var key []byte
+		m.KV.Reader().Ascend([]byte{rowkey.First}, nil, func(k, _ []byte) bool {
+			if len(k) > 3 && replica.TableID(k[3]) == table && bytes.Contains(k, []byte(name)) {
+				key = slices.Clone(k)
+			}
+			return key == nil
+		})
+		if draw := uint64(77); key != nil {
+			m.KV.FlipValueBitFrom(key, func() uint64 { draw ^= 77; return draw }) // this row, and then bit 77
+		}
+	}
 }
 
 func TestRestoreReplacesLostData(t *testing.T) {
@@ -251,7 +257,7 @@ func TestRestoreReplacesLostData(t *testing.T) {
 			expectEqual(t, v.Version.Key, contents.Restored, c.restore(b, v, contents.Missing))
 			expectEqual(t, v.Version.Key, v.Content, c.s3("GET /photos/"+v.Version.Key, "").Body)
 		}
-		expectEqual(t, "items", []contents.Item{saved.Items[0], {PK: "b", Lost: true}, saved.Items[2]},
+		expectEqual(t, "items", []contents.Item{saved.Items[0], {PK: "b", SK: "item-b", Lost: true}, saved.Items[2]},
 			collect(c, b.Items))
 		c.restoreItems(b, saved.Items, contents.Missing)
 		expectEqual(t, "restored items", saved.Items, collect(c, b.Items))
@@ -322,4 +328,94 @@ func TestItems(t *testing.T) {
 	values := c.send(driver.K2V, "GET /notes/a?sort_key=a", "", "Accept: application/json").Body
 	expectEqual(t, "values", []string{`""`, `"/w=="`, "null"},
 		slices.Sorted(strings.SplitSeq(strings.Trim(string(values), "[]\n"), ",")))
+}
+
+func TestExactModeNeedsRestoringCluster(t *testing.T) {
+	running := newCluster(t, 1)
+	saved := running.saveObject("saved")
+	restored := running.newSuccessor(1)
+	restored.finishRestore()
+	for _, c := range []*cluster{running, restored} {
+		_, err := c.tryRestore(c.bucket("source"), saved, contents.Exact)
+		expectCode(t, "not_restoring", err)
+		reply := c.try(driver.Admin, "POST /v1/contents/items?bucket=source&mode=exact", "[]")
+		expectEqual(t, "status", http.StatusConflict, reply.Status)
+	}
+}
+
+func TestReplaceRepairsContent(t *testing.T) {
+	c := newCluster(t, 3)
+	saved, b := c.saveObject(large), c.bucket("source")
+	expectRepair := func(damage string) {
+		expectEqual(t, damage, contents.Restored, c.restore(b, saved, contents.Replace))
+		expectEqual(t, damage, contents.Unchanged, c.restore(b, saved, contents.Replace))
+		expectEqual(t, damage, saved.Content, c.s3("GET /source/k", "").Body)
+	}
+	c.must(c.Sched.Run(time.Second))
+	c.Kill(c.Machines[2])
+	for _, m := range c.Machines[:2] {
+		for _, file := range m.Disk.Files() {
+			m.Disk.FlipBit(file, 777)
+		}
+	}
+	expectRepair("corrupt blocks that are not known to be lost")
+	saved.Content[0]++
+	expectRepair("other content with the same ETag")
+}
+
+func TestListingsContinueAfterLostRows(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		c := newCluster(t, nodes, func(o *world.Options) { o.Sched.TinyLimits, o.PreviousLevel = nodes > 1, true })
+		b := c.bucket("photos")
+		c.s3("PUT /photos", "")
+		for _, key := range []string{"a", "b-plain", "b-plain%00", "c-null"} {
+			c.s3("PUT /photos/"+key, "")
+		}
+		c.setVersioning("photos", "Enabled")
+		for _, key := range []string{"c-null", "d", "d", "e-deleted", "f"} {
+			c.s3("PUT /photos/"+key, "")
+		}
+		c.s3("DELETE /photos/e-deleted", "")
+		keys := []string{"item-a", "item-b", "item-c", "item-d", "item-é"}
+		if nodes == 1 {
+			keys[3] += large[:k2v.KeyMax-len(keys[3])]
+		}
+		for _, key := range keys {
+			c.send(driver.K2V, "PUT /photos/p?sort_key="+auth.EscapeQuery(key), "value")
+		}
+		c.must(c.Sched.Run(5 * time.Second))
+		items := collect(c, b.Items)
+		for _, i := range []int{0, 2, 3} {
+			c.damageRow(replica.K2VItem, keys[i])
+			items[i].Values, items[i].Lost = nil, true
+		}
+		c.damageRow(replica.Object, "b-plain")
+		c.damageRow(replica.Version, "c-null")
+		c.damageRow(replica.Version, "e-deleted")
+
+		var got []string
+		for _, e := range c.list(b) {
+			if e.Lost {
+				e.Key += " lost"
+			}
+			got = append(got, e.Key)
+		}
+		want := []string{"a", "b-plain lost", "b-plain\x00", "c-null lost", "d", "d", "e-deleted lost", "f"}
+		expectEqual(t, "versions", want, got)
+		expectEqual(t, "items", items, collect(c, b.Items))
+	}
+}
+
+// Other numbers of replicas, and a higher limit on values, allow items that this cluster's clients could not write.
+func TestRestoreOfLargeItems(t *testing.T) {
+	c := newCluster(t, 3)
+	c.s3("PUT /notes", "")
+	items := []contents.Item{{PK: "a", SK: "large", Values: [][]byte{make([]byte, 1400<<10), make([]byte, 2<<20)}},
+		{PK: "a", SK: "many"}}
+	for i := range k2v.ValuesMax + 1 {
+		items[1].Values = append(items[1].Values, fmt.Appendf(nil, "%04d", i))
+	}
+	for _, want := range []contents.Outcome{contents.Restored, contents.Unchanged} {
+		expectEqual(t, string(want), 2, c.restoreItems(c.bucket("notes"), items, contents.Missing)[want])
+	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // List returns the versions and delete markers under a prefix, by ascending Key and then descending Write. The first
-// entry of a key is its current version. An error ends the sequence; it is ErrLost at a row that no replica can read.
+// entry of a key is its current version. An error ends the sequence. A lost row yields an Entry.Lost.
 //
 // Objects that are only in the source of an unfinished import are not listed.
 func (b Bucket) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {

@@ -3,6 +3,7 @@ package contents
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/contentapi"
+	"granary/core/store/object"
 )
 
 const (
@@ -22,7 +24,7 @@ const (
 
 // Restore writes a version. It calls open for the content any number of times, but never if that is empty.
 //
-// Exact rebuilds a bucket that clients cannot use yet, once it has its versioning state and object lock. Pass all
+// Exact rebuilds a bucket of a cluster that is being restored, once it has its versioning and object lock. Pass all
 // versions and delete markers of a key one at a time, oldest first. After an interruption, pass them all again. Quotas
 // do not apply, and Entry.RestoredFrom maps the new version IDs to the old ones.
 //
@@ -31,8 +33,39 @@ const (
 // different one, as a client would. Both drop the ACL, and the lock if the bucket has no object lock. They keep the
 // date unless the key has other versions, which an old date could expire.
 //
-// No mode applies the bucket's default retention.
-func (b Bucket) Restore(ctx context.Context, v Version, mode Mode, open func() (io.ReadCloser, error)) (result Result,
+// No mode applies the bucket's default retention. Only Replace compares the content itself, and not just its ETag.
+func (b Bucket) Restore(ctx context.Context, v Version, mode Mode, open func() (io.ReadCloser, error)) (Result, error) {
+	result, err := b.upload(ctx, v, mode, open)
+	if err != nil || mode != Replace || result.Outcome != Unchanged || v.Size == 0 {
+		return result, err
+	}
+	saved, err := hashContent(open())
+	if err != nil {
+		return result, err
+	}
+	current, content, err := b.ReadCurrent(ctx, v.Key)
+	stored, err := hashContent(content, err)
+	if err != nil || bytes.Equal(saved, stored) {
+		return result, err
+	}
+	if current.ETag != v.ETag { // a client has just written it
+		return Result{Outcome: Kept}, nil
+	}
+	return b.upload(ctx, v, object.RestoreRepair, open)
+}
+
+// hashContent reads and closes content, unless opening it has failed with err.
+func hashContent(content io.ReadCloser, err error) ([]byte, error) {
+	if err != nil {
+		return nil, err
+	}
+	defer content.Close()
+	hash := sha256.New()
+	_, err = io.Copy(hash, content)
+	return hash.Sum(nil), err
+}
+
+func (b Bucket) upload(ctx context.Context, v Version, mode Mode, open func() (io.ReadCloser, error)) (result Result,
 	err error) {
 	line, err := v.EncodeLine()
 	if err != nil {

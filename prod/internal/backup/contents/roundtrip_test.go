@@ -77,17 +77,24 @@ func (c *cluster) faultyBucket(name string) contents.Bucket {
 	return b
 }
 
-// checkRoundTrip copies a bucket despite faults, and compares the copy with it. The restore starts over once.
-func checkRoundTrip(t *testing.T, from, to *cluster, name string) backup {
-	saved := from.save(from.faultyBucket(name))
-	hasLock := from.try(driver.S3, "GET /"+name+"?object-lock", "").Status == http.StatusOK
-	to.s3("PUT /"+name, "", fmt.Sprint("X-Amz-Bucket-Object-Lock-Enabled: ", hasLock))
-	if hasLock {
-		to.send(driver.Admin, "PUT /v1/buckets/"+name+"/object-lock", `{"mode":"COMPLIANCE","days":9,"confirm":true}`)
+// checkRoundTrip copies all buckets despite faults, and compares the copies with them.
+func checkRoundTrip(t *testing.T, from, to *cluster) (saved []backup) {
+	names := regexp.MustCompile("<Name>(.*?)<").FindAllStringSubmatch(string(from.s3("GET /", "").Body), -1)
+	for _, name := range names {
+		saved = append(saved, copyBucket(from, to, name[1]))
 	}
-	versioning := from.s3("GET /"+name+"?versioning", "").Body
-	if status := regexp.MustCompile("Enabled|Suspended").Find(versioning); status != nil {
-		to.setVersioning(name, string(status))
+	to.finishRestore()
+	for i, name := range names {
+		compareBucket(t, from, to, name[1], saved[i])
+	}
+	return saved
+}
+
+// copyBucket saves and restores a bucket. The restore starts over once.
+func copyBucket(from, to *cluster, name string) backup {
+	saved := from.save(from.faultyBucket(name))
+	if from.try(driver.S3, "GET /"+name+"?object-lock", "").Status == http.StatusOK {
+		to.send(driver.Admin, "PUT /v1/buckets/"+name+"/object-lock", `{"mode":"COMPLIANCE","days":9,"confirm":true}`)
 	}
 	to.send(driver.Admin, "PUT /v1/buckets/"+name+"/quota", `{"quota_bytes":1}`)
 	to.must(to.Sched.Run(checker.SettingsDelay))
@@ -95,6 +102,10 @@ func checkRoundTrip(t *testing.T, from, to *cluster, name string) backup {
 	to.restoreExactly(to.faultyBucket(name), backup{Versions: saved.Versions[len(saved.Versions)/2:]})
 	to.restoreExactly(to.faultyBucket(name), saved)
 	to.must(to.Sched.Run(15 * time.Second)) // the last node restarts
+	return saved
+}
+
+func compareBucket(t *testing.T, from, to *cluster, name string, saved backup) {
 	expectEqual(t, "bucket "+name+" in S3", from.describeWithS3(name), to.describeWithS3(name))
 	if uploads := to.s3("GET /"+name+"?uploads", "").Body; bytes.Contains(uploads, []byte("<Upload>")) {
 		t.Errorf("the restore has left an upload: %s", uploads)
@@ -107,7 +118,6 @@ func checkRoundTrip(t *testing.T, from, to *cluster, name string) backup {
 		v.RestoredFrom, v.RestoredWrite = "", ""
 	}
 	expectEqual(t, "the backup of the copy of "+name, saved, copied)
-	return saved
 }
 
 // The source is at the previous feature level in half of the runs, and the number of nodes changes.
@@ -116,7 +126,6 @@ func TestRoundTripOfGeneratedStates(t *testing.T) {
 	for seed := range uint64(testtier.Repetitions(2, 40)) {
 		tiny := func(o *world.Options) { o.Sched.Seed, o.Sched.TinyLimits = seed, true }
 		from := newCluster(t, 1+2*int(seed%2), tiny, func(o *world.Options) { o.PreviousLevel = seed%2 == 0 })
-		to := newCluster(t, 3-2*int(seed%2), tiny)
 		steps := generator.Draw(rand.New(rand.NewPCG(seed, 0)),
 			generator.Options{Steps: 400, Sequential: true, BlockSize: blockSize, PartSizeMin: blockSize / 2})
 		steps = slices.DeleteFunc(steps, func(s generator.Step) bool {
@@ -129,8 +138,8 @@ func TestRoundTripOfGeneratedStates(t *testing.T) {
 			return nil
 		})
 
-		for _, name := range regexp.MustCompile("<Name>(.*?)<").FindAllSubmatch(from.s3("GET /", "").Body, -1) {
-			saved := checkRoundTrip(t, from, to, string(name[1]))
+		to := from.newSuccessor(3-2*int(seed%2), tiny)
+		for _, saved := range checkRoundTrip(t, from, to) {
 			versions, items = versions+len(saved.Versions), items+len(saved.Items)
 		}
 		violations, err := to.CheckIntegrity()
@@ -160,7 +169,7 @@ func (c *cluster) upload(path string, parts ...string) {
 }
 
 func TestRoundTripOfRareStates(t *testing.T) {
-	from, to := newCluster(t, 1), newCluster(t, 3)
+	from := newCluster(t, 1)
 	for _, name := range []string{"suspended", "locked"} {
 		from.s3("PUT /"+name, "")
 		for _, status := range []string{"Enabled", "Suspended", "Enabled"} {
@@ -179,9 +188,9 @@ func TestRoundTripOfRareStates(t *testing.T) {
 		from.s3(fmt.Sprint("PUT /locked/", key), "", "X-Amz-Object-Lock-Mode: COMPLIANCE",
 			"X-Amz-Object-Lock-Retain-Until-Date: "+from.Env.Wall().Add(d).Format(time.RFC3339Nano))
 	}
+	to := from.newSuccessor(3)
 	to.must(to.Sched.Run(5 * time.Minute))
-	checkRoundTrip(t, from, to, "suspended")
-	checkRoundTrip(t, from, to, "locked")
+	checkRoundTrip(t, from, to)
 
 	for _, v := range to.listWithS3("locked") {
 		isLocked := v.Key == "1" || v.Key == "k" && v.VersionId == "null"
@@ -192,27 +201,29 @@ func TestRoundTripOfRareStates(t *testing.T) {
 
 func TestTrashKeepsItsAges(t *testing.T) {
 	const day = 10 * time.Second
-	c := newCluster(t, 1, func(o *world.Options) { o.LifecycleDay = lifecycle.DayLength(day) })
-	for _, name := range []string{"old", "new"} {
-		c.send(driver.Admin, "POST /v1/identities", `{"id":"group/`+name+`"}`)
-		c.send(driver.Admin, "POST /v1/places", `{"owner":"group/`+name+`"}`)
-		c.send(driver.Admin, "POST /v1/buckets/"+name+"/allow", `{"key":"owner","read":true,"write":true}`)
-	}
+	shortDays := func(o *world.Options) { o.LifecycleDay = lifecycle.DayLength(day) }
+	c := newCluster(t, 1, shortDays)
+	c.send(driver.Admin, "POST /v1/identities", `{"id":"group/old"}`)
+	c.send(driver.Admin, "POST /v1/places", `{"owner":"group/old"}`)
+	c.send(driver.Admin, "POST /v1/buckets/old/allow", `{"key":"owner","read":true,"write":true}`)
 	c.s3("PUT /old/deleted", "a")
 	c.s3("DELETE /old/deleted", "")
 	c.s3("PUT /old/a", "replaced")
 	c.s3("PUT /old/a", "renamed")
 	c.s3("PUT /old/b", "", "X-Amz-Copy-Source: /old/a", "X-Amz-Metadata-Directive: MOVE")
 	c.must(c.Sched.Run((lifecycle.TrashDays - 5) * day))
-	c.restoreExactly(c.bucket("new"), c.save(c.bucket("old")))
+	to := c.newSuccessor(1, shortDays)
+	to.must(to.Sched.Run(c.Sched.Now() - to.Sched.Now()))
+	to.restoreExactly(to.bucket("old"), c.save(c.bucket("old")))
+	to.finishRestore()
 
-	readTrash := func(name string) string {
-		body := c.send(driver.Admin, "GET /v1/buckets/"+name+"/trash", "").Body
+	readTrash := func(c *cluster) string {
+		body := c.send(driver.Admin, "GET /v1/buckets/old/trash", "").Body
 		return regexp.MustCompile(`"version":"[^"]*"`).ReplaceAllString(string(body), "")
 	}
-	expectEqual(t, "versions", c.describeWithS3("old"), c.describeWithS3("new"))
-	expectEqual(t, "trash", readTrash("old"), readTrash("new"))
-	expectEqual(t, "versions before the expiry", 5, len(c.listWithS3("new")))
-	c.must(c.Sched.Run(20 * day))
-	expectEqual(t, "versions after the expiry", 1, len(c.listWithS3("new")))
+	expectEqual(t, "versions", c.describeWithS3("old"), to.describeWithS3("old"))
+	expectEqual(t, "trash", readTrash(c), readTrash(to))
+	expectEqual(t, "versions before the expiry", 5, len(to.listWithS3("old")))
+	to.must(to.Sched.Run(20 * day))
+	expectEqual(t, "versions after the expiry", 1, len(to.listWithS3("old")))
 }

@@ -176,6 +176,10 @@ func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.R
 		if state.CreatedAnew {
 			risks = append(risks, "the bucket "+b.Name+" was created anew, and may belong to somebody else")
 		}
+		if len(state.Lacks) > 0 {
+			r.Result.Notes.Addf("the new bucket %s lacks its former %s: review its settings and grants", b.Name,
+				strings.Join(state.Lacks, " and "))
+		}
 		if len(state.Public) > 0 {
 			risks = append(risks, "the bucket "+b.Name+" is public through "+strings.Join(state.Public, " and "))
 		}
@@ -196,27 +200,18 @@ func (c restoreCmd) restoreBucket(a *app.App, cluster adminCluster, r *backup.Re
 		return r.RestoreCurrent(a.Ctx, cluster, t.saved, t.id, c.Path.Prefix, mode)
 	}
 
-	recreate := func(prepare bool) error {
-		var result backupapi.RestoreResult
-		t.entry.Prepare = prepare
-		err := admin.RecreateBucket.Call(a.Ctx, cluster.server, t.entry, &result)
-		for _, note := range result.Notes {
-			r.Result.Notes.Addf("%s", note)
-		}
+	var result backupapi.RestoreResult
+	if err := admin.RecreateBucket.Call(a.Ctx, cluster.server, t.entry, &result); err != nil {
 		return err
 	}
-	if err := recreate(true); err != nil {
-		return err
+	for _, note := range result.Notes {
+		r.Result.Notes.Addf("%s", note)
 	}
 	var created bucketapi.Bucket
 	if err := admin.GetBucket.For(t.saved.Name).Call(a.Ctx, cluster.server, nil, &created); err != nil {
 		return err
 	}
-	err := r.RestoreCurrent(a.Ctx, cluster, t.saved, created.ID, c.Path.Prefix, mode)
-	if errors.Is(err, contents.ErrNoSuchBucket) {
-		return err
-	}
-	return errors.Join(err, recreate(false))
+	return r.RestoreCurrent(a.Ctx, cluster, t.saved, created.ID, c.Path.Prefix, mode)
 }
 
 func printRestoreResult(a *app.App, noun string, r *backup.RestoreResult) {

@@ -40,13 +40,22 @@ Find objects whose blocks did not survive with granary verify --full --wait.
 
 type nodeConfirmCmd struct {
 	Incomplete bool `help:"Only give up an unfinished init --from, and serve clients with what it has restored."`
+	Yes        bool `help:"With --incomplete, do not ask for confirmation."`
 }
+
+const incompleteRestoreWarning = "files that had been deleted or replaced can be exposed again, also through public " +
+	"buckets and share links, because their histories are only partly restored.\nThe restore cannot be resumed, the " +
+	"settings of replication and read-through are erased, and backups need a new destination"
 
 // Run resumes the jobs that a merge, a restore or the loss of a node has paused.
 func (c nodeConfirmCmd) Run(a *app.App) error {
 	if c.Incomplete {
+		if !c.Yes && !a.AskToContinue(incompleteRestoreWarning) {
+			return fmt.Errorf("%s.\nNothing was changed. To give up the restore, add --yes", incompleteRestoreWarning)
+		}
 		return app.CallAndPrintSuccess(a, admin.FinishRestore, backupapi.FinishRestoreRequest{Incomplete: true},
 			"the cluster serves clients with the data that has been restored\n"+
+				"Deleted files can be exposed: review public buckets and share links\n"+
 				"Set bucket replication and read-through again, and check quotas and notifications\n"+
 				"Background jobs stay paused until you run granary node confirm-recovery\n")
 	}
