@@ -44,7 +44,11 @@ type VersionEntry struct {
 
 // versionEntryOf describes a version or a delete marker, except for Latest.
 func versionEntryOf(k Key, v model.Version) VersionEntry {
-	return VersionEntry{ListEntry: model.ListEntryOf(v, k), ID: v.ID, Renamed: v.Renamed, Former: v.Former,
+	e := model.ListEntryOf(v, k)
+	if v.Original != nil && v.Modified == v.FirstWritten().Unix() {
+		e.Modified = v.FirstWritten() // the restored date lacks the milliseconds
+	}
+	return VersionEntry{ListEntry: e, ID: v.ID, Renamed: v.Renamed, Former: v.Former,
 		Version: v.RowVersionID(), Marker: v.State == model.StateMarker, Written: v.Stamp.Time(),
 		FirstWritten: v.FirstWritten(), Order: v.OrderKey(), Original: v.Original,
 		Amendment: replica.Ballot{Stamp: v.Amended.Stamp, ID: v.Amended.ID}}

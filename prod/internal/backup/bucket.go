@@ -40,6 +40,8 @@ type step struct {
 	isMail  bool    // listed is only reread, because the mail archive has it
 	old     *record // from the base run
 	known   *record // from a checkpoint or the base run, if the repository has its content
+	// isHidden is set if a lost row keeps old from being listed.
+	isHidden bool
 
 	done  chan struct{} // closed once the fields below are set; nil if the step needs no request
 	saved *record       // nil if the version is gone
@@ -156,6 +158,14 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 		if b.Exclude.matches(b.name, e.Key) {
 			continue
 		}
+		if e.Lost {
+			b.report.Unsaved.Addf("%q, or its older versions: the cluster has lost the metadata", b.name+"/"+e.Key)
+			seekRecord(base, e.Key, "", emitRemoved)
+			for base.head != nil && base.head.Key == e.Key {
+				emit(&step{old: base.pop(), isHidden: true})
+			}
+			continue
+		}
 
 		s.old = seekRecord(base, e.Key, b.writeInBase(e), emitRemoved)
 		candidates := []*record{s.old}
@@ -189,6 +199,10 @@ func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
 		b.reportLoss(s)
 	}
 	if s.isMail {
+		return nil
+	}
+	if s.isHidden {
+		b.keep[s.old.run] = true
 		return nil
 	}
 
@@ -303,7 +317,7 @@ func (b *bucketBackup) saveItems(ctx context.Context) (err error) {
 		old := b.seekItem(base, item)
 		if item.Lost {
 			b.report.Unsaved.Addf("the K2V item %q %q of %s: the cluster has lost it", item.PK, item.SK, b.name)
-			if old != nil || item.SK == "" && base.head != nil && base.head.PK == item.PK {
+			if old != nil {
 				b.keepRuns(run)
 			}
 			continue

@@ -102,7 +102,7 @@ func (h *Handler) restoredReplicationWarnings() (list health.Warnings) {
 	if !h.Cluster.Origin().Confirmed {
 		return nil
 	}
-	all, _ := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithDestinations()}) // damaged metadata has its own warning
+	all, _ := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithDestinations()}) // damage has its own warning
 	for _, b := range all {
 		list.AddIf(b.Replication != nil && b.Replication.Restored && len(list) < effectsMax, "replication-restored",
 			b.Name, "since the restore, bucket %s replicates only objects that change, and no deletions or K2V items: "+
