@@ -48,8 +48,8 @@ type MailStore interface {
 	Restore(context.Context, mail.Archive, mail.RestoreOptions) ([]mail.TransferResult, error)
 }
 
-// Selector selects the objects under a prefix of a bucket. Without a prefix, it also selects the bucket's K2V items.
-// The zero value selects everything.
+// Selector selects the object whose key is Prefix, and those in the folder of that name. Without a prefix, it
+// selects the whole bucket with its K2V items. The zero value selects everything.
 type Selector struct{ Bucket, Prefix string }
 
 // UnmarshalText parses BUCKET[/PREFIX].
@@ -74,7 +74,9 @@ func (s Selector) String() string {
 
 // matches reports whether s selects a key. The empty key stands for the whole bucket.
 func (s Selector) matches(bucket, key string) bool {
-	return s.Bucket == "" || s.Bucket == bucket && strings.HasPrefix(key, s.Prefix)
+	rest, hasPrefix := strings.CutPrefix(key, s.Prefix)
+	endsSegment := s.Prefix == "" || strings.HasSuffix(s.Prefix, "/") || rest == "" || rest[0] == '/'
+	return s.Bucket == "" || s.Bucket == bucket && hasPrefix && endsSegment
 }
 
 // Exclusions describes what a run leaves out on purpose.

@@ -13,7 +13,9 @@ import (
 	"sync"
 	"time"
 
+	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/bucketapi"
+	"granary/core/mail"
 	"granary/prod/internal/backup/repository"
 )
 
@@ -24,6 +26,8 @@ const (
 	finalCheckpointTimeout = time.Minute
 	// checkpointsMax is the number of interrupted attempts whose manifests a run merges.
 	checkpointsMax = 6
+	// passesMax limits the passes of a run, each of which saves the buckets that were created during the previous one.
+	passesMax = 5
 )
 
 // ErrOtherCluster means that a repository holds the backup of a cluster that this one does not continue.
@@ -51,7 +55,7 @@ type creation struct {
 	earlier     []earlierRun // newest first
 	checkpoints []repository.Run
 	mailBuckets map[string]bool
-	keep        map[repository.RunID]bool // the earlier runs that have something which the cluster has lost
+	keep        map[repository.RunID]bool // the earlier runs that have something which is now lost or excluded
 }
 
 type earlierRun struct {
@@ -107,7 +111,8 @@ func (c *creation) beginRun(ctx context.Context) error {
 	}
 	if len(runs) > 0 && !config.Continues(c.earlier[0].Cluster) {
 		if config.Unconfirmed {
-			return fmt.Errorf("%w: if this cluster replaces it, first run granary node confirm-recovery",
+			return fmt.Errorf("%w: if this cluster replaces it and its restore was complete, first run granary node "+
+				"confirm-recovery. After an incomplete restore, start a new backup elsewhere, with --new",
 				ErrOtherCluster)
 		}
 		return fmt.Errorf("%w: start a new backup elsewhere, with --new", ErrOtherCluster)
@@ -170,28 +175,32 @@ func (c *creation) saveCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := c.reviewExclusions(ctx, ids, names); err != nil {
+		return err
+	}
 	names = slices.AppendSeq(names, maps.Keys(ids))
 	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		if c.Exclude.matches(name, "") {
-			continue
+	names = slices.Compact(names)
+
+	var config *backupapi.Backup
+	for pass, pending := 1, names; pass == 1 || len(pending) > 0; pass++ {
+		if config, buckets, err = c.saveBuckets(ctx, pending, ids); err != nil {
+			return err
 		}
-		if err := c.saveBucket(ctx, name, ids[name]); err != nil {
-			return fmt.Errorf("bucket %s: %w", name, err)
+		pending = nil
+		for _, b := range buckets {
+			if pass < passesMax && c.isMissed(b, ids) && !slices.Contains(names, b.Name) {
+				ids[b.Name] = b.ID
+				names, pending = append(names, b.Name), append(pending, b.Name)
+			}
+		}
+	}
+	for _, b := range buckets {
+		if c.isMissed(b, ids) {
+			c.report.Unsaved.Addf("the bucket %s, which was created during the run: repeat the command", b.Name)
 		}
 	}
 
-	// The settings are read last, because a version can be restored only if versioning and object lock are on.
-	config, err := c.cluster.ReadConfig(ctx)
-	if err != nil {
-		return err
-	}
-	if config.Cluster != c.clusterID {
-		return ErrOtherCluster
-	}
-	if buckets, err = c.cluster.ListBuckets(ctx); err != nil {
-		return err
-	}
 	finalIDs := bucketIDs(buckets)
 	for _, b := range c.report.Buckets {
 		b.Deleted = ids[b.Name] == "" || ids[b.Name] != finalIDs[b.Name]
@@ -200,6 +209,70 @@ func (c *creation) saveCluster(ctx context.Context) error {
 		c.report.Bytes += b.Bytes
 	}
 	return errors.Join(writeValue(ctx, c.writer, configFile, config), writeValue(ctx, c.writer, reportFile, c.report))
+}
+
+// saveBuckets saves the named buckets, and returns the configuration and the buckets that the cluster has afterwards.
+func (c *creation) saveBuckets(ctx context.Context, names []string, ids map[string]string) (*backupapi.Backup,
+	[]bucketapi.Bucket, error) {
+	for _, name := range names {
+		if c.Exclude.matches(name, "") {
+			continue
+		}
+		if err := c.saveBucket(ctx, name, ids[name]); err != nil {
+			return nil, nil, fmt.Errorf("bucket %s: %w", name, err)
+		}
+	}
+
+	// The settings are read last, because a version can be restored only if versioning and object lock are on.
+	config, err := c.cluster.ReadConfig(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	if config.Cluster != c.clusterID {
+		return nil, nil, ErrOtherCluster
+	}
+	buckets, err := c.cluster.ListBuckets(ctx)
+	return config, buckets, err
+}
+
+// isMissed reports whether a bucket belongs in the run, but is not among the saved IDs. A new mail user does not belong
+// there, because the saved directory lacks it.
+func (c *creation) isMissed(b bucketapi.Bucket, ids map[string]string) bool {
+	return b.ID != ids[b.Name] && b.Owner != mail.AccessKeyID && !c.Exclude.matches(b.Name, "")
+}
+
+// reviewExclusions notes each exclusion that names no bucket, and keeps the earlier runs that have newly excluded data.
+func (c *creation) reviewExclusions(ctx context.Context, ids map[string]string, earlierBuckets []string) error {
+	for _, s := range c.Exclude.Paths {
+		if ids[s.Bucket] == "" {
+			c.report.Notes.Addf("--exclude %s has no effect: there is no bucket %s", s, s.Bucket)
+		}
+		if !slices.Contains(earlierBuckets, s.Bucket) || c.earlier[0].summary.Excluded.matches(s.Bucket, s.Prefix) {
+			continue
+		}
+		for _, run := range c.findBases(s.Bucket) {
+			if found, err := c.hasSaved(ctx, run, s); err != nil {
+				return err
+			} else if found {
+				c.keepRuns(run)
+				c.report.Notes.Addf("%s is newly excluded, so run %d, which has it, is kept", s, run.Number)
+			}
+		}
+	}
+	return nil
+}
+
+// hasSaved reports whether an earlier run, which has the bucket of s, has any content that s selects.
+func (c *creation) hasSaved(ctx context.Context, run repository.Run, s Selector) (bool, error) {
+	if s.Prefix == "" {
+		return true, nil
+	}
+	for v, err := range readEarlier[record](ctx, c, run, versionsFile(s.Bucket)) {
+		if err != nil || v.Content != "" && s.matches(s.Bucket, v.Key) {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 func bucketIDs(buckets []bucketapi.Bucket) map[string]string {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/bucketapi"
 	"granary/prod/internal/backup/contents"
 )
 
@@ -67,7 +68,7 @@ func TestKeysThatChangeDuringRun(t *testing.T) {
 	f.expect("restored", f.restoreAll(), "marked=-,2,1 overwritten=4 reverted=1")
 
 	f.afterList = func() { f.bucketID = "2" }
-	f.create(0, 0)
+	f.create(1, 0)
 	f.expect("under the settings of a later bucket", f.restoreAll(), "")
 }
 
@@ -115,7 +116,6 @@ func TestVanishedVersions(t *testing.T) {
 		"expired":    {contents.Lock{Mode: "COMPLIANCE", Until: testTime}, remove, nil},
 		"governance": {contents.Lock{Mode: "GOVERNANCE", Until: compliance.Until}, remove, nil},
 		"marker":     {compliance, func(f *fixture) { f.put("locked", "-") }, nil},
-		"excluded":   {compliance, func(f *fixture) { f.options.Exclude.Paths = []Selector{{"b", "l"}} }, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
@@ -219,4 +219,29 @@ func TestRunAfterLossOfPacks(t *testing.T) {
 	f.create(0, 0)
 	f.expect("a was read again", slices.Contains(f.reads, "a"), true)
 	f.expect("restored", f.restoreAll(), f.fakeCluster)
+}
+
+func TestNewExclusionKeepsEarlierRun(t *testing.T) {
+	f := newFixture(t)
+	f.put("dir/a", "1").Lock = contents.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
+	f.put("other", "1")
+	f.create(0, 0)
+	for _, step := range []struct {
+		exclude Selector
+		notes   int
+	}{{Selector{"typo", ""}, 1}, {Selector{"b", "d"}, 0}, {Selector{"b", "dir"}, 1}, {Selector{"b", "dir"}, 0},
+		{Selector{"b", ""}, 1}, {Selector{"b", ""}, 0}} {
+		f.options.Exclude.Paths = []Selector{step.exclude}
+		f.expect("notes for "+step.exclude.String(), f.create(0, 0).Notes.Count, step.notes)
+	}
+	f.expect("kept runs", f.keptRuns(), "[3 5]")
+}
+
+func TestBucketCreatedDuringRun(t *testing.T) {
+	f, dir := newFixture(t), t.TempDir()
+	f.put("file", "1")
+	f.afterList = func() { f.aliases = []bucketapi.Bucket{{Name: "a", ID: "2"}} }
+	f.create(0, 0)
+	f.must(f.openNewest().RestoreToDirectory(t.Context(), dir, DirectoryOptions{}))
+	f.expect("restored", f.readTree(dir+"/a"), "[1]")
 }

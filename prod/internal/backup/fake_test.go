@@ -42,6 +42,7 @@ type fakeCluster struct {
 	listErr   error  // ends the listing after its first entry
 	afterList func() // runs between the listing and the reads
 	downErr   error
+	aliases   []bucketapi.Bucket // further buckets with the same contents
 
 	mu           sync.Mutex
 	keys         map[string][]*fakeVersion // newest first
@@ -94,7 +95,7 @@ func (c *fakeCluster) ListBuckets(context.Context) ([]bucketapi.Bucket, error) {
 	if c.bucketID == "" {
 		return nil, nil
 	}
-	return []bucketapi.Bucket{{Name: "b", ID: c.bucketID}}, nil
+	return append([]bucketapi.Bucket{{Name: "b", ID: c.bucketID}}, c.aliases...), nil
 }
 
 func (c *fakeCluster) List(context.Context, string) iter.Seq2[contents.Entry, error] {

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 
 	"granary/core/api/admin/backupapi"
@@ -116,7 +117,10 @@ func (r *Restore) readRecords(ctx context.Context, s Selector) iter.Seq2[*record
 				yield(nil, context.Cause(ctx))
 				return
 			case err == nil && v.Key < s.Prefix:
-			case err == nil && !s.matches(s.Bucket, v.Key), !yield(v, err):
+			case err == nil && !strings.HasPrefix(v.Key, s.Prefix):
+				return
+			case err == nil && !s.matches(s.Bucket, v.Key): // "a.txt" sorts between "a" and "a/b"
+			case !yield(v, err):
 				return
 			}
 		}

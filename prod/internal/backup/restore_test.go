@@ -178,3 +178,16 @@ func TestLaterFormatIsRefused(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestSelectorMatchesWholeSegments(t *testing.T) {
+	f := newFixture(t)
+	for _, key := range []string{"cat", "cat.private", "cat/a", "cats"} {
+		f.put(key, "1")
+	}
+	f.create(0, 0)
+	for prefix, want := range map[string]string{"cat": "cat=1 cat/a=1", "cat/": "cat/a=1", "ca": ""} {
+		c, r := newFakeCluster("B"), f.openNewest()
+		f.must(r.RestoreCurrent(t.Context(), c, r.Report.Buckets[0], "", prefix, contents.Missing))
+		f.expect(prefix, c, want)
+	}
+}

@@ -6,6 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/cli/internal/app"
 )
 
 // startBackedUpNode starts a node with a public bucket and an expiry rule, and backs it up to DIR/backup after it has
@@ -17,9 +23,11 @@ func startBackedUpNode(t *testing.T) backupCluster {
 		granary bucket create photos --owner main
 		granary bucket allow photos --key leaked --read
 		granary bucket versioning photos --enable
-		granary bucket public photos
 		granary bucket lifecycle photos --expire 7d --yes`)
 	c.connect()
+	c.send("PUT", "/photos?policy", `{"Statement":[
+		{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/*"},
+		{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/secret"}]}`)
 	for _, key := range []string{"edited", "kept", "mistake"} {
 		c.send("PUT", "/photos/"+key, "saved")
 	}
@@ -81,11 +89,39 @@ func TestRestoreIntoRunningCluster(t *testing.T) {
 	}
 	deleteBucket()
 	c.run(0, "(?s)without grants.*2 restored", restore)
+	c.run(0, "photos/secret", "bucket policy photos")
 	c.expectAnonymous("kept", http.StatusForbidden)
 	c.run(0, "", "bucket allow photos --key main --read --write --owner")
 	deleteBucket()
 	c.run(0, "", "bucket create photos --owner main")
-	c.run(ExitFailed, "created anew", restore)
+	c.run(ExitFailed, "(?s)created anew.*lacks.*Deny statements", restore)
+
+	check, err := repository.Open(t.Context(), repository.Options{Passphrase: c.s.secret,
+		Destination: repository.Destination{Location: filepath.Join(c.dir, "older")}})
+	c.must(err)
+	defer check.Close()
+	c.run(ExitFailed, "", "backup create DIR/older")
+	c.s.find("the last backup to .*older failed", "granary status || true")
+}
+
+func TestUnfinishedRestoreRefusesChanges(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.at = "granary-data"
+	s.startNode(s.at, "granary server")
+	s.awaitStatus(func(statusapi.Status) bool { return true })
+	in := clusterapi.InitRequest{From: &clusterapi.BackupOrigin{Run: "1"}}
+	in.Params.Replicas, in.Zone, in.Capacity = 1, "z", 1<<30
+	c := &testStore{t: t, dir: s.dir, env: s.env}
+	server := app.NewSocketClient(filepath.Join(s.dir, s.at))
+	if err := admin.InitCluster.Call(t.Context(), server, in, nil); err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"key delete me", "bucket private photos", "token delete old", "mail user list"} {
+		c.run(ExitFailed, "being restored", command)
+	}
+	c.run(0, "", "node confirm-recovery --incomplete --yes")
+	c.run(0, "", "key create me")
 }
 
 func TestRecoveryPublishesNoDeletedFile(t *testing.T) {
@@ -116,7 +152,8 @@ func TestRestoreAsksAboutEncryptionAndMail(t *testing.T) {
 	lost.run(0, "SNAPSHOT", "mail backup list DIR/files/_granary/mail")
 
 	c := startBackupCluster(t, 1, "granary init")
-	c.run(0, "mail is not restored", "backup restore "+dest)
+	c.run(ExitFailed, "(?s)another cluster.*was encrypted at rest", "backup restore "+dest)
+	c.run(0, "mail is not restored", "backup restore --yes "+dest)
 	c.run(ExitFailed, "passwords", "backup restore --yes "+dest+" mail/"+backupMailUser)
 	c.run(0, "", "backup restore "+dest+" mail --at 1 --to DIR/files")
 	c.run(0, "", "mail backup restore DIR/files/_granary/mail --user "+backupMailUser)

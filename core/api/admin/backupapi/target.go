@@ -1,12 +1,15 @@
 package backupapi
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/route"
+	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )
@@ -65,6 +68,9 @@ func listProtections(b bucket.Bucket) (names []string) {
 	if b.PublicAccessBlock != nil {
 		names = append(names, "public access block")
 	}
+	if denials, err := extractDenials(b); denials != nil || err != nil {
+		names = append(names, "Deny statements")
+	}
 	return names
 }
 
@@ -88,7 +94,62 @@ func (h *Handler) describePublicAccess(b bucket.Bucket) (ways []string, err erro
 
 // RecreateBucket serves POST /v1/backup/recreate.
 func (h *Handler) RecreateBucket(r route.Request, in BackupEntry) (RestoreResult, error) {
-	note := fmt.Sprintf("Bucket %s was recreated without grants, policy, ACL, website, share links, lifecycle rules, "+
-		"notifications, replication, read-through and offline reads. Give access with granary bucket allow.", in.Bucket)
-	return RestoreResult{Notes: []string{note}}, explainUndecodable(h.Buckets.Recreate(r.Ctx, in.toStoreEntry()))
+	saved, err := in.DecodeBucket()
+	if err != nil {
+		return RestoreResult{}, explainUndecodable(err)
+	}
+	denials, err := extractDenials(saved)
+	if err != nil {
+		return RestoreResult{}, err
+	}
+	if err := h.Buckets.Recreate(r.Ctx, in.toStoreEntry()); err != nil {
+		return RestoreResult{}, err
+	}
+	if denials != nil { // after a failure the bucket is empty, and InspectRestoreTarget reports what it lacks
+		b, err := h.Buckets.ByNameFromQuorum(r.Ctx, in.Bucket)
+		if err == nil {
+			b.Policy = denials // so that principals which have been deleted since are accepted
+			err = h.Buckets.SetPolicy(r.Ctx, b, denials)
+		}
+		if err != nil {
+			return RestoreResult{}, fmt.Errorf("the bucket was recreated without its Deny statements: %w", err)
+		}
+	}
+
+	note := fmt.Sprintf("Bucket %s was recreated without grants, Allow statements, ACL, website, share links, "+
+		"lifecycle rules, notifications, replication, read-through and offline reads. Give access with granary "+
+		"bucket allow.", in.Bucket)
+	return RestoreResult{Notes: []string{note}}, nil
+}
+
+// extractDenials returns a policy with the Deny statements of a bucket, or nil if it has none. They matter even without
+// grants, because they also restrict what identity policies allow.
+func extractDenials(b bucket.Bucket) (*policy.Policy, error) {
+	if b.Policy == nil {
+		return nil, nil
+	}
+	var document map[string]any
+	decoder := json.NewDecoder(strings.NewReader(b.Policy.Document()))
+	decoder.UseNumber()
+	if err := decoder.Decode(&document); err != nil {
+		return nil, err
+	}
+	statements, isList := document["Statement"].([]any)
+	if !isList {
+		statements = []any{document["Statement"]}
+	}
+	statements = slices.DeleteFunc(statements, func(s any) bool {
+		elements, _ := s.(map[string]any)
+		return elements["Effect"] != "Deny"
+	})
+	if len(statements) == 0 {
+		return nil, nil
+	}
+
+	document["Statement"] = statements
+	text, err := json.Marshal(document)
+	if err != nil {
+		return nil, err
+	}
+	return policy.Parse(b.Name, string(text))
 }

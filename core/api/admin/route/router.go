@@ -36,6 +36,10 @@ func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*De
 		}
 		router.forMembers[d.Pattern()] = d.ForMembers
 		router.addRoute(d.Scope, d.Pattern(), func(w http.ResponseWriter, r *http.Request) {
+			if e := router.refuseDuringRestore(d, r.Method); e != nil {
+				router.denyRequest(w, r, e)
+				return
+			}
 			d.serve(router, handlers[i], w, r)
 		})
 	}

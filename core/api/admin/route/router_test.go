@@ -15,7 +15,7 @@ func TestRouteWithoutScope(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	defer s.Stop()
 	env := s.NewEnv(rt.NodeID{1}, "node")
-	auth := &Authenticator{Sessions: NewSessions(env)}
+	auth := &Authenticator{Sessions: NewSessions(env), CheckRestored: func() error { return nil }}
 	router := NewRouter(env, auth, nil, nil)
 	router.mux.HandleFunc("GET /v1/forgotten", func(http.ResponseWriter, *http.Request) {})
 

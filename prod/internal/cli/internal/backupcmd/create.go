@@ -48,8 +48,8 @@ func (c createCmd) Run(a *app.App) error {
 		record.Event, record.Run, record.Error = backupapi.RunFailed, "", fmt.Sprintf("%.200s", err)
 	}
 	switch {
-	case errors.Is(err, repository.ErrLocked): // a failure would hide the state of the run that holds the lock
-		return err
+	case errors.Is(err, repository.ErrLocked) && isRunning(a, record.Destination):
+		return err // a failure would hide the state of the run that holds the lock
 	case errors.Is(err, repository.ErrExists):
 		return fmt.Errorf("%w: omit --new to add a run", err)
 	case errors.Is(err, repository.ErrNoRepository) && !c.New:
@@ -64,6 +64,16 @@ func (c createCmd) Run(a *app.App) error {
 		printWarning(a, "the status shows backups only after granary upgrade finish")
 	}
 	return err
+}
+
+// isRunning reports whether the cluster knows of a run to a destination that is in progress.
+func isRunning(a *app.App, destination string) bool {
+	for _, r := range listDestinations(a) {
+		if r.Destination == destination && r.Running {
+			return true
+		}
+	}
+	return false
 }
 
 // addRun writes and prints a run. It fills in record once the backup is known to be this cluster's.

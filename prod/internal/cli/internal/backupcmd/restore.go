@@ -149,6 +149,17 @@ func (c restoreCmd) explainMail(r *backup.Restore) string {
 // inspectTargets returns the selected buckets, and the risks of restoring into them.
 func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.Restore) (targets []restoreTarget,
 	risks []string, err error) {
+	config, err := cluster.ReadConfig(a.Ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !config.Continues(r.Run.Cluster) {
+		risks = append(risks, "the run is from another cluster")
+	}
+	if r.Config.Encrypted && !config.Encrypted {
+		risks = append(risks, "the data was encrypted at rest, but this cluster is not")
+	}
+
 	// The IDs are read first, so that nothing is written to a bucket that replaces an inspected one.
 	buckets, err := cluster.ListBuckets(a.Ctx)
 	if err != nil {
@@ -177,8 +188,9 @@ func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.R
 			risks = append(risks, "the bucket "+b.Name+" was created anew, and may belong to somebody else")
 		}
 		if len(state.Lacks) > 0 {
-			r.Result.Notes.Addf("the new bucket %s lacks its former %s: review its settings and grants", b.Name,
-				strings.Join(state.Lacks, " and "))
+			risk := "the new bucket " + b.Name + " lacks its former " + strings.Join(state.Lacks, " and ")
+			risks = append(risks, risk)
+			r.Result.Notes.Addf("%s: review its settings and grants", risk)
 		}
 		if len(state.Public) > 0 {
 			risks = append(risks, "the bucket "+b.Name+" is public through "+strings.Join(state.Public, " and "))

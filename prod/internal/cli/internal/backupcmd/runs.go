@@ -38,7 +38,7 @@ func describeState(run repository.Run) string {
 func (d Destination) printKeptRuns(a *app.App, runs []repository.Run) {
 	for _, run := range runs {
 		if run.Kept {
-			a.Printf("Run %d has data that the cluster later lost. It is kept until you run: granary backup prune %s "+
+			a.Printf("Run %d has data that was later lost or excluded. It is kept until you run: granary backup prune %s "+
 				"--keep N --release %[1]d\n", run.Number, display.ShellQuoteIfNeeded(d.Location))
 		}
 	}
@@ -166,7 +166,7 @@ func checkLastRun(records []statusapi.BackupDestination, name, id string, runs [
 type pruneCmd struct {
 	Destination
 	Keep    int   `required:"" placeholder:"N" help:"Number of complete runs to keep."`
-	Release []int `placeholder:"RUN" help:"Stop keeping a run that has data which the cluster has lost."`
+	Release []int `placeholder:"RUN" help:"Stop keeping a run that has lost or excluded data."`
 }
 
 // Run deletes old runs. It does not contact the cluster.

@@ -66,6 +66,13 @@ func openMailStore(a *app.App) (*mail.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The node cannot refuse these requests, because the restore uses the same gateway.
+	var status statusapi.Status
+	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &status); err != nil {
+		return nil, err
+	} else if status.Restore != nil {
+		return nil, errors.New("the cluster is being restored from a backup: wait for granary init --from to finish")
+	}
 	return OpenStore(a, server)
 }
 
