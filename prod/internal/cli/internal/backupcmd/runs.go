@@ -38,7 +38,7 @@ func describeState(run repository.Run) string {
 func (d Destination) printKeptRuns(a *app.App, runs []repository.Run) {
 	for _, run := range runs {
 		if run.Kept {
-			a.Printf("Run %d has data that was later lost or excluded. It is kept until you run: granary backup prune %s "+
+			a.Printf("Run %d has data since lost or excluded. It is kept until you run: granary backup prune %s "+
 				"--keep N --release %[1]d\n", run.Number, display.ShellQuoteIfNeeded(d.Location))
 		}
 	}
