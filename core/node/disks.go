@@ -19,6 +19,13 @@ import (
 // hungStoreInterval is how often an update checks whether a hung metadata disk has returned.
 const hungStoreInterval = time.Second
 
+// ErrHungAtStart is the failure of a block disk that hangs and, unlike one with stall.ErrHung, has yet to be opened.
+var ErrHungAtStart = errors.New("the disk has not responded since the node started")
+
+func isUnresponsive(m local.MemberDisk) bool {
+	return m.IsHung() || errors.Is(m.Failed, ErrHungAtStart)
+}
+
 // watchedStore is a kv.Store that notices when its commits hang. Commits are sequential, and cannot be left behind
 // like the operations of a block disk, so it only needs the time of the last one.
 type watchedStore struct {
@@ -77,7 +84,7 @@ func (n *Node) checkDisksRespond() error {
 		return errors.New("the metadata disk does not respond: see granary status")
 	}
 	disks := n.blocks.Local.MemberDisks()
-	if !slices.ContainsFunc(disks, local.MemberDisk.IsHung) || len(local.OfflineDiskErrors(disks)) < len(disks) {
+	if !slices.ContainsFunc(disks, isUnresponsive) || len(local.OfflineDiskErrors(disks)) < len(disks) {
 		return nil
 	}
 	v := n.cluster.Layouts().Layout
@@ -109,7 +116,7 @@ func (n *Node) DescribeDiskFaults(f *nodeinfo.Process, dataDir string) {
 		isAbsent := func(d nodeinfo.DiskFault) bool { return d.Path == m.Name && d.Kind == nodeinfo.DiskAbsent }
 		switch {
 		case slices.ContainsFunc(f.DiskFaults, isAbsent):
-		case m.IsHung():
+		case isUnresponsive(m):
 			f.AddDiskFault(m.Name, nodeinfo.DiskHung, m.Failed)
 		case m.Failed != nil:
 			f.AddDiskFault(m.Name, nodeinfo.DiskBroken, m.Failed)

@@ -79,7 +79,11 @@ func (in *Inspection) isNewWithBlocks() bool {
 // checkCopiedDisk returns ErrUnsuitableCopy unless root is empty, or holds only unencrypted full copies of blocks.
 func checkCopiedDisk(ctx context.Context, root string) error {
 	const joinEmpty = "join with an empty disk instead"
-	if snapshot := diskSnapshot(root); snapshot.exists() {
+	if diskfs.IsInUse(root) {
+		return fmt.Errorf("%w: %s is in use by a running node: configure a copy of it", ErrUnsuitableCopy, root)
+	}
+	snapshot := diskSnapshot(root)
+	if snapshot.size() > 0 || snapshot.exists() || hasAnyEntry(snapshot.nodeDir(), nodeFileNames...) {
 		return fmt.Errorf("%w: %s holds the key and the secrets of the node that wrote it: if this disk is a copy, "+
 			"delete that directory; if it is this node's own, mount the data directory, or run granary check",
 			ErrUnsuitableCopy, snapshot.dir())

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/minio/minio-go/v7"
@@ -108,6 +109,9 @@ func TestUnsuitableCopyIsRefused(t *testing.T) {
 		{"DISK", marker + "key-check 00\ndata-key 00\n", "is encrypted"},
 		{"DISK", "", "copy that file too"},
 		{"snapshot/metadata.db", "rows", "secrets"},
+		{"snapshot/metadata.db.tmp", "rows", "secrets"},
+		{"snapshot/node/node.key", "key", "secrets"},
+		{"LOCK", "", "running node"},
 	} {
 		c := options(filepath.Join(t.TempDir(), "data")).Config
 		c.Data.BlockDir = t.TempDir()
@@ -119,6 +123,11 @@ func TestUnsuitableCopyIsRefused(t *testing.T) {
 		}
 		if err := runAdopt(c, c.Data.BlockDir); !errors.Is(err, errDataDirMissing) {
 			t.Errorf("without --new-node: %v", err)
+		}
+		if test.file == "LOCK" {
+			lock, err := os.Open(filepath.Join(c.Data.BlockDir, test.file))
+			mustSucceed(t, err, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
+			defer lock.Close()
 		}
 		_, err := runOffline(t.Context(), Options{Config: c}, func(in *Inspection) (any, error) {
 			return nil, in.AdoptCopiedDisks(t.Context(), c.Data.BlockDir)

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/lib/stall"
+	"granary/core/node"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/block/local"
@@ -208,7 +209,7 @@ func (in *Inspection) diskOptions(disk knownDisk) diskfs.Options {
 func checkAnyDiskUsable(parts []local.MemberDisk, mayBeLate bool) error {
 	errs := local.OfflineDiskErrors(parts)
 	isPresent := func(m local.MemberDisk) bool {
-		if errors.Is(m.Failed, errHungAtStart) {
+		if errors.Is(m.Failed, node.ErrHungAtStart) {
 			return false
 		}
 		found, err := diskfs.HasBlocks(m.Name)

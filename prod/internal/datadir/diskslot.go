@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"granary/core/lib/stall"
+	"granary/core/node"
 	"granary/core/store/block/local"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
@@ -57,7 +58,7 @@ func (s *diskSlot) open(env *sched.Env) (disk *diskfs.Disk, weight int64, err er
 	if s.probe != nil {
 		err = s.probe.CheckDevice()
 	} else if isHungDir(s.opts.Root) {
-		err = errHungAtStart
+		err = node.ErrHungAtStart
 	}
 	weight = s.capacity
 	if err == nil {

@@ -88,6 +88,9 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 		switch place := diskSnapshot(disk.Name); {
 		case !isEnabled:
 			s.retired = append(s.retired, place)
+		case place.isForeign(s.owner) && len(cluster) == 0:
+			err = errors.Join(err, fmt.Errorf("this node belongs to no cluster: if it was reset, join its cluster "+
+				"again first; otherwise: %w", place.foreignError()))
 		case place.isForeign(s.owner):
 			err = errors.Join(err, place.foreignError())
 		case statErr != nil: // the metadata's device may have failed, which is when the snapshot is needed

@@ -2,15 +2,17 @@ package datadir
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"sync"
 	"time"
 
+	"granary/prod/internal/config"
 	"granary/prod/internal/diskfs"
 )
 
-// errHungAtStart differs from stall.ErrHung in that the disk has yet to be opened.
-var errHungAtStart = errors.New("the disk has not responded since the node started")
+// listingTimeout is long enough for a hard disk to spin up.
+const listingTimeout = 15 * time.Second
 
 // hungDirs has the absolute paths of the block directories in which a probe of a starting node is stuck. They count as
 // not mounted. Like the blocked thread, an entry belongs to the process, and outlives a restart of the node within it.
@@ -56,6 +58,24 @@ func SkipHungDisks(opts Options) {
 		wg.Go(func() { probeDir(k.path, in.tuning.DiskTimeout, func() { diskfs.AwaitWrite(k.path, k.id) }) })
 	}
 	wg.Wait()
+}
+
+// SkipHungSnapshots makes ListRestorableSnapshots omit the disks that do not respond, and returns an error that names
+// them. A restore must not use it.
+func SkipHungSnapshots(c config.Data) error {
+	roots := listBlockDirs(c)
+	errs := make([]error, len(roots))
+	var wg sync.WaitGroup
+	for i, root := range roots {
+		wg.Go(func() {
+			probeDir(root, listingTimeout, func() { diskSnapshot(root).size() })
+			if isHungDir(root) {
+				errs[i] = fmt.Errorf("the disk at %s does not respond, so a snapshot on it is not listed", root)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
 }
 
 // findDiskID returns the ID of the disk in a directory, or zero if it is absent, unreadable or hung.

@@ -37,6 +37,11 @@ func (st *Storage) startPackMaintenance() {
 					continue
 				}
 				disk, watchdog := fileDisk(member), st.disk.Watchdog(member.ID)
+				if disk.TakeLoss() {
+					st.log.Warn("a pack has been deleted or truncated; searching for missing blocks", "at", member.Name)
+					st.node.BlockRepair().SearchForMissing()
+				}
+
 				err := disk.MaintainWith(ctx, watchdog.Run)
 				if err != nil && last == nil && ctx.Err() == nil {
 					st.log.Warn("the space of removed blocks may not be freed", "err", err)
@@ -58,7 +63,7 @@ func (st *Storage) startPackMaintenance() {
 	}
 }
 
-// packWarnings reports the disks on which hard links keep removed blocks from being erased.
+// packWarnings reports the disks on which the space of removed blocks cannot be freed.
 func (st *Storage) packWarnings() (list health.Warnings) {
 	for _, m := range st.disk.MemberDisks() {
 		if m.Failed != nil {
@@ -68,6 +73,9 @@ func (st *Storage) packWarnings() (list health.Warnings) {
 		list.AddIf(size > 0, "packs-hard-linked", m.Name, "%s of deleted blocks on the disk at %s cannot be erased, "+
 			"because their pack files have other hard links: delete the copy that has those links, such as one made "+
 			"by cp -al", config.Size(size).FormatRounded(), m.Name)
+		cause := fileDisk(m).CompactionPause()
+		list.AddIf(cause != "" && !m.IsDraining(), "compaction-paused", m.Name, "deleting objects may free no space "+
+			"on the disk at %s, where compaction is paused because %s", m.Name, cause)
 	}
 	return list
 }

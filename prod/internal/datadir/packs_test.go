@@ -2,9 +2,13 @@ package datadir
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
 
 	"granary/core/store/block"
 	"granary/prod/internal/diskfs"
@@ -44,4 +48,23 @@ func TestPacksInRunningNode(t *testing.T) {
 	expect("with a link", true, 1)
 	mustSucceed(t, os.Remove(link))
 	expect("afterwards", false, 0)
+}
+
+// A write that finds its pack deleted makes the node notice the loss of blocks that nobody reads.
+func TestLostPackStartsSearch(t *testing.T) {
+	testtier.SkipSlow(t)
+	base := t.TempDir()
+	if !pack.IsSupported(base) {
+		t.Skip("the file system does not suit packs")
+	}
+	s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 100_000)}
+	s.run(func(ctx context.Context, d *testNode, c *minio.Client) {
+		s.put(ctx, d, c)
+		blocks, err := diskfs.LocateBlocks(d.dir.filePath(blocksName))
+		mustSucceed(t, err, os.Remove(blocks[0].Path), d.disk.Write(ctx, block.Hash{1}, []byte("other")))
+		for present := int64(len(blocks)); present > 0; {
+			present, err = d.node.Blocks().Local.Index.CountPresent()
+			mustSucceed(t, err, d.env.Sleep(ctx, 20*time.Millisecond))
+		}
+	})
 }

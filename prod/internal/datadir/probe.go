@@ -10,6 +10,7 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/lib/stall"
+	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/prod/internal/diskfs"
@@ -136,7 +137,9 @@ func (st *Storage) describeDisks(ctx context.Context, f *nodeinfo.Process) {
 	f.Disks = st.disk.diskStatuses(ctx)
 	for i, m := range st.disk.MemberDisks() {
 		if absence := st.disk.slots[i].checkPresence(ctx); absence != nil {
-			f.AddDiskFault(m.Name, nodeinfo.DiskAbsent, absence)
+			if !errors.Is(absence, node.ErrHungAtStart) { // DescribeDiskFaults reports a hang
+				f.AddDiskFault(m.Name, nodeinfo.DiskAbsent, absence)
+			}
 			if f.Disks != nil {
 				f.Disks[i] = nodeinfo.Disk{ID: m.ID, Path: m.Name, Share: m.Weight, Error: absence.Error()}
 			}

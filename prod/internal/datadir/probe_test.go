@@ -184,7 +184,10 @@ func TestDiskHangsAtStart(t *testing.T) {
 		_ = os.Rename(file, aside) // only DISK exists
 		mustSucceed(t, syscall.Mkfifo(file, 0o600))
 		s.run(func(ctx context.Context, d *testNode, c *minio.Client) {
-			awaitDiskWarning(ctx, t, d, path, "disk-failed")
+			awaitDiskWarning(ctx, t, d, path, "disk-hung")
+			if err := d.node.CheckServing(); !strings.Contains(fmt.Sprint(err), "no block disk responds") {
+				t.Errorf("readiness without the only disk: %v", err)
+			}
 			mustSucceed(t, os.Rename(file, aside+".pipe"), os.Rename(aside, file))
 			pipe, err := os.OpenFile(aside+".pipe", os.O_RDWR, 0)
 			mustSucceed(t, err, pipe.Close())

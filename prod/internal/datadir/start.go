@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"granary/core/node"
 	"granary/core/store/block/local"
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir/internal/formatfile"
@@ -125,7 +126,7 @@ func (in *Inspection) checkStart(mayBeLate bool) error {
 		if in.key == nil && in.opts.Config.Encryption.KeyFile != "" {
 			s.opts.Encryption = newDataKey() // like the one that the first start will create, it fits no existing disk
 		}
-		part := local.MemberDisk{Name: s.opts.Root, Failed: errHungAtStart}
+		part := local.MemberDisk{Name: s.opts.Root, Failed: node.ErrHungAtStart}
 		if !isHungDir(s.opts.Root) {
 			part.Failed = diskfs.Check(s.opts)
 		}

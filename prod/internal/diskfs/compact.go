@@ -3,6 +3,7 @@ package diskfs
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"granary/prod/internal/durable"
@@ -12,6 +13,7 @@ import (
 // caller limits the rate by pausing between calls. If there is no such pack, it makes no system call.
 func (d *Disk) Compact(ctx context.Context) error {
 	if !d.packs.NeedsCompaction() {
+		d.compaction.pause.Store("")
 		return nil
 	}
 	err := d.changePacksInSlot(ctx, func(dir durable.Dir) error {
@@ -36,16 +38,28 @@ func (d *Disk) hasRoomToCompact(size int64) bool {
 	switch {
 	case err != nil:
 	case size > space.Spare()+loan:
-		d.warnOfPausedCompaction("the disk is full; free 256 MiB on it")
+		d.warnOfPausedCompaction("the disk is full; free 256 MiB on it by removing other files, or enlarge it")
 	case !d.compaction.spend(d.env.Now(), space, d.written.Load(), size):
 		d.warnOfPausedCompaction("it frees no space; delete old snapshots or reflink copies of the file system")
 	default:
+		d.compaction.pause.Store("")
 		return true
 	}
 	return false
 }
 
+// CompactionPause returns the cause and the remedy if compaction is paused on a file system that needs it to free
+// space, and otherwise "". It needs no I/O.
+func (d *Disk) CompactionPause() string {
+	if d.suitsPacks {
+		return ""
+	}
+	cause, _ := d.compaction.pause.Load().(string)
+	return cause
+}
+
 func (d *Disk) warnOfPausedCompaction(cause string) {
+	d.compaction.pause.Store(cause)
 	if now := d.env.Now(); now >= d.compaction.nextWarning {
 		d.compaction.nextWarning = now + compactionPeriod
 		d.env.Warn("the compaction of packs is paused", "at", d.opts.Root, "cause", cause)
@@ -67,6 +81,8 @@ type compactionBudget struct {
 	moved int64 // bytes since that peak
 
 	periodEnd, nextWarning time.Duration
+
+	pause atomic.Value // a string; see CompactionPause
 }
 
 // spend reports whether size bytes may be moved, and if so counts them. written is the total of all other writes.

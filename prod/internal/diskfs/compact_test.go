@@ -40,6 +40,10 @@ func TestCompactionBorrowsFromReserve(t *testing.T) {
 		if got, err := d.Read(ctx, kept, nil); string(got) != "kept" || (statErr != nil) != c.wantMove {
 			t.Errorf("%+v: read %q, %v; the old pack: %v", c, got, err, statErr)
 		}
+		d.suitsPacks = false
+		if cause := d.CompactionPause(); (cause == "") != c.wantMove {
+			t.Errorf("%+v: the cause of the pause is %q", c, cause)
+		}
 		stop()
 	}
 }

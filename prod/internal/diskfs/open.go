@@ -238,6 +238,16 @@ func (d *Disk) acquireLockFile() error {
 	return nil
 }
 
+// IsInUse reports whether a process is known to have locked the disk at root. It creates no file.
+func IsInUse(root string) bool {
+	f, err := os.Open(filepath.Join(root, lockName))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK)
+}
+
 func lockFile(path string, access int) (*os.File, error) {
 	f, err := os.OpenFile(path, access|os.O_CREATE, 0o600)
 	if err != nil {

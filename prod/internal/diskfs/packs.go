@@ -292,3 +292,6 @@ func LocateBlocks(root string) (all []pack.Location, err error) {
 	records, err := pack.Locate(packDir(root))
 	return append(all, records...), err
 }
+
+// TakeLoss reports whether a pack has been found deleted or truncated since the last call. It needs no I/O.
+func (d *Disk) TakeLoss() bool { return d.packs.TakeLoss() }

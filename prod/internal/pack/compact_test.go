@@ -323,3 +323,25 @@ func TestPowerCutsInCompaction(t *testing.T) {
 		})
 	}
 }
+
+func TestLossIsReportedOnce(t *testing.T) {
+	truncate := func(path string) error { return os.Truncate(path, PageSize) }
+	keep := func(string) error { return nil }
+	for name, use := range map[string]func(*fixture){
+		"read":    func(f *fixture) { f.read(testHash(2)) },
+		"write":   func(f *fixture) { f.write(testHash(9), nil) },
+		"remove":  func(f *fixture) { f.must(f.Remove(byPath, testHash(2))) },
+		"compact": func(f *fixture) { f.compact() },
+	} {
+		for fault, apply := range map[string]func(string) error{"gone": os.Remove, "short": truncate, "whole": keep} {
+			f, _, path := newSparseFixture(t, Options{})
+			f.must(apply(path))
+			use(f)
+			first := f.TakeLoss()
+			f.read(testHash(1))
+			if again := f.TakeLoss(); first != (fault != "whole") || again {
+				t.Errorf("%s, %s pack: reported %t, then %t", name, fault, first, again)
+			}
+		}
+	}
+}

@@ -43,13 +43,19 @@ func statFile(f *os.File) (stat unix.Stat_t, err error) {
 // Errors: errAbsent.
 func (s *Store) openPack(dir durable.Dir, r record, flag int) (f recordFile, err error) {
 	f.page = r.page
-	f.File, err = dir.OpenFile(s.packOf(r).path, flag, 0)
+	p := s.packOf(r)
+	expected := s.expectedSize(p)
+	f.File, err = dir.OpenFile(p.path, flag, 0)
 	if errors.Is(err, fs.ErrNotExist) {
+		s.noteSize(p, 0, expected)
 		return f, errAbsent
 	} else if err != nil {
 		return f, hideSecret(err)
 	}
 	f.stat, err = statFile(f.File)
+	if err == nil {
+		s.noteSize(p, f.stat.Size, expected)
+	}
 	if err == nil && isCutOff(r, f.stat.Size) {
 		err = errAbsent
 	}
@@ -58,6 +64,27 @@ func (s *Store) openPack(dir durable.Dir, r record, flag int) (f recordFile, err
 	}
 	return f, err
 }
+
+func (s *Store) expectedSize(p *pack) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return p.size
+}
+
+// noteSize records a loss if a pack has shrunk. Because of appends, expected must have been read before actual.
+func (s *Store) noteSize(p *pack, actual, expected int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	lacking := max(0, expected-actual)
+	if lacking > p.lacking && p.liveBytes > 0 {
+		s.hasLoss.Store(true)
+	}
+	p.lacking = lacking
+}
+
+// TakeLoss reports whether a pack with live records has been found deleted or truncated since the last call. Each loss
+// is reported once, and OmitStored identifies its blocks. It needs no I/O.
+func (s *Store) TakeLoss() bool { return s.hasLoss.Swap(false) }
 
 func isCutOff(r record, fileSize int64) bool { return fileSize <= offsetOf(r.end()-1) }
 

@@ -52,6 +52,7 @@ type Store struct {
 	elevator elevator
 	keyLocks keyLocks
 	failure  atomic.Pointer[error] // set by the first failed sync
+	hasLoss  atomic.Bool           // see TakeLoss
 
 	// appendTurn is held while a record is copied to the page cache, and guards the next two fields. Unlike a mutex, it
 	// keeps the order of arrival, in which the blocks of an object will be read.
@@ -86,6 +87,7 @@ type pack struct {
 	syncs      durable.Coalescer
 
 	size    int64  // that the file should have
+	lacking int64  // bytes of size that the file lacked when it was last used
 	records int    // in the table
 	garbage int64  // bytes in torn and dead records
 	digest  uint64 // of the records in the table

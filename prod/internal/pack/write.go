@@ -141,7 +141,11 @@ func (s *Store) canAppend(dir durable.Dir) bool {
 	if p == nil {
 		return false
 	}
+	expected := s.expectedSize(p)
 	stat, err := dir.Stat(p.path)
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		s.noteSize(p, stat.Size, expected)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return err == nil && uint64(stat.Ino) == p.inode && stat.Nlink == 1 && stat.Size >= p.size &&

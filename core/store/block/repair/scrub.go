@@ -82,6 +82,7 @@ type scrubJob struct {
 	requested bool // a pass that verifies content is wanted before it is due
 
 	foundMissing atomic.Bool // a recorded block without a file has been found since the node started
+	searchAgain  atomic.Bool // see SearchForMissing
 
 	// progressStarted is set once the pass has been reported to the job. Only the worker accesses it.
 	progressStarted bool
@@ -158,6 +159,11 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	}
 	if err != nil {
 		return 0, err
+	}
+
+	// A search in progress ends first, so that a series of requests cannot keep it from the last shards.
+	if j.startup.done && j.searchAgain.Swap(false) {
+		j.startup = startupSearch{}
 	}
 
 	used, now := j.disksInUse(), j.env.Wall().UnixMilli()

@@ -23,6 +23,12 @@ type startupSearch struct {
 	done  bool
 }
 
+// SearchForMissing repeats the startup search, for a disk that has lost an unknown set of blocks. It does not block.
+func (s *Service) SearchForMissing() {
+	s.scrub.searchAgain.Store(true)
+	s.scrub.job.Wake()
+}
+
 // continueStartupSearch searches the next shard that has any records, and returns the pause that should follow.
 func (j *scrubJob) continueStartupSearch(ctx context.Context, isPassWaiting bool) (rest time.Duration, err error) {
 	next, err := j.local.Index.ListPresent(j.startup.after, 1)

@@ -1,6 +1,8 @@
 package repaircmd
 
 import (
+	"errors"
+
 	"granary/core/api/admin"
 	"granary/core/api/admin/repairapi"
 	"granary/prod/internal/cli/internal/app"
@@ -100,6 +102,7 @@ func (snapshotListCmd) Run(a *app.App) error {
 	}
 
 	folder := loaded.Config.Data.Dir
+	hungErr := datadir.SkipHungSnapshots(loaded.Config.Data)
 	list, err := datadir.ListRestorableSnapshots(loaded.Config.Data)
 	if err != nil {
 		return err
@@ -110,11 +113,12 @@ func (snapshotListCmd) Run(a *app.App) error {
 		lines[i] = snapshotJSON{s.Name, s.Bytes}
 	}
 
-	return a.PrintResult(lines, func() {
+	err = a.PrintResult(lines, func() {
 		t := a.NewTable("SNAPSHOT", "SIZE")
 		for _, s := range list {
 			t.AddRow(s.Name, config.Size(s.Bytes).FormatRounded())
 		}
 		t.Flush("no snapshots in " + folder)
 	})
+	return errors.Join(err, hungErr)
 }
