@@ -35,7 +35,7 @@ func checkEntry(v object.ExportedVersion) error {
 	}
 	_, err := model.VersionSortKey(v.Key, v.Version)
 	for _, former := range v.Former {
-		err = errors.Join(err, object.CheckKey(former.Key), checkDate(time.Unix(former.Modified, 0)))
+		err = errors.Join(err, object.CheckKey(former.Key), checkDate(time.Unix(former.Modified, 0).UTC()))
 	}
 	return errors.Join(err, object.CheckKey(v.Key), checkDate(v.Modified), checkDate(v.FirstWritten),
 		checkDate(v.Lock.RetainUntil()))
