@@ -128,16 +128,15 @@ func (s *Store) replicateBlockLists(ctx context.Context, b bucket.BucketID, k Ke
 		return err
 	}
 
-	lists := &Object{bucket: b, key: k, nearestLists: true}
 	err = rt.Each(ctx, s.env, "save block list", inFlightMax, len(attempts), func(ctx context.Context, i int) error {
 		a := attempts[i]
 		last := model.SegmentID{Owner: a.owner, Number: model.BlockCount(a.Size, a.blockSize) / s.rows.SegmentBlocks}
-		hashes, err := s.readBlockListSegment(ctx, lists, last)
+		row, err := s.readContentRow(ctx, b, k, model.ContentSortKey([]byte(k), last.Owner, last.Number), true)
 		if err != nil {
 			return err
 		}
 		ref := block.Ref{Owner: a.owner, Bucket: b, Key: string(k)}
-		return s.saveSegment(ctx, ref, last.Number, model.ContentRow{Hashes: hashes, Began: began})
+		return s.saveSegment(ctx, ref, last.Number, model.ContentRow{Hashes: row.Hashes, Began: began})
 	})
 	return asDefiniteFailure(err)
 }

@@ -70,7 +70,7 @@ func (s *Store) TransitionVersion(ctx context.Context, b *bucket.Bucket, k Key, 
 
 // markBlocksCoded marks all block references of a version as coded, one block list segment at a time.
 func (s *Store) markBlocksCoded(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
-	lists := &Object{bucket: b, key: k, nearestLists: true}
+	lists := &Object{s: s, bucket: b, key: k, version: v, nearestLists: true}
 	for _, p := range v.PartList() {
 		blocks := model.BlockCount(p.Size, v.BlockSizeOf(p))
 		for first := 0; first < blocks; first += s.rows.SegmentBlocks {
