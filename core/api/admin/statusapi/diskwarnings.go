@@ -1,7 +1,6 @@
 package statusapi
 
 import (
-	"context"
 	"strings"
 
 	"granary/core/api/admin/internal/members"
@@ -14,12 +13,15 @@ import (
 const hangRemedy = "check its cable, power supply or network mount, and the kernel log; the node uses it again as " +
 	"soon as it responds; if it does not, see docs/how-to/disks.md"
 
+// surveyFunc returns the reports of all nodes, which can take a round trip.
+type surveyFunc func() (health.ClusterSurvey, error)
+
 // peerDiskWarnings returns the warnings about the failed disks of another node.
-func (h *Handler) peerDiskWarnings(ctx context.Context, n membership.NodeStatus) (list health.Warnings) {
+func peerDiskWarnings(n membership.NodeStatus, getSurvey surveyFunc) (list health.Warnings) {
 	if n.Disks&membership.DisksFailed == 0 {
 		return nil
 	}
-	survey, _ := h.Health.Survey(ctx) // without it, only the node can be named
+	survey, _ := getSurvey() // without it, only the node can be named
 	var paths []string
 	for _, d := range survey.FailedDisks(n.ID) {
 		if d.IsHung {

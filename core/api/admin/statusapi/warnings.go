@@ -21,7 +21,8 @@ import (
 func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c membership.Status,
 	s *Status) (health.Warnings, error) {
 	local, err := h.localWarnings(f, c)
-	list := slices.Concat(local, h.rollbackWarnings(ctx, c), layoutWarnings(f, c), h.peerWarnings(ctx, c),
+	getSurvey := func() (health.ClusterSurvey, error) { return h.Health.Survey(ctx) }
+	list := slices.Concat(local, h.rollbackWarnings(ctx, c), layoutWarnings(f, c), h.peerWarnings(c, getSurvey),
 		DuplicateNameWarnings(s.Nodes), h.Delays.DelayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
 		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.conditionWarnings(), h.Alerts.Warnings())
 	if s.Space != nil {
@@ -124,7 +125,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 }
 
 // peerWarnings returns warnings about the panics and the full or failed disks that connected peers report.
-func (h *Handler) peerWarnings(ctx context.Context, c membership.Status) (list health.Warnings) {
+func (h *Handler) peerWarnings(c membership.Status, getSurvey surveyFunc) (list health.Warnings) {
 	for _, n := range c.Nodes {
 		if n.ID == h.Env.Self() || !n.Connected {
 			continue
@@ -136,7 +137,7 @@ func (h *Handler) peerWarnings(ctx context.Context, c membership.Status) (list h
 		}
 		reported.AddIf(n.Disks&membership.DisksFull != 0, "disk-full", "", "a disk of node %s is full, so the node "+
 			"rejects new data: %s", members.DisplayName(n), remedy)
-		reported = append(reported, h.peerDiskWarnings(ctx, n)...)
+		reported = append(reported, peerDiskWarnings(n, getSurvey)...)
 		reported.AddIf(n.Disks&membership.MetadataSlow != 0, "metadata-disk-slow", "", "the metadata disk of node %s "+
 			"cannot keep up with the writes: run granary status on that node for advice", members.DisplayName(n))
 		list = append(list, reported.ObservedBy(n.ID.String())...)

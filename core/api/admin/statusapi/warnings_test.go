@@ -12,6 +12,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/service/health"
 	"granary/sim/sched"
 )
 
@@ -66,12 +67,14 @@ func TestWarnings(t *testing.T) {
 	} {
 		f, c = healthyProcess, clusterOf(t, 2, "paris", "lyon")
 		change()
-		got := slices.Concat(processWarnings(f, c), layoutWarnings(f, c), h.peerWarnings(c))
+		got := slices.Concat(processWarnings(f, c), layoutWarnings(f, c), h.peerWarnings(c, noSurvey))
 		if !strings.Contains(got.String(), want) || want == "" && len(got) > 0 {
 			t.Errorf("got the warnings %q, want %q", got, want)
 		}
 	}
 }
+
+func noSurvey() (health.ClusterSurvey, error) { return health.ClusterSurvey{}, membership.ErrNoLayout }
 
 // Only a node that stores data, or is about to, makes the lack of encryption on the others a warning.
 func TestEncryptionWarningIgnoresFormerNodes(t *testing.T) {
