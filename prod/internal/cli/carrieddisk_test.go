@@ -16,6 +16,7 @@ import (
 func TestFillNodeFromCopiedDisk(t *testing.T) {
 	s := newSandbox(t)
 	s.startCluster()
+	s.run("granary key create owner")
 	s.run("mkdir files; seq 500000 > files/large; granary bucket create photos; granary import files photos")
 	s.run("granary verify")
 	s.stopNode("beta")

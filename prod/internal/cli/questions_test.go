@@ -119,6 +119,10 @@ func (s *simCluster) runStep(words []string) string {
 		s.Crash(m)
 		s.LoseBlocks(m)
 		s.BootIfDown(m)
+		for m.Node == nil {
+			s.must(s.Sched.Run(time.Millisecond))
+		}
+		return "" // the next step can still pause the repair
 	case "pauses":
 		m.Node.Jobs().Find(words[2]).Pause()
 	case "resumes":
