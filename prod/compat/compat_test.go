@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -178,10 +179,18 @@ func (c *cluster) checkContent(withLog bool) {
 	}
 }
 
+// versionDate matches a date in a version listing. Releases up to 0.3 listed only its whole seconds.
+var versionDate = regexp.MustCompile(`^(/ListVersionsResult/.*/LastModified=.*)\.\d{3}Z$`)
+
 func (c *cluster) checkProbes(probes []probe) {
 	for _, p := range probes {
 		r := c.send(p.request)
 		got := responseFields(c.t, r)
+		for _, field := range got {
+			if match := versionDate.FindStringSubmatch(field); match != nil {
+				got = append(got, match[1]+".000Z")
+			}
+		}
 		missing := slices.DeleteFunc(slices.Clone(p.Fields), func(f string) bool { return slices.Contains(got, f) })
 		if r.status != p.Status || len(missing) > 0 {
 			c.t.Errorf("%s: status %d, want %d; missing %q in %q", p.Line, r.status, p.Status, missing, got)
