@@ -59,6 +59,8 @@ func TestRecordHasEveryField(t *testing.T) {
 }
 
 // Whatever is restored can be backed up and restored again.
+//
+//fuzz:others
 func FuzzVersion(f *testing.F) {
 	f.Add(savedLine)
 	f.Fuzz(func(t *testing.T, line string) {
