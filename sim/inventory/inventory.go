@@ -27,6 +27,11 @@ type RowSummary struct {
 //
 // Cost: a full scan in a single transaction.
 func ForEachRow(rows *replica.Store, f func(RowSummary)) error {
+	return ForEachCanonicalRow(rows, func(part replica.Row) []byte { return part.Value }, f)
+}
+
+// ForEachCanonicalRow is like ForEachRow, but hashes the result of canonical in place of the value of each part.
+func ForEachCanonicalRow(rows *replica.Store, canonical func(part replica.Row) []byte, f func(RowSummary)) error {
 	return rows.KV().View(func(r kv.Reader) (failed error) {
 		r.Ascend([]byte{rowkey.First}, []byte{rowkey.First + 1}, func(k, stored []byte) bool {
 			s, at, err := rows.Registry().ParseKey(bytes.Clone(k))
@@ -34,7 +39,7 @@ func ForEachRow(rows *replica.Store, f func(RowSummary)) error {
 				return true
 			}
 			row := RowSummary{Prefix: rowkey.Prefix(k), Global: s.Global(), Key: string(k[rowkey.GroupLen-1:])}
-			if row.Sum, failed = hashRow(r, s, at, k, stored); failed == nil {
+			if row.Sum, failed = hashRow(r, s, at, k, stored, canonical); failed == nil {
 				row.Tombstone, failed = isTombstone(r, s, k, stored)
 			}
 			if failed == nil {
@@ -77,7 +82,8 @@ func isTombstone(r kv.Reader, s replica.Schema, key, stored []byte) (bool, error
 }
 
 // hashRow returns the hash of a row and its parts.
-func hashRow(r kv.Reader, s replica.Schema, at replica.Address, key, stored []byte) (uint64, error) {
+func hashRow(r kv.Reader, s replica.Schema, at replica.Address, key, stored []byte,
+	canonical func(replica.Row) []byte) (uint64, error) {
 	row, err := s.Unseal(stored)
 	if err != nil {
 		return 0, err
@@ -85,7 +91,7 @@ func hashRow(r kv.Reader, s replica.Schema, at replica.Address, key, stored []by
 	of := replica.NewReader(r, at.PK)
 	all := merkle.DigestOfRow(key, row, false)
 	_, err = s.Parts(of, at, row, func(part replica.Row) {
-		all = all.Add(merkle.DigestOfRow(of.KeyOf(part.Table, part.Sort), part.Value, false))
+		all = all.Add(merkle.DigestOfRow(of.KeyOf(part.Table, part.Sort), canonical(part), false))
 	})
 	return all.Sum[0], err
 }

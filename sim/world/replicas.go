@@ -7,8 +7,10 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/check"
@@ -53,13 +55,28 @@ func (m *Machine) FlaggedRows() (n int) {
 	return n
 }
 
+// canonicalPart returns the value of a part without ContentRow.Began. That field only tells a replica when a segment
+// that it is about to store may become garbage. Joins ignore it, so each replica keeps the one that it received first.
+func canonicalPart(part replica.Row) []byte {
+	var row model.ContentRow
+	if part.Table != replica.Content || codec.Unmarshal(part.Value, &row) != nil || row.Began == 0 {
+		return part.Value
+	}
+	row.Began = 0
+	value, err := codec.Marshal(row)
+	if err != nil {
+		return part.Value
+	}
+	return value
+}
+
 func (m *Machine) snapshotReplicas() ([]check.ReplicaSnapshot, error) {
 	if err := m.Node.Tables().Store.CheckDigests(); err != nil {
 		return nil, err
 	}
 	full := check.ReplicaSnapshot{Partition: "of all nodes", Node: m.Name, Rows: map[string]uint64{}}
 	rows := map[layout.Prefix]map[string]uint64{}
-	err := inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.RowSummary) {
+	err := inventory.ForEachCanonicalRow(m.Node.Tables().Store, canonicalPart, func(s inventory.RowSummary) {
 		if s.Global {
 			full.Rows[s.Key] = s.Sum
 			return
