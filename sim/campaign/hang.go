@@ -22,7 +22,7 @@ const (
 	hangStream = 94
 )
 
-var hangRareStates = []string{"disk: a call hung", "a commit hung", "a hung disk returned",
+var hangRareStates = []string{"disk: a call hung", "a commit hung", "a hung disk returned", "waited for a block buffer",
 	"requests succeeded despite a hung block disk", "requests succeeded despite a hung metadata disk"}
 
 // drawHangs fills in a plan whose disks hang, both briefly and for longer than the nodes wait, among other faults. A

@@ -72,7 +72,6 @@ var RareStates = []string{
 	"rpc: a call moves to a new connection",
 	"stored block found damaged before a write",
 	"surplus rows dropped",
-	"waited for a block buffer",
 	"write planned again with a newer layout",
 	"write retried with a higher stamp",
 }
