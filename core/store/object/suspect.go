@@ -122,7 +122,11 @@ func (s *Store) isBlockLostUnnoticed(ctx context.Context, h block.Hash, v model.
 		return false, err
 	}
 	if slices.ContainsFunc(refs, func(r block.Ref) bool { return slices.Contains(owners, r.Owner) }) {
-		return false, s.blocks.Local.Reconcile(ctx, h) // the scrub would queue it too, but may be paused
+		// The scrub would queue it too, but may be paused. A node with an intact fragment has nothing to queue,
+		// even if too few of the others are left.
+		if err := s.blocks.Local.Reconcile(ctx, h); err != nil || !s.blocks.Local.HasIntactFile(ctx, h) {
+			return false, err
+		}
 	}
 
 	buf, err := s.blocks.Get(ctx, h, block.SizeMax)
