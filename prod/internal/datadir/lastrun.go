@@ -148,9 +148,6 @@ func (st *Storage) watchStoreLoop(ctx context.Context) error {
 func (st *Storage) watchStore() error {
 	st.watchMu.Lock()
 	defer st.watchMu.Unlock()
-	if err := st.dir.checkPresence(); err != nil {
-		return err
-	}
 
 	// The setting may be wrong, so it replaces the recorded directory only once the disk has been found there.
 	if c := st.opts.Config.Data; len(c.Disks) == 0 && st.disk.MemberDisks()[0].Failed == nil {
@@ -158,6 +155,11 @@ func (st *Storage) watchStore() error {
 	}
 	now, summary, err := st.recorder.readState()
 	if err != nil {
+		return err
+	}
+
+	// Reading the store can take long, and a file on a bare mount point would hide that the directory is unmounted.
+	if err := st.dir.checkPresence(); err != nil {
 		return err
 	}
 	return errors.Join(st.updateHold(summary), st.recorder.saveIfChanged(now))
