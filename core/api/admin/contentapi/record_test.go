@@ -35,7 +35,7 @@ func TestRecordHasEveryField(t *testing.T) {
 
 	// Only these fields of the store's form may remain zero. They repeat other fields, or belong to one cluster.
 	const leftOut = " Checksum ChecksumType Class ID Latest Written Amendment Original Former.Name Parts.Owner " +
-		"Parts.BlockSize Lock.ComplianceEnd "
+		"Parts.BlockSize Lock.ComplianceEnd Lost "
 	v, _, _ := DecodeLine(strings.NewReader(savedLine))
 	v.Marker = true
 	stored, _ := v.parse() // no valid version has all fields
