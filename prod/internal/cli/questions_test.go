@@ -116,13 +116,14 @@ func (s *simCluster) runStep(words []string) string {
 	case "starts":
 		s.BootIfDown(m)
 	case "loses-its-disk":
-		s.Crash(m)
-		s.LoseBlocks(m)
-		s.BootIfDown(m)
-		for m.Node == nil {
-			s.must(s.Sched.Run(time.Millisecond))
-		}
-		return "" // the next step can still pause the repair
+		// The node is not restarted, because it would then find and repair the missing blocks.
+		m.Env.Go("lose blocks", func() {
+			for _, h := range m.Disk.Files() {
+				if err := m.Node.Health().Disk.Remove(m.Env.Background(), h); err != nil {
+					s.t.Error(err)
+				}
+			}
+		})
 	case "pauses":
 		m.Node.Jobs().Find(words[2]).Pause()
 	case "resumes":
