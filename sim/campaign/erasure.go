@@ -53,8 +53,8 @@ type CodeChange struct {
 func (e *Erasure) isEnabled() bool { return e.Code != "" }
 
 // erasureRareStates lists the rare states that the fixed seeds of the erasure topic must reach.
-// It omits "a fragment came from a former replica" and "a migration waited for a destroyed node", which too few seeds
-// reach. Directed tests cover them.
+// It omits "a fragment came from a former replica", "a migration waited for a destroyed node" and "a fragment did not
+// replace an intact file", which too few seeds reach. Directed tests cover them.
 var erasureRareStates = []string{
 	"a code was changed under faults",
 	"a block was decoded from fragments",
@@ -62,7 +62,6 @@ var erasureRareStates = []string{
 	"a block's file was not what its record said",
 	"a copy was trimmed to a fragment",
 	"a destroyed node's fragments were rebuilt on its replacement",
-	"a fragment did not replace an intact file",
 	"a fragment moved to the new holder of its position",
 	"a fragment was rebuilt",
 	"a layout change misplaced a fragment",
