@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -17,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/core/s3/lifecycle"
+	"granary/core/store/bucket"
 	"granary/prod/internal/backup/contents"
 	"granary/sim/model"
 	"granary/sim/model/checker"
@@ -90,13 +92,30 @@ func checkRoundTrip(t *testing.T, from, to *cluster) (saved []backup) {
 	return saved
 }
 
+// restrictBucket sets a quota and, with object lock, a default retention, both of which an exact restore must ignore.
+// The admin API refuses such changes during a restore.
+func (c *cluster) restrictBucket(name string) {
+	m := c.Machines[0]
+	err := errors.New("the settings were not changed in time")
+	m.Env.Go("restrict bucket", func() {
+		ctx, buckets := m.Env.Background(), m.Node.Buckets()
+		b, failed := buckets.ByName(ctx, name)
+		if failed == nil && b.ObjectLock != nil {
+			failed = buckets.SetObjectLock(ctx, b, bucket.ObjectLock{Mode: bucket.Compliance, Days: 9})
+		}
+		if failed == nil {
+			_, failed = buckets.SetQuota(ctx, b, func(q *bucket.Quota) { q.Bytes = 1 })
+		}
+		err = failed
+	})
+	c.must(c.Sched.Run(5 * time.Second))
+	c.must(err)
+}
+
 // copyBucket saves and restores a bucket. The restore starts over once.
 func copyBucket(from, to *cluster, name string) backup {
 	saved := from.save(from.faultyBucket(name))
-	if from.try(driver.S3, "GET /"+name+"?object-lock", "").Status == http.StatusOK {
-		to.send(driver.Admin, "PUT /v1/buckets/"+name+"/object-lock", `{"mode":"COMPLIANCE","days":9,"confirm":true}`)
-	}
-	to.send(driver.Admin, "PUT /v1/buckets/"+name+"/quota", `{"quota_bytes":1}`)
+	to.restrictBucket(name)
 	to.must(to.Sched.Run(checker.SettingsDelay))
 
 	to.restoreExactly(to.faultyBucket(name), backup{Versions: saved.Versions[len(saved.Versions)/2:]})
