@@ -92,7 +92,7 @@ func (r *Restore) SelectBuckets(s Selector) []*BucketReport {
 	})
 }
 
-// Contains reports whether the run has what s selects. Noncurrent versions count only if withVersions is set.
+// Contains reports whether the run has a match for s. Noncurrent versions count only if withVersions is set.
 func (r *Restore) Contains(ctx context.Context, s Selector, withVersions bool) (bool, error) {
 	if s.Bucket == "" || r.SelectsMail(s) {
 		return true, nil

@@ -105,5 +105,5 @@ func isCached(f *os.File, offset, length int64) bool {
 	return errno == 0 && !slices.ContainsFunc(resident, func(flags byte) bool { return flags&1 == 0 })
 }
 
-// errFileSystemCorrupt is what ext4 and XFS return for a damaged inode.
+// errFileSystemCorrupt is the error of ext4 and XFS for a damaged inode.
 const errFileSystemCorrupt = unix.EUCLEAN
