@@ -426,6 +426,9 @@ func (d *Disk) OmitStored(ctx context.Context, shard byte, hashes []block.Hash) 
 	}
 	defer func() { <-d.reads }()
 	rest := d.packs.OmitStored(byPath, shard, hashes)
+	if len(rest) == 0 {
+		return nil, nil // reading the directory would take a hard disk's head away from the packs
+	}
 	files, err := d.listFiles(shard)
 	return local.OmitListed(rest, files), err
 }

@@ -285,3 +285,25 @@ func TestPowerCutsInUpgradeToPacks(t *testing.T) {
 	stop()
 	r.Verify()
 }
+
+// The search after a start runs beside the clients, and each directory that it reads costs them two seeks.
+func TestSearchReadsDirectoryOnlyIfPacksLackBlock(t *testing.T) {
+	m := newMachine(t)
+	m.opts.NoSync = true
+	m.usePacks(true)
+	_, d, stop := m.open()
+	defer stop()
+	ctx, stored, missing := t.Context(), block.Hash{1, 1}, block.Hash{1, 2}
+	mustSucceed(t, d.Write(ctx, stored, []byte("record")))
+
+	// A link to itself makes every read of the directory fail.
+	dir := d.blockDir(stored)
+	mustSucceed(t, os.Remove(dir), os.Symlink(dir, dir))
+	if rest, err := d.OmitStored(ctx, 1, []block.Hash{stored}); len(rest) > 0 || err != nil {
+		t.Errorf("the search for a stored block returned %v, %v", rest, err)
+	}
+	rest, err := d.OmitStored(ctx, 1, []block.Hash{stored, missing})
+	if !slices.Equal(rest, []block.Hash{missing}) || err == nil {
+		t.Errorf("the search for a missing block returned %v, %v; want that block and an error", rest, err)
+	}
+}
