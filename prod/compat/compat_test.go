@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/emersion/go-imap/v2"
+
 	"granary/core/api/admin/peopleapi"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
@@ -26,6 +28,9 @@ func TestFixtures(t *testing.T) {
 	check(t, err)
 	for _, archive := range archives {
 		fixture := strings.TrimSuffix(archive, archiveSuffix)
+		if filepath.Base(fixture) == backupFixture {
+			continue
+		}
 		name := strings.TrimPrefix(fixture, "testdata/")
 		t.Run(name+"/serve", func(t *testing.T) {
 			t.Parallel()
@@ -95,8 +100,8 @@ func createLog(t *testing.T) *os.File {
 	return f
 }
 
-// startNodes runs all nodes in this process, and waits until they serve requests.
-func (c *cluster) startNodes() (nodes []*daemon.Daemon) {
+// startDaemons runs all nodes in this process.
+func (c *cluster) startDaemons() (nodes []*daemon.Daemon) {
 	listeners := map[string]string{}
 	for i, n := range c.Nodes {
 		listeners[n.PeerAddr] = c.addrs[i]["peers"]
@@ -111,6 +116,12 @@ func (c *cluster) startNodes() (nodes []*daemon.Daemon) {
 		c.t.Cleanup(func() { c.stopNodes(d) })
 		nodes = append(nodes, d)
 	}
+	return nodes
+}
+
+// startNodes runs the nodes of an existing cluster, and waits until they serve requests.
+func (c *cluster) startNodes() []*daemon.Daemon {
+	nodes := c.startDaemons()
 	for i := range c.Nodes {
 		c.await(func() error { // fails if midnight passes
 			_, err := c.tryCommand(i, "clock confirm "+time.Now().UTC().Format(time.DateOnly), "")
@@ -249,7 +260,18 @@ func (c *cluster) checkWrites() {
 		if lost || len(got) != len(c.Mail)+1 {
 			c.t.Errorf("mail after a delivery: got %q, want one more than %q", got, c.Mail)
 		}
+		c.checkMailCopy()
 	}
+}
+
+// checkMailCopy copies a message from the inbox, which reads the account's purge marks.
+func (c *cluster) checkMailCopy() {
+	client := c.loginToMail()
+	defer client.Close()
+	_, err := client.Select("INBOX", nil).Wait()
+	check(c.t, err)
+	_, err = client.Copy(imap.SeqSetNum(1), "Projects").Wait()
+	check(c.t, err)
 }
 
 // causalityHeader returns the header with which a write replaces all current values of a K2V item.

@@ -137,10 +137,13 @@ func (g *generator) addProbeWith(q request, fields ...string) {
 	g.Probes = append(g.Probes, p)
 }
 
-func (g *generator) writeBuckets() {
+func (g *generator) importMainKey() {
 	g.Secrets[mainKeyID] = derivePassword("access key")
 	g.runCommand(0, "key import "+mainKeyID+" --name main --create-buckets --enable-object-lock --set-dates",
 		g.Secrets[mainKeyID])
+}
+
+func (g *generator) writeBuckets() {
 	for _, bucket := range []string{"objects", "versions", "locked", "settings", "items", logBucket, "deleted"} {
 		g.sendOK(request{Line: "PUT /" + bucket})
 	}
@@ -155,7 +158,6 @@ func (g *generator) writeContent() {
 	g.writeSettings()
 	g.writeItems()
 	if g.isPlain() { // each login costs a slow hash
-		g.writeMail()
 		g.writeAccount()
 		g.writeTrash()
 		g.writeTrashAllowance()
@@ -214,6 +216,7 @@ func (g *generator) writeObjects() {
 	g.runCommands("bucket lifecycle objects --abort-uploads " + lifetime) // the default is a week
 	g.Uploads = []uploadEntry{g.uploadParts("objects/open", nil, "an open part"),
 		g.uploadParts("objects/sse-c-open", ssecHeader(), "an open secret")}
+	g.writeCopiedParts("objects/inline", "hello")
 }
 
 func (g *generator) writeVersions() {
@@ -285,6 +288,7 @@ func (g *generator) writeIdentities() {
 		g.addProbe(403, request{KeyID: id, Line: "DELETE /objects/inline"})
 	}
 	g.writeBoundGrant("anna", member)
+	g.writeBoundPolicy("anna", member)
 	for _, id := range []string{disabled, revoked, anonymous} {
 		g.addProbe(403, request{KeyID: id, Line: "GET /objects/inline"})
 	}
@@ -327,6 +331,7 @@ func (g *generator) writeItems() {
 func (g *generator) writeMail() {
 	g.runCommand(0, "mail user add "+mailAddress+" --quota 1G", derivePassword("mail"))
 	g.runCommands("mail user alias " + mailAddress + " info@example.org")
+	g.writePurgedMail()
 	for _, subject := range []string{"flagged", "moved", "unread"} {
 		g.deliverMail(mailAddress, subject, textContent(subject, 200))
 	}

@@ -54,11 +54,13 @@ type generator struct {
 	coded     bool
 	encrypted bool
 	processes []*exec.Cmd
+	// backupRoot holds the files of the backup fixture.
+	backupRoot string
 }
 
 func (g *generator) isPlain() bool { return !g.coded && !g.encrypted }
 
-func (g *generator) writeFixture(t *testing.T, fixture string) {
+func (g *generator) startEmptyNodes(t *testing.T) {
 	nodes := []nodeEntry{{Dir: "node"}}
 	if g.coded {
 		nodes = []nodeEntry{{Dir: "a"}, {Dir: "b"}, {Dir: "c"}}
@@ -67,19 +69,35 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 	check(t, err)
 	g.cluster = newCluster(t, manifest{Nodes: nodes,
 		Program: strings.TrimSpace(string(version)), Secrets: map[string]string{}})
-	defer g.stopProcesses(syscall.SIGKILL)
 	for i := range nodes {
 		g.Nodes[i].PeerAddr = g.addrs[i]["peers"]
 		g.prepareDataDir(i)
 	}
 	g.startProcesses()
-	g.formCluster()
+}
+
+func (g *generator) writeFixture(t *testing.T, fixture string) {
+	defer g.stopProcesses(syscall.SIGKILL)
+	g.startEmptyNodes(t)
+	var restored []objectEntry
+	if g.encrypted {
+		restored = g.restoreFormerCluster()
+	} else {
+		g.formCluster()
+	}
+	g.importMainKey()
 	g.writeBuckets()
 	if g.isPlain() {
 		g.writePackWithHole()
+		g.writeMail() // nothing is purged during the hold
 		g.startRecoveryHold()
 	}
 	g.writeContent()
+	g.Objects = append(g.Objects, restored...) // the first object must be that of the share link
+	if g.isPlain() {
+		g.startBackup()
+		g.writeFailedBackup()
+	}
 
 	// A clean stop moves the log into the bbolt file and the value files.
 	g.stopProcesses(syscall.SIGTERM)
@@ -92,14 +110,20 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 	g.SnapshotOnDisk = g.encrypted
 	g.writeAfterSnapshot()
 	g.LogProbes = g.probeLogBucket()
+	if g.isPlain() {
+		g.finishBackup(filepath.Join(filepath.Dir(fixture), backupFixture))
+	}
 	g.runCommand(0, "verify --full --wait", "")
 	g.stopProcesses(syscall.SIGKILL)
 	g.checkCoverage()
+	saveFixture(t, fixture, g.manifest, g.root)
+}
 
-	text, err := json.MarshalIndent(g.manifest, "", "\t")
+func saveFixture(t *testing.T, fixture string, m manifest, root string) {
+	text, err := json.MarshalIndent(m, "", "\t")
 	check(t, err)
 	writeFile(t, fixture+manifestSuffix, append(text, '\n'))
-	writeFile(t, fixture+archiveSuffix, packArchive(t, g.root))
+	writeFile(t, fixture+archiveSuffix, packArchive(t, root))
 }
 
 // prepareDataDir writes a node's configuration, and the keys that it would otherwise choose at random.

@@ -79,18 +79,27 @@ func (g *generator) probeTrashAllowance() {
 	g.addProbe(403, request{Line: "PUT /operators/copy", Header: []string{"X-Amz-Copy-Source: operators/file"}})
 }
 
-// writeDatedDeletion leaves the deletion of a version with an explicit date in the backlog of bucket replication.
-func (g *generator) writeDatedDeletion() {
-	// The destination is a second bucket, whose endpoint can be reached only while the node is its own proxy.
-	g.restartProcesses("HTTP_PROXY=" + g.addrs[0]["s3"])
-	for _, bucket := range []string{"source", "replica"} {
+func (g *generator) createReplicaPair(source, destination string) {
+	for _, bucket := range []string{source, destination} {
 		g.sendOK(request{Line: "PUT /" + bucket})
 		g.runCommands("bucket versioning " + bucket + " --enable")
 	}
+}
+
+// startReplication replicates a bucket to another one, whose endpoint can be reached only until the next restart,
+// while the node is its own proxy.
+func (g *generator) startReplication(source, destination string) {
+	g.restartProcesses("HTTP_PROXY=" + g.addrs[0]["s3"])
+	g.runCommand(0, fmt.Sprintf("bucket replicate %s http://replica.invalid --bucket %s --deletions --key %s",
+		source, destination, mainKeyID), g.Secrets[mainKeyID])
+}
+
+// writeDatedDeletion leaves the deletion of a version with an explicit date in the backlog of bucket replication.
+func (g *generator) writeDatedDeletion() {
+	g.createReplicaPair("source", "replica")
 	version := g.sendOK(request{Line: "PUT /source/imported", Body: "imported",
 		Header: []string{"X-Granary-Last-Modified: Wed, 01 Jan 2020 00:00:00 GMT"}}).header.Get("X-Amz-Version-Id")
-	g.runCommand(0, "bucket replicate source http://replica.invalid --bucket replica --deletions --key "+mainKeyID,
-		g.Secrets[mainKeyID])
+	g.startReplication("source", "replica")
 	status := request{API: "admin", Line: "GET /v1/buckets/source/replication"}
 	g.await(func() error {
 		fields := responseFields(g.t, g.sendOK(status))

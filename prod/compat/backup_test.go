@@ -1,0 +1,113 @@
+package compat
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"granary/prod/internal/backup"
+	"granary/sim/testtier"
+)
+
+// Existing fixtures depend on these names.
+const (
+	backupFixture = "backup"
+	repositoryDir = "repository"
+)
+
+func backupPassphrase() string { return derivePassword("backup") }
+
+// TestBackups creates a cluster from the backup of every release that has one, and then continues that backup.
+func TestBackups(t *testing.T) {
+	testtier.SkipSlow(t)
+	archives, err := filepath.Glob("testdata/*/" + backupFixture + archiveSuffix)
+	check(t, err)
+	for _, archive := range archives {
+		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
+			t.Parallel()
+			c := openFixture(t, strings.TrimSuffix(archive, archiveSuffix))
+			repository := filepath.Join(c.root, repositoryDir)
+			c.startDaemons()
+			c.restoreBackup(repository)
+			c.manifest = c.mapVersionIDs(c.manifest)
+			c.checkRestoredContent()
+
+			c.runCommand(0, "node confirm-recovery", "")
+			c.runCommand(0, "backup create "+repository, backupPassphrase())
+			c.runCommand(0, "backup check "+repository, backupPassphrase())
+		})
+	}
+}
+
+// checkRestoredContent is checkContent, except that it ignores the UIDVALIDITY of mailboxes, which a restore raises.
+func (c *cluster) checkRestoredContent() {
+	validity := regexp.MustCompile(` \d+/`)
+	format := func(mail []string) string { return validity.ReplaceAllString(strings.Join(mail, "\n"), " ") }
+	if got, want := format(c.listMail()), format(c.Mail); got != want {
+		c.t.Errorf("mail: got %q, want %q", got, want)
+	}
+	c.Mail = nil
+	c.checkContent(true)
+}
+
+// restoreBackup creates a cluster on a single empty node from the last run in a repository.
+func (c *cluster) restoreBackup(repository string) {
+	c.runCommand(0, "init --yes --from "+repository, backupPassphrase())
+	c.awaitReady()
+}
+
+// mapVersionIDs returns the manifest of a backup with the version IDs that restoreBackup has assigned.
+func (c *cluster) mapVersionIDs(m manifest) (mapped manifest) {
+	text, err := json.Marshal(m)
+	check(c.t, err)
+	for line := range bytes.Lines(readFile(c.t, filepath.Join(c.dataDir(0), "restored-version-ids.jsonl"))) {
+		var id backup.VersionMapping
+		check(c.t, json.Unmarshal(line, &id))
+		text = bytes.ReplaceAll(text, []byte(id.Old), []byte(id.New))
+	}
+	check(c.t, json.Unmarshal(text, &mapped))
+	return mapped
+}
+
+// createBackup leaves out the large objects, because a backup does not compress content.
+const createBackup = "backup create --exclude-sse-c --exclude objects/compressible --exclude objects/multipart "
+
+// startBackup writes the first run of the backup fixture.
+func (g *generator) startBackup() {
+	g.backupRoot = g.t.TempDir()
+	g.runCommand(0, createBackup+filepath.Join(g.backupRoot, repositoryDir)+" --new", backupPassphrase())
+}
+
+var (
+	// unsavedRequest matches the requests for data that the backup leaves out.
+	unsavedRequest = regexp.MustCompile(`sse-c|\?upload|/objects(\?list-type|/compressible|/multipart)`)
+	// unsavedField matches the fields that a restore changes: causality tokens, the IDs of buckets and of removed
+	// versions, and the order of the values of the first K2V item, which has a conflict.
+	unsavedField = regexp.MustCompile(`/ct=|^/id=|/FormerVersionId=|^/0/items/0/v/\d`)
+)
+
+// finishBackup adds an incremental run, and saves the repository with the configuration of a node to restore it on.
+func (g *generator) finishBackup(fixture string) {
+	repository := filepath.Join(g.backupRoot, repositoryDir)
+	g.runCommand(0, createBackup+repository, backupPassphrase())
+	check(g.t, os.Remove(filepath.Join(repository, "granary.reserve.f"))) // over 1 MiB of padding
+	writeFile(g.t, filepath.Join(g.backupRoot, filepath.Base(g.configFile(0))), readFile(g.t, g.configFile(0)))
+
+	m := g.manifest
+	m.Uploads, m.Warnings, m.Snapshot, m.SnapshotProbes, m.Probes = nil, nil, "", nil, nil
+	m.Objects = slices.DeleteFunc(slices.Clone(m.Objects),
+		func(o objectEntry) bool { return unsavedRequest.MatchString(o.readRequest("GET").Line) })
+	for _, p := range g.Probes {
+		if !unsavedRequest.MatchString(p.Line) {
+			p.Fields = slices.DeleteFunc(slices.Clone(p.Fields), unsavedField.MatchString)
+			m.Probes = append(m.Probes, p)
+		}
+	}
+	saveFixture(g.t, fixture, m, g.backupRoot)
+	g.LogProbes = append(g.LogProbes, g.newProbe(200, request{API: "admin", Line: "GET /v1/backup/runs"}))
+}
