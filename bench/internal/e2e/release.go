@@ -33,8 +33,9 @@ const schemaFile = "sim/tools/internal/lint/schema/schema.txt"
 type release struct{ version, commit string }
 
 // releasesToUpgradeFrom returns the oldest release, and also the newest one that lacks formats of this build.
-// This build can write nothing that a later release would refuse, so those are not worth building.
-func releasesToUpgradeFrom(ctx context.Context) ([]release, error) {
+// This build can write nothing that a later release would refuse, so those are not worth building. With
+// includeAll, it returns every release.
+func releasesToUpgradeFrom(ctx context.Context, includeAll bool) ([]release, error) {
 	text, err := os.ReadFile(releasesFile)
 	if err != nil {
 		return nil, err
@@ -51,6 +52,9 @@ func releasesToUpgradeFrom(ctx context.Context) ([]release, error) {
 	}
 	if len(all) == 0 {
 		return nil, fmt.Errorf("%s lists no release", releasesFile)
+	}
+	if includeAll {
+		return all, nil
 	}
 
 	oldest := all[0]

@@ -27,7 +27,7 @@ func runUpgradeScenario(ctx context.Context, s *testEnv) {
 		if err != nil {
 			return fmt.Errorf("%w: run make next-level", err)
 		}
-		releases, err = releasesToUpgradeFrom(ctx)
+		releases, err = releasesToUpgradeFrom(ctx, s.allReleases)
 		return err
 	}) {
 		return
