@@ -345,7 +345,8 @@ func TestBackupLog(t *testing.T) {
 		wait               time.Duration
 		want               string // kinds of warnings
 	}{
-		{started, "/disk", 0, ""}, {failed, "/disk", 0, ""}, {failed, "/typo", 0, ""}, {completed, "/disk", 0, ""},
+		{failed, "/typo", 0, ""}, {started, "/disk", 0, ""}, {failed, "/disk", 0, "backup-failed"},
+		{completed, "/disk", 0, ""},
 		{failed, "/disk", 0, "backup-failed"}, {started, "/disk", 0, "backup-failed"}, {completed, "/disk", 0, ""},
 		{started, "/disk", 40 * time.Minute, ""}, {started, "/disk", 40 * time.Minute, ""},
 		{started, "/disk", 61 * time.Minute, "backup-failed"},

@@ -78,10 +78,10 @@ func (h *Handler) summarizeBackups() *BackupSummary {
 	return s
 }
 
-// backupWarnings reports failed and overdue backups, once any backup has been completed.
+// backupWarnings reports failed and overdue backups.
 func (h *Handler) backupWarnings() (list health.Warnings) {
 	all, err := h.Backups.Destinations()
-	if err != nil || !h.Backups.ExpectsBackups(all) {
+	if err != nil {
 		return nil // damaged metadata has its own warning
 	}
 	for _, d := range all {

@@ -92,8 +92,8 @@ func (l *Log) RecordHeartbeat(ctx context.Context, name string) error {
 	return l.writeFile(ctx, attemptPrefix+name, raw)
 }
 
-// ExpectsBackups reports whether the cluster, or one that it has replaced, has completed a backup to any destination.
-func (l *Log) ExpectsBackups(all []Destination) bool {
+// expectsBackups reports whether the cluster, or one that it has replaced, has completed a backup to any destination.
+func (l *Log) expectsBackups(all []Destination) bool {
 	return l.Cluster.Origin().Confirmed || slices.ContainsFunc(all, func(d Destination) bool { return len(d.Runs) > 0 })
 }
 
@@ -102,7 +102,7 @@ func (l *Log) ExpectsBackups(all []Destination) bool {
 func (l *Log) RecordFailure(ctx context.Context, name, reason string) error {
 	all, err := l.Destinations()
 	isKnown := slices.ContainsFunc(all, func(d Destination) bool { return d.Name == name })
-	if err != nil || !isKnown && !l.ExpectsBackups(all) {
+	if err != nil || !isKnown && !l.expectsBackups(all) {
 		return err
 	}
 	raw, err := codec.Marshal(attempt{Failure: reason})
