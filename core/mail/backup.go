@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -35,7 +36,7 @@ type TransferResult struct {
 	// aliases, or the removal of old snapshots.
 	Problems []string
 	// Notes describes what a restore did and did not do for a user whose account exists, and names the messages
-	// that a backup found incomplete because they were still being stored.
+	// that a backup found incomplete because their delivery was running or had failed.
 	Notes []string
 	// AddressRestored reports that a restore has added the user's address to the directory.
 	AddressRestored bool
@@ -176,10 +177,7 @@ func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.
 	if err != nil {
 		return err
 	}
-	if err := b.copyMailboxes(ctx, f, partitions, r); err != nil {
-		return err
-	}
-	if err := b.copyMessages(ctx, archive, f, r); err != nil {
+	if err := b.copyMail(ctx, archive, f, partitions, r); err != nil {
 		return err
 	}
 
@@ -213,6 +211,32 @@ func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.
 	}
 	r.Address, r.Snapshot = p.Address, at
 	return nil
+}
+
+// copyMail adds the mailboxes and their messages to the empty snapshot f. It starts again if a purge has begun
+// meanwhile, which may have deleted messages that the copied mailboxes contain.
+func (b *bucketClient) copyMail(ctx context.Context, archive Archive, f *archiveFile, partitions []string,
+	r *TransferResult) error {
+	for range transferAttempts {
+		before, err := b.readBatch(ctx, itemSearch(accountPartition, purgedKey))
+		if err != nil {
+			return err
+		}
+		if err := b.copyMailboxes(ctx, f, partitions, r); err != nil {
+			return err
+		}
+		if err := b.copyMessages(ctx, archive, f, r); err != nil {
+			return err
+		}
+		after, err := b.readBatch(ctx, itemSearch(accountPartition, purgedKey))
+		if err != nil || bytes.Equal(firstLiveValue(before[0]...), firstLiveValue(after[0]...)) {
+			return err
+		}
+
+		// Pruning finds the archive's messages only through the snapshots that list them.
+		*f, r.Problems, r.Notes = archiveFile{messages: f.messages}, nil, nil
+	}
+	return errors.New("mail was purged repeatedly during the backup: run it again")
 }
 
 // isCopiedSeparately reports whether a backup handles a partition of a user's bucket in a step of its own, or

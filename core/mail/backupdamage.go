@@ -162,8 +162,13 @@ func (b *bucketClient) reportDamagedMessages(ctx context.Context, suspects, arch
 			r.addProblem(fmt.Errorf("the message %s has no object, and %s: to accept its loss, run granary k2v "+
 				"delete %s %s %[1]s", blob, outcome, b.name, summaryPartition(blob)))
 		case messageNoSummary:
-			r.addProblem(fmt.Errorf("the message %s has no summary, and %s: if it is left from a failed delivery, or "+
-				"to accept its loss, delete s3://%s/%s%[1]s", blob, outcome, b.name, rawPrefix))
+			if isArchived {
+				r.addProblem(fmt.Errorf("the message %s has no summary, and %s: to accept its loss, delete "+
+					"s3://%s/%s%[1]s", blob, outcome, b.name, rawPrefix))
+			} else {
+				r.Notes = append(r.Notes, fmt.Sprintf("the message %s has no summary, and %s: it is left from a "+
+					"failed delivery, unless granary mail check finds mail missing", blob, outcome))
+			}
 		}
 	}
 	return nil

@@ -21,13 +21,16 @@ type deletionSet struct {
 // the scan finds the copy, or the copy finds the mark.
 type purgeMarks map[MailboxID]uint64
 
+// purgeCounter is the entry of purgeMarks that counts purges, so that a backup notices each. No mailbox has this ID.
+const purgeCounter MailboxID = 0
+
 // covers reports whether a purge has ended the retention of an expunged message.
 func (p purgeMarks) covers(box MailboxID, expunged Message) bool { return expunged.ModSeq <= p[box] }
 
 var errPurged = fmt.Errorf("%w: it was deleted and purged", ErrNoMessage)
 
 // PurgeDeleted permanently deletes the messages that were expunged, or whose mailboxes were deleted, before the call.
-// It returns their number, and works in a full store. It must not overlap with a backup of the account.
+// It returns their number, and works in a full store.
 //
 // Source: DESIGN.md, "A full store".
 func (a *Account) PurgeDeleted(ctx context.Context) (int, error) {
@@ -97,6 +100,7 @@ func (a *Account) raisePurgeMarks(ctx context.Context, marks purgeMarks) error {
 		for _, id := range slices.Sorted(maps.Keys(stored)) {
 			marks[id] = max(marks[id], stored[id])
 		}
+		marks[purgeCounter] = stored[purgeCounter] + 1
 		return codec.Seal(kindPurged, 1, marks)
 	})
 }

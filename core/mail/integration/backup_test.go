@@ -136,7 +136,7 @@ func (s *scene) interruptible(step func()) *mail.Store {
 }
 
 // Steps of a backup: the first that concerns the mailboxes, and the last of the first two rounds.
-const firstMailboxStep, firstRoundEnd, secondRoundEnd = 4, 11, 19
+const firstMailboxStep, firstRoundEnd, secondRoundEnd = 5, 12, 20
 
 // checkBackupAtEveryStep takes one backup for each step up to last, and calls disturb at that step. Every backup
 // must finish (liveness). After the loss of the account, every snapshot must restore the mail as it was before or
@@ -218,6 +218,35 @@ func TestBackupDuringCheckpoints(t *testing.T) {
 			check(errors.Join(mail.CheckpointForTest(s.ctx, inbox), mail.CheckpointForTest(s.ctx, inbox)))
 		}, false)
 	}, "mail: a backup does not compare the pointers")
+}
+
+// TestBackupDuringPurge deletes and purges a mailbox that the backup has read, and that an earlier purge has marked.
+func TestBackupDuringPurge(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		archive, a, c := memoryArchive{}, s.login(0), s.MailConfig(s.Env, 0, s.Key)
+		must(a.CreateMailbox(s.ctx, "Old", ""))
+		s.add(a, mail.Inbox, "kept")
+		s.add(a, "Old", "one")
+		s.add(a, "Old", "two")
+		old := s.open(a, "Old")
+		old.Close()
+		must(old.StoreFlags(s.ctx, uids(1, 1), mail.AddFlags, mail.Deleted))
+		must(old.Expunge(s.ctx, uids(1, 1)))
+		purged, plain := must(a.PurgeDeleted(s.ctx)), c.S3.HTTP
+		c.S3.HTTP = doer(func(r *http.Request) (*http.Response, error) {
+			if r.URL.Query().Get("prefix") == "raw/" && purged == 1 {
+				check(a.DeleteMailbox(s.ctx, "Old"))
+				purged += must(a.PurgeDeleted(s.ctx))
+			}
+			return plain.Do(r)
+		})
+		onlyResult(mail.New(s.Env, c).BackUp(s.ctx, archive, 1))
+
+		check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
+		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{}))
+		got, _ := s.readAllMail(s.loginAtNewServer())
+		require(purged == 2 && slices.Equal(got, []string{"kept "}), "purged %d, and restored %q", purged, got)
+	}, "mail: a backup ignores a purge")
 }
 
 // TestBackupLifecycle checks incremental backups, pruning, an interrupted restore, damage in the archive, and a
@@ -330,8 +359,10 @@ func TestBackupNamesDamagedMessages(t *testing.T) {
 		})
 		r = must(mail.New(s.Env, c).BackUp(s.ctx, archive, 1))[0]
 		for i := range 5 {
-			s.want(fmt.Sprint("message ", i, " is named"), strings.Contains(fmt.Sprint(r.Problems), blob(i)), i < 4)
+			s.want(fmt.Sprint("message ", i, " is named"), strings.Contains(fmt.Sprint(r.Problems), blob(i)),
+				i < 4 && i != 2)
 		}
+		s.want("a failed delivery is only noted", strings.Contains(fmt.Sprint(r.Notes), blob(2)), true)
 		s.want("messages in the snapshot", r.Messages, 2)
 		for _, name := range []string{bucket, mail.DirectoryBucket} {
 			s.want("snapshots of "+name, len(must(mail.ListSnapshots(s.ctx, archive, name))), 2)
@@ -340,8 +371,13 @@ func TestBackupNamesDamagedMessages(t *testing.T) {
 		// Deleting the remains accepts the loss.
 		deleteSummary(0)
 		deleteSummary(1)
-		check(objects.Delete(s.ctx, "raw/"+blob(2), ""))
-		onlyResult(s.newServer().BackUp(s.ctx, maps.Clone(archive), 1))
+		c.S3.HTTP = objects.HTTP
+		onlyResult(mail.New(s.Env, c).BackUp(s.ctx, maps.Clone(archive), 1))
+
+		deleteSummary(4)
+		s.sleep(time.Minute)
+		r = must(mail.New(s.Env, c).BackUp(s.ctx, maps.Clone(archive), 1))[0]
+		s.want("a saved message without its summary", strings.Contains(fmt.Sprint(r.Problems), blob(4)), true)
 
 		check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
 		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{}))
