@@ -47,8 +47,8 @@ type step struct {
 	saved *record       // nil if the version is gone
 	// newest is set if the current version has gone since the listing. It is the Write that is current instead, or
 	// empty if the key has no version left.
-	newest *string
-	loss   error // why the cluster does not return the content that an earlier run has saved
+	newest    *string
+	rereadErr error // why the cluster does not return the content that an earlier run has saved
 }
 
 // keyState summarizes the steps of the key that is being appended.
@@ -143,6 +143,7 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 		defer c.close()
 		cursors = append(cursors, c)
 	}
+	addRemoved := func(r *record) { b.moved.addRemoved(r.Entry) }
 	emitRemoved := func(old *record) {
 		if !b.Exclude.matches(b.name, old.Key) && !b.isMailObject(old.Key) {
 			emit(&step{old: old})
@@ -170,7 +171,7 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 		s.old = seekRecord(base, e.Key, b.writeInBase(e), emitRemoved)
 		candidates := []*record{s.old}
 		for _, c := range cursors {
-			candidates = append(candidates, seekRecord(c, e.Key, e.Write, func(*record) {}))
+			candidates = append(candidates, seekRecord(c, e.Key, e.Write, addRemoved))
 		}
 		if err := b.planStep(ctx, s, candidates); err != nil {
 			return nil, err
@@ -179,6 +180,11 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 	}
 	for base.head != nil && ctx.Err() == nil {
 		emitRemoved(base.pop())
+	}
+	for _, c := range cursors {
+		for c.head != nil {
+			addRemoved(c.pop())
+		}
 	}
 	return nil, base.err
 }
@@ -195,8 +201,8 @@ func (b *bucketBackup) writeInBase(e contents.Entry) string {
 
 // appendStep adds the result of a step to the manifest, the tree and the report.
 func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
-	if s.loss != nil {
-		b.reportLoss(s)
+	if s.rereadErr != nil {
+		b.reportFailedReread(s)
 	}
 	if s.isMail {
 		return nil
@@ -218,10 +224,12 @@ func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
 	}
 	b.compareWithBase(s.old, r)
 	if r == nil {
+		b.moved.addStep(b.name, s, nil)
 		return nil
 	}
 
 	r.Noncurrent = k.hasRecord
+	b.moved.addStep(b.name, s, r)
 	k.hasRecord, k.hasNull, k.exists = true, k.hasNull || r.ID == nullVersion, k.exists || r.isCurrentObject()
 	b.counts.Versions++
 	b.Progress.Entries.Add(1)
@@ -273,11 +281,23 @@ func (b *bucketBackup) compareWithBase(old, now *record) {
 	b.keep[old.run] = true
 }
 
-// reportLoss reports content that the cluster no longer returns. A restore can only put a new version on top of a lost
-// one, which a lock may then keep for years. A known loss therefore fails a run only while the version is current.
-func (b *bucketBackup) reportLoss(s *step) {
+// reportFailedReread reports saved content that the cluster has not returned. A restore can only put a new version on
+// top of a lost one, which a lock may then keep for years. A known loss therefore fails a run only while the version is
+// current.
+func (b *bucketBackup) reportFailedReread(s *step) {
+	path := b.name + "/" + s.listed.Key
+	if s.isMail {
+		b.unreadMail[path] = b.earlierUnreadMail[path] || isLoss(s.rereadErr)
+	}
+	if !isLoss(s.rereadErr) {
+		b.report.Unsaved.Addf("%s could not be read, so the run has its earlier copy: %v",
+			describeVersion(b.name, *s.listed), s.rereadErr)
+		return
+	}
+
 	messages := &b.report.Losses
 	switch {
+	case b.earlierUnreadMail[path]: // a run has been kept for it
 	case s.old == nil:
 		b.keepRuns(b.bases...)
 	case !s.old.Suspect:
@@ -285,7 +305,7 @@ func (b *bucketBackup) reportLoss(s *step) {
 	case !s.isFirst:
 		messages = &b.report.Notes
 	}
-	messages.Addf("%s: %v", describeVersion(b.name, *s.listed), s.loss)
+	messages.Addf("%s: %v", describeVersion(b.name, *s.listed), s.rereadErr)
 }
 
 // reportPartial records that a listing has failed, or returns an error if the run cannot go on.

@@ -51,11 +51,15 @@ type creation struct {
 	repo      *repository.Repository
 	writer    *repository.Writer
 	report    *Report
+	attempt   int          // counts from 1
+	moved     *moveSources // shared by the attempts
 
 	earlier     []earlierRun // newest first
 	checkpoints []repository.Run
 	mailBuckets map[string]bool
 	keep        map[repository.RunID]bool // the earlier runs that have something which is now lost or excluded
+
+	unreadMail, earlierUnreadMail unreadMail
 }
 
 type earlierRun struct {
@@ -69,9 +73,19 @@ type earlierRun struct {
 // Errors: ErrOtherCluster and ErrFormat, before anything is written.
 func Create(ctx context.Context, repo *repository.Repository, cluster Cluster, o CreateOptions) (repository.Run,
 	*Report, error) {
-	c := &creation{CreateOptions: o, cluster: cluster, repo: repo, mailBuckets: map[string]bool{},
-		keep: map[repository.RunID]bool{}, report: &Report{Buckets: []*BucketReport{}}}
-	c.report.Summary = Summary{Format: formatVersion, Excluded: o.Exclude}
+	o.Started = sync.OnceFunc(o.Started)
+	moved := &moveSources{hashes: map[uint64]bool{}}
+	for attempt := 1; ; attempt++ {
+		c := &creation{CreateOptions: o, cluster: cluster, repo: repo, attempt: attempt, moved: moved,
+			mailBuckets: map[string]bool{}, keep: map[repository.RunID]bool{}, unreadMail: unreadMail{}}
+		if run, report, err := c.attemptRun(ctx); !errors.Is(err, errMissedMove) {
+			return run, report, err
+		}
+	}
+}
+
+func (c *creation) attemptRun(ctx context.Context) (repository.Run, *Report, error) {
+	c.report = &Report{Summary: Summary{Format: formatVersion, Excluded: c.Exclude}, Buckets: []*BucketReport{}}
 	if err := c.beginRun(ctx); err != nil {
 		return repository.Run{}, nil, err
 	}
@@ -208,7 +222,11 @@ func (c *creation) saveCluster(ctx context.Context) error {
 		c.report.Items += b.Items.Total
 		c.report.Bytes += b.Bytes
 	}
-	return errors.Join(writeValue(ctx, c.writer, configFile, config), writeValue(ctx, c.writer, reportFile, c.report))
+	if err := c.checkMoves(ctx, ids); err != nil {
+		return err
+	}
+	return errors.Join(c.writeUnreadMail(ctx), writeValue(ctx, c.writer, configFile, config),
+		writeValue(ctx, c.writer, reportFile, c.report))
 }
 
 // saveBuckets saves the named buckets, and returns the configuration and the buckets that the cluster has afterwards.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
 )
 
@@ -70,6 +71,75 @@ func TestKeysThatChangeDuringRun(t *testing.T) {
 	f.afterList = func() { f.bucketID = "2" }
 	f.create(1, 0)
 	f.expect("under the settings of a later bucket", f.restoreAll(), "")
+}
+
+// In each case, the first listing of a run finds neither the source of a move nor its target.
+func TestMovesDuringRun(t *testing.T) {
+	for name, removeSource := range map[string]func(*fixture){
+		"first run": func(f *fixture) { delete(f.keys, "z") },
+		"removed":   func(f *fixture) { f.create(0, 0); delete(f.keys, "z") },
+		"marked":    func(f *fixture) { f.create(0, 0); f.put("z", "-") },
+		"never saved": func(f *fixture) {
+			delete(f.keys, "z")
+			f.create(0, 0)
+			f.put("z", "-").Renamed = true
+		},
+	} {
+		f := newFixture(t)
+		f.put("z", "moved")
+		removeSource(f)
+		f.put("new", "1")
+		f.afterList = func() { f.put("a", "moved").Former = []contents.Former{{Key: "z"}} }
+		f.expect(name+": notes", f.create(0, 0).Notes.Count, 0)
+		f.expect(name+": reads", f.reads, "[a new]")
+		f.expect(name, f.restoreAll(), f.fakeCluster)
+	}
+}
+
+func TestRunEndsDespiteConstantChanges(t *testing.T) {
+	for _, moves := range []bool{false, true} {
+		f, listings := newFixture(t), 0
+		f.create(0, 0)
+		f.put("0", "first")
+		var change func()
+		change = func() {
+			listings++
+			clear(f.keys)
+			if v := f.put(fmt.Sprint(listings), "first"); !moves {
+				v.ETag = "other"
+			}
+			f.afterList = change
+		}
+		f.afterList = change
+		f.expect("the run names a missed object", f.create(0, 0).Notes.Count == 1, moves)
+		f.expect("it was repeated", listings > 2, moves)
+	}
+}
+
+func TestFailedRereadIsRepeated(t *testing.T) {
+	for _, isMail := range []bool{false, true} {
+		f, unavailable := newFixture(t), errors.New("unavailable")
+		if isMail {
+			f.aliases = []bucketapi.Bucket{{Name: mail.DirectoryBucket, ID: "2", Owner: mail.AccessKeyID}}
+		}
+		v := f.put("raw/1", "1")
+		v.State = "" // as for any version whose attributes have never changed
+		f.expect("a note on mail", f.create(0, 0).Notes.Count == 1, isMail)
+		v.readErr, f.options.RereadRuns = unavailable, 1
+		f.create(1, 0)
+		f.expect("kept without a loss", f.keptRuns(), "[]")
+
+		f.options.RereadRuns = 0
+		for range 2 {
+			v.readErr = contents.ErrLost
+			f.create(0, 1)
+			v.readErr = unavailable
+			f.create(1, 0)
+		}
+		v.readErr = nil
+		f.create(0, 0)
+		f.expect("kept for one loss", f.keptRuns(), "[2]")
+	}
 }
 
 func TestUnreadableObjects(t *testing.T) {

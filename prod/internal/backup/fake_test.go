@@ -17,6 +17,7 @@ import (
 
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/bucketapi"
+	"granary/core/mail"
 	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/backup/repository"
 )
@@ -40,7 +41,7 @@ type fakeCluster struct {
 	bucketID  string // empty once the bucket is deleted
 	items     []contents.Item
 	listErr   error  // ends the listing after its first entry
-	afterList func() // runs between the listing and the reads
+	afterList func() // runs once, between the next listing and its reads
 	downErr   error
 	aliases   []bucketapi.Bucket // further buckets with the same contents
 
@@ -87,8 +88,15 @@ func (c *fakeCluster) String() string {
 func (c *fakeCluster) ReadConfig(context.Context) (*backupapi.Backup, error) {
 	return new(c.config), nil
 }
-func (c *fakeCluster) OpenBucket(_, _ string) Bucket    { return c }
-func (c *fakeCluster) OpenMail() (MailStore, error)     { panic("there is no mail") }
+
+func (c *fakeCluster) OpenBucket(name, _ string) Bucket {
+	if name == mail.DirectoryBucket {
+		return newFakeCluster("")
+	}
+	return c
+}
+
+func (c *fakeCluster) OpenMail() (MailStore, error)     { return fakeMail{}, nil }
 func (c *fakeCluster) CheckReady(context.Context) error { return c.downErr }
 
 func (c *fakeCluster) ListBuckets(context.Context) ([]bucketapi.Bucket, error) {
@@ -105,8 +113,9 @@ func (c *fakeCluster) List(context.Context, string) iter.Seq2[contents.Entry, er
 			entries = append(entries, v.Entry)
 		}
 	}
-	if c.afterList != nil {
-		c.afterList()
+	if hook := c.afterList; hook != nil {
+		c.afterList = nil
+		hook()
 	}
 	return func(yield func(contents.Entry, error) bool) {
 		for _, e := range entries {
@@ -185,6 +194,13 @@ func (c *fakeCluster) RestoreItems(_ context.Context, items iter.Seq2[contents.I
 		c.items = append(c.items, item)
 	}
 	return nil, nil
+}
+
+// fakeMail has one user, whose bucket is "b".
+type fakeMail struct{ MailStore }
+
+func (fakeMail) BackUp(ctx context.Context, archive mail.Archive, _ int) ([]mail.TransferResult, error) {
+	return []mail.TransferResult{{Bucket: "b", Notes: []string{"note"}}}, archive.Put(ctx, "b/messages/1", []byte("1"))
 }
 
 // fixture backs a fake cluster up into a real repository, which it opens anew for each command.

@@ -40,6 +40,11 @@ func isGone(err error) bool {
 	return errors.Is(err, contents.ErrGone) || errors.Is(err, contents.ErrNoSuchBucket)
 }
 
+// isLoss reports whether a failed read proves a loss. Any other failure may pass.
+func isLoss(err error) bool {
+	return errors.Is(err, contents.ErrLost) || errors.Is(err, errContentDiffers)
+}
+
 // planStep completes a step that needs no request, and sets the done channel of any other. candidates are the
 // earlier records of its version, or nil.
 func (b *bucketBackup) planStep(ctx context.Context, s *step, candidates []*record) error {
@@ -71,13 +76,16 @@ func (b *bucketBackup) planStep(ctx context.Context, s *step, candidates []*reco
 
 func (r *record) isUpToDate(e *contents.Entry) bool { return r.Write == e.Write && r.State == e.State }
 
-// isDueForReread selects each version in one of any RereadRuns consecutive runs.
-func (c *creation) isDueForReread(e *contents.Entry) bool {
-	if c.RereadRuns <= 0 || len(c.earlier) == 0 {
+// isDueForReread selects each version in one of any RereadRuns consecutive runs, and mail whose last read has failed.
+func (b *bucketBackup) isDueForReread(e *contents.Entry) bool {
+	if _, ok := b.earlierUnreadMail[b.name+"/"+e.Key]; ok {
+		return true
+	}
+	if b.RereadRuns <= 0 || len(b.earlier) == 0 {
 		return false
 	}
-	turn := uint64(crc32.ChecksumIEEE([]byte(e.Key+e.Write))) + uint64(c.earlier[0].Number)
-	return turn%uint64(c.RereadRuns) == 0
+	turn := uint64(crc32.ChecksumIEEE([]byte(e.Key+e.Write))) + uint64(b.earlier[0].Number)
+	return turn%uint64(b.RereadRuns) == 0
 }
 
 // destinationError marks a failure of the repository, which ends the run.
@@ -106,7 +114,7 @@ func (b *bucketBackup) fetchVersion(ctx context.Context, s *step) error {
 		return failure.error
 	}
 
-	// Keep the attributes of the earlier run. The empty State makes the next run read them again.
+	// Keep the attributes of the earlier run.
 	s.saved, s.newest = &record{}, nil
 	if s.known != nil {
 		s.saved.Version = s.known.Version
@@ -118,13 +126,13 @@ func (b *bucketBackup) fetchVersion(ctx context.Context, s *step) error {
 		s.saved.Unsaved = unsavedSSEC
 		return nil
 	}
-	s.saved.State = ""
+	s.saved.State = stateUnread
 
 	switch {
 	case s.known != nil:
-		s.saved.Content, s.saved.Suspect, s.loss = s.known.Content, true, err
+		s.saved.Content, s.saved.Suspect, s.rereadErr = s.known.Content, s.known.Suspect || isLoss(err), err
 	case s.isMail:
-		s.loss = err
+		s.rereadErr = err
 	default:
 		s.saved.Unsaved = err.Error()
 	}
@@ -133,7 +141,7 @@ func (b *bucketBackup) fetchVersion(ctx context.Context, s *step) error {
 
 // readListed reads as much of the listed version as the run needs.
 func (b *bucketBackup) readListed(ctx context.Context, s *step) error {
-	if s.known != nil && !s.known.Suspect && !b.isDueForReread(s.listed) {
+	if s.known != nil && s.known.State != stateUnread && !s.known.Suspect && !b.isDueForReread(s.listed) {
 		v, err := b.source.Stat(ctx, *s.listed)
 		s.saved = &record{Version: v, Content: s.known.Content}
 		return err

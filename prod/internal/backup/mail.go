@@ -31,6 +31,17 @@ func (r *mailRecord) bucket() string {
 
 func (r *mailRecord) isMessage() bool { return path.Base(path.Dir(r.Name)) == "messages" }
 
+// unreadMail has the objects of mail, as BUCKET/KEY, that a run has failed to reread. The value is true if an object is
+// known to be lost. The next run tries them again.
+type unreadMail map[string]bool
+
+func (c *creation) writeUnreadMail(ctx context.Context) error {
+	if len(c.unreadMail) == 0 {
+		return nil
+	}
+	return writeValue(ctx, c.writer, mailUnreadFile, c.unreadMail)
+}
+
 // mailArchive implements mail.Archive for the files of one run. Deleting a file leaves earlier runs unchanged.
 type mailArchive struct {
 	repo     *repository.Repository
@@ -138,6 +149,9 @@ func (c *creation) saveMail(ctx context.Context, buckets []bucketapi.Bucket) err
 		for _, problem := range u.Problems {
 			c.report.Unsaved.Addf("mail of %s: %s", cmp.Or(u.Address, u.Bucket), problem)
 		}
+		for _, note := range u.Notes {
+			c.report.Notes.Addf("mail of %s: %s", cmp.Or(u.Address, u.Bucket), note)
+		}
 	}
 	if err := errors.Join(checkCanContinue(ctx, c.cluster), archive.log.Close()); err != nil {
 		return err
@@ -157,13 +171,19 @@ func (c *creation) saveMail(ctx context.Context, buckets []bucketapi.Bucket) err
 }
 
 // loadMailArchive returns an archive with the intact files of the previous run and the messages of interrupted
-// attempts, and the names of the previous run's messages.
+// attempts, and the names of the previous run's messages. It also sets c.earlierUnreadMail.
 func (c *creation) loadMailArchive(ctx context.Context) (a *mailArchive, previous map[string]bool, err error) {
 	a, previous = &mailArchive{repo: c.repo, writer: c.writer, progress: c.Progress}, map[string]bool{}
 	if a.log, err = createFile(ctx, c.writer, mailLogFile); err != nil {
 		return nil, nil, err
 	}
 	file, newest := mailFile, c.findRun(func(Summary) bool { return true })
+	for unread, err := range readEarlier[unreadMail](ctx, c, newest, mailUnreadFile) {
+		if err != nil {
+			return nil, nil, err
+		}
+		c.earlierUnreadMail = *unread
+	}
 	for _, run := range append([]repository.Run{newest}, c.checkpoints...) {
 		for r, err := range readEarlier[mailRecord](ctx, c, run, file) {
 			if err != nil {

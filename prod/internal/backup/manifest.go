@@ -22,8 +22,9 @@ const (
 	reportFile     = "report.jsonl" // one Report
 	mailFile       = "mail.jsonl"   // a mailRecord for each file of the mail archive
 	mailLogFile    = "mail-added.jsonl"
-	versionsFolder = "manifests/" // for each bucket, its records in listing order
-	itemsFolder    = "k2v/"       // for each bucket with K2V items, its contents.Items in listing order
+	mailUnreadFile = "mail-unread.jsonl" // one unreadMail, unless that is empty
+	versionsFolder = "manifests/"        // for each bucket, its records in listing order
+	itemsFolder    = "k2v/"              // for each bucket with K2V items, its contents.Items in listing order
 	fileSuffix     = ".jsonl"
 )
 
@@ -53,6 +54,9 @@ type record struct {
 
 	run repository.RunID // where readBase has found the record
 }
+
+// stateUnread is the State of a record whose version could not be read. It makes the next run read it again.
+const stateUnread = "unread"
 
 // unsavedSSEC is the value of record.Unsaved for an object that is encrypted with its client's key.
 const unsavedSSEC = "it is encrypted with SSE-C"

@@ -179,7 +179,7 @@ func TestBackupOfWholeCluster(t *testing.T) {
 	for _, run := range "12" {
 		c.run(0, "Files: 1 restored", fmt.Sprintf("backup restore %s busy/hot --at %c --to DIR/%[2]c", dest, run))
 	}
-	c.run(0, "Removed 2 runs", "backup prune --keep 1 "+dest)
+	c.run(0, "Removed 2 runs", "backup prune --keep 1 --discard-unfinished "+dest)
 
 	for _, nodes := range []int{3, 1} {
 		restored := startBackupCluster(t, nodes, "granary init --from "+dest)

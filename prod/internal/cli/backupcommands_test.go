@@ -94,7 +94,7 @@ func TestRestoreIntoRunningCluster(t *testing.T) {
 	c.run(0, "", "bucket allow photos --key main --read --write --owner")
 	deleteBucket()
 	c.run(0, "", "bucket create photos --owner main")
-	c.run(ExitFailed, "(?s)created anew.*lacks.*Deny statements", restore)
+	c.run(ExitFailed, "(?s)created anew.*gives access to main.*lacks.*Deny statements", restore)
 
 	check, err := repository.Open(t.Context(), repository.Options{Passphrase: c.s.secret,
 		Destination: repository.Destination{Location: filepath.Join(c.dir, "older")}})
@@ -119,6 +119,15 @@ func TestUnfinishedRestoreRefusesChanges(t *testing.T) {
 	}
 	for _, command := range []string{"key delete me", "bucket private photos", "token delete old", "mail user list"} {
 		c.run(ExitFailed, "being restored", command)
+	}
+	request, _ := http.NewRequest("GET", server.Base+"/v1/mail/s3/", nil)
+	response, err := server.HTTP.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response.Body.Close()
+	if response.StatusCode == http.StatusOK {
+		t.Error("the mail gateway has created its key, which the restore cannot replace")
 	}
 	c.run(0, "", "node confirm-recovery --incomplete --yes")
 	c.run(0, "", "key create me")

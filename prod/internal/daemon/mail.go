@@ -72,6 +72,8 @@ type mailService struct {
 	config mail.Config
 	server *mail.Server // nil if there are no mail listeners
 
+	isRestoring func() bool
+
 	// The demo user of a --dev store is created when mail is first used, because that is slow and takes 64
 	// MiB of memory.
 	demoLock     *rt.Mutex
@@ -86,6 +88,7 @@ func (d *Daemon) openMail() (err error) {
 	g.S3, g.K2V = d.node.InternalEndpoints()
 	m := &mailService{Gateway: g, demoLock: rt.NewMutex(env), config: mail.Config{Env: env,
 		Host: d.mailHost(), Version: d.opts.Version, Audit: d.recordAudit}}
+	m.isRestoring = func() bool { return d.node.Cluster().Origin().IsRestoring() }
 	d.mail = m
 	if d.opts.Dev {
 		m.config.Prepare = m.addDemoUser
@@ -163,6 +166,9 @@ func (d *Daemon) serveMail() {
 // Prepare implements admin.MailGateway. It creates the mail server's access key and, in a --dev store, the
 // demo user, unless they exist.
 func (m *mailService) Prepare(ctx context.Context) error {
+	if m.isRestoring() { // a new key would conflict with the one in the backup
+		return nil
+	}
 	if err := m.addDemoUser(ctx); err != nil {
 		return err
 	}

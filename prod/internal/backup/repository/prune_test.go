@@ -239,3 +239,32 @@ func TestPruneOfFullDestination(t *testing.T) {
 		t.Errorf("%d bytes remain", size)
 	}
 }
+
+// TestDestinationFilledByFailedRun continues the nightly attempts without the data that did not fit.
+func TestDestinationFilledByFailedRun(t *testing.T) {
+	m, history := newMemory(), []files{{"b/a": "1"}, {"b/a": "1", "b/new": noise(2 << 20)}}
+	m.backUp(history[0])
+	w := must(m.open().Begin(ctx, "cluster", m.now))
+	check(t, w.Checkpoint(ctx))
+	check(t, writeFiles(w, files{"b/mistake": noise(4 << 20)}))
+	check(t, w.Checkpoint(ctx))
+	m.limit = m.totalSize("")
+	succeeds := func() bool {
+		for range 5 {
+			m.advance(day)
+			if _, err := backUp(m.open(), history[1], Outcome{Complete: true}); !IsFull(err) {
+				return true
+			}
+			must(m.open().Prune(ctx, 1))
+		}
+		return false
+	}
+	if succeeds() {
+		t.Fatal("the checkpoint has not kept its content")
+	}
+	check(t, m.open().DiscardCheckpoints(ctx))
+	if !succeeds() {
+		t.Fatal("the destination stays full")
+	}
+	check(t, verifyAll(m.open(), history, 1, 2))
+}

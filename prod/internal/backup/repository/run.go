@@ -212,6 +212,23 @@ func (r *Repository) Release(ctx context.Context, id RunID) error {
 	return r.retryIfFull(ctx, func(bool) error { return r.saveRecords(ctx, releases...) })
 }
 
+// DiscardCheckpoints allows Prune to free the content that only interrupted attempts have. A later run reads it again.
+//
+// Errors: ErrNoRuns, because Prune would free nothing.
+func (r *Repository) DiscardCheckpoints(ctx context.Context) error {
+	return r.retryIfFull(ctx, func(bool) error {
+		c, err := r.loadCatalog(ctx)
+		if err != nil || len(c.runs) == 0 {
+			return cmp.Or(err, ErrNoRuns)
+		}
+		ids := map[string]bool{}
+		for _, checkpoint := range slices.Concat(c.checkpoints, c.obsolete) {
+			ids[checkpoint.recordID] = true
+		}
+		return r.removeRecords(ctx, ids)
+	})
+}
+
 func (r *Repository) loadFileList(ctx context.Context, id RunID) (files fileList, err error) {
 	if cached, ok := r.fileLists.Load(id); ok {
 		return cached.(fileList), nil

@@ -36,7 +36,7 @@ type Destination struct {
 	Location string `arg:"" name:"dest" help:"Directory, or https://HOST/BUCKET[/PREFIX] on an S3 endpoint."`
 	Key      string `placeholder:"KEY" help:"Access key of an S3 destination (default: GRANARY_BACKUP_KEY)."`
 	Region   string `placeholder:"REGION" help:"Its region (default: GRANARY_BACKUP_REGION, or us-east-1)."`
-	Rate     string `placeholder:"SIZE" help:"Bandwidth limit in bytes per second, such as 20M."`
+	Rate     string `placeholder:"SIZE" help:"Bytes per second to or from the destination, such as 20M."`
 }
 
 // access is the way in which a command opens a backup.

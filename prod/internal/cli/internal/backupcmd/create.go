@@ -23,7 +23,7 @@ type createCmd struct {
 	New         bool              `help:"Start a new backup in an empty destination."`
 	Exclude     []backup.Selector `sep:"none" placeholder:"BUCKET[/PREFIX]" help:"Leave out these objects, or mail."`
 	ExcludeSSEC bool              `name:"exclude-sse-c" help:"Leave out SSE-C objects, which cannot be read."`
-	Reread      uint16            `default:"30" help:"Compare all saved content once in this many runs; 0: never."`
+	Reread      uint16            `default:"30" help:"Reread all saved content once in this many runs; 0: never."`
 }
 
 // Run adds a run to a backup, and tells the cluster its outcome.
@@ -99,8 +99,7 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	stop()
 	heartbeats.Wait()
 	if repository.IsFull(err) {
-		return fmt.Errorf("the destination has no space left; its runs are intact. Keep fewer, and repeat this daily "+
-			"until it frees their space: granary backup prune %s --keep N", display.ShellQuoteIfNeeded(c.Location))
+		return c.explainNoSpace(a, repo)
 	} else if err != nil {
 		return err
 	}
@@ -126,10 +125,20 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 		return fmt.Errorf("run %d found that the cluster has lost or altered %s: see granary lost list and granary "+
 			"backup restore", run.Number, display.Count(report.Losses.Count, "saved version"))
 	case !run.Complete:
-		return fmt.Errorf("run %d is incomplete, because some data could not be read: see granary lost list, or leave "+
-			"it out with --exclude or --exclude-sse-c", run.Number)
+		return fmt.Errorf("run %d is incomplete, because some data could not be read: repeat the command, see "+
+			"granary lost list, or leave it out with --exclude or --exclude-sse-c", run.Number)
 	}
 	return err
+}
+
+func (c createCmd) explainNoSpace(a *app.App, repo *repository.Repository) error {
+	if runs, err := repo.Runs(a.Ctx); err == nil && len(runs) == 0 {
+		return errors.New("the destination has no space left for the first run: add space and repeat the command, or " +
+			"start again in an empty destination with --new and --exclude")
+	}
+	return fmt.Errorf("the destination has no space left; its runs are intact. Delete or exclude new data, or keep "+
+		"fewer runs. Then repeat this daily until it frees space: granary backup prune %s --keep N "+
+		"--discard-unfinished", display.ShellQuoteIfNeeded(c.Location))
 }
 
 // checkNoRunIsLost keeps a new run from replacing the cluster's record of one that the backup has lost. The recorded

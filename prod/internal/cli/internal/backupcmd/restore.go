@@ -1,10 +1,12 @@
 package backupcmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -166,9 +168,12 @@ func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.R
 		return nil, nil, err
 	}
 	ids, entries := map[string]string{}, map[string]backupapi.BackupEntry{}
-	isMail := map[string]bool{}
+	isMail, grantees := map[string]bool{}, map[string][]string{}
 	for _, b := range buckets {
 		ids[b.Name], isMail[b.Name] = b.ID, b.Owner == mail.AccessKeyID
+		for _, g := range slices.Concat(b.Grants, b.PrefixGrants) {
+			grantees[b.Name] = append(grantees[b.Name], cmp.Or(g.KeyName, g.Key))
+		}
 	}
 	for _, entry := range r.Config.Entries {
 		entries[entry.Bucket] = entry
@@ -186,6 +191,11 @@ func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.R
 		targets = append(targets, restoreTarget{b, entries[b.Name], ids[b.Name]})
 		if state.CreatedAnew {
 			risks = append(risks, "the bucket "+b.Name+" was created anew, and may belong to somebody else")
+		}
+		if state.CreatedAnew && len(grantees[b.Name]) > 0 { // an interrupted recreation leaves the owner's grant
+			risk := "the new bucket " + b.Name + " gives access to " + strings.Join(grantees[b.Name], ", ")
+			risks = append(risks, risk)
+			r.Result.Notes.Addf("%s: review its grants", risk)
 		}
 		if len(state.Lacks) > 0 {
 			risk := "the new bucket " + b.Name + " lacks its former " + strings.Join(state.Lacks, " and ")

@@ -167,6 +167,8 @@ type pruneCmd struct {
 	Destination
 	Keep    int   `required:"" placeholder:"N" help:"Number of complete runs to keep."`
 	Release []int `placeholder:"RUN" help:"Stop keeping a run that has lost or excluded data."`
+
+	DiscardUnfinished bool `help:"Also delete the data of failed runs, which the next run would reuse."`
 }
 
 // Run deletes old runs. It does not contact the cluster.
@@ -177,6 +179,11 @@ func (c pruneCmd) Run(a *app.App) error {
 	return c.withRepository(a, readWrite, func(repo *repository.Repository) error {
 		if err := c.releaseRuns(a, repo); err != nil {
 			return err
+		}
+		if c.DiscardUnfinished {
+			if err := repo.DiscardCheckpoints(a.Ctx); err != nil {
+				return err
+			}
 		}
 		report, err := repo.Prune(a.Ctx, c.Keep)
 		if err != nil {
