@@ -45,7 +45,7 @@ func (s *Store) BackupIdentities() (all []BackupEntry, err error) {
 
 		// Deleted names come first, because people can sign in as soon as the provider and a group are restored.
 		err := s.rows.keys.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
-			return row.State.Value.Live || !KeyID(id).reservesUserName() ||
+			return !row.isTombstone() || !KeyID(id).reservesUserName() ||
 				add(BackupEntry{Key: KeyID(id), Deleted: true}, kindKey, row)
 		})
 		if err == nil && failed == nil {

@@ -157,6 +157,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 			return k, err
 		}
 	}
+	previous := row
 	if err := s.removeInheritedAccess(ctx, k.ID, &row); err != nil {
 		return k, err
 	}
@@ -173,7 +174,9 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if k.Created.IsZero() {
 		k.Created = stamp.Time()
 	}
-	k, err = s.writeKey(ctx, k, row, stamp)
+	if err = s.reserveStamp(ctx, k.ID, previous, stamp); err == nil {
+		k, err = s.writeKey(ctx, k, row, stamp)
+	}
 	return k, quorum.WrapPartialFailure(string(k.ID), err) // the name has been claimed
 }
 

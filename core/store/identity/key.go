@@ -342,7 +342,9 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		return k, err
 	}
 
-	if old, exists := row.toKey(k.ID); !exists {
+	previous := row
+	old, exists := row.toKey(k.ID)
+	if !exists {
 		if err := s.removeInheritedAccess(ctx, k.ID, &row); err != nil {
 			return k, err
 		}
@@ -356,8 +358,9 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		err = invalidError(old.Describe() + " exists with another user or limit, which cannot change: delete it first")
 	} else if k.Created.Equal(old.Created) && k.Secret != old.Secret {
 		err = fmt.Errorf("access key %.40q: %w", k.ID, ErrKeyExists)
-	} else if k.Secret != old.Secret {
-		err = s.reserveStamp(ctx, k.ID, row, stamp)
+	}
+	if err == nil && !generated && k.Secret != old.Secret {
+		err = s.reserveStamp(ctx, k.ID, previous, stamp)
 	}
 	if err != nil {
 		return k, err

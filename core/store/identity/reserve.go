@@ -15,11 +15,17 @@ const FeatureReservedStamps membership.Feature = 4
 // reserveStamp makes every later change of a row choose a timestamp above stamp. Without it, a change that reaches only
 // a node whose clock is ahead could surface later, and undo a revocation that was acknowledged in between.
 //
-// row must be live, and must not contain the change yet. Cost: one round trip.
+// row must be as it was read, without the change. Before the first creation of an ID, it is the zero row, and is then
+// stored as neither a live row nor a tombstone. Cost: one round trip.
 func (s *Store) reserveStamp(ctx context.Context, id KeyID, row keyRow, stamp hlc.Stamp) error {
 	if s.requireFeature(FeatureReservedStamps) != nil {
 		return nil
 	}
 	row.Reserved = stamp.Add(time.Millisecond) // SignedOut has only the milliseconds of a timestamp
 	return global.Write(ctx, s.global, s.rows.keys, string(id), row)
+}
+
+// hasReservationAfter reports whether a change has begun since the one with the given timestamp.
+func (k keyRow) hasReservationAfter(stamp hlc.Stamp) bool {
+	return k.Reserved > stamp.Add(time.Millisecond)
 }

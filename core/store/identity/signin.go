@@ -78,6 +78,7 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 	}
 
 	row, stamp, err := s.readKeyForChange(ctx, id)
+	previous := row
 	if err == nil && row.findRule(rule.ID()) == nil {
 		row, err = s.newUserRow(ctx, id, row, rule, stamp)
 	}
@@ -89,10 +90,19 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 	}
 
 	now, last := s.env.Wall(), row.Claimed.Value
-	if !slices.Equal(groups, last.Groups) || now.Sub(time.UnixMilli(last.At).UTC()).Abs() >= claimedRefreshInterval {
+	isDue := !slices.Equal(groups, last.Groups) ||
+		now.Sub(time.UnixMilli(last.At).UTC()).Abs() >= claimedRefreshInterval
+	// A later reservation may belong to a failed sign-in with other groups, whose record can still arrive.
+	if isDue || row.hasReservationAfter(row.Claimed.Stamp) {
 		row.Claimed = row.Claimed.Set(stamp, signInRecord{Groups: groups, At: now.UnixMilli()})
-		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
+		if err = s.reserveStamp(ctx, id, previous, stamp); err == nil {
+			err = global.Write(ctx, s.global, s.rows.keys, string(id), row)
+		}
+		if err != nil && isDue {
 			return Key{}, "", err
+		}
+		if err != nil { // a sign-in that changes nothing needs no write quorum
+			s.env.Warn("failed to record a sign-in", "user", id, "err", err)
 		}
 	}
 	k, _ := s.currentKey(id, row)

@@ -1,6 +1,8 @@
 package integration
 
 import (
+	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -72,6 +74,12 @@ func (tc *testCluster) revokeAfterFailure(grant, revoke func(accountTest) error,
 		a.expect(nil)(nil, a.env.Sleep(a.ctx, cut))
 		a.expect(nil)(nil, tc.Net.Model().Isolate(tc.Machines[0].Name))
 	})
+	tc.run(time.Second)
+	for _, m := range tc.Machines[1:] { // their clocks forget the timestamps that they have only seen in messages
+		tc.Crash(m)
+		tc.run(time.Second)
+		tc.Boot(m)
+	}
 	tc.run(2 * table.LeaseDuration)
 	tc.withAccount(1, func(a accountTest) { a.expect(nil)(nil, revoke(a)) })
 	tc.Net.Model().ClearFaults()
@@ -123,5 +131,61 @@ func TestFailedChangeRevivesNoProvider(t *testing.T) {
 		w.withAccount(0, func(a accountTest) { a.expect(nil)(nil, put(a)) })
 		w.revokeAfterFailure(put, func(a accountTest) error { return a.DeleteProvider(a.ctx, p.Issuer) }, cut)
 		w.withAccount(1, func(a accountTest) { a.expect(identity.ErrNoSuchProvider)(a.Provider(a.ctx, p.Issuer)) })
+	}
+}
+
+// A node whose clock is ahead is cut off during each round trip of a creation or a sign-in. Another node repeats the
+// request and revokes the access, which must not return.
+func TestFailedCreationOrSignInUndoesNoRevocation(t *testing.T) {
+	const issuer, secret = "https://id.example.org", "0123456789abcdef0123456789abcdef"
+	importKey := func(a accountTest) error {
+		_, err := a.PutKey(a.ctx, identity.Key{ID: "imported", Secret: secret})
+		return err
+	}
+	createGroup := func(a accountTest) error {
+		_, err := a.CreateIdentity(a.ctx, identity.Key{ID: "group/staff", Scope: identity.AdminScope})
+		return err
+	}
+	signIn := func(name, group string) func(accountTest) error {
+		return func(a accountTest) error {
+			_, _, err := a.SignIn(a.ctx, issuer, map[string]any{"sub": name, "groups": group}, name)
+			return err
+		}
+	}
+
+	for _, c := range []struct {
+		id            identity.KeyID
+		grant, revoke func(accountTest) error
+	}{
+		{"imported", importKey, func(a accountTest) error {
+			return errors.Join(importKey(a), a.EndSessions(a.ctx, "imported"))
+		}},
+		{"group/staff", createGroup, func(a accountTest) error {
+			_ = createGroup(a) // the first attempt may have succeeded
+			_, err := a.UpdateIdentity(a.ctx, "group/staff", func(k *identity.Key) error { k.Scope = ""; return nil })
+			return err
+		}},
+		{"user/known", signIn("known", "admins"), signIn("known", "family")},
+		{"user/new", signIn("new", "admins"), signIn("new", "family")},
+	} {
+		for cut := 15 * time.Millisecond; cut < 120*time.Millisecond; cut += 20 * time.Millisecond {
+			w := newTestCluster(t, 0)
+			w.withAccount(0, func(a accountTest) {
+				a.expect(nil)(nil, a.PutProvider(a.ctx, identity.Provider{Name: "home", Issuer: issuer, ClientID: "c"}))
+				for _, group := range []string{"admins", "family"} {
+					a.create(identity.Key{ID: identity.GroupID(group),
+						Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": group}}}})
+				}
+				a.expect(nil)(nil, signIn("known", "family")(a))
+			})
+			w.revokeAfterFailure(c.grant, c.revoke, cut)
+
+			w.withAccount(1, func(a accountTest) {
+				k, err := a.Key(a.ctx, c.id)
+				if err != nil || k.Secret == secret || k.Scope != "" || slices.Contains(k.Claimed, "group/admins") {
+					t.Errorf("%s, cut off after %v: the access has returned (error: %v)", c.id, cut, err)
+				}
+			})
+		}
 	}
 }
