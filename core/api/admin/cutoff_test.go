@@ -129,3 +129,19 @@ func TestRevokedTokenInvitesNoNode(t *testing.T) {
 	expectInvitation("a revoked token", w.tokens["admin"], http.StatusServiceUnavailable)
 	w.must("POST", "/v1/nodes", "", nil)
 }
+
+// A node that has missed a change serves no list or backup without it, even while it holds its lease. granary apply
+// would otherwise find nothing to revoke.
+func TestListsCatchUp(t *testing.T) {
+	testtier.SkipSlow(t)
+	w := newClusterOfThree(t)
+	w.check(w.Net.Model().Isolate(w.Machines[0].Name))
+	w.at = 1
+	w.must("POST", "/v1/keys", `{"name":"missed"}`, nil)
+	w.at = 0
+	for _, list := range []string{"backup", "buckets", "keys", "identities", "tokens", "share-links", "providers"} {
+		if code, _ := w.do("GET", "/v1/"+list, "", nil); code != http.StatusServiceUnavailable {
+			t.Errorf("GET /v1/%s: status %d", list, code)
+		}
+	}
+}

@@ -111,3 +111,23 @@ func TestPrivateOverridesFailedRequest(t *testing.T) {
 		}
 	}
 }
+
+// A user keeps the prefix grants of a deleted access key with the same name. A grant to a new key with that name would
+// allow it nothing, and is refused until the old ones are revoked.
+func TestPrefixGrantToNameKeptByUser(t *testing.T) {
+	const key = `{"id":"ben","secret":"0123456789abcdef0123456789abcdef"}`
+	const first, second = `{"key":"ben","prefix":"a/","read":true}`, `{"key":"ben","prefix":"b/","read":true}`
+	w := newCluster(t)
+	w.must("POST", "/v1/keys/import", key, nil)
+	w.must("POST", "/v1/buckets/photos/allow", first, nil)
+	w.must("POST", "/v1/identities", `{"id":"user/ben"}`, nil)
+	w.must("POST", "/v1/buckets/photos/allow", first, nil)
+	w.must("DELETE", "/v1/keys/ben", "", nil)
+	w.must("POST", "/v1/keys/import", key, nil)
+
+	if code, body := w.do("POST", "/v1/buckets/photos/allow", second, nil); code != 400 {
+		t.Errorf("the grant to the new key: %d %s", code, body)
+	}
+	w.must("POST", "/v1/buckets/photos/deny", first, nil)
+	w.must("POST", "/v1/buckets/photos/allow", second, nil)
+}

@@ -48,6 +48,14 @@ func (s *Store) HasChangedHolder(b Binding) bool {
 	return err == nil && len(live) > 0 && !slices.ContainsFunc(live, isBound)
 }
 
+// IsKeptByUser reports whether this node's copy shows that a binding still applies to the user with its name, but not
+// to the access key that has taken that name since.
+func (s *Store) IsKeptByUser(b Binding) bool {
+	rows, err := s.readHolders(b.Name)
+	key, user := rows[0], rows[1]
+	return err == nil && key.State.Value.Live && b.excludes(key) && user.State.Value.Live && !b.excludes(user)
+}
+
 // readHolders reads the rows for a Binding's End and UserEnd from this node's copy.
 func (s *Store) readHolders(name string) ([2]namedRow, error) {
 	own, errOwn := s.readLocalKey(KeyID(name), 0)

@@ -192,6 +192,9 @@ func (h *Handler) changePrefixGrant(r route.Request, id identity.KeyID, in Grant
 
 	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		if allow {
+			if err := h.checkPrefixGrantee(b, id); err != nil {
+				return err
+			}
 			return h.replaceFolderStatements(r, b, in.Prefix, string(id), nil, kinds)
 		}
 		grants, _ := prefixGrantsOf(b)
@@ -200,6 +203,20 @@ func (h *Handler) changePrefixGrant(r route.Request, id identity.KeyID, in Grant
 		}
 		return h.replaceFolderStatements(r, b, in.Prefix, string(id), kinds, nil)
 	})
+}
+
+// checkPrefixGrantee refuses a prefix grant that would allow its access key nothing. A policy has one binding for each
+// name, so binding the name anew would also give the key the statements of its predecessor.
+func (h *Handler) checkPrefixGrantee(b *bucket.Bucket, id identity.KeyID) error {
+	for _, binding := range b.PolicyBindings {
+		if binding.Name == string(id) && h.Keys.IsKeptByUser(binding) {
+			e := route.BadRequest("in the policy of bucket %q, the name %s stands for user/%s and a deleted access key",
+				b.Name, id, id)
+			e.Hint = "revoke the prefix grants of that name, or set the whole policy again to include the new key"
+			return e
+		}
+	}
+	return nil
 }
 
 // changeVersionDeletion forbids an access key to delete versions, or lifts that ban, by editing the bucket policy.

@@ -90,7 +90,7 @@ func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.Adm
 	if !isSession {
 		t, err = a.Identities.Token(secret)
 	}
-	if !isSession && err == nil && needed > ScopeRead { // the token may have been revoked on another node
+	if !isSession && err == nil && needsLease(r, needed) { // the token may have been revoked on another node
 		if err = a.AwaitLease(r.Context()); err == nil {
 			t, err = a.Identities.Token(secret)
 		}
@@ -111,6 +111,21 @@ func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.Adm
 			Hint:    "create a token with that scope: granary token create NAME --scope " + needed.String()}
 	}
 	return t, nil
+}
+
+// statusSubjects lists the paths below /v1/ that an operator reads to diagnose a node that is cut off.
+var statusSubjects = []string{"alerts", "blocks", "cluster", "jobs", "layout", "lost", "nodes", "ok-to-stop",
+	"openapi.json", "scrub", "session", "status", "traffic", "usage", "verify"}
+
+// needsLease reports whether a request must be refused if this node cannot know of its token's revocation.
+func needsLease(r *http.Request, needed Scope) bool {
+	return needed > ScopeRead || needed == ScopeRead && !slices.Contains(statusSubjects, subjectOf(r.URL.Path))
+}
+
+// subjectOf returns the first segment of a path below /v1/.
+func subjectOf(path string) string {
+	subject, _, _ := strings.Cut(strings.TrimPrefix(path, "/v1/"), "/")
+	return subject
 }
 
 func errUnauthorized() *Error {

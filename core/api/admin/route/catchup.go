@@ -20,6 +20,13 @@ func ExemptFromCatchUp(operations ...AnyOperation) {
 	}
 }
 
+// RequireCatchUp sets Description.CatchesUp. It may be called only during package initialization.
+func RequireCatchUp(operations ...AnyOperation) {
+	for _, o := range operations {
+		o.describe().CatchesUp = true
+	}
+}
+
 // ExemptOperatorFromCatchUp is like ExemptFromCatchUp, but only for requests from the node's own operator.
 func ExemptOperatorFromCatchUp(o AnyOperation) { o.describe().ExemptsOperator = true }
 

@@ -32,7 +32,7 @@ type Description struct {
 	// ForMembers is set if the members' listener serves the operation too.
 	ForMembers bool
 	// CatchesUp is set if the node must catch up with a quorum before it runs the handler. That is the default for
-	// every method but GET; see ExemptFromCatchUp.
+	// every method but GET; see ExemptFromCatchUp and RequireCatchUp.
 	CatchesUp bool
 	// ExemptsOperator is set by ExemptOperatorFromCatchUp.
 	ExemptsOperator bool

@@ -3,7 +3,6 @@ package route
 import (
 	"net/http"
 	"slices"
-	"strings"
 )
 
 // changeableDuringRestore lists the paths below /v1/ that a restore uses itself, or whose state it does not write.
@@ -14,9 +13,8 @@ var changeableDuringRestore = []string{"backup", "blocks", "clock", "contents", 
 // refuseDuringRestore returns an error for a change that an unfinished restore would undo, at its end or when it is
 // resumed.
 func (router *Router) refuseDuringRestore(d *Description, method string) *Error {
-	subject, _, _ := strings.Cut(strings.TrimPrefix(d.Path, "/v1/"), "/")
 	isRead := method == http.MethodGet || method == http.MethodHead || d.Scope == ScopeRead
-	if isRead || slices.Contains(changeableDuringRestore, subject) {
+	if isRead || slices.Contains(changeableDuringRestore, subjectOf(d.Path)) {
 		return nil
 	}
 	err := router.auth.CheckRestored()

@@ -2,7 +2,9 @@ package accesscmd
 
 import (
 	"cmp"
+	"context"
 	"strings"
+	"time"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
@@ -17,8 +19,12 @@ func FormatKey(name, id string) string { return app.EscapeTerminalLine(cmp.Or(na
 
 // FetchKeyNames returns the names of the access keys by ID, for display. It returns none if the request fails.
 func FetchKeyNames(a *app.App) map[string]string {
+	ctx, cancel := context.WithTimeout(a.Ctx, 2*time.Second) // a node that is cut off would wait for a quorum
+	defer cancel()
 	var keys []accessapi.Key
-	_ = app.Call(a, admin.ListKeys, nil, &keys)
+	if server, err := a.NewAdminClient(); err == nil {
+		_ = admin.ListKeys.Call(ctx, server, nil, &keys)
+	}
 	names := map[string]string{}
 	for _, k := range keys {
 		names[k.ID] = k.Name
