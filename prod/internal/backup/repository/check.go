@@ -97,6 +97,9 @@ func (r *Repository) checkPacks(ctx context.Context, report *CheckReport,
 // isReachable follows a failed read, and distinguishes an unreadable file from an outage.
 func (r *Repository) isReachable(ctx context.Context) bool {
 	_, err := r.storage.readBlob(ctx, keysBlob)
+	if err != nil {
+		_, err = r.storage.readBlob(ctx, keysCopyBlob)
+	}
 	return err == nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kopia/kopia/repo/blob"
+	"github.com/kopia/kopia/repo/format"
 
 	"granary/sim/testtier"
 )
@@ -188,6 +189,45 @@ func TestLostKeysOnReadOnlyMedium(t *testing.T) {
 	m.hook = noFaults
 	wantError(t, errorOf(m.connect(true)), ErrExists)
 	check(t, verifyAll(m.open(), []files{f}, 1))
+}
+
+func TestUnreadableKeys(t *testing.T) {
+	for _, bad := range []blob.ID{keysBlob, keysCopyBlob} {
+		m, f := newMemory(), files{"b/a": "1"}
+		m.backUp(f)
+		pack := m.names("p")[0]
+		unreadable := map[blob.ID]bool{bad: true, pack: true}
+		m.hook = func(op string, id blob.ID) error {
+			if op == "write" {
+				delete(unreadable, id)
+			} else if op == "read" && unreadable[id] {
+				return syscall.EIO
+			}
+			return nil
+		}
+		r := must(openRepository(ctx, m, Options{Passphrase: passphrase, ReadOnly: true}, false, time.Now))
+		if report, err := r.Check(ctx, nil); !errors.Is(err, ErrDamaged) || len(report.Problems) != 2 {
+			t.Errorf("%s: %v, problems: %q", bad, err, report.Problems)
+		}
+		delete(unreadable, pack)
+		check(t, errorOf(backUp(m.open(), f, Outcome{Complete: true})))
+		check(t, verifyAll(m.open(), []files{f, f}, 1, 2))
+	}
+}
+
+// Kopia changes the passphrase of only one copy of the keys. A run with the old passphrase must not undo that.
+func TestChangedPassphrase(t *testing.T) {
+	m, f := newMemory(), files{"b/a": "1"}
+	m.backUp(f)
+	changed := &keysStorage{data: m.blobs[keysBlob]}
+	check(t, must(format.NewManager(ctx, changed, "", time.Hour, passphrase, time.Now)).ChangePassword(ctx, "new"))
+	m.blobs[keysBlob] = changed.data
+	m.backUp(f)
+
+	r, err := openRepository(ctx, m, Options{Passphrase: "new"}, false, time.Now)
+	check(t, err)
+	check(t, verifyAll(r, []files{f, f}, 1, 2))
+	wantError(t, errorOf(m.connect(false)), ErrPassphrase)
 }
 
 // interruptEverywhere runs a command on copies of base, and makes each of its operations in turn the point at which the

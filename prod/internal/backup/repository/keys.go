@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -140,17 +141,38 @@ func (r *Repository) loadKeys(ctx context.Context, passphrase string) error {
 	return cmp.Or(failure, ErrNoRepository)
 }
 
-// repairFile rewrites a file unless it has the given content.
+// repairFile rewrites a file unless it has the given content, or holds the keys under a newer passphrase.
 func (r *Repository) repairFile(ctx context.Context, id blob.ID, want []byte) {
 	got, err := r.storage.readBlob(ctx, id)
 	if isFault(err) {
-		r.noteRepair(err)
+		if !r.isReachable(ctx) {
+			r.noteRepair(err)
+			return
+		}
+		got, _ = r.storage.readBlob(ctx, id) // a second failure counts as damage
 	}
-	if isFault(err) || bytes.Equal(got, want) {
+
+	switch isChanged := isReencrypted(got, want); {
+	case bytes.Equal(got, want):
 		return
-	}
-	if len(r.storage.listIndex(ctx, indexPrefix)) > 0 { // otherwise this completes the creation
+	case isChanged && id == keysBlob: // Kopia does not know of the copy
+		r.warnf("the passphrase of the backup was changed; the old one stops working once granary has used the new one")
+		return
+	case !isChanged && len(r.storage.listIndex(ctx, indexPrefix)) > 0: // without an index, this completes the creation
 		r.noteBadCopy(id)
 	}
 	r.noteRepair(r.storage.writeBlob(ctx, id, want))
+}
+
+// isReencrypted reports whether a and b are separate encryptions of one repository's keys. Those differ both in the
+// nonce at their start and in the tag at their end, which damage hardly achieves in a file that remains well-formed.
+func isReencrypted(a, b []byte) bool {
+	const nonceBytes, tagBytes = 12, 16
+	var x, y format.KopiaRepositoryJSON
+	if json.Unmarshal(a, &x) != nil || json.Unmarshal(b, &y) != nil || !bytes.Equal(x.UniqueID, y.UniqueID) {
+		return false
+	}
+	a, b = x.EncryptedFormatBytes, y.EncryptedFormatBytes
+	return min(len(a), len(b)) > nonceBytes+tagBytes &&
+		!bytes.HasPrefix(a, b[:nonceBytes]) && !bytes.HasSuffix(a, b[len(b)-tagBytes:])
 }

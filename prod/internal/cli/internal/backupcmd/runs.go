@@ -197,6 +197,9 @@ func (c pruneCmd) Run(a *app.App) error {
 		return a.PrintResult(result, func() {
 			a.Printf("Removed %s, kept %d, and freed %s. The space of a run is freed by the prunes of later days.\n",
 				display.Count(result.Removed, "run"), result.Remaining, display.Size(result.FreedBytes))
+			if (repository.Destination{Location: c.Location}).IsS3() {
+				a.Printf("A versioned bucket frees space only if a lifecycle rule expires its noncurrent versions.\n")
+			}
 			c.printKeptRuns(a, report.Remaining)
 		})
 	})
