@@ -149,6 +149,8 @@ type Store struct {
 	compactMu     sync.Mutex // held during Compact; guards the fields below
 	unmovable     liveBytes  // damaged value files, which compaction skips until their live size changes
 	postponements int        // consecutive calls of Compact that found a mass deletion in progress
+	// linkedGarbage is the result of LinkedGarbage. Each compaction makes a new map.
+	linkedGarbage map[string]int64
 
 	lastCommitTime time.Duration // used only by the committer's task
 

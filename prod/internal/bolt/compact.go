@@ -48,9 +48,18 @@ func (s *Store) Compact(ctx context.Context, pace func(ctx context.Context, byte
 	return compaction{s, ctx, pace, spare < lowSpaceBytes, point.Pass("bolt/force-compaction") != nil}.run()
 }
 
+// LinkedGarbage returns the value files that the last call of Compact has skipped on a nearly full disk because they
+// have other hard links, as a map from their paths to their unused bytes. It waits for a running compaction.
+func (s *Store) LinkedGarbage() map[string]int64 {
+	s.compactMu.Lock()
+	defer s.compactMu.Unlock()
+	return s.linkedGarbage
+}
+
 func (c compaction) run() error {
 	c.compactMu.Lock()
 	defer c.compactMu.Unlock()
+	c.linkedGarbage = map[string]int64{}
 	if err := c.commits.Err(); err != nil {
 		return err
 	}
@@ -139,8 +148,12 @@ func (c compaction) compactValues() error {
 	if c.urgent {
 		// Rewriting a file that a snapshot shares frees nothing, so the reserve would not get its space back.
 		files = slices.DeleteFunc(files, func(f candidate) bool {
-			stat, err := c.dir.Stat(f.id.pathIn(c.values.dir))
-			return err == nil && stat.Nlink > 1
+			path := f.id.pathIn(c.values.dir)
+			if stat, err := c.dir.Stat(path); err != nil || stat.Nlink <= 1 {
+				return false
+			}
+			c.linkedGarbage[path] = f.size - f.live
+			return true
 		})
 	}
 

@@ -32,7 +32,7 @@ func (st *Storage) startCompaction() {
 			st.node.Tables().Repairer.StartScrub() // anti-entropy compares stored digests, which still match
 		}
 		began := false
-		err := st.kv.Compact(ctx, func(ctx context.Context, bytes int64) error {
+		return st.compactMetadata(ctx, func(ctx context.Context, bytes int64) error {
 			if !began {
 				j.BeginPass(0)
 			}
@@ -40,18 +40,29 @@ func (st *Storage) startCompaction() {
 			j.AddDone(bytes)
 			return j.Throttle(ctx, bytes)
 		})
-		st.compactionError.set(err)
-		return err
 	}
 	j.StartEvery(rt.NewGroup(st.env, st.env.Background()), func() time.Duration { return interval }, compact)
 }
 
-// compactionWarnings reports that compaction has no room, because deletions of small objects then free nothing.
+// compactMetadata runs one compaction, and deletes the snapshots that would keep the next from relieving a full disk.
+func (st *Storage) compactMetadata(ctx context.Context, pace func(context.Context, int64) error) error {
+	st.snapshots.compactableBytes.Store(0) // this compaction may free them
+	err := st.kv.Compact(ctx, pace)
+	st.compactionError.set(err)
+	st.linkedGarbage.Store(st.snapshots.yieldToCompaction(st.kv.LinkedGarbage()))
+	return err
+}
+
+// compactionWarnings reports that compaction is stalled, because deletions of small objects then free nothing.
 func (st *Storage) compactionWarnings() (list health.Warnings) {
 	err := st.compactionError.get()
 	list.AddIf(errors.Is(err, bolt.ErrNoRoom) || durable.IsOutOfSpace(err), "compaction-stalled", "",
 		"the space of deleted metadata and small objects cannot be freed, because compaction has no room for a "+
 			"temporary copy: move other files off the disk, enlarge it, or delete large objects; see "+
 			"docs/how-to/disk-space.md")
+	list.AddIf(st.linkedGarbage.Load() > 0, "compaction-stalled", "snapshots",
+		"the space of deleted small objects cannot be freed, because metadata snapshots share their files: finish "+
+			"any upgrade or recovery, free up more space, or delete the snapshots in %s; see docs/how-to/disk-space.md",
+		st.dir.filePath(snapshotsName))
 	return list
 }

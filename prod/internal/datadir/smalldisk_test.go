@@ -124,3 +124,48 @@ func TestAddDiskToFullNode(t *testing.T) {
 		}
 	})
 }
+
+// Scattered deletions relieve a disk that another program has filled, although snapshots link every value file. The
+// snapshots stay as long as their deletion would not help.
+func TestSnapshotsYieldToCompaction(t *testing.T) {
+	onSmallDisk(t, func(dir string) {
+		opts := options(filepath.Join(dir, "data"))
+		opts.Config.Data.Reserve, opts.Config.Metadata.SnapshotEvery = 56<<20, 0
+		d := start(t, opts)
+		var deleted []string
+		for i := range 150 {
+			deleted = append(deleted, fmt.Sprint(i, "a"), fmt.Sprint(i, "b"))
+			putInline(t, d, fmt.Sprint(i, "a"), fmt.Sprint(i, "b"), fmt.Sprint(i, "kept"))
+		}
+		mustSucceed(t, newTestSnapshotter(d).takeSnapshot(t.Context()))
+		setDeficit := func(bytes int64) {
+			filler := filepath.Join(dir, "filler")
+			free, err := d.snapshots.free()
+			size := sumFileSizes(filler) + free + d.snapshots.deletableBytes() + bytes
+			runCommand(t, "fallocate", "-l", fmt.Sprint(size), filler)
+			mustSucceed(t, err, os.Truncate(filler, size))
+		}
+		expectStall := func(when string, want bool) {
+			t.Helper()
+			for range 2 {
+				mustSucceed(t, d.compactMetadata(t.Context(), func(context.Context, int64) error { return nil }))
+			}
+			isFull, kept, warnings := d.snapshots.lacks(1), listSnapshotNames(t, d.dir.path), d.compactionWarnings()
+			if isFull != want || len(kept) > 0 != want || len(warnings) > 0 != want {
+				t.Errorf("%s: full: %v, snapshots: %v, warnings: %v", when, isFull, kept, warnings)
+			}
+		}
+
+		links := filepath.Join(dir, "links")
+		setDeficit(20 << 20)
+		deleteAndCompact(t, d, deleted...)
+		expectStall("too little garbage", true)
+		runCommand(t, "cp", "-al", d.dir.filePath(snapshotsName), links)
+		expectStall("other links", true)
+		setDeficit(3 << 20)
+		expectStall("enough garbage, but other links", true)
+		mustSucceed(t, os.RemoveAll(links))
+		expectStall("enough garbage", false)
+		mustSucceed(t, readInline(t, d, "0kept"))
+	})
+}

@@ -9,10 +9,12 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/prod/internal/bolt"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/durable"
 )
@@ -37,6 +39,8 @@ type snapshotSpace struct {
 	upgradeFinished atomic.Bool
 	// starved is set while the newest snapshot is missing or outdated for lack of space.
 	starved atomic.Bool
+	// compactableBytes is the garbage that compaction could free if the expendable snapshots did not link its files.
+	compactableBytes atomic.Int64
 
 	mu        sync.Mutex
 	partial   *os.File // the snapshot that is being written, if any
@@ -170,7 +174,7 @@ func (s *snapshotSpace) isAtQuota() bool {
 // yieldToQuota deletes the next expendable snapshot, if all of them together hold the bytes that a probe of the quota
 // has just found missing. The next probe shows whether that was enough.
 func (s *snapshotSpace) yieldToQuota(missing int64) {
-	if missing <= 0 || s.deletableBytes() < missing {
+	if missing <= 0 || s.deletableBytes()+s.compactableBytes.Load() < missing {
 		return
 	}
 	s.mu.Lock()
@@ -183,10 +187,51 @@ func (s *snapshotSpace) yieldToQuota(missing int64) {
 	}
 }
 
+// yieldToCompaction takes the result of bolt.Store.LinkedGarbage, and deletes snapshots if the disk is full and the
+// next compaction can then change that. It returns the garbage that remains linked on a full disk, in bytes.
+func (s *snapshotSpace) yieldToCompaction(garbage map[string]int64) int64 {
+	_, compactable := s.measureLinkedGarbage(garbage)
+	s.compactableBytes.Store(compactable)
+	if len(garbage) == 0 || !s.lacks(1) || s.makeRoom(1) {
+		return 0
+	}
+	linked, _ := s.measureLinkedGarbage(garbage)
+	return linked
+}
+
+// measureLinkedGarbage returns the garbage in those value files that have other links, and the part of it that only
+// expendable snapshots link.
+func (s *snapshotSpace) measureLinkedGarbage(garbage map[string]int64) (linked, compactable int64) {
+	spare, newest, _ := s.listExpendable()
+	for path, bytes := range garbage {
+		file, err := os.Stat(path)
+		if err != nil {
+			continue
+		}
+		links := file.Sys().(*syscall.Stat_t).Nlink
+		if links <= 1 {
+			continue
+		}
+
+		linked += bytes
+		for _, snap := range slices.Concat(spare, newest) {
+			dir := snapshotPath(s.dataDir, snap.Name) + bolt.ValueDirSuffix
+			if link, err := os.Stat(filepath.Join(dir, file.Name())); err == nil && os.SameFile(file, link) {
+				links--
+			}
+		}
+		if links == 1 {
+			compactable += bytes
+		}
+	}
+	return linked, compactable
+}
+
 // makeRoom deletes snapshots until the given number of bytes is free, and reports whether it succeeded. It deletes
-// none if that cannot succeed. At a quota it only abandons a partial snapshot; see yieldToQuota.
+// none if that cannot succeed even after the next compaction. At a quota it only abandons a partial snapshot; see
+// yieldToQuota.
 func (s *snapshotSpace) makeRoom(bytes int64) bool {
-	if deletable := s.deletableBytes(); deletable == 0 || s.lacks(bytes-deletable) {
+	if deletable := s.deletableBytes(); deletable == 0 || s.lacks(bytes-deletable-s.compactableBytes.Load()) {
 		same, _ := isOnSameDevice(s.dataDir, findSnapshotDevice(s.dataDir))
 		return same && !s.lacks(bytes) // a concurrent call may have made room
 	}

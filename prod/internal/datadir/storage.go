@@ -60,6 +60,7 @@ type Storage struct {
 	cluster           atomic.Pointer[membership.Cluster] // set by Attach
 	snapshotFailure   lastError
 	compactionError   lastError
+	linkedGarbage     atomic.Int64 // the last result of yieldToCompaction
 	metadataFaults    atomic.Int64 // faults found by the last check of the metadata store
 	rowsMissing       atomic.Bool  // see countRows
 	holdNeedsOperator atomic.Bool
