@@ -83,7 +83,7 @@ func checkCopiedDisk(ctx context.Context, root string) error {
 		return fmt.Errorf("%w: %s is in use by a running node: configure a copy of it", ErrUnsuitableCopy, root)
 	}
 	snapshot := diskSnapshot(root)
-	if snapshot.size() > 0 || snapshot.exists() || hasAnyEntry(snapshot.nodeDir(), nodeFileNames...) {
+	if snapshot.size(nil) > 0 || snapshot.exists() || hasAnyEntry(snapshot.nodeDir(), nodeFileNames...) {
 		return fmt.Errorf("%w: %s holds the key and the secrets of the node that wrote it: if this disk is a copy, "+
 			"delete that directory; if it is this node's own, mount the data directory, or run granary check",
 			ErrUnsuitableCopy, snapshot.dir())

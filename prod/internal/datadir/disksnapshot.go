@@ -38,6 +38,8 @@ type diskSnapshotter struct {
 	due   map[diskSnapshot]time.Duration // on the monotonic clock
 	// retired lists the places that get no new snapshot: drained disks, and those on the device of the data directory.
 	retired []diskSnapshot
+	// watchdogs keep a disk that hangs from holding mu, which would prevent snapshots on the other disks.
+	watchdogs map[diskSnapshot]*stall.Watchdog
 
 	attemptErr error // why the snapshot is missing or outdated
 }
@@ -45,7 +47,11 @@ type diskSnapshotter struct {
 // startDiskSnapshots starts to maintain the disk snapshot, and deletes it from disks that should not have it.
 func (st *Storage) startDiskSnapshots() {
 	s := &diskSnapshotter{Storage: st, job: st.node.Jobs().NewJob("disk-snapshot", "bytes"),
-		due: map[diskSnapshot]time.Duration{}}
+		due: map[diskSnapshot]time.Duration{}, watchdogs: map[diskSnapshot]*stall.Watchdog{}}
+	for _, slot := range st.disk.slots {
+		s.watchdogs[diskSnapshot(slot.opts.Root)] = slot.watchdog
+	}
+
 	_, err := s.reconcileDisks()
 	s.failure.set(err)
 	st.disk.snapshotter.Store(s)
@@ -64,6 +70,23 @@ func isOnSameDevice(a, b string) (bool, error) {
 	return x.Sys().(*syscall.Stat_t).Dev == y.Sys().(*syscall.Stat_t).Dev, nil
 }
 
+// askDisk evaluates a predicate under the watchdog of a place. It returns true if the disk does not respond.
+func (s *diskSnapshotter) askDisk(place diskSnapshot, predicate func() bool) bool {
+	result, err := callWatched(s.watchdogs[place], func() (bool, error) { return predicate(), nil })
+	return result || err != nil
+}
+
+// mayExist reports whether a place has a snapshot, or does not respond.
+func (s *diskSnapshotter) mayExist(place diskSnapshot) bool {
+	return s.askDisk(place, place.exists)
+}
+
+// mayBeForeign reports whether a place has a foreign snapshot, or does not respond.
+func (s *diskSnapshotter) mayBeForeign(place diskSnapshot) bool {
+	owner := s.owner
+	return s.askDisk(place, func() bool { return place.isForeign(owner) })
+}
+
 // reconcileDisks returns the places that may hold the snapshot, even if it also returns an error. It refreshes the
 // node's files in every snapshot, and deletes those that are neither wanted nor waiting for a successor.
 func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
@@ -77,21 +100,24 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 	s.retired = nil
 	isEnabled, isDiskAway := s.opts.Config.Metadata.DiskSnapshot, false
 	for i, disk := range s.disk.MemberDisks() {
-		slot := s.disk.slots[i]
-		if disk.Failed != nil || disk.ReadOnly != nil || slot.watchdog.Run(slot.probePresence) != nil {
+		place := diskSnapshot(disk.Name)
+		watchdog := s.watchdogs[place]
+		if disk.Failed != nil || disk.ReadOnly != nil || watchdog.Run(s.disk.slots[i].probePresence) != nil {
 			isDiskAway = true
 			continue
 		}
 
 		// Ask about a file in the data directory, because an empty mount point is on another file system.
 		sameDevice, statErr := isOnSameDevice(disk.Name, s.dir.filePath(formatName))
-		switch place := diskSnapshot(disk.Name); {
+		switch isForeign := s.mayBeForeign(place); {
+		case watchdog.Err() != nil:
+			isDiskAway = true
 		case !isEnabled:
 			s.retired = append(s.retired, place)
-		case place.isForeign(s.owner) && len(cluster) == 0:
+		case isForeign && len(cluster) == 0:
 			err = errors.Join(err, fmt.Errorf("this node belongs to no cluster: if it was reset, join its cluster "+
 				"again first; otherwise: %w", place.foreignError()))
-		case place.isForeign(s.owner):
+		case isForeign:
 			err = errors.Join(err, place.foreignError())
 		case statErr != nil: // the metadata's device may have failed, which is when the snapshot is needed
 			err = errors.Join(err, statErr)
@@ -106,12 +132,12 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 	keepRetired := s.hold.isActive() || isEnabled && (len(places) > 0 || isDiskAway)
 	if !keepRetired {
 		for _, place := range s.retired {
-			err = errors.Join(err, place.remove())
+			err = errors.Join(err, place.remove(s.watchdogs[place]))
 		}
 	}
 	for _, place := range slices.Concat(places, s.retired) {
-		if place.exists() && !place.isForeign(s.owner) {
-			err = errors.Join(err, place.saveNodeFiles(s.nodeFiles))
+		if s.mayExist(place) && !s.mayBeForeign(place) {
+			err = errors.Join(err, place.saveNodeFiles(s.watchdogs[place], s.nodeFiles))
 		}
 	}
 
@@ -133,7 +159,7 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 func (s *diskSnapshotter) measure() {
 	var bytes int64
 	for place := range s.due {
-		if size := place.size(); size > 0 {
+		if size := place.size(s.watchdogs[place]); size > 0 {
 			bytes += size
 			s.place.Store(&place)
 		}
@@ -165,14 +191,14 @@ func (s *diskSnapshotter) update(ctx context.Context, requested bool) error {
 	switch {
 	case len(places) == 0:
 		s.attemptErr = nil
-	case s.hold.protects(diskSnapshotEntry) && slices.ContainsFunc(places, diskSnapshot.exists):
+	case s.hold.protects(diskSnapshotEntry) && slices.ContainsFunc(places, s.mayExist):
 		s.attemptErr = nil // the hold has its own warning
 	case requested || !early:
 		s.attemptErr = s.replaceSnapshot(ctx, places)
 		if s.attemptErr != nil {
 			s.attemptErr = cmp.Or(context.Cause(ctx), s.attemptErr)
 		}
-	case s.attemptErr == nil && !slices.ContainsFunc(places, diskSnapshot.exists):
+	case s.attemptErr == nil && !slices.ContainsFunc(places, s.mayExist):
 		s.attemptErr = errors.New("it was deleted or interrupted, and the next attempt is within a day")
 	}
 	err = errors.Join(err, s.attemptErr)
@@ -182,11 +208,15 @@ func (s *diskSnapshotter) update(ctx context.Context, requested bool) error {
 
 // replaceSnapshot writes a snapshot to one of the places, and then deletes all others unless they are held.
 func (s *diskSnapshotter) replaceSnapshot(ctx context.Context, places []diskSnapshot) error {
+	defer s.measure()
+	for _, place := range places {
+		// The remains of a crash may occupy the space for this attempt. An error must not rule out the other places.
+		_ = removeOwnEntries(s.watchdogs[place], place.tempPath())
+	}
 	target, err := s.choosePlace(places)
 	if err != nil {
 		return err
 	}
-	defer s.measure()
 
 	s.place.Store(&target)
 	s.due[target] = s.env.Now() + s.dir.tuning.DiskSnapshotInterval
@@ -200,8 +230,8 @@ func (s *diskSnapshotter) replaceSnapshot(ctx context.Context, places []diskSnap
 		return nil
 	}
 	for _, place := range slices.Concat(places, s.retired) {
-		if place != target {
-			err = errors.Join(err, place.remove())
+		if place != target && s.watchdogs[place].Err() == nil { // a hung disk has its own warning
+			err = errors.Join(err, place.remove(s.watchdogs[place]))
 		}
 	}
 	return err
@@ -219,16 +249,17 @@ func (s *diskSnapshotter) choosePlace(places []diskSnapshot) (best diskSnapshot,
 
 	var most int64
 	for _, place := range places {
-		total, free, err := diskfs.UsableSpace(string(place), int64(s.opts.Config.Data.Reserve))
-		spare := free - max(total/20, snapshotHeadroom) - s.kv.Stats().SizeBytes
+		spare, err := callWatched(s.watchdogs[place], func() (int64, error) {
+			total, free, err := diskfs.UsableSpace(string(place), int64(s.opts.Config.Data.Reserve))
+			return free - max(total/20, snapshotHeadroom), err
+		})
+		spare -= s.kv.Stats().SizeBytes
 		for _, file := range files {
-			if info, err := os.Stat(place.valuePath(file)); err == nil {
-				spare += info.Size()
-			}
+			spare += measureFile(s.watchdogs[place], place.valuePath(file))
 		}
 		switch {
 		case err != nil || spare <= 0:
-		case place.exists():
+		case s.mayExist(place):
 			return place, nil
 		case spare > most:
 			best, most = place, spare
@@ -262,7 +293,7 @@ func (s *diskSnapshotter) evict() bool {
 	s.attemptErr = errSnapshotEvicted
 	for _, disk := range s.disk.MemberDisks() {
 		if _, ours := s.due[diskSnapshot(disk.Name)]; ours && disk.Failed == nil {
-			err := s.disk.Watchdog(disk.ID).Run(diskSnapshot(disk.Name).removeContent)
+			err := diskSnapshot(disk.Name).removeContent(s.disk.Watchdog(disk.ID))
 			s.attemptErr = errors.Join(s.attemptErr, err)
 		}
 	}

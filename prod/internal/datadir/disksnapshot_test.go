@@ -9,10 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/stall"
+	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/encryption"
@@ -74,10 +77,10 @@ func TestDiskSnapshotContent(t *testing.T) {
 		original := filepath.Join(d.disk.snapshotter.Load().liveValueDir(), filepath.Base(copies[0]))
 		flipBit(original)
 		putInline(t, d, "b")
-		size := place.size()
+		size := place.size(nil)
 		expectReplacement(t, place.storePath(), false, func() {
-			if err := updateDiskSnapshot(t, d, true); !errors.Is(err, ErrSnapshotDamaged) || place.size() != size {
-				t.Errorf("a damaged store: %v; %d bytes became %d", err, size, place.size())
+			if err := updateDiskSnapshot(t, d, true); !errors.Is(err, ErrSnapshotDamaged) || place.size(nil) != size {
+				t.Errorf("a damaged store: %v; %d bytes became %d", err, size, place.size(nil))
 			}
 		})
 		expectIntactSnapshot(t, d, place)
@@ -195,8 +198,8 @@ func TestDiskSnapshotYieldsToBlocks(t *testing.T) {
 		mustSucceed(t, updateDiskSnapshot(t, d, true))
 		usage, err := d.disk.Usage(t.Context())
 		large := make([]byte, usage.Free) // fits only without the snapshot
-		if mustSucceed(t, err, d.disk.Write(t.Context(), block.Hash{1}, large)); place.size() > 0 {
-			t.Errorf("the snapshot still has %d bytes", place.size())
+		if mustSucceed(t, err, d.disk.Write(t.Context(), block.Hash{1}, large)); place.size(nil) > 0 {
+			t.Errorf("the snapshot still has %d bytes", place.size(nil))
 		}
 		expectStatusText(t, d, "to make room for blocks", true)
 
@@ -355,5 +358,57 @@ func TestDrainKeepsDiskSnapshot(t *testing.T) {
 		opts.Config.Metadata.DiskSnapshot = true
 		mustSucceed(t, hold.release())
 		run(true, false, true, string(a)+"=0", string(b))
+	})
+}
+
+func TestDiskSnapshotReclaimsTemporaryFile(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d := start(t, opts)
+		mustSucceed(t, updateDiskSnapshot(t, d, true), os.WriteFile(place.tempPath(), make([]byte, 20<<20), 0o600))
+		mustSucceed(t, updateDiskSnapshot(t, d, true))
+	})
+}
+
+// sleeplessEnv makes a watchdog give up on an operation as soon as it begins to watch it.
+type sleeplessEnv struct{ rt.Env }
+
+func (sleeplessEnv) Sleep(ctx context.Context, _ time.Duration) error { return ctx.Err() }
+
+// A disk that hangs during an update, here on a named pipe, does not prevent a snapshot on another disk.
+func TestDiskSnapshotLeavesHungDisk(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		for _, name := range []string{"OWNER.tmp", "OWNER", "node/FORMAT"} {
+			opts, _ := diskSnapshotOptions(t, mount)
+			root := filepath.Join(mount, filepath.Base(name))
+			hung, other := diskSnapshot(root+"-a"), diskSnapshot(root+"-b")
+			opts.Config.Data.Disks, opts.Config.Data.BlockDir = []string{string(hung), string(other)}, ""
+			opts.Config.Data.Reserve = 1 << 20
+			d := start(t, opts)
+			if mustSucceed(t, updateDiskSnapshot(t, d, true)); other.exists() {
+				hung, other = other, hung
+			}
+
+			s, path := d.disk.snapshotter.Load(), filepath.Join(hung.dir(), name)
+			s.mu.Lock()
+			s.watchdogs[hung] = stall.NewWatchdog(sleeplessEnv{d.env}, nil)
+			s.mu.Unlock()
+			mustSucceed(t, os.RemoveAll(path), syscall.Mkfifo(path, 0o600))
+			done := make(chan error, 1)
+			go func() {
+				_ = updateDiskSnapshot(t, d, true)
+				done <- updateDiskSnapshot(t, d, false)
+			}()
+			select {
+			case err := <-done:
+				mustSucceed(t, err)
+			case <-time.After(waitMax):
+				t.Fatalf("the update waits for %s", name)
+			}
+			expectIntactSnapshot(t, d, other)
+
+			pipe, err := os.OpenFile(path, os.O_RDWR, 0)
+			mustSucceed(t, err, os.RemoveAll(path), pipe.Close())
+		}
 	})
 }

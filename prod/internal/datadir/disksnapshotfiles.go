@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"granary/core/lib/stall"
 	"granary/core/rt"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
@@ -87,26 +88,49 @@ func (ds diskSnapshot) untilDue(interval time.Duration) time.Duration {
 }
 
 // size returns the size of the snapshot and of the remains of an interrupted attempt, in bytes.
-func (ds diskSnapshot) size() int64 {
-	paths, _ := ds.listValueFiles()
-	return sumFileSizes(append(paths, ds.storePath(), ds.tempPath())...)
+//
+// Here and below, w is the disk's watchdog, or nil. Each file is a separate operation, so that a large snapshot is not
+// mistaken for a hang.
+func (ds diskSnapshot) size(w *stall.Watchdog) (bytes int64) {
+	paths, _ := callWatched(w, ds.listValueFiles)
+	for _, path := range append(paths, ds.storePath(), ds.tempPath()) {
+		bytes += measureFile(w, path)
+	}
+	return bytes
+}
+
+// measureFile returns the size of a file, or 0 if it is unknown.
+func measureFile(w *stall.Watchdog, path string) int64 {
+	size, _ := callWatched(w, func() (int64, error) { return sumFileSizes(path), nil })
+	return size
+}
+
+// callWatched is like runWatched, for an operation with a result.
+func callWatched[R any](w *stall.Watchdog, f func() (R, error)) (R, error) {
+	if w == nil {
+		return f()
+	}
+	return stall.Call(rt.Forever, w, f)
 }
 
 // removeContent deletes the snapshot, but neither the OWNER file, which keeps the schedule, nor the files of other
 // programs.
-func (ds diskSnapshot) removeContent() error {
-	if _, err := os.Lstat(ds.dir()); errors.Is(err, os.ErrNotExist) {
+func (ds diskSnapshot) removeContent(w *stall.Watchdog) error {
+	_, err := callWatched(w, func() (os.FileInfo, error) { return os.Lstat(ds.dir()) })
+	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err := errors.Join(os.RemoveAll(ds.storePath()), durable.SyncDir(ds.dir())); err != nil {
+	err = runWatched(w, func() error { return errors.Join(os.RemoveAll(ds.storePath()), durable.SyncDir(ds.dir())) })
+	if err != nil {
 		return err
 	}
-	paths, err := ds.listValueFiles()
+
+	paths, err := callWatched(w, ds.listValueFiles)
 	for _, name := range nodeFileNames {
 		paths = append(paths, filepath.Join(ds.nodeDir(), name), filepath.Join(ds.nodeDir(), name+".tmp"))
 	}
-	return errors.Join(err, removeOwnEntries(append(paths, ds.tempPath(), ds.valueDir(), ds.nodeDir())...),
-		durable.SyncDir(ds.dir()))
+	return errors.Join(err, removeOwnEntries(w, append(paths, ds.tempPath(), ds.valueDir(), ds.nodeDir())...),
+		runWatched(w, func() error { return durable.SyncDir(ds.dir()) }))
 }
 
 // valueFileName matches the copy of a value file, and the remains of an interrupted one.
@@ -118,20 +142,24 @@ func (ds diskSnapshot) listValueFiles() ([]string, error) {
 }
 
 // removeOwnEntries removes those of the paths that exist, in order. It keeps a directory that is not empty by then.
-func removeOwnEntries(paths ...string) (err error) {
+func removeOwnEntries(w *stall.Watchdog, paths ...string) (err error) {
 	for _, path := range paths {
-		if e := os.Remove(path); !errors.Is(e, os.ErrNotExist) && !errors.Is(e, syscall.ENOTEMPTY) {
+		e := runWatched(w, func() error { return os.Remove(path) })
+		if errors.Is(e, stall.ErrHung) {
+			return e
+		}
+		if !errors.Is(e, os.ErrNotExist) && !errors.Is(e, syscall.ENOTEMPTY) {
 			err = errors.Join(err, e)
 		}
 	}
 	return err
 }
 
-func (ds diskSnapshot) remove() error {
-	if err := ds.removeContent(); err != nil {
+func (ds diskSnapshot) remove(w *stall.Watchdog) error {
+	if err := ds.removeContent(w); err != nil {
 		return err
 	}
-	return removeOwnEntries(ds.ownerPath(), ds.ownerPath()+".tmp", ds.dir())
+	return removeOwnEntries(w, ds.ownerPath(), ds.ownerPath()+".tmp", ds.dir())
 }
 
 // keepNodeFiles remembers files that the start has just validated or written, for the snapshot on a block disk. To read
@@ -164,14 +192,17 @@ func (st *Storage) refreshNodeFiles() {
 
 // saveNodeFiles writes those of nodeFileNames that differ. They may be newer than the snapshot, and should be: a
 // restore has to know the disks that were added since.
-func (ds diskSnapshot) saveNodeFiles(files map[string]string) error {
+func (ds diskSnapshot) saveNodeFiles(w *stall.Watchdog, files map[string]string) error {
 	for _, name := range nodeFileNames {
 		to := filepath.Join(ds.nodeDir(), name)
 		content, ok := files[name]
-		if old, _ := os.ReadFile(to); !ok || string(old) == content {
-			continue
-		}
-		if err := writeDurable(to, content); err != nil {
+		err := runWatched(w, func() error {
+			if old, _ := os.ReadFile(to); !ok || string(old) == content {
+				return nil
+			}
+			return writeDurable(to, content)
+		})
+		if err != nil {
 			return err
 		}
 	}
@@ -227,7 +258,7 @@ func listDiskSnapshots(c config.Data) (list []MetadataSnapshot) {
 	for _, root := range slices.DeleteFunc(listBlockDirs(c), isHungDir) {
 		place := diskSnapshot(root)
 		if info, err := os.Stat(place.storePath()); err == nil {
-			snap := MetadataSnapshot{Time: info.ModTime().UTC(), Bytes: place.size(), prefix: "disk-", disk: place}
+			snap := MetadataSnapshot{Time: info.ModTime().UTC(), Bytes: place.size(nil), prefix: "disk-", disk: place}
 			snap.Name = snap.formatName()
 			list = append(list, snap)
 		}

@@ -37,14 +37,7 @@ func (s *diskSnapshotter) liveValueDir() string {
 
 // watchdog returns the watchdog of the target. It must cover every access while a snapshot of the store is open,
 // because the store can neither reuse space nor grow without limit meanwhile.
-func (w *diskSnapshotWriter) watchdog() *stall.Watchdog {
-	for _, s := range w.disk.slots {
-		if diskSnapshot(s.opts.Root) == w.target {
-			return s.watchdog
-		}
-	}
-	return stall.NewWatchdog(w.env, nil)
-}
+func (w *diskSnapshotWriter) watchdog() *stall.Watchdog { return w.watchdogs[w.target] }
 
 // readCopy reads a file on the target.
 func (w *diskSnapshotWriter) readCopy(path string) ([]byte, error) {
@@ -64,40 +57,41 @@ func (w *diskSnapshotWriter) writeSnapshot() error {
 	if err == nil {
 		// After the copy, so that FORMAT has at least the feature level of the snapshot.
 		w.refreshNodeFiles()
-		err = errors.Join(w.target.saveNodeFiles(w.nodeFiles), point.Pass("datadir/disk-snapshot-verified"))
+		err = w.target.saveNodeFiles(w.watchdog(), w.nodeFiles)
+		err = errors.Join(err, point.Pass("datadir/disk-snapshot-verified"))
 	}
 	if err == nil {
-		err = os.Rename(w.target.tempPath(), w.target.storePath())
+		err = w.watchdog().Run(func() error { return os.Rename(w.target.tempPath(), w.target.storePath()) })
+	}
+	if errors.Is(err, stall.ErrHung) {
+		return err // the rename may still take effect, and the snapshot then needs the added files
 	}
 	if err != nil {
 		if w.ctx.Err() != nil {
 			w.added = nil // the next attempt continues with these files
 		}
-		for _, path := range append(w.added, w.target.tempPath()) {
-			err = errors.Join(err, os.RemoveAll(path))
-		}
-		return err
+		return errors.Join(err, removeOwnEntries(w.watchdog(), append(w.added, w.target.tempPath())...))
 	}
 
-	if err := errors.Join(point.Pass("datadir/disk-snapshot-renamed"), durable.SyncDir(w.target.dir())); err != nil {
+	err = errors.Join(point.Pass("datadir/disk-snapshot-renamed"),
+		w.watchdog().Run(func() error { return durable.SyncDir(w.target.dir()) }))
+	if err != nil {
 		return err
 	}
-	paths, err := w.target.listValueFiles()
-	for _, path := range paths {
-		if !needed[path] {
-			err = errors.Join(err, os.Remove(path))
-		}
-	}
-	return err
+	paths, err := callWatched(w.watchdog(), w.target.listValueFiles)
+	obsolete := slices.DeleteFunc(paths, func(path string) bool { return needed[path] })
+	return errors.Join(err, removeOwnEntries(w.watchdog(), obsolete...))
 }
 
 // copyStore durably writes the temporary bbolt file and its value files, and returns the paths of the latter.
 func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 	files, err := bolt.ValueFilePaths(w.dir.filePath(metadataName))
 	for _, dir := range []string{w.target.dir(), w.target.valueDir(), w.target.nodeDir()} {
-		err = errors.Join(err, createPrivateDir(dir))
+		err = errors.Join(err, w.watchdog().Run(func() error { return createPrivateDir(dir) }))
 	}
-	if err = errors.Join(err, writeDurable(w.target.ownerPath(), w.owner)); err != nil {
+	owner := w.owner // the write may outlive this attempt
+	err = errors.Join(err, w.watchdog().Run(func() error { return writeDurable(w.target.ownerPath(), owner) }))
+	if err != nil {
 		return nil, err
 	}
 
@@ -110,7 +104,9 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 		}
 	}
 
-	f, err := os.OpenFile(w.target.tempPath(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := callWatched(w.watchdog(), func() (*os.File, error) {
+		return os.OpenFile(w.target.tempPath(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -126,8 +122,14 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 		}
 		return w.claimSpace(treeBytes)
 	})
-	err = errors.Join(err, durable.SyncFile(f), f.Close())
-	return needed, errors.Join(err, durable.SyncDir(w.target.valueDir()))
+
+	closeErr := w.watchdog().Run(func() error { return errors.Join(durable.SyncFile(f), f.Close()) })
+	if errors.Is(closeErr, stall.ErrHung) {
+		go f.Close() // the watchdog may have refused the operation
+		return nil, closeErr
+	}
+	syncErr := w.watchdog().Run(func() error { return durable.SyncDir(w.target.valueDir()) })
+	return needed, errors.Join(err, closeErr, syncErr)
 }
 
 // claimSpace accounts for a file that is about to be written, unless it would use the disk's reserve.

@@ -45,7 +45,7 @@ func TestDiskSnapshotRemovalSparesForeignFiles(t *testing.T) {
 		path := filepath.Join(place.dir(), name)
 		mustSucceed(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600))
 	}
-	mustSucceed(t, place.remove())
+	mustSucceed(t, place.remove(nil))
 	for name, want := range kept {
 		if _, err := os.Stat(filepath.Join(place.dir(), name)); (err == nil) != want {
 			t.Errorf("%s: %v, want kept: %t", name, err, want)

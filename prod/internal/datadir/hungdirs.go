@@ -68,7 +68,7 @@ func SkipHungSnapshots(c config.Data) error {
 	var wg sync.WaitGroup
 	for i, root := range roots {
 		wg.Go(func() {
-			probeDir(root, listingTimeout, func() { diskSnapshot(root).size() })
+			probeDir(root, listingTimeout, func() { diskSnapshot(root).size(nil) })
 			if isHungDir(root) {
 				errs[i] = fmt.Errorf("the disk at %s does not respond, so a snapshot on it is not listed", root)
 			}

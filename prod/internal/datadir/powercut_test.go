@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"granary/core/lib/job"
+	"granary/core/lib/stall"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/datadir/internal/formatfile"
 	"granary/prod/internal/datadir/internal/freespace"
@@ -185,6 +186,7 @@ func TestPowerCutsInDiskSnapshot(t *testing.T) {
 	d := start(t, options(filepath.Join(powercut.TempDir(t), "data")))
 	s := &diskSnapshotter{Storage: d.Storage, job: job.NewRegistry(d.env).NewJob("test", "bytes"), owner: "owner\n"}
 	place := diskSnapshot(powercut.TempDir(t))
+	s.watchdogs = map[diskSnapshot]*stall.Watchdog{place: stall.NewWatchdog(d.env, nil)}
 	r := powercut.Record(t, string(place))
 	promise := func(name string, check func() error) {
 		r.Promise(name, func() error {
@@ -223,7 +225,7 @@ func TestPowerCutsInDiskSnapshot(t *testing.T) {
 	write()
 
 	promise("the snapshot is complete or absent", func() error { return nil })
-	mustSucceed(t, place.remove(), d.StopWithShortTimeout())
+	mustSucceed(t, place.remove(nil), d.StopWithShortTimeout())
 	r.Verify()
 }
 
