@@ -2,12 +2,14 @@ package world
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/lib/kv/memkv"
 	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/sched"
@@ -133,6 +135,42 @@ func TestFormerReplicaHandsOverReturnedDisk(t *testing.T) {
 	c.expectHandoverObjects()
 }
 
+// A new metadata store has no record of the blocks that the node was keeping.
+func TestFormerReplicaHandsOverAfterLosingItsStore(t *testing.T) {
+	c, from, to := moveToFullNode(t, func(*Options) {})
+	c.w.mustSettle(t, 1)
+	c.w.mustRun(t, time.Minute)
+	c.w.Crash(from)
+	c.w.mustRun(t, 5*time.Minute) // the new replica needs another survey to find the blocks
+	from.KV = memkv.NewDiskImage()
+	c.w.Boot(from)
+	c.ok(c.w.Do(time.Minute, func(ctx context.Context) error { return c.w.Rejoin(ctx, from) }))
+	c.w.mustRun(t, 5*time.Second)
+	c.expectRemoval(409, from)
+
+	to.limitBlocks(0)
+	c.w.mustRun(t, 10*time.Minute)
+	c.expectRemoval(200, from)
+	c.at = 1
+	c.expectHandoverObjects()
+}
+
+// The migration ends while the request to remove the old node waits for the report of a silent gateway.
+func TestRemovalAtEndOfMigration(t *testing.T) {
+	c, from, to := moveToFullNode(t, func(o *Options) {
+		o.Topology.Nodes = append(o.Topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
+		o.Gateways = append(o.Gateways, "a2")
+		o.PreviousLevel = true // holds the migration back until the rows are copied
+	})
+	c.w.mustRun(t, time.Minute)
+	to.Node.Jobs().Find("rebalance").Pause()
+	answerOf[any](c, "POST", "/v1/upgrade/finish", "")
+	c.w.mustRun(t, 10*time.Second)
+	c.ok(c.w.Net.Model().Isolate("a2"))
+	to.Node.Jobs().Find("rebalance").Resume()
+	c.expectRemoval(409, from)
+}
+
 // Version 0.3 removes blocks without asking, so a migration must wait for them until the upgrade is finished.
 func TestFullNodeHoldsUpMigrationAtPreviousLevel(t *testing.T) {
 	c, _, _ := moveToFullNode(t, func(o *Options) { o.PreviousLevel = true })
@@ -146,8 +184,8 @@ func TestFullNodeHoldsUpMigrationAtPreviousLevel(t *testing.T) {
 	c.expectHandoverObjects()
 }
 
-// withReplicaLackingRows returns three replicas and the gateway a2. The bucket "other" has one large object. b1 has had
-// no room for the small object "last" in the client's bucket.
+// withReplicaLackingRows returns three replicas and the gateway a2. The bucket "other" has two large objects.
+// b1 has had no room for the block of "refused", nor for the small object "last" in the client's bucket.
 func withReplicaLackingRows(t *testing.T, mutant string) (c, other *client) {
 	testtier.SkipSlow(t)
 	o := threeSites(1)
@@ -159,6 +197,10 @@ func withReplicaLackingRows(t *testing.T, mutant string) (c, other *client) {
 	c.ok(err)
 	other = &client{t: t, w: w, key: key}
 	other.expect(200, "PUT", "/other/large", uniqueContent("large", handoverSize))
+	w.mustRun(t, time.Second)
+	w.Machines[1].limitBlocks(1)
+	other.expect(200, "PUT", "/other/refused", uniqueContent("refused", handoverSize))
+	w.mustRun(t, time.Minute)
 
 	for i := range 15 {
 		c.store(fmt.Sprint(i), 30_000)
@@ -190,10 +232,13 @@ func TestFullReplicaWaitsForNewReplica(t *testing.T) {
 // buckets whose rows it lacks.
 func TestReplicaLackingRowsBlocksNoOtherBucket(t *testing.T) {
 	c, other := withReplicaLackingRows(t, "")
+	c.w.Machines[1].space.Metadata -= 50_000 // another program takes it past half of the reserve
+	c.w.mustRun(t, 3*time.Minute) // resync stops trying to write
 	c.moveRole(c.w.Machines[0], c.w.Machines[3])
 	c.w.mustSettle(t, 1)
 	c.expect(204, "DELETE", "/photos/last", nil)
 	other.expect(204, "DELETE", "/other/large", nil)
+	other.expect(204, "DELETE", "/other/refused", nil)
 	c.w.mustRun(t, 10*time.Minute)
 	for _, m := range c.w.Machines {
 		if len(m.Disk.Files()) > 0 {

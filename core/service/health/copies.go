@@ -99,9 +99,8 @@ func (s ClusterSurvey) possibleFormerReplicas(set layout.QuorumSet) (nodes []rt.
 // DependsOnFormerReplica reports whether a node that has left the layout may hold blocks of which the current replicas
 // have less than a write quorum. A migration can end in that state if the new replicas are full.
 func (s ClusterSurvey) DependsOnFormerReplica(n membership.NodeStatus) bool {
-	r := s.reports[n.ID]
-	isUncounted := !r.Counted || n.Disks&membership.DisksFailed != 0
-	mayHoldBlocks := r.Blocks > 0 || isUncounted && s.routing.WasStorageNode(n.ID)
+	// A count of 0 proves nothing: it omits offline disks, and the files that a replacement store has yet to find.
+	mayHoldBlocks := s.reports[n.ID].Blocks > 0 || s.routing.WasStorageNode(n.ID)
 	if !mayHoldBlocks || n.Partitions > 0 || n.Lost || n.Removed {
 		return false
 	}

@@ -81,6 +81,7 @@ type Monitor struct {
 	surveyMu   *rt.Mutex // guards the fields below
 	reports    map[rt.NodeID]nodeReport
 	surveyedAt time.Duration // on the Env.Now clock
+	stable     uint64        // the stable layout version when the reports were requested
 }
 
 // methodReport asks a node for its used space, its connections and the partitions in which it is missing blocks.
@@ -314,9 +315,11 @@ func (m *Monitor) recentReports(ctx context.Context, c membership.Status) (map[r
 		_, asked := m.reports[n.ID]
 		return n.Connected && !n.Removed && !asked
 	}
-	if slices.ContainsFunc(c.Nodes, unasked) || m.Env.Now()-m.surveyedAt >= reportTTL {
+	// A report from before the end of a migration omits the missing blocks whose references were copied later.
+	stable := m.Cluster.Layouts().Stable
+	if slices.ContainsFunc(c.Nodes, unasked) || m.Env.Now()-m.surveyedAt >= reportTTL || stable != m.stable {
 		m.reports = m.collectReports(c.Nodes)
-		m.surveyedAt = m.Env.Now()
+		m.surveyedAt, m.stable = m.Env.Now(), stable
 	}
 	return m.reports, nil
 }

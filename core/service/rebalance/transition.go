@@ -53,6 +53,8 @@ type Blocks interface {
 	CountUnconfirmed() (int64, error)
 	// IsOutOfSpace reports whether the missing blocks are not being fetched because the disks are full.
 	IsOutOfSpace() bool
+	// FindKeptBlocks starts a search of the disks for the blocks that this node keeps as a former replica.
+	FindKeptBlocks(context.Context) error
 	// ReviewHoldings makes CountRecoverable reflect the newest layout.
 	ReviewHoldings(context.Context) error
 	// VerifyRemainingCopies makes it include the damaged blocks of partitions that will have fewer replicas.
@@ -103,6 +105,7 @@ type Migrator struct {
 	dropAborted  bool                                 // whether a deletion may have left parts without their rows
 	signedOut    bool                                 // whether EndSessions has succeeded
 	pausedJobs   bool                                 // whether PauseJobs has succeeded
+	searched     bool                                 // whether findKeptBlocksWithoutRole has started a search
 	mayMerge     bool                                 // whether the current attempt may merge deadlocked partitions
 	merged       bool                                 // whether an attempt has done so since the node was last in sync
 	lock         rt.Locker                            // guards the fields below
@@ -142,7 +145,7 @@ func (m *Migrator) runStep(ctx context.Context) (rest time.Duration, err error) 
 	if pending, ok := m.Cluster.PendingMigration(); ok {
 		err = m.advanceMigration(ctx, pending)
 	} else {
-		err = m.dropUnassignedRows(ctx)
+		err = errors.Join(m.findKeptBlocksWithoutRole(ctx, pending), m.dropUnassignedRows(ctx))
 	}
 	if errors.Is(err, replica.ErrFull) {
 		return rt.Jitter(m.Env.Rand("transition"), fullRetryInterval), err
@@ -151,6 +154,19 @@ func (m *Migrator) runStep(ctx context.Context) (rest time.Duration, err error) 
 		return rt.Jitter(m.Env.Rand("transition"), retryInterval), err
 	}
 	return dropInterval, nil
+}
+
+// findKeptBlocksWithoutRole calls FindKeptBlocks once after each start of a replacement store that has no partitions,
+// and therefore never gets to markSynced.
+func (m *Migrator) findKeptBlocksWithoutRole(ctx context.Context, work migration.PendingWork) error {
+	live := m.Cluster.Layouts()
+	hasMigrated := live.Before != nil && !live.Migrating()
+	if m.searched || !work.Replaced || !hasMigrated || live.Layout.IsStorageNode(m.Env.Self()) {
+		return nil
+	}
+	err := m.Blocks.FindKeptBlocks(ctx)
+	m.searched = err == nil
+	return err
 }
 
 // advanceMigration transfers the registers and copies the rows of a pending migration; a failure of one does
@@ -279,6 +295,11 @@ func (m *Migrator) markOnlyReplicaSynced(ctx context.Context, pending migration.
 func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
 	if err := m.guardAgainstLostWrites(ctx); err != nil {
 		return err
+	}
+	if m.pending.Lost && m.Cluster.Layouts().Before != nil {
+		if err := m.Blocks.FindKeptBlocks(ctx); err != nil {
+			return err
+		}
 	}
 	if m.pending.Lost {
 		if now, _ := m.Cluster.PendingMigration(); now.Generation != m.pending.Generation {

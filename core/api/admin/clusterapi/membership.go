@@ -10,15 +10,24 @@ import (
 	"granary/core/api/admin/lockapi"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
+	"granary/core/layout"
 )
 
 // RemoveNode serves DELETE /v1/nodes/{node}.
 func (h *Handler) RemoveNode(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
+	status := h.Cluster.Status()
+	n, err := members.Find(status, r.HTTP.PathValue("node"))
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
 	return route.EmptyResponse{}, h.Delays.RunProtected(r, protectedNodeOperation("remove node %s", n), func() error {
+		// RemoveEmptyMember checks this too, but the survey is valid only if it begins after the migration.
+		for _, v := range []*layout.Version{status.Layout, status.Before} {
+			if v != nil && v.IsStorageNode(n.ID) {
+				return fmt.Errorf("node %s stores data in layout version %d: %w", n.ID.Short(), v.Number,
+					membership.ErrHasData)
+			}
+		}
 		if err := h.checkBlocksHandedOver(r, n); err != nil {
 			return err
 		}

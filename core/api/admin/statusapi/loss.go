@@ -25,8 +25,8 @@ func (h *Handler) lossWarnings() (list health.Warnings, err error) {
 		count = "at least " + count
 	}
 	list.AddIf(unavailable > 0, "blocks-unavailable", "", "%s blocks that objects need are on no reachable node: "+
-		"bring any offline node or disk back online; otherwise upload or delete the objects that granary block "+
-		"lost lists", count)
+		"bring any offline node or disk back online; otherwise upload or delete the objects that granary lost "+
+		"list shows as lost", count)
 	list.AddIf(h.Losses.Tracker.HasLostObjects(), "objects-unreadable", "", "this node %s", lostObjectsText)
 	return list, err
 }
@@ -55,7 +55,7 @@ func describeFaults(node string, f health.DataFaults) (list health.Warnings) {
 	const remedy = ": run granary status on that node for advice"
 	list.AddIf(f.BlocksUnavailable, "blocks-unavailable", "", "node %s finds blocks that objects need on no "+
 		"reachable node: bring any offline node or disk back online; otherwise upload or delete the objects that "+
-		"granary lost list names", node)
+		"granary lost list shows as lost", node)
 	list.AddIf(f.ObjectsLost, "objects-unreadable", "", "node %s %s", node, lostObjectsText)
 	list.AddIf(f.RowsLost, "rows-lost", "", "no replica can repair some rows of node %s"+remedy, node)
 	list.AddIf(f.RowsUnreadable, "rows-unreadable", "", "rows of node %s fail their checksum"+remedy, node)

@@ -101,6 +101,25 @@ func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEnt
 	return own, nil
 }
 
+// FindKeptBlocks durably requests a names-only scrub, which records the files that this node keeps for other nodes. A
+// replacement store has no references to them, so resync does not adopt them.
+//
+// Errors: any error from the metadata store.
+func (s *Service) FindKeptBlocks(ctx context.Context) error {
+	if !s.local.HandsOverBlocks() {
+		return nil
+	}
+	j, now := s.scrub, s.env.Wall().UnixMilli()
+	j.lock.Lock()
+	j.state.DisksInUse = nil     // every disk counts as new
+	if j.state.Last.Began == 0 { // the job's first step would take the disks to be empty
+		j.state.Last = ScrubPass{Began: now, Ended: now}
+	}
+	j.lock.Unlock()
+	defer j.job.Wake()
+	return j.saveState(ctx)
+}
+
 // askForHandover returns a replica's state of each requested block. All are pending if it does not answer.
 func (s *Service) askForHandover(ctx context.Context, node rt.NodeID, req *handoverRequest) []local.HandoverState {
 	if s.endpoint.Connected(node) {

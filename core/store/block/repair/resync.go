@@ -60,8 +60,9 @@ type resyncJob struct {
 	// recheckAt is when the blocks in transit are surveyed again.
 	recheckAt time.Duration
 	// silent names the members that did not respond to the latest survey of all members.
-	silent atomic.Pointer[[]string]
-	sweep  adoptionSweep
+	silent   atomic.Pointer[[]string]
+	sweep    adoptionSweep
+	resurvey resurveyCursor
 }
 
 // runStep fetches blocks for some time. If no block can be fetched now, it returns the time until the
@@ -240,6 +241,9 @@ func (j *resyncJob) startSurveys(ctx context.Context) (wake func(), stop func() 
 			if _, err := j.surveyDue(ctx); err != nil {
 				return err
 			}
+			if err := j.resurveyStalled(ctx); err != nil {
+				return err
+			}
 		}
 	})
 	return wakeup.Unpark, func() error { cancel(); return group.Wait() }
@@ -251,7 +255,7 @@ func resyncStalledError(lost, noSpace, markedLost int64) error {
 		return fmt.Errorf("%d blocks are on no reachable replica; granary block lost lists them", lost)
 	}
 	if noSpace > 0 {
-		return fmt.Errorf("%d blocks do not fit within the capacity of the node: see granary usage", noSpace)
+		return fmt.Errorf("%d blocks exceed the node's capacity or free space: see granary usage", noSpace)
 	}
 	if markedLost == 0 {
 		return nil // no object needs the remaining blocks

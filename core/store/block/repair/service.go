@@ -14,7 +14,7 @@ import (
 	"granary/core/store/block/transfer"
 )
 
-// Config holds the dependencies of a Service. Only CheckOwners is optional.
+// Config holds the dependencies of a Service. Only the functions are optional.
 type Config struct {
 	Env      rt.Env
 	Blocks   *block.Store
@@ -26,6 +26,8 @@ type Config struct {
 	// usually leaves blocks with too few fragments, and their references stay until they are garbage collected a
 	// day later. If nil, every owner counts as used.
 	CheckOwners OwnerChecker
+	// CheckMetadataSpace is the part of local.Config.CheckSpace that concerns the free space of the metadata disk.
+	CheckMetadataSpace func() error
 }
 
 // Service runs the background jobs of a node's block store, and lists and marks lost blocks. It is safe for
@@ -41,6 +43,8 @@ type Service struct {
 	group       *rt.Group
 	checkOwners OwnerChecker
 	resyncing   *local.SizedPool // blocks that resync fetches
+
+	checkMetadataSpace func() error
 
 	resync  *resyncJob
 	removal *removalJob
@@ -64,7 +68,7 @@ func New(c Config) *Service {
 	store := c.Blocks.Local
 	r := &Service{env: c.Env, local: store, index: store.Index, fetcher: c.Blocks.Fetcher, blocks: c.Blocks,
 		topology: c.Topology, endpoint: c.Endpoint, group: c.Group, checkOwners: c.CheckOwners,
-		resyncing: store.Memory.NewSizedPool("healing", windowBytes)}
+		resyncing: store.Memory.NewSizedPool("healing", windowBytes), checkMetadataSpace: c.CheckMetadataSpace}
 	r.resync = &resyncJob{s: r, job: store.Jobs.Resync, queue: store.Index.Repairs,
 		window: newFetchWindow(c.Env), urgent: rt.NewSemaphore(c.Env, urgentMax)}
 	r.removal = &removalJob{s: r, env: c.Env, local: store, job: store.Jobs.Removal, queue: store.Index.Deletions}
@@ -110,5 +114,9 @@ func (s *Service) CountRecoverable(first, last layout.Prefix) (int64, error) {
 	return s.index.Repairs.CountRecoverable(first, last)
 }
 
-// IsOutOfSpace reports whether resync has stopped because the disks are full.
-func (s *Service) IsOutOfSpace() bool { return s.resync.outOfSpace.Load() }
+// IsOutOfSpace reports whether resync has stopped because the disks are full. With a full metadata disk it
+// attempts no write, and so sees no error. The node's capacity does not count, because a migration lifts it.
+func (s *Service) IsOutOfSpace() bool {
+	isMetadataFull := s.checkMetadataSpace != nil && errors.Is(s.checkMetadataSpace(), local.ErrDiskFull)
+	return isMetadataFull || s.resync.outOfSpace.Load()
+}
