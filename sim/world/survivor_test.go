@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
+	"granary/core/layout"
 	"granary/core/store/bucket"
 	"granary/sim/sched"
 )
@@ -60,5 +61,55 @@ func TestLastNodeKeepsBucketWhoseCreationItMissed(t *testing.T) {
 				t.Error("the bucket is no longer versioned")
 			}
 		}
+	}
+}
+
+// Nodes that join without a quorum count as replacements. Two of them can still take over from the absent nodes,
+// whether those return or are declared lost.
+func TestNodesThatJoinedWithoutQuorumTakeOver(t *testing.T) {
+	for _, isLost := range []bool{false, true} {
+		w := newUnjoinedMachines(t, 1, 5, membership.BuildInfo{Level: membership.LevelMax})
+		first, absent, added := w.Machines[0], w.Machines[1:3], w.Machines[3:]
+		c := &client{t: t, w: w}
+		c.ok(w.operateOnLayout(first, func(ctx context.Context, cluster *membership.Cluster) error {
+			return cluster.Bootstrap(ctx, layout.DefaultParams(), w.initialRole(first))
+		}))
+		for _, m := range absent {
+			w.joinWithInitialRole(t, m)
+		}
+		w.mustRun(t, 15*time.Second)
+		c = newPopulatedBucket(t, w).client
+		c.expect(200, "PUT", "/photos/cat", []byte("meow"))
+		w.mustRun(t, time.Second)
+
+		for _, m := range absent {
+			w.Kill(m)
+		}
+		w.mustRun(t, 15*time.Second)
+		for _, m := range added {
+			w.joinWithInitialRole(t, m)
+			if !first.Node.Cluster().Routing().Node(m.ID).IsReplacement() {
+				t.Fatalf("%s is no replacement", m.Name)
+			}
+		}
+		for _, m := range absent {
+			if !isLost {
+				w.Boot(m)
+				c.ok(w.stage(first, m, -1))
+				continue
+			}
+			c.ok(w.operateOnLayout(first, func(ctx context.Context, cluster *membership.Cluster) error {
+				return cluster.MarkNodeLost(ctx, m.ID)
+			}))
+		}
+		w.mustRun(t, 15*time.Second)
+		c.ok(w.apply(first))
+		w.mustSettle(t, 1)
+		c.ok(w.pollUntil(5*time.Minute, func() bool { return added[0].InSync() && added[1].InSync() }))
+
+		w.Kill(first)
+		w.mustRun(t, 15*time.Second)
+		c.from(3).expectBody("/photos/cat", "meow")
+		c.from(3).expect(200, "PUT", "/another", nil)
 	}
 }

@@ -359,6 +359,57 @@ func TestRejoinThroughOutdatedMember(t *testing.T) {
 	}
 }
 
+// As above, but the member reaches no other. Stores of one generation are ordered by ID, so both orders are tried.
+func TestRejoinThroughIsolatedMember(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("migration: an unconfirmed store counts as the first") {
+		for _, store := range []string{"\x00", "\xff"} {
+			w := newTestCluster(t, 48, 4, mutant)
+			w.form(3)
+			others, inviter, added := w.machines[:2], w.machines[2], w.machines[3]
+			token := w.token(inviter)
+			inviter.env.Kill()
+			w.join(added, added.role())
+			w.run(10 * time.Second)
+
+			for _, m := range others {
+				m.env.Kill()
+			}
+			added.env.Kill()
+			added.image, added.store = memkv.NewDiskImage(), []byte(store)
+			w.boot(added)
+			w.boot(inviter)
+			w.must(added, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, added.role()) })
+			atJoin := added.c.doc.progressOf(added.env.Self())
+
+			for _, m := range others {
+				w.boot(m)
+			}
+			w.run(30 * time.Second)
+			later := others[0].c.doc.progressOf(added.env.Self())
+			if (atJoin.IsReplacement() && later.IsReplacement()) != (mutant == "") || string(later.Store) != store {
+				t.Errorf("mutant %q, store %q: %+v at the join, and later %+v", mutant, store, atJoin, later)
+			}
+		}
+	}
+}
+
+// A member without a layout may have missed everything, so it admits no unknown node without the founder.
+func TestJoinBeforeFirstLayoutNeedsFounder(t *testing.T) {
+	w := newTestCluster(t, 48, 3)
+	founder, inviter, added := w.machines[0], w.machines[1], w.machines[2]
+	w.found(3, 0)
+	w.join(inviter, inviter.role())
+	token := w.token(inviter)
+	join := func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, added.role()) }
+	founder.env.Kill()
+	if err := w.on(added, join); !errors.Is(err, ErrNotReady) {
+		t.Errorf("a join without the founder: %v", err)
+	}
+	w.boot(founder)
+	w.run(10 * time.Second)
+	w.must(added, join)
+}
+
 // A recovery may need a new node while no quorum is left.
 func TestJoinNeedsNoQuorum(t *testing.T) {
 	w := newTestCluster(t, 48, 4)

@@ -239,7 +239,10 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if err := req.validate(from); err != nil {
 		return nil, err
 	}
-	c.learnEarlierStores(ctx, req.Node)
+	mayHaveLostStore, err := c.learnEarlierStores(ctx, req.Node)
+	if err != nil {
+		return nil, err
+	}
 
 	refused := fmt.Errorf("node %s: %w, or declared lost: start it with an empty data directory, which gives it a "+
 		"new key", req.Node.Short(), ErrRemoved)
@@ -255,11 +258,14 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 		return nil, err
 	}
 
-	err := c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+	err = c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if doc.progressOf(req.Node).Lost {
 			return doc, refused
 		}
 		store := doc.progressWithStore(req.Node, req.Store)
+		if mayHaveLostStore {
+			store.Generation = max(store.Generation, 2)
+		}
 		return document{Members: memberDelta(req.Node, stamp, req.Member, store),
 			Staged: layout.StagedChanges{}.WithRole(stamp, doc.roleOnJoin(req.Role))}, nil
 	})
@@ -274,14 +280,21 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 
 // learnEarlierStores asks the voters about a joining node that this member does not know. The node may have joined
 // and lost a store while this member was offline. Its new store would then pass for its first, and vote at once.
-// The join continues without a quorum, because a recovery may depend on it.
-func (c *Cluster) learnEarlierStores(ctx context.Context, id rt.NodeID) {
+//
+// The join continues without a quorum, because a recovery may depend on it. The result is then true, and the store
+// must count as a replacement. Before the first layout the join fails instead, since a replacement needs sources.
+func (c *Cluster) learnEarlierStores(ctx context.Context, id rt.NodeID) (isUncertain bool, err error) {
 	if c.currentDocument().progressOf(id).Generation > 0 {
-		return
+		return false, nil
 	}
-	if err := c.SyncWithVoters(ctx); err != nil {
-		c.env.Info("too few voters confirmed that a joining node is new", "node", id.Short(), "err", err)
+	if err = c.SyncWithVoters(ctx); err == nil {
+		return false, nil
 	}
+	if c.currentDocument().Layout == nil {
+		return false, fmt.Errorf("%w: %s", ErrNotReady, err.Error()) // the cause is not about the joiner's call
+	}
+	c.env.Info("too few voters confirmed that a joining node is new", "node", id.Short(), "err", err)
+	return true, nil
 }
 
 // roleOnJoin returns the role to stage for a joining node. A member that rejoins after losing its store keeps
@@ -301,7 +314,7 @@ func (d document) roleOnJoin(offer layout.Role) layout.Role {
 // lost, the token may have been consumed; in that case, retry with a new token.
 //
 // Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved,
-// ErrInviterUnreachable and RPC errors. rpc.ErrIdentity means that the node at the token's address has a
+// ErrNotReady, ErrInviterUnreachable and RPC errors. rpc.ErrIdentity means that the node at the token's address has a
 // different key or does not recognize the token.
 func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) error {
 	if err := t.validate(); err != nil {
