@@ -321,7 +321,10 @@ func (lr *ledgerRun) changeVersioning(LedgerStep) error {
 	} else if lr.source.bucket.Versioning == bucket.Versioned {
 		next = bucket.Suspended
 	}
-	return errors.Join(lr.w.SetVersioning(lr.sourceName(), next), lr.awaitSettings())
+	if err := lr.w.SetVersioning(lr.sourceName(), next); err != nil || next == bucket.Versioned {
+		return err
+	}
+	return lr.awaitSettings()
 }
 
 // toggleRule adds or removes a rule that expires the noncurrent versions of the first key.

@@ -12,6 +12,8 @@ import (
 
 	"granary/core/lib/golden"
 	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/sim/sched"
 )
 
 // versionsTranscript writes down requests about versions, with what the answers say of them.
@@ -117,7 +119,9 @@ func TestVersionIDFromStaleNode(t *testing.T) {
 	w.mustRun(t, 5*time.Second)
 	stale := w.Machines[2]
 	c.ok(w.Net.Model().Isolate(stale.Name))
-	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	m, photos := w.Machines[0], w.bucketOf(t, "photos")
+	m.Env.Go("enable", func() { _ = m.Node.Buckets().SetVersioning(m.Env.Background(), photos, bucket.Versioned) })
+	w.mustRun(t, 2*time.Second)
 	c.ok(w.Net.Model().EndIsolation(stale.Name))
 	c.at = 2
 	put := c.expect(200, "PUT", "/photos/cat", []byte("meow")).Header().Get("X-Amz-Version-Id")
@@ -126,4 +130,60 @@ func TestVersionIDFromStaleNode(t *testing.T) {
 	if put != got || got == "" {
 		t.Errorf("the PUT returned version id %q, a GET %q", put, got)
 	}
+}
+
+// A replica is cut off while versioning is enabled, and then receives a write, which fails.
+func TestFailedWriteKeepsNullVersion(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: enabling ignores unreachable nodes") {
+		for _, method := range []string{"PUT", "DELETE"} {
+			w, c := newBucket(t, 9, mutant)
+			c.expect(200, "PUT", "/photos/cat", []byte("old"))
+			w.mustRun(t, 5*time.Second)
+			c.ok(w.Net.Model().Isolate(w.Machines[2].Name))
+			c.ok(w.SetVersioning("photos", bucket.Versioned))
+			c.from(2).expect(503, method, "/photos/cat", nil)
+			c.expect(200, "PUT", "/photos/cat", []byte("new"))
+
+			c.ok(w.Net.Model().EndIsolation(w.Machines[2].Name))
+			w.mustRun(t, time.Minute)
+			got := c.from(2).do("GET", "/photos/cat?versionId=null", nil).Body.String()
+			if (got == "old") != (mutant == "") {
+				t.Errorf("mutant %q: after a failed %s, the null version is %q", mutant, method, got)
+			}
+		}
+	}
+}
+
+// A node that was cut off while versioning was enabled does not take the current version for the null version.
+func TestNullVersionFromStaleNode(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: enabling ignores unreachable nodes") {
+		w, c := newBucket(t, 9, mutant)
+		c.expect(200, "PUT", "/photos/cat", []byte("old"))
+		w.mustRun(t, 5*time.Second)
+		c.ok(w.Net.Model().Isolate(w.Machines[2].Name))
+		c.ok(w.SetVersioning("photos", bucket.Versioned))
+		c.expect(200, "PUT", "/photos/cat", []byte("new"))
+		c.ok(w.Net.Model().EndIsolation(w.Machines[2].Name))
+		got := c.from(2).do("GET", "/photos/cat?versionId=null", nil).Body.String()
+		if (got == "old") != (mutant == "") {
+			t.Errorf("mutant %q: the null version is %q", mutant, got)
+		}
+	}
+}
+
+// Enabling versioning waits for one lease if a node is offline, even if it is repeated, and otherwise not at all.
+func TestEnablingVersioningLatency(t *testing.T) {
+	w, c := newBucket(t, 9)
+	expectWait := func(want time.Duration) {
+		start := w.Sched.Now()
+		c.expect(200, "PUT", "/photos?versioning",
+			[]byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"))
+		if took := w.Sched.Now() - start; took < want || took > want+time.Second {
+			t.Errorf("the request took %v, want a wait of %v", took, want)
+		}
+	}
+	w.mustRun(t, 5*time.Second)
+	expectWait(0)
+	w.Kill(w.Machines[2])
+	expectWait(table.LeaseDuration)
 }

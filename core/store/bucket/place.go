@@ -128,7 +128,7 @@ func (s *Store) SetTrash(ctx context.Context, b Bucket, enabled bool) (Bucket, e
 	if err := b.Lifecycle.CheckCompatibleWithTrash(); err != nil {
 		return b, err
 	}
-	if err := s.SetVersioning(ctx, b, Versioned); err != nil {
+	if _, err := s.publishVersioning(ctx, b, Versioned); err != nil {
 		return b, err
 	}
 	b.Versioning, b.Trash = Versioned, true

@@ -8,6 +8,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/store/internal/global"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -40,10 +41,24 @@ func (v Versioning) String() string { return versionings[min(int(v), len(version
 // Errors: ErrNoSuchBucket; ErrVersioningRequired if the bucket has object lock; ErrTrashNeedsVersioning;
 // quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error, after which some writes may already use
 // the new state.
-// Cost: the same as deleting the bucket: almost all nodes must answer.
+// Cost: as for deleting the bucket, almost all nodes must answer. Enabling takes table.LeaseDuration unless
+// all of them do.
 func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error {
+	barrier, err := s.publishVersioning(ctx, b, v)
+	if err != nil || v != Versioned {
+		return err
+	}
+
+	// A replica that has missed the change would store its own unversioned writes. They would fail, but anti-entropy
+	// would spread them later, and they would replace the null version.
+	err = barrier.AwaitAll(ctx)
+	return quorum.WrapPartialFailure(fmt.Sprintf("versioning of bucket %q", b.Name), err)
+}
+
+// publishVersioning is SetVersioning without the wait for the nodes outside the write quorums.
+func (s *Store) publishVersioning(ctx context.Context, b Bucket, v Versioning) (*table.Barrier, error) {
 	if v != Versioned && v != Suspended {
-		return fmt.Errorf("bucket %q: %w: versioning cannot become %v", b.Name, ErrInvalidVersioning, v)
+		return nil, fmt.Errorf("bucket %q: %w: versioning cannot become %v", b.Name, ErrInvalidVersioning, v)
 	}
 	barrier, err := s.setWriteRules(ctx, b, func(now *nameRecord) error {
 		if v == Suspended {
@@ -55,13 +70,13 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 		return nil
 	})
 	if err != nil || v != Versioned {
-		return err
+		return barrier, err
 	}
 
 	// A pending unversioned write would otherwise be recovered later, and replace an object without keeping it. The
 	// state may have been enabled by a request that failed here, so this step does not depend on the previous state.
 	err = s.finishWrites(ctx, b.ID, barrier)
-	return quorum.WrapPartialFailure(fmt.Sprintf("versioning of bucket %q", b.Name), err)
+	return barrier, quorum.WrapPartialFailure(fmt.Sprintf("versioning of bucket %q", b.Name), err)
 }
 
 // checkMaySuspend returns an error if a bucket needs versioning. The caller's copy of the bucket may predate its

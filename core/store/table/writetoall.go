@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
@@ -12,13 +14,17 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// barrierRetryInterval is the pause before AwaitAll sends the rows again to a node that has failed to store them.
+const barrierRetryInterval = 500 * time.Millisecond
+
 // Barrier orders reads after a WriteToAll. That write has reached only a quorum, so an ordinary read may count a
 // replica that still acts without the rows. A read behind the barrier asks a replica only once it has stored them.
 //
 // A nil Barrier imposes no order. A Barrier is safe for concurrent use.
 type Barrier struct {
-	tables *Tables
-	rows   []replica.Row
+	tables  *Tables
+	rows    []replica.Row
+	ackedAt time.Duration // when the write reached its quorums
 
 	lock   rt.Locker
 	stored map[rt.NodeID]bool
@@ -41,6 +47,35 @@ func (b *Barrier) Await(ctx context.Context, node rt.NodeID) error {
 		return cmp.Or(answer.Err, quorum.ErrSilent)
 	}
 	return nil
+}
+
+// AwaitAll returns once no node can admit a request without the barrier's rows: either every member has stored them,
+// or all leases that predate them have expired.
+//
+// Errors: those of the context and of Topology.GlobalView.
+// Cost: at most one round trip if all members respond. Otherwise it ends LeaseDuration after the write.
+func (b *Barrier) AwaitAll(ctx context.Context) error {
+	env := b.tables.env
+	global, err := b.tables.topology.GlobalView()
+	if err != nil {
+		return err
+	}
+	missing := slices.DeleteFunc(slices.Clone(global.Targets()), b.isStoredOn)
+	expiry := b.ackedAt + LeaseDuration
+
+	calls, cancel := env.WithTimeout(ctx, max(expiry-env.Now(), 0))
+	defer cancel()
+	err = rt.Each(calls, env, "await a barrier", len(missing), len(missing), func(ctx context.Context, i int) error {
+		err := b.Await(ctx, missing[i])
+		for err != nil && env.Sleep(ctx, barrierRetryInterval) == nil {
+			err = b.Await(ctx, missing[i])
+		}
+		return err
+	})
+	if env.Now() >= expiry {
+		return nil
+	}
+	return cmp.Or(ctx.Err(), err)
 }
 
 func (b *Barrier) newRequest(global migration.View) *writeRequest {
@@ -75,6 +110,7 @@ func (t *Tables) WriteToAll(ctx context.Context, subject string, rows []replica.
 	err := t.withLayoutRetry(ctx, t.topology.GlobalView, func(global migration.View) ([]quorum.ReplicaFailure, error) {
 		return t.writeToAllOnce(ctx, global, subject, b)
 	})
+	b.ackedAt = t.env.Now()
 	return b, err
 }
 
