@@ -13,10 +13,11 @@ import (
 	"granary/sim/sched"
 )
 
-// wornDisk takes 40 seconds to fail a read, and has a directory that cannot be listed. It also refuses its first walk.
+// wornDisk is slow to fail a read, and has a directory that cannot be listed. It also refuses its first walk.
 type wornDisk struct {
 	block.Disk
 	env       rt.Env
+	delay     time.Duration
 	badShard  byte
 	wasWalked bool
 }
@@ -24,7 +25,7 @@ type wornDisk struct {
 func (d *wornDisk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
 	got, err := d.Disk.Read(ctx, h, dst)
 	if errors.Is(err, block.ErrDisk) {
-		_ = d.env.Sleep(d.env.Background(), 40*time.Second)
+		_ = d.env.Sleep(d.env.Background(), d.delay)
 	}
 	return got, err
 }
@@ -45,12 +46,12 @@ func (d *wornDisk) Walk(ctx context.Context, after block.Position) ([]block.Posi
 }
 
 // newWornNode returns a node whose blocks have been spread over two wornDisks.
-func newWornNode(t *testing.T, blocks [][]byte) *testNode {
+func newWornNode(t *testing.T, blocks [][]byte, delay time.Duration) *testNode {
 	a := clusterWithBlocks(t, sched.Options{Seed: 1}, blocks).nodes[0]
 	a.crash()
 	a.more, a.watchesDisks = []*disk.Image{disk.NewImage()}, true
 	a.wrapMember = func(d block.Disk) block.Disk {
-		return &wornDisk{Disk: d, env: a.Env, badShard: block.HashOf(blocks[0])[0]}
+		return &wornDisk{Disk: d, env: a.Env, delay: delay, badShard: block.HashOf(blocks[0])[0]}
 	}
 	a.boot()
 	pass := a.scrubbed(true)
@@ -63,7 +64,7 @@ func newWornNode(t *testing.T, blocks [][]byte) *testNode {
 // A sector that fails slowly costs one hang, after which the scrub continues and repairs its block.
 func TestScrubPassesSlowBadSector(t *testing.T) {
 	blocks := some(20, 5000)
-	a := newWornNode(t, blocks)
+	a := newWornNode(t, blocks, 40*time.Second)
 	a.disk.BreakSector(a.disk.Files()[3])
 	began := a.Env.Wall().Add(time.Second).UnixMilli()
 	a.store.StartScrub()
@@ -76,9 +77,32 @@ func TestScrubPassesSlowBadSector(t *testing.T) {
 	a.c.wantAll(blocks...)
 }
 
+// A read error is reported even if its caller has left, because another replica has answered or the disk hangs.
+func TestLateReadErrorIsRepaired(t *testing.T) {
+	for _, c := range []struct{ delay, timeout time.Duration }{
+		{5 * time.Second, time.Second},
+		{40 * time.Second, time.Hour},
+	} {
+		a := newWornNode(t, some(20, 5000), c.delay)
+		h := a.disk.Files()[3]
+		a.disk.BreakSector(h)
+		err := a.do(func(ctx context.Context, s *testStore) error {
+			ctx, cancel := a.Env.WithTimeout(ctx, c.timeout)
+			defer cancel()
+			_, err := s.Local.ReadStored(ctx, h, nil)
+			s.Local.ReportUnreadable(h, err)
+			return err
+		})
+		a.c.Run(time.Minute)
+		if corrupt := a.store.CorruptDisks(); len(corrupt) != 1 || a.disk.HasBadSector(h) {
+			t.Errorf("%v: no repair after %v; corrupt disks: %v", c.delay, err, corrupt)
+		}
+	}
+}
+
 func TestHungDiskIsRebuiltAfterGrace(t *testing.T) {
 	blocks := some(20, 5000)
-	a := newWornNode(t, blocks)
+	a := newWornNode(t, blocks, 0)
 	a.disk.Hung = true
 	a.store.StartScrub()
 	for _, want := range []int{len(a.more[0].Files()), len(blocks)} {

@@ -18,6 +18,8 @@ type Array struct {
 	env rt.Env
 	ids []string
 
+	onLateReadError func(block.Hash)
+
 	// These are set by WatchForHangs.
 	watchdogs       []*stall.Watchdog // by disk
 	spoolSlots      []*rt.Semaphore   // by disk
@@ -34,7 +36,7 @@ var _ local.MultiDisk = (*Array)(nil)
 // New returns an array of the given disks. Each part needs a unique ID, a Name and a Weight, and either a
 // Disk or, in Failed, the reason why it could not be opened.
 func New(env rt.Env, parts []local.MemberDisk) (*Array, error) {
-	a := &Array{env: env, lock: env.NewLock(), onChange: func() {}}
+	a := &Array{env: env, lock: env.NewLock(), onChange: func() {}, onLateReadError: func(block.Hash) {}}
 	for _, p := range parts {
 		if slices.Contains(a.ids, p.ID) {
 			return nil, fmt.Errorf("disk %s at %s is listed twice", p.ID, p.Name)

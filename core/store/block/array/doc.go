@@ -20,7 +20,7 @@
 //  6. With [Array.WatchForHangs], a disk that hangs is offline, even the last one, until all of its operations have
 //     ended. Their callers continue on the other disks. Nothing can observe the disk meanwhile, so a late write
 //     or removal has the same effect as one just before the disk went offline. The error of a late read is
-//     returned by the next reads of its block.
+//     returned by the next reads of its block, and reported to [Array.OnLateReadError].
 //
 // Reading a block that is on no disk in use returns [block.ErrNotFound], with the cause if a disk is offline.
 // Package block resyncs such blocks from other nodes, and its scrub moves misplaced blocks to their home

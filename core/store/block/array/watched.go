@@ -29,6 +29,9 @@ func (a *Array) Watchdog(id string) *stall.Watchdog { return a.watchdogs[slices.
 // IsSlow implements local.MultiDisk.
 func (a *Array) IsSlow() bool { return slices.ContainsFunc(a.watchdogs, (*stall.Watchdog).IsSlow) }
 
+// OnLateReadError implements local.MultiDisk.
+func (a *Array) OnLateReadError(f func(block.Hash)) { a.onLateReadError = f }
+
 // Unwrap returns the handle that was passed to New or BringOnline. Its calls wait for as long as the disk hangs.
 func Unwrap(m local.MemberDisk) block.Disk {
 	if d, ok := m.Disk.(*watchedDisk); ok {
@@ -111,8 +114,8 @@ func (d *watchedDisk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byt
 	buf, err := stall.Call(ctx, d.watchdog, func() (buf *[]byte, err error) {
 		buf = rt.Reuse[[]byte](d.array.buffers)
 		*buf, err = d.inner.Read(ctx, h, (*buf)[:0])
-		if d.watchdog.Err() != nil && errors.Is(err, block.ErrDisk) {
-			d.bad.add(h, err)
+		if errors.Is(err, block.ErrDisk) {
+			d.recordLateReadError(ctx, h, err)
 		}
 		return buf, err
 	})
@@ -123,6 +126,18 @@ func (d *watchedDisk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byt
 		d.array.buffers.Put(buf)
 	}
 	return dst, classifyHang(err)
+}
+
+// recordLateReadError reports a failed read if its caller has left. A bad sector takes seconds to fail, so another
+// replica usually answers first.
+func (d *watchedDisk) recordLateReadError(ctx context.Context, h block.Hash, err error) {
+	isHung := d.watchdog.Err() != nil
+	if isHung {
+		d.bad.add(h, err)
+	}
+	if isHung || ctx.Err() != nil {
+		d.array.onLateReadError(h)
+	}
 }
 
 // Remove implements block.Disk.

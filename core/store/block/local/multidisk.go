@@ -61,6 +61,9 @@ type MultiDisk interface {
 	// OnDiskChange registers f to be called whenever a disk goes offline or online, or otherwise changes its state.
 	// It replaces any earlier function. f must not block.
 	OnDiskChange(f func())
+	// OnLateReadError registers f to be called for each read that fails with ErrDisk after its caller has left. It must
+	// precede all reads. f must not block.
+	OnLateReadError(f func(Hash))
 	// IsSlow reports whether calls are waiting for a disk, as they do while it spins up. It does not block.
 	IsSlow() bool
 }

@@ -100,7 +100,8 @@ func New(c Config) *Store {
 	c.CodedSizeMin = cmp.Or(c.CodedSizeMin, defaultCodedSizeMin)
 
 	memory, codecs := NewMemory(c.Env), newBlockCodec(c.Env, c.Compress)
-	if disks, ok := c.Disk.(MultiDisk); ok {
+	disks, isMultiDisk := c.Disk.(MultiDisk)
+	if isMultiDisk {
 		memory.isDiskSlow = disks.IsSlow
 	}
 	codecs.codedSizeMin, codecs.reencoding = c.CodedSizeMin, memory.NewFragmentPool("reencoding", reencodingMax)
@@ -114,6 +115,9 @@ func New(c Config) *Store {
 		failedWrites:  map[Hash]bool{},
 		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
 	s.scrubbing = memory.NewPool("scrubbing", int64(ScrubReadsMax*len(s.MemberDisks())))
+	if isMultiDisk {
+		disks.OnLateReadError(s.ReportCorruption)
+	}
 	return s
 }
 
