@@ -169,7 +169,10 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 				failed(cause)
 			}
 		}
-		wg.Go(func() { parts[i], errs[i] = s.openAtStart(env) })
+		wg.Go(func() {
+			defer warnWhileOpening(env, s.opts.Root, in.tuning.DiskTimeout)()
+			parts[i], errs[i] = s.openAtStart(env)
+		})
 	}
 	wg.Wait()
 

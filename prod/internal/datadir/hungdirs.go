@@ -1,12 +1,14 @@
 package datadir
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"sync"
 	"time"
 
+	"granary/core/rt"
 	"granary/prod/internal/config"
 	"granary/prod/internal/diskfs"
 )
@@ -55,9 +57,25 @@ func SkipHungDisks(opts Options) {
 	}
 	var wg sync.WaitGroup
 	for _, k := range in.recorded.listDisks(singleDiskPath(opts.Config.Data)) {
-		wg.Go(func() { probeDir(k.path, in.tuning.DiskTimeout, func() { diskfs.AwaitWrite(k.path, k.id) }) })
+		probe := func() {
+			diskfs.AwaitWrite(k.path, k.id)
+			_, _ = diskfs.HasBlocks(k.path) // Inspect repeats this read without a time limit
+		}
+		wg.Go(func() { probeDir(k.path, in.tuning.DiskTimeout, probe) })
 	}
 	wg.Wait()
+}
+
+// warnWhileOpening logs the path of a disk at each interval, until stop is called.
+func warnWhileOpening(env rt.Env, root string, interval time.Duration) (stop func()) {
+	ctx, stop := context.WithCancel(env.Background())
+	go func() {
+		for env.Sleep(ctx, interval) == nil {
+			env.Warn("still opening a disk, which can take hours if its packs need a scan; if the disk is failing, "+
+				"unplug or unmount it and start again without it", "at", root)
+		}
+	}()
+	return stop
 }
 
 // SkipHungSnapshots makes ListRestorableSnapshots omit the disks that do not respond, and returns an error that names

@@ -2,6 +2,8 @@ package datadir
 
 import (
 	"context"
+	"errors"
+	"os"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -63,12 +65,20 @@ func (st *Storage) startPackMaintenance() {
 	}
 }
 
-// packWarnings reports the disks on which the space of removed blocks cannot be freed.
+// packWarnings reports the disks that have an unreadable pack, or cannot free the space of removed blocks.
 func (st *Storage) packWarnings() (list health.Warnings) {
 	for _, m := range st.disk.MemberDisks() {
 		if m.Failed != nil {
 			continue
 		}
+
+		// A lack of permission has a warning of its own.
+		if err := fileDisk(m).PackScanError(); err != nil && !errors.Is(err, os.ErrPermission) {
+			list.Add("pack-unreadable", m.Name, "a pack on the disk at %s is unreadable (%v), so its blocks are "+
+				"fetched from other replicas, if there are any, and older packs are not compacted: repair the file "+
+				"system, or move the file out of its directory and keep it", m.Name, err)
+		}
+
 		size := fileDisk(m).LinkedGarbage()
 		list.AddIf(size > 0, "packs-hard-linked", m.Name, "%s of deleted blocks on the disk at %s cannot be erased, "+
 			"because their pack files have other hard links: delete the copy that has those links, such as one made "+

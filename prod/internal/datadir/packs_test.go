@@ -3,8 +3,11 @@ package datadir
 import (
 	"bytes"
 	"context"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -67,4 +70,61 @@ func TestLostPackStartsSearch(t *testing.T) {
 			mustSucceed(t, err, d.env.Sleep(ctx, 20*time.Millisecond))
 		}
 	})
+}
+
+// newStoreWithPack returns a stopped node with one object, and the path of its pack.
+func newStoreWithPack(t *testing.T) (s *multiDiskStore, path string) {
+	testtier.SkipSlow(t)
+	base := t.TempDir()
+	if !pack.IsSupported(base) {
+		t.Skip("the file system does not suit packs")
+	}
+	s = &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 100_000)}
+	s.run(s.put)
+	blocks, err := diskfs.LocateBlocks(filepath.Join(base, "data", blocksName))
+	mustSucceed(t, err)
+	return s, blocks[0].Path
+}
+
+func TestUnreadablePackIsReported(t *testing.T) {
+	s, path := newStoreWithPack(t)
+	mustSucceed(t, os.Remove(path), os.Symlink(path, path))
+	s.run(func(ctx context.Context, d *testNode, _ *minio.Client) {
+		for isPresent := true; isPresent; {
+			present, err := d.node.Blocks().Local.Index.CountPresent()
+			mustSucceed(t, err, d.env.Sleep(ctx, 20*time.Millisecond))
+			isPresent = present > 0
+		}
+		before := d.packWarnings().String()
+		mustSucceed(t, os.Remove(path))
+		if after := d.packWarnings(); !strings.Contains(before, "0000000001-*.pack") || len(after) > 0 {
+			t.Errorf("warnings with the pack: %q, and without it: %q", before, after)
+		}
+	})
+}
+
+// logWatcher is a log that passes each line to a function.
+type logWatcher func(line string)
+
+func (w logWatcher) Write(line []byte) (int, error) {
+	w(string(line))
+	return len(line), nil
+}
+
+// The start blocks on the index, here a named pipe, until the log has named its disk.
+func TestSlowOpenIsLogged(t *testing.T) {
+	s, path := newStoreWithPack(t)
+	path = filepath.Join(filepath.Dir(path), "INDEX")
+	mustSucceed(t, os.Remove(path), syscall.Mkfifo(path, 0o600))
+	s.opts.Tuning.DiskTimeout = 300 * time.Millisecond
+	s.opts.Log = io.MultiWriter(s.opts.Log, logWatcher(func(line string) {
+		isNamed := strings.Contains(line, "still opening") && strings.Contains(line, filepath.Dir(filepath.Dir(path)))
+		isSkipped := strings.Contains(line, "a disk is unusable") // on a busy machine, the probe may time out
+		if (isNamed || isSkipped) && os.Rename(path, path+".pipe") == nil {
+			pipe, _ := os.OpenFile(path+".pipe", os.O_RDWR, 0)
+			pipe.Close()
+		}
+	}))
+	s.run(func(context.Context, *testNode, *minio.Client) {})
+	mustSucceed(t, os.Remove(path+".pipe"))
 }

@@ -178,10 +178,10 @@ func TestDiskHangsAtStart(t *testing.T) {
 	s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 100_000)}
 	s.opts.Config.Data.BlockDir, s.opts.Tuning.DiskTimeout = path, 300*time.Millisecond
 	s.run(s.put)
-	for _, name := range []string{"DISK", "tmp/spool.0"} {
-		file := filepath.Join(path, name)
+	packs, _ := filepath.Glob(filepath.Join(path, "packs", "*.pack"))
+	for _, file := range append(packs, filepath.Join(path, "DISK"), filepath.Join(path, "tmp/spool.0")) {
 		mustSucceed(t, os.WriteFile(aside, nil, 0o600))
-		_ = os.Rename(file, aside) // only DISK exists
+		_ = os.Rename(file, aside) // the spool file does not exist
 		mustSucceed(t, syscall.Mkfifo(file, 0o600))
 		s.run(func(ctx context.Context, d *testNode, c *minio.Client) {
 			awaitDiskWarning(ctx, t, d, path, "disk-hung")

@@ -29,12 +29,17 @@ func (s *Store) selectLive(shard byte) []record {
 }
 
 // OmitStored returns those of the given blocks of a shard that have no record, and perhaps some that compaction moves
-// meanwhile. Like MayHave, it compares only keys.
+// meanwhile. Like MayHave, it compares only keys. The records of a pack that could not be opened do not count.
 //
 // Cost: a stat of each pack.
 func (s *Store) OmitStored(dir durable.Dir, shard byte, hashes []block.Hash) []block.Hash {
+	records := s.selectLive(shard)
+	s.mu.Lock()
+	records = slices.DeleteFunc(records, func(r record) bool { return s.packs[r.slot].scanErr != nil })
+	s.mu.Unlock()
+
 	isStored := map[key]bool{}
-	for _, r := range s.omitCutOff(dir, s.selectLive(shard)) {
+	for _, r := range s.omitCutOff(dir, records) {
 		isStored[r.key] = true
 	}
 	return slices.DeleteFunc(slices.Clone(hashes), func(h block.Hash) bool { return isStored[s.table.keyOf(h)] })

@@ -7,9 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/prod/internal/durable"
 )
@@ -90,11 +92,18 @@ func listPacks(dir durable.Dir, path string) (packs []*pack, err error) {
 // rank orders packs by age, and is the same in every process. Numbers repeat only if two copies of a disk were merged.
 func (p *pack) rank() uint64 { return p.number<<24 | p.id>>40 }
 
+// rescanBackoff is the delay between attempts to open a pack with a bad inode.
+var rescanBackoff = rt.Backoff{Min: 2 * time.Second, Max: 10 * time.Minute}
+
+// hasBadInode reports whether damage has prevented the scan of a pack. Each access to such a file may keep the drive
+// in error recovery for seconds. The caller must hold Store.mu.
+func (p *pack) hasBadInode() bool { return isUnverifiable(p.scanErr) && !p.isGone }
+
 // RetryScans reconciles the packs that could not be opened before, and now can. That may take as long as Open.
 func (s *Store) RetryScans(dir durable.Dir) error {
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
-	packs := s.selectPacks(func(p *pack) bool { return p.scanErr != nil })
+	packs := s.selectPacks(func(p *pack) bool { return p.scanErr != nil && !time.Now().Before(p.rescanAt) })
 	packs = slices.DeleteFunc(packs, func(p *pack) bool {
 		f, err := dir.Open(p.path)
 		if err == nil {
@@ -103,6 +112,10 @@ func (s *Store) RetryScans(dir durable.Dir) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		p.isGone = errors.Is(err, fs.ErrNotExist)
+		if err != nil && p.hasBadInode() {
+			p.rescanDelay = rescanBackoff.Next(p.rescanDelay)
+			p.rescanAt = time.Now().Add(p.rescanDelay)
+		}
 		return err != nil
 	})
 	if len(packs) == 0 {
@@ -208,16 +221,15 @@ func (s *Store) setScanError(p *pack, err error) {
 // ScanError returns an error while a pack that still exists has not been scanned. A block that Read does not find may
 // then be in that pack.
 func (s *Store) ScanError(dir durable.Dir) error {
-	var causes []error
-	packs := s.selectPacks(func(p *pack) bool {
-		if p.scanErr != nil {
-			causes = append(causes, p.scanErr)
+	for _, p := range s.selectPacks(func(p *pack) bool { return p.scanErr != nil }) {
+		s.mu.Lock()
+		cause, hasBadInode := p.scanErr, p.hasBadInode()
+		s.mu.Unlock()
+		if hasBadInode {
+			return cause // RetryScans notices its deletion
 		}
-		return p.scanErr != nil
-	})
-	for i, p := range packs {
-		if _, err := dir.Stat(p.path); !errors.Is(err, fs.ErrNotExist) {
-			return causes[i]
+		if _, err := dir.Stat(p.path); cause != nil && !errors.Is(err, fs.ErrNotExist) {
+			return cause
 		}
 	}
 	return nil

@@ -271,7 +271,7 @@ func (s *Store) ErasableSize(dir durable.Dir, h block.Hash) int64 {
 // CheckReadPermission returns an error while the process may not read the pack of a block, unless h is nil, or a pack
 // that has to be scanned.
 func (s *Store) CheckReadPermission(dir durable.Dir, h *block.Hash) error {
-	packs := s.selectPacks(func(p *pack) bool { return p.scanErr != nil })
+	packs := s.selectPacks(func(p *pack) bool { return p.scanErr != nil && !p.hasBadInode() })
 	if h != nil {
 		for _, r := range s.lookUp(*h) {
 			packs = append(packs, s.packOf(r))

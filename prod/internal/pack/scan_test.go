@@ -6,7 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
+	"time"
 
 	"granary/core/store/block"
 )
@@ -113,4 +115,38 @@ func TestPackWithoutName(t *testing.T) {
 			t.Errorf("%s has %.4v, want %.4v: %v", name, got, want, err)
 		}
 	}
+}
+
+// The blocks of a pack that cannot be opened count as missing until they are written again.
+func TestUnscannedPackStoresNothing(t *testing.T) {
+	f := newFixture(t, Options{})
+	f.fill(1)
+	f.restart()
+	path, h := f.packPaths()[0], testHash(0)
+	f.must(os.Remove(path), os.Symlink(path, path))
+	f.restart()
+	if !f.MayHave(h) || len(f.OmitStored(byPath, h[0], []block.Hash{h})) != 1 {
+		t.Error("the block must be indexed, but not count as stored")
+	}
+	f.write(h, []byte("repaired"))
+	if len(f.OmitStored(byPath, h[0], []block.Hash{h})) != 0 {
+		t.Error("the block is missing after its repair")
+	}
+}
+
+// A pack with a bad inode is not accessed between rescans, so only a rescan notices its deletion.
+func TestRescanBacksOff(t *testing.T) {
+	f := newFixture(t, Options{})
+	f.fill(1)
+	path := f.packPaths()[0]
+	f.must(os.Remove(path), os.Symlink(path, path))
+	f.crash()
+	p := f.packs[0]
+	p.scanErr, p.rescanDelay = syscall.EIO, time.Hour
+	f.must(f.RetryScans(byPath), os.Remove(path), f.RetryScans(byPath))
+	if f.ScanError(byPath) == nil {
+		t.Error("the pack was accessed during the delay")
+	}
+	p.rescanAt = p.rescanAt.Add(-rescanBackoff.Max)
+	f.must(f.RetryScans(byPath), f.ScanError(byPath))
 }

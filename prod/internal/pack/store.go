@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"granary/core/store/block"
 	"granary/prod/internal/durable"
@@ -106,6 +107,9 @@ type pack struct {
 	isLinked  bool  // it had other hard links when a record was to be erased
 	scanErr   error // why it could not be opened for a scan that it needs
 	isGone    bool  // it has a scanErr, and has been deleted
+
+	rescanAt    time.Time     // the earliest next attempt to open a pack with a bad inode
+	rescanDelay time.Duration // the latest value of rescanBackoff
 
 	// These are used only in packs that this process has created.
 	isActive bool
