@@ -70,8 +70,8 @@ type Options struct {
 	// LogAdvanced, if not nil, is called after a commit that may have changed Store.LogState. It must not block.
 	LogAdvanced func()
 
-	// ValueDirs, if not nil, lists the directories in which CheckFile looks for each value file, in this order.
-	ValueDirs []string
+	// ValueDir, if not empty, is where CheckFile and ViewFile look for the value files.
+	ValueDir string
 	// Interrupt, if not nil, is called by CheckFile and ViewFile for every page and record. An error ends them.
 	Interrupt func() error
 }

@@ -1,6 +1,7 @@
 package bolt
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/wal"
 	"granary/prod/internal/warmup"
@@ -34,7 +36,7 @@ type CheckReport struct {
 // CheckFile verifies a store that is not open, including any log left by a crash. The pages must form one tree
 // with ordered keys, and each page must be either used or free exactly once. If so, visit (unless nil) is
 // called with the content and may return an error. Check modifies nothing, and uses only the Encryption,
-// LockTimeout, ValueDirs and Interrupt options.
+// LockTimeout, ValueDir and Interrupt options.
 //
 // Errors: up to faultsMax faults, joined. Each corruption error wraps kv.ErrFailed.
 func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckReport, error) {
@@ -61,30 +63,10 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 			if err != nil {
 				return err
 			}
-			var inaccessible error
-			var damaged int64
-			tree := interruptibleReader{&verifyingReader{bucket: bucket}, opts.Interrupt}
-			files := newValueFileCache(byPath, path)
-			r := &decodingReader{base: log.ReaderOver(tree), files: files, onError: func(err error) {
-				damaged++
-				if !errors.Is(err, errValueDamaged) {
-					inaccessible = err
-				}
-			}}
-			defer r.files.closeAll()
-			if len(opts.ValueDirs) > 0 {
-				r.files.dir, r.files.fallbacks = opts.ValueDirs[0], opts.ValueDirs[1:]
-			}
-
-			// Scan the records first: the scan survives corruption that would crash bbolt's own check.
-			scanRecords(r, &report)
-			report.DamagedValues = damaged
-			err = errors.Join(inaccessible, checkUsage(tx, tree, &report), checkPages(tx, hasFreelist))
-			if err != nil || visit == nil {
-				return err
-			}
-			r.key = opts.valueKey()
-			return visit(r)
+			c := contentCheck{bucket: bucket, log: log, files: newValueFileCache(byPath, path), opts: opts,
+				usesBboltCheck: hasFreelist}
+			c.files.dir = cmp.Or(opts.ValueDir, c.files.dir)
+			return c.run(&report, visit)
 		})
 	})
 	if err != nil {
@@ -93,8 +75,47 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 	return report, nil
 }
 
+// contentCheck verifies the records of a tree whose page links are known to be intact.
+type contentCheck struct {
+	bucket *bbolt.Bucket
+	log    *overlay.Layer
+	files  *valueFileCache // closed by run
+	opts   Options
+	// usesBboltCheck requires a file that has no writer, and a freelist, which bbolt cannot safely reconstruct.
+	usesBboltCheck bool
+}
+
+// run fills in the report, and then calls visit unless it is nil. The caller must defer recoverCheck.
+func (c contentCheck) run(report *CheckReport, visit func(kv.Reader) error) error {
+	defer c.files.closeAll()
+	var inaccessible error
+	var damaged int64
+	tree := interruptibleReader{&verifyingReader{bucket: c.bucket}, c.opts.Interrupt}
+	r := &decodingReader{base: c.log.ReaderOver(tree), files: c.files, onError: func(err error) {
+		damaged++
+		if !errors.Is(err, errValueDamaged) {
+			inaccessible = err
+		}
+	}}
+
+	// Scan the records first: the scan survives corruption that would crash bbolt's own check.
+	scanRecords(r, report)
+	report.DamagedValues = damaged
+	err := errors.Join(inaccessible, checkUsage(c.bucket.Tx(), tree, report))
+	if c.usesBboltCheck {
+		err = errors.Join(err, checkPages(c.bucket.Tx()))
+	} else { // looking up every key verifies the keys of the branch pages
+		tree.Ascend(nil, nil, func(key, _ []byte) bool { tree.Get(key); return true })
+	}
+	if err != nil || visit == nil {
+		return err
+	}
+	r.key = c.opts.valueKey()
+	return visit(r)
+}
+
 // interruptibleReader implements Options.Interrupt. A kv.Reader cannot return an error, and a scan that merely ended
-// early would look like missing rows, so it panics with an interruption, which withReadOnlyDB recovers.
+// early would look like missing rows, so it panics with an interruption, which recoverCheck recovers.
 type interruptibleReader struct {
 	kv.Reader
 	interrupt func() error
@@ -148,16 +169,8 @@ func checkPageLinks(dir durable.Dir, tx *bbolt.Tx, interrupt func() error) (hasF
 	return p.hasFreelist(), err
 }
 
-// checkPages verifies the structure of the file. It panics on some kinds of corruption.
-func checkPages(tx *bbolt.Tx, hasFreelist bool) error {
-	if !hasFreelist {
-		// bbolt's check would reconstruct the freelist, which is unsafe (see freelist.go). Looking up every key
-		// verifies the keys of the branch pages instead.
-		tree := &verifyingReader{bucket: tx.Bucket(bucketName)}
-		tree.AscendKeys(nil, nil, func(key []byte) bool { tree.Get(key); return true })
-		return nil
-	}
-
+// checkPages verifies the structure of a file that has a freelist. It panics on some kinds of corruption.
+func checkPages(tx *bbolt.Tx) error {
 	var faults []error
 	for err := range tx.Check() {
 		if len(faults) < faultsMax {
@@ -167,17 +180,20 @@ func checkPages(tx *bbolt.Tx, hasFreelist bool) error {
 	return errors.Join(faults...)
 }
 
+// recoverCheck, when deferred, turns the panic of an interrupted or failed read into an error.
+func recoverCheck(err *error) {
+	switch v := recover().(type) {
+	case nil:
+	case interruption:
+		*err = v.cause
+	default:
+		*err = newDamageError(v)
+	}
+}
+
 func withReadOnlyDB(dir durable.Dir, path string, lockTimeout time.Duration, f func(db *bbolt.DB) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		switch v := recover().(type) {
-		case nil:
-		case interruption:
-			err = v.cause
-		default:
-			err = newDamageError(v)
-		}
-	}()
+	defer recoverCheck(&err)
 
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{OpenFile: dir.OpenFile, ReadOnly: true, Timeout: lockTimeout})
 	if err != nil {
@@ -200,6 +216,10 @@ func checkRootPage(dir durable.Dir, tx *bbolt.Tx) error {
 		return err
 	}
 	defer p.Close()
+	return p.checkRootIsLeaf()
+}
+
+func (p *pageFile) checkRootIsLeaf() error {
 	header, root := make([]byte, pageHeaderSize), native.Uint64(p.meta[metaRootAt:])
 	if err := p.readPage(header, root); err != nil {
 		return err

@@ -26,9 +26,8 @@ var errValueDamaged = errors.New("damaged value")
 
 // valueFileCache reads value files through a bounded set of descriptors. It is safe for concurrent use.
 type valueFileCache struct {
-	storeDir  durable.Dir // holds dir and the fallbacks
-	dir       string
-	fallbacks []string // directories for the files that dir lacks
+	storeDir durable.Dir // holds dir
+	dir      string
 
 	mu    sync.Mutex
 	files map[fileID]*os.File
@@ -80,11 +79,6 @@ func (c *valueFileCache) openFile(id fileID) (*os.File, error) {
 		return f, nil
 	}
 	f, err := c.storeDir.Open(id.pathIn(c.dir))
-	for _, dir := range c.fallbacks {
-		if errors.Is(err, fs.ErrNotExist) {
-			f, err = c.storeDir.Open(id.pathIn(dir))
-		}
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -63,7 +63,7 @@ const (
 
 var native = binary.NativeEndian
 
-// pageFile gives access to the pages of a bbolt file that no process has open for writing.
+// pageFile gives access to the pages of a transaction. openPageFile requires that the file has no writer.
 type pageFile struct {
 	*os.File
 	tx       *bbolt.Tx
@@ -186,6 +186,43 @@ func (p *pageFile) visitPage(id uint64, page []byte, used []bool) (children []ui
 		children = append(children, native.Uint64(elements[at+branchChildAt:]))
 	}
 	return children, nil
+}
+
+// checkFreelist verifies that the freelist's own pages and its entries are exactly the result of findFreePages.
+func (p *pageFile) checkFreelist(free []uint64) error {
+	first, header := native.Uint64(p.meta[metaFreelistAt:]), make([]byte, pageHeaderSize)
+	if err := p.readPage(header, first); err != nil {
+		return err
+	}
+	span := 1 + uint64(native.Uint32(header[pageOverflowAt:]))
+	if native.Uint64(header) != first || native.Uint16(header[pageFlagsAt:]) != freelistPage ||
+		span > uint64(len(free)) {
+		return newDamageError("the freelist has an invalid header")
+	}
+	list := make([]byte, int64(span)*p.pageSize)
+	if err := p.readPage(list, first); err != nil {
+		return err
+	}
+
+	count, entries := uint64(native.Uint16(header[pageCountAt:])), list[pageHeaderSize:]
+	if count == math.MaxUint16 {
+		count, entries = native.Uint64(entries), entries[8:]
+	}
+	if count > uint64(len(entries)/8) {
+		return newDamageError("the freelist has a wrong number of elements")
+	}
+	var listed []uint64
+	for i := range span {
+		listed = append(listed, first+i)
+	}
+	for i := range count {
+		listed = append(listed, native.Uint64(entries[8*i:]))
+	}
+	slices.Sort(listed)
+	if !slices.Equal(listed, free) {
+		return newDamageError("the freelist differs from the unused pages")
+	}
+	return nil
 }
 
 // commitFreelist adds a freelist to the file in the way that a bbolt transaction would: it writes the list after

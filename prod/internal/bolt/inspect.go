@@ -57,7 +57,7 @@ func (s LogState) checkFiles(path string, at logPosition) error {
 
 // ViewOptions configures ViewFile.
 type ViewOptions struct {
-	// Options provides Encryption, LockTimeout, Interrupt, ValueDirs and VerifyBytes. The links between the pages are
+	// Options provides Encryption, LockTimeout, Interrupt, ValueDir and VerifyBytes. The links between the pages are
 	// verified in a file of up to VerifyBytes.
 	Options
 	// Log, unless zero, is a state that the store had reached.
@@ -102,8 +102,8 @@ func ViewFile(path string, opts ViewOptions, visit func(kv.Reader) error) error 
 			r := &decodingReader{base: base, key: opts.valueKey(), files: newValueFileCache(byPath, path),
 				onError: func(error) {}, skipReferences: opts.SkipValueFiles}
 			defer r.files.closeAll()
-			if len(opts.ValueDirs) > 0 {
-				r.files.dir, r.files.fallbacks = opts.ValueDirs[0], opts.ValueDirs[1:]
+			if opts.ValueDir != "" {
+				r.files.dir = opts.ValueDir
 			}
 			if err := cmp.Or(visit(r), logErr); err != nil {
 				return err

@@ -1,11 +1,22 @@
 package bolt
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
+	"runtime/debug"
+
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/warmup"
 )
+
+// ErrCheckFailed means that WriteCheckedSnapshot has found a fault in the store.
+var ErrCheckFailed = errors.New("the check of the store failed")
 
 // errSnapshotAbandoned means that a snapshot has given way to the store's own need for space.
 var errSnapshotAbandoned = errors.New("abandoned, because the metadata file cannot reuse its pages meanwhile, and " +
@@ -21,6 +32,17 @@ var errSnapshotAbandoned = errors.New("abandoned, because the metadata file cann
 // Errors: ErrValueFileMissing, errors of w and begin, or the failure of the store. It also fails if the store's
 // directory has left its path, since the caller would then link, write and delete files in another one.
 func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []string) error) error {
+	return s.WriteCheckedSnapshot(context.Background(), w, begin, nil)
+}
+
+// WriteCheckedSnapshot is like WriteSnapshot. Unless visit is nil, it then verifies the state that it has copied as
+// CheckFile would, until ctx is done, and tolerates no damaged value. It reads only the store's own files, because
+// a mapped copy would freeze or crash the process if its disk failed.
+//
+// Errors: ErrCheckFailed, which wraps those of visit; the context's error; those of WriteSnapshot.
+func (s *Store) WriteCheckedSnapshot(ctx context.Context, w io.Writer, begin func(int64, []string) error,
+	visit func(kv.Reader) error,
+) error {
 	if err := s.commits.Err(); err != nil {
 		return err
 	}
@@ -30,12 +52,17 @@ func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []
 
 	var files []string
 	var snap *sharedReadTx
-	s.treeMu.Lock() // the usage table must match the view
+	s.treeMu.Lock() // the usage table and the file must match the view
 	for id := range s.usage {
 		files = append(files, id.pathIn(s.values.dir))
 	}
 
+	var source *os.File
 	err := s.treeErr
+	if err == nil && visit != nil {
+		source, err = s.dir.Open(s.path)
+		defer source.Close() // harmless if it is nil
+	}
 	if err == nil {
 		snap, _, err = s.views.acquire()
 	}
@@ -52,7 +79,18 @@ func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []
 	if err := begin(size, files); err != nil {
 		return err
 	}
-	if _, err := snap.tx.WriteTo(&yieldingWriter{Writer: w, store: s, began: size, checked: size}); err != nil {
+	pageSize := snap.tx.DB().Info().PageSize
+	out := &yieldingWriter{Writer: w, store: s, began: size, checked: size, meta: make([]byte, 0, pageSize)}
+	_, err = snap.tx.WriteTo(out)
+	if err == nil && visit != nil {
+		p := &pageFile{File: source, tx: snap.tx, pageSize: int64(pageSize), meta: out.meta,
+			interrupt: func() error { return cmp.Or(ctx.Err(), out.checkSpace()) }}
+		err = s.checkSnapshotSource(p, visit)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, errSnapshotAbandoned) {
+			return fmt.Errorf("%w: %w", ErrCheckFailed, err)
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("kv: snapshot: %w", err)
 	}
 	if !s.dir.IsAtPath() {
@@ -61,21 +99,59 @@ func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []
 	return nil
 }
 
+// checkSnapshotSource verifies the pages and records of an open transaction of the store.
+func (s *Store) checkSnapshotSource(p *pageFile, visit func(kv.Reader) error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer recoverCheck(&err)
+	defer warmup.Start(s.path, nil).Stop()
+
+	if err := p.checkRootIsLeaf(); err != nil {
+		return err
+	}
+	free, err := p.findFreePages()
+	if err == nil && p.hasFreelist() {
+		err = p.checkFreelist(free)
+	}
+	if err != nil {
+		return err
+	}
+
+	var report CheckReport
+	c := contentCheck{bucket: p.tx.Bucket(bucketName), log: overlay.NewLayer(),
+		files: newValueFileCache(s.dir, s.path), opts: s.opts}
+	c.opts.Interrupt = p.interrupt
+	err = c.run(&report, visit)
+	if err == nil && report.DamagedValues > 0 {
+		err = fmt.Errorf("%d values are unreadable", report.DamagedValues)
+	}
+	return err
+}
+
 // yieldingWriter ends a snapshot before it can fill the store's disk. A full node continues to accept deletions, and
 // each of them costs new pages for as long as the snapshot pins the old ones.
 type yieldingWriter struct {
 	io.Writer
 	store          *Store
-	began, checked int64 // sizes of the tree at the start, and at the last check of the free space
+	began, checked int64  // sizes of the tree at the start, and at the last check of the free space
+	meta           []byte // receives the first page, since checkpoints overwrite the meta pages of the store
 }
 
-// Write fails once the disk has only its reserve left, and the tree has grown by more than can still be borrowed.
+// Write implements io.Writer.
 func (w *yieldingWriter) Write(b []byte) (int, error) {
+	if err := w.checkSpace(); err != nil {
+		return 0, err
+	}
+	w.meta = append(w.meta, b[:min(len(b), cap(w.meta)-len(w.meta))]...)
+	return w.Writer.Write(b)
+}
+
+// checkSpace fails once the disk has only its reserve left, and the tree has grown by more than can still be borrowed.
+func (w *yieldingWriter) checkSpace() error {
 	if size := w.store.treeBytes.Load(); size > w.checked {
 		w.checked = size
 		if spare, borrowable := w.store.opts.freeSpace(); spare == 0 && size-w.began > borrowable {
-			return 0, errSnapshotAbandoned
+			return errSnapshotAbandoned
 		}
 	}
-	return w.Writer.Write(b)
+	return nil
 }

@@ -70,7 +70,7 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 		return err
 	}
 	if corrected == 0 {
-		return checkPages(tx, true) // restoreFreelist has run
+		return checkPages(tx) // restoreFreelist has run
 	}
 	if err := s.replaceByCorrectedCopy(tx, path); err != nil {
 		return fmt.Errorf("correct %d damaged keys: %w", corrected, err)

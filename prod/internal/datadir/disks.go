@@ -171,7 +171,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		}
 		wg.Go(func() {
 			defer warnWhileOpening(env, s.opts.Root, in.tuning.DiskTimeout)()
-			parts[i], errs[i] = s.openAtStart(env)
+			parts[i], errs[i] = s.openAtStart(env, in.tuning.DiskTimeout)
 		})
 	}
 	wg.Wait()

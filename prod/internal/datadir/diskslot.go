@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"granary/core/lib/stall"
 	"granary/core/node"
@@ -37,8 +38,8 @@ func (s *diskSlot) isNew() bool { return s.opts.ID == diskfs.ID{} }
 
 // openAtStart opens or creates the disk. If a previously used disk is missing or mismatched, the failure is recorded
 // in the result. Failing to create a disk is an error.
-func (s *diskSlot) openAtStart(env *sched.Env) (local.MemberDisk, error) {
-	disk, weight, err := s.open(env)
+func (s *diskSlot) openAtStart(env *sched.Env, timeout time.Duration) (local.MemberDisk, error) {
+	disk, weight, err := s.openUnlessHung(env, timeout)
 	switch {
 	case err == nil:
 		s.opts.ID = disk.ID()
@@ -48,6 +49,42 @@ func (s *diskSlot) openAtStart(env *sched.Env) (local.MemberDisk, error) {
 	}
 	env.Error("a disk is unusable; it will be used as soon as that changes", "at", s.opts.Root, "cause", err)
 	return local.MemberDisk{ID: s.opts.ID.String(), Name: s.opts.Root, Failed: err}, nil
+}
+
+// openUnlessHung is like the first call of open, but gives up after a timeout without progress. The disk is then
+// treated as one that is mounted late. A new disk, which has no ID yet, and offline commands wait without limit.
+func (s *diskSlot) openUnlessHung(env *sched.Env, timeout time.Duration) (*diskfs.Disk, int64, error) {
+	if s.isNew() || s.opts.ReadOnly {
+		return s.open(env)
+	}
+
+	// The attempt has a slot of its own, because it may outlive the node.
+	attempt, progress := &diskSlot{opts: s.opts, capacity: s.capacity}, make(chan struct{}, 1)
+	attempt.opts.OnProgress = func() {
+		select {
+		case progress <- struct{}{}:
+		default:
+		}
+	}
+	var isAbandoned atomic.Bool
+	attempt.opts.Failed = func(cause error) {
+		if !isAbandoned.Load() {
+			s.opts.Failed(cause)
+		}
+	}
+	var weight int64
+	open := func() { _, weight, _ = attempt.open(env) } // the slot keeps the other results
+	isDone := runUnlessHung(s.opts.Root, timeout, progress, open, func() { _ = attempt.close() })
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !isDone {
+		isAbandoned.Store(true)
+		s.absence = node.ErrHungAtStart
+		return nil, 0, s.absence
+	}
+	s.disk, s.probe, s.absence = attempt.disk, attempt.probe, attempt.absence
+	return s.disk, weight, s.absence
 }
 
 // open opens the disk, closing it first if it is open, and returns its weight.

@@ -41,7 +41,8 @@ type diskSnapshotter struct {
 	// watchdogs keep a disk that hangs from holding mu, which would prevent snapshots on the other disks.
 	watchdogs map[diskSnapshot]*stall.Watchdog
 
-	attemptErr error // why the snapshot is missing or outdated
+	attemptErr  error // why the snapshot is missing or outdated
+	isSizeStale bool  // bytes must be measured again, for example because a disk did not respond
 }
 
 // startDiskSnapshots starts to maintain the disk snapshot, and deletes it from disks that should not have it.
@@ -60,9 +61,9 @@ func (st *Storage) startDiskSnapshots() {
 		func(ctx context.Context) error { return s.update(ctx, false) })
 }
 
-// isOnSameDevice reports whether two paths are on one file system.
-func isOnSameDevice(a, b string) (bool, error) {
-	x, errA := os.Stat(a)
+// isOnSameDevice reports whether two paths are on one file system. w is the watchdog of a, or nil.
+func isOnSameDevice(w *stall.Watchdog, a, b string) (bool, error) {
+	x, errA := callWatched(w, func() (os.FileInfo, error) { return os.Stat(a) })
 	y, errB := os.Stat(b)
 	if err := errors.Join(errA, errB); err != nil {
 		return false, err
@@ -108,7 +109,7 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 		}
 
 		// Ask about a file in the data directory, because an empty mount point is on another file system.
-		sameDevice, statErr := isOnSameDevice(disk.Name, s.dir.filePath(formatName))
+		sameDevice, statErr := isOnSameDevice(watchdog, disk.Name, s.dir.filePath(formatName))
 		switch isForeign := s.mayBeForeign(place); {
 		case watchdog.Err() != nil:
 			isDiskAway = true
@@ -147,9 +148,15 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 		for _, place := range places {
 			s.due[place] = known[place]
 			if known[place] == 0 {
-				s.due[place] = s.env.Now() + place.untilDue(s.dir.tuning.DiskSnapshotInterval)
+				delay, _ := callWatched(s.watchdogs[place], func() (time.Duration, error) { // 0 if the disk hangs
+					return place.untilDue(s.dir.tuning.DiskSnapshotInterval), nil
+				})
+				s.due[place] = s.env.Now() + delay
 			}
 		}
+		s.isSizeStale = true
+	}
+	if s.isSizeStale {
 		s.measure()
 	}
 	return places, err
@@ -158,11 +165,14 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 // measure updates s.bytes.
 func (s *diskSnapshotter) measure() {
 	var bytes int64
+	s.isSizeStale = false
 	for place := range s.due {
+		wasHung := s.watchdogs[place].Err() != nil
 		if size := place.size(s.watchdogs[place]); size > 0 {
 			bytes += size
 			s.place.Store(&place)
 		}
+		s.isSizeStale = s.isSizeStale || wasHung || s.watchdogs[place].Err() != nil
 	}
 	s.bytes.Store(bytes)
 }

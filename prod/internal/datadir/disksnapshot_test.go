@@ -32,6 +32,10 @@ func updateDiskSnapshot(t *testing.T, d *testNode, requested bool) error {
 	return d.disk.snapshotter.Load().update(t.Context(), requested)
 }
 
+func (s *diskSnapshotter) liveValueDir() string {
+	return s.dir.filePath(metadataName) + bolt.ValueDirSuffix
+}
+
 func expectIntactSnapshot(t *testing.T, d *testNode, place diskSnapshot) {
 	t.Helper()
 	if lost, err := d.dir.verifySnapshot(t.Context(), d.env, place.storePath()); err != nil || lost > 0 {
@@ -94,11 +98,7 @@ func TestDiskSnapshotContent(t *testing.T) {
 			t.Error("an obsolete value file is kept")
 		}
 
-		check := bolt.Options{ValueDirs: []string{t.TempDir(), place.valueDir()}}
-		if report, err := bolt.CheckFile(place.storePath(), check, nil); err != nil || report.DamagedValues > 0 {
-			t.Errorf("a check after the originals have vanished: %+v, %v", report, err)
-		}
-		check.Interrupt = func() error { return context.Canceled }
+		check := bolt.Options{Interrupt: func() error { return context.Canceled }}
 		if _, err := bolt.CheckFile(place.storePath(), check, nil); !errors.Is(err, context.Canceled) {
 			t.Errorf("an interrupted check: %v", err)
 		}
@@ -409,6 +409,42 @@ func TestDiskSnapshotLeavesHungDisk(t *testing.T) {
 
 			pipe, err := os.OpenFile(path, os.O_RDWR, 0)
 			mustSucceed(t, err, os.RemoveAll(path), pipe.Close())
+		}
+	})
+}
+
+// The verification refuses a copy that differs, and leaves a disk that hangs. Once that disk is back, its snapshot
+// gives way to blocks again.
+func TestDiskSnapshotVerifiesCopy(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d := start(t, opts)
+		mustSucceed(t, updateDiskSnapshot(t, d, true))
+		s, path, content := d.disk.snapshotter.Load(), place.tempPath(), make([]byte, 2<<20)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		w := diskSnapshotWriter{diskSnapshotter: s, ctx: t.Context(), target: place}
+		w.written.Write(content)
+		mustSucceed(t, os.WriteFile(path, content, 0o600), w.verifyCopy())
+		content[len(content)-1] ^= 1
+		mustSucceed(t, os.WriteFile(path, content, 0o600))
+		if err := w.verifyCopy(); !errors.Is(err, ErrSnapshotDamaged) {
+			t.Errorf("with a flipped bit: %v", err)
+		}
+
+		responsive := s.watchdogs[place]
+		s.watchdogs[place] = stall.NewWatchdog(sleeplessEnv{d.env}, nil)
+		mustSucceed(t, os.Remove(path), syscall.Mkfifo(path, 0o600))
+		if err := w.verifyCopy(); !errors.Is(err, stall.ErrHung) {
+			t.Errorf("on a hung disk: %v", err)
+		}
+		s.measure()
+
+		pipe, err := os.OpenFile(path, os.O_RDWR, 0)
+		mustSucceed(t, err, os.Remove(path), pipe.Close())
+		s.watchdogs[place] = responsive
+		if _, err := s.reconcileDisks(); err != nil || !d.disk.hasDiskSnapshot() {
+			t.Errorf("the snapshot is not counted after the hang: %v", err)
 		}
 	})
 }

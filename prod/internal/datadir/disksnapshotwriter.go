@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
+	"io"
 	"os"
 	"slices"
 	"time"
@@ -29,10 +31,7 @@ type diskSnapshotWriter struct {
 	added  []string         // the copies that did not exist before
 	// badCopies lists the value files whose earlier copies are damaged or shorter; see replaceBadCopies.
 	badCopies []string
-}
-
-func (s *diskSnapshotter) liveValueDir() string {
-	return s.dir.filePath(metadataName) + bolt.ValueDirSuffix
+	written   maphash.Hash // of the temporary bbolt file
 }
 
 // watchdog returns the watchdog of the target. It must cover every access while a snapshot of the store is open,
@@ -83,7 +82,8 @@ func (w *diskSnapshotWriter) writeSnapshot() error {
 	return errors.Join(err, removeOwnEntries(w.watchdog(), obsolete...))
 }
 
-// copyStore durably writes the temporary bbolt file and its value files, and returns the paths of the latter.
+// copyStore durably writes the temporary bbolt file and its value files, and returns the paths of the latter. It
+// checks the originals as granary check would, and tolerates no fault.
 func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 	files, err := bolt.ValueFilePaths(w.dir.filePath(metadataName))
 	for _, dir := range []string{w.target.dir(), w.target.valueDir(), w.target.nodeDir()} {
@@ -113,7 +113,8 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 	needed = map[string]bool{}
 	paced := &pacedSnapshotWriter{env: w.env, job: w.job, pause: snapshotPause, ctx: w.ctx, file: f,
 		watchdog: w.watchdog()}
-	err = w.kv.WriteSnapshot(paced, func(treeBytes int64, files []string) error {
+	out := io.MultiWriter(paced, &w.written)
+	err = w.kv.WriteCheckedSnapshot(w.ctx, out, func(treeBytes int64, files []string) error {
 		for _, file := range files {
 			needed[w.target.valuePath(file)] = true
 			if err := w.copyValueFile(file); err != nil {
@@ -121,7 +122,11 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 			}
 		}
 		return w.claimSpace(treeBytes)
-	})
+	}, w.checkRows)
+	if errors.Is(err, bolt.ErrCheckFailed) {
+		w.node.Tables().Repairer.StartScrub()
+		err = fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
+	}
 
 	closeErr := w.watchdog().Run(func() error { return errors.Join(durable.SyncFile(f), f.Close()) })
 	if errors.Is(closeErr, stall.ErrHung) {
@@ -176,7 +181,7 @@ func (w *diskSnapshotWriter) copyValueFile(from string) error {
 	return w.env.Sleep(w.ctx, snapshotPause*time.Duration(info.Size())/snapshotStep)
 }
 
-// replaceBadCopies must follow verifyCopy, which shows that the originals have every value that the new snapshot needs.
+// replaceBadCopies must follow copyStore, which shows that the originals have every value that the new snapshot needs.
 // Until then, the old snapshot needs these copies, because an original may be in a worse state.
 func (w *diskSnapshotWriter) replaceBadCopies(needed map[string]bool) error {
 	for _, from := range w.badCopies {
@@ -210,26 +215,42 @@ func (w *diskSnapshotWriter) copyAndReadBack(from string) error {
 	return err
 }
 
-// verifyCopy checks the new snapshot as granary check would, and tolerates no fault.
-//
-// The check reads values in key order, which would take a seek for every small object on a hard disk. The copies of
-// the value files are verified sequentially, so it reads the originals instead, as far as they still exist.
-func (w *diskSnapshotWriter) verifyCopy() error {
-	opts := bolt.Options{Encryption: w.dir.key, Interrupt: w.ctx.Err,
-		ValueDirs: []string{w.liveValueDir(), w.target.valueDir()}}
-	files, err := bolt.CheckFile(w.target.tempPath(), opts, func(r kv.Reader) error {
-		report, err := node.OfflineChecker{Env: w.env, KV: r}.Check(w.ctx)
-		if err == nil && report.Faulty > 0 {
-			err = fmt.Errorf("%d faults, the first: %s", report.Faulty, report.Faults[0])
-		}
-		return err
-	})
-	if err == nil && files.DamagedValues > 0 {
-		err = fmt.Errorf("%d values are unreadable", files.DamagedValues)
-	}
-	if err != nil && w.ctx.Err() == nil {
-		w.node.Tables().Repairer.StartScrub() // the damage probably comes from the store
-		return fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
+func (w *diskSnapshotWriter) checkRows(r kv.Reader) error {
+	report, err := node.OfflineChecker{Env: w.env, KV: r}.Check(w.ctx)
+	if err == nil && report.Faulty > 0 {
+		err = fmt.Errorf("%d faults, the first: %s", report.Faulty, report.Faults[0])
 	}
 	return err
+}
+
+// verifyCopy compares the temporary bbolt file with what was written. It must not map the file: a page fault on a
+// hung disk would block the garbage collector, and with it the whole process.
+func (w *diskSnapshotWriter) verifyCopy() error {
+	const readSize = 1 << 20
+	var stored maphash.Hash
+	stored.SetSeed(w.written.Seed())
+	path, buf := w.target.tempPath(), make([]byte, readSize)
+	for offset := int64(0); w.ctx.Err() == nil; offset += readSize {
+		n, err := callWatched(w.watchdog(), func() (int, error) { return readFileAt(path, buf, offset) })
+		stored.Write(buf[:n])
+		switch {
+		case err == nil:
+		case !errors.Is(err, io.EOF):
+			return err
+		case stored.Sum64() != w.written.Sum64():
+			return fmt.Errorf("%w: %s differs from the data that was written", ErrSnapshotDamaged, path)
+		default:
+			return nil
+		}
+	}
+	return w.ctx.Err()
+}
+
+func readFileAt(path string, buf []byte, offset int64) (int, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	return f.ReadAt(buf, offset)
 }

@@ -27,29 +27,42 @@ func isHungDir(path string) bool {
 
 // probeDir waits for probe. After the timeout it returns, and the directory counts as hung until probe ends.
 func probeDir(path string, timeout time.Duration, probe func()) {
+	runUnlessHung(path, timeout, nil, probe, func() {})
+}
+
+// runUnlessHung is like probeDir, but each signal on progress restarts the timeout. It reports whether work has ended
+// in time. If work ends later, undo follows it, while the directory still counts as hung.
+func runUnlessHung(path string, timeout time.Duration, progress <-chan struct{}, work, undo func()) bool {
 	if isHungDir(path) {
-		return
+		return false
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		probe()
+		work()
 	}()
-	select {
-	case <-done:
-	case <-time.After(timeout):
-		hungDirs.Store(absolutePath(path), true)
-		go func() {
-			<-done
-			hungDirs.Delete(absolutePath(path))
-		}()
+
+	for {
+		select {
+		case <-done:
+			return true
+		case <-progress:
+		case <-time.After(timeout):
+			hungDirs.Store(absolutePath(path), true)
+			go func() {
+				<-done
+				undo()
+				hungDirs.Delete(absolutePath(path))
+			}()
+			return false
+		}
 	}
 }
 
 // SkipHungDisks lets a node start without those of its disks that do not respond. It must precede Inspect. Other
 // commands should rather wait than miss a disk, and so does a start without metadata, whose snapshot may be there.
 //
-// The probe is a write, which no cache can answer. Opening a disk has no time limit, because it may scan the packs.
+// The probe is a write, which no cache can answer.
 func SkipHungDisks(opts Options) {
 	in := readRecords(opts)
 	if info, err := os.Stat(in.filePath(metadataName)); err != nil || info.Size() == 0 {

@@ -75,8 +75,8 @@ func (st *Storage) packWarnings() (list health.Warnings) {
 		// A lack of permission has a warning of its own.
 		if err := fileDisk(m).PackScanError(); err != nil && !errors.Is(err, os.ErrPermission) {
 			list.Add("pack-unreadable", m.Name, "a pack on the disk at %s is unreadable (%v), so its blocks are "+
-				"fetched from other replicas, if there are any, and older packs are not compacted: repair the file "+
-				"system, or move the file out of its directory and keep it", m.Name, err)
+				"fetched from other replicas, if there are any, and older packs are not compacted: stop the node "+
+				"and repair the file system, or replace the disk", m.Name, err)
 		}
 
 		size := fileDisk(m).LinkedGarbage()

@@ -111,20 +111,24 @@ func (w logWatcher) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// The start blocks on the index, here a named pipe, until the log has named its disk.
+// An open without a time limit blocks on the index, here a named pipe, until the log has named its disk.
 func TestSlowOpenIsLogged(t *testing.T) {
 	s, path := newStoreWithPack(t)
 	path = filepath.Join(filepath.Dir(path), "INDEX")
 	mustSucceed(t, os.Remove(path), syscall.Mkfifo(path, 0o600))
-	s.opts.Tuning.DiskTimeout = 300 * time.Millisecond
-	s.opts.Log = io.MultiWriter(s.opts.Log, logWatcher(func(line string) {
+	watched := options(t.TempDir())
+	watched.Log = io.MultiWriter(watched.Log, logWatcher(func(line string) {
 		isNamed := strings.Contains(line, "still opening") && strings.Contains(line, filepath.Dir(filepath.Dir(path)))
-		isSkipped := strings.Contains(line, "a disk is unusable") // on a busy machine, the probe may time out
-		if (isNamed || isSkipped) && os.Rename(path, path+".pipe") == nil {
+		if isNamed && os.Rename(path, path+".pipe") == nil {
 			pipe, _ := os.OpenFile(path+".pipe", os.O_RDWR, 0)
 			pipe.Close()
 		}
 	}))
-	s.run(func(context.Context, *testNode, *minio.Client) {})
-	mustSucceed(t, os.Remove(path+".pipe"))
+	env := start(t, watched).env
+	disks, err := runOffline(t.Context(), Options{Config: s.opts.Config}, func(in *Inspection) (*blockDisks, error) {
+		in.tuning.DiskTimeout = 300 * time.Millisecond
+		return in.openDisks(env, nil, nil)
+	})
+	mustSucceed(t, err)
+	mustSucceed(t, disks.Close(), os.Remove(path+".pipe"))
 }

@@ -179,6 +179,7 @@ func TestDiskHangsAtStart(t *testing.T) {
 	s.opts.Config.Data.BlockDir, s.opts.Tuning.DiskTimeout = path, 300*time.Millisecond
 	s.run(s.put)
 	packs, _ := filepath.Glob(filepath.Join(path, "packs", "*.pack"))
+	packs = append(packs, filepath.Join(path, "packs", "INDEX")) // is read only after the probe
 	for _, file := range append(packs, filepath.Join(path, "DISK"), filepath.Join(path, "tmp/spool.0")) {
 		mustSucceed(t, os.WriteFile(aside, nil, 0o600))
 		_ = os.Rename(file, aside) // the spool file does not exist

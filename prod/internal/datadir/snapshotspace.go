@@ -138,7 +138,7 @@ func (s *snapshotSpace) expendableBytes() int64 {
 
 // deletableBytes returns the space on the data directory's file system that is taken by expendable snapshots.
 func (s *snapshotSpace) deletableBytes() int64 {
-	if same, _ := isOnSameDevice(s.dataDir, findSnapshotDevice(s.dataDir)); !same {
+	if same, _ := isOnSameDevice(nil, s.dataDir, findSnapshotDevice(s.dataDir)); !same {
 		return 0
 	}
 	_, spare, newest := s.measureSnapshots()
@@ -232,7 +232,7 @@ func (s *snapshotSpace) measureLinkedGarbage(garbage map[string]int64) (linked, 
 // yieldToQuota.
 func (s *snapshotSpace) makeRoom(bytes int64) bool {
 	if deletable := s.deletableBytes(); deletable == 0 || s.lacks(bytes-deletable-s.compactableBytes.Load()) {
-		same, _ := isOnSameDevice(s.dataDir, findSnapshotDevice(s.dataDir))
+		same, _ := isOnSameDevice(nil, s.dataDir, findSnapshotDevice(s.dataDir))
 		return same && !s.lacks(bytes) // a concurrent call may have made room
 	}
 	s.mu.Lock()

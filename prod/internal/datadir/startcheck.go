@@ -106,7 +106,7 @@ func (dd *dataDir) checkSnapshotQuickly(ctx context.Context, path, valueDir stri
 	opts := dd.viewOptions()
 	opts.VerifyBytes, opts.Interrupt = math.MaxInt64, ctx.Err
 	if valueDir != "" {
-		opts.SkipValueFiles, opts.ValueDirs = false, []string{valueDir}
+		opts.SkipValueFiles, opts.ValueDir = false, valueDir
 	}
 	err := bolt.ViewFile(path, opts, func(r kv.Reader) error { return checkRecordsQuickly(ctx, r) })
 	if isMetadataDamage(err) {

@@ -126,7 +126,7 @@ func (in *Inspection) checkUpgradeSnapshot() error {
 		return err
 	}
 	files := []string{store}
-	if canLink, _ := isOnSameDevice(in.path, device); !canLink {
+	if canLink, _ := isOnSameDevice(nil, in.path, device); !canLink {
 		values, _ := bolt.ValueFilePaths(store) // the inspection has checked the permissions
 		files = append(files, values...)
 	}

@@ -141,6 +141,7 @@ func (s *Store) forEachEntryLocked(entries []byte, offset int64, visit func(p *p
 // loadIndex replays the index. It runs before the store is shared.
 func (s *Store) loadIndex(dir durable.Dir) {
 	s.indexSize = s.readIndex(dir, 0, math.MaxInt64, func(entries []byte, offset int64) {
+		s.opts.OnProgress()
 		s.forEachEntryLocked(entries, offset, func(p *pack, e indexEntry, offset int64) {
 			switch e.kind {
 			case kindStamp:

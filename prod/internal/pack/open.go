@@ -38,6 +38,9 @@ func Open(dir durable.Dir, opts Options) (*Store, error) {
 	var changed []*pack
 	for _, p := range packs {
 		stat, err := dir.Stat(p.path)
+		if err == nil {
+			s.opts.OnProgress()
+		}
 		p.inode, p.size, p.isChanged = uint64(stat.Ino), stat.Size, false
 		if err != nil || p.stamp != computeStamp(stat, p.digest) || opts.IncludeRemoved && p.garbage > 0 {
 			changed = append(changed, p)
@@ -65,6 +68,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.OnDamage == nil {
 		o.OnDamage = func(block.Hash) {}
+	}
+	if o.OnProgress == nil {
+		o.OnProgress = func() {}
 	}
 	if o.Warn == nil {
 		o.Warn = func(string, ...any) {}
@@ -98,6 +104,16 @@ var rescanBackoff = rt.Backoff{Min: 2 * time.Second, Max: 10 * time.Minute}
 // hasBadInode reports whether damage has prevented the scan of a pack. Each access to such a file may keep the drive
 // in error recovery for seconds. The caller must hold Store.mu.
 func (p *pack) hasBadInode() bool { return isUnverifiable(p.scanErr) && !p.isGone }
+
+// recentInodeError returns the error of a pack with a bad inode, until the next attempt to open it is due.
+func (s *Store) recentInodeError(p *pack) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p.hasBadInode() && time.Now().Before(p.rescanAt) {
+		return p.scanErr
+	}
+	return nil
+}
 
 // RetryScans reconciles the packs that could not be opened before, and now can. That may take as long as Open.
 func (s *Store) RetryScans(dir durable.Dir) error {
@@ -195,12 +211,13 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		dropCache(f)
 	}
 
+	s.opts.OnProgress()
 	spans := listDataSpans(f, stat.Size)
 	known = s.dropUnconfirmed(known, spans, stat.Size)
-	found, zeros, debris := scanPack(f, spans, known)
+	found, zeros, debris := scanPack(f, spans, known, s.opts.OnProgress)
 	s.addFound(p, f, stat.Size, found)
 	if !s.opts.ReadOnly && len(known)+len(found) > 0 { // a pack that has lost its name is left alone
-		punchZeros(dir, p.path, stat, zeros)
+		punchZeros(dir, p.path, stat, zeros, s.opts.OnProgress)
 	}
 	if debris > 0 || stat.Size > offsetOf(pagesMax) {
 		s.opts.Warn("a pack has pages that belong to no record, and will be kept", "pack", maskSecret(p.path),
@@ -266,6 +283,9 @@ func (s *Store) addFound(p *pack, f *os.File, size int64, found []foundRecord) {
 		if r.page >= durablePages || offsetOf(r.end()) > size {
 			// A record that cannot be read is not known to be torn.
 			intact, err := recordFile{File: f, head: at.header, page: r.page}.matchesChecksum()
+			if err == nil {
+				s.opts.OnProgress()
+			}
 			if !intact && err == nil {
 				s.mu.Lock()
 				s.quarantineLocked(at.hash, r)
@@ -295,6 +315,7 @@ func (s *Store) resolveDuplicates(dir durable.Dir) error {
 		for _, c := range candidates {
 			if f, err := s.openRecord(dir, c, os.O_RDONLY); err == nil {
 				f.Close()
+				s.opts.OnProgress()
 				groups[f.head.hash] = append(groups[f.head.hash], c)
 			}
 		}

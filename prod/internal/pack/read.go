@@ -44,6 +44,9 @@ func statFile(f *os.File) (stat unix.Stat_t, err error) {
 func (s *Store) openPack(dir durable.Dir, r record, flag int) (f recordFile, err error) {
 	f.page = r.page
 	p := s.packOf(r)
+	if err := s.recentInodeError(p); err != nil {
+		return f, err
+	}
 	expected := s.expectedSize(p)
 	f.File, err = dir.OpenFile(p.path, flag, 0)
 	if errors.Is(err, fs.ErrNotExist) {

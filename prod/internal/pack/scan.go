@@ -38,7 +38,9 @@ type foundRecord struct {
 
 // scanPack returns the records that begin in spans, except for the known ones, which are sorted. It reads only their
 // headers. debris counts the pages outside all records that are unreadable or not zero, and zeros has the others.
-func scanPack(f *os.File, spans []span, known []record) (found []foundRecord, zeros []span, debris int) {
+func scanPack(f *os.File, spans []span, known []record, onProgress func()) (
+	found []foundRecord, zeros []span, debris int,
+) {
 	name, raw := filepath.Base(f.Name()), make([]byte, PageSize)
 	page := uint32(0)
 	for _, data := range spans {
@@ -48,6 +50,9 @@ func scanPack(f *os.File, spans []span, known []record) (found []foundRecord, ze
 				continue
 			}
 			n, err := f.ReadAt(raw, offsetOf(page))
+			if err == nil {
+				onProgress()
+			}
 			if head, ok := parseHeader(raw[:n], name, page); ok {
 				found = append(found, foundRecord{head, page})
 				page += head.pages()
@@ -68,7 +73,7 @@ func scanPack(f *os.File, spans []span, known []record) (found []foundRecord, ze
 }
 
 // punchZeros restores the holes that a copy has filled. The content stays the same, so a failure only costs space.
-func punchZeros(dir durable.Dir, path string, scanned unix.Stat_t, zeros []span) {
+func punchZeros(dir durable.Dir, path string, scanned unix.Stat_t, zeros []span, onProgress func()) {
 	if len(zeros) == 0 {
 		return
 	}
@@ -84,6 +89,7 @@ func punchZeros(dir durable.Dir, path string, scanned unix.Stat_t, zeros []span)
 		if punchHole(f, offsetOf(run.from), offsetOf(run.to-run.from)) != nil {
 			return
 		}
+		onProgress()
 	}
 }
 
@@ -147,7 +153,7 @@ func Locate(path string) (all []Location, err error) {
 			return nil, err
 		}
 		stat, err := statFile(f)
-		found, _, _ := scanPack(f, listDataSpans(f, stat.Size), nil)
+		found, _, _ := scanPack(f, listDataSpans(f, stat.Size), nil, func() {})
 		if err := errors.Join(err, f.Close()); err != nil {
 			return nil, err
 		}

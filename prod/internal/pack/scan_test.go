@@ -147,6 +147,20 @@ func TestRescanBacksOff(t *testing.T) {
 	if f.ScanError(byPath) == nil {
 		t.Error("the pack was accessed during the delay")
 	}
+	if _, err := f.openPack(byPath, record{slot: p.slot}, os.O_RDONLY); err != syscall.EIO {
+		t.Errorf("the pack was opened for a record during the delay: %v", err)
+	}
 	p.rescanAt = p.rescanAt.Add(-rescanBackoff.Max)
 	f.must(f.RetryScans(byPath), f.ScanError(byPath))
+}
+
+// A long scan must not be mistaken for a hang.
+func TestScanReportsProgress(t *testing.T) {
+	f, steps := newFixture(t, Options{}), 0
+	f.fill(20)
+	f.must(os.RemoveAll(f.indexPath()))
+	_, err := Open(byPath, Options{Dir: filepath.Dir(f.indexPath()), ReadOnly: true, OnProgress: func() { steps++ }})
+	if err != nil || steps < 20 {
+		t.Errorf("%d steps for 20 records: %v", steps, err)
+	}
 }

@@ -39,6 +39,8 @@ type Options struct {
 	RunSync func(sync func() error) error
 	// OnDamage, if not nil, is called for each block that compaction finds damaged. It must not block.
 	OnDamage func(block.Hash)
+	// OnProgress, if not nil, is called after each successful step of loading or scanning packs. It must not block.
+	OnProgress func()
 	// Warn, if not nil, logs a message with alternating keys and values.
 	Warn func(message string, args ...any)
 
