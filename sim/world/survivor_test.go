@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -64,9 +65,9 @@ func TestLastNodeKeepsBucketWhoseCreationItMissed(t *testing.T) {
 	}
 }
 
-// Nodes that join without a quorum count as replacements. Two of them can still take over from the absent nodes,
-// whether those return or are declared lost.
-func TestNodesThatJoinedWithoutQuorumTakeOver(t *testing.T) {
+// New nodes cannot join without a quorum. They take over from the absent nodes once those have returned or were
+// declared lost.
+func TestNewNodesJoinOnceQuorumIsBack(t *testing.T) {
 	for _, isLost := range []bool{false, true} {
 		w := newUnjoinedMachines(t, 1, 5, membership.BuildInfo{Level: membership.LevelMax})
 		first, absent, added := w.Machines[0], w.Machines[1:3], w.Machines[3:]
@@ -86,11 +87,11 @@ func TestNodesThatJoinedWithoutQuorumTakeOver(t *testing.T) {
 			w.Kill(m)
 		}
 		w.mustRun(t, 15*time.Second)
-		for _, m := range added {
-			w.joinWithInitialRole(t, m)
-			if !first.Node.Cluster().Routing().Node(m.ID).IsReplacement() {
-				t.Fatalf("%s is no replacement", m.Name)
-			}
+		err := w.Do(time.Minute, func(ctx context.Context) error {
+			return w.joinVia(ctx, added[0], first, w.initialRole(added[0]))
+		})
+		if !errors.Is(err, membership.ErrNotReady) {
+			t.Fatalf("a join without a quorum: %v", err)
 		}
 		for _, m := range absent {
 			if !isLost {
@@ -101,6 +102,13 @@ func TestNodesThatJoinedWithoutQuorumTakeOver(t *testing.T) {
 			c.ok(w.operateOnLayout(first, func(ctx context.Context, cluster *membership.Cluster) error {
 				return cluster.MarkNodeLost(ctx, m.ID)
 			}))
+		}
+		w.mustRun(t, 15*time.Second)
+		for _, m := range added {
+			w.joinWithInitialRole(t, m)
+			if first.Node.Cluster().Routing().Node(m.ID).IsReplacement() {
+				t.Fatalf("%s counts as a replacement", m.Name)
+			}
 		}
 		w.mustRun(t, 15*time.Second)
 		c.ok(w.apply(first))

@@ -359,36 +359,39 @@ func TestRejoinThroughOutdatedMember(t *testing.T) {
 	}
 }
 
-// As above, but the member reaches no other. Stores of one generation are ordered by ID, so both orders are tried.
+// As above, but the member reaches no other. It records nothing, and the token works once the others are back.
 func TestRejoinThroughIsolatedMember(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: an unconfirmed store counts as the first") {
-		for _, store := range []string{"\x00", "\xff"} {
-			w := newTestCluster(t, 48, 4, mutant)
-			w.form(3)
-			others, inviter, added := w.machines[:2], w.machines[2], w.machines[3]
-			token := w.token(inviter)
-			inviter.env.Kill()
-			w.join(added, added.role())
-			w.run(10 * time.Second)
+		w := newTestCluster(t, 48, 4, mutant)
+		w.form(3)
+		others, inviter, added := w.machines[:2], w.machines[2], w.machines[3]
+		token := w.token(inviter)
+		inviter.env.Kill()
+		w.join(added, added.role())
+		w.run(10 * time.Second)
 
-			for _, m := range others {
-				m.env.Kill()
-			}
-			added.env.Kill()
-			added.image, added.store = memkv.NewDiskImage(), []byte(store)
-			w.boot(added)
-			w.boot(inviter)
-			w.must(added, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, added.role()) })
-			atJoin := added.c.doc.progressOf(added.env.Self())
+		for _, m := range others {
+			m.env.Kill()
+		}
+		w.restore(added, memkv.NewDiskImage())
+		w.boot(inviter)
+		join := func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, added.role()) }
+		err := w.on(added, join)
+		isRefused := errors.Is(err, ErrNotReady) && !inviter.c.doc.isMember(added.env.Self())
+		if isRefused != (mutant == "") {
+			t.Fatalf("mutant %q: a join without a quorum: %v", mutant, err)
+		}
+		if !isRefused {
+			continue
+		}
 
-			for _, m := range others {
-				w.boot(m)
-			}
-			w.run(30 * time.Second)
-			later := others[0].c.doc.progressOf(added.env.Self())
-			if (atJoin.IsReplacement() && later.IsReplacement()) != (mutant == "") || string(later.Store) != store {
-				t.Errorf("mutant %q, store %q: %+v at the join, and later %+v", mutant, store, atJoin, later)
-			}
+		for _, m := range others {
+			w.boot(m)
+		}
+		w.run(30 * time.Second)
+		w.must(added, join)
+		if p := added.c.doc.progressOf(added.env.Self()); !p.IsReplacement() {
+			t.Errorf("the new store has generation %d, and is no replacement", p.Generation)
 		}
 	}
 }
@@ -410,14 +413,11 @@ func TestJoinBeforeFirstLayoutNeedsFounder(t *testing.T) {
 	w.must(added, join)
 }
 
-// A recovery may need a new node while no quorum is left.
-func TestJoinNeedsNoQuorum(t *testing.T) {
-	w := newTestCluster(t, 48, 4)
+// A known node rejoins without a quorum, which may depend on it.
+func TestRejoinNeedsNoQuorum(t *testing.T) {
+	w := newTestCluster(t, 48, 3)
 	w.form(3)
-	for _, m := range w.machines[1:3] {
-		if err := w.net.Model().Isolate(m.name); err != nil {
-			t.Fatal(err)
-		}
-	}
-	w.join(w.machines[3], w.machines[3].role())
+	w.machines[2].env.Kill()
+	w.restore(w.machines[1], memkv.NewDiskImage())
+	w.join(w.machines[1], w.machines[1].role())
 }

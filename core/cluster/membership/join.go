@@ -239,8 +239,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if err := req.validate(from); err != nil {
 		return nil, err
 	}
-	mayHaveLostStore, err := c.learnEarlierStores(ctx, req.Node)
-	if err != nil {
+	if err := c.learnEarlierStores(ctx, req.Node); err != nil {
 		return nil, err
 	}
 
@@ -258,14 +257,11 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 		return nil, err
 	}
 
-	err = c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
+	err := c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if doc.progressOf(req.Node).Lost {
 			return doc, refused
 		}
 		store := doc.progressWithStore(req.Node, req.Store)
-		if mayHaveLostStore {
-			store.Generation = max(store.Generation, 2)
-		}
 		return document{Members: memberDelta(req.Node, stamp, req.Member, store),
 			Staged: layout.StagedChanges{}.WithRole(stamp, doc.roleOnJoin(req.Role))}, nil
 	})
@@ -281,20 +277,21 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 // learnEarlierStores asks the voters about a joining node that this member does not know. The node may have joined
 // and lost a store while this member was offline. Its new store would then pass for its first, and vote at once.
 //
-// The join continues without a quorum, because a recovery may depend on it. The result is then true, and the store
-// must count as a replacement. Before the first layout the join fails instead, since a replacement needs sources.
-func (c *Cluster) learnEarlierStores(ctx context.Context, id rt.NodeID) (isUncertain bool, err error) {
-	if c.currentDocument().progressOf(id).Generation > 0 {
-		return false, nil
+// It returns ErrNotReady if the node is still unknown and too few voters respond. That blocks no recovery, because the
+// layout that gives a new node its role needs the same quorum, and voters that were declared lost do not count.
+func (c *Cluster) learnEarlierStores(ctx context.Context, id rt.NodeID) error {
+	isKnown := func() bool { return c.currentDocument().progressOf(id).Generation > 0 }
+	if isKnown() {
+		return nil
 	}
-	if err = c.SyncWithVoters(ctx); err == nil {
-		return false, nil
+	err := c.SyncWithVoters(ctx)
+	if err == nil || isKnown() {
+		return nil
 	}
-	if c.currentDocument().Layout == nil {
-		return false, fmt.Errorf("%w: %s", ErrNotReady, err.Error()) // the cause is not about the joiner's call
-	}
-	c.env.Info("too few voters confirmed that a joining node is new", "node", id.Short(), "err", err)
-	return true, nil
+
+	c.env.Warn("too few voters confirmed that a joining node is new", "node", id.Short(), "err", err)
+	return fmt.Errorf("%w: the inviting node reaches too few members to admit a new one: run granary status there, "+
+		"bring the offline nodes back or accept their loss, and repeat the join", ErrNotReady)
 }
 
 // roleOnJoin returns the role to stage for a joining node. A member that rejoins after losing its store keeps
