@@ -4,6 +4,7 @@ import (
 	"crypto/md5"
 	"encoding/base64"
 	"fmt"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
@@ -186,4 +187,30 @@ func TestEnablingVersioningLatency(t *testing.T) {
 	expectWait(0)
 	w.Kill(w.Machines[2])
 	expectWait(table.LeaseDuration)
+}
+
+// While an admin request waits for an offline node, other edits of the bucket proceed. It waits even if the bucket
+// already reads as versioned, because the request that enabled versioning may have been interrupted.
+func TestVersioningWaitsOutsideEditLock(t *testing.T) {
+	w, c := newBucket(t, 9)
+	w.Kill(w.Machines[2])
+	w.mustRun(t, 15*time.Second)
+	for _, step := range []struct{ setting, body string }{
+		{"versioning", `{"enabled":true}`}, {"object-lock", `{"confirm":true}`},
+	} {
+		resp, isDone := httptest.NewRecorder(), false
+		req := httptest.NewRequest("PUT", "/v1/buckets/photos/"+step.setting, strings.NewReader(step.body))
+		w.Env.Go("enable", func() { isDone = w.serveAdminInTask(w.Env.Background(), w.Machines[0], resp, req) == nil })
+		w.mustRun(t, 2*time.Second)
+
+		code, body := sendAdminRequest(t, w, 1, "POST", "/v1/buckets/photos/tags", `{"set":{"a":"b"}}`, nil)
+		w.mustRun(t, 2*time.Second)
+		if code != 200 || isDone {
+			t.Errorf("%s: done %v after a concurrent edit, which returned %d %s", step.setting, isDone, code, body)
+		}
+		c.ok(w.Sched.RunUntil(table.LeaseDuration, func() bool { return isDone }))
+		if resp.Code != 200 {
+			t.Errorf("%s: %d %s", step.setting, resp.Code, resp.Body)
+		}
+	}
 }

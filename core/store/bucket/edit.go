@@ -7,25 +7,38 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/store/internal/global"
+	"granary/core/store/table"
 )
 
 // EditSettings calls edit with a bucket as read from a quorum, and keeps all other changes of the bucket's settings and
 // grants waiting until it returns. Use it to change a part of a setting, or one that depends on another. edit must
 // pass its own context to the setters.
 //
+// If edit enables versioning, the wait for unreachable nodes follows the release of the lock, which it would outlast.
+//
 // Errors: the error from edit; ErrInvalidName; ErrNoSuchBucket; *quorum.Error.
 func (s *Store) EditSettings(ctx context.Context, name string, edit func(context.Context, Bucket) error) error {
 	if err := CheckName(name); err != nil {
 		return err
 	}
-	return s.withSettingsLock(ctx, name, func(ctx context.Context, _ *editLock) error {
+	var versioning *table.Barrier
+	err := s.withSettingsLock(ctx, name, func(ctx context.Context, l *editLock) error {
 		b, err := s.ByNameFromQuorum(ctx, name)
 		if err != nil {
 			return err
 		}
-		return edit(ctx, b)
+		err = edit(ctx, b)
+		versioning = l.versioning
+		return err
 	})
+	if err != nil || versioning == nil {
+		return err
+	}
+	return s.awaitVersioning(ctx, name, versioning)
 }
+
+// settingsSubject returns the subject of the edit lock of a bucket's row.
+func settingsSubject(name string) string { return "bucket " + name }
 
 // withSettingsLock runs edit under the edit lock of a bucket's row.
 func (s *Store) withSettingsLock(ctx context.Context, name string, edit func(context.Context, *editLock) error) error {
@@ -37,7 +50,7 @@ func (s *Store) withSettingsLock(ctx context.Context, name string, edit func(con
 	if err != nil {
 		return err
 	}
-	return s.cluster.withEditLock(ctx, "bucket "+name, edit)
+	return s.cluster.withEditLock(ctx, settingsSubject(name), edit)
 }
 
 // rowEdit assigns fields of delta, given the current row of a bucket and the timestamp for the new values.

@@ -12,6 +12,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
+	"granary/core/store/table"
 )
 
 const (
@@ -51,6 +52,8 @@ type editLock struct {
 	proposed bool      // the register may name this holder
 	reserved hlc.Stamp // the version that this holder has stored, or 0 once a write has used it
 	written  bool      // a timestamp has been handed out
+
+	versioning *table.Barrier // set if the holder has enabled versioning; see EditSettings
 }
 
 // IsEditLock reports whether a Paxos register is an edit lock. See paxos.Config.IsUrgent.

@@ -37,6 +37,7 @@ func (v Versioning) String() string { return versionings[min(int(v), len(version
 
 // SetVersioning enables or suspends versioning on a bucket. No write that starts after it returns is
 // acknowledged under the previous state, or replaces an acknowledged object without keeping it if v is Versioned.
+// Within EditSettings, the latter holds once EditSettings has returned.
 //
 // Errors: ErrNoSuchBucket; ErrVersioningRequired if the bucket has object lock; ErrTrashNeedsVersioning;
 // quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error, after which some writes may already use
@@ -48,11 +49,19 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 	if err != nil || v != Versioned {
 		return err
 	}
+	if l, ok := ctx.Value(editLockKey(editLockPrefix + settingsSubject(b.Name))).(*editLock); ok {
+		l.versioning = barrier
+		return nil
+	}
+	return s.awaitVersioning(ctx, b.Name, barrier)
+}
 
+// awaitVersioning waits until no node admits unversioned writes to a bucket.
+func (s *Store) awaitVersioning(ctx context.Context, name string, barrier *table.Barrier) error {
 	// A replica that has missed the change would store its own unversioned writes. They would fail, but anti-entropy
 	// would spread them later, and they would replace the null version.
-	err = barrier.AwaitAll(ctx)
-	return quorum.WrapPartialFailure(fmt.Sprintf("versioning of bucket %q", b.Name), err)
+	err := barrier.AwaitAll(ctx)
+	return quorum.WrapPartialFailure(fmt.Sprintf("versioning of bucket %q", name), err)
 }
 
 // publishVersioning is SetVersioning without the wait for the nodes outside the write quorums.

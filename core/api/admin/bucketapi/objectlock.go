@@ -108,29 +108,50 @@ func (h *Handler) SetObjectLock(r route.Request, in SetObjectLockRequest) (Bucke
 	if err := in.Validate(); err != nil {
 		return Bucket{}, err
 	}
-	mode, _ := bucket.ParseRetentionMode(strings.ToUpper(in.Mode))
-	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
-		if err := h.Buckets.CheckRetention(b, h.Env.Wall().UTC().AddDate(0, 0, in.TotalDays())); err != nil {
-			return err
-		}
-		if effects := IrreversibleEffects(h.bucketOf(*b), in.Retention); effects != "" && !in.Confirm {
-			return &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired,
-				Message: "this change to bucket " + b.Name + " is irreversible: " + effects}
-		}
+	name := r.HTTP.PathValue("name")
+	if err := bucket.CheckName(name); err != nil {
+		return Bucket{}, err
+	}
+	before, err := h.Buckets.ByNameFromQuorum(r.Ctx, name)
+	if err != nil {
+		return Bucket{}, err
+	}
+	if err := h.checkObjectLock(&before, in); err != nil {
+		return Bucket{}, err
+	}
 
-		enablesVersioning := b.Versioning != bucket.Versioned
-		if enablesVersioning {
-			if err := h.Buckets.SetVersioning(r.Ctx, *b, bucket.Versioned); err != nil {
-				return err
-			}
-			b.Versioning = bucket.Versioned
+	// A bucket reads as versioned even if that change was interrupted. This step runs outside the edit lock, so that
+	// it is complete before the bucket has object lock.
+	if before.ObjectLock == nil {
+		if err := h.Buckets.SetVersioning(r.Ctx, before, bucket.Versioned); err != nil {
+			return Bucket{}, err
+		}
+	}
+
+	mode, _ := bucket.ParseRetentionMode(strings.ToUpper(in.Mode))
+	changed, err := h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
+		if err := h.checkObjectLock(b, in); err != nil {
+			return err
 		}
 		lock := bucket.ObjectLock{Mode: mode, Days: in.Days, Years: in.Years}
 		err := h.Buckets.SetObjectLock(r.Ctx, *b, lock)
 		b.ObjectLock = &lock
-		if enablesVersioning {
-			return quorum.WrapPartialFailure("object lock of bucket "+b.Name, err)
-		}
 		return err
 	})
+	if before.Versioning != bucket.Versioned {
+		err = quorum.WrapPartialFailure("object lock of bucket "+name, err)
+	}
+	return changed, err
+}
+
+// checkObjectLock returns an error if a request exceeds the maximum retention, or lacks a required confirmation.
+func (h *Handler) checkObjectLock(b *bucket.Bucket, in SetObjectLockRequest) error {
+	if err := h.Buckets.CheckRetention(b, h.Env.Wall().UTC().AddDate(0, 0, in.TotalDays())); err != nil {
+		return err
+	}
+	if effects := IrreversibleEffects(h.bucketOf(*b), in.Retention); effects != "" && !in.Confirm {
+		return &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired,
+			Message: "this change to bucket " + b.Name + " is irreversible: " + effects}
+	}
+	return nil
 }
