@@ -496,6 +496,9 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 	}
 
 	found, previous := row.State.Value.Live, row
+	if !found && id.Kind() == KindAccessKey && row.Reserved != 0 { // a failed import may still arrive
+		found, row.Generation, row.Born = true, max(row.Generation, generationImported), 0
+	}
 	var errClaim error // must not keep a repeated deletion from writing its tombstone
 	if !found {
 		found, errClaim = s.isNameClaimed(ctx, id, row.Generation)

@@ -189,3 +189,27 @@ func TestFailedCreationOrSignInUndoesNoRevocation(t *testing.T) {
 		}
 	}
 }
+
+// A node is cut off during each round trip of an import. A deletion at another node is final, and frees the ID.
+func TestDeletionWithdrawsFailedImport(t *testing.T) {
+	key := identity.Key{ID: "imported", Secret: "0123456789abcdef0123456789abcdef"}
+	importKey := func(a accountTest) error {
+		_, err := a.PutKey(a.ctx, key)
+		return err
+	}
+	deleteKey := func(a accountTest) error {
+		if err := a.DeleteKey(a.ctx, key.ID); !errors.Is(err, identity.ErrNoSuchKey) {
+			return err
+		}
+		return nil
+	}
+	for cut := 15 * time.Millisecond; cut < 120*time.Millisecond; cut += 20 * time.Millisecond {
+		w := newTestCluster(t, 0)
+		w.revokeAfterFailure(importKey, deleteKey, cut)
+		w.withAccount(1, func(a accountTest) {
+			a.expect(identity.ErrNoSuchKey)(a.Key(a.ctx, key.ID))
+			a.expect(nil)(nil, importKey(a))
+			a.expect(nil)(a.Key(a.ctx, key.ID))
+		})
+	}
+}
