@@ -5,8 +5,8 @@ import "granary/core/api/admin/route"
 // The router catches up with a quorum before every operation other than a GET, and fails the request if it cannot.
 // These are the only exceptions. An operation that needs a quorum anyway does not belong here, unless it is frequent.
 func init() {
-	// Reads from which clients decide which access to revoke or to restore. A stale list would look complete.
-	route.RequireCatchUp(ListBuckets, ListKeys, ListIdentities, ListTokens, ListShareLinks, ListProviders, CreateBackup)
+	// A stale backup would restore revoked access. Lists stay local, because a recovery needs them without a quorum.
+	route.RequireCatchUp(CreateBackup)
 
 	// Commands that form or recover a cluster, and the operator's way into the console of a node that is cut off.
 	route.ExemptFromCatchUp(InitCluster, JoinCluster, ConnectNode, AcceptNodeLoss, MergeReplicas,

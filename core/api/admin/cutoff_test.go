@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/route"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/sim/sched"
@@ -130,8 +131,8 @@ func TestRevokedTokenInvitesNoNode(t *testing.T) {
 	w.must("POST", "/v1/nodes", "", nil)
 }
 
-// A node that has missed a change serves no list or backup without it, even while it holds its lease. granary apply
-// would otherwise find nothing to revoke.
+// A node that has missed a change serves no backup, and no list to a client that asks it to catch up. granary apply
+// would otherwise find nothing to revoke. Its operator still gets the local lists at once.
 func TestListsCatchUp(t *testing.T) {
 	testtier.SkipSlow(t)
 	w := newClusterOfThree(t)
@@ -139,9 +140,20 @@ func TestListsCatchUp(t *testing.T) {
 	w.at = 1
 	w.must("POST", "/v1/keys", `{"name":"missed"}`, nil)
 	w.at = 0
-	for _, list := range []string{"backup", "buckets", "keys", "identities", "tokens", "share-links", "providers"} {
-		if code, _ := w.do("GET", "/v1/"+list, "", nil); code != http.StatusServiceUnavailable {
-			t.Errorf("GET /v1/%s: status %d", list, code)
+	for _, list := range []string{"buckets", "keys", "identities", "tokens", "share-links"} {
+		r := httptest.NewRequest("GET", "/v1/"+list, nil)
+		r.Header.Set(route.CatchUpHeader, "true")
+		if code := w.serve(w.api().WithoutAuth(), r).Code; code != http.StatusServiceUnavailable {
+			t.Errorf("GET /v1/%s after a catch-up: status %d", list, code)
 		}
+
+		start := w.Env.Now()
+		w.must("GET", "/v1/"+list, "", nil)
+		if took := w.Env.Now() - start; took > time.Second {
+			t.Errorf("GET /v1/%s took %v", list, took)
+		}
+	}
+	if _, body := w.do("GET", "/v1/backup", "", nil); !strings.Contains(body, "catch up with the cluster") {
+		t.Errorf("GET /v1/backup: %s", body)
 	}
 }

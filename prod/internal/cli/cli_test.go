@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/route"
 	"granary/core/lib/golden"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/encryption"
@@ -26,6 +27,9 @@ type fakeAPI struct {
 
 func (f *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
+	if r.Header.Get(route.CatchUpHeader) == "true" {
+		body = append(body, "(after a catch-up)"...)
+	}
 	f.requests = append(f.requests, strings.TrimSpace(fmt.Sprint(r.Method, " ", r.URL, " ", string(body))))
 	answer, ok := f.responses[r.Method+" "+r.URL.String()]
 	if !ok {
@@ -303,6 +307,9 @@ func TestGolden(t *testing.T) {
 		"apply":          {args: "apply -f testdata/apply.toml", answers: applyResponses},
 		"apply-yes":      {args: "apply -f testdata/apply.toml --yes", answers: applyResponses},
 		"apply-json":     {args: "apply -f testdata/apply.toml --json", answers: applyResponses},
+		"end-sessions": {args: "access end-sessions", answers: map[string]string{
+			"GET /v1/identities?kind=user": `[{"id":"user/anna"},{"id":"user/ben"}]`,
+			"GET /v1/identities?kind=role": `[]`, "GET /v1/identities?kind=link": `[]`}},
 		"apply-same": {args: "apply -f testdata/apply.toml", answers: map[string]string{
 			"GET /v1/keys": `[{"id":"GKA","name":"anna","create_buckets":true},{"id":"GKB","name":"backup"}]`,
 			"GET /v1/buckets": `[{"name":"docs","grants":[{"key":"GKA","read":true,"write":true,"owner":true},

@@ -135,7 +135,7 @@ func (g *GarageMove) survey(ctx context.Context) (placements []placement, keys [
 	g.noItems = g.importer.skips(propertyItems) || g.Garage.hasNoItems(ctx)
 
 	var existing []bucketapi.Bucket
-	if err := admin.ListBuckets.Call(ctx, g.Cluster, nil, &existing); err != nil {
+	if err := admin.ListBuckets.AfterCatchUp().Call(ctx, g.Cluster, nil, &existing); err != nil {
 		return nil, nil, err
 	}
 	assignNames(placements, existing)

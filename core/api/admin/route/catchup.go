@@ -30,6 +30,17 @@ func RequireCatchUp(operations ...AnyOperation) {
 // ExemptOperatorFromCatchUp is like ExemptFromCatchUp, but only for requests from the node's own operator.
 func ExemptOperatorFromCatchUp(o AnyOperation) { o.describe().ExemptsOperator = true }
 
+// CatchUpHeader, with the value "true", makes a node catch up before a read. It is not a query parameter, because
+// nodes before version 0.4.0 would reject that.
+const CatchUpHeader = "X-Granary-Catch-Up"
+
+// AfterCatchUp returns a read that includes every acknowledged change of buckets and identities, or fails. A client
+// that acts on a list must use it, because a stale list looks complete.
+func (o Operation[In, Out]) AfterCatchUp() Operation[In, Out] {
+	o.asksCatchUp = true
+	return o
+}
+
 // isOperator reports whether an authorized request came over the local socket, or with the session of a sign-in
 // link. No other node can revoke either, and they are the only ways in before the first layout.
 func (a *Authenticator) isOperator(r *http.Request) bool {
@@ -42,9 +53,10 @@ type AccessClassifier interface{ MayChangeAccess(method string) bool }
 
 // catchUp runs between the decoding of a request and its handler. If the request may change access, it waits until this
 // node has every acknowledged change of buckets and identities. Handlers resolve names and search for credentials in
-// this node's copy, which the lease alone allows to be several seconds old.
+// this node's copy, which the lease alone allows to be several seconds old. A read can ask for the same wait.
 func (router *Router) catchUp(ctx context.Context, d *Description, r *http.Request, in any) error {
-	if c, ok := in.(AccessClassifier); !d.CatchesUp || ok && !c.MayChangeAccess(r.Method) {
+	catchesUp := d.CatchesUp || d.Scope >= ScopeRead && r.Header.Get(CatchUpHeader) == "true"
+	if c, ok := in.(AccessClassifier); !catchesUp || ok && !c.MayChangeAccess(r.Method) {
 		return nil
 	}
 	if d.ExemptsOperator && router.auth.isOperator(r) {

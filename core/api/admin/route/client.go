@@ -87,6 +87,9 @@ func (e endpoint) open(ctx context.Context, c Client, in any, body io.Reader) (i
 	if d.Body != nil {
 		r.Header.Set("Content-Type", MediaJSON)
 	}
+	if e.asksCatchUp {
+		r.Header.Set(CatchUpHeader, "true")
+	}
 
 	resp, err := c.Send(r)
 	if err != nil {

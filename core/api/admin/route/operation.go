@@ -75,6 +75,7 @@ type Operation[In, Out any] endpoint
 type endpoint struct {
 	description *Description
 	path        string // with the escaped value in place of the parameter
+	asksCatchUp bool   // see Operation.AfterCatchUp
 }
 
 // ResourceOperation is an operation whose path names a resource, such as a bucket or a node.
@@ -82,7 +83,7 @@ type ResourceOperation[In, Out any] struct{ description *Description }
 
 // For returns the operation on the resource with the given name or ID.
 func (o ResourceOperation[In, Out]) For(name string) Operation[In, Out] {
-	return Operation[In, Out]{o.description, o.description.pathFor(name)}
+	return Operation[In, Out]{description: o.description, path: o.description.pathFor(name)}
 }
 
 // pathFor returns the path with name in place of its parameter.
@@ -111,7 +112,7 @@ func JSON[H, In, Out any](scope Scope, pattern string,
 	handle func(H, Request, In) (Out, error)) Operation[In, Out] {
 	d := describe(reflect.TypeFor[In](), reflect.TypeFor[Out](), scope, pattern, MediaJSON, 0)
 	bindJSON(d, handle)
-	return Operation[In, Out]{d, d.Path}
+	return Operation[In, Out]{description: d, path: d.Path}
 }
 
 // Resource declares a JSON operation whose path has one parameter.
@@ -147,7 +148,7 @@ func Raw[Out, H, In any](scope Scope, pattern, mediaType string,
 			router.denyRequest(w, r, ToError(err))
 		}
 	}
-	return Operation[In, Out]{d, d.Path}
+	return Operation[In, Out]{description: d, path: d.Path}
 }
 
 // describe adds an operation to descriptions. It panics unless the path has the given number of parameters.

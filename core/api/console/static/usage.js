@@ -22,7 +22,10 @@ import {
 const rankingSize = 10;
 
 export default async function () {
-  const [{ space }, firstPage] = await Promise.all([get("status?brief"), get("bucket-search")]);
+  const [{ space }, firstPage] = await Promise.all([
+    get("status?brief"),
+    get("bucket-search").catch(() => ({ next: true })), // a node that is cut off refuses this to a token
+  ]);
   const head = pageHeader("Usage", command`granary usage`),
     rankingsView = h("div.stack.loose");
   if (!space) return [head, h("p.empty", "No data yet: the cluster has no layout.")];

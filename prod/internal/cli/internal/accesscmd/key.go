@@ -19,7 +19,7 @@ func FormatKey(name, id string) string { return app.EscapeTerminalLine(cmp.Or(na
 
 // FetchKeyNames returns the names of the access keys by ID, for display. It returns none if the request fails.
 func FetchKeyNames(a *app.App) map[string]string {
-	ctx, cancel := context.WithTimeout(a.Ctx, 2*time.Second) // a node that is cut off would wait for a quorum
+	ctx, cancel := context.WithTimeout(a.Ctx, 2*time.Second) // a token waits for the lease of a cut-off node
 	defer cancel()
 	var keys []accessapi.Key
 	if server, err := a.NewAdminClient(); err == nil {

@@ -52,9 +52,11 @@ func (apply Apply) Run(a *app.App) error {
 	}
 
 	var keys []accessapi.Key
+	if err := app.Call(a, admin.ListKeys.AfterCatchUp(), nil, &keys); err != nil {
+		return err
+	}
 	var buckets []bucketapi.Bucket
-	err = errors.Join(app.Call(a, admin.ListKeys, nil, &keys), app.Call(a, admin.ListBuckets, nil, &buckets))
-	if err != nil {
+	if err := app.Call(a, admin.ListBuckets.AfterCatchUp(), nil, &buckets); err != nil {
 		return err
 	}
 

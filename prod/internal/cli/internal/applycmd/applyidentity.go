@@ -41,7 +41,7 @@ func (p *applyPlan) planIdentities(d applyManifest) error {
 		return nil
 	}
 	var existing []peopleapi.Identity
-	if err := app.Call(p.a, admin.ListIdentities, peopleapi.IdentityQuery{}, &existing); err != nil {
+	if err := app.Call(p.a, admin.ListIdentities.AfterCatchUp(), peopleapi.IdentityQuery{}, &existing); err != nil {
 		return err
 	}
 

@@ -45,7 +45,7 @@ func (c adminCluster) ReadConfig(ctx context.Context) (*backupapi.Backup, error)
 
 // ListBuckets implements backup.Cluster.
 func (c adminCluster) ListBuckets(ctx context.Context) (buckets []bucketapi.Bucket, err error) {
-	err = admin.ListBuckets.Call(ctx, c.server, nil, &buckets)
+	err = admin.ListBuckets.AfterCatchUp().Call(ctx, c.server, nil, &buckets)
 	return buckets, err
 }
 

@@ -396,7 +396,8 @@ func (s EndSessions) Run(a *app.App) error {
 	var all []peopleapi.Identity
 	for _, kind := range [...]string{"user", "role", "link"} {
 		var list []peopleapi.Identity
-		if err := app.Call(a, admin.ListIdentities, peopleapi.IdentityQuery{Kind: kind}, &list); err != nil {
+		err := app.Call(a, admin.ListIdentities.AfterCatchUp(), peopleapi.IdentityQuery{Kind: kind}, &list)
+		if err != nil {
 			return err
 		}
 		all = append(all, list...)
