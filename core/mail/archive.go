@@ -20,6 +20,7 @@ import (
 //
 //	BUCKET/snapshots/TIME   the K2V items other than summaries, the checkpoints, and the list of messages
 //	BUCKET/messages/BLOB    the content and the summary of one message, shared by all snapshots
+//	BUCKET/reported/BLOB    marks a message whose missing summary has already failed a backup
 type Archive interface {
 	// Put stores a file atomically and durably.
 	Put(ctx context.Context, name string, content []byte) error
@@ -34,6 +35,7 @@ type Archive interface {
 const (
 	snapshotsFolder = "/snapshots"
 	messagesFolder  = "/messages"
+	reportedFolder  = "/reported"
 	snapshotLayout  = "2006-01-02T15-04-05.000Z"
 	archiveMagic    = "granary mail backup 1\n"
 )
@@ -70,6 +72,8 @@ type archiveFile struct {
 	items    []client.Entry
 	objects  []archivedObject
 	messages []string
+
+	withoutSummary []string // the messages whose summary the bucket lacks, sorted; not encoded
 }
 
 type archivedObject struct {

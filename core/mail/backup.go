@@ -210,7 +210,7 @@ func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.
 		return err
 	}
 	r.Address, r.Snapshot = p.Address, at
-	return nil
+	return b.reportMissingSummaries(ctx, archive, f.withoutSummary, r)
 }
 
 // copyMail adds the mailboxes and their messages to the empty snapshot f. It starts again if a purge has begun

@@ -134,7 +134,8 @@ func (b *bucketClient) examineMessage(ctx context.Context, blob string) (message
 }
 
 // reportDamagedMessages examines the suspects, and reports the damaged ones in r. If the archive has such a message,
-// that is its last copy, which is added to the snapshot f.
+// that is its last copy, which is added to the snapshot f. Those that lack their summary are left to
+// reportMissingSummaries.
 func (b *bucketClient) reportDamagedMessages(ctx context.Context, suspects, archived []string, f *archiveFile,
 	r *TransferResult) error {
 	suspects = slices.Compact(slices.Sorted(slices.Values(suspects)))
@@ -163,8 +164,7 @@ func (b *bucketClient) reportDamagedMessages(ctx context.Context, suspects, arch
 				"delete %s %s %[1]s", blob, outcome, b.name, summaryPartition(blob)))
 		case messageNoSummary:
 			if isArchived {
-				r.addProblem(fmt.Errorf("the message %s has no summary, and %s: to accept its loss, delete "+
-					"s3://%s/%s%[1]s", blob, outcome, b.name, rawPrefix))
+				f.withoutSummary = append(f.withoutSummary, blob)
 			} else {
 				r.Notes = append(r.Notes, fmt.Sprintf("the message %s has no summary, and %s: it is left from a "+
 					"failed delivery, unless granary mail check finds mail missing", blob, outcome))
@@ -172,4 +172,32 @@ func (b *bucketClient) reportDamagedMessages(ctx context.Context, suspects, arch
 		}
 	}
 	return nil
+}
+
+// reportMissingSummaries reports the archived messages of which the bucket has only the object. A loss looks like an
+// interrupted deletion, whose remains stay until the user logs in. Each is therefore a problem once, and then a note.
+func (b *bucketClient) reportMissingSummaries(ctx context.Context, archive Archive, blobs []string,
+	r *TransferResult) error {
+	folder := b.name + reportedFolder
+	reported, err := archive.List(ctx, folder)
+	slices.Sort(reported)
+	for _, blob := range blobs {
+		problem := fmt.Errorf("the message %s has no summary, and the snapshot has an earlier copy: run granary mail "+
+			"check. If no mail is missing, a deletion was interrupted", blob)
+		if _, ok := slices.BinarySearch(reported, blob); ok {
+			r.Notes = append(r.Notes, problem.Error())
+			continue
+		}
+		r.addProblem(problem)
+		if err == nil {
+			err = archive.Put(ctx, folder+"/"+blob, []byte(blob))
+		}
+	}
+
+	for _, blob := range reported {
+		if _, ok := slices.BinarySearch(blobs, blob); !ok && err == nil && isBlobName(blob) {
+			err = archive.Delete(ctx, folder+"/"+blob)
+		}
+	}
+	return err
 }

@@ -40,13 +40,14 @@ type storedRegister struct {
 }
 
 type storedIncarnation struct {
-	Live       bool   `cbor:"1,keyasint"`
-	ID         []byte `cbor:"2,keyasint"`
-	Owner      string `cbor:"3,keyasint"`
-	Created    int64  `cbor:"4,keyasint"`
-	PlaceBytes int64  `cbor:"5,keyasint"`
-	Trash      bool   `cbor:"6,keyasint"`
-	OwnerEnd   uint64 `cbor:"7,keyasint"`
+	Live         bool   `cbor:"1,keyasint"`
+	ID           []byte `cbor:"2,keyasint"`
+	Owner        string `cbor:"3,keyasint"`
+	Created      int64  `cbor:"4,keyasint"`
+	PlaceBytes   int64  `cbor:"5,keyasint"`
+	Trash        bool   `cbor:"6,keyasint"`
+	OwnerEnd     uint64 `cbor:"7,keyasint"`
+	NoOwnerGrant bool   `cbor:"8,keyasint"`
 }
 
 type storedName struct {

@@ -376,8 +376,19 @@ func TestBackupNamesDamagedMessages(t *testing.T) {
 
 		deleteSummary(4)
 		s.sleep(time.Minute)
-		r = must(mail.New(s.Env, c).BackUp(s.ctx, maps.Clone(archive), 1))[0]
+		later := maps.Clone(archive)
+		r = must(mail.New(s.Env, c).BackUp(s.ctx, later, 1))[0]
 		s.want("a saved message without its summary", strings.Contains(fmt.Sprint(r.Problems), blob(4)), true)
+
+		// An interrupted collection leaves the same, so it must not fail every backup.
+		for range 2 {
+			r = onlyResult(mail.New(s.Env, c).BackUp(s.ctx, later, 1))
+			s.want("it is still named", strings.Contains(fmt.Sprint(r.Notes), blob(4)), true)
+			s.want("its copy is kept", later[bucket+"/messages/"+blob(4)] != nil, true)
+		}
+		check(objects.Delete(s.ctx, "raw/"+blob(4), ""))
+		onlyResult(mail.New(s.Env, c).BackUp(s.ctx, later, 1))
+		s.want("remains after its collection", len(must(later.List(s.ctx, bucket+"/reported"))), 0)
 
 		check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
 		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{}))

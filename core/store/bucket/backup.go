@@ -3,6 +3,7 @@ package bucket
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
@@ -131,8 +132,14 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		to.Restored, to.DepartedNodes = true, ""
 	}
 
+	// An interruption must not leave the owner with a permission that had been revoked.
+	incarnation := row.Incarnation.Value
+	grant, _ := row.Grants.Get(incarnation.Owner)
+	isRevoked := incarnation.NoOwnerGrant || incarnation.ownerPermissions()&^grant.Value != 0
+	incarnation.NoOwnerGrant = isRevoked && s.requireFeature(membership.FeatureBackups) == nil
+
 	// The bucket keeps its creation time, by which the restored share links recognize it.
-	b, err := s.createBucket(ctx, entry.Bucket, nameRecord{Incarnation: row.Incarnation.Value})
+	b, err := s.createBucket(ctx, entry.Bucket, nameRecord{Incarnation: incarnation})
 	if errors.Is(err, ErrBucketOwned) && b.Place { // its record does not show whether it has a trash by now
 		b, err = s.ByNameFromQuorum(ctx, entry.Bucket)
 	}
@@ -206,9 +213,12 @@ func (s *Store) applySavedRow(ctx context.Context, b Bucket, row bucketRow) (err
 // Recreate creates a deleted bucket from its entry, with only the settings that neither grant access nor delete or send
 // data. It gets a new creation time, so that old share links do not open it.
 //
-// Errors: ErrRetentionTooLong; those of Create and codec.Load. After a *quorum.Error, an empty bucket may exist that
-// lacks settings, and in which its owner has the grant of a new bucket.
+// Errors: ErrRetentionTooLong; membership.ErrUpgradeUnfinished; those of Create and codec.Load. After a
+// *quorum.Error, an empty bucket may exist that lacks settings.
 func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
+	if err := s.requireFeature(membership.FeatureBackups); err != nil {
+		return err
+	}
 	saved, err := s.loadSavedRow(entry)
 	if lock := saved.ObjectLock.Value; err == nil && lock != nil {
 		err = s.checkRetentionDays(&Bucket{}, lock.retentionDays())
@@ -222,13 +232,12 @@ func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
 		MFADeleteDisabled: saved.MFADeleteDisabled, MaxRetention: saved.MaxRetention, ObjectLock: saved.ObjectLock}
 	record := nameRecord{Incarnation: saved.Incarnation.Value, ObjectLock: saved.ObjectLock.Value != nil}
 	record.Incarnation.Created = 0
+	record.Incarnation.NoOwnerGrant = !slices.ContainsFunc(s.reservations, func(r Reservation) bool {
+		return r.Owner == record.Incarnation.Owner
+	})
 	b, err := s.createBucket(ctx, entry.Bucket, record)
 	if err != nil {
 		return err
-	}
-
-	if b.ReservedFor == "" {
-		row.Grants = row.Grants.JoinKey(b.Owner, grantEntry{Stamp: 1})
 	}
 	return s.applySavedRow(ctx, b, row)
 }

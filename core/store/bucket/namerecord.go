@@ -48,20 +48,19 @@ type nameRecord struct {
 	Deletion deletionProgress `cbor:"8,keyasint,omitzero"`
 }
 
-// toBucketRow converts the name record into a bucket row. For a live bucket, the row grants the owner all
-// permissions. The row of a place has its quota instead of the owner permission.
+// toBucketRow converts the name record into a bucket row. For a live bucket, the row has the owner's initial
+// grant. The row of a place also has its quota.
 //
 // The row has only the parts of the record that are permanent, so any node may publish it at any time. These include
 // object lock, and the versioning that it implies.
 func (n nameRecord) toBucketRow() bucketRow {
 	row := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: n.Stamp, Value: n.Incarnation}}
-	grant := grantEntry{Stamp: n.Stamp, Value: grantRead | grantWrite, KeyEnd: n.Incarnation.OwnerEnd}
+	grant := grantEntry{Stamp: n.Stamp, Value: n.Incarnation.ownerPermissions(), KeyEnd: n.Incarnation.OwnerEnd}
 	switch {
 	case n.Incarnation.PlaceBytes > 0:
 		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, grant)
 		quotaSetting.assign(&row, n.Stamp, Quota{Bytes: n.Incarnation.PlaceBytes})
 	case n.Incarnation.Live:
-		grant.Value |= grantOwner
 		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, grant)
 	}
 	if n.ObjectLock {

@@ -33,11 +33,24 @@ type bucketIncarnation struct {
 	Trash bool `cbor:"6,keyasint,omitempty"`
 	// OwnerEnd is the grantEntry.KeyEnd of the grant that Owner gets with the bucket.
 	OwnerEnd uint64 `cbor:"7,keyasint,omitempty"`
+	// NoOwnerGrant is set if a restore has created the bucket without that grant. It requires FeatureBackups.
+	NoOwnerGrant bool `cbor:"8,keyasint,omitempty"`
 }
 
 func (i bucketIncarnation) equal(o bucketIncarnation) bool {
 	return i.Live == o.Live && bytes.Equal(i.ID, o.ID) && i.Owner == o.Owner && i.Created == o.Created &&
-		i.PlaceBytes == o.PlaceBytes && i.Trash == o.Trash && i.OwnerEnd == o.OwnerEnd
+		i.PlaceBytes == o.PlaceBytes && i.Trash == o.Trash && i.OwnerEnd == o.OwnerEnd && i.NoOwnerGrant == o.NoOwnerGrant
+}
+
+// ownerPermissions returns the permission bits that the owner gets with the bucket.
+func (i bucketIncarnation) ownerPermissions() uint8 {
+	switch {
+	case i.NoOwnerGrant:
+		return 0
+	case i.PlaceBytes > 0:
+		return grantRead | grantWrite
+	}
+	return grantRead | grantWrite | grantOwner
 }
 
 // Permission bits of a grant.

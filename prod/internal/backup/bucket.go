@@ -287,9 +287,9 @@ func (b *bucketBackup) compareWithBase(old, now *record) {
 func (b *bucketBackup) reportFailedReread(s *step) {
 	path := b.name + "/" + s.listed.Key
 	if s.isMail {
-		b.unreadMail[path] = b.earlierUnreadMail[path] || isLoss(s.rereadErr)
+		b.unreadMail[path] = b.isLoss(s, s.rereadErr)
 	}
-	if !isLoss(s.rereadErr) {
+	if !b.isLoss(s, s.rereadErr) {
 		b.report.Unsaved.Addf("%s could not be read, so the run has its earlier copy: %v",
 			describeVersion(b.name, *s.listed), s.rereadErr)
 		return

@@ -53,6 +53,7 @@ type creation struct {
 	report    *Report
 	attempt   int          // counts from 1
 	moved     *moveSources // shared by the attempts
+	reread    *hashSet     // the versions that any attempt has reread successfully
 
 	earlier     []earlierRun // newest first
 	checkpoints []repository.Run
@@ -74,9 +75,9 @@ type earlierRun struct {
 func Create(ctx context.Context, repo *repository.Repository, cluster Cluster, o CreateOptions) (repository.Run,
 	*Report, error) {
 	o.Started = sync.OnceFunc(o.Started)
-	moved := &moveSources{hashes: map[uint64]bool{}}
+	moved, reread := &moveSources{}, &hashSet{}
 	for attempt := 1; ; attempt++ {
-		c := &creation{CreateOptions: o, cluster: cluster, repo: repo, attempt: attempt, moved: moved,
+		c := &creation{CreateOptions: o, cluster: cluster, repo: repo, attempt: attempt, moved: moved, reread: reread,
 			mailBuckets: map[string]bool{}, keep: map[repository.RunID]bool{}, unreadMail: unreadMail{}}
 		if run, report, err := c.attemptRun(ctx); !errors.Is(err, errMissedMove) {
 			return run, report, err

@@ -68,8 +68,10 @@ func TestKeysThatChangeDuringRun(t *testing.T) {
 	f.create(0, 0)
 	f.expect("restored", f.restoreAll(), "marked=-,2,1 overwritten=4 reverted=1")
 
-	f.afterList = func() { f.bucketID = "2" }
-	f.create(1, 0)
+	var recreate func()
+	recreate = func() { f.bucketID, f.afterList = f.bucketID+"1", recreate }
+	f.afterList = recreate
+	f.expect("notes", f.create(1, 0).Notes.Count, 1)
 	f.expect("under the settings of a later bucket", f.restoreAll(), "")
 }
 
@@ -94,6 +96,20 @@ func TestMovesDuringRun(t *testing.T) {
 		f.expect(name+": reads", f.reads, "[a new]")
 		f.expect(name, f.restoreAll(), f.fakeCluster)
 	}
+}
+
+func TestMoveOutOfDeletedBucket(t *testing.T) {
+	f := newFixture(t)
+	f.aliases = []bucketapi.Bucket{{Name: "a", ID: "2"}}
+	f.put("file", "1")
+	f.create(0, 0)
+	f.options.RereadRuns = 1
+	f.afterList = func() {
+		f.afterList = func() { f.put("moved", "1"); f.aliases = nil }
+	}
+	f.create(0, 0)
+	f.expect("one reread in each bucket", f.reads, "[file file moved]")
+	f.expect("restored", f.restoreAll(), "file=1 moved=1")
 }
 
 func TestRunEndsDespiteConstantChanges(t *testing.T) {
@@ -131,10 +147,10 @@ func TestFailedRereadIsRepeated(t *testing.T) {
 
 		f.options.RereadRuns = 0
 		for range 2 {
+			v.readErr = unavailable // as for a corrupt block that nobody has marked as lost
+			f.create(0, 1)
 			v.readErr = contents.ErrLost
 			f.create(0, 1)
-			v.readErr = unavailable
-			f.create(1, 0)
 		}
 		v.readErr = nil
 		f.create(0, 0)
@@ -239,6 +255,12 @@ func TestRestoreOnTopOfLostVersionEndsFailures(t *testing.T) {
 	f.expect("notes", f.create(0, 0).Notes.Count, 2)
 	f.expect("kept runs", f.keptRuns(), "[1]")
 	f.expect("restored", f.restoreAll(), "a=2,2,1")
+
+	f.keys["a"][0].readErr = errors.New("corrupt block")
+	f.create(1, 0)
+	f.put("a", "2")
+	f.create(0, 1)
+	f.create(0, 0)
 }
 
 func TestOnlyRestoredClusterContinuesBackup(t *testing.T) {

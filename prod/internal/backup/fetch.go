@@ -40,9 +40,12 @@ func isGone(err error) bool {
 	return errors.Is(err, contents.ErrGone) || errors.Is(err, contents.ErrNoSuchBucket)
 }
 
-// isLoss reports whether a failed read proves a loss. Any other failure may pass.
-func isLoss(err error) bool {
-	return errors.Is(err, contents.ErrLost) || errors.Is(err, errContentDiffers)
+// isLoss reports whether a failed read of saved content counts as a loss. Until a corrupt block is marked as lost, it
+// looks like an outage, so any failure counts if the previous run has failed too.
+func (b *bucketBackup) isLoss(s *step, err error) bool {
+	_, isUnreadMail := b.earlierUnreadMail[b.name+"/"+s.listed.Key]
+	isRepeated := isUnreadMail || s.old != nil && s.old.State == stateUnread && s.old.Content != ""
+	return isRepeated || errors.Is(err, contents.ErrLost) || errors.Is(err, errContentDiffers)
 }
 
 // planStep completes a step that needs no request, and sets the done channel of any other. candidates are the
@@ -78,6 +81,9 @@ func (r *record) isUpToDate(e *contents.Entry) bool { return r.Write == e.Write 
 
 // isDueForReread selects each version in one of any RereadRuns consecutive runs, and mail whose last read has failed.
 func (b *bucketBackup) isDueForReread(e *contents.Entry) bool {
+	if b.attempt > 1 && b.reread.hasHash(hashValues(b.name, e.Key, e.Write)) {
+		return false
+	}
 	if _, ok := b.earlierUnreadMail[b.name+"/"+e.Key]; ok {
 		return true
 	}
@@ -104,6 +110,9 @@ func classifyError(err error) error {
 // fetchVersion sets the result of a step. It returns an error only if the run cannot go on.
 func (b *bucketBackup) fetchVersion(ctx context.Context, s *step) error {
 	err := b.readListed(ctx, s)
+	if err == nil && b.isDueForReread(s.listed) {
+		b.reread.addHash(hashValues(b.name, s.listed.Key, s.listed.Write))
+	}
 	if isGone(err) {
 		s.saved, s.known, err = nil, nil, nil
 		if s.isFirst && !s.isMail {
@@ -130,7 +139,7 @@ func (b *bucketBackup) fetchVersion(ctx context.Context, s *step) error {
 
 	switch {
 	case s.known != nil:
-		s.saved.Content, s.saved.Suspect, s.rereadErr = s.known.Content, s.known.Suspect || isLoss(err), err
+		s.saved.Content, s.saved.Suspect, s.rereadErr = s.known.Content, s.known.Suspect || b.isLoss(s, err), err
 	case s.isMail:
 		s.rereadErr = err
 	default:

@@ -21,7 +21,10 @@ const attemptsMax = 3
 var errMissedMove = errors.New("the attempt has missed an object that was moved")
 
 // moveSources holds hashes of the contents and keys that may have moved. Its add methods are safe for concurrent use.
-type moveSources struct {
+type moveSources struct{ hashSet }
+
+// hashSet holds results of hashValues. Its methods are safe for concurrent use.
+type hashSet struct {
 	mu     sync.Mutex
 	hashes map[uint64]bool
 }
@@ -32,10 +35,19 @@ func hashValues(values ...any) uint64 {
 	return h.Sum64()
 }
 
-func (m *moveSources) addHash(hash uint64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.hashes[hash] = true
+func (s *hashSet) addHash(hash uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.hashes == nil {
+		s.hashes = map[uint64]bool{}
+	}
+	s.hashes[hash] = true
+}
+
+func (s *hashSet) hasHash(hash uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hashes[hash]
 }
 
 // addRemoved records a version that is gone or no longer current. An empty one would match unrelated objects.
@@ -70,6 +82,17 @@ func (c *creation) isFirstListing() bool { return len(c.earlier) == 0 && c.attem
 // checkMoves lists the saved buckets again if anything may have moved. It returns errMissedMove if the attempt lacks
 // the target of a move, except that the last attempt names those in its report.
 func (c *creation) checkMoves(ctx context.Context, ids map[string]string) error {
+	// No restore selects a deleted bucket, and no step has seen its objects go.
+	for _, b := range c.report.Buckets {
+		if !b.Deleted || b.Versions == 0 {
+			continue
+		}
+		if c.attempt < attemptsMax {
+			return errMissedMove
+		}
+		c.report.Notes.Addf("the bucket %s was deleted at the end of the run, which may lack objects that were moved "+
+			"out of it; an earlier run may have them", b.Name)
+	}
 	if len(c.moved.hashes) == 0 && !c.isFirstListing() {
 		return nil
 	}

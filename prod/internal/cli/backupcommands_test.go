@@ -55,7 +55,8 @@ func TestRestoreIntoRunningCluster(t *testing.T) {
 	c.run(ExitFailed, "lacks the run that the cluster completed", "backup check DIR/older")
 	c.run(ExitFailed, "lacks the run.*backup forget .*/backup", "backup create DIR/older")
 	c.run(0, "", "backup forget DIR/backup")
-	c.run(0, "Saved run 2", "backup create DIR/older")
+	c.run(0, "Saved run 2", "backup create DIR/older --exclude typo")
+	c.run(0, "note of this run: --exclude typo", "backup restore DIR/older --to DIR/noted")
 	c.send("PUT", "/photos/edited", "newer")
 	c.send("DELETE", "/photos/kept", "")
 

@@ -155,3 +155,47 @@ func TestBackupOfTokens(t *testing.T) {
 		return nil
 	})
 }
+
+// A restore can be interrupted at any request, so no node may ever see the grant of an owner who had lost it.
+func TestRestoreNeverGrantsRevokedOwner(t *testing.T) {
+	w := newTestCluster(t, 1)
+	var entry bucket.BackupEntry
+	w.must(0, func(ctx context.Context, s *bucket.Store) error {
+		_, created := s.CreateWithObjectLock(ctx, "photos", "me")
+		_, revoked := s.ChangeGrant(ctx, "photos", "me", func(g *bucket.Grant) { *g = bucket.Grant{Key: g.Key} })
+		saved, err := s.BackupConfig(ctx)
+		entry = saved[len(saved)-1]
+		return errors.Join(created, revoked, err)
+	})
+
+	checks := 0
+	for _, entry.Bucket = range []string{"recreated", "restored"} {
+		w.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
+			w.onRequest = func(ctx context.Context, _, to int, _ string) error {
+				rows, _ := w.Machines[to].Node.Buckets().BackupConfig(ctx)
+				for _, row := range rows {
+					if b, _ := row.DecodeBucket(); row.Bucket == entry.Bucket {
+						checks++
+						if len(b.Grants) > 0 {
+							t.Errorf("%s has the grants %+v", b.Name, b.Grants)
+						}
+					}
+				}
+				return nil
+			}
+			if entry.Bucket == "recreated" {
+				err = s.Recreate(ctx, entry)
+			} else {
+				_, err = s.RestoreEntry(ctx, entry)
+			}
+			w.onRequest = nil
+
+			b, allowed := s.ChangeGrant(ctx, entry.Bucket, "me", func(g *bucket.Grant) { g.Read = true })
+			if g, _ := b.Grant("me"); !g.Read || g.Write || checks == 0 {
+				t.Errorf("%s: a later grant gives %+v, after %d checks", b.Name, g, checks)
+			}
+			checks = 0
+			return errors.Join(err, allowed)
+		})
+	}
+}

@@ -126,7 +126,8 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 			"backup restore", run.Number, display.Count(report.Losses.Count, "saved version"))
 	case !run.Complete:
 		return fmt.Errorf("run %d is incomplete, because some data could not be read: repeat the command, see "+
-			"granary lost list, or leave it out with --exclude or --exclude-sse-c", run.Number)
+			"granary lost list and granary backup restore, or leave it out with --exclude or --exclude-sse-c",
+			run.Number)
 	}
 	return err
 }
@@ -136,9 +137,9 @@ func (c createCmd) explainNoSpace(a *app.App, repo *repository.Repository) error
 		return errors.New("the destination has no space left for the first run: add space and repeat the command, or " +
 			"start again in an empty destination with --new and --exclude")
 	}
-	return fmt.Errorf("the destination has no space left; its runs are intact. Delete or exclude new data, or keep "+
-		"fewer runs. Then repeat this daily until it frees space: granary backup prune %s --keep N "+
-		"--discard-unfinished", display.ShellQuoteIfNeeded(c.Location))
+	// The status shows only the first 200 characters, so the location comes last.
+	return fmt.Errorf("no space left: delete or exclude new data, then run daily until it frees space: granary backup "+
+		"prune --discard-unfinished --keep N %s", display.ShellQuoteIfNeeded(c.Location))
 }
 
 // checkNoRunIsLost keeps a new run from replacing the cluster's record of one that the backup has lost. The recorded

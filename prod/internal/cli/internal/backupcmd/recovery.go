@@ -77,9 +77,7 @@ func OpenRecovery(a *app.App, location string, flags RecoveryFlags) (r *Recovery
 	r.Config, r.id = r.run.Config, string(r.run.Run.ID)
 	a.PrintfUnlessJSON("Using %s (%s).\n", describeRun(r.run.Run), describeState(r.run.Run))
 	printExclusions(a, r.run.Report)
-	if !a.JSON {
-		printMessages(a, "note of this run", &r.run.Report.Notes)
-	}
+	printRunNotes(a, r.run.Report)
 	return r, nil
 }
 

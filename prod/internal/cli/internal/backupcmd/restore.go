@@ -46,6 +46,7 @@ func (c restoreCmd) Run(a *app.App) error {
 		}
 		a.PrintfUnlessJSON("Using %s (%s).\n", describeRun(r.Run), describeState(r.Run))
 		printExclusions(a, r.Report)
+		printRunNotes(a, r.Report)
 		if found, err := r.Contains(a.Ctx, c.Path, c.Versions); err != nil {
 			return err
 		} else if !found {
@@ -72,6 +73,20 @@ func (c restoreCmd) Run(a *app.App) error {
 		}
 		return err
 	})
+}
+
+// printRunNotes prints the notes of a run that is to be restored, which may name files that it lacks.
+func printRunNotes(a *app.App, r *backup.Report) {
+	if !a.JSON {
+		printMessages(a, "note of this run", &r.Notes)
+		return
+	}
+	for _, text := range r.Notes.First {
+		printWarning(a, "note of this run: "+text)
+	}
+	if more := r.Notes.Count - len(r.Notes.First); more > 0 {
+		printWarning(a, fmt.Sprintf("note of this run: %d more", more))
+	}
 }
 
 // openRun opens the run that --at selects, and also returns all runs.
@@ -192,7 +207,7 @@ func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.R
 		if state.CreatedAnew {
 			risks = append(risks, "the bucket "+b.Name+" was created anew, and may belong to somebody else")
 		}
-		if state.CreatedAnew && len(grantees[b.Name]) > 0 { // an interrupted recreation leaves the owner's grant
+		if state.CreatedAnew && len(grantees[b.Name]) > 0 {
 			risk := "the new bucket " + b.Name + " gives access to " + strings.Join(grantees[b.Name], ", ")
 			risks = append(risks, risk)
 			r.Result.Notes.Addf("%s: review its grants", risk)
