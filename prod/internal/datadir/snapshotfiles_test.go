@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -178,5 +179,28 @@ func TestSnapshotSchedule(t *testing.T) {
 	s.tuning.LargeSnapshotBytes = 1
 	if expect("large", row, false, 1); s.untilDue().Round(time.Hour) != 6*time.Hour {
 		t.Errorf("the next snapshot of a large store is due in %v", s.untilDue())
+	}
+}
+
+func TestSnapshotListingFollowsDirectory(t *testing.T) {
+	data, now := t.TempDir(), time.Now()
+	dir := filepath.Join(data, snapshotsName)
+	mustSucceed(t, os.Mkdir(dir, 0o700))
+	var listing snapshotListing
+	for i, step := range []struct { // each adds a snapshot
+		name string
+		age  time.Duration // of the directory's modification time
+		want int
+	}{
+		{"the first listing", time.Hour, 1},
+		{"the same old time", time.Hour, 1},
+		{"another time", -time.Hour, 3},
+		{"the same time, which is not old", -time.Hour, 4},
+	} {
+		name := time.Unix(int64(i), 0).UTC().Format(snapshotTimeFormat) + snapshotSuffix
+		mustSucceed(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600), os.Chtimes(dir, now, now.Add(-step.age)))
+		if got := len(listing.listFiles(data)); got != step.want {
+			t.Errorf("%s: %d snapshots, want %d", step.name, got, step.want)
+		}
 	}
 }

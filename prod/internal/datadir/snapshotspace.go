@@ -48,6 +48,7 @@ type snapshotSpace struct {
 
 	sizesMu sync.Mutex
 	sizes   snapshotSizes
+	listing snapshotListing
 }
 
 // newSnapshotSpace returns a snapshotSpace that can measure. To delete snapshots, it also needs an environment.
@@ -70,12 +71,35 @@ type snapshotSizes struct {
 	notBefore time.Time          // limits the share of time spent on measuring while the store keeps removing files
 }
 
+// snapshotListing caches the list of snapshots for measurements, which even an idle node takes every few seconds.
+type snapshotListing struct {
+	dir   os.FileInfo // the directory before it was listed; nil if files must not be reused
+	files []MetadataSnapshot
+}
+
+// listFiles is like listSnapshotFiles, but reads the directory only if it may have changed.
+func (l *snapshotListing) listFiles(data string) []MetadataSnapshot {
+	dir, statErr := os.Stat(filepath.Join(data, snapshotsName))
+	if statErr == nil && os.SameFile(dir, l.dir) && dir.ModTime().Equal(l.dir.ModTime()) {
+		return l.files
+	}
+
+	// Modification times are coarse, so a recent one may stay the same after another change.
+	isSettled := statErr == nil && time.Since(dir.ModTime()) > 10*time.Second
+	files, err := listSnapshotFiles(data)
+	*l = snapshotListing{}
+	if isSettled && err == nil {
+		*l = snapshotListing{dir, files}
+	}
+	return files
+}
+
 // measureSnapshots returns the space that all snapshots take in addition to the store, and the parts of it that
 // deleting the spare and then the newest snapshots would free (see listExpendable).
 func (s *snapshotSpace) measureSnapshots() (total, spareBytes, newestBytes int64) {
 	s.sizesMu.Lock()
 	defer s.sizesMu.Unlock()
-	spare, newest, protected := s.listExpendable()
+	spare, newest, protected := s.classifySnapshots(s.listing.listFiles(s.dataDir))
 	list, removed, began := slices.Concat(spare, newest, protected), s.removedValueFiles(), time.Now()
 	if !slices.Equal(list, s.sizes.listed) || removed != s.sizes.removed && began.After(s.sizes.notBefore) {
 		measured := slices.Clone(list)
@@ -96,6 +120,10 @@ func (s *snapshotSpace) totalBytes() int64 {
 // newest periodic snapshot, if there is one. The others are protected.
 func (s *snapshotSpace) listExpendable() (spare, newest, protected []MetadataSnapshot) {
 	all, _ := listSnapshotFiles(s.dataDir) // snapshots that cannot be listed cannot be deleted either
+	return s.classifySnapshots(all)
+}
+
+func (s *snapshotSpace) classifySnapshots(all []MetadataSnapshot) (spare, newest, protected []MetadataSnapshot) {
 	var upgrades []MetadataSnapshot
 	for _, snap := range all {
 		switch {

@@ -38,13 +38,18 @@ func (d blockDevice) check(file string) error {
 	if d == "" || d != sysfsPathOf(file) {
 		return nil
 	}
-	dir, err := filepath.EvalSymlinks(string(d))
-	if errors.Is(err, os.ErrNotExist) {
+	return d.checkState()
+}
+
+// checkState runs every second, so it lets the kernel resolve the link, which filepath does one element at a time.
+func (d blockDevice) checkState() error {
+	if _, err := os.Stat(string(d)); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("device %s was detached", filepath.Base(string(d)))
 	}
-	for _, drive := range []string{dir, filepath.Dir(dir)} { // the second if d is a partition
-		raw, _ := os.ReadFile(filepath.Join(drive, "device", "state"))
+	for _, file := range []string{"/device/state", "/../device/state"} { // the second if d is a partition
+		raw, _ := os.ReadFile(string(d) + file)
 		if state := strings.TrimSpace(string(raw)); state == "offline" || state == "dead" {
+			dir, _ := os.Readlink(string(d))
 			return fmt.Errorf("device %s is %s", filepath.Base(dir), state)
 		}
 	}

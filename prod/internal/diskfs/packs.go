@@ -254,6 +254,11 @@ func (d *Disk) MaintainWith(ctx context.Context, run func(round func() error) er
 	return nil
 }
 
+// NeedsMaintenance reports whether Maintain or Compact may have work to do. It needs no I/O.
+func (d *Disk) NeedsMaintenance() bool {
+	return d.packs.NeedsMaintenance() || d.packs.NeedsCompaction() || d.CompactionPause() != "" || d.quota.IsReached()
+}
+
 // changePacksInSlot is like changePacks, but makes Close wait.
 func (d *Disk) changePacksInSlot(ctx context.Context, change func(durable.Dir) error) error {
 	if err := d.acquireSlot(ctx, d.writes); err != nil {

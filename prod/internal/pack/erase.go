@@ -168,6 +168,24 @@ func (s *Store) Maintain(ctx context.Context, dir durable.Dir) (more bool, err e
 	return more, errors.Join(eraseErr, removeErr)
 }
 
+// NeedsMaintenance reports whether Maintain or RetryScans has work to do. It needs no I/O.
+func (s *Store) NeedsMaintenance() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.packs {
+		if p.garbage > 0 || p.scanErr != nil || p.needsRemoval() || p.needsStamp() {
+			return true
+		}
+	}
+	return len(s.erasures) > 0 || len(s.unsaved) > 0 || s.indexIsStale
+}
+
+func (p *pack) needsRemoval() bool {
+	return p.records+p.quarantined == 0 && !p.isActive && p.appends == 0 && !p.isSettled && p.scanErr == nil
+}
+
+func (p *pack) needsStamp() bool { return p.isChanged && !p.isSuspect && p.scanErr == nil }
+
 // Close syncs the holes and saves the index, so that the next Open scans nothing. It erases nothing, because a node
 // that has failed to start may not have begun its recovery hold. Without Close, the store is left as after a crash.
 func (s *Store) Close(dir durable.Dir) error {
@@ -265,9 +283,7 @@ func (s *Store) syncHoles(dir durable.Dir, p *pack) error {
 // removeEmptyPacks deletes the packs that have no records in the table, and nothing but zeros in their files.
 func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (first error) {
 	began := time.Now()
-	for _, p := range s.selectPacks(func(p *pack) bool {
-		return p.records+p.quarantined == 0 && !p.isActive && p.appends == 0 && !p.isSettled && p.scanErr == nil
-	}) {
+	for _, p := range s.selectPacks((*pack).needsRemoval) {
 		if ctx.Err() != nil || time.Since(began) > batchTimeMax {
 			break
 		}

@@ -159,7 +159,7 @@ func (s *Store) loadIndex(dir durable.Dir) {
 // saveIndex stamps the packs that have changed, and writes the unsaved entries. A failure only makes the next Open
 // slower.
 func (s *Store) saveIndex(dir durable.Dir) {
-	for _, p := range s.selectPacks(func(p *pack) bool { return p.isChanged && !p.isSuspect && p.scanErr == nil }) {
+	for _, p := range s.selectPacks((*pack).needsStamp) {
 		s.stampPack(dir, p)
 	}
 	s.mu.Lock()

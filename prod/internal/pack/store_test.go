@@ -66,6 +66,9 @@ func (f *fixture) write(h block.Hash, content []byte) {
 
 func (f *fixture) maintain() {
 	f.t.Helper()
+	if !f.NeedsMaintenance() { // like a node, so that a test fails if this overlooks its work
+		return
+	}
 	f.must(f.RetryScans(byPath))
 	for more := true; more; {
 		var err error

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"granary/prod/internal/diskfs"
@@ -20,6 +21,8 @@ const (
 	BallastMax = 2 * diskfs.QuotaReserve
 	// BallastInterval is how often a running node tries to restore a released ballast.
 	BallastInterval = time.Second
+	// ballastRecheckInterval is how often it looks at a complete ballast, which an operator may have deleted.
+	ballastRecheckInterval = 10 * time.Second
 )
 
 // Ballast is a file without content that holds disk space for the next start. A node must write to its metadata
@@ -38,6 +41,8 @@ type Ballast struct {
 	log *telemetry.Log
 	// space returns the size and the free space that statfs reports, in bytes.
 	space func() (total, free int64, err error)
+	// completeAt is the time of the last Restore, or nil unless it found a complete file and no quota reached.
+	completeAt atomic.Pointer[time.Time]
 
 	mu        sync.Mutex // guards the file and notBefore; acquired while the store's writes are paused
 	notBefore time.Time  // delays Restore after a failure
@@ -120,6 +125,12 @@ func (b *Ballast) releaseHalf() {
 	}
 }
 
+// NeedsRestore reports whether Restore may have work to do. It needs no I/O.
+func (b *Ballast) NeedsRestore() bool {
+	at := b.completeAt.Load()
+	return at == nil || b.Quota.IsReached() || time.Since(*at) >= ballastRecheckInterval
+}
+
 // Restore lets the ballast grow to half of the space that would be free without it, so that a disk that fills up again
 // still allows a start. It also notices that a quota is no longer reached. Either can take all free space for a moment,
 // and therefore runs inside pauseWrites. If it has probed a quota that is still reached, it returns the number of bytes
@@ -127,8 +138,11 @@ func (b *Ballast) releaseHalf() {
 func (b *Ballast) Restore(pauseWrites func(func())) (missing int64) {
 	held, full, free := b.measure()
 	isDue := chooseSize(held, full, free) > held
+	b.completeAt.Store(nil)
 	if b.Quota.IsReached() {
 		isDue = held == 0 || b.Quota.IsProbeDue()
+	} else if full > 0 && held >= full {
+		b.completeAt.Store(new(time.Now()))
 	}
 	if !isDue {
 		return 0

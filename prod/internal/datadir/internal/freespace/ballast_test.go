@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"granary/prod/internal/telemetry"
 )
@@ -92,4 +93,28 @@ func TestBallastAtQuota(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("with room again", full, false)
+}
+
+func TestCompleteBallastIsRarelyChecked(t *testing.T) {
+	const size = 1 << 20
+	b, free := NewBallast(t.TempDir(), nil), int64(0)
+	b.space = func() (int64, int64, error) { return 8 * size, free, nil }
+	b.Quota.ReleaseSpace = nil
+	restore := func() { b.Restore(func(f func()) { f() }) }
+	for _, step := range []struct {
+		name string
+		do   func()
+		want bool
+	}{
+		{"a full disk", restore, true},
+		{"a complete file", func() { free = 4 * size; restore(); restore() }, false},
+		{"some time later", func() { b.completeAt.Store(new(time.Now().Add(-ballastRecheckInterval))) }, true},
+		{"still complete", restore, false},
+		{"a quota", func() { b.Quota.NoteError(syscall.EDQUOT) }, true},
+	} {
+		step.do()
+		if got := b.NeedsRestore(); got != step.want {
+			t.Errorf("%s: NeedsRestore is %v", step.name, got)
+		}
+	}
 }
