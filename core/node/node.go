@@ -184,6 +184,7 @@ type Node struct {
 	clock      *hlc.Clock
 	transport  *nat.Transport
 	endpoint   *rpc.Endpoint
+	pings      pingCache
 	cluster    *membership.Cluster
 	quorum     *quorum.RoundRunner
 	tables     *table.Tables
@@ -565,7 +566,7 @@ func (n *Node) Start() {
 }
 
 func (n *Node) renewClockCeilingLoop(ctx context.Context) error {
-	for n.env.Sleep(ctx, hlc.RenewInterval) == nil {
+	for n.env.Sleep(ctx, rt.UntilTick(n.env, hlc.RenewInterval)) == nil {
 		if !n.cluster.IsInCluster() {
 			continue // nothing has checked the wall clock yet
 		}

@@ -41,8 +41,8 @@ func (n *Node) encodePiggyback(isResponse bool) []byte {
 
 // onPiggyback applies the state that a peer attached to a ping. It is the OnPiggyback hook of rpc.Hooks.
 func (n *Node) onPiggyback(from rt.NodeID, raw []byte, asked time.Duration) {
-	var state pingPayload
-	if codec.UnmarshalEnvelope(raw, &state) != nil {
+	state, err := n.pings.decodePayload(raw)
+	if err != nil {
 		return
 	}
 	n.cluster.OnHeartbeat(from, state.Store)

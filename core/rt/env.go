@@ -67,6 +67,10 @@ type Env interface {
 
 	// Sleep blocks for d. If ctx is done first, it returns the context's error.
 	Sleep(ctx context.Context, d time.Duration) error
+	// Tick returns the spacing of the instants, on the Now clock, at which periodic tasks should run. Waking an idle
+	// process costs more than most of them do, so they share their wake-ups through UntilTick and JitterOnTick. Zero
+	// leaves each task on a phase of its own. The value is constant, and Tick never blocks or yields.
+	Tick() time.Duration
 	// Background returns the node's root context, which is cancelled when the node stops.
 	Background() context.Context
 	// WithCancel returns a child of ctx that is done when cancel is called or ctx is done.

@@ -30,6 +30,9 @@ const firstVersionsOpID = 1 << 22
 // watchDisksStream is the random stream of Config.WatchDisks.
 const watchDisksStream = 194
 
+// sharedTickStream is the random stream of Config.SharedTick.
+const sharedTickStream = 211
+
 // DrawPlan generates the plan for a seed: the cluster topology, the kinds and times of faults, and the client
 // operations. Half of the seeds check safety only. In the other half, the victims have permanent faults and
 // the remaining nodes must serve requests without them; see [Run]. In a third of the seeds the zones are homes,
@@ -40,6 +43,7 @@ func DrawPlan(seed uint64, o Options) *Plan {
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
 	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))
 	p.Config.WatchDisks = rand.New(rand.NewPCG(seed, watchDisksStream)).IntN(4) == 0
+	p.Config.SharedTick = o.Swarm && rand.New(rand.NewPCG(seed, sharedTickStream)).IntN(2) == 0
 	return p
 }
 

@@ -121,6 +121,8 @@ type Config struct {
 	// ReferenceDelayMax bounds the random time that a replica takes to add a reference to a stored block, while the
 	// clients of the model topic run. It makes the copy of a few blocks last as long as that of thousands.
 	ReferenceDelayMax time.Duration `json:"referencedelaymax,omitempty"`
+	// SharedTick makes the periodic tasks of a node run together, as in production; see sched.Options.Tick.
+	SharedTick bool `json:"sharedtick,omitempty"`
 	// TinyLimits lowers the batch, page and message limits of the nodes; see sched.Options.
 	TinyLimits bool `json:"tinylimits,omitempty"`
 	// WatchDisks runs the watchdog of the disks even if none hangs; see world.Options.
@@ -176,6 +178,9 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
 	w.Sched.Sites = []string{"mail early checkpoint", "session use recorded early"}
 	w.Sched.TinyLimits = c.TinyLimits
+	if c.SharedTick {
+		w.Sched.Tick = time.Second
+	}
 	w.Net.Observe = o.Observe
 	w.Replicas = cmp.Or(c.Replicas, w.Replicas)
 	w.CommitLatency, w.NoSync, w.Compress, w.EncodeSelf = c.CommitLatency, c.NoSync, c.Compress, c.EncodeSelf

@@ -200,6 +200,9 @@ func (e *Env) Sleep(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
+// Tick implements rt.Env.
+func (e *Env) Tick() time.Duration { return e.s.opts.Tick }
+
 // Background returns the node's root context, which is cancelled when the node is killed.
 func (e *Env) Background() context.Context { return e.root }
 

@@ -28,6 +28,9 @@ type Options struct {
 	Sites []string
 	// TinyLimits makes env.BatchLimit lower about three quarters of the limits, depending on the seed.
 	TinyLimits bool
+	// Tick is the result of env.Tick. With a second, a node's periodic tasks run together, as they do in production.
+	// With zero, they run at unrelated times.
+	Tick time.Duration
 	// Mutants lists the names for which env.Mutant returns true. Empty names are ignored; any other name
 	// requires a mutant build.
 	Mutants []string

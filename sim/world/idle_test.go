@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/kv/keyspace"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/netsim"
 	"granary/sim/net"
 	"granary/sim/sched"
 )
@@ -69,6 +70,13 @@ func (m meteredTx) Descend(start, end []byte, f func(key, value []byte) bool) {
 
 const idleRoundTrip = 24 * time.Millisecond
 
+// idleOptions describes three zones whose nodes have the tick of production.
+func idleOptions() Options {
+	o := ThreeZoneOptions(1, idleRoundTrip)
+	o.Sched.Tick = time.Second
+	return o
+}
+
 // idleCluster returns three nodes in three zones that stored an object a while ago.
 func idleCluster(t *testing.T, o Options) (*World, *client) {
 	t.Helper()
@@ -85,7 +93,7 @@ func TestIdleNodeIsQuiet(t *testing.T) {
 		tlsOverhead  = 22 // per record
 		megabytesMax = 70 // per node and day
 	)
-	o, records := ThreeZoneOptions(1, idleRoundTrip), int64(0)
+	o, records := idleOptions(), int64(0)
 	o.Net.TCP.Header = 52 // with timestamps, as on Linux
 	o.Net.Observe = func(e net.Event) { records += int64(min(len(e.Data), 1)) }
 	activity := countStoreActivity(&o)
@@ -123,10 +131,31 @@ func TestIdleNodeIsQuiet(t *testing.T) {
 	}
 }
 
+// The periodic tasks of an idle node run together. If this fails, a new one probably lacks rt.UntilTick.
+func TestIdleNodeWakesOncePerTick(t *testing.T) {
+	const seconds, wakeUpsMax = 120, 130
+	o := idleOptions()
+	o.Topology, o.Replicas = netsim.UniformTopology("single", 1, 1, netsim.Path{}, netsim.Path{}), 1
+	w, c := idleCluster(t, o)
+	w.mustRun(t, 2*time.Minute)
+
+	wakeUps, last := 0, w.Sched.Now()
+	end := last + seconds*time.Second
+	c.ok(w.Sched.RunUntil(time.Hour, func() bool {
+		if now := w.Sched.Now(); now-last > 20*time.Millisecond { // a commit belongs to the wake-up that began it
+			wakeUps, last = wakeUps+1, now
+		}
+		return last >= end
+	}))
+	if wakeUps > wakeUpsMax {
+		t.Errorf("%d wake-ups in %d s, want at most %d", wakeUps, seconds, wakeUpsMax)
+	}
+}
+
 // Heartbeats alone must tell an idle node of a revocation that it has missed, although its connections stayed open
 // and have long carried only repeated heartbeats.
 func TestIdleNodeLearnsOfRevocation(t *testing.T) {
-	o, refuse := ThreeZoneOptions(1, idleRoundTrip), map[*sched.Env]bool{}
+	o, refuse := idleOptions(), map[*sched.Env]bool{}
 	o.PauseAntiEntropy = true
 	o.wrapStore = func(env *sched.Env, s kv.Store) kv.Store {
 		return refusingStore{s, func() bool { return refuse[env] }}
@@ -160,7 +189,7 @@ func (s refusingStore) Update(ctx context.Context, f func(kv.Writer) error) erro
 // notices the loss within seconds.
 func TestIdleNodePassesDeadPeer(t *testing.T) {
 	for dead := 1; dead <= 2; dead++ {
-		w, c := idleCluster(t, ThreeZoneOptions(1, idleRoundTrip))
+		w, c := idleCluster(t, idleOptions())
 		w.Crash(w.Machines[dead])
 		crashed := w.Sched.Now()
 		c.expect(200, "GET", "/photos/cat", nil)

@@ -172,7 +172,7 @@ func (c *Cluster) runGossip(ctx context.Context) error {
 			}
 		}
 
-		err := c.gossipWaker.ParkFor(ctx, rt.Jitter(c.env.Rand("cluster/gossip"), gossipInterval))
+		err := c.gossipWaker.ParkFor(ctx, rt.JitterOnTick(c.env, "cluster/gossip", gossipInterval))
 		if err != nil && !errors.Is(err, rt.ErrTimeout) {
 			return nil
 		}

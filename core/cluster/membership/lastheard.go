@@ -137,7 +137,7 @@ func ReadLastHeard(r kv.Reader, node rt.NodeID) (generation uint64, newest Store
 // clock.
 func (c *Cluster) runPersistPeerStoreRecords(ctx context.Context) error {
 	for {
-		err := c.incarnations.wake.ParkFor(ctx, lastHeardStoreInterval)
+		err := c.incarnations.wake.ParkFor(ctx, rt.UntilTick(c.env, lastHeardStoreInterval))
 		if err != nil && !errors.Is(err, rt.ErrTimeout) {
 			return nil
 		}

@@ -242,7 +242,8 @@ func (c *conn) checkLiveness(now time.Duration) error {
 		return fmt.Errorf("%w for %v", ErrSilent, silent)
 	}
 
-	due := c.dialled && c.pingToken == 0 && now-c.pingAt >= cfg.PingEvery
+	slack := min(c.env.Tick(), cfg.PingEvery) / 4 // the last round may have been further behind its tick than this one
+	due := c.dialled && c.pingToken == 0 && now-c.pingAt >= cfg.PingEvery-slack
 	mute := now-time.Duration(c.lastWrite.Load()) >= cfg.PingEvery*3/2
 	c.lock.Unlock()
 	switch {

@@ -286,14 +286,16 @@ func (ep *Endpoint) unregisterConn(c *conn) {
 
 // keepaliveLoop periodically sends pings, closes connections to silent peers, and publishes metrics.
 func (ep *Endpoint) keepaliveLoop(ctx context.Context) error {
-	tick := ep.cfg.PingEvery / 2
+	pause := ep.cfg.PingEvery / 2
 	round := 0
-	for last := ep.env.Now(); ep.env.Sleep(ctx, tick) == nil; last = ep.env.Now() {
+	for last := ep.env.Now(); ep.env.Sleep(ctx, pause) == nil; last = ep.env.Now() {
 		round++
+		traffic := ep.counters.sentBytes.Load() + ep.counters.receivedBytes.Load() // since the last round
 		_ = rt.Guard(ep.env, "rpc.keep", func() error {
-			ep.checkConns(ep.env.Now()-last-tick, round%idleCheckRounds == 0)
+			ep.checkConns(ep.env.Now()-last-pause, round%idleCheckRounds == 0)
 			return nil
 		})
+		pause = ep.chooseKeepalivePause(traffic)
 	}
 	return nil
 }

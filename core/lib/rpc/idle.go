@@ -3,6 +3,8 @@ package rpc
 import (
 	"fmt"
 	"time"
+
+	"granary/core/rt"
 )
 
 // A Bulk connection without calls is idle. It is rarely pinged, because the pings on the Meta connection
@@ -15,7 +17,29 @@ const (
 	idleSilenceMax   = 4 * idlePingInterval
 	// idleCheckRounds is the number of keepalive rounds between checks of idle connections.
 	idleCheckRounds = 4
+	// quietBytesMax is the most traffic between two keepalive rounds that counts as quiet. It covers pings and gossip.
+	quietBytesMax = 8 << 10
 )
+
+// chooseKeepalivePause returns the time until the next keepalive round, given the bytes sent and received before the
+// last one. There are two rounds per ping. A quiet endpoint omits the second, which would fall between two ticks,
+// provided that no connection can become overdue meanwhile.
+func (ep *Endpoint) chooseKeepalivePause(traffic int64) time.Duration {
+	interval := ep.cfg.PingEvery
+	if ep.env.Tick() == 0 || traffic > quietBytesMax {
+		return interval / 2
+	}
+	pause, now := rt.UntilTick(ep.env, interval), ep.env.Now()
+	ep.lock.Lock()
+	defer ep.lock.Unlock()
+	for _, c := range ep.conns {
+		silence := now - time.Duration(min(c.lastRead.Load(), c.lastWrite.Load()))
+		if !c.isIdleBulk() && (c.class == Bulk || c.peer.traffic.waiting.Load() > 0 || silence+pause > 2*interval) {
+			return interval / 2
+		}
+	}
+	return pause
+}
 
 // isIdleBulk reports whether c is a Bulk connection without calls in progress.
 func (c *conn) isIdleBulk() bool { return c.class == Bulk && c.activeStreams.Load() == 0 }

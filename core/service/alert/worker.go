@@ -96,7 +96,8 @@ func (w *Worker) run(ctx context.Context, destinations []Destination, wake rt.Wa
 			w.syncLedger(ctx, o.peers)
 			w.startDeliveries(destinations, o)
 		}
-		if err := wake.ParkFor(ctx, tickInterval); err != nil && !errors.Is(err, rt.ErrTimeout) {
+		err := wake.ParkFor(ctx, rt.UntilTick(w.Env, tickInterval))
+		if err != nil && !errors.Is(err, rt.ErrTimeout) {
 			return nil
 		}
 		if latest, err := w.Destinations(); err == nil { // otherwise the disk has failed: keep the known ones

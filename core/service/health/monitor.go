@@ -152,7 +152,7 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 		peers = m.logPeerChanges(peers)
 		m.OnMeasure()
 		m.recordContacts(layouts.Layout)
-		if m.Env.Sleep(ctx, measureInterval) != nil {
+		if m.Env.Sleep(ctx, rt.UntilTick(m.Env, measureInterval)) != nil {
 			return nil
 		}
 	}

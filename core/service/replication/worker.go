@@ -164,7 +164,7 @@ func (w *Worker) superviseReplicators(ctx context.Context) (time.Duration, error
 	for _, c := range w.listActive() {
 		failed = append(failed, c.jobError())
 	}
-	return pollInterval, errors.Join(failed...)
+	return rt.UntilTick(w.Env, pollInterval), errors.Join(failed...)
 }
 
 func (w *Worker) swapEpoch(epoch assignment.Epoch) (old assignment.Epoch) {

@@ -237,7 +237,7 @@ func (s *Store) Start() {
 	s.group.Keep("delete expired links", s.deleteExpiredLinksDaily)
 	s.group.Keep("sweep names", func(ctx context.Context) error {
 		for {
-			if s.env.Sleep(ctx, rt.Jitter(s.env.Rand("bucket/sweep"), sweepInterval)) != nil {
+			if s.env.Sleep(ctx, rt.JitterOnTick(s.env, "bucket/sweep", sweepInterval)) != nil {
 				return nil
 			}
 			if err := s.sweepWriteLocks(ctx); err != nil && ctx.Err() == nil {

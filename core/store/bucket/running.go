@@ -82,7 +82,7 @@ func (s *Store) runRequest(ctx context.Context, r *runningRequest, f func(contex
 // paused time to renew its lease.
 func (s *Store) abortRevokedRequests(ctx context.Context) error {
 	var prevLeaseErr error // result of the previous lease check
-	for s.env.Sleep(ctx, revocationCheckInterval) == nil {
+	for pause := revocationCheckInterval; s.env.Sleep(ctx, pause) == nil; {
 		s.running.lock.Lock()
 		all := make([]*runningRequest, 0, s.running.list.Len())
 		for e := s.running.list.Front(); e != nil; e = e.Next() {
@@ -90,8 +90,10 @@ func (s *Store) abortRevokedRequests(ctx context.Context) error {
 		}
 		s.running.lock.Unlock()
 		if len(all) == 0 {
+			pause = rt.UntilTick(s.env, revocationCheckInterval)
 			continue
 		}
+		pause = revocationCheckInterval // a shorter one would leave less time to renew the lease
 		leaseErr := s.tables.CheckLease(2 * revocationCheckInterval)
 		c := revocationCheck{s: s, buckets: map[string]*Bucket{}}
 		if prevLeaseErr != nil {

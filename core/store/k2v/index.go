@@ -356,7 +356,7 @@ const (
 
 // runIndexFlusher periodically sends changed counts to the index, until ctx ends.
 func (s *Store) runIndexFlusher(ctx context.Context) error {
-	for s.env.Sleep(ctx, indexFlushInterval) == nil {
+	for s.env.Sleep(ctx, rt.UntilTick(s.env, indexFlushInterval)) == nil {
 		if err := s.FlushIndex(ctx); err != nil {
 			s.env.Debug("failed to update the k2v index; will retry", "err", err)
 		}

@@ -41,7 +41,7 @@ func newVersionRepairJob(s *Store, jobs *job.Registry) *versionRepairJob {
 }
 
 func (j *versionRepairJob) nextInterval() time.Duration {
-	return rt.Jitter(j.s.env.Rand("object/versions"), versionJobInterval)
+	return rt.JitterOnTick(j.s.env, "object/versions", versionJobInterval)
 }
 
 func (j *versionRepairJob) runPass(ctx context.Context) error {

@@ -101,7 +101,7 @@ func (l *globalLease) persistAgeLoop(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			l.t.env.Debug("failed to persist the age of the lease", "err", err)
 		}
-		if l.t.env.Sleep(ctx, leaseAgeStoreInterval) != nil {
+		if l.t.env.Sleep(ctx, rt.UntilTick(l.t.env, leaseAgeStoreInterval)) != nil {
 			return nil
 		}
 	}

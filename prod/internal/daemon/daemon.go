@@ -263,7 +263,7 @@ func (d *Daemon) startComponents(ctx context.Context) (err error) {
 func (d *Daemon) publishDiskHealthLoop(ctx context.Context) error {
 	for {
 		d.collectProcessInfo(ctx)
-		if d.env.Sleep(ctx, d.opts.Tuning.WithDefaults().ReportInterval) != nil {
+		if d.env.Sleep(ctx, rt.UntilTick(d.env, d.opts.Tuning.WithDefaults().ReportInterval)) != nil {
 			return nil
 		}
 	}

@@ -39,7 +39,7 @@ func (d *Daemon) requestStop(cause error) {
 //
 // Errors: ErrRestart, a listener's error, or the error of Stop if requests were aborted.
 func (d *Daemon) Run(ctx context.Context) error {
-	gctune.Start(d.env.Background())
+	gctune.Start(d.env)
 	signals := cmp.Or(d.opts.Signals, make(chan os.Signal, 2))
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)

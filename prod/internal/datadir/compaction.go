@@ -41,7 +41,8 @@ func (st *Storage) startCompaction() {
 			return j.Throttle(ctx, bytes)
 		})
 	}
-	j.StartEvery(rt.NewGroup(st.env, st.env.Background()), func() time.Duration { return interval }, compact)
+	pause := func() time.Duration { return rt.UntilTick(st.env, interval) }
+	j.StartEvery(rt.NewGroup(st.env, st.env.Background()), pause, compact)
 }
 
 // compactMetadata runs one compaction, and deletes the snapshots that would keep the next from relieving a full disk.

@@ -9,10 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"granary/core/lib/kv"
 	"granary/core/node"
+	"granary/core/rt"
 	"granary/prod/internal/bolt"
 )
 
@@ -90,15 +92,35 @@ type runRecorder struct {
 	store    *bolt.Store
 	blockDir string // see lastRun
 	saved    lastRun
+	cached   atomic.Pointer[cachedSummary]
+}
+
+// cachedSummary is a summary of the store that includes at least the given number of commits.
+type cachedSummary struct {
+	summary node.StoreSummary
+	commits int64
+}
+
+// readSummary returns the summary of the store, which it decodes again only after a commit.
+func (r *runRecorder) readSummary() (summary node.StoreSummary, err error) {
+	commits := r.store.Stats().Commits
+	if cached := r.cached.Load(); cached != nil && cached.commits == commits {
+		return cached.summary, nil
+	}
+	err = r.store.View(func(reader kv.Reader) (err error) {
+		summary, err = node.ReadStoreSummary(reader)
+		return err
+	})
+	if err == nil {
+		r.cached.Store(&cachedSummary{summary, commits})
+	}
+	return summary, err
 }
 
 // readState returns the current state of the store.
 func (r *runRecorder) readState() (now lastRun, summary node.StoreSummary, err error) {
 	now.log, now.blockDir = r.store.LogState(), r.blockDir
-	err = r.store.View(func(reader kv.Reader) (err error) {
-		summary, err = node.ReadStoreSummary(reader)
-		return err
-	})
+	summary, err = r.readSummary()
 	if len(summary.Cluster) > 0 {
 		now.cluster, now.store, now.boot = summary.Cluster, summary.Store, summary.Boot
 		now.hasPeers, now.hasReplicas, now.isOnlySource = summary.HasPeers, summary.HasReplicas, summary.IsOnlySource
@@ -128,8 +150,6 @@ func (st *Storage) NoteChange() {
 
 // watchStoreLoop keeps LASTRUN and the recovery hold in step with the store.
 func (st *Storage) watchStoreLoop(ctx context.Context) error {
-	tick := time.NewTicker(st.dir.tuning.ReportInterval)
-	defer tick.Stop()
 	for failing := false; ; {
 		err := st.watchStore()
 		if err != nil && !failing && ctx.Err() == nil {
@@ -139,7 +159,7 @@ func (st *Storage) watchStoreLoop(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-time.After(rt.UntilTick(st.env, st.dir.tuning.ReportInterval)):
 		case <-st.storeChanged:
 		}
 	}

@@ -33,7 +33,7 @@ func (st *Storage) startPackMaintenance() {
 		rt.NewGroup(st.env, st.env.Background()).Keep("pack maintenance", func(ctx context.Context) error {
 			var last error
 			var compactFrom time.Duration
-			for st.env.Sleep(ctx, packMaintenanceInterval) == nil {
+			for st.env.Sleep(ctx, rt.UntilTick(st.env, packMaintenanceInterval)) == nil {
 				member := st.disk.MemberDisks()[i]
 				if member.Failed != nil {
 					continue
@@ -42,6 +42,9 @@ func (st *Storage) startPackMaintenance() {
 				if disk.TakeLoss() {
 					st.log.Warn("a pack has been deleted or truncated; searching for missing blocks", "at", member.Name)
 					st.node.BlockRepair().SearchForMissing()
+				}
+				if last == nil && !disk.NeedsMaintenance() {
+					continue
 				}
 
 				err := disk.MaintainWith(ctx, watchdog.Run)

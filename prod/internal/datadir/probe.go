@@ -24,7 +24,7 @@ const diskWatchInterval = time.Second
 // the data directory leaves its path.
 func (st *Storage) watchDisksLoop(ctx context.Context) error {
 	tasks := rt.NewGroup(st.env, ctx)
-	for st.env.Sleep(ctx, diskWatchInterval) == nil {
+	for st.env.Sleep(ctx, rt.UntilTick(st.env, diskWatchInterval)) == nil {
 		if err := st.dir.checkPresence(); err != nil {
 			st.stopWithoutDataDir(err)
 			return nil

@@ -3,6 +3,7 @@ package datadir
 import (
 	"context"
 
+	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
@@ -12,8 +13,8 @@ import (
 
 // watchSpaceLoop restores the ballast, and looks for room while a quota is reached.
 func (st *Storage) watchSpaceLoop(ctx context.Context) error {
-	for st.env.Sleep(ctx, freespace.BallastInterval) == nil {
-		if st.dir.checkPresence() == nil {
+	for st.env.Sleep(ctx, rt.UntilTick(st.env, freespace.BallastInterval)) == nil {
+		if st.ballast.NeedsRestore() && st.dir.checkPresence() == nil {
 			missing := st.ballast.Restore(st.kv.PauseWrites)
 			st.snapshots.yieldToQuota(missing)
 		}
@@ -23,7 +24,7 @@ func (st *Storage) watchSpaceLoop(ctx context.Context) error {
 
 // watchPressureLoop is separate from watchSpaceLoop, because slow block disks can delay it.
 func (st *Storage) watchPressureLoop(ctx context.Context) error {
-	for st.env.Sleep(ctx, freespace.BallastInterval) == nil {
+	for st.env.Sleep(ctx, rt.UntilTick(st.env, freespace.BallastInterval)) == nil {
 		if st.dir.checkPresence() == nil {
 			st.updatePressure(ctx)
 		}

@@ -193,7 +193,9 @@ func (st *Storage) StartJobs() {
 	st.startPackMaintenance()
 	st.ballast.Restore(st.kv.PauseWrites)
 	rt.NewGroup(st.env, st.env.Background()).Keep("free space", st.watchSpaceLoop)
-	rt.NewGroup(st.env, st.env.Background()).Keep("space pressure", st.watchPressureLoop)
+	if len(st.disk.slots) > 1 { // pressure sends blocks to another disk
+		rt.NewGroup(st.env, st.env.Background()).Keep("space pressure", st.watchPressureLoop)
+	}
 	rt.NewGroup(st.env, st.env.Background()).Keep("disk watch", st.watchDisksLoop)
 	rt.NewGroup(st.env, st.env.Background()).Keep("upgrade state", st.watchUpgradeLoop)
 }

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/job"
+	"granary/core/rt"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/refusal"
@@ -146,7 +147,7 @@ func (in *Inspection) checkUpgradeSnapshot() error {
 
 // watchUpgradeLoop protects the pre-upgrade snapshots from a full disk while an upgrade is unfinished.
 func (st *Storage) watchUpgradeLoop(ctx context.Context) error {
-	for st.env.Sleep(ctx, time.Minute) == nil {
+	for st.env.Sleep(ctx, rt.UntilTick(st.env, time.Minute)) == nil {
 		st.snapshots.upgradeFinished.Store(isUpgradeFinished(st.node.Cluster().Status(), st.programInfo()))
 	}
 	return nil

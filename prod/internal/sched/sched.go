@@ -129,6 +129,9 @@ func (e *Env) Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
+// Tick implements rt.Env. A second is the shortest period of any task of an idle node.
+func (e *Env) Tick() time.Duration { return time.Second }
+
 // Background returns the root context of the node's tasks, which Stop cancels.
 func (e *Env) Background() context.Context { return e.ctx }
 

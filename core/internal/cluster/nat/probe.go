@@ -20,7 +20,7 @@ var probeBackoff = rt.Backoff{Min: time.Second, Max: time.Minute}
 // not wake up while there are no tunnels.
 func (t *Transport) runSweeper(ctx context.Context) error {
 	for t.sweeper.Park(ctx) == nil {
-		for open := true; open && t.env.Sleep(ctx, sweepInterval) == nil; {
+		for open := true; open && t.env.Sleep(ctx, rt.UntilTick(t.env, sweepInterval)) == nil; {
 			open = t.sweep()
 		}
 	}

@@ -206,10 +206,10 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 		if err := w.discoverWebhooks(); err != nil {
 			return pollInterval, err
 		}
-		w.discoverAt = w.Env.Now() + discoverInterval
+		w.discoverAt = w.Env.Now() + rt.UntilTick(w.Env, discoverInterval)
 	}
 	if w.IsPaused != nil && w.IsPaused() {
-		return pollInterval, nil
+		return rt.UntilTick(w.Env, pollInterval), nil
 	}
 
 	w.lock.Lock()
@@ -229,7 +229,7 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 			w.group.Go("notify", func(ctx context.Context) error { w.runDelivery(ctx, h); return nil })
 		}
 	}
-	return pollInterval, failed
+	return rt.UntilTick(w.Env, pollInterval), failed
 }
 
 // runDelivery delivers a webhook's backlog, and then records the outcome and schedules the next attempt.

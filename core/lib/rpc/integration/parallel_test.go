@@ -61,12 +61,17 @@ func (l *lines) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 
 func newTown(t *testing.T, tune func(*rpc.Config)) *town {
 	t.Helper()
+	return newTownWithTick(t, 0, tune)
+}
+
+func newTownWithTick(t *testing.T, tick time.Duration, tune func(*rpc.Config)) *town {
+	t.Helper()
 	topology := netsim.UniformTopology("two", 2, 1, netsim.Path{Delay: 50 * time.Millisecond}, netsim.Path{})
 	model, err := netsim.NewModel(topology)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &town{t: t, s: sched.New(sched.Options{Seed: 1, Shuffle: true, YieldPerMille: 50})}
+	w := &town{t: t, s: sched.New(sched.Options{Seed: 1, Shuffle: true, YieldPerMille: 50, Tick: tick})}
 	t.Cleanup(w.s.Stop)
 	if w.net, err = net.New(w.s, model, net.DefaultOptions()); err != nil {
 		t.Fatal(err)

@@ -79,7 +79,7 @@ func (e *antiEntropy) nextInterval() time.Duration {
 	if e.anyHinted() {
 		mean = hintedSyncInterval
 	}
-	return rt.Jitter(e.r.env.Rand("table/anti-entropy"), mean)
+	return rt.JitterOnTick(e.r.env, "table/anti-entropy", mean)
 }
 
 // syncNextPeer runs an anti-entropy session with the next peer. If every peer is backing off, it returns the

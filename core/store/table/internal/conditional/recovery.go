@@ -143,7 +143,7 @@ func NewRecoveryJob(c *Coordinator, store kv.Store, jobs *job.Registry) *Recover
 // Start runs the job in group.
 func (j *RecoveryJob) Start(group *rt.Group) {
 	env := j.coordinator.config.Env
-	interval := func() time.Duration { return rt.Jitter(env.Rand("table/conditional"), recoveryInterval) }
+	interval := func() time.Duration { return rt.JitterOnTick(env, "table/conditional", recoveryInterval) }
 	j.job.StartEvery(group, interval, j.resolveAbandonedWrites)
 }
 

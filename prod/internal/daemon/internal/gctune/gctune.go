@@ -1,12 +1,13 @@
 package gctune
 
 import (
-	"context"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"granary/core/rt"
 )
 
 const (
@@ -17,13 +18,16 @@ const (
 	// A node is idle if it allocates less than idleBytes per idleInterval.
 	idleInterval = 5 * time.Second
 	idleBytes    = 4 << 20
+	// backgroundBytes covers the allocations of periodic tasks per idleInterval. They are left to the collection that
+	// Go runs every two minutes.
+	backgroundBytes = 512 << 10
 	// idleSpareBytes is the amount of unused memory that an idle node retains.
 	idleSpareBytes = 1 << 20
 )
 
 // Start adapts the garbage collector's target to the heap size. With Go's default, a small heap is collected
 // many times per second under load, and a large one doubles. Setting GOGC disables the tuning.
-func Start(ctx context.Context) {
+func Start(env rt.Env) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
@@ -39,7 +43,7 @@ func Start(ctx context.Context) {
 		runtime.SetFinalizer(&cycle{}, collected)
 	}
 	collected(nil)
-	go releaseMemoryWhenIdle(ctx)
+	go releaseMemoryWhenIdle(env)
 }
 
 // gcPercent returns the GOGC value for a heap with the given live and scanned bytes. The allowed growth is
@@ -48,25 +52,35 @@ func gcPercent(live, scanned uint64) int {
 	return int(max(10, 100*max(heapGrowthMin, scanned/2)/max(live, goHeapMin)))
 }
 
-// releaseMemoryWhenIdle returns garbage and pooled buffers to the system while the node is idle.
-func releaseMemoryWhenIdle(ctx context.Context) {
-	tick := time.NewTicker(idleInterval)
-	defer tick.Stop()
-	var before, shrunk uint64 // total bytes allocated at the last tick and at the last shrink
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		now := readRuntimeByteMetric("/gc/heap/allocs")
-		if now-before < idleBytes && now-shrunk > max(idleSpareBytes, readRuntimeByteMetric("/gc/heap/live")/4) {
+// releaseMemoryWhenIdle returns garbage and pooled buffers to the system when the node becomes idle.
+func releaseMemoryWhenIdle(env rt.Env) {
+	var tracker workTracker
+	for env.Sleep(env.Background(), rt.UntilTick(env, idleInterval)) == nil {
+		if tracker.isReleaseDue(readRuntimeByteMetric("/gc/heap/allocs"), readRuntimeByteMetric("/gc/heap/live")) {
 			runtime.GC() // emptying a sync.Pool takes two collections
 			debug.FreeOSMemory()
-			shrunk = now
 		}
-		before = now
 	}
+}
+
+// workTracker infers from allocations that a node has finished some work.
+type workTracker struct {
+	allocated uint64 // total bytes at the last call
+	work      uint64 // bytes allocated since the last release, in intervals with more than backgroundBytes
+}
+
+// isReleaseDue is called once per idleInterval, with the total of allocated bytes and the size of the live heap.
+func (w *workTracker) isReleaseDue(allocated, live uint64) bool {
+	recent := allocated - w.allocated
+	w.allocated = allocated
+	if recent > backgroundBytes {
+		w.work += recent
+	}
+	if recent >= idleBytes || w.work <= max(idleSpareBytes, live/4) {
+		return false
+	}
+	w.work = 0
+	return true
 }
 
 func readRuntimeByteMetric(metric string) uint64 {

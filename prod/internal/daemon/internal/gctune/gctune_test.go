@@ -18,3 +18,30 @@ func TestGCPercent(t *testing.T) {
 		}
 	}
 }
+
+func TestMemoryIsReleasedOnlyAfterWork(t *testing.T) {
+	var tracker workTracker
+	var allocated uint64
+	for _, phase := range []struct {
+		name            string
+		bytes           uint64 // per interval
+		intervals, want int
+	}{
+		{"idle", 100 << 10, 1000, 0},
+		{"busy", 50 << 20, 10, 0},
+		{"just after the work", 100 << 10, 1, 1},
+		{"idle again", 100 << 10, 1000, 0},
+		{"light work", 1 << 20, 6, 2},
+	} {
+		releases := 0
+		for range phase.intervals {
+			allocated += phase.bytes
+			if tracker.isReleaseDue(allocated, 8<<20) {
+				releases++
+			}
+		}
+		if releases != phase.want {
+			t.Errorf("%s: %d releases, want %d", phase.name, releases, phase.want)
+		}
+	}
+}
