@@ -91,3 +91,27 @@ func DirectoryBytes(dir string) (total int64, err error) {
 	})
 	return total, err
 }
+
+// CountWakeUps returns how often the threads of all nodes have gone to sleep, which Linux counts as voluntary context
+// switches. It omits threads that have exited.
+func (c *Cluster) CountWakeUps() (total int64, err error) {
+	for _, n := range c.Nodes {
+		if !n.Running() {
+			return 0, fmt.Errorf("node %s is not running", n.Name)
+		}
+		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", n.proc.cmd.Process.Pid))
+		for _, file := range files {
+			status, err := os.ReadFile(file)
+			if err != nil {
+				continue // the thread has just exited
+			}
+			var count int64
+			_, rest, _ := strings.Cut(string(status), "\nvoluntary_ctxt_switches:")
+			if _, err := fmt.Sscan(rest, &count); err != nil {
+				return 0, fmt.Errorf("context switches in %s: %w", file, err)
+			}
+			total += count
+		}
+	}
+	return total, nil
+}

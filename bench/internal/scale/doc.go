@@ -11,7 +11,8 @@
 //	reset      three zones: a node behind a slow line is reset, and rejoins with its blocks
 //	free       three zones: space is freed after a mass deletion
 //	lifecycle  three zones: a lifecycle rule expires noncurrent versions
-//	idle       three zones: syncs and traffic without clients
+//	idle       three zones: wake-ups, CPU time, syncs and traffic without clients
+//	idle-one   one node: the same
 //
 // The background jobs run without speed limits and without clients. The scenarios catch-up-put, free-put and
 // lifecycle-put repeat them with the default limits, and measure how much they delay small PUTs.

@@ -10,7 +10,7 @@ import (
 	"granary/bench/internal/harness"
 )
 
-// measureIdle measures what three nodes with a few objects write and send while they have no clients.
+// measureIdle measures the cost of three nodes without clients.
 func (t *trial) measureIdle(ctx context.Context) error {
 	if err := t.useDevice(ctx); err != nil {
 		return err
@@ -18,6 +18,19 @@ func (t *trial) measureIdle(ctx context.Context) error {
 	if err := t.startThreeZones(ctx); err != nil {
 		return err
 	}
+	return t.observeIdleNodes(ctx)
+}
+
+// measureIdleSingle measures the cost of a single node without clients.
+func (t *trial) measureIdleSingle(ctx context.Context) error {
+	if err := t.startOneNode(ctx); err != nil {
+		return err
+	}
+	return t.observeIdleNodes(ctx)
+}
+
+// observeIdleNodes stores a few objects, and then records the resources that the nodes use while they are left alone.
+func (t *trial) observeIdleNodes(ctx context.Context) error {
 	if err := t.fillBucket(ctx, 4, 16, 64<<10); err != nil {
 		return err
 	}
@@ -27,26 +40,33 @@ func (t *trial) measureIdle(ctx context.Context) error {
 		}
 		first, deviceErr := t.device.syncAndReadCounters()
 		sentBefore, networkErr := t.readSentBytes()
+		wakeUpsBefore, countErr := t.cluster.CountWakeUps()
 		cost, err := t.measurePhase(func() error { return harness.Sleep(ctx, t.idle) })
-		if err := errors.Join(deviceErr, networkErr, err); err != nil {
+		if err := errors.Join(deviceErr, networkErr, countErr, err); err != nil {
 			return err
 		}
 		last, deviceErr := t.device.readCounters()
 		sent, networkErr := t.readSentBytes()
-		if err := errors.Join(deviceErr, networkErr); err != nil {
+		wakeUps, countErr := t.cluster.CountWakeUps()
+		if err := errors.Join(deviceErr, networkErr, countErr); err != nil {
 			return err
 		}
 		nodeTime := cost.elapsed * time.Duration(len(t.cluster.Nodes))
 		t.record(idleSyncs, float64(last.flushes-first.flushes)/nodeTime.Hours())
 		t.record("written by a node, MB a day", float64(last.writtenBytes-first.writtenBytes)/1e6*24/nodeTime.Hours())
 		t.record(idleTraffic, float64(sent-sentBefore)/1e6*24/nodeTime.Hours())
-		t.record("CPU time of a node, ms a second", 1e3*cost.cpu.Seconds()/nodeTime.Seconds())
+		t.record(idleCPU, 1e3*cost.cpu.Seconds()/nodeTime.Seconds())
+		t.record(idleWakeUps, float64(wakeUps-wakeUpsBefore)/nodeTime.Seconds())
+		t.record("peak memory of a node, MB", float64(t.peakMemory)/1e6/float64(len(t.cluster.Nodes)))
 		return nil
 	})
 }
 
 // readSentBytes returns the size of all IP packets that have left a zone.
 func (t *trial) readSentBytes() (sent int64, err error) {
+	if t.network == nil {
+		return 0, nil
+	}
 	stats, err := t.network.Stats(false)
 	for _, zone := range stats.Zones {
 		sent += zone.Sent

@@ -30,6 +30,8 @@ const (
 	peakMemory     = "peak memory, MB"
 	idleSyncs      = "syncs of a node per hour"
 	idleTraffic    = "sent by a node, MB a day"
+	idleCPU        = "CPU time of a node, ms a second"
+	idleWakeUps    = "wake-ups of a node per second"
 	resetTime      = "time to full redundancy, s"
 	resetTraffic   = "traffic of all nodes, MB"
 	resetFetched   = "blocks fetched"
@@ -56,9 +58,16 @@ const withClientsText = " with the default speed limits, while one client per no
 // can run meanwhile. The ratios to an earlier build are meant for one that kept small contents in its B-tree.
 var scenarios = []scenario{{
 	Name: "idle", Systems: allSystems, Measure: (*trial).measureIdle, Flags: []string{"idle", "idle-after"},
-	Description: "Three zones without clients. Syncs are the flushes of the device, and traffic includes IP headers.",
-	Targets: []report.Target{report.AtMost(idleSyncs, 0.125).Times(report.Before),
-		report.AtMost(idleTraffic, 0.6).Times(report.Before)},
+	Description: "Three zones without clients. Syncs are flushes of the device, and traffic includes IP headers.\n" +
+		"Wake-ups are the voluntary context switches of all threads. The earlier build is version 0.3.0.",
+	Targets: []report.Target{report.AtMost(idleWakeUps, 0.4).Times(report.Before),
+		report.AtMost(idleCPU, 0.6).Times(report.Before),
+		report.AtMost(idleSyncs, 120), report.AtMost(idleTraffic, 75)},
+}, {
+	Name: "idle-one", Systems: allSystems, Measure: (*trial).measureIdleSingle, Flags: []string{"idle", "idle-after"},
+	Description: "A single node without clients. The earlier build is version 0.3.0.",
+	Targets: []report.Target{report.AtMost(idleWakeUps, 0.25).Times(report.Before),
+		report.AtMost(idleCPU, 0.45).Times(report.Before)},
 }, {
 	Name: "free", Systems: bothBuilds, Measure: (*trial).measureFreeing, Flags: blockJobFlags,
 	Description: "Three zones free the space of deleted objects. Freeing takes the time to release their references\n" +
