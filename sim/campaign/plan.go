@@ -178,15 +178,15 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
 	w.Sched.Sites = []string{"mail early checkpoint", "session use recorded early"}
 	w.Sched.TinyLimits = c.TinyLimits
-	if c.SharedTick {
-		w.Sched.Tick = time.Second
-	}
 	w.Net.Observe = o.Observe
 	w.Replicas = cmp.Or(c.Replicas, w.Replicas)
 	w.CommitLatency, w.NoSync, w.Compress, w.EncodeSelf = c.CommitLatency, c.NoSync, c.Compress, c.EncodeSelf
 	w.PauseAntiEntropy, w.Gateways, w.GC = c.PauseAntiEntropy, c.Gateways, table.GCConfig{
 		WriteMax: cmp.Or(c.GCAge, time.Minute), ReadMax: downloadDurationMax, Interval: gcInterval}
 	w.PingInterval, w.Scan = pingInterval, c.Scan
+	if c.SharedTick {
+		w.Sched.Tick, w.PingInterval = time.Second, 0 // both as in production
+	}
 	w.Sched.ClockStartMax, w.StartTimeMax = c.ClockStart, c.StartTime
 	if len(p.Expiring) > 0 {
 		w.LifecycleDay = shortDay

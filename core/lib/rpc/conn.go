@@ -219,8 +219,8 @@ func (c *conn) discountStall(now, stall time.Duration) {
 }
 
 // checkLiveness sends a ping if one is due. It returns an error if the connection has timed out and must be
-// closed.
-func (c *conn) checkLiveness(now time.Duration) error {
+// closed. next is the time until the next call.
+func (c *conn) checkLiveness(now, next time.Duration) error {
 	c.lock.Lock()
 	cfg := &c.ep.cfg
 	silent := now - time.Duration(c.lastRead.Load())
@@ -242,8 +242,10 @@ func (c *conn) checkLiveness(now time.Duration) error {
 		return fmt.Errorf("%w for %v", ErrSilent, silent)
 	}
 
-	slack := min(c.env.Tick(), cfg.PingEvery) / 4 // the last round may have been further behind its tick than this one
-	due := c.dialled && c.pingToken == 0 && now-c.pingAt >= cfg.PingEvery-slack
+	// Rounds on a tick are unevenly spaced, so a ping is also due if the next round would be too late for it.
+	age := now - c.pingAt
+	cannotWait := c.env.Tick() > 0 && age+next > cfg.PingEvery*11/10
+	due := c.dialled && c.pingToken == 0 && (age >= cfg.PingEvery || cannotWait)
 	mute := now-time.Duration(c.lastWrite.Load()) >= cfg.PingEvery*3/2
 	c.lock.Unlock()
 	switch {

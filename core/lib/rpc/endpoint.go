@@ -286,23 +286,28 @@ func (ep *Endpoint) unregisterConn(c *conn) {
 
 // keepaliveLoop periodically sends pings, closes connections to silent peers, and publishes metrics.
 func (ep *Endpoint) keepaliveLoop(ctx context.Context) error {
-	pause := ep.cfg.PingEvery / 2
-	round := 0
+	busyPause := ep.cfg.PingEvery / 2
+	pause, sinceIdleCheck := busyPause, time.Duration(0)
 	for last := ep.env.Now(); ep.env.Sleep(ctx, pause) == nil; last = ep.env.Now() {
-		round++
-		traffic := ep.counters.sentBytes.Load() + ep.counters.receivedBytes.Load() // since the last round
+		next := ep.chooseKeepalivePause()
+		sinceIdleCheck += pause
+		includeIdle := sinceIdleCheck+next > idleCheckRounds*busyPause
+		if includeIdle {
+			sinceIdleCheck = 0
+		}
 		_ = rt.Guard(ep.env, "rpc.keep", func() error {
-			ep.checkConns(ep.env.Now()-last-pause, round%idleCheckRounds == 0)
+			ep.checkConns(ep.env.Now()-last-pause, next, includeIdle)
 			return nil
 		})
-		pause = ep.chooseKeepalivePause(traffic)
+		pause = min(next, rt.UntilTick(ep.env, ep.cfg.PingEvery)) // without the time that the round took
 	}
 	return nil
 }
 
 // checkConns runs one keepalive round, covering idle Bulk connections only if includeIdle is set. stall is
-// how late the round is: time in which this node did not run, which must not count as its peers' silence.
-func (ep *Endpoint) checkConns(stall time.Duration, includeIdle bool) {
+// how late the round is: time in which this node did not run, which must not count as its peers' silence. next
+// is the time until the next round.
+func (ep *Endpoint) checkConns(stall, next time.Duration, includeIdle bool) {
 	now := ep.env.Now()
 	var conns []*conn
 	ep.lock.Lock()
@@ -317,7 +322,7 @@ func (ep *Endpoint) checkConns(stall time.Duration, includeIdle bool) {
 	ep.lock.Unlock()
 
 	for _, c := range conns {
-		if err := c.checkLiveness(now); err != nil {
+		if err := c.checkLiveness(now, next); err != nil {
 			ep.env.Warn("closing connection to unresponsive peer", "peer", c.peer.id.Short(), "class", c.class,
 				"err", err)
 			c.closeWithError(err)

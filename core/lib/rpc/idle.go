@@ -15,17 +15,18 @@ const (
 	// The accepting end closes the connection after idleSilenceMax without a ping.
 	idlePingInterval = 30 * time.Second
 	idleSilenceMax   = 4 * idlePingInterval
-	// idleCheckRounds is the number of keepalive rounds between checks of idle connections.
+	// idleCheckRounds is the time between checks of idle connections, in keepalive rounds of a busy endpoint.
 	idleCheckRounds = 4
 	// quietBytesMax is the most traffic between two keepalive rounds that counts as quiet. It covers pings and gossip.
 	quietBytesMax = 8 << 10
 )
 
-// chooseKeepalivePause returns the time until the next keepalive round, given the bytes sent and received before the
-// last one. There are two rounds per ping. A quiet endpoint omits the second, which would fall between two ticks,
-// provided that no connection can become overdue meanwhile.
-func (ep *Endpoint) chooseKeepalivePause(traffic int64) time.Duration {
+// chooseKeepalivePause returns the time from the keepalive round that is beginning to the next. There are two rounds
+// per ping. A quiet endpoint omits the second, which would fall between two ticks, provided that no connection can
+// become overdue meanwhile.
+func (ep *Endpoint) chooseKeepalivePause() time.Duration {
 	interval := ep.cfg.PingEvery
+	traffic := ep.counters.sentBytes.Load() + ep.counters.receivedBytes.Load() // since the last round
 	if ep.env.Tick() == 0 || traffic > quietBytesMax {
 		return interval / 2
 	}

@@ -104,10 +104,11 @@ type cachedSummary struct {
 // readSummary returns the summary of the store, which it decodes again only after a commit.
 func (r *runRecorder) readSummary() (summary node.StoreSummary, err error) {
 	commits := r.store.Stats().Commits
-	if cached := r.cached.Load(); cached != nil && cached.commits == commits {
-		return cached.summary, nil
-	}
-	err = r.store.View(func(reader kv.Reader) (err error) {
+	err = r.store.View(func(reader kv.Reader) (err error) { // View reports a failed store
+		if cached := r.cached.Load(); cached != nil && cached.commits == commits {
+			summary = cached.summary
+			return nil
+		}
 		summary, err = node.ReadStoreSummary(reader)
 		return err
 	})

@@ -64,3 +64,21 @@ func TestLateRoundSkipsNoPing(t *testing.T) {
 		t.Errorf("sent %v bytes with late rounds, and %v without", late, punctual)
 	}
 }
+
+// The pings of an endpoint that turns quiet move to the tick by coming early, not late.
+func TestReturnToTickDelaysNoPing(t *testing.T) {
+	for delay := 50 * ms; delay < time.Second; delay += 100 * ms {
+		w := newTownWithTick(t, time.Second, nil)
+		w.pass(10*time.Second - ms - w.s.Now())
+		w.env[0].Pause()
+		w.pass(delay)
+		w.env[0].Resume()
+		w.pings = nil
+		w.pass(5 * time.Second)
+		for i, at := range w.pings[1:] {
+			if at-w.pings[i] > 1100*ms || i >= 2 && at%time.Second != 0 {
+				t.Fatalf("after a delay of %v: pings at %v", delay, w.pings)
+			}
+		}
+	}
+}

@@ -43,6 +43,7 @@ type town struct {
 	ep  [2]*rpc.Endpoint
 
 	lines [2]*lines
+	pings []time.Duration // when the first node pinged
 }
 
 // lines is a transport that remembers the lanes which it dialled.
@@ -97,6 +98,11 @@ func newTownWithTick(t *testing.T, tick time.Duration, tune func(*rpc.Config)) *
 			ep := rpc.New(w.env[i], w.lines[i], cfg)
 			ep.SetHooks(rpc.Hooks{Route: func(id rt.NodeID) (rpc.Route, bool) {
 				return rpc.Route{Addr: addrs[1-i]}, id == ids[1-i]
+			}, Piggyback: func(isResponse bool) []byte {
+				if i == 0 && !isResponse {
+					w.pings = append(w.pings, w.s.Now())
+				}
+				return nil
 			}})
 			rpc.Handle(ep, methodDouble, func(ctx context.Context, _ rt.NodeID, n *number) (*number, error) {
 				if n.N%2 == 1 {
