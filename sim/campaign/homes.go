@@ -127,7 +127,7 @@ func (sim *simulation) watchMissingCopies() (stop func()) {
 }
 
 func (sim *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store, repairs *repair.Service) bool {
-	missing, _, err := blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
+	missing, _, _, err := blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
 	lost, lostErr := repairs.CountUnavailable()
 	if err = errors.Join(err, lostErr); err != nil {
 		sim.w.Sched.Fail(fmt.Errorf("missing blocks of %s: %w", m.Name, err))

@@ -147,12 +147,82 @@ func TestFormerReplicaHandsOverAfterLosingItsStore(t *testing.T) {
 	c.ok(c.w.Do(time.Minute, func(ctx context.Context) error { return c.w.Rejoin(ctx, from) }))
 	c.w.mustRun(t, 5*time.Second)
 	c.expectRemoval(409, from)
+	if answerOf[statusapi.Status](c, "GET", "/v1/status?brief=true", "").Stop.OKToStop {
+		t.Error("the former replica may stop")
+	}
 
 	to.limitBlocks(0)
 	c.w.mustRun(t, 10*time.Minute)
 	c.expectRemoval(200, from)
 	c.at = 1
 	c.expectHandoverObjects()
+}
+
+// A node that has left the layout earlier is needed during a later migration, and finds its blocks without waiting.
+func TestFormerReplicaDuringLaterMigration(t *testing.T) {
+	c, from, to := moveToFullNode(t, func(o *Options) {
+		o.Topology.Nodes = append(o.Topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
+		o.Gateways = append(o.Gateways, "a2")
+	})
+	c.w.mustSettle(t, 1)
+	job := c.w.Machines[2].Node.Jobs().Find("rebalance")
+	job.Pause()
+	c.moveRole(to, c.w.Machines[2])
+	c.w.Crash(from)
+	c.w.mustRun(t, time.Minute)
+	from.KV = memkv.NewDiskImage()
+	c.w.Boot(from)
+	c.ok(c.w.Do(time.Minute, func(ctx context.Context) error { return c.w.Rejoin(ctx, from) }))
+	c.w.mustRun(t, 2*time.Minute)
+	if from.Node.Health().Blocks.Local.Index.UsedBytes() == 0 {
+		t.Error("the former replica has not found its blocks")
+	}
+
+	to.limitBlocks(0)
+	c.w.mustRun(t, 5*time.Minute)
+	_, text := sendAdminRequest(t, c.w, 2, "DELETE", "/v1/nodes/"+from.Name, "", nil)
+	if !strings.Contains(text, "retry after the migration") {
+		t.Fatalf("removal during the migration: %s", text)
+	}
+	job.Resume()
+	c.ok(c.w.pollUntil(5*time.Minute, c.w.LayoutSettled))
+	if code, text := sendAdminRequest(t, c.w, 2, "DELETE", "/v1/nodes/"+from.Name, "", nil); code != 200 {
+		t.Errorf("removal after the migration: %s", text)
+	}
+}
+
+// No object uses the block of a running upload, but its only holder must not be removed.
+func TestRemovalWaitsForRunningUpload(t *testing.T) {
+	testtier.SkipSlow(t)
+	o := DefaultOptions(1, netsim.UniformTopology("near", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
+	o.Replicas, o.Gateways, o.Partitions, o.BlockSize = 1, []string{"b1"}, 16, 1<<20
+	o.GC = table.GCForRequestMax(time.Hour)
+	w, c := withBucket(t, o)
+	from, to, content := w.Machines[0], w.Machines[1], uniqueContent("slow", 2<<20)
+	c.at = 1
+	finish := c.startSlowPut("/photos/k", content, nil)
+	to.limitBlocks(220_000)
+	c.moveRole(from, to)
+	w.mustSettle(t, 1)
+	w.Crash(from)
+	to.limitBlocks(0)
+	c.ok(w.pollUntil(5*time.Minute, func() bool {
+		missing, _, unused, err := to.Node.Health().Blocks.Local.Index.Repairs.HasMissing(0, 0xffff)
+		return unused && !missing && err == nil
+	}))
+	w.mustRun(t, 20*time.Second)
+	c.expectRemoval(409, from)
+	if status := finish(); status != 200 {
+		t.Fatalf("the upload got status %d", status)
+	}
+	c.expectRemoval(409, from)
+
+	w.BootIfDown(from)
+	w.mustRun(t, 3*time.Minute)
+	c.expectRemoval(200, from)
+	if !bytes.Equal(c.expect(200, "GET", "/photos/k", nil).Body.Bytes(), content) {
+		t.Error("the object differs")
+	}
 }
 
 // The migration ends while the request to remove the old node waits for the report of a silent gateway.
@@ -233,7 +303,7 @@ func TestFullReplicaWaitsForNewReplica(t *testing.T) {
 func TestReplicaLackingRowsBlocksNoOtherBucket(t *testing.T) {
 	c, other := withReplicaLackingRows(t, "")
 	c.w.Machines[1].space.Metadata -= 50_000 // another program takes it past half of the reserve
-	c.w.mustRun(t, 3*time.Minute) // resync stops trying to write
+	c.w.mustRun(t, 3*time.Minute)            // resync stops trying to write
 	c.moveRole(c.w.Machines[0], c.w.Machines[3])
 	c.w.mustSettle(t, 1)
 	c.expect(204, "DELETE", "/photos/last", nil)

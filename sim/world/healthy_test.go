@@ -213,5 +213,4 @@ func TestLostBlockIsReportedWhileScrubIsPaused(t *testing.T) {
 	c.expectFailure("BlockLost", "GET", "/photos/lost")
 	w.mustRun(t, time.Minute)
 	c.expectWarningNodes("after the read", "blocks-unavailable", 1)
-	c.expectWarningNodes("during the pause", "scrub-paused", 1)
 }

@@ -87,6 +87,7 @@ type Job struct {
 	passEnd        time.Duration        // when done reached total
 	paused         *rt.Future[struct{}] // set by Resume; nil unless paused
 	pausedAt       time.Duration        // start of the current pause
+	pausesItself   bool                 // see DelegatePause
 }
 
 // State is a snapshot of a job's progress.
@@ -202,6 +203,14 @@ func (j *Job) Pause() {
 	}
 }
 
+// DelegatePause leaves it to the job's steps to obey State.Paused, for a job with some work that must not wait. A
+// pause then blocks nothing, and Resume wakes the worker.
+func (j *Job) DelegatePause() {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	j.pausesItself = true
+}
+
 // Resume continues a paused job.
 func (j *Job) Resume() {
 	j.lock.Lock()
@@ -213,6 +222,9 @@ func (j *Job) Resume() {
 	j.passEnd += j.env.Now() - j.pausedAt
 	j.paused.Set(struct{}{}, nil)
 	j.paused = nil
+	if j.pausesItself {
+		j.Wake()
+	}
 	j.publishMetrics()
 }
 
@@ -220,9 +232,9 @@ func (j *Job) Resume() {
 func (j *Job) WaitWhilePaused(ctx context.Context) error {
 	for {
 		j.lock.Lock()
-		paused := j.paused
+		paused, pausesItself := j.paused, j.pausesItself
 		j.lock.Unlock()
-		if paused == nil {
+		if paused == nil || pausesItself {
 			return nil
 		}
 		if _, err := paused.Get(ctx); err != nil {

@@ -88,7 +88,7 @@ func (s ClusterSurvey) Status() membership.Status {
 func (s ClusterSurvey) possibleFormerReplicas(set layout.QuorumSet) (nodes []rt.NodeID) {
 	for _, n := range s.cluster.Nodes {
 		r := s.reports[n.ID]
-		hasSurplus := r.failed || r.Unreferenced > 0 || n.Partitions == 0 && r.Blocks > 0
+		hasSurplus := r.failed || r.Unreferenced > 0 || n.Connected && s.mayKeepBlocks(n)
 		if hasSurplus && !n.Lost && !slices.Contains(set.Nodes, n.ID) {
 			nodes = append(nodes, n.ID)
 		}
@@ -96,16 +96,22 @@ func (s ClusterSurvey) possibleFormerReplicas(set layout.QuorumSet) (nodes []rt.
 	return nodes
 }
 
+// mayKeepBlocks reports whether a node has no partitions, but may still have blocks.
+func (s ClusterSurvey) mayKeepBlocks(n membership.NodeStatus) bool {
+	// A count of 0 proves nothing: it omits offline disks, and the files that a replacement store has yet to find.
+	return n.Partitions == 0 && !n.Removed && (s.reports[n.ID].Blocks > 0 || s.routing.WasStorageNode(n.ID))
+}
+
 // DependsOnFormerReplica reports whether a node that has left the layout may hold blocks of which the current replicas
 // have less than a write quorum. A migration can end in that state if the new replicas are full.
 func (s ClusterSurvey) DependsOnFormerReplica(n membership.NodeStatus) bool {
-	// A count of 0 proves nothing: it omits offline disks, and the files that a replacement store has yet to find.
-	mayHoldBlocks := s.reports[n.ID].Blocks > 0 || s.routing.WasStorageNode(n.ID)
-	if !mayHoldBlocks || n.Partitions > 0 || n.Lost || n.Removed {
+	if !s.mayKeepBlocks(n) || n.Lost {
 		return false
 	}
+	missing := func(r nodeReport) []layout.Prefix { return r.Missing }
+	unused := func(r nodeReport) []layout.Prefix { return r.Unused } // a running upload may still commit those
 	for p, needs := range s.cluster.Needs.Partitions {
-		complete, _ := s.classifyReplicas(p, func(r nodeReport) []layout.Prefix { return r.Missing })
+		complete, _ := s.classifyReplicas(p, missing, unused)
 		if len(complete) < max(needs.Read.Set.Write, needs.Read.Set.Code.Data) {
 			return true
 		}

@@ -80,7 +80,7 @@ func (m *Monitor) runUsageSampler(ctx context.Context) error {
 // recordUsageSample appends the current usage to the history and persists it. It takes no sample during a migration
 // or resync, when changes in usage do not reflect growth.
 func (m *Monitor) recordUsageSample(ctx context.Context, h usageHistory) (usageHistory, error) {
-	lacks, _, err := m.Blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
+	lacks, _, _, err := m.Blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
 	if err != nil || m.isMigrating() || lacks || !m.counted.Load() {
 		return h, err
 	}

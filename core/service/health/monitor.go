@@ -213,7 +213,8 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	if m.Cluster.RequireFeature(featureAssertionReports) == nil {
 		r.AssertionFailures = m.Env.AssertionFailures()
 	}
-	if m.Cluster.RequireFeature(membership.FeatureFullNodes) == nil {
+	handsOver := m.Cluster.RequireFeature(membership.FeatureFullNodes) == nil
+	if handsOver {
 		r.Unreferenced = m.Blocks.Local.Index.Deletions.Len()
 	}
 	if disks := m.failedDisks.Load(); disks != nil && m.Cluster.RequireFeature(featureDiskReports) == nil {
@@ -232,7 +233,8 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 		r.Corrupt += d.Blocks
 	}
 
-	some, _, err := m.Blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
+	some, _, someUnused, err := m.Blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
+	some = some || someUnused
 	if !some && err == nil {
 		some, err = m.Blocks.Local.Index.Repairs.HasInTransit(0, ^layout.Prefix(0))
 	}
@@ -241,10 +243,12 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	}
 
 	m.Cluster.EachView(func(first, last layout.Prefix, _ migration.View) {
-		lacks, awaits, failed := m.Blocks.Local.Index.Repairs.HasMissing(first, last)
+		lacks, awaits, unused, failed := m.Blocks.Local.Index.Repairs.HasMissing(first, last)
 		err = cmp.Or(err, failed)
 		if lacks {
 			r.Missing = append(r.Missing, first)
+		} else if unused && handsOver {
+			r.Unused = append(r.Unused, first)
 		}
 		if awaits {
 			r.Recoverable = append(r.Recoverable, first)

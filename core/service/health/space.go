@@ -118,6 +118,9 @@ type nodeReport struct {
 	AssertionFailures int64 `cbor:"25,keyasint,omitempty"`
 	// Unreferenced is the number of blocks that await their removal, because they were deleted or have moved away.
 	Unreferenced int64 `cbor:"30,keyasint,omitempty"`
+	// Unused lists the partitions, other than those in Missing, that lack a block which no object needed at its
+	// latest survey.
+	Unused []layout.Prefix `cbor:"31,keyasint,omitempty"`
 	// Faults is the node's evidence of unreadable data.
 	Faults DataFaults `cbor:"36,keyasint,omitzero"`
 

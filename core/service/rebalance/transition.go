@@ -160,7 +160,7 @@ func (m *Migrator) runStep(ctx context.Context) (rest time.Duration, err error) 
 // and therefore never gets to markSynced.
 func (m *Migrator) findKeptBlocksWithoutRole(ctx context.Context, work migration.PendingWork) error {
 	live := m.Cluster.Layouts()
-	hasMigrated := live.Before != nil && !live.Migrating()
+	hasMigrated := live.Before != nil && (!live.Migrating() || !live.Before.IsStorageNode(m.Env.Self()))
 	if m.searched || !work.Replaced || !hasMigrated || live.Layout.IsStorageNode(m.Env.Self()) {
 		return nil
 	}

@@ -30,6 +30,37 @@ func (tn *testNode) pollDisks() {
 	tn.must(func(ctx context.Context, s *testStore) error { _, err := s.disk.Usage(ctx); return err })
 }
 
+// A pause stops the verification, but not the rebuild of a failed disk.
+func TestDiskIsRebuiltWhileScrubIsPaused(t *testing.T) {
+	c := clusterWithBlocks(t, sched.Options{Seed: 6}, some(40, 5000))
+	a := c.nodes[0]
+	a.addSecondDisk()
+	job := a.Jobs.Find(repair.ScrubJob)
+	job.SetSpeedLimit(5000)
+	a.store.StartScrub()
+	c.Run(5 * time.Second)
+	job.Pause()
+	c.Run(time.Minute)
+	if pass, _ := a.store.ScrubStatus(); pass.Names || pass.Ended != 0 || pass.Disks[0].Checked == 0 {
+		t.Fatalf("the pass is not paused halfway: %+v", pass)
+	}
+
+	a.must(func(_ context.Context, s *testStore) error {
+		s.disk.(*array.Array).TakeOffline("disk 1", block.ErrDisk)
+		return nil
+	})
+	c.Run(2 * time.Minute)
+	if pass, _ := a.store.ScrubStatus(); !pass.Names || len(a.disk.Files()) != 40 {
+		t.Errorf("the remaining disk has %d blocks; pass %+v", len(a.disk.Files()), pass)
+	}
+
+	job.Resume()
+	c.Run(2 * time.Minute)
+	if pass, _ := a.store.ScrubStatus(); pass.Names || pass.Ended == 0 {
+		t.Errorf("the verification has not resumed: %+v", pass)
+	}
+}
+
 // Blocks leave a disk in the order of its walk.
 func TestBlocksMoveInDiskOrder(t *testing.T) {
 	c := newTestCluster(t, 1, sched.Options{Seed: 6})

@@ -37,7 +37,7 @@ func newSlowThirdCopyCluster(t *testing.T, coordinator int, mutant string) (c *t
 // reportsMissing reports whether the node's status would show a missing or lost block, or a stalled resync.
 func (tn *testNode) reportsMissing() (missing bool) {
 	tn.must(func(_ context.Context, s *testStore) (err error) {
-		missing, _, err = s.Local.Index.Repairs.HasMissing(0, 0xffff)
+		missing, _, _, err = s.Local.Index.Repairs.HasMissing(0, 0xffff)
 		return err
 	})
 	return missing || tn.missing() > 0 || len(tn.lost()) > 0 || tn.Jobs.Find(repair.ResyncJob).State().Error != ""

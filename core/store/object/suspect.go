@@ -122,7 +122,7 @@ func (s *Store) isBlockLostUnnoticed(ctx context.Context, h block.Hash, v model.
 		return false, err
 	}
 	if slices.ContainsFunc(refs, func(r block.Ref) bool { return slices.Contains(owners, r.Owner) }) {
-		// The scrub would queue it too, but may be paused. A node with an intact fragment has nothing to queue,
+		// The scrub would queue it too, but may be delayed. A node with an intact fragment has nothing to queue,
 		// even if too few of the others are left.
 		if err := s.blocks.Local.Reconcile(ctx, h); err != nil || !s.blocks.Local.HasIntactFile(ctx, h) {
 			return false, err

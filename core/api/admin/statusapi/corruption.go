@@ -9,7 +9,6 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
-	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/table/repair"
 )
 
@@ -57,7 +56,7 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 }
 
 // scrubWarnings returns warnings about this node's disks that have corrupted data. Repairs hide such a disk from
-// clients, so the warnings last until a scrub finds it intact. It also warns while the scrub is paused.
+// clients, so the warnings last until a scrub finds it intact.
 func (h *Handler) scrubWarnings() (list health.Warnings) {
 	const remedy = "check the disk and its cable, and replace it if this recurs; to clear this warning, run granary " +
 		"scrub start on this node"
@@ -69,10 +68,6 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 		list.Add("disk-corruption", d.Name, "%s has returned %s: %s", disk,
 			phrase.Count(d.Blocks, "corrupt block"), remedy)
 	}
-
-	list.AddIf(h.Jobs.Find(blockrepair.ScrubJob).State().Paused, "scrub-paused", "", "the scrub is paused, so this "+
-		"node neither counts nor repairs blocks that are corrupt or on a failed disk: run granary job resume scrub "+
-		"on this node")
 
 	rows, err := h.Tables.Repairer.CorruptRows()
 	list.AddIf(err != nil, "metadata-corruption", "", "the state of the row scrub is unreadable: %v", err)

@@ -83,19 +83,21 @@ func (q *RepairQueue) CountUsedByRank(rank Rank) (n int64, err error) {
 
 // HasMissing reports, for a range of hash prefixes, whether any referenced block is absent from this node,
 // and whether any such block may still be fetched from a replica. Blocks in transit to this node are ignored:
-// such a block is either on a write quorum or not yet acknowledged.
-func (q *RepairQueue) HasMissing(first, last layout.Prefix) (missing, recoverable bool, err error) {
+// such a block is either on a write quorum or not yet acknowledged. If no block is missing, unused reports whether one
+// is absent that no object needed at its latest survey.
+func (q *RepairQueue) HasMissing(first, last layout.Prefix) (missing, recoverable, unused bool, err error) {
 	lo, hi := repairRange(first, last)
 	err = q.kv.View(func(r kv.Reader) error {
 		r.Ascend(lo, hi, func(key, record []byte) bool {
 			if q.countsAsMissing(key, record) {
 				missing, recoverable = true, Rank(record[0]) != RankConfirmedMissing
 			}
+			unused = unused || repairCause(record[1]) == reasonUnused
 			return !recoverable
 		})
 		return nil
 	})
-	return missing, recoverable, err
+	return missing, recoverable, unused, err
 }
 
 // HasInTransit reports whether a block in a range of hash prefixes is in transit to this node.

@@ -233,15 +233,14 @@ func (r *RefTable) repairIfUnsatisfied(tx *replica.Tx, h Hash, ref refRow) {
 		return
 	}
 
-	if queueRepair(w, h, reasonNew) {
-		tx.AfterCommit(r.index.Repairs.countEnqueued)
+	if why, queued := repairReason(w, h); !queued || why == reasonUnused {
+		setUnused(w, h, false) // the new owner may be in use
+		r.index.Repairs.requestRepair(tx, h)
 
 		// A recent reference has probably overtaken its block, which should not be reported as missing yet.
 		if r.index.clock.Wall() < ref.Created.Add(recentRefAge) {
 			r.index.Repairs.expect(h, SurveyGrace)
 		}
-	} else if why, _ := repairReason(w, h); why == reasonUnused {
-		r.index.Repairs.requestRepair(tx, h) // the new owner may be in use
 	} else if ref.Coded && w.Get(repairRankKey(RankConfirmedMissing, h)) != nil {
 		r.index.Repairs.requestRepair(tx, h) // the earlier survey may have asked only the replicas
 	}

@@ -146,7 +146,8 @@ func (j *scrubJob) saveState(ctx context.Context) error {
 }
 
 // runStep checks the blocks reported as corrupt, and then starts a scrub pass that is due or continues
-// the running pass. If there is no work, it returns how long to sleep.
+// the running pass. If there is no work, it returns how long to sleep. A pause holds only the passes that verify
+// content, because repairs depend on everything else.
 func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 	if j.local.AwaitsHungDisk() {
 		j.hasWaited = true
@@ -167,28 +168,37 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	}
 
 	used, now := j.disksInUse(), j.env.Wall().UnixMilli()
+	paused := j.job.State().Paused
 	j.lock.Lock()
 	running := j.state.Current.Ended == 0 && j.state.Current.Began != 0
 	changed := !slices.Equal(used, j.state.DisksInUse)
-	requested, neverRun := j.requested, j.state.Current.Began == 0
+	requested := j.requested
+	isFirstStart := !requested && j.state.Current.Began == 0 && j.state.Last.Began == 0
 	due := job.UntilDue(j.state.Last.Began, now, scrubInterval)
 	j.lock.Unlock()
 
 	switch {
 	case changed && j.local.AwaitsHungDisk():
 		return 0, nil // the hang has begun during this step
-	case neverRun && !requested && j.state.Last.Began == 0:
+	case isFirstStart:
 		// On the first start the store is empty, so the first scrub is due after scrubInterval.
 		j.lock.Lock()
-		j.state.Last = ScrubPass{Began: now, Ended: now}
-		j.state.DisksInUse = used
+		if j.state.Last.Began == 0 { // FindKeptBlocks may have run since
+			j.state.Last = ScrubPass{Began: now, Ended: now}
+			j.state.DisksInUse = used
+		}
 		j.lock.Unlock()
 		return 0, j.saveState(ctx)
 	case changed:
 		// This replaces a running pass, because the blocks of a failed disk must be queued for repair at once.
 		return 0, j.beginPass(ctx, true, used)
-	case !j.startup.done && (running || !requested):
+	case !j.startup.done && (running || !requested || paused):
 		return j.continueStartupSearch(ctx, running)
+	case paused && (!running || !j.NamesOnly()):
+		if j.hasWaited {
+			return 0, j.beginPass(ctx, true, used)
+		}
+		return scrubPollInterval, nil
 	case running && !j.progressStarted:
 		// The node has restarted during a pass.
 		return 0, j.resumePass(ctx)

@@ -61,9 +61,9 @@ func (j *scrubJob) continuePass(ctx context.Context) (err error) {
 	return cmp.Or(err, j.saveState(ctx))
 }
 
-// mayContinue reports whether a step has time left, and no damaged block is waiting for it to end.
+// mayContinue reports whether a step has time left, its pass is not paused, and no damaged block is waiting for it.
 func (j *scrubJob) mayContinue(deadline time.Duration) bool {
-	return j.env.Now() < deadline && !j.files.HasReports()
+	return j.env.Now() < deadline && !j.files.HasReports() && (j.NamesOnly() || !j.job.State().Paused)
 }
 
 // searchRecords looks for recorded blocks without a file or without a reference, starting at the given shard. A

@@ -97,6 +97,7 @@ func (s *Service) Start() {
 	s.local.OnDiskChange(s.scrub.job.Wake)
 	s.resync.job.Start(s.group, s.resync.runStep)
 	s.removal.job.Start(s.group, s.removal.removeDue)
+	s.scrub.job.DelegatePause()
 	s.scrub.job.Start(s.group, s.scrub.runStep)
 	s.trim.job.Start(s.group, s.trim.runStep)
 }
