@@ -320,6 +320,9 @@ func (d *Disk) syncDirs(paths []string) error {
 		wg.Go(func() {
 			defer func() { <-slots }()
 			errs[i] = syncDir(byPath, path)
+			if errs[i] == nil && d.opts.OnProgress != nil {
+				d.opts.OnProgress()
+			}
 		})
 	}
 	wg.Wait()
