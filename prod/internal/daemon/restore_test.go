@@ -33,7 +33,7 @@ func TestMailDuringRestore(t *testing.T) {
 			t.Fatal(d.node.Ready())
 		}
 	}
-	prepared := d.mail.Prepare(ctx)
+	prepared := d.mail.EnsureAccessKey(ctx) // a real restore brings the key of the backup
 	store := coremail.New(d.env, mail.NewStoreConfig(d.env, d.mail))
 	_, err = store.AddUser(ctx, "anna@example.org", "a rather long password", 0)
 	if err := errors.Join(prepared, err); err != nil {
