@@ -39,7 +39,8 @@ type bucketIncarnation struct {
 
 func (i bucketIncarnation) equal(o bucketIncarnation) bool {
 	return i.Live == o.Live && bytes.Equal(i.ID, o.ID) && i.Owner == o.Owner && i.Created == o.Created &&
-		i.PlaceBytes == o.PlaceBytes && i.Trash == o.Trash && i.OwnerEnd == o.OwnerEnd && i.NoOwnerGrant == o.NoOwnerGrant
+		i.PlaceBytes == o.PlaceBytes && i.Trash == o.Trash && i.OwnerEnd == o.OwnerEnd &&
+		i.NoOwnerGrant == o.NoOwnerGrant
 }
 
 // ownerPermissions returns the permission bits that the owner gets with the bucket.
