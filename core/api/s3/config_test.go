@@ -214,3 +214,13 @@ func FuzzSettingXML(f *testing.F) {
 		}
 	})
 }
+
+// A client that signs for the region "auto" names it in its requests too.
+func TestBucketsInRegionAuto(t *testing.T) {
+	w := newWorld(t)
+	w.must(200, ask{method: "PUT", target: "/fresh",
+		body: "<CreateBucketConfiguration><LocationConstraint>auto</LocationConstraint></CreateBucketConfiguration>"})
+	if _, body := w.must(200, ask{method: "GET", target: "/?bucket-region=auto"}); !strings.Contains(body, "fresh") {
+		t.Errorf("the listing lacks the bucket: %s", body)
+	}
+}

@@ -230,12 +230,12 @@ func findSessionToken(r *Request, params []queryParam) (token string, err error)
 // sessionTokenName is the name of the header, query parameter or form field that holds a session token.
 const sessionTokenName = "X-Amz-Security-Token"
 
-// regionAuto is accepted besides the verifier's region. Clients that were written for Cloudflare R2 sign for it.
-const regionAuto = "auto"
+// RegionAuto is accepted besides the verifier's region. Clients that were written for Cloudflare R2 sign for it.
+const RegionAuto = "auto"
 
 // checkScope compares the credential's region and service with the verifier's.
 func (v *Verifier) checkScope(c *authClaim) error {
-	if c.scope.region != v.Region && c.scope.region != regionAuto && !v.AnyRegion {
+	if c.scope.region != v.Region && c.scope.region != RegionAuto && !v.AnyRegion {
 		e := c.malformedError("Credential", "the region is wrong; expecting '"+v.Region+"'")
 		e.Region = v.Region
 		return e

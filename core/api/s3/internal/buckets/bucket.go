@@ -14,6 +14,7 @@ import (
 	"granary/core/api/s3/internal/s3xml"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/limit"
+	"granary/core/s3/auth"
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
@@ -60,7 +61,7 @@ func (h *Handlers) listBuckets(w *response.Writer, r *request.Request, a *access
 // there are more.
 func (h *Handlers) readBucketPage(r *request.Request, a *access.Authorization, prefix, after string,
 	maxBuckets int) (page []bucket.Bucket, next string, err error) {
-	if region := r.Params.Get("bucket-region"); region != "" && region != h.Region {
+	if !h.acceptsRegion(r.Params.Get("bucket-region")) {
 		return nil, "", nil
 	}
 	page, err = h.Buckets.BucketsVisibleTo(r.Context, a.Caller,
@@ -157,6 +158,11 @@ func (h *Handlers) createBucket(w *response.Writer, r *request.Request, a *acces
 	return w.SendEmpty(http.StatusOK)
 }
 
+// acceptsRegion reports whether a region in a request is absent, or stands for that of this endpoint.
+func (h *Handlers) acceptsRegion(region string) bool {
+	return region == "" || region == h.Region || region == auth.RegionAuto
+}
+
 // parseInitialSettings parses and validates the headers and the optional body of a CreateBucket request.
 func (h *Handlers) parseInitialSettings(r *request.Request, a *access.Authorization, b []byte) (s initialSettings,
 	err error) {
@@ -169,7 +175,7 @@ func (h *Handlers) parseInitialSettings(r *request.Request, a *access.Authorizat
 			return s, err
 		}
 	}
-	if region := strings.TrimSpace(x.Region); region != "" && region != h.Region {
+	if region := strings.TrimSpace(x.Region); !h.acceptsRegion(region) {
 		return s, s3err.New("InvalidLocationConstraint", "This endpoint's region is "+h.Region+".").
 			AddDetail("LocationConstraint", s3err.Sanitize(region))
 	}
