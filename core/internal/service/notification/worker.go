@@ -352,9 +352,8 @@ func (w *Worker) postMessage(ctx context.Context, to bucket.Webhook, body []byte
 	}
 	defer resp.Body.Close()
 
-	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, responseMax)); err != nil {
-		return err
-	}
+	// The status alone decides. Some receivers send it first, and keep the response open while they work.
+	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, responseMax))
 	if resp.StatusCode/100 != 2 {
 		return statusError(resp.StatusCode)
 	}

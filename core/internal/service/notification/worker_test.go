@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"granary/core/internal/service/assignment"
@@ -267,6 +268,27 @@ func TestDeliversInOrder(t *testing.T) {
 	if n, _ := w.ChangeBacklog(t.Context(), photos, bucket.Notifier); n != 0 {
 		t.Errorf("%d changes wait", n)
 	}
+}
+
+// truncatingClient returns responses whose bodies break off.
+type truncatingClient func(*http.Request) (*http.Response, error)
+
+func (do truncatingClient) Do(r *http.Request) (*http.Response, error) {
+	resp, err := do(r)
+	if err == nil {
+		resp.Body.Close()
+		resp.Body = io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF))
+	}
+	return resp, err
+}
+
+func TestStatusAloneAcknowledgesEvent(t *testing.T) {
+	w := newTestCluster(t)
+	w.workers[0].Outbound = truncatingClient(w.workers[0].Outbound.Do)
+	w.change(photos, model.Created, "a.jpg")
+	w.change(photos, model.Deleted, "a.jpg")
+	w.run(time.Minute)
+	w.expect("photos", "a.jpg Created:Put", "a.jpg Removed:Delete")
 }
 
 // TestLateChangeIsDelivered: a change that appears behind already delivered changes is still delivered.
