@@ -30,7 +30,7 @@ const (
 	Level2 FeatureLevel = 2
 	// Level3 adds the formats and rules of every Feature whose value is 3.
 	Level3 FeatureLevel = 3
-	// Level4 adds the formats and rules of every Feature whose value is 4. It is not released yet.
+	// Level4 adds the formats and rules of every Feature whose value is 4.
 	Level4 FeatureLevel = 4
 )
 
