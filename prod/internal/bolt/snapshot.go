@@ -60,8 +60,9 @@ func (s *Store) WriteCheckedSnapshot(ctx context.Context, w io.Writer, begin fun
 	var source *os.File
 	err := s.treeErr
 	if err == nil && visit != nil {
-		source, err = s.dir.Open(s.path)
-		defer source.Close() // harmless if it is nil
+		if source, err = s.dir.Open(s.path); err == nil {
+			defer source.Close()
+		}
 	}
 	if err == nil {
 		snap, _, err = s.views.acquire()
