@@ -21,15 +21,15 @@ type ClientBuffers struct {
 	writing    *local.BufferPool // uploads
 	reading    *local.BufferPool // downloads
 	filling    *limit.Semaphore  // buffers being filled by uploads
-	delivering *rt.Semaphore     // buffers being drained by downloads
+	delivering *limit.Semaphore  // buffers being drained by downloads
 	readAhead  *rt.Semaphore     // buffers reserved for read-ahead
 }
 
 func newClientBuffers(env rt.Env, memory *local.Memory, spool SpoolFileFactory) *ClientBuffers {
 	return &ClientBuffers{env: env, spool: spool,
 		writing: memory.NewPool("writing", writingMax), reading: memory.NewPool("reading", readingMax),
-		filling: limit.NewSemaphore(env, fillingMax), delivering: rt.NewSemaphore(env, deliveringMax),
-		readAhead: rt.NewSemaphore(env, aheadMax)}
+		filling: limit.NewSemaphore(env, fillingMax), readAhead: rt.NewSemaphore(env, aheadMax),
+		delivering: limit.NewSemaphore(env, deliveringMax+deliveringReserve)}
 }
 
 // BufferUpload reads the next block of a client's upload, up to size bytes, from r into a buffer, and reports whether
@@ -119,8 +119,10 @@ func (cb *ClientBuffers) awaitFillSlot(ctx context.Context, cause error) error {
 // file can be created, data stays in memory and a slow client may be aborted. The reader is not safe for
 // concurrent use, and the caller must close it.
 func (cb *ClientBuffers) NewDownloadReader(b *local.Buffer, data []byte) (r io.ReadCloser, busy bool) {
-	if cb.delivering.TryAcquire(1) {
-		return &bufferReader{rest: data, release: func() { b.Release(); cb.delivering.Release(1) }}, false
+	_, c := b.Account()
+	mayUseReserve := c != limit.Client{} && cb.delivering.UnitsHeldBy(c) < deliveringReserve
+	if (mayUseReserve || cb.delivering.UnitsInUse() < deliveringMax) && cb.delivering.TryAcquire(c) {
+		return &bufferReader{rest: data, release: func() { b.Release(); cb.delivering.Release(c, 1) }}, false
 	}
 	cb.env.Sometimes("a download was spooled", true)
 	f, err := cb.spoolAll("read", data)

@@ -38,6 +38,9 @@ const (
 	fillingMax    = writingMax / 2
 	deliveringMax = readingMax / 4
 	aheadMax      = readingMax / 2
+	// deliveringReserve is the number of further buffers for the downloads of clients that hold fewer than that. One
+	// slow client can keep all the others for minutes.
+	deliveringReserve = readingMax / 8
 	// spoolChunk is the number of bytes buffered between a spool file and its client. With its authentication
 	// tag, a chunk fills two pages.
 	spoolChunk = 8<<10 - 16

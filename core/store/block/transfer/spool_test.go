@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strconv"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -21,9 +22,9 @@ import (
 // newCrowdedBuffers returns buffers of which other clients hold all the memory that slow clients may have.
 func newCrowdedBuffers(env *sched.Env, spool SpoolFileFactory) *ClientBuffers {
 	s := &ClientBuffers{env: env, spool: spool, filling: limit.NewSemaphore(env, 1),
-		delivering: rt.NewSemaphore(env, 1), writing: local.NewMemory(env).NewPool("writing", 2)}
+		delivering: limit.NewSemaphore(env, 1), writing: local.NewMemory(env).NewPool("writing", 2)}
 	s.filling.TryAcquire(limit.Client{})
-	s.delivering.TryAcquire(1)
+	s.delivering.TryAcquire(limit.Client{})
 	return s
 }
 
@@ -58,6 +59,31 @@ func TestSpoolRoundTrip(t *testing.T) {
 				t.Fatalf("the file has %.40q", file.data)
 			}
 		})
+	})
+}
+
+// One client's stalled downloads do not force those of the next client into spool files.
+func TestStalledDownloadsLeaveBuffersToOthers(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s := newClientBuffers(env, local.NewMemory(env), func() (SpoolFile, error) { return &memFile{}, nil })
+		for i, want := range []int{deliveringMax, deliveringReserve, 0} {
+			inMemory := 0
+			for range readingMax {
+				b, err := s.reading.Acquire(limit.WithClient(ctx, limit.Client{Address: strconv.Itoa(i)}))
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				r, isSpooled := s.NewDownloadReader(b, b.Data)
+				defer r.Close()
+				if !isSpooled {
+					inMemory++
+				}
+			}
+			if inMemory != want {
+				t.Errorf("client %d has %d downloads in memory, want %d", i, inMemory, want)
+			}
+		}
 	})
 }
 
