@@ -32,10 +32,12 @@ const (
 	Level3 FeatureLevel = 3
 	// Level4 adds the formats and rules of every Feature whose value is 4.
 	Level4 FeatureLevel = 4
+	// Level5 adds the formats and rules of every Feature whose value is 5. It is not released yet.
+	Level5 FeatureLevel = 5
 )
 
 // LevelMax is the highest level that this build supports.
-const LevelMax = Level4
+const LevelMax = Level5
 
 // Feature names one behavior that must wait until no member runs an older program. Its value is the feature level
 // that enables it.
