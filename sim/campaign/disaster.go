@@ -49,11 +49,18 @@ type Disaster struct {
 
 func (d *Disaster) isEnabled() bool { return len(d.Lost) > 0 }
 
+// permitsDisaster reports whether a run reaches the phase of the Disaster, and has both a node to lose and a node to
+// keep.
+func (c *Config) permitsDisaster() bool {
+	hasOwnPhases := c.Mail || len(c.Credentials) > 0 || c.Household.isEnabled() || c.Rollback.isEnabled() ||
+		c.Topic == modelTopic || c.Topic == ledgerTopic || c.Topic == spaceTopic
+	return !hasOwnPhases && len(c.Nodes) > 1
+}
+
 // drawDisaster adds a Disaster to a quarter of the plans that run to their end and have no other ending.
 func (c *Config) drawDisaster(r *rand.Rand, o Options) {
 	skip := r.IntN(4) > 0 || c.SafetyOnly || c.Erasure.Replacement.Lost != "" || o.NoFaults || o.Ops > 0
-	if skip && !o.Disaster || c.Mail || len(c.Credentials) > 0 || c.Household.isEnabled() || c.Rollback.isEnabled() ||
-		c.Topic == modelTopic || c.Topic == ledgerTopic || c.Topic == spaceTopic {
+	if (skip && !o.Disaster) || !c.permitsDisaster() {
 		return
 	}
 	c.SafetyOnly, c.Erasure.Replacement = false, Replacement{}

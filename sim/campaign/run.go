@@ -74,7 +74,7 @@ type Options struct {
 	// shape plans are ignored.
 	Focus string
 	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
-	// mail, identities, households, rollbacks, ledgers and space have none.
+	// mail, identities, households, rollbacks, ledgers, space and the model have none, and neither has a single node.
 	Disaster bool
 	// TinyLimits sets Config.TinyLimits in every plan, not just some. It can be combined with all other options.
 	TinyLimits bool

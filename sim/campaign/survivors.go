@@ -265,16 +265,21 @@ func (d *disasterRun) checkNewWrites(ctx context.Context) error {
 }
 
 // awaitFullRedundancy checks that the replicas of the rebuilt cluster converge, and that no surviving object depends
-// on a single machine any more.
+// on a single machine any more. A cluster with one replica has no redundancy, and must only have kept the objects.
 func (d *disasterRun) awaitFullRedundancy() error {
 	differ, err := d.awaitConvergence()
 	if d.Violations = append(d.Violations, differ...); err != nil {
 		return err
 	}
-	others := slices.DeleteFunc(slices.Clone(d.w.Machines), func(m *world.Machine) bool { return m == d.survivors[0] })
+
+	holders, problem := d.w.Machines, "the rebuilt cluster has lost it"
+	if d.plan.Config.Replicas != 1 {
+		holders = slices.DeleteFunc(slices.Clone(holders), func(m *world.Machine) bool { return m == d.survivors[0] })
+		problem = "the rebuilt cluster would lose it with " + d.survivors[0].Name
+	}
 	return d.pollUntilClean(func() (left []check.Violation, _ error) {
 		for _, b := range d.buckets {
-			rows, err := world.SurvivingRows(others, b.id)
+			rows, err := world.SurvivingRows(holders, b.id)
 			if err != nil {
 				return nil, err
 			}
@@ -283,7 +288,7 @@ func (d *disasterRun) awaitFullRedundancy() error {
 				unsettled := slices.ContainsFunc(d.unsettled, func(op check.Op) bool { return op.Key == key })
 				if !unsettled && (is.ETag != was.ETag || was.Restorable && !is.Restorable) {
 					left = append(left, check.Violation{Kind: check.NotRedundant, Key: key, Op: -1, By: -1,
-						Text: "the rebuilt cluster would lose it with " + d.survivors[0].Name})
+						Text: problem})
 				}
 			}
 		}
