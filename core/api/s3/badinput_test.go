@@ -63,6 +63,13 @@ func TestBadInput(t *testing.T) {
 
 		{name: "metadata too large", status: 400, code: "MetadataTooLarge",
 			ask: put("/bucket/a", "X-Amz-Meta-A: "+strings.Repeat("x", 2048))},
+		{name: "header in Latin-1", status: 400, code: "InvalidArgument",
+			ask: put("/bucket/a", "Content-Disposition: attachment; filename=caf\xe9")},
+		{name: "metadata in Latin-1", status: 400, code: "InvalidArgument",
+			ask: ask{method: "POST", target: "/bucket/a?uploads", headers: []string{"X-Amz-Meta-A: caf\xe9"}}},
+		{name: "redirect of a copy in Latin-1", status: 400, code: "InvalidRedirectLocation",
+			ask: ask{method: "PUT", target: "/bucket/a", headers: []string{"X-Amz-Copy-Source: bucket/here",
+				"X-Amz-Website-Redirect-Location: /caf\xe9"}}},
 		{name: "kept headers too large", status: 400, code: "RequestHeaderSectionTooLarge",
 			ask: put("/bucket/a", "Cache-Control: "+strings.Repeat("x", 5000))},
 		{name: "headers too large", status: 400, code: "RequestHeaderSectionTooLarge",

@@ -240,6 +240,9 @@ const locationMax = 2 << 10
 //
 // Errors: ErrInvalid.
 func CheckRedirectLocation(location string) error {
+	if !utf8.ValidString(location) {
+		return fmt.Errorf("%w: a redirect location must be valid UTF-8", ErrInvalid)
+	}
 	for _, start := range []string{"/", "http://", "https://"} {
 		if strings.HasPrefix(location, start) && len(location) <= locationMax &&
 			!strings.ContainsFunc(location, func(r rune) bool { return r < ' ' || r == 0x7f }) {

@@ -2,10 +2,12 @@ package ingest
 
 import (
 	"strings"
+	"unicode/utf8"
 
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/acl"
 	"granary/core/api/s3/internal/request"
+	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
 	"granary/core/s3/tagging"
 	"granary/core/store/object"
@@ -14,7 +16,18 @@ import (
 // StoredHeaders returns the request headers to store with an object, and the bucket's default storage class.
 func StoredHeaders(r *request.Request, a *access.Authorization) ([]object.Header, error) {
 	headers, err := request.ExtractStoredHeaders(r.Headers)
-	return WithDefaultClass(a, headers), err
+	if err != nil {
+		return nil, err
+	}
+
+	// HTTP allows any byte above 127, but rows and backups hold headers as text.
+	for _, h := range headers {
+		if !utf8.ValidString(h.Name) || !utf8.ValidString(h.Value) {
+			return nil, s3err.InvalidArgument(s3err.Sanitize(h.Name), s3err.Sanitize(h.Value),
+				"The header cannot be stored, because it is not valid UTF-8. Send it as UTF-8, or percent-encode it.")
+		}
+	}
+	return WithDefaultClass(a, headers), nil
 }
 
 // WithDefaultClass gives headers that name no storage class that of the bucket. A request for STANDARD counts as
