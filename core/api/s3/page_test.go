@@ -103,7 +103,7 @@ func (p *page) operations() {
 	p.line("")
 	p.line("The bucket is named in the path or, for a configured domain, in the host name.")
 	p.line("")
-	p.line("If CopyObject, UploadPartCopy or CompleteMultipartUpload takes longer than 5 seconds, it returns 200")
+	p.line("If CopyObject, UploadPartCopy or CompleteMultipartUpload takes longer than 12 seconds, it returns 200")
 	p.line("and sends whitespace until it finishes. As in Amazon S3, the document that follows may be an error.")
 	p.line("")
 	p.line("Objects are served with `X-Content-Type-Options: nosniff`, and most types also with a")

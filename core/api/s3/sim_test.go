@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/s3/internal/s3xml"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 )
 
 // slowBody is a body whose every byte takes a millisecond of virtual time to arrive.
@@ -55,8 +56,9 @@ func TestSimulated(t *testing.T) {
 }
 
 // TestKeepAlive checks that a client gets a byte every few seconds during a long request, and then the result
-// in a complete document.
+// in a complete document. A request that fails within the timeout of a read or write gets an error status.
 func TestKeepAlive(t *testing.T) {
+	const afterTimeout = max(replica.WriteTimeout, replica.ReadTimeout) + time.Second
 	const result = `<CopyObjectResult xmlns="` + s3xml.Namespace + `">`
 	for _, c := range []struct {
 		takes      time.Duration
@@ -64,11 +66,11 @@ func TestKeepAlive(t *testing.T) {
 		status     int
 		want, code string
 	}{
-		{takes: 4 * time.Second, source: "here", status: 200, want: s3xml.Declaration + result},
-		{takes: 4 * time.Second, source: "missing", status: 404, want: s3xml.Declaration + "<Error>",
+		{takes: afterTimeout, source: "here", status: 200, want: s3xml.Declaration + result},
+		{takes: afterTimeout, source: "missing", status: 404, want: s3xml.Declaration + "<Error>",
 			code: "NoSuchKey"},
-		{takes: 17 * time.Second, source: "here", status: 200, want: s3xml.Declaration + "  " + result},
-		{takes: 17 * time.Second, source: "missing", status: 200, want: s3xml.Declaration + "  <Error>",
+		{takes: 24 * time.Second, source: "here", status: 200, want: s3xml.Declaration + "  " + result},
+		{takes: 24 * time.Second, source: "missing", status: 200, want: s3xml.Declaration + "  <Error>",
 			code: "NoSuchKey"},
 	} {
 		w := newWorld(t)

@@ -254,7 +254,7 @@ func (d *Driver) end(op *checker.Operation, outcome checker.Outcome, response mo
 
 // earlyResponseDelay is the time after which a slow copy or completion sends the status 200. Its response then lacks
 // the version ID. Source: docs/how-to/versioning.md.
-const earlyResponseDelay = 5 * time.Second
+const earlyResponseDelay = 12 * time.Second
 
 // send sends one request of the model, and records it.
 func (d *Driver) send(id, node int, r model.Request, m Message) *checker.Operation {

@@ -11,12 +11,17 @@ import (
 	"granary/core/rt"
 )
 
-// keepAliveInterval is the time between keep-alive bytes during a copy or CompleteMultipartUpload. Clients
-// disconnect after 15 to 60 seconds of silence.
-const keepAliveInterval = 5 * time.Second
+const (
+	// keepAliveDelay is the time until a copy or CompleteMultipartUpload commits itself to status 200. Some clients
+	// read only the status, so the delay exceeds the timeout of a metadata write, whose failure then gets an error
+	// status. It cannot be much longer, because clients disconnect after 15 to 60 seconds of silence.
+	keepAliveDelay = 12 * time.Second
+	// keepAliveInterval is the time between the keep-alive bytes that follow.
+	keepAliveInterval = 5 * time.Second
+)
 
 // RunWithKeepAlive runs work that takes time proportional to the object's size, and returns its error. After
-// keepAliveInterval it starts the response with status 200, and then sends a space at every interval. The
+// keepAliveDelay it starts the response with status 200, and then sends a space every keepAliveInterval. The
 // result or error document follows the spaces.
 //
 // Source: CopyObject, UploadPartCopy and CompleteMultipartUpload in the S3 API reference.
@@ -27,7 +32,7 @@ func (w *Writer) RunWithKeepAlive(work func() error) error {
 		defer done.Unpark()
 		return work()
 	})
-	for errors.Is(done.ParkFor(rt.Forever, keepAliveInterval), rt.ErrTimeout) {
+	for wait := keepAliveDelay; errors.Is(done.ParkFor(rt.Forever, wait), rt.ErrTimeout); wait = keepAliveInterval {
 		w.sendKeepAlive()
 	}
 	return g.Wait()
