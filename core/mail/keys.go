@@ -296,7 +296,8 @@ func (p coderPool) compress(plain []byte) []byte {
 	defer p.pool.Put(c)
 	if c.encoder == nil { // cannot fail with these constant options
 		c.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false),
-			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(chunkSize))
+			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(chunkSize),
+			zstd.WithAllLitEntropyCompression(true)) // base64 has no repeated strings, but uses only 6 bits per byte
 	}
 	return c.encoder.EncodeAll(plain, append(make([]byte, 0, len(plain)/2), compressed))
 }
