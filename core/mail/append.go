@@ -69,7 +69,7 @@ func (u *user) appendMessages(ctx context.Context, id MailboxID, list []MessageT
 	confirm func(context.Context) error) ([]UID, error) {
 	size := int64(0)
 	for _, m := range list {
-		if err := u.checkMessageSize(m.Bytes); err != nil {
+		if err := checkMessageSize(m.Bytes, u.config.MessageMax); err != nil {
 			return nil, err
 		}
 		size += int64(len(m.Bytes))
@@ -80,9 +80,9 @@ func (u *user) appendMessages(ctx context.Context, id MailboxID, list []MessageT
 	return u.storeMessages(ctx, id, list, confirm)
 }
 
-func (s *server) checkMessageSize(message []byte) error {
-	if int64(len(message)) > s.config.MessageMax {
-		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooBig, len(message), s.config.MessageMax)
+func checkMessageSize(message []byte, limit int64) error {
+	if int64(len(message)) > limit {
+		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooBig, len(message), limit)
 	}
 	return nil
 }

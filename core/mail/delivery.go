@@ -132,7 +132,7 @@ func (c userCopies) deliverOnce(u *user, deliver func() error) error {
 func (r *Recipient) deliverCopies(ctx context.Context, message []byte, copies userCopies) error {
 	// An attempted user has passed the checks, and must not fail them now because of that very copy.
 	if !slices.ContainsFunc(r.users, func(u *user) bool { return copies[u.bucket.name].attempted }) {
-		if err := r.users[0].checkMessageSize(message); err != nil {
+		if err := checkMessageSize(message, r.users[0].config.MessageMax+AddedHeaderMax); err != nil {
 			return err
 		}
 		if err := r.checkQuota(ctx, int64(len(message))); err != nil {

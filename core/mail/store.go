@@ -82,6 +82,10 @@ func New(env rt.Env, c Config) *Store {
 	return &Store{s}
 }
 
+// AddedHeaderMax is the number of bytes by which a delivered message may exceed Config.MessageMax. Senders are promised
+// that size, and cannot know the header fields that the server will add, such as Return-Path and Received.
+const AddedHeaderMax = 8 << 10
+
 // MessageMax returns the maximum message size in bytes.
 func (s *Store) MessageMax() int64 { return s.config.MessageMax }
 

@@ -213,7 +213,7 @@ func TestLimits(t *testing.T) {
 		used, quota, err := a.Usage(s.ctx)
 		s.want("usage", []int64{used, must(quota, err)}, []int64{3, 10})
 
-		s.refused("size", s.deliver(s.Stores[1], string(make([]byte, 50<<20+1))), mail.ErrTooBig)
+		s.refused("size", s.deliver(s.Stores[1], string(make([]byte, 50<<20+mail.AddedHeaderMax+1))), mail.ErrTooBig)
 		var names []string
 		for i := range mail.KeywordsMax {
 			names = append(names, fmt.Sprint("k", i))

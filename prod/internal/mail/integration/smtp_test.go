@@ -95,6 +95,25 @@ func TestLMTPAcceptsOnlyConfiguredNetworks(t *testing.T) {
 	}
 }
 
+// The announced SIZE applies to a message as it is sent, whatever the server adds to its header.
+func TestAnnouncedSizeIsAccepted(t *testing.T) {
+	r := newRig(t, nil)
+	ofSize := func(size int) string {
+		text := note + strings.Repeat("a line\r\n", (size-len(note))/8-1)
+		return text + strings.Repeat("x", size-len(text)-2) + "\r\n"
+	}
+	l := r.smtp(r.dial(config.LMTP, near), "LHLO")
+	longSender := strings.Repeat("x", 880) + "@example.net"
+	l.send(longSender, alice, ofSize(messageMax), 250)
+	l.send("", alice, ofSize(messageMax+1), 552)
+	r.wantInbox(alice, deliveredMessage(longSender, alice, byLMTP, ofSize(messageMax)))
+
+	s := r.smtp(r.dial(config.Submission, near), "EHLO")
+	s.say(authPlainCommand(alice, password), 235)
+	s.send(alice, bob, ofSize(messageMax-1), 250) // see findings/go-smtp-refuses-announced-size.sh
+	s.send(alice, bob, ofSize(messageMax+1), 552)
+}
+
 // TestOnlyPermanentErrorsBounce checks rule 4: only an unknown recipient or an oversized message is rejected
 // permanently.
 func TestOnlyPermanentErrorsBounce(t *testing.T) {
