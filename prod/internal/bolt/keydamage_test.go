@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
 	"granary/core/rt"
 	"granary/prod/internal/sched"
 )
@@ -173,5 +174,41 @@ func TestMisdirectedSearchFailsTheStore(t *testing.T) {
 		if !errors.Is(err, kv.ErrFailed) {
 			t.Errorf("mask %d: the reads ended with %v", mask, err)
 		}
+	}
+}
+
+// A checkpoint finds and verifies the predecessor of a new key beyond the pages that its own deletions have emptied.
+func TestCheckpointLooksPastEmptiedPages(t *testing.T) {
+	for name, c := range map[string]struct {
+		from, to  int // the range of keys to delete
+		isDamaged bool
+	}{
+		"intact predecessor":  {from: 11, to: 490},
+		"damaged predecessor": {from: 11, to: 490, isDamaged: true},
+		"no predecessor":      {from: 0, to: 490},
+		"no successor":        {from: 11, to: namedKeys, isDamaged: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := createNamedKeys(t)
+			s, _ := open(t, path, fast())
+			if c.isDamaged {
+				corruptKey(t, path, namedKey(c.from-1), 8, 0x10, false) // the order of the keys remains
+			}
+			var writes []overlay.Write
+			for i := c.from; i < c.to; i++ {
+				writes = append(writes, overlay.Write{Key: namedKey(i)})
+			}
+			writes = append(writes, overlay.Write{Key: append(namedKey(c.to-1), 'x')})
+
+			tx, err := s.db.Begin(true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer tx.Rollback()
+			_, err = (*commitEngine)(s).putWithinBudget(tx, writes, dirtyBytesMax, liveBytes{})
+			if (err != nil) != c.isDamaged {
+				t.Errorf("the writes ended with %v", err)
+			}
+		})
 	}
 }
