@@ -1,10 +1,12 @@
 package telemetry
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +19,16 @@ const (
 	logBurst    = 50                     // lines with the same level and message in a burst
 	logInterval = 100 * time.Millisecond // time to refill one token
 	kindsMax    = 1024                   // distinct messages tracked; further ones share one token bucket
+)
+
+// Daily budgets for the levels info and warn, in bytes. A line uses the budget of its message, or else the shared one,
+// so a flood of some messages cannot silence the others.
+//
+// A budget that was full at the start of a day yields twice its size in that day. Clients can provoke about 30
+// different messages, and even 60 would add up to no more than the 20 MB that the monitoring guide promises.
+const (
+	messageBytesPerDay = 100_000
+	sharedBytesPerDay  = 4_000_000
 )
 
 // LogOptions configures a Log.
@@ -32,14 +44,19 @@ type LogOptions struct {
 }
 
 // Log implements rt.Logger. Lines with the same level and message are limited to an initial burst and then
-// ten per second; the next line written reports how many were suppressed. It is safe for concurrent use.
+// ten per second. Lines below the level error also have daily budgets, unless the minimum level is debug. The next line
+// written reports how many were suppressed. A Log is safe for concurrent use.
 type Log struct {
-	slog  *slog.Logger
-	level slog.Level
-	now   func() time.Time
+	level  slog.Level
+	isJSON bool
+	now    func() time.Time
 
-	mu    sync.Mutex
-	kinds map[messageKey]*tokenBucket
+	outMu sync.Mutex // separate from mu, so that suppressed lines do not wait for a slow output
+	out   io.Writer
+
+	mu          sync.Mutex
+	kinds       map[messageKey]*messageLimits
+	sharedBytes tokenBucket
 }
 
 type messageKey struct {
@@ -47,10 +64,24 @@ type messageKey struct {
 	msg   string
 }
 
-// tokenBucket rate-limits one log message. Its state is the time at which the bucket is full again.
-type tokenBucket struct {
-	fullAt     time.Time
-	suppressed int
+// messageLimits is the state of the rate limits of one message.
+type messageLimits struct {
+	lines, bytes tokenBucket
+	suppressed   int
+}
+
+// tokenBucket is a rate limit. Its state is the time at which it is full again, so the zero value is full.
+type tokenBucket struct{ fullAt time.Time }
+
+// take removes n tokens and returns true, if the bucket has that many. It holds up to capacity tokens, and regains that
+// many per period.
+func (b *tokenBucket) take(now time.Time, n, capacity int, period time.Duration) bool {
+	refill := max(b.fullAt.Sub(now), 0) + period/time.Duration(capacity)*time.Duration(n)
+	if refill > period {
+		return false
+	}
+	b.fullAt = now.Add(refill)
+	return true
 }
 
 var _ rt.Logger = (*Log)(nil)
@@ -60,7 +91,7 @@ var redactedKeys = map[string]bool{"secret": true, "token": true, "password": tr
 
 // NewLog returns a Log. It fails if the level is unknown.
 func NewLog(o LogOptions) (*Log, error) {
-	l := &Log{now: o.Now, kinds: map[messageKey]*tokenBucket{}}
+	l := &Log{out: o.Out, isJSON: o.JSON, now: o.Now, kinds: map[messageKey]*messageLimits{}}
 	if l.now == nil {
 		l.now = time.Now
 	}
@@ -69,19 +100,6 @@ func NewLog(o LogOptions) (*Log, error) {
 			return nil, fmt.Errorf("log level %q: %w", o.Level, err)
 		}
 	}
-
-	opts := &slog.HandlerOptions{Level: l.level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-		if redactedKeys[strings.ToLower(a.Key)] {
-			a.Value = slog.StringValue("(hidden)")
-		}
-		return a
-	}}
-
-	var h slog.Handler = slog.NewTextHandler(o.Out, opts)
-	if o.JSON {
-		h = slog.NewJSONHandler(o.Out, opts)
-	}
-	l.slog = slog.New(h)
 	return l, nil
 }
 
@@ -101,19 +119,80 @@ func (l *Log) write(level slog.Level, msg string, kv []any) {
 	if level < l.level {
 		return
 	}
-	suppressed, ok := l.allowLine(messageKey{level, msg})
+	limits, suppressed, ok := l.allowLine(messageKey{level, msg})
 	if !ok {
 		return
+	}
+
+	hasBudget := level < slog.LevelError && l.level > slog.LevelDebug
+	if hasBudget {
+		kv = truncateValues(kv)
 	}
 	if suppressed > 0 {
 		kv = append(kv[:len(kv):len(kv)], "suppressed", suppressed)
 	}
-	l.slog.Log(context.Background(), level, msg, kv...)
+	line := l.formatLine(level, msg, kv...)
+	if !hasBudget || l.allowBytes(limits, len(line), suppressed) {
+		l.writeLine(line)
+	}
 }
 
-// allowLine reports whether the rate limit allows a line, and how many lines with the same key were
-// suppressed since the last one written.
-func (l *Log) allowLine(k messageKey) (suppressed int, ok bool) {
+// truncateValues returns a copy of kv in which long strings and errors, which may quote a request, lack their middle.
+// The end is kept because an error ends with its cause.
+func truncateValues(kv []any) []any {
+	kv = slices.Clone(kv)
+	for i, value := range kv {
+		switch value.(type) {
+		case string, error:
+			if text := fmt.Sprint(value); len(text) > fieldLenMax {
+				kv[i] = text[:fieldLenMax/2] + "..." + text[len(text)-fieldLenMax/2:]
+			}
+		}
+	}
+	return kv
+}
+
+// formatLine returns a line as it would be written, so that the budgets count its exact size.
+func (l *Log) formatLine(level slog.Level, msg string, kv ...any) []byte {
+	opts := &slog.HandlerOptions{Level: l.level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if redactedKeys[strings.ToLower(a.Key)] {
+			a.Value = slog.StringValue("(hidden)")
+		}
+		return a
+	}}
+
+	var line bytes.Buffer
+	var h slog.Handler = slog.NewTextHandler(&line, opts)
+	if l.isJSON {
+		h = slog.NewJSONHandler(&line, opts)
+	}
+	slog.New(h).Log(context.Background(), level, msg, kv...)
+	return line.Bytes()
+}
+
+func (l *Log) writeLine(line []byte) {
+	l.outMu.Lock()
+	defer l.outMu.Unlock()
+	_, _ = l.out.Write(line) // there is nowhere to report an error
+}
+
+// allowBytes reports whether a daily budget has room for a line of the given size. If not, it counts the line as
+// suppressed, together with the earlier ones that the line would have reported.
+func (l *Log) allowBytes(limits *messageLimits, size, suppressed int) bool {
+	const day = 24 * time.Hour
+	now := l.now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if limits.bytes.take(now, size, messageBytesPerDay, day) || l.sharedBytes.take(now, size, sharedBytesPerDay, day) {
+		return true
+	}
+	limits.suppressed += suppressed + 1
+	return false
+}
+
+// allowLine returns the limits of a message, how many of its lines were suppressed since the last one written, and
+// whether the limit of lines per second allows another.
+func (l *Log) allowLine(k messageKey) (_ *messageLimits, suppressed int, ok bool) {
 	now := l.now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,22 +203,17 @@ func (l *Log) allowLine(k messageKey) (suppressed int, ok bool) {
 		}
 		a = l.kinds[k]
 		if a == nil {
-			a = &tokenBucket{}
+			a = &messageLimits{}
 			l.kinds[k] = a
 		}
 	}
 
-	if a.fullAt.Before(now) {
-		a.fullAt = now
-	}
-	if a.fullAt.Sub(now) > (logBurst-1)*logInterval {
+	if !a.lines.take(now, 1, logBurst, logBurst*logInterval) {
 		a.suppressed++
-		return 0, false
+		return a, 0, false
 	}
-
-	a.fullAt = a.fullAt.Add(logInterval)
 	suppressed, a.suppressed = a.suppressed, 0
-	return suppressed, true
+	return a, suppressed, true
 }
 
 // ReportSuppressed logs the number of suppressed lines that have not been reported yet. Call it before the process
@@ -153,7 +227,7 @@ func (l *Log) ReportSuppressed() {
 	}
 	l.mu.Unlock()
 	if total > 0 {
-		l.slog.Warn("log lines were suppressed", "suppressed", total)
+		l.writeLine(l.formatLine(slog.LevelWarn, "log lines were suppressed", "suppressed", total))
 	}
 }
 

@@ -73,6 +73,40 @@ func TestLogIsRateLimited(t *testing.T) {
 	}
 }
 
+// A day of refused requests adds at most 20 MB to the log, however large they are. Every line is either written or
+// counted, and other messages are not affected.
+func TestLogHasDailyBudget(t *testing.T) {
+	const messages, rounds = 50, 96
+	now := time.Unix(1, 0)
+	l, out := newLog(t, LogOptions{JSON: true, Now: func() time.Time { return now }})
+	input := strings.Repeat("\x00", 8<<10) // escaping makes it six times as long
+	for range rounds {
+		now = now.Add(24 * time.Hour / rounds)
+		for i := range messages {
+			l.Warn(fmt.Sprint("refused ", i), "err", fmt.Errorf("%s: the cause", input))
+		}
+	}
+	l.ReportSuppressed()
+
+	text := out.String()
+	lines := strings.Count(text, "the cause")
+	for _, rest := range strings.Split(text, `"suppressed":`)[1:] {
+		var n int
+		fmt.Sscanf(rest, "%d", &n)
+		lines += n
+	}
+	if len(text) > 20e6 || lines != messages*rounds {
+		t.Errorf("%d bytes account for %d of %d lines", len(text), lines, messages*rounds)
+	}
+
+	out.Reset()
+	l.Warn("disk failed", "err", input)
+	l.Error("panic", "stack", strings.Repeat("x", 2*messageBytesPerDay))
+	if !strings.Contains(out.String(), "disk failed") || out.Len() < 2*messageBytesPerDay {
+		t.Errorf("after the flood, a warning and a long error left %d bytes: %.100s", out.Len(), out)
+	}
+}
+
 func TestLogKindsAreBounded(t *testing.T) {
 	l, out := newLog(t, LogOptions{Now: func() time.Time { return time.Unix(1, 0) }})
 	for i := range 3 * kindsMax {
