@@ -3,6 +3,7 @@ package world
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/service/alert"
@@ -31,6 +32,9 @@ type alertSender struct {
 
 // Describe accepts every URL.
 func (alertSender) Describe(string) (string, error) { return "sim", nil }
+
+// SplitRecipients splits a URL at its commas.
+func (alertSender) SplitRecipients(url string) []string { return strings.Split(url, ",") }
 
 // Send passes a message to World.ReceiveAlert.
 func (s alertSender) Send(ctx context.Context, url string, m alert.Message) error {

@@ -225,6 +225,58 @@ func TestAlertsSurviveFailedDeliveries(t *testing.T) {
 	}
 }
 
+// The other recipients of a destination get an alert while one is refused, and that one gets it once it is accepted.
+// The destination dates from before an upgrade, which repeats no alert.
+func TestRefusedRecipientDoesNotAffectOthers(t *testing.T) {
+	testtier.SkipSlow(t)
+	topology := presetTopology(t, "3dc-100ms-flat")
+	topology.Nodes = oneOfEachZone(topology.Nodes)
+	o := DefaultOptions(1, topology)
+	o.PingInterval, o.PreviousLevel = 1500*time.Millisecond, true
+	w, _ := withBucket(t, o, "")
+	c, received, refused := &alertChecker{t: t, w: w}, map[string]int{}, "b"
+	w.LostDisks = map[string][]nodeinfo.DiskFault{}
+	w.ReceiveAlert = func(_ context.Context, _ *Machine, url string, m alert.Message) error {
+		if url == refused {
+			return errors.New("no such user")
+		}
+		if strings.Contains(m.Title, "disk failed") {
+			received[url]++
+		}
+		return nil
+	}
+	expect := func(d time.Duration, want map[string]int) {
+		t.Helper()
+		clear(received)
+		w.mustRun(t, d)
+		if !maps.Equal(received, want) {
+			t.Fatalf("received %v, want %v", received, want)
+		}
+	}
+
+	c.call(0, "PUT", "/v1/alerts/team", `{"url":"a,b,c"}`)
+	c.setDiskLost(w.Machines[1], true)
+	w.mustRun(t, time.Minute)
+	if received["a"] == 0 || received["c"] == 0 {
+		t.Fatalf("before the upgrade: received %v", received)
+	}
+	refused = ""
+	w.mustRun(t, time.Minute)
+	if err := w.finishUpgrade(); err != nil {
+		t.Fatal(err)
+	}
+	expect(time.Minute, nil)
+
+	refused = "b"
+	c.setDiskLost(w.Machines[1], false)
+	expect(4*time.Minute, map[string]int{"a": 1, "c": 1}) // every node has tried by then
+	if text := c.call(0, "GET", "/v1/status?brief", ""); !strings.Contains(text, "recipient 2 of 3: no such user") {
+		t.Errorf("the status does not name the recipient: %s", text)
+	}
+	refused = ""
+	expect(3*time.Minute, map[string]int{"b": 1})
+}
+
 // A warning that flaps every minute or so soon stays raised.
 func TestFlappingAlertsAreDamped(t *testing.T) {
 	c, nodes := newAlertChecker(t, 3, "")

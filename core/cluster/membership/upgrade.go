@@ -56,6 +56,10 @@ const (
 	FeatureCongestion Feature = 2
 )
 
+// FeatureAlertRecipients records the delivery of an alert for each recipient of a destination. An older node would
+// overlook these records, and send the alert again.
+const FeatureAlertRecipients Feature = 5
+
 // FeatureNullVersionOrder orders the row of a null version like its key's object row, and reconciles the two.
 const FeatureNullVersionOrder Feature = 3
 

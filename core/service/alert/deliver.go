@@ -1,8 +1,10 @@
 package alert
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/lib/crdt"
@@ -27,7 +29,13 @@ const (
 
 var retryBackoff = rt.Backoff{Min: 10 * time.Second, Max: 5 * time.Minute}
 
-// outbox is the state of this node's deliveries to one destination. Its times are on the Env.Now clock.
+// outboxKey identifies a recipient by the name of its destination and its number.
+type outboxKey struct {
+	name   string
+	number int
+}
+
+// outbox is the state of this node's deliveries to one recipient. Its times are on the Env.Now clock.
 type outbox struct {
 	added hlc.Stamp // Destination.Added
 	// oldest is the stamp of the oldest pending change, which this node first saw at seen.
@@ -39,9 +47,13 @@ type outbox struct {
 	lastErr error
 }
 
-// startDeliveries starts a delivery to each destination whose pending changes are due.
+// startDeliveries starts a delivery to each recipient whose pending changes are due.
 func (w *Worker) startDeliveries(destinations []Destination, o *observer) {
+	var recipients []recipient
 	for _, d := range destinations {
+		recipients = append(recipients, w.listRecipients(d)...)
+	}
+	for _, d := range recipients {
 		if box, batch := w.takeDueBatch(d, o); batch.Len() > 0 {
 			w.Group.Go("deliver alert", func(ctx context.Context) error {
 				err := rt.Guard(w.Env, "deliver alert", func() error { return w.send(ctx, d, newMessage(batch)) })
@@ -54,15 +66,15 @@ func (w *Worker) startDeliveries(destinations []Destination, o *observer) {
 	}
 }
 
-// takeDueBatch returns the records that this node must now send to a destination, and if there are any, marks the
-// destination's outbox as sending.
-func (w *Worker) takeDueBatch(d Destination, o *observer) (*outbox, ledger) {
+// takeDueBatch returns the records that this node must now send to a recipient, and if there are any, marks the
+// recipient's outbox as sending.
+func (w *Worker) takeDueBatch(d recipient, o *observer) (*outbox, ledger) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	box, now := w.outboxes[d.Name], w.Env.Now()
+	box, now := w.outboxes[outboxKey{d.Name, d.number}], w.Env.Now()
 	if box == nil || box.added != d.Added {
 		box = &outbox{added: d.Added}
-		w.outboxes[d.Name] = box
+		w.outboxes[outboxKey{d.Name, d.number}] = box
 	}
 
 	batch := w.ledger.FilterMap(func(key crdt.StringKey, r record) (record, bool) {
@@ -92,14 +104,8 @@ func oldestChange(records ledger) (oldest hlc.Stamp) {
 	return oldest
 }
 
-func (w *Worker) send(ctx context.Context, d Destination, m Message) error {
-	ctx, cancel := w.Env.WithTimeout(ctx, sendTimeout)
-	defer cancel()
-	return w.Sender.Send(ctx, d.URL, m)
-}
-
 // finishDelivery records the result of sending a batch.
-func (w *Worker) finishDelivery(d Destination, box *outbox, batch ledger, err error) {
+func (w *Worker) finishDelivery(d recipient, box *outbox, batch ledger, err error) {
 	if err != nil {
 		w.Env.Warn("failed to deliver an alert; it will be retried", "destination", d.Name, "err", err)
 	} else {
@@ -126,7 +132,7 @@ func (w *Worker) finishDelivery(d Destination, box *outbox, batch ledger, err er
 
 // DeliveryStatus reports a destination's backlog.
 type DeliveryStatus struct {
-	// Pending is the number of changes that the destination has not received, and Age the age of the oldest.
+	// Pending is the number of changes that some recipient has not received, and Age the age of the oldest.
 	Pending int
 	Age     time.Duration
 	// LastErr is why this node's last attempt to deliver them failed. It is nil if this node has not tried.
@@ -135,16 +141,21 @@ type DeliveryStatus struct {
 
 // Status returns a destination's backlog according to this node's ledger.
 func (w *Worker) Status(d Destination) (s DeliveryStatus) {
+	recipients := w.listRecipients(d)
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	pending := w.ledger.FilterMap(func(_ crdt.StringKey, r record) (record, bool) { return r, r.isPendingFor(d) })
+	pending := w.ledger.FilterMap(func(_ crdt.StringKey, r record) (record, bool) {
+		return r, slices.ContainsFunc(recipients, r.isPendingFor)
+	})
 	s.Pending = pending.Len()
 	if s.Pending == 0 {
 		return s
 	}
 	s.Age = max(0, hlc.At(w.Env.Wall()).Sub(max(oldestChange(pending), d.Added)))
-	if box := w.outboxes[d.Name]; box != nil && box.added == d.Added {
-		s.LastErr = box.lastErr
+	for _, to := range recipients {
+		if box := w.outboxes[outboxKey{to.Name, to.number}]; box != nil && box.added == d.Added {
+			s.LastErr = cmp.Or(s.LastErr, box.lastErr)
+		}
 	}
 	return s
 }

@@ -49,6 +49,9 @@ func (d Destination) GoString() string { return d.Name }
 type Sender interface {
 	// Describe validates a URL without contacting its server, and returns the part that is not secret.
 	Describe(url string) (string, error)
+	// SplitRecipients returns one URL for each mail address or chat room that a URL names, and otherwise the URL
+	// itself. The ledger refers to recipients by position, so their order must be the same in every version.
+	SplitRecipients(url string) []string
 	// Send returns nil once the service has accepted the message. It returns when ctx is done, at the latest.
 	Send(ctx context.Context, url string, m Message) error
 }
@@ -147,7 +150,7 @@ func (w *Worker) SendTest(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	err = w.send(ctx, d, Message{Title: "granary: test", Alerts: []Alert{},
+	err = w.send(ctx, recipient{Destination: d}, Message{Title: "granary: test", Alerts: []Alert{},
 		Text: fmt.Sprintf("This is a test of the alert destination %s, sent by node %s.", name, w.NodeName)})
 	if err != nil {
 		return fmt.Errorf("%w to %s: %w", ErrNotDelivered, name, err)

@@ -60,26 +60,35 @@ func (r record) Join(o record) record {
 	return record{Change: r.Change.Join(o.Change), Delivered: r.Delivered.Join(o.Delivered)}
 }
 
-// isPendingFor reports whether a destination has yet to receive the record's latest change. The end of a warning
+// isPendingFor reports whether a recipient has yet to receive the record's latest change. The end of a warning
 // is pending even if its start is not known to have been delivered, since the sender may have crashed in between.
-func (r record) isPendingFor(d Destination) bool {
+func (r record) isPendingFor(d recipient) bool {
 	if w := r.Change.Value.Warning; w.Kind == kindUndelivered && w.Subject == d.Name {
 		return false
 	}
-	if last, ok := r.Delivered.Get(deliveryKey(d)); ok {
+
+	last, ok := r.Delivered.Get(deliveryKey(d))
+	if !ok && d.number > 0 { // before feature level 5, deliveries were recorded for the whole destination
+		last, ok = r.Delivered.Get(deliveryKey(recipient{Destination: d.Destination}))
+	}
+	if ok {
 		return last.Value != r.Change.Stamp
 	}
 	return r.Change.Value.Active || r.Change.Stamp >= d.Added
 }
 
-// deliveryKey identifies a destination together with its URL. The name is not enough, because a node may still
+// deliveryKey identifies a recipient together with its URL. The name is not enough, because a node may still
 // deliver to the old URL after the new one was set.
-func deliveryKey(d Destination) crdt.StringKey {
-	return crdt.StringKey(fmt.Sprintf("%s/%d", d.Name, uint64(d.Added)))
+func deliveryKey(d recipient) crdt.StringKey {
+	key := fmt.Sprintf("%s/%d", d.Name, uint64(d.Added))
+	if d.number > 0 {
+		key += fmt.Sprintf("/%d", d.number)
+	}
+	return crdt.StringKey(key)
 }
 
 // markDelivered returns the record with its latest change noted as delivered to d at the time now.
-func (r record) markDelivered(d Destination, now hlc.Stamp) record {
+func (r record) markDelivered(d recipient, now hlc.Stamp) record {
 	last, _ := r.Delivered.Get(deliveryKey(d))
 	r.Delivered = r.Delivered.JoinKey(deliveryKey(d),
 		crdt.LWW[hlc.Stamp]{Stamp: max(now, last.Stamp+1), Value: r.Change.Stamp})

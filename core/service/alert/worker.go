@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -22,6 +23,8 @@ type Members interface {
 	MemberIDs() []rt.NodeID
 	// Reaches reports whether a node is this node or is connected to it.
 	Reaches(rt.NodeID) bool
+	// RequireFeature returns an error unless the cluster's feature level enables a feature.
+	RequireFeature(membership.Feature) error
 }
 
 // Config holds the dependencies of a Worker. All fields are required.
@@ -53,12 +56,12 @@ type Worker struct {
 	// unsaved is set if the ledger differs from the stored one, and unpublished if it has changes by this node
 	// that were not yet offered to the peers.
 	unsaved, unpublished bool
-	outboxes             map[string]*outbox // by destination name
+	outboxes             map[outboxKey]*outbox
 }
 
 // New returns a node's Worker and registers its RPC handler with the endpoint.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, lock: c.Env.NewLock(), outboxes: map[string]*outbox{}}
+	w := &Worker{Config: c, lock: c.Env.NewLock(), outboxes: map[outboxKey]*outbox{}}
 	rpc.Handle(c.Endpoint, methodSync, w.handleSync)
 	return w
 }
@@ -107,7 +110,7 @@ func (w *Worker) run(ctx context.Context, destinations []Destination, wake rt.Wa
 
 	// Nobody keeps the records current from now on, so a later destination must not receive them.
 	w.lock.Lock()
-	w.ledger, w.unsaved, w.outboxes = ledger{}, true, map[string]*outbox{}
+	w.ledger, w.unsaved, w.outboxes = ledger{}, true, map[outboxKey]*outbox{}
 	w.lock.Unlock()
 
 	w.saveLedger(ctx)

@@ -8,9 +8,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -64,6 +66,38 @@ func (s *Sender) Describe(rawURL string) (string, error) {
 		return "", redact(err, u)
 	}
 	return u.Scheme + "://" + u.Host, nil
+}
+
+// recipientOptions lists, by scheme, the options in which Shoutrrr accepts a list of recipients.
+var recipientOptions = map[string][]string{smtp.Scheme: {"to", "toaddresses"}, matrix.Scheme: {"rooms", "room"}}
+
+// SplitRecipients implements alert.Sender. Shoutrrr must be given one recipient at a time: it reports a single result
+// for all of them, and it does not reset the SMTP transaction after a refusal, which fails the addresses that follow.
+func (s *Sender) SplitRecipients(rawURL string) (urls []string) {
+	u, err := parseURL(rawURL)
+	if err != nil {
+		return []string{rawURL} // Send reports the error
+	}
+
+	var recipients []string
+	query, options := u.Query(), recipientOptions[u.Scheme]
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		if slices.Contains(options, strings.ToLower(name)) {
+			recipients = append(recipients, strings.Split(strings.Join(query[name], ","), ",")...)
+			query.Del(name)
+		}
+	}
+	for _, recipient := range recipients {
+		if recipient != "" {
+			query.Set(options[0], recipient)
+			u.RawQuery = query.Encode()
+			urls = append(urls, u.String())
+		}
+	}
+	if len(urls) == 0 {
+		return []string{rawURL}
+	}
+	return urls
 }
 
 // Send implements alert.Sender.
@@ -150,11 +184,7 @@ func (s *Sender) open(u url.URL) (sendFunc, error) {
 		}
 		return sendWithTitle(service, service.Config.Title), nil
 	case smtp.Scheme:
-		service := &smtp.Service{}
-		if err := service.Initialize(&u, nil); err != nil {
-			return nil, err
-		}
-		return sendWithTitle(service, service.Config.Subject), nil
+		return openSMTP(u)
 	case matrix.Scheme:
 		return openMatrix(u)
 	}
@@ -167,6 +197,22 @@ func sendWithTitle(service types.Sender, prefix string) sendFunc {
 	return func(_ context.Context, m alert.Message) error {
 		return service.Send(m.Text, &types.Params{types.TitleKey: strings.TrimSpace(prefix + " " + m.Title)})
 	}
+}
+
+func openSMTP(u url.URL) (sendFunc, error) {
+	service := &smtp.Service{}
+	if err := service.Initialize(&u, nil); err != nil {
+		return nil, err
+	}
+	send := sendWithTitle(service, service.Config.Subject)
+	_, domain, _ := strings.Cut(service.Config.FromAddress, "@")
+
+	return func(ctx context.Context, m alert.Message) error {
+		// Some providers reject mail without a Message-ID (RFC 5322 §3.6.4). Shoutrrr adds none and has no option for
+		// header fields, but it writes the subject verbatim, so the field can follow that.
+		m.Title += fmt.Sprintf("\r\nMessage-ID: <%s@%s>", rand.Text(), cmp.Or(domain, "localhost"))
+		return send(ctx, m)
+	}, nil
 }
 
 func openMatrix(u url.URL) (sendFunc, error) {

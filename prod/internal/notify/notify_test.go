@@ -1,10 +1,15 @@
 package notify
 
 import (
+	"bytes"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/mail"
+	"net/textproto"
+	"slices"
 	"strings"
 	"testing"
 
@@ -88,5 +93,74 @@ func TestFailuresRevealNoSecret(t *testing.T) {
 			}
 		}
 		server.Close()
+	}
+}
+
+func TestSplitRecipients(t *testing.T) {
+	for url, want := range map[string][]string{
+		"smtp://me:p%40ss@h/?to=b,a&from=f": {"smtp://me:p%40ss@h/?from=f&to=b", "smtp://me:p%40ss@h/?from=f&to=a"},
+		"smtp://h/?toAddresses=a+x,":        {"smtp://h/?to=a+x"},
+		"smtp://h/?to=a&to=b":               {"smtp://h/?to=a", "smtp://h/?to=b"},
+		"matrix://:t@h/?rooms=%23a,b":       {"matrix://:t@h/?rooms=%23a", "matrix://:t@h/?rooms=b"},
+		"https://h/?to=a,b":                 {"https://h/?to=a,b"},
+		"invalid":                           {"invalid"},
+	} {
+		if got := NewSender().SplitRecipients(url); !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", url, got, want)
+		}
+	}
+}
+
+// serveSMTP accepts mail for every address except gone@b.test, until the listener is closed.
+func serveSMTP(l net.Listener, received chan<- []byte) {
+	for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+		c := textproto.NewConn(conn)
+		c.PrintfLine("220 ready")
+		for line, err := c.ReadLine(); err == nil; line, err = c.ReadLine() {
+			reply := "250 ok"
+			switch line {
+			case "RCPT TO:<gone@b.test>":
+				reply = "550 no such user"
+			case "DATA":
+				c.PrintfLine("354 continue")
+				text, _ := c.ReadDotBytes()
+				received <- text
+			case "QUIT":
+				reply = "221 closing"
+			}
+			c.PrintfLine("%s", reply)
+		}
+		c.Close()
+	}
+}
+
+// Each address has its own result, and gets a message with its own Message-ID.
+func TestMailIsSentToEachRecipient(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	received := make(chan []byte, 3)
+	go serveSMTP(l, received)
+
+	s, addresses, lastID := NewSender(), []string{"first@b.test", "gone@b.test", "third@b.test"}, ""
+	urls := s.SplitRecipients("smtp://" + l.Addr().String() + "/?from=me@a.test&to=" + strings.Join(addresses, ","))
+	for i, address := range addresses {
+		if err := s.Send(t.Context(), urls[i], message); (err != nil) != (address == "gone@b.test") {
+			t.Fatalf("%s: %v", address, err)
+		} else if err != nil {
+			continue
+		}
+		m, err := mail.ReadMessage(bytes.NewReader(<-received))
+		if err != nil {
+			t.Fatal(err)
+		}
+		id := m.Header.Get("Message-ID")
+		hasOwnID := strings.HasSuffix(id, "@a.test>") && id != lastID
+		if !hasOwnID || m.Header.Get("To") != address || m.Header.Get("Subject") != message.Title {
+			t.Errorf("%s received %v", address, m.Header)
+		}
+		lastID = id
 	}
 }
