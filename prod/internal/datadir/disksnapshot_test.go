@@ -257,6 +257,27 @@ func TestDiskSnapshotRestoresLostKeys(t *testing.T) {
 	})
 }
 
+// A snapshot is neither written nor restored through a symbolic link on the block disk.
+func TestDiskSnapshotFollowsNoLink(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d, outside := start(t, opts), filepath.Join(t.TempDir(), "outside")
+		mustSucceed(t, updateDiskSnapshot(t, d, true), os.WriteFile(outside, []byte("mine"), 0o600),
+			os.Symlink(outside, place.tempPath()), os.Symlink(outside, place.ownerPath()+".tmp"))
+		mustSucceed(t, updateDiskSnapshot(t, d, true), d.StopWithShortTimeout())
+		if content, err := os.ReadFile(outside); string(content) != "mine" {
+			t.Errorf("the target of the links now has %d bytes: %v", len(content), err)
+		}
+
+		moved := filepath.Join(mount, "moved")
+		mustSucceed(t, os.Rename(place.storePath(), moved), os.Symlink(moved, place.storePath()))
+		_, err := runRestore(t.Context(), opts.Config, listDiskSnapshots(opts.Config.Data)[0].Name)
+		if err == nil || !strings.Contains(err.Error(), "symbolic link") {
+			t.Errorf("the restore of a link: %v", err)
+		}
+	})
+}
+
 // A node whose data directory becomes inaccessible while it runs keeps the snapshot (invariant 9).
 func TestDiskSnapshotSurvivesFailingDataDir(t *testing.T) {
 	onSmallDisk(t, func(mount string) {

@@ -32,6 +32,9 @@ import (
 // FORMAT is not beside metadata.db, so a node refuses to use the snapshot as its data directory.
 type diskSnapshot string
 
+// onBlockDisk opens the files of a diskSnapshot. Like package diskfs, it follows no symbolic link to a file.
+var onBlockDisk = durable.Dir{}.NoFollow()
+
 // nodeFileNames lists the other files that are needed to rebuild a data directory, in the order of their restoration.
 // ENCRYPTION is rebuilt from the disk's own DISK file, so that a key rotation has no further copy to update.
 var nodeFileNames = []string{formatName, keyName, diskName, disksName, versionName, configName}
@@ -58,13 +61,13 @@ func (ds diskSnapshot) exists() bool {
 // a machine may well restart with an empty one, and must not then destroy the snapshot that was kept for this case.
 // Later versions may append lines to the OWNER file.
 func (ds diskSnapshot) isForeign(owner string) bool {
-	raw, _ := os.ReadFile(ds.ownerPath()) // if in doubt, the snapshot is kept
+	raw, _ := onBlockDisk.ReadFile(ds.ownerPath()) // if in doubt, the snapshot is kept
 	return ds.exists() && !strings.HasPrefix(string(raw), owner)
 }
 
 // wasWrittenBy reports whether the OWNER file names the given node.
 func (ds diskSnapshot) wasWrittenBy(node rt.NodeID) bool {
-	raw, _ := os.ReadFile(ds.ownerPath())
+	raw, _ := onBlockDisk.ReadFile(ds.ownerPath())
 	return strings.Contains(string(raw), "\nnode "+node.String()+"\n")
 }
 
@@ -76,8 +79,8 @@ func (ds diskSnapshot) foreignError() error {
 // untilDue returns the rest of the interval since the last attempt. It is the schedule's only use of the wall
 // clock. A date in the future is reset, or else a node that restarts daily would wait until that date.
 func (ds diskSnapshot) untilDue(interval time.Duration) time.Duration {
-	info, err := os.Stat(ds.ownerPath())
-	if err != nil {
+	info, err := os.Lstat(ds.ownerPath())
+	if err != nil || !info.Mode().IsRegular() {
 		return 0
 	}
 	age := time.Since(info.ModTime())
@@ -197,7 +200,7 @@ func (ds diskSnapshot) saveNodeFiles(w *stall.Watchdog, files map[string]string)
 		to := filepath.Join(ds.nodeDir(), name)
 		content, ok := files[name]
 		err := runWatched(w, func() error {
-			if old, _ := os.ReadFile(to); !ok || string(old) == content {
+			if old, _ := onBlockDisk.ReadFile(to); !ok || string(old) == content {
 				return nil
 			}
 			return writeDurable(to, content)
@@ -209,11 +212,29 @@ func (ds diskSnapshot) saveNodeFiles(w *stall.Watchdog, files map[string]string)
 	return nil
 }
 
+// checkNoLinks returns an error if a file of the snapshot is a symbolic link. A restore shares its code with the
+// snapshots in the data directory, where links are allowed.
+func (ds diskSnapshot) checkNoLinks() error {
+	paths, _ := ds.listValueFiles() // the restore deals with value files that it cannot read
+	for _, name := range nodeFileNames {
+		paths = append(paths, filepath.Join(ds.nodeDir(), name))
+	}
+	for _, path := range append(paths, ds.storePath()) {
+		if onBlockDisk.IsSymlink(path) {
+			return fmt.Errorf("%s is a symbolic link: replace it with the file itself", path)
+		}
+	}
+	return nil
+}
+
 // rebuildFrom creates the data directory, or completes one of the same node, with everything but the metadata store and
 // the configuration. It overwrites nothing, and can be repeated after a crash. It then renews the inspection.
 func (in *Inspection) rebuildFrom(ctx context.Context, ds diskSnapshot) error {
+	if err := ds.checkNoLinks(); err != nil {
+		return err
+	}
 	_, savedErr := formatfile.ReadKind(ds.nodeDir())
-	savedKey, keyErr := os.ReadFile(filepath.Join(ds.nodeDir(), keyName))
+	savedKey, keyErr := onBlockDisk.ReadFile(filepath.Join(ds.nodeDir(), keyName))
 	wrapped, diskErr := diskfs.ReadWrappedKey(string(ds))
 	if err := errors.Join(savedErr, keyErr, diskErr); err != nil {
 		return err
@@ -232,7 +253,7 @@ func (in *Inspection) rebuildFrom(ctx context.Context, ds diskSnapshot) error {
 		return errors.Is(err, os.ErrNotExist)
 	}
 	for _, name := range nodeFileNames {
-		content, err := os.ReadFile(filepath.Join(ds.nodeDir(), name))
+		content, err := onBlockDisk.ReadFile(filepath.Join(ds.nodeDir(), name))
 		if err == nil && name != configName && lacks(name) {
 			err = writeDurable(in.filePath(name), string(content))
 		}

@@ -40,7 +40,7 @@ func (w *diskSnapshotWriter) watchdog() *stall.Watchdog { return w.watchdogs[w.t
 
 // readCopy reads a file on the target.
 func (w *diskSnapshotWriter) readCopy(path string) ([]byte, error) {
-	return stall.Call(rt.Forever, w.watchdog(), func() ([]byte, error) { return os.ReadFile(path) })
+	return stall.Call(rt.Forever, w.watchdog(), func() ([]byte, error) { return onBlockDisk.ReadFile(path) })
 }
 
 // writeSnapshot atomically replaces the target's snapshot. Value files with the same name have the same content, so
@@ -105,7 +105,7 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 	}
 
 	f, err := callWatched(w.watchdog(), func() (*os.File, error) {
-		return os.OpenFile(w.target.tempPath(), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+		return durable.CreateScratchFile(w.target.tempPath())
 	})
 	if err != nil {
 		return nil, err
@@ -247,7 +247,7 @@ func (w *diskSnapshotWriter) verifyCopy() error {
 }
 
 func readFileAt(path string, buf []byte, offset int64) (int, error) {
-	f, err := os.Open(path)
+	f, err := onBlockDisk.Open(path)
 	if err != nil {
 		return 0, err
 	}

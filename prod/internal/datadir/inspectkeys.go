@@ -26,7 +26,9 @@ type nodeKeyCopy struct {
 func (in *Inspection) listNodeKeyPaths() []string {
 	paths := []string{in.filePath(keyName), in.filePath(spareKeyName)}
 	for _, s := range listDiskSnapshots(in.opts.Config.Data) {
-		paths = append(paths, filepath.Join(s.disk.nodeDir(), keyName))
+		if path := filepath.Join(s.disk.nodeDir(), keyName); !onBlockDisk.IsSymlink(path) {
+			paths = append(paths, path)
+		}
 	}
 	return paths
 }

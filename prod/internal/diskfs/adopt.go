@@ -72,7 +72,7 @@ func (d *Disk) canDecrypt(keyCheck []byte) bool {
 // saveOldMarker keeps a copy of a damaged DISK file, which may have the last copy of another node's data key.
 func (d *Disk) saveOldMarker() error {
 	path := filepath.Join(d.opts.Root, markerName)
-	old, err := os.ReadFile(path)
+	old, err := byPath.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	} else if err != nil {

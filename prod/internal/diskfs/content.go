@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 
 	"granary/core/store/block"
@@ -83,7 +82,7 @@ func pieceAssociatedData(h block.Hash, i int) []byte {
 
 // readBlockFile appends the data in a block's file to dst.
 func (d *Disk) readBlockFile(h block.Hash, dst []byte) ([]byte, error) {
-	f, err := os.Open(d.blockPath(h))
+	f, err := byPath.Open(d.blockPath(h))
 	if err != nil {
 		return dst, err
 	}

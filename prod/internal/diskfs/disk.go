@@ -355,7 +355,7 @@ func (d *Disk) CheckReadPermission() error {
 	if err := d.packs.CheckReadPermission(byPath, h); err != nil || h == nil {
 		return err
 	}
-	f, err := os.Open(d.blockPath(*h))
+	f, err := byPath.Open(d.blockPath(*h))
 	if errors.Is(err, os.ErrPermission) {
 		return err
 	}

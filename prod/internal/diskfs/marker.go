@@ -149,7 +149,7 @@ func ReadDiskID(root string) (ID, error) {
 
 // readMarker reads the DISK file in root. It returns the zero marker if the file does not exist.
 func readMarker(root string) (diskMarker, error) {
-	raw, err := os.ReadFile(filepath.Join(root, markerName))
+	raw, err := byPath.ReadFile(filepath.Join(root, markerName))
 	if errors.Is(err, os.ErrNotExist) {
 		return diskMarker{}, nil
 	}

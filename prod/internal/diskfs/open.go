@@ -240,7 +240,7 @@ func (d *Disk) acquireLockFile() error {
 
 // IsInUse reports whether a process is known to have locked the disk at root. It creates no file.
 func IsInUse(root string) bool {
-	f, err := os.Open(filepath.Join(root, lockName))
+	f, err := byPath.Open(filepath.Join(root, lockName))
 	if err != nil {
 		return false
 	}
@@ -249,7 +249,7 @@ func IsInUse(root string) bool {
 }
 
 func lockFile(path string, access int) (*os.File, error) {
-	f, err := os.OpenFile(path, access|os.O_CREATE, 0o600)
+	f, err := byPath.OpenFile(path, access|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 // from its caches, so it does not keep a disk spinning. For the same reason, it misses a drive that is still
 // attached and fails only when it is read.
 type Probe struct {
+	dir     durable.Dir // decides whether file may be a symbolic link
 	file    string
 	content string
 	device  blockDevice
@@ -22,18 +23,20 @@ type Probe struct {
 
 // NewProbe returns a probe of the directory that contains file, which must be small and must never change, except
 // for the format number of a DISK file.
-func NewProbe(file string) *Probe {
-	content, err := os.ReadFile(file)
-	return &Probe{file: file, content: string(content), device: findBlockDevice(file), err: err}
+func NewProbe(file string) *Probe { return newProbe(durable.Dir{}, file) }
+
+func newProbe(dir durable.Dir, file string) *Probe {
+	content, err := dir.ReadFile(file)
+	return &Probe{dir: dir, file: file, content: string(content), device: findBlockDevice(file), err: err}
 }
 
 // Probe returns a probe of the disk's directory.
-func (d *Disk) Probe() *Probe { return NewProbe(filepath.Join(d.opts.Root, markerName)) }
+func (d *Disk) Probe() *Probe { return newProbe(byPath, filepath.Join(d.opts.Root, markerName)) }
 
 // Check returns an error if the directory was removed, unmounted or replaced, if its file system was shut down,
 // or, on Linux, if its device was detached. It is safe for concurrent use.
 func (p *Probe) Check() error {
-	content, err := os.ReadFile(p.file)
+	content, err := p.dir.ReadFile(p.file)
 	switch {
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE), errors.Is(err, syscall.ENOMEM):
 		return nil // the process is short of resources, which says nothing about the disk

@@ -23,7 +23,7 @@ func CheckWritable(dir, file string) error {
 
 	// After an error, recent versions of ext4 refuse writes without changing the flags of the mount, which are all that
 	// access(2) looks at.
-	f, err := os.OpenFile(file, os.O_WRONLY, 0)
+	f, err := byPath.OpenFile(file, os.O_WRONLY, 0)
 	if errors.Is(err, syscall.EROFS) {
 		return &os.PathError{Op: "write to", Path: dir, Err: syscall.EROFS}
 	}

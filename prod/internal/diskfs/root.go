@@ -7,8 +7,9 @@ import (
 	"granary/prod/internal/durable"
 )
 
-// byPath looks up paths as package os does. It serves the steps of Open, and checks that change nothing.
-var byPath durable.Dir
+// byPath looks up paths as package os does, except for links to files (rule 11). It serves the steps of Open, reads,
+// and checks that change nothing.
+var byPath = durable.Dir{}.NoFollow()
 
 // dirIdentity distinguishes a directory from all others, including a copy that has the same DISK file.
 type dirIdentity struct{ device, inode uint64 }
@@ -45,5 +46,5 @@ func (d *Disk) openRoot() (durable.Dir, error) {
 	if err := d.checkSameRoot(dir); err != nil {
 		return dir, errors.Join(err, dir.Close())
 	}
-	return dir, nil
+	return dir.NoFollow(), nil
 }

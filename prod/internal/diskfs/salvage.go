@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"iter"
-	"os"
 	"sync"
 
 	"granary/core/store/block"
@@ -71,7 +70,7 @@ func (r *BlockReader) SearchUnnamed(h block.Hash) iter.Seq2[[]byte, error] {
 }
 
 func (r *BlockReader) readLocation(at pack.Location) ([]byte, error) {
-	f, err := os.Open(at.Path)
+	f, err := byPath.Open(at.Path)
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ func IsOutOfSpace(err error) bool {
 //
 // Errors: file system errors. The file is then removed.
 func AllocateFile(path string, size int64) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := CreateScratchFile(path)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func extendFile(f *os.File, offset, size int64) error {
 // Errors: those of the file system, except for a lack of space.
 func ProbeSpace(path string, limit int64) (granted int64, err error) {
 	const stepMax = 2 << 20
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := CreateScratchFile(path)
 	if err == nil {
 		defer f.Close()
 		err = os.Remove(path)

@@ -14,15 +14,23 @@ import (
 
 // Dir is an open directory. Its methods are like the functions of package os, but they look up a path below the
 // directory through its descriptor. They therefore reach the same files after the directory has been renamed or
-// unmounted, and never touch one that has taken its place. Unlike os.Root, a Dir follows all symbolic links.
+// unmounted, and never touch one that has taken its place. Unlike os.Root, a Dir follows symbolic links, except
+// as NoFollow describes.
 //
 // The zero Dir accepts any path, and looks it up as package os does. A Dir is safe for concurrent use.
-type Dir struct{ file *os.File }
+type Dir struct {
+	file     *os.File
+	noFollow bool
+}
+
+// NoFollow returns the same directory, but opening a file through it fails with syscall.ELOOP if that file is a
+// symbolic link. Links to directories are still followed.
+func (d Dir) NoFollow() Dir { return Dir{file: d.file, noFollow: true} }
 
 // OpenDir opens a directory. The paths that are passed to its methods must begin with path.
 func OpenDir(path string) (Dir, error) {
 	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY, 0)
-	return Dir{file}, err
+	return Dir{file: file}, err
 }
 
 // Close releases the directory. Files that were opened through it stay open.
@@ -66,10 +74,15 @@ func (d Dir) relativeName(path string) string {
 
 // OpenFile is like os.OpenFile.
 func (d Dir) OpenFile(path string, flag int, perm fs.FileMode) (f *os.File, err error) {
+	if d.noFollow && flag&unix.O_DIRECTORY == 0 {
+		flag |= unix.O_NOFOLLOW
+	}
 	err = d.callAt("open", path, func(dir int, name string) error {
 		fd, err := unix.Openat(dir, name, flag|unix.O_CLOEXEC, uint32(perm))
 		if err == nil {
 			f = os.NewFile(uintptr(fd), path)
+		} else if flag&unix.O_NOFOLLOW != 0 && (err == unix.ELOOP || err == unix.EMLINK) { // FreeBSD uses EMLINK
+			return fmt.Errorf("%w (none is allowed here: replace the link with the file itself)", unix.ELOOP)
 		}
 		return err
 	})
@@ -78,6 +91,10 @@ func (d Dir) OpenFile(path string, flag int, perm fs.FileMode) (f *os.File, err 
 
 // Open is like os.Open.
 func (d Dir) Open(path string) (*os.File, error) { return d.OpenFile(path, os.O_RDONLY, 0) }
+
+func (d Dir) openSubdir(path string) (*os.File, error) {
+	return d.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY, 0)
+}
 
 // ReadFile is like os.ReadFile. After an error, it returns the bytes that it could read.
 func (d Dir) ReadFile(path string) ([]byte, error) {
@@ -96,7 +113,7 @@ func (d Dir) ReadFile(path string) ([]byte, error) {
 
 // ListNames returns the sorted names of the entries of a directory.
 func (d Dir) ListNames(path string) ([]string, error) {
-	f, err := d.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	f, err := d.openSubdir(path)
 	if err != nil {
 		return nil, err
 	}

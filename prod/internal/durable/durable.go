@@ -19,7 +19,7 @@ import (
 // Errors: file system errors and errors from step. The previous file is then unchanged, unless the rename has
 // already happened.
 func WriteFile(path string, content []byte, step func(name string) error) error {
-	temp, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	temp, err := CreateScratchFile(path + ".tmp")
 	if err != nil {
 		return err
 	}
@@ -27,6 +27,20 @@ func WriteFile(path string, content []byte, step func(name string) error) error 
 		_, err := w.Write(content)
 		return err
 	})
+}
+
+// CreateScratchFile opens an empty file for writing, at a path whose previous content does not matter. A new file has
+// mode 0600. A symbolic link at the path is replaced, and its target is not touched.
+//
+// Errors: file system errors.
+func CreateScratchFile(path string) (*os.File, error) {
+	dir := Dir{}.NoFollow()
+	if dir.IsSymlink(path) {
+		if err := dir.Remove(path); err != nil {
+			return nil, err
+		}
+	}
+	return dir.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 }
 
 // WriteStream is like WriteFile for the content that write produces. Its temporary file has a random name, so it

@@ -12,7 +12,7 @@ import (
 // Errors: file system errors.
 // Cost: usually a single sync on a fast disk.
 func IsSyncSlow(path string, count int, slow time.Duration) (_ bool, err error) {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := CreateScratchFile(path)
 	if err != nil {
 		return false, err
 	}

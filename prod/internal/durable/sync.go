@@ -26,7 +26,7 @@ func SyncData(f *os.File) error {
 func SyncDir(path string) error { return syncAndClose(os.Open, path) }
 
 // SyncDir makes the entries of d, or of a directory below it, durable.
-func (d Dir) SyncDir(path string) error { return syncAndClose(d.Open, path) }
+func (d Dir) SyncDir(path string) error { return syncAndClose(d.openSubdir, path) }
 
 // syncAndClose waits for a file descriptor if there is none, because callers treat any error as a failed sync, which
 // stops a disk or the node.

@@ -126,7 +126,7 @@ func holdsData(dir durable.Dir, path string) (bool, error) {
 func HasData(path string) (bool, error) {
 	packs, err := listPacks(durable.Dir{}, path)
 	for _, p := range packs {
-		if found, err := holdsData(durable.Dir{}, p.path); found || err != nil {
+		if found, err := holdsData(durable.Dir{}.NoFollow(), p.path); found || err != nil {
 			return found, err
 		}
 	}

@@ -37,7 +37,7 @@ func (s *Store) LocateUnnamed(dir durable.Dir) (all []Location, first error) {
 // scanUnnamed ignores the tags, and trusts the length in a header only if the checksum confirms it. An imitation thus
 // cannot hide the next record, whose tag the checksum would have to cover.
 func scanUnnamed(path string) (found []Location, err error) {
-	info, err := os.Stat(path)
+	info, err := os.Lstat(path)
 	if err != nil || !info.Mode().IsRegular() {
 		return nil, err
 	}
