@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/sim/fault"
 	"granary/sim/world"
 )
@@ -37,7 +38,9 @@ func (x Operators) applyTo(o *world.Options) {
 	if x.SecondDisk {
 		o.ExtraDisks = max(o.ExtraDisks, 1)
 	}
-	o.PreviousLevel = x.PreviousLevel
+	if x.PreviousLevel {
+		o.FeatureLevel = membership.LevelMax - 1
+	}
 }
 
 // drawSmallCluster draws one to three replicas on one to five nodes, and the timings of a short run.

@@ -216,7 +216,8 @@ func TestCommitAfterBlockListsWereLeftBehind(t *testing.T) {
 
 // Before the upgrade is finished, the coordinator alone has to make up for the lists that were left behind.
 func TestBlockListsLeftBehindAtPreviousLevel(t *testing.T) {
-	err := runMovingCluster(t, 1, func(o *world.Options) { o.PreviousLevel = true }, func(c *movingCluster) {
+	atLevel3 := func(o *world.Options) { o.FeatureLevel = membership.Level3 }
+	err := runMovingCluster(t, 1, atLevel3, func(c *movingCluster) {
 		c.moveAfterNextWrite()
 		c.request("PUT", "k", twoSegments)
 		c.expectContent("k", twoSegments)

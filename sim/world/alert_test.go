@@ -14,6 +14,7 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
 	"granary/core/service/alert"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -232,7 +233,7 @@ func TestRefusedRecipientDoesNotAffectOthers(t *testing.T) {
 	topology := presetTopology(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes)
 	o := DefaultOptions(1, topology)
-	o.PingInterval, o.PreviousLevel = 1500*time.Millisecond, true
+	o.PingInterval, o.FeatureLevel = 1500*time.Millisecond, membership.Level4
 	w, _ := withBucket(t, o, "")
 	c, received, refused := &alertChecker{t: t, w: w}, map[string]int{}, "b"
 	w.LostDisks = map[string][]nodeinfo.DiskFault{}

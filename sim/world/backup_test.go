@@ -385,7 +385,7 @@ func TestBackupLog(t *testing.T) {
 // Runs are recorded from feature level 4 on, for each repository, and are known to all nodes until they are forgotten.
 func TestBackupDestinations(t *testing.T) {
 	o := threeSites(1)
-	o.PreviousLevel = true
+	o.FeatureLevel = membership.Level3
 	w, c := withBucket(t, o)
 	report := func(repository, run string) {
 		c.post("/v1/backup/runs", backupapi.RunReport{Destination: "/disk", Event: backupapi.RunCompleted,

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/store/block"
@@ -178,7 +179,7 @@ func TestDestructionAfterInterruptedDrop(t *testing.T) {
 func TestDestructionOnReturningDisk(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: an offline disk has no blocks") {
 		o := optionsWithSpare(1)
-		o.ExtraDisks, o.PreviousLevel = 1, true // from level 4, the handover would keep the files anyway
+		o.ExtraDisks, o.FeatureLevel = 1, membership.Level3 // from level 4, the handover keeps the files anyway
 		w, c := withBucket(t, o, mutant)
 		var held heldVersions
 		watcher, m := w.WatchDestruction(held.list), w.Machines[0]

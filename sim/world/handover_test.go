@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
 	"granary/core/lib/kv/memkv"
 	"granary/core/store/table"
 	"granary/netsim"
@@ -230,7 +231,7 @@ func TestRemovalAtEndOfMigration(t *testing.T) {
 	c, from, to := moveToFullNode(t, func(o *Options) {
 		o.Topology.Nodes = append(o.Topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
 		o.Gateways = append(o.Gateways, "a2")
-		o.PreviousLevel = true // holds the migration back until the rows are copied
+		o.FeatureLevel = membership.Level3 // holds the migration back until the rows are copied
 	})
 	c.w.mustRun(t, time.Minute)
 	to.Node.Jobs().Find("rebalance").Pause()
@@ -243,7 +244,7 @@ func TestRemovalAtEndOfMigration(t *testing.T) {
 
 // Version 0.3 removes blocks without asking, so a migration must wait for them until the upgrade is finished.
 func TestFullNodeHoldsUpMigrationAtPreviousLevel(t *testing.T) {
-	c, _, _ := moveToFullNode(t, func(o *Options) { o.PreviousLevel = true })
+	c, _, _ := moveToFullNode(t, func(o *Options) { o.FeatureLevel = membership.Level3 })
 	c.w.mustRun(t, 5*time.Minute)
 	status := answerOf[statusapi.Status](c, "GET", "/v1/status", "")
 	if status.Cluster.Migration == nil || !strings.Contains(status.Warnings.String(), "upgrade finish first") {

@@ -105,7 +105,7 @@ func (f *Faults) finishUpgrade(ctx context.Context, e fault.Event, r *rand.Rand)
 	done := f.repeatCommand(ctx, e, r, func(ctx context.Context, at *Machine) error {
 		return admin.FinishUpgrade.Call(ctx, f.w.AdminClient(at), nil, nil)
 	})
-	f.w.Env.Sometimes("an operator finished an upgrade", done && f.w.opts.PreviousLevel)
+	f.w.Env.Sometimes("an operator finished an upgrade", done && f.w.opts.FeatureLevel != 0)
 }
 
 // pauseJobWhile runs "granary job pause" on m, and "granary job resume" once isPaused returns false. A restart ends

@@ -99,7 +99,7 @@ func TestOfflineDiskStep(t *testing.T) {
 
 func TestCommandSteps(t *testing.T) {
 	o := optionsWithSpare(1)
-	o.PreviousLevel = true
+	o.FeatureLevel = membership.LevelMax - 1
 	w, c := withBucket(t, o)
 	m := w.Machines[1]
 	expect := func(when string, level membership.FeatureLevel, expedited, paused bool) {

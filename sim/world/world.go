@@ -86,9 +86,9 @@ type Options struct {
 	TrimDelay                            time.Duration
 	// Partitions is the number of partitions; 0 means that of layout.DefaultParams.
 	Partitions int
-	// PreviousLevel makes FormCluster create the cluster at the feature level before membership.LevelMax, as after a
-	// rolling upgrade that has not been finished.
-	PreviousLevel bool
+	// FeatureLevel, if not 0, makes FormCluster create the cluster at this level instead of membership.LevelMax, as
+	// after a rolling upgrade that has not been finished.
+	FeatureLevel membership.FeatureLevel
 	// RestoredRun, if not empty, makes FormCluster create a cluster that is restoring this run of a backup.
 	RestoredRun string
 	// Capacities overrides Capacity for single machines, by name.
@@ -186,8 +186,8 @@ func New(o Options) (*World, error) {
 	for _, host := range c.Machines {
 		m := &Machine{Machine: host, watchesDisks: o.WatchDisks}
 		m.Program.Level = membership.LevelMax
-		if o.PreviousLevel && len(w.Machines) == 0 {
-			m.Program.Level-- // a cluster starts at the level of its founder
+		if o.FeatureLevel != 0 && len(w.Machines) == 0 {
+			m.Program.Level = o.FeatureLevel // a cluster starts at the level of its founder
 		}
 		for range o.ExtraDisks {
 			image := disk.NewImage()
@@ -494,7 +494,7 @@ func (w *World) addMember(ctx context.Context, i int, m *Machine) error {
 		}
 		return c.Bootstrap(ctx, params, role)
 	})
-	if err != nil || !w.opts.PreviousLevel {
+	if err != nil || w.opts.FeatureLevel == 0 {
 		return err
 	}
 

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/testtier"
@@ -36,9 +35,6 @@ func formTestCluster(t *testing.T, o world.Options) *testCluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.Close)
-	if o.PreviousLevel { // these tests upgrade from the level before long sessions
-		w.Machines[0].Program.Level = membership.Level2
-	}
 	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}

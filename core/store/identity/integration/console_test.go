@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/testtier"
@@ -55,7 +56,7 @@ func TestSessionsAcrossUpgrade(t *testing.T) {
 		{"enabling", 0, func(a accountTest, _ string) { a.setDisabled(false) }, identity.ErrInvalidSession},
 	} {
 		o := world.DefaultOptions(1, netsim.UniformTopology("town", 1, 1, netsim.Path{}, netsim.Path{}))
-		o.Replicas, o.PreviousLevel = 1, true
+		o.Replicas, o.FeatureLevel = 1, membership.Level2 // the level before long sessions
 		tc := formTestCluster(t, o)
 		var old string
 		tc.withAccount(0, func(a accountTest) {

@@ -18,6 +18,7 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
+	"granary/core/cluster/membership"
 	"granary/core/s3/auth"
 	"granary/core/store/identity"
 	"granary/core/store/k2v"
@@ -39,7 +40,7 @@ func (c *cluster) saveObject(content string) savedVersion {
 }
 
 func TestRestoreIntoRunningCluster(t *testing.T) {
-	c := newCluster(t, 1, func(o *world.Options) { o.PreviousLevel = true })
+	c := newCluster(t, 1, func(o *world.Options) { o.FeatureLevel = membership.Level3 })
 	saved := c.saveObject("saved")
 	saved.Version.Headers = append(saved.Version.Headers,
 		contents.Header{Name: object.HeaderACL, Value: object.ACLPublicRead})
@@ -365,7 +366,9 @@ func TestReplaceRepairsContent(t *testing.T) {
 
 func TestListingsContinueAfterLostRows(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
-		c := newCluster(t, nodes, func(o *world.Options) { o.Sched.TinyLimits, o.PreviousLevel = nodes > 1, true })
+		c := newCluster(t, nodes, func(o *world.Options) {
+			o.Sched.TinyLimits, o.FeatureLevel = nodes > 1, membership.Level3
+		})
 		b := c.bucket("photos")
 		c.s3("PUT /photos", "")
 		for _, key := range []string{"a", "b-plain", "b-plain%00", "c-null"} {

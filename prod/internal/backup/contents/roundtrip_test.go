@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"granary/core/cluster/membership"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
 	"granary/prod/internal/backup/contents"
@@ -144,7 +145,11 @@ func TestRoundTripOfGeneratedStates(t *testing.T) {
 	versions, items := 0, 0
 	for seed := range uint64(testtier.Repetitions(2, 40)) {
 		tiny := func(o *world.Options) { o.Sched.Seed, o.Sched.TinyLimits = seed, true }
-		from := newCluster(t, 1+2*int(seed%2), tiny, func(o *world.Options) { o.PreviousLevel = seed%2 == 0 })
+		from := newCluster(t, 1+2*int(seed%2), tiny, func(o *world.Options) {
+			if seed%2 == 0 {
+				o.FeatureLevel = membership.Level3
+			}
+		})
 		steps := generator.Draw(rand.New(rand.NewPCG(seed, 0)),
 			generator.Options{Steps: 400, Sequential: true, BlockSize: blockSize, PartSizeMin: blockSize / 2})
 		steps = slices.DeleteFunc(steps, func(s generator.Step) bool {
