@@ -55,7 +55,11 @@ type client struct {
 // zones with two machines each.
 func (r *levelResult) measure(seed uint64) error {
 	topology := netsim.UniformTopology("sites", 3, 2, netsim.Path{Delay: delay, Jitter: jitter}, netsim.Path{})
-	w, err := world.New(world.DefaultOptions(seed, topology))
+	options := world.DefaultOptions(seed, topology)
+	// The anomaly needs one replica that has the write long before the others. A coordinator's own replica waits for a
+	// peer, so the replica of the writer's zone must be on the other machine.
+	options.Gateways = []string{topology.Nodes[writer].Name}
+	w, err := world.New(options)
 	if err != nil {
 		return err
 	}

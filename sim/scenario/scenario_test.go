@@ -161,7 +161,7 @@ func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 		}
 	}
 	result := play(t, Options{Log: log}, "replicas=3 subject=version state=missing; put c; "+
-		"put a at reply 1 of table.write c>c; wait 4s at reply 1 of table.write c>a")
+		"put a at request 1 of table.write c>a; wait 4s at request 1 of table.write c>c")
 	if result.Failed() {
 		t.Errorf("violations %v, error %v", result.Violations, result.Err)
 	}

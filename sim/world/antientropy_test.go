@@ -89,14 +89,15 @@ func TestAntiEntropyCopiesPayloadWithRow(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.at = 1
-		c.expect(404, "GET", "/photos/x", nil) // B learns of the bucket
-		must(model.Isolate(b.Name))
+		c.expect(404, "GET", "/photos/x", nil)
+		w.mustRun(t, 5*time.Second)
+		must(model.Isolate(other.Name))
+		must(model.CutOneWay(b.Name, a.Name)) // A coordinates, and never learns that B has admitted the write
 		if got := c.do("PUT", "/photos/x", []byte("meow")); got.Code != 503 {
 			t.Fatalf("stored by one of three: %d", got.Code)
 		}
+		model.ClearFaults()
 		must(model.Isolate(other.Name))
-		must(model.EndIsolation(b.Name))
 		w.mustRun(t, 2*time.Minute) // A and B compare
 		w.Crash(b)
 		must(model.EndIsolation(other.Name))

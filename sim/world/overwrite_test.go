@@ -23,6 +23,7 @@ func oldOutlives(t *testing.T) bool {
 	c.expect(200, "PUT", "/photos/x", old)
 	w.mustRun(t, 5*time.Second)
 	alone := w.Machines[2]
+	alone.Node.Tables().StoreLocallyFirstForTest()
 	c.ok(w.Net.Model().Isolate(alone.Name))
 	if got := c.from(2).do("PUT", "/photos/x", []byte("new")); got.Code != 503 {
 		t.Fatalf("a write of one replica: %d", got.Code)

@@ -338,10 +338,10 @@ func TestVerifyAfterFailedWrite(t *testing.T) {
 	c.store("k", 10)
 	c.store("filler", 1_040_000)
 	w.mustRun(t, 5*time.Second)
-	for _, m := range w.Machines[:2] { // c1 sends the write only if it has not heard that the others are full
-		w.Machines[2].Node.Cluster().SetDiskState(m.ID, 0)
+	for _, m := range w.Machines[:2] { // a1 sends the write only if it does not know that two replicas are full
+		w.Machines[0].Node.Cluster().SetDiskState(m.ID, 0)
 	}
-	c.from(2).do("PUT", "/photos/k", []byte("only c1 has room"))
+	c.do("PUT", "/photos/k", []byte("only c1 has room"))
 	c.expectReport(c.verify(`{"full":true}`), "degraded, 1 with 3 in 3, 1 with 2 in 2",
 		"c1: 0 damaged, 1 missing, 0 unanswered", "k: 2")
 }

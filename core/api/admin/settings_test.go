@@ -79,6 +79,7 @@ func TestPrivateOverridesFailedRequest(t *testing.T) {
 	for path, body := range map[string]string{"public": `{}`, "acls": `{"enabled":true}`} {
 		w := newClusterOfThree(t)
 		w.wait(time.Second)
+		w.Machines[0].Node.Tables().StoreLocallyFirstForTest()
 		writes := 0
 		w.intercept = func(method string) error {
 			if method == "table.write" {

@@ -392,8 +392,8 @@ func TestRepeatedCompletionIsInChangeFeed(t *testing.T) {
 			return err
 		}
 		c.Run(time.Second)
-		end := c.inject(requestFault{from: last, to: "ab", method: writeMethod})
-		if last.do(complete) == nil {
+		end := c.inject(requestFault{from: c.nodes[0], to: "ab", method: writeMethod})
+		if c.nodes[0].do(complete) == nil {
 			t.Fatal("the first attempt has succeeded")
 		}
 		end()
@@ -413,8 +413,8 @@ func TestUnacknowledgedWriteInChangeFeed(t *testing.T) {
 			c := newClusterOf(t, 1, 1<<20, flat(), table.GCConfig{}, mutant)
 			c.setBucket(b.Versioning, bucket.Notifier|bucket.Replicator)
 			a, last := c.nodes[0], c.nodes[2]
-			end := c.inject(requestFault{from: last, to: "ab", method: writeMethod})
-			_ = last.do(func(ctx context.Context, s *Store) error {
+			end := c.inject(requestFault{from: a, to: "ab", method: writeMethod})
+			_ = a.do(func(ctx context.Context, s *Store) error {
 				_, err := putWith(ctx, s, b, "k", []byte("1"), WriteOptions{})
 				return err
 			})

@@ -113,6 +113,7 @@ func (h *history) sendTwice(name string, request storeRequest) error {
 		return h.send(name, request)
 	}
 	n, others := h.randomCoordinator()
+	n.tables.StoreLocallyFirstForTest()
 	_ = h.sendWith(requestFault{from: n, to: others, first: 1 + h.rand.IntN(4)}, name, request)
 	return h.sendWith(requestFault{from: n, to: string(others[h.rand.IntN(2)])}, name, request)
 }

@@ -177,8 +177,8 @@ func TestCompletionOfUnacknowledgedPart(t *testing.T) {
 			}
 			u, a, options := c.upload("k"), c.nodes[0], table.ReadOptions{Consistency: level}
 			c.Run(time.Second)
-			reconnect := c.inject(requestFault{from: a, to: "bc", method: writeMethod})
-			err := a.do(func(ctx context.Context, s *Store) error {
+			reconnect := c.inject(requestFault{from: c.nodes[1], to: "bc", method: writeMethod})
+			err := c.nodes[1].do(func(ctx context.Context, s *Store) error {
 				_, err := u.part(ctx, s, 1, []byte("one"))
 				return err
 			})
@@ -274,7 +274,8 @@ func TestSlowComplete(t *testing.T) {
 	ended := false
 	slow.Env.Go("slow complete", func() {
 		ctx := slow.Env.Background()
-		_, slowErr = slow.store.CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+		s := slow.store.atLevel(table.Monotonic) // a speculative completion would be stopped before the replicas vote
+		_, slowErr = s.CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				entered.Set(struct{}{}, nil)
 				_, err := resume.Get(ctx)

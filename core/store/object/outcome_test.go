@@ -26,7 +26,7 @@ func TestRefusedCompletion(t *testing.T) {
 	s := a.store.atLevel(table.Monotonic) // reads at a quorum before it writes
 	a.Env.Go("complete", func() { _, result = u.complete(a.Env.Background(), s, refs...) })
 	c.Run(roundTrip) // the upload was read
-	for _, n := range c.nodes[1:] {
+	for _, n := range c.nodes[:2] {
 		n.must(func(ctx context.Context, s *Store) error {
 			row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey("k", u.id),
 				model.UploadRow{State: model.UploadAborted, Ended: 1})
@@ -34,7 +34,7 @@ func TestRefusedCompletion(t *testing.T) {
 		})
 	}
 	c.Run(time.Second)
-	a.expect("k", "", "part")
+	c.nodes[2].expect("k", "", "part")
 	if !errors.Is(result, quorum.ErrUnknown) {
 		t.Errorf("the object is visible, but the error is %v", result)
 	}

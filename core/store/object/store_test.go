@@ -327,7 +327,9 @@ func TestNoQuorum(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for size, unknown := range map[int]bool{100: true, 100 * kib: false} {
+	// The first write is sent on connections that still seem to work. No replica can have stored the later ones.
+	for i, size := range []int{100, 100 * kib, 100} {
+		unknown := i == 0
 		err := n.do(func(ctx context.Context, s *Store) error {
 			_, err := put(ctx, s, "k", content(2, size))
 			return err

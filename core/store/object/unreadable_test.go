@@ -136,9 +136,8 @@ func TestStoryCorruptUnacknowledgedPayload(t *testing.T) {
 			return err
 		})
 		c.Run(20 * time.Second)
-		c.isolate(late)
 		before := late.rows().objects["k"].Winner.ID
-		err := late.do(func(ctx context.Context, s *Store) error {
+		err := c.writeOnlyToLastNode(func(ctx context.Context, s *Store) error {
 			_, err := put(ctx, s, "k", []byte("lonely"))
 			return err
 		})
@@ -170,9 +169,8 @@ func TestStoryCorruptUnacknowledgedVersion(t *testing.T) {
 	late.writes("k", "acknowledged")
 	c.Run(20 * time.Second)
 	want := late.versions(VersionsQuery{Max: PageMax})
-	c.isolate(late)
 	before := late.rows().objects["k"].Winner.ID
-	err := late.do(func(ctx context.Context, s *Store) error {
+	err := c.writeOnlyToLastNode(func(ctx context.Context, s *Store) error {
 		_, err := putWith(ctx, s, &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned}, "k", []byte("lonely"),
 			WriteOptions{})
 		return err
@@ -414,4 +412,11 @@ func TestOrphanScanPassesLostReference(t *testing.T) {
 			t.Errorf("damaged %v: %d orphaned references remain", damaged, left)
 		}
 	}
+}
+
+// writeOnlyToLastNode runs a write whose rows reach only the third node, and then isolates that node.
+func (c *testCluster) writeOnlyToLastNode(write func(context.Context, *Store) error) error {
+	defer c.inject(requestFault{from: c.nodes[0], to: "ab", method: writeMethod})()
+	defer c.isolate(c.nodes[2])
+	return c.nodes[0].do(write)
 }

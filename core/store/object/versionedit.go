@@ -246,7 +246,7 @@ func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*mo
 
 // clearPending clears the Pending mark in the version rows of edits that have been applied.
 func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*versionEdit) error {
-	w := table.Write{Subject: "versions", PK: model.PartitionKeyOf(b)}
+	w := table.Write{Subject: "versions", PK: model.PartitionKeyOf(b), Decided: true}
 	for _, e := range edits {
 		v := e.result.Version
 		v.Pending = false

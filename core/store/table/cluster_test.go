@@ -52,6 +52,7 @@ type testNode struct {
 	commit time.Duration // how long a commit of the store takes
 	// refusesLocks makes the validation of every lock fail on this replica.
 	refusesLocks bool
+	refusesMark  string // the sort key of a mark that only this node refuses
 }
 
 // topologyOf lets a test replace the views and observe calls of Learn.
@@ -106,7 +107,7 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		voted.ID, voted.Name = 202, "voted mark"
 		voted.Head = func(m mark) replica.Head { return replica.Head{Stamp: hlc.Stamp(m.Stamp)} }
 		voted.Validate = func(_ *replica.Tx, at replica.Address, _ *mark, in mark) error {
-			if string(at.Sort) == "refused" {
+			if sort := string(at.Sort); sort == "refused" || (sort != "" && sort == n.refusesMark) {
 				return &replica.Refusal{Code: "no", Msg: "refused"}
 			}
 			return nil

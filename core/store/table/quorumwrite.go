@@ -15,15 +15,21 @@ import (
 // There is one tally for each item, which compares its votes with the quorum in layout.QuorumSet.HasWriteQuorum.
 // The replica's side is handleWrite, and the quorum read is fetchFromSet.
 func (t *Tables) writeToQuorum(ctx context.Context, a *writeAttempt, tallies []*quorum.Tally) bool {
-	// Send the write to all replicas at once.
+	// Send the write to all other replicas at once. This node's own replica follows the first of them.
 	replicas := a.view.Targets()
-	send := t.newReplicaWriter(a, len(replicas), rpc.PriorityOf(ctx))
+	gate := t.newAdmissionGate(a, replicas)
+	send := t.newReplicaWriter(a, len(replicas), gate, rpc.PriorityOf(ctx))
 	round := quorum.StartRound(t.quorum, t.topology.Nearest(replicas), 0, replica.WriteTimeout, send)
 
 	// Count the votes as they arrive, until each item has a quorum or cannot get one. After the hedge delay, an
 	// item that a replica has found superseded stops waiting too, so that it can be retried.
+	var last rt.NodeID
 	for reply := range round.Gather(ctx, t.topology.HedgeDelay(replicas), tallies...) {
 		t.tallyReply(reply, tallies)
+		last = reply.Node
+	}
+	if gate != nil {
+		t.awaitOwnReplica(ctx, round, tallies, last)
 	}
 
 	// Return at the quorum. The slower replicas still receive the write.
@@ -42,15 +48,26 @@ func allAcked(tallies []*quorum.Tally) bool {
 
 // newReplicaWriter returns the function that delivers an attempt to one replica. A replica whose call fails, even
 // after the quorum is reached, gets a hint, so that it catches up before the next regular anti-entropy pass.
-func (t *Tables) newReplicaWriter(a *writeAttempt, replicas int,
+// gate may be nil.
+func (t *Tables) newReplicaWriter(a *writeAttempt, replicas int, gate *admissionGate,
 	priority rpc.Priority) func(context.Context, rt.NodeID) (*writeResponse, error) {
 	view, req, parts := a.view, a.req, a.Parts // replanAttempt may change a while calls are in flight
+	if gate != nil {
+		replicas-- // this node's replica takes no part in a speculation
+	}
 	send := t.senderFor(a, replicas)
 	return func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 		ctx = rpc.WithPriority(ctx, priority)
+		if gate != nil && to == t.env.Self() {
+			return gate.storeAdmitted(ctx, req, parts)
+		}
+
 		resp, err := send(ctx, to, req)
 		if err == nil {
 			resp, err = t.resendWithParts(ctx, to, req, parts, resp)
+		}
+		if gate != nil {
+			gate.recordReply(to, resp, err)
 		}
 		if err != nil {
 			t.Repairer.HintMissedWrite(to, view)

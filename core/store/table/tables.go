@@ -99,6 +99,8 @@ type Tables struct {
 
 	collector *gc.Collector
 	gc        GCConfig
+
+	storesLocallyFirst bool // set only by tests, to switch off the admissionGate
 }
 
 // RequestMax is the default for the maximum duration of a request, including its upload or download.

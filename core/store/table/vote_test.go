@@ -100,7 +100,7 @@ func TestWriteErrors(t *testing.T) {
 	}
 	err := write(time.Second, "k")
 	if !errors.Is(err, quorum.ErrUnknown) || strings.Count(err.Error(), "no answer") != 2 ||
-		!strings.Contains(err.Error(), "2 of 3 replicas needed, 1 answered") {
+		!strings.Contains(err.Error(), "2 of 3 replicas needed, 0 answered") {
 		t.Errorf("two silent: %v", err)
 	}
 	c.do(n, func(ctx context.Context) {

@@ -48,6 +48,9 @@ type Write struct {
 	// Origin is Coordinator for new rows, and WriteBack or ReadRepair for rows that were read from replicas.
 	// A TooOld answer to a write-back means that the rows have been deleted.
 	Origin replica.Origin
+	// Decided is set if the rows only record the outcome of a conditional write that a quorum has already accepted.
+	// This node's replica then stores them at once, without waiting for another replica to admit them.
+	Decided bool
 	// Began is the time at which the request started to upload the referenced data; see replica.Batch.
 	Began hlc.Stamp
 	// Speculative, if not nil, lets the write be sent before the blocks that it references are durable.
@@ -449,7 +452,7 @@ func (t *Tables) tallyReply(reply quorum.Reply[*writeResponse], tallies []*quoru
 
 // isDefiniteFailure reports whether an RPC that failed with err had no effect on the replica and never will.
 func isDefiniteFailure(err error) bool {
-	return errors.Is(err, rpc.ErrUnsent) || errors.Is(err, replica.ErrFull) ||
+	return errors.Is(err, rpc.ErrUnsent) || errors.Is(err, replica.ErrFull) || errors.Is(err, errNotAdmitted) ||
 		errors.Is(err, migration.ErrOldLayout) || errors.Is(err, ErrPrecondition)
 }
 

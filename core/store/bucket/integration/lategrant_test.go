@@ -37,6 +37,7 @@ func (tc *testCluster) checkPermissions(id identity.KeyID, name string, read, wr
 func TestLateGrantIsNotInherited(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("identity: a grant outlives its holder") {
 		w := newTestCluster(t, 0, mutant)
+		w.Machines[0].Node.Tables().StoreLocallyFirstForTest()
 		var failures []error
 		for i, id := range []identity.KeyID{anna, staff, "imported"} {
 			name, member := fmt.Sprint("photos-", i), id
@@ -97,6 +98,7 @@ func (tc *testCluster) failAtNode0(suffix string, deleted, created identity.KeyI
 	change func(context.Context, *bucket.Store) error) {
 	tc.t.Helper()
 	tc.run(time.Second)
+	tc.Machines[0].Node.Tables().StoreLocallyFirstForTest()
 	tc.onRequest = func(_ context.Context, from, to int, method string) error {
 		if from != 0 || !strings.HasSuffix(method, suffix) {
 			return nil

@@ -43,6 +43,7 @@ func (tc *testCluster) sessionSurvives(change, revoke func(accountTest) error, c
 	tc.run(time.Second)
 
 	var bearer string
+	tc.Machines[0].Node.Tables().StoreLocallyFirstForTest()
 	tc.Machines[0].SetWallOffset(50 * time.Second)
 	tc.withAccount(0, func(a accountTest) {
 		a.env.Go("change", func() { _ = change(a) })
@@ -68,6 +69,7 @@ func (tc *testCluster) sessionSurvives(change, revoke func(accountTest) error, c
 // nodes converge.
 func (tc *testCluster) revokeAfterFailure(grant, revoke func(accountTest) error, cut time.Duration) {
 	tc.run(time.Second)
+	tc.Machines[0].Node.Tables().StoreLocallyFirstForTest()
 	tc.Machines[0].SetWallOffset(50 * time.Second)
 	tc.withAccount(0, func(a accountTest) {
 		a.env.Go("grant", func() { _ = grant(a) })
