@@ -20,6 +20,10 @@ type Options struct {
 	// Fatal is called when a task panics with rt.Broken, and should terminate the process. If it is nil or
 	// returns, the panic propagates and terminates the process anyway.
 	Fatal func(rt.Broken)
+	// OnSuspend, if not nil, is called when the machine has been suspended for the given time, which the monotonic
+	// clock and all timeouts have missed. It must replace or end the process, and must not use the Env. Meanwhile no
+	// task can start, read a clock or return from a wait.
+	OnSuspend func(asleep time.Duration)
 }
 
 // Env implements rt.Env for production, with goroutines, the system clocks and the operating system's random
@@ -34,6 +38,7 @@ type Env struct {
 	tasks      sync.WaitGroup
 	idle       idleWorkers
 	fatal      func(rt.Broken)
+	guard      *suspendGuard // nil if suspensions are not detected
 	panics     atomic.Int64
 	violations atomic.Int64
 
@@ -53,6 +58,7 @@ func New(self rt.NodeID, opts Options) *Env {
 	if e.Meter == nil {
 		e.Meter = nopTelemetry{}
 	}
+	e.guard = newSuspendGuard(systemClocks(e.start), opts.OnSuspend)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	return e
 }
@@ -78,10 +84,18 @@ func (e *Env) Stop(d time.Duration) bool {
 func (e *Env) Self() rt.NodeID { return e.self }
 
 // Now returns the monotonic time elapsed since the Env was created.
-func (e *Env) Now() time.Duration { return time.Since(e.start) }
+func (e *Env) Now() time.Duration {
+	if e.guard != nil {
+		return e.guard.now()
+	}
+	return time.Since(e.start)
+}
 
 // Wall returns the wall-clock time in UTC.
-func (e *Env) Wall() time.Time { return time.Now().UTC() }
+func (e *Env) Wall() time.Time {
+	e.guard.check()
+	return time.Now().UTC()
+}
 
 // Rand returns the random number generator of the named stream, seeding it from the operating system on first
 // use. It is safe for concurrent use.
@@ -119,6 +133,7 @@ func (e *Env) Secret(n int) []byte {
 
 // Sleep implements rt.Env.
 func (e *Env) Sleep(ctx context.Context, d time.Duration) error {
+	defer e.guard.check()
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -142,11 +157,13 @@ func (e *Env) WithCancel(ctx context.Context) (context.Context, context.CancelFu
 
 // WithTimeout implements rt.Env.
 func (e *Env) WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	e.guard.check()
 	return context.WithTimeout(ctx, d)
 }
 
 // Remaining returns the time left until the deadline of ctx, or false if it has no deadline.
 func (e *Env) Remaining(ctx context.Context) (time.Duration, bool) {
+	e.guard.check()
 	end, ok := ctx.Deadline()
 	if !ok {
 		return 0, false
@@ -174,7 +191,7 @@ func (e *Env) ReportFatalPanic() {
 func (e *Env) NewLock() rt.Locker { return new(sync.Mutex) }
 
 // NewWaiter returns an rt.Waiter, on which one task blocks until another wakes it.
-func (e *Env) NewWaiter() rt.Waiter { return &waiter{ch: make(chan struct{}, 1)} }
+func (e *Env) NewWaiter() rt.Waiter { return &waiter{ch: make(chan struct{}, 1), guard: e.guard} }
 
 // NewPool implements rt.Env.
 func (e *Env) NewPool() rt.Pool { return new(sync.Pool) }
@@ -208,9 +225,13 @@ func (e *Env) RecordPanic(*rt.PanicError) { e.panics.Add(1) }
 // PanicCount implements rt.Env.
 func (e *Env) PanicCount() int64 { return e.panics.Load() }
 
-type waiter struct{ ch chan struct{} }
+type waiter struct {
+	ch    chan struct{}
+	guard *suspendGuard
+}
 
 func (w *waiter) Park(ctx context.Context) error {
+	defer w.guard.check()
 	if ctx == nil {
 		<-w.ch
 		return nil
@@ -229,6 +250,7 @@ func (w *waiter) Park(ctx context.Context) error {
 }
 
 func (w *waiter) ParkFor(ctx context.Context, d time.Duration) error {
+	defer w.guard.check()
 	select {
 	case <-w.ch:
 		return nil

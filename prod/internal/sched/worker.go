@@ -45,6 +45,7 @@ func growStack(use bool) {
 func (e *Env) runTask(f func()) {
 	defer e.tasks.Done()
 	defer e.ReportFatalPanic()
+	e.guard.check()
 	f()
 }
 

@@ -1,0 +1,14 @@
+package sched
+
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// readBootClock implements clocks.readBoot. On this system, CLOCK_BOOTTIME includes the time asleep.
+func readBootClock() (time.Duration, bool) {
+	var t unix.Timespec
+	err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t)
+	return time.Duration(t.Nano()), err == nil
+}
