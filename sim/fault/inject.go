@@ -307,6 +307,7 @@ func (in *Injector) applyNetworkFaults() {
 // machineState is the state of a machine implied by the active faults.
 type machineState struct {
 	poweredOff, killed, paused bool // the node is stopped by a power cut, a kill or a pause
+	sleep                      machine.SleepState
 	skew                       time.Duration
 	slow                       int64
 	dead, syncFails            bool
@@ -329,6 +330,10 @@ func (in *Injector) machineStateFromFaults(m *machine.Machine) (f machineState) 
 			f.killed = true
 		case Pause:
 			f.paused = true
+		case Suspend:
+			f.sleep = machine.Suspended
+		case VMPause:
+			f.sleep = max(f.sleep, machine.VMPaused)
 		case ClockSkew:
 			f.skew = time.Duration(a.Amount)
 		case ClockJumps:
@@ -357,6 +362,7 @@ func (in *Injector) applyMachineFaults(m *machine.Machine) {
 	default:
 		in.cluster.BootIfDown(m)
 	}
+	in.cluster.SetSleepState(m, f.sleep)
 	m.SetPaused(f.paused)
 }
 

@@ -34,6 +34,9 @@ type Machine struct {
 
 	boots          int
 	wallOffset     time.Duration
+	wallLag        time.Duration // how far pauses have set the wall clock back, until NTP corrects it
+	sleep          SleepState
+	asleepSince    time.Duration
 	syncErr        error
 	poweredOff     bool
 	restartPending bool   // the process exited on its own and the supervisor will restart it
@@ -54,7 +57,7 @@ func (c *Cluster) Boot(h Host) {
 	m.boots++
 	m.poweredOff, m.restartPending, m.Disk.Interrupt = false, false, nil
 	m.Env = c.Sched.NewEnv(m.ID, m.Name)
-	m.Env.SetWallOffset(m.wallOffset)
+	m.SetWallOffset(m.wallOffset)
 	env := m.Env
 	env.Go("boot", func() {
 		switch err := m.Process.Start(env); {
@@ -160,7 +163,7 @@ func (m *Machine) SetPaused(on bool) {
 // restarts.
 func (m *Machine) SetWallOffset(d time.Duration) {
 	m.wallOffset = d
-	m.Env.SetWallOffset(d)
+	m.Env.SetWallOffset(d - m.wallLag)
 }
 
 // FailSync controls whether syncs of the machine's metadata store fail.

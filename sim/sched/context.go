@@ -15,7 +15,7 @@ type simCtx struct {
 	ancestor        *simCtx // nearest enclosing simCtx; nil for a root
 	err             error
 	done            lazyDoneChan  // backs Done, which only third-party libraries use
-	deadline        time.Duration // virtual time since the start of the run
+	deadline        time.Duration // on the scale of env.awakeTime
 	hasDeadline     bool
 	timer           Timer
 	firstChild      *simCtx
@@ -41,7 +41,7 @@ func (c *simCtx) Deadline() (time.Time, bool) {
 	if !c.hasDeadline {
 		return time.Time{}, false
 	}
-	return c.env.s.opts.Epoch.Add(c.deadline), true
+	return c.env.s.opts.Epoch.Add(c.deadline).Add(c.env.LostTime()), true
 }
 
 // Err returns nil until the context is cancelled or its deadline passes.
@@ -69,7 +69,7 @@ func (e *Env) newCtx(parent context.Context) *simCtx {
 		c.err = up.err
 		return c
 	}
-	c.deadline, c.hasDeadline = up.deadline, up.hasDeadline
+	c.deadline, c.hasDeadline = up.deadline+up.env.LostTime()-e.LostTime(), up.hasDeadline
 	c.prev = up.lastChild
 	if up.lastChild == nil {
 		up.firstChild = c

@@ -30,6 +30,10 @@ type Env struct {
 	tasks       taskList
 	coreFreeAt  []time.Duration // virtual time at which each core becomes idle
 	streams     map[string]*rand.Rand
+
+	clockStopped   bool          // see StopClock
+	clockStoppedAt time.Duration // virtual time
+	lostTime       time.Duration // total duration of the stops that have ended
 }
 
 // NewEnv creates the environment for a new node, or for a new incarnation of an existing node. The name
@@ -93,9 +97,10 @@ func (e *Env) Pause() {
 	e.deferred = e.s.ready.removeByEnv(e)
 }
 
-// Resume continues a paused node and schedules the tasks that became runnable during the pause.
+// Resume continues a paused node and schedules the tasks that became runnable during the pause. It has no
+// effect between StopClock and StartClock.
 func (e *Env) Resume() {
-	if e.dead || !e.paused {
+	if e.dead || !e.paused || e.clockStopped {
 		return
 	}
 	e.s.trace.addEvent(e.s, "resume", e.index)
@@ -155,7 +160,7 @@ func (e *Env) Self() rt.NodeID { return e.id }
 func (e *Env) Now() time.Duration {
 	e.enterRuntimeCall()
 	e.maybeYield()
-	return e.s.now - e.boot
+	return e.awakeTime() - e.boot
 }
 
 // Wall returns the node's wall clock: the run's epoch plus virtual time plus the node's clock offset. It may
@@ -222,10 +227,10 @@ func (e *Env) WithCancel(ctx context.Context) (context.Context, context.CancelFu
 func (e *Env) WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	e.enterRuntimeCall()
 	c := e.newCtx(ctx)
-	if end := rt.AddDurations(e.s.now, max(d, 0)); c.err == nil && (!c.hasDeadline || end < c.deadline) {
+	if end := rt.AddDurations(e.awakeTime(), max(d, 0)); c.err == nil && (!c.hasDeadline || end < c.deadline) {
 		c.deadline, c.hasDeadline = end, true
 		c.timer.fire = func() { c.cancel(context.DeadlineExceeded) }
-		e.s.armTimer(&c.timer, d)
+		e.armTimer(&c.timer, end)
 	}
 	return c, func() {
 		if !e.dead {
@@ -240,7 +245,7 @@ func (e *Env) Remaining(ctx context.Context) (time.Duration, bool) {
 	if c == nil || !c.hasDeadline {
 		return 0, false
 	}
-	return max(c.deadline-e.s.now, 0), true
+	return max(c.deadline-c.env.awakeTime(), 0), true
 }
 
 // Charge blocks the task for the virtual time that a CPU core needs to hash or compress the given number of

@@ -207,6 +207,9 @@ type Timer struct {
 	seq   uint64
 	index int
 	fire  func()
+
+	owner *Env          // the node whose monotonic clock the timer follows, or nil
+	due   time.Duration // on the scale of owner.awakeTime
 }
 
 // After calls f after d of virtual time, unless the returned timer is stopped. f runs between tasks and must

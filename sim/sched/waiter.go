@@ -51,7 +51,7 @@ func (w *waiter) park(ctx context.Context, d time.Duration) error {
 	}
 	if d > 0 {
 		w.timer.fire = func() { w.wake(rt.ErrTimeout) }
-		w.env.s.armTimer(&w.timer, d)
+		w.env.armTimer(&w.timer, rt.AddDurations(w.env.awakeTime(), d))
 	}
 	w.env.s.parkTask(t)
 	return w.result
