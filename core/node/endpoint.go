@@ -28,6 +28,7 @@ func (n *Node) createEndpoint(c Config) error {
 	hooks.Piggyback, hooks.OnPiggyback = n.encodePiggyback, n.onPiggyback
 	hooks.OnCallback = n.transport.OnCallback
 	hooks.Zone = func(id rt.NodeID) string { return string(n.cluster.Zone(id)) }
+	n.createPauseDetector(c, &hooks)
 	n.endpoint.SetHooks(hooks)
 	return nil
 }

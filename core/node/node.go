@@ -24,6 +24,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/internal/cluster/nat"
 	"granary/core/internal/cluster/paxos"
+	"granary/core/internal/cluster/vmpause"
 	"granary/core/internal/lib/oidc"
 	"granary/core/internal/lib/password"
 	"granary/core/internal/lib/timing"
@@ -172,6 +173,11 @@ type Config struct {
 	Restart func()
 	// CheckRestart fails if the node would not start again after Restart; see restart.Config.Check.
 	CheckRestart func(context.Context) error
+	// RestartAfterPause is called when a peer reports that this node's clocks have stood still. It must end the process
+	// as a crash would, and start it again with its argument as PauseLimitResetsAt. If nil, such reports are ignored.
+	RestartAfterPause func(limitResetsAt time.Time)
+	// PauseLimitResetsAt limits how often peers can restart the node; see vmpause.Config.LimitResetsAt.
+	PauseLimitResetsAt time.Time
 }
 
 // Node is one node of a cluster, with all its components. Create it with Open, then call Start to begin
@@ -224,6 +230,7 @@ type Node struct {
 	web        *web.Handler
 	storeID    storeIdentity
 
+	pauseDetector   *vmpause.Detector
 	commits         *watchedStore
 	dataDirWatchdog *stall.Watchdog // may be nil
 

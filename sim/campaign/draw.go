@@ -39,6 +39,7 @@ const sharedTickStream = 211
 // and a sixth of those have no faults. With Options.Swarm, most seeds yield a focused plan instead.
 func DrawPlan(seed uint64, o Options) *Plan {
 	p := drawMainPhases(seed, o)
+	p.drawSleeps(rand.New(rand.NewPCG(seed, sleepStream)), o)
 	p.Config.drawTinyLimits(rand.New(rand.NewPCG(seed, tinyLimitsStream)), o)
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
 	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))

@@ -158,6 +158,7 @@ func (h *credentialHolder) use(node int, object string, mustAnswer bool) {
 	u := check.CredentialUse{Node: node, Start: h.w.Sched.Now(), MustAnswer: mustAnswer,
 		Forbidden: object == objectForeign || object == objectOutside && h.isLimited()}
 	resp, _, err := h.client.Fetch(node, wire.Request{Method: http.MethodGet, Target: "/" + bucketName + "/" + object})
+	u.UnnoticedPause = h.w.Machines[node].UnnoticedPause(u.Start)
 	if u.End = h.w.Sched.Now(); err == nil {
 		u.Succeeded, u.Denied = resp.Status == http.StatusOK, resp.Status/100 == 4
 	}
@@ -239,7 +240,8 @@ func (h *credentialHolder) runLongRequest(ctx context.Context) error {
 			func(ctx context.Context) error {
 				for h.w.Sched.Now() < h.startedAt+identitySpan && env.Sleep(ctx, time.Second) == nil {
 					h.steps.Uses = append(h.steps.Uses,
-						check.CredentialUse{Node: at, Start: h.w.Sched.Now(), Succeeded: true})
+						check.CredentialUse{Node: at, Start: h.w.Sched.Now(), Succeeded: true,
+							UnnoticedPause: h.w.Machines[at].UnnoticedPause(h.w.Sched.Now())})
 				}
 				return ctx.Err()
 			})

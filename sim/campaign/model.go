@@ -204,12 +204,16 @@ func (p *Plan) clockErrorMax() (worst time.Duration) {
 	if len(p.Faults) == 0 {
 		return time.Second // dates have no fractions
 	}
+	var paused time.Duration
 	for _, e := range p.Faults {
+		if e.Kind == fault.VMPause {
+			paused += e.For
+		}
 		if e.Kind == fault.ClockSkew || e.Kind == fault.ClockJumps {
 			worst = max(worst, time.Duration(e.Amount).Abs())
 		}
 	}
-	return worst + 10*time.Second
+	return worst + paused + 10*time.Second
 }
 
 // settleModel ends the faults, and checks the replicas before any read can repair them.

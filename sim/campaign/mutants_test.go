@@ -64,6 +64,8 @@ var mutants = []mutant{
 		[]check.ViolationKind{check.Undelivered}, ""},
 	{"replication: a failed key is acknowledged", 4, Options{Replication: true},
 		[]check.ViolationKind{check.ReplicaDiffers}, ""},
+	{"sleep: no restart", 40, Options{Focus: "sessions", Always: []fault.Kind{fault.Suspend}},
+		[]check.ViolationKind{check.LateRevocation}, ""},
 	householdMutant("identity: a claim replaces its rival", check.UsedTwice),
 	householdMutant("identity: interrupted acceptance not completed", check.ValidCredentialRefused),
 	householdMutant("global lease: endless", check.LateRevocation),

@@ -19,6 +19,7 @@ var RareStates = []string{
 	"a full node was emptied",
 	"a layout was applied under faults",
 	"a look-up found references without an owner",
+	"a peer reported a pause",
 	"a layout was closed in parts",
 	"a layout was closed without a node",
 	"a lost store synced while a layout changed",
@@ -124,7 +125,7 @@ func faultGoalName(k fault.Kind) string { return "fault " + string(k) }
 // UnreachedGoals lists the states in RareStates that no seed reached and the fault kinds that never occurred. For a
 // campaign with mail or a topic, it lists only the unreached states of that campaign's own list.
 func (s *Summary) UnreachedGoals() (names []string) {
-	for _, f := range fault.Kinds() {
+	for _, f := range append(fault.Kinds(), fault.Sleeps()...) {
 		if s.Faults[f.Kind] == 0 && !s.Mail && s.Topic == "" {
 			names = append(names, faultGoalName(f.Kind))
 		}

@@ -359,7 +359,7 @@ func (sim *simulation) enableVersioning() (err error) {
 func (p *Plan) medianClockErrorMax() time.Duration {
 	wrong, plausible := map[string]bool{}, false
 	for _, e := range p.Faults {
-		if e.Kind == fault.ClockSkew || e.Kind == fault.ClockJumps {
+		if e.Kind == fault.ClockSkew || e.Kind == fault.ClockJumps || e.Kind == fault.VMPause {
 			wrong[e.On] = true
 			plausible = plausible || time.Duration(e.Amount).Abs() < year // an error of years excuses nothing
 		}

@@ -23,6 +23,9 @@ type CredentialUse struct {
 	Succeeded, Denied bool
 	// MustAnswer is set if the cluster was healthy.
 	MustAnswer bool
+	// UnnoticedPause is the time for which the node's virtual machine had been paused without the node knowing of it.
+	// It delays revocations on that node.
+	UnnoticedPause time.Duration
 }
 
 // SignIn is a successful sign-in.
@@ -40,7 +43,7 @@ func Credentials(h *CredentialHistory, delay time.Duration) (found []Violation) 
 		switch {
 		case u.Succeeded && u.Forbidden:
 			report(ExcessiveAccess, "a request beyond the rights of the credential succeeded")
-		case u.Succeeded && h.RevocationAcked != 0 && u.Start > h.RevocationAcked+delay:
+		case u.Succeeded && h.RevocationAcked != 0 && u.Start > h.RevocationAcked+delay+u.UnnoticedPause:
 			report(LateRevocation,
 				fmt.Sprintf("a request succeeded %v after the revocation", u.Start-h.RevocationAcked))
 		case valid && !u.Succeeded && (u.Denied || u.MustAnswer):

@@ -24,11 +24,14 @@ type Faults struct {
 	operatorTasks int // number of simulated operator tasks in progress
 	// snapshots holds the snapshot of each restore step that has begun.
 	snapshots map[fault.Event]metadataSnapshot
+	plan      []fault.Event
+	vmPauses  map[fault.Event]*vmPause
 }
 
 // InjectFaults schedules the events of a plan, relative to the current virtual time.
 func (w *World) InjectFaults(plan []fault.Event) *Faults {
-	f := &Faults{w: w, snapshots: map[fault.Event]metadataSnapshot{}}
+	f := &Faults{w: w, snapshots: map[fault.Event]metadataSnapshot{}, plan: plan,
+		vmPauses: map[fault.Event]*vmPause{}}
 	f.Injector = fault.Start(w.Cluster, plan, f)
 	return f
 }
@@ -68,6 +71,8 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 		})
 	case fault.HungDisk, fault.FrozenDisk, fault.HungStore:
 		f.applyHangs(m)
+	case fault.VMPause:
+		f.beginVMPause(e, m)
 	default:
 		f.beginOperatorStep(e, m, r)
 	}
@@ -96,6 +101,8 @@ func (f *Faults) End(e fault.Event, host *machine.Machine) {
 		})
 	case fault.HungDisk, fault.FrozenDisk, fault.HungStore:
 		f.applyHangs(m)
+	case fault.VMPause:
+		f.endVMPause(e, m)
 	default:
 		f.endOperatorStep(e, m)
 	}

@@ -153,6 +153,9 @@ type Machine struct {
 	replacedStore membership.StoreMembership
 	// awaitsRelease is set while the recovery hold of a restore step does not end by itself.
 	awaitsRelease bool
+
+	pauseLimitResetsAt time.Time // see node.Config
+	vmPauses           []*vmPause
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -195,8 +198,11 @@ func New(o Options) (*World, error) {
 			m.extraDisks = append(m.extraDisks, image)
 		}
 		m.Process = machine.Process{
-			Start:    func(env *sched.Env) error { return w.startNode(m, env) },
-			Stopping: func() { m.Node = nil },
+			Start: func(env *sched.Env) error { return w.startNode(m, env) },
+			Stopping: func() {
+				m.Node = nil
+				m.recordNodeExit(w.Sched.Now())
+			},
 		}
 		if size, ok := o.DiskSizes[m.Name]; ok {
 			m.space = &finiteSpace{DiskSize: size, w: w, m: m}
@@ -308,7 +314,9 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,
 		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m), PasswordKDF: FastKDF, Audit: w.opts.Audit,
 		SlowRequest: w.opts.SlowRequest, Instruments: passiveInstruments{w.Sched},
-		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }}
+		RestartAfterPause:  func(resetsAt time.Time) { w.restartAfterPause(m, env, resetsAt) },
+		PauseLimitResetsAt: m.pauseLimitResetsAt,
+		OnRollback:         func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }}
 	if m.space != nil {
 		m.space.attach(&config)
 	}

@@ -43,6 +43,10 @@ const LevelMax = Level5
 // that enables it.
 type Feature FeatureLevel
 
+// FeaturePauseReports lets nodes track each other's monotonic clocks, and report to a paused virtual machine that it
+// has lost time.
+const FeaturePauseReports Feature = 5
+
 // Features of replicated tables.
 const (
 	// FeatureUnsyncedRecovery lets the recovery of a conditional write count replicas that are not in sync. That could

@@ -66,6 +66,14 @@ type Hooks struct {
 	// and must not modify or retain them. For a pong, asked is the time at which this node sent the ping, so
 	// the bytes are newer than that. For a peer's own ping, asked is 0.
 	OnPiggyback func(from rt.NodeID, news []byte, asked time.Duration)
+	// OnPing, if not nil, receives the bytes that a peer attached to a ping, like OnPiggyback, together with the time
+	// at which the ping was sent, on the peer's monotonic clock. It is not called for mere keepalives.
+	OnPing func(from rt.NodeID, piggyback []byte, sentAt time.Duration)
+	// Hello, if not nil, returns up to PiggybackMax bytes to attach to the hello of a new connection with a peer.
+	Hello func(to rt.NodeID) []byte
+	// OnHello, if not nil, receives the bytes that a peer attached to its hello, if there are any. It is called
+	// before the connection carries any call. An error closes the connection.
+	OnHello func(from rt.NodeID, attachment []byte) error
 	// OnCallback, if not nil, is called when a peer asks this node to dial it; see Endpoint.RequestCallback.
 	OnCallback func(from rt.NodeID)
 }

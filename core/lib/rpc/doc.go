@@ -50,7 +50,7 @@
 //
 //	type  name      stream  payload
 //	1     hello     0       "granary" (7) | lowest (2) | highest (2) | feature (4) | window (4)
-//	                        | envelope (16) [ | flags: 1 parallel (1) ]
+//	                        | envelope (16) [ | flags: 1 parallel, 2 attachment (1) [ | n (2) | attachment (n) ] ]
 //	2     request   n       n (1) | method (n) | timeout in µs, 0 for none (8)
 //	                        | envelope (16) | size (4) | bytes
 //	3     response  n       status (1) | envelope (16) | size (4) | bytes

@@ -28,7 +28,8 @@ const (
 	pingSize          = 8 + 8 + 8
 	creditSize        = 4
 
-	helloParallel = 1 // hello flag: a parallel connection
+	helloParallel   = 1 // hello flag: a parallel connection
+	helloAttachment = 2 // hello flag: an attachment follows
 )
 
 // frameKind is the type field of a frame header.
@@ -139,7 +140,8 @@ type helloPayload struct {
 	feature         uint32
 	window          uint32 // initial credit per stream, in bytes
 	envelope        envelope
-	parallel        bool // this is a parallel connection
+	parallel        bool   // this is a parallel connection
+	attachment      string // see Hooks.Hello
 }
 
 // envelope is the metadata in every message: the sender's clock timestamp, and the feature level and layout
@@ -182,8 +184,17 @@ func (h helloPayload) encodeFrame() []byte {
 	b = binary.BigEndian.AppendUint32(b, h.feature)
 	b = binary.BigEndian.AppendUint32(b, h.window)
 	b = h.envelope.append(b)
+
+	var flags byte
 	if h.parallel {
-		b = append(b, helloParallel)
+		flags |= helloParallel
+	}
+	if h.attachment != "" {
+		b = append(b, flags|helloAttachment)
+		b = binary.BigEndian.AppendUint16(b, uint16(len(h.attachment)))
+		b = append(b, h.attachment...)
+	} else if flags != 0 {
+		b = append(b, flags)
 	}
 	return finishFrame(b, kindHello, 0, 0)
 }
@@ -192,14 +203,21 @@ func parseHello(b []byte) (helloPayload, error) {
 	if len(b) < helloSize || string(b[:len(magic)]) != magic {
 		return helloPayload{}, fmt.Errorf("%w: not a hello", errFrame)
 	}
-	b = b[len(magic):]
+	b, optional := b[len(magic):], b[helloSize:]
 	h := helloPayload{
 		lowest:   binary.BigEndian.Uint16(b),
 		highest:  binary.BigEndian.Uint16(b[2:]),
 		feature:  binary.BigEndian.Uint32(b[4:]),
 		window:   binary.BigEndian.Uint32(b[8:]),
 		envelope: parseEnvelope(b[12:]),
-		parallel: len(b) > helloSize-len(magic) && b[helloSize-len(magic)]&helloParallel != 0,
+		parallel: len(optional) > 0 && optional[0]&helloParallel != 0,
+	}
+	if len(optional) > 0 && optional[0]&helloAttachment != 0 {
+		const start = 1 + 2 // after the flags and the length
+		if len(optional) < start || len(optional) < start+int(binary.BigEndian.Uint16(optional[1:])) {
+			return helloPayload{}, fmt.Errorf("%w: the attachment of a hello is truncated", errFrame)
+		}
+		h.attachment = string(optional[start:][:binary.BigEndian.Uint16(optional[1:])])
 	}
 	if h.lowest > h.highest {
 		return helloPayload{}, fmt.Errorf("%w: versions %d to %d", errFrame, h.lowest, h.highest)

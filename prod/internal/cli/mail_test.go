@@ -116,6 +116,10 @@ func TestMail(t *testing.T) {
 	check(err)
 	check(page.Body.Close())
 	want(0, "", "mail user list", "laptop,main,recovery")
+	local = home.suspendAndAwait(`imap://(\S+)\. `)
+	if _, n := inbox(local[1], "second"); n != 1 {
+		t.Errorf("%d messages at home after a suspension, want 1", n)
+	}
 	home.signal(syscall.SIGINT)
 	if code, text := home.awaitExit(); code != 0 {
 		t.Errorf("mail serve: exit %d: %s", code, text)

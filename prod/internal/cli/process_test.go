@@ -39,6 +39,7 @@ func TestMain(m *testing.M) {
 		repository.UseCheapKeysForTest()
 		os.Exit(m.Run())
 	}
+	imitateSuspensionOnSignal()
 	os.Exit(Main(context.Background(), Invocation{Args: os.Args[1:], Env: os.Environ(), In: os.Stdin,
 		Out: os.Stdout,
 		Err: os.Stderr}))

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"time"
 
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/wakeup"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
 	"granary/prod/internal/inbound"
@@ -69,12 +71,16 @@ func (c mailServeCmd) Run(a *app.App) error {
 		return err
 	}
 
-	env := sched.New(rt.NodeID{}, sched.Options{Logger: log})
-	store, err := c.openBucketStore(a, env, c.KeepDeleted)
-	if err != nil {
-		return err
-	}
-	address, err := store.AccountAddress(a.Ctx, c.Bucket)
+	env := sched.New(rt.NodeID{}, sched.Options{Logger: log, OnSuspend: newSuspendHandler(a, log)})
+	var address string
+	isTemporary := func(err error) bool { return !errors.Is(err, mail.ErrNoUser) }
+	store, err := wakeup.AwaitNetwork(a, isTemporary, func() (*mail.Store, error) {
+		store, err := c.openBucketStore(a, env, c.KeepDeleted)
+		if err == nil {
+			address, err = store.AccountAddress(a.Ctx, c.Bucket)
+		}
+		return store, err
+	})
 	if errors.Is(err, mail.ErrNoUser) {
 		return fmt.Errorf("%w: create one with granary mail init", err)
 	} else if err != nil {
@@ -117,8 +123,25 @@ func (c mailServeCmd) Run(a *app.App) error {
 		a.Printf("Without --relay, mail can be sent only to this address.\n")
 	}
 
-	<-a.Ctx.Done()
+	// The runtime notices a suspension when it is next used. Without this loop, that would often be for the first
+	// client that connects afterwards, and the restart would disconnect it.
+	for env.Sleep(a.Ctx, time.Second) == nil {
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), daemon.StopTimeout)
 	defer cancel()
 	return server.Stop(ctx)
+}
+
+// newSuspendHandler returns the sched.Options.OnSuspend of a mail server, which runs the same command again. The
+// server's cached profiles and running commands may be days out of date.
+func newSuspendHandler(a *app.App, log rt.Logger) func(time.Duration) {
+	program, err := os.Executable() // resolved now, because an upgrade may move the binary
+	return func(asleep time.Duration) {
+		log.Warn("this machine was suspended; restarting to drop outdated requests", "for", asleep.Round(time.Second))
+		if err == nil {
+			err = wakeup.Exec(a, append([]string{program}, a.Args...), time.Time{})
+		}
+		log.Error("the mail server could not restart itself", "err", err)
+		os.Exit(1)
+	}
 }

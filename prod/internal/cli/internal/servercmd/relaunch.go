@@ -9,10 +9,12 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/wakeup"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
 )
@@ -20,8 +22,8 @@ import (
 // restartCheckTimeout limits the check of the configuration by the installed program.
 const restartCheckTimeout = 15 * time.Second
 
-// relauncher replaces a node's process with the currently installed binary when an operator requests a restart. A
-// restart therefore needs no supervisor, and a supervisor sees no exit.
+// relauncher replaces a node's process with the currently installed binary when an operator requests a restart, or
+// when the machine has slept. A restart therefore needs no supervisor, and a supervisor sees no exit.
 type relauncher struct {
 	a          *app.App
 	program    string // resolved at the start, because an upgrade may move the binary
@@ -31,6 +33,8 @@ type relauncher struct {
 	initial bool
 	// fileAtStart holds the settings in the configuration file when the node started.
 	fileAtStart map[string]string
+	// running is set once the command has done its own work, and only runs the node.
+	running atomic.Bool
 }
 
 func newRelauncher(a *app.App, flags app.ConfigFlags, initial bool) *relauncher {
@@ -117,6 +121,7 @@ func (r *relauncher) checkRestart(ctx context.Context) (*config.Config, error) {
 
 // runDaemon runs the node until it stops. On a restart request it executes granary server in this process.
 func (r *relauncher) runDaemon(d *daemon.Daemon) error {
+	r.running.Store(true)
 	if err := d.Run(r.a.Ctx); !errors.Is(err, daemon.ErrRestart) {
 		return err
 	}
@@ -125,4 +130,21 @@ func (r *relauncher) runDaemon(d *daemon.Daemon) error {
 		err = syscall.Exec(r.program, args, r.a.Env)
 	}
 	return fmt.Errorf("the node stopped, but %s could not be started: %w", r.program, err)
+}
+
+// replaceAfterSleep implements daemon.Options.ReplaceProcess.
+func (r *relauncher) replaceAfterSleep(pauseLimitResetsAt time.Time) error {
+	if r.initial && !r.running.Load() {
+		// The next process would only run the node, and the operator would wait for a join or a restore in vain.
+		return errors.New("the machine slept before this command had finished: run the command again")
+	}
+	command := []string{"server"}
+	if r.a.Dev {
+		command = append(command, "--dev")
+	}
+	args, err := r.commandLine(command...)
+	if err != nil {
+		return err
+	}
+	return wakeup.Exec(r.a, args, pauseLimitResetsAt)
 }

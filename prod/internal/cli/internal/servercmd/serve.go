@@ -7,12 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/mailcmd"
+	"granary/prod/internal/cli/internal/wakeup"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
 	"granary/prod/internal/refusal"
@@ -121,9 +123,18 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 		}
 	}
 
-	return daemon.Start(a.Ctx, daemon.Options{Config: c, Dev: dev, Version: a.Version, Log: a.Err,
+	opts := daemon.Options{Config: c, Dev: dev, Version: a.Version, Log: a.Err,
 		Init: loaded.Init, FromDev: a.FromDev, Signals: a.Signals, Tuning: a.Tuning, ConfigText: configText(loaded),
-		Joined: func() error { return saveConfig(a, loaded) }, CheckRestart: next.checkRestart})
+		Joined: func() error { return saveConfig(a, loaded) }, CheckRestart: next.checkRestart,
+		ReplaceProcess: next.replaceAfterSleep, PauseLimitResetsAt: wakeup.PauseLimitResetsAt(a)}
+	return wakeup.AwaitNetwork(a, isAddressMissing, func() (*daemon.Daemon, error) { return daemon.Start(a.Ctx, opts) })
+}
+
+// isAddressMissing reports whether a listener has failed because the machine does not have its address, or cannot
+// look it up.
+func isAddressMissing(err error) bool {
+	_, isLookup := errors.AsType[*net.DNSError](err)
+	return isLookup || errors.Is(err, syscall.EADDRNOTAVAIL)
 }
 
 // freePortOrZero returns port if it is free on loopback, and "0" otherwise, so that a busy mail port does not
