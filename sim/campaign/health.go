@@ -16,21 +16,22 @@ import (
 // lossReportTime is the virtual time within which every status must show a loss that one node knows of.
 const lossReportTime = time.Minute
 
-// fetchLossWarnings returns the warnings about lost data in the status of a running node.
-func (sim *simulation) fetchLossWarnings(ctx context.Context, m *world.Machine) (health.Warnings, error) {
+// fetchLossWarnings returns the warnings about lost data in the status of a running node, and those of otherKinds.
+func (sim *simulation) fetchLossWarnings(ctx context.Context, m *world.Machine,
+	otherKinds ...string) (health.Warnings, error) {
 	var s statusapi.Status
 	err := admin.GetStatus.Call(ctx, sim.w.AdminClient(m), statusapi.StatusQuery{Brief: true}, &s)
-	return slices.DeleteFunc(s.Warnings, func(w health.Warning) bool {
-		return w.Kind != "blocks-unavailable" && w.Kind != "objects-unreadable" && w.Kind != "rows-lost"
-	}), err
+	kinds := append([]string{"blocks-unavailable", "objects-unreadable", "rows-lost"}, otherKinds...)
+	return slices.DeleteFunc(s.Warnings, func(w health.Warning) bool { return !slices.Contains(kinds, w.Kind) }), err
 }
 
 // awaitNoLossReported checks that the faults have left no warning about lost data, once all data has been read back.
-// One status suffices, because it includes the reports of all nodes.
+// No replica may remain in doubt either. One status suffices, because it includes the reports of all nodes.
 func (sim *simulation) awaitNoLossReported() error {
 	return sim.pollUntilClean(func() (left []check.Violation, err error) {
 		err = sim.w.Do(phaseTimeout, func(ctx context.Context) error {
-			warnings, err := sim.fetchLossWarnings(ctx, sim.w.Machines[sim.runningNodes()[0]])
+			warnings, err := sim.fetchLossWarnings(ctx, sim.w.Machines[sim.runningNodes()[0]],
+				health.KindBlocksUnconfirmed)
 			for _, w := range warnings {
 				left = append(left, check.Violation{Kind: check.WrongHealth, Op: -1, By: -1, Text: w.Text})
 			}

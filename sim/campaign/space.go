@@ -14,6 +14,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/layoutapi"
+	"granary/core/lib/job"
 	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -85,6 +86,11 @@ func (p *Plan) drawSpace(stream func(uint64) *rand.Rand) {
 	d.drawSteps(r, c.Nodes[:members], c.Replicas)
 	if r.IntN(4) > 0 {
 		d.Preferences = shuffledRemedies(r)
+	}
+	for i, step := range d.Steps {
+		if step.Kind == "move" && r.IntN(3) == 0 {
+			d.Steps[i].Kind = "move-and-hang"
+		}
 	}
 }
 
@@ -276,10 +282,38 @@ func (sr *spaceRun) runStepOn(m *world.Machine, step SpaceStep) error {
 			sr.stageRemoval(m)
 		}
 		sr.applyLayout()
+	case "move-and-hang":
+		return sr.moveAndHang(m)
 	default:
 		return errors.New("there is no such kind of step")
 	}
 	return nil
+}
+
+// moveAndHang replaces a machine, and lets the disk of its successor hang before any block has been handed over.
+func (sr *spaceRun) moveAndHang(m *world.Machine) error {
+	successor, err := sr.w.JoinSpare(m.Zone)
+	if err != nil {
+		return err
+	}
+	var removals []*job.Job
+	for _, i := range sr.runningNodes() {
+		j := sr.w.Machines[i].Node.Jobs().Find(repair.BlockGCJob)
+		j.Pause()
+		removals = append(removals, j)
+	}
+	sr.stageRemoval(m)
+	sr.applyLayout()
+	if err := sr.w.Sched.Run(time.Minute); err != nil {
+		return err
+	}
+
+	successor.Disk.Hung = true
+	defer func() { successor.Disk.Hung = false }()
+	for _, j := range removals {
+		j.Resume()
+	}
+	return sr.w.Sched.Run(time.Minute)
 }
 
 func (sr *spaceRun) resumeResync() {

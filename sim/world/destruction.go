@@ -33,7 +33,8 @@ type DestructionWatcher struct {
 	// Violations holds the first violations, all of the kind check.Destroyed.
 	Violations []check.Violation
 	// CopiesMin, if positive, is the number of machines that must still have a block of a held version when another
-	// has removed its last file of it.
+	// has removed its last file of it. Files on dead and hung disks do not count, so a caller must not let a disk fail
+	// between a handover and its removals.
 	CopiesMin int
 
 	w       *World
@@ -140,8 +141,9 @@ func (d *DestructionWatcher) onDiscard(m *Machine, image *disk.Image, h block.Ha
 // checkCopiesLeft enforces CopiesMin after m has discarded a file of a block that a version needs.
 func (d *DestructionWatcher) checkCopiesLeft(m *Machine, h block.Hash, v HeldVersion) {
 	copies := 0
+	canServe := func(image *disk.Image) bool { return !image.Dead && !image.Hung && image.Peek(h) != nil }
 	for _, other := range d.w.Machines {
-		if other.hasFile(h) {
+		if slices.ContainsFunc(other.Disks(), canServe) {
 			copies++
 		}
 	}

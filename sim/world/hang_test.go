@@ -104,7 +104,7 @@ func TestHungDisk(t *testing.T) {
 	}
 }
 
-func (c *hangCluster) expectHealth(want string) {
+func (c *client) expectHealth(want string) {
 	c.t.Helper()
 	for at := range c.w.Machines {
 		var s statusapi.Status

@@ -17,6 +17,8 @@ const (
 	// holdDown is how long a warning must be present or absent before that is recorded. It must exceed the time
 	// for which a starting node withholds warnings about its peers, or a restart would clear them.
 	holdDown = 30 * time.Second
+	// restartHoldDown replaces holdDown for raising a warning that follows every ordinary restart.
+	restartHoldDown = 15 * time.Minute
 	// A warning that comes back within flapWindow must be absent twice as long as before to clear, up to
 	// flapsMax doublings.
 	flapWindow = time.Hour
@@ -112,6 +114,9 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 			if differing[key].Kind == health.KindDiskHung && !r.Change.Value.Active {
 				d.since -= holdDown - tickInterval/2 // the hang has outlasted a hold-down, so one more tick suffices
 			}
+			if followsRestart(differing[key]) && !r.Change.Value.Active {
+				d.since += restartHoldDown - holdDown
+			}
 		}
 		if mayRecord && now-d.since >= r.Change.Value.holdDown() {
 			o.recordChange(key, r.Change, differing[key])
@@ -119,6 +124,11 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 			(*tracked)[key] = d
 		}
 	}
+}
+
+// followsRestart reports whether a warning is expected for a while after a node has started.
+func followsRestart(w health.Warning) bool {
+	return w.Kind == health.KindBlocksUnconfirmed
 }
 
 // holdDown returns how long the opposite state must last before it is recorded.

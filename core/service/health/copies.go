@@ -150,7 +150,14 @@ func (s ClusterSurvey) ForwardBacklog() (total transfer.ForwardBacklog) {
 
 // HasMissingBlocks reports whether node n reported any missing blocks.
 func (s ClusterSurvey) HasMissingBlocks(n membership.NodeStatus) bool {
-	return len(s.reports[n.ID].Missing) > 0
+	return len(s.reports[n.ID].Missing) > 0 && !s.reports[n.ID].Unconfirmed
+}
+
+// HasUnconfirmedBlocks reports whether node n is a replica that cannot tell which blocks it has, because a disk is
+// offline or has not been searched yet.
+func (s ClusterSurvey) HasUnconfirmedBlocks(n membership.NodeStatus) bool {
+	wasReplica := s.cluster.Before != nil && s.cluster.Before.IsStorageNode(n.ID)
+	return s.reports[n.ID].Unconfirmed && (n.Partitions > 0 || wasReplica)
 }
 
 // CorruptBlocks returns the number of corrupt blocks that each node reports, by the text form of its ID.

@@ -23,6 +23,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
 	"granary/core/store/table/replica"
 )
@@ -231,6 +232,13 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	r.Trimming = m.Repair.TrimBacklog()
 	for _, d := range m.Repair.CorruptDisks() {
 		r.Corrupt += d.Blocks
+	}
+
+	if m.Blocks.Local.PresenceTrust() != local.PresenceConfirmed {
+		// Any block may be missing without being in the repair queue.
+		m.Cluster.EachView(func(first, _ layout.Prefix, _ migration.View) { r.Missing = append(r.Missing, first) })
+		r.Recoverable, r.Unconfirmed = r.Missing, true
+		return &r, nil
 	}
 
 	some, _, someUnused, err := m.Blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))

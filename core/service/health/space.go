@@ -121,6 +121,9 @@ type nodeReport struct {
 	// Unused lists the partitions, other than those in Missing, that lack a block which no object needed at its
 	// latest survey.
 	Unused []layout.Prefix `cbor:"31,keyasint,omitempty"`
+	// Unconfirmed is set if the node cannot tell which blocks it has; see local.Store.PresenceTrust. Missing and
+	// Recoverable then list all partitions, so version 0.4 can ignore this field.
+	Unconfirmed bool `cbor:"32,keyasint,omitempty"`
 	// Faults is the node's evidence of unreadable data.
 	Faults DataFaults `cbor:"36,keyasint,omitzero"`
 

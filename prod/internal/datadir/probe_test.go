@@ -38,8 +38,11 @@ func awaitDiskWarning(ctx context.Context, t *testing.T, d *testNode, path, kind
 		var s statusapi.Status
 		_, text := get(t, overSocket(d), "http://x/v1/status")
 		mustSucceed(t, json.Unmarshal([]byte(text), &s))
+		isSearching := slices.ContainsFunc(s.Warnings, func(w health.Warning) bool {
+			return w.Kind == health.KindBlocksUnconfirmed
+		})
 		list := slices.DeleteFunc(s.Warnings, func(w health.Warning) bool { return w.Subject != path })
-		if kind == "" && len(list) == 0 || len(list) == 1 && list[0].Kind == kind {
+		if (kind == "" && len(list) == 0 && !isSearching) || (len(list) == 1 && list[0].Kind == kind) {
 			if (s.Health.State == statusapi.Healthy) != (kind == "") || strings.Contains(list.String(), "other nodes") {
 				t.Errorf("the health is %+v with the warning %q", s.Health, list)
 			}

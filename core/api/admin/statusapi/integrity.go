@@ -91,6 +91,9 @@ func replicaHealthText(s health.ClusterSurvey) string {
 	if names := members.NamesWhere(s.Status(), s.HasMissingBlocks); len(names) > 0 {
 		text += "; blocks are missing on " + phrase.JoinNames(names)
 	}
+	if names := members.NamesWhere(s.Status(), s.HasUnconfirmedBlocks); len(names) > 0 {
+		text += "; the blocks on " + phrase.JoinNames(names) + " do not count until the disks have been searched"
+	}
 	return text
 }
 

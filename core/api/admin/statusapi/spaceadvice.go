@@ -182,7 +182,9 @@ func (h *Handler) handoverWarnings(ctx context.Context, c membership.Status) (li
 	if err != nil { // the caller has reported it
 		return nil
 	}
-	lacking := members.NamesWhere(c, survey.HasMissingBlocks)
+	lacking := members.NamesWhere(c, func(n membership.NodeStatus) bool {
+		return survey.HasMissingBlocks(n) || survey.HasUnconfirmedBlocks(n)
+	})
 	for _, n := range c.Nodes {
 		isLeaving := c.Change != nil && c.Before.IsStorageNode(n.ID) // the migration shows that
 		remedy := "keep it online"

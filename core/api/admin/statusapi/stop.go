@@ -85,7 +85,7 @@ func stopPrecondition(c membership.Status, stopping func(rt.NodeID) bool) string
 
 	lacks := func(n outage.PartitionQuorums) bool { return len(n.Complete)+len(n.Partial) > 0 }
 	if slices.ContainsFunc(c.Needs.Partitions, lacks) {
-		list = append(list, "missing blocks are fetched")
+		list = append(list, "the other replicas are known to have all data")
 	}
 	if c.Change != nil {
 		list = append(list, fmt.Sprintf("the migration to layout version %d has finished", c.Change.To))

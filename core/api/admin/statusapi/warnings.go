@@ -27,7 +27,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.conditionWarnings(), h.Alerts.Warnings())
 	if s.Space != nil {
 		list = slices.Concat(list, spaceWarnings(c, s.Space.Nodes), h.handoverWarnings(ctx, c),
-			s.Integrity.unreadableWarnings())
+			incompleteReplicaWarnings(c, getSurvey), s.Integrity.unreadableWarnings())
 		list = h.appendPeerFaults(ctx, list, c)
 	}
 	list = append(list, h.reclaimWarnings(f, c)...)

@@ -199,7 +199,7 @@ func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, err
 // because they may all concern one pack, and the disk may have the only copies of its other blocks.
 func (a *Array) recordReadFailure(ctx context.Context, m local.MemberDisk, cause error) {
 	if _, err := m.Disk.Usage(ctx); errors.Is(err, block.ErrDisk) {
-		a.recordFailure(m, cause)
+		a.recordUnreadable(m, cause)
 	}
 }
 
@@ -292,7 +292,7 @@ func (a *Array) eachOnlineDisk(f func(local.MemberDisk) error) error {
 			continue
 		}
 		err := f(m)
-		if err != nil && (!errors.Is(err, block.ErrDisk) || !a.recordFailure(m, err)) {
+		if err != nil && (!errors.Is(err, block.ErrDisk) || !a.recordUnreadable(m, err)) {
 			return fmt.Errorf("disk %s: %w", m.Name, err)
 		}
 		served = served || err == nil

@@ -36,6 +36,9 @@ func (a *Array) updateMember(id string, change func(*local.MemberDisk) bool) boo
 	m, announce := a.members[i], a.onChange
 	changed := change(&m)
 	if changed {
+		if m.Failed != nil && a.members[i].Failed == nil {
+			m.Failures++
+		}
 		a.members = slices.Clone(a.members)
 		a.members[i] = m
 	}
@@ -57,6 +60,19 @@ func (a *Array) recordFailure(used local.MemberDisk, cause error) bool {
 	return a.takeOfflineIf(used.ID, cause, func(now local.MemberDisk, othersInUse bool) bool {
 		return othersInUse && now.Disk == used.Disk
 	})
+}
+
+// recordUnreadable is like recordFailure, for a disk that cannot list its files or report its usage. The last disk
+// stays in use, but its failure is counted, so that the node claims no blocks until it has found them again.
+func (a *Array) recordUnreadable(used local.MemberDisk, cause error) bool {
+	othersInUse := a.recordFailure(used, cause)
+	if !othersInUse {
+		a.updateMember(used.ID, func(m *local.MemberDisk) bool {
+			m.Failures++
+			return m.Disk == used.Disk
+		})
+	}
+	return othersInUse
 }
 
 // recordWriteFailure is like recordFailure, but marks the last disk as unable to write.

@@ -2,6 +2,7 @@ package local
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"granary/core/cluster/migration"
@@ -27,8 +28,35 @@ func (s HandoverState) Known() bool { return s <= HandoverUnreferenced }
 // HandsOverBlocks returns the result of Config.HandsOverBlocks.
 func (s *Store) HandsOverBlocks() bool { return s.handsOverBlocks() }
 
-// HandoverStateOf returns this node's state of a block, as a member of the replica set that the plan reads.
-func (s *Store) HandoverStateOf(h Hash, plan migration.Plan) HandoverState {
+// HandoverStates returns this node's state of each block, as a member of the replica set that the plan with the same
+// index reads. The caller may delete the only other copy, so HandoverDone requires evidence that the disks work.
+//
+// Cost: the read of at most one block for each disk.
+func (s *Store) HandoverStates(ctx context.Context, hashes []Hash, plans []migration.Plan) []HandoverState {
+	trust := s.PresenceTrust()
+	states := make([]HandoverState, len(hashes))
+	var recorded []Hash
+	for i, h := range hashes {
+		states[i] = s.readHandoverState(h, plans[i])
+		if states[i] == HandoverDone {
+			recorded = append(recorded, h)
+		}
+	}
+	if trust == PresenceConfirmed && s.canReadSample(ctx, recorded) {
+		return states
+	}
+
+	// HandoverUnreferenced remains valid, because it rests on the references alone.
+	for i, state := range states {
+		if state == HandoverDone {
+			states[i] = HandoverPending
+		}
+	}
+	return states
+}
+
+// readHandoverState returns the state of a block according to the metadata store.
+func (s *Store) readHandoverState(h Hash, plan migration.Plan) HandoverState {
 	var need RepairNeed
 	var isLive bool
 	err := s.tables.ViewLocal(h[:], func(r *replica.Reader) error {

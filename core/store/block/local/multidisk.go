@@ -20,6 +20,8 @@ type MemberDisk struct {
 	Disk Disk   // nil if it could not be opened
 	// Failed is the reason why the disk is offline, or nil if the disk is in use.
 	Failed error
+	// Failures counts how often the disk has gone offline, or has proved unreadable while it was the last one in use.
+	Failures int64
 	// HungAt is when a hung disk went offline, on the Env.Now clock.
 	HungAt time.Duration
 	// ReadOnly is the reason why a disk in use only serves reads, or nil if it was writable when it was last used.

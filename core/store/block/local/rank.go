@@ -16,6 +16,8 @@ type SurveyResult struct {
 	Unanswered bool      // some node did not respond, and counts as having nothing
 	InTransit  bool      // some node is sending the block to this node
 	Unused     bool      // the block cannot be restored, and no object needs it
+	// Unconfirmed has the holdings that other nodes have recorded, but whose files may be gone.
+	Unconfirmed []Holding
 	// AllMembers is set if every member was asked, and not only the replicas. A member that had not raised its
 	// fence to layout then counts as unanswered, because it may still accept writes under an older one.
 	AllMembers bool
@@ -35,6 +37,11 @@ func (ix *Index) rankBlock(tx *replica.Tx, h Hash, result SurveyResult) error {
 	}
 
 	need, err := ix.assessRepair(&tx.Reader, h)
+	if result.rank(need) == 0 {
+		// An unconfirmed record is no evidence of a copy, but the block is fetched to find out. Otherwise nothing could
+		// be rescued from a disk that fails too often to be searched completely.
+		result.Holdings = slices.Concat(result.Holdings, result.Unconfirmed)
+	}
 	copies := result.rank(need)
 	guard, _ := migration.ReadGuard(w)
 	switch {

@@ -3,6 +3,7 @@ package local
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"granary/core/lib/hlc"
@@ -69,6 +70,9 @@ type Store struct {
 	scrubbing        *BufferPool   // ScrubReadsMax buffers for each disk, so that a scrub takes none from writes
 
 	onCorruptFile func(context.Context, MemberDisk) error
+
+	suspectedLosses atomic.Int64 // the number of calls of SuspectMissingFiles
+	searchedEpoch   atomic.Int64 // the argument of the latest ConfirmPresence, or 0
 
 	lock    rt.Locker // guards the following fields
 	hashes  map[Hash]*hashLock

@@ -27,7 +27,7 @@ type handoverResponse struct {
 // methodHandover is sent by a former replica of blocks to the current ones, to ask whether it may remove its files.
 var methodHandover = rpc.NewMethod[handoverRequest, handoverResponse]("block.handover", rpc.Meta)
 
-func (s *Service) handleHandover(_ context.Context, _ rt.NodeID, req *handoverRequest) (*handoverResponse, error) {
+func (s *Service) handleHandover(ctx context.Context, _ rt.NodeID, req *handoverRequest) (*handoverResponse, error) {
 	hashes, err := transfer.ParseHashes(req.Hashes, removalBatch)
 	if err != nil {
 		return nil, err
@@ -35,11 +35,7 @@ func (s *Service) handleHandover(_ context.Context, _ rt.NodeID, req *handoverRe
 	if len(req.Plans) != len(hashes) {
 		return nil, fmt.Errorf("%d plans for %d blocks: %w", len(req.Plans), len(hashes), rpc.ErrMalformed)
 	}
-	resp := &handoverResponse{}
-	for i, h := range hashes {
-		resp.States = append(resp.States, s.local.HandoverStateOf(h, req.Plans[i]))
-	}
-	return resp, nil
+	return &handoverResponse{States: s.local.HandoverStates(ctx, hashes, req.Plans)}, nil
 }
 
 // checkHandover postpones the removal of the blocks whose replicas may still need this node's file. A former replica
@@ -153,9 +149,9 @@ func (s *Service) surveyFormerReplicas(ctx context.Context, page []local.Hash, v
 	answers, err := s.fetcher.QueryPresence(ctx, page, others, false)
 	for i, answer := range answers {
 		for n, at := range others[i].Indexes {
-			if held, ok := answer.Holding(n); ok && held.IsCopy() { // fragments are left to surveyAllMembers
+			if held, ok := answer.RecordedHolding(n); ok && held.IsCopy() { // fragments are left to surveyAllMembers
 				s.env.Sometimes("only a former replica had a block", true)
-				results[at].Holdings = append(results[at].Holdings, held)
+				addHolding(&results[at], held, answer)
 			}
 		}
 	}

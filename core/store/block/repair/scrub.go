@@ -82,7 +82,6 @@ type scrubJob struct {
 	requested bool // a pass that verifies content is wanted before it is due
 
 	foundMissing atomic.Bool // a recorded block without a file has been found since the node started
-	searchAgain  atomic.Bool // see SearchForMissing
 
 	// progressStarted is set once the pass has been reported to the job. Only the worker accesses it.
 	progressStarted bool
@@ -162,9 +161,10 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 		return 0, err
 	}
 
-	// A search in progress ends first, so that a series of requests cannot keep it from the last shards.
-	if j.startup.done && j.searchAgain.Swap(false) {
-		j.startup = startupSearch{}
+	// A search in progress ends first, so that a series of failures cannot keep it from the last shards.
+	isSearching := !j.startup.done && j.startup.after != local.Hash{}
+	if epoch := j.local.DiskEpoch(); !isSearching && epoch != j.startup.epoch {
+		j.startup = startupSearch{epoch: epoch}
 	}
 
 	used, now := j.disksInUse(), j.env.Wall().UnixMilli()
@@ -192,6 +192,9 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	case changed:
 		// This replaces a running pass, because the blocks of a failed disk must be queued for repair at once.
 		return 0, j.beginPass(ctx, true, used)
+	case len(used) == 0:
+		// Unlike the backoff after an error, this rest ends as soon as a disk returns.
+		return scrubPollInterval, local.ErrNoDisk
 	case !j.startup.done && (running || !requested || paused):
 		return j.continueStartupSearch(ctx, running)
 	case paused && (!running || !j.NamesOnly()):
@@ -251,7 +254,6 @@ func (j *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string)
 	j.lock.Unlock()
 
 	j.progressStarted, j.hasWaited = false, false
-	j.startup.done = true // every pass begins with the same search
 	j.env.Sometimes("scrub began, for the disks have changed", namesOnly)
 	return j.resumePass(ctx)
 }

@@ -17,15 +17,17 @@ const (
 
 // startupSearch compares the presence records with the names of the files after every start, because files may have
 // vanished while the node was stopped. It stores nothing: a record without a file is its own evidence, and remains
-// until the block is queued for repair.
+// until the block is queued for repair. The search is repeated after each failure of a disk, and the node claims no
+// block until it has finished; see [local.Store.PresenceTrust].
 type startupSearch struct {
-	after local.Hash // the end of the last shard that was searched
+	epoch local.DiskEpoch // the epoch in which the search began
+	after local.Hash      // the end of the last shard that was searched
 	done  bool
 }
 
 // SearchForMissing repeats the startup search, for a disk that has lost an unknown set of blocks. It does not block.
 func (s *Service) SearchForMissing() {
-	s.scrub.searchAgain.Store(true)
+	s.local.SuspectMissingFiles()
 	s.scrub.job.Wake()
 }
 
@@ -34,6 +36,9 @@ func (j *scrubJob) continueStartupSearch(ctx context.Context, isPassWaiting bool
 	next, err := j.local.Index.ListPresent(j.startup.after, 1)
 	if err != nil || len(next) == 0 {
 		j.startup.done = err == nil
+		if j.startup.done {
+			j.local.ConfirmPresence(j.startup.epoch)
+		}
 		return 0, err
 	}
 

@@ -14,8 +14,8 @@ import (
 // addAnswer adds the response of one node to the results of its batch.
 func addAnswer(results []local.SurveyResult, b transfer.ReplicaBatch, a transfer.PresenceResponse) {
 	for n, at := range b.Indexes {
-		if held, ok := a.Holding(n); ok {
-			results[at].Holdings = append(results[at].Holdings, held)
+		if held, ok := a.RecordedHolding(n); ok {
+			addHolding(&results[at], held, a)
 		}
 		if n < len(a.Sizes) {
 			results[at].Size = max(results[at].Size, a.Sizes[n])
@@ -23,6 +23,16 @@ func addAnswer(results []local.SurveyResult, b transfer.ReplicaBatch, a transfer
 		results[at].Unanswered = results[at].Unanswered || n >= len(a.Have) || a.Layout < results[at].Layout
 	}
 	markInTransit(results, b, a)
+}
+
+// addHolding adds a copy or a fragment from a node's response to the result for its block. An unconfirmed one proves
+// neither that the block exists nor that it is lost.
+func addHolding(result *local.SurveyResult, held local.Holding, from transfer.PresenceResponse) {
+	if from.Unconfirmed {
+		result.Unconfirmed, result.Unanswered = append(result.Unconfirmed, held), true
+	} else {
+		result.Holdings = append(result.Holdings, held)
+	}
 }
 
 func markInTransit(results []local.SurveyResult, b transfer.ReplicaBatch, a transfer.PresenceResponse) {
@@ -109,7 +119,7 @@ func (s *Service) surveyAllMembers(ctx context.Context, page []local.Hash, resul
 	var silent []string
 	for i, a := range answers {
 		addAnswer(results, members[i], a)
-		if a.Have == nil {
+		if len(a.Have) == 0 {
 			silent = append(silent, s.topology.Describe(members[i].Node))
 		}
 	}

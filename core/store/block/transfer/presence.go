@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -24,7 +25,8 @@ type PresenceQuery struct {
 
 // PresenceResponse is the response to a PresenceQuery. Blocks are identified by their index in the query.
 type PresenceResponse struct {
-	// Have has one byte per requested hash: 0 if the block is absent, 1 for a copy, and k for a fragment.
+	// Have has one byte per requested hash: 0 if the block is absent, 1 for a copy, and k for a fragment. It is empty
+	// if the node has recorded some of the blocks, but has no disk in use. All versions treat that like no response.
 	Have []byte `cbor:"1,keyasint"`
 	// Sending lists the blocks that are in transit from the responding node to the caller.
 	Sending []int `cbor:"2,keyasint,omitempty"`
@@ -38,6 +40,9 @@ type PresenceResponse struct {
 	Layout uint64 `cbor:"6,keyasint,omitempty"`
 	// Sizes has local.BlockState.Size for each requested hash.
 	Sizes []uint32 `cbor:"7,keyasint,omitempty"`
+	// Unconfirmed is set if the files in Have may be gone; see local.PresenceUnconfirmed. Version 0.4 ignores it, which
+	// is safe: it deletes nothing without Digests, and keeps waiting for a block that it fails to fetch.
+	Unconfirmed bool `cbor:"8,keyasint,omitempty"`
 }
 
 // SetHolding records that the responding node holds a copy or a fragment of block i.
@@ -52,8 +57,15 @@ func (r *PresenceResponse) SetHolding(i int, held local.Holding) {
 	r.Positions[i] = byte(held.Position)
 }
 
-// Holding returns what the responding node holds of block i. ok is false if it holds nothing or did not respond.
+// Holding returns what the responding node holds of block i. ok is false if it holds nothing, cannot confirm
+// that it has the file, or did not respond.
 func (r *PresenceResponse) Holding(i int) (held local.Holding, ok bool) {
+	held, ok = r.RecordedHolding(i)
+	return held, ok && !r.Unconfirmed
+}
+
+// RecordedHolding is like Holding, but also returns an unconfirmed record.
+func (r *PresenceResponse) RecordedHolding(i int) (held local.Holding, ok bool) {
 	switch {
 	case i >= len(r.Have) || r.Have[i] == 0:
 		return held, false
@@ -104,8 +116,15 @@ func (s *server) handlePresenceQuery(ctx context.Context, from rt.NodeID, req *P
 		}
 	}
 
+	trust := s.local.PresenceTrust()
 	states, fence, err := s.local.Index.DescribeBlocks(hashes, req.Digests)
-	resp.Layout = fence
+	resp.Layout, resp.Unconfirmed = fence, trust != local.PresenceConfirmed
+	isRecorded := func(b local.BlockState) bool { return b.Present }
+	if trust == local.PresenceNoDisk && slices.ContainsFunc(states, isRecorded) {
+		resp.Have = nil
+		return resp, err
+	}
+
 	for i, state := range states {
 		resp.Sizes = append(resp.Sizes, uint32(state.Size))
 		if state.Present {

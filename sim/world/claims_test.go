@@ -1,0 +1,180 @@
+package world
+
+import (
+	"context"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/admin/statusapi"
+	"granary/core/node"
+	"granary/core/service/health"
+	"granary/core/store/block"
+	"granary/core/store/block/repair"
+	"granary/core/store/table"
+	"granary/netsim"
+	"granary/sim/disk"
+	"granary/sim/sched"
+	"granary/sim/testtier"
+	"granary/sim/wire"
+)
+
+// optionsWithSuccessor returns the options for one replica in each zone, followed by the gateway a2, which can take
+// over from a1. The nodes watch their disks, as they do in production.
+func optionsWithSuccessor(replicas int) Options {
+	topology := netsim.UniformTopology("near", replicas, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
+	topology.Nodes = append(topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
+	o := DefaultOptions(1, topology)
+	o.Replicas, o.Gateways, o.Partitions, o.WatchDisks = replicas, []string{"a2"}, 16, true
+	o.PingInterval = 1500 * time.Millisecond
+	o.GC = table.GCConfig{WriteMax: 12 * time.Hour, ReadMax: 12 * time.Hour, Interval: 30 * time.Second}
+	return o
+}
+
+// unplugLastDisk does what the daemon does when the device of a disk has gone, even if it is the only one.
+func (c *client) unplugLastDisk(m *Machine) {
+	m.lastDisk().Dead = true
+	c.onNode(m, func(context.Context, *node.Node) error {
+		m.diskArray.TakeOffline(m.diskID(len(m.extraDisks)), block.ErrDisk)
+		return nil
+	})
+}
+
+// bootAndWait starts a machine that is down, and returns as soon as its node runs.
+func (c *client) bootAndWait(m *Machine) {
+	c.w.BootIfDown(m)
+	c.ok(c.w.Sched.RunUntil(time.Minute, func() bool { return !m.Down() }))
+}
+
+func (c *client) fetchBriefStatus() statusapi.Status {
+	c.t.Helper()
+	return answerOf[statusapi.Status](c, "GET", "/v1/status?brief=true", "")
+}
+
+// expectWarningKind checks whether the status has a kind of warning, and returns the status.
+func (c *client) expectWarningKind(kind string, want bool) statusapi.Status {
+	c.t.Helper()
+	s := c.fetchBriefStatus()
+	if slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Kind == kind }) != want {
+		c.t.Fatalf("want the warning %s: %v; got:\n%v", kind, want, s.Warnings)
+	}
+	return s
+}
+
+// A single node has moved to a new machine, whose disk fails before the old machine has removed its blocks. The old
+// machine keeps them until the disk has been replaced and filled again.
+func TestHandoverWaitsForFailedDisk(t *testing.T) {
+	testtier.SkipSlow(t)
+	for name, fail := range map[string]func(*client, *Machine){
+		"unplugged":  (*client).unplugLastDisk,
+		"I/O errors": func(_ *client, m *Machine) { m.Disk.Dead = true },
+		"hung":       func(_ *client, m *Machine) { m.Disk.Hung = true }, // noticed only after the first handover
+	} {
+		for _, mutant := range sched.MutantsToTest("block: a record on a failed disk completes a handover") {
+			t.Run(name, func(t *testing.T) {
+				w, c := withBucket(t, optionsWithSuccessor(1), mutant)
+				objects, from, to := c.putBlockObjects(8), w.Machines[0], w.Machines[1]
+				c.moveRole(from, to)
+				w.mustSettle(t, 1)
+				fail(c, to)
+				w.mustRun(t, 2*time.Minute)
+				if kept := len(from.Disk.Files()); (kept == len(objects)) != (mutant == "") {
+					t.Fatalf("mutant %q: the old machine has %d of %d blocks", mutant, kept, len(objects))
+				}
+				if mutant != "" {
+					return
+				}
+				c.expectWarningKind("node-still-needed", true)
+				s := c.expectWarningKind(health.KindBlocksUnconfirmed, true)
+				if s.Stop.OKToStop || s.Integrity.Degraded == 0 {
+					t.Errorf("%+v; %s", s.Stop, s.Integrity.Text)
+				}
+				c.expectRemoval(409, from)
+
+				w.Crash(to)
+				to.Disk.Restore(disk.NewImage())
+				to.Disk.Dead, to.Disk.Hung = false, false
+				c.bootAndWait(to)
+				w.mustRun(t, 2*time.Minute)
+				c.expectHealth(statusapi.Healthy)
+				if left, lost := len(from.Disk.Files()), c.countUnreadable(objects); left > 0 || lost > 0 {
+					t.Errorf("%d blocks are left on the old machine, and %d objects are unreadable", left, lost)
+				}
+			})
+		}
+	}
+}
+
+// One replica is still fetching blocks, and one of two disks hangs on another, so the third must not stop.
+func TestHungDiskPreventsStopOfLastCompleteReplica(t *testing.T) {
+	testtier.SkipSlow(t)
+	o := optionsWithSuccessor(3)
+	o.ExtraDisks = 1
+	w, c := withBucket(t, o)
+	behind, hung := w.Machines[1], w.Machines[2].lastDisk()
+	w.Crash(behind)
+	c.putBlockObjects(8)
+	w.mustRun(t, 20*time.Second)
+	c.bootAndWait(behind)
+	behind.Node.Jobs().Find(repair.ResyncJob).Pause()
+
+	for _, isHung := range []bool{true, false} {
+		hung.Hung = isHung
+		w.StartScrubs() // an idle node would not access the disk
+		w.mustRun(t, time.Minute)
+		if s := c.expectWarningKind(health.KindBlocksUnconfirmed, isHung); s.Stop.OKToStop == isHung {
+			t.Errorf("hung: %v; %+v", isHung, s.Stop)
+		}
+	}
+}
+
+// Files may have vanished while a node was stopped, so it counts as a replica only once it has searched its disk.
+func TestRestartedReplicaCountsAfterSearch(t *testing.T) {
+	testtier.SkipSlow(t)
+	w, c := withBucket(t, optionsWithSuccessor(3))
+	c.putBlockObjects(8)
+	w.mustRun(t, 20*time.Second)
+	m := w.Machines[2]
+	w.Crash(m)
+	m.Disk.Timing.Seek = func(*rand.Rand) time.Duration { return 3 * time.Second } // for each directory
+	c.bootAndWait(m)
+	w.mustRun(t, 15*time.Second)
+	if s := c.expectWarningKind(health.KindBlocksUnconfirmed, true); !s.Stop.OKToStop || s.Integrity.Degraded != 16 {
+		t.Errorf("%+v; %s", s.Stop, s.Integrity.Text)
+	}
+
+	w.mustRun(t, 20*time.Second)
+	c.expectHealth(statusapi.Healthy)
+}
+
+// A failed upload has left a block on one node only, whose disk then hangs. Nothing waits for that block.
+func TestNodeWithHungDiskCanBeReplaced(t *testing.T) {
+	testtier.SkipSlow(t)
+	w, c := withBucket(t, optionsWithSuccessor(3))
+	objects, from, to := c.putBlockObjects(4), w.Machines[0], w.Machines[3]
+	c.ok(w.Net.Model().Isolate(from.Name))
+	w.Env.Go("upload", func() {
+		body := string(uniqueContent("cut", blockObjectSize))
+		_, _, _ = w.S3Client(c.key, time.Minute).Fetch(0, wire.Request{Method: "PUT", Target: "/photos/cut",
+			Header: http.Header{}, Body: strings.NewReader(body), Length: blockObjectSize})
+	})
+	w.mustRun(t, 500*time.Millisecond)
+	w.Crash(from)
+	c.bootAndWait(from)
+	if len(from.Disk.Files()) == len(objects) {
+		t.Fatal("the upload has left no block")
+	}
+	from.Disk.Hung = true
+	w.Net.Model().ClearFaults()
+	w.mustRun(t, 2*time.Minute)
+
+	c.moveRole(from, to)
+	w.mustSettle(t, 1)
+	c.expectWarningKind("blocks-unavailable", false)
+	if got := len(to.Disk.Files()); got != len(objects) {
+		t.Errorf("the new node has %d of %d blocks", got, len(objects))
+	}
+}
