@@ -178,3 +178,21 @@ func TestNodeWithHungDiskCanBeReplaced(t *testing.T) {
 		t.Errorf("the new node has %d of %d blocks", got, len(objects))
 	}
 }
+
+// The successor of one of three replicas is too small, so the former replica keeps the third copy of some blocks.
+func TestRemovalWaitsForThirdCopy(t *testing.T) {
+	testtier.SkipSlow(t)
+	w, c := withBucket(t, optionsWithSuccessor(3))
+	c.putBlockObjects(8)
+	from, to := w.Machines[0], w.Machines[3]
+	to.limitBlocks(4 * blockObjectSize)
+	c.moveRole(from, to)
+	w.mustSettle(t, 1)
+	w.mustRun(t, time.Minute)
+	c.expectWarningKind("node-still-needed", true)
+	c.expectRemoval(409, from)
+
+	to.limitBlocks(0)
+	w.mustRun(t, 3*time.Minute)
+	c.expectRemoval(200, from)
+}

@@ -102,15 +102,23 @@ func (s ClusterSurvey) mayKeepBlocks(n membership.NodeStatus) bool {
 	return n.Partitions == 0 && !n.Removed && (s.reports[n.ID].Blocks > 0 || s.routing.WasStorageNode(n.ID))
 }
 
-// DependsOnFormerReplica reports whether a node that has left the layout may hold blocks of which the current replicas
-// have less than a write quorum. A migration can end in that state if the new replicas are full.
+// DependsOnFormerReplica reports whether a node that has left the layout may hold blocks that the current replicas
+// lack. A migration can end in that state if the new replicas are full.
+//
+// A node that is online and still has blocks is needed while any replica lacks some. Any other node is needed only
+// while less than a write quorum is complete, so that a dead one can be removed while a replica is catching up.
 func (s ClusterSurvey) DependsOnFormerReplica(n membership.NodeStatus) bool {
 	if !s.mayKeepBlocks(n) || n.Lost {
 		return false
 	}
 	missing := func(r nodeReport) []layout.Prefix { return r.Missing }
 	unused := func(r nodeReport) []layout.Prefix { return r.Unused } // a running upload may still commit those
+	report := s.reports[n.ID]
+	keepsBlocks := report.failed || report.Blocks > 0 || report.Unreferenced > 0
 	for p, needs := range s.cluster.Needs.Partitions {
+		if _, partial := s.classifyReplicas(p, missing); keepsBlocks && len(partial) > 0 {
+			return true
+		}
 		complete, _ := s.classifyReplicas(p, missing, unused)
 		if len(complete) < max(needs.Read.Set.Write, needs.Read.Set.Code.Data) {
 			return true
