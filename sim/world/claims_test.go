@@ -196,3 +196,48 @@ func TestRemovalWaitsForThirdCopy(t *testing.T) {
 	w.mustRun(t, 3*time.Minute)
 	c.expectRemoval(200, from)
 }
+
+// A lowered capacity applies only once the data above it has been able to leave.
+func TestLoweredCapacityWaitsForSurplus(t *testing.T) {
+	testtier.SkipSlow(t)
+	for _, obstacle := range []string{"offline replica", "full successor"} {
+		t.Run(obstacle, func(t *testing.T) {
+			o := optionsWithSuccessor(3)
+			o.Capacity, o.WatchDisks = 8_000_000, false
+			w, c := withBucket(t, o)
+			for key := range strings.SplitSeq("abcdefghijklmnop", "") {
+				c.store(key, 100_000)
+			}
+			shrunk, other, successor := w.Machines[0], w.Machines[2], w.Machines[3]
+			if obstacle == "offline replica" {
+				w.Crash(other)
+			} else {
+				successor.limitBlocks(200_000)
+			}
+			c.ok(w.stage(shrunk, shrunk, 1_000_000))
+			c.ok(w.stage(shrunk, successor, 7_000_000))
+			c.ok(w.apply(shrunk))
+			w.mustSettle(t, 1)
+			if obstacle == "full successor" { // the layout with the larger capacity is then no longer the previous one
+				c.setCapacity(other, 9_000_000)
+				w.mustSettle(t, 2)
+			}
+			expectLimit := func(wantLowered bool) {
+				t.Helper()
+				c.ok(w.SkipTime(65 * time.Minute))
+				w.mustRun(t, 10*time.Second)
+				monitor := shrunk.Node.Health()
+				free, err := *monitor.ScarceSpace(), monitor.CheckCapacity()
+				if err != nil || (free < 3_000_000) != wantLowered {
+					t.Fatalf("%d bytes are free beside %d blocks: %v", free, len(shrunk.Disk.Files()), err)
+				}
+			}
+			expectLimit(false)
+
+			w.BootIfDown(other)
+			successor.limitBlocks(0)
+			w.mustRun(t, 3*time.Minute)
+			expectLimit(true)
+		})
+	}
+}

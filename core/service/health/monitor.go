@@ -33,9 +33,6 @@ const (
 	measureInterval = 2 * time.Second
 	// recountInterval is how often a node recounts the size of its blocks.
 	recountInterval = 24 * time.Hour
-	// shrinkDelay is how long after a layout migration a reduced capacity takes effect. It leaves time to
-	// remove the blocks that moved to other nodes, and starts again while those have no room for them.
-	shrinkDelay = time.Hour
 	// refusalMemory is how long a refused row counts as a lack of room. A migration retries its copy sooner.
 	refusalMemory = time.Minute
 	// reportTTL is how long node reports are cached. reportTimeout is the timeout for collecting them.
@@ -133,21 +130,12 @@ func (m *Monitor) isMigrating() bool {
 // because the node then holds both its old and new partitions, and no new layout could raise the capacity
 // until the migration ends. The same task logs the peers that go offline or return.
 func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
-	var migrated time.Duration // when a migration was last seen, or startup
+	limiter := capacityLimiter{m: m}
 	var peers map[rt.NodeID]peerState
 	for {
-		stats, layouts, limit := m.KV.Stats(), m.Cluster.Layouts(), int64(0)
-		if m.isMigrating() {
-			migrated = m.Env.Now()
-		} else {
-			limit = m.capacityIn(layouts.Layout)
-			if m.Env.Now()-max(migrated, m.Blocks.Local.Index.Deletions.PostponedAt()) < shrinkDelay {
-				limit = max(limit, m.capacityIn(layouts.Before))
-			}
-		}
-
+		stats, layouts := m.KV.Stats(), m.Cluster.Layouts()
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
-		m.limit.Store(limit)
+		m.limit.Store(limiter.updateLimit(layouts))
 		m.Cluster.SetSpaceState(m.spaceState())
 		m.measureFreeSpace(ctx)
 		peers = m.logPeerChanges(peers)

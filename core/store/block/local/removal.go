@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -30,12 +29,8 @@ type DeleteQueue struct {
 	kv          kv.Store
 	tables      *replica.Store
 	removeDelay time.Duration
-	isSuspended func() bool  // Config.KeepUnreferenced
-	postponedAt atomic.Int64 // see PostponedAt
+	isSuspended func() bool // Config.KeepUnreferenced
 }
-
-// PostponedAt returns the reading of Env.Now at which a removal was last postponed, or 0 if none was.
-func (q *DeleteQueue) PostponedAt() time.Duration { return time.Duration(q.postponedAt.Load()) }
 
 // Dequeue deletes entries whose blocks have been removed, and schedules the postponed ones again.
 func (q *DeleteQueue) Dequeue(ctx context.Context, page []DeleteQueueEntry) error {
@@ -59,9 +54,6 @@ func (q *DeleteQueue) Dequeue(ctx context.Context, page []DeleteQueueEntry) erro
 	})
 	if err != nil {
 		return err
-	}
-	if remaining > 0 {
-		q.postponedAt.Store(int64(q.env.Now()))
 	}
 	for range len(page) - remaining {
 		q.countDequeued()

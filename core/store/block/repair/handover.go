@@ -70,6 +70,10 @@ func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEnt
 		}
 	}
 
+	if slices.Contains(own, nil) {
+		s.removal.handoverAt.Store(int64(s.env.Now()))
+	}
+
 	answers := make([][]local.HandoverState, len(replicas))
 	err := rt.Each(ctx, s.env, "handover", len(replicas), len(replicas), func(ctx context.Context, i int) error {
 		req := &handoverRequest{}

@@ -29,7 +29,13 @@ type removalJob struct {
 	local *local.Store
 	job   *job.Job
 	queue *local.DeleteQueue
+
+	handoverAt atomic.Int64 // see LastHandoverAt
 }
+
+// LastHandoverAt returns the reading of Env.Now at which this node last tried to hand over a block that has moved to
+// other nodes, or 0 if it has not done so since it started. It does not block.
+func (s *Service) LastHandoverAt() time.Duration { return time.Duration(s.removal.handoverAt.Load()) }
 
 // removeDue removes one batch of blocks that are due. If none is due, it returns the time until the next
 // removal.
