@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/statusapi"
 	"granary/core/node"
 	"granary/core/service/health"
@@ -239,5 +240,40 @@ func TestLoweredCapacityWaitsForSurplus(t *testing.T) {
 			w.mustRun(t, 3*time.Minute)
 			expectLimit(true)
 		})
+	}
+}
+
+// The blocks on a disk that was offline have no records. A drain moves them too, and is finished only when all fit.
+func TestDrainOfReturnedDisk(t *testing.T) {
+	testtier.SkipSlow(t)
+	for _, hasRoom := range []bool{true, false} {
+		o := optionsWithSuccessor(1)
+		o.ExtraDisks = 1
+		w, c := withBucket(t, o)
+		objects, m := c.putBlockObjects(12), w.Machines[0]
+		c.unplugLastDisk(m)
+		w.mustRun(t, 20*time.Second)
+		expectDrain := func(want repair.DrainState) {
+			t.Helper()
+			w.mustRun(t, 30*time.Second)
+			drains, left := answerOf[repairapi.ScrubStatus](c, "GET", "/v1/scrub", "").Drains, len(m.lastDisk().Files())
+			if len(drains) != 1 || drains[0].State != string(want) || (left == 0) != (want == repair.DrainFinished) {
+				t.Fatalf("the drains are %v with %d blocks left, want %s", drains, left, want)
+			}
+			c.expectWarningKind("drain-incomplete", want == repair.DrainIncomplete)
+		}
+
+		m.lastDisk().Dead = false
+		w.DrainDisk(m)
+		if !hasRoom {
+			m.Disk.Capacity = m.Disk.UsedBytes()
+			expectDrain(repair.DrainIncomplete)
+			m.Disk.Capacity = 0
+			w.StartScrubs()
+		}
+		expectDrain(repair.DrainFinished)
+		if lost := c.countUnreadable(objects); lost > 0 {
+			t.Errorf("%d objects are unreadable", lost)
+		}
 	}
 }

@@ -77,7 +77,9 @@ func (s *multiDiskStore) settle(ctx context.Context, d *testNode) repairapi.Scru
 		} else if err := json.Unmarshal([]byte(text), &scrubs); err != nil {
 			s.t.Fatal(err)
 		}
-		if c := scrubs.Current; c != nil && c.Ended != nil && c.Started.UnixMilli() >= d.startTime.UnixMilli() {
+		c := scrubs.Current
+		hasEnded := c != nil && c.Ended != nil && c.Started.UnixMilli() >= d.startTime.UnixMilli()
+		if hasEnded && (len(scrubs.Drains) == 0 || scrubs.Drains[0].State != "running") {
 			return scrubs
 		}
 		select {
@@ -152,7 +154,9 @@ func TestSeveralDisks(t *testing.T) {
 	}
 	s.opts.Config.Data.Disks[0] = a + "=0"
 	s.run(func(ctx context.Context, d *testNode, cl *minio.Client) {
-		s.settle(ctx, d)
+		if drains := s.settle(ctx, d).Drains; len(drains) != 1 || drains[0].State != "finished" {
+			t.Errorf("drains %+v", drains)
+		}
 		s.want(ctx, d, cl)
 		if countFiles(t, a) != 0 || countFiles(t, b)+countFiles(t, c) != 12 {
 			t.Errorf("%d, %d and %d files", countFiles(t, a), countFiles(t, b), countFiles(t, c))

@@ -14,6 +14,15 @@ type ScrubStatus struct {
 	Current *ScrubPass `json:"current,omitempty"`
 	// Last is the last completed pass that read block contents. It is absent if there was none.
 	Last *ScrubPass `json:"last,omitempty"`
+	// Drains lists the disks in use whose size is set to 0.
+	Drains []DiskDrain `json:"drains,omitempty"`
+}
+
+// DiskDrain is the progress of moving all blocks off a disk.
+type DiskDrain struct {
+	Name string `json:"name"`
+	// State is running, finished once no block depends on the disk, or incomplete if some could not be moved.
+	State string `json:"state"`
 }
 
 // ScrubPass is one pass over all blocks of a node.
@@ -44,7 +53,11 @@ type ScrubDisk struct {
 // GetScrubStatus serves GET /v1/scrub.
 func (h *Handler) GetScrubStatus(route.Request, route.NoBody) (ScrubStatus, error) {
 	now, last := h.Blocks.ScrubStatus()
-	return ScrubStatus{Current: scrubPassOf(now), Last: scrubPassOf(last)}, nil
+	out := ScrubStatus{Current: scrubPassOf(now), Last: scrubPassOf(last)}
+	for _, d := range h.Blocks.Drains() {
+		out.Drains = append(out.Drains, DiskDrain{Name: d.Name, State: string(d.State)})
+	}
+	return out, nil
 }
 
 // StartScrub serves POST /v1/scrub.

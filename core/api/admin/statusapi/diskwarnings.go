@@ -7,6 +7,7 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/store/block/repair"
 )
 
 // hangRemedy is the advice for a disk that does not respond.
@@ -91,6 +92,16 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 		}
 	}
 	return append(list, freeSpaceWarnings(f)...)
+}
+
+// drainWarnings returns a warning for each disk of this node that a drain has failed to empty.
+func drainWarnings(drains []repair.Drain) (list health.Warnings) {
+	for _, d := range drains {
+		list.AddIf(d.State == repair.DrainIncomplete, "drain-incomplete", d.Name, "the disk at %s is being drained, "+
+			"but still has blocks that are on no other disk of this node: keep it, make sure that the other disks "+
+			"have free space, and run granary scrub start", d.Name)
+	}
+	return list
 }
 
 // freeSpaceWarnings returns warnings about this node's free space, unless a disk fault already explains them.

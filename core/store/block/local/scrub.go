@@ -171,6 +171,28 @@ func (fs *FileScrubber) FindUnreferenced(ctx context.Context, shard byte) error 
 //
 // For a file that needs no action, it reads only the presence record from the metadata store, and writes nothing.
 func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
+	if !fs.s.MemberDisks()[part].IsDraining() {
+		return fs.checkFileOnce(ctx, part, d, h)
+	}
+
+	// A drain visits each file once, and only recorded files are moved. One that the first check adopts, as on a disk
+	// that was offline, therefore needs a second check.
+	wasPresent, err := fs.s.Index.isPresent(h)
+	if err != nil {
+		return 0, err
+	}
+	read, err = fs.checkFileOnce(ctx, part, d, h)
+	if err != nil || wasPresent {
+		return read, err
+	}
+	if isAdopted, err := fs.s.Index.isPresent(h); err != nil || !isAdopted {
+		return read, err
+	}
+	return fs.checkFileOnce(ctx, part, d, h)
+}
+
+// checkFileOnce is CheckFile, except that it does not move a file that it adopts.
+func (fs *FileScrubber) checkFileOnce(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
 	mayBeMissing, isIncomplete := false, false
 	err = fs.s.withHashLock(ctx, h, func() error {
 		recorded, here, err := fs.s.Index.lookUpPresence(h)

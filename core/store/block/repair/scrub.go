@@ -79,7 +79,8 @@ type scrubJob struct {
 
 	lock      rt.Locker
 	state     scrubState
-	requested bool // a pass that verifies content is wanted before it is due
+	requested bool                  // a pass that verifies content is wanted before it is due
+	drains    map[string]drainCheck // by disk ID; cleared by each pass
 
 	foundMissing atomic.Bool // a recorded block without a file has been found since the node started
 
@@ -201,7 +202,7 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 		if j.hasWaited {
 			return 0, j.beginPass(ctx, true, used)
 		}
-		return scrubPollInterval, nil
+		return j.continueDrainChecks(ctx, scrubPollInterval)
 	case running && !j.progressStarted:
 		// The node has restarted during a pass.
 		return 0, j.resumePass(ctx)
@@ -216,7 +217,7 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 		// The disk has missed writes and removals.
 		return 0, j.beginPass(ctx, true, used)
 	}
-	return min(due, scrubPollInterval), nil
+	return j.continueDrainChecks(ctx, min(due, scrubPollInterval))
 }
 
 // disksInUse returns a fingerprint of the disks in use, including whether each accepts new blocks. It also covers
@@ -246,6 +247,7 @@ func (j *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string)
 		j.requested = true // the interrupted pass starts again after this one
 	}
 
+	clear(j.drains)
 	j.state.Current = ScrubPass{Began: j.env.Wall().UnixMilli(), Names: namesOnly, Disks: disks}
 	j.state.Searched, j.state.Cursors, j.state.DisksInUse, j.state.Seen = 0, make([]scrubCursor, len(disks)), used, 0
 	if !namesOnly {
@@ -277,6 +279,7 @@ func (j *scrubJob) resumePass(ctx context.Context) error {
 // endPass records the end of the current pass.
 func (j *scrubJob) endPass(ctx context.Context) error {
 	j.lock.Lock()
+	clear(j.drains) // they may have been checked while the pass was paused
 	j.state.Current.Ended = j.env.Wall().UnixMilli()
 	if pass := j.state.Current; !pass.Names {
 		j.state.Last = pass

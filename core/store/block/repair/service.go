@@ -74,7 +74,8 @@ func New(c Config) *Service {
 	r.removal = &removalJob{s: r, env: c.Env, local: store, job: store.Jobs.Removal, queue: store.Index.Deletions}
 	store.Index.Deletions.WakeOnExpedite()
 	r.trim = &trimJob{s: r, job: store.Jobs.Trim, queue: store.Index.Trims}
-	r.scrub = &scrubJob{env: c.Env, kv: c.KV, local: store, job: store.Jobs.Scrub, lock: c.Env.NewLock()}
+	r.scrub = &scrubJob{env: c.Env, kv: c.KV, local: store, job: store.Jobs.Scrub, lock: c.Env.NewLock(),
+		drains: map[string]drainCheck{}}
 	r.scrub.files = store.NewFileScrubber(r.scrub)
 	store.OnCorruptFile(r.scrub.recordCorruption)
 	rpc.Handle(c.Endpoint, methodSearchDisks, r.handleSearchDisks)

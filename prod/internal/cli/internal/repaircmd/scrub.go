@@ -38,6 +38,9 @@ func printScrubStatus(a *app.App, s repairapi.ScrubStatus) {
 	default:
 		printScrubPass(a, "current scrub", s.Current)
 	}
+	for _, d := range s.Drains {
+		a.Printf("\ndrain of %s: %s\n", d.Name, d.State)
+	}
 }
 
 func printScrubPass(a *app.App, title string, p *repairapi.ScrubPass) {
