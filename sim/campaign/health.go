@@ -31,7 +31,7 @@ func (sim *simulation) awaitNoLossReported() error {
 	return sim.pollUntilClean(func() (left []check.Violation, err error) {
 		err = sim.w.Do(phaseTimeout, func(ctx context.Context) error {
 			warnings, err := sim.fetchLossWarnings(ctx, sim.w.Machines[sim.runningNodes()[0]],
-				health.KindBlocksUnconfirmed)
+				health.KindBlocksUnconfirmed, health.KindCatchingUp)
 			for _, w := range warnings {
 				left = append(left, check.Violation{Kind: check.WrongHealth, Op: -1, By: -1, Text: w.Text})
 			}

@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/repair"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/disk"
 	"granary/sim/sched"
@@ -275,5 +277,39 @@ func TestDrainOfReturnedDisk(t *testing.T) {
 		if lost := c.countUnreadable(objects); lost > 0 {
 			t.Errorf("%d objects are unreadable", lost)
 		}
+	}
+}
+
+// Small objects have no blocks whose absence would show that a node is behind.
+func TestReturnedNodeIsIncompleteUntilCaughtUp(t *testing.T) {
+	testtier.SkipSlow(t)
+	const objects = 300
+	for _, losesHints := range []bool{false, true} {
+		w, c := withBucket(t, optionsWithSuccessor(3))
+		returned := w.Machines[2]
+		w.Crash(returned)
+		for i := range objects {
+			c.store(fmt.Sprint(i), 30_000)
+		}
+		if losesHints {
+			w.Crash(w.Machines[0])
+			c.bootAndWait(w.Machines[0])
+		}
+		w.mustRun(t, 20*time.Second)
+		c.ok(w.Net.Model().SetZoneRates("c", 8e6, 8e6))
+		c.bootAndWait(returned)
+
+		countRows := func() int { return len(returned.rowKeys(replica.Object)) }
+		w.mustRun(t, 3*time.Second)
+		if losesHints {
+			c.ok(w.pollUntil(time.Minute, func() bool { return countRows() > objects/2 }))
+		}
+		if s := c.expectWarningKind(health.KindCatchingUp, true); s.Health.State != statusapi.Degraded {
+			t.Errorf("%+v with %d of %d objects", s.Health, countRows(), objects)
+		}
+
+		c.ok(w.pollUntil(5*time.Minute, func() bool { return countRows() == objects }))
+		w.mustRun(t, time.Minute)
+		c.expectHealth(statusapi.Healthy)
 	}
 }

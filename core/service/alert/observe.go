@@ -128,7 +128,7 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 
 // followsRestart reports whether a warning is expected for a while after a node has started.
 func followsRestart(w health.Warning) bool {
-	return w.Kind == health.KindBlocksUnconfirmed
+	return w.Kind == health.KindBlocksUnconfirmed || w.Kind == health.KindCatchingUp
 }
 
 // holdDown returns how long the opposite state must last before it is recorded.

@@ -54,6 +54,8 @@ type Config struct {
 	CheckRepairLimits func() error
 	// ListDataFaults supplies that part of this node's report.
 	ListDataFaults func() (DataFaults, error)
+	// ListCatchingUp returns the nodes that anti-entropy has yet to bring up to date after an outage.
+	ListCatchingUp func() []rt.NodeID
 	// OnMeasure is called after each periodic measurement, and must not block.
 	OnMeasure func()
 }
@@ -217,6 +219,7 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.Forwarder.Backlog()
+	r.CatchingUp = m.ListCatchingUp()
 	r.Trimming = m.Repair.TrimBacklog()
 	for _, d := range m.Repair.CorruptDisks() {
 		r.Corrupt += d.Blocks
@@ -284,7 +287,15 @@ func (m *Monitor) Survey(ctx context.Context) (ClusterSurvey, error) {
 	}
 	lacksRows := map[rt.NodeID]bool{}
 	for _, n := range c.Nodes {
-		lacksRows[n.ID] = n.Disks&membership.NoRoomForRows != 0 && c.Layout.Params.Replicas > 1
+		if c.Layout.Params.Replicas == 1 {
+			break // the only replica cannot have missed a write
+		}
+		if n.Disks&membership.NoRoomForRows != 0 {
+			lacksRows[n.ID] = true
+		}
+		for _, id := range reports[n.ID].CatchingUp {
+			lacksRows[id] = true
+		}
 	}
 	return ClusterSurvey{c, reports, m.Cluster.Routing(), lacksRows}, nil
 }

@@ -124,6 +124,8 @@ type nodeReport struct {
 	// Unconfirmed is set if the node cannot tell which blocks it has; see local.Store.PresenceTrust. Missing and
 	// Recoverable then list all partitions, so version 0.4 can ignore this field.
 	Unconfirmed bool `cbor:"32,keyasint,omitempty"`
+	// CatchingUp lists the nodes that this one knows to have missed rows during an outage.
+	CatchingUp []rt.NodeID `cbor:"33,keyasint,omitempty"`
 	// Faults is the node's evidence of unreadable data.
 	Faults DataFaults `cbor:"36,keyasint,omitzero"`
 

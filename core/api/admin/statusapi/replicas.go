@@ -22,6 +22,9 @@ func incompleteReplicaWarnings(c membership.Status, getSurvey surveyFunc) (list 
 		list.AddIf(survey.HasUnconfirmedBlocks(n), health.KindBlocksUnconfirmed, n.ID.String(),
 			"it is unknown which blocks node %s has, so it does not count as a complete replica: %s",
 			members.DisplayName(n), remedy)
+		list.AddIf(survey.IsCatchingUp(n), health.KindCatchingUp, n.ID.String(), "node %s has missed writes, and does "+
+			"not count as a complete replica until it has caught up: keep it online; if this persists, see "+
+			"anti-entropy in granary job list", members.DisplayName(n))
 	}
 	return list
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/migration"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/rt"
@@ -48,6 +47,10 @@ type antiEntropy struct {
 	failed    map[rt.NodeID]peerBackoff
 	remaining []rt.NodeID // peers not yet visited in the current pass
 	lastErr   error       // result of the last session
+	// caughtUp is the set of peers with which a session has finished since they were last offline. behind maps any
+	// other peer to the one of the two nodes that is known to lack rows, if any.
+	caughtUp map[rt.NodeID]bool
+	behind   map[rt.NodeID]rt.NodeID
 
 	// matched holds the latest session with each peer, if it found no difference. Only the job's task uses it.
 	matched map[rt.NodeID]matchedSession
@@ -70,6 +73,7 @@ func newAntiEntropy(r *Repairer, jobs *job.Registry) *antiEntropy {
 	j := jobs.NewJob(AntiEntropyJob, "partitions compared with their other replicas")
 	j.SetSpeedLimit(SyncSpeed)
 	return &antiEntropy{r: r, job: j, lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{},
+		caughtUp: map[rt.NodeID]bool{}, behind: map[rt.NodeID]rt.NodeID{},
 		failed: map[rt.NodeID]peerBackoff{}, matched: map[rt.NodeID]matchedSession{}}
 }
 
@@ -135,13 +139,16 @@ func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *
 
 	deadline := session.at + sessionTimeMax
 	throttle := e.r.Throttle(e.job)
-	pace := func(ctx context.Context, bytes int) error {
+	running := &syncSession{r: e.r, peer: peer}
+	running.pace = func(ctx context.Context, bytes int) error {
+		e.trackCatchUp(running, session.at)
 		if e.r.env.Now() > deadline {
 			return errSessionTimeLimit
 		}
 		return throttle(ctx, bytes)
 	}
-	done, err := e.r.Sync(ctx, peer, shared.ranges, migration.SourceRequirement{}, pace)
+	done, err := running.run(ctx, shared.ranges)
+	e.trackCatchUp(running, session.at)
 	e.recordStats(done)
 	if err == nil && done.Received+done.Sent == 0 {
 		e.matched[peer] = session

@@ -64,9 +64,13 @@ func (r *Repairer) HintMissedWrite(node rt.NodeID, view migration.View) {
 
 // addHint records that a peer missed a write, which gives it priority for the next session.
 func (e *antiEntropy) addHint(peer rt.NodeID) {
+	isConnected := e.r.endpoint.Connected(peer)
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	e.hinted[peer] = true
+	if _, isKnown := e.behind[peer]; !isConnected && !isKnown {
+		e.behind[peer] = peer
+	}
 }
 
 // takeHint removes the hint for a peer and reports whether a hint was present.
