@@ -313,3 +313,40 @@ func TestReturnedNodeIsIncompleteUntilCaughtUp(t *testing.T) {
 		c.expectHealth(statusapi.Healthy)
 	}
 }
+
+// When a disk returns, the blocks that were unavailable are being checked, until they are found or prove to be gone.
+func TestUnavailableBlocksAreRecheckedAfterOutage(t *testing.T) {
+	testtier.SkipSlow(t)
+	o := optionsWithSuccessor(1)
+	o.ExtraDisks = 1
+	w, c := withBucket(t, o)
+	c.putBlockObjects(8)
+	m := w.Machines[0]
+	expectCheck := func(want bool) {
+		t.Helper()
+		for i := range w.Machines {
+			s := c.from(i).expectWarningKind("blocks-unavailable", true)
+			text := fmt.Sprint(s.Health, s.Warnings)
+			if strings.Contains(text, "being checked") != want || strings.Contains(text, "no reachable node") == want {
+				t.Fatalf("want a check: %v; got %s", want, text)
+			}
+		}
+		if b := answerOf[repairapi.LostBlocks](c, "GET", "/v1/blocks/lost", "").Blocks[0]; b.BeingChecked != want {
+			t.Fatalf("want a check: %v; got %+v", want, b)
+		}
+	}
+	m.disconnectLastDisk()
+	w.mustRun(t, time.Minute)
+	expectCheck(false)
+
+	resync := m.Node.Jobs().Find(repair.ResyncJob)
+	resync.Pause() // as if there were millions of blocks
+	m.lastDisk().BreakSector(m.lastDisk().Files()[0])
+	m.lastDisk().Dead = false
+	w.mustRun(t, 20*time.Second)
+	expectCheck(true)
+
+	resync.Resume()
+	w.mustRun(t, time.Minute)
+	expectCheck(false)
+}

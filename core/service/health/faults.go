@@ -20,3 +20,6 @@ type DataFaults struct {
 
 // DataFaults returns the faults that a node has reported.
 func (s ClusterSurvey) DataFaults(id rt.NodeID) DataFaults { return s.reports[id].Faults }
+
+// IsRechecking reports whether the blocks that a node reports as unavailable are being checked again.
+func (s ClusterSurvey) IsRechecking(id rt.NodeID) bool { return s.reports[id].Rechecking }

@@ -220,6 +220,7 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.Forwarder.Backlog()
 	r.CatchingUp = m.ListCatchingUp()
+	r.Rechecking = r.Faults.BlocksUnavailable && m.Repair.IsRechecking()
 	r.Trimming = m.Repair.TrimBacklog()
 	for _, d := range m.Repair.CorruptDisks() {
 		r.Corrupt += d.Blocks

@@ -126,6 +126,8 @@ type nodeReport struct {
 	Unconfirmed bool `cbor:"32,keyasint,omitempty"`
 	// CatchingUp lists the nodes that this one knows to have missed rows during an outage.
 	CatchingUp []rt.NodeID `cbor:"33,keyasint,omitempty"`
+	// Rechecking is repair.Service.IsRechecking. It qualifies Faults, in which older versions accept no new field.
+	Rechecking bool `cbor:"34,keyasint,omitempty"`
 	// Faults is the node's evidence of unreadable data.
 	Faults DataFaults `cbor:"36,keyasint,omitzero"`
 

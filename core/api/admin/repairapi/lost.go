@@ -40,6 +40,8 @@ type LostBlock struct {
 	Block string `json:"block"` // block hash
 	// MarkedLost is set if the block was marked lost, so that nodes no longer wait for it.
 	MarkedLost bool `json:"marked_lost,omitempty"`
+	// BeingChecked is set if the block may be on a node or a disk that has returned since it was last looked for.
+	BeingChecked bool `json:"being_checked,omitempty"`
 	// Objects lists the objects and multipart upload parts that reference the block.
 	Objects []LostObject `json:"objects"`
 }
@@ -106,6 +108,7 @@ func mergeLostBlocks(pages []LostBlocks) LostBlocks {
 		}
 		last := &merged[len(merged)-1]
 		last.MarkedLost = last.MarkedLost && b.MarkedLost
+		last.BeingChecked = last.BeingChecked || b.BeingChecked
 		for _, o := range b.Objects {
 			if !slices.Contains(last.Objects, o) {
 				last.Objects = append(last.Objects, o)
@@ -131,9 +134,10 @@ func (h *Handler) LocalLostBlocks(start []string) (out LostBlocks, err error) {
 		return out, err
 	}
 
-	size := 0
+	size, isRechecking := 0, h.Blocks.IsRechecking()
 	for _, l := range list {
-		b := LostBlock{Block: l.Hash.String(), MarkedLost: l.MarkedLost, Objects: []LostObject{}}
+		b := LostBlock{Block: l.Hash.String(), MarkedLost: l.MarkedLost, BeingChecked: isRechecking && !l.MarkedLost,
+			Objects: []LostObject{}}
 		for _, ref := range l.Refs {
 			found, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithID(bucket.BucketID(ref.Bucket))})
 			if err != nil {

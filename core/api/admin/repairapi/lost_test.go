@@ -10,10 +10,12 @@ import (
 func TestMergeLostBlocks(t *testing.T) {
 	x, y := LostObject{Key: "x"}, LostObject{Key: "y"}
 	got := mergeLostBlocks([]LostBlocks{
-		{Blocks: []LostBlock{{"02", true, []LostObject{x}}, {"09", false, nil}}, Next: "09"},
-		{Blocks: []LostBlock{{"01", true, nil}, {"02", false, []LostObject{x, y}}, {"03", false, nil}}, Next: "03"},
-		{Blocks: []LostBlock{{"04", false, nil}}}})
-	want := LostBlocks{Blocks: []LostBlock{{"01", true, nil}, {"02", false, []LostObject{x, y}}, {"03", false, nil}},
+		{Blocks: []LostBlock{{Block: "02", MarkedLost: true, Objects: []LostObject{x}}, {Block: "09"}}, Next: "09"},
+		{Blocks: []LostBlock{{Block: "01", MarkedLost: true}, {Block: "02", Objects: []LostObject{x, y}},
+			{Block: "03"}}, Next: "03"},
+		{Blocks: []LostBlock{{Block: "04"}}}})
+	want := LostBlocks{Blocks: []LostBlock{{Block: "01", MarkedLost: true}, {Block: "02", Objects: []LostObject{x, y}},
+		{Block: "03"}},
 		Next: "03"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

@@ -55,7 +55,9 @@ func summarizeHealth(s Status) Health {
 	warns := func(kind string) bool {
 		return slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Kind == kind })
 	}
-	add(warns("blocks-unavailable"), "some objects have blocks that are on no reachable node")
+	isRechecking := slices.ContainsFunc(s.Warnings, isAboutRecheck)
+	add(isRechecking, "the blocks of some objects are being checked")
+	add(warns("blocks-unavailable") && !isRechecking, "some objects have blocks that are on no reachable node")
 	add(warns("objects-unreadable"), "some objects are unreadable")
 	add(warns("rows-lost"), "some metadata is lost")
 	add(warns("metadata-damaged") || warns("rows-unreadable"), "the metadata of a node is damaged")

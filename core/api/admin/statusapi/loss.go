@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/api/admin/internal/members"
 	"granary/core/cluster/membership"
@@ -16,6 +17,25 @@ const unavailableCountMax = 10_000
 const lostObjectsText = "has found objects whose content is on no node: granary lost list names them; restore or " +
 	"delete them, and run granary verify --full if this warning then persists"
 
+// The warning blocks-unavailable has one of these texts. Its kind stays the same during a check, so that a restart does
+// not resolve the alert about a real loss.
+const (
+	unavailableBlocksText = "blocks that objects need are on no reachable node: bring any offline node or disk back " +
+		"online; otherwise upload or delete the objects that granary lost list shows as lost"
+	recheckedBlocksText = "blocks that objects need are being checked after a change of the available nodes or " +
+		"disks, and may be intact: wait, or run granary lost list, which searches all disks"
+)
+
+func describeUnavailableBlocks(isRechecking bool) string {
+	if isRechecking {
+		return recheckedBlocksText
+	}
+	return unavailableBlocksText
+}
+
+// isAboutRecheck reports whether a warning is about unavailable blocks that are being checked.
+func isAboutRecheck(w health.Warning) bool { return strings.HasSuffix(w.Text, recheckedBlocksText) }
+
 // lossWarnings returns warnings about the blocks and objects that this node has found on no node.
 func (h *Handler) lossWarnings() (list health.Warnings, err error) {
 	limit := h.Env.BatchLimit("status: unavailable blocks counted", unavailableCountMax)
@@ -24,9 +44,8 @@ func (h *Handler) lossWarnings() (list health.Warnings, err error) {
 	if unavailable == limit {
 		count = "at least " + count
 	}
-	list.AddIf(unavailable > 0, "blocks-unavailable", "", "%s blocks that objects need are on no reachable node: "+
-		"bring any offline node or disk back online; otherwise upload or delete the objects that granary lost "+
-		"list shows as lost", count)
+	list.AddIf(unavailable > 0, "blocks-unavailable", "", "%s %s", count,
+		describeUnavailableBlocks(h.Blocks.IsRechecking()))
 	list.AddIf(h.Losses.Tracker.HasLostObjects(), "objects-unreadable", "", "this node %s", lostObjectsText)
 	return list, err
 }
@@ -42,7 +61,8 @@ func (h *Handler) appendPeerFaults(ctx context.Context, list health.Warnings, c 
 		if n.ID == h.Env.Self() {
 			continue
 		}
-		for _, w := range describeFaults(members.DisplayName(n), survey.DataFaults(n.ID)).ObservedBy(n.ID.String()) {
+		faults := describeFaults(members.DisplayName(n), survey.DataFaults(n.ID), survey.IsRechecking(n.ID))
+		for _, w := range faults.ObservedBy(n.ID.String()) {
 			if !slices.ContainsFunc(list, func(known health.Warning) bool { return known.Kind == w.Kind }) {
 				list = append(list, w)
 			}
@@ -51,11 +71,10 @@ func (h *Handler) appendPeerFaults(ctx context.Context, list health.Warnings, c 
 	return list
 }
 
-func describeFaults(node string, f health.DataFaults) (list health.Warnings) {
+func describeFaults(node string, f health.DataFaults, isRechecking bool) (list health.Warnings) {
 	const remedy = ": run granary status on that node for advice"
-	list.AddIf(f.BlocksUnavailable, "blocks-unavailable", "", "node %s finds blocks that objects need on no "+
-		"reachable node: bring any offline node or disk back online; otherwise upload or delete the objects that "+
-		"granary lost list shows as lost", node)
+	list.AddIf(f.BlocksUnavailable, "blocks-unavailable", "", "node %s reports that %s", node,
+		describeUnavailableBlocks(isRechecking))
 	list.AddIf(f.ObjectsLost, "objects-unreadable", "", "node %s %s", node, lostObjectsText)
 	list.AddIf(f.RowsLost, "rows-lost", "", "no replica can repair some rows of node %s"+remedy, node)
 	list.AddIf(f.RowsUnreadable, "rows-unreadable", "", "rows of node %s fail their checksum"+remedy, node)

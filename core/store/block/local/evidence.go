@@ -53,6 +53,13 @@ func (s *Store) SuspectMissingFiles() { s.suspectedLosses.Add(1) }
 // epoch. The records remain unconfirmed if a later epoch has begun meanwhile.
 func (s *Store) ConfirmPresence(began DiskEpoch) { s.searchedEpoch.Store(int64(began)) }
 
+// IsAdopting reports whether the disks may have files that are about to be recorded, because the scrub that follows a
+// change of the disks has not finished.
+func (s *Store) IsAdopting() bool { return s.isAdopting.Load() }
+
+// SetAdopting sets the result of IsAdopting.
+func (s *Store) SetAdopting(isAdopting bool) { s.isAdopting.Store(isAdopting) }
+
 // canReadSample reads one of the given present blocks for each home disk, and reports whether all of those are intact.
 // It detects a disk that has failed or begun to hang so recently that PresenceTrust does not reflect it yet.
 func (s *Store) canReadSample(ctx context.Context, hashes []Hash) bool {

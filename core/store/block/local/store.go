@@ -73,6 +73,7 @@ type Store struct {
 
 	suspectedLosses atomic.Int64 // the number of calls of SuspectMissingFiles
 	searchedEpoch   atomic.Int64 // the argument of the latest ConfirmPresence, or 0
+	isAdopting      atomic.Bool  // see IsAdopting
 
 	lock    rt.Locker // guards the following fields
 	hashes  map[Hash]*hashLock

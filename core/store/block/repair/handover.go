@@ -150,7 +150,7 @@ func (s *Service) surveyFormerReplicas(ctx context.Context, page []local.Hash, v
 		}
 	}
 
-	answers, err := s.fetcher.QueryPresence(ctx, page, others, false)
+	answers, err := s.queryPresence(ctx, page, others)
 	for i, answer := range answers {
 		for n, at := range others[i].Indexes {
 			if held, ok := answer.RecordedHolding(n); ok && held.IsCopy() { // fragments are left to surveyAllMembers

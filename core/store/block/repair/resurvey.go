@@ -23,6 +23,7 @@ type resurveyCursor struct {
 	rank  int           // index in stalledRanks
 	after local.Hash    // the last block of that rank that was surveyed
 	dueAt time.Duration // the earliest start of the next page
+	since time.Duration // the end of the previous pass
 }
 
 // resurveyStalled surveys the next page of stalled blocks, if that is due. It takes the place of retryStalled while
@@ -45,8 +46,9 @@ func (j *resyncJob) resurveyStalled(ctx context.Context) error {
 			cursor.dueAt = now + min(resurveyPauseFactor*(now-began), resyncBackoff.Max)
 			return err
 		}
-		*cursor = resurveyCursor{rank: cursor.rank + 1}
+		*cursor = resurveyCursor{rank: cursor.rank + 1, since: cursor.since}
 	}
-	*cursor = resurveyCursor{dueAt: began + resurveyInterval}
+	j.s.gaps.forgetUpTo(cursor.since)
+	*cursor = resurveyCursor{dueAt: began + resurveyInterval, since: began}
 	return nil
 }

@@ -103,6 +103,7 @@ func (j *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest tim
 	n := j.queue.Len() - inTransit
 	if n <= 0 {
 		j.backoff, j.retryAt = 0, 0
+		j.s.gaps.forgetUpTo(j.s.env.Now())
 		return job.Idle, nil
 	}
 
@@ -268,8 +269,12 @@ func resyncStalledError(lost, noSpace, markedLost int64) error {
 func (j *resyncJob) resetStalledRanks(ctx context.Context) error {
 	for {
 		page, err := j.queue.ListByRank(local.RankNoSpace, local.RankUnavailable, j.surveyPageSize())
-		if err != nil || len(page) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(page) == 0 {
+			j.s.gaps.forgetUpTo(j.s.env.Now())
+			return nil
 		}
 		if err := j.queue.SetRanks(ctx, page, local.RankUnknown); err != nil {
 			return err
@@ -280,7 +285,10 @@ func (j *resyncJob) resetStalledRanks(ctx context.Context) error {
 // surveyCopies asks the replicas which of the blocks they hold, and ranks each block by its number of copies.
 // A block that is in transit to this node is not fetched.
 func (j *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
+	// A node may return or leave while the survey runs.
+	j.s.recordAbsences()
 	results, err := j.s.surveyBlocks(ctx, page)
+	j.s.recordAbsences()
 	if err != nil {
 		return err
 	}
@@ -353,6 +361,7 @@ func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 		// A failed fetch does not prove that the block is gone. Only a survey can confirm that.
 		s.env.Debug("failed to fetch a missing block", "block", h, "err", err)
 		s.env.Sometimes("resync found a block nowhere", true)
+		s.recordAbsences()
 		return j.queue.SetRanks(ctx, []local.Hash{h}, local.RankUnavailable)
 	}
 

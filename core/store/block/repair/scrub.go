@@ -151,6 +151,7 @@ func (j *scrubJob) saveState(ctx context.Context) error {
 func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 	if j.local.AwaitsHungDisk() {
 		j.hasWaited = true
+		j.local.SetAdopting(false)
 		return hungDiskPollInterval, nil
 	}
 	complete, err := j.files.CheckReported(ctx)
@@ -177,6 +178,7 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	isFirstStart := !requested && j.state.Current.Began == 0 && j.state.Last.Began == 0
 	due := job.UntilDue(j.state.Last.Began, now, scrubInterval)
 	j.lock.Unlock()
+	j.local.SetAdopting(len(used) > 0 && (changed || j.hasWaited || (running && j.NamesOnly())))
 
 	switch {
 	case changed && j.local.AwaitsHungDisk():

@@ -28,6 +28,8 @@ type Config struct {
 	CheckOwners OwnerChecker
 	// CheckMetadataSpace is the part of local.Config.CheckSpace that concerns the free space of the metadata disk.
 	CheckMetadataSpace func() error
+	// HasFailedDisk reports whether a member is known to have a failed or hung disk. It must not block.
+	HasFailedDisk func(rt.NodeID) bool
 }
 
 // Service runs the background jobs of a node's block store, and lists and marks lost blocks. It is safe for
@@ -45,6 +47,8 @@ type Service struct {
 	resyncing   *local.SizedPool // blocks that resync fetches
 
 	checkMetadataSpace func() error
+	hasFailedDisk      func(rt.NodeID) bool
+	gaps               *surveyGaps
 
 	resync  *resyncJob
 	removal *removalJob
@@ -65,9 +69,13 @@ func RegisterJobs(r *job.Registry) local.Jobs {
 
 // New returns a node's repair service and registers its RPC handlers with the endpoint.
 func New(c Config) *Service {
+	if c.HasFailedDisk == nil {
+		c.HasFailedDisk = func(rt.NodeID) bool { return false }
+	}
 	store := c.Blocks.Local
 	r := &Service{env: c.Env, local: store, index: store.Index, fetcher: c.Blocks.Fetcher, blocks: c.Blocks,
 		topology: c.Topology, endpoint: c.Endpoint, group: c.Group, checkOwners: c.CheckOwners,
+		hasFailedDisk: c.HasFailedDisk, gaps: newSurveyGaps(c.Env),
 		resyncing: store.Memory.NewSizedPool("healing", windowBytes), checkMetadataSpace: c.CheckMetadataSpace}
 	r.resync = &resyncJob{s: r, job: store.Jobs.Resync, queue: store.Index.Repairs,
 		window: newFetchWindow(c.Env), urgent: rt.NewSemaphore(c.Env, urgentMax)}

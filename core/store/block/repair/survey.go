@@ -57,7 +57,7 @@ func (s *Service) surveyBlocks(ctx context.Context, page []local.Hash) ([]local.
 	}
 
 	replicas = slices.DeleteFunc(replicas, func(b transfer.ReplicaBatch) bool { return b.Node == s.env.Self() })
-	answers, err := s.fetcher.QueryPresence(ctx, page, replicas, false)
+	answers, err := s.queryPresence(ctx, page, replicas)
 	replicaAnswers := answers
 	var coordinators []transfer.ReplicaBatch
 	for i, a := range answers {
@@ -115,7 +115,7 @@ func (s *Service) surveyAllMembers(ctx context.Context, page []local.Hash, resul
 		}
 	}
 
-	answers, err := s.fetcher.QueryPresence(ctx, page, members, false)
+	answers, err := s.queryPresence(ctx, page, members)
 	var silent []string
 	for i, a := range answers {
 		addAnswer(results, members[i], a)

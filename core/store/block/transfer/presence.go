@@ -43,6 +43,8 @@ type PresenceResponse struct {
 	// Unconfirmed is set if the files in Have may be gone; see local.PresenceUnconfirmed. Version 0.4 ignores it, which
 	// is safe: it deletes nothing without Digests, and keeps waiting for a block that it fails to fetch.
 	Unconfirmed bool `cbor:"8,keyasint,omitempty"`
+	// Adopting is local.Store.IsAdopting. It affects only how the caller describes the blocks that it cannot find.
+	Adopting bool `cbor:"9,keyasint,omitempty"`
 }
 
 // SetHolding records that the responding node holds a copy or a fragment of block i.
@@ -107,7 +109,7 @@ func (s *server) handlePresenceQuery(ctx context.Context, from rt.NodeID, req *P
 	if err != nil {
 		return nil, err
 	}
-	resp := &PresenceResponse{Have: make([]byte, len(hashes))}
+	resp := &PresenceResponse{Have: make([]byte, len(hashes)), Adopting: s.local.IsAdopting()}
 	for i, h := range hashes {
 		if s.transit.isSending(blockCopy{h, from}) {
 			resp.Sending = append(resp.Sending, i)

@@ -25,6 +25,8 @@ func (listLostBlocksCmd) Run(a *app.App) error {
 			state := "unavailable"
 			if b.MarkedLost {
 				state = "marked lost"
+			} else if b.BeingChecked {
+				state = "being checked"
 			}
 			for _, o := range b.Objects {
 				key := fmt.Sprintf("%q", o.Key)
