@@ -360,6 +360,15 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 func (c *Cluster) callJoin(ctx context.Context, t JoinToken, req *joinRequest) (*joinResponse, error) {
 	restoreRoute := c.overrideRoute(t.Node, rpc.Route{Addr: t.Addr, As: &rpc.Identity{Seed: [32]byte(t.Secret)}})
 	resp, err := methodJoin.Call(ctx, c.endpoint, t.Node, req)
+	if errors.Is(err, rpc.ErrLookupPending) {
+		// The request was not sent. A process whose join fails exits, so its next attempt would fare no better.
+		err = c.endpoint.Connect(ctx, t.Node)
+		if err == nil {
+			resp, err = methodJoin.Call(ctx, c.endpoint, t.Node, req)
+		} else {
+			err = fmt.Errorf("%w: %w", rpc.ErrUnsent, err)
+		}
+	}
 	restoreRoute()
 	c.endpoint.Disconnect(t.Node)
 	return resp, err

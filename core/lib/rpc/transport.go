@@ -81,4 +81,7 @@ var (
 	ErrUnreachable = errors.New("peer unreachable")
 	ErrIdentity    = errors.New("peer identity refused")
 	ErrClosed      = errors.New("transport closed")
+	// ErrLookupPending accompanies ErrUnreachable if a dial has waited in vain for the first lookup of a host name. The
+	// lookup continues under its own deadline, so a caller that has the time can dial again at once.
+	ErrLookupPending = errors.New("no name server has answered yet")
 )

@@ -27,6 +27,7 @@ type Transport struct {
 	listener   net.Listener // nil if the transport only dials
 	admit      atomic.Pointer[func(rt.NodeID) bool]
 	handshakes *handshakeLimiter
+	resolver   *hostResolver
 	accepted   chan *peerConn
 	ctx        context.Context // canceled by Close
 	cancel     context.CancelFunc
@@ -58,6 +59,7 @@ func Listen(cfg Config) (*Transport, error) {
 	}
 
 	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.resolver = &hostResolver{ctx: t.ctx, lookupHost: net.DefaultResolver.LookupHost, hosts: map[string]*hostState{}}
 	if cfg.Listen == "" {
 		return t, nil
 	}
@@ -235,7 +237,7 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*peerConn, error) 
 	if t.cfg.MapAddr != nil {
 		addr = t.cfg.MapAddr(addr)
 	}
-	raw, err := dialer.DialContext(ctx, "tcp", addr)
+	raw, err := t.resolver.connect(ctx, &dialer, addr)
 	if err != nil {
 		return nil, err
 	}

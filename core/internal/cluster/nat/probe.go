@@ -84,6 +84,9 @@ func (t *Transport) improvePath(peer rt.NodeID, now time.Duration) {
 // probePort checks that a member accepts connections at its advertised address and proves its key there.
 func (t *Transport) probePort(ctx context.Context, peer rt.NodeID) error {
 	tun, err := t.dialTunnel(ctx, peer)
+	for errors.Is(err, rpc.ErrLookupPending) && ctx.Err() == nil { // a slow name server says nothing about the port
+		tun, err = t.dialTunnel(ctx, peer)
+	}
 	t.setUndiallable(peer, err != nil)
 	if err == nil {
 		tun.Close()
