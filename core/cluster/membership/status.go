@@ -99,6 +99,8 @@ type NodeStatus struct {
 	Partitions int    // number of partitions in the newest layout
 	Connected  bool
 	RTT        time.Duration // 0 if not measured
+	// ConnectionError is the reason why the member is not connected, or nil if there is none yet.
+	ConnectionError error
 	// Path is the route of this node's calls to the member, if it is connected.
 	Path rpc.Path
 	// NoOpenPort is true if the member is known to be reached over a reversed connection.
@@ -172,6 +174,7 @@ func (c *Cluster) Status() Status {
 			Synced:               m.Progress.Synced,
 			RegistersTransferred: m.Progress.RegistersTransferred, ReadFenced: m.Progress.ReadFenced}
 		n.Connected, n.Disks, n.Starts = c.isReachable(id), c.DiskStateOf(id), c.bootCount(id)
+		n.ConnectionError = c.endpoint.ConnectionError(id)
 		n.Path, _ = c.endpoint.PathTo(id)
 		n.NoOpenPort = n.Path.Kind == rpc.Reversed
 		estimate := c.endpoint.Estimate(id)

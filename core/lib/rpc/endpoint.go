@@ -267,7 +267,7 @@ func (ep *Endpoint) acceptedConnToEvict(p *peer, class Class) *conn {
 }
 
 // unregisterConn removes a closed connection from the endpoint, and closes the connections that depend on it.
-func (ep *Endpoint) unregisterConn(c *conn) {
+func (ep *Endpoint) unregisterConn(c *conn, cause error) {
 	ep.lock.Lock()
 	i := slices.Index(ep.conns, c)
 	if i < 0 {
@@ -276,6 +276,9 @@ func (ep *Endpoint) unregisterConn(c *conn) {
 	}
 	ep.conns = slices.Delete(ep.conns, i, i+1)
 	c.peer.conns--
+	if c == c.peer.meta.c {
+		c.peer.metaErr = cause
+	}
 	lanes := c.peer.removeParallel(c)
 	ep.prunePeer(c.peer)
 	ep.lock.Unlock()

@@ -32,7 +32,7 @@ func (m *Monitor) logPeerChanges(before map[rt.NodeID]peerState) map[rt.NodeID]p
 			p.since = now
 		case !p.offline && (p.seen || now-p.since >= startupGracePeriod):
 			p.offline = true
-			m.Env.Warn("a peer is offline", "peer", m.Cluster.Describe(id))
+			m.Env.Warn("a peer is offline", "peer", m.Cluster.Describe(id), "err", m.Endpoint.ConnectionError(id))
 		}
 		after[id] = p
 	}

@@ -215,8 +215,10 @@ func (t *Transport) dialResult(ctx context.Context, c *peerConn, err error) (rpc
 		return c, nil
 	case t.ctx.Err() != nil:
 		return nil, rpc.ErrClosed
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		return nil, err
 	case ctx.Err() != nil:
-		return nil, ctx.Err()
+		return nil, fmt.Errorf("%w: %w", ctx.Err(), err)
 	case errors.Is(err, rpc.ErrIdentity):
 		return nil, err
 	case refusedByPeer(err):
@@ -241,7 +243,14 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*peerConn, error) 
 	if err != nil {
 		return nil, err
 	}
-	return t.handshakeAsClient(ctx, raw, to)
+
+	// The handshake has the first packets of full size.
+	c, err := t.handshakeAsClient(ctx, raw, to)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("the port is open, but the TLS handshake timed out, so the node may be frozen or the "+
+			"network may drop large packets (MTU): %w", err)
+	}
+	return c, err
 }
 
 // handshakeAsClient authenticates the server on raw, and waits to be admitted. It closes raw on failure.

@@ -3,6 +3,7 @@ package statusapi
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/nodeinfo"
@@ -27,6 +28,22 @@ func relayName(c membership.Status, n membership.NodeStatus) string {
 		return ""
 	}
 	return members.Namer(c)(n.Path.Relay)
+}
+
+// connectionError returns the last connection error of an offline member as one line, or "" if there is none.
+func connectionError(n membership.NodeStatus) string {
+	if n.ConnectionError == nil || n.Removed {
+		return ""
+	}
+	return strings.ReplaceAll(n.ConnectionError.Error(), "\n", ": ")
+}
+
+// offlineReason returns the clause that precedes the remedies for an offline member, or "" if no reason is known.
+func offlineReason(n membership.NodeStatus) string {
+	if text := connectionError(n); text != "" {
+		return fmt.Sprintf("the last connection error was %q; ", text)
+	}
+	return ""
 }
 
 // connectionWarnings returns warnings about relays that are single points of failure, and about pairs of

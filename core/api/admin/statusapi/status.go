@@ -99,6 +99,7 @@ func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node 
 		list[len(list)-1].setLiveCapacity(c, n)
 		if !n.Connected {
 			list[len(list)-1].LastContact = h.Health.LastContact(n.ID)
+			list[len(list)-1].ConnectionError = connectionError(n)
 		}
 	}
 	return list

@@ -196,6 +196,8 @@ type Node struct {
 	// LastContact is when the responding node was last connected to a node that is now offline. It is absent if
 	// that has not happened since the responding node started.
 	LastContact time.Time `json:"last_contact,omitzero"`
+	// ConnectionError is the responding node's last error in connecting to a node that is offline.
+	ConnectionError string `json:"connection_error,omitempty"`
 	// NoOpenPort is set if some member cannot dial the node, and has it call back instead.
 	NoOpenPort bool `json:"no_open_port,omitempty"`
 	// Relay names the member through which the responding node reaches the node. It is absent if there is none.

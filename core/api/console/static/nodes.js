@@ -35,6 +35,7 @@ export default async function () {
         "div",
         n.connected ? "now" : n.last_contact ? timeLabel(n.last_contact) : `before ${displayName(s.node)} started`,
         h("small", n.self ? "this node" : n.connected && n.rtt_ms && "round trip " + formatDelay(n.rtt_ms)),
+        n.connection_error && h("small", n.connection_error),
       ),
     ];
   };
