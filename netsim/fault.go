@@ -21,6 +21,7 @@ type faultRule struct {
 	kind     faultRuleKind
 	from, to string
 	extra    Degradation
+	mtu      int // in bytes; only for ruleLimitMTU
 }
 
 type faultRuleKind uint8
@@ -29,6 +30,7 @@ const (
 	ruleCut faultRuleKind = iota
 	ruleIsolate
 	ruleDegrade
+	ruleLimitMTU
 )
 
 // Cut drops all packets between a and b, in both directions. Passing the same zone twice separates that
@@ -89,7 +91,25 @@ func (m *Model) Degrade(from, to string, e Degradation) error {
 	return m.addRule(r)
 }
 
-// HealAllCuts undoes all cuts. The effects of Isolate and Degrade remain.
+// LimitMTU silently drops the packets of more than mtu bytes from one node or zone to another, in that direction only.
+// Senders do not adapt, as in the black hole of RFC 2923. It replaces an earlier call with the same two names, and a
+// limit of MTU or more undoes it. Errors: ErrUnknownName.
+func (m *Model) LimitMTU(from, to string, mtu int) error {
+	r := faultRule{kind: ruleLimitMTU, from: from, to: to, mtu: mtu}
+	if mtu >= MTU {
+		return m.removeRule(r)
+	}
+	return m.addRule(r)
+}
+
+// exceedsMTU reports whether LimitMTU drops a packet of size bytes between the pair p.
+func (m *Model) exceedsMTU(p *nodePair, size int) bool {
+	return slices.ContainsFunc(m.rules, func(r faultRule) bool {
+		return r.kind == ruleLimitMTU && size > r.mtu && p.from.matches(r.from) && p.to.matches(r.to)
+	})
+}
+
+// HealAllCuts undoes all cuts. The effects of Isolate, Degrade and LimitMTU remain.
 func (m *Model) HealAllCuts() {
 	m.rules = slices.DeleteFunc(m.rules, func(r faultRule) bool { return r.kind == ruleCut })
 }

@@ -246,7 +246,7 @@ func (p *nodePair) send(now time.Duration, size int, draw RandFunc) (time.Durati
 		return now, true
 	}
 	cut, extra := p.m.activeFaults(p)
-	if cut {
+	if cut || p.m.exceedsMTU(p, size) {
 		return 0, false
 	}
 	head, tail := now, now

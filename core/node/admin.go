@@ -22,6 +22,7 @@ func (n *Node) createAdminComponents(c Config) {
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks, Repair: n.repair,
 		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured,
 		ListCatchingUp:    n.tables.Repairer.NodesCatchingUp,
+		SyncFailure:       n.tables.Repairer.SyncFailure,
 		ListDataFaults:    func() (health.DataFaults, error) { return n.listDataFaults(c.MetadataFaults) },
 		CheckRepairLimits: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace)})
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,

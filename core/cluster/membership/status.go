@@ -87,6 +87,20 @@ type Status struct {
 	Level       FeatureLevel
 	Growth      *AutoGrowthStatus // nil unless the layout has a single storage node
 	Uplink      rpc.UplinkStatus
+	// FailingLinks is set only by a health survey, whose Needs treat those pairs of nodes as disconnected.
+	FailingLinks []FailingLink
+}
+
+// FailingLink is one node's report that its transfers to another running node keep failing.
+type FailingLink struct {
+	From, To rt.NodeID
+	OnlySync bool   // only anti-entropy is known to fail
+	Error    string // the latest error; may be empty if From reports several links
+}
+
+// Connects reports whether the link is between a and b, in either direction.
+func (l FailingLink) Connects(a, b rt.NodeID) bool {
+	return (l.From == a && l.To == b) || (l.From == b && l.To == a)
 }
 
 // NodeStatus is the status of one member from this node's point of view.

@@ -96,7 +96,8 @@ func (g connectionGraph) relaysBetween(a, b rt.NodeID) []rt.NodeID {
 // withConnections returns c with the connections between all nodes taken into account.
 func (s ClusterSurvey) withConnections(c membership.Status) membership.Status {
 	g, zones := s.connectionGraph(), map[rt.NodeID]layout.ZoneName{}
-	if len(g.pairs) == 0 {
+	c.FailingLinks = s.failingLinks(g)
+	if len(g.pairs) == 0 && len(c.FailingLinks) == 0 {
 		return c
 	}
 	c.Nodes = slices.Clone(c.Nodes)
@@ -105,6 +106,12 @@ func (s ClusterSurvey) withConnections(c membership.Status) membership.Status {
 		c.Nodes[i].NoOpenPort = n.NoOpenPort ||
 			slices.ContainsFunc(g.nodes, func(from rt.NodeID) bool { return g.uses(from, n.ID, rpc.Reversed) })
 	}
-	c.Needs = c.Needs.WithLinks(g.indirectLinks(), func(id rt.NodeID) layout.ZoneName { return zones[id] })
+
+	// Two nodes that cannot exchange data are of no more use to each other than two without a connection.
+	links := g.indirectLinks()
+	for _, l := range c.FailingLinks {
+		links = append(links, outage.IndirectLink{A: l.From, B: l.To})
+	}
+	c.Needs = c.Needs.WithLinks(links, func(id rt.NodeID) layout.ZoneName { return zones[id] })
 	return c
 }

@@ -56,6 +56,8 @@ type Config struct {
 	ListDataFaults func() (DataFaults, error)
 	// ListCatchingUp returns the nodes that anti-entropy has yet to bring up to date after an outage.
 	ListCatchingUp func() []rt.NodeID
+	// SyncFailure returns an error if anti-entropy with a connected peer keeps failing. It must not block.
+	SyncFailure func(peer rt.NodeID) error
 	// OnMeasure is called after each periodic measurement, and must not block.
 	OnMeasure func()
 }
@@ -75,6 +77,9 @@ type Monitor struct {
 
 	contacts atomic.Pointer[map[rt.NodeID]time.Time] // replaced, never modified; see LastContact
 
+	transfersMu rt.Locker
+	transfers   map[rt.NodeID]transferState // only the peers that have been tested
+
 	scarceMu rt.Locker
 	scarce   map[rt.NodeID]int64 // free bytes of the nodes that have less than ampleSpace
 
@@ -90,15 +95,16 @@ var methodReport = rpc.NewMethod[struct{}, nodeReport]("health.report", rpc.Meta
 // New returns a node's Monitor and registers its RPC handler with the endpoint.
 func New(c Config) *Monitor {
 	m := &Monitor{Config: c, surveyMu: rt.NewMutex(c.Env), scarceMu: c.Env.NewLock(),
-		scarce: map[rt.NodeID]int64{}}
+		scarce: map[rt.NodeID]int64{}, transfersMu: c.Env.NewLock(), transfers: map[rt.NodeID]transferState{}}
 	m.contacts.Store(&map[rt.NodeID]time.Time{})
 	rpc.Handle(c.Endpoint, methodReport, m.handleReport)
+	rpc.HandleBody(c.Endpoint, methodTestTransfer, handleTestTransfer)
 	return m
 }
 
 // Start runs the periodic measurements in group g.
 func (m *Monitor) Start(g *rt.Group) {
-	g.Keep("capacity", m.runCapacityUpdater)
+	g.Keep("capacity", func(ctx context.Context) error { return m.runCapacityUpdater(ctx, g) })
 	g.Keep("growth", m.runUsageSampler)
 }
 
@@ -130,8 +136,8 @@ func (m *Monitor) isMigrating() bool {
 
 // runCapacityUpdater keeps the enforced capacity in step with the layout. No limit applies during a migration,
 // because the node then holds both its old and new partitions, and no new layout could raise the capacity
-// until the migration ends. The same task logs the peers that go offline or return.
-func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
+// until the migration ends. The same task logs the peers that go offline or return, and starts transfer tests in g.
+func (m *Monitor) runCapacityUpdater(ctx context.Context, g *rt.Group) error {
 	limiter := capacityLimiter{m: m}
 	var peers map[rt.NodeID]peerState
 	for {
@@ -141,6 +147,7 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 		m.Cluster.SetSpaceState(m.spaceState())
 		m.measureFreeSpace(ctx)
 		peers = m.logPeerChanges(peers)
+		m.startTransferTests(g)
 		m.OnMeasure()
 		m.recordContacts(layouts.Layout)
 		if m.Env.Sleep(ctx, rt.UntilTick(m.Env, measureInterval)) != nil {
@@ -218,6 +225,9 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	}
 
 	r.Paths = m.indirectPaths()
+	if m.Cluster.RequireFeature(featureLinkFailures) == nil {
+		r.PeerFailures = m.listPeerFailures()
+	}
 	r.Forwarding = m.Blocks.Forwarder.Backlog()
 	r.CatchingUp = m.ListCatchingUp()
 	r.Rechecking = r.Faults.BlocksUnavailable && m.Repair.IsRechecking()

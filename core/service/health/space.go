@@ -99,6 +99,8 @@ type nodeReport struct {
 	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
 	// Paths lists the members to which the node has no direct connection.
 	Paths []peerPath `cbor:"20,keyasint,omitempty"`
+	// PeerFailures lists the members to which the node's transfers or anti-entropy keep failing.
+	PeerFailures []peerFailure `cbor:"60,keyasint,omitempty"`
 	// Forwarding is the backlog of block copies that the node has undertaken to forward.
 	Forwarding transfer.ForwardBacklog `cbor:"12,keyasint,omitzero"`
 	// InTransit lists the partitions, other than those in Recoverable, with a block that is on its way to the

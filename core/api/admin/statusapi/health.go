@@ -14,7 +14,7 @@ const (
 	// Healthy means that all requests are served, and that all data has its full number of replicas.
 	Healthy = "healthy"
 	// Degraded means that all requests are served, but that a node or a disk is out of service, or that data
-	// lacks replicas.
+	// lacks replicas. It also covers failing transfers between nodes, which can fail the requests at those nodes.
 	Degraded = "degraded"
 	// Offline means that some or all requests fail.
 	Offline = "offline"
@@ -76,6 +76,8 @@ func summarizeHealth(s Status) Health {
 	// A node without partitions holds no data, so its absence costs the cluster nothing.
 	addNodes("is offline", "are offline",
 		func(n Node) bool { return n.Partitions > 0 && !n.Connected && !n.Lost })
+	addNodes("cannot exchange data with some peers", "cannot exchange data with some peers",
+		func(n Node) bool { return n.TransfersFailing })
 	addNodes("is marked lost", "are marked lost", func(n Node) bool { return n.Partitions > 0 && n.Lost })
 	addNodes("has a full or failed disk", "have full or failed disks",
 		func(n Node) bool { return n.Connected && n.Disks != "" })

@@ -73,7 +73,7 @@ func connectionWarnings(f nodeinfo.Process, c membership.Status) (list health.Wa
 
 	var pairs []string
 	for _, l := range c.Needs.Links {
-		if len(l.Relays) == 0 {
+		if len(l.Relays) == 0 && !hasFailingLink(c.FailingLinks, l.A, l.B) {
 			pairs = append(pairs, name(l.A)+" and "+name(l.B))
 		}
 	}
@@ -91,6 +91,9 @@ func connectionWarnings(f nodeinfo.Process, c membership.Status) (list health.Wa
 // relayPrecondition explains a stop that would leave enough nodes running, but not connected to each other. It
 // returns either the condition to wait for, or the remedy if waiting cannot help.
 func relayPrecondition(c membership.Status, stopping func(rt.NodeID) bool) (until, remedy string) {
+	if len(c.FailingLinks) > 0 {
+		return failingLinkPrecondition(c), ""
+	}
 	if slices.ContainsFunc(c.Needs.Links, func(l outage.IndirectLink) bool { return len(l.Relays) == 0 }) {
 		return allConnected, ""
 	}

@@ -81,6 +81,7 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 
 func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node {
 	var list []Node
+	failingLinks := linksBySuspect(c)
 	for _, n := range c.Nodes {
 		if n.ID == h.Env.Self() { // the state that this node has published is a few seconds old
 			n.Disks = n.Disks&membership.AtCapacity | f.DiskState()
@@ -92,7 +93,7 @@ func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node 
 			Connecting: !n.Connected && !n.Removed && f.Uptime < ConnectGracePeriod,
 			RTTMillis:  float64(n.RTT) / float64(time.Millisecond), Removed: n.Removed, Lost: n.Lost,
 			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,
-			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n),
+			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n), TransfersFailing: len(failingLinks[n.ID]) > 0,
 			Version: versionOf(n), Link: describeLink(n),
 		})
 

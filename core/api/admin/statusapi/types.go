@@ -198,6 +198,8 @@ type Node struct {
 	LastContact time.Time `json:"last_contact,omitzero"`
 	// ConnectionError is the responding node's last error in connecting to a node that is offline.
 	ConnectionError string `json:"connection_error,omitempty"`
+	// TransfersFailing is set if the node is online, but transfers or anti-entropy with it keep failing.
+	TransfersFailing bool `json:"transfers_failing,omitempty"`
 	// NoOpenPort is set if some member cannot dial the node, and has it call back instead.
 	NoOpenPort bool `json:"no_open_port,omitempty"`
 	// Relay names the member through which the responding node reaches the node. It is absent if there is none.

@@ -109,7 +109,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 			offlineReason(n), newAddressRemedy(c, n), replacementRemedy(c, n))
 	}
 	if !starting {
-		list = slices.Concat(list, connectionWarnings(f, c), underReplicationWarnings(c))
+		list = slices.Concat(list, connectionWarnings(f, c), failingLinkWarnings(c), underReplicationWarnings(c))
 		list.AddIf(c.Undecided != "", "no-quorum", "", "buckets, access keys and the layout cannot be changed "+
 			"until nodes are back online: %s", c.Undecided)
 	}

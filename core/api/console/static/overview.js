@@ -122,6 +122,7 @@ const urgentKinds = [
   "disk-full",
   "disk-out-of-inodes",
   "node-offline",
+  "transfers-failing",
 ];
 
 // warningList shows one warning of each kind, so that a large zone that is offline does not bury the others.
@@ -362,6 +363,7 @@ const nodeState = (s, n) =>
 export const nodeBadges = (s, n) => [
   badge(...nodeState(s, n)),
   n.disks && badge("bad", "disk " + n.disks),
+  n.transfers_failing && badge("bad", "transfers failing"),
   n.syncing && n.connected && badge("plain", "syncing"),
   n.no_open_port && badge("plain", "no open port"),
   n.relay && h("small", "via " + n.relay),

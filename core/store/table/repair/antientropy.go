@@ -51,6 +51,7 @@ type antiEntropy struct {
 	// other peer to the one of the two nodes that is known to lack rows, if any.
 	caughtUp map[rt.NodeID]bool
 	behind   map[rt.NodeID]rt.NodeID
+	stalls   map[rt.NodeID]syncStall // see Repairer.SyncFailure
 
 	// matched holds the latest session with each peer, if it found no difference. Only the job's task uses it.
 	matched map[rt.NodeID]matchedSession
@@ -74,7 +75,8 @@ func newAntiEntropy(r *Repairer, jobs *job.Registry) *antiEntropy {
 	j.SetSpeedLimit(SyncSpeed)
 	return &antiEntropy{r: r, job: j, lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{},
 		caughtUp: map[rt.NodeID]bool{}, behind: map[rt.NodeID]rt.NodeID{},
-		failed: map[rt.NodeID]peerBackoff{}, matched: map[rt.NodeID]matchedSession{}}
+		failed: map[rt.NodeID]peerBackoff{}, matched: map[rt.NodeID]matchedSession{},
+		stalls: map[rt.NodeID]syncStall{}}
 }
 
 // nextInterval returns the delay before the next anti-entropy session.
@@ -149,6 +151,7 @@ func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *
 	}
 	done, err := running.run(ctx, shared.ranges)
 	e.trackCatchUp(running, session.at)
+	e.recordProgress(running, err)
 	e.recordStats(done)
 	if err == nil && done.Received+done.Sent == 0 {
 		e.matched[peer] = session

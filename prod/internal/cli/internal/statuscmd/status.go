@@ -185,6 +185,8 @@ func PrintNodes(a *app.App, list []statusapi.Node) {
 			state = "this node"
 		case n.Connected && n.Disks != "":
 			state = "disk " + n.Disks
+		case n.TransfersFailing:
+			state = "transfers failing"
 		case n.Connected:
 			state = "healthy"
 		}

@@ -1,0 +1,82 @@
+package statusapi
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"granary/core/api/admin/internal/members"
+	"granary/core/api/admin/internal/phrase"
+	"granary/core/cluster/membership"
+	"granary/core/rt"
+	"granary/core/service/health"
+)
+
+// linksBySuspect assigns each failing link to the more likely source of the fault: the end that fails with more peers
+// or, failing that, the one that more peers report. A fault of one node then causes one warning.
+func linksBySuspect(c membership.Status) map[rt.NodeID][]membership.FailingLink {
+	peers, reports, seen := map[rt.NodeID]int{}, map[rt.NodeID]int{}, map[[2]rt.NodeID]bool{}
+	for _, l := range c.FailingLinks {
+		reports[l.To]++
+		seen[[2]rt.NodeID{l.From, l.To}] = true
+		if !seen[[2]rt.NodeID{l.To, l.From}] {
+			peers[l.From]++
+			peers[l.To]++
+		}
+	}
+
+	links := map[rt.NodeID][]membership.FailingLink{}
+	for _, l := range c.FailingLinks {
+		suspect := l.To
+		if cmp.Or(peers[l.From]-peers[l.To], reports[l.From]-reports[l.To], l.From.Compare(l.To)) > 0 {
+			suspect = l.From
+		}
+		links[suspect] = append(links[suspect], l)
+	}
+	return links
+}
+
+// hasFailingLink reports whether links has one between a and b.
+func hasFailingLink(links []membership.FailingLink, a, b rt.NodeID) bool {
+	return slices.ContainsFunc(links, func(l membership.FailingLink) bool { return l.Connects(a, b) })
+}
+
+// failingLinkWarnings returns a warning for each node with which transfers or anti-entropy keep failing.
+func failingLinkWarnings(c membership.Status) (list health.Warnings) {
+	bySuspect := linksBySuspect(c)
+	for _, n := range c.Nodes {
+		links := bySuspect[n.ID]
+		if len(links) == 0 {
+			continue
+		}
+		peers := phrase.JoinNames(members.NamesWhere(c, func(peer membership.NodeStatus) bool {
+			return hasFailingLink(links, n.ID, peer.ID)
+		}))
+
+		// Failing transfers also explain failing anti-entropy.
+		onlySync := !slices.ContainsFunc(links, func(l membership.FailingLink) bool { return !l.OnlySync })
+		evidence := ""
+		for _, l := range links {
+			if l.OnlySync == onlySync && l.Error != "" {
+				evidence = fmt.Sprintf("; the last error at %s was %q", members.Namer(c)(l.From), l.Error)
+				break
+			}
+		}
+
+		list.AddIf(!onlySync, "transfers-failing", n.ID.String(), "node %s is online, but its transfers with %s keep "+
+			"failing: the network between them probably drops large packets, blocks new connections or is "+
+			"overloaded; check the MTU of any VPN or PPPoE link, and the firewalls%s",
+			members.DisplayName(n), peers, evidence)
+		list.AddIf(onlySync, "anti-entropy-failing", n.ID.String(), "node %s is online, but its anti-entropy with %s "+
+			"keeps failing, so missed writes are not repaired: a metadata disk may be failing, or the network may be "+
+			"unreliable; check the logs of these nodes%s", members.DisplayName(n), peers, evidence)
+	}
+	return list
+}
+
+// failingLinkPrecondition returns the condition to wait for if failing links make a stop unsafe.
+func failingLinkPrecondition(c membership.Status) string {
+	bySuspect := linksBySuspect(c)
+	names := members.NamesWhere(c, func(n membership.NodeStatus) bool { return len(bySuspect[n.ID]) > 0 })
+	return phrase.JoinNames(names) + " can exchange data with all other nodes again"
+}
