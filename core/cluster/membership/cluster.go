@@ -132,6 +132,7 @@ type Cluster struct {
 	consents          removalConsents
 	contestedStamp    hlc.Stamp // newest timestamp of a peer's claim about this node
 	claims            map[rt.NodeID]unconfirmedClaims
+	storeReplacements map[rt.NodeID][]time.Duration // the latest few, oldest first; see IsKeyShared
 	rejection         documentRejection
 	introduced        map[rt.NodeID]newMemberCount
 	versions          map[rt.NodeID]string // program version of each member
@@ -182,6 +183,7 @@ func Open(c Config) (*Cluster, error) {
 	cl.routing.Store(cl.cache.RoutingState)
 	cl.removals, cl.claims = newRemovalNotices(cl.doc), map[rt.NodeID]unconfirmedClaims{}
 	cl.introduced = map[rt.NodeID]newMemberCount{}
+	cl.storeReplacements = map[rt.NodeID][]time.Duration{}
 	cl.loadWriteFence(guard)
 	if err := cl.rewriteStaleGuard(guard); err != nil {
 		return nil, err
@@ -422,6 +424,7 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 	if guard.LacksWriteFence || next.FenceableStep(c.env.Self(), c.isReachable, c.waitsForStragglers) > 0 {
 		c.gossipWaker.Unpark()
 	}
+	c.recordStoreReplacements(before, after)
 	c.disconnectRemoved()
 	return true, nil
 }

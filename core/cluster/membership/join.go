@@ -249,6 +249,10 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 		return nil, refused
 	}
 
+	if err := c.checkKeyIsFree(ctx, req.Node); err != nil {
+		return nil, err
+	}
+
 	level, _ := c.endpoint.FeatureLevel(from)
 	if err := c.FeatureLevel().CheckSupport(FeatureLevel(level)); err != nil {
 		return nil, err
@@ -310,7 +314,7 @@ func (d document) roleOnJoin(offer layout.Role) layout.Role {
 // JoinWith joins this node to the cluster that issued the token, and requests a role. If the response is
 // lost, the token may have been consumed; in that case, retry with a new token.
 //
-// Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved,
+// Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved, ErrKeyInUse,
 // ErrNotReady, ErrInviterUnreachable and RPC errors. rpc.ErrIdentity means that the node at the token's address has a
 // different key or does not recognize the token.
 func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) error {
@@ -329,6 +333,9 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 	defer cancel()
 
 	self := c.env.Self()
+	if t.Node == self {
+		return fmt.Errorf("%w: the node at %s, which issued the token", ErrKeyInUse, t.Addr)
+	}
 	role.Node = self
 	req := &joinRequest{Node: self, Member: c.self, Role: role, Store: c.storeID,
 		Proof: c.signMessage(joinProofMessage(nodeIDFromSeed(t.Secret), self))}

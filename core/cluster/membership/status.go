@@ -122,6 +122,9 @@ type NodeStatus struct {
 	// Unconfirmed is true if the member is a rollback witness that has not confirmed this node's store since
 	// this node started. It may be the only node that can expose a rollback.
 	Unconfirmed bool
+	// KeyShared is true if several machines seem to run with the member's key. A health survey adds the observations
+	// of other nodes, because those machines keep restarting and so forget their own.
+	KeyShared bool
 	// Lost is true if an operator has marked the node as lost.
 	Lost bool
 	// Since and Synced are the oldest and newest layout versions for which the node holds all of its data.
@@ -189,6 +192,7 @@ func (c *Cluster) Status() Status {
 			RegistersTransferred: m.Progress.RegistersTransferred, ReadFenced: m.Progress.ReadFenced}
 		n.Connected, n.Disks, n.Starts = c.isReachable(id), c.DiskStateOf(id), c.bootCount(id)
 		n.ConnectionError = c.endpoint.ConnectionError(id)
+		n.KeyShared = c.IsKeyShared(id)
 		n.Path, _ = c.endpoint.PathTo(id)
 		n.NoOpenPort = n.Path.Kind == rpc.Reversed
 		estimate := c.endpoint.Estimate(id)

@@ -46,6 +46,7 @@ func (s ClusterSurvey) classifyReplicas(p int, lists ...func(nodeReport) []layou
 func (s ClusterSurvey) Status() membership.Status {
 	c := s.withConnections(s.cluster)
 	c.Nodes = slices.Clone(c.Nodes)
+	s.markSharedKeys(c.Nodes)
 	for i, n := range c.Nodes {
 		c.Nodes[i].Panics = s.reports[n.ID].Panics
 		c.Nodes[i].AssertionFailures = s.reports[n.ID].AssertionFailures

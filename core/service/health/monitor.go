@@ -224,7 +224,7 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 		}
 	}
 
-	r.Paths = m.indirectPaths()
+	r.Paths, r.SharedKeys = m.indirectPaths(), m.listSharedKeys()
 	if m.Cluster.RequireFeature(featureLinkFailures) == nil {
 		r.PeerFailures = m.listPeerFailures()
 	}

@@ -101,6 +101,8 @@ type nodeReport struct {
 	Paths []peerPath `cbor:"20,keyasint,omitempty"`
 	// PeerFailures lists the members to which the node's transfers or anti-entropy keep failing.
 	PeerFailures []peerFailure `cbor:"60,keyasint,omitempty"`
+	// SharedKeys lists the members whose key seems to be used by several machines.
+	SharedKeys []rt.NodeID `cbor:"61,keyasint,omitempty"`
 	// Forwarding is the backlog of block copies that the node has undertaken to forward.
 	Forwarding transfer.ForwardBacklog `cbor:"12,keyasint,omitzero"`
 	// InTransit lists the partitions, other than those in Recoverable, with a block that is on its way to the

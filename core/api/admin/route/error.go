@@ -112,6 +112,8 @@ var errorKinds = []struct {
 	{membership.ErrMigrating, http.StatusConflict, "migration_in_progress",
 		"wait until granary status shows that the layout migration has finished"},
 	{membership.ErrRemoved, http.StatusConflict, "node_removed", "restart the node with an empty data directory"},
+	{membership.ErrKeyInUse, http.StatusConflict, "node_key_in_use", "if this machine is a clone, restart it with " +
+		"an empty data directory, which gives it its own key; if it replaces the other machine, stop that one first"},
 	{membership.ErrBadMember, http.StatusBadRequest, "invalid_member", ""},
 	{membership.ErrManyTokens, http.StatusTooManyRequests, "too_many_join_tokens",
 		"wait for existing join tokens to expire"},

@@ -59,6 +59,7 @@ func summarizeHealth(s Status) Health {
 	add(isRechecking, "the blocks of some objects are being checked")
 	add(warns("blocks-unavailable") && !isRechecking, "some objects have blocks that are on no reachable node")
 	add(warns("objects-unreadable"), "some objects are unreadable")
+	add(warns("node-key-shared"), "several machines use the key of one node")
 	add(warns("rows-lost"), "some metadata is lost")
 	add(warns("metadata-damaged") || warns("rows-unreadable"), "the metadata of a node is damaged")
 	add(warns("rows-unsupported") || warns("document-unsupported"), "some metadata has an unsupported format")

@@ -97,6 +97,10 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 	})
 	zones, starting := map[string]bool{}, len(connectingNodes(f, c)) > 0
 	for _, n := range c.Nodes {
+		list.AddIf(n.KeyShared && !n.Removed, "node-key-shared", n.ID.String(), "several machines seem to be running "+
+			"as node %s, whose store keeps being replaced: look for a cloned or restored machine with the same "+
+			"node.key, and stop it; to use it as another node, let it join with an empty data directory",
+			members.DisplayName(n))
 		if n.Partitions == 0 {
 			continue
 		}

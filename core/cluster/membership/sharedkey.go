@@ -1,0 +1,66 @@
+package membership
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+)
+
+// ErrKeyInUse indicates that a machine tried to join with the key of a member that is running elsewhere.
+var ErrKeyInUse = rpc.RegisterError("cluster.key_in_use", errors.New("another machine is online with this node's key"))
+
+// Two machines that run with one key take turns at replacing each other's store in the cluster document, every few
+// seconds. A reset or a restore replaces it once. A key counts as shared while its store has been replaced
+// sharedKeyReplacements times within sharedKeyWindow.
+const (
+	sharedKeyReplacements = 5
+	sharedKeyWindow       = 3 * time.Minute
+)
+
+// checkKeyIsFree returns ErrKeyInUse if a member responds under the key with which a machine wants to join.
+//
+// An open connection is not enough, because it may be left over from before the machine was reset. The response cannot
+// come from the joining machine, which admits no peers yet. Store IDs are of no help, because clones share those too.
+func (c *Cluster) checkKeyIsFree(ctx context.Context, id rt.NodeID) error {
+	if !c.isReachable(id) || !c.probeNode(ctx, id) {
+		return nil
+	}
+	addr, _ := c.MemberAddr(id)
+	return fmt.Errorf("%w: %s at %s", ErrKeyInUse, c.Describe(id), addr)
+}
+
+// recordStoreReplacements records the members whose store differs between two successive documents.
+func (c *Cluster) recordStoreReplacements(before, after document) {
+	for id, m := range after.Members.All() {
+		old := before.progressOf(id)
+		isSame := old.Generation == m.Progress.Generation && bytes.Equal(old.Store, m.Progress.Store)
+		if isSame || old.Generation == 0 {
+			continue
+		}
+
+		now, wasShared := c.env.Now(), c.IsKeyShared(id)
+		c.lock.Lock()
+		times := append(c.storeReplacements[id], now)
+		c.storeReplacements[id] = slices.Delete(times, 0, max(0, len(times)-sharedKeyReplacements))
+		c.lock.Unlock()
+		if !wasShared && c.IsKeyShared(id) {
+			c.env.Warn("several machines seem to be running with the key of one node", "node", c.Describe(id))
+		}
+	}
+}
+
+// IsKeyShared reports whether this node has recently seen a member's store being replaced so often that several
+// machines must be running with its key.
+func (c *Cluster) IsKeyShared(id rt.NodeID) bool {
+	now := c.env.Now()
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	times := c.storeReplacements[id]
+	return len(times) == sharedKeyReplacements && now-times[0] < sharedKeyWindow
+}

@@ -1,0 +1,32 @@
+package health
+
+import (
+	"slices"
+
+	"granary/core/cluster/membership"
+	"granary/core/rt"
+)
+
+// featureSharedKeyReports lets a node report the members whose key seems to be used by several machines.
+const featureSharedKeyReports membership.Feature = 5
+
+// listSharedKeys returns that part of this node's report.
+func (m *Monitor) listSharedKeys() []rt.NodeID {
+	if m.Cluster.RequireFeature(featureSharedKeyReports) != nil {
+		return nil
+	}
+	return slices.DeleteFunc(m.Cluster.MemberIDs(), func(id rt.NodeID) bool { return !m.Cluster.IsKeyShared(id) })
+}
+
+// markSharedKeys sets KeyShared in the nodes for which any report does.
+func (s ClusterSurvey) markSharedKeys(nodes []membership.NodeStatus) {
+	reported := map[rt.NodeID]bool{}
+	for _, n := range nodes {
+		for _, id := range s.reports[n.ID].SharedKeys {
+			reported[id] = true
+		}
+	}
+	for i, n := range nodes {
+		nodes[i].KeyShared = n.KeyShared || reported[n.ID]
+	}
+}
