@@ -232,6 +232,11 @@ func (n *Network) Cut(a, b string) error {
 	return n.updateModel(func(m *netsim.Model) error { return m.Cut(a, b) })
 }
 
+// LimitMTU silently drops large packets from one node or zone to another; see netsim.Model.LimitMTU.
+func (n *Network) LimitMTU(from, to string, mtu int) error {
+	return n.updateModel(func(m *netsim.Model) error { return m.LimitMTU(from, to, mtu) })
+}
+
 // Heal undoes a Cut with the same names. If both are netsim.AnyNode, it undoes all cuts. Errors:
 // netsim.ErrUnknownName.
 func (n *Network) Heal(a, b string) error {

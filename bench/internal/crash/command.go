@@ -26,12 +26,12 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "",
-		"run one part: kills, power, frozen, hang, full, alerts, network, nat, erasure, conversion or backup; or one "+
-			"that runs only on request: packs (power cuts during their compaction) or leaks (20 minutes)")
+		"run one part: kills, power, frozen, hang, full, alerts, network, nat, mtu, erasure, conversion or backup; "+
+			"or one that runs only on request: packs (power cuts during their compaction) or leaks (20 minutes)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	names := []string{"kills", "power", "frozen", "hang", "full", "alerts", "network", "nat", "erasure",
+	names := []string{"kills", "power", "frozen", "hang", "full", "alerts", "network", "nat", "mtu", "erasure",
 		"conversion", "backup", "packs", "leaks"}
 	if *only != "" && !slices.Contains(names, *only) {
 		return fmt.Errorf("-only %s: want one of %s", *only, strings.Join(names, ", "))
@@ -50,6 +50,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		{"alerts", CheckAlerts},
 		{"network", NetworkFaults},
 		{"nat", NATFaults},
+		{"mtu", CheckMTUBlackHole},
 		{"erasure", CheckErasureKills},
 		{"conversion", CheckConversion},
 		{"backup", CheckBackups},

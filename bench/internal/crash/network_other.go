@@ -17,3 +17,8 @@ func NetworkFaults(context.Context, Options) error {
 func NATFaults(context.Context, Options) error {
 	return fmt.Errorf("%w: NAT needs Linux", errors.ErrUnsupported)
 }
+
+// CheckMTUBlackHole needs the network namespaces of Linux.
+func CheckMTUBlackHole(context.Context, Options) error {
+	return fmt.Errorf("%w: dropping packets needs Linux", errors.ErrUnsupported)
+}
