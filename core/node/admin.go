@@ -20,7 +20,7 @@ func (n *Node) createAdminComponents(c Config) {
 	env := n.Env()
 	n.createAlertWorker(c)
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks, Repair: n.repair,
-		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured,
+		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured, Jobs: n.jobs,
 		ListCatchingUp:    n.tables.Repairer.NodesCatchingUp,
 		SyncFailure:       n.tables.Repairer.SyncFailure,
 		ListDataFaults:    func() (health.DataFaults, error) { return n.listDataFaults(c.MetadataFaults) },

@@ -13,7 +13,7 @@ var bookkeepingPrefixes = []string{
 	keyspace.LeaseAge,
 	// The progress of periodic jobs. If a job finds work, it changes other records too.
 	keyspace.GCState, keyspace.BlockScrub, keyspace.TableScrub, keyspace.LifecycleCursor, keyspace.UsageHistory,
-	keyspace.OrphanScan, keyspace.NullVersionScan,
+	keyspace.OrphanScan, keyspace.NullVersionScan, keyspace.JobSchedule,
 }
 
 // IsBookkeepingKey reports whether a record of the metadata store changes even on an idle node, so that its change

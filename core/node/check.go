@@ -12,6 +12,7 @@ import (
 	"granary/core/internal/service/expiration"
 	"granary/core/internal/store/object/reclaim"
 	"granary/core/lib/codec"
+	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/service/alert"
@@ -199,6 +200,8 @@ func checkRecord(key, value []byte) (known bool, err error) {
 	case bytes.Equal(key, keyStoreFormat):
 		_, err = codec.Load[StoreFormat](value, kindStoreFormat)
 		return true, err
+	case bytes.Equal(key, keyJobSchedule):
+		return true, job.CheckSchedule(value)
 	case bytes.Equal(key, keyCommits):
 		if len(value) != 8 {
 			err = fmt.Errorf("%d bytes, want 8", len(value))

@@ -310,11 +310,12 @@ func (n *Node) createComponents(c Config) error {
 	}
 	n.quorum = quorum.New(c.Env, n.group)
 	n.jobs = job.NewRegistry(c.Env)
+	n.loadJobSchedule()
 
 	rows := registerTables()
 	rows.objects.SegmentBlocks = model.SegmentBlocksIn(c.Env)
 	n.tables = table.New(table.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Topology: n.cluster,
-		Quorum: n.quorum, UncountedStore: c.KV, PutClocks: n.cluster.PutClocks, Scan: c.Scan,
+		Quorum: n.quorum, UncountedStore: c.KV, PutClocks: n.putClocksAndSchedule, Scan: c.Scan,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
 		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
 		CheckRepairSpace: func() error { return n.health.CheckRepairSpace() },
@@ -555,6 +556,7 @@ func (n *Node) Start() {
 	n.repair.Start()
 	n.rebalancer.Start()
 	n.buckets.Start()
+	n.group.Keep("delete expired links", n.deleteExpiredLinksDaily)
 	n.reclaimer.Releases.Start(n.group)
 	n.objects.Start()
 	n.reclaimer.Orphans.Start(n.group)

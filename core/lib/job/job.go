@@ -7,6 +7,10 @@
 // limits are not persisted. A job that consists of many small operations also makes way for clients, with
 // [Job.ThrottleItem] or [Job.Yield].
 //
+// Many machines run for only part of the day, so a long timer that starts with the process may never fire. Use
+// [Job.StartEvery] or [Registry.RunEvery] for periodic work, and [Registry.StartCountdown] for a delay. They
+// continue across restarts.
+//
 // This package is part of granary's public API.
 package job
 
@@ -26,11 +30,17 @@ type Registry struct {
 	lock rt.Locker
 	jobs []*Job
 
+	lastPasses    map[string]int64         // end of the last successful pass, in Unix milliseconds
+	countdownEnds map[string]time.Duration // on the Env.Now clock
+
 	clientsUntil atomic.Int64 // the Env.Now reading until which clients count as active
 }
 
 // NewRegistry returns an empty registry.
-func NewRegistry(env rt.Env) *Registry { return &Registry{env: env, lock: env.NewLock()} }
+func NewRegistry(env rt.Env) *Registry {
+	return &Registry{env: env, lock: env.NewLock(), lastPasses: map[string]int64{},
+		countdownEnds: map[string]time.Duration{}}
+}
 
 // NewJob registers a job. name must be unique; operators use it in commands. unit is a plural noun for the items
 // that the job counts.

@@ -46,15 +46,11 @@ func (j *Job) Start(g *rt.Group, step func(context.Context) (idle time.Duration,
 }
 
 // StartEvery starts a worker that runs pass periodically, idling for interval() before each run.
+//
+// If the first interval exceeds [OverdueDelay], it counts from the last successful pass before the restart, by the
+// wall clock, and lasts at least OverdueDelay. A pass must therefore be safe to run early.
 func (j *Job) StartEvery(g *rt.Group, interval func() time.Duration, pass func(context.Context) error) {
-	began := false
-	j.Start(g, func(ctx context.Context) (_ time.Duration, err error) {
-		if began {
-			err = pass(ctx)
-		}
-		began = true
-		return interval(), err
-	})
+	j.Start(g, j.registry.periodicStep(j.name, interval, pass))
 }
 
 // Wake signals an idle worker that there may be new work.

@@ -3,6 +3,7 @@ package health
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -60,21 +61,32 @@ func (m *Monitor) runUsageSampler(ctx context.Context) error {
 		}
 		return err
 	})
+	if err != nil {
+		m.Env.Warn("failed to load the usage history of this node", "err", err)
+	}
+	m.growth.Store(h.dailyGrowth())
 
-	for up := time.Duration(0); ; up += sampleInterval {
-		if err == nil && (up%recountInterval == 0 || !m.counted.Load()) {
-			err = m.Blocks.Local.Index.RecountUsedBytes(ctx)
-			m.counted.Store(err == nil)
-		}
-		if err != nil && ctx.Err() == nil {
-			m.Env.Warn("failed to measure the used space of this node", "err", err)
-		}
-		m.growth.Store(h.dailyGrowth())
-		if m.Env.Sleep(ctx, sampleInterval) != nil {
+	var recountAt time.Duration // on the Env.Now clock
+	recountIfDue := func(ctx context.Context) error {
+		if m.counted.Load() && m.Env.Now() < recountAt {
 			return nil
 		}
-		h, err = m.recordUsageSample(ctx, h)
+		recountAt = m.Env.Now() + recountInterval
+		err := m.Blocks.Local.Index.RecountUsedBytes(ctx)
+		m.counted.Store(err == nil)
+		return err
 	}
+	if err := recountIfDue(ctx); err != nil && ctx.Err() == nil {
+		m.Env.Warn("failed to measure the used space of this node", "err", err)
+	}
+
+	interval := func() time.Duration { return sampleInterval }
+	m.Jobs.RunEvery(ctx, "sample-used-space", interval, func(ctx context.Context) (err error) {
+		h, err = m.recordUsageSample(ctx, h)
+		m.growth.Store(h.dailyGrowth())
+		return errors.Join(err, recountIfDue(ctx))
+	})
+	return nil
 }
 
 // recordUsageSample appends the current usage to the history and persists it. It takes no sample during a migration

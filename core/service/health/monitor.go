@@ -19,6 +19,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -45,6 +46,7 @@ const (
 type Config struct {
 	Env      rt.Env
 	KV       kv.Store
+	Jobs     *job.Registry
 	Disk     block.Disk
 	Blocks   *block.Store
 	Repair   *repair.Service

@@ -230,11 +230,10 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 	return nil
 }
 
-// Start starts the background work: recovering from interrupted changes of buckets, deleting expired share links,
-// and aborting running requests that are no longer authorized.
+// Start starts the background work: recovering from interrupted changes of buckets, and aborting running requests
+// that are no longer authorized.
 func (s *Store) Start() {
 	s.group.Keep("check running requests", s.abortRevokedRequests)
-	s.group.Keep("delete expired links", s.deleteExpiredLinksDaily)
 	s.group.Keep("sweep names", func(ctx context.Context) error {
 		for {
 			if s.env.Sleep(ctx, rt.JitterOnTick(s.env, "bucket/sweep", sweepInterval)) != nil {

@@ -180,15 +180,3 @@ func (s *Store) readAcceptedRecord(name string) (accepted nameRecord, err error)
 	})
 	return accepted, err
 }
-
-// deleteExpiredLinksDaily deletes old share links until the node stops. The first pass comes early, for the sake of
-// nodes that never run for a whole day.
-func (s *Store) deleteExpiredLinksDaily(ctx context.Context) error {
-	for wait := time.Hour; s.env.Sleep(ctx, rt.Jitter(s.env.Rand("bucket/links"), wait)) == nil; {
-		wait = fullSweepInterval
-		if err := s.identities.DeleteExpiredLinks(ctx); err != nil && ctx.Err() == nil {
-			s.env.Warn("failed to delete expired share links", "err", err)
-		}
-	}
-	return nil
-}

@@ -17,6 +17,7 @@ const (
 	MigrationGuard  = "\x01cluster/migration-guard"
 	RemovalLog      = "\x01cluster/removal-log"
 	UsageHistory    = "\x01health/usage-history"
+	JobSchedule     = "\x01job/schedule"
 	K2VClock        = "\x01k2v/clock"
 	LifecycleCursor = "\x01lifecycle/cursor"
 	LossEvidence    = "\x01loss/evidence"
