@@ -48,3 +48,26 @@ func TestGCRunsSoonAfterDowntime(t *testing.T) {
 		t.Error("no node has run a GC round")
 	}
 }
+
+// A collector that has backed off for hours completes its round as soon as the missing replica is back.
+func TestGCResumesWhenReplicaReturns(t *testing.T) {
+	w, c := newBucketWithRealDelays(t)
+	w.Machines[1].Node.Jobs().Find(gc.JobName).Pause()
+	collector := w.Machines[0].Node.Jobs().Find(gc.JobName)
+	c.putVersion("a", "x")
+	c.expect(204, "DELETE", "/photos/a", nil)
+	w.Kill(w.Machines[2])
+	for range 3 {
+		c.ok(w.SkipTime(12 * time.Hour))
+		w.mustRun(t, 30*time.Second)
+	}
+	if collector.State().Error == "" {
+		t.Fatal("no round has failed although a replica is offline")
+	}
+
+	w.Boot(w.Machines[2])
+	w.mustRun(t, 5*time.Minute)
+	if cause := collector.State().Error; cause != "" {
+		t.Errorf("the collector is still blocked: %s", cause)
+	}
+}

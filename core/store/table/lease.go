@@ -134,6 +134,8 @@ func (t *Tables) OnHeartbeat(from rt.NodeID, raw []byte, sentAt time.Duration) {
 	if sentAt == 0 {
 		return // the heartbeat's age is unknown
 	}
+	t.collector.OnHeartbeat(from)
+
 	var theirs heartbeat
 	view, err := t.topology.GlobalView()
 	if err != nil || !slices.Contains(view.ReadSet().Nodes, from) || codec.UnmarshalEnvelope(raw, &theirs) != nil {

@@ -37,6 +37,11 @@ const (
 	purgePause = 10 * time.Millisecond
 	// slowdownMax is the largest factor by which failed passes lengthen the interval between passes.
 	slowdownMax = 8
+	// A round often fails just after a replica has started: the replica may still be catching up, or several may run
+	// their overdue rounds at once and supersede each other. It may not stay online for long, so up to returnRetries
+	// failed passes are then repeated after about returnRetryInterval.
+	returnRetries       = 4
+	returnRetryInterval = 3 * time.Minute
 )
 
 // Collector purges this node's tombstones up to the purge mark, and coordinates the GC rounds that raise the
@@ -45,11 +50,18 @@ type Collector struct {
 	Config
 	job      *job.Job
 	failures int // consecutive failed passes
+
+	lock rt.Locker
+	// offline holds the replicas that were disconnected when a round of the latest pass failed.
+	offline map[rt.NodeID]bool
+	// retriesLeft is the number of early retries that remain since one of them has returned, or this node has started.
+	retriesLeft int
 }
 
 // New returns a node's collector and registers its RPC handlers with the endpoint.
 func New(cfg Config) *Collector {
-	c := &Collector{Config: cfg}
+	c := &Collector{Config: cfg, lock: cfg.Env.NewLock(), offline: map[rt.NodeID]bool{},
+		retriesLeft: returnRetries}
 	if cfg.MinAge > 0 {
 		c.job = cfg.Jobs.NewJob(JobName, "hash prefixes with garbage")
 		c.job.SetSpeedLimit(repair.SyncSpeed)
@@ -73,15 +85,56 @@ func (c *Collector) Start(g *rt.Group) {
 func (c *Collector) nextInterval() time.Duration {
 	_, every := c.currentSettings()
 	backoff := rt.Backoff{Min: every, Max: slowdownMax * every}
-	return rt.Jitter(c.Env.Rand("table/tombstones"), backoff.Delay(c.failures))
+	delay := backoff.Delay(c.failures)
+
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	if c.failures > 0 && c.retriesLeft > 0 {
+		c.retriesLeft--
+		delay = min(delay, returnRetryInterval)
+	}
+	return rt.Jitter(c.Env.Rand("table/tombstones"), delay)
+}
+
+// OnHeartbeat starts a pass if the last one failed while the sender was offline. A round needs all replicas, and the
+// periodic passes would rarely meet one that runs for only part of the day. It does not block.
+func (c *Collector) OnHeartbeat(from rt.NodeID) {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	if c.offline[from] {
+		delete(c.offline, from)
+		c.retriesLeft = returnRetries
+		c.job.Wake()
+	}
+}
+
+// recordOfflineReplicas makes OnHeartbeat watch for the disconnected replicas of a failed round.
+func (c *Collector) recordOfflineReplicas(groups []ReplicaGroup) {
+	for _, g := range groups {
+		for _, id := range g.Set.Nodes {
+			if id == c.Env.Self() || c.Endpoint.Connected(id) {
+				continue
+			}
+			c.lock.Lock()
+			c.offline[id] = true
+			c.lock.Unlock()
+		}
+	}
 }
 
 // runPass runs one collection pass and updates the count of consecutive failures.
 func (c *Collector) runPass(ctx context.Context) error {
+	c.lock.Lock()
+	clear(c.offline)
+	c.lock.Unlock()
+
 	err := c.CollectOnce(ctx)
 	c.failures++
 	if err == nil {
 		c.failures = 0
+		c.lock.Lock()
+		c.retriesLeft = 0
+		c.lock.Unlock()
 	}
 	return err
 }
@@ -122,7 +175,9 @@ func (c *Collector) CollectOnce(ctx context.Context) error {
 	var fails []error
 	// A failed round does not end the pass, because an unreachable replica affects only its own prefixes.
 	for page := range slices.Chunk(due, c.Env.BatchLimit("gc: prefixes per round", prefixesMax)) {
-		if err := c.RunRound(ctx, c.groupByReplicaSet(page), at); err != nil {
+		groups := c.groupByReplicaSet(page)
+		if err := c.RunRound(ctx, groups, at); err != nil {
+			c.recordOfflineReplicas(groups)
 			fails = append(fails, err)
 		}
 		if err := c.job.WaitWhilePaused(ctx); err != nil {
