@@ -33,6 +33,9 @@ const (
 	// pollsPerDay is how often per lifecycle day the job checks for buckets to scan: hourly, unless the day
 	// is shortened.
 	pollsPerDay = 24
+	// startDelay is the time after every start in which no pass runs. The node may have been restored from an image
+	// with outdated rules, and its operator needs time to pause the job.
+	startDelay = 15 * time.Minute
 	// saveInterval is the minimum time between commits of the cursor. A commit per page would make an idle node
 	// sync its disk twice a day for every bucket.
 	saveInterval = time.Minute
@@ -82,6 +85,8 @@ type Worker struct {
 	Config
 	job          *job.Job
 	started      bool
+	firstPassAt  time.Duration // on the Env.Now clock
+	resumed      bool          // the current pass began before the node started
 	cursor       scanCursor
 	saveAt       time.Duration            // earliest time at which the cursor is saved again
 	bucketName   string                   // name of the bucket being scanned; empty until the first page after startup
@@ -120,8 +125,7 @@ func New(c Config) *Worker {
 // Start runs the job in group g.
 func (w *Worker) Start(g *rt.Group) { w.job.Start(g, w.expireNextPage) }
 
-// pollInterval returns the interval between checks for buckets to scan, which is also the delay before the
-// first check.
+// pollInterval returns the interval between checks for buckets to scan.
 func (w *Worker) pollInterval() time.Duration { return max(w.Day.Duration()/pollsPerDay, time.Second) }
 
 // expireNextPage processes one page of a bucket, if any is due, and returns how long to sleep before the next
@@ -129,7 +133,9 @@ func (w *Worker) pollInterval() time.Duration { return max(w.Day.Duration()/poll
 func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err error) {
 	if !w.started {
 		w.started = true
-		return w.pollInterval(), w.loadCursor()
+		delay := min(w.pollInterval(), startDelay)
+		w.firstPassAt = w.Env.Now() + delay
+		return delay, w.loadCursor()
 	}
 
 	if err := w.Buckets.AwaitLease(ctx); err != nil { // the rules may have changed
@@ -141,6 +147,9 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 
 	if worked, err := w.scanRequestedPage(ctx); worked {
 		return pagePause, err
+	}
+	if wait := w.firstPassAt - w.Env.Now(); wait > 0 { // a request for one bucket has woken the job
+		return wait, w.lastErr
 	}
 
 	now := w.Env.Wall()
@@ -159,7 +168,7 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 	if b == nil {
 		failed := w.lastErr
 		w.lastErr, w.cursor.Bucket = nil, bucket.BucketID{}
-		return w.pollInterval(), failed
+		return w.endPass(), failed
 	}
 
 	// A restored store may have begun a pause and got in sync since the first check.
@@ -186,6 +195,16 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 	}
 	w.recordMetrics(page)
 	return pagePause, cmp.Or(w.saveCursor(ctx), w.restAfterPage(ctx, page, began))
+}
+
+// endPass returns the delay before the next pass. A resumed pass has skipped the buckets before its cursor, which may
+// be days old. The next one then follows at once, because the node may not run until the next poll.
+func (w *Worker) endPass() time.Duration {
+	if w.resumed {
+		w.resumed = false
+		return pagePause
+	}
+	return w.pollInterval()
 }
 
 // restAfterPage yields to clients and enforces the speed limit, after a page whose processing began at the given time.
@@ -241,6 +260,7 @@ func (w *Worker) loadCursor() error {
 	return w.KV.View(func(r kv.Reader) (err error) {
 		if raw := r.Get(keyCursor); raw != nil {
 			w.cursor, err = codec.Load[scanCursor](raw, kindCursor)
+			w.resumed = true
 		}
 		return err
 	})

@@ -112,17 +112,17 @@ func TestWorker(t *testing.T) {
 	first, _ := w.start(nodes[0], images[0])
 	_, jobs := w.start(nodes[1], images[1])
 	midnight := 24 - first.Wall().UTC().Hour() // hours until then, at most
-	w.expect(midnight-1, "1:1a0 1:1a1 1:1b0 1:1b1")
+	w.expect(midnight-1, "0:1a0 0:1a1 0:1b0 0:1b1")
 	w.expect(midnight+2, fmt.Sprintf("%d:1a0 %[1]d:1a1 %[1]d:1b0 %[1]d:1b1", midnight))
 
 	w.down[nodes[0]] = true
 	w.fails["a"] = errors.New("a replica is away")
-	w.expect(midnight+4, fmt.Sprintf("%d:2a0 %[1]d:2a1 %[1]d:2b0 %[1]d:2b1", midnight+3))
+	w.expect(midnight+3, fmt.Sprintf("%d:2a0 %[1]d:2a1 %[1]d:2b0 %[1]d:2b1", midnight+2))
 	if s := jobs.Find(JobName).State(); !strings.Contains(s.Error, `bucket "a": a replica is away`) {
 		t.Errorf("%+v", s)
 	}
 	delete(w.fails, "a")
-	w.expect(midnight+5, fmt.Sprintf("%d:2a0 %[1]d:2a1", midnight+4))
+	w.expect(midnight+4, fmt.Sprintf("%d:2a0 %[1]d:2a1", midnight+3))
 }
 
 // TestScanLongerThanADayFinishes: a scan that takes more than a day still completes. Buckets are listed only
@@ -131,11 +131,11 @@ func TestScanLongerThanADayFinishes(t *testing.T) {
 	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), lag: 9 * time.Hour}
 	t.Cleanup(w.s.Stop)
 	w.start(nodes[0], memkv.NewDiskImage())
-	w.expect(36, "1:1a0 10:1a1 19:1b0 28:1b1")
+	w.expect(36, "0:1a0 9:1a1 18:1b0 27:1b1")
 	if w.lists != 2 {
 		t.Errorf("listed all buckets %d times, want 2", w.lists)
 	}
-	w.expect(39, "38:1a0")
+	w.expect(39, "37:1a0")
 }
 
 // TestRestartResumesFromCursor: a node that restarts between two pages resumes at the second.
@@ -152,7 +152,7 @@ func TestRestartResumesFromCursor(t *testing.T) {
 	}
 	w.s.After(0, env.Kill)
 	w.start(nodes[0], image)
-	w.expect(3, "1:1a0 2:1a1 2:1b0 2:1b1")
+	w.expect(3, "0:1a0 0:1a1 0:1b0 0:1b1")
 }
 
 // The job rests after a page only while clients are active.
@@ -175,5 +175,21 @@ func TestYieldsToClients(t *testing.T) {
 		if got := awaitPage(2) - began; (got - want).Abs() > lag/2 {
 			t.Errorf("clients=%v: %v between pages, want %v", clients, got, want)
 		}
+	}
+}
+
+// A node that runs for 25 minutes a day scans every bucket each day, but none in its first 15 minutes.
+func TestPartTimeNode(t *testing.T) {
+	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), lag: saveInterval}
+	t.Cleanup(w.s.Stop)
+	image := memkv.NewDiskImage()
+	for day := range 3 {
+		env, jobs := w.start(nodes[0], image)
+		w.s.After(25*time.Minute, env.Kill)
+		w.s.After(time.Minute, func() { env.Go("request", jobs.Find(JobName).Wake) })
+		if err := w.s.Run(15*time.Minute - time.Second); err != nil || len(w.log) > 0 {
+			t.Fatalf("day %d: scanned %v in the first 15 minutes; error %v", day, w.log, err)
+		}
+		w.expect(24*(day+1), fmt.Sprintf("%d:1a0 %[1]d:1a1 %[1]d:1b0 %[1]d:1b1", 24*day))
 	}
 }
