@@ -59,7 +59,8 @@ func TestRenameIsReplicatedBeforeOverwrite(t *testing.T) {
 	}
 }
 
-// A copy that the destination keeps refusing holds up the new content of its source for only a day.
+// A copy that the destination keeps refusing holds up the new content of its source for only a day. That day
+// continues after a restart, and excludes the downtime.
 func TestOverwriteStopsWaitingForRefusedCopy(t *testing.T) {
 	w, c, e := newSingleSource(t, false)
 	c.putVersion("a", "one")
@@ -72,6 +73,8 @@ func TestOverwriteStopsWaitingForRefusedCopy(t *testing.T) {
 	for _, wantOld := range []bool{true, false} {
 		w.mustRun(t, time.Minute)
 		c.ok(w.SkipTime(13 * time.Hour))
+		w.mustRun(t, time.Minute)
+		w.switchOffFor(t, 20*time.Hour)
 		w.mustRun(t, time.Minute)
 		if got := w.describeObjects(t, "there"); slices.Equal(got, before) != wantOld {
 			t.Errorf("after %v, the destination has %q, and had %q", w.Sched.Now(), got, before)

@@ -69,8 +69,8 @@ type bucketReplicator struct {
 	skipped   map[skippedVersion]bool
 	// awaitedCopies maps the key of a postponed overwrite to that of the copy for which it waits. It has no cycles.
 	awaitedCopies map[object.Key]object.Key
-	// waitingSince has the time at which the overwrite of a key was first postponed for a copy.
-	waitingSince map[object.Key]time.Duration
+	// overwriteCountdowns holds the name of the countdown that limits the wait of each such overwrite.
+	overwriteCountdowns map[object.Key]string
 }
 
 // wake makes the replicator reread the bucket's settings and look for changes.
@@ -293,7 +293,9 @@ func (br *bucketReplicator) forgetRetries() {
 	clear(br.failed)
 	clear(br.postponed)
 	clear(br.awaitedCopies)
-	clear(br.waitingSince)
+	for k := range br.overwriteCountdowns { //det:ok each is removed on its own
+		br.endOverwriteWait(k)
+	}
 }
 
 // startKeyReplication waits for a free slot and starts a task that replicates one key.

@@ -2,7 +2,9 @@ package replication
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -38,7 +40,7 @@ type copyPendingError struct {
 func (e *copyPendingError) Error() string {
 	const reason = " waits until a renamed or copied object with the same content has been replicated"
 	if e.isOverwrite {
-		return "the overwrite of the previous object" + reason
+		return "the overwrite of the previous object" + reason + ", for at most 24 hours of running time"
 	}
 	return "the deletion" + reason
 }
@@ -111,14 +113,40 @@ func (br *bucketReplicator) checkNoPendingCopy(ctx context.Context, h http.Heade
 	}
 	pending := &copyPendingError{awaited: index.bySize[size][last].key, isOverwrite: overwritten != ""}
 	if pending.isOverwrite {
-		if since, ok := br.waitingSince[overwritten]; !ok {
-			br.waitingSince[overwritten] = br.w.Env.Now()
-		} else if br.w.Env.Now()-since > overwriteWaitMax {
+		if !br.continueOverwriteWait(overwritten, h) {
 			return nil
 		}
 		br.awaitedCopies[overwritten] = pending.awaited
 	}
 	return pending
+}
+
+// continueOverwriteWait reports whether the overwrite of a destination object with headers h may wait any longer. The
+// caller must hold br.lock.
+func (br *bucketReplicator) continueOverwriteWait(k object.Key, h http.Header) bool {
+	// A countdown can outlive its overwrite if the node restarts. Its name identifies the object that it protects, so
+	// that it cannot shorten the wait for a later object with the same key.
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x %q %q %q", br.id[:], k, h.Get("ETag"), h.Get("Last-Modified")))
+	name := fmt.Sprintf("overwrite/%x", sum[:12])
+	if br.overwriteCountdowns[k] != name {
+		br.endOverwriteWait(k)
+		br.overwriteCountdowns[k] = name
+	}
+
+	remaining, ok := br.w.Jobs.ReadCountdown(name)
+	if !ok {
+		br.w.Jobs.StartCountdown(name, overwriteWaitMax)
+		return true
+	}
+	return remaining > 0
+}
+
+// endOverwriteWait stops the countdown of a key, if it has one. The caller must hold br.lock.
+func (br *bucketReplicator) endOverwriteWait(k object.Key) {
+	if name, ok := br.overwriteCountdowns[k]; ok {
+		br.w.Jobs.StopCountdown(name)
+		delete(br.overwriteCountdowns, k)
+	}
 }
 
 // canAwaitCopy reports whether waiting for a copy can be of use. overwritten is as for checkNoPendingCopy. The caller
@@ -149,14 +177,14 @@ func (br *bucketReplicator) canAwaitCopy(position string, c pendingCopy, overwri
 // resumeOverwrites ends the backoff of the overwrites that have waited for the given changes. Otherwise each link in a
 // chain of renames would take twice as long as the previous one. The caller must hold br.lock.
 func (br *bucketReplicator) resumeOverwrites(acked []changefeed.Change) {
-	if len(acked) == 0 || len(br.waitingSince) == 0 {
+	if len(acked) == 0 || len(br.overwriteCountdowns) == 0 {
 		return
 	}
 	arrived := map[object.Key]bool{}
 	for _, c := range acked {
 		arrived[c.Key] = true
 		delete(br.awaitedCopies, c.Key)
-		delete(br.waitingSince, c.Key)
+		br.endOverwriteWait(c.Key)
 	}
 	for _, p := range br.postponed { //det:ok each is updated on its own
 		if pending := asCopyPending(p.err); pending != nil && pending.isOverwrite && arrived[pending.awaited] {

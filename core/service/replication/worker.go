@@ -244,8 +244,8 @@ func (w *Worker) replicatorFor(b bucket.BucketID) *bucketReplicator {
 func (w *Worker) startReplicator(b bucket.Bucket) {
 	slots := rt.NewSemaphore(w.Env, int64(w.Env.BatchLimit("replication: keys per bucket", keysPerBucketMax)))
 	c := &bucketReplicator{w: w, id: b.ID, name: b.Name, slots: slots, awaitedCopies: map[object.Key]object.Key{},
-		waitingSince: map[object.Key]time.Duration{},
-		lock:         w.Env.NewLock(), busy: map[object.Key]bool{}, failed: map[object.Key]*keyFailure{},
+		overwriteCountdowns: map[object.Key]string{},
+		lock:                w.Env.NewLock(), busy: map[object.Key]bool{}, failed: map[object.Key]*keyFailure{},
 		postponed: map[string]*keyFailure{}, skipped: map[skippedVersion]bool{}, copies: newCopyIndex(w.Env),
 		wakeObjects: w.Env.NewWaiter(), wakeItems: w.Env.NewWaiter()}
 	w.lock.Lock()
