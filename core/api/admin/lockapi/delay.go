@@ -80,7 +80,7 @@ func (h *Handler) RunProtected(r route.Request, op Operation, run func() error) 
 	if d := h.describeDelayedRequest(delayed); !d.Ready {
 		return &route.Error{Status: http.StatusConflict, Code: "waiting_period",
 			Message: fmt.Sprintf("a bucket has object lock, so the request %s to %s must wait until %s", d.ID,
-				op.Text, d.NotBefore.Format(time.RFC3339)),
+				op.Text, h.describeEndOfWait(delayed)),
 			Hint: "repeat the request after that time with the same token, or " + localHint}
 	}
 
@@ -151,6 +151,19 @@ func (h *Handler) describeDelayedRequest(d bucket.DelayedRequest) DelayedRequest
 		Ready: h.Env.Wall().UnixMilli() >= d.Ready && h.Cluster.RetentionTime() >= d.Reading}
 }
 
+// describeEndOfWait returns the date at which a waiting period ends, and says so if downtime has extended it.
+func (h *Handler) describeEndOfWait(d bucket.DelayedRequest) string {
+	date := time.UnixMilli(d.Ready).UTC()
+	reached := h.Cluster.RetentionTime()
+	untilDate, runningTime := max(date.Sub(h.Env.Wall()), 0), d.Reading-reached
+	if reached == 0 || runningTime-untilDate < time.Minute {
+		return date.Format(time.RFC3339)
+	}
+	return fmt.Sprintf("%s plus the cluster's downtime (only running time counts, of which %v remain; the request "+
+		"expires at %s)", date.Format(time.RFC3339), runningTime.Round(time.Minute),
+		time.UnixMilli(d.Expires).UTC().Format(time.RFC3339))
+}
+
 // DelayedRequestWarnings returns a status warning for each admin request that is waiting because of object
 // lock, so that an operator can cancel an unexpected one.
 func (h *Handler) DelayedRequestWarnings() (warnings health.Warnings) {
@@ -163,7 +176,7 @@ func (h *Handler) DelayedRequestWarnings() (warnings health.Warnings) {
 		d := h.describeDelayedRequest(stored)
 		warnings.Add("request-delayed", d.ID, "token %s has asked to %s, which puts locked data at risk, "+
 			"and may do so from %s: if this is unexpected, run granary object-lock cancel %s and delete the "+
-			"token", d.Token, d.Operation, d.NotBefore.Format(time.RFC3339), d.ID)
+			"token", d.Token, d.Operation, h.describeEndOfWait(stored), d.ID)
 	}
 	return warnings
 }

@@ -36,8 +36,9 @@ func (h *Handler) reclaimWarnings(f nodeinfo.Process, c membership.Status) (list
 		"to remove it now, run granary mail purge ADDRESS --yes with the user's password",
 		formatRetention(time.Duration(f.Mail.KeepDeletedSeconds)*time.Second))
 	gc := h.Tables.GC()
-	list.Add("space-retained", "garbage", "removed data frees its space after about %s: to free it within minutes, "+
-		"run granary gc --now --yes", formatRetention(gc.WriteMax+gc.ReadMax))
+	list.Add("space-retained", "garbage", "removed data frees its space after about %s, of which the cluster must "+
+		"be running for %s: to free it within minutes, run granary gc --now --yes",
+		formatRetention(gc.WriteMax+gc.ReadMax), formatRetention(gc.ReadMax))
 	return list
 }
 

@@ -34,6 +34,8 @@ func (l LockState) RetainUntil() time.Time { return time.UnixMilli(l.Until).UTC(
 type ClockReading struct {
 	Wall       time.Time
 	Compliance time.Duration
+	// Unconfirmed is the date that the wall clock shows. Only messages use it.
+	Unconfirmed time.Time
 }
 
 // IsRetained reports whether the retention period is still in effect.
@@ -48,9 +50,29 @@ func (l LockState) CheckDelete(now ClockReading, bypass bool) error {
 	case l.LegalHold:
 		return fmt.Errorf("%w: it is on legal hold", ErrLocked)
 	case l.IsRetained(now) && !(bypass && l.Mode == bucket.Governance):
-		return fmt.Errorf("%w: it is retained until %s (%v)", ErrLocked, l.RetainUntil().Format(time.RFC3339), l.Mode)
+		return fmt.Errorf("%w: it is retained until %s (%v)%s", ErrLocked, l.RetainUntil().Format(time.RFC3339), l.Mode,
+			l.explainExtension(now))
 	}
 	return nil
+}
+
+// explainExtension returns a clause that says why an active retention outlasts its date, or "" if it does not do so
+// noticeably.
+func (l LockState) explainExtension(now ClockReading) string {
+	untilDate, runningTime := l.RetainUntil().Sub(now.Wall), l.ComplianceEnd-now.Compliance
+	hasDatePassed := untilDate <= 0
+	isRunningTimeKnown := now.Compliance > 0
+
+	switch {
+	case isRunningTimeKnown && (hasDatePassed || runningTime-untilDate > time.Hour):
+		return fmt.Sprintf(", and until the cluster has run for another %v, because only its running time counts",
+			max(runningTime.Round(time.Second), time.Second))
+	case hasDatePassed:
+		return ", and until most nodes have confirmed the cluster's running time"
+	case now.Unconfirmed.After(l.RetainUntil()):
+		return ", but the time for which the cluster was off does not count: see granary status"
+	}
+	return ""
 }
 
 // checkRetentionChange returns an error wrapping ErrLocked if the retention may not be replaced by that of

@@ -102,7 +102,8 @@ func printStatus(a *app.App, s statusapi.Status) {
 	a.Printf("storage  metadata %s, disk %s free of %s%s\n", display.Size(s.Storage.MetadataBytes),
 		display.Size(s.Storage.DiskFree), display.Size(s.Storage.DiskTotal), encrypted)
 	if n := s.Storage.GarbageBytes; n > 0 {
-		a.Printf("         %s of overwritten and deleted objects will be freed\n", display.Size(n))
+		a.Printf("         %s of overwritten and deleted objects will be freed, after a delay that counts only "+
+			"running hours\n", display.Size(n))
 	}
 	for _, d := range s.Storage.Disks {
 		printDisk(a, d)
