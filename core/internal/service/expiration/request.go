@@ -57,6 +57,10 @@ func (w *Worker) scanRequestedPage(ctx context.Context) (worked bool, err error)
 	if err == nil {
 		r.next, err = w.scanPage(ctx, &b, r.next)
 	}
+	if errors.Is(err, errRulesChanged) {
+		w.RequestScan(r.bucket)
+		return true, nil
+	}
 	if err != nil {
 		w.lastErr = fmt.Errorf("bucket %q: %w", r.bucket, err)
 		delete(w.done, b.ID) // the next poll tries again

@@ -11,6 +11,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"time"
@@ -184,7 +185,9 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 	began := w.Env.Now()
 	page, err := w.Objects.ExpirePage(ctx, b, now, w.cursor.Next)
 	w.cursor.Next = page.Next
-	if err != nil { // continue after the failed page, so that it does not block the rest
+	if errors.Is(err, errRulesChanged) {
+		w.bucketFailed = true
+	} else if err != nil { // continue after the failed page, so that it does not block the rest
 		w.lastErr, w.bucketFailed = fmt.Errorf("bucket %q: %w", b.Name, err), true
 	}
 

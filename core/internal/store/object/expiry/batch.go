@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"granary/core/rt"
@@ -75,6 +76,7 @@ func (expirer *Expirer) expireItems(ctx context.Context, b *bucket.Bucket,
 
 	batches := batchExpiredItems(items, expirer.env.BatchLimit("lifecycle: versions per batch", expireBatchMax))
 	window := rt.NewSemaphore(expirer.env, size)
+	var stopped atomic.Bool // a check of the rules has failed
 	err = rt.Each(ctx, expirer.env, "expire", WindowBytes/TrafficMin, len(batches),
 		func(ctx context.Context, i int) (failed error) {
 			bytes := min(size, sumTraffic(batches[i]))
@@ -82,6 +84,19 @@ func (expirer *Expirer) expireItems(ctx context.Context, b *bucket.Bucket,
 				return err
 			}
 			defer window.Release(bytes)
+			if stopped.Load() {
+				return nil
+			}
+
+			// A page can take minutes, or much longer if the process is stopped. The deadline starts before the check,
+			// so that it also limits how old the rules can be when the batch acts on them.
+			ctx, cancel := expirer.env.WithTimeout(ctx, batchTimeout(batches[i]))
+			defer cancel()
+			if err := expirer.checkRules(ctx, b); err != nil {
+				stopped.Store(true)
+				return err
+			}
+
 			for n, err := range expirer.expireBatch(ctx, b, batches[i]) {
 				batches[i][n].skipped = err != nil
 				if !hasItemChanged(err) {
@@ -102,15 +117,17 @@ func hasItemChanged(err error) bool {
 	return slices.ContainsFunc(changes, func(change error) bool { return errors.Is(err, change) })
 }
 
+// batchTimeout returns the time that a batch may take.
+func batchTimeout(batch []expiredItem) time.Duration {
+	if e := &batch[0]; e.class != "" { // a transition makes a few requests for each part
+		return replica.WriteTimeout * time.Duration(2+e.size/model.PartSizeMin/16)
+	}
+	return replica.WriteTimeout
+}
+
 // expireBatch carries out one batch, and returns an error or nil for each of its items.
 func (expirer *Expirer) expireBatch(ctx context.Context, b *bucket.Bucket, batch []expiredItem) []error {
-	e, timeout := &batch[0], replica.WriteTimeout
-	if e.class != "" { // a transition makes a few requests for each part
-		timeout *= time.Duration(2 + e.size/model.PartSizeMin/16)
-	}
-	ctx, cancel := expirer.env.WithTimeout(ctx, timeout)
-	defer cancel()
-
+	e := &batch[0]
 	switch {
 	case e.class != "":
 		return []error{expirer.objects.TransitionVersion(ctx, b, e.key, model.VersionRef{Name: e.name, Head: e.head},

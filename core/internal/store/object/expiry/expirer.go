@@ -54,6 +54,9 @@ type Config struct {
 	Objects  Objects
 	Topology Topology
 	Endpoint *rpc.Endpoint
+	// CheckRules returns an error unless the rules of the given copy of a bucket are still in force. It is called
+	// concurrently, before each batch of deletions.
+	CheckRules func(context.Context, *bucket.Bucket) error
 	// Day is the length of a day in lifecycle rules.
 	Day lifecycle.DayLength
 }
@@ -71,12 +74,15 @@ type Expirer struct {
 	topology Topology
 	endpoint *rpc.Endpoint
 	day      lifecycle.DayLength
+
+	checkRules func(context.Context, *bucket.Bucket) error
 }
 
 // New returns a node's Expirer and registers its RPC handler.
 func New(c Config) *Expirer {
 	x := &Expirer{env: c.Env, store: c.Store, rows: c.Rows, objects: c.Objects, topology: c.Topology,
-		endpoint: c.Endpoint, day: c.Day, PageRows: c.Env.BatchLimit("lifecycle: rows per page", 1000)}
+		endpoint: c.Endpoint, day: c.Day, checkRules: c.CheckRules,
+		PageRows: c.Env.BatchLimit("lifecycle: rows per page", 1000)}
 	rpc.Handle(c.Endpoint, methodPreviewExpiration, x.handlePreviewExpiration)
 	return x
 }
@@ -136,7 +142,7 @@ func (expirer *Expirer) readReplicasAndPlan(b bucket.BucketID) ([]rt.NodeID, mig
 // different nodes are safe.
 //
 // Errors: migration.ErrOldLayout or migration.ErrSyncing if this node lacks some of the bucket's rows;
-// *quorum.Error, after which some items may already be deleted.
+// that of Config.CheckRules or *quorum.Error, after which some items may already be deleted.
 func (expirer *Expirer) ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (Stats, error) {
 	_, plan, err := expirer.readReplicasAndPlan(b.ID)
 	if err != nil {
