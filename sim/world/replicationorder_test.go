@@ -222,3 +222,27 @@ func TestOvertakenVersionIsNamed(t *testing.T) {
 		e.expectSameVersions(t)
 	}
 }
+
+// A deletion that is already under way is not sent once the operator has stopped replicating deletions.
+func TestRunningTaskObeysDisabledDeletions(t *testing.T) {
+	w, c, e := newSingleSource(t, false)
+	c.putVersion("a", "one")
+	c.setDestination(e.target())
+	b, n := w.bucketOf(t, "photos"), w.Machines[0].Node
+
+	target := e.target()
+	e.fails = func(r *http.Request) (int, bool) {
+		if r.Method == "HEAD" && r.URL.Path == "/there/a" && target.Deletions {
+			target.Deletions = false
+			if err := n.Buckets().SetReplication(r.Context(), b, target); err != nil {
+				t.Error(err)
+			}
+		}
+		return 0, false
+	}
+	c.expect(204, "DELETE", "/photos/a", nil)
+	w.mustRun(t, time.Minute)
+	if got := w.describeObjects(t, "there"); len(got) != 1 || target.Deletions {
+		t.Errorf("the destination has %q; deletions are enabled: %v", got, target.Deletions)
+	}
+}

@@ -139,7 +139,7 @@ func (br *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Buck
 		return nil
 	}
 
-	dest, err := br.w.probe(ctx, suspendableClient{br.w, *b.Replication}, *b.Replication, featuresOf(b))
+	dest, err := br.w.probe(ctx, suspendableClient{br, *b.Replication}, *b.Replication, featuresOf(b))
 	if err != nil {
 		return err
 	}

@@ -92,7 +92,7 @@ func (br *bucketReplicator) replicateItems(ctx context.Context) error {
 
 		br.w.markActive(br)
 		began := br.w.Env.Wall()
-		dest := itemDestination{br.w.DialItems(target, suspendableClient{br.w, target}), target}
+		dest := itemDestination{br.w.DialItems(target, suspendableClient{br, target}), target}
 		err := errItemsRestored
 		if !target.Restored {
 			err = br.syncChangedPartitions(ctx, dest, progress)

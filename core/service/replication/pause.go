@@ -24,20 +24,52 @@ func (w *Worker) withDepartedNodes(to bucket.ReplicationTarget) *bucket.Replicat
 	return &to
 }
 
-// suspendableClient sends requests to a target unless replication is paused. It checks every request, because a task
-// that began before a loss of data may read the source after it.
+// suspendableClient sends requests to a target unless replication is paused, or the target was withdrawn. It checks
+// every request, because a task that began before a loss of data may read the source after it, and a task that deletes
+// many versions can outlast the setting that allowed it.
 type suspendableClient struct {
-	w  *Worker
+	br *bucketReplicator
 	to bucket.ReplicationTarget
 }
 
 // Do implements outbound.Client.
 func (c suspendableClient) Do(r *http.Request) (*http.Response, error) {
-	if err := c.w.CheckResumed(r.Context(), c.to); err != nil {
+	if err := c.checkRequest(r); err != nil {
 		if r.Body != nil {
 			r.Body.Close()
 		}
 		return nil, err
 	}
-	return c.w.HTTP.Do(r)
+	return c.br.w.HTTP.Do(r)
+}
+
+// checkRequest returns the reason why a request must not be sent, or nil.
+func (c suspendableClient) checkRequest(r *http.Request) error {
+	if err := c.br.w.CheckResumed(r.Context(), c.to); err != nil {
+		return err
+	}
+
+	// The cleanup after the end of replication needs these requests, and they destroy no object.
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	abortsUpload := r.Method == http.MethodDelete && r.URL.Query().Has("uploadId")
+	if isRead || abortsUpload {
+		return nil
+	}
+
+	b, err := c.br.w.Buckets.ByName(r.Context(), c.br.name)
+	if err != nil {
+		return err
+	}
+	if b.ID != c.br.id || isWithdrawn(c.to, b.Replication) {
+		return errTargetChanged
+	}
+	return nil
+}
+
+// isWithdrawn reports whether an earlier target allows writes that the current one, which may be nil, does not.
+func isWithdrawn(earlier bucket.ReplicationTarget, current *bucket.ReplicationTarget) bool {
+	if current == nil || current.String() != earlier.String() {
+		return true
+	}
+	return earlier.SendsDeletions() && !current.SendsDeletions()
 }
