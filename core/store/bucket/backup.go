@@ -188,7 +188,8 @@ func (s *Store) applySavedRow(ctx context.Context, b Bucket, row bucketRow) (err
 			return err
 		}
 	}
-	if v := row.Versioning.Value; v != Unversioned && v != b.Versioning {
+	// A bucket reads as versioned even if that change was interrupted, so enabling is always repeated.
+	if v := row.Versioning.Value; v == Versioned || (v == Suspended && b.Versioning != Suspended) {
 		if err := s.SetVersioning(ctx, b, v); err != nil {
 			return err
 		}

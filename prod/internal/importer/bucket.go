@@ -67,8 +67,8 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 	if err == nil && m.dates {
 		err = i.checkDatesCanBeKept(ctx, m)
 	}
-	if err == nil && (m.versions || m.locks) && current != s3client.VersioningEnabled {
-		err = m.To.EnableVersioning(ctx)
+	if err == nil && (m.versions || m.locks) {
+		err = m.setVersioning(ctx, current, s3client.VersioningEnabled)
 	}
 	if err == nil && m.locks {
 		err = enableObjectLock(ctx, m.To)
@@ -148,10 +148,28 @@ func (i *Importer) importVersioning(ctx context.Context, m *BucketTask) error {
 		return nil
 	}
 	current, err := m.To.VersioningStatus(ctx)
-	if err == nil && current != m.versioning {
-		err = m.To.SetVersioning(ctx, m.versioning)
+	if err == nil {
+		err = m.setVersioning(ctx, current, m.versioning)
 	}
 	return m.report.recordSetting(propertyVersioning, err)
+}
+
+// setVersioning changes the destination's versioning status from current to want. A bucket reads as versioned even if
+// that change was interrupted, and a copy could then replace an object without keeping it. Each run therefore enables
+// versioning once, whatever the status.
+func (t *BucketTask) setVersioning(ctx context.Context, current, want string) error {
+	isRepetition := current == want
+	if isRepetition && (want != s3client.VersioningEnabled || t.versioningSent) {
+		return nil
+	}
+
+	t.versioningSent = true
+	err := t.To.SetVersioning(ctx, want)
+	if isRepetition && IsPermanentError(err) { // the key may only write objects, or the bucket has a trash
+		t.report.addUnverified("that the request which enabled versioning here has finished: %v", err)
+		return nil
+	}
+	return err
 }
 
 // finishBucket completes the report of a bucket whose objects have been compared, and imports the settings that

@@ -71,6 +71,8 @@ type BucketTask struct {
 	job        *job.Job
 	// unreadable maps the versionName of each copy that could not be read back to the error.
 	unreadable *sync.Map
+	// versioningSent is set once this run has requested a versioning status for the destination.
+	versioningSent bool
 
 	// Importer.mu guards these fields during a pass over the keys.
 	compared map[string]bool // the extra keys that have been compared
@@ -128,7 +130,7 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 	for n := range tasks {
 		m := &tasks[n]
 		m.job, m.compared, m.tally, m.report = i.job, map[string]bool{}, tally{}, Report{Bucket: m.To.Name}
-		m.unreadable = new(sync.Map)
+		m.unreadable, m.versioningSent = new(sync.Map), false
 		if m.garage != nil {
 			m.report = m.garage.report
 		}

@@ -109,10 +109,12 @@ type applyPlan struct {
 type applyStep struct {
 	description string
 	do          func() error
+	// isRepetition marks a step that only completes an earlier change, if necessary. It is not listed as a change.
+	isRepetition bool
 }
 
 func (p *applyPlan) addStep(do func() error, format string, args ...any) {
-	p.steps = append(p.steps, applyStep{fmt.Sprintf(format, args...), do})
+	p.steps = append(p.steps, applyStep{description: fmt.Sprintf(format, args...), do: do})
 }
 
 func (p *applyPlan) addProblem(format string, args ...any) {
@@ -248,14 +250,23 @@ func subtractGrant(g, other bucketapi.Grant) bucketapi.Grant {
 func (p *applyPlan) executeAndPrint(c Apply) error {
 	list := []string{}
 	for _, s := range p.steps {
+		if !s.isRepetition {
+			list = append(list, s.description)
+		}
+	}
+
+	applied := 0
+	for _, s := range p.steps {
 		if c.Yes {
 			if err := s.do(); err != nil {
 				return fmt.Errorf("%s: %w\n%d of %d changes were applied; correct the cause, and run "+
 					"the command again to apply the rest",
-					s.description, err, len(list), len(p.steps))
+					s.description, err, applied, len(list))
 			}
 		}
-		list = append(list, s.description)
+		if !s.isRepetition {
+			applied++
+		}
 	}
 
 	return p.a.PrintResult(map[string]any{"changes": list, "applied": c.Yes}, func() {

@@ -43,3 +43,14 @@ func TestApplyRevokesBeforeUnblocking(t *testing.T) {
 		t.Errorf("the steps are\n%s", steps)
 	}
 }
+
+// TestApplyRepeatsEnablingOfVersioning checks that apply completes an interrupted change, which it cannot tell from a
+// finished one.
+func TestApplyRepeatsEnablingOfVersioning(t *testing.T) {
+	p := settingsPlan{applyPlan: &applyPlan{}, want: bucketManifest{Versioning: new(true)},
+		now: bucketapi.Bucket{Name: "b", Versioning: bucketapi.VersioningEnabled}}
+	p.planVersioningAndLock()
+	if len(p.steps) != 1 || !p.steps[0].isRepetition {
+		t.Errorf("the steps are %+v, want one repetition", p.steps)
+	}
+}

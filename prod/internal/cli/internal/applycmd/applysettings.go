@@ -148,6 +148,10 @@ func (p *settingsPlan) planVersioningAndLock() {
 	} else if want != nil && *want != (p.now.Versioning == bucketapi.VersioningEnabled) {
 		addChange(p, admin.SetVersioning, bucketapi.SetVersioningRequest{Enabled: want}, "%s versioning",
 			display.Choose(*want, "enable", "suspend"))
+	} else if want != nil && *want {
+		// A bucket reads as versioned even if that change was interrupted before all nodes enforced it.
+		addChange(p, admin.SetVersioning, bucketapi.SetVersioningRequest{Enabled: want}, "confirm versioning")
+		p.steps[len(p.steps)-1].isRepetition = true
 	}
 
 	oldLimit := p.now.MaxRetentionDays
