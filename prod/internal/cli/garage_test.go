@@ -238,14 +238,16 @@ func TestImportGarageItems(t *testing.T) {
 
 	write("client's", k2v.Value("mine"))
 	write("deleted", nil)
-	write("half", k2v.Value("1")) // as after an interruption
+	write("half", k2v.Value("1")) // resolves the concurrent values
 	g.setItemAt(files, "p", "changed", time.Now().Add(time.Hour), "new")
 	delete(files.items["p"], "gone")
-	c.expectImport(1, "files", `files +1 +64 B +all but 2 keys +1\n`, `K2V item "p" "client's": newer in the dest`,
+	c.expectImport(1, "files", `files +1 +64 B +all but 3 keys +1\n`, `K2V item "p" "client's": newer in the dest`,
 		`K2V item "p" "deleted": newer`)
 	c.expectItem(here, "p", "changed", "new")
 	c.expectItem(here, "p", "client's", "mine")
 	c.expectItem(here, "p", "deleted")
+	c.expectItem(here, "p", "half", "1")
+	c.expectImport(1, "files --copy-absent", "all but 2 keys") // as after an interrupted first run
 	c.expectItem(here, "p", "half", "1", "2")
 	c.expectImport(1, "files --read-through", "needs all K2V items first.*newer here: 2") // they may be stale copies
 	c.expectImport(0, "files --replace")

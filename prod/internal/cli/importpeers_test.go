@@ -169,6 +169,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"seaweedfs": testImportDisorder, "minio": testImportUnlisted, "served": testImportServedUnlisted,
 		"overwritten": testImportOverwritten, "settings": testImportSettings, "locks": testImportLocks,
 		"lost": testImportLostProperties, "older": testImportOlderSource, "unversioned": testImportKeepsVersioningOff,
+		"deleted": testImportKeepsDeletions,
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeSource{}
@@ -228,14 +229,14 @@ func testImportOverwritten(c importCase, f *fakeSource) {
 	c.expectImport(0, "all found")
 	c.expectVersions("k:3@1")
 	f.update(func() {
-		f.versions = append(f.versions, fakeVersion{key: "new", content: "1", day: 1, latest: true})
+		f.versions = append(f.versions, fakeVersion{key: "new", content: "1", day: 2, latest: true})
 		f.afterGet = func() { f.versions[1].content = "22" }
 	})
 	c.expectImport(0, "skipped on request: dates", "--skip", "dates")
 	c.expectVersions("k:3@1 new:2")
 	c.expectImport(1, "not imported: dates")
 	c.expectImport(0, "all found", "--replace")
-	c.expectVersions("k:3@1 new:2@1")
+	c.expectVersions("k:3@1 new:2@2")
 }
 
 func testImportSettings(c importCase, f *fakeSource) {
@@ -346,4 +347,25 @@ func testImportKeepsVersioningOff(c importCase, f *fakeSource) {
 	if status, err := c.to.VersioningStatus(c.Context()); status != "" || err != nil {
 		c.Errorf("versioning is %q, %v; want it off", status, err)
 	}
+}
+
+// A repeated import copies the source's new objects, but not those that were deleted in the destination. Importing the
+// source's bucket tags does not make it forget the earlier run.
+func testImportKeepsDeletions(c importCase, f *fakeSource) {
+	f.versions = []fakeVersion{{key: "a", content: "1", day: 1, latest: true}}
+	c.expectImport(0, "all found")
+	if err := c.to.Delete(c.Context(), "a", ""); err != nil {
+		c.Fatal(err)
+	}
+	f.update(func() {
+		f.settings = map[string]string{
+			"tagging": "<Tagging><TagSet><Tag><Key>team</Key><Value>web</Value></Tag></TagSet></Tagging>"}
+	})
+	c.expectImport(1, "deleted/a: absent here.*imported settings: bucket-tags")
+
+	f.update(func() { f.versions = append(f.versions, fakeVersion{key: "b", content: "22", day: 2, latest: true}) })
+	c.expectImport(1, "deleted/a: absent here.*--copy-absent")
+	c.expectVersions("b:2@2")
+	c.expectImport(0, "all found", "--copy-absent")
+	c.expectVersions("a:1@1 b:2@2")
 }

@@ -79,7 +79,7 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.loadExtraKeys(), i.importSettings(ctx, m, beforeCopy))
+	return errors.Join(m.loadExtraKeys(), m.loadWatermarks(ctx), i.importSettings(ctx, m, beforeCopy))
 }
 
 // checkVersioningMayBeEnabled refuses an import that needs versioning in an existing bucket whose versioning state it
@@ -178,6 +178,10 @@ func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
 	if err := i.importExtraKeys(ctx, m); err != nil {
 		return err
 	}
+	if err := i.saveWatermark(ctx, m, &m.objectWatermark); err != nil {
+		return err
+	}
+
 	i.summarizeTally(m)
 	err := i.checkKeyCount(ctx, m)
 	if err == nil && m.versions {

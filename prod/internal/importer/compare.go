@@ -63,7 +63,7 @@ type keyMatcher struct {
 // the source has deleted since. replace is as in Importer.
 func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (plan keyPlan, err error) {
 	plan.copies, plan.lost = slices.Repeat([]int{-1}, len(p.from)), make([]bool, len(p.from))
-	if p.err != nil {
+	if p.err != nil || m.mayBeDeleted(p) {
 		return plan, p.err
 	} else if len(p.from) == 0 || len(p.to) == 0 {
 		plan.missing = p.from
@@ -286,6 +286,8 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 		reason = err.Error()
 	case len(p.from) == 0:
 		r.OnlyInDestination++
+	case m.mayBeDeleted(p):
+		reason = reasonAbsent
 	case len(p.to) == 0:
 		reason = "missing in the destination"
 	case plan.kept != "" && slices.Contains(plan.lost, true):
@@ -330,6 +332,7 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 		return
 	}
 
+	m.objectWatermark.observeKey(p.from[len(p.from)-1].LastModified, len(p.to) > 0)
 	r, t := &m.report, &m.tally
 	t.keys++
 	if p.unlisted {

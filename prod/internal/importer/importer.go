@@ -1,6 +1,6 @@
 // Package importer copies buckets from other S3 stores, and local directories, to an S3 endpoint.
 //
-// An [Importer] keeps no persistent state. It lists the source and the destination and copies the missing
+// An [Importer] keeps no local state. It lists the source and the destination and copies the missing
 // objects with their dates, headers, metadata, tags and locks, including all versions if the source is
 // versioned. It can therefore be killed at any point: the next run continues the import, and resumes the
 // interrupted multipart uploads of large objects. Finally, it compares both sides again, imports the bucket's
@@ -74,6 +74,9 @@ type BucketTask struct {
 	// versioningSent is set once this run has requested a versioning status for the destination.
 	versioningSent bool
 
+	objectWatermark, itemWatermark watermark
+	copyAbsent                     bool // also copy the keys that the watermarks cover
+
 	// Importer.mu guards these fields during a pass over the keys.
 	compared map[string]bool // the extra keys that have been compared
 	tally    tally
@@ -92,6 +95,9 @@ func (t *BucketTask) SourceName() string {
 type Importer struct {
 	Latest  bool // copy only the latest version of each object
 	Replace bool // also replace objects that are newer in the destination, and settings that differ
+	// CopyAbsent also copies the keys that the destination seems to have deleted since an earlier import. Replace
+	// implies it.
+	CopyAbsent bool
 	// SyncTags also compares and updates the tags of existing copies, which costs requests for each object.
 	SyncTags bool
 	// ApplyRules confirms that lifecycle rules, public policies and website configurations may take effect.
@@ -131,6 +137,7 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		m := &tasks[n]
 		m.job, m.compared, m.tally, m.report = i.job, map[string]bool{}, tally{}, Report{Bucket: m.To.Name}
 		m.unreadable, m.versioningSent = new(sync.Map), false
+		m.copyAbsent = i.CopyAbsent || i.Replace
 		if m.garage != nil {
 			m.report = m.garage.report
 		}

@@ -87,6 +87,9 @@ func (i *Importer) importItems(ctx context.Context, m *BucketTask) error {
 			}
 		}, func(ctx context.Context, pk string) error { return i.syncPartition(ctx, m, pk) })
 	}
+	if err == nil {
+		err = i.saveWatermark(ctx, m, &m.itemWatermark)
+	}
 
 	// Once read-through has started, a newer item counts as a client's. Until then it may be a stale copy, which was
 	// written just after the item had changed in Garage, or by a clock that is ahead.
@@ -216,7 +219,9 @@ func (i *Importer) syncItems(ctx context.Context, m *BucketTask, pk string, item
 // copyItems writes the items that are missing or outdated, and returns the state of each in the destination afterwards.
 func (i *Importer) copyItems(ctx context.Context, m *BucketTask, pk string, items []k2v.Item) ([]k2v.Item, error) {
 	copies, err := readItems(ctx, m.items.to, pk, items)
-	if e, ok := errors.AsType[*k2v.Error](err); ok && e.Code == "DataLost" && len(items) == 1 {
+	e, ok := errors.AsType[*k2v.Error](err)
+	isLost := ok && e.Code == "DataLost" && len(items) == 1
+	if isLost {
 		copies, err = make([]k2v.Item, 1), nil // any write replaces a lost item
 	}
 	if err != nil {
@@ -225,7 +230,7 @@ func (i *Importer) copyItems(ctx context.Context, m *BucketTask, pk string, item
 
 	var writes []k2v.BatchWrite
 	for n, item := range items {
-		if !i.mustCopyItem(m, item, copies[n]) {
+		if !isLost && !i.mustCopyItem(m, item, copies[n]) {
 			continue
 		}
 		// The token covers only the values that were read, so one that a client writes meanwhile is kept.
@@ -274,15 +279,23 @@ func (i *Importer) mustCopyItem(m *BucketTask, from, to k2v.Item) bool {
 	switch {
 	case hasSameValues(from, to):
 		return false
-	case to.Token == "":
-		return true
+	case to.Token == "": // it was never written, or its tombstone has been collected
+		return !m.wasItemImported(from)
 	case m.items.shared:
 		return false
 	case i.Replace || lastWriteTime(to) < lastWriteTime(from):
 		return true
+	case m.wasItemImported(from): // a client may have resolved its concurrent values
+		return false
 	}
 	// An interrupted run can have written only some of the concurrent values.
 	return len(have) > 0 && hasSameValues(from, k2v.Item{Values: slices.Concat(from.Values, have)})
+}
+
+// wasItemImported reports whether an earlier run has finished copying this state of a source item.
+func (t *BucketTask) wasItemImported(from k2v.Item) bool {
+	written := lastWriteTime(from)
+	return !t.copyAbsent && written > 0 && t.itemWatermark.covers(time.UnixMilli(int64(written)))
 }
 
 func hasSameValues(a, b k2v.Item) bool {
@@ -310,6 +323,9 @@ func (i *Importer) tallyItems(m *BucketTask, pk string, items, copies []k2v.Item
 		if refusal == nil && len(copies[n].LiveValues()) > 0 {
 			present++
 		}
+		isSettled := refusal == nil && !i.mustCopyItem(m, item, copies[n])
+		m.itemWatermark.observeKey(time.UnixMilli(int64(lastWriteTime(item))), isSettled)
+
 		d := Difference{PartitionKey: &pk, Key: item.SortKey}
 		switch {
 		case refusal != nil:
@@ -318,6 +334,9 @@ func (i *Importer) tallyItems(m *BucketTask, pk string, items, copies []k2v.Item
 			continue
 		case i.mustCopyItem(m, item, copies[n]):
 			d.Reason = "other values in the destination"
+		case copies[n].Token == "":
+			d.Reason = reasonAbsent
+			r.Newer++
 		default:
 			d.Reason = "newer in the destination"
 			r.Newer++

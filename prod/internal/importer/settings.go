@@ -36,6 +36,7 @@ var lifecycleSetting = bucketSetting{"lifecycle", "lifecycle", afterConfirmation
 const (
 	settingRetention = "default-retention"
 	settingPolicy    = "policy"
+	settingTags      = "bucket-tags"
 	settingCORS      = "cors"
 	settingWebsite   = "website"
 )
@@ -43,7 +44,7 @@ const (
 // settings lists the bucket settings that an import looks for, in the order of application.
 var settings = []bucketSetting{
 	{settingCORS, "cors", beforeCopy},
-	{"bucket-tags", "tagging", beforeCopy},
+	{settingTags, "tagging", beforeCopy},
 	{"public-access-block", "publicAccessBlock", beforeCopy},
 	{"ownership", "ownershipControls", beforeCopy},
 	{"encryption", "encryption", beforeCopy},
@@ -135,6 +136,9 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 	if err := i.checkSettingMayChange(m, s.stage, have.canonical != ""); err != nil {
 		return err
 	}
+	if s.name == settingTags {
+		return replaceBucketTags(ctx, m.To, want.raw)
+	}
 	_, err = m.To.PutSubresource(ctx, s.subresource, want.raw)
 	return err
 }
@@ -176,6 +180,11 @@ func readSetting(ctx context.Context, b *Bucket, s *bucketSetting) (settingDocum
 		return settingDocument{}, nil
 	case err != nil:
 		return settingDocument{}, err
+	}
+	if s.name == settingTags {
+		if raw, err = removeWatermarkTags(raw); err != nil {
+			return settingDocument{}, err
+		}
 	}
 	return parseSetting(s, raw)
 }

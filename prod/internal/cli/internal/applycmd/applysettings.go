@@ -28,6 +28,7 @@ import (
 	"granary/prod/internal/cli/internal/bucketcmd"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/config"
+	"granary/prod/internal/importer"
 )
 
 // bucketManifest declares a bucket. A setting that is nil is left unchanged.
@@ -492,7 +493,7 @@ func (p *settingsPlan) planTags() {
 	}
 	want := *p.want.Tags
 	for _, key := range slices.Sorted(maps.Keys(p.now.Tags)) {
-		if _, ok := want[key]; !ok {
+		if _, ok := want[key]; !ok && !strings.HasPrefix(key, importer.WatermarkTagPrefix) {
 			addChange(p, admin.ChangeTags, bucketapi.ChangeTagsRequest{Remove: []string{key}}, "remove the tag %s", key)
 		}
 	}

@@ -32,6 +32,7 @@ type Import struct {
 	Replace bool     `help:"Overwrite objects that are newer here than in the source, and settings that differ."`
 
 	ApplyRules bool     `help:"Apply lifecycle rules, public policies and website settings once all objects match."`
+	CopyAbsent bool     `help:"Also copy keys that may have been deleted here since an earlier import."`
 	SyncTags   bool     `help:"Also compare and update the tags of objects that were imported earlier."`
 	Keys       string   `placeholder:"FILE" help:"Also import these keys, one per line, which the source may not list."`
 	Skip       []string `placeholder:"WHAT" help:"Do not import these properties, such as dates, locks or settings."`
@@ -79,7 +80,7 @@ func (imp Import) Run(a *app.App) error {
 
 	i := importer.New(to.Env, int64(rate))
 	i.Latest, i.Replace, i.Shared = imp.Latest, imp.Replace, imp.ReadThrough
-	i.ApplyRules, i.SyncTags, i.Skip = imp.ApplyRules, imp.SyncTags, imp.Skip
+	i.ApplyRules, i.SyncTags, i.Skip, i.CopyAbsent = imp.ApplyRules, imp.SyncTags, imp.Skip, imp.CopyAbsent
 
 	var moves []importer.BucketTask
 	var leftOut []importer.Report

@@ -1,0 +1,201 @@
+package importer
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/xml"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/s3/auth"
+	s3client "granary/core/s3/client"
+	"granary/core/s3/tagging"
+)
+
+// WatermarkTagPrefix starts the names of the bucket tags in which finished imports record their watermarks.
+const WatermarkTagPrefix = "granary-import-"
+
+// watermarkTagsMax leaves most of a bucket's 50 tags to its owner, however many sources are imported.
+const watermarkTagsMax = 20
+
+// reasonAbsent is reported for a key that a watermark keeps from being copied.
+const reasonAbsent = "absent here, and may have been deleted since an earlier import (--copy-absent copies it)"
+
+// watermark is the date up to which earlier runs have found all objects, or all K2V items, of a source in the
+// destination. Such a key that is absent now was most likely deleted there. All dates are those of the source, so
+// the clocks of the two stores need not agree.
+type watermark struct {
+	tag   string
+	saved time.Time // zero if no run has finished
+
+	// The observations of this run, which Importer.mu guards. They are zero until there is such a key.
+	newestPresent, oldestMissing time.Time
+}
+
+// covers reports whether an earlier run has seen a key of the given date in the destination.
+func (w *watermark) covers(date time.Time) bool { return !w.saved.IsZero() && !date.After(w.saved) }
+
+// observeKey records whether the destination has a key of the source.
+func (w *watermark) observeKey(date time.Time, isPresent bool) {
+	// A date in the future would cover all the keys that the source receives until then.
+	if w.covers(date) || time.Until(date) > auth.SkewMax {
+		return
+	}
+	if isPresent && date.After(w.newestPresent) {
+		w.newestPresent = date
+	}
+	if !isPresent && (w.oldestMissing.IsZero() || date.Before(w.oldestMissing)) {
+		w.oldestMissing = date
+	}
+}
+
+// reachedDate returns the watermark that this run's observations support. It precedes every key that has yet to be
+// copied, so that the next run tries those again.
+func (w *watermark) reachedDate() time.Time {
+	if !w.oldestMissing.IsZero() && !w.oldestMissing.After(w.newestPresent) {
+		return w.oldestMissing.Add(-time.Nanosecond)
+	}
+	return w.newestPresent
+}
+
+// mayBeDeleted reports whether a key is absent from the destination although an earlier run must have copied it. That
+// run may not have known of a key that the source does not list.
+func (t *BucketTask) mayBeDeleted(p keyVersions) bool {
+	return len(p.from) > 0 && len(p.to) == 0 && !p.unlisted && !t.copyAbsent &&
+		t.objectWatermark.covers(p.from[len(p.from)-1].LastModified)
+}
+
+// watermarkTag returns the name of the tag for the task's source. It ignores the endpoint, because a store can have
+// several addresses, and confusing two stores only makes the receipt ask for a flag.
+func (t *BucketTask) watermarkTag() (string, error) {
+	var source string
+	var err error
+	switch from := t.From.(type) {
+	case *Bucket:
+		source = t.SourceName() + "/" + from.Prefix
+	case *DirectorySource:
+		source, err = filepath.Abs(from.Root)
+	}
+	sum := sha256.Sum256([]byte(source))
+	return fmt.Sprintf("%s%x", WatermarkTagPrefix, sum[:4]), err
+}
+
+// loadWatermarks reads the watermarks of earlier runs from the destination.
+func (t *BucketTask) loadWatermarks(ctx context.Context) error {
+	name, err := t.watermarkTag()
+	if err != nil {
+		return err
+	}
+	t.objectWatermark, t.itemWatermark = watermark{tag: name}, watermark{tag: name + "-k2v"}
+
+	tags, err := readBucketTags(ctx, t.To)
+	if IsPermanentError(err) {
+		t.report.addUnverified("whether keys were deleted here since an earlier import, because the bucket's tags "+
+			"cannot be read: %v", err)
+		return nil
+	}
+	for _, w := range []*watermark{&t.objectWatermark, &t.itemWatermark} {
+		n := slices.IndexFunc(tags, w.isTag)
+		if n < 0 {
+			continue
+		}
+		if w.saved, err = time.Parse(time.RFC3339Nano, tags[n].Value); err != nil {
+			return permanentError{fmt.Errorf("the tag %s has no valid date, so remove it: %w", w.tag, err)}
+		}
+	}
+	return err
+}
+
+func (w *watermark) isTag(tag tagging.Tag) bool { return tag.Key == w.tag }
+
+func isWatermarkTag(tag tagging.Tag) bool { return strings.HasPrefix(tag.Key, WatermarkTagPrefix) }
+
+// saveWatermark raises a watermark after all of the source's keys have been observed. It returns only transient errors.
+func (i *Importer) saveWatermark(ctx context.Context, m *BucketTask, w *watermark) error {
+	date := w.reachedDate()
+	if !date.After(w.saved) {
+		return nil
+	}
+
+	err := retry(ctx, i.env, func() error {
+		tags, err := readBucketTags(ctx, m.To)
+		if err != nil {
+			return err
+		}
+		tags = slices.DeleteFunc(tags, w.isTag)
+		if len(selectWatermarkTags(tags)) >= watermarkTagsMax {
+			return refuse("it has too many tags of other imports, whose names start with " + WatermarkTagPrefix)
+		}
+		tags = append(tags, tagging.Tag{Key: w.tag, Value: date.UTC().Format(time.RFC3339Nano)})
+		return writeBucketTags(ctx, m.To, tags)
+	})
+	if IsPermanentError(err) {
+		m.report.addNote("repeating this import would bring back deleted keys, because the bucket cannot be "+
+			"tagged as imported: %v", err)
+		return nil
+	}
+	return err
+}
+
+func selectWatermarkTags(tags tagging.Set) tagging.Set {
+	return slices.DeleteFunc(slices.Clone(tags), func(tag tagging.Tag) bool { return !isWatermarkTag(tag) })
+}
+
+// taggingDocument is the XML form of a bucket's tags.
+type taggingDocument struct {
+	XMLName xml.Name    `xml:"Tagging"`
+	Tags    tagging.Set `xml:"TagSet>Tag"`
+}
+
+func parseBucketTags(raw []byte) (tagging.Set, error) {
+	var doc taggingDocument
+	if err := xml.Unmarshal(raw, &doc); err != nil {
+		return nil, permanentError{fmt.Errorf("malformed document: %w", err)}
+	}
+	return doc.Tags, nil
+}
+
+func readBucketTags(ctx context.Context, b *Bucket) (tagging.Set, error) {
+	raw, _, err := b.GetSubresource(ctx, "tagging")
+	if s3client.IsAbsent(err) {
+		return nil, nil
+	}
+	if err != nil || raw == nil {
+		return nil, err
+	}
+	return parseBucketTags(raw)
+}
+
+func writeBucketTags(ctx context.Context, b *Bucket, tags tagging.Set) error {
+	raw, err := xml.Marshal(taggingDocument{Tags: tags})
+	if err == nil {
+		_, err = b.PutSubresource(ctx, "tagging", raw)
+	}
+	return err
+}
+
+// removeWatermarkTags returns a tagging document without watermarks. They describe the history of one bucket, so an
+// import neither compares nor copies them.
+func removeWatermarkTags(raw []byte) ([]byte, error) {
+	tags, err := parseBucketTags(raw)
+	if err != nil {
+		return nil, err
+	}
+	return xml.Marshal(taggingDocument{Tags: slices.DeleteFunc(tags, isWatermarkTag)})
+}
+
+// replaceBucketTags gives a bucket the tags of a document, and keeps its watermarks.
+func replaceBucketTags(ctx context.Context, b *Bucket, raw []byte) error {
+	tags, err := parseBucketTags(raw)
+	if err != nil {
+		return err
+	}
+	current, err := readBucketTags(ctx, b)
+	if err != nil {
+		return err
+	}
+	return writeBucketTags(ctx, b, append(tags, selectWatermarkTags(current)...))
+}

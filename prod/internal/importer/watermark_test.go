@@ -1,0 +1,29 @@
+package importer
+
+import (
+	"testing"
+	"time"
+)
+
+// A watermark never covers a key that could not be copied, or the keys that the source has yet to receive.
+func TestWatermarkCoversOnlyCopiedKeys(t *testing.T) {
+	inYear := func(year int) time.Time { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC) }
+	for name, test := range map[string]struct {
+		isPresent   map[int]bool // by the year of the key
+		lastCovered int
+	}{
+		"all copied":  {map[int]bool{2002: true, 2003: true}, 2003},
+		"failed copy": {map[int]bool{2002: true, 2003: false, 2004: true}, 2002},
+		"deleted key": {map[int]bool{2001: false, 2002: true}, 2002},
+		"future date": {map[int]bool{2002: true, 2200: true}, 2002},
+	} {
+		w := watermark{saved: inYear(2001)}
+		for year, isPresent := range test.isPresent {
+			w.observeKey(inYear(year), isPresent)
+		}
+		next := watermark{saved: w.reachedDate()}
+		if !next.covers(inYear(test.lastCovered)) || next.covers(inYear(test.lastCovered+1)) {
+			t.Errorf("%s: the watermark is %v, want one in %d", name, next.saved, test.lastCovered)
+		}
+	}
+}
