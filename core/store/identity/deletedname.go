@@ -66,6 +66,21 @@ func (s *Store) removeInheritedAccess(ctx context.Context, id KeyID, row *keyRow
 
 func (k keyRow) isTombstone() bool { return k.Generation > 0 && !k.State.Value.Live }
 
+// IsDeletedName reports whether id is free in this node's copy, and a deleted row had the same name in policies.
+//
+// Errors: store errors.
+func (s *Store) IsDeletedName(id KeyID) (bool, error) {
+	row, err := global.ReadLocal(s.global, s.rows.keys, string(id))
+	if err != nil || row.State.Value.Live {
+		return false, err
+	}
+	var namesake keyRow
+	if other, ok := id.namesake(); ok {
+		namesake, err = global.ReadLocal(s.global, s.rows.keys, string(other))
+	}
+	return row.isTombstone() || namesake.isTombstone(), err
+}
+
 // DeletedName is the ID of a row that has been deleted at least once.
 type DeletedName struct {
 	ID KeyID

@@ -50,7 +50,7 @@ func TestTokensEndWithTheirPerson(t *testing.T) {
 
 	callExpecting(t, 200, h.operator, admin.DeleteIdentity.For("user/anna"), nil)
 	callExpecting(t, 200, h.operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: "user/anna",
-		IdentityChange: peopleapi.IdentityChange{AddGroups: []string{"staff"}}})
+		ReuseName: true, IdentityChange: peopleapi.IdentityChange{AddGroups: []string{"staff"}}})
 	expect(401)
 	if left := callExpecting(t, 200, independent, admin.ListTokens, nil); len(left) != 1 {
 		t.Errorf("tokens after the deletion of their owner: %+v", left)

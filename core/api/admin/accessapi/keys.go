@@ -195,6 +195,11 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 	if err := in.checkNewLimit(); err != nil {
 		return Key{}, err
 	}
+	if !in.ReuseName {
+		if err := h.CheckReusedName(identity.Key{ID: identity.KeyID(in.ID)}); err != nil {
+			return Key{}, err
+		}
+	}
 	k, err := h.Keys.PutKey(r.Ctx, identity.Key{ID: identity.KeyID(in.ID), Secret: in.Secret, Name: in.Name,
 		CreateBuckets: in.CreateBuckets, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates,
 		Parent: in.parent(), Limit: in.Limit, Disabled: in.Disabled, Expires: expires})
@@ -384,6 +389,9 @@ type CreateKeyRequest struct {
 	Limit string `json:"limit,omitempty"`
 	// Disabled creates the key in the disabled state.
 	Disabled bool `json:"disabled,omitempty"`
+	// ReuseName confirms that an imported key may inherit the access that policies gave to a deleted holder of its
+	// name. Without it, such a request fails with the code confirmation_required.
+	ReuseName bool `json:"reuse_name,omitempty"`
 }
 
 // checkMailKeyUnused returns an error if id is the mail access key and still owns buckets. Deleting the key

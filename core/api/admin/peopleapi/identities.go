@@ -109,6 +109,9 @@ type CreateIdentityRequest struct {
 	ID string `json:"id"` // user/NAME, group/NAME or role/NAME
 	// QuotaBytes is the quota of a user or role; 0 means none. If it is absent, a user gets the default quota.
 	QuotaBytes *int64 `json:"quota_bytes,omitempty"`
+	// ReuseName confirms that the identity may inherit the access that policies gave to a deleted holder of its
+	// name. Without it, such a request fails with the code confirmation_required.
+	ReuseName bool `json:"reuse_name,omitempty"`
 	IdentityChange
 }
 
@@ -234,6 +237,9 @@ func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Ide
 	assignIfSet(&k.QuotaBytes, in.QuotaBytes)
 	if err == nil {
 		err = h.applyIdentityChange(r, &k, in.IdentityChange, providers)
+	}
+	if err == nil && !in.ReuseName {
+		err = h.Access.CheckReusedName(k)
 	}
 	if err == nil {
 		k, err = h.Accounts.CreateIdentity(r.Ctx, k)

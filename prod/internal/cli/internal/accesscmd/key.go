@@ -120,6 +120,7 @@ type keyImportCmd struct {
 
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
+	ReuseName        bool `help:"Inherit what policies gave a deleted holder of the name."`
 }
 
 // Run stores an existing access key in the cluster, reading its secret from standard input.
@@ -129,7 +130,8 @@ func (c keyImportCmd) Run(a *app.App) error {
 		return err
 	}
 	in := accessapi.CreateKeyRequest{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
-		ValidSeconds: c.Expires.Seconds(), EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates}
+		ValidSeconds: c.Expires.Seconds(), EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates,
+		ReuseName: c.ReuseName}
 	return app.CallAndPrint(a, admin.ImportKey, in, func(k accessapi.Key) {
 		a.Printf("imported key %s\n", FormatKey(k.Name, k.ID))
 	})

@@ -135,11 +135,12 @@ type userCreateCmd struct {
 	Group            []string `placeholder:"NAME" help:"Group to join. Can be repeated."`
 	CreateBuckets    bool     `help:"Allow creating buckets."`
 	EnableObjectLock bool     `help:"Allow enabling object lock on buckets."`
+	ReuseName        bool     `help:"Inherit what policies gave a deleted holder of the name."`
 }
 
 // Run creates a user or a role.
 func (c userCreateCmd) Run(a *app.App) error {
-	return createIdentity(a, c.id(), c.Policy, peopleapi.IdentityChange{AddGroups: c.Group,
+	return createIdentity(a, c.id(), c.Policy, c.ReuseName, peopleapi.IdentityChange{AddGroups: c.Group,
 		CreateBuckets: &c.CreateBuckets, EnableObjectLock: &c.EnableObjectLock})
 }
 
@@ -147,6 +148,8 @@ type groupCreateCmd struct {
 	identityArg
 	Policy string `placeholder:"FILE" help:"JSON file with the identity policy."`
 	Scope  string `placeholder:"SCOPE" help:"Admin API scope of members who sign in: read, keys or admin."`
+
+	ReuseName bool `help:"Inherit what policies gave a deleted holder of the name."`
 }
 
 // Run creates a group.
@@ -155,16 +158,17 @@ func (c groupCreateCmd) Run(a *app.App) error {
 	if c.Scope != "" {
 		in.Scope = &c.Scope
 	}
-	return createIdentity(a, c.id(), c.Policy, in)
+	return createIdentity(a, c.id(), c.Policy, c.ReuseName, in)
 }
 
-func createIdentity(a *app.App, id, policyFile string, in peopleapi.IdentityChange) error {
+func createIdentity(a *app.App, id, policyFile string, reuseName bool, in peopleapi.IdentityChange) error {
 	document, err := ReadIdentityPolicy(policyFile)
 	if err != nil {
 		return err
 	}
 	in.Policy = &document
-	return app.CallAndPrint(a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: id, IdentityChange: in},
+	request := peopleapi.CreateIdentityRequest{ID: id, ReuseName: reuseName, IdentityChange: in}
+	return app.CallAndPrint(a, admin.CreateIdentity, request,
 		func(i peopleapi.Identity) { a.Printf("created %s\n", i.ID) })
 }
 

@@ -1,0 +1,72 @@
+package accessapi
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"granary/core/api/admin/route"
+	"granary/core/s3/policy"
+	"granary/core/store/identity"
+)
+
+// listedPoliciesMax is the number of policies that the error of CheckReusedName lists.
+const listedPoliciesMax = 10
+
+// CheckReusedName asks for confirmation if k is about to take the name of a deleted principal, and a policy would pass
+// that principal's access on to it. It reads this node's copy, so the request must have caught up with a quorum. Only a
+// reused name costs a scan of the buckets and groups.
+//
+// Errors: a *route.Error with route.CodeConfirmationRequired; store errors.
+func (h *Handler) CheckReusedName(k identity.Key) error {
+	isReused, err := h.Keys.IsDeletedName(k.ID)
+	if err != nil || !isReused {
+		return err
+	}
+	holders, err := h.findPoliciesFavoring(k)
+	if err != nil || len(holders) == 0 {
+		return err
+	}
+
+	if more := len(holders) - listedPoliciesMax; more > 0 {
+		holders = append(holders[:listedPoliciesMax], fmt.Sprintf("and %d more", more))
+	}
+	return &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired,
+		Message: fmt.Sprintf("the name %s was used before, and its new holder could inherit access through "+
+			"NotPrincipal, aws:username or aws:userid in the policy of: %s", k.ID.Name(), strings.Join(holders, ", ")),
+		Hint: "choose another name, or review those policies and the files under that name, and then run " +
+			reuseCommand(k.ID)}
+}
+
+// findPoliciesFavoring returns the buckets and identities whose policies favor the name of k. All groups count, because
+// k may join any of them later.
+func (h *Handler) findPoliciesFavoring(k identity.Key) (holders []string, err error) {
+	buckets, err := h.Buckets.LocalBuckets()
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range buckets {
+		if b.Policy.FavorsName(string(k.ID)) {
+			holders = append(holders, "bucket "+b.Name)
+		}
+	}
+
+	groups, err := h.Keys.Identities(identity.KindGroup)
+	if err != nil {
+		return nil, err
+	}
+	for _, holder := range append(groups, k) {
+		if policy.ParseIdentityOrDenyAll(holder.Policy).FavorsName(string(k.ID)) {
+			holders = append(holders, holder.Describe())
+		}
+	}
+	return holders, nil
+}
+
+// reuseCommand returns the command that creates a principal although its name was used before.
+func reuseCommand(id identity.KeyID) string {
+	if id.Kind() == identity.KindAccessKey {
+		return fmt.Sprintf("granary key import %s --reuse-name", id)
+	}
+	return fmt.Sprintf("granary %s create %s --reuse-name", id.Kind(), id.Name())
+}
