@@ -71,3 +71,26 @@ func TestGCResumesWhenReplicaReturns(t *testing.T) {
 		t.Errorf("the collector is still blocked: %s", cause)
 	}
 }
+
+// On machines that run for 25 minutes a day, a lowered capacity applies on the third day, after an hour in all.
+func TestLoweredCapacityCountsRunningTime(t *testing.T) {
+	testtier.SkipSlow(t)
+	o := threeSites(1)
+	o.Capacity = 8_000_000
+	w, c := withBucket(t, o)
+	shrunk, offline := w.Machines[0], w.Machines[2]
+	w.Kill(offline) // so that the layout change lasts long enough to be noticed
+	c.setCapacity(shrunk, 1_000_000)
+	w.mustRun(t, 10*time.Second)
+	w.Boot(offline)
+	w.mustRun(t, time.Minute)
+
+	for day, wantLowered := range []bool{false, false, true, true} {
+		c.ok(w.SkipTime(25 * time.Minute))
+		w.mustRun(t, 10*time.Second)
+		if free := *shrunk.Node.Health().ScarceSpace(); (free < 3_000_000) != wantLowered {
+			t.Errorf("day %d: %d bytes are free", day+1, free)
+		}
+		w.switchOffFor(t, 23*time.Hour)
+	}
+}
