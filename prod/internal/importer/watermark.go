@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/s3/auth"
 	s3client "granary/core/s3/client"
 	"granary/core/s3/tagging"
 )
@@ -25,11 +24,12 @@ const watermarkTagsMax = 20
 const reasonAbsent = "absent here, and may have been deleted since an earlier import (--copy-absent copies it)"
 
 // watermark is the date up to which earlier runs have found all objects, or all K2V items, of a source in the
-// destination. Such a key that is absent now was most likely deleted there. All dates are those of the source, so
-// the clocks of the two stores need not agree.
+// destination. Such a key that is absent now was most likely deleted there. The date is that of a key in the source,
+// so the clocks of the two stores need not agree.
 type watermark struct {
 	tag   string
 	saved time.Time // zero if no run has finished
+	began time.Time // the start of this run, by this machine's clock
 
 	// The observations of this run, which Importer.mu guards. They are zero until there is such a key.
 	newestPresent, oldestMissing time.Time
@@ -40,8 +40,9 @@ func (w *watermark) covers(date time.Time) bool { return !w.saved.IsZero() && !d
 
 // observeKey records whether the destination has a key of the source.
 func (w *watermark) observeKey(date time.Time, isPresent bool) {
-	// A date in the future would cover all the keys that the source receives until then.
-	if w.covers(date) || time.Until(date) > auth.SkewMax {
+	// A listing is no snapshot. The date of a key that was written during this run would also cover the keys that were
+	// written just before it, in a range that had already been listed.
+	if w.covers(date) || date.After(w.began) {
 		return
 	}
 	if isPresent && date.After(w.newestPresent) {
@@ -89,7 +90,8 @@ func (t *BucketTask) loadWatermarks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.objectWatermark, t.itemWatermark = watermark{tag: name}, watermark{tag: name + "-k2v"}
+	now := time.Now()
+	t.objectWatermark, t.itemWatermark = watermark{tag: name, began: now}, watermark{tag: name + "-k2v", began: now}
 
 	tags, err := readBucketTags(ctx, t.To)
 	if IsPermanentError(err) {

@@ -16,8 +16,10 @@ func TestWatermarkCoversOnlyCopiedKeys(t *testing.T) {
 		"failed copy": {map[int]bool{2002: true, 2003: false, 2004: true}, 2002},
 		"deleted key": {map[int]bool{2001: false, 2002: true}, 2002},
 		"future date": {map[int]bool{2002: true, 2200: true}, 2002},
+
+		"written during the run": {map[int]bool{2002: true, 2011: true}, 2002},
 	} {
-		w := watermark{saved: inYear(2001)}
+		w := watermark{saved: inYear(2001), began: inYear(2010)}
 		for year, isPresent := range test.isPresent {
 			w.observeKey(inYear(year), isPresent)
 		}
