@@ -61,5 +61,5 @@ func (c nodeConfirmCmd) Run(a *app.App) error {
 	}
 	return app.CallAndPrintSuccess(a, admin.ConfirmMerge, nil, "lifecycle rules and bucket replication are resumed\n"+
 		"Replication sends only changes. To compare all objects, repeat the command that set each destination\n"+
-		"That can overwrite newer objects there, so first copy those back with granary import\n")
+		"That can overwrite newer objects there, so first copy those back with granary import --copy-absent\n")
 }
