@@ -249,23 +249,23 @@ func subtractGrant(g, other bucketapi.Grant) bucketapi.Grant {
 // executeAndPrint prints the planned steps, executing them first if --yes is set.
 func (p *applyPlan) executeAndPrint(c Apply) error {
 	list := []string{}
+	var changes, repetitions []applyStep
 	for _, s := range p.steps {
-		if !s.isRepetition {
-			list = append(list, s.description)
+		if s.isRepetition {
+			repetitions = append(repetitions, s)
+		} else {
+			changes, list = append(changes, s), append(list, s.description)
 		}
 	}
 
-	applied := 0
-	for _, s := range p.steps {
+	// Repetitions are slow or fail while nodes are offline, which must not hold up a change such as a revocation.
+	for done, s := range slices.Concat(changes, repetitions) {
 		if c.Yes {
 			if err := s.do(); err != nil {
 				return fmt.Errorf("%s: %w\n%d of %d changes were applied; correct the cause, and run "+
 					"the command again to apply the rest",
-					s.description, err, applied, len(list))
+					s.description, err, min(done, len(list)), len(list))
 			}
-		}
-		if !s.isRepetition {
-			applied++
 		}
 	}
 
