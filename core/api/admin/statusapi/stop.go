@@ -34,6 +34,24 @@ func (h *Handler) EvaluateStop(r route.Request, c membership.Status, nodes []rt.
 		if c.Needs.QuorumFailuresWithout(stopping).IsZero() {
 			out.Until, out.Remedy = relayPrecondition(c, stopping)
 		}
+		return out
+	}
+
+	// Machines that share a key are in sync only for moments, until one replaces the other's store again.
+	shared := map[rt.NodeID]bool{}
+	for _, n := range c.Nodes {
+		if n.KeyShared {
+			shared[n.ID] = true
+		}
+	}
+	if len(shared) == 0 {
+		return out
+	}
+	effect = c.Needs.FailuresWithout(func(id rt.NodeID) bool { return stopping(id) || shared[id] })
+	if !effect.IsZero() {
+		names := members.NamesWhere(c, func(n membership.NodeStatus) bool { return n.KeyShared })
+		out.OKToStop, out.Impact = false, effect.Text(len(c.Needs.Partitions))
+		out.Until = "only one machine runs as " + phrase.JoinNames(names)
 	}
 	return out
 }
