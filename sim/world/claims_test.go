@@ -12,9 +12,12 @@ import (
 
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/migration"
+	"granary/core/layout"
 	"granary/core/node"
 	"granary/core/service/health"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -109,6 +112,44 @@ func TestHandoverWaitsForFailedDisk(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A handover is the first to notice that a disk is dead, while it reads a block that another disk can supply.
+func TestHandoverNoticesFailureDuringItsReads(t *testing.T) {
+	o := optionsWithSuccessor(1)
+	o.ExtraDisks = 1
+	w, c := withBucket(t, o)
+	c.putBlockObjects(12)
+	m := w.Machines[0]
+	hashes, duplicated := slices.Concat(m.Disk.Files(), m.lastDisk().Files()), m.lastDisk().Files()[0]
+
+	c.onNode(m, func(ctx context.Context, n *node.Node) error {
+		var plans []migration.Plan
+		for _, h := range hashes {
+			view, err := n.Cluster().View(layout.PrefixOf(h[:]))
+			if err != nil {
+				return err
+			}
+			plans = append(plans, view.Plan())
+		}
+		disks := m.diskArray.MemberDisks()
+		stored, err := disks[1].Disk.Read(ctx, duplicated, nil)
+		if err != nil {
+			return err
+		}
+		if err := disks[0].Disk.Write(ctx, duplicated, stored); err != nil {
+			return err
+		}
+
+		for _, isDead := range []bool{false, true} {
+			m.lastDisk().Dead = isDead
+			states := n.Blocks().Local.HandoverStates(ctx, hashes, plans)
+			if slices.Contains(states, local.HandoverDone) == isDead {
+				t.Errorf("dead: %v; the states are %v", isDead, states)
+			}
+		}
+		return nil
+	})
 }
 
 // One replica is still fetching blocks, and one of two disks hangs on another, so the third must not stop.

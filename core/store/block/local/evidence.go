@@ -60,9 +60,10 @@ func (s *Store) IsAdopting() bool { return s.isAdopting.Load() }
 // SetAdopting sets the result of IsAdopting.
 func (s *Store) SetAdopting(isAdopting bool) { s.isAdopting.Store(isAdopting) }
 
-// canReadSample reads one of the given present blocks for each home disk, and reports whether all of those are intact.
-// It detects a disk that has failed or begun to hang so recently that PresenceTrust does not reflect it yet.
-func (s *Store) canReadSample(ctx context.Context, hashes []Hash) bool {
+// canReadSample reads one of the given present blocks for each home disk, and reports whether all of those are intact
+// and the epoch is still current. It detects a disk that has failed or begun to hang so recently that PresenceTrust did
+// not reflect it yet.
+func (s *Store) canReadSample(ctx context.Context, hashes []Hash, epoch DiskEpoch) bool {
 	sampled := map[int]bool{}
 	for _, h := range hashes {
 		disk := s.homeDisk(h)
@@ -71,5 +72,7 @@ func (s *Store) canReadSample(ctx context.Context, hashes []Hash) bool {
 		}
 		sampled[disk] = true
 	}
-	return true
+
+	// A read can take a disk offline and still succeed, if that block is on another disk.
+	return s.DiskEpoch() == epoch
 }

@@ -33,7 +33,7 @@ func (s *Store) HandsOverBlocks() bool { return s.handsOverBlocks() }
 //
 // Cost: the read of at most one block for each disk.
 func (s *Store) HandoverStates(ctx context.Context, hashes []Hash, plans []migration.Plan) []HandoverState {
-	trust := s.PresenceTrust()
+	epoch, trust := s.DiskEpoch(), s.PresenceTrust()
 	states := make([]HandoverState, len(hashes))
 	var recorded []Hash
 	for i, h := range hashes {
@@ -42,7 +42,7 @@ func (s *Store) HandoverStates(ctx context.Context, hashes []Hash, plans []migra
 			recorded = append(recorded, h)
 		}
 	}
-	if trust == PresenceConfirmed && s.canReadSample(ctx, recorded) {
+	if trust == PresenceConfirmed && s.canReadSample(ctx, recorded, epoch) {
 		return states
 	}
 
