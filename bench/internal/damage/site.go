@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/health"
 	"granary/core/service/verify"
 	"granary/sim/paniclog"
 )
@@ -188,6 +190,16 @@ func (m *machine) poll(ctx context.Context) error {
 }
 
 func (m *machine) isReady() bool { return m.status != nil && m.status.Ready }
+
+// hasSettled reports whether a node is ready, and no longer has the warnings that follow every start. A node with a
+// failed disk keeps them, so it is not waited for.
+func (m *machine) hasSettled() bool {
+	return m.isReady() && !slices.ContainsFunc(m.status.Warnings, func(w health.Warning) bool {
+		followsStart := w.Kind == health.KindBlocksUnconfirmed || w.Kind == health.KindCatchingUp
+		isIntactSubject := func(n statusapi.Node) bool { return n.ID == w.Subject && n.Disks == "" }
+		return followsStart && slices.ContainsFunc(m.status.Nodes, isIntactSubject)
+	})
+}
 
 func (m *machine) isHealthy() bool {
 	return m.status != nil && m.status.Health.State == statusapi.Healthy

@@ -230,7 +230,9 @@ func (t *trial) awaitStarts(ctx context.Context) error {
 	if err := awaitAll(patience, func(m *machine) bool { return m.status != nil }); err != nil {
 		return err
 	}
-	_ = awaitAll(readyPatience, (*machine).isReady)
+
+	// Every start degrades the cluster for a moment, which would pass for a report of the damage under rule 2.
+	_ = awaitAll(readyPatience, (*machine).hasSettled)
 	t.logState()
 	return nil
 }
