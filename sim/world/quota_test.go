@@ -51,3 +51,21 @@ func TestQuotaRejectsGrowthOfFullBucket(t *testing.T) {
 	set(bucket.Quota{})
 	c.expect(200, "PUT", "/photos/d", content(6000))
 }
+
+// On a fast network, a node acknowledges a deletion before its own replica has committed it. The room that the
+// deletion has made is nevertheless available to the client's next request.
+func TestDeletionFreesQuotaAtOnce(t *testing.T) {
+	o := zoneOptions(1, time.Millisecond)
+	o.CommitLatency = 10 * time.Millisecond
+	w, c := withBucket(t, o)
+	c.expect(200, "PUT", "/photos/old", content(100))
+	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		_, err := s.SetQuota(ctx, b, func(q *bucket.Quota) { q.Objects = 1 })
+		return err
+	}))
+	c.expect(403, "PUT", "/photos/new", content(100))
+	w.mustRun(t, 15*time.Second) // the cached usage expires
+
+	c.expect(204, "DELETE", "/photos/old", nil)
+	c.expect(200, "PUT", "/photos/new", content(100))
+}

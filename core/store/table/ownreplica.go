@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/quorum"
@@ -34,6 +35,7 @@ type admissionGate struct {
 	t       *Tables
 	replies *rt.Queue[quorum.Reply[*writeResponse]] // has room for the reply of each peer
 	pending []rt.NodeID                             // the peers whose replies awaitPeers has not seen
+	ended   atomic.Bool                             // storeAdmitted has returned
 }
 
 // newAdmissionGate returns the gate for an attempt that goes to the given replicas, or nil if it needs none.
@@ -66,6 +68,7 @@ func (g *admissionGate) recordReply(peer rt.NodeID, resp *writeResponse, err err
 // Errors: errNotAdmitted if no peer has answered; those of the local write.
 func (g *admissionGate) storeAdmitted(ctx context.Context, req *writeRequest, parts *StoredParts) (*writeResponse,
 	error) {
+	defer g.ended.Store(true)
 	answers := g.awaitPeers(ctx, len(req.Items))
 	if answers == nil {
 		return nil, errNotAdmitted
@@ -181,5 +184,31 @@ func (t *Tables) awaitOwnReplica(ctx context.Context, round *quorum.Round[*write
 		// The refusal follows the last peer's answer at once. Without it, the outcome would be reported as unknown even
 		// if no peer was reached.
 		tallyNext(0)
+	}
+}
+
+const (
+	// lateCommitWaitMax limits lateCommit.await. It is ample for a working disk, and well below replica.ReadTimeout.
+	lateCommitWaitMax = 500 * time.Millisecond
+	// lateCommitPollInterval is the pause between two checks. Polling spares every write a lock for the rare reader.
+	lateCommitPollInterval = 2 * time.Millisecond
+)
+
+// lateCommit tracks the latest write that this node has acknowledged before its own replica had stored it. A store
+// commits in order, so that write stands for the earlier ones too. It is safe for concurrent use.
+type lateCommit struct {
+	gate atomic.Pointer[admissionGate]
+}
+
+// await waits for up to lateCommitWaitMax until this node's replica has finished that write.
+func (c *lateCommit) await(ctx context.Context, env rt.Env) {
+	gate := c.gate.Load()
+	if gate == nil {
+		return
+	}
+	for range lateCommitWaitMax / lateCommitPollInterval {
+		if gate.ended.Load() || env.Sleep(ctx, lateCommitPollInterval) != nil {
+			return
+		}
 	}
 }

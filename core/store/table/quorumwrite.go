@@ -30,6 +30,9 @@ func (t *Tables) writeToQuorum(ctx context.Context, a *writeAttempt, tallies []*
 	}
 	if gate != nil {
 		t.awaitOwnReplica(ctx, round, tallies, last)
+		if !gate.ended.Load() && allAcked(tallies) {
+			t.lateCommit.gate.Store(gate)
+		}
 	}
 
 	// Return at the quorum. The slower replicas still receive the write.

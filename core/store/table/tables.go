@@ -100,6 +100,7 @@ type Tables struct {
 	collector *gc.Collector
 	gc        GCConfig
 
+	lateCommit         lateCommit
 	storesLocallyFirst bool // set only by tests, to switch off the admissionGate
 }
 

@@ -49,6 +49,10 @@ func (t *Tables) handleUsage(ctx context.Context, _ rt.NodeID, req *usageRequest
 		_ = t.ExtendBreakdown(ctx, 1)
 	}
 
+	// The caller takes the maximum over the replicas. If this one still lacked a deletion that its node has just
+	// acknowledged, a quota would refuse the write for which the client has made room.
+	t.lateCommit.await(ctx, t.env)
+
 	resp := &usageResponse{}
 	err := t.store.View(func(r kv.Reader) error {
 		if err := migration.AdmitRead(t.env, r, req.Plan); err != nil {
