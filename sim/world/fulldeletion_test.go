@@ -198,6 +198,7 @@ func TestWriteWithoutQuorumOfSpaceStoresNothing(t *testing.T) {
 	o.Capacity = 100 << 20
 	w, c := withBucket(t, o)
 	c.padMetadata(100<<20, w.Machines[1:]...)
+	w.Machines[0].Node.Tables().StoreLocallyFirstForTest() // like a remote replica, it waits for no other
 	c.expect(507, "PUT", "/photos/small", content(100))
 	c.expect(404, "GET", "/photos/small", nil)
 	if n := c.countAcceptedValues(c.itemsOfPhotos()); n != 0 {

@@ -79,6 +79,7 @@ func TestWritesBeyondMaxSkewAreRejected(t *testing.T) {
 	w.Machines[3].SetWallOffset(10 * time.Minute)
 	clock := w.Machines[3].Node.Clock()
 	clock.Merge(clock.Wall().Add(10 * time.Minute)) // its timestamps would not follow the jump by themselves
+	w.Machines[3].Node.Tables().StoreLocallyFirstForTest()
 	wrong, right := c.from(3), c.from(0)
 	right.expect(200, "PUT", "/bucket/before", []byte("one"))
 	if a := wrong.do("PUT", "/bucket/ahead", []byte("x")); a.Code != http.StatusServiceUnavailable ||

@@ -113,8 +113,9 @@ func (h *history) sendTwice(name string, request storeRequest) error {
 		return h.send(name, request)
 	}
 	n, others := h.randomCoordinator()
-	n.tables.StoreLocallyFirstForTest()
+	restore := n.tables.StoreLocallyFirstForTest()
 	_ = h.sendWith(requestFault{from: n, to: others, first: 1 + h.rand.IntN(4)}, name, request)
+	restore()
 	return h.sendWith(requestFault{from: n, to: string(others[h.rand.IntN(2)])}, name, request)
 }
 
@@ -194,11 +195,13 @@ func (h *history) upload(k Key) error {
 	}
 
 	n, others := h.randomCoordinator()
+	restore := n.tables.StoreLocallyFirstForTest()
 	_ = h.sendWith(requestFault{from: n, to: others[h.rand.IntN(2):], first: h.rand.IntN(3)}, "upload part",
 		func(ctx context.Context, s *Store) error {
 			_, err := u.part(ctx, s, 1, []byte(v.data))
 			return err
 		})
+	restore()
 
 	complete := func(ctx context.Context, s *Store) (Info, error) {
 		return s.CompleteUpload(ctx, &h.bucket, k, u.id, CompleteOptions{Size: -1, Condition: options.Condition,

@@ -31,6 +31,8 @@ func (tc *testCluster) raceCreations(id identity.KeyID, cutAfter time.Duration) 
 	if cutAfter == 0 {
 		tc.runOnNodes([]int{0, 1}, create)
 	} else {
+		restore := tc.Machines[0].Node.Tables().StoreLocallyFirstForTest()
+		defer restore()
 		tc.Env.Go("cut", func() {
 			_ = tc.Env.Sleep(tc.Env.Background(), cutAfter)
 			_ = tc.Net.Model().Isolate(tc.Machines[0].Name)

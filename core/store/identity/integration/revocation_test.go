@@ -113,6 +113,7 @@ func (c *revocationCase) revoke(ctx context.Context, s *identity.Store) bool {
 // play follows a schedule, and compares what node 1 accepts a lease after the revocation with what it promises.
 func (c *revocationCase) play(schedule string) error {
 	revoker := c.Machines[0]
+	revoker.Node.Tables().StoreLocallyFirstForTest() // so that the second attempt finds what the first has left
 	var isCut, finished, revoked bool
 	setCut := func(cut bool) {
 		change := c.Net.Model().EndIsolation
