@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"os/signal"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -36,7 +37,8 @@ func TestServerRestartsAfterSuspension(t *testing.T) {
 		{"init --replicas 1 --zone home --set peers.listen=127.0.0.1:0", "This process is the node", "is running in"},
 	} {
 		dir := t.TempDir()
-		server := startGranary(t, dir, strings.Fields(c.command+" --s3-listen 127.0.0.1:0")...)
+		const flags = " --s3-listen 127.0.0.1:0 --set jobs.pause_lifecycle=true"
+		server := startGranary(t, dir, strings.Fields(c.command+flags)...)
 		server.awaitOutput(c.started)
 		if code, text := startGranary(t, dir, "key", "create", "photos").awaitExit(); code != 0 {
 			t.Fatalf("key create: exit %d: %s", code, text)
@@ -48,6 +50,10 @@ func TestServerRestartsAfterSuspension(t *testing.T) {
 		}
 		if _, text := startGranary(t, dir, "key", "list").awaitExit(); !strings.Contains(text, "photos") {
 			t.Errorf("%s: key list after the restart: %s", c.command, text)
+		}
+		_, jobs := startGranary(t, dir, "job", "list").awaitExit()
+		if !regexp.MustCompile(`lifecycle .* paused`).MatchString(jobs) {
+			t.Errorf("%s: lifecycle rules are not paused after the restart:\n%s", c.command, jobs)
 		}
 	}
 }

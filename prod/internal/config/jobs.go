@@ -10,6 +10,8 @@ import (
 // Jobs configures the background jobs.
 type Jobs struct {
 	Speeds []string // entries of the form NAME=RATE; see SpeedLimits
+	// PauseLifecycle makes the node start with its lifecycle job paused.
+	PauseLifecycle bool
 }
 
 // ThrottledJobs names the jobs that observe a speed limit. A limit for any other job would have no effect, and is

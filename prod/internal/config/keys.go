@@ -222,6 +222,8 @@ func (c *Config) keySpecs() []keySpec {
 		{"jobs.speed_limits", &c.Jobs.Speeds,
 			"Speed limits that replace the defaults, in bytes per second, such as\n[\"resync=200M\", " +
 				"\"scrub=50M\"]. \"resync=0\" or \"resync=unlimited\" removes a limit."},
+		{"jobs.pause_lifecycle", &c.Jobs.PauseLifecycle,
+			"Start with lifecycle rules paused on this node, for example after restoring a\ndisk image."},
 
 		{"log.level", &c.Log.Level,
 			"debug, info, warn or error."},

@@ -22,3 +22,11 @@ func applyJobSpeeds(jobs *job.Registry, c config.Jobs) error {
 	}
 	return nil
 }
+
+// applyLifecyclePause pauses the lifecycle job if the configuration asks for that.
+func (d *Daemon) applyLifecyclePause() {
+	if d.opts.Config.Jobs.PauseLifecycle {
+		d.node.Jobs().Find("lifecycle").Pause()
+		d.log.Warn("lifecycle rules are paused on this node; remove jobs.pause_lifecycle once you have reviewed them")
+	}
+}
