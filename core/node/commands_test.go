@@ -195,6 +195,8 @@ func TestEditsOfOutdatedValues(t *testing.T) {
 			w.mustSend(command{"POST", "keys/import", fmt.Sprintf(key, "old")})
 			w.run(time.Second)
 
+			w.Machines[1].Node.Tables().StoreLocallyFirstForTest() // so that it has the quota before node 0 does
+
 			// The quota changes at successive moments of the import, and so also after node 0 has caught up.
 			for quota := int64(1); quota <= 8; quota++ {
 				m, name := w.Machines[1], fmt.Sprint("new", quota)

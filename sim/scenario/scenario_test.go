@@ -38,6 +38,8 @@ func TestPastDefects(t *testing.T) {
 	for _, c := range []struct {
 		mutant, scenario string
 		want             check.ViolationKind // empty for a panic
+		// oldCoordinators is set if the defect needs a write that only its coordinator stores, as up to version 0.4.
+		oldCoordinators bool
 	}{
 		{mutant: "conditional: a new replica rules out a fast proposal", want: check.Resurrected,
 			scenario: "replicas=3 subject=object state=live; hold at request 1 of table.resolve_pending d>a; " +
@@ -46,7 +48,7 @@ func TestPastDefects(t *testing.T) {
 				"hold at request 1 of table.resolve_pending c>d; heal; wait 1s; create c"},
 		{mutant: "conditional: recovery waits for replacements", want: check.NotInSync,
 			scenario: "replicas=2" + missing + "create a; get c; wipe a at reply 1 of table.paxos a>b"},
-		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync,
+		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync, oldCoordinators: true,
 			scenario: "replicas=2 subject=object state=purged; wipe a; isolate a; put a; create b"},
 		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync,
 			scenario: "replicas=4 subject=object state=purged; wipe ab; isolate ab; put a; create d"},
@@ -71,7 +73,7 @@ func TestPastDefects(t *testing.T) {
 				"lag b at request 2 of table.paxos a>b"},
 		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
 			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b"},
-		{mutant: "revert: a new replica repeats an old change", want: check.Diverged,
+		{mutant: "revert: a new replica repeats an old change", want: check.Diverged, oldCoordinators: true,
 			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=43; " +
 				"delay 80% of replies of table.,k2v. c>abc by 1s; shrink b; " +
 				"load delete,replace,follow,create,create,remove,put over 5.193s; wait 20ms; stall b; wait 5.868s; " +
@@ -85,7 +87,7 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "conditional: a late decision is merged", want: check.Resurrected,
 			scenario: "replicas=3" + missing + "delay 100% of requests of table.paxos a>c by 2m0s; create a; calm; " +
 				"remove b; wait purge"},
-		{mutant: "revert: an object row arrives alone", want: check.Stale,
+		{mutant: "revert: an object row arrives alone", want: check.Stale, oldCoordinators: true,
 			scenario: "replicas=2 subject=version state=purged more-keys=15 seed=347; wait 874ms; wait 1.252s; heal; " +
 				"isolate a; load create,remove,get,inspect,create,create,remove,put over 48ms; shrink a"},
 		{mutant: "revert: a former replica brings old rows", want: check.Resurrected,
@@ -98,6 +100,12 @@ func TestPastDefects(t *testing.T) {
 				"lose 100% of requests of table.paxos abc>abc; wait 40s"},
 	} {
 		mutants := sched.MutantsToTest(c.mutant)
+		if c.oldCoordinators && sched.MutantsBuilt {
+			mutants = append(mutants, "table: the coordinator's replica stores first")
+			if control := play(t, Options{Mutants: mutants[1:]}, c.scenario); control.Failed() {
+				t.Errorf("scenario %q fails with old coordinators: %v %v", c.scenario, control.Violations, control.Err)
+			}
+		}
 		result := play(t, Options{Mutants: mutants}, c.scenario)
 		found := hasViolation(result, c.want) || c.want == "" && result.Err != nil
 		if mutants[0] == "" && result.Failed() || mutants[0] != "" && !found {

@@ -140,6 +140,7 @@ func TestFailedWriteKeepsNullVersion(t *testing.T) {
 			w, c := newBucket(t, 9, mutant)
 			c.expect(200, "PUT", "/photos/cat", []byte("old"))
 			w.mustRun(t, 5*time.Second)
+			w.Machines[2].Node.Tables().StoreLocallyFirstForTest()
 			c.ok(w.Net.Model().Isolate(w.Machines[2].Name))
 			c.ok(w.SetVersioning("photos", bucket.Versioned))
 			c.from(2).expect(503, method, "/photos/cat", nil)

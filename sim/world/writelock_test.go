@@ -268,6 +268,7 @@ func TestDeletionReadsOnlyLockedReplicas(t *testing.T) {
 			}
 
 			racing = w.Machines
+			racing[0].Node.Tables().StoreLocallyFirstForTest()
 			deleted, wrote := deletionRace(t, w, b, 0, c.write)
 			if lost := wrote == nil && deleted == nil; lost != (mutant != "") {
 				t.Errorf("%s, mutant %q: write: %v; deletion: %v", c.checkMethod, mutant, wrote, deleted)

@@ -164,6 +164,9 @@ func TestFoundWriteSurvivesEnabling(t *testing.T) {
 		for _, mutant := range sched.MutantsToTest(tc.mutant) {
 			t.Run(tc.name, func(t *testing.T) {
 				c := newClusterWithOldObject(t, mutant)
+				for _, n := range c.nodes { // the mutants lose the write only with the coordinators of earlier versions
+					n.tables.StoreLocallyFirstForTest()
+				}
 				request := c.newRepeatableWrite()
 				reconnect := c.inject(requestFault{from: c.a, to: "c", method: paxosMethod})
 				deliver := c.inject(requestFault{from: c.a, to: tc.unaware, method: paxosMethod, first: 3})

@@ -78,6 +78,7 @@ func completeAfterMissedAbort(t *testing.T, mutants ...string) (replicas int, er
 	u := c.upload("k")
 	refs := u.parts([]byte("one"))
 	c.withoutFirstNode(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
+	c.nodes[0].tables.StoreLocallyFirstForTest() // it stands for a nearby replica, which waits for no peer
 	_, _, err = u.timeCompletion(refs...)
 	return c.replicasWithObject("k"), err
 }

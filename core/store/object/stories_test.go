@@ -598,6 +598,7 @@ func versionOverwritten(c *testCluster) error {
 	c.setVersioning(bucket.Versioned)
 	for _, n := range c.nodes { // opens the connections
 		n.writes("other", "x")
+		n.tables.StoreLocallyFirstForTest() // so that its plain write overtakes the decision
 	}
 	var name string
 	write := func(after time.Duration, data string, cond Condition) func(context.Context, *Store) error {
