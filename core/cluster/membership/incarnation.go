@@ -186,7 +186,7 @@ func (c *Cluster) checkForRollback(ctx context.Context, peer rt.NodeID, m *peerS
 		reason = "another store has replaced it"
 	}
 	if reason != "" {
-		return c.reportRollback(fmt.Errorf("%w: %s, according to %s", ErrRolledBack, reason, c.Describe(peer)))
+		return c.reportRollback(c.rollbackError(reason, peer, m))
 	}
 
 	c.lock.Lock()

@@ -64,3 +64,20 @@ func (c *Cluster) IsKeyShared(id rt.NodeID) bool {
 	times := c.storeReplacements[id]
 	return len(times) == sharedKeyReplacements && now-times[0] < sharedKeyWindow
 }
+
+// rollbackError returns the ErrRolledBack for a peer's evidence. record is the peer's record of this node's store, and
+// may be nil.
+//
+// A restored store is normally exposed before it is verified. If a verified one is superseded, another machine has
+// probably started with this node's key. That is not certain, because the peer may be the only witness of a rollback
+// and have been offline until now.
+func (c *Cluster) rollbackError(reason string, peer rt.NodeID, record *peerStoreRecord) error {
+	err := fmt.Errorf("%w: %s, according to %s", ErrRolledBack, reason, c.Describe(peer))
+	hasLaterStart := record != nil && record.Boot > c.incarnations.current().Boot
+	isReplaced := !bytes.Equal(c.currentDocument().progressOf(c.env.Self()).Store, c.storeID)
+	if c.StoreVerified() && (hasLaterStart || isReplaced) {
+		return fmt.Errorf("%w; this node was already in service, so a second machine is probably running with its "+
+			"key: look for a cloned or restored machine with the same node.key, and stop the copy first", err)
+	}
+	return err
+}

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 )
@@ -58,4 +59,23 @@ func TestSharedKeyIsReportedWhileBothMachinesRun(t *testing.T) {
 	original.env.Kill()
 	w.run(sharedKeyWindow + 10*time.Second)
 	expectShared("after one has stopped", false)
+}
+
+// A later start always counts as a rollback, but only a node that was already in service suspects a clone.
+func TestLaterStartNamesASecondMachine(t *testing.T) {
+	for _, isVerified := range []bool{true, false} {
+		w := newTestCluster(t, 0, 3)
+		var reported error
+		w.rolledBack = func(err error) { reported = err }
+		w.form(3)
+		_ = w.on(w.machines[0], func(ctx context.Context, c *Cluster) error {
+			c.incarnations.unverified = !isVerified
+			later := StoreIncarnation{Store: c.storeID, Boot: 2, Nonce: 2, Seq: 5}
+			later.Proof = c.signMessage(later.signedBytes())
+			return c.checkForRollback(ctx, w.machines[1].env.Self(), &peerStoreRecord{StoreIncarnation: later})
+		})
+		if !errors.Is(reported, ErrRolledBack) || strings.Contains(reported.Error(), "second machine") != isVerified {
+			t.Errorf("verified %v: %v", isVerified, reported)
+		}
+	}
 }
