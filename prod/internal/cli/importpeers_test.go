@@ -364,7 +364,11 @@ func testImportKeepsDeletions(c importCase, f *fakeSource) {
 	c.expectImport(1, "deleted/a: absent here.*imported settings: bucket-tags")
 
 	f.update(func() { f.versions = append(f.versions, fakeVersion{key: "b", content: "22", day: 2, latest: true}) })
-	c.expectImport(1, "deleted/a: absent here.*--copy-absent")
+	c.expectImport(1, "deleted/a: absent here.*delete it in the source too.*--copy-absent")
+	both := f.versions
+	f.update(func() { f.versions = both[1:] })
+	c.expectImport(0, "all found", "--apply-rules")
+	f.update(func() { f.versions = both })
 	c.expectVersions("b:2@2")
 	c.expectImport(0, "all found", "--copy-absent")
 	c.expectVersions("a:1@1 b:2@2")

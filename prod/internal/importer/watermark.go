@@ -21,7 +21,8 @@ const WatermarkTagPrefix = "granary-import-"
 const watermarkTagsMax = 20
 
 // reasonAbsent is reported for a key that a watermark keeps from being copied.
-const reasonAbsent = "absent here, and may have been deleted since an earlier import (--copy-absent copies it)"
+const reasonAbsent = "absent here, and may have been deleted since an earlier import (delete it in the source " +
+	"too, or copy it with --copy-absent)"
 
 // watermark is the date up to which earlier runs have found all objects, or all K2V items, of a source in the
 // destination. Such a key that is absent now was most likely deleted there. The date is that of a key in the source,
@@ -78,7 +79,9 @@ func (t *BucketTask) watermarkTag() (string, error) {
 	case *Bucket:
 		source = t.SourceName() + "/" + from.Prefix
 	case *DirectorySource:
-		source, err = filepath.Abs(from.Root)
+		if source, err = filepath.Abs(from.Root); err == nil {
+			source, err = filepath.EvalSymlinks(source)
+		}
 	}
 	sum := sha256.Sum256([]byte(source))
 	return fmt.Sprintf("%s%x", WatermarkTagPrefix, sum[:4]), err

@@ -1,6 +1,8 @@
 package importer
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 )
@@ -27,5 +29,22 @@ func TestWatermarkCoversOnlyCopiedKeys(t *testing.T) {
 		if !next.covers(inYear(test.lastCovered)) || next.covers(inYear(test.lastCovered+1)) {
 			t.Errorf("%s: the watermark is %v, want one in %d", name, next.saved, test.lastCovered)
 		}
+	}
+}
+
+func TestWatermarkTagFollowsSymbolicLinks(t *testing.T) {
+	dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink(dir, link); err != nil {
+		t.Skipf("cannot create a symbolic link: %v", err)
+	}
+	tagOf := func(root string) string {
+		tag, err := (&BucketTask{From: &DirectorySource{Root: root}}).watermarkTag()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return tag
+	}
+	if got, want := tagOf(link), tagOf(dir); got != want {
+		t.Errorf("the link has the tag %s, but its directory has %s", got, want)
 	}
 }
