@@ -133,6 +133,20 @@ func handleTestTransfer(_ context.Context, _ rt.NodeID, _ *struct{}, body io.Rea
 	return nil, rpc.BytesBody(data), err
 }
 
+// HasFailedTransferTest reports whether the latest conclusive test transfer to some connected peer has failed. It sends
+// no messages.
+func (m *Monitor) HasFailedTransferTest() bool {
+	for _, id := range m.Cluster.MemberIDs() {
+		m.transfersMu.Lock()
+		state := m.transfers[id]
+		m.transfersMu.Unlock()
+		if state.failures > 0 && m.Endpoint.Connected(id) {
+			return true
+		}
+	}
+	return false
+}
+
 // peerFailure is a node's report of a member with which its work keeps failing.
 type peerFailure struct {
 	Peer rt.NodeID `cbor:"1,keyasint"`

@@ -41,6 +41,13 @@ func hasFailingLink(links []membership.FailingLink, a, b rt.NodeID) bool {
 	return slices.ContainsFunc(links, func(l membership.FailingLink) bool { return l.Connects(a, b) })
 }
 
+// hasFailingTransfers reports whether transfers between a node and any of its peers keep failing.
+func hasFailingTransfers(c membership.Status, id rt.NodeID) bool {
+	return slices.ContainsFunc(c.FailingLinks, func(l membership.FailingLink) bool {
+		return !l.OnlySync && (l.From == id || l.To == id)
+	})
+}
+
 // failingLinkWarnings returns a warning for each node with which transfers or anti-entropy keep failing.
 func failingLinkWarnings(c membership.Status) (list health.Warnings) {
 	bySuspect := linksBySuspect(c)

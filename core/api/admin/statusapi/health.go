@@ -57,7 +57,10 @@ func summarizeHealth(s Status) Health {
 	}
 	isRechecking := slices.ContainsFunc(s.Warnings, isAboutRecheck)
 	add(isRechecking, "the blocks of some objects are being checked")
-	add(warns("blocks-unavailable") && !isRechecking, "some objects have blocks that are on no reachable node")
+	fetchesFail := slices.ContainsFunc(s.Warnings, isAboutFailedFetch)
+	add(fetchesFail, "a node cannot fetch some blocks")
+	add(warns("blocks-unavailable") && !isRechecking && !fetchesFail,
+		"some objects have blocks that are on no reachable node")
 	add(warns("objects-unreadable"), "some objects are unreadable")
 	add(warns("node-key-shared"), "several machines use the key of one node")
 	add(warns("rows-lost"), "some metadata is lost")

@@ -24,9 +24,14 @@ const (
 		"online; otherwise upload or delete the objects that granary lost list shows as lost"
 	recheckedBlocksText = "blocks that objects need are being checked after a change of the available nodes or " +
 		"disks, and may be intact: wait, or run granary lost list, which searches all disks"
+	unfetchedBlocksText = "blocks that objects need cannot be fetched while transfers between nodes fail, and may " +
+		"be intact on other nodes: repair the network, then run granary status again"
 )
 
-func describeUnavailableBlocks(isRechecking bool) string {
+func describeUnavailableBlocks(isRechecking, transfersFail bool) string {
+	if transfersFail {
+		return unfetchedBlocksText
+	}
 	if isRechecking {
 		return recheckedBlocksText
 	}
@@ -36,16 +41,22 @@ func describeUnavailableBlocks(isRechecking bool) string {
 // isAboutRecheck reports whether a warning is about unavailable blocks that are being checked.
 func isAboutRecheck(w health.Warning) bool { return strings.HasSuffix(w.Text, recheckedBlocksText) }
 
+// isAboutFailedFetch reports whether a warning is about unavailable blocks that failing transfers may explain.
+func isAboutFailedFetch(w health.Warning) bool { return strings.HasSuffix(w.Text, unfetchedBlocksText) }
+
 // lossWarnings returns warnings about the blocks and objects that this node has found on no node.
-func (h *Handler) lossWarnings() (list health.Warnings, err error) {
+func (h *Handler) lossWarnings(c membership.Status) (list health.Warnings, err error) {
 	limit := h.Env.BatchLimit("status: unavailable blocks counted", unavailableCountMax)
 	unavailable, err := h.Blocks.CountUnavailableUpTo(limit)
 	count := fmt.Sprint(unavailable)
 	if unavailable == limit {
 		count = "at least " + count
 	}
+
+	// Alerts pass a status without a survey, which lists no failing links.
+	transfersFail := unavailable > 0 && (hasFailingTransfers(c, h.Env.Self()) || h.Health.HasFailedTransferTest())
 	list.AddIf(unavailable > 0, "blocks-unavailable", "", "%s %s", count,
-		describeUnavailableBlocks(h.Blocks.IsRechecking()))
+		describeUnavailableBlocks(h.Blocks.IsRechecking(), transfersFail))
 	list.AddIf(h.Losses.Tracker.HasLostObjects(), "objects-unreadable", "", "this node %s", lostObjectsText)
 	return list, err
 }
@@ -61,7 +72,8 @@ func (h *Handler) appendPeerFaults(ctx context.Context, list health.Warnings, c 
 		if n.ID == h.Env.Self() {
 			continue
 		}
-		faults := describeFaults(members.DisplayName(n), survey.DataFaults(n.ID), survey.IsRechecking(n.ID))
+		faults := describeFaults(members.DisplayName(n), survey.DataFaults(n.ID), survey.IsRechecking(n.ID),
+			hasFailingTransfers(c, n.ID))
 		for _, w := range faults.ObservedBy(n.ID.String()) {
 			if !slices.ContainsFunc(list, func(known health.Warning) bool { return known.Kind == w.Kind }) {
 				list = append(list, w)
@@ -71,10 +83,10 @@ func (h *Handler) appendPeerFaults(ctx context.Context, list health.Warnings, c 
 	return list
 }
 
-func describeFaults(node string, f health.DataFaults, isRechecking bool) (list health.Warnings) {
+func describeFaults(node string, f health.DataFaults, isRechecking, transfersFail bool) (list health.Warnings) {
 	const remedy = ": run granary status on that node for advice"
 	list.AddIf(f.BlocksUnavailable, "blocks-unavailable", "", "node %s reports that %s", node,
-		describeUnavailableBlocks(isRechecking))
+		describeUnavailableBlocks(isRechecking, transfersFail))
 	list.AddIf(f.ObjectsLost, "objects-unreadable", "", "node %s %s", node, lostObjectsText)
 	list.AddIf(f.RowsLost, "rows-lost", "", "no replica can repair some rows of node %s"+remedy, node)
 	list.AddIf(f.RowsUnreadable, "rows-unreadable", "", "rows of node %s fail their checksum"+remedy, node)

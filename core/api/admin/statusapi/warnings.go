@@ -44,7 +44,7 @@ func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health
 	list = append(list, bugWarnings("this node", h.Env.PanicCount(), h.Env.AssertionFailures())...)
 	list = append(list, dateWarnings(c.Date)...)
 	list = append(list, guessingWarnings(h.Passwords.RecentFailures())...)
-	lost, err := h.lossWarnings()
+	lost, err := h.lossWarnings(c)
 	list = slices.Concat(list, lost, h.scrubWarnings(), drainWarnings(h.Blocks.Drains()), h.garbageWarnings(f, c),
 		recoveryWarnings(h.Buckets.Recoveries()), certificateWarnings(f.Certificates, h.Env.Wall()))
 	return list.ObservedBy(h.Env.Self().String()), err

@@ -109,3 +109,23 @@ func TestMigrationProgress(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 }
+
+// A node whose transfers fail cannot tell whether its peers have a block, so its report is no reason to delete objects.
+func TestFailingTransfersAreNotReportedAsLoss(t *testing.T) {
+	reporter, peer, other := rt.NodeID{1}, rt.NodeID{2}, rt.NodeID{3}
+	for link, wantLoss := range map[membership.FailingLink]bool{
+		{From: reporter, To: peer}:                 false,
+		{From: peer, To: reporter}:                 false,
+		{From: peer, To: other}:                    true,
+		{From: reporter, To: peer, OnlySync: true}: true,
+	} {
+		c := membership.Status{FailingLinks: []membership.FailingLink{link}}
+		list := describeFaults("a", health.DataFaults{BlocksUnavailable: true}, false, hasFailingTransfers(c, reporter))
+		summary := summarizeHealth(Status{Ready: true, Warnings: list})
+		claimsLoss := strings.Contains(strings.Join(summary.Reasons, "; "), "no reachable node")
+		advisesDeletion := strings.Contains(list.String(), "delete")
+		if summary.State != Degraded || claimsLoss != wantLoss || advisesDeletion != wantLoss {
+			t.Errorf("%+v: %v, with the warnings %q", link, summary, list)
+		}
+	}
+}
