@@ -72,8 +72,17 @@ func (n fullNode) describe() string {
 	return text
 }
 
-// remedies returns the alternative ways to make room. Deleting is always one of them.
+// remedies returns the alternative ways to make room. Deleting is one of them, unless a failed disk may explain the
+// shortage.
 func (n fullNode) remedies() []string {
+	// The free space omits the disks that are out of service, so it says nothing about what the node can hold.
+	hasSpareCapacity := n.Used < n.Capacity/100*health.WarnPercent
+	lacksDisk := n.disks&membership.DisksFailed != 0 && n.Used+n.Free < n.Capacity
+	if lacksDisk && hasSpareCapacity && !n.hasFullMetadataDisk() {
+		return []string{"one of its disks is out of service, so mount, repair or replace that disk first, as " +
+			"granary status on that node advises"}
+	}
+
 	list := []string{"delete data"}
 	if n.anyLacksRows() || n.hasFullMetadataDisk() {
 		list[0] += ", beginning with objects of up to 32 KiB, K2V items and mail, and run granary gc --now --yes"

@@ -129,3 +129,25 @@ func TestFailingTransfersAreNotReportedAsLoss(t *testing.T) {
 		}
 	}
 }
+
+// A node that is full only for lack of a disk needs that disk back, and neither less data nor a lower capacity.
+func TestSpaceAdviceWithFailedDisk(t *testing.T) {
+	for _, test := range []struct {
+		disks     membership.DiskState
+		used      int64
+		wantMount bool
+	}{
+		{disks: membership.DisksFailed, used: 4e6, wantMount: true},
+		{disks: membership.DisksFailed, used: 79e8},
+		{disks: membership.DisksFull, used: 4e6},
+	} {
+		c := clusterOf(t, 2, "paris", "lyon")
+		c.Nodes[1].Disks = test.disks
+		usage := health.SpaceUsage{Capacity: 8e9, Used: test.used, Percent: 100}
+		got := spaceWarnings(c, []health.NodeSpace{{ID: c.Nodes[1].ID.String(), SpaceUsage: usage}}).String()
+		shrinks := strings.Contains(got, "delete data") || strings.Contains(got, "--capacity")
+		if strings.Contains(got, "mount") != test.wantMount || shrinks == test.wantMount {
+			t.Errorf("%+v: %s", test, got)
+		}
+	}
+}
