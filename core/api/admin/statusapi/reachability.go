@@ -38,10 +38,11 @@ func connectionError(n membership.NodeStatus) string {
 	return strings.ReplaceAll(n.ConnectionError.Error(), "\n", ": ")
 }
 
-// offlineReason returns the clause that precedes the remedies for an offline member, or "" if no reason is known.
+// offlineReason returns the clause that follows the remedies for an offline member, or "" if no reason is known. It
+// comes last because alerts truncate long texts, and must not separate a command from its caveat.
 func offlineReason(n membership.NodeStatus) string {
 	if text := connectionError(n); text != "" {
-		return fmt.Sprintf("the last connection error was %q; ", text)
+		return fmt.Sprintf("; the last connection error was %q", text)
 	}
 	return ""
 }

@@ -109,8 +109,8 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 			"data without encryption while other nodes encrypt it, so requests for server-side encryption are "+
 			"rejected", members.DisplayName(n))
 		list.AddIf(!starting && !n.Connected && !n.Lost, "node-offline", n.ID.String(), "node %s (zone %s) is "+
-			"offline: %sbring it back online; %sif it is permanently lost, %s", members.DisplayName(n), n.Zone,
-			offlineReason(n), newAddressRemedy(c, n), replacementRemedy(c, n))
+			"offline: bring it back online; %sif it is permanently lost, %s%s", members.DisplayName(n), n.Zone,
+			newAddressRemedy(c, n), replacementRemedy(c, n), offlineReason(n))
 	}
 	if !starting {
 		list = slices.Concat(list, connectionWarnings(f, c), failingLinkWarnings(c), underReplicationWarnings(c))

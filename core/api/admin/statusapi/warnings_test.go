@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -149,5 +150,18 @@ func TestSpaceAdviceWithFailedDisk(t *testing.T) {
 		if strings.Contains(got, "mount") != test.wantMount || shrinks == test.wantMount {
 			t.Errorf("%+v: %s", test, got)
 		}
+	}
+}
+
+// Alerts keep the first 600 bytes of a warning, which must include the caveat of accept-loss.
+func TestLongConnectionErrorKeepsLossCaveat(t *testing.T) {
+	c := clusterOf(t, 2, "paris", "lyon")
+	c.Undecided = "no quorum"
+	c.Nodes[1].Connected, c.Nodes[1].ConnectionError = false, errors.New(strings.Repeat("x", 600))
+	list := layoutWarnings(healthyProcess, c)
+	if !slices.ContainsFunc(list, func(w health.Warning) bool {
+		return w.Kind == "node-offline" && len(w.Text) > 600 && strings.Contains(w.Text[:600], lossCaveat)
+	}) {
+		t.Errorf("got the warnings %q", list)
 	}
 }
