@@ -53,7 +53,6 @@ func (d *Daemon) Run(ctx context.Context) error {
 	}
 
 	cause := d.waitForStop(ctx, signals, hangups)
-	d.exiting.Store(cause == nil)
 	stopped := make(chan struct{})
 	defer close(stopped)
 	go func() {

@@ -12,11 +12,6 @@ func (d *Daemon) onSuspend(asleep time.Duration) {
 // restartAfterSleep replaces or ends the process. It must not stop the node gracefully, because that would complete
 // the running requests, whose clients may have given up days ago.
 func (d *Daemon) restartAfterSleep(pauseLimitResetsAt time.Time) {
-	if d.exiting.Load() {
-		d.log.Info("not restarting, because the node was being stopped")
-		d.opts.Exit(0)
-		return
-	}
 	if d.opts.ReplaceProcess != nil {
 		d.log.Error("the node could not restart itself", "err", d.opts.ReplaceProcess(pauseLimitResetsAt))
 	}

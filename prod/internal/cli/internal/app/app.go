@@ -48,6 +48,8 @@ type App struct {
 	Signals chan os.Signal // receives SIGINT and SIGTERM; set by TrapSignals
 	// ConfigSaved is set once saveConfig has written this process's flags to the file that the next one reads.
 	ConfigSaved atomic.Bool
+
+	firstSignal chan os.Signal // like Signals, but never read; see UntrapSignals
 }
 
 // usageError marks an error in the command line or the configuration. It has its own exit code.

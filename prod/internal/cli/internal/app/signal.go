@@ -17,6 +17,9 @@ var errInterrupted = errors.New("stopped by a signal before the node was ready; 
 func (a *App) TrapSignals() (release func() error) {
 	parent, signals := a.Ctx, make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	firstSignal := make(chan os.Signal, 1)
+	signal.Notify(firstSignal, syscall.SIGINT, syscall.SIGTERM)
+	a.firstSignal = firstSignal
 	ctx, cancel := context.WithCancel(parent)
 	a.Ctx, a.Signals = ctx, signals
 	result := make(chan error, 1)
@@ -24,6 +27,7 @@ func (a *App) TrapSignals() (release func() error) {
 		select {
 		case <-signals:
 			signal.Stop(signals)
+			signal.Stop(firstSignal)
 			result <- errInterrupted
 			cancel()
 		case <-ctx.Done():
@@ -36,4 +40,12 @@ func (a *App) TrapSignals() (release func() error) {
 		a.Ctx = parent
 		return <-result
 	}
+}
+
+// UntrapSignals lets SIGINT and SIGTERM terminate the process again, and reports whether one of them has arrived since
+// TrapSignals. A process that replaces itself must call it first, or it would lose that signal.
+func (a *App) UntrapSignals() (wasSignaled bool) {
+	signal.Stop(a.firstSignal) // this waits for the signals that the runtime is still delivering
+	signal.Reset(syscall.SIGINT, syscall.SIGTERM)
+	return len(a.firstSignal) > 0
 }

@@ -125,6 +125,9 @@ func (r *relauncher) runDaemon(d *daemon.Daemon) error {
 	if err := d.Run(r.a.Ctx); !errors.Is(err, daemon.ErrRestart) {
 		return err
 	}
+	if r.a.UntrapSignals() {
+		return nil // a signal has asked the process to stop while it was preparing to restart
+	}
 	args, err := r.commandLine("server")
 	if err == nil {
 		err = syscall.Exec(r.program, args, r.a.Env)
