@@ -32,10 +32,11 @@ var errNotAdmitted = errors.New("did not store it, because no other replica has 
 //
 // Source: DESIGN.md, "The coordinator's replica stores last".
 type admissionGate struct {
-	t       *Tables
-	replies *rt.Queue[quorum.Reply[*writeResponse]] // has room for the reply of each peer
-	pending []rt.NodeID                             // the peers whose replies awaitPeers has not seen
-	ended   atomic.Bool                             // storeAdmitted has returned
+	t          *Tables
+	replies    *rt.Queue[quorum.Reply[*writeResponse]] // has room for the reply of each peer
+	pending    []rt.NodeID                             // the peers whose replies awaitPeers has not seen
+	unanswered atomic.Int32                            // the number of calls to peers that have not returned
+	ended      atomic.Bool                             // storeAdmitted has returned
 }
 
 // newAdmissionGate returns the gate for an attempt that goes to the given replicas, or nil if it needs none.
@@ -51,12 +52,15 @@ func (t *Tables) newAdmissionGate(a *writeAttempt, replicas []rt.NodeID) *admiss
 	if !isNewWrite || !slices.ContainsFunc(replicas, isSelf) || !slices.ContainsFunc(a.view.Live, needsPeer) {
 		return nil
 	}
-	return &admissionGate{t: t, replies: rt.NewQueue[quorum.Reply[*writeResponse]](t.env, len(replicas)),
+	g := &admissionGate{t: t, replies: rt.NewQueue[quorum.Reply[*writeResponse]](t.env, len(replicas)),
 		pending: slices.DeleteFunc(slices.Clone(replicas), isSelf)}
+	g.unanswered.Store(int32(len(g.pending)))
+	return g
 }
 
 // recordReply passes on the result of the call to a peer. It does not block.
 func (g *admissionGate) recordReply(peer rt.NodeID, resp *writeResponse, err error) {
+	g.unanswered.Add(-1)
 	g.replies.TryPut(quorum.Reply[*writeResponse]{Node: peer, Value: resp, Err: err})
 }
 
@@ -151,9 +155,9 @@ func (g *admissionGate) awaitPeers(ctx context.Context, items int) (best []wireA
 func (a wireAnswer) isRejection() bool { return a.Vote.toVote() < quorum.Stored }
 
 // awaitOwnReplica collects the answer of this node's replica to a gated write that the peers alone have decided.
-func (t *Tables) awaitOwnReplica(ctx context.Context, round *quorum.Round[*writeResponse], tallies []*quorum.Tally,
-	lastPeer rt.NodeID) {
-	self := t.env.Self()
+func (g *admissionGate) awaitOwnReplica(ctx context.Context, round *quorum.Round[*writeResponse],
+	tallies []*quorum.Tally, lastPeer rt.NodeID) {
+	t, self := g.t, g.t.env.Self()
 	isStored := func(tally *quorum.Tally) bool { return tally.StoredCount() > 0 }
 	tallyNext := func(wait time.Duration) bool {
 		reply, err := round.Next(ctx, wait)
@@ -164,8 +168,11 @@ func (t *Tables) awaitOwnReplica(ctx context.Context, round *quorum.Round[*write
 	}
 
 	switch {
-	case tallies[0].Answered(self):
 	case slices.ContainsFunc(tallies, isStored):
+		if tallies[0].Answered(self) {
+			return
+		}
+
 		// The client's next request reads the local replica first, and may need another round trip if that lacks the
 		// write. The local commit is thus worth a fraction of a round trip, but a slow disk must not cost more.
 		patience := t.endpoint.Estimate(lastPeer).RTT.Least / 4
@@ -180,10 +187,11 @@ func (t *Tables) awaitOwnReplica(ctx context.Context, round *quorum.Round[*write
 		for _, tally := range tallies {
 			tally.Add(self, quorum.WriteAnswer{Vote: quorum.Failed, Err: errNotAdmitted})
 		}
-	case round.Outstanding() == 1:
-		// The refusal follows the last peer's answer at once. Without it, the outcome would be reported as unknown even
-		// if no peer was reached.
-		tallyNext(0)
+	case g.unanswered.Load() == 0:
+		// All peers have answered, so the remaining replies, including the local refusal, follow at once. Without them,
+		// the outcome would be reported as unknown even if no peer was reached.
+		for tallyNext(0) {
+		}
 	}
 }
 

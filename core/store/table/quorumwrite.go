@@ -29,7 +29,7 @@ func (t *Tables) writeToQuorum(ctx context.Context, a *writeAttempt, tallies []*
 		last = reply.Node
 	}
 	if gate != nil {
-		t.awaitOwnReplica(ctx, round, tallies, last)
+		gate.awaitOwnReplica(ctx, round, tallies, last)
 		if !gate.ended.Load() && allAcked(tallies) {
 			t.lateCommit.gate.Store(gate)
 		}
