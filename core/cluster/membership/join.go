@@ -278,6 +278,9 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	return &joinResponse{Doc: doc, Confirmed: hlc.At(c.clock.Confirmed())}, nil
 }
 
+// voterRetryDelay is the pause before learnEarlierStores asks again. It equals the longest dial backoff.
+const voterRetryDelay = time.Second
+
 // learnEarlierStores asks the voters about a joining node that this member does not know. The node may have joined
 // and lost a store while this member was offline. Its new store would then pass for its first, and vote at once.
 //
@@ -288,7 +291,15 @@ func (c *Cluster) learnEarlierStores(ctx context.Context, id rt.NodeID) error {
 	if isKnown() {
 		return nil
 	}
+	began := c.env.Now()
 	err := c.SyncWithVoters(ctx)
+
+	// A voter that has joined a moment ago may have refused this node's first connection, because it did not know the
+	// members yet. Calls to it then fail at once until the dial backoff has passed.
+	failedAtOnce := err != nil && c.env.Now()-began < voterRetryDelay
+	if failedAtOnce && !isKnown() && c.env.Sleep(ctx, voterRetryDelay) == nil {
+		err = c.SyncWithVoters(ctx)
+	}
 	if err == nil || isKnown() {
 		return nil
 	}
