@@ -184,9 +184,14 @@ func (t *Tables) isContentAbandoned(reader *replica.Reader, at replica.Address) 
 		return false, err
 	}
 	if referencesOwner(object, owner) {
-		// The chain of a conditional write also names the write that it has replaced. Only then is the row decoded,
-		// because it may have 10,000 parts. PickAt returns the chain and the later fields.
-		if !bytes.Contains(replica.PickAt(object.Value, fieldObjectWinner, fieldVersionChain), owner[:]) {
+		// The chain of a conditional write also names the write that it has replaced, and so does the amendment that
+		// makes an older version current again. Only then is the row decoded, because it may have 10,000 parts.
+		// PickAt returns a field and the later ones, or nothing if that field is absent.
+		history := replica.PickAt(object.Value, fieldObjectWinner, fieldVersionChain)
+		if len(history) == 0 {
+			history = replica.PickAt(object.Value, fieldObjectWinner, fieldVersionAmended)
+		}
+		if !bytes.Contains(history, owner[:]) {
 			return false, nil
 		}
 		current, err := t.currentOwners(reader, key)
