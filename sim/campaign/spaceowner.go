@@ -174,6 +174,9 @@ func (sr *spaceRun) findWaitForSpace() string {
 // with an offline node in the first rounds.
 func (sr *spaceRun) followWarnings(status statusapi.Status, round int) (found bool, err error) {
 	mayChangeLayout, hasDeleted := status.Cluster.Migration == nil, false
+
+	// Without a quorum, the status says that the layout cannot be changed, and a new node would not be admitted.
+	hasQuorum := !slices.ContainsFunc(status.Warnings, func(w health.Warning) bool { return w.Kind == "no-quorum" })
 	for _, w := range status.Warnings {
 		switch w.Kind {
 		case "node-offline", "node-still-needed":
@@ -197,7 +200,7 @@ func (sr *spaceRun) followWarnings(status statusapi.Status, round int) (found bo
 			case remedy == remedyAddDisk:
 				sr.w.AddDisk(m, ampleDiskSize)
 				err = sr.awaitNewDisk(m, w.Text)
-			case mayChangeLayout:
+			case mayChangeLayout && hasQuorum:
 				err = sr.stageRemedy(m, remedy, w.Text)
 			}
 		}
