@@ -38,18 +38,18 @@ func awaitDiskWarning(ctx context.Context, t *testing.T, d *testNode, path, kind
 		var s statusapi.Status
 		_, text := get(t, overSocket(d), "http://x/v1/status")
 		mustSucceed(t, json.Unmarshal([]byte(text), &s))
-		isSearching := slices.ContainsFunc(s.Warnings, func(w health.Warning) bool {
-			return w.Kind == health.KindBlocksUnconfirmed
-		})
+
+		// A disk that has returned is searched before its blocks count again, so health follows the warning later.
+		isHealthy := s.Health.State == statusapi.Healthy
 		list := slices.DeleteFunc(s.Warnings, func(w health.Warning) bool { return w.Subject != path })
-		if (kind == "" && len(list) == 0 && !isSearching) || (len(list) == 1 && list[0].Kind == kind) {
-			if (s.Health.State == statusapi.Healthy) != (kind == "") || strings.Contains(list.String(), "other nodes") {
+		if (kind == "" && len(list) == 0 && isHealthy) || (len(list) == 1 && list[0].Kind == kind) {
+			if isHealthy != (kind == "") || strings.Contains(list.String(), "other nodes") {
 				t.Errorf("the health is %+v with the warning %q", s.Health, list)
 			}
 			return
 		}
 		if d.env.Sleep(ctx, 20*time.Millisecond) != nil {
-			t.Fatalf("warnings %+v, want %q", list, kind)
+			t.Fatalf("health %+v and warnings %+v, want %q", s.Health, list, kind)
 		}
 	}
 }
