@@ -204,7 +204,7 @@ func TestExpiringCertificateCausesAWarning(t *testing.T) {
 	d := start(t, opts)
 	expectWarnings := func(want int) {
 		t.Helper()
-		api := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady})
+		api := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.CheckReady})
 		list, err := api.LocalWarnings(t.Context())
 		if err != nil || strings.Count(list.String(), cert+" expires on") != want {
 			t.Errorf("warnings %q, %v; want %d about the certificate", list, err, want)

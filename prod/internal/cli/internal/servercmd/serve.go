@@ -9,8 +9,6 @@ import (
 	"strings"
 	"syscall"
 
-	"granary/core/api/admin"
-	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/mailcmd"
@@ -54,14 +52,11 @@ func (server Server) Run(a *app.App) error {
 		return d.Run(a.Ctx)
 	}
 
-	var s statusapi.Status
-	if err := admin.GetStatus.Call(a.Ctx, app.NewSocketClient(d.DataDir()), statusapi.StatusQuery{}, &s); err != nil {
-		return errors.Join(err, d.StopWithShortTimeout())
-	}
-	a.Printf("granary %s is running in %s: S3 at %s\n", s.Version, d.DataDir(), app.PublicS3URL(s))
+	// The banner makes no request, so that a slow disk cannot delay or fail the start here.
+	a.Printf("granary %s is running in %s: S3 at %s\n", a.Version, d.DataDir(), d.PublicS3URL())
 	warnIfUnreachableInContainer(a, loaded.Config)
-	if !s.Ready {
-		a.Printf("S3 is not ready yet: %s\n", s.NotReadyReason)
+	if err := d.CheckReady(); err != nil {
+		a.Printf("S3 is not ready yet: %s\n", err)
 	}
 	if err := notifySystemd(a); err != nil {
 		return errors.Join(err, d.StopWithShortTimeout())
