@@ -378,7 +378,8 @@ func (n *Node) createComponents(c Config) error {
 // createObjectComponents creates the object store, and the other components that work on its rows.
 func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
 	n.reclaimer = reclaim.New(reclaim.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
-		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Jobs: n.jobs, ListBuckets: n.listBucketIDs})
+		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Jobs: n.jobs, ListBuckets: n.listBucketIDs,
+		Group: n.group})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Group: n.group, Jobs: n.jobs, BlockSize: int64(c.BlockSize),
 		PartSizeMin: int64(c.PartSizeMin),

@@ -129,7 +129,7 @@ func (n *testNode) compose() {
 	n.blocks = block.New(block.Config{Env: n.Env, Local: files, Clock: n.Clock, Tables: n.tables, Topology: topology,
 		Quorum: n.Quorum, Endpoint: n.Endpoint, Group: n.Group, Spool: n.disk.Spool})
 	n.reclaimer = reclaim.New(reclaim.Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
-		Topology: topology, Endpoint: n.Endpoint, Jobs: n.Jobs, PageRefs: n.c.orphanPageRefs})
+		Topology: topology, Endpoint: n.Endpoint, Jobs: n.Jobs, Group: n.Group, PageRefs: n.c.orphanPageRefs})
 	n.store = New(Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
 		Topology: topology, Group: n.Group, Jobs: n.Jobs, BlockSize: n.c.blockSize,
 		LookUpBucket: func(context.Context, string) (bucket.Bucket, error) { return n.c.settings, nil },

@@ -11,8 +11,8 @@ import (
 	"granary/core/store/table/gc"
 )
 
-// garbageSample is a result of Handler.GarbageBytes, which scans all garbage rows. That is too expensive for alerts,
-// which collect their warnings every few seconds throughout an outage.
+// garbageSample is a result of Handler.GarbageBytes, which may start a count in the background. Alerts and readiness
+// probes run every few seconds, and reuse it so that they do not keep the disk busy.
 type garbageSample struct {
 	bytes   int64
 	expires time.Duration // on the Env.Now clock

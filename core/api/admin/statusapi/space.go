@@ -174,6 +174,10 @@ func (e UsageEntry) withFreeBytes(available int64) UsageEntry {
 // quorum read for each.
 const totalUsageBucketsMax = 1000
 
+// congestedUsageTimeout is how long the status waits for the total usage if the metadata disk is congested. Each
+// bucket can then cost several seeks, and the rest of the status matters more.
+const congestedUsageTimeout = 750 * time.Millisecond
+
 // totalUsage sums the usage of all buckets. Errors are reported in the result so that they do not fail the
 // status request.
 func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
@@ -191,9 +195,16 @@ func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
 		ids[i] = b.ID
 	}
 
-	ctx, cancel := h.Env.WithTimeout(ctx, bucketapi.UsageTimeout)
+	timeout, isCongested := bucketapi.UsageTimeout, h.Tables.Throttle().IsSelfCongested()
+	if isCongested {
+		timeout = congestedUsageTimeout
+	}
+	ctx, cancel := h.Env.WithTimeout(ctx, timeout)
 	defer cancel()
 	sum, err := quota.SumUsage(ctx, h.Env, ids, h.Usage.Usage)
+	if err != nil && isCongested && ctx.Err() != nil {
+		return &TotalUsage{Buckets: len(all), Error: "the metadata disk is busy: try again, or see granary usage"}
+	}
 	if err != nil {
 		return &TotalUsage{Buckets: len(all), Error: err.Error()}
 	}

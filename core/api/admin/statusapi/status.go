@@ -25,9 +25,14 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 			PeersListen: f.PeersListen, PeersAddress: f.PeersAdvertise},
 		Web: f.Web, S3: S3Endpoint{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
 		Storage: DiskUsage{MetadataBytes: f.MetadataBytes, SnapshotBytes: f.SnapshotBytes,
-			GarbageBytes: h.measureGarbage(), DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
+			DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
 			Error: f.DiskError, Disks: f.Disks, Encrypted: f.Encrypted},
 		Nodes: h.describeNodes(f, c),
+	}
+	if q.Brief {
+		s.Storage.GarbageBytes = h.recentGarbage()
+	} else {
+		s.Storage.GarbageBytes = h.measureGarbage()
 	}
 	s.Uplink = describeUplink(c.Uplink)
 	s.Restore = describeRestore(h.Cluster.Origin())

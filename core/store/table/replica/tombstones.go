@@ -207,6 +207,31 @@ func (s *Store) MirrorDeletions(ctx context.Context, missing, differing [][]byte
 	return left, err
 }
 
+// WalkTombstones reads up to limit entries of the tombstone index, and calls f for those of one table. It starts at
+// from, or at the beginning if from is nil, and returns the position at which to continue, or nil at the end. It reads
+// no rows, so an address may belong to a row that a repair has replaced. An address is valid until f returns.
+func (s *Store) WalkTombstones(id TableID, from []byte, limit int, f func(Address)) (next []byte, err error) {
+	if from == nil {
+		from = keyTombstone
+	}
+	err = s.kv.View(func(r kv.Reader) error {
+		r.AscendKeys(from, kv.PrefixEnd(keyTombstone), func(entry []byte) bool {
+			if limit == 0 {
+				next = bytes.Clone(entry)
+				return false
+			}
+			limit--
+			key := entry[tombstoneLen:]
+			if _, at, err := s.registry.ParseKey(key); err == nil && TableID(rowkey.Table(key)) == id {
+				f(at)
+			}
+			return true
+		})
+		return nil
+	})
+	return next, err
+}
+
 // PrefixTombstones summarizes the tombstones under one hash prefix. Oldest is the timestamp of the oldest
 // tombstone that still needs a GC round, or 0 if none does. Purgeable is set if some tombstones are below the
 // purge mark, or if the mark can advance.
