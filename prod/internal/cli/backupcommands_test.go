@@ -118,6 +118,7 @@ func TestUnfinishedRestoreRefusesChanges(t *testing.T) {
 	if err := admin.InitCluster.Call(t.Context(), server, in, nil); err != nil {
 		t.Fatal(err)
 	}
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Ready }) // as granary init does
 	for _, command := range []string{"key delete me", "bucket private photos", "token delete old", "mail user list"} {
 		c.run(ExitFailed, "being restored", command)
 	}
