@@ -363,7 +363,8 @@ func (n *Node) createComponents(c Config) error {
 		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
 		EndSessions: n.identities.EndSessionsAfterRollback, RestoreReferences: n.RestoreReferences,
 		PauseJobs: n.pause.BeginAfterRestore})
-	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
+	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets,
+		Group: n.group})
 	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: c.KV,
 		Objects: n.lifecycle, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay,
 		CheckResumed: n.pause.Check})

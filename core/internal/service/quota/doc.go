@@ -8,6 +8,8 @@
 // Replicas update their usage totals in each transaction, so fetching them takes one round trip. A node
 // caches the result for ten seconds and adds the writes it has admitted since. A quota can therefore be
 // exceeded by at most the writes that other nodes admit within ten seconds, plus their requests in progress.
+// The sum for an access key with more than 16 buckets takes several round trips. It is refreshed in the background, and
+// may be older by three times the duration of its fetch.
 //
 // Writes that do not grow a bucket are never refused. These are deletions that add no delete marker, and
 // overwrites with an object that is no larger. The S3 API also admits the delete marker of an existing object.

@@ -40,6 +40,8 @@ type Config struct {
 	Objects Objects
 	Items   Items
 	Buckets Buckets
+	// Group runs the fetches for which no request waits.
+	Group *rt.Group
 }
 
 // Enforcer enforces quotas on the writes that one node coordinates. It is safe for concurrent use.
@@ -101,7 +103,7 @@ func (e *Enforcer) ownerUsage(ctx context.Context, id identity.KeyID, age time.D
 		if err != nil {
 			return now, err
 		}
-		now.quota = quota
+		now.quota, now.hasManyBuckets = quota, len(owned) > sumTasks
 		now.usage, err = SumUsage(ctx, e.Env, owned, e.FetchUsage)
 		return now, err
 	})
@@ -128,7 +130,8 @@ type WriteRequest struct {
 // Errors: ErrExceeded; rpc.ErrOverloaded if the write will fit once concurrent overwrites have finished;
 // *quorum.Error if the usage cannot be fetched.
 // Cost: none without a quota. With a quota, one round trip every ten seconds, and one or two more before a
-// refusal, or for a move that is larger than the free quota.
+// refusal, or for a move that is larger than the free quota. The quota of an access key takes that round trip for
+// every 16 buckets that the key owns.
 func (e *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err error) {
 	done, err = e.tryAdmit(ctx, &w, nil, usageTTL)
 	if !errors.Is(err, ErrExceeded) && !errors.Is(err, errOverwritesPending) {

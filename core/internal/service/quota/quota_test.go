@@ -21,12 +21,16 @@ type fakeStore struct {
 	objects map[bucket.BucketID]map[object.Key]int64 // sizes, with the charge for metadata
 	trash   object.TrashUsage
 	quota   bucket.Quota // of the owner
+	owned   []bucket.BucketID
 	asked   int
 	fails   error
 	lag     func() // of an answer
 }
 
-func (s *fakeStore) Usage(_ context.Context, b bucket.BucketID) (u object.Usage, err error) {
+func (s *fakeStore) Usage(ctx context.Context, b bucket.BucketID) (u object.Usage, err error) {
+	if ctx.Err() != nil {
+		return u, ctx.Err()
+	}
 	s.asked++
 	s.lag()
 	for _, size := range s.objects[b] {
@@ -55,7 +59,7 @@ func (s *fakeStore) KeyQuota(identity.KeyID) (q bucket.Quota, owned []bucket.Buc
 	if s.quota == q {
 		return q, nil, nil
 	}
-	return s.quota, []bucket.BucketID{{1}, {2}}, nil
+	return s.quota, s.owned, nil
 }
 
 // client writes through one node.
@@ -84,9 +88,11 @@ func runWithClients(t *testing.T, f func(env *sched.Env, w *fakeStore, a, b clie
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env := s.NewEnv([32]byte{1}, "a")
-	w := &fakeStore{objects: map[bucket.BucketID]map[object.Key]int64{}, lag: func() {}}
+	w := &fakeStore{objects: map[bucket.BucketID]map[object.Key]int64{}, lag: func() {},
+		owned: []bucket.BucketID{{1}, {2}}}
 	node := func() client {
-		return client{New(Config{Env: env, Objects: w, Items: noItems{}, Buckets: w}), w}
+		group := rt.NewGroup(env, context.Background())
+		return client{New(Config{Env: env, Objects: w, Items: noItems{}, Buckets: w, Group: group}), w}
 	}
 	done := false
 	env.Go("test", func() { f(env, w, node(), node()); done = true })
@@ -335,6 +341,62 @@ func TestAccountsAreBounded(t *testing.T) {
 		}
 		if n := len(a.cache); n > cacheEntriesMax {
 			t.Errorf("%d accounts, at most %d", n, cacheEntriesMax)
+		}
+	})
+}
+
+// slowSum is the time that adding up the buckets of ownManyBuckets takes. It is longer than usageTTL.
+const slowSum = 13 * time.Second
+
+// ownManyBuckets gives the owner a quota of 1,000 bytes and many slow buckets, and returns the first of them.
+func ownManyBuckets(env *sched.Env, w *fakeStore) *bucket.Bucket {
+	w.quota, w.owned = bucket.Quota{Bytes: 1000}, nil
+	w.lag = func() { advanceTime(env, time.Second) }
+	for i := range sumTasks * int(slowSum/time.Second) {
+		w.owned = append(w.owned, bucket.BucketID{byte(i)})
+	}
+	return &bucket.Bucket{ID: w.owned[0], Name: "first", Owner: "app"}
+}
+
+func TestSlowSumDelaysOnlyTheFirstWrites(t *testing.T) {
+	runWithClients(t, func(env *sched.Env, w *fakeStore, a, _ client) {
+		b := ownManyBuckets(env, w)
+		err := rt.Each(context.Background(), env, "write", 4, 4, func(_ context.Context, i int) error {
+			advanceTime(env, time.Duration(i)*4*time.Second)
+			return a.put(b, object.Key(fmt.Sprint(i)), 1)
+		})
+		if err != nil || w.asked != len(w.owned) {
+			t.Errorf("four writes fetched the usage of %d buckets %d times; error: %v", len(w.owned), w.asked, err)
+		}
+
+		for second := range 100 {
+			advanceTime(env, time.Second)
+			began := env.Now()
+			if err := a.put(b, "steady", 1); err != nil || env.Now()-began > time.Second {
+				t.Errorf("the write after %d s took %v; error: %v", second, env.Now()-began, err)
+			}
+		}
+
+		// Another node fills the quota.
+		w.objects[w.owned[1]] = map[object.Key]int64{"large": 1000}
+		advanceTime(env, usageTTL+3*slowSum+time.Second)
+		if err := a.put(b, "late", 1); !errors.Is(err, ErrExceeded) {
+			t.Errorf("a write after the documented delay: %v, want a refusal", err)
+		}
+	})
+}
+
+func TestSlowSumOutlivesImpatientClient(t *testing.T) {
+	runWithClients(t, func(env *sched.Env, w *fakeStore, a, _ client) {
+		write := WriteRequest{Bucket: ownManyBuckets(env, w), Size: Size{1, 1}, DryRun: true}
+		for attempt, wantSuccess := range []bool{false, false, true} {
+			ctx, cancel := env.WithTimeout(context.Background(), slowSum*2/3)
+			_, err := a.Admit(ctx, write)
+			cancel()
+			if (err == nil) != wantSuccess {
+				t.Errorf("attempt %d: %v, want success: %v", attempt, err, wantSuccess)
+			}
+			advanceTime(env, time.Second)
 		}
 	})
 }
