@@ -39,6 +39,38 @@ func BenchmarkTebibyte(b *testing.B) {
 	}
 }
 
+// BenchmarkRangeOfManyParts measures a read of ten bytes from an object with as many parts as S3 allows, on all three
+// nodes together.
+func BenchmarkRangeOfManyParts(b *testing.B) {
+	const partSize = kib
+	c := newClusterOf(b, 6, block.SizeMax, flat(), quick())
+	u, refs := c.upload("many"), make([]PartRef, PartMax)
+	c.nodes[0].store.partSizeMin = partSize
+	c.nodes[0].must(func(ctx context.Context, s *Store) error {
+		err := rt.Each(ctx, s.env, "part", 16, len(refs), func(ctx context.Context, i int) (err error) {
+			refs[i], err = u.part(ctx, s, i+1, fmt.Appendf(nil, "%*d", partSize, i))
+			return err
+		})
+		if err == nil {
+			_, err = u.complete(ctx, s, refs...)
+		}
+		return err
+	})
+
+	for part := 0; b.Loop(); part = (part + 997) % PartMax {
+		c.nodes[0].must(func(ctx context.Context, s *Store) error {
+			from := int64(part) * partSize
+			object, err := s.Get(ctx, testBucket, u.k, GetOptions{Offset: from, Ranged: true})
+			if err != nil {
+				return err
+			}
+			defer object.Close()
+			_, err = readRange(ctx, object, from, 10)
+			return err
+		})
+	}
+}
+
 // liveHuge uploads an object while a node is down, reads it, has that node catch up, and deletes it.
 func liveHuge(t testing.TB, parts int) {
 	c := newClusterOf(t, 6, block.SizeMax, flat(), quick())

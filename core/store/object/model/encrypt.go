@@ -164,7 +164,8 @@ func (v *Version) DecryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) erro
 
 // ExtractPartSums clears the plaintext checksums of the parts, which would leak information about the
 // content, and returns them. It returns nil if the object has no checksum.
-func (v Version) ExtractPartSums() (sums [][]byte) {
+func (v *Version) ExtractPartSums() (sums [][]byte) {
+	v.Parts = slices.Clone(v.Parts)
 	for i := range v.Parts {
 		if len(v.Checksums) > 0 {
 			sums = append(sums, v.Parts[i].Sum)

@@ -404,9 +404,13 @@ func (t *Tables) IsUsed(reader *replica.Reader, key []byte, owner block.Owner) (
 	if err != nil || open.Accepted != nil {
 		return true, err
 	}
-	named, err := t.currentOwners(reader, key)
-	if err != nil || named[owner] || t.findAttemptByOwner(reader, key, owner) != nil {
+	object, _, err := t.Objects.Get(reader, key)
+	if err != nil {
 		return true, err
+	}
+	isCurrent := object.Winner.Exists() && object.Winner.HasOwner(owner)
+	if isCurrent || t.findAttemptByOwner(reader, key, owner) != nil {
+		return true, nil
 	}
 	of, err := t.findVersionByOwner(reader, key, owner)
 	return of != nil || err != nil, err

@@ -64,14 +64,20 @@ func (s QueryServer) FetchObject(r *replica.Reader, raw []byte) ([]replica.Row, 
 	if err := codec.Unmarshal(raw, &args); err != nil {
 		return nil, err
 	}
-	row, ok, err := s.rows.Objects.GetRow(r, args.Key)
+	return s.fetchStoredRow(r, s.rows.Objects, args.Key, args)
+}
+
+// fetchStoredRow returns an object or version row as it is stored, and the first content row if args asks for it.
+func (s QueryServer) fetchStoredRow(r *replica.Reader, t replica.Table[ObjectRow], sort []byte,
+	args FetchObjectArgs) ([]replica.Row, error) {
+	row, ok, err := t.GetRow(r, sort)
 	if !ok || err != nil {
 		return nil, err
 	}
 	if !args.WithContent {
 		return []replica.Row{row}, nil
 	}
-	o, err := s.rows.Objects.Decode(row.Value)
+	o, err := t.Decode(row.Value)
 	if err != nil {
 		return nil, err
 	}
@@ -86,8 +92,12 @@ func (s QueryServer) FetchVersion(r *replica.Reader, raw []byte) ([]replica.Row,
 		return nil, err
 	}
 
+	if !bytes.Equal(args.Sort, NullSortKey(Key(args.Key))) {
+		return s.fetchStoredRow(r, s.rows.Versions, args.Sort, args)
+	}
+
 	o, ok, err := s.rows.Versions.Get(r, args.Sort)
-	if null := append(EscapeKey(Key(args.Key)), sortNull); err == nil && bytes.Equal(args.Sort, null) {
+	if err == nil {
 		var now ObjectRow
 		now, _, err = s.rows.Objects.Get(r, args.Key)
 		if now.Winner.State != 0 && now.Winner.Versioning == bucket.Unversioned {

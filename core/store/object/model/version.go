@@ -148,7 +148,7 @@ func (a *AttemptStamps) BuildAttemptRows(t *Tables, k Key, v Version) (rows []re
 // do not vote on timestamps: a version is written once and changed only by conditional writes.
 func (t *Tables) registerVersions(to *replica.Registry) {
 	t.Versions = replica.Register(to, replica.TableDef[ObjectRow]{ID: replica.Version, Name: "version",
-		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: t.JoinVersions, Index: indexVersion,
+		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: t.JoinVersions, Index: indexVersion, Clone: ObjectRow.clone,
 		VoteHooks: replica.VoteHooks[ObjectRow]{
 			Last:    func(o ObjectRow) replica.Head { return o.Winner.Head() },
 			Amends:  ObjectRow.amendedNullVersion,

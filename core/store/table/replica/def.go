@@ -33,6 +33,9 @@ type TableDef[T any] struct {
 	// Index, if not nil, returns the entries of a row in the table's node-local secondary index, which
 	// Table.ScanIndex reads. No two entries under a partition key may be equal.
 	Index func(sort []byte, v T) [][]byte
+	// Clone, if not nil, returns a copy of a row that shares only immutable memory with the original. The table then
+	// caches a few large rows in decoded form, which pays if copying them is much cheaper than decoding them.
+	Clone func(T) T
 
 	VoteHooks[T]
 	ListHooks[T]

@@ -53,6 +53,7 @@ type typedTable[T any] struct {
 	splitsByAge bool // rows hold values of different ages, which the Above hook separates
 	// lastLargeRecord is the length and checksum of the latest large record that Unseal accepted.
 	lastLargeRecord atomic.Uint64
+	largeRows       decodeCache[T] // used only if the table has a Clone hook
 }
 
 // Schema is the type-erased form of a Table. A row argument is encoded like Row.Value, and a stored argument
@@ -210,9 +211,19 @@ func (t *typedTable[T]) EncodeRow(sort []byte, v T) (Row, error) {
 
 // Decode implements Table.
 func (t *typedTable[T]) Decode(value []byte) (T, error) {
+	isCacheable := t.def.Clone != nil && len(value) >= largeRecordBytes
+	if isCacheable {
+		if cached, ok := t.largeRows.find(value); ok {
+			return t.def.Clone(cached), nil
+		}
+	}
+
 	var v T
 	if err := codec.Unmarshal(value, &v); err != nil {
 		return *new(T), t.wrapDecodeError(err)
+	}
+	if isCacheable {
+		t.largeRows.add(value, t.def.Clone(v))
 	}
 	return v, nil
 }
