@@ -33,7 +33,7 @@ type testEnv struct {
 func Main(ctx context.Context, h *harness.Harness) error {
 	var s testEnv
 	only := h.Flags.String("only", "", "run one story: "+scenarioNames())
-	budget := h.Flags.Duration("timeout", 10*time.Minute, "stop everything after this time")
+	budget := h.Flags.Duration("timeout", 20*time.Minute, "stop everything after this time")
 	concurrency := h.Flags.Int("parallel", 3, "number of scenarios that run at once")
 	h.GranaryFlag(&s.binary)
 	h.Flags.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed of the load under kills")
@@ -101,6 +101,7 @@ var scenarios = []struct {
 	{"mail", runMailScenario},
 	{"mailbackup", runMailBackupScenario},
 	{"mailown", runOwnMailScenario},
+	{"rollback", runRollbackScenario}, // last, so that the build cache has the release from "upgrade"
 }
 
 func scenarioNames() string {
