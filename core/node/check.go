@@ -107,8 +107,12 @@ func (c OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 	report := &CheckReport{}
 	rows := registerTables()
 	rows.objects.SegmentBlocks = model.SegmentBlocksIn(c.Env)
-	c.checkRecords(report)
-	report.LocalStateDamaged = report.Faulty > 0
+	hasFaultyRow := false
+	c.checkRecords(report, func(key, value []byte) {
+		if key[0] >= rowkey.First && replica.CheckChecksum(&rows.registry, key, value) != nil {
+			hasFaultyRow = true // replica.Check reports it
+		}
+	})
 	for id, n := range replica.Check(c.KV, &rows.registry, report.AddFault) {
 		if n > 0 {
 			report.Rows = append(report.Rows, TableRowCount{rows.registry.TableName(replica.TableID(id)), n})
@@ -117,10 +121,7 @@ func (c OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 
 	rows.buckets.CheckIndex(c.KV, report.AddFault)
 	rows.items.Check(c.KV, report.AddFault)
-	if report.Faulty > 0 && report.Unsupported == 0 {
-		report.Inconsistent = true
-		replica.CheckChecksums(c.KV, &rows.registry, func(string, ...any) { report.Inconsistent = false })
-	}
+	report.Inconsistent = report.Faulty > 0 && report.Unsupported == 0 && !hasFaultyRow
 	if c.Disk == nil {
 		return report, ctx.Err()
 	}
@@ -137,18 +138,31 @@ func (c OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 }
 
 // CheckQuickly is the part of Check that needs no random reads: it validates the records other than rows, the checksum
-// of each row that KV.Ascend yields, and the number of rows. KV.Ascend may omit rows that are expensive to read.
+// of each row whose value KV does not omit, and the number of rows.
 //
 // Errors: context errors.
+// Cost: one kv.ScanUnordered.
 func (c OfflineChecker) CheckQuickly(ctx context.Context) (*CheckReport, error) {
-	report := &CheckReport{}
-	c.checkRecords(report)
-	report.LocalStateDamaged = report.Faulty > 0
-	replica.CheckChecksums(c.KV, &registerTables().registry, report.AddFault)
-	if err := merkle.CheckCounts(ctx, c.KV); errors.Is(err, merkle.ErrRowsMissing) {
+	report, checkRow := &CheckReport{}, NewRowChecker()
+	var counter merkle.RowCounter
+	c.checkRecords(report, func(key, value []byte) {
+		counter.Add(key, value)
+		if key[0] >= rowkey.First && value != nil {
+			if err := checkRow(key, value); err != nil {
+				report.AddFault("%w", err)
+			}
+		}
+	})
+	if err := counter.Err(); err != nil {
 		report.AddFault("%w", err)
 	}
 	return report, ctx.Err()
+}
+
+// NewRowChecker returns a function that verifies a stored row of any table against its checksum.
+func NewRowChecker() func(key, stored []byte) error {
+	registry := &registerTables().registry
+	return func(key, stored []byte) error { return replica.CheckChecksum(registry, key, stored) }
 }
 
 // RebuildDigests accepts the rows of a stopped node's store as complete. The store must also get a new identity,
@@ -157,30 +171,38 @@ func RebuildDigests(ctx context.Context, store kv.Store) error {
 	return replica.RebuildDigests(ctx, store, &registerTables().registry)
 }
 
-// checkRecords validates all records other than table rows, using each package's record checker.
-func (c OfflineChecker) checkRecords(report *CheckReport) {
-	c.KV.AscendKeys(nil, nil, func([]byte) bool { report.Records++; return true })
-	c.KV.Ascend(nil, []byte{rowkey.First}, func(key, value []byte) bool {
-		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
-			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
-			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
-			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, reclaim.CheckRecord,
-			bucket.CheckRecord, object.CheckRecord, loss.CheckRecord} {
-			known, err := check(key, value)
-			if err != nil {
+// checkRecords validates all records other than table rows. It also passes every record to visit, in no particular
+// order.
+func (c OfflineChecker) checkRecords(report *CheckReport, visit func(key, value []byte)) {
+	kv.ScanUnordered(c.KV, func(key, value []byte) {
+		report.Records++
+		if key[0] < rowkey.First {
+			if err := checkLocalRecord(key, value); err != nil {
 				report.AddFault("record %.160q: %w", key, err)
-			}
-			if known {
-				return true
+				report.LocalStateDamaged = true
 			}
 		}
-		report.AddFault("record %.160q: not recognized by this version of granary", key)
-		return true
+		visit(key, value)
 	})
 
 	if c.KV.Get(keyStoreIdentity) == nil && report.Records > 0 {
 		report.AddFault("the store has no identity")
+		report.LocalStateDamaged = true
 	}
+}
+
+// checkLocalRecord validates a record that is not a row, using each package's record checker.
+func checkLocalRecord(key, value []byte) error {
+	for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
+		migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
+		repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
+		table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, reclaim.CheckRecord,
+		bucket.CheckRecord, object.CheckRecord, loss.CheckRecord} {
+		if known, err := check(key, value); known || err != nil {
+			return err
+		}
+	}
+	return errors.New("not recognized by this version of granary")
 }
 
 // checkRecord validates a record of this package. known is false if the key belongs to another package.

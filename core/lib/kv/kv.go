@@ -103,6 +103,25 @@ func Keys(r Reader, start, end []byte) (keys [][]byte) {
 	return keys
 }
 
+// UnorderedScanner is a Reader that can read all of its records faster if their order does not matter.
+type UnorderedScanner interface {
+	// ScanUnordered calls f once for every record. The slices are valid only until f returns. value is nil if the
+	// reader was set up to omit values that are expensive to read.
+	ScanUnordered(f func(key, value []byte))
+}
+
+// ScanUnordered calls f for every record of r, as described for UnorderedScanner. Other readers use key order.
+func ScanUnordered(r Reader, f func(key, value []byte)) {
+	if s, ok := r.(UnorderedScanner); ok {
+		s.ScanUnordered(f)
+		return
+	}
+	r.Ascend(nil, nil, func(key, value []byte) bool {
+		f(key, value)
+		return true
+	})
+}
+
 // PrefixEnd returns the exclusive upper bound of the keys that start with prefix, or nil if there is no such
 // bound.
 func PrefixEnd(prefix []byte) []byte {

@@ -38,7 +38,7 @@ type CheckReport struct {
 // called with the content and may return an error. Check modifies nothing, and uses only the Encryption,
 // LockTimeout, ValueDir and Interrupt options.
 //
-// Errors: up to faultsMax faults, joined. Each corruption error wraps kv.ErrFailed.
+// Errors: ErrDamaged; errors of visit and the file system.
 func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckReport, error) {
 	var report CheckReport
 	size, err := fileSize(byPath, path)
@@ -55,16 +55,13 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 			return err
 		}
 		return db.View(func(tx *bbolt.Tx) error {
-			bucket, err := openBucket(tx)
+			p, err := openPageFile(byPath, tx, os.O_RDONLY)
 			if err != nil {
 				return err
 			}
-			hasFreelist, err := checkPageLinks(byPath, tx, opts.Interrupt)
-			if err != nil {
-				return err
-			}
-			c := contentCheck{bucket: bucket, log: log, files: newValueFileCache(byPath, path), opts: opts,
-				usesBboltCheck: hasFreelist}
+			defer p.Close()
+			p.interrupt = opts.Interrupt
+			c := fullCheck{file: p, log: log, files: newValueFileCache(byPath, path), opts: opts}
 			c.files.dir = cmp.Or(opts.ValueDir, c.files.dir)
 			return c.run(&report, visit)
 		})
@@ -75,42 +72,52 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 	return report, nil
 }
 
-// contentCheck verifies the records of a tree whose page links are known to be intact.
-type contentCheck struct {
-	bucket *bbolt.Bucket
-	log    *overlay.Layer
-	files  *valueFileCache // closed by run
-	opts   Options
-	// usesBboltCheck requires a file that has no writer, and a freelist, which bbolt cannot safely reconstruct.
-	usesBboltCheck bool
+// fullCheck verifies the pages, records and value files of a transaction.
+type fullCheck struct {
+	file  *pageFile
+	log   *overlay.Layer
+	files *valueFileCache // closed by run
+	opts  Options
 }
 
 // run fills in the report, and then calls visit unless it is nil. The caller must defer recoverCheck.
-func (c contentCheck) run(report *CheckReport, visit func(kv.Reader) error) error {
+func (c fullCheck) run(report *CheckReport, visit func(kv.Reader) error) error {
 	defer c.files.closeAll()
+	if _, err := openBucket(c.file.tx); err != nil {
+		return err
+	}
+	free, err := c.file.findFreePages()
+	if err != nil {
+		return err
+	}
+
+	r := newCheckReader(c.file.treeFile, pendingWrites{active: c.log}, c.files, c.opts)
+	defer r.close()
 	var inaccessible error
 	var damaged int64
-	tree := interruptibleReader{&verifyingReader{bucket: c.bucket}, c.opts.Interrupt}
-	r := &decodingReader{base: c.log.ReaderOver(tree), files: c.files, onError: func(err error) {
+	r.onError = func(err error) {
 		damaged++
 		if !errors.Is(err, errValueDamaged) {
 			inaccessible = err
 		}
-	}}
-
-	// Scan the records first: the scan survives corruption that would crash bbolt's own check.
-	scanRecords(r, report)
+	}
+	live := liveBytes{}
+	r.key, r.observe = nil, func(key, stored []byte) { live.count(key, stored, 1) }
+	r.ScanUnordered(func(key, value []byte) {
+		report.Keys++
+		report.KeyBytes += int64(len(key))
+		report.ValueBytes += int64(len(value))
+	})
 	report.DamagedValues = damaged
-	err := errors.Join(inaccessible, checkUsage(c.bucket.Tx(), tree, report))
-	if c.usesBboltCheck {
-		err = errors.Join(err, checkPages(c.bucket.Tx()))
-	} else { // looking up every key verifies the keys of the branch pages
-		tree.Ascend(nil, nil, func(key, _ []byte) bool { tree.Get(key); return true })
+
+	err = errors.Join(inaccessible, checkUsage(c.file.tx, live, report))
+	if c.file.hasFreelist() {
+		err = errors.Join(err, c.file.checkFreelist(free))
 	}
 	if err != nil || visit == nil {
 		return err
 	}
-	r.key = c.opts.valueKey()
+	r.key, r.observe = c.opts.valueKey(), nil
 	return visit(r)
 }
 
@@ -135,17 +142,13 @@ func (r interruptibleReader) Ascend(start, end []byte, f func(key, value []byte)
 	})
 }
 
-// faultsMax is the maximum number of faults that Check reports.
+// faultsMax is the maximum number of faults that checkPages reports.
 const faultsMax = 100
 
 // checkUsage verifies that the usage table covers all references, so that no value file is removed too early. An
 // unreadable table is not a fault, because Open recomputes it.
-func checkUsage(tx *bbolt.Tx, tree kv.Reader, report *CheckReport) error {
-	table, live := readUsageTable(tx), liveBytes{}
-	tree.Ascend(nil, nil, func(key, stored []byte) bool {
-		live.count(key, stored, 1)
-		return true
-	})
+func checkUsage(tx *bbolt.Tx, live liveBytes, report *CheckReport) error {
+	table := readUsageTable(tx)
 	for id, n := range live {
 		report.FileBytes += table[id].size
 		if table != nil && table[id].live < n {
@@ -156,17 +159,15 @@ func checkUsage(tx *bbolt.Tx, tree kv.Reader, report *CheckReport) error {
 	return nil
 }
 
-// checkPageLinks verifies that the pages form trees, and reports whether the file has a freelist. interrupt is as
-// Options.Interrupt.
-func checkPageLinks(dir durable.Dir, tx *bbolt.Tx, interrupt func() error) (hasFreelist bool, err error) {
+// checkPageLinks verifies that the pages form trees.
+func checkPageLinks(dir durable.Dir, tx *bbolt.Tx) error {
 	p, err := openPageFile(dir, tx, os.O_RDONLY)
 	if err != nil {
-		return false, err
+		return err
 	}
 	defer p.Close()
-	p.interrupt = interrupt
 	_, err = p.findFreePages()
-	return p.hasFreelist(), err
+	return err
 }
 
 // checkPages verifies the structure of a file that has a freelist. It panics on some kinds of corruption.
@@ -228,22 +229,6 @@ func (p *pageFile) checkRootIsLeaf() error {
 		return newDamageError(fmt.Sprintf("the root page %d is not a leaf", root))
 	}
 	return nil
-}
-
-// scanRecords reads every record and adds it to the report. The reader verifies the keys and their order, and
-// panics on corruption.
-func scanRecords(stored kv.Reader, report *CheckReport) {
-	var sum byte
-	stored.Ascend(nil, nil, func(k, v []byte) bool {
-		if len(v) > 0 {
-			sum += v[0] + v[len(v)-1] // faults unless both ends of the value lie inside the file
-		}
-		report.Keys++
-		report.KeyBytes += int64(len(k))
-		report.ValueBytes += int64(len(v))
-		return true
-	})
-	_ = sum
 }
 
 // FilePaths returns the paths of a store's mutable files: the bbolt file, followed by the log files.

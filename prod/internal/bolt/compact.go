@@ -65,7 +65,7 @@ func (c compaction) run() error {
 	}
 
 	if c.values.closeVanishedFiles() {
-		c.damageFound.Store(true)
+		c.reportDamagedValueFile()
 		c.env.Error("value files of the metadata store were deleted: see granary status",
 			"directory", c.values.dir)
 	}
@@ -262,7 +262,7 @@ func (c compaction) mergeValueFiles(sources []fileID) error {
 		for _, id := range sources {
 			if u, referenced := c.usage[id]; referenced {
 				if c.unmovable[id] == 0 {
-					c.damageFound.Store(true)
+					c.reportDamagedValueFile()
 				}
 				c.unmovable[id] = u.live
 				c.env.Warn("a value file is partly unreadable, and is kept until its rows are rewritten or deleted",
@@ -281,6 +281,7 @@ func (c compaction) mergeValueFiles(sources []fileID) error {
 func (c compaction) redirectReferences(entries []liveEntry, refs []valueRef) error {
 	var writes []overlay.Write
 	err := c.viewTree(func(tree *verifyingReader, _ pendingWrites) error {
+		tree.onProgress = c.noteTreeProgress
 		for i, e := range entries {
 			if e.isReferencedBy(tree) {
 				writes = append(writes, overlay.Write{Key: e.Key, Value: refs[i].encode()})

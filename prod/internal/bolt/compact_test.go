@@ -118,7 +118,12 @@ func TestMassDeletionFromTree(t *testing.T) {
 	m.reopen(m.crash())
 	m.must(withReadOnlyDB(byPath, closed, 0, func(db *bbolt.DB) error {
 		return db.View(func(tx *bbolt.Tx) error {
-			hasFreelist, err := checkPageLinks(byPath, tx, nil)
+			p, err := openPageFile(byPath, tx, os.O_RDONLY)
+			if err != nil {
+				return err
+			}
+			defer p.Close()
+			hasFreelist := p.hasFreelist()
 			if !hasFreelist {
 				t.Error("the next start must read the whole file, although it was closed")
 			}

@@ -29,7 +29,7 @@ const (
 // treeCopy is a new bbolt file that is being filled in key order, because bbolt cannot shrink a file. Whenever
 // Store.treeMu is free, the copy has exactly the records of the tree whose keys are below next.
 type treeCopy struct {
-	db   *bbolt.DB
+	db   boltFile
 	path string
 	fill float64
 	next []byte
@@ -45,8 +45,8 @@ func (t *treeCopy) update(f func(*bbolt.Tx) error) {
 		}
 	}()
 	if t.err == nil {
-		limitFreelistWrites(t.db)
-		t.err = commitTx(t.db, t.path, f)
+		limitFreelistWrites(t.db.DB)
+		t.err = commitTx(t.db.DB, t.path, f)
 	}
 }
 
@@ -62,12 +62,11 @@ func (t *treeCopy) putRecords(writes []overlay.Write) {
 }
 
 // mirrorWrites applies those of a checkpoint's sorted writes that fall into the range already copied.
-func (t *treeCopy) mirrorWrites(writes []overlay.Write) {
-	n, _ := slices.BinarySearchFunc(writes, t.next, func(w overlay.Write, key []byte) int {
-		return bytes.Compare(w.Key, key)
-	})
+func (t *treeCopy) mirrorWrites(writes []overlay.Write, onProgress func()) {
+	n, _ := slices.BinarySearchFunc(writes, t.next, compareWriteKey)
 	for batch := range slices.Chunk(writes[:n], mirrorBatch) {
 		t.putRecords(batch)
+		onProgress()
 	}
 }
 
@@ -157,7 +156,7 @@ func (c compaction) compactTree() (err error) {
 func (c compaction) copyNextRecords(target *treeCopy) (size int64, done bool, err error) {
 	err = c.viewTree(func(tree *verifyingReader, _ pendingWrites) error {
 		var records []overlay.Write
-		done = true
+		done, tree.onProgress = true, c.noteTreeProgress
 		tree.Ascend(target.next, nil, func(key, stored []byte) bool {
 			if size >= min(dirtyBytesMax, c.opts.CheckpointBytes) {
 				target.next, done = bytes.Clone(key), false

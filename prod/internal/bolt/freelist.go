@@ -3,17 +3,17 @@ package bolt
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/fnv"
-	"io"
 	"math"
 	"os"
 	"slices"
+	"time"
 
 	"go.etcd.io/bbolt"
 
 	"granary/prod/internal/durable"
 	"granary/prod/internal/point"
+	"granary/prod/internal/warmup"
 )
 
 // bbolt writes its whole freelist in every transaction, or not at all. The store omits a long freelist until
@@ -47,7 +47,7 @@ func limitFreelistWrites(db *bbolt.DB) {
 // writeFreelist commits an empty transaction that includes the freelist, however long it is.
 func (s *Store) writeFreelist() error {
 	s.db.NoFreelistSync = false
-	return commitTx(s.db, s.path, func(*bbolt.Tx) error { return nil })
+	return commitTx(s.db.DB, s.path, func(*bbolt.Tx) error { return nil })
 }
 
 const (
@@ -63,14 +63,10 @@ const (
 
 var native = binary.NativeEndian
 
-// pageFile gives access to the pages of a transaction. openPageFile requires that the file has no writer.
+// pageFile is a treeFile whose meta page is known. openPageFile requires that the file has no writer.
 type pageFile struct {
-	*os.File
-	tx       *bbolt.Tx
-	pageSize int64
-	meta     []byte // the meta page of tx
-
-	interrupt func() error // see Options.Interrupt
+	treeFile
+	meta []byte // the meta page of tx
 }
 
 func openPageFile(dir durable.Dir, tx *bbolt.Tx, flag int) (*pageFile, error) {
@@ -79,7 +75,7 @@ func openPageFile(dir durable.Dir, tx *bbolt.Tx, flag int) (*pageFile, error) {
 		return nil, err
 	}
 	size := tx.DB().Info().PageSize
-	p := &pageFile{File: f, tx: tx, pageSize: int64(size), meta: make([]byte, size)}
+	p := &pageFile{treeFile: newTreeFile(f, tx), meta: make([]byte, size)}
 	for id := range uint64(2) {
 		if p.readPage(p.meta, id) == nil && native.Uint64(p.meta[metaTxAt:]) == uint64(tx.ID()) &&
 			native.Uint64(p.meta[metaChecksumAt:]) == p.metaChecksum() {
@@ -97,49 +93,80 @@ func (p *pageFile) metaChecksum() uint64 {
 
 func (p *pageFile) hasFreelist() bool { return native.Uint64(p.meta[metaFreelistAt:]) != noFreelist }
 
-func (p *pageFile) readPage(b []byte, id uint64) error {
-	_, err := p.ReadAt(b, int64(id)*p.pageSize)
-	if errors.Is(err, io.EOF) {
-		return newDamageError(fmt.Sprintf("the file ends before page %d", id))
-	}
-	return err
+// fileOutline holds the links between the nodes of a file, in about 13 bytes per page.
+type fileOutline struct {
+	spans    []uint32            // by page; 0 unless it begins a valid node that has elements
+	children map[uint64][]uint64 // of the branches
 }
 
-// findFreePages returns the pages that are not part of any bucket, in ascending order. It reads the trees level by
-// level, and each level in file order, so the leaves cost one sequential pass.
+func (o fileOutline) addNode(id uint64, n rawNode) {
+	o.spans[id] = uint32(n.span())
+	if !n.isLeaf() {
+		children := make([]uint64, n.count())
+		for i := range children {
+			children[i] = n.child(i)
+		}
+		o.children[id] = children
+	}
+}
+
+// readOutline reads the file from start to end. It cannot know yet which pages are in use, so it includes obsolete
+// nodes, and skips whatever is invalid or unreadable. Its only errors are those of interrupt.
+func (p *pageFile) readOutline() (fileOutline, error) {
+	o := fileOutline{spans: make([]uint32, p.pageCount()), children: map[uint64][]uint64{}}
+	size := p.tx.Size()
+	buf := make([]byte, min(size, requestBytesMax))
+	for offset := int64(0); offset < size; offset += requestBytesMax {
+		if err := p.checkInterrupt(); err != nil {
+			return o, err
+		}
+		began := time.Now()
+		warmup.Request(p.File, offset, min(size-offset, 2*requestBytesMax))
+		read, _ := p.ReadAt(buf[:min(size-offset, requestBytesMax)], offset)
+		if p.yield != nil {
+			p.yield(time.Since(began))
+		}
+		for at := int64(0); at+p.pageSize <= int64(read); at += p.pageSize {
+			id, n := uint64((offset+at)/p.pageSize), rawNode(buf[at:])
+			if n.count() > 0 && p.checkHeader(n, id) == nil {
+				o.addNode(id, n)
+			}
+		}
+	}
+	return o, nil
+}
+
+// findFreePages returns the pages that are not part of any bucket, in ascending order.
 //
 // Errors: ErrDamaged unless the pages form trees; file system errors.
+// Cost: one sequential pass. A treeWalk would take two or three, and a start after a crash has to wait for this.
 func (p *pageFile) findFreePages() (free []uint64, err error) {
-	level := []uint64{native.Uint64(p.meta[metaRootAt:])}
-	err = p.tx.ForEach(func(_ []byte, b *bbolt.Bucket) error { // the store has no nested buckets
-		if root := uint64(b.Root()); root != 0 { // a small bucket has no page of its own
-			level = append(level, root)
-		}
-		return nil
-	})
+	roots, err := p.listRoots()
+	if err != nil {
+		return nil, err
+	}
+	outline, err := p.readOutline()
 	if err != nil {
 		return nil, err
 	}
 
-	used, page := make([]bool, native.Uint64(p.meta[metaPagesAt:])), make([]byte, p.pageSize)
-	used[0], used[1] = true, true
-	for depth := 0; len(level) > 0; depth++ {
-		slices.Sort(level)
-		var next []uint64
-		for _, id := range level {
-			children, err := p.visitPage(id, page, used)
+	used := p.newUsedPages()
+	for stack := slices.Clone(roots); len(stack) > 0; {
+		id := stack[len(stack)-1]
+		if id >= p.pageCount() || outline.spans[id] == 0 { // find out why the outline lacks it
+			n, err := p.readHeader(nil, id)
 			if err != nil {
 				return nil, err
 			}
-
-			// Only a root can be empty. bbolt reads past any other empty leaf, but a write to one would leave a link
-			// to the freed page in its parent.
-			if depth > 0 && native.Uint16(page[pageCountAt:]) == 0 {
-				return nil, newDamageError(fmt.Sprintf("page %d has lost its elements", id))
+			if n.count() == 0 && !slices.Contains(roots, id) {
+				return nil, errEmptyNode(id)
 			}
-			next = append(next, children...)
+			outline.addNode(id, n)
 		}
-		level = next
+		if err := used.claim(id, uint64(outline.spans[id])); err != nil {
+			return nil, err
+		}
+		stack = append(stack[:len(stack)-1], outline.children[id]...)
 	}
 
 	for id, inUse := range used {
@@ -148,44 +175,6 @@ func (p *pageFile) findFreePages() (free []uint64, err error) {
 		}
 	}
 	return free, nil
-}
-
-// visitPage marks a page and its overflow pages as used, and returns its children. page is a scratch buffer.
-func (p *pageFile) visitPage(id uint64, page []byte, used []bool) (children []uint64, err error) {
-	if p.interrupt != nil {
-		if err := p.interrupt(); err != nil {
-			return nil, err
-		}
-	}
-	if id >= uint64(len(used)) {
-		return nil, newDamageError(fmt.Sprintf("page %d is out of bounds", id))
-	}
-	if err := p.readPage(page, id); err != nil {
-		return nil, err
-	}
-	flags, span := native.Uint16(page[pageFlagsAt:]), 1+uint64(native.Uint32(page[pageOverflowAt:]))
-	if native.Uint64(page) != id || flags != branchPage && flags != leafPage || id+span > uint64(len(used)) {
-		return nil, newDamageError(fmt.Sprintf("page %d has an invalid header", id))
-	}
-	for i := id; i < id+span; i++ {
-		if used[i] {
-			return nil, newDamageError(fmt.Sprintf("page %d is used twice", i))
-		}
-		used[i] = true
-	}
-
-	// Elements of both kinds have the same size, and bbolt splits a node long before they alone fill a page.
-	// The first key follows the last element, which confirms their number: with too low a count, pages that
-	// are in use would be taken as free.
-	size := int(native.Uint16(page[pageCountAt:])) * branchElementSize
-	elements := page[pageHeaderSize:]
-	if size > len(elements) || flags == branchPage && (size == 0 || int(native.Uint32(elements)) != size) {
-		return nil, newDamageError(fmt.Sprintf("page %d has a wrong number of elements", id))
-	}
-	for at := 0; flags == branchPage && at < size; at += branchElementSize {
-		children = append(children, native.Uint64(elements[at+branchChildAt:]))
-	}
-	return children, nil
 }
 
 // checkFreelist verifies that the freelist's own pages and its entries are exactly the result of findFreePages.

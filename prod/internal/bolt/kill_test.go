@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"granary/core/lib/kv"
 	"granary/core/rt"
@@ -118,6 +119,9 @@ func randomOptions(path string) Options {
 	if rand.IntN(2) == 0 {
 		o.FreeSpace = func() (int64, int64) { return []int64{0, 1 << 20, 1 << 40}[rand.IntN(3)], 1 << 30 }
 	}
+	if rand.IntN(2) == 0 {
+		o.SlowDisk, o.SpareMemory, o.CloseTimeout = true, noSpareMemory, rand.N(time.Millisecond)
+	}
 	if filepath.Base(path) == "encrypted" {
 		o.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))
 	}
@@ -172,7 +176,7 @@ func runVictim(path string) {
 	v.closeAt = v.acked + 20 + rand.Uint32N(200)
 
 	for _, task := range []func() error{v.update, v.update, v.update, v.compact, v.snapshot, v.splitCheckpoint,
-		func() error { return v.view(1) }, func() error { return v.view(40) }} {
+		v.renewFilter, func() error { return v.view(1) }, func() error { return v.view(40) }} {
 		go func() {
 			for v.awaitUpdates(0) < v.closeAt {
 				exitIfFailed(task())
@@ -250,6 +254,19 @@ func (v *victim) splitCheckpoint() error {
 	defer v.store.treeMu.Unlock()
 	v.store.batchSize = batchInitial
 	return nil
+}
+
+// renewFilter builds a filter, which the views then use, and later compares it with the tree.
+func (v *victim) renewFilter() error {
+	err := v.store.Verify(context.Background(), VerifyOptions{CheckRecords: func(kv.Reader) error {
+		v.awaitUpdates(rand.Uint32N(5))
+		return nil
+	}})
+	if err != nil {
+		return err
+	}
+	v.awaitUpdates(1 + rand.Uint32N(30))
+	return compareFilterWithTree(v.store)
 }
 
 func (v *victim) compact() error {
@@ -352,6 +369,7 @@ func TestKilledAtRandom(t *testing.T) {
 				dropFreelist(t, path) // as a crash leaves a store with many free pages
 			case 1:
 				m.store, _ = open(t, path, opts)
+				m.must(m.store.checkpointTask.Wait())
 				m.verifyUsage()
 				m.must(m.store.Close())
 			}

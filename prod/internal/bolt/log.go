@@ -56,21 +56,24 @@ func readUnappliedWrites(db *bbolt.DB, dir durable.Dir, path string) (*overlay.L
 		return writes, err
 	}
 
-	err = wal.Replay(dir, path, at.log, at.applied, func(record []byte) error {
-		for len(record) > 0 {
-			var w overlay.Write
-			w, record = decodeWrite(record)
-			if w.Key == nil {
-				return fmt.Errorf("%w: a record has %d malformed trailing bytes", wal.ErrDamaged, len(record))
-			}
-			writes.Set(w)
-		}
-		return nil
-	})
+	err = wal.Replay(dir, path, at.log, at.applied, func(record []byte) error { return decodeRecord(record, writes) })
 	if errors.Is(err, wal.ErrDamaged) {
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return writes, err
+}
+
+// decodeRecord adds the writes of a log record to a layer.
+func decodeRecord(record []byte, writes *overlay.Layer) error {
+	for len(record) > 0 {
+		var w overlay.Write
+		w, record = decodeWrite(record)
+		if w.Key == nil {
+			return fmt.Errorf("%w: a record has %d malformed trailing bytes", wal.ErrDamaged, len(record))
+		}
+		writes.Set(w)
+	}
+	return nil
 }
 
 // appendEncodedWrite encodes a write as the key's length, the key, the value's length plus 1 (or 0 for a deletion),

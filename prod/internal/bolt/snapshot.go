@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"runtime/debug"
 
@@ -57,13 +56,7 @@ func (s *Store) WriteCheckedSnapshot(ctx context.Context, w io.Writer, begin fun
 		files = append(files, id.pathIn(s.values.dir))
 	}
 
-	var source *os.File
 	err := s.treeErr
-	if err == nil && visit != nil {
-		if source, err = s.dir.Open(s.path); err == nil {
-			defer source.Close()
-		}
-	}
 	if err == nil {
 		snap, _, err = s.views.acquire()
 	}
@@ -80,14 +73,18 @@ func (s *Store) WriteCheckedSnapshot(ctx context.Context, w io.Writer, begin fun
 	if err := begin(size, files); err != nil {
 		return err
 	}
-	pageSize := snap.tx.DB().Info().PageSize
-	out := &yieldingWriter{Writer: w, store: s, began: size, checked: size, meta: make([]byte, 0, pageSize)}
+	if s.ExceedsMemory() {
+		w = &evictingWriter{Writer: w, source: snap.treeFile}
+	}
+	out := &yieldingWriter{Writer: w, store: s, began: size, checked: size, meta: make([]byte, 0, snap.pageSize)}
 	_, err = snap.tx.WriteTo(out)
 	if err == nil && visit != nil {
-		p := &pageFile{File: source, tx: snap.tx, pageSize: int64(pageSize), meta: out.meta,
-			interrupt: func() error { return cmp.Or(ctx.Err(), out.checkSpace()) }}
+		p := &pageFile{treeFile: snap.treeFile, meta: out.meta}
+		p.yield = s.YieldToCommit
+		p.interrupt = func() error { return cmp.Or(ctx.Err(), out.checkSpace()) }
 		err = s.checkSnapshotSource(p, visit)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errSnapshotAbandoned) {
+			s.DisableKeyFilter()
 			return fmt.Errorf("%w: %w", ErrCheckFailed, err)
 		}
 	}
@@ -109,23 +106,36 @@ func (s *Store) checkSnapshotSource(p *pageFile, visit func(kv.Reader) error) (e
 	if err := p.checkRootIsLeaf(); err != nil {
 		return err
 	}
-	free, err := p.findFreePages()
-	if err == nil && p.hasFreelist() {
-		err = p.checkFreelist(free)
-	}
-	if err != nil {
-		return err
-	}
 
 	var report CheckReport
-	c := contentCheck{bucket: p.tx.Bucket(bucketName), log: overlay.NewLayer(),
-		files: newValueFileCache(s.dir, s.path), opts: s.opts}
-	c.opts.Interrupt = p.interrupt
+	c := fullCheck{file: p, log: overlay.NewLayer(), files: newValueFileCache(s.dir, s.path), opts: s.opts}
 	err = c.run(&report, visit)
 	if err == nil && report.DamagedValues > 0 {
 		err = fmt.Errorf("%d values are unreadable", report.DamagedValues)
 	}
 	return err
+}
+
+// evictingWriter receives a copy of a file that is too large for the page cache. It has the file read in large pieces,
+// and evicts each one afterwards, so that the copy does not displace the pages that requests use.
+type evictingWriter struct {
+	io.Writer
+	source            treeFile
+	copied, requested int64
+}
+
+// Write implements io.Writer.
+func (w *evictingWriter) Write(b []byte) (int, error) {
+	n, err := w.Writer.Write(b)
+	w.copied += int64(n)
+	if w.copied >= w.requested {
+		if w.requested > 0 {
+			warmup.Evict(w.source.File, w.requested-requestBytesMax, requestBytesMax)
+		}
+		warmup.Request(w.source.File, w.requested, requestBytesMax)
+		w.requested += requestBytesMax
+	}
+	return n, err
 }
 
 // yieldingWriter ends a snapshot before it can fill the store's disk. A full node continues to accept deletions, and

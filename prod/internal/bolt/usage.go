@@ -138,7 +138,7 @@ func (s *Store) loadUsage(recount bool) error {
 		return nil
 	}
 	s.usage = usageTable{}
-	return commitTx(s.db, s.path, func(tx *bbolt.Tx) error {
+	return commitTx(s.db.DB, s.path, func(tx *bbolt.Tx) error {
 		if tx.Bucket(usageBucket) != nil {
 			if err := tx.DeleteBucket(usageBucket); err != nil {
 				return err
@@ -163,7 +163,7 @@ func (s *Store) removeUnreferencedFiles() error {
 		return referenced
 	})
 	if missing > 0 {
-		s.damageFound.Store(true)
+		s.reportDamagedValueFile()
 		s.env.Error("value files of the metadata store are missing: see granary status",
 			"files", missing, "directory", s.values.dir)
 	}

@@ -86,7 +86,7 @@ func (s *Store) checkValueFilesExist(paths []string) (err error) {
 		}
 	}
 	if s.missingFiles.Swap(missing) < missing {
-		s.damageFound.Store(true)
+		s.reportDamagedValueFile()
 	}
 	return err
 }

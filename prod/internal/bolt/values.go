@@ -111,13 +111,15 @@ func (r *decodingReader) Get(key []byte) []byte { return r.decodeValue(key, r.ba
 // Ascend implements kv.Reader.
 func (r *decodingReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	r.base.Ascend(start, end, func(k, stored []byte) bool {
-		if r.skipReferences {
-			if _, isReference := decodeValueRef(stored); isReference {
-				return true
-			}
-		}
-		return f(k, r.decodeValue(k, stored))
+		return r.isSkipped(stored) || f(k, r.decodeValue(k, stored))
 	})
+}
+
+func (r *decodingReader) isSkipped(stored []byte) (isReference bool) {
+	if r.skipReferences {
+		_, isReference = decodeValueRef(stored)
+	}
+	return isReference
 }
 
 // AscendKeys implements kv.Reader.

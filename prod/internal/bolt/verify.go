@@ -61,7 +61,7 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	if first, _ := tx.Cursor().First(); first == nil {
 		return nil // the file's creation was interrupted
 	}
-	if _, err := checkPageLinks(s.dir, tx, nil); err != nil { // a cursor would not survive a cycle
+	if err := checkPageLinks(s.dir, tx); err != nil { // a cursor would not survive a cycle
 		return err
 	}
 
@@ -76,6 +76,7 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 		return fmt.Errorf("correct %d damaged keys: %w", corrected, err)
 	}
 
+	s.DisableKeyFilter()
 	s.env.Error("corrected flipped bits in keys of the metadata store; check the disk and the memory",
 		"keys", corrected)
 	return nil

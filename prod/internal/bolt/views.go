@@ -60,7 +60,7 @@ func (v *viewManager) takeDueCleanups() (due []cleanup) {
 // sharedReadTx is a shared bbolt read transaction. Concurrent reads are safe because, once the bucket is open,
 // they modify only statistics counters.
 type sharedReadTx struct {
-	tx         *bbolt.Tx
+	treeFile
 	bucket     *bbolt.Bucket
 	generation uint64
 	refs       int // guarded by viewManager.mu; being the current snapshot counts as a reference
@@ -82,6 +82,14 @@ func (w pendingWrites) overlayOn(base kv.Reader) kv.Reader {
 		base = w.active.ReaderOver(base)
 	}
 	return base
+}
+
+// forEach calls f for the writes of both layers, the older layer first.
+func (w pendingWrites) forEach(f func(overlay.Write)) {
+	if w.sealed != nil {
+		w.sealed.Each(f)
+	}
+	w.active.Each(f)
 }
 
 // addWrites makes a commit's writes visible to new views. It must not run concurrently with itself or
@@ -112,9 +120,10 @@ func (v *viewManager) activeLayerBytes() int64 {
 	return v.recent.active.Bytes()
 }
 
-func (v *viewManager) init(db *bbolt.DB) error {
+// init publishes the first snapshot. recent holds the writes that db lacks.
+func (v *viewManager) init(db boltFile, recent pendingWrites) error {
 	v.changed.L = &v.mu
-	v.recent.active = overlay.NewLayer()
+	v.recent = recent
 	return v.publishSnapshot(db, nil)
 }
 
@@ -127,7 +136,7 @@ func (v *viewManager) isOpen() bool {
 
 // publishSnapshot switches new views to the current state of db. applied is the sealed layer if db now
 // contains all of its writes, and otherwise nil.
-func (v *viewManager) publishSnapshot(db *bbolt.DB, applied *overlay.Layer) (err error) {
+func (v *viewManager) publishSnapshot(db boltFile, applied *overlay.Layer) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
@@ -140,7 +149,7 @@ func (v *viewManager) publishSnapshot(db *bbolt.DB, applied *overlay.Layer) (err
 		return err
 	}
 
-	next := &sharedReadTx{tx: tx, bucket: tx.Bucket(bucketName), refs: 1}
+	next := &sharedReadTx{treeFile: newTreeFile(db.file, tx), bucket: tx.Bucket(bucketName), refs: 1}
 	if next.bucket == nil {
 		tx.Rollback()
 		return newDamageError("the bucket is missing")

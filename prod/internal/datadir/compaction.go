@@ -31,6 +31,11 @@ func (st *Storage) startCompaction() {
 		if st.kv.TakeDamageReport() {
 			st.node.Tables().Repairer.StartScrub() // anti-entropy compares stored digests, which still match
 		}
+		if st.kv.NeedsKeyFilter() {
+			if err := st.verifyStore(ctx, false); err != nil {
+				return err
+			}
+		}
 		began := false
 		return st.compactMetadata(ctx, func(ctx context.Context, bytes int64) error {
 			if !began {

@@ -112,7 +112,7 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 	}
 	needed = map[string]bool{}
 	paced := &pacedSnapshotWriter{env: w.env, job: w.job, pause: snapshotPause, ctx: w.ctx, file: f,
-		watchdog: w.watchdog()}
+		watchdog: w.watchdog(), evicts: w.kv.ExceedsMemory()}
 	out := io.MultiWriter(paced, &w.written)
 	err = w.kv.WriteCheckedSnapshot(w.ctx, out, func(treeBytes int64, files []string) error {
 		for _, file := range files {

@@ -221,6 +221,9 @@ const (
 // assessDamage returns the level of the known damage to the metadata that has not been repaired.
 func (st *Storage) assessDamage(s node.StoreSummary) damageLevel {
 	corrupt, _ := st.node.Tables().Repairer.CorruptRows() // includes repaired rows, of which a single replica has none
+	if corrupt > 0 || st.countMetadataFaults() > 0 {
+		st.kv.DisableKeyFilter() // the store itself cannot recognize a damaged row
+	}
 	failure := st.snapshotFailure.get()
 	switch {
 	case st.rowsMissing.Load():

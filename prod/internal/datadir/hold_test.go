@@ -141,7 +141,7 @@ func TestDamageExtendsHold(t *testing.T) {
 	good, err := d.takeSnapshot(t.Context())
 	mustSucceed(t, err)
 	deleteRowsOf(t, d, "vanishing")
-	mustSucceed(t, d.countRows(t.Context()))
+	mustSucceed(t, d.verifyStore(t.Context(), false))
 	if !loadHold(d.opts.Config.Data).protects(good) {
 		t.Error("the last good snapshot is not held")
 	}

@@ -63,9 +63,8 @@ type Inspection struct {
 	nodeKeys []nodeKeyCopy // the usable copies of the node key; the first is the one to use
 	keyErr   error         // why the file node.key is unusable
 
-	// These are known only if the directory is locked.
-	store     *node.StoreSummary // nil if the store was not read, or is not in a cluster
-	isChecked bool               // the rows of the store have been counted
+	// This is known only if the directory is locked.
+	store *node.StoreSummary // nil if the store was not read, or is not in a cluster
 }
 
 // Inspect examines a data directory and its block disks. It writes nothing but the file LOCK, and not even that in a
@@ -339,19 +338,21 @@ func (in *Inspection) inspectStore(ctx context.Context) {
 	if err != nil {
 		return // a new directory, or an error that opening the store will report
 	}
-	opts.Log, in.isChecked = in.lastRun.log, in.isHeld || info.Size() <= opts.VerifyBytes
+	opts.Log, opts.Interrupt = in.lastRun.log, ctx.Err
+	countsRows := in.isHeld || info.Size() <= opts.VerifyBytes
 
 	var rowsErr error
 	err = bolt.ViewFile(path, opts, func(r kv.Reader) error {
-		if in.store, err = readClusterStore(r); err == nil && in.isChecked {
-			rowsErr = merkle.CheckCounts(ctx, r)
+		if in.store, err = readClusterStore(r); err == nil && countsRows {
+			var counter merkle.RowCounter
+			kv.ScanUnordered(r, counter.Add)
+			rowsErr = counter.Err()
 		}
 		return err
 	})
 
 	switch {
 	case errors.Is(err, keysum.ErrDamaged): // bolt.Open corrects flipped bits in keys, or reports them
-		in.isChecked = false
 	case errors.Is(err, bolt.ErrOutdated) && in.store == nil:
 		in.problem = fmt.Errorf("%w: %v", errMetadataLost, err) // nothing had reached the bbolt file yet
 	case err != nil && !errors.Is(err, bolt.ErrOutdated):

@@ -24,6 +24,7 @@ import (
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/point"
+	"granary/prod/internal/warmup"
 )
 
 // MetadataSnapshot describes a consistent copy of the metadata store.
@@ -160,7 +161,7 @@ func (st *Storage) newSnapshotter(jobs *job.Registry) *snapshotter {
 		dataDir: st.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
 		pause: snapshotPause, space: st.snapshots, noSync: !c.Metadata.Fsync, tuning: st.dir.tuning,
 		canLink: canLinkSnapshots(st.dir.path), failure: &st.snapshotFailure,
-		verify: st.dir.checkSnapshotQuickly, checkPresence: st.dir.checkPresence,
+		verify: st.checkSnapshotQuickly, checkPresence: st.dir.checkPresence,
 		isInCluster: func() bool { return st.node.Cluster().IsInCluster() }}
 }
 
@@ -223,7 +224,12 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 
 	// The new snapshot can be verified only once it is written, which is too late if it takes the last one's space.
 	if tree, _ := s.kv.FileBytes(); s.space.wouldDisplaceNewest(tree+s.copiedValueBytes(), s.prefix == upgradePrefix) {
-		if err := s.kv.View(func(r kv.Reader) error { return checkRecordsQuickly(ctx, r) }); err != nil {
+		err := s.kv.Verify(ctx, bolt.VerifyOptions{
+			CheckRecords: func(r kv.Reader) error { return checkRecordsQuickly(ctx, r) }, FollowReferences: true})
+		if errors.Is(err, bolt.ErrRecordsLost) {
+			err = fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -273,7 +279,8 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		return err
 	}
 
-	w := &pacedSnapshotWriter{env: s.env, job: s.job, pause: s.pause, noSync: s.noSync, ctx: ctx, file: f}
+	w := &pacedSnapshotWriter{env: s.env, job: s.job, pause: s.pause, noSync: s.noSync, ctx: ctx, file: f,
+		evicts: s.kv.ExceedsMemory()}
 	err = s.kv.WriteSnapshot(w, func(bytes int64, valueFiles []string) error {
 		bytes += s.copiedValueBytes()
 		if err := s.space.admitSnapshot(f, bytes, s.prefix == upgradePrefix); err != nil {
@@ -323,6 +330,7 @@ type pacedSnapshotWriter struct {
 	job      *job.Job
 	pause    time.Duration
 	noSync   bool
+	evicts   bool // keeps the copy from displacing the store from the page cache
 	ctx      context.Context
 	file     *os.File
 	watchdog *stall.Watchdog // of the file's disk, if that is a block disk
@@ -357,7 +365,12 @@ func (p *pacedSnapshotWriter) Write(b []byte) (int, error) {
 	}
 	p.unsynced = 0
 	if !p.noSync {
-		err = runWatched(p.watchdog, func() error { return durable.SyncFile(p.file) })
+		err = runWatched(p.watchdog, func() error {
+			if p.evicts {
+				defer warmup.Evict(p.file, 0, 0)
+			}
+			return durable.SyncFile(p.file)
+		})
 	}
 	if err == nil {
 		err = p.env.Sleep(p.ctx, p.pause)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
+	"time"
 
 	"granary/core/lib/kv"
 	"granary/core/node"
@@ -18,15 +18,20 @@ import (
 // cause a warning in the status, because the node must run to repair rows from other replicas. Missing rows
 // prevent the start: reading a missing row does not fail, so the node would report that the row does not exist.
 //
-// The check reads every value, so it runs only on a small store. A larger one gets a pass of the row scrub instead,
-// which is paced, and its rows are counted in the background unless the inspection has counted them.
+// The check reads every value and follows references, so it runs only on a small store. A larger one is verified in
+// the background, in the order of its files.
 func (st *Storage) checkMetadataAtStart(ctx context.Context) error {
 	tasks := rt.NewGroup(st.env, st.env.Background())
 	if st.kv.Stats().SizeBytes > st.dir.tuning.VerifyBytes {
-		if !st.dir.isChecked {
-			tasks.Go("row count", st.countRows)
+		tasks.Go("metadata verification", func(ctx context.Context) error { return st.verifyStore(ctx, true) })
+
+		// After damage or a restore, intact rows may lack their content. Only the row scrub finds those, and only it
+		// can tell that the damage is over.
+		corrupt, err := st.node.Tables().Repairer.CorruptRows()
+		if err == nil && (corrupt > 0 || st.hold.isActive()) {
+			err = st.node.Tables().Repairer.EnsureScrub()
 		}
-		return st.node.Tables().Repairer.EnsureScrub()
+		return err
 	}
 
 	report, err := st.checkMetadata(ctx)
@@ -72,26 +77,63 @@ func (st *Storage) countMetadataFaults() int64 {
 	return st.metadataFaults.Load()
 }
 
-// countRows looks for missing rows in the store of a running node, and stops the node if it finds any. It would
-// otherwise report that those rows do not exist, list the objects that need them as lost for good, and overwrite the
-// pages from which salvage can recover them. The hold makes the next start refuse too.
-func (st *Storage) countRows(ctx context.Context) error {
-	err := st.kv.View(func(r kv.Reader) error { return merkle.CheckCounts(ctx, r) })
-	if ctx.Err() != nil {
-		return nil
+// valueFileSpeed limits the verification of the value files, in bytes per second. They can be far larger than the tree.
+const valueFileSpeed = 16 << 20
+
+// verifyStore checks the store of a running node as a snapshot would be checked, which also renews its filter for
+// absent keys. Damaged pages or keys fail the store, and missing rows stop the node. Any other fault starts the row
+// scrub, which reports and repairs the rows.
+func (st *Storage) verifyStore(ctx context.Context, withValueFiles bool) error {
+	opts := bolt.VerifyOptions{CheckRecords: func(r kv.Reader) error {
+		report, err := node.OfflineChecker{KV: r}.CheckQuickly(ctx)
+		switch {
+		case err != nil || report.Faulty == 0:
+			return err
+		case report.RowsMissing:
+			return fmt.Errorf("%s: %w", st.dir.filePath(metadataName), merkle.ErrRowsMissing)
+		}
+		return fmt.Errorf("%d faults, the first: %s", report.Faulty, report.Faults[0])
+	}}
+	if withValueFiles {
+		opts.CheckValue = node.NewRowChecker()
+		opts.Pace = func(ctx context.Context, bytes int64) error {
+			return st.env.Sleep(ctx, time.Duration(bytes)*time.Second/valueFileSpeed)
+		}
 	}
-	if !errors.Is(err, merkle.ErrRowsMissing) || st.rowsMissing.Swap(true) {
+
+	began := st.env.Now()
+	switch err := st.kv.Verify(ctx, opts); {
+	case ctx.Err() != nil:
+	case err == nil:
+		st.log.Info("verified the metadata store", "took", st.env.Now()-began)
+	case errors.Is(err, merkle.ErrRowsMissing):
+		st.stopForMissingRows(err)
+	case errors.Is(err, kv.ErrFailed):
 		return err
+	default:
+		st.log.Error("the metadata store has faults, so its rows are scrubbed", "err", err)
+		return st.node.Tables().Repairer.EnsureScrub()
+	}
+	return nil
+}
+
+// stopForMissingRows stops the node. It would otherwise report that those rows do not exist, list the objects that need
+// them as lost for good, and overwrite the pages from which salvage can recover them. The hold makes the next start
+// refuse too.
+func (st *Storage) stopForMissingRows(err error) {
+	if st.rowsMissing.Swap(true) {
+		return
 	}
 	st.log.Error("the metadata store is damaged, so the node stops", "err", err)
 	err = errors.Join(err, st.watchStore())
 	st.start.Stop(refusal.New(codeRowsMissing, err, "This names the way back, "+sameFlags+":", "granary check"))
-	return nil
 }
 
-// onDamagedSnapshot looks for the cause of a damaged snapshot in the store.
+// onDamagedSnapshot looks for the cause of a damaged snapshot in the store. The hold begins first, because the search
+// may end the process.
 func (st *Storage) onDamagedSnapshot(ctx context.Context) {
-	if err := errors.Join(st.node.Tables().Repairer.EnsureScrub(), st.countRows(ctx), st.watchStore()); err != nil {
+	err := errors.Join(st.watchStore(), st.node.Tables().Repairer.EnsureScrub(), st.verifyStore(ctx, false))
+	if err != nil {
 		st.log.Warn("the check of the metadata store failed", "err", err)
 	}
 }
@@ -101,10 +143,11 @@ func (st *Storage) onDamagedSnapshot(ctx context.Context) {
 // an older snapshot has no better copy.
 //
 // Errors: ErrSnapshotDamaged, context and file system errors.
-// Cost: a few scans of the file.
-func (dd *dataDir) checkSnapshotQuickly(ctx context.Context, path, valueDir string) error {
-	opts := dd.viewOptions()
-	opts.VerifyBytes, opts.Interrupt = math.MaxInt64, ctx.Err
+// Cost: two or three sweeps of the file.
+func (st *Storage) checkSnapshotQuickly(ctx context.Context, path, valueDir string) error {
+	opts := st.dir.viewOptions()
+	opts.Yield = st.kv.YieldToCommit
+	opts.VerifyBytes, opts.Interrupt = 0, ctx.Err // the scan of the records verifies the pages too
 	if valueDir != "" {
 		opts.SkipValueFiles, opts.ValueDir = false, valueDir
 	}

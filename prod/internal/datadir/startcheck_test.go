@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -53,13 +54,43 @@ func TestSingleNodeStopsWhenRowsAreMissing(t *testing.T) {
 			}
 		}
 		return nil
-	}), d.countRows(t.Context()))
+	}), d.verifyStore(t.Context(), false))
 
 	if err := d.awaitStop(t); refusal.CodeOf(err) != codeRowsMissing {
 		t.Errorf("the node stops with %v", err)
 	}
 	if !d.hold.isActive() {
 		t.Error("no recovery hold has begun")
+	}
+}
+
+// The verification of a large store leaves the row scrub alone unless a row is damaged, in the tree or in a value file.
+func TestVerificationScrubsOnlyAfterDamage(t *testing.T) {
+	for _, size := range []int{50, bolt.DefaultOptions().LargeValueBytes} {
+		opts, log := options(t.TempDir()), &logBuffer{}
+		opts.Log = log
+		d := start(t, opts)
+		putInline(t, d, "a")
+		startsScrub := func() bool {
+			checkpoint := d.kv.WriteSnapshot(io.Discard, func(int64, []string) error { return nil })
+			mustSucceed(t, checkpoint, d.verifyStore(t.Context(), true))
+			return strings.Contains(log.String(), "so its rows are scrubbed")
+		}
+		if startsScrub() {
+			t.Fatalf("an intact store is scrubbed:\n%s", log)
+		}
+
+		mustSucceed(t, d.kv.Update(t.Context(), func(w kv.Writer) error {
+			for _, key := range kv.Keys(w, []byte{rowkey.First}, nil) {
+				if replica.TableID(rowkey.Table(key)) == replica.Object {
+					w.Put(key, make([]byte, size))
+				}
+			}
+			return nil
+		}))
+		if !startsScrub() {
+			t.Errorf("a damaged row of %d bytes is not found", size)
+		}
 	}
 }
 

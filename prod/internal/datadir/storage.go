@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
@@ -62,7 +63,7 @@ type Storage struct {
 	compactionError   lastError
 	linkedGarbage     atomic.Int64 // the last result of yieldToCompaction
 	metadataFaults    atomic.Int64 // faults found by the last check of the metadata store
-	rowsMissing       atomic.Bool  // see countRows
+	rowsMissing       atomic.Bool  // see stopForMissingRows
 	holdNeedsOperator atomic.Bool
 	ignoredSecret     atomic.Pointer[provision.IgnoredSecret]
 
@@ -128,12 +129,17 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	return st.snapshotBeforeUpgrade(ctx)
 }
 
+// lastCheckpointTimeout keeps a stop within the 45 seconds that the service definitions allow, of which requests may
+// take 30.
+const lastCheckpointTimeout = 5 * time.Second
+
 func (st *Storage) openMetadataStore() error {
 	path, opts := st.dir.filePath(metadataName), st.dir.storeOptions()
 	opts.Fsync, opts.Failed = st.opts.Config.Metadata.Fsync, st.start.Failed
 	opts.SlowDisk = opts.Fsync && congestion.ProbeDisk(path+".probe")
 	opts.LogAdvanced, opts.MakeRoom = st.NoteChange, st.ballast.Quota.NoteError
 	opts.FreeSpace, opts.IsBookkeeping = st.space.MeasureFreeSpace, node.IsBookkeepingKey
+	opts.CloseTimeout = lastCheckpointTimeout
 	store, err := bolt.Open(st.env, path, opts)
 	if err != nil {
 		return err

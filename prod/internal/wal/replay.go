@@ -18,6 +18,13 @@ var ErrDamaged = errors.New("damaged log")
 //
 // Errors: ErrDamaged, errors from f, and file system errors.
 func Replay(dir durable.Dir, path string, id, applied uint64, f func(record []byte) error) error {
+	_, err := replaySegments(dir, path, id, applied, func(_ uint64, record []byte) error { return f(record) })
+	return err
+}
+
+// replaySegments implements Replay, and returns the valid part of each of the two segments.
+func replaySegments(dir durable.Dir, path string, id, applied uint64,
+	f func(segment uint64, record []byte) error) (contents [2][]byte, _ error) {
 	var end int64 // size of the previous segment, in bytes
 	for n := applied + 1; n <= applied+2; n++ {
 		b, err := dir.ReadFile(segmentPath(path, n))
@@ -25,7 +32,7 @@ func Replay(dir durable.Dir, path string, id, applied uint64, f func(record []by
 			continue
 		}
 		if err != nil {
-			return err
+			return contents, err
 		}
 
 		s := segmentID{id, n}
@@ -34,18 +41,20 @@ func Replay(dir durable.Dir, path string, id, applied uint64, f func(record []by
 		case first == nil:
 			next = 0 // replayRecords then checks that no valid record follows
 		case len(first) < 8:
-			return fmt.Errorf("%w: %s: the first record of segment %d has only %d bytes", ErrDamaged, path, n,
-				len(first))
+			return contents, fmt.Errorf("%w: %s: the first record of segment %d has only %d bytes", ErrDamaged,
+				path, n, len(first))
 		case n == applied+2 && int64(binary.LittleEndian.Uint64(first)) != end:
-			return fmt.Errorf("%w: %s: segment %d ends at offset %d, but was sealed with %d bytes", ErrDamaged,
-				path, n-1, end, binary.LittleEndian.Uint64(first))
+			return contents, fmt.Errorf("%w: %s: segment %d ends at offset %d, but was sealed with %d bytes",
+				ErrDamaged, path, n-1, end, binary.LittleEndian.Uint64(first))
 		}
 
-		if end, err = s.replayRecords(b, next, f); err != nil {
-			return fmt.Errorf("%s: %w", segmentPath(path, n), err)
+		end, err = s.replayRecords(b, next, func(record []byte) error { return f(n, record) })
+		if err != nil {
+			return contents, fmt.Errorf("%s: %w", segmentPath(path, n), err)
 		}
+		contents[n-applied-1] = b[:min(end, int64(len(b)))] // a truncated file may lack the last padding
 	}
-	return nil
+	return contents, nil
 }
 
 // replayRecords calls f for each record in the segment's file content b, starting at offset, and returns the

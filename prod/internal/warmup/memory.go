@@ -24,7 +24,12 @@ var cgroupVersions = []cgroupFiles{
 		usage: "memory.usage_in_bytes", statPrefix: "total_"},
 }
 
-func spareMemory() int64 { return readSpareMemory(os.DirFS("/")) }
+// SpareMemory returns how many bytes the page cache of this process can have, or 0 if that is unknown.
+func SpareMemory() int64 { return readSpareMemory(os.DirFS("/")) }
+
+// Fits reports whether a file can stay cached in the spare memory. A quarter of that is left for other files, and for
+// the process to grow.
+func Fits(fileBytes, spareBytes int64) bool { return fileBytes <= spareBytes/4*3 }
 
 // readSpareMemory returns how many bytes the page cache of this process can have, including what is cached now. That
 // is the least that the machine and any enclosing control group allow. It returns 0 if the amount is unknown.

@@ -4,5 +4,8 @@ package warmup
 
 import "os"
 
-// requestRange is never reached, because no spare memory is known on this system.
-func requestRange(*os.File, int64, int64) {}
+// Request does nothing on this system.
+func Request(*os.File, int64, int64) {}
+
+// Evict does nothing on this system.
+func Evict(*os.File, int64, int64) {}

@@ -33,6 +33,9 @@ const (
 	uncachedRead, fastMissesMax = 30 * time.Microsecond, 32
 	// probeInterval is the least time between two probes.
 	probeInterval = time.Second
+	// tooLargeCredit is how long readers must have waited before a file that does not fit is probed again. Its reads
+	// stay slow, and each probe adds seeks.
+	tooLargeCredit = 30 * time.Second
 
 	// A pass requests one window at a time. Other reads wait behind it, so it is normally small. But it also waits
 	// behind them, so it grows as far as needed to reach passBytesPerSecond.
@@ -95,7 +98,7 @@ func (w *Warmer) run(ctx context.Context) {
 	for {
 		if f, err := os.Open(w.path); err == nil {
 			if info, err := f.Stat(); err == nil {
-				w.warmIfCold(ctx, osFile{f}, info.Size(), spareMemory)
+				w.warmIfCold(ctx, osFile{f}, info.Size(), SpareMemory)
 			}
 			f.Close()
 		}
@@ -118,8 +121,11 @@ func (w *Warmer) run(ctx context.Context) {
 func (w *Warmer) warmIfCold(ctx context.Context, f file, size int64, spareMemory func() int64) {
 	cold := isCold(f, size)
 	w.cold.Store(cold)
-	tooLarge := cold && size > spareMemory()/4*3 // the rest is for other files, and for the process to grow
+	tooLarge := cold && !Fits(size, spareMemory())
 	w.tooLarge.Store(tooLarge)
+	if tooLarge {
+		w.credit.Store(int64(tooLargeCredit))
+	}
 	if !cold || tooLarge {
 		return
 	}
@@ -170,7 +176,7 @@ func (f osFile) timeRead(offset int64) time.Duration {
 
 func (f osFile) load(offset, length int64) time.Duration {
 	began := time.Now()
-	requestRange(f.File, offset, length)
+	Request(f.File, offset, length)
 	f.timeRead(offset + length - 1) // waits for the last request
 	return time.Since(began)
 }

@@ -57,8 +57,10 @@ func checksumSyndrome(key, stored []byte) uint32 {
 	return crc32.Checksum(key, castagnoli) ^ binary.BigEndian.Uint32(stored)
 }
 
-// verifyRecord checks the key checksum of a record. A nil key marks the end of the store and is always valid.
-func verifyRecord(key, stored []byte) error {
+// VerifyRecord checks the key checksum of a record. A nil key marks the end of the store and is always valid.
+//
+// Errors: ErrDamaged.
+func VerifyRecord(key, stored []byte) error {
 	if key != nil && (len(stored) < Size || checksumSyndrome(key, stored) != 0) {
 		return fmt.Errorf("%w: %.80x fails its checksum", ErrDamaged, key)
 	}
@@ -72,7 +74,7 @@ func verifyRecord(key, stored []byte) error {
 // Errors: ErrDamaged if more than one bit has flipped.
 // Cost: for a damaged key, one checksum per key bit.
 func RepairKey(key, stored []byte) (original []byte, damaged bool, err error) {
-	if err = verifyRecord(key, stored); err == nil {
+	if err = VerifyRecord(key, stored); err == nil {
 		return key, false, nil
 	}
 	if len(stored) < Size {
@@ -102,7 +104,7 @@ func outOfOrderError(key, next []byte) error {
 // or the search ended before key.
 func seekVerified(c Cursor, key []byte) (k, stored []byte, err error) {
 	k, stored = c.Seek(key)
-	if err = verifyRecord(k, stored); err == nil && k != nil && bytes.Compare(k, key) < 0 {
+	if err = VerifyRecord(k, stored); err == nil && k != nil && bytes.Compare(k, key) < 0 {
 		err = outOfOrderError(key, k)
 	}
 	return k, stored, err
@@ -117,7 +119,7 @@ func prevVerified(c Cursor, key, found []byte) (k, stored []byte, err error) {
 	} else {
 		k, stored = c.Prev()
 	}
-	if err = verifyRecord(k, stored); err == nil && k != nil && key != nil && bytes.Compare(k, key) >= 0 {
+	if err = VerifyRecord(k, stored); err == nil && k != nil && key != nil && bytes.Compare(k, key) >= 0 {
 		err = outOfOrderError(k, key)
 	}
 	return k, stored, err
@@ -157,7 +159,7 @@ func Ascend(c Cursor, start, end []byte, f func(key, value []byte) bool) error {
 	for err == nil && k != nil && (end == nil || bytes.Compare(k, end) < 0) && f(k, stored[Size:]) {
 		before := k
 		k, stored = c.Next()
-		if err = verifyRecord(k, stored); err == nil && k != nil && bytes.Compare(before, k) >= 0 {
+		if err = VerifyRecord(k, stored); err == nil && k != nil && bytes.Compare(before, k) >= 0 {
 			err = outOfOrderError(before, k)
 		}
 	}

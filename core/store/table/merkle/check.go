@@ -139,33 +139,44 @@ func Check(r kv.Reader, hash RowHashFunc) error {
 	return err
 }
 
-// CheckCounts compares the number of rows in each group with its digest. Unlike Check, it reads no value of a row.
-//
-// Errors: ErrRowsMissing, or the error of ctx.
-// Cost: a scan of the keys of all rows.
-func CheckCounts(ctx context.Context, r kv.Reader) error {
-	if r.Get(keyBuilt) == nil {
-		return nil
-	}
-	var missing, scanned int64
-	r.Ascend([]byte{recordPrefix, levelGroup}, []byte{recordPrefix + 1}, func(record, raw []byte) bool {
-		group, unseen := rowKeyOf(record), decode(raw).Rows
-		r.AscendKeys(group, kv.PrefixEnd(group), func([]byte) bool {
-			unseen--
-			scanned++
-			return scanned%buildRows != 0 || ctx.Err() == nil
-		})
-		missing += max(unseen, 0)
-		return ctx.Err() == nil
-	})
+// RowCounter compares the number of rows in each group with its digest. Unlike Check, it takes the records of a store
+// in any order, and needs no value of a row. The zero value is ready to use.
+type RowCounter struct {
+	isBuilt bool
+	unseen  map[[rowkey.GroupLen]byte]int64
+	groups  [][rowkey.GroupLen]byte // those with a digest
+}
 
-	if ctx.Err() != nil || missing == 0 {
-		return ctx.Err()
+// Add takes note of a record of any kind.
+func (c *RowCounter) Add(key, value []byte) {
+	if c.unseen == nil {
+		c.unseen = map[[rowkey.GroupLen]byte]int64{}
+	}
+	switch {
+	case len(key) >= rowkey.GroupLen && key[0] == rowkey.First:
+		c.unseen[[rowkey.GroupLen]byte(key)]--
+	case len(key) > rowkey.GroupLen && key[0] == recordPrefix && key[1] == levelGroup:
+		group := [rowkey.GroupLen]byte(rowKeyOf(key))
+		c.unseen[group] += decode(value).Rows
+		c.groups = append(c.groups, group)
+	case bytes.Equal(key, keyBuilt):
+		c.isBuilt = true
+	}
+}
+
+// Err returns ErrRowsMissing if the digests count rows that were not added.
+func (c *RowCounter) Err() error {
+	var missing int64
+	for _, group := range c.groups {
+		missing += max(c.unseen[group], 0)
+	}
+	if !c.isBuilt || missing == 0 {
+		return nil
 	}
 	return fmt.Errorf("%w: the digests count %d more than the store has", ErrRowsMissing, missing)
 }
 
-// ErrRowsMissing is wrapped by the errors of Check and CheckCounts if the digests count rows that are not in the
+// ErrRowsMissing is wrapped by the errors of Check and RowCounter if the digests count rows that are not in the
 // store.
 var ErrRowsMissing = errors.New("rows are missing")
 

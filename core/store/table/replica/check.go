@@ -46,18 +46,16 @@ func Check(r kv.Reader, registry *Registry, fault func(format string, args ...an
 	return rows
 }
 
-// CheckChecksums is the part of Check that verifies each row by itself, against its checksum.
-func CheckChecksums(r kv.Reader, registry *Registry, fault func(format string, args ...any)) {
-	r.Ascend([]byte{rowkey.First}, nil, func(key, stored []byte) bool {
-		s, _, err := registry.ParseKey(key)
-		if err == nil {
-			_, err = s.Unseal(stored)
-		}
-		if err != nil {
-			fault("row %.160x: %w", key, err)
-		}
-		return true
-	})
+// CheckChecksum is the part of Check that verifies a row by itself, against its checksum.
+func CheckChecksum(registry *Registry, key, stored []byte) error {
+	s, _, err := registry.ParseKey(key)
+	if err == nil {
+		_, err = s.Unseal(stored)
+	}
+	if err != nil {
+		return fmt.Errorf("row %.160x: %w", key, err)
+	}
+	return nil
 }
 
 // RebuildDigests recomputes the Merkle tree of a store that is not in use, so that it describes the rows that are left

@@ -1,0 +1,157 @@
+package bolt
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/powercut"
+	"granary/sim/testtier"
+)
+
+func noSpareMemory() int64 { return 1 }
+
+// outgrown returns options with which every store exceeds the memory.
+func outgrown() Options {
+	o := separating()
+	o.SlowDisk, o.SpareMemory = true, noSpareMemory
+	return o
+}
+
+// A checkpoint whose pages do not fit into the memory together is read and applied in parts.
+func TestCheckpointInSeveralParts(t *testing.T) {
+	s := openScattered(t, 2*prefetchPagesMin+1, outgrown())
+	if records, err := scanStore(s); err != nil || len(records) != 2*prefetchPagesMin+1 {
+		t.Errorf("%d records: %v", len(records), err)
+	}
+}
+
+func TestPrefetchReadsOnlyLeavesOfWrites(t *testing.T) {
+	s := openScattered(t, 1000, fast())
+	var writes []overlay.Write
+	for i := 0; i < 2000; i += 37 {
+		writes = append(writes, overlay.Write{Key: longKey(i)})
+	}
+	walk, leaves := s.views.current.newWalk(), 0
+	walk.selects = func(r keyRange) bool { return hasWriteIn(writes, r) }
+	if err := walk.prefetch(func(rawNode, keyRange) { leaves++ }); err != nil || leaves != len(writes) {
+		t.Errorf("read %d leaves for %d writes: %v", leaves, len(writes), err)
+	}
+}
+
+// A long scan finds its leaves requested before it reaches them. Short scans cause no reads.
+func TestReadaheadFollowsLongScans(t *testing.T) {
+	testtier.SkipSlow(t)
+	const count = 24_000
+	s := openScattered(t, count, outgrown())
+	for i := count; i > 0; i -= 1000 {
+		for at := i; at < i+300; at += sampleRecords {
+			if _, isDue := s.readahead.advance(longKey(2 * at)); isDue {
+				t.Fatalf("a short scan from %d causes reads", i)
+			}
+		}
+	}
+
+	r := newReadahead(s.opts, s.withTreeFile)
+	defer r.stop()
+	var windows []keyRange
+	for i := 0; i < count; i += sampleRecords {
+		window, isDue := r.advance(longKey(2 * i))
+		if !isDue {
+			continue
+		}
+		isAdjacent := len(windows) == 0 || bytes.Equal(windows[len(windows)-1].end, window.start)
+		if !isAdjacent || bytes.Compare(window.start, longKey(2*i)) <= 0 {
+			t.Errorf("at key %d, the window %.8s follows %.8s", 2*i, window, windows)
+		}
+		windows = append(windows, window)
+	}
+	if len(windows) < 2 || windows[len(windows)-1].end != nil {
+		t.Errorf("the windows are %.8s", windows)
+	}
+
+	s.readahead.streams = nil
+	err := s.View(func(r kv.Reader) error { r.Ascend(nil, nil, all); return nil })
+	if err != nil || len(s.readahead.streams) != 1 || s.readahead.streams[0].leaves != prefetchPagesMin {
+		t.Errorf("the scan of a view was not followed: %v", err)
+	}
+}
+
+// Neither a stop nor a start waits for a checkpoint.
+func TestStopAndStartLeaveWritesInLog(t *testing.T) {
+	opts := outgrown()
+	opts.CloseTimeout = time.Nanosecond
+	m := newModel(t, 1, opts)
+	for range 3 {
+		m.write(50)
+		m.must(m.store.Close())
+		m.reopen(m.store.path)
+		if records, err := scanStore(m.store); err != nil || len(records) > 0 {
+			t.Fatalf("the tree has %d records: %v", len(records), err)
+		}
+	}
+	m.opts = separating() // replays the log, as earlier versions do
+	m.reopen(m.store.path)
+}
+
+func TestPowerCutsInResumedLog(t *testing.T) {
+	s := newRecordedStore(t, filepath.Join(powercut.TempDir(t), "kv"), nil)
+	s.opts.SlowDisk, s.opts.SpareMemory = true, noSpareMemory
+	s.open()
+	id := s.store.LogState().ID
+	s.setLarge("a", "first")
+	(*commitEngine)(s.store).sealSegment() // its checkpoint never runs
+	s.set("b", "second")
+
+	before := maps.Clone(s.want)
+	s.want["c"] = "third"
+	s.promise("an interrupted commit is atomic", before, maps.Clone(s.want))
+	s.Kill(FilePaths(s.path)[1], func() { put(s.store, "c", "third") })
+	s.abandon()
+
+	s.open()
+	s.must(s.store.checkpointTask.Wait())
+	s.verify()
+	s.promise("a commit that has been read is durable", maps.Clone(s.want))
+	s.checkpoint()
+	s.set("a", "fourth")
+	s.abandon()
+
+	s.open()
+	s.set("b", "fifth")
+	if s.store.LogState().ID != id {
+		t.Error("the log was not resumed")
+	}
+	s.must(s.store.Close())
+	s.Verify()
+}
+
+// The reads of an update and the work of a checkpoint are progress. Other reads may come from the cache of a hung disk.
+func TestProgressOfCommits(t *testing.T) {
+	s := openScattered(t, 10, outgrown())
+	expect := func(name string, want bool, f func()) {
+		s.progressAt.Store(-1)
+		f()
+		if got := s.LastProgress() >= 0; got != want {
+			t.Errorf("%s counts as progress: %v", name, got)
+		}
+	}
+	checkpoint := func() { runCheckpointOf(t, s, randomWrites(0, 10, 1)) }
+	expect("a checkpoint", true, checkpoint)
+	err := errors.Join(s.View(func(r kv.Reader) error {
+		expect("a view", false, func() { r.Get(longKey(0)) })
+		return nil
+	}), s.Update(t.Context(), func(w kv.Writer) error {
+		expect("an update's read", true, func() { w.Get(longKey(0)) })
+		expect("a checkpoint beside a stuck update", false, checkpoint)
+		return nil
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+}
