@@ -27,12 +27,14 @@ func isUnresponsive(m local.MemberDisk) bool {
 }
 
 // watchedStore is a kv.Store that notices when its commits hang. Commits are sequential, and cannot be left behind
-// like the operations of a block disk, so it only needs the time of the last one.
+// like the operations of a block disk, so it only needs the time of the last progress.
 type watchedStore struct {
 	kv.Store
 	env        rt.Env
 	updates    atomic.Int64 // calls in progress
 	progressAt atomic.Int64 // when the last commit ended, or an idle store got work; on the Env.Now clock
+
+	lastDiskProgress func() time.Duration // see Config.LastKVProgress
 }
 
 // Update implements kv.Store. While the disk hangs, it waits outside the queue of the store, which would keep the data
@@ -58,7 +60,14 @@ func (s *watchedStore) Update(ctx context.Context, f func(kv.Writer) error) erro
 }
 
 func (s *watchedStore) isHung() bool {
-	return s.updates.Load() > 0 && s.env.Now()-time.Duration(s.progressAt.Load()) >= stall.Timeout
+	if s.updates.Load() == 0 {
+		return false
+	}
+	progressAt := time.Duration(s.progressAt.Load())
+	if s.lastDiskProgress != nil {
+		progressAt = max(progressAt, s.lastDiskProgress())
+	}
+	return s.env.Now()-progressAt >= stall.Timeout
 }
 
 // IsMetadataHung reports whether the metadata disk has stopped responding. It does not block.

@@ -120,7 +120,10 @@ type Config struct {
 	CheckRepairSpace func() error
 	// IsCongested, if not nil, reports whether the metadata disk cannot keep up with the writes. It must not block.
 	IsCongested func() bool
-	Audit       audit.Sink // audit log for client requests; may be nil
+	// LastKVProgress, if not nil, returns when the metadata disk last completed an operation that a commit was waiting
+	// for, on the Env.Now clock. A long commit is no sign of a hung disk while this advances. It must not block.
+	LastKVProgress func() time.Duration
+	Audit          audit.Sink // audit log for client requests; may be nil
 	// DataDirWatchdog, if not nil, watches the probes of the metadata disk. The node itself watches the commits.
 	DataDirWatchdog *stall.Watchdog
 	// Program is the version and feature level of this node. The level is membership.LevelMax except in
@@ -244,7 +247,7 @@ type Node struct {
 // Errors: errors from the store; codec.ErrCorrupt if one of the node's own records is corrupt; ErrFormat,
 // in which case nothing was written.
 func Open(ctx context.Context, c Config) (*Node, error) {
-	commits := &watchedStore{Store: c.KV, env: c.Env}
+	commits := &watchedStore{Store: c.KV, env: c.Env, lastDiskProgress: c.LastKVProgress}
 	c.KV = commits
 	n := &Node{env: c.Env, kv: &commitCountingStore{Store: c.KV}, onRollback: c.OnRollback,
 		group: rt.NewGroup(c.Env, c.Env.Background()), recordLevel: c.RecordLevel, commits: commits,

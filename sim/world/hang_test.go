@@ -104,6 +104,23 @@ func TestHungDisk(t *testing.T) {
 	}
 }
 
+// A commit may take any time while the metadata disk completes its reads. Once those end, the usual timeout applies.
+func TestBusyMetadataDiskIsNotHung(t *testing.T) {
+	c := newHangCluster(t, 1, 1)
+	m := c.w.Machines[0]
+	m.StoreHung = true
+	c.startUploads(0)
+	for range 3 {
+		m.storeProgressAt = m.Env.Now()
+		c.w.mustRun(t, 30*time.Second)
+		c.ok(m.Node.CheckServing())
+	}
+	c.w.mustRun(t, 6*time.Second)
+	if !m.Node.IsMetadataHung() {
+		t.Error("the hang is not noticed")
+	}
+}
+
 func (c *client) expectHealth(want string) {
 	c.t.Helper()
 	for at := range c.w.Machines {

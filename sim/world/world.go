@@ -133,6 +133,8 @@ type Machine struct {
 	MetadataPadding int64
 	// Congested is whether the machine's metadata store reports that its disk cannot keep up.
 	Congested bool
+	// storeProgressAt is the result of node.Config.LastKVProgress.
+	storeProgressAt time.Duration
 	// RecoveryHold stands for the daemon's recovery hold; see node.Config.KeepUnreferenced.
 	RecoveryHold bool
 
@@ -305,7 +307,8 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	}
 	config := node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool: spool, BucketsMax: w.opts.BucketsMax, IsCongested: func() bool { return m.Congested },
-		Identity: m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.recordLevel,
+		LastKVProgress: func() time.Duration { return m.storeProgressAt },
+		Identity:       m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.recordLevel,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: min(10*time.Minute, w.opts.GC.Interval),

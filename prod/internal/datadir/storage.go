@@ -155,7 +155,7 @@ func (st *Storage) openMetadataStore() error {
 // FillNodeConfig sets the fields of a node's configuration that concern its storage.
 func (st *Storage) FillNodeConfig(c *node.Config) {
 	c.Identity, c.Encrypted = st.identity, st.IsEncrypted()
-	c.KV, c.IsCongested = st.kv, st.kv.IsCongested
+	c.KV, c.IsCongested, c.LastKVProgress = st.kv, st.kv.IsCongested, st.kv.LastProgress
 	c.Disk, c.Spool = st.disk, st.disk.Spool
 	c.CheckFreeSpace, c.CheckRepairSpace = st.space.Check, st.space.CheckRepair
 	c.DataDirWatchdog = st.samplers.dataDirWatchdog
