@@ -233,7 +233,7 @@ func (st *Storage) SaveDevCredentials(text string) error {
 // Describe fills in the fields of a node's status that concern its storage, and returns the state of its disks that the
 // other nodes should know. It does not wait for a disk that is slow to respond.
 func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership.DiskState {
-	f.Encrypted = st.IsEncrypted()
+	f.Encrypted, f.MetadataExceedsMemory = st.IsEncrypted(), st.kv.ExceedsMemory()
 	f.MetadataBytes, f.MetadataFaults = st.kv.Stats().SizeBytes, st.countMetadataFaults()
 	if err := sampleOf(ctx, st.samplers.metadataFull); err != nil {
 		f.MetadataFull = err.Error()

@@ -56,6 +56,8 @@ type Process struct {
 	DiskFree      int64
 	DiskError     string // why the free space is unknown
 	MetadataFull  string // why the metadata store rejects small objects and K2V items; empty if it accepts them
+	// MetadataExceedsMemory is set if the metadata is on a hard disk, and too large for the page cache.
+	MetadataExceedsMemory bool
 	// SnapshotsStarved is set if the newest metadata snapshot was deleted or skipped for lack of space.
 	SnapshotsStarved bool
 	// Warnings describes other problems with the node's files.

@@ -121,6 +121,9 @@ type S3Endpoint struct {
 type DiskUsage struct {
 	MetadataBytes int64 `json:"metadata_bytes"`
 	SnapshotBytes int64 `json:"snapshot_bytes"`
+	// MetadataExceedsMemory is set if the metadata is on a hard disk, and too large for the page cache. That is not a
+	// fault, but requests for small objects are slower.
+	MetadataExceedsMemory bool `json:"metadata_exceeds_memory,omitempty"`
 	// GarbageBytes is the size of the overwritten and deleted objects that have not been reclaimed yet, in
 	// the buckets that this node stores.
 	GarbageBytes int64           `json:"garbage_bytes"`

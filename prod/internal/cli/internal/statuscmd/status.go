@@ -101,6 +101,10 @@ func printStatus(a *app.App, s statusapi.Status) {
 	}
 	a.Printf("storage  metadata %s, disk %s free of %s%s\n", display.Size(s.Storage.MetadataBytes),
 		display.Size(s.Storage.DiskFree), display.Size(s.Storage.DiskTotal), encrypted)
+	if s.Storage.MetadataExceedsMemory {
+		a.Printf("         the metadata is on a hard disk and has outgrown the memory, so small requests are " +
+			"slower; see docs/reference/sizing.md\n")
+	}
 	if n := s.Storage.GarbageBytes; n > 0 {
 		a.Printf("         %s of overwritten and deleted objects will be freed, after a delay that counts only "+
 			"running hours\n", display.Size(n))
