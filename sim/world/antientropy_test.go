@@ -110,3 +110,24 @@ func TestAntiEntropyCopiesPayloadWithRow(t *testing.T) {
 		}
 	}
 }
+
+// Anti-entropy reads a digest for each hash prefix that has rows, of which there are at most 65,536. An idle node does
+// so only for its sessions, of which it has one a minute with each peer.
+func TestIdleAntiEntropyRarelyReadsDigests(t *testing.T) {
+	const blocks, passesPerMinute = 300, 6 // for each of two peers, twice to ask and once to answer
+	o := idleOptions()
+	o.BlockSize = 1024
+	activity := countStoreActivity(&o)
+	w, c := idleCluster(t, o)
+	countReads := func() int {
+		activity.reset()
+		w.mustRun(t, 2*time.Minute)
+		return activity.digestReads / 2 / len(w.Machines)
+	}
+	empty := countReads()
+	c.store("large", blocks*o.BlockSize)
+	w.mustRun(t, 30*time.Second)
+	if added := countReads() - empty; added > (passesPerMinute+1)*blocks {
+		t.Errorf("%d blocks cost a node %d reads a minute", blocks, added)
+	}
+}

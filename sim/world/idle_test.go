@@ -20,6 +20,7 @@ import (
 // storeActivity counts the work of all metadata stores of a world.
 type storeActivity struct {
 	reads, updates int
+	digestReads    int // the part of reads that scans the Merkle tree
 	written        map[string]bool
 }
 
@@ -57,7 +58,13 @@ func (m meteredTx) Put(key, value []byte) { m.a.written[string(key)] = true; m.W
 func (m meteredTx) Delete(key []byte)     { m.a.written[string(key)] = true; m.Writer.Delete(key) }
 
 func (m meteredTx) Ascend(start, end []byte, f func(key, value []byte) bool) {
-	m.r.Ascend(start, end, func(k, v []byte) bool { m.a.reads++; return f(k, v) })
+	m.r.Ascend(start, end, func(k, v []byte) bool {
+		m.a.reads++
+		if k[0] == keyspace.MerkleNode {
+			m.a.digestReads++
+		}
+		return f(k, v)
+	})
 }
 
 func (m meteredTx) AscendKeys(start, end []byte, f func(key []byte) bool) {

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/merkle"
+	"granary/core/store/table/rowkey"
 )
 
 const (
@@ -63,6 +65,9 @@ type antiEntropy struct {
 type matchedSession struct {
 	at   time.Duration
 	rows merkle.Digest
+	// ranges are the key ranges that rows covers, and changes is Store.DigestChanges from before it was last computed.
+	ranges  []rowkey.Range
+	changes uint64
 }
 
 type peerBackoff struct {
@@ -119,7 +124,15 @@ func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
 
 // syncWithPeer syncs the key ranges that this node shares with a peer, for at most sessionTimeMax.
 func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *sharedRanges) error {
-	session := matchedSession{at: e.r.env.Now()}
+	session := matchedSession{at: e.r.env.Now(), ranges: shared.ranges, changes: e.r.rows.DigestChanges()}
+	last, ok := e.matched[peer]
+	matchedRecently := ok && session.at-last.at < unchangedSyncInterval && e.r.endpoint.Connected(peer)
+
+	// Computing the digest reads a record for each of up to 65,536 hash prefixes, which an idle node should avoid.
+	isSameRange := func(a, b rowkey.Range) bool { return bytes.Equal(a.Lo, b.Lo) && bytes.Equal(a.Hi, b.Hi) }
+	if matchedRecently && last.changes == session.changes && slices.EqualFunc(last.ranges, shared.ranges, isSameRange) {
+		return nil
+	}
 	err := e.r.store.View(func(snap kv.Reader) error {
 		for _, at := range shared.ranges {
 			session.rows = session.rows.Add(e.r.rows.MerkleView(snap).Digest(at))
@@ -132,9 +145,9 @@ func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *
 
 	// Two replicas that were equal can differ only if one of them has changed. That one starts a session, which
 	// repairs both, so the other has no need to ask. It still does occasionally, as the peer's job may be paused.
-	last, ok := e.matched[peer]
-	if ok && last.rows == session.rows && session.at-last.at < unchangedSyncInterval &&
-		e.r.endpoint.Connected(peer) {
+	if matchedRecently && last.rows == session.rows {
+		session.at = last.at
+		e.matched[peer] = session
 		return nil
 	}
 	delete(e.matched, peer)

@@ -54,7 +54,18 @@ const rowOverhead = 128
 // these lengths.
 func RowCharge(sortLen, valueLen int) int64 { return int64(rowOverhead + sortLen + valueLen) }
 
+// DigestChanges returns a number that grows soon after a transaction has changed any digest. It can lag behind the
+// store, so it may only serve to postpone work that is also done periodically. It does not block.
+func (s *Store) DigestChanges() uint64 { return s.digestChanges.Load() }
+
+// merkleTree returns the tree for a transaction that is about to change it.
 func (t *typedTable[T]) merkleTree(tx *Tx) merkle.Tree {
+	changes := &tx.store.digestChanges
+	if tx.afterCommit == nil {
+		changes.Add(1)
+	} else {
+		tx.AfterCommit(func() { changes.Add(1) })
+	}
 	return merkle.Tree{Writer: tx.w, Hash: t.digestOf}
 }
 

@@ -54,6 +54,7 @@ type Store struct {
 	purgeDelay      time.Duration
 	expeditedUntil  atomic.Int64 // Env.Now reading at which expedited garbage collection ends
 	onExpedite      []func()
+	digestChanges   atomic.Uint64 // see DigestChanges
 
 	onUnreadable     func(key []byte) Loss
 	digestsParts     func() bool
