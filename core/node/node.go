@@ -332,7 +332,8 @@ func (n *Node) createComponents(c Config) error {
 		CheckSpace:      n.blockAdmissionCheck(n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace)),
 		MayRecordSaving: func() bool { return n.cluster.RequireFeature(membership.FeatureCompressionSaving) == nil },
 		CodedSizeMin:    c.CodedSizeMin, TrimDelay: c.TrimDelay,
-		HandsOverBlocks: func() bool { return n.cluster.RequireFeature(membership.FeatureFullNodes) == nil },
+		HandsOverBlocks:      func() bool { return n.cluster.RequireFeature(membership.FeatureFullNodes) == nil },
+		MayRecordRepairState: func() bool { return n.cluster.RequireFeature(membership.FeatureRepairState) == nil },
 		KeepUnreferenced: func() bool {
 			return c.KeepUnreferenced != nil && c.KeepUnreferenced() || n.reclaimer.IsRestoringReferences()
 		}})

@@ -66,13 +66,16 @@ func (w *World) AwaitRest(held func() []HeldVersion) ([]check.Violation, error) 
 }
 
 // AwaitReplicas is the first stage of AwaitRest. It waits up to eight minutes for all conditions of CheckAtRest except
-// the last two, and so does not wait for garbage collection. held may be nil.
+// the last two, and so does not wait for garbage collection. The counts of the block queues must be right too. held may
+// be nil.
 func (w *World) AwaitReplicas(held func() []HeldVersion) ([]check.Violation, error) {
 	return w.awaitClean(func() ([]check.Violation, error) {
-		if held == nil {
-			return w.checkReplicas(nil)
+		var versions []HeldVersion
+		if held != nil {
+			versions = held()
 		}
-		return w.checkReplicas(held())
+		left, err := w.checkReplicas(versions)
+		return append(left, w.checkQueueCounts()...), err
 	})
 }
 

@@ -83,6 +83,10 @@ const FeatureJobSchedule Feature = 5
 // FeatureUsageBreakdown counts old versions apart from current objects, which gives a trash its own allowance.
 const FeatureUsageBreakdown Feature = 3
 
+// FeatureRepairState indexes the block repair queue by object, and saves the position of the review of a node's blocks
+// after a layout change.
+const FeatureRepairState Feature = 5
+
 // FeatureCompressionSaving adds the saving to the presence record of a compressed block.
 const FeatureCompressionSaving Feature = 2
 

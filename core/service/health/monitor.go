@@ -238,8 +238,8 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 		r.Corrupt += d.Blocks
 	}
 
-	if m.Blocks.Local.PresenceTrust() != local.PresenceConfirmed {
-		// Any block may be missing without being in the repair queue.
+	if m.Blocks.Local.PresenceTrust() != local.PresenceConfirmed || !m.Blocks.Local.Index.Repairs.IsCounted() {
+		// Any block may be missing without being in the repair queue, or in its counts.
 		m.Cluster.EachView(func(first, _ layout.Prefix, _ migration.View) { r.Missing = append(r.Missing, first) })
 		r.Recoverable, r.Unconfirmed = r.Missing, true
 		return &r, nil

@@ -60,7 +60,12 @@ func (m *Migrator) reportCompletedSteps(ctx context.Context) error {
 	if now < m.reportAt {
 		return nil
 	}
-	step, err := m.lastCompletedStep()
+
+	// This runs every few seconds for weeks, so the queue is scanned only to confirm steps that appear to be complete.
+	step, err := m.lastCompletedStep(layout.LastStep, m.Blocks.EstimateRecoverable)
+	if err == nil && step > m.pending.Step && step != layout.LastStep {
+		step, err = m.lastCompletedStep(step, m.Blocks.CountRecoverable)
+	}
 	if err != nil || step <= m.pending.Step || step == layout.LastStep {
 		return err
 	}
@@ -73,9 +78,9 @@ func (m *Migrator) reportCompletedSteps(ctx context.Context) error {
 }
 
 // lastCompletedStep returns the last migration step up to which this node holds all data, or 0 if there is
-// none or no migration is in progress.
-func (m *Migrator) lastCompletedStep() (step int, err error) {
-	step = layout.LastStep
+// none or no migration is in progress. The result is at most limit.
+func (m *Migrator) lastCompletedStep(limit int, count blockCounter) (step int, err error) {
+	step = limit
 	for _, s := range m.partitionsToCopy() { // sorted by step
 		switch {
 		case s.step == 0:
@@ -91,7 +96,7 @@ func (m *Migrator) lastCompletedStep() (step int, err error) {
 		m.lock.Unlock()
 		missing := int64(0)
 		if done {
-			if missing, err = m.countMissingBlocks(s); err != nil {
+			if missing, err = m.countMissingBlocks(s, count); err != nil {
 				return 0, err
 			}
 		}

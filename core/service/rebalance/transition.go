@@ -16,6 +16,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/block/local"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
@@ -47,19 +48,22 @@ const JobName = "rebalance"
 // Blocks is the part of a *repair.Service that a Migrator needs.
 type Blocks interface {
 	// CountRecoverable returns the number of referenced blocks in a range of hash prefixes that are missing on
-	// this node and that another replica may hold.
+	// this node and that another replica may hold. It scans their queue.
 	CountRecoverable(first, last layout.Prefix) (int64, error)
+	// EstimateRecoverable approximates that number without a scan. Only CountRecoverable can prove that it is 0.
+	EstimateRecoverable(first, last layout.Prefix) (int64, error)
 	// CountUnconfirmed returns the number of missing blocks that only an offline node or disk may hold.
-	CountUnconfirmed() (int64, error)
+	CountUnconfirmed() int64
 	// IsOutOfSpace reports whether the missing blocks are not being fetched because the disks are full.
 	IsOutOfSpace() bool
 	// FindKeptBlocks starts a search of the disks for the blocks that this node keeps as a former replica.
 	FindKeptBlocks(context.Context) error
 	// ReviewHoldings makes CountRecoverable reflect the newest layout.
-	ReviewHoldings(context.Context) error
-	// VerifyRemainingCopies makes it include the damaged blocks of partitions that will have fewer replicas.
-	VerifyRemainingCopies(ctx context.Context, throttle func(context.Context, int64) error) error
+	ReviewHoldings(context.Context, local.Review) error
 }
+
+// blockCounter is Blocks.CountRecoverable or Blocks.EstimateRecoverable.
+type blockCounter func(first, last layout.Prefix) (int64, error)
 
 // Merger is the part of a *merge.Merger that a Migrator needs.
 type Merger interface {
@@ -126,7 +130,7 @@ type unassignedPartitions struct {
 func New(c Config) *Migrator {
 	m := &Migrator{Config: c, lock: c.Env.NewLock(), copied: map[partitionSource]bool{},
 		slots: newTransferSlots(layout.TransfersPerNode),
-		job:   c.Jobs.NewJob(JobName, "partitions copied for the newest layout")}
+		job:   c.Jobs.NewJob(JobName, "partitions reviewed or copied for the newest layout")}
 	m.job.SetSpeedLimit(defaultSpeed)
 	rpc.Handle(c.Endpoint, methodSlot, m.handleSlot)
 	c.Cluster.OnChange(m.job.Wake)
@@ -220,11 +224,8 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	}
 
 	if m.reviewed != pending.Newest {
-		if err := m.Blocks.ReviewHoldings(ctx); err != nil {
+		if err := m.reviewBlocks(ctx); err != nil {
 			return fmt.Errorf("review the blocks for the new layout: %w", err)
-		}
-		if err := m.verifyBeforeReduction(ctx); err != nil {
-			return fmt.Errorf("verify the blocks that will have fewer replicas: %w", err)
 		}
 		m.reviewed = pending.Newest
 	}
@@ -263,14 +264,28 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	return m.markSynced(ctx, pending.Version)
 }
 
-// verifyBeforeReduction verifies this node's blocks if the running migration reduces the number of replicas.
-func (m *Migrator) verifyBeforeReduction(ctx context.Context) error {
+// reviewBlocks reviews this node's blocks for the newest layout, as a pass of the job.
+func (m *Migrator) reviewBlocks(ctx context.Context) error {
 	live := m.Cluster.Layouts()
-	if !live.Migrating() || live.Layout.Params.Replicas >= live.Before.Params.Replicas {
-		return nil
+	review := local.Review{Layout: m.pending.Newest, Generation: m.pending.Generation, Throttle: m.job.Throttle,
+		ReducesReplicas: live.Migrating() && live.Layout.Params.Replicas < live.Before.Params.Replicas}
+	if review.ReducesReplicas {
+		m.Env.Info("verifying this node's blocks before the number of replicas is reduced")
 	}
-	m.Env.Info("verifying this node's blocks before the number of replicas is reduced")
-	return m.Blocks.VerifyRemainingCopies(ctx, m.job.Throttle)
+
+	// The review advances through all partitions at once, so its progress is reported as a share of them. The pass
+	// omits the share from before a restart, which would distort the rate.
+	partitions, reported := int64(len(m.partitionsToCopy())), int64(-1)
+	review.OnProgress = func(fraction float64) {
+		done := int64(fraction * float64(partitions))
+		if reported < 0 {
+			m.job.BeginPass(partitions - done)
+		} else {
+			m.job.AddDone(done - reported)
+		}
+		reported = done
+	}
+	return m.Blocks.ReviewHoldings(ctx, review)
 }
 
 // markOnlyReplicaSynced is markSynced for a node that has no source to copy from. The document of a replacement store
@@ -620,18 +635,14 @@ func sourceNodesOf(assigned []partitionToCopy, self rt.NodeID) (peers []rt.NodeI
 // blocks that no replica has, which may belong to an aborted upload whose references remain until the
 // migration ends.
 func (m *Migrator) checkBlocksArrived() error {
-	var missing int64
-	for _, s := range m.partitionsToCopy() {
-		n, err := m.countMissingBlocks(s)
-		if err != nil {
-			return err
-		}
-		missing += n
+	missing, err := m.countAllMissingBlocks(m.Blocks.EstimateRecoverable)
+	if err == nil && missing == 0 {
+		missing, err = m.countAllMissingBlocks(m.Blocks.CountRecoverable)
+	}
+	if err != nil || missing == 0 {
+		return err
 	}
 
-	if missing == 0 {
-		return nil
-	}
 	var offline []string
 	for _, n := range m.Cluster.Status().Nodes {
 		if !n.Connected && !n.Lost && !n.Removed {
@@ -639,8 +650,8 @@ func (m *Migrator) checkBlocksArrived() error {
 		}
 	}
 
-	switch n, err := m.Blocks.CountUnconfirmed(); {
-	case err != nil || n == 0:
+	switch n := m.Blocks.CountUnconfirmed(); {
+	case n == 0:
 		return fmt.Errorf("%d blocks have not been copied yet", missing)
 	case len(offline) > 0:
 		return fmt.Errorf("%d blocks have not been copied yet, and %d may be only on %s: bring the node back online "+
@@ -651,10 +662,21 @@ func (m *Migrator) checkBlocksArrived() error {
 	}
 }
 
+func (m *Migrator) countAllMissingBlocks(count blockCounter) (missing int64, err error) {
+	for _, s := range m.partitionsToCopy() {
+		n, err := m.countMissingBlocks(s, count)
+		if err != nil {
+			return 0, err
+		}
+		missing += n
+	}
+	return missing, nil
+}
+
 // countMissingBlocks returns the number of a partition's blocks that this node is missing and another replica
 // may hold. It returns 0 if the node has no room for them. Waiting would then prevent both garbage collection and the
 // next layout, which are the ways to make room. The former replicas keep those blocks until this node has them.
-func (m *Migrator) countMissingBlocks(s partitionToCopy) (int64, error) {
+func (m *Migrator) countMissingBlocks(s partitionToCopy, count blockCounter) (int64, error) {
 	if s.global {
 		return 0, nil
 	}
@@ -663,5 +685,5 @@ func (m *Migrator) countMissingBlocks(s partitionToCopy) (int64, error) {
 		m.Env.Sometimes("a full node caught up without its blocks", !m.Cluster.Layouts().Migrating())
 		return 0, nil
 	}
-	return m.Blocks.CountRecoverable(s.first, s.last)
+	return count(s.first, s.last)
 }

@@ -145,8 +145,9 @@ func (tn *testNode) compose() {
 	files := local.New(local.Config{Env: tn.Env, KV: tn.local, Clock: tn.Clock, Disk: d, Tables: tn.rows.Store,
 		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(tn.Jobs),
 		Compress: tn.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
-		MayRecordSaving:  func() bool { return tn.c.pastInitialLevel },
-		KeepUnreferenced: func() bool { return tn.keepUnreferenced },
+		MayRecordSaving:      func() bool { return tn.c.pastInitialLevel },
+		MayRecordRepairState: func() bool { return tn.c.pastInitialLevel },
+		KeepUnreferenced:     func() bool { return tn.keepUnreferenced },
 		CheckSpace: func() error {
 			if tn.full {
 				return block.ErrDiskFull

@@ -99,7 +99,9 @@ func (c *testCluster) setLayout(live ...layout.QuorumSet) {
 func (c *codedCluster) changeLayout(live ...layout.QuorumSet) {
 	c.setLayout(live...)
 	for _, h := range c.nodes {
-		h.must(func(ctx context.Context, s *testStore) error { return s.ReviewHoldings(ctx) })
+		h.must(func(ctx context.Context, s *testStore) error {
+			return s.ReviewHoldings(ctx, local.Review{OnProgress: func(float64) {}})
+		})
 	}
 }
 

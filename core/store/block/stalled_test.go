@@ -36,7 +36,8 @@ func TestStalledBlocksAreSurveyedDuringResync(t *testing.T) {
 		}
 		slices.SortFunc(queued, block.Hash.Compare) // the last ones are fetched last
 		outage := []local.SurveyResult{{}, {Unanswered: true}, {Unanswered: true, Unused: true}}
-		return s.Local.Index.RankBlocks(ctx, queued[len(queued)-len(outage):], outage)
+		_, err = s.Local.Index.RankBlocks(ctx, queued[len(queued)-len(outage):], outage)
+		return err
 	})
 	c.Run(2 * time.Minute)
 	if n, err := late.store.CountUnavailable(); n > 0 || err != nil || queue.Len() < 100 {

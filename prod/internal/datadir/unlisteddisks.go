@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"granary/core/service/health"
-	"granary/core/store/block/local"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/refusal"
 )
@@ -174,13 +173,8 @@ func (st *Storage) unlistedDiskWarnings() (list health.Warnings) {
 	return list
 }
 
-// hasUnavailableBlocks reports whether repair.Service.CountUnavailable would find any block. It stops at the first,
-// because it runs every few seconds and in many admin requests, and an absent disk can have had millions.
+// hasUnavailableBlocks reports whether any block that an object may need is on no reachable node.
 func (st *Storage) hasUnavailableBlocks() bool {
-	queue := st.node.Blocks().Local.Index.Repairs
-	ranks := []local.Rank{local.RankConfirmedMissing, local.RankUnavailable}
-	return slices.ContainsFunc(ranks, func(r local.Rank) bool {
-		first, _ := queue.ListUsedByRank(r, local.Hash{}, 1) // the status reports the error
-		return len(first) > 0
-	})
+	n, _ := st.node.BlockRepair().CountUnavailable() // the status reports the error
+	return n > 0
 }

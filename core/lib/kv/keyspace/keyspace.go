@@ -10,6 +10,7 @@ package keyspace
 // Keys of the records that exist once per node.
 const (
 	AlertLedger     = "\x01alert/ledger"
+	BlockReview     = "\x01block/review"
 	BlockScrub      = "\x01block/scrub"
 	ComplianceClock = "\x01cluster/compliance-clock"
 	Dates           = "\x01cluster/dates"
@@ -59,6 +60,7 @@ const (
 	BucketCount      = "\x1d" // the size of such a set
 	K2VCount         = "\x1e" // the counts of a K2V partition
 	K2VDirty         = "\x1f" // counts that have not been sent to the index
+	BlockRepairOrder = "\x20" // a block that can be fetched now, ordered by urgency and then by object
 )
 
 // First bytes of the replicated data, which sorts after all other records.

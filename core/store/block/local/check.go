@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -15,6 +16,10 @@ import (
 // record does not belong to this package.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if known, err := checkQueueRecord(key, value); known {
+		return true, err
+	}
+	if bytes.Equal(key, keyReview) {
+		_, err := codec.Load[reviewPosition](value, kindReview)
 		return true, err
 	}
 	h, ok := bytes.CutPrefix(key, keyPresent)
@@ -81,6 +86,8 @@ func (c *OfflineChecker) Run(ctx context.Context) (CheckCounts, error) {
 		return found, err
 	}
 
+	c.checkOrderIndex()
+
 	var last Hash
 	c.Rows.refs.Each(c.KV, func(at replica.Address, v refRow) bool {
 		h := Hash(at.PK)
@@ -106,6 +113,19 @@ func (c *OfflineChecker) Run(ctx context.Context) (CheckCounts, error) {
 		return true
 	})
 	return found, nil
+}
+
+// checkOrderIndex reports the entries of the order index that have outlived their entry in the repair queue.
+func (c *OfflineChecker) checkOrderIndex() {
+	c.KV.Ascend(keyOrder, kv.PrefixEnd(keyOrder), func(key, value []byte) bool {
+		if _, err := CheckRecord(key, value); err != nil {
+			return true // malformed records are reported by the caller of CheckRecord
+		}
+		if h, isCurrent := parseFetchOrderKey(c.KV, key); !isCurrent {
+			c.Fault("block %v: in the order index, but not at that position in the repair queue", h)
+		}
+		return true
+	})
 }
 
 // checkFiles compares presence records with block files by merging both in hash order.
@@ -193,7 +213,7 @@ func (c *OfflineChecker) isReferenced(h Hash) (live bool) {
 
 // QueueMissingForRepair deletes the presence records of blocks that are not on disk, queues those blocks for repair,
 // and returns their number. Use it when the metadata store is older or newer than the disk, as after a
-// restore.
+// restore. It must precede Index.LoadBacklogs.
 func QueueMissingForRepair(ctx context.Context, store kv.Store, disk Disk) (gone int, err error) {
 	for shard := range Shards {
 		missing, _, err := listWithoutFile(ctx, store, disk, byte(shard))
@@ -205,7 +225,9 @@ func QueueMissingForRepair(ctx context.Context, store kv.Store, disk Disk) (gone
 			err := store.Update(ctx, func(w kv.Writer) error {
 				for _, h := range page {
 					w.Delete(presenceKey(h))
-					queueRepair(w, h, reasonLost) // resync checks for live references
+					if old := readRepairRecord(w, h); !old.isQueued { // resync checks for live references
+						writeRepairRecord(w, h, old, repairRecord{isQueued: true, cause: reasonLost})
+					}
 				}
 				return nil
 			})
@@ -224,10 +246,13 @@ func checkQueueRecord(key, value []byte) (known bool, err error) {
 		prefix      []byte
 		key, values int // expected lengths of the key between prefix and hash, and of the value
 	}{{keyRepair, 2, repairEntryLen}, {keyRank, 1, 0}, {keyDelete, 8, 0}, {keyUnknown, 0, 8},
-		{keyTrim, 0, trimEntryLen}} {
+		{keyTrim, 0, trimEntryLen}, {keyOrder, 1 + fetchOrderLen, 0}} {
 		rest, matches := bytes.CutPrefix(key, q.prefix)
 		if !matches {
 			continue
+		}
+		if bytes.Equal(q.prefix, keyRank) && len(value) > 0 {
+			q.values = fetchOrderLen
 		}
 		if len(rest) != q.key+len(Hash{}) || len(value) != q.values {
 			return true, fmt.Errorf("queue record has a key of %d bytes and a value of %d, want %d and %d", len(rest),

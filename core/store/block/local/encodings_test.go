@@ -15,6 +15,8 @@ func TestGoldenEncodings(t *testing.T) {
 		"presence.encode compressed": presence{size: 1000, saved: 3000}.encode(),
 		"presenceKey":                presenceKey(hash),
 		"deleteQueueKey":             deleteQueueKey(1, hash),
+		"fetchOrder":                 fetchOrder(3, refRow{Key: []byte("key"), Part: 2, Created: 1 << 56}),
+		"fetchOrderKey":              fetchOrderKey(2, make([]byte, fetchOrderLen), hash),
 		"repairQueueKey":             repairQueueKey(hash),
 	})
 }

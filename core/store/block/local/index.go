@@ -2,6 +2,7 @@ package local
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -27,37 +28,38 @@ type Index struct {
 
 	used, saved     byteTotal // the sums of presence.size and presence.saved
 	mayRecordSaving func() bool
+
+	mayRecordRepairState func() bool
 }
 
 func newIndex(c Config) *Index {
 	placement := &Placement{env: c.Env, topology: c.Layout}
-	return &Index{env: c.Env, kv: c.KV, clock: c.Clock, tables: c.Tables, rows: c.Rows, Placement: placement,
-		mayRecordSaving: c.MayRecordSaving,
-		Repairs: &RepairQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Resync), env: c.Env, kv: c.KV,
+	ix := &Index{env: c.Env, kv: c.KV, clock: c.Clock, tables: c.Tables, rows: c.Rows, Placement: placement,
+		mayRecordSaving: c.MayRecordSaving, mayRecordRepairState: c.MayRecordRepairState,
+		Repairs: &RepairQueue{QueueBacklog: newBacklog(c, c.Jobs.Resync, keyRepair), tables: c.Tables,
 			placement: placement, checkSpace: c.CheckSpace, handsOverBlocks: c.HandsOverBlocks},
-		Deletions: &DeleteQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Removal), env: c.Env, kv: c.KV,
+		Deletions: &DeleteQueue{QueueBacklog: newBacklog(c, c.Jobs.Removal, keyDelete),
 			tables: c.Tables, removeDelay: c.RemoveDelay, isSuspended: c.KeepUnreferenced},
-		Trims: &TrimQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Trim), env: c.Env, kv: c.KV, tables: c.Tables,
+		Trims: &TrimQueue{QueueBacklog: newBacklog(c, c.Jobs.Trim, keyTrim), tables: c.Tables,
 			rows: c.Rows, placement: placement, trimDelay: c.TrimDelay, codedSizeMin: c.CodedSizeMin},
 	}
+	ix.Repairs.tally, ix.Trims.tally = ix.Repairs.counts.tally, ix.Trims.tallyBytes
+	return ix
 }
 
-// LoadBacklogs counts the entries that were queued before the last restart. It must be called once, before any
-// other method.
+// LoadBacklogs begins to count the entries that were queued before the last restart. It must be called once, before any
+// other method, and CountBacklogs must follow.
 //
-// Errors: any error from the metadata store. Cost: a scan of the queues.
+// Errors: any error from the metadata store. Cost: one page of each queue.
 func (ix *Index) LoadBacklogs() error {
-	missing, err := countKeys(ix.kv, keyRepair, kv.PrefixEnd(keyRepair), nil)
-	if err != nil {
-		return err
-	}
-	removals, err := countKeys(ix.kv, keyDelete, kv.PrefixEnd(keyDelete), nil)
-	if err != nil {
-		return err
-	}
-	ix.Repairs.setInitialLength(missing)
-	ix.Deletions.setInitialLength(removals)
-	return ix.Trims.loadState()
+	return errors.Join(ix.Repairs.countFirstPage(), ix.Deletions.countFirstPage(), ix.Trims.countFirstPage())
+}
+
+// CountBacklogs counts the entries that LoadBacklogs has left, while the queues are in use. After an error of the
+// metadata store or the context, another call continues the count.
+func (ix *Index) CountBacklogs(ctx context.Context) error {
+	return errors.Join(ix.Repairs.countRemainingPages(ctx), ix.Deletions.countRemainingPages(ctx),
+		ix.Trims.countRemainingPages(ctx))
 }
 
 // Holding returns what this node has recorded for a block. present is false if it has neither a copy nor a
@@ -142,10 +144,7 @@ func (ix *Index) recordPresent(tx *replica.Tx, h Hash, p presence) (why repairCa
 		return reasonNew, nil
 	}
 
-	was, why := unqueueRepair(w, h)
-	if was {
-		tx.AfterCommit(ix.Repairs.countDequeued)
-	}
+	why = ix.Repairs.unqueueRepair(tx, h)
 	ix.Trims.queueTrimIfCoded(tx, h)
 	if why != reasonMarkedLost {
 		return why, nil
@@ -216,9 +215,7 @@ func (ix *Index) unqueueIfUnneeded(ctx context.Context, h Hash) error {
 		if err != nil || need.Needed {
 			return err
 		}
-		if was, _ := unqueueRepair(tx.Records(), h); was {
-			tx.AfterCommit(ix.Repairs.countDequeued)
-		}
+		ix.Repairs.unqueueRepair(tx, h)
 		return nil
 	})
 }
@@ -238,8 +235,8 @@ func (ix *Index) recordMissing(ctx context.Context, h Hash) error {
 		ix.countChange(h, old, presence{})
 		tx.Records().Delete(presenceKey(h))
 		ix.Trims.unqueueTrim(tx, h)
-		if live && queueRepair(tx.Records(), h, reasonLost) {
-			tx.AfterCommit(ix.Repairs.countEnqueued)
+		if live {
+			ix.Repairs.queueRepair(tx, h, reasonLost)
 		}
 		return nil
 	})

@@ -1,6 +1,8 @@
 package local
 
 import (
+	"cmp"
+
 	"granary/core/layout"
 	"granary/core/lib/kv"
 )
@@ -38,17 +40,18 @@ func (q *RepairQueue) CountRecoverable(first, last layout.Prefix) (n int64, err 
 	})
 }
 
-// setUnused changes whether a block in the repair queue has reasonUnused. A lost mark takes precedence.
-func setUnused(w kv.Writer, h Hash, unused bool) {
-	old := w.Get(repairQueueKey(h))
-	if old == nil || repairCause(old[1]) == reasonMarkedLost || (repairCause(old[1]) == reasonUnused) == unused {
-		return
+// EstimateRecoverable approximates CountRecoverable without a scan. A positive result proves that some block is
+// missing, but 0 proves nothing, because the counts in memory follow the commits with a short delay.
+func (q *RepairQueue) EstimateRecoverable(first, last layout.Prefix) (int64, error) {
+	found, err := q.hasEntry(classPending, first, last, nil)
+	if !found && err == nil && !q.handsOverBlocks() {
+		mayArrive := func(_, record []byte) bool { return Rank(record[0]) != RankConfirmedMissing }
+		found, err = q.hasEntry(classUnused, first, last, mayArrive)
 	}
-	why := reasonNew
-	if unused {
-		why = reasonUnused
+	if !found {
+		return 0, err
 	}
-	rewriteRepairEntry(w, h, Rank(old[0]), Rank(old[0]), why)
+	return max(1, q.countClass(classPending, first, last)), err
 }
 
 // ListUsedByRank returns up to limit queued blocks of one rank that follow the given hash, omitting those with
@@ -68,47 +71,25 @@ func (q *RepairQueue) ListUsedByRank(rank Rank, after Hash, limit int) (page []H
 	return page, err
 }
 
-// CountUsedByRank counts the queued blocks of one rank, omitting those with reasonUnused.
-func (q *RepairQueue) CountUsedByRank(rank Rank) (n int64, err error) {
-	pageSize := q.env.BatchLimit("block: repairs counted per page", countMax)
-	for after := (Hash{}); ; {
-		page, err := q.ListUsedByRank(rank, after, pageSize)
-		n += int64(len(page))
-		if err != nil || len(page) < pageSize {
-			return n, err
-		}
-		after = page[len(page)-1]
-	}
-}
-
 // HasMissing reports, for a range of hash prefixes, whether any referenced block is absent from this node,
 // and whether any such block may still be fetched from a replica. Blocks in transit to this node are ignored:
 // such a block is either on a write quorum or not yet acknowledged. If no block is missing, unused reports whether one
 // is absent that no object needed at its latest survey.
+//
+// Cost: once IsCounted, the entries of three hash prefixes, and of those with blocks in transit.
 func (q *RepairQueue) HasMissing(first, last layout.Prefix) (missing, recoverable, unused bool, err error) {
-	lo, hi := repairRange(first, last)
-	err = q.kv.View(func(r kv.Reader) error {
-		r.Ascend(lo, hi, func(key, record []byte) bool {
-			if q.countsAsMissing(key, record) {
-				missing, recoverable = true, Rank(record[0]) != RankConfirmedMissing
-			}
-			unused = unused || repairCause(record[1]) == reasonUnused
-			return !recoverable
-		})
-		return nil
-	})
-	return missing, recoverable, unused, err
+	recoverable, err = q.hasEntry(classPending, first, last, q.countsAsMissing)
+	if recoverable || err != nil {
+		return recoverable, recoverable, false, err
+	}
+	missing, err = q.hasEntry(classConfirmedMissing, first, last, nil)
+	unused, unusedErr := q.hasEntry(classUnused, first, last, nil)
+	return missing, false, unused, cmp.Or(err, unusedErr)
 }
 
 // HasInTransit reports whether a block in a range of hash prefixes is in transit to this node.
-func (q *RepairQueue) HasInTransit(first, last layout.Prefix) (found bool, err error) {
-	lo, hi := repairRange(first, last)
-	err = q.kv.View(func(r kv.Reader) error {
-		r.Ascend(lo, hi, func(key, record []byte) bool {
-			found = q.isInTransit(key, record)
-			return !found
-		})
-		return nil
-	})
-	return found, err
+//
+// Cost: it may read all recoverable entries of the range, so call it only if HasMissing has found none.
+func (q *RepairQueue) HasInTransit(first, last layout.Prefix) (bool, error) {
+	return q.hasEntry(classPending, first, last, q.isInTransit)
 }

@@ -24,51 +24,48 @@ type SurveyResult struct {
 	Layout     uint64
 }
 
-// rankBlock stores the rank that follows from the survey of a queued block.
-func (ix *Index) rankBlock(tx *replica.Tx, h Hash, result SurveyResult) error {
-	w := tx.Records()
-	setUnused(w, h, result.Unused)
+// entryAfterSurvey returns the entry that follows from the survey of a queued block.
+func (ix *Index) entryAfterSurvey(rows *replica.Reader, h Hash, entry repairRecord,
+	result SurveyResult) (repairRecord, error) {
+	r := rows.Records()
+	entry = entry.withUnused(result.Unused)
 	ix.env.Sometimes("no object needed a block that cannot be restored", result.Unused)
 	if result.InTransit {
 		ix.env.Sometimes("resync left a block to its sender", true)
 		ix.Repairs.expect(h, transitTTL)
-		setRepairRank(w, h, RankInTransit)
-		return nil
+		return entry.withRank(RankInTransit), nil
 	}
 
-	need, err := ix.assessRepair(&tx.Reader, h)
+	need, err := ix.assessRepair(rows, h)
 	if result.rank(need) == 0 {
 		// An unconfirmed record is no evidence of a copy, but the block is fetched to find out. Otherwise nothing could
 		// be rescued from a disk that fails too often to be searched completely.
 		result.Holdings = slices.Concat(result.Holdings, result.Unconfirmed)
 	}
 	copies := result.rank(need)
-	guard, _ := migration.ReadGuard(w)
+	guard, _ := migration.ReadGuard(r)
 	switch {
-	case copies > 0 && ix.Repairs.hasSpaceFor(w, h):
+	case copies > 0 && ix.Repairs.hasSpaceFor(r, h):
 		// This comes before the error, so that an unreadable reference does not fail the survey of an available
 		// block.
-		setRepairRank(w, h, min(Rank(copies), RankMany))
-		setCopySize(w, h, result.copySize(need, ix.Trims.codedSizeMin))
+		entry.CopySize = int(result.copySize(need, ix.Trims.codedSizeMin))
+		return entry.withRank(min(Rank(copies), RankMany)), nil
 	case err != nil:
-		return err
+		return entry, err
 	case !need.Needed:
-		if was, _ := unqueueRepair(w, h); was {
-			tx.AfterCommit(ix.Repairs.countDequeued)
-		}
+		return repairRecord{}, nil
 	case copies > 0:
-		setRepairRank(w, h, RankNoSpace)
+		return entry.withRank(RankNoSpace), nil
 	case result.Unanswered:
 		// The silent node may hold the last copy, so migrations keep waiting for the block.
-		setRepairRank(w, h, RankUnavailable)
+		return entry.withRank(RankUnavailable), nil
 	case need.Coded && (!result.AllMembers || result.Layout != guard.Newest):
-		setRepairRank(w, h, RankUnknown) // the references or the layout changed during the survey
+		return entry.withRank(RankUnknown), nil // the references or the layout changed during the survey
 	default:
 		// Migrations do not wait for this rank, so it requires a current answer from every possible holder (rule E7).
 		ix.env.Sometimes("every replica lacks a block", true)
-		setRepairRank(w, h, RankConfirmedMissing)
+		return entry.withRank(RankConfirmedMissing), nil
 	}
-	return nil
 }
 
 // rank returns how many files must be lost before the block cannot be repaired, or 0 if it cannot be repaired now.
@@ -92,16 +89,61 @@ func (r SurveyResult) copySize(need RepairNeed, codedSizeMin int) uint32 {
 	return r.Size
 }
 
-// RankBlocks stores the ranks that follow from a survey of queued blocks, in one transaction.
-func (ix *Index) RankBlocks(ctx context.Context, page []Hash, results []SurveyResult) error {
-	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-		for i, h := range page {
-			if err := ix.rankBlock(rows(h[:]), h, results[i]); err != nil {
+// RankChanges counts the entries of the repair queue that a survey has changed.
+type RankChanges struct {
+	Fetchable int // the blocks can now be fetched
+	Other     int // they have left the queue, or wait for another reason than before
+}
+
+// RankBlocks stores the ranks that follow from a survey of queued blocks, in one transaction. It commits nothing if the
+// survey has only confirmed the entries.
+func (ix *Index) RankBlocks(ctx context.Context, page []Hash, results []SurveyResult) (changes RankChanges, err error) {
+	rankBlock := func(rows *replica.Reader, i int) (old, updated repairRecord, err error) {
+		old = readRepairRecord(rows.Records(), page[i])
+		if old.isQueued {
+			updated, err = ix.entryAfterSurvey(rows, page[i], old, results[i])
+		}
+		return old, updated, err
+	}
+
+	// This also brings the references into the cache, so that the write transaction does not wait for seeks.
+	isOutdated := false
+	err = ix.kv.View(func(r kv.Reader) error {
+		for i := range page {
+			old, updated, err := rankBlock(replica.NewReader(r, page[i][:]), i)
+			if err != nil {
 				return err
+			}
+			isOutdated = isOutdated || updated != old
+		}
+		return nil
+	})
+	if err != nil || !isOutdated {
+		return changes, err
+	}
+
+	err = ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		for i, h := range page {
+			tx := rows(h[:])
+			old, updated, err := rankBlock(&tx.Reader, i)
+			if err != nil {
+				return err
+			}
+			if updated == old {
+				continue
+			}
+
+			ix.Repairs.replaceEntry(tx, h, old, updated)
+			if updated.Rank.IsFetchable() {
+				ix.putFetchOrder(tx, h, updated.Rank)
+				changes.Fetchable++
+			} else {
+				changes.Other++
 			}
 		}
 		return nil
 	})
+	return changes, err
 }
 
 // FindUndecodable returns the indexes in page of the erasure-coded blocks that this node needs, and cannot restore

@@ -177,13 +177,10 @@ func (r *RefTable) onReferenceRemoved(tx *replica.Tx, at replica.Address) error 
 
 	// The file is only queued for removal. A hook cannot take the hash lock, and an upload of the same content may
 	// still reuse the file.
-	if was, _ := unqueueRepair(w, h); was {
-		tx.AfterCommit(r.index.Repairs.countDequeued)
-	}
+	r.index.Repairs.unqueueRepair(tx, h)
 	r.index.Trims.unqueueTrim(tx, h)
 	if w.Get(presenceKey(h)) != nil {
-		w.Put(deleteQueueKey(wallMillis(r.index.env, r.index.Deletions.removeDelay), h), []byte{})
-		tx.AfterCommit(r.index.Deletions.countEnqueued)
+		r.index.Deletions.scheduleRemoval(tx, h)
 	}
 	return nil
 }
@@ -233,15 +230,15 @@ func (r *RefTable) repairIfUnsatisfied(tx *replica.Tx, h Hash, ref refRow) {
 		return
 	}
 
-	if why, queued := repairReason(w, h); !queued || why == reasonUnused {
-		setUnused(w, h, false) // the new owner may be in use
+	if entry := readRepairRecord(w, h); !entry.isQueued || entry.cause == reasonUnused {
+		r.index.Repairs.replaceEntry(tx, h, entry, entry.withUnused(false)) // the new owner may be in use
 		r.index.Repairs.requestRepair(tx, h)
 
 		// A recent reference has probably overtaken its block, which should not be reported as missing yet.
 		if r.index.clock.Wall() < ref.Created.Add(recentRefAge) {
 			r.index.Repairs.expect(h, SurveyGrace)
 		}
-	} else if ref.Coded && w.Get(repairRankKey(RankConfirmedMissing, h)) != nil {
+	} else if ref.Coded && entry.Rank == RankConfirmedMissing {
 		r.index.Repairs.requestRepair(tx, h) // the earlier survey may have asked only the replicas
 	}
 }
@@ -256,16 +253,16 @@ func (r refRow) clearLost() refRow {
 // live references are.
 func (r *RefTable) updateMarkedLost(tx *replica.Tx, at replica.Address) error {
 	h := Hash(at.PK)
-	why, needed := repairReason(tx.Records(), h)
-	if !needed {
+	entry := readRepairRecord(tx.Records(), h)
+	if !entry.isQueued {
 		return nil
 	}
 	wanted, err := r.anyRef(&tx.Reader, at.Sort, func(v refRow) bool { return v.isLive() && !v.isMarkedLost() })
 	if err != nil {
 		return err
 	}
-	if lost := !wanted; lost != (why == reasonMarkedLost) {
-		setMarkedLost(tx.Records(), h, lost)
+	if lost := !wanted; lost != (entry.cause == reasonMarkedLost) {
+		r.index.Repairs.replaceEntry(tx, h, entry, entry.withLostMark(lost))
 		tx.AfterCommit(r.index.Repairs.job.Wake)
 	}
 	return nil

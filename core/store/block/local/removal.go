@@ -4,62 +4,83 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
-	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
 
 const (
 	// defaultRemoveDelay is the default for Config.RemoveDelay.
 	defaultRemoveDelay = 10 * time.Minute
-	// Postponed removals are retried after one removal delay for every retriesPerPeriod queued blocks, up to
-	// retryPeriodsMax delays.
-	retriesPerPeriod = 100_000
-	retryPeriodsMax  = 5
+	// postponedDue takes the place of the due time in the key of a postponed removal. A block thus has only one such
+	// entry, although every scrub queues it again, and retries need not rewrite it. To version 0.4 it is overdue.
+	postponedDue = 0
 )
 
 // DeleteQueue is the durable queue of the present blocks without a live reference, ordered by the time at which
 // they may be removed. It is safe for concurrent use.
 type DeleteQueue struct {
 	*QueueBacklog
-	env         rt.Env
-	kv          kv.Store
 	tables      *replica.Store
 	removeDelay time.Duration
 	isSuspended func() bool // Config.KeepUnreferenced
 }
 
-// Dequeue deletes entries whose blocks have been removed, and schedules the postponed ones again.
+// Dequeue deletes entries whose blocks have been removed, and moves the postponed ones to ListPostponed. It commits
+// nothing if all of them are there already.
 func (q *DeleteQueue) Dequeue(ctx context.Context, page []DeleteQueueEntry) error {
-	// Every scrub queues a postponed block once more. Rounding the time merges those entries. A long queue is
-	// retried less often, so that the retries do not keep the node busy.
-	saved := q.timeSaved()
-	period := max(1, (q.removeDelay-saved).Milliseconds()) * min(1+q.Len()/retriesPerPeriod, retryPeriodsMax)
-	due := (wallMillis(q.env, saved)/period + 1) * period
+	page = slices.DeleteFunc(slices.Clone(page), func(e DeleteQueueEntry) bool {
+		return e.Postponed && bytes.Equal(e.key, deleteQueueKey(postponedDue, e.Hash))
+	})
+	if len(page) == 0 {
+		return nil
+	}
 
-	var remaining int
-	err := q.kv.Update(ctx, func(w kv.Writer) error {
-		remaining = 0
+	return q.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for _, e := range page {
-			w.Delete(e.key)
-			if later := deleteQueueKey(due, e.Hash); e.Postponed && w.Get(later) == nil {
-				w.Put(later, []byte{})
-				remaining++
+			tx, postponedKey := rows(e.Hash[:]), deleteQueueKey(postponedDue, e.Hash)
+			tx.Records().Delete(e.key)
+			if e.Postponed && tx.Records().Get(postponedKey) == nil {
+				tx.Records().Put(postponedKey, []byte{})
+				q.trackMove(tx, e.key, postponedKey)
+			} else {
+				q.trackChange(tx, e.key, []byte{}, nil)
 			}
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	for range len(page) - remaining {
-		q.countDequeued()
-	}
-	return nil
 }
+
+// trackMove accounts for an entry that gets another key, which is no progress of the job.
+func (q *DeleteQueue) trackMove(tx *replica.Tx, from, to []byte) {
+	if q.isKeyCounted(from) != q.isKeyCounted(to) {
+		q.trackChange(tx, to, nil, []byte{})
+		q.trackChange(tx, from, []byte{}, nil)
+	}
+}
+
+// ListPostponed returns up to limit entries whose removal has been postponed, in hash order, starting after the given
+// hash. It returns none while removals are suspended.
+func (q *DeleteQueue) ListPostponed(after Hash, limit int) (page []DeleteQueueEntry, err error) {
+	if q.isSuspended() {
+		return nil, nil
+	}
+	lo, hi := append(deleteQueueKey(postponedDue, after), 0), deleteQueueKey(postponedDue+1, Hash{})
+	err = q.kv.View(func(r kv.Reader) error {
+		r.AscendKeys(lo, hi, func(k []byte) bool {
+			page = append(page, DeleteQueueEntry{key: bytes.Clone(k), Hash: Hash(k[len(keyDelete)+8:])})
+			return len(page) < limit
+		})
+		return nil
+	})
+	return page, err
+}
+
+// RetryInterval returns how often postponed removals should be retried.
+func (q *DeleteQueue) RetryInterval() time.Duration { return q.removeDelay - q.timeSaved() }
 
 func deleteQueueKey(due int64, h Hash) []byte {
 	k := binary.BigEndian.AppendUint64(append([]byte(nil), keyDelete...), uint64(due))
@@ -75,10 +96,10 @@ type DeleteQueueEntry struct {
 }
 
 // ListDue returns up to limit entries of the delete queue that are due, and the time until the next
-// entry is due.
+// entry is due. It omits the postponed ones.
 func (q *DeleteQueue) ListDue(limit int) (page []DeleteQueueEntry, next time.Duration, err error) {
 	if q.isSuspended() {
-		return nil, q.removeDelay - q.timeSaved(), nil
+		return nil, q.RetryInterval(), nil
 	}
 	now := wallMillis(q.env, q.timeSaved())
 	next = q.removeDelay // cap the wait, so that a wall clock set backward cannot delay removals indefinitely
@@ -88,7 +109,7 @@ func (q *DeleteQueue) ListDue(limit int) (page []DeleteQueueEntry, next time.Dur
 	}
 
 	err = q.kv.View(func(r kv.Reader) error {
-		r.Ascend(keyDelete, kv.PrefixEnd(keyDelete), func(k, _ []byte) bool {
+		r.Ascend(deleteQueueKey(postponedDue+1, Hash{}), kv.PrefixEnd(keyDelete), func(k, _ []byte) bool {
 			due := int64(binary.BigEndian.Uint64(k[len(keyDelete):]))
 			if due > now {
 				next = min(next, time.UnixMilli(due).UTC().Sub(time.UnixMilli(now).UTC()))
@@ -176,14 +197,18 @@ func (s *Store) Remove(ctx context.Context, h Hash, plan *migration.Plan) (freed
 	return freed, nil
 }
 
-// queueDelete queues the removal of an unreferenced block.
+// scheduleRemoval queues the removal of an unreferenced block.
+func (q *DeleteQueue) scheduleRemoval(tx *replica.Tx, h Hash) {
+	if key := deleteQueueKey(wallMillis(q.env, q.removeDelay), h); tx.Records().Get(key) == nil {
+		tx.Records().Put(key, []byte{})
+		q.trackChange(tx, key, nil, []byte{})
+	}
+}
+
+// queueDelete runs scheduleRemoval in a transaction of its own.
 func (q *DeleteQueue) queueDelete(ctx context.Context, h Hash) error {
-	err := q.kv.Update(ctx, func(w kv.Writer) error {
-		w.Put(deleteQueueKey(wallMillis(q.env, q.removeDelay), h), []byte{})
+	return q.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		q.scheduleRemoval(rows(h[:]), h)
 		return nil
 	})
-	if err == nil {
-		q.countEnqueued()
-	}
-	return err
 }

@@ -9,7 +9,6 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
-	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
 
@@ -17,23 +16,20 @@ import (
 // concurrent use.
 type RepairQueue struct {
 	*QueueBacklog
-	env             rt.Env
-	kv              kv.Store
+	tables          *replica.Store
 	placement       *Placement
 	checkSpace      func() error
 	handsOverBlocks func() bool
 	// incoming holds the time until which an absent block is expected to arrive. It is guarded by the backlog's
 	// lock, and is kept in memory only, so that a restart suppresses no repair.
 	incoming RecentBlocks[time.Duration]
+	counts   repairCounts // guarded by the backlog's lock
 }
 
 // requestRepair queues the repair of a block or, if it is already queued, has its replicas surveyed again.
 func (q *RepairQueue) requestRepair(tx *replica.Tx, h Hash) {
-	if queueRepair(tx.Records(), h, reasonNew) {
-		tx.AfterCommit(q.countEnqueued)
-		return
-	}
-	setRepairRank(tx.Records(), h, RankUnknown)
+	q.queueRepair(tx, h, reasonNew)
+	q.setRank(tx, h, RankUnknown)
 	tx.AfterCommit(q.job.Wake)
 }
 
@@ -50,7 +46,8 @@ func (q *RepairQueue) isMarkedLost(h Hash) (lost bool) {
 // Key prefixes of the node-local repair and delete queues, and of files without a presence record:
 //
 //	keyRepair  | hash prefix, 2 bytes | hash     -> rank and cause, 1 byte each | copy size, 4 bytes
-//	keyRank    | rank, 1 byte | hash             -> empty
+//	keyRank    | rank, 1 byte | hash             -> empty, or the block's fetch order
+//	keyOrder   | rank, 1 byte | order | hash     -> empty; see fetchOrder
 //	keyDelete  | wall time in ms, 8 bytes | hash -> empty
 //	keyUnknown | hash                            -> wall time in ms when first seen, 8 bytes
 //
@@ -59,6 +56,7 @@ func (q *RepairQueue) isMarkedLost(h Hash) (lost bool) {
 var (
 	keyRepair  = []byte(keyspace.BlockRepairQueue)
 	keyRank    = []byte(keyspace.BlockRepairRank)
+	keyOrder   = []byte(keyspace.BlockRepairOrder)
 	keyDelete  = []byte(keyspace.BlockDeleteQueue)
 	keyUnknown = []byte(keyspace.BlockUnknown)
 )
@@ -95,6 +93,9 @@ const (
 	RankUnavailable      Rank = 0xff // no reachable replica holds the block, and some replicas did not respond
 )
 
+// IsFetchable reports whether resync fetches the blocks of this rank.
+func (r Rank) IsFetchable() bool { return r > RankUnknown && r <= RankMany }
+
 func repairQueueKey(h Hash) []byte {
 	k := binary.BigEndian.AppendUint16(append([]byte(nil), keyRepair...), uint16(layout.PrefixOf(h[:])))
 	return append(k, h[:]...)
@@ -104,75 +105,106 @@ func repairRankKey(r Rank, h Hash) []byte {
 	return append(append(append([]byte(nil), keyRank...), byte(r)), h[:]...)
 }
 
-// queueRepair adds a block to the repair queue, and reports whether it was newly added.
-func queueRepair(w kv.Writer, h Hash, why repairCause) bool {
-	key := repairQueueKey(h)
-	if w.Get(key) != nil {
-		return false
-	}
-	w.Put(key, []byte{byte(RankUnknown), byte(why), 0, 0, 0, 0})
-	w.Put(repairRankKey(RankUnknown, h), []byte{})
-	return true
+// repairRecord is a decoded entry of the repair queue. The zero value stands for a block that is not queued.
+type repairRecord struct {
+	RepairEntry
+	isQueued bool
+	cause    repairCause
 }
 
-// unqueueRepair removes a block from the repair queue. It reports whether the block was queued, and for which
-// cause.
-func unqueueRepair(w kv.Writer, h Hash) (was bool, why repairCause) {
-	key := repairQueueKey(h)
-	old := w.Get(key)
-	if old == nil {
-		return false, 0
+func readRepairRecord(r kv.Reader, h Hash) repairRecord {
+	raw := r.Get(repairQueueKey(h))
+	if len(raw) != repairEntryLen {
+		return repairRecord{}
 	}
-	why = repairCause(old[1])
-	w.Delete(repairRankKey(Rank(old[0]), h))
-	w.Delete(key)
-	return true, why
+	entry := RepairEntry{Rank: Rank(raw[0]), CopySize: int(binary.BigEndian.Uint32(raw[2:]))}
+	return repairRecord{RepairEntry: entry, isQueued: true, cause: repairCause(raw[1])}
+}
+
+// encode returns the value under keyRepair, or nil if the block is not queued.
+func (e repairRecord) encode() []byte {
+	if !e.isQueued {
+		return nil
+	}
+	return binary.BigEndian.AppendUint32([]byte{byte(e.Rank), byte(e.cause)}, uint32(e.CopySize))
+}
+
+// withRank returns the entry with another rank. A block marked lost gets RankMarkedLost instead of
+// RankConfirmedMissing or RankUnavailable.
+func (e repairRecord) withRank(to Rank) repairRecord {
+	e.Rank = to
+	if (to == RankUnavailable || to == RankConfirmedMissing) && e.cause == reasonMarkedLost {
+		e.Rank = RankMarkedLost
+	}
+	return e
+}
+
+// withUnused returns the entry with or without reasonUnused. A lost mark takes precedence.
+func (e repairRecord) withUnused(unused bool) repairRecord {
+	if unused && e.cause != reasonMarkedLost {
+		e.cause = reasonUnused
+	} else if !unused && e.cause == reasonUnused {
+		e.cause = reasonNew
+	}
+	return e
+}
+
+// withLostMark returns the entry after its block was marked lost, or the mark was cleared.
+func (e repairRecord) withLostMark(isMarked bool) repairRecord {
+	if isMarked {
+		e.cause = reasonMarkedLost
+		return e.withRank(e.Rank)
+	}
+	e.cause = reasonNew
+	return e.withRank(RankUnknown)
+}
+
+// writeRepairRecord replaces a block's entry in the queue and in its indexes. The block loses its fetch order.
+func writeRepairRecord(w kv.Writer, h Hash, old, updated repairRecord) {
+	if old.isQueued {
+		deleteFetchOrder(w, h, old.Rank)
+		w.Delete(repairRankKey(old.Rank, h))
+	}
+	if !updated.isQueued {
+		w.Delete(repairQueueKey(h))
+		return
+	}
+	w.Put(repairQueueKey(h), updated.encode())
+	w.Put(repairRankKey(updated.Rank, h), []byte{})
+}
+
+// replaceEntry is writeRepairRecord for a running node, whose counts must follow every change.
+func (q *RepairQueue) replaceEntry(tx *replica.Tx, h Hash, old, updated repairRecord) {
+	if old != updated {
+		writeRepairRecord(tx.Records(), h, old, updated)
+		q.trackChange(tx, repairQueueKey(h), old.encode(), updated.encode())
+	}
+}
+
+// queueRepair adds a block to the repair queue, unless it is there.
+func (q *RepairQueue) queueRepair(tx *replica.Tx, h Hash, why repairCause) {
+	if old := readRepairRecord(tx.Records(), h); !old.isQueued {
+		q.replaceEntry(tx, h, old, repairRecord{isQueued: true, cause: why})
+	}
+}
+
+// unqueueRepair removes a block from the repair queue. It returns why the block was queued, or reasonNew if it was not.
+func (q *RepairQueue) unqueueRepair(tx *replica.Tx, h Hash) repairCause {
+	old := readRepairRecord(tx.Records(), h)
+	q.replaceEntry(tx, h, old, repairRecord{})
+	return old.cause
 }
 
 // repairReason returns why a block is in the repair queue; ok is false if it is not queued.
 func repairReason(r kv.Reader, h Hash) (why repairCause, ok bool) {
-	old := r.Get(repairQueueKey(h))
-	if old == nil {
-		return 0, false
-	}
-	return repairCause(old[1]), true
+	e := readRepairRecord(r, h)
+	return e.cause, e.isQueued
 }
 
-// setRepairRank changes the rank of a block if it is still in the repair queue. A block marked lost gets
-// RankMarkedLost instead of RankConfirmedMissing or RankUnavailable.
-func setRepairRank(w kv.Writer, h Hash, to Rank) {
-	if old := w.Get(repairQueueKey(h)); old != nil {
-		rewriteRepairEntry(w, h, Rank(old[0]), to, repairCause(old[1]))
-	}
-}
-
-// setMarkedLost changes whether a block in the repair queue is marked lost.
-func setMarkedLost(w kv.Writer, h Hash, markedLost bool) {
-	old := w.Get(repairQueueKey(h))
-	switch {
-	case old == nil || (repairCause(old[1]) == reasonMarkedLost) == markedLost:
-	case markedLost:
-		rewriteRepairEntry(w, h, Rank(old[0]), Rank(old[0]), reasonMarkedLost)
-	default:
-		rewriteRepairEntry(w, h, Rank(old[0]), RankUnknown, reasonNew)
-	}
-}
-
-func rewriteRepairEntry(w kv.Writer, h Hash, was, to Rank, why repairCause) {
-	if (to == RankUnavailable || to == RankConfirmedMissing) && why == reasonMarkedLost {
-		to = RankMarkedLost
-	}
-	w.Delete(repairRankKey(was, h))
-	key := repairQueueKey(h)
-	w.Put(key, append([]byte{byte(to), byte(why)}, w.Get(key)[2:]...))
-	w.Put(repairRankKey(to, h), []byte{})
-}
-
-// setCopySize sets RepairEntry.CopySize of a block if it is still in the repair queue.
-func setCopySize(w kv.Writer, h Hash, size uint32) {
-	key := repairQueueKey(h)
-	if old := w.Get(key); old != nil {
-		w.Put(key, binary.BigEndian.AppendUint32([]byte{old[0], old[1]}, size))
+// setRank changes the rank of a block if it is still in the repair queue.
+func (q *RepairQueue) setRank(tx *replica.Tx, h Hash, to Rank) {
+	if old := readRepairRecord(tx.Records(), h); old.isQueued {
+		q.replaceEntry(tx, h, old, old.withRank(to))
 	}
 }
 
@@ -193,17 +225,11 @@ func (q *RepairQueue) listRankRange(lo, hi []byte, limit int) (page []Hash, err 
 	return page, err
 }
 
-// CountRank counts the blocks in the repair queue that have the given priority.
-func (q *RepairQueue) CountRank(r Rank) (int64, error) {
-	lo := repairRankKey(r, Hash{})[:len(keyRank)+1]
-	return countKeys(q.kv, lo, kv.PrefixEnd(lo), nil)
-}
-
 // SetRanks changes the rank of those blocks that are still queued, in one transaction.
 func (q *RepairQueue) SetRanks(ctx context.Context, hashes []Hash, rank Rank) error {
-	return q.kv.Update(ctx, func(w kv.Writer) error {
+	return q.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for _, h := range hashes {
-			setRepairRank(w, h, rank)
+			q.setRank(rows(h[:]), h, rank)
 		}
 		return nil
 	})
@@ -222,7 +248,7 @@ func (q *RepairQueue) PostponeIfFull(ctx context.Context, h Hash) (full bool, er
 	if err := q.kv.View(func(r kv.Reader) error { full = !q.hasSpaceFor(r, h); return nil }); err != nil || !full {
 		return false, err
 	}
-	return true, q.kv.Update(ctx, func(w kv.Writer) error { setRepairRank(w, h, RankNoSpace); return nil })
+	return true, q.SetRanks(ctx, []Hash{h}, RankNoSpace)
 }
 
 // repairRange returns the repair queue's key range for hash prefixes from first to last.
@@ -258,9 +284,7 @@ type RepairEntry struct {
 // Entry returns the entry of a block, which is zero if the block is not queued.
 func (q *RepairQueue) Entry(h Hash) (e RepairEntry, err error) {
 	err = q.kv.View(func(r kv.Reader) error {
-		if record := r.Get(repairQueueKey(h)); len(record) == repairEntryLen {
-			e = RepairEntry{Rank(record[0]), int(binary.BigEndian.Uint32(record[2:]))}
-		}
+		e = readRepairRecord(r, h).RepairEntry
 		return nil
 	})
 	return e, err

@@ -8,8 +8,9 @@ import (
 )
 
 // Restore stores a verified copy or fragment of a queued block. It takes the hash lock and writes the file
-// before the presence record. It calls healed if the block replaces one that was damaged or had vanished.
-func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func()) error {
+// before the presence record. It calls onWrite just before it writes the file, and healed if the block replaces one
+// that was damaged or had vanished.
+func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, onWrite, healed func()) error {
 	return s.withHashLock(ctx, h, func() error {
 		// The block was fetched without the lock. It may have arrived or lost its references in the meantime.
 		need, err := s.Index.RepairNeedOf(h)
@@ -25,7 +26,11 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func(
 		}
 
 		var written presence
-		err = s.runBackgroundWrite(ctx, func() (err error) { written, err = s.writeFile(ctx, h, stored); return err })
+		err = s.runBackgroundWrite(ctx, func() (err error) {
+			onWrite()
+			written, err = s.writeFile(ctx, h, stored)
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -42,8 +47,8 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func(
 			keep = keep || need.Present
 			if keep { // a recorded file is left to the removal job
 				why, err = s.Index.recordPresent(tx, h, written)
-			} else if was, _ := unqueueRepair(tx.Records(), h); was {
-				tx.AfterCommit(s.Index.Repairs.countDequeued)
+			} else {
+				s.Index.Repairs.unqueueRepair(tx, h)
 			}
 			return err
 		})

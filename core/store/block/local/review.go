@@ -3,63 +3,144 @@ package local
 import (
 	"cmp"
 	"context"
-	"math"
-	"slices"
+	"encoding/binary"
+	"time"
 
+	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table/replica"
 )
 
-// reviewPage is the number of presence records that ReviewHoldings reads per transaction.
-const reviewPage = 1024
+const (
+	// reviewPage is the number of presence records that ReviewHoldings reads per transaction.
+	reviewPage = 1024
+	// reviewSaveInterval is how often a review saves its position. A shorter review saves nothing.
+	reviewSaveInterval = 10 * time.Second
+)
+
+var (
+	keyReview  = []byte(keyspace.BlockReview)
+	kindReview = codec.Register(0x44, 1, "block review position")
+)
+
+// Review describes the review of a node's blocks for a new layout.
+type Review struct {
+	// Layout is the layout version, and Generation that of the node's store. A review resumes only if both match.
+	Layout, Generation uint64
+	// ReducesReplicas is set if the layout has fewer replicas than the previous one.
+	ReducesReplicas bool
+	// Throttle is called with the size of each file that has been read.
+	Throttle func(context.Context, int64) error
+	// OnProgress is called with the fraction of the blocks that has been reviewed.
+	OnProgress func(fraction float64)
+}
+
+// reviewPosition is the saved state of a Review. It stays after the end, because the migration may last much longer.
+type reviewPosition struct {
+	Layout     uint64 `cbor:"1,keyasint"`
+	Generation uint64 `cbor:"2,keyasint"`
+	After      Hash   `cbor:"3,keyasint"` // the last block that was reviewed
+}
 
 // ReviewHoldings updates the repair and trim queues after a layout change, which may have assigned other
-// fragments to this node. It also forgets which blocks were confirmed missing, because writes under the previous
-// layout may have completed since. A node must call it once for each layout version before it relies on
-// CountRecoverable.
+// fragments to this node, and verifies the blocks that will have fewer replicas. It also forgets which blocks were
+// confirmed missing, because writes under the previous layout may have completed since. A node must complete it once
+// for each layout version before it relies on CountRecoverable. With Config.MayRecordRepairState, it resumes after an
+// error or a restart.
 //
-// Errors: errors of the metadata store and the context.
+// Errors: errors of the disk, the metadata store, Review.Throttle and the context.
 // Cost: a scan of all presence records and, if the layout has a code, one lookup of references for each copy.
-func (ix *Index) ReviewHoldings(ctx context.Context) error {
-	for from := keyPresent; from != nil; {
-		var stale []Hash
-		err := ix.kv.View(func(r kv.Reader) error { stale, from = ix.listStaleHoldings(r, from); return ctx.Err() })
+func (s *Store) ReviewHoldings(ctx context.Context, review Review) error {
+	ix := s.Index
+	position, err := ix.loadReviewPosition(review)
+	if err != nil {
+		return err
+	}
+
+	for savedAt := s.env.Now(); ; {
+		var page, stale []Hash
+		err := ix.kv.View(func(r kv.Reader) error {
+			page, stale = ix.listStaleHoldings(r, position.After)
+			return ctx.Err()
+		})
 		if err == nil && len(stale) > 0 {
 			err = ix.requeueHoldings(ctx, stale)
 		}
 		if err != nil {
 			return err
 		}
-	}
+		if len(page) == 0 {
+			return ix.Repairs.forgetConfirmations(ctx)
+		}
 
-	confirmed, err := ix.Repairs.ListByRank(RankConfirmedMissing, RankConfirmedMissing, math.MaxInt)
+		// Hashes are distributed evenly, so their leading bits tell how far the review has come.
+		review.OnProgress(float64(binary.BigEndian.Uint32(position.After[:])) / (1 << 32))
+		for _, h := range page {
+			if err := s.verifyRemainingCopy(ctx, h, review); err != nil {
+				return err
+			}
+			position.After = h
+			if s.env.Now()-savedAt >= reviewSaveInterval {
+				if err := ix.saveReviewPosition(ctx, position); err != nil {
+					return err
+				}
+				savedAt = s.env.Now()
+			}
+		}
+	}
+}
+
+// loadReviewPosition returns the position at which a review continues. Starting over is always safe, so it ignores a
+// record that it cannot decode.
+func (ix *Index) loadReviewPosition(review Review) (reviewPosition, error) {
+	position := reviewPosition{Layout: review.Layout, Generation: review.Generation}
+	err := ix.kv.View(func(r kv.Reader) error {
+		saved, err := codec.Load[reviewPosition](r.Get(keyReview), kindReview)
+		if err == nil && saved.Layout == review.Layout && saved.Generation == review.Generation {
+			position = saved
+		}
+		return nil
+	})
+	return position, err
+}
+
+func (ix *Index) saveReviewPosition(ctx context.Context, position reviewPosition) error {
+	if !ix.mayRecordRepairState() {
+		return nil
+	}
+	raw, err := codec.Seal(kindReview, 1, position)
 	if err != nil {
 		return err
 	}
-
-	for page := range slices.Chunk(confirmed, reviewPage) {
-		if err := ix.Repairs.SetRanks(ctx, page, RankUnknown); err != nil {
-			return err
-		}
-		ix.Repairs.job.Wake()
-	}
-	return nil
+	return ix.kv.Update(ctx, func(w kv.Writer) error { w.Put(keyReview, raw); return nil })
 }
 
-// listStaleHoldings reads one page of presence records, and returns the misplaced fragments and the copies that
-// are missing from the trim queue. next is nil after the last page.
-func (ix *Index) listStaleHoldings(r kv.Reader, from []byte) (stale []Hash, next []byte) {
+// forgetConfirmations has the blocks that were confirmed missing surveyed again.
+func (q *RepairQueue) forgetConfirmations(ctx context.Context) error {
+	pageSize := q.env.BatchLimit("block: holdings per review", reviewPage)
+	for after := (Hash{}); ; {
+		page, err := q.ListRankAfter(RankConfirmedMissing, after, pageSize)
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		if err := q.SetRanks(ctx, page, RankUnknown); err != nil {
+			return err
+		}
+		q.job.Wake()
+		after = page[len(page)-1]
+	}
+}
+
+// listStaleHoldings returns the page of present blocks that follows a hash. stale has those of them that are misplaced
+// fragments, or copies that are missing from the trim queue.
+func (ix *Index) listStaleHoldings(r kv.Reader, after Hash) (hashes, stale []Hash) {
 	hasCode := ix.Placement.CodeEnabled()
 	pageSize := ix.env.BatchLimit("block: holdings per review", reviewPage)
-	var hashes []Hash
 	var records []presence
-	r.Ascend(from, kv.PrefixEnd(keyPresent), func(k, record []byte) bool {
-		if len(hashes) == pageSize {
-			next = slices.Clone(k)
-			return false
-		}
+	r.Ascend(append(presenceKey(after), 0), kv.PrefixEnd(keyPresent), func(k, record []byte) bool {
 		hashes, records = append(hashes, Hash(k[len(keyPresent):])), append(records, decodePresence(record))
-		return true
+		return len(hashes) < pageSize
 	})
 
 	for i, h := range hashes {
@@ -68,7 +149,7 @@ func (ix *Index) listStaleHoldings(r kv.Reader, from []byte) (stale []Hash, next
 			stale = append(stale, h)
 		}
 	}
-	return stale, next
+	return hashes, stale
 }
 
 func (ix *Index) requeueHoldings(ctx context.Context, hashes []Hash) error {
@@ -85,32 +166,18 @@ func (ix *Index) requeueHoldings(ctx context.Context, hashes []Hash) error {
 	})
 }
 
-// VerifyRemainingCopies reads the blocks that this node keeps in partitions whose number of replicas is being reduced,
-// and queues the damaged ones for repair. There may be no new replica that fetches those blocks, so nothing else
-// verifies them before the leaving replicas drop their copies. throttle is called with the size of each file.
-//
-// Errors: errors of the disk, the metadata store, throttle and the context.
-func (s *Store) VerifyRemainingCopies(ctx context.Context, throttle func(context.Context, int64) error) error {
-	for after := (Hash{}); ; {
-		page, err := s.Index.ListPresent(after, s.env.BatchLimit("block: holdings per review", reviewPage))
-		if err != nil || len(page) == 0 {
-			return err
-		}
-		after = page[len(page)-1]
-
-		for _, h := range page {
-			if !s.Index.Placement.remainsInSmallerSet(h) {
-				continue
-			}
-			size, err := s.Index.StoredSize(h)
-			if err != nil {
-				return err
-			}
-			if err := cmp.Or(s.Reconcile(ctx, h), throttle(ctx, int64(size))); err != nil {
-				return err
-			}
-		}
+// verifyRemainingCopy reads a block if this node keeps it in a partition whose number of replicas is being reduced, and
+// queues it for repair if it is damaged. There may be no new replica that fetches the block, so nothing else verifies
+// it before the leaving replicas drop their copies.
+func (s *Store) verifyRemainingCopy(ctx context.Context, h Hash, review Review) error {
+	if !review.ReducesReplicas || !s.Index.Placement.remainsInSmallerSet(h) {
+		return nil
 	}
+	size, err := s.Index.StoredSize(h)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(s.Reconcile(ctx, h), review.Throttle(ctx, int64(size)))
 }
 
 // HasIntactFile reports whether a block is present, and its file can be read and matches its record. A damaged file is

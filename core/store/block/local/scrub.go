@@ -345,8 +345,7 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		awaitsRepair = live && !intact && why != reasonUnused && why != reasonMarkedLost
 		adopted = adoptable && (live || handsOver)
 		if adopted && !live {
-			w.Put(deleteQueueKey(wallMillis(s.env, s.Index.Deletions.removeDelay), h), []byte{})
-			tx.AfterCommit(s.Index.Deletions.countEnqueued)
+			s.Index.Deletions.scheduleRemoval(tx, h)
 		}
 		if adopted {
 			w.Delete(unrecordedFileKey(h))

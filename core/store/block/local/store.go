@@ -36,6 +36,9 @@ type Config struct {
 	// MayRecordSaving reports whether the cluster's feature level lets the index record the saving of compressed
 	// blocks, which version 0.1 would reject. It must not block. Nil means false.
 	MayRecordSaving func() bool
+	// MayRecordRepairState reports whether the cluster's feature level allows the order index of the repair queue and
+	// the saved position of a review, which version 0.4 would not maintain. It must not block. Nil means false.
+	MayRecordRepairState func() bool
 	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
 	// block. If nil, only the disk's capacity applies.
 	CheckSpace func() error
@@ -99,6 +102,9 @@ func New(c Config) *Store {
 	}
 	if c.MayRecordSaving == nil {
 		c.MayRecordSaving = func() bool { return false }
+	}
+	if c.MayRecordRepairState == nil {
+		c.MayRecordRepairState = func() bool { return false }
 	}
 	c.RemoveDelay = cmp.Or(c.RemoveDelay, defaultRemoveDelay)
 	c.TrimDelay = cmp.Or(c.TrimDelay, c.RemoveDelay)

@@ -9,7 +9,6 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
-	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
 
@@ -38,8 +37,6 @@ const trimEntryLen = 16
 // TrimQueue is the durable queue of the copies that may be replaced by fragments. It is safe for concurrent use.
 type TrimQueue struct {
 	*QueueBacklog
-	env          rt.Env
-	kv           kv.Store
 	tables       *replica.Store
 	rows         *RefTable
 	placement    *Placement
@@ -71,14 +68,9 @@ func (q *TrimQueue) Backlog() TrimBacklog {
 	return b
 }
 
-// loadState counts the entries that were queued before the last restart.
-func (q *TrimQueue) loadState() error {
-	n, err := countKeys(q.kv, keyTrim, kv.PrefixEnd(keyTrim), func(_, entry []byte) bool {
-		q.bytes.Add(trimEntrySize(entry))
-		return true
-	})
-	q.setInitialLength(n)
-	return err
+// tallyBytes implements QueueBacklog.tally.
+func (q *TrimQueue) tallyBytes(_, entry []byte, delta int64) {
+	q.bytes.Add(delta * trimEntrySize(entry))
 }
 
 // trimDigest returns the digest of a block's live references, or nil unless this node has a copy and all those
@@ -157,8 +149,9 @@ func (q *TrimQueue) queueTrimIfCoded(tx *replica.Tx, h Hash) {
 		return
 	}
 	entry := binary.BigEndian.AppendUint64(nil, uint64(wallMillis(q.env, 0)))
-	tx.Records().Put(trimQueueKey(h), binary.BigEndian.AppendUint64(entry, uint64(p.size)))
-	tx.AfterCommit(func() { q.bytes.Add(p.size); q.countEnqueued() })
+	entry = binary.BigEndian.AppendUint64(entry, uint64(p.size))
+	tx.Records().Put(trimQueueKey(h), entry)
+	q.trackChange(tx, trimQueueKey(h), nil, entry)
 }
 
 // unqueueTrim removes a block from the trim queue, if it is there.
@@ -167,9 +160,8 @@ func (q *TrimQueue) unqueueTrim(tx *replica.Tx, h Hash) {
 	if entry == nil {
 		return
 	}
-	size := trimEntrySize(entry)
+	q.trackChange(tx, trimQueueKey(h), slices.Clone(entry), nil)
 	tx.Records().Delete(trimQueueKey(h))
-	tx.AfterCommit(func() { q.bytes.Add(-size); q.countDequeued() })
 }
 
 // ListDue reads up to limit entries of the trim queue, starting at cursor from, or at the beginning if that is

@@ -11,6 +11,9 @@ import (
 // sweepTurn is how long a sweep runs before resync tries to fetch again.
 const sweepTurn = time.Minute
 
+// unchangedSweepDelay is added to the pause after a sweep if no block has entered the queue since that sweep began.
+const unchangedSweepDelay = 7 * 24 * time.Hour
+
 // sweepBackoff is the pause between two sweeps. It is reset whenever a sweep adopts a file.
 var sweepBackoff = rt.Backoff{Min: 10 * time.Minute, Max: 6 * time.Hour}
 
@@ -21,20 +24,29 @@ type adoptionSweep struct {
 	dueAt    time.Duration // the earliest start of the next sweep
 	pause    time.Duration // the latest value of sweepBackoff
 	turnEnds time.Duration // see sweepTurn
+	// additions is RepairQueue.Additions at the start of the latest sweep.
+	additions int64
 }
 
 // isSweepDue reports whether queued blocks are waiting for space, and no sweep has ended recently.
 func (j *resyncJob) isSweepDue() bool {
 	postponed, _ := j.queue.ListByRank(local.RankNoSpace, local.RankNoSpace, 1) // the job's other reads report errors
-	return (j.outOfSpace.Load() || len(postponed) > 0) && j.s.env.Now() >= j.sweep.dueAt
+	dueAt := j.sweep.dueAt
+	if hasEnded := dueAt != 0 && j.sweep.after == nil; hasEnded && j.sweep.additions == j.queue.Additions() {
+		dueAt += unchangedSweepDelay // the files of a disk that returns are adopted by the scrub
+	}
+	return (j.outOfSpace.Load() || len(postponed) > 0) && j.s.env.Now() >= dueAt
 }
 
 // continueSweep adopts the files of the next page of queued blocks.
 func (j *resyncJob) continueSweep(ctx context.Context) error {
+	if j.sweep.after == nil {
+		j.sweep.additions = j.queue.Additions()
+	}
 	page, err := j.queue.ListAfter(j.sweep.after, j.s.env.BatchLimit("resync: blocks per page", resyncPage))
 	if err != nil || len(page) == 0 {
 		pause := sweepBackoff.Next(j.sweep.pause)
-		j.sweep = adoptionSweep{dueAt: j.s.env.Now() + pause, pause: pause}
+		j.sweep = adoptionSweep{dueAt: j.s.env.Now() + pause, pause: pause, additions: j.sweep.additions}
 		return err
 	}
 	for _, h := range page {
@@ -47,6 +59,7 @@ func (j *resyncJob) continueSweep(ctx context.Context) error {
 			err = j.job.ThrottleItem(ctx, size) // a miss costs a seek too
 		}
 		if err != nil {
+			j.sweep.additions = -1 // the next sweep must try this block again
 			return err
 		}
 	}

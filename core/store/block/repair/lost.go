@@ -38,7 +38,7 @@ type LostBlock struct {
 }
 
 // CountUnavailable returns the number of blocks that have live references on this node, have no copy on any
-// reachable replica, are not marked lost, and may be needed by an object.
+// reachable replica, are not marked lost, and may be needed by an object. It does not scan the queue.
 func (s *Service) CountUnavailable() (int64, error) {
 	gone, err := s.index.Repairs.CountUsedByRank(local.RankConfirmedMissing)
 	if err != nil {
@@ -48,16 +48,15 @@ func (s *Service) CountUnavailable() (int64, error) {
 	return gone + silent, err
 }
 
-// CountUnavailableUpTo is like CountUnavailable, but stops counting at a positive limit.
+// CountUnavailableUpTo is like CountUnavailable, but returns at most limit.
 func (s *Service) CountUnavailableUpTo(limit int) (int, error) {
-	gone, err := s.index.Repairs.ListUsedByRank(local.RankConfirmedMissing, local.Hash{}, limit)
-	silent, failed := s.index.Repairs.ListUsedByRank(local.RankUnavailable, local.Hash{}, limit)
-	return min(len(gone)+len(silent), limit), errors.Join(err, failed)
+	n, err := s.CountUnavailable()
+	return int(min(n, int64(limit))), err
 }
 
 // CountUnconfirmed returns the number of unavailable blocks that an unresponsive node or an offline disk may hold. A
 // migration waits for them until that node or disk returns, or is given up.
-func (s *Service) CountUnconfirmed() (int64, error) {
+func (s *Service) CountUnconfirmed() int64 {
 	return s.index.Repairs.CountRank(local.RankUnavailable)
 }
 

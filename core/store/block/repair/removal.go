@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -31,26 +32,74 @@ type removalJob struct {
 	queue *local.DeleteQueue
 
 	handoverAt atomic.Int64 // see LastHandoverAt
+
+	// These fields schedule the retries of postponed removals. Only the worker accesses them.
+	probe         queueProbe
+	roundBegan    time.Duration // 0 before the first round
+	circumstances circumstances
 }
 
 // LastHandoverAt returns the reading of Env.Now at which this node last tried to hand over a block that has moved to
 // other nodes, or 0 if it has not done so since it started. It does not block.
 func (s *Service) LastHandoverAt() time.Duration { return time.Duration(s.removal.handoverAt.Load()) }
 
-// removeDue removes one batch of blocks that are due. If none is due, it returns the time until the next
-// removal.
+// removeDue removes one batch of blocks that are due, and retries one batch of postponed removals. If there are
+// neither, it returns the time until there will be.
 func (j *removalJob) removeDue(ctx context.Context) (rest time.Duration, err error) {
-	page, next, err := j.queue.ListDue(j.env.BatchLimit("block: removals per batch", removalBatch))
-	if err != nil {
+	limit := j.env.BatchLimit("block: removals per batch", removalBatch)
+	page, next, err := j.queue.ListDue(limit)
+	if err == nil && len(page) > 0 {
+		next, err = 0, j.removeBatch(ctx, page)
+	}
+	nextRetry, retryErr := j.retryPostponed(ctx, limit)
+	if err := cmp.Or(err, retryErr); err != nil {
 		return 0, err
 	}
-	if len(page) == 0 {
-		return next, nil
+	return min(next, nextRetry), nil
+}
+
+// retryPostponed retries up to limit postponed removals if that is due, and returns the time until the next retry.
+func (j *removalJob) retryPostponed(ctx context.Context, limit int) (rest time.Duration, err error) {
+	if !j.probe.isActive() {
+		if first, err := j.queue.ListPostponed(local.Hash{}, 1); err != nil || len(first) == 0 {
+			return job.Idle, err
+		}
+		if rest := j.roundBegan + j.queue.RetryInterval() - j.env.Now(); rest > 0 && j.roundBegan != 0 {
+			return rest, nil
+		}
+
+		earlier := j.circumstances
+		j.roundBegan, j.circumstances = j.env.Now(), j.s.readCircumstances()
+		j.probe.beginRound()
+		if j.circumstances.mayUnblock(earlier) {
+			j.probe.beginExhaustiveRound()
+		}
 	}
 
-	plans, err := j.s.checkHandover(ctx, page)
+	page, err := j.queue.ListPostponed(j.probe.after, limit)
 	if err != nil {
 		return 0, err
+	}
+	hashes := make([]local.Hash, len(page))
+	for i, entry := range page {
+		hashes[i] = entry.Hash
+	}
+	j.probe.advance(hashes, limit)
+
+	if err := j.removeBatch(ctx, page); err != nil {
+		return 0, err
+	}
+	if slices.ContainsFunc(page, func(e local.DeleteQueueEntry) bool { return !e.Postponed }) {
+		j.probe.recordProgress()
+	}
+	return 0, nil
+}
+
+// removeBatch removes the blocks of a page that no node needs, and sets Postponed in the entries of the others.
+func (j *removalJob) removeBatch(ctx context.Context, page []local.DeleteQueueEntry) error {
+	plans, err := j.s.checkHandover(ctx, page)
+	if err != nil {
+		return err
 	}
 
 	began := j.env.Now()
@@ -68,12 +117,12 @@ func (j *removalJob) removeDue(ctx context.Context) (rest time.Duration, err err
 		return err
 	})
 	if err != nil {
-		return 0, err
+		return err
 	}
 
 	// Delete the queue entries last, so that the removals are repeated after a crash.
 	if err := j.queue.Dequeue(ctx, page); err != nil {
-		return 0, err
+		return err
 	}
-	return 0, cmp.Or(j.job.Yield(ctx, j.env.Now()-began), j.job.Throttle(ctx, freed.Load()))
+	return cmp.Or(j.job.Yield(ctx, j.env.Now()-began), j.job.Throttle(ctx, freed.Load()))
 }

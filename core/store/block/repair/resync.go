@@ -37,11 +37,11 @@ const (
 	surveyInterval = local.SurveyGrace / 3
 	// overloadedDelay is the pause of a resync task after a replica was too busy to send a block.
 	overloadedDelay = time.Second
+	// headStartMax is how long fetches wait for a large backlog to be found and surveyed, and headStartPoll how often
+	// they check whether it has been.
+	headStartMax  = time.Minute
+	headStartPoll = 100 * time.Millisecond
 )
-
-// resyncBackoff is the delay before blocks that could not be fetched are retried. It is reset whenever a block
-// is fetched.
-var resyncBackoff = rt.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute}
 
 // resyncJob fetches blocks that this node references but does not have, starting with the blocks that have
 // the fewest copies.
@@ -51,10 +51,13 @@ type resyncJob struct {
 	queue  *local.RepairQueue
 	window *fetchWindow
 	urgent *rt.Semaphore // see urgentMax
+	turn   writeTurn     // that of the block that was started last
 
-	backoff time.Duration // current interval between retries
-	retryAt time.Duration // 0 if no retry is scheduled
-	fetched atomic.Int64  // blocks fetched since the last retry
+	fetched atomic.Int64 // blocks fetched or adopted since the node started
+	// headStartEnds is when the surveys' head start ends, or 0 if they have had none since the job was last idle.
+	headStartEnds time.Duration
+	// cannotStore is set if the latest step ended because the disks were full, read-only or offline.
+	cannotStore bool
 	// outOfSpace is set if the latest step ended because the disks were full.
 	outOfSpace atomic.Bool
 	// recheckAt is when the blocks in transit are surveyed again.
@@ -62,7 +65,7 @@ type resyncJob struct {
 	// silent names the members that did not respond to the latest survey of all members.
 	silent   atomic.Pointer[[]string]
 	sweep    adoptionSweep
-	resurvey resurveyCursor
+	resurvey resurveyState
 }
 
 // runStep fetches blocks for some time. If no block can be fetched now, it returns the time until the
@@ -73,63 +76,61 @@ func (j *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error)
 	}
 	busy, err := j.surveyAndFetch(ctx)
 	j.outOfSpace.Store(errors.Is(err, local.ErrDiskFull))
-	sweeps := (!busy || err != nil) && j.isSweepDue()
-	if j.outOfSpace.Load() || sweeps {
-		// This can last for months. Meanwhile, a block whose holder has returned must stop counting as unavailable.
-		_, _ = j.retryStalled(ctx, 0) // the full disk is the error to report
+	j.cannotStore = j.outOfSpace.Load() || errors.Is(err, local.ErrNoDisk) || errors.Is(err, local.ErrDiskReadOnly)
+	if busy && err == nil {
+		return 0, nil
 	}
-	if sweeps {
+
+	// An error can last for months. Meanwhile, a block whose holder has returned must stop counting as unavailable.
+	busy, resurveyErr := j.resurveyStalled(ctx)
+	err = cmp.Or(err, resurveyErr)
+	if j.isSweepDue() {
 		j.sweep.turnEnds = j.s.env.Now() + sweepTurn
 		return 0, cmp.Or(j.continueSweep(ctx), err)
 	}
 	if busy || err != nil {
 		return 0, err
 	}
+	return j.beginRest()
+}
+
+// beginRest returns the time until the next survey of the blocks that cannot be fetched now, and an error that
+// describes them.
+func (j *resyncJob) beginRest() (rest time.Duration, err error) {
 	j.window.reset()
-	inTransit, err := j.queue.CountRank(local.RankInTransit)
+	j.headStartEnds = 0
+	now, rest := j.s.env.Now(), job.Idle
+	inTransit, err := j.queue.ListByRank(local.RankInTransit, local.RankInTransit, 1)
 	if err != nil {
 		return 0, err
 	}
-	rest, err = j.retryStalled(ctx, inTransit)
-	if recheck := max(j.recheckAt-j.s.env.Now(), 1); inTransit > 0 && (rest == job.Idle || rest > recheck) {
-		rest = recheck
+	if len(inTransit) > 0 {
+		rest = max(j.recheckAt-now, 1)
 	}
-	return rest, err
+	if j.resurvey.roundAt == 0 {
+		j.resurvey.backoff = 0
+		j.s.gaps.forgetUpTo(now)
+		return rest, nil
+	}
+
+	lost, err := j.s.CountUnavailable()
+	stalled := resyncStalledError(lost, j.queue.CountRank(local.RankNoSpace), j.queue.CountRank(local.RankMarkedLost))
+	if silent := j.silent.Load(); lost > 0 && silent != nil && len(*silent) > 0 {
+		stalled = fmt.Errorf("%w; fragments may be on %s, which did not respond", stalled, strings.Join(*silent, ", "))
+	}
+	return min(rest, max(j.resurvey.roundAt-now, 1)), cmp.Or(err, stalled)
 }
 
-// retryStalled schedules another survey of the queued blocks that could not be fetched, and returns the time
-// until it is due. InTransit is the number of queued blocks that are not stalled.
-func (j *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest time.Duration, err error) {
-	n := j.queue.Len() - inTransit
-	if n <= 0 {
-		j.backoff, j.retryAt = 0, 0
-		j.s.gaps.forgetUpTo(j.s.env.Now())
-		return job.Idle, nil
+// awaitsSurveys reports whether fetches should wait because many blocks have yet to be found missing or surveyed. Both
+// happen in the order of hashes, so the first fetches would take a few blocks of every object. Last copies never wait.
+func (j *resyncJob) awaitsSurveys() bool {
+	isSearching := j.s.scrub.foundMissing.Load() && j.s.local.PresenceTrust() == local.PresenceUnconfirmed
+	isIncomplete := isSearching || j.queue.CountRank(local.RankUnknown) >= int64(j.surveyPageSize())
+	if !isIncomplete || j.queue.CountRank(1) > 0 || !j.queue.IsCounted() {
+		return false
 	}
-
-	now := j.s.env.Now()
-	if j.retryAt == 0 {
-		j.backoff = resyncBackoff.Next(j.backoff)
-		j.retryAt = now + j.backoff
-	}
-
-	if now < j.retryAt {
-		lost, err := j.s.CountUnavailable()
-		noSpace, failed := j.queue.CountRank(local.RankNoSpace)
-		marked, markedErr := j.queue.CountRank(local.RankMarkedLost)
-		stalled := resyncStalledError(lost, noSpace, marked)
-		if silent := j.silent.Load(); lost > 0 && silent != nil && len(*silent) > 0 {
-			stalled = fmt.Errorf("%w; fragments may be on %s, which did not respond", stalled,
-				strings.Join(*silent, ", "))
-		}
-		return j.retryAt - now, cmp.Or(err, failed, markedErr, stalled)
-	}
-
-	if j.fetched.Swap(0) > 0 {
-		j.backoff = 0
-	}
-	j.retryAt = 0
-	return 0, j.resetStalledRanks(ctx)
+	j.headStartEnds = cmp.Or(j.headStartEnds, j.s.env.Now()+headStartMax)
+	return j.s.env.Now() < j.headStartEnds
 }
 
 // surveyAndFetch surveys some unranked blocks, and then fetches the blocks with the fewest copies for up to
@@ -143,6 +144,12 @@ func (j *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 	if err != nil || len(page) == 0 {
 		return busy, err
 	}
+	if j.awaitsSurveys() {
+		if !busy {
+			err = j.s.env.Sleep(ctx, headStartPoll)
+		}
+		return true, err
+	}
 
 	// The step stops starting blocks at its deadline, or after a local error such as a full disk. Either way, those
 	// in progress are completed.
@@ -154,6 +161,14 @@ func (j *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 
 	// A block stays in the queue while it is fetched, so the following pages must skip it.
 	started := map[local.Hash]bool{}
+	if j.cannotStore {
+		// Find out with one block whether that has changed, instead of downloading a whole window in vain.
+		trial := rt.NewGroup(j.s.env, ctx)
+		if err := cmp.Or(j.startFetch(ctx, trial, page[0], stopStarting), trial.Wait()); err != nil {
+			return true, err
+		}
+		started[page[0]], page = true, page[1:]
+	}
 	for len(page) > 0 && err == nil {
 		for _, h := range page {
 			started[h] = true
@@ -187,10 +202,13 @@ func (j *resyncJob) startFetch(ctx context.Context, fetches *rt.Group, h local.H
 		return err
 	}
 
+	turn := j.turn.nextTurn(j.s.env)
+	j.turn = turn
 	fetches.Go(ResyncJob, func(ctx context.Context) error {
 		began := j.s.env.Now()
 		defer func() { buf.Release(); j.window.release(j.s.env.Now() - began) }()
-		err := j.resyncBlock(ctx, h, entry.Rank == 1, buf)
+		defer turn.endTurn()
+		err := j.resyncBlock(ctx, h, entry.Rank == 1, buf, turn)
 		if err != nil {
 			onError()
 		}
@@ -219,7 +237,7 @@ func (j *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
 			break
 		}
 		busy = true
-		if err := j.surveyCopies(ctx, page); err != nil {
+		if _, err := j.surveyCopies(ctx, page); err != nil {
 			return true, err
 		}
 	}
@@ -242,7 +260,7 @@ func (j *resyncJob) startSurveys(ctx context.Context) (wake func(), stop func() 
 			if _, err := j.surveyDue(ctx); err != nil {
 				return err
 			}
-			if err := j.resurveyStalled(ctx); err != nil {
+			if err := j.resurveyBesideFetches(ctx); err != nil {
 				return err
 			}
 		}
@@ -264,33 +282,15 @@ func resyncStalledError(lost, noSpace, markedLost int64) error {
 	return fmt.Errorf("%d blocks are marked lost; they will be fetched if a copy reappears", markedLost)
 }
 
-// resetStalledRanks resets blocks that no replica held, or that did not fit, to RankUnknown so that they are
-// surveyed again.
-func (j *resyncJob) resetStalledRanks(ctx context.Context) error {
-	for {
-		page, err := j.queue.ListByRank(local.RankNoSpace, local.RankUnavailable, j.surveyPageSize())
-		if err != nil {
-			return err
-		}
-		if len(page) == 0 {
-			j.s.gaps.forgetUpTo(j.s.env.Now())
-			return nil
-		}
-		if err := j.queue.SetRanks(ctx, page, local.RankUnknown); err != nil {
-			return err
-		}
-	}
-}
-
 // surveyCopies asks the replicas which of the blocks they hold, and ranks each block by its number of copies.
 // A block that is in transit to this node is not fetched.
-func (j *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
+func (j *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) (local.RankChanges, error) {
 	// A node may return or leave while the survey runs.
 	j.s.recordAbsences()
 	results, err := j.s.surveyBlocks(ctx, page)
 	j.s.recordAbsences()
 	if err != nil {
-		return err
+		return local.RankChanges{}, err
 	}
 
 	// Surveys see only recorded files. If the others cannot restore a block, an unrecorded file on this node may be
@@ -310,7 +310,8 @@ func (j *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
 
 // resyncBlock takes one block from the local disks, or else fetches it from other nodes and stores it. It returns only
 // local errors; if the block cannot be fetched, a later retry asks again.
-func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool, buf *local.Buffer) error {
+func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool, buf *local.Buffer,
+	turn writeTurn) error {
 	s := j.s
 	if size, err := j.adoptFileUsing(ctx, h, buf); err != nil {
 		return err
@@ -351,6 +352,7 @@ func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 		priority = rpc.Foreground
 	}
 
+	began := s.env.Now()
 	stored, err := s.fetcher.FetchForRepair(rpc.WithPriority(ctx, priority), view, h, need, buf)
 	switch {
 	case ctx.Err() != nil:
@@ -365,7 +367,8 @@ func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 		return j.queue.SetRanks(ctx, []local.Hash{h}, local.RankUnavailable)
 	}
 
-	if err = s.local.Restore(ctx, h, stored, s.scrub.countHealed); err != nil {
+	turn.awaitTurn(ctx, len(stored), s.env.Now()-began)
+	if err = s.local.Restore(ctx, h, stored, turn.endTurn, s.scrub.countHealed); err != nil {
 		return err
 	}
 
@@ -396,7 +399,7 @@ func (j *resyncJob) recheckTransit(ctx context.Context) error {
 		if err != nil || len(page) == 0 {
 			return err
 		}
-		if err := j.surveyCopies(ctx, page); err != nil {
+		if _, err := j.surveyCopies(ctx, page); err != nil {
 			return err
 		}
 		after = page[len(page)-1]

@@ -96,7 +96,7 @@ func New(c Config) *Service {
 // LoadJobState loads the queue lengths and scrub state persisted before the last restart. It must be called once,
 // before the block store is used.
 //
-// Errors: any error from the metadata store. Cost: a scan of the queues.
+// Errors: any error from the metadata store. Cost: one page of each queue.
 func (s *Service) LoadJobState() error {
 	return errors.Join(s.index.LoadBacklogs(), s.scrub.loadState())
 }
@@ -104,6 +104,7 @@ func (s *Service) LoadJobState() error {
 // Start launches the background jobs: resync, removal, scrub and trim.
 func (s *Service) Start() {
 	s.local.OnDiskChange(s.scrub.job.Wake)
+	s.group.Keep("count block queues", s.countBacklogs)
 	s.resync.job.Start(s.group, s.resync.runStep)
 	s.removal.job.Start(s.group, s.removal.removeDue)
 	s.scrub.job.DelegatePause()
@@ -111,12 +112,25 @@ func (s *Service) Start() {
 	s.trim.job.Start(s.group, s.trim.runStep)
 }
 
-// ReviewHoldings queues the repairs and trims that a new layout requires; see [local.Index.ReviewHoldings].
-func (s *Service) ReviewHoldings(ctx context.Context) error { return s.index.ReviewHoldings(ctx) }
+// countBacklogs counts the queues that were too long for LoadJobState.
+func (s *Service) countBacklogs(ctx context.Context) error {
+	for retry := 0; ; retry++ {
+		err := s.index.CountBacklogs(ctx)
+		if err == nil || s.env.Sleep(ctx, resyncBackoff.Delay(retry)) != nil {
+			return nil
+		}
+		s.env.Warn("failed to count the queued blocks; trying again", "err", err)
+	}
+}
 
-// VerifyRemainingCopies prepares a reduction of the number of replicas; see [local.Store.VerifyRemainingCopies].
-func (s *Service) VerifyRemainingCopies(ctx context.Context, throttle func(context.Context, int64) error) error {
-	return s.local.VerifyRemainingCopies(ctx, throttle)
+// ReviewHoldings queues the repairs and trims that a new layout requires; see [local.Store.ReviewHoldings].
+func (s *Service) ReviewHoldings(ctx context.Context, review local.Review) error {
+	return s.local.ReviewHoldings(ctx, review)
+}
+
+// EstimateRecoverable approximates CountRecoverable cheaply; see [local.RepairQueue.EstimateRecoverable].
+func (s *Service) EstimateRecoverable(first, last layout.Prefix) (int64, error) {
+	return s.index.Repairs.EstimateRecoverable(first, last)
 }
 
 // CountRecoverable counts the blocks for which a migration must wait; see [local.RepairQueue.CountRecoverable].

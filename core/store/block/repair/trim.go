@@ -38,7 +38,9 @@ type trimJob struct {
 
 	// Only the worker accesses these fields.
 	cursor []byte        // next key of the running pass, empty at its start; nil between passes
-	nextAt time.Duration // start of the next pass, or 0 if none is scheduled
+	nextAt time.Duration // start or continuation of a pass, or 0 if none is scheduled
+	// fruitless counts the due blocks since the pass last made progress or rested.
+	fruitless int
 }
 
 // TrimBacklog returns this node's backlog of copies to trim. It does not block.
@@ -61,20 +63,35 @@ func (j *trimJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 			return j.nextAt - now, nil
 		}
 		j.cursor, j.nextAt = []byte{}, 0
+		j.fruitless = 0
 	}
+	if now < j.nextAt {
+		return j.nextAt - now, nil
+	}
+	j.nextAt = 0
 
 	due, next, err := j.queue.ListDue(j.cursor, j.s.env.BatchLimit("block: trims per page", trimPage))
 	if err != nil {
 		return 0, err
 	}
 
+	doneBefore := j.job.State().Done
 	err = j.trimBlocks(ctx, due) // the pass continues after an error, so that one block cannot hold up the rest
 	if err != nil {
 		j.postpone("failing: " + err.Error())
 	}
 	j.cursor = next
+	j.fruitless += len(due)
+	if j.job.State().Done != doneBefore {
+		j.fruitless = 0
+	}
+
 	if next == nil {
 		j.queue.SetWaiting(j.reason.Swap(nil))
+	} else if j.fruitless >= probeEntries {
+		// An absent replica holds up all blocks alike, possibly for months.
+		j.queue.SetWaiting(j.reason.Load())
+		j.fruitless, j.nextAt = 0, j.s.env.Now()+j.queue.Delay()
 	}
 	return 0, err
 }

@@ -56,3 +56,31 @@ func (w *fetchWindow) release(took time.Duration) {
 	w.slots.Release(1 + size - w.size)
 	w.size = size
 }
+
+const (
+	// orderedSizeMin is the stored size from which a block waits for its turn. A disk passes over a few smaller ones
+	// without a seek.
+	orderedSizeMin = 128 << 10
+	// turnWaitMin is the least time that a block is prepared to wait for its turn.
+	turnWaitMin = 50 * time.Millisecond
+)
+
+// writeTurn makes concurrent fetches begin their writes in the order in which they were started. They end in any order,
+// and on a hard disk every block that is out of place costs each later download a seek.
+type writeTurn struct{ previous, own rt.Waiter }
+
+// nextTurn returns the turn that follows t, which may be the zero value.
+func (t writeTurn) nextTurn(env rt.Env) writeTurn {
+	return writeTurn{previous: t.own, own: env.NewWaiter()}
+}
+
+// awaitTurn waits for the previous block. A slow source must not hold up the others, so it waits only as long as this
+// block's fetch took.
+func (t writeTurn) awaitTurn(ctx context.Context, size int, fetchTime time.Duration) {
+	if t.previous != nil && size >= orderedSizeMin {
+		_ = t.previous.ParkFor(ctx, max(fetchTime, turnWaitMin))
+	}
+}
+
+// endTurn lets the next block proceed. It may be called more than once.
+func (t writeTurn) endTurn() { t.own.Unpark() }

@@ -1,0 +1,106 @@
+package world
+
+import (
+	"testing"
+	"time"
+
+	"granary/core/store/block/repair"
+	"granary/core/store/table"
+	"granary/netsim"
+	"granary/sim/net"
+	"granary/sim/testtier"
+)
+
+// waitingCost is the work of a cluster that has no clients, and whose status is polled. Only the daemon serves
+// /metrics, but its health gauges come from the same survey as the status.
+type waitingCost struct {
+	state                                   string
+	reads, commits, writes, messages, bytes int
+	digestReads                             int // not included in reads
+}
+
+const waitingMinutes = 4
+
+// measureWaitingCosts moves some blocks from one node to another, and measures each state in which that has to wait.
+func measureWaitingCosts(t *testing.T, blocks int) (costs []waitingCost) {
+	const blockSize = 1024
+	o := DefaultOptions(1, netsim.UniformTopology("near", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
+	o.Replicas, o.Gateways, o.Partitions, o.GC = 1, []string{"b1"}, 16, table.GCForRequestMax(12*time.Hour)
+	o.GC.Interval = time.Minute // also the interval of handovers
+	o.BlockSize, o.ExtraDisks, o.Sched.Tick = blockSize, 1, time.Second
+	var messages, bytes int
+	o.Net.Observe = func(e net.Event) { messages, bytes = messages+min(len(e.Data), 1), bytes+len(e.Data) }
+	activity := countStoreActivity(&o)
+	w, c := withBucket(t, o)
+	from, to := w.Machines[0], w.Machines[1]
+
+	measure := func(state string, settle time.Duration) {
+		w.mustRun(t, settle)
+		activity.reset()
+		messages, bytes = 0, 0
+		for range 2 * waitingMinutes {
+			for at := range w.Machines {
+				for _, path := range []string{"/v1/status", "/v1/jobs", "/v1/usage"} {
+					answerOf[any](c.from(at), "GET", path, "")
+				}
+			}
+			w.mustRun(t, 30*time.Second)
+		}
+		costs = append(costs, waitingCost{state: state, reads: activity.reads - activity.digestReads,
+			digestReads: activity.digestReads, commits: activity.updates, writes: len(activity.written),
+			messages: messages, bytes: bytes})
+		t.Logf("%d blocks: %+v", blocks, costs[len(costs)-1])
+	}
+
+	c.store("large", blocks*blockSize)
+	measure("idle", time.Minute)
+
+	to.Node.Jobs().Find(repair.ResyncJob).Pause()
+	c.moveRole(from, to)
+	measure("migrating", time.Minute)
+
+	to.limitBlocks(100_000)
+	to.Node.Jobs().Find(repair.ResyncJob).Resume()
+	w.mustSettle(t, 1)
+	measure("full", 4*time.Minute)
+
+	from.Disk.Dead = true
+	from.disconnectLastDisk()
+	to.limitBlocks(0)
+	measure("without a disk", 5*time.Minute)
+	if n, err := to.Node.BlockRepair().CountUnavailable(); n < int64(blocks)*9/10 || err != nil {
+		t.Fatalf("%d of %d blocks are unavailable: %v", n, blocks, err)
+	}
+
+	// The probes alone would need longer than this.
+	w.Kill(from)
+	from.Disk.Dead, from.lastDisk().Dead = false, false
+	w.BootIfDown(from)
+	w.mustRun(t, 5*time.Minute)
+	kept, moved := len(from.Disk.Files())+len(from.lastDisk().Files()), len(to.Disk.Files())+len(to.lastDisk().Files())
+	if kept > 0 || moved != blocks {
+		t.Errorf("%d of %d blocks have moved, and the former replica keeps %d", moved, blocks, kept)
+	}
+	return costs
+}
+
+// A node that is idle, migrating, full or without a disk does the same work however many blocks are waiting.
+func TestWaitingCostsTheSameAtAnySize(t *testing.T) {
+	testtier.SkipSlow(t)
+	const few, many = 500, 2000 // just below one and four pages of a probe
+	small, large := measureWaitingCosts(t, few), measureWaitingCosts(t, many)
+	for i, s := range small {
+		l := large[i]
+		// The allowance is below the cost of a single pass over the additional blocks.
+		compare := func(what string, small, large, allowance int) {
+			if large > small+allowance {
+				t.Errorf("%s: %d %s with %d blocks, but %d with %d", s.state, small, what, few, large, many)
+			}
+		}
+		compare("reads", s.reads, l.reads, many-few-1)
+		compare("written keys", s.writes, l.writes, 20)
+		compare("commits", s.commits, l.commits, s.commits/5)
+		compare("messages", s.messages, l.messages, s.messages/10)
+		compare("bytes sent", s.bytes, l.bytes, 30*(many-few))
+	}
+}
