@@ -248,9 +248,9 @@ bench-scale: ## Measure costs as a store grows; BEFORE=FILE and GARAGE=FILE add 
 		$(BIN)/plots bench/results/scale && exit $$status
 
 bench-harddisk: ## Measure on an emulated hard disk; BEFORE=FILE, GARAGE=FILE and MINIO=FILE add comparisons (needs root)
-	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./prod/internal/diskfs/filldisk ./bench
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./prod/internal/diskfs/filldisk ./prod/internal/datadir/fillstore ./bench
 	unshare --mount $(BIN)/bench harddisk -granary $(BIN)/granary -filldisk $(BIN)/filldisk -before '$(BEFORE)' \
-		-garage '$(GARAGE)' -minio '$(MINIO)' $(if $(ONLY),-only $(ONLY)) $(FLAGS)
+		-fillstore $(BIN)/fillstore -garage '$(GARAGE)' -minio '$(MINIO)' $(if $(ONLY),-only $(ONLY)) $(FLAGS)
 
 hostile: ## Measure normal clients and a restart among 10,000 hostile connections
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

@@ -28,6 +28,8 @@ type Options struct {
 
 	// LogFolder is an existing directory for the logs, if they should not be in Folder.
 	LogFolder string
+	// Cgroup, if not empty, is the directory of the Linux control group in which the servers run.
+	Cgroup string
 	// GarageNoSync keeps Garage's default of acknowledging writes without an fsync.
 	GarageNoSync bool
 	// GarageK2V enables Garage's K2V API, which not every build has.

@@ -43,6 +43,7 @@ type Node struct {
 	binary string
 	prefix []string // prepended to every command line
 	env    []string
+	cgroup string   // see Options.Cgroup
 	proc   *process // nil until the node is first started
 }
 
@@ -62,7 +63,7 @@ func newNode(o Options, name, zone string) (*Node, error) {
 func (o Options) PrepareNode(p NodeSpec) *Node {
 	n := &Node{Name: p.Name, Zone: p.Zone, DataDir: filepath.Join(o.Folder, p.Name),
 		LogFile: filepath.Join(cmp.Or(o.LogFolder, o.Folder), p.Name+".log"),
-		S3:      p.S3, K2V: p.K2V, Peers: p.Peers, binary: o.Binary, prefix: p.Prefix}
+		S3:      p.S3, K2V: p.K2V, Peers: p.Peers, binary: o.Binary, prefix: p.Prefix, cgroup: o.Cgroup}
 	for _, e := range os.Environ() {
 		if !strings.HasPrefix(e, "GRANARY_") && !strings.HasPrefix(e, "AWS_") {
 			n.env = append(n.env, e)
@@ -114,8 +115,13 @@ func (n *Node) StartProcess(args ...string) error {
 	if n.Running() {
 		return fmt.Errorf("node %s is already running", n.Name)
 	}
+	cmd := n.newCommand(args...)
+	if n.cgroup != "" {
+		cmd.Path = "/bin/sh"
+		cmd.Args = append([]string{"sh", "-c", `echo $$ > "$0/cgroup.procs" && exec "$@"`, n.cgroup}, cmd.Args...)
+	}
 	var err error
-	n.proc, err = startLogged(n.newCommand(args...), n.LogFile)
+	n.proc, err = startLogged(cmd, n.LogFile)
 	if err != nil {
 		return fmt.Errorf("start of %s: %w", n.Name, err)
 	}

@@ -16,11 +16,15 @@ import (
 	"granary/bench/cluster"
 )
 
-// Format creates a sparse image of 200 GiB with an empty file system. The inode tables and the journal are
-// initialized now, so that the kernel does not write them during a measurement.
-func Format(image string) error {
-	_, err := runTool("mkfs.ext4", "-q", "-F", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-J", "size=128",
-		image, "200G")
+// Format creates a sparse image of the given size with an empty file system. The inode tables and the journal are
+// marked as zeroed, so that they take no space, and the kernel does not write them during a measurement. That needs
+// e2fsprogs 1.47 or later.
+func Format(image string, gibibytes int) error {
+	if err := os.RemoveAll(image); err != nil {
+		return err
+	}
+	_, err := runTool("mkfs.ext4", "-q", "-F", "-E", "assume_storage_prezeroed=1", "-J", "size=128",
+		image, fmt.Sprintf("%dG", gibibytes))
 	return err
 }
 
@@ -140,6 +144,17 @@ func (d *Disk) ReadCounters() (c Counters, err error) {
 		err = json.Unmarshal(text, &c)
 	}
 	return c, err
+}
+
+// SetDelays switches the delays of a disk that has them. Without delays, the Counters still advance. They are then
+// realistic only for work whose requests do not depend on timers, or on each other's timing.
+func (d *Disk) SetDelays(on bool) error {
+	f, err := os.OpenFile(filepath.Join(d.fuseDir, delaysName), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprint(f, on)
+	return errors.Join(err, f.Close())
 }
 
 // Close unmounts the disk. No process may have files open on it.

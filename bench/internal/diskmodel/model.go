@@ -29,12 +29,17 @@ const (
 )
 
 // Counters are the totals of a disk since it was mounted.
-type Counters struct{ Seeks, Flushes, ReadBytes, WrittenBytes int64 }
+type Counters struct {
+	Seeks, Flushes, ReadBytes, WrittenBytes int64
+	// Busy is the time spent on seeks, transfers and flushes, without a slowdown. It depends only on the sequence of
+	// the requests, and not on when they arrive.
+	Busy time.Duration
+}
 
 // Since returns the increase over an earlier reading.
 func (c Counters) Since(o Counters) Counters {
 	return Counters{c.Seeks - o.Seeks, c.Flushes - o.Flushes, c.ReadBytes - o.ReadBytes,
-		c.WrittenBytes - o.WrittenBytes}
+		c.WrittenBytes - o.WrittenBytes, c.Busy - o.Busy}
 }
 
 // extent is a range of bytes on the disk, without its end.
@@ -62,7 +67,9 @@ func (m *model) moveHeadOver(e extent, seek time.Duration) time.Duration {
 		m.Seeks++
 	}
 	m.head = e.end
-	return seek + time.Duration(float64(e.end-from)/BytesPerSecond*float64(time.Second))
+	took := seek + time.Duration(float64(e.end-from)/BytesPerSecond*float64(time.Second))
+	m.Busy += took
+	return took
 }
 
 // drainCache writes the cached extents in the order of their positions. The disk could begin with that when the
@@ -109,6 +116,7 @@ func (m *model) flush(now time.Duration) time.Duration {
 	if len(m.cache) > 0 {
 		m.drainCache()
 		now = max(m.busyUntil, now) + flushTime
+		m.Busy += flushTime
 	}
 	m.busyUntil = max(m.busyUntil, now)
 	return m.busyUntil

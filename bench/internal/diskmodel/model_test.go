@@ -33,5 +33,9 @@ func TestTimesOfAccessPatterns(t *testing.T) {
 		if got := m.flush(now).Round(time.Millisecond); got != tt.want || m.Seeks != tt.seeks {
 			t.Errorf("%s: %v and %d seeks, want %v and %d", tt.name, got, m.Seeks, tt.want, tt.seeks)
 		}
+		m.flush(time.Hour)
+		if got := m.Busy.Round(time.Millisecond); got != tt.want {
+			t.Errorf("%s: busy for %v of an hour, want %v", tt.name, got, tt.want)
+		}
 	}
 }

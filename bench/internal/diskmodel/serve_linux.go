@@ -1,6 +1,7 @@
 package diskmodel
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"os"
@@ -14,10 +15,11 @@ import (
 )
 
 // Names of the files that Serve provides.
-const deviceName, countersName = "disk", "counters"
+const deviceName, countersName, delaysName = "disk", "counters", "delays"
 
 // Serve mounts a FUSE file system on dir, and returns when that is unmounted. Its file "disk" has the content of
 // image and the timing of the model, and "counters" has the Counters as JSON. All delays are multiplied by slowdown.
+// Writing "false" or "true" to the file "delays" switches them off or on.
 //
 // It needs a process of its own. One that also used the disk could wait for itself, and could then not be killed.
 func Serve(image, dir string, slowdown int) error {
@@ -39,6 +41,7 @@ func Serve(image, dir string, slowdown int) error {
 		OnAdd: func(ctx context.Context) {
 			root.AddChild(deviceName, root.NewPersistentInode(ctx, device, fs.StableAttr{}), false)
 			root.AddChild(countersName, root.NewPersistentInode(ctx, &countersFile{of: device}, fs.StableAttr{}), false)
+			root.AddChild(delaysName, root.NewPersistentInode(ctx, &delaysFile{of: device}, fs.StableAttr{}), false)
 		}})
 	if err != nil {
 		return err
@@ -63,14 +66,18 @@ type deviceFile struct {
 	origin   time.Time
 	slowdown time.Duration // a factor
 
-	mu    sync.Mutex
-	model model
+	mu          sync.Mutex
+	model       model
+	skipsDelays bool
 }
 
 // awaitModel passes a request to the model, and sleeps until its answer is due.
 func (d *deviceFile) awaitModel(request func(now time.Duration) time.Duration) {
 	d.mu.Lock()
 	due := request(time.Since(d.origin)/d.slowdown) * d.slowdown
+	if d.skipsDelays {
+		due, d.model.busyUntil = 0, 0
+	}
 	d.mu.Unlock()
 	for left := due - time.Since(d.origin); left > 0; left = due - time.Since(d.origin) {
 		// time.Sleep can be a millisecond late. An interrupted sleep is continued by the loop.
@@ -97,15 +104,50 @@ func (d *deviceFile) Read(_ context.Context, _ fs.FileHandle, b []byte, at int64
 
 // Write implements fs.NodeWriter.
 func (d *deviceFile) Write(_ context.Context, _ fs.FileHandle, b []byte, at int64) (uint32, syscall.Errno) {
-	n, err := d.image.WriteAt(b, at)
-	d.awaitModel(func(now time.Duration) time.Duration { return d.model.write(now, extent{at, at + int64(n)}) })
-	return uint32(n), fs.ToErrno(err)
+	err := writeSparsely(d.image, b, at)
+	d.awaitModel(func(now time.Duration) time.Duration { return d.model.write(now, extent{at, at + int64(len(b))}) })
+	return uint32(len(b)), fs.ToErrno(err)
 }
+
+// writeSparsely is like f.WriteAt, but stores long runs of zeros as holes, so that a benchmark can write more than the
+// real disk has room for.
+func writeSparsely(f *os.File, b []byte, at int64) (err error) {
+	for len(b) > 0 && err == nil {
+		isHole, n := bytes.HasPrefix(b, zeros[:]), 0
+		for n < len(b) && bytes.HasPrefix(b[n:], zeros[:]) == isHole {
+			n = min(len(b), n+len(zeros))
+		}
+		if isHole {
+			err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, at, int64(n))
+		} else {
+			_, err = f.WriteAt(b[:n], at)
+		}
+		b, at = b[n:], at+int64(n)
+	}
+	return err
+}
+
+// zeros is the smallest hole of writeSparsely.
+var zeros [16 << 10]byte
 
 // Fsync implements fs.NodeFsyncer.
 func (d *deviceFile) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	d.awaitModel(d.model.flush)
 	return 0
+}
+
+// delaysFile switches the delays of a device.
+type delaysFile struct {
+	uncachedFile
+	of *deviceFile
+}
+
+// Write implements fs.NodeWriter.
+func (f *delaysFile) Write(_ context.Context, _ fs.FileHandle, b []byte, _ int64) (uint32, syscall.Errno) {
+	f.of.mu.Lock()
+	defer f.of.mu.Unlock()
+	f.of.skipsDelays = string(b) == "false"
+	return uint32(len(b)), 0
 }
 
 // countersFile reports the counters of a device.

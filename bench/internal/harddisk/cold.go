@@ -78,7 +78,7 @@ func (t *trial) measureColdStore(ctx context.Context) error {
 
 func (t *trial) recordPuts(o outcomes) {
 	failed, first := o.countFailures("")
-	slowed, _ := o.countFailures("<Code>SlowDown<")
+	slowed, _ := o.countFailures(slowDownCode)
 	t.Record(putRate, o.successRate())
 	t.Record(failedPuts, float64(failed))
 	t.Record("of those, SlowDown", float64(slowed))

@@ -20,6 +20,18 @@
 // files, and the other stores get nothing. The metadata store has no records of these blocks, so the scenario cold is
 // the one that shows the cost of large metadata. The other scenarios run while churn waits for its garbage collection.
 //
+// Further scenarios compare builds of granary by the disk's busy time and counts:
+//
+//	rebuild    the seeks of a large GET from a disk that was rebuilt from other nodes
+//	snapshot   a snapshot of metadata that is nine times as large as the page cache
+//	random     small PUTs with random keys into the same store
+//	photos     PUTs of 4 MiB into a store of 4 TB, of whose metadata a quarter fits into the page cache
+//	terabytes  10 TB with 2 GB of memory: starts, the status, and clients during a snapshot and a mass deletion
+//
+// The last four use stores from prod/internal/datadir/fillstore, and need the memory controller of Linux's control
+// groups. -scale changes their size. Most of their blocks have no content, so the scrub is paused, and reading an old
+// object costs its seeks but not its transfer. The file system of -folder must allow sparse files of 13 TB.
+//
 // An empty -granary leaves out the current build. To repeat one measurement quickly, use flags such as
 // "-only large -turns 1 -stores DIR -out=".
 //
@@ -29,4 +41,5 @@
 //
 // Stores are filled and aged without the disk's delays. With -stores, their images are kept for later runs. Delete an
 // image when the build that filled it no longer matters, and an aged one after two weeks, when its scrub is due.
+// With a generated image from another commit, terabytes would measure the first start of a new version.
 package harddisk

@@ -30,6 +30,8 @@ type load struct {
 	duration      time.Duration
 	shuffled      bool // the objects are not requested in the order of their numbers
 	sample        int  // if not 0, the load ends after this many of the count objects
+	// prepare, if not nil, replaces the default path and content of an object. body is zero or has an earlier content.
+	prepare func(number int, body []byte) (path string)
 }
 
 // unlimited is the count or duration of a load that the other one ends.
@@ -92,9 +94,14 @@ func objectPath(c content.Content) string {
 
 // sendRequest writes, reads or deletes the object with the given number. body is a buffer of its size.
 func (l load) sendRequest(c *lights3.Conn, number int, body []byte) error {
-	object := content.Content{ID: objectID(number), Size: int64(l.size)}
-	object.Fill(body, 0)
-	r := lights3.Request{Method: l.method, Path: objectPath(object)}
+	r := lights3.Request{Method: l.method}
+	if l.prepare != nil {
+		r.Path = l.prepare(number, body)
+	} else {
+		object := content.Content{ID: objectID(number), Size: int64(l.size)}
+		object.Fill(body, 0)
+		r.Path = objectPath(object)
+	}
 	if l.method == "PUT" {
 		r.Body = body
 	}

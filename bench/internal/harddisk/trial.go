@@ -20,6 +20,9 @@ import (
 // startTimeout limits the start of a node with an empty page cache.
 const startTimeout = 15 * time.Minute
 
+// imageGiB is the size of a disk, without the space for generated objects.
+const imageGiB = 200
+
 // trial is the run of one scenario on one system.
 type trial struct {
 	*benchmark
@@ -30,7 +33,9 @@ type trial struct {
 	cluster *cluster.Cluster // nil unless running
 	key     cluster.AccessKey
 
-	objectsUsed int // see newObjects
+	objectsUsed  int          // see newObjects
+	generatedGiB int          // see mountGeneratedStore
+	memory       *memoryGroup // nil unless the memory is limited
 }
 
 // sequentialRate returns the model's transfer rate in MB/s. A measured rate would be too low whenever the machine is
@@ -45,7 +50,7 @@ func (t *trial) imagePath() string { return filepath.Join(t.options.LogFolder, "
 
 // mountEmptyDisk formats and mounts the trial's image. For slowdown, see mountDisk.
 func (t *trial) mountEmptyDisk(ctx context.Context, slowdown int) error {
-	if err := diskmodel.Format(t.imagePath()); err != nil {
+	if err := diskmodel.Format(t.imagePath(), imageGiB+t.generatedGiB); err != nil {
 		return err
 	}
 	return t.mountDisk(ctx, slowdown)
@@ -74,6 +79,10 @@ func (t *trial) mountDisk(ctx context.Context, slowdown int) error {
 // unmountDisk kills the nodes and unmounts the disk, if there are any.
 func (t *trial) unmountDisk() error {
 	err := t.killNodes()
+	if t.memory != nil {
+		err = errors.Join(err, t.memory.close())
+		t.memory, t.options.Cgroup = nil, ""
+	}
 	if t.disk != nil {
 		err = errors.Join(err, t.disk.Close())
 		t.disk = nil
