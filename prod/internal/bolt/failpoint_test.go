@@ -201,7 +201,7 @@ func TestUncommittedWritesAreInvisible(t *testing.T) {
 		t.Errorf("seen before it was durable: %q", early)
 	}
 	careless := func(s *Store) string {
-		log, err := readUnappliedWrites(s.db, s.dir, s.db.Path())
+		log, err := readUnappliedWrites(s.db.DB, s.dir, s.db.Path())
 		if err != nil {
 			t.Error(err)
 		}
