@@ -155,3 +155,22 @@ func TestProgressOfCommits(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestBackgroundReadersPauseForRequests(t *testing.T) {
+	const busy = 50 * time.Millisecond
+	var now time.Duration
+	d := diskShare{now: func() time.Duration { return now }, sleep: func(step time.Duration) { now += step }}
+	expectPause := func(name string, busy time.Duration, isCommitting bool, want time.Duration) {
+		began := now
+		d.yield(busy, func() bool { return isCommitting })
+		if now-began != want {
+			t.Errorf("%s: paused for %v, want %v", name, now-began, want)
+		}
+	}
+	expectPause("idle", busy, false, 0)
+	d.extendPause(pauseFactor * busy)
+	expectPause("beside another reader", busy, true, 2*pauseFactor*busy)
+	expectPause("endless commit", time.Hour, true, pauseMax)
+	d.noteLookup()
+	expectPause("one lookup", time.Hour, false, demandTime)
+}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"path/filepath"
 	"runtime/debug"
+	"time"
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
@@ -74,13 +75,13 @@ func (s *Store) WriteCheckedSnapshot(ctx context.Context, w io.Writer, begin fun
 		return err
 	}
 	if s.ExceedsMemory() {
-		w = &evictingWriter{Writer: w, source: snap.treeFile}
+		w = &evictingWriter{Writer: w, source: snap.treeFile, yield: s.YieldToRequests}
 	}
 	out := &yieldingWriter{Writer: w, store: s, began: size, checked: size, meta: make([]byte, 0, snap.pageSize)}
 	_, err = snap.tx.WriteTo(out)
 	if err == nil && visit != nil {
 		p := &pageFile{treeFile: snap.treeFile, meta: out.meta}
-		p.yield = s.YieldToCommit
+		p.yield = s.YieldToRequests
 		p.interrupt = func() error { return cmp.Or(ctx.Err(), out.checkSpace()) }
 		err = s.checkSnapshotSource(p, visit)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errSnapshotAbandoned) {
@@ -122,6 +123,8 @@ type evictingWriter struct {
 	io.Writer
 	source            treeFile
 	copied, requested int64
+	yield             func(time.Duration)
+	requestedAt       time.Time
 }
 
 // Write implements io.Writer.
@@ -131,7 +134,9 @@ func (w *evictingWriter) Write(b []byte) (int, error) {
 	if w.copied >= w.requested {
 		if w.requested > 0 {
 			warmup.Evict(w.source.File, w.requested-requestBytesMax, requestBytesMax)
+			w.yield(time.Since(w.requestedAt))
 		}
+		w.requestedAt = time.Now()
 		warmup.Request(w.source.File, w.requested, requestBytesMax)
 		w.requested += requestBytesMax
 	}

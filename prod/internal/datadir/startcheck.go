@@ -146,7 +146,7 @@ func (st *Storage) onDamagedSnapshot(ctx context.Context) {
 // Cost: two or three sweeps of the file.
 func (st *Storage) checkSnapshotQuickly(ctx context.Context, path, valueDir string) error {
 	opts := st.dir.viewOptions()
-	opts.Yield = st.kv.YieldToCommit
+	opts.Yield = st.kv.YieldToRequests
 	opts.VerifyBytes, opts.Interrupt = 0, ctx.Err // the scan of the records verifies the pages too
 	if valueDir != "" {
 		opts.SkipValueFiles, opts.ValueDir = false, valueDir

@@ -1,0 +1,65 @@
+package bolt
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// After a batch of reads, a background reader pauses up to pauseFactor times as long, but at most pauseMax.
+	pauseFactor, pauseMax = 2, time.Second
+	pauseStep             = 5 * time.Millisecond
+	// demandTime is how long after a lookup a request is assumed to need the disk.
+	demandTime = 250 * time.Millisecond
+)
+
+// diskShare divides a hard disk between requests and the background readers. A request reads one page after another,
+// and would otherwise wait behind a whole batch of every reader for each. The readers pause together, because one would
+// fill the pauses of another. They share no lock during a read, since one of them may use another disk, which can hang.
+type diskShare struct {
+	now         func() time.Duration
+	sleep       func(time.Duration)
+	demandUntil atomic.Int64
+
+	mu         sync.Mutex
+	pauseUntil time.Duration
+}
+
+func (d *diskShare) noteLookup() { d.demandUntil.Store(int64(d.now() + demandTime)) }
+
+// extendPause lengthens the common pause, and returns how much of it is left.
+func (d *diskShare) extendPause(by time.Duration) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := d.now()
+	d.pauseUntil = min(max(d.pauseUntil, now)+by, now+pauseMax)
+	return d.pauseUntil - now
+}
+
+// yield waits until the common pause is over, or neither a lookup nor a commit needs the disk.
+func (d *diskShare) yield(busy time.Duration, isCommitting func() bool) {
+	for by := pauseFactor * busy; isCommitting() || int64(d.now()) < d.demandUntil.Load(); by = 0 {
+		if d.extendPause(by) < pauseStep {
+			return
+		}
+		d.sleep(pauseStep)
+	}
+}
+
+// YieldToRequests pauses a background reader that has kept the disk busy for the given time, if the store exceeds the
+// memory and is in use.
+func (s *Store) YieldToRequests(busy time.Duration) {
+	if s.outgrown.Load() {
+		s.share.yield(busy, func() bool { return s.commitReads.Load() || s.commitWrites.Load() })
+	}
+}
+
+// yieldToCommit is the counterpart for a checkpoint. Writes depend on its progress, so it gives way only to their own
+// reads.
+func (e *commitEngine) yieldToCommit(busy time.Duration) {
+	for left := min(pauseFactor*busy, pauseMax); left >= pauseStep && e.outgrown.Load() && e.commitReads.Load(); {
+		time.Sleep(pauseStep)
+		left -= pauseStep
+	}
+}
