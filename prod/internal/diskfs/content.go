@@ -92,6 +92,7 @@ func (d *Disk) readBlockFile(h block.Hash, dst []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
+	defer d.cache.NoteUse(byPath, f.Name(), 0, info.Size())
 	return d.decodeBlock(h, f, info.Size(), dst)
 }
 

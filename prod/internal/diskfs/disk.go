@@ -68,6 +68,9 @@ type Options struct {
 	UsePacks func() bool
 	// IsHeld, if not nil, keeps the records of removed and replaced blocks from being erased while it returns true.
 	IsHeld func() bool
+	// IsMemoryScarce, if not nil, keeps all but the most recently used blocks out of the page cache while it returns
+	// true. It is called for each read and write.
+	IsMemoryScarce func() bool
 	// OnDamage, if not nil, is called for each block that Compact finds damaged. It must not block.
 	OnDamage func(block.Hash)
 	// OnProgress, if not nil, is called after each successful step of syncing the directories, and of loading or
@@ -106,6 +109,7 @@ type Disk struct {
 	wrappedKeyErr error
 
 	packs         *pack.Store
+	cache         pack.CacheLimiter
 	written       atomic.Int64 // bytes of blocks
 	compaction    compactionBudget
 	suitsPacks    bool
@@ -205,6 +209,7 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 	if err := renameFile(dir, temp, d.blockPath(h)); err != nil {
 		return d.noteRefusal(wrapDiskError(err), dir.Remove(temp))
 	}
+	d.cache.NoteUse(dir, d.blockPath(h), 0, int64(d.storedSize(len(data))))
 	if d.opts.NoSync {
 		return nil
 	}

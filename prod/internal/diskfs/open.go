@@ -56,7 +56,7 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 	if opts.Root == "" {
 		return nil, errors.New("open disk: no directory given")
 	}
-	d := &Disk{env: env, opts: opts}
+	d := &Disk{env: env, opts: opts, cache: pack.CacheLimiter{IsMemoryScarce: opts.IsMemoryScarce}}
 	d.writes, d.reads = make(chan struct{}, WritesMax), make(chan struct{}, ReadsMax)
 	opened := false
 	defer func() {

@@ -23,6 +23,9 @@ const (
 	compactRecordsMax = 64
 )
 
+// compactTimeMax ends a call of Compact earlier on a slow disk, so that the disk does not seem to hang.
+const compactTimeMax = 3 * time.Second
+
 // Reasons why an intact record is not moved.
 var (
 	errLinked     = errors.New("the pack has other hard links")
@@ -117,7 +120,7 @@ func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
 	began := time.Now()
 	for count, size := 0, int64(0); len(s.moveQueue) > 0 && count < compactRecordsMax && size < compactBytesMax; {
 		r := s.moveQueue[0]
-		if ctx.Err() != nil || time.Since(began) > batchTimeMax ||
+		if ctx.Err() != nil || time.Since(began) > compactTimeMax ||
 			!hasRoom(offsetOf(r.pages)) || !s.keyLocks.tryLock(r.key) {
 			break
 		}
@@ -168,7 +171,7 @@ func (s *Store) appendCopy(dir durable.Dir, r record) pendingWrite {
 func (s *Store) reportDamage(dir durable.Dir, r record) {
 	s.damaged[r] = true
 	_, from, to := s.groupForWalk([]*pack{s.packOf(r)})
-	for _, at := range s.identify(dir, []record{r}, from, to, int(r.key>>keyRandomBits)) {
+	for _, at := range s.identifyInRange(dir, []record{r}, from, to) {
 		s.opts.OnDamage(at.Hash)
 	}
 }

@@ -15,11 +15,27 @@ import (
 	"granary/prod/internal/durable"
 )
 
-// erasuresPerCall bounds the deferred erasures of one call of Maintain.
-const erasuresPerCall = 4096
+const (
+	// phaseTimeMax ends each phase of Maintain. A node watches the whole call as one operation of the disk, which
+	// would seem to hang if the call grew with the backlog.
+	phaseTimeMax = time.Second
+	// unsyncedPacksMax is the number of packs whose holes Remove and Write leave for Maintain to sync. Deferred
+	// erasures may add as many again. This bounds the syncs of Close, and the scans of Open after a crash.
+	unsyncedPacksMax = 64
+	// queueGarbage selects no further pack once it has examined this many packs, or selected packs with this many
+	// records.
+	eraseQueuePacksMax, eraseQueueRecordsMax = 256, 256 << 10
+)
 
-// batchTimeMax ends a batch of erasures, deletions or moves, so that a slow disk does not seem to hang.
-const batchTimeMax = 3 * time.Second
+// runPhase calls work until it returns false, and reports whether the time ran out first. It makes at least one call.
+func (s *Store) runPhase(work func() (more bool)) (isUnfinished bool) {
+	for began := time.Now(); work(); {
+		if time.Since(began) > s.opts.phaseTimeMax {
+			return true
+		}
+	}
+	return false
+}
 
 // erasure is a record whose hole may not be durable yet.
 type erasure struct {
@@ -51,10 +67,22 @@ func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record
 		if f.head.hash == h && s.retire(h, r) {
 			r.state = dead
 			_ = s.erase(dir, r) // Maintain tries again, and reports the error
+			s.limitUnsyncedPacks(dir, s.packOf(r))
 		}
 	}
 	s.releaseQuarantined(h)
 	return nil
+}
+
+// limitUnsyncedPacks syncs the holes of a pack if too many other packs are waiting for that. Removals thus slow down
+// to the rate at which the disk can make them durable.
+func (s *Store) limitUnsyncedPacks(dir durable.Dir, p *pack) {
+	s.mu.Lock()
+	isOverLimit := slices.Index(s.unsynced, p) >= s.opts.unsyncedPacksMax
+	s.mu.Unlock()
+	if isOverLimit {
+		_ = s.commitPackErasures(dir, p) // Maintain tries again, and reports the error
+	}
 }
 
 // isErasableLocked reports whether a record is garbage that no older garbage of its block precedes. Otherwise a crash
@@ -107,9 +135,22 @@ func (s *Store) erase(dir durable.Dir, r record) error {
 	if now, ok := s.table.get(r); ok && now == r {
 		done.state = erased
 		s.putLocked(done.record)
-		s.erasures = append(s.erasures, done)
+		s.addErasuresLocked(p, done)
 	}
 	return nil
+}
+
+func (s *Store) addErasuresLocked(p *pack, erasures ...erasure) {
+	if len(p.erasures) == 0 {
+		s.unsynced = append(s.unsynced, p)
+	}
+	p.erasures = append(p.erasures, erasures...)
+}
+
+func (s *Store) listUnsynced() []*pack {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.unsynced)
 }
 
 // noteLinks records and reports whether a pack has other hard links.
@@ -156,16 +197,18 @@ func (s *Store) Maintain(ctx context.Context, dir durable.Dir) (more bool, err e
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
 	eraseErr := s.eraseDeferred(ctx, dir)
-	count, err := s.commitErasures(dir)
+	hadErasures := len(s.listUnsynced()) > 0
+	moreSyncs, err := s.commitErasures(dir)
 	if err != nil {
 		return false, err
 	}
-	removeErr := s.removeEmptyPacks(ctx, dir)
+	moreRemovals, removeErr := s.removeEmptyPacks(ctx, dir)
 	s.saveIndex(dir)
 
-	// The erasure of a record can allow that of a newer one.
-	more = count > 0 && len(s.selectPacks(func(p *pack) bool { return p.garbage > 0 && !p.isLinked })) > 0
-	return more, errors.Join(eraseErr, removeErr)
+	// The erasure of a record can allow that of a newer one. A rewrite of the index can wait for the next tick.
+	hasGarbage := len(s.selectPacks(func(p *pack) bool { return p.garbage > 0 && !p.isLinked })) > 0
+	moreErasures := len(s.eraseQueue) > 0 || (hadErasures && hasGarbage)
+	return moreErasures || moreSyncs || moreRemovals, errors.Join(eraseErr, removeErr)
 }
 
 // NeedsMaintenance reports whether Maintain or RetryScans has work to do. It needs no I/O.
@@ -177,7 +220,7 @@ func (s *Store) NeedsMaintenance() bool {
 			return true
 		}
 	}
-	return len(s.erasures) > 0 || len(s.unsaved) > 0 || s.indexIsStale
+	return len(s.unsynced) > 0 || len(s.unsaved) > 0 || s.indexIsStale || s.rewrite != nil
 }
 
 func (p *pack) needsRemoval() bool {
@@ -188,80 +231,123 @@ func (p *pack) needsStamp() bool { return p.isChanged && !p.isSuspect && p.scanE
 
 // Close syncs the holes and saves the index, so that the next Open scans nothing. It erases nothing, because a node
 // that has failed to start may not have begun its recovery hold. Without Close, the store is left as after a crash.
+//
+// Cost: about 128 syncs at most. A rewrite of the index is abandoned if it has more than 128 MiB left to read.
 func (s *Store) Close(dir durable.Dir) error {
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
-	if _, err := s.commitErasures(dir); err != nil {
+	defer s.abandonRewrite(dir)
+	for _, p := range s.listUnsynced() {
+		if err := s.commitPackErasures(dir, p); err != nil {
+			return err
+		}
+	}
+	if err := s.failureErr(); err != nil {
 		return err
 	}
 	s.saveIndex(dir)
+
+	// If the old index is stale or cannot be appended to, only the new one can remember the deferred removals.
+	for s.rewrite != nil && s.rewrite.remainingBytes() <= s.opts.rewriteAtCloseMax {
+		s.saveIndex(dir)
+	}
 	return nil
 }
 
-// eraseDeferred erases garbage in the order of the disk, and returns the first error.
+// eraseDeferred erases some garbage in the order of the disk, and returns the first error.
 func (s *Store) eraseDeferred(ctx context.Context, dir durable.Dir) (first error) {
 	if s.opts.IsHeld() {
+		s.eraseQueue = nil
 		return nil
 	}
-	unlinked := map[uint32]bool{}
-	for _, p := range s.selectPacks(func(p *pack) bool { return p.garbage > 0 }) {
-		if stat, _ := dir.Stat(p.path); !s.noteLinks(p, stat) { // erase deals with a missing file
-			unlinked[p.slot] = true
-		}
-	}
-	if len(unlinked) == 0 {
-		return nil
+	if len(s.eraseQueue) == 0 {
+		s.queueGarbage(dir)
 	}
 
-	garbage := s.selectRecords(func(r record) bool {
-		return r.state != live && unlinked[r.slot] && s.isErasableLocked(r)
-	})
-	slices.SortFunc(garbage, comparePositions)
-	count, began := 0, time.Now()
-	for _, r := range garbage {
-		if ctx.Err() != nil || count == erasuresPerCall || time.Since(began) > batchTimeMax {
-			break
+	s.runPhase(func() bool {
+		if len(s.eraseQueue) == 0 || ctx.Err() != nil || len(s.listUnsynced()) >= 2*s.opts.unsyncedPacksMax {
+			return false
 		}
-		if !unlinked[r.slot] {
-			continue
-		}
-		count++
-		if err := s.erase(dir, r); err != nil {
-			delete(unlinked, r.slot) // one bad pack must not hold up the others
+		r := s.eraseQueue[0]
+		s.eraseQueue = s.eraseQueue[1:]
+		if err := s.erase(dir, r); err != nil { // one bad pack must not hold up the others
+			s.eraseQueue = slices.DeleteFunc(s.eraseQueue, func(other record) bool { return other.slot == r.slot })
 			first = cmp.Or(first, err)
 		}
-	}
+		return true
+	})
 	return first
 }
 
-// commitErasures makes the holes durable, drops their records from the table, and returns their number.
-func (s *Store) commitErasures(dir durable.Dir) (int, error) {
+// queueGarbage fills s.eraseQueue from the next packs that have garbage. That takes a pass over the table, so the queue
+// is long enough for many calls of Maintain. The packs take turns, because some may never lose their garbage.
+func (s *Store) queueGarbage(dir durable.Dir) {
+	packs := s.selectPacks(func(p *pack) bool { return p.garbage > 0 })
+	next := max(0, slices.IndexFunc(packs, func(p *pack) bool { return p.slot >= s.eraseFrom }))
+	packs = slices.Concat(packs[next:], packs[:next])
+
+	isSelected, records := map[uint32]bool{}, 0
+	for i, p := range packs {
+		if i == eraseQueuePacksMax || records >= eraseQueueRecordsMax {
+			break
+		}
+		s.eraseFrom = p.slot + 1
+		if stat, _ := dir.Stat(p.path); !s.noteLinks(p, stat) { // erase deals with a missing file
+			isSelected[p.slot] = true
+			s.mu.Lock()
+			records += p.records
+			s.mu.Unlock()
+		}
+	}
+
+	s.eraseQueue = nil
+	if len(isSelected) > 0 {
+		s.eraseQueue = s.selectRecords(func(r record) bool {
+			return r.state != live && isSelected[r.slot] && s.isErasableLocked(r)
+		})
+		slices.SortFunc(s.eraseQueue, comparePositions)
+	}
+}
+
+// commitErasures calls commitPackErasures for the packs that have waited longest, and reports whether any are left.
+func (s *Store) commitErasures(dir durable.Dir) (more bool, err error) {
+	if packs := s.listUnsynced(); len(packs) > 0 {
+		more = s.runPhase(func() bool {
+			err = s.commitPackErasures(dir, packs[0])
+			packs = packs[1:]
+			return err == nil && len(packs) > 0
+		})
+	}
+	return more, cmp.Or(err, s.failureErr())
+}
+
+// commitPackErasures makes the holes of a pack durable, and drops their records from the table.
+func (s *Store) commitPackErasures(dir durable.Dir, p *pack) (err error) {
 	s.mu.Lock()
-	batch := s.erasures
+	batch := p.erasures
+	p.erasures = nil
+	s.unsynced = slices.DeleteFunc(s.unsynced, func(other *pack) bool { return other == p })
 	s.mu.Unlock()
-	synced := map[uint32]bool{}
-	for _, e := range batch {
-		if synced[e.slot] || s.opts.NoSync {
-			continue
-		}
-		if err := s.syncHoles(dir, s.packOf(e.record)); err != nil {
-			return 0, err
-		}
-		synced[e.slot] = true
+
+	if len(batch) > 0 && !s.opts.NoSync {
+		err = s.syncHoles(dir, p)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.erasures = slices.Clone(s.erasures[len(batch):])
+	if err != nil {
+		s.addErasuresLocked(p, batch...)
+		return err
+	}
 	for _, e := range batch {
 		s.deleteLocked(e.record)
 		if e.hash != nil {
 			s.logLocked(*e.hash, e.record)
 		} else {
-			s.packs[e.slot].isSuspect = true // so that the next Open drops the entry
+			p.isSuspect = true // so that the next Open drops the entry
 		}
 	}
-	return len(batch), s.failureErr()
+	return nil
 }
 
 func (s *Store) syncHoles(dir durable.Dir, p *pack) error {
@@ -281,12 +367,15 @@ func (s *Store) syncHoles(dir durable.Dir, p *pack) error {
 }
 
 // removeEmptyPacks deletes the packs that have no records in the table, and nothing but zeros in their files.
-func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (first error) {
-	began := time.Now()
-	for _, p := range s.selectPacks((*pack).needsRemoval) {
-		if ctx.Err() != nil || time.Since(began) > batchTimeMax {
-			break
+func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (more bool, first error) {
+	packs := s.selectPacks((*pack).needsRemoval)
+	more = s.runPhase(func() bool {
+		if len(packs) == 0 || ctx.Err() != nil {
+			return false
 		}
+		p := packs[0]
+		packs = packs[1:]
+
 		hasData, err := holdsData(dir, p.path)
 		if err == nil && !hasData {
 			err = step("remove", func() error { return dir.Remove(p.path) })
@@ -295,9 +384,10 @@ func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (first er
 
 		// Without a stamp, the next Open scans whatever remains.
 		s.mu.Lock()
-		s.indexIsStale = s.indexIsStale || hasData && p.stamp != 0
+		s.indexIsStale = s.indexIsStale || (hasData && p.stamp != 0)
 		p.isSettled, p.isSuspect, p.stamp = true, true, 0
 		s.mu.Unlock()
-	}
-	return first
+		return true
+	})
+	return more, first
 }

@@ -1,7 +1,6 @@
 package pack
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
@@ -9,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -29,6 +29,10 @@ const (
 
 	// smallWriteMax is how much may be added to the index at a time without regard to free space, in bytes.
 	smallWriteMax = 1 << 20
+	// indexExtentSize is the unit in which space is reserved for an index that is at least this large, in bytes.
+	indexExtentSize = 2 << 20
+	// indexReadAhead is how much of the index is requested at a time, in bytes.
+	indexReadAhead = 8 << 20
 	// slackMax is the number of obsolete entries that never justify a rewrite.
 	slackMax = 4096
 )
@@ -122,9 +126,17 @@ func (s *Store) readIndex(dir durable.Dir, from, to int64, visit func(entries []
 	stat, _ := statFile(f)
 	to = min(to, stat.Size)
 	chunk := make([]byte, max(0, min(to-from, 4096*entrySize)))
-	for ; from < to; from += int64(len(chunk)) {
+	for requested := from; from < to; from += int64(len(chunk)) {
+		// On a busy hard disk, each of the kernel's own small requests would wait for several seeks.
+		if requested < min(to, from+indexReadAhead) {
+			prefetch(f, requested, min(indexReadAhead, to-requested))
+			requested += indexReadAhead
+		}
 		n, _ := f.ReadAt(chunk[:min(int64(len(chunk)), to-from)], from)
 		visit(chunk[:n-n%entrySize], from)
+	}
+	if s.opts.Cache.isActive() {
+		dropCache(f, 0, 0)
 	}
 	return stat.Size
 }
@@ -132,32 +144,69 @@ func (s *Store) readIndex(dir durable.Dir, from, to int64, visit func(entries []
 // forEachEntryLocked calls visit for the valid entries that concern an existing pack.
 func (s *Store) forEachEntryLocked(entries []byte, offset int64, visit func(p *pack, e indexEntry, offset int64)) {
 	for at := 0; at < len(entries); at += entrySize {
-		if e, ok := parseEntry(entries[at:]); ok && s.byID[e.packID] != nil {
-			visit(s.byID[e.packID], e, offset+int64(at))
+		e, ok := parseEntry(entries[at:])
+		if p := s.byID[e.packID]; ok && p != nil {
+			visit(p, e, offset+int64(at))
 		}
 	}
 }
 
 // loadIndex replays the index. It runs before the store is shared.
+//
+// Inserting each entry at its place in a large table would miss the CPU's cache many times. The entries are therefore
+// only appended to their buckets at first, and then replayed one bucket at a time.
 func (s *Store) loadIndex(dir durable.Dir) {
 	s.indexSize = s.readIndex(dir, 0, math.MaxInt64, func(entries []byte, offset int64) {
 		s.opts.OnProgress()
 		s.forEachEntryLocked(entries, offset, func(p *pack, e indexEntry, offset int64) {
-			switch e.kind {
-			case kindStamp:
+			if e.kind == kindStamp {
 				p.stamp = binary.BigEndian.Uint64(e.hash[:])
-			case uint32(erased):
-				s.deleteLocked(s.recordOf(p, e))
-			default:
-				s.putLocked(s.recordOf(p, e))
-				p.noteEntry(e, offset)
+				return
 			}
+			r := s.recordOf(p, e)
+			s.table.buckets[r.key>>32] = append(s.table.buckets[r.key>>32], r.compress())
+			p.noteEntry(e, offset)
 		})
 	})
+
+	var order []uint64
+	var scratch []packedRecord
+	for bucket := range s.table.buckets {
+		log := s.table.buckets[bucket]
+		if len(log) == 0 {
+			continue
+		}
+
+		// Sort by key, but keep the entries of each key in the order of the index.
+		order = order[:0]
+		for i, entry := range log {
+			order = append(order, uint64(entry.tag)<<32|uint64(i))
+		}
+		slices.Sort(order)
+
+		scratch = slices.Grow(scratch, len(log))
+		s.table.buckets[bucket] = scratch
+		for _, item := range order {
+			s.replayEntry(log[uint32(item)].expand(bucket))
+		}
+		s.table.buckets[bucket] = append([]packedRecord(nil), s.table.buckets[bucket]...)
+		s.opts.OnProgress()
+	}
 }
 
-// saveIndex stamps the packs that have changed, and writes the unsaved entries. A failure only makes the next Open
-// slower.
+func (s *Store) replayEntry(r record) {
+	switch {
+	case r.state == erased:
+		s.deleteLocked(r)
+	case s.table.appendIfLast(r):
+		s.packs[r.slot].account(r, 1)
+	default:
+		s.putLocked(r)
+	}
+}
+
+// saveIndex stamps the packs that have changed, writes the unsaved entries, and performs one step of a rewrite if that
+// is needed. A failure only makes the next Open slower.
 func (s *Store) saveIndex(dir durable.Dir) {
 	for _, p := range s.selectPacks((*pack).needsStamp) {
 		s.stampPack(dir, p)
@@ -165,18 +214,34 @@ func (s *Store) saveIndex(dir durable.Dir) {
 	s.mu.Lock()
 	needed, isStale, isSaved := int64(s.table.len+len(s.packs))*entrySize, s.indexIsStale, len(s.unsaved) == 0
 	s.mu.Unlock()
-	if isSaved && !isStale {
+	if isSaved && !isStale && s.rewrite == nil {
 		return
 	}
 
 	// Another link belongs to a backup, whose index must not learn of later removals.
 	stat, _ := dir.Stat(s.indexPath())
 	isBloated := s.indexSize > 2*needed+slackMax*entrySize
+	canAppend := stat.Nlink <= 1 && s.indexErr == nil
+	needsRewrite := isStale || isBloated || !canAppend
 	err := step("index", func() error {
-		if (isStale || isBloated || stat.Nlink > 1 || s.indexErr != nil) && s.opts.HasRoom(needed) {
-			return s.rewriteIndex(dir)
+		if s.rewrite == nil && needsRewrite && s.opts.HasRoom(needed) {
+			s.beginRewrite(stat.Size)
 		}
-		return s.appendIndex(dir)
+		if s.rewrite == nil {
+			return s.appendIndex(dir)
+		}
+
+		isDone, err := s.continueRewrite(dir)
+		switch {
+		case err != nil:
+			s.abandonRewrite(dir)
+			return err
+		case isDone:
+			return nil
+		case canAppend:
+			return s.appendIndex(dir) // a crash or a stop may come before the end of the rewrite
+		}
+		return s.indexErr
 	})
 	if err != nil && s.indexErr == nil {
 		s.opts.Warn("cannot save the index of the packs, so the next start may be slow", "err", err)
@@ -234,10 +299,20 @@ func (s *Store) appendIndex(dir durable.Dir) error {
 		return errors.New("the index has other hard links, and there is no room for a copy")
 	}
 	offset := stat.Size - stat.Size%entrySize
+
+	// Small appends between those to the packs would scatter the index, and a start would need a seek for every few
+	// pages of it.
+	end := offset + int64(len(entries))
+	if end/indexExtentSize > offset/indexExtentSize && s.opts.HasRoom(indexExtentSize) {
+		preallocate(f, end-end%indexExtentSize, indexExtentSize)
+	}
 	if _, err := f.WriteAt(entries, offset); err != nil {
 		return err
 	}
-	s.indexSize = offset + int64(len(entries))
+	s.indexSize = end
+	if s.rewrite != nil {
+		s.rewrite.appended = append(s.rewrite.appended, entries...)
+	}
 
 	s.mu.Lock()
 	s.forEachEntryLocked(entries, offset, (*pack).noteEntry)
@@ -252,65 +327,6 @@ func (s *Store) syncIndex(f *os.File) error {
 		return nil
 	}
 	return durable.SyncData(f)
-}
-
-// rewriteIndex replaces the index file with one that has only the entries that agree with the table.
-func (s *Store) rewriteIndex(dir durable.Dir) (err error) {
-	temp := s.indexPath() + ".tmp"
-	_ = dir.Remove(temp) // it may have other links too
-	f, err := dir.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-
-	s.mu.Lock()
-	unsaved, wasStale := s.unsaved, s.indexIsStale
-	s.indexIsStale = false
-	s.mu.Unlock()
-
-	// Records that change during the copy get new entries, which stay unsaved.
-	w, size := bufio.NewWriter(f), int64(0)
-	ranges := map[*pack]*pack{} // only indexFrom and indexTo of the values are used
-	var kept []byte
-	copyCurrent := func(entries []byte, _ int64) {
-		s.mu.Lock()
-		s.forEachEntryLocked(entries, 0, func(p *pack, e indexEntry, _ int64) {
-			if !s.isEntryCurrentLocked(p, e) {
-				return
-			}
-			if ranges[p] == nil {
-				ranges[p] = &pack{}
-			}
-			ranges[p].noteEntry(e, size+int64(len(kept)))
-			kept = e.appendTo(kept)
-		})
-		s.mu.Unlock()
-		w.Write(kept) // Flush returns the error
-		size, kept = size+int64(len(kept)), kept[:0]
-	}
-	s.readIndex(dir, 0, math.MaxInt64, copyCurrent)
-	copyCurrent(unsaved, 0)
-
-	err = errors.Join(w.Flush(), s.syncIndex(f))
-	if err == nil {
-		err = dir.Rename(temp, s.indexPath())
-	}
-	if err != nil {
-		_ = dir.Remove(temp)
-	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err != nil {
-		s.indexIsStale = s.indexIsStale || wasStale
-		return err
-	}
-	s.indexSize, s.unsaved = size, append([]byte(nil), s.unsaved[len(unsaved):]...)
-	for p, r := range ranges {
-		p.indexFrom, p.indexTo = r.indexFrom, r.indexTo
-	}
-	return nil
 }
 
 func (s *Store) isEntryCurrentLocked(p *pack, e indexEntry) bool {

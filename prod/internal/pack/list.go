@@ -7,17 +7,24 @@ import (
 	"math"
 	"os"
 	"slices"
+	"time"
 
 	"granary/core/store/block"
 	"granary/prod/internal/durable"
 )
 
-// walkPageMax is the number of records in a page of Walk.
-const walkPageMax = 32 << 10
+const (
+	// walkPageMax is the number of records in a page of Walk.
+	walkPageMax = 32 << 10
+	// listGroupShards is the number of shards for which List reads the index at a time.
+	listGroupShards = 16
+	// searchStatTTL is how long OmitStored relies on the size of a pack.
+	searchStatTTL = time.Minute
+)
 
 // List returns the hashes that begin with the byte shard, in no particular order, and perhaps repeatedly.
 //
-// Cost: a sequential read of the index.
+// Cost: a sequential read of the index, which also serves the first calls for up to 15 following shards.
 func (s *Store) List(dir durable.Dir, shard byte) (hashes []block.Hash) {
 	return s.listRecords(dir, s.selectLive(shard), shard)
 }
@@ -31,24 +38,89 @@ func (s *Store) selectLive(shard byte) []record {
 // OmitStored returns those of the given blocks of a shard that have no record, and perhaps some that compaction moves
 // meanwhile. Like MayHave, it compares only keys. The records of a pack that could not be opened do not count.
 //
-// Cost: a stat of each pack.
-func (s *Store) OmitStored(dir durable.Dir, shard byte, hashes []block.Hash) []block.Hash {
-	records := s.selectLive(shard)
+// Calls for ascending shards count as one search, which checks the size of each pack only once a minute, unless
+// another operation finds the pack deleted or truncated.
+func (s *Store) OmitStored(dir durable.Dir, shard byte, hashes []block.Hash) (rest []block.Hash) {
 	s.mu.Lock()
-	records = slices.DeleteFunc(records, func(r record) bool { return s.packs[r.slot].scanErr != nil })
+	if shard <= s.searchedShard || time.Since(s.searchBegan) > searchStatTTL {
+		s.search, s.searchBegan = s.search+1, time.Now()
+	}
+	s.searchedShard = shard
 	s.mu.Unlock()
 
-	isStored := map[key]bool{}
-	for _, r := range s.omitCutOff(dir, records) {
-		isStored[r.key] = true
+	isStored := func(r record) bool { return r.state == live && s.isWithinFile(dir, r) }
+	for _, h := range hashes {
+		if !slices.ContainsFunc(s.lookUp(h), isStored) {
+			rest = append(rest, h)
+		}
 	}
-	return slices.DeleteFunc(slices.Clone(hashes), func(h block.Hash) bool { return isStored[s.table.keyOf(h)] })
+	return rest
+}
+
+// isWithinFile reports whether the pack of a record has been scanned, and is long enough to contain the record.
+func (s *Store) isWithinFile(dir durable.Dir, r record) bool {
+	s.mu.Lock()
+	p := s.packs[r.slot]
+	search, expected, isScanned := s.search, p.size, p.scanErr == nil
+	isComplete := p.lacking == 0 && p.completeIn == search
+	s.mu.Unlock()
+	if !isScanned || isComplete {
+		return isScanned
+	}
+
+	size := measurePack(dir, p)
+	if size >= expected {
+		s.mu.Lock()
+		p.completeIn = search
+		s.mu.Unlock()
+	}
+	return !isCutOff(r, size)
+}
+
+// measurePack returns the size of a pack's file, which is 0 if it is missing, and unlimited after any other error.
+func measurePack(dir durable.Dir, p *pack) int64 {
+	stat, err := dir.Stat(p.path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return math.MaxInt64 // Read reports the error
+	}
+	return stat.Size
+}
+
+// readShardEntries passes the index entries of a shard to search, which reports whether it has found all that it needs.
+//
+// Callers list the shards in order, so the entries of the next shards are kept until they are used. They can be
+// incomplete by then, but not wrong, because a place in a pack never gets another hash.
+func (s *Store) readShardEntries(dir durable.Dir, shard byte, search func(entries []byte) bool) {
+	s.mu.Lock()
+	kept := s.listAhead[shard]
+	delete(s.listAhead, shard)
+	s.mu.Unlock()
+	if search(kept) {
+		return
+	}
+
+	group := map[byte][]byte{}
+	s.readIndex(dir, 0, math.MaxInt64, func(entries []byte, _ int64) {
+		for entry := range slices.Chunk(entries, entrySize) {
+			if other := entry[0]; other >= shard && int(other-shard) < listGroupShards {
+				group[other] = append(group[other], entry...)
+			}
+		}
+	})
+	search(group[shard])
+	delete(group, shard)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.listAhead = group
 }
 
 // listRecords returns the hashes of records that were live, even if compaction has moved them since.
 func (s *Store) listRecords(dir durable.Dir, records []record, shard byte) (hashes []block.Hash) {
 	for len(records) > 0 {
-		found := s.identify(dir, slices.Clone(records), 0, math.MaxInt64, int(shard))
+		found := s.identify(dir, slices.Clone(records), math.MaxInt64, func(search func([]byte) bool) {
+			s.readShardEntries(dir, shard, search)
+		})
 		for _, at := range found {
 			hashes = append(hashes, at.Hash)
 		}
@@ -103,7 +175,7 @@ func (s *Store) Walk(dir durable.Dir, after Position) []Position {
 			return cmp.Or(cmp.Compare(b.slot, a.slot), cmp.Compare(a.page, b.page))
 		})
 		for page := range slices.Chunk(records, s.opts.walkPageMax) {
-			if found := s.identify(dir, page, from, to, anyShard); len(found) > 0 {
+			if found := s.identifyInRange(dir, page, from, to); len(found) > 0 {
 				return found
 			}
 		}
@@ -127,11 +199,18 @@ func (s *Store) groupForWalk(packs []*pack) (count int, from, to int64) {
 	return count, from, to
 }
 
-const anyShard = -1
+// identifyInRange is identify for records whose entries lie between two offsets of the index. It takes a bounded time.
+func (s *Store) identifyInRange(dir durable.Dir, records []record, from, to int64) []Position {
+	return s.identify(dir, records, s.opts.phaseTimeMax, func(search func([]byte) bool) {
+		s.readIndex(dir, from, to, func(entries []byte, _ int64) { search(entries) })
+	})
+}
 
 // identify returns the positions and hashes of live records, in their order, without those that have disappeared. The
-// table has no hashes, so they come from the index between two offsets or, failing that, from the headers.
-func (s *Store) identify(dir durable.Dir, records []record, from, to int64, shard int) []Position {
+// table has no hashes, so they come from the entries that readEntries passes to search or, failing that, from the
+// headers. Once it has read headers for headerTimeMax, it returns only the records so far, but at least one.
+func (s *Store) identify(dir durable.Dir, records []record, headerTimeMax time.Duration,
+	readEntries func(search func(entries []byte) (isComplete bool))) []Position {
 	records = s.omitCutOff(dir, records)
 	if len(records) == 0 {
 		return nil
@@ -148,27 +227,31 @@ func (s *Store) identify(dir durable.Dir, records []record, from, to int64, shar
 		wanted[place{packs[r.slot].id, r.page}] = i
 	}
 
-	search := func(entries []byte, _ int64) {
+	search := func(entries []byte) bool {
 		for ; len(entries) > 0; entries = entries[entrySize:] {
-			if shard != anyShard && int(entries[0]) != shard {
-				continue
-			}
 			e, ok := parseEntry(entries)
 			i, isWanted := wanted[place{e.packID, e.page}]
 			if ok && isWanted && e.kind == uint32(live) && s.table.keyOf(e.hash) == records[i].key {
 				found[i] = Position{packs[records[i].slot].rank(), offsetOf(e.page), e.hash}
+				delete(wanted, place{e.packID, e.page})
 			}
 		}
+		return len(wanted) == 0
 	}
-	search(unsaved, 0)
-	s.readIndex(dir, from, to, search)
+	search(unsaved)
+	readEntries(search)
 
+	began := time.Now()
 	for i, r := range records {
 		if found[i].Pack != 0 {
 			continue
 		}
 		if h, ok := s.restoreEntry(dir, r); ok {
 			found[i] = Position{packs[r.slot].rank(), offsetOf(r.page), h}
+			if time.Since(began) > headerTimeMax {
+				found = found[:i+1]
+				break
+			}
 		}
 	}
 	return slices.DeleteFunc(found, func(at Position) bool { return at.Pack == 0 })
@@ -181,11 +264,7 @@ func (s *Store) omitCutOff(dir durable.Dir, records []record) []record {
 	return slices.DeleteFunc(records, func(r record) bool {
 		size, ok := sizes[r.slot]
 		if !ok {
-			stat, err := dir.Stat(s.packOf(r).path)
-			size = stat.Size
-			if err != nil && !errors.Is(err, fs.ErrNotExist) {
-				size = math.MaxInt64 // Read reports the error
-			}
+			size = measurePack(dir, s.packOf(r))
 			sizes[r.slot] = size
 		}
 		return isCutOff(r, size)

@@ -57,6 +57,10 @@ func (o Options) withDefaults() Options {
 	o.SizeMax = min(cmp.Or(o.SizeMax, defaultSizeMax), defaultSizeMax)
 	o.keyMask = cmp.Or(o.keyMask, 1<<keyRandomBits-1)
 	o.walkPageMax = cmp.Or(o.walkPageMax, walkPageMax)
+	o.phaseTimeMax = cmp.Or(o.phaseTimeMax, phaseTimeMax)
+	o.unsyncedPacksMax = cmp.Or(o.unsyncedPacksMax, unsyncedPacksMax)
+	o.rewriteStepSize = cmp.Or(o.rewriteStepSize, rewriteStepSize)
+	o.rewriteAtCloseMax = cmp.Or(o.rewriteAtCloseMax, rewriteAtCloseMax)
 	if o.IsHeld == nil {
 		o.IsHeld = func() bool { return false }
 	}
@@ -208,7 +212,7 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		if err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) {
 			return err
 		}
-		dropCache(f)
+		dropCache(f, 0, 0)
 	}
 
 	s.opts.OnProgress()

@@ -184,6 +184,7 @@ func (s *Store) readRecord(ctx context.Context, dir durable.Dir, h block.Hash, r
 	if err != nil {
 		return err
 	}
+	defer s.noteUse(dir, r)
 	defer f.Close()
 
 	// Prefetch, so that the header and the content arrive together. For a cached record that would only cost CPU time.
@@ -242,6 +243,7 @@ func (s *Store) HasContent(dir durable.Dir, h block.Hash, matches func(content i
 	if err != nil {
 		return false
 	}
+	defer s.noteUse(dir, r)
 	defer f.Close()
 	return f.head.hash == h && matches(f.content(), int64(f.head.size)) && s.isCurrent(r)
 }

@@ -72,6 +72,11 @@ func beginWriteback(f *os.File, offset, length int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE)
 }
 
+// preallocate reserves space for a range without changing the size of the file.
+func preallocate(f *os.File, offset, length int64) {
+	_ = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, offset, length)
+}
+
 // prefetch starts to read a range. The kernel limits each request to about the largest transfer of the device.
 func prefetch(f *os.File, offset, length int64) {
 	const requestMax = 1<<20 + 64<<10
@@ -80,7 +85,10 @@ func prefetch(f *os.File, offset, length int64) {
 	}
 }
 
-func dropCache(f *os.File) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
+// dropCache evicts the clean pages of a range. A length of 0 extends to the end of the file.
+func dropCache(f *os.File, offset, length int64) {
+	_ = unix.Fadvise(int(f.Fd()), offset, length, unix.FADV_DONTNEED)
+}
 
 // isByteCached reports whether one byte is in the page cache. It is much cheaper than isCached, but it may start to
 // read the byte's page, which would move the arm of a hard disk.

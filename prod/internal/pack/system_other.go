@@ -23,9 +23,11 @@ func findData(_ *os.File, offset, size int64) (from, to int64) { return offset, 
 
 func beginWriteback(*os.File, int64, int64) {}
 
+func preallocate(*os.File, int64, int64) {}
+
 func prefetch(*os.File, int64, int64) {}
 
-func dropCache(*os.File) {}
+func dropCache(*os.File, int64, int64) {}
 
 func isCached(*os.File, int64, int64) bool { return false }
 

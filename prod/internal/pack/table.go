@@ -112,6 +112,17 @@ func (t *table) insert(r record) {
 	t.len++
 }
 
+// appendIfLast adds a record if it follows all others of its bucket, which needs no search, and reports whether it did.
+func (t *table) appendIfLast(r record) bool {
+	bucket := t.buckets[r.key>>32]
+	if n := len(bucket); n > 0 && comparePacked(bucket[n-1], r.compress()) >= 0 {
+		return false
+	}
+	t.buckets[r.key>>32] = append(bucket, r.compress())
+	t.len++
+	return true
+}
+
 // delete removes a record, and returns the version that the table had.
 func (t *table) delete(r record) (record, bool) {
 	bucket := t.buckets[r.key>>32]
