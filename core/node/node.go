@@ -347,7 +347,10 @@ func (n *Node) createComponents(c Config) error {
 	n.createObjectComponents(c, rows.objects)
 	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,
 		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.reclaimer.FindUnusedOwners,
-		HasFailedDisk:      func(id rt.NodeID) bool { return n.cluster.DiskStateOf(id)&membership.DisksFailed != 0 },
+		HasFailedDisk: func(id rt.NodeID) bool { return n.cluster.DiskStateOf(id)&membership.DisksFailed != 0 },
+		MayStoreInterruptedScrub: func() bool {
+			return n.cluster.RequireFeature(membership.FeatureJobSchedule) == nil
+		},
 		CheckMetadataSpace: c.CheckRepairSpace})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,

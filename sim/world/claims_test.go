@@ -44,7 +44,7 @@ func optionsWithSuccessor(replicas int) Options {
 func (c *client) unplugLastDisk(m *Machine) {
 	m.lastDisk().Dead = true
 	c.onNode(m, func(context.Context, *node.Node) error {
-		m.diskArray.TakeOffline(m.diskID(len(m.extraDisks)), block.ErrDisk)
+		m.diskArray.MarkAbsent(m.diskID(len(m.extraDisks)), block.ErrDisk, absentDiskGrace)
 		return nil
 	})
 }
@@ -284,6 +284,23 @@ func TestLoweredCapacityWaitsForSurplus(t *testing.T) {
 			expectLimit(true)
 		})
 	}
+}
+
+// A scrub that stays paused for weeks is reported until it has run.
+func TestOverdueScrubIsReported(t *testing.T) {
+	testtier.SkipSlow(t)
+	w, c := withBucket(t, optionsWithSuccessor(1))
+	scrub := w.Machines[0].Node.Jobs().Find(repair.ScrubJob)
+	scrub.Pause()
+	c.expectWarningKind("scrub-overdue", false)
+
+	c.ok(w.SkipTime(45 * 24 * time.Hour))
+	w.mustRun(t, 10*time.Second)
+	c.expectWarningKind("scrub-overdue", true)
+
+	scrub.Resume()
+	w.mustRun(t, 10*time.Second)
+	c.expectWarningKind("scrub-overdue", false)
 }
 
 // The blocks on a disk that was offline have no records. A drain moves them too, and is finished only when all fit.

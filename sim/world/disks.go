@@ -61,6 +61,8 @@ const (
 	diskWeight = 1 << 40
 	// diskProbeInterval is the time between two checks of whether a disk is connected.
 	diskProbeInterval = time.Second
+	// absentDiskGrace is much shorter than local.DiskGrace, so that some faults end within it and others outlast it.
+	absentDiskGrace = 3 * time.Second
 )
 
 // diskID returns the ID and name of the disk with index i in Disks.
@@ -94,7 +96,7 @@ func (m *Machine) startDiskProbe() {
 	env.Go("probe disk", func() {
 		for env.Sleep(env.Background(), diskProbeInterval) == nil {
 			if image.Dead {
-				disks.TakeOffline(id, block.ErrDisk)
+				disks.MarkAbsent(id, block.ErrDisk, absentDiskGrace)
 				continue
 			}
 			if m.usesLastDisk() {

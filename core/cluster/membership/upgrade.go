@@ -77,7 +77,8 @@ const FeatureFormerVersions Feature = 3
 // FeatureDatedDeletions describes a deleted version that had an explicit date in the change feed of bucket replication.
 const FeatureDatedDeletions Feature = 3
 
-// FeatureJobSchedule saves the times of periodic passes and the state of countdowns across restarts.
+// FeatureJobSchedule saves the times of periodic passes, the state of countdowns, and the progress of an interrupted
+// scrub across restarts.
 const FeatureJobSchedule Feature = 5
 
 // FeatureUsageBreakdown counts old versions apart from current objects, which gives a trash its own allowance.

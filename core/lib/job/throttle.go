@@ -41,6 +41,14 @@ func (j *Job) ThrottleLane(ctx context.Context, lane int, bytes int64) error {
 	return j.chargeAndWait(ctx, lane, bytes, bytes)
 }
 
+// ThrottleLaneIfBusy is like ThrottleLane, but the bytes count toward the speed limit only while clients are active.
+func (j *Job) ThrottleLaneIfBusy(ctx context.Context, lane int, bytes int64) error {
+	if j.registry.hasActiveClients() {
+		return j.ThrottleLane(ctx, lane, bytes)
+	}
+	return j.chargeAndWait(ctx, lane, bytes, 0)
+}
+
 // ThrottleItem is like Throttle for one item with a fixed cost, such as the syncs of a file. While clients are
 // active, the item counts as at least 256 KiB toward the speed limit, which thus also limits the items per second.
 func (j *Job) ThrottleItem(ctx context.Context, bytes int64) error {

@@ -45,6 +45,8 @@ type testCluster struct {
 	compress bool
 	// pastInitialLevel is set once the cluster's feature level is above the initial one.
 	pastInitialLevel bool
+	// awaitsDisks makes a disk that cannot be opened count as absent rather than broken.
+	awaitsDisks bool
 	// paced enables the pacing of uplinks on the nodes that boot from now on.
 	paced bool
 	// checkOwners is repair.Config.CheckOwners of the nodes that boot from now on.
@@ -157,7 +159,8 @@ func (tn *testNode) compose() {
 	blocks := block.New(block.Config{Env: tn.Env, Local: files, Clock: tn.Clock, Tables: tn.rows, Topology: topology,
 		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Group: tn.Group, Spool: tn.disk.Spool})
 	repairs := repair.New(repair.Config{Env: tn.Env, Blocks: blocks, KV: tn.local, Topology: topology,
-		Endpoint: tn.Endpoint, Group: tn.Group, CheckOwners: tn.c.checkOwners})
+		Endpoint: tn.Endpoint, Group: tn.Group, CheckOwners: tn.c.checkOwners,
+		MayStoreInterruptedScrub: func() bool { return tn.c.pastInitialLevel }})
 	tn.store = &testStore{Store: blocks, Service: repairs, disk: d, kv: tn.local, tables: tn.rows}
 	if err := tn.store.LoadJobState(); err != nil {
 		panic(err)
@@ -180,6 +183,9 @@ func (tn *testNode) openDisks() (block.Disk, error) {
 		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: 1 << 40}
 		if d, err := disk.Open(tn.Env, image); err != nil {
 			p.Failed = err
+			if tn.c.awaitsDisks {
+				p.AwaitedUntil = tn.Env.Now() + local.DiskGrace
+			}
 		} else if tn.wrapMember != nil {
 			p.Disk = tn.wrapMember(d)
 		} else {

@@ -65,7 +65,7 @@ func TestDiskIsRebuiltWhileScrubIsPaused(t *testing.T) {
 func TestBlocksMoveInDiskOrder(t *testing.T) {
 	c := newTestCluster(t, 1, sched.Options{Seed: 6})
 	a := c.nodes[0]
-	preload(some(40, 99), a)
+	preload(some(100, 99), a)
 	var want, moved []block.Hash
 	a.must(func(ctx context.Context, s *testStore) (err error) {
 		want, err = disktest.WalkAll(ctx, s.disk)
@@ -78,9 +78,10 @@ func TestBlocksMoveInDiskOrder(t *testing.T) {
 	a.boot()
 	a.scrubbed(true)
 
-	// Two moves overlap, so neighbors may change places.
+	// Several moves overlap, so neighbors may change places.
+	overlap := a.store.Local.MemberDisks()[0].ScrubChecksMax() - 1
 	for i, h := range want {
-		if at := slices.Index(moved, h); at < max(0, i-1) || at > i+1 {
+		if at := slices.Index(moved, h); at < max(0, i-overlap) || at > i+overlap {
 			t.Errorf("block %d of the walk was moved as number %d", i, at)
 		}
 	}

@@ -314,8 +314,8 @@ func TestScrubResumesAfterRestart(t *testing.T) {
 	c.Run(50 * time.Second)
 	now, _ := a.store.ScrubStatus()
 	checked := now.Disks[0].Checked
-	if s := job.State(); now.Ended != 0 || checked < 64 || checked > 150 || s.Done < 200+64 ||
-		s.Total != 400 {
+	if s := job.State(); now.Ended != 0 || checked < 64 || checked > 150 || s.Done < 64 || s.Done > checked ||
+		s.Total != 200 {
 		t.Errorf("pass %+v, job %+v", now, s)
 	}
 	a.crash()
@@ -326,7 +326,7 @@ func TestScrubResumesAfterRestart(t *testing.T) {
 	if now.Ended == 0 || now.Disks[0].Checked != 200 {
 		t.Errorf("pass %+v", now)
 	}
-	if s := a.Jobs.Find(repair.ScrubJob).State(); s.Done != 400 || s.Bytes > 700_000 {
+	if s := a.Jobs.Find(repair.ScrubJob).State(); s.Done != 200 || s.Bytes > 700_000 {
 		t.Errorf("job %+v: it began again", s)
 	}
 }

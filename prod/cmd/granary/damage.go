@@ -13,6 +13,7 @@ func init() {
 	tuning.SnapshotRetry = time.Second
 	tuning.LargeSnapshotInterval = 1500 * time.Millisecond
 	tuning.RecheckInterval = 2 * time.Second
+	tuning.AbsentDiskGrace = 2 * time.Second
 	tuning.ReportInterval = time.Second
 	if os.Getenv("DAMAGE_FREQUENT_DISK_SNAPSHOTS") != "" {
 		tuning.DiskSnapshotInterval = 3 * time.Second

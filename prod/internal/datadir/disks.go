@@ -172,6 +172,9 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		wg.Go(func() {
 			defer warnWhileOpening(env, s.opts.Root, in.tuning.DiskTimeout)()
 			parts[i], errs[i] = s.openAtStart(env, in.tuning.DiskTimeout)
+			if parts[i].Failed != nil {
+				parts[i].AwaitedUntil = env.Now() + in.tuning.AbsentDiskGrace
+			}
 		})
 	}
 	wg.Wait()

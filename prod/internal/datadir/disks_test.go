@@ -130,6 +130,12 @@ func TestSeveralDisks(t *testing.T) {
 	if err := os.Mkdir(c, 0o700); err != nil { // the mount point
 		t.Fatal(err)
 	}
+	s.run(func(_ context.Context, d *testNode, _ *minio.Client) {
+		if !d.node.Blocks().Local.AwaitsDisk() {
+			t.Error("the node does not wait for the disk to be mounted")
+		}
+	})
+	s.opts.Tuning.AbsentDiskGrace = time.Millisecond
 	s.run(func(ctx context.Context, d *testNode, cl *minio.Client) {
 		var st statusapi.Status
 		_, text := get(t, overSocket(d), "http://x/v1/status")

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/core/lib/stall"
+	"granary/core/store/block/local"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
 )
@@ -54,6 +55,8 @@ type Tuning struct {
 	ReportInterval time.Duration
 	// DiskTimeout is how long a start waits for a block disk to respond. Default: stall.Timeout.
 	DiskTimeout time.Duration
+	// AbsentDiskGrace is how long a block disk may be absent before its blocks are rebuilt. Default: local.DiskGrace.
+	AbsentDiskGrace time.Duration
 }
 
 // WithDefaults returns t with the default in each zero field.
@@ -67,5 +70,6 @@ func (t Tuning) WithDefaults() Tuning {
 		RecheckInterval:       cmp.Or(t.RecheckInterval, time.Minute),
 		ReportInterval:        cmp.Or(t.ReportInterval, 5*time.Second),
 		DiskTimeout:           cmp.Or(t.DiskTimeout, stall.Timeout),
+		AbsentDiskGrace:       cmp.Or(t.AbsentDiskGrace, local.DiskGrace),
 	}
 }

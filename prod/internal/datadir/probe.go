@@ -73,7 +73,7 @@ func (st *Storage) reopenAbsentDisks(ctx context.Context, tasks *rt.Group) {
 		if cause == nil {
 			continue
 		}
-		st.disk.TakeOffline(s.opts.ID.String(), cause)
+		st.disk.MarkAbsent(s.opts.ID.String(), cause, st.dir.tuning.AbsentDiskGrace)
 
 		// Closing and opening may hang, which must not end the watch over the other disks.
 		s.isReopening.Store(true)

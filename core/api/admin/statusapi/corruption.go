@@ -3,6 +3,7 @@ package statusapi
 import (
 	"cmp"
 	"strings"
+	"time"
 
 	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/internal/phrase"
@@ -56,7 +57,7 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 }
 
 // scrubWarnings returns warnings about this node's disks that have corrupted data. Repairs hide such a disk from
-// clients, so the warnings last until a scrub finds it intact.
+// clients, so the warnings last until a scrub finds it intact. It also warns of an overdue scrub.
 func (h *Handler) scrubWarnings() (list health.Warnings) {
 	const remedy = "check the disk and its cable, and replace it if this recurs; to clear this warning, run granary " +
 		"scrub start on this node"
@@ -68,6 +69,11 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 		list.Add("disk-corruption", d.Name, "%s has returned %s: %s", disk,
 			phrase.Count(d.Blocks, "corrupt block"), remedy)
 	}
+
+	since, isOverdue := h.Blocks.OverdueScrub()
+	list.AddIf(isOverdue, "scrub-overdue", "", "the scrub of this node that was due on %s has not finished, so "+
+		"damaged blocks may go unnoticed: see granary job list, and resume the job, raise its speed limit, or keep "+
+		"the machine running for longer", since.Format(time.DateOnly))
 
 	rows, err := h.Tables.Repairer.CorruptRows()
 	list.AddIf(err != nil, "metadata-corruption", "", "the state of the row scrub is unreadable: %v", err)

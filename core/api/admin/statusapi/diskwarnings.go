@@ -45,11 +45,12 @@ func peerDiskWarnings(n membership.NodeStatus, getSurvey surveyFunc) (list healt
 // diskWarnings returns warnings about the faults and the free space of this node's disks.
 func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
 	blocks, writes := "its blocks are fetched from other nodes (see granary job list)", "new blocks go to other disks"
+	delay := " once it has been offline for ten minutes"
 	if f.NoWritableDisk {
-		blocks, writes = "other nodes serve its blocks", "this node cannot store new blocks"
+		blocks, writes, delay = "other nodes serve its blocks", "this node cannot store new blocks", ""
 	}
 	if c.Layout == nil || c.Layout.Params.Replicas == 1 {
-		blocks = "objects with blocks on it cannot be read, because there is no other replica"
+		blocks, delay = "objects with blocks on it cannot be read, because there is no other replica", ""
 	}
 
 	const adopt = "stop the node, run granary disk adopt %[1]s --yes, and start it again"
@@ -59,13 +60,13 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 		case nodeinfo.DiskAbsent:
 			list.Add("disk-failed", d.Path, "the disk at %[1]s is offline: %[2]s; %[3]s; check its path and its "+
 				"permissions, and mount it: the node then uses it without a restart; if its DISK file is damaged, or "+
-				"to replace it with an empty disk, "+adopt, d.Path, d.Cause, blocks)
+				"to replace it with an empty disk, "+adopt, d.Path, d.Cause, blocks+delay)
 		case nodeinfo.DiskBroken:
 			list.Add("disk-failed", d.Path, "the disk at %[1]s is offline after errors: %[2]s; %[3]s; check the disk "+
 				"and restart the node; to replace it with an empty disk, "+adopt, d.Path, d.Cause, blocks)
 		case nodeinfo.DiskHung:
 			list.Add(health.KindDiskHung, d.Path, "the disk at %s does not respond: %s; %s; %s; "+hangRemedy, d.Path,
-				d.Cause, writes, blocks)
+				d.Cause, writes, blocks+delay)
 		case nodeinfo.DataDirHung:
 			list.Add(health.KindDiskHung, d.Path, "the disk of the data directory %s does not respond, so this node "+
 				"cannot store anything: %s; "+hangRemedy, d.Path, d.Cause)

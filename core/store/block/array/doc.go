@@ -13,7 +13,7 @@
 //     disk stays in use after such failures; the array returns its errors. A failed read costs only its block,
 //     and a failed search ([Array.OmitStored]) only the files that cannot be read.
 //  4. A disk that could not be opened, because it is missing or is not the expected disk, is offline from the
-//     start. [Array.TakeOffline] and [Array.BringOnline] follow a disk that disappears and appears. Without
+//     start. [Array.MarkAbsent] and [Array.BringOnline] follow a disk that disappears and appears. Without
 //     any disk in use, all operations fail.
 //  5. A disk whose space the metadata store needs is written only if the others are full, and is home to no block
 //     while it is being evacuated. See [Array.SetPressure].

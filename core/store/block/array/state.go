@@ -1,7 +1,9 @@
 package array
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"granary/core/rt"
 	"granary/core/store/block"
@@ -51,13 +53,27 @@ func (a *Array) updateMember(id string, change func(*local.MemberDisk) bool) boo
 
 // TakeOffline takes a disk offline, even the last one. It reports whether another disk remains in use.
 func (a *Array) TakeOffline(id string, cause error) bool {
-	return a.takeOfflineIf(id, cause, func(local.MemberDisk, bool) bool { return true })
+	return a.takeOfflineIf(id, cause, 0, func(local.MemberDisk, bool) bool { return true })
+}
+
+// MarkAbsent takes a disk offline that has been unmounted or unplugged. Its blocks are rebuilt only if it does not
+// return within grace, which must be positive. Further calls do not extend that period.
+func (a *Array) MarkAbsent(id string, cause error, grace time.Duration) {
+	until := a.env.Now() + grace
+	a.takeOfflineIf(id, cause, until, func(local.MemberDisk, bool) bool { return true })
+
+	// A busy disk usually fails an operation, and so goes offline, before anybody has noticed its absence.
+	a.updateMember(id, func(m *local.MemberDisk) bool {
+		change := m.Failed != nil && m.AwaitedUntil == 0
+		m.AwaitedUntil = until
+		return change
+	})
 }
 
 // recordFailure takes a disk offline after a failed operation, unless it is the last disk in use or has been reopened
 // since the operation began. It reports whether another disk remains in use.
 func (a *Array) recordFailure(used local.MemberDisk, cause error) bool {
-	return a.takeOfflineIf(used.ID, cause, func(now local.MemberDisk, othersInUse bool) bool {
+	return a.takeOfflineIf(used.ID, cause, 0, func(now local.MemberDisk, othersInUse bool) bool {
 		return othersInUse && now.Disk == used.Disk
 	})
 }
@@ -93,7 +109,9 @@ func (a *Array) setWriteError(used local.MemberDisk, cause error) {
 	})
 }
 
-func (a *Array) takeOfflineIf(id string, cause error, cond func(now local.MemberDisk, othersInUse bool) bool) bool {
+// takeOfflineIf gives the disk a grace period if awaitedUntil is not 0. One that has begun with a hang continues.
+func (a *Array) takeOfflineIf(id string, cause error, awaitedUntil time.Duration,
+	cond func(now local.MemberDisk, othersInUse bool) bool) bool {
 	name, othersInUse := "", false
 	if a.updateMember(id, func(m *local.MemberDisk) bool {
 		othersInUse = slices.ContainsFunc(a.members, func(o local.MemberDisk) bool {
@@ -101,6 +119,7 @@ func (a *Array) takeOfflineIf(id string, cause error, cond func(now local.Member
 		})
 		change := (m.Failed == nil || m.IsHung()) && cond(*m, othersInUse)
 		name, m.Failed, m.ReadOnly = m.Name, cause, nil
+		m.AwaitedUntil = min(awaitedUntil, cmp.Or(m.AwaitedUntil, awaitedUntil))
 		return change
 	}) {
 		a.env.Error("a disk failed and is offline", "disk", id, "at", name, "cause", cause)
@@ -117,8 +136,9 @@ func (a *Array) BringOnline(id string, d block.Disk, weight int64) {
 	if a.updateMember(id, func(m *local.MemberDisk) bool {
 		wasOffline := m.Failed != nil
 		name, m.Disk, m.Weight, m.Failed, m.WriteError = m.Name, d, weight, nil, nil
+		m.AwaitedUntil = 0
 		if a.watchdogs != nil {
-			m.Failed = a.Watchdog(id).Err()
+			a.setHangError(m, a.Watchdog(id).Err())
 		}
 		return wasOffline
 	}) {

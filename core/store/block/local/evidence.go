@@ -12,8 +12,8 @@ const (
 	// PresenceConfirmed means that all records have been compared with the disks since the node started, and since a
 	// disk last failed.
 	PresenceConfirmed PresenceTrust = iota
-	// PresenceUnconfirmed means that any record may have outlived its file, because a disk hangs or the search for
-	// missing files has not finished. Reading a recorded block is still worth a try.
+	// PresenceUnconfirmed means that any record may have outlived its file, because a disk is awaited or the search
+	// for missing files has not finished. Reading a recorded block is still worth a try.
 	PresenceUnconfirmed
 	// PresenceNoDisk means that all disks are offline. The records are kept, because a disk may return.
 	PresenceNoDisk
@@ -27,7 +27,7 @@ func (s *Store) PresenceTrust() PresenceTrust {
 	switch {
 	case !slices.ContainsFunc(s.MemberDisks(), isOnline):
 		return PresenceNoDisk
-	case s.AwaitsHungDisk() || DiskEpoch(s.searchedEpoch.Load()) != s.DiskEpoch():
+	case s.AwaitsDisk() || DiskEpoch(s.searchedEpoch.Load()) != s.DiskEpoch():
 		return PresenceUnconfirmed
 	}
 	return PresenceConfirmed

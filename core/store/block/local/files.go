@@ -129,7 +129,7 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 	if err != nil || !present {
 		return err
 	}
-	if s.AwaitsHungDisk() {
+	if s.AwaitsDisk() {
 		return ErrDiskUnavailable
 	}
 	best, err := s.findBestFile(ctx, h, buf)

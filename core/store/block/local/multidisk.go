@@ -10,8 +10,8 @@ import (
 	"granary/core/lib/stall"
 )
 
-// hungDiskGrace is how long a disk may hang before its blocks are rebuilt on the others.
-const hungDiskGrace = 10 * time.Minute
+// DiskGrace is how long a disk may hang or be absent before its blocks are rebuilt on the others.
+const DiskGrace = 10 * time.Minute
 
 // MemberDisk describes one member disk of a MultiDisk.
 type MemberDisk struct {
@@ -22,8 +22,9 @@ type MemberDisk struct {
 	Failed error
 	// Failures counts how often the disk has gone offline, or has proved unreadable while it was the last one in use.
 	Failures int64
-	// HungAt is when a hung disk went offline, on the Env.Now clock.
-	HungAt time.Duration
+	// AwaitedUntil is the end of the grace period of an offline disk that hangs or is absent, on the Env.Now clock. It
+	// is 0 for a disk that is in use, or that is offline because of errors.
+	AwaitedUntil time.Duration
 	// ReadOnly is the reason why a disk in use only serves reads, or nil if it was writable when it was last used.
 	ReadOnly error
 	// WriteError is the error of the latest write to a disk that stays in use because it is the last one, or nil.
@@ -50,6 +51,9 @@ func (m MemberDisk) IsDraining() bool { return m.Weight == 0 || m.Pressure == Ev
 
 // IsHung reports whether the disk is offline only until it responds again.
 func (m MemberDisk) IsHung() bool { return errors.Is(m.Failed, stall.ErrHung) }
+
+// IsLate reports whether the disk has been offline ever since the node started.
+func (m MemberDisk) IsLate() bool { return m.Failed != nil && m.Failures == 0 }
 
 // MultiDisk is a Disk that spans several physical disks. Read finds a block on any disk in use. Write stores
 // a block on its home disk and removes it from the others, except from those that are read-only.
@@ -81,14 +85,33 @@ func (s *Store) MemberDisks() []MemberDisk {
 	return []MemberDisk{{ID: SoleDisk, Name: SoleDisk, Disk: s.disk, Weight: 1}}
 }
 
-// AwaitsHungDisk reports whether a disk hangs whose blocks do not count as missing, because it may return soon or no
-// other disk could take them.
-func (s *Store) AwaitsHungDisk() bool {
+// AwaitsDisk reports whether a disk hangs or is absent whose blocks do not count as missing, because it may return soon
+// or no other disk could take them.
+func (s *Store) AwaitsDisk() bool { return remainingDiskGrace(s) > 0 }
+
+// RemainingDiskGrace returns how long Store.AwaitsDisk will at least remain true unless a disk changes, or 0 if it is
+// false.
+func (fs *FileScrubber) RemainingDiskGrace() time.Duration { return remainingDiskGrace(fs.s) }
+
+func remainingDiskGrace(s *Store) (remaining time.Duration) {
 	members := s.MemberDisks()
-	return slices.ContainsFunc(members, func(m MemberDisk) bool {
-		return m.IsHung() && (s.env.Now()-m.HungAt < hungDiskGrace || len(OfflineDiskErrors(members)) == len(members))
-	})
+	hasOnlineDisk := slices.ContainsFunc(members, func(m MemberDisk) bool { return m.Failed == nil })
+	for _, m := range members {
+		switch {
+		case m.AwaitedUntil == 0:
+		case !hasOnlineDisk:
+			return DiskGrace
+		case m.IsLate() && slices.Contains(s.abandonedDisks, m.ID):
+		default:
+			remaining = max(remaining, m.AwaitedUntil-s.env.Now())
+		}
+	}
+	return remaining
 }
+
+// SetAbandonedDisks names the disks that the node had given up before it started, so that each restart does not begin
+// another grace period for them. It must be called before the store is used.
+func (fs *FileScrubber) SetAbandonedDisks(ids []string) { fs.s.abandonedDisks = ids }
 
 // homeDisk returns the index in MemberDisks of the disk on which a block belongs.
 func (s *Store) homeDisk(h Hash) int {

@@ -104,7 +104,7 @@ func (s *Store) ReadStored(ctx context.Context, h Hash, dst []byte) ([]byte, err
 	}
 	if isDamage(err) || !found.IsCopy() {
 		recorded, present, _ := s.Index.Holding(h)
-		if present && (recorded != found || errors.Is(err, ErrNotFound)) && !s.AwaitsHungDisk() {
+		if present && (recorded != found || errors.Is(err, ErrNotFound)) && !s.AwaitsDisk() {
 			s.ReportCorruption(h)
 		}
 	}

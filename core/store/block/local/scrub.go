@@ -19,10 +19,21 @@ const (
 	scrubGrace = 24 * time.Hour
 	// confirmTasks is the number of blocks that FindMissing and FindUnreferenced queue at a time.
 	confirmTasks = 32
-	// ScrubReadsMax is the number of files that the scrub checks at a time on each disk, so that the disk reads one
+	// scrubReadsMax is the number of files that the scrub checks at a time on each disk, so that the disk reads one
 	// while the previous one is hashed.
-	ScrubReadsMax = 2
+	scrubReadsMax = 2
+	// drainMovesMax replaces scrubReadsMax on a disk that the operator drains, so that many moves share each sync of
+	// their target.
+	drainMovesMax = 16
 )
+
+// ScrubChecksMax returns how many calls of FileScrubber.CheckFile may run at a time for the disk.
+func (m MemberDisk) ScrubChecksMax() int {
+	if m.Weight == 0 {
+		return drainMovesMax
+	}
+	return scrubReadsMax
+}
 
 // ScrubResult is the result of a scrub pass for one disk.
 type ScrubResult struct {
@@ -117,7 +128,7 @@ func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 	if here, err := fs.s.Index.isPresent(h); err != nil || !here {
 		return err
 	}
-	if fs.s.AwaitsHungDisk() {
+	if fs.s.AwaitsDisk() {
 		return ErrDiskUnavailable
 	}
 	buf, err := fs.s.scrubbing.Acquire(ctx)

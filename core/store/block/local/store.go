@@ -70,9 +70,10 @@ type Store struct {
 	handsOverBlocks  func() bool
 	checking         *BufferPool   // stored blocks being verified
 	backgroundWrites *rt.Semaphore // see backgroundWritesMax
-	scrubbing        *BufferPool   // ScrubReadsMax buffers for each disk, so that a scrub takes none from writes
+	scrubbing        *BufferPool   // ScrubChecksMax buffers for each disk, so that a scrub takes none from writes
 
-	onCorruptFile func(context.Context, MemberDisk) error
+	onCorruptFile  func(context.Context, MemberDisk) error
+	abandonedDisks []string // see SetAbandonedDisks
 
 	suspectedLosses atomic.Int64 // the number of calls of SuspectMissingFiles
 	searchedEpoch   atomic.Int64 // the argument of the latest ConfirmPresence, or 0
@@ -125,7 +126,11 @@ func New(c Config) *Store {
 		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
 		failedWrites:  map[Hash]bool{},
 		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
-	s.scrubbing = memory.NewPool("scrubbing", int64(ScrubReadsMax*len(s.MemberDisks())))
+	scrubBuffers := 0
+	for _, m := range s.MemberDisks() {
+		scrubBuffers += m.ScrubChecksMax()
+	}
+	s.scrubbing = memory.NewPool("scrubbing", int64(scrubBuffers))
 	if isMultiDisk {
 		disks.OnLateReadError(s.ReportCorruption)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -28,8 +29,11 @@ const (
 	scrubPollInterval = time.Hour
 	// scrubStepTime is the interval between saves of the scrub's cursors.
 	scrubStepTime = 5 * time.Second
-	// hungDiskPollInterval is how often the scrub checks whether it should still wait for a hung disk.
-	hungDiskPollInterval = time.Minute
+	// scrubOverdueAfter is how long a scrub may take, or wait after it is due, before it is overdue. It lets a machine
+	// that runs for six hours a day check a disk of 10 TB at the default speed.
+	scrubOverdueAfter = 30 * 24 * time.Hour
+	// scrubOverdueDelay is how long a node runs before it reports that, so that it can first catch up on a small store.
+	scrubOverdueDelay = 15 * time.Minute
 )
 
 var (
@@ -51,6 +55,8 @@ type ScrubPass struct {
 	Disks   []local.ScrubResult `cbor:"6,keyasint"`
 }
 
+func (p ScrubPass) isRunning() bool { return p.Began != 0 && p.Ended == 0 }
+
 // scrubState is the persistent state of the scrub job.
 type scrubState struct {
 	Current ScrubPass `cbor:"1,keyasint"`
@@ -62,10 +68,13 @@ type scrubState struct {
 	// DisksInUse identifies the disks that were in use during the last pass. A change of this set immediately
 	// starts a names-only pass.
 	DisksInUse []string `cbor:"5,keyasint"`
-	// Seen is the number of blocks checked in this pass.
+	// Seen is the number of files checked in this pass. Version 0.4 also counts the records that it has searched.
 	Seen int64 `cbor:"6,keyasint"`
 	// Corrupt lists the disks with corruption since their last clean pass.
 	Corrupt []CorruptDisk `cbor:"7,keyasint,omitempty"`
+	// Interrupted is the pass that continues after the current names-only pass, if any. It is stored only from feature
+	// level 5.
+	Interrupted *interruptedPass `cbor:"8,keyasint,omitempty"`
 }
 
 // scrubJob verifies that every block file is intact, recorded as present and on its home disk, and that every
@@ -77,6 +86,9 @@ type scrubJob struct {
 	files *local.FileScrubber
 	job   *job.Job
 
+	startedAt           time.Duration // on the Env.Now clock
+	mayStoreInterrupted func() bool
+
 	lock      rt.Locker
 	state     scrubState
 	requested bool                  // a pass that verifies content is wanted before it is due
@@ -86,8 +98,10 @@ type scrubJob struct {
 
 	// progressStarted is set once the pass has been reported to the job. Only the worker accesses it.
 	progressStarted bool
-	// hasWaited is set if a disk has hung since the last pass began. Only the worker accesses it.
+	// hasWaited is set if a disk has hung or disappeared since the last pass began. Only the worker accesses it.
 	hasWaited bool
+	// records has the number of presence records in each shard at its latest search. Only the worker accesses it.
+	records [local.Shards]int64
 	// pages has the current page of each disk's walk. Only the task of that disk accesses it.
 	pages []scrubPage
 	// startup is the progress of the search for blocks that vanished while the node was stopped. Only the worker
@@ -115,6 +129,30 @@ func (s *Service) ScrubStatus() (current, last ScrubPass) {
 	return current, last
 }
 
+// OverdueScrub reports whether a scrub is still unfinished 30 days after it began, or has been held up for that long
+// since it was due, and returns that date. A scrub that was due while the node was off counts from its actual start.
+func (s *Service) OverdueScrub() (since time.Time, isOverdue bool) {
+	j := s.scrub
+	isPaused := j.job.State().Paused
+	j.lock.Lock()
+	defer j.lock.Unlock()
+
+	current := j.state.Current
+	switch {
+	case j.env.Now()-j.startedAt < scrubOverdueDelay:
+		return since, false
+	case j.state.Interrupted != nil:
+		since = time.UnixMilli(j.state.Interrupted.Pass.Began).UTC()
+	case current.isRunning() && !current.Names:
+		since = time.UnixMilli(current.Began).UTC()
+	case j.state.Last.Began != 0 && (isPaused || current.isRunning()):
+		since = time.UnixMilli(j.state.Last.Began).UTC().Add(scrubInterval)
+	default:
+		return since, false
+	}
+	return since, j.env.Wall().Sub(since) > scrubOverdueAfter
+}
+
 // countHealed records that a corrupt or missing block was restored.
 func (j *scrubJob) countHealed() {
 	j.lock.Lock()
@@ -126,18 +164,32 @@ func (j *scrubJob) countHealed() {
 
 // loadState reads the scrub state saved before the last restart.
 func (j *scrubJob) loadState() error {
-	return j.kv.View(func(r kv.Reader) (err error) {
+	err := j.kv.View(func(r kv.Reader) (err error) {
 		if raw := r.Get(keyScrub); raw != nil {
 			j.state, err = codec.Load[scrubState](raw, kindScrub)
 		}
 		return err
 	})
+
+	var abandoned []string
+	for _, m := range j.local.MemberDisks() {
+		if !j.state.wasInUse(m.ID) {
+			abandoned = append(abandoned, m.ID)
+		}
+	}
+	j.files.SetAbandonedDisks(abandoned)
+	return err
 }
 
 // saveState persists the scrub state.
 func (j *scrubJob) saveState(ctx context.Context) error {
+	mayStoreInterrupted := j.mayStoreInterrupted()
 	j.lock.Lock()
-	raw, err := codec.Seal(kindScrub, 1, j.state)
+	state := j.state
+	if !mayStoreInterrupted {
+		state.Interrupted = nil
+	}
+	raw, err := codec.Seal(kindScrub, 1, state)
 	j.lock.Unlock()
 	if err != nil {
 		return err
@@ -149,83 +201,113 @@ func (j *scrubJob) saveState(ctx context.Context) error {
 // the running pass. If there is no work, it returns how long to sleep. A pause holds only the passes that verify
 // content, because repairs depend on everything else.
 func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
-	if j.local.AwaitsHungDisk() {
-		j.hasWaited = true
-		j.local.SetAdopting(false)
-		return hungDiskPollInterval, nil
+	if grace := j.files.RemainingDiskGrace(); grace > 0 {
+		return grace, j.noteAwaitedDisk()
 	}
+	if err := j.checkReported(ctx); err != nil {
+		return 0, err
+	}
+	j.startup.restartIfOutdated(j.local.DiskEpoch())
+
+	members := j.local.MemberDisks()
+	used, isPaused := disksInUse(members), j.job.State().Paused
+	j.lock.Lock()
+	state, isRequested := j.state, j.requested
+	j.lock.Unlock()
+	isRunning, disksChanged := state.Current.isRunning(), !slices.Equal(used, state.DisksInUse)
+	isInNamesPass := isRunning && state.Current.Names
+	j.local.SetAdopting(len(used) > 0 && (disksChanged || j.hasWaited || isInNamesPass))
+
+	switch {
+	case disksChanged && j.local.AwaitsDisk():
+		return 0, nil // the disk has gone offline during this step
+	case !isRequested && state.Current.Began == 0 && state.Last.Began == 0:
+		return 0, j.recordFirstStart(ctx, used)
+	case disksChanged:
+		// This interrupts a running pass, because the blocks of a failed disk must be queued for repair at once.
+		return 0, j.beginPass(ctx, true, members)
+	case len(used) == 0:
+		// Unlike the backoff after an error, this rest ends as soon as a disk returns.
+		return scrubPollInterval, local.ErrNoDisk
+	case !j.startup.done && (isRunning || !isRequested || isPaused):
+		return j.continueStartupSearch(ctx, isRunning)
+	case isInNamesPass || (isRunning && !isPaused):
+		return 0, j.continuePass(ctx)
+	}
+	return j.beginNextPass(ctx, members, isPaused)
+}
+
+// noteAwaitedDisk records that the job waits for a disk, and returns the error that it should report meanwhile.
+func (j *scrubJob) noteAwaitedDisk() error {
+	j.local.SetAdopting(false)
+
+	// A disk that is only mounted late has had no operation interrupted, so the next regular pass suffices for it.
+	members := j.local.MemberDisks()
+	if slices.ContainsFunc(members, func(m local.MemberDisk) bool { return m.Failed != nil && !m.IsLate() }) {
+		j.hasWaited = true
+	}
+	if len(disksInUse(members)) == 0 && !slices.ContainsFunc(members, local.MemberDisk.IsHung) {
+		return local.ErrNoDisk
+	}
+	return nil
+}
+
+// checkReported checks the blocks that readers have found damaged.
+func (j *scrubJob) checkReported(ctx context.Context) error {
 	complete, err := j.files.CheckReported(ctx)
 	if !complete && ctx.Err() == nil {
 		j.env.Warn("some reports of damaged blocks could not be checked, so all blocks will be scrubbed")
 		j.requestPass()
 	}
-	if err != nil {
-		return 0, err
-	}
+	return err
+}
 
-	// A search in progress ends first, so that a series of failures cannot keep it from the last shards.
-	isSearching := !j.startup.done && j.startup.after != local.Hash{}
-	if epoch := j.local.DiskEpoch(); !isSearching && epoch != j.startup.epoch {
-		j.startup = startupSearch{epoch: epoch}
-	}
-
-	used, now := j.disksInUse(), j.env.Wall().UnixMilli()
-	paused := j.job.State().Paused
+// recordFirstStart makes the first scrub due after scrubInterval, since a new store is empty.
+func (j *scrubJob) recordFirstStart(ctx context.Context, used []string) error {
+	now := j.env.Wall().UnixMilli()
 	j.lock.Lock()
-	running := j.state.Current.Ended == 0 && j.state.Current.Began != 0
-	changed := !slices.Equal(used, j.state.DisksInUse)
-	requested := j.requested
-	isFirstStart := !requested && j.state.Current.Began == 0 && j.state.Last.Began == 0
-	due := job.UntilDue(j.state.Last.Began, now, scrubInterval)
+	if j.state.Last.Began == 0 { // FindKeptBlocks may have run since the caller's check
+		j.state.Last = ScrubPass{Began: now, Ended: now}
+		j.state.DisksInUse = used
+	}
 	j.lock.Unlock()
-	j.local.SetAdopting(len(used) > 0 && (changed || j.hasWaited || (running && j.NamesOnly())))
+	return j.saveState(ctx)
+}
+
+// beginNextPass starts or resumes a pass if one is needed, and otherwise checks the drains.
+func (j *scrubJob) beginNextPass(ctx context.Context, members []local.MemberDisk,
+	isPaused bool) (rest time.Duration, err error) {
+	j.lock.Lock()
+	isInterrupted, isRequested := j.state.Interrupted != nil, j.requested
+	due := job.UntilDue(j.state.Last.Began, j.env.Wall().UnixMilli(), scrubInterval)
+	j.lock.Unlock()
 
 	switch {
-	case changed && j.local.AwaitsHungDisk():
-		return 0, nil // the hang has begun during this step
-	case isFirstStart:
-		// On the first start the store is empty, so the first scrub is due after scrubInterval.
-		j.lock.Lock()
-		if j.state.Last.Began == 0 { // FindKeptBlocks may have run since
-			j.state.Last = ScrubPass{Began: now, Ended: now}
-			j.state.DisksInUse = used
-		}
-		j.lock.Unlock()
-		return 0, j.saveState(ctx)
-	case changed:
-		// This replaces a running pass, because the blocks of a failed disk must be queued for repair at once.
-		return 0, j.beginPass(ctx, true, used)
-	case len(used) == 0:
-		// Unlike the backoff after an error, this rest ends as soon as a disk returns.
-		return scrubPollInterval, local.ErrNoDisk
-	case !j.startup.done && (running || !requested || paused):
-		return j.continueStartupSearch(ctx, running)
-	case paused && (!running || !j.NamesOnly()):
-		if j.hasWaited {
-			return 0, j.beginPass(ctx, true, used)
-		}
-		return j.continueDrainChecks(ctx, scrubPollInterval)
-	case running && !j.progressStarted:
-		// The node has restarted during a pass.
-		return 0, j.resumePass(ctx)
-	case running:
-		return 0, j.continuePass(ctx)
-	case requested || due <= 0:
-		j.lock.Lock()
-		j.requested = false
-		j.lock.Unlock()
-		return 0, j.beginPass(ctx, false, used)
+	case !isPaused && !isInterrupted && (isRequested || due <= 0):
+		return 0, j.beginPass(ctx, false, members)
 	case j.hasWaited:
-		// The disk has missed writes and removals.
-		return 0, j.beginPass(ctx, true, used)
+		return 0, j.beginPass(ctx, true, members) // the disk has missed writes and removals
+	case isPaused:
+		return j.continueDrainChecks(ctx, scrubPollInterval)
+	case !isInterrupted:
+		return j.continueDrainChecks(ctx, min(due, scrubPollInterval))
 	}
-	return j.continueDrainChecks(ctx, min(due, scrubPollInterval))
+
+	// The rest of the pass may take days, for which the result of a drain must not wait.
+	if rest, err := j.continueDrainChecks(ctx, job.Idle); rest != job.Idle {
+		return 0, err
+	}
+	j.lock.Lock()
+	j.state.resumeInterrupted(members)
+	j.lock.Unlock()
+	j.progressStarted = false
+	return 0, j.saveState(ctx)
 }
 
 // disksInUse returns a fingerprint of the disks in use, including whether each accepts new blocks. It also covers
 // their positions, because the cursors of a pass would otherwise apply to the wrong disks after a reordering.
-func (j *scrubJob) disksInUse() (ids []string) {
-	for i, p := range j.local.MemberDisks() {
+func disksInUse(members []local.MemberDisk) (ids []string) {
+	for i, p := range members {
 		if p.Failed == nil {
 			ids = append(ids, fmt.Sprintf("%d %s %t", i, p.ID, !p.IsDraining() && p.ReadOnly == nil))
 		}
@@ -233,49 +315,64 @@ func (j *scrubJob) disksInUse() (ids []string) {
 	return ids
 }
 
-// beginPass starts a scrub pass over the current set of disks.
-func (j *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string) error {
-	var disks []local.ScrubResult
-	for _, p := range j.local.MemberDisks() {
-		r := local.ScrubResult{Disk: p.ID, Name: p.Name}
-		if p.Failed != nil {
-			r.Failed = p.Failed.Error()
+// wasInUse reports whether DisksInUse includes the disk with the given ID.
+func (s *scrubState) wasInUse(id string) bool {
+	return slices.ContainsFunc(s.DisksInUse, func(entry string) bool { return strings.Contains(entry, " "+id+" ") })
+}
+
+// newDiskResults returns the results with which a pass begins.
+func newDiskResults(members []local.MemberDisk) (results []local.ScrubResult) {
+	for _, m := range members {
+		r := local.ScrubResult{Disk: m.ID, Name: m.Name}
+		if m.Failed != nil {
+			r.Failed = m.Failed.Error()
 		}
-		disks = append(disks, r)
+		results = append(results, r)
 	}
+	return results
+}
 
+// beginPass starts a scrub pass over the given disks.
+func (j *scrubJob) beginPass(ctx context.Context, namesOnly bool, members []local.MemberDisk) error {
 	j.lock.Lock()
-	if old := j.state.Current; old.Began != 0 && old.Ended == 0 && !old.Names {
-		j.requested = true // the interrupted pass starts again after this one
-	}
-
-	clear(j.drains)
-	j.state.Current = ScrubPass{Began: j.env.Wall().UnixMilli(), Names: namesOnly, Disks: disks}
-	j.state.Searched, j.state.Cursors, j.state.DisksInUse, j.state.Seen = 0, make([]scrubCursor, len(disks)), used, 0
-	if !namesOnly {
+	if namesOnly {
+		j.state.interruptContentPass()
+	} else {
+		j.requested = false
 		j.state.ageCorruption()
 	}
+	clear(j.drains)
+	j.state.Current = ScrubPass{Began: j.env.Wall().UnixMilli(), Names: namesOnly, Disks: newDiskResults(members)}
+	j.state.Cursors, j.state.DisksInUse = make([]scrubCursor, len(members)), disksInUse(members)
+	j.state.Searched, j.state.Seen = 0, 0
 	j.lock.Unlock()
 
 	j.progressStarted, j.hasWaited = false, false
 	j.env.Sometimes("scrub began, for the disks have changed", namesOnly)
-	return j.resumePass(ctx)
+	return j.saveState(ctx)
 }
 
-// resumePass reports the progress of the current pass to the job and saves the state.
-func (j *scrubJob) resumePass(ctx context.Context) error {
-	n, err := j.local.Index.CountPresent()
-	if err != nil {
-		return err
-	}
-	j.progressStarted = true
-	j.job.BeginPass(2 * n) // each block is counted twice: by FindMissing and on its disk
+// startProgress reports a new or resumed pass to the job. The search for missing files only determines the total. It is
+// much faster than the check of the files, so counting it as progress would distort the estimate of the end.
+func (j *scrubJob) startProgress() {
+	var done, total int64
 	j.lock.Lock()
-	seen := j.state.Seen
+	for _, n := range j.records[:min(j.state.Searched, local.Shards)] {
+		total += n
+	}
+	if j.state.Current.Names {
+		done = j.state.Seen
+	} else { // unlike Seen, the results mean the same if version 0.4 has begun the pass
+		for _, r := range j.state.Current.Disks {
+			done += r.Checked + r.Bad + r.Unknown
+		}
+	}
 	j.pages = make([]scrubPage, len(j.state.Cursors))
 	j.lock.Unlock()
-	j.job.AddDone(seen)
-	return j.saveState(ctx)
+
+	j.progressStarted = true
+	j.job.BeginPass(total)
+	j.job.AddDone(min(done, total))
 }
 
 // endPass records the end of the current pass.
@@ -288,7 +385,7 @@ func (j *scrubJob) endPass(ctx context.Context) error {
 		j.state.forgetOldCorruption()
 	}
 	j.lock.Unlock()
-	j.job.EndPass() // the total may not have been reached: missing and removed blocks count only once
+	j.job.EndPass() // the total may not have been reached, because of missing and removed blocks
 	return j.saveState(ctx)
 }
 

@@ -43,22 +43,43 @@ type scrubPage struct {
 
 // continuePass works on the current pass for about scrubStepTime, and then saves its progress.
 func (j *scrubJob) continuePass(ctx context.Context) (err error) {
+	if !j.progressStarted {
+		j.startProgress()
+	}
+
+	// An offline disk keeps its cursor, in case it returns before the others are finished.
+	var unfinished []int
 	j.lock.Lock()
-	searched, cursors := j.state.Searched, slices.Clone(j.state.Cursors)
+	searched := j.state.Searched
+	for disk, cursor := range j.state.Cursors {
+		if cursor.hasMore() && j.state.wasInUse(j.state.Current.Disks[disk].Disk) {
+			unfinished = append(unfinished, disk)
+		}
+	}
 	j.lock.Unlock()
 
 	deadline := j.env.Now() + scrubStepTime
 	switch {
 	case searched < local.Shards:
 		err = j.searchRecords(ctx, searched, deadline)
-	case slices.ContainsFunc(cursors, scrubCursor.hasMore):
-		err = rt.Each(ctx, j.env, ScrubJob, len(cursors), len(cursors), func(ctx context.Context, disk int) error {
-			return j.checkDisk(ctx, disk, deadline)
+	case len(unfinished) > 0:
+		err = rt.Each(ctx, j.env, ScrubJob, len(unfinished), len(unfinished), func(ctx context.Context, i int) error {
+			return j.checkDisk(ctx, unfinished[i], deadline)
 		})
+	case j.haveDisksChanged():
+		return nil // the next step begins a names-only pass
 	default:
 		return j.endPass(ctx)
 	}
 	return cmp.Or(err, j.saveState(ctx))
+}
+
+// haveDisksChanged reports whether the disks in use differ from those of the current pass.
+func (j *scrubJob) haveDisksChanged() bool {
+	used := disksInUse(j.local.MemberDisks())
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	return !slices.Equal(used, j.state.DisksInUse)
 }
 
 // mayContinue reports whether a step has time left, its pass is not paused, and no damaged block is waiting for it.
@@ -77,8 +98,13 @@ func (j *scrubJob) searchRecords(ctx context.Context, shard int, deadline time.D
 		if err != nil {
 			return err
 		}
+		j.records[shard] = n
+		j.job.AddToTotal(n)
+
 		shard++
-		j.recordProgress(n, func(s *scrubState) { s.Searched = shard })
+		j.lock.Lock()
+		j.state.Searched = shard
+		j.lock.Unlock()
 	}
 	return nil
 }
@@ -87,30 +113,31 @@ func (j *scrubJob) searchRecords(ctx context.Context, shard int, deadline time.D
 func (j *scrubJob) checkDisk(ctx context.Context, disk int, deadline time.Duration) error {
 	page := &j.pages[disk]
 	for more := true; more && j.cursorOf(disk).hasMore(); more = j.mayContinue(deadline) {
-		members := j.local.MemberDisks()
-		if j.local.AwaitsHungDisk() {
-			return nil
-		}
-		if disk >= len(members) || members[disk].Failed != nil {
-			j.advanceCursor(disk, 0, local.Position{})
+		member := j.local.MemberDisks()[disk]
+		if member.Failed != nil || j.local.AwaitsDisk() {
 			return nil
 		}
 
 		if len(page.files) == 0 {
-			files, next, err := members[disk].Disk.Walk(ctx, j.cursorOf(disk).position())
+			files, next, err := member.Disk.Walk(ctx, j.cursorOf(disk).position())
 			if ctx.Err() != nil {
 				return ctx.Err() // the node is stopping, which is no fault of the disk
 			}
 			if errors.Is(err, local.ErrDiskUnavailable) {
 				return err
 			}
-			if err != nil { // the rest of the disk is still checked, but it is reported as incomplete
+			if err != nil {
+				// A disk that has just been unplugged must keep its cursor. Otherwise the rest of the disk is still
+				// checked, but it is reported as incomplete.
+				if _, usageErr := member.Disk.Usage(ctx); usageErr != nil {
+					return err
+				}
 				j.UpdateDiskResult(disk, func(r *local.ScrubResult) { r.Failed = err.Error() })
 			}
 			*page = scrubPage{files, next}
 		}
 
-		err := j.checkPage(ctx, disk, members[disk].Disk, deadline)
+		err := j.checkPage(ctx, disk, member, deadline)
 		if len(page.files) == 0 {
 			j.advanceCursor(disk, 0, page.next)
 		}
@@ -123,15 +150,22 @@ func (j *scrubJob) checkDisk(ctx context.Context, disk int, deadline time.Durati
 
 // checkPage checks the files of a disk's page until none is left, the step ends, or the disk goes offline. The checks
 // overlap, but the cursor passes the files in order. Each disk has the job's speed limit to itself.
-func (j *scrubJob) checkPage(ctx context.Context, disk int, d local.Disk, deadline time.Duration) error {
+func (j *scrubJob) checkPage(ctx context.Context, disk int, member local.MemberDisk, deadline time.Duration) error {
 	group := rt.NewGroup(j.env, ctx)
 	defer group.Wait()
+
+	// A disk is often drained because it is failing. The default limit is only meant to protect clients, whereas one
+	// that the operator has chosen always applies.
+	throttle := j.job.ThrottleLane
+	if isDrained(member) && j.job.State().Speed == scrubSpeed {
+		throttle = j.job.ThrottleLaneIfBusy
+	}
 
 	page := &j.pages[disk]
 	var running []*rt.Future[int64] // the checks of the first files of the page
 	for more := true; ; more = j.mayContinue(deadline) && j.local.MemberDisks()[disk].Failed == nil {
-		for more && len(running) < min(local.ScrubReadsMax, len(page.files)) {
-			running = append(running, j.startCheck(group, disk, d, page.files[len(running)].Hash))
+		for more && len(running) < min(member.ScrubChecksMax(), len(page.files)) {
+			running = append(running, j.startCheck(group, disk, member.Disk, page.files[len(running)].Hash))
 		}
 		if len(running) == 0 {
 			return nil
@@ -143,7 +177,7 @@ func (j *scrubJob) checkPage(ctx context.Context, disk int, d local.Disk, deadli
 		}
 		j.advanceCursor(disk, 1, page.files[0])
 		running, page.files = running[1:], page.files[1:]
-		if err := cmp.Or(ctx.Err(), j.job.ThrottleLane(ctx, disk, read)); err != nil {
+		if err := cmp.Or(ctx.Err(), throttle(ctx, disk, read)); err != nil {
 			return err
 		}
 	}
@@ -172,14 +206,9 @@ func (j *scrubJob) cursorOf(disk int) scrubCursor {
 
 // advanceCursor counts blocks as checked, and moves the cursor of a disk as described at cursorAfter.
 func (j *scrubJob) advanceCursor(disk int, blocks int64, to local.Position) {
-	j.recordProgress(blocks, func(s *scrubState) { s.Cursors[disk] = cursorAfter(to) })
-}
-
-// recordProgress counts blocks as checked, and advances a cursor in the same critical section.
-func (j *scrubJob) recordProgress(blocks int64, advance func(*scrubState)) {
 	j.lock.Lock()
 	j.state.Seen += blocks
-	advance(&j.state)
+	j.state.Cursors[disk] = cursorAfter(to)
 	j.lock.Unlock()
 	if blocks > 0 {
 		j.job.AddDone(blocks)

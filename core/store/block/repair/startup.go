@@ -25,6 +25,15 @@ type startupSearch struct {
 	done  bool
 }
 
+// restartIfOutdated begins a new search if the epoch has changed. A search in progress ends first, so that a series of
+// failures cannot keep it from the last shards.
+func (s *startupSearch) restartIfOutdated(epoch local.DiskEpoch) {
+	isSearching := !s.done && s.after != local.Hash{}
+	if !isSearching && epoch != s.epoch {
+		*s = startupSearch{epoch: epoch}
+	}
+}
+
 // SearchForMissing repeats the startup search, for a disk that has lost an unknown set of blocks. It does not block.
 func (s *Service) SearchForMissing() {
 	s.local.SuspectMissingFiles()
@@ -43,7 +52,8 @@ func (j *scrubJob) continueStartupSearch(ctx context.Context, isPassWaiting bool
 	}
 
 	began, shard := j.env.Now(), next[0][0]
-	if _, err := j.files.FindMissing(ctx, shard); err != nil {
+	j.records[shard], err = j.files.FindMissing(ctx, shard)
+	if err != nil {
 		return 0, err
 	}
 	j.startup.after = local.Hash(bytes.Repeat([]byte{0xff}, len(local.Hash{})))

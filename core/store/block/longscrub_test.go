@@ -1,0 +1,192 @@
+package block_test
+
+import (
+	"context"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
+	"granary/core/store/block"
+	"granary/core/store/block/array"
+	"granary/core/store/block/local"
+	"granary/core/store/block/repair"
+	"granary/sim/disk"
+	"granary/sim/sched"
+)
+
+const halfScrubbedBlocks = 100
+
+// newHalfScrubbedNode returns a single node with two disks, whose scrub is paused about halfway.
+func newHalfScrubbedNode(t *testing.T) (*testNode, repair.ScrubPass) {
+	c := newTestCluster(t, 1, sched.Options{Seed: 1})
+	c.awaitsDisks = true
+	n := c.nodes[0]
+	n.more = []*disk.Image{disk.NewImage()}
+	n.restartWithPausedScrub()
+	preload(some(halfScrubbedBlocks, 99), n)
+
+	job := n.Jobs.Find(repair.ScrubJob)
+	job.SetSpeedLimit(1000) // ten blocks a second
+	job.Resume()
+	n.store.StartScrub()
+	c.Run(3 * time.Second)
+	job.Pause()
+	c.Run(time.Second)
+	pass, _ := n.store.ScrubStatus()
+	if pass.Ended != 0 || pass.Names || pass.Disks[1].Checked == 0 {
+		t.Fatalf("the pass is not paused halfway: %+v", pass)
+	}
+	return n, pass
+}
+
+func (tn *testNode) restartWithPausedScrub() {
+	tn.crash()
+	tn.boot()
+	tn.Jobs.Find(repair.ScrubJob).Pause()
+	tn.c.Run(time.Minute)
+}
+
+func (tn *testNode) mountSecondDisk() {
+	tn.more[0].Dead = false
+	tn.must(func(_ context.Context, s *testStore) error {
+		d, err := disk.Open(tn.Env, tn.more[0])
+		s.disk.(*array.Array).BringOnline("disk 1", d, 1<<40)
+		return err
+	})
+	tn.c.Run(time.Minute)
+}
+
+func (tn *testNode) expectRecords(when string, want int, trust local.PresenceTrust) {
+	tn.c.T.Helper()
+	got, err := tn.store.Local.Index.CountPresent()
+	if gotTrust := tn.store.Local.PresenceTrust(); err != nil || got != int64(want) || gotTrust != trust {
+		tn.c.T.Errorf("%s: %d records with trust %d, want %d with %d; %v", when, got, gotTrust, want, trust, err)
+	}
+}
+
+// However late a disk is mounted, the scrub continues where it was, and reads each block once.
+func TestScrubSurvivesLateDisk(t *testing.T) {
+	for _, isWithinGrace := range []bool{true, false} {
+		n, before := newHalfScrubbedNode(t)
+		n.c.pastInitialLevel = !isWithinGrace
+		n.more[0].Dead = true
+		n.restartWithPausedScrub()
+		n.expectRecords("within the grace period", halfScrubbedBlocks, local.PresenceUnconfirmed)
+		if !isWithinGrace {
+			n.c.Run(local.DiskGrace)
+			n.expectRecords("after the grace period", len(n.disk.Files()), local.PresenceConfirmed)
+			n.restartWithPausedScrub()
+			n.expectRecords("after another restart", len(n.disk.Files()), local.PresenceConfirmed)
+		}
+		n.mountSecondDisk()
+		n.expectRecords("after the mount", halfScrubbedBlocks, local.PresenceConfirmed)
+
+		job := n.Jobs.Find(repair.ScrubJob)
+		job.Resume()
+		n.c.Run(time.Minute)
+		_, last := n.store.ScrubStatus()
+		if last.Began != before.Began || last.Missing > 0 || last.Disks[1].Failed != "" ||
+			last.Disks[0].Checked+last.Disks[1].Checked != halfScrubbedBlocks {
+			t.Errorf("within the grace period: %t; the pass %+v has become %+v", isWithinGrace, before, last)
+		}
+		if read := job.State().Bytes + before.Disks[0].Bytes + before.Disks[1].Bytes; read != 100*halfScrubbedBlocks {
+			t.Errorf("within the grace period: %t; %d bytes were read", isWithinGrace, read)
+		}
+	}
+}
+
+// The daemon reports an absence every second, which must not prolong the grace period.
+func TestAbsentDiskIsGivenUpAfterGrace(t *testing.T) {
+	n, _ := newHalfScrubbedNode(t)
+	n.more[0].Dead = true
+	remainAbsent := func(d time.Duration) {
+		n.must(func(_ context.Context, s *testStore) error {
+			s.disk.(*array.Array).MarkAbsent("disk 1", block.ErrDisk, local.DiskGrace)
+			return nil
+		})
+		n.c.Run(d)
+	}
+	remainAbsent(local.DiskGrace - time.Second)
+	n.expectRecords("within the grace period", halfScrubbedBlocks, local.PresenceUnconfirmed)
+	remainAbsent(time.Minute)
+	n.expectRecords("after the grace period", len(n.disk.Files()), local.PresenceConfirmed)
+}
+
+// Version 0.4 refuses a record with unknown fields, so an interrupted scrub is not stored while it may return.
+func TestInterruptedScrubNeedsFeatureLevel(t *testing.T) {
+	recordSize := map[bool]int{}
+	for _, isAllowed := range []bool{false, true} {
+		n, _ := newHalfScrubbedNode(t)
+		n.c.pastInitialLevel, n.drain = isAllowed, true
+		n.restartWithPausedScrub()
+		n.must(func(_ context.Context, s *testStore) error {
+			return s.kv.View(func(r kv.Reader) error {
+				recordSize[isAllowed] = len(r.Get([]byte(keyspace.BlockScrub)))
+				return nil
+			})
+		})
+	}
+	if recordSize[false] >= recordSize[true] {
+		t.Errorf("the sizes of the record, by whether the level allows it: %v", recordSize)
+	}
+}
+
+func TestOverdueScrub(t *testing.T) {
+	n, _ := newHalfScrubbedNode(t)
+	expect := func(when string, day int, running time.Duration, want bool) {
+		t.Helper()
+		n.Env.SetWallOffset(time.Duration(day) * 24 * time.Hour)
+		n.c.Run(running)
+		if since, got := n.store.OverdueScrub(); got != want {
+			t.Errorf("%s: overdue: %t, since %v", when, got, since)
+		}
+	}
+	expect("just after a start", 31, time.Second, false)
+	expect("a slow pass", 29, 15*time.Minute, false)
+	expect("too slow a pass", 31, time.Second, true)
+
+	job := n.Jobs.Find(repair.ScrubJob)
+	job.Resume()
+	expect("after its end", 31, time.Minute, false)
+	expect("after months of sleep", 200, time.Second, false)
+	job.Pause()
+	expect("paused for months", 200, time.Second, true)
+	job.Resume()
+	expect("a pass that has begun late", 200, time.Second, false)
+}
+
+// A drain ignores the default speed limit while there are no clients, but never one that the operator has set.
+func TestDrainSpeed(t *testing.T) {
+	const count, size, defaultSpeed = 64, 64 << 10, 16 << 20
+	blocks := some(count, size)
+	for _, tc := range []struct {
+		hasClients, isFast bool
+		limit              int64
+	}{{isFast: true}, {hasClients: true}, {limit: defaultSpeed / 2}} {
+		c := newTestCluster(t, 1, sched.Options{Seed: 1})
+		n := c.nodes[0]
+		preload(blocks, n)
+		n.crash()
+		n.more, n.drain = []*disk.Image{disk.NewImage()}, true
+		n.more[0].Timing.Sync = func(*rand.Rand) time.Duration { return 5 * time.Millisecond }
+		var times []time.Duration
+		n.more[0].OnChange = func(block.Hash) {
+			times = append(times, n.Env.Now())
+			if tc.hasClients {
+				n.Jobs.NoteClientRequest()
+			}
+		}
+		n.boot()
+		if tc.limit > 0 {
+			n.Jobs.Find(repair.ScrubJob).SetSpeedLimit(tc.limit)
+		}
+		c.Run(time.Minute)
+
+		speed := count * size / (times[len(times)-1] - times[0]).Seconds()
+		if (speed > 2*defaultSpeed) != tc.isFast || len(n.disk.Files()) > 0 {
+			t.Errorf("%+v: %.0f bytes a second, and %d blocks left", tc, speed, len(n.disk.Files()))
+		}
+	}
+}
