@@ -161,7 +161,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		s.opts.ReadOnly = readOnly
 		if !readOnly {
 			s.opts.UsePacks, s.opts.IsHeld = user.mayWritePacks, user.hold.isActive
-			s.opts.MetadataQuota = user.ballast.Quota
+			s.opts.MetadataQuota, s.opts.IsMemoryScarce = user.ballast.Quota, user.isMemoryScarce
 			s.opts.OnDamage = func(h block.Hash) { user.node.Blocks().Local.ReportCorruption(h) }
 		}
 		s.opts.Failed = func(cause error) { // Open itself calls this for a new disk, before there is an array

@@ -66,6 +66,7 @@ type Storage struct {
 	rowsMissing       atomic.Bool  // see stopForMissingRows
 	holdNeedsOperator atomic.Bool
 	ignoredSecret     atomic.Pointer[provision.IgnoredSecret]
+	memoryCheck       memoryCheck
 
 	storeChanged chan struct{} // wakes watchStoreLoop
 	watchMu      sync.Mutex    // guards the next two fields
@@ -112,6 +113,7 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	if err := errors.Join(storeErr, diskErr); err != nil {
 		return err
 	}
+	st.memoryCheck.isEnabled.Store(true)
 	st.disk.shareSpaceWith(st.snapshots)
 	st.updatePressure(ctx)
 
