@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	k2vclient "granary/core/api/k2v/client"
 	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/rt"
@@ -241,5 +242,21 @@ func TestOneCongestedReplicaDelaysNothing(t *testing.T) {
 	w.mustRun(t, 3*time.Second)
 	if kinds := c.warningKinds(); !slices.Contains(kinds, "metadata-disk-slow") {
 		t.Errorf("another node's status has the warnings %v", kinds)
+	}
+}
+
+// A K2V batch succeeds although its replica needs longer for all items than one write may take.
+func TestLargeItemBatchOnCongestedDisk(t *testing.T) {
+	w, c := congestCluster(t, "", 1, 0)
+	w.Machines[0].WriteDelay = 50 * time.Millisecond
+	items := k2vClient(c.w, c.at, c.key)
+	items.Bucket = "photos"
+	batch := make([]k2vclient.BatchWrite, 300)
+	for i := range batch {
+		batch[i] = k2vclient.BatchWrite{PK: "pk", SK: fmt.Sprintf("(name%d)", i), Value: []byte("meow")}
+	}
+	c.ok(w.Do(5*time.Minute, func(ctx context.Context) error { return items.InsertBatch(ctx, batch) }))
+	if stored := len(findNames(t, w, w.Machines[0])); stored != len(batch) {
+		t.Errorf("%d of %d items were stored", stored, len(batch))
 	}
 }

@@ -13,10 +13,11 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block/transfer"
+	"granary/core/store/table/replica"
 )
 
 const (
-	// ReleaseBatchMax is the maximum number of references changed by one message, in one transaction.
+	// ReleaseBatchMax is the maximum number of references changed by one message.
 	ReleaseBatchMax = 256
 	// markTimeout is the timeout for one replica to apply a batch of reference changes.
 	markTimeout = 10 * time.Second
@@ -80,9 +81,31 @@ func (s *Store) releaseBatch(ctx context.Context, refs []RefID) error {
 
 // UpdateReferences sends a reference change to the replicas of a batch of blocks, and returns once each block
 // has a write quorum in every live replica set. If a replica refuses an outdated plan, it learns the newer
-// layout and retries.
+// layout and retries. If a quorum needs a congested replica, the batch is divided into several messages.
 func (s *Store) UpdateReferences(ctx context.Context, page []Hash, call func(context.Context,
 	transfer.ReplicaBatch) error) error {
+	pacer := s.tables.Throttle().PacerFor(len(page), func(i int) []byte { return page[i][:] })
+	for from, to := range pacer.Batches(len(page)) {
+		err := s.updateReferenceBatch(ctx, page[from:to], func(ctx context.Context, b transfer.ReplicaBatch) error {
+			b.Indexes = slices.Clone(b.Indexes)
+			for i := range b.Indexes {
+				b.Indexes[i] += from
+			}
+			return call(ctx, b)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Pacer returns a Pacer for background work on the metadata of many blocks.
+func (s *Store) Pacer() replica.Pacer { return s.tables.Store.Pacer() }
+
+// updateReferenceBatch is UpdateReferences for the blocks of one message.
+func (s *Store) updateReferenceBatch(ctx context.Context, page []Hash,
+	call func(context.Context, transfer.ReplicaBatch) error) error {
 	for {
 		batches, views, err := s.GroupByReplica(page)
 		if err != nil {
@@ -119,8 +142,8 @@ func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches [
 			return struct{}{}, call(ctx, batches[slices.Index(nodes, to)])
 		})
 
-	// The blocks have different replicas, so each needs its own tally. A node applies its batch in one transaction,
-	// so its reply holds for all of its blocks.
+	// The blocks have different replicas, so each needs its own tally. A node reports success only if it has applied
+	// its whole batch.
 	tallies := make([]*quorum.Tally, len(page))
 	for i, view := range views {
 		tallies[i] = quorum.NewTally(view, false)

@@ -40,6 +40,7 @@ type Store struct {
 	clock     *hlc.Clock
 	topology  transfer.Topology
 	quorum    *quorum.RoundRunner
+	tables    *table.Tables
 	endpoint  *rpc.Endpoint
 	cutting   *local.BufferPool // fragments that this node sends as a coordinator
 	heldCalls *rt.Semaphore     // methodAwaitDurable calls that wait on this node
@@ -58,6 +59,7 @@ func New(c Config) *Store {
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
 	rpc.Handle(c.Endpoint, methodMarkCoded, s.handleMarkCoded)
 	rpc.Handle(c.Endpoint, methodAwaitDurable, s.handleAwaitDurable)
+	s.tables = c.Tables
 	c.Tables.EnableSpeculativeWrites(s.awaitPending)
 	return s
 }

@@ -118,13 +118,6 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 	if err != nil {
 		return nil, err
 	}
-	release, err := s.tables.Throttle().Admit(ctx, len(needed), func(i int) []byte {
-		return itemPK(writes[needed[i]].Bucket, writes[needed[i]].PK)
-	})
-	if err != nil {
-		return nil, quorum.CoordinatorError("write", "items", err, false)
-	}
-	defer release()
 
 	b := &writeBatch{writes: make([]wireWrite, len(writes)), results: make([]writeResult, len(writes))}
 	for i, w := range writes {
@@ -133,9 +126,25 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 			Bytes: w.Value.Bytes, UseReserve: w.UseReserve && s.hasFeature(featureUseReserve),
 			FromBackup: w.FromBackup && s.hasFeature(featureFromBackup)}
 	}
-	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
-	defer cancel()
-	return b.results, s.dispatchWrites(ctx, b, needed, false)
+
+	written := 0
+	pkOf := func(i int) []byte { return itemPK(writes[needed[i]].Bucket, writes[needed[i]].PK) }
+	sent, err := s.tables.Throttle().WriteInBatches(ctx, len(needed), pkOf, func(from, to int) error {
+		ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
+		defer cancel()
+		err := s.dispatchWrites(ctx, b, needed[from:to], false)
+		if err == nil {
+			written = to
+		}
+		return err
+	})
+	if err != nil && sent == 0 {
+		return nil, quorum.CoordinatorError("write", "items", err, false)
+	}
+	if written > 0 {
+		err = quorum.WrapPartialFailure("batch of items", err)
+	}
+	return b.results, err
 }
 
 // selectNeededWrites returns the indexes of all writes except the deletions that need no tombstone.

@@ -50,6 +50,8 @@ type testCluster struct {
 	settings       bucket.Bucket           // returned by every lookup of a bucket
 	level          membership.FeatureLevel // of the object store
 	faults         []*requestFault
+	// seekTime, if not zero, is added to a commit for each record, and makes the nodes report congestion.
+	seekTime time.Duration
 }
 
 // testNode is a machine and the store that runs on it.
@@ -116,14 +118,16 @@ func (n *testNode) compose() {
 	if err != nil {
 		panic(err)
 	}
-	n.local = meteredStore{memkv.Open(n.Env, n.kv, memkv.Options{}), &n.c.cost}
+	latency := func(writes int, _ int64) time.Duration { return time.Duration(writes) * n.c.seekTime }
+	n.local = meteredStore{memkv.Open(n.Env, n.kv, memkv.Options{Latency: latency}), &n.c.cost}
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: n.Host}, n}
 	rows, refs := model.RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
 	n.tables = table.New(table.Config{Env: n.Env, Store: n.local, Clock: n.Clock, Topology: topology,
 		HasFeature: func(f membership.Feature) bool {
 			return f >= membership.FeatureUsageBreakdown && membership.FeatureLevel(f) <= n.c.level
 		},
-		Quorum: n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group, Jobs: n.Jobs, GC: n.c.gc})
+		Quorum: n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group, Jobs: n.Jobs, GC: n.c.gc,
+		IsCongested: func() bool { return n.c.seekTime > 0 }})
 	files := local.New(local.Config{Env: n.Env, KV: n.local, Clock: n.Clock, Disk: d, Tables: n.tables.Store,
 		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(job.NewRegistry(n.Env)), Compress: n.c.compress})
 	n.blocks = block.New(block.Config{Env: n.Env, Local: files, Clock: n.Clock, Tables: n.tables, Topology: topology,

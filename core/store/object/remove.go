@@ -128,7 +128,7 @@ func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, re
 	if full == nil {
 		return indexes
 	}
-	_ = rt.Each(ctx, s.env, "look up deleted key", versionDeletesMax, len(indexes),
+	_ = s.tables.Store.Pacer().Each(ctx, "look up deleted key", versionDeletesMax, len(indexes),
 		func(ctx context.Context, n int) error {
 			_, err := s.atLevel(table.ReadAfterWrite).Head(ctx, b, removals[indexes[n]].Key, "")
 			if errors.Is(err, ErrNoSuchKey) {
@@ -144,6 +144,7 @@ func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, re
 // newest remaining version becomes current after all deletions are decided.
 func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) {
+	pacer := s.tables.Throttle().PacerFor(1, func(int) []byte { return model.PartitionKeyOf(b) })
 	edits := make([]*versionEdit, len(removals))
 	lock, currentReads := s.env.NewLock(), map[Key]*rt.Future[model.Version]{}
 	startEdit := func(r RemoveRequest) *versionEdit { // the edits of a key share one read of its object row
@@ -158,7 +159,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 
 	// All deletions are decided before any object row changes. A refusal, for example because of a lock, then
 	// leaves the object as it was, and no version is made current that this same request is about to delete.
-	_ = rt.Each(ctx, s.env, "delete version", versionDeletesMax, len(indexes), func(ctx context.Context, n int) error {
+	_ = pacer.Each(ctx, "delete version", versionDeletesMax, len(indexes), func(ctx context.Context, n int) error {
 		i := indexes[n]
 		edits[i], results[i] = s.removeVersion(ctx, startEdit(removals[i]), removals[i])
 		return nil
@@ -178,7 +179,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 
 	// One reconciliation covers all edits of a key that were decided before it.
 	failures := make([]error, len(keys))
-	_ = rt.Each(ctx, s.env, "restore version", versionDeletesMax, len(keys), func(ctx context.Context, n int) error {
+	_ = pacer.Each(ctx, "restore version", versionDeletesMax, len(keys), func(ctx context.Context, n int) error {
 		var decided []*versionEdit
 		for _, i := range pending[keys[n]] {
 			decided = append(decided, edits[i])

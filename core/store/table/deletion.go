@@ -48,16 +48,25 @@ func (t *Tables) FindNeedlessDeletions(ctx context.Context, deletions []Deletion
 		return needless, nil
 	}
 
+	for from, to := range t.Store.Pacer().Batches(len(deletions)) {
+		if err := t.findAbsentRows(ctx, deletions[from:to], needless[from:to]); err != nil {
+			return needless, err
+		}
+	}
+	return needless, nil
+}
+
+// findAbsentRows stores the result of isRowAbsent for each deletion in absent.
+func (t *Tables) findAbsentRows(ctx context.Context, deletions []Deletion, absent []bool) error {
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	lastReplies, cancel := t.env.WithTimeout(ctx, lastReplyTimeout)
 	defer cancel()
-	err = rt.Each(ctx, t.env, "look up deleted row", absenceChecksMax, len(deletions),
+	return rt.Each(ctx, t.env, "look up deleted row", absenceChecksMax, len(deletions),
 		func(ctx context.Context, i int) (err error) {
-			needless[i], err = t.isRowAbsent(ctx, lastReplies, deletions[i])
+			absent[i], err = t.isRowAbsent(ctx, lastReplies, deletions[i])
 			return err
 		})
-	return needless, err
 }
 
 // isRowAbsent reports whether enough replicas lack the row of a deletion. lastReplies bounds the wait for replies

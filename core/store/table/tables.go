@@ -135,10 +135,12 @@ func New(c Config) *Tables {
 		c.HasFeature = func(membership.Feature) bool { return false }
 	}
 	unreadable := repair.NewUnreadableQueue(c.Env, c.Jobs)
+	throttle := newThrottle(c)
 	rows := replica.NewStore(replica.StoreConfig{Env: c.Env, KV: c.Store, Clock: c.Clock,
 		Registry: c.Registry, CheckSpace: c.CheckSpace, MinAge: c.GC.WriteMax, PurgeDelay: c.GC.purgeDelay(),
 		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add, CheckRepairSpace: c.CheckRepairSpace,
-		DigestsParts: func() bool { return c.HasFeature(FeatureRequiredParts) }})
+		DigestsParts:   func() bool { return c.HasFeature(FeatureRequiredParts) },
+		IsAnyCongested: throttle.isAnyCongested})
 	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
 		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group,
 		IsConfirmedBy: c.IsConfirmedBy})
@@ -148,7 +150,7 @@ func New(c Config) *Tables {
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
-	t.throttle = newThrottle(c, t.viewOfPK)
+	t.throttle = throttle
 	t.putClocks, t.hasFeature = c.PutClocks, c.HasFeature
 
 	t.uncountedStore = c.UncountedStore

@@ -9,8 +9,10 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/internal/lib/timing"
+	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 )
 
 const (
@@ -23,6 +25,9 @@ const (
 	throttledWriteTarget = 2 * time.Second
 	// throttleWaitMax is how long a write waits for its turn.
 	throttleWaitMax = 5 * time.Second
+	// laterBatchWaitMax replaces it once a part of the write has been sent. Clients retry a request that was rejected as
+	// a whole, but seldom the rejected items of a batch.
+	laterBatchWaitMax = time.Minute
 )
 
 // errThrottled rejects a write before any replica has received it.
@@ -43,7 +48,8 @@ type Throttle struct {
 	congestedPeers  atomic.Pointer[[]rt.NodeID] // replaced, never modified
 }
 
-func newThrottle(c Config, viewOf func(pk []byte) (migration.View, error)) *Throttle {
+func newThrottle(c Config) *Throttle {
+	viewOf := func(pk []byte) (migration.View, error) { return c.Topology.View(layout.PrefixOf(pk)) }
 	t := &Throttle{env: c.Env, viewOf: viewOf, isConnected: c.Endpoint.Connected, isSelfCongested: c.IsCongested,
 		window: newItemWindow(c.Env)}
 	t.congestedPeers.Store(new([]rt.NodeID))
@@ -55,6 +61,16 @@ func newThrottle(c Config, viewOf func(pk []byte) (migration.View, error)) *Thro
 
 // IsSelfCongested reports whether this node's metadata disk cannot keep up.
 func (t *Throttle) IsSelfCongested() bool { return t.isSelfCongested() }
+
+func (t *Throttle) isAnyCongested() bool {
+	return t.isSelfCongested() || slices.ContainsFunc(*t.congestedPeers.Load(), t.isConnected)
+}
+
+// PacerFor returns a Pacer that divides a write only if the quorum of some item needs a congested replica. pkOf returns
+// the partition key of each item.
+func (t *Throttle) PacerFor(items int, pkOf func(item int) []byte) replica.Pacer {
+	return replica.Pacer{Env: t.env, Congested: t.countThrottledItems(items, pkOf) > 0}
+}
 
 // SetPeerCongested records another node's result of IsSelfCongested.
 func (t *Throttle) SetPeerCongested(peer rt.NodeID, congested bool) {
@@ -84,6 +100,39 @@ func WithoutThrottle(ctx context.Context) context.Context {
 //
 // Errors: rpc.ErrOverloaded after five seconds, or after half of the time that ctx has left; the error of ctx.
 func (t *Throttle) Admit(ctx context.Context, items int, pkOf func(item int) []byte) (release func(), err error) {
+	return t.admitWithin(ctx, throttleWaitMax, items, pkOf)
+}
+
+// WriteInBatches calls write for consecutive ranges of the items, each after it has been admitted. There is only one
+// range unless the quorums need a congested replica. It stops at the first error, and returns the number of items
+// that it has passed to write.
+//
+// Errors: those of Admit and of write.
+func (t *Throttle) WriteInBatches(ctx context.Context, items int, pkOf func(item int) []byte,
+	write func(from, to int) error) (sent int, err error) {
+	writeBatch := func(from, to int) error {
+		wait := throttleWaitMax
+		if from > 0 {
+			wait = laterBatchWaitMax
+		}
+		release, err := t.admitWithin(ctx, wait, to-from, func(i int) []byte { return pkOf(from + i) })
+		if err != nil {
+			return err
+		}
+		defer release()
+		sent = to
+		return write(from, to)
+	}
+	for from, to := range t.PacerFor(items, pkOf).Batches(items) {
+		if err := writeBatch(from, to); err != nil {
+			return sent, err
+		}
+	}
+	return sent, nil
+}
+
+func (t *Throttle) admitWithin(ctx context.Context, limit time.Duration, items int,
+	pkOf func(item int) []byte) (release func(), err error) {
 	weight := int64(t.countThrottledItems(items, pkOf))
 	if weight == 0 {
 		return func() {}, nil
@@ -97,7 +146,6 @@ func (t *Throttle) Admit(ctx context.Context, items int, pkOf func(item int) []b
 	}
 
 	defer timing.From(ctx).Begin(timing.Commit).End()
-	limit := throttleWaitMax
 	if left, ok := t.env.Remaining(ctx); ok {
 		limit = min(limit, left/2)
 	}

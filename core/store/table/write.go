@@ -34,7 +34,8 @@ type WriteItem struct {
 // isVoted reports whether replicas must confirm that the item's timestamp is the newest for its row.
 func (i *WriteItem) isVoted() bool { return i.Voted != nil && !i.Unvoted }
 
-// Write is a batch of items with the same partition key. Each replica receives the batch in one RPC.
+// Write is a batch of items with the same partition key. Each replica receives the batch in one RPC, unless the
+// quorum needs a congested replica.
 type Write struct {
 	// Subject describes the write in error messages.
 	Subject string
@@ -189,13 +190,31 @@ const deadlineGrace = 100 * time.Millisecond
 // Errors, per item: *replica.Refusal, *quorum.Error, or the error that prevented the batch from being sent.
 func (t *Tables) Write(ctx context.Context, w Write) []WriteResult {
 	// Reads must not fail for their repairs, and an overload must not keep an operator from revoking a key.
-	if w.Origin == replica.Coordinator && !w.Global {
-		release, err := t.throttle.Admit(ctx, len(w.Items), func(int) []byte { return w.PK })
-		if err != nil {
-			return t.failAllItems(w, err, false)
-		}
-		defer release()
+	if w.Origin != replica.Coordinator || w.Global {
+		return t.writeAdmitted(ctx, w)
 	}
+
+	var results []WriteResult
+	pkOf := func(int) []byte { return w.PK }
+	sent, err := t.throttle.WriteInBatches(ctx, len(w.Items), pkOf, func(from, to int) error {
+		batch := w
+		batch.Items = w.Items[from:to]
+		results = append(results, t.writeAdmitted(ctx, batch)...)
+
+		// The replicas may still be working on this batch, and further ones would only time out behind it.
+		isUnknown := func(r WriteResult) bool { return errors.Is(r.Err, quorum.ErrUnknown) }
+		if slices.ContainsFunc(results[from:], isUnknown) {
+			return errThrottled
+		}
+		return nil
+	})
+	unsent := w
+	unsent.Items = w.Items[sent:]
+	return append(results, t.failAllItems(unsent, err, false)...)
+}
+
+// writeAdmitted is Write without the throttle.
+func (t *Tables) writeAdmitted(ctx context.Context, w Write) []WriteResult {
 	results, sent, err := runDetached(ctx, t,
 		func(ctx context.Context) []WriteResult { return t.writeWithRetries(ctx, w) })
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/store/table/replica"
 )
 
@@ -96,23 +97,17 @@ func (ix *Index) ListReferences(from []byte, max int) (page []BlockRef, next []b
 	return page, next, err
 }
 
-// updateRefsIfPlanCurrent calls change for each block in a single transaction. It fails with
+// updateRefsIfPlanCurrent calls change for each block in short transactions. It fails with
 // migration.ErrOldLayout if the sender chose the replicas under a layout that this node no longer accepts.
+// After an error, some of the changes may have been made.
 func (ix *Index) updateRefsIfPlanCurrent(ctx context.Context, hashes []Hash, p migration.Plan,
 	change func(tx *replica.Tx, i int) error) error {
-	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-		for i, h := range hashes {
-			tx := rows(h[:])
-			if i == 0 {
-				if _, err := migration.AdmitWrite(ix.env, tx.Records(), p); err != nil {
-					return err
-				}
-			}
-			if err := change(tx, i); err != nil {
-				return err
-			}
-		}
-		return nil
+	admit := func(r kv.Reader) error {
+		_, err := migration.AdmitWrite(ix.env, r, p)
+		return err
+	}
+	return ix.tables.UpdateInSlices(ctx, len(hashes), admit, func(rows func([]byte) *replica.Tx, i int) error {
+		return change(rows(hashes[i][:]), i)
 	})
 }
 

@@ -104,7 +104,7 @@ func (j *removalJob) removeBatch(ctx context.Context, page []local.DeleteQueueEn
 
 	began := j.env.Now()
 	var freed atomic.Int64
-	err = rt.Each(ctx, j.env, BlockGCJob, len(page), len(page), func(ctx context.Context, i int) error {
+	err = j.s.blocks.Pacer().Each(ctx, BlockGCJob, len(page), len(page), func(ctx context.Context, i int) error {
 		if page[i].Postponed {
 			return nil
 		}

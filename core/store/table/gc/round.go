@@ -192,6 +192,18 @@ func (c *Collector) RaiseWatermark(ctx context.Context, g ReplicaGroup, round ui
 // Errors: the first failure, naming the replica.
 func (c *Collector) callAllReplicas(ctx context.Context, method rpc.Method[roundRequest, roundResponse], g ReplicaGroup,
 	round uint64, at hlc.Stamp) error {
+	// Each prefix has its own state, and the states of scattered prefixes lie on different pages.
+	for from, to := range c.Rows.Pacer().Batches(len(g.Prefixes)) {
+		if err := c.sendRoundRequest(ctx, method, ReplicaGroup{g.Set, g.Prefixes[from:to]}, round, at); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendRoundRequest is callAllReplicas for the prefixes of one message.
+func (c *Collector) sendRoundRequest(ctx context.Context, method rpc.Method[roundRequest, roundResponse],
+	g ReplicaGroup, round uint64, at hlc.Stamp) error {
 	req := &roundRequest{Version: g.Set.Version, Round: round, At: at, Prefixes: g.Prefixes}
 	call := func(ctx context.Context, i int) error {
 		// A store that replaces a lost one waits for longer than this before it copies the closed timestamps. With

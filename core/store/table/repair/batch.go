@@ -66,7 +66,7 @@ func (r *Repairer) handlePull(_ context.Context, from rt.NodeID, req *pullReques
 // skip parts of the first row. In the same transaction it checks that this node is in the state that source
 // requires. A missing row yields an empty batch.
 func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.SourceRequirement) (*pullResponse, error) {
-	out, size := &pullResponse{}, 0
+	out, size, deadline := &pullResponse{}, 0, r.env.Now()+answerTimeMax
 	err := r.store.View(func(snap kv.Reader) error {
 		if err := migration.AdmitSyncSource(r.env, snap, source); err != nil {
 			return err
@@ -88,7 +88,7 @@ func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.Sou
 			}
 
 			out.Batches, size, skip = append(out.Batches, b), size+n, 0
-			if b.Next != 0 {
+			if b.Next != 0 || r.env.Now() >= deadline {
 				return nil
 			}
 		}
@@ -160,27 +160,29 @@ func (r *Repairer) readRowWithParts(snap kv.Reader, key []byte, skip, budget int
 // be repeated.
 var errGCDuringPull = errors.New("garbage collection advanced during the pull")
 
-// mergePulledRows merges pulled rows in one transaction, without validation. The replica votes on each row as if
+// mergePulledRows merges each pulled batch atomically, without validation. The replica votes on each row as if
 // it came from its coordinator. A batch is skipped if there is no free space for it or its timestamps are
 // beyond the horizon; the other batches, such as deletions, are still merged. gcSteps is the value of
 // Store.GCStepCount before the pull. purged lists the purge marks that caused old tombstones to be skipped.
 // A batch that involves an unreadable or unsupported row is marked as Skipped, which is not an error.
 //
 // Errors: replica.ErrFull or hlc.ErrAhead if a batch was skipped. After any other error, including
-// errGCDuringPull, no rows were merged.
+// errGCDuringPull, only some of the batches may have been merged.
 func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 	originOf func(*replica.Tx) (replica.Origin, error), gcSteps uint64) (purged []purgeMark, err error) {
 	var skipped error
-	err = r.rows.UpdateLocal(ctx, func(rows func(pk []byte) *replica.Tx) error {
-		skipped, purged = nil, nil
-
+	admit := func(kv.Reader) error {
 		// The peer may have read these rows before the sync step of a GC round, and their tombstones may since have
 		// been purged. The pull's timeout does not rule that out, because it can exceed the purge delay.
 		if r.rows.GCStepCount() != gcSteps {
 			return errGCDuringPull
 		}
+		return nil
+	}
 
-		for i, b := range in.Batches {
+	err = r.rows.UpdateInSlices(ctx, len(in.Batches), admit,
+		func(rows func(pk []byte) *replica.Tx, i int) error {
+			b := in.Batches[i]
 			tx := rows(b.PK)
 			from, err := originOf(tx)
 			if err != nil {
@@ -206,9 +208,8 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 			case purge > 0:
 				purged = append(purged, purgeMark{layout.PrefixOf(b.PK), purge})
 			}
-		}
-		return nil
-	})
+			return nil
+		})
 	return slices.Compact(purged), cmp.Or(err, skipped)
 }
 

@@ -24,7 +24,7 @@ type rangeQuery struct {
 // subranges with their digests, or lists individual rows.
 type rangeAnswer struct {
 	Same bool `cbor:"1,keyasint,omitempty"`
-	// Deferred is set if the response had no space left for this range. The requester must ask again.
+	// Deferred is set if the response had no space or time left for this range. The requester must ask again.
 	Deferred bool `cbor:"2,keyasint,omitempty"`
 	// Starts holds the start keys of all subranges except the first. Digests holds the digests of all
 	// subranges.
@@ -66,13 +66,14 @@ func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareReq
 		}
 	}
 
-	size := 0
+	size, deadline := 0, r.env.Now()+answerTimeMax
 	err := r.store.View(func(snap kv.Reader) error {
 		if err := migration.AdmitSyncSource(r.env, snap, req.Source); err != nil {
 			return err
 		}
 		for i, ask := range req.Queries {
-			if size > r.limits.compareBytes {
+			isOverdue := i > 0 && r.env.Now() >= deadline
+			if size > r.limits.compareBytes || isOverdue {
 				resp.Answers[i].Deferred = true
 				continue
 			}

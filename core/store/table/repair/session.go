@@ -35,6 +35,12 @@ const (
 	flushKeyBytes = 128 << 10
 	// syncTimeout is the timeout of each RPC in a sync session, on a link that is neither paced nor limited.
 	syncTimeout = 30 * time.Second
+	// answerTimeMax is the time after which a replica reads no further rows for a response. The requester asks again
+	// for the rest.
+	answerTimeMax = 5 * time.Second
+	// congestedOfferRows is the number of rows that a replica pulls for one offer during congestion. It must merge
+	// them within syncTimeout.
+	congestedOfferRows = 128
 	// listPageMax is the maximum number of rows listed per key range at a time.
 	listPageMax = 512
 )

@@ -280,7 +280,11 @@ func (r *Repairer) handleOffer(ctx context.Context, from rt.NodeID, req *offerRe
 		return nil, fmt.Errorf("no rows offered: %w", replica.ErrMalformedRow)
 	}
 	x := &syncSession{r: r, peer: cmp.Or(req.From, from), source: req.Source}
-	got, err := x.pullOnce(ctx, req.Keys, req.Skip)
+	keys := req.Keys
+	if r.rows.Pacer().Congested {
+		keys = keys[:min(len(keys), congestedOfferRows)]
+	}
+	got, err := x.pullOnce(ctx, keys, req.Skip)
 
 	// Only a GC round offers rows with a source requirement, and it must not take a refused row for a synced one.
 	// A copy is not told, because it could otherwise never finish on a node that has a row from the future.

@@ -38,6 +38,9 @@ type StoreConfig struct {
 	// DigestsParts reports whether the cluster's feature level lets the digest of an incomplete row cover the parts
 	// that it has. It must not block. Nil means no.
 	DigestsParts func() bool
+	// IsAnyCongested reports whether the metadata disk of this node or of a connected one cannot keep up. It must not
+	// block. Nil means never.
+	IsAnyCongested func() bool
 }
 
 // Store holds one node's local copy of the table rows.
@@ -55,6 +58,9 @@ type Store struct {
 	expeditedUntil  atomic.Int64 // Env.Now reading at which expedited garbage collection ends
 	onExpedite      []func()
 	digestChanges   atomic.Uint64 // see DigestChanges
+
+	isAnyCongested func() bool
+	sliceTurn      *rt.Mutex // see updateInTurn
 
 	onUnreadable     func(key []byte) Loss
 	digestsParts     func() bool
@@ -96,7 +102,8 @@ func NewStore(c StoreConfig) *Store {
 	}
 	s := &Store{env: c.Env, onUnreadable: c.OnUnreadable, clock: c.Clock, registry: c.Registry,
 		space: newSpaceAdmission(c), minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
-		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay, digestsParts: c.DigestsParts}
+		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay, digestsParts: c.DigestsParts,
+		isAnyCongested: c.IsAnyCongested, sliceTurn: rt.NewMutex(c.Env)}
 	s.kv = reportingStore{c.KV, s}
 	return s
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	"granary/core/layout"
 	"granary/core/lib/codec"
@@ -307,7 +308,8 @@ type PurgeCursor struct {
 type purgeBatch struct {
 	kv.Writer
 	examined, purged int
-	written          int64 // bytes
+	written          int64         // bytes
+	deadline         time.Duration // on the Env.Now clock
 	after            []func()
 }
 
@@ -329,9 +331,14 @@ func (b *purgeBatch) Delete(key []byte) {
 func (s *Store) PurgeTombstones(ctx context.Context, at PurgeCursor) (next PurgeCursor, written int64, err error) {
 	var b purgeBatch
 	err = s.kv.Update(ctx, func(w kv.Writer) (err error) {
-		for b.Writer = w; len(at.Prefixes) > 0; at.Prefixes = at.Prefixes[1:] {
+		b.Writer, b.deadline = w, s.env.Now()+sliceTime
+		for len(at.Prefixes) > 0 {
 			if at.next, err = s.purgePrefix(&b, at.Prefixes[0], at.next); at.next != nil || err != nil {
 				return err
+			}
+			at.Prefixes = at.Prefixes[1:]
+			if s.env.Now() >= b.deadline {
+				break
 			}
 		}
 		return nil
@@ -360,7 +367,8 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 	})
 
 	for _, entry := range entries {
-		if b.examined == limit || b.written >= bytesMax {
+		isOverdue := b.examined > 0 && s.env.Now() >= b.deadline
+		if b.examined == limit || b.written >= bytesMax || isOverdue {
 			return entry, nil
 		}
 		b.examined++

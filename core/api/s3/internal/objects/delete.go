@@ -185,8 +185,16 @@ func (h *Handlers) deleteObjects(w *response.Writer, r *request.Request, a *acce
 			plain = append(plain, i)
 		}
 	}
-	deleteUnconditional(r, a, &list, h.rejectObjectsInImportSource(r, a, &list, plain, results), results)
-	deleteIfETagMatches(r, a, &list, h.rejectObjectsInImportSource(r, a, &list, conditional, results), results)
+
+	// A thousand deletions can take longer than clients wait for a response, if each costs a hard disk several seeks.
+	err = w.RunWithKeepAlive(func() error {
+		deleteUnconditional(r, a, &list, h.rejectObjectsInImportSource(r, a, &list, plain, results), results)
+		deleteIfETagMatches(r, a, &list, h.rejectObjectsInImportSource(r, a, &list, conditional, results), results)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
 
 	h.auditDeletions(w, &list, results)
 	return w.SendXMLResult(func(d *s3xml.Writer) { list.writeResult(d, results) })

@@ -20,7 +20,7 @@ const (
 	keepAliveInterval = 5 * time.Second
 )
 
-// RunWithKeepAlive runs work that takes time proportional to the object's size, and returns its error. After
+// RunWithKeepAlive runs work that grows with the size or number of objects, and returns its error. After
 // keepAliveDelay it starts the response with status 200, and then sends a space every keepAliveInterval. The
 // result or error document follows the spaces.
 //

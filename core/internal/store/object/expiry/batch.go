@@ -77,7 +77,7 @@ func (expirer *Expirer) expireItems(ctx context.Context, b *bucket.Bucket,
 	batches := batchExpiredItems(items, expirer.env.BatchLimit("lifecycle: versions per batch", expireBatchMax))
 	window := rt.NewSemaphore(expirer.env, size)
 	var stopped atomic.Bool // a check of the rules has failed
-	err = rt.Each(ctx, expirer.env, "expire", WindowBytes/TrafficMin, len(batches),
+	err = expirer.store.Pacer().Each(ctx, "expire", WindowBytes/TrafficMin, len(batches),
 		func(ctx context.Context, i int) (failed error) {
 			bytes := min(size, sumTraffic(batches[i]))
 			if err := window.Acquire(ctx, bytes); err != nil {

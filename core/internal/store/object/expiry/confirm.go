@@ -3,8 +3,6 @@ package expiry
 import (
 	"context"
 	"slices"
-
-	"granary/core/rt"
 )
 
 // confirmItems drops the items that are due only because this replica has missed a change of other rows than their own,
@@ -26,7 +24,7 @@ func (s *lifecycleScan) confirmItems(ctx context.Context) error {
 		return nil
 	}
 
-	err := rt.Each(ctx, s.expirer.env, "confirm expiration", WindowBytes/TrafficMin, len(groups),
+	err := s.expirer.store.Pacer().Each(ctx, "confirm expiration", WindowBytes/TrafficMin, len(groups),
 		func(ctx context.Context, i int) error {
 			if first := groups[i][0]; first.upload != nil {
 				return s.confirmUpload(ctx, first)

@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
@@ -16,8 +17,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// findOrphansOwnersMax is the maximum number of owners per look-up request, all of which are checked in one
-// transaction.
+// findOrphansOwnersMax is the maximum number of owners per look-up request.
 const findOrphansOwnersMax = 256
 
 // findOrphans asks every replica of a bucket about the given owners, and returns the references of the owners
@@ -111,19 +111,19 @@ func (r *Reclaimer) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *fin
 		return resp, err
 	}
 
-	err = r.config.Tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
-		tx := rows(model.PartitionKeyOf(req.Bucket))
-		if err = migration.AdmitIfNotMigrating(r.config.Env, tx.Records(), req.Version); err != nil {
-			return err // this replica may lack the rows that reference the owners
-		}
-		for _, i := range suspects {
+	// During a migration, this replica may lack the rows that reference the owners.
+	admit := func(records kv.Reader) error {
+		return migration.AdmitIfNotMigrating(r.config.Env, records, req.Version)
+	}
+	err = r.config.Tables.Store.UpdateInSlices(ctx, len(suspects), admit,
+		func(rows func([]byte) *replica.Tx, n int) (err error) {
+			tx, i := rows(model.PartitionKeyOf(req.Bucket)), suspects[n]
 			o := req.Owners[i]
 			resp.Orphaned[i], err = r.config.Rows.IsOrphaned(tx, o.Key, o.Owner, o.NewestRef)
 			if err != nil && !r.config.Tables.Store.IsBeyondRepair(err) { // a lost row keeps only its own key's blocks
 				return err
 			}
-		}
-		return nil
-	})
+			return nil
+		})
 	return resp, err
 }

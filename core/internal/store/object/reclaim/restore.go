@@ -9,7 +9,6 @@ import (
 
 	"granary/core/layout"
 	"granary/core/lib/job"
-	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/bucket"
@@ -100,7 +99,7 @@ func (rr *referenceRestorer) restoreBucket(ctx context.Context, j *job.Job, b bu
 		}
 
 		var restored atomic.Int64
-		err = rt.Each(ctx, rr.config.Env, "restore references", restoreTasks, len(refs),
+		err = rr.config.Blocks.Pacer().Each(ctx, "restore references", restoreTasks, len(refs),
 			func(ctx context.Context, i int) error {
 				wasLost, err := rr.config.Blocks.Local.RestoreReference(ctx, refs[i].Hash, refs[i].Ref)
 				if wasLost {
