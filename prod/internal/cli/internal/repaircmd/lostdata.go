@@ -3,6 +3,7 @@ package repaircmd
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/repairapi"
@@ -11,14 +12,39 @@ import (
 	"granary/prod/internal/cli/internal/display"
 )
 
-type lostListCmd struct{}
+type lostListCmd struct {
+	Checkpoint string `placeholder:"FILE" help:"Save the progress in this file, and resume from it."`
+}
 
-// Run prints each page of the lost data as it arrives, since the whole list may have millions of entries.
-func (lostListCmd) Run(a *app.App) error {
+// Run lists the data that cannot be read.
+func (c lostListCmd) Run(a *app.App) error {
+	return c.list(a, func(cursor string) (page loss.Page, err error) {
+		err = app.Call(a, admin.ListLostData, repairapi.LostDataQuery{Cursor: cursor}, &page)
+		return page, err
+	})
+}
+
+func (c lostListCmd) list(a *app.App, fetch lostPageFunc) error {
+	if c.Checkpoint == "" {
+		return printLostPages(a, fetch)
+	}
+	checkpoint, err := openLostCheckpoint(c.Checkpoint, fetch)
+	if err != nil {
+		return err
+	}
+	defer checkpoint.file.Close()
+	if err := printLostPages(a, checkpoint.nextPage); err != nil {
+		return fmt.Errorf("%w\nRepeat the command to continue the list", err)
+	}
+	return os.Remove(c.Checkpoint)
+}
+
+// printLostPages prints each page as it arrives, since the whole list may have millions of entries.
+func printLostPages(a *app.App, nextPage lostPageFunc) error {
 	printed := 0
-	for query := (repairapi.LostDataQuery{}); ; {
-		var page loss.Page
-		if err := app.Call(a, admin.ListLostData, query, &page); err != nil {
+	for cursor := ""; ; {
+		page, err := nextPage(cursor)
+		if err != nil {
 			return err
 		}
 		for _, e := range page.Entries {
@@ -27,8 +53,8 @@ func (lostListCmd) Run(a *app.App) error {
 			}
 			printed++
 		}
-		query.Cursor = page.Next
-		if query.Cursor == "" {
+		cursor = page.Next
+		if cursor == "" {
 			break
 		}
 	}

@@ -1,0 +1,76 @@
+package repaircmd
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"granary/core/service/loss"
+)
+
+// lostCheckpointHeader is the first line of a checkpoint file. Each further line is a loss.Page in JSON.
+const lostCheckpointHeader = "granary lost list checkpoint 1\n"
+
+// lostPageFunc returns the page of the lost data at a cursor.
+type lostPageFunc func(cursor string) (loss.Page, error)
+
+// lostCheckpoint is a file with the pages that a listing has received. It needs no sync, because the listing can
+// continue after any of its lines.
+type lostCheckpoint struct {
+	file  *os.File
+	saved *bufio.Reader // nil once all saved pages have been returned
+	size  int64         // of the header and the saved pages that have been returned, in bytes
+	fetch lostPageFunc
+}
+
+// openLostCheckpoint opens or creates a checkpoint file. It refuses a file with any other content.
+func openLostCheckpoint(path string, fetch lostPageFunc) (*lostCheckpoint, error) {
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, errors.Join(fmt.Errorf("the checkpoint %s is not a regular file", path), err, file.Close())
+	}
+
+	header, err := io.ReadAll(io.LimitReader(file, int64(len(lostCheckpointHeader))))
+	if err == nil && len(header) == 0 {
+		_, err = file.WriteString(lostCheckpointHeader)
+	} else if err == nil && string(header) != lostCheckpointHeader {
+		err = fmt.Errorf("%s is not a checkpoint of granary lost list: name a new file", path)
+	}
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return &lostCheckpoint{file: file, saved: bufio.NewReader(file), size: int64(len(lostCheckpointHeader)),
+		fetch: fetch}, nil
+}
+
+// nextPage returns the saved pages in their order, and then fetches and saves further ones.
+func (c *lostCheckpoint) nextPage(cursor string) (page loss.Page, err error) {
+	if c.saved != nil {
+		line, err := c.saved.ReadBytes('\n')
+		if err != nil && !errors.Is(err, io.EOF) {
+			return page, err
+		}
+		if err == nil && json.Unmarshal(line, &page) == nil {
+			c.size += int64(len(line))
+			return page, nil
+		}
+
+		// The interruption may have left a partial line.
+		c.saved = nil
+		if err := c.file.Truncate(c.size); err != nil {
+			return page, err
+		}
+	}
+
+	page, err = c.fetch(cursor)
+	if err != nil {
+		return page, err
+	}
+	return page, json.NewEncoder(c.file).Encode(page)
+}
