@@ -385,3 +385,33 @@ func TestStopPermitsKeepLastCopy(t *testing.T) {
 		}
 	}
 }
+
+// A restart inside a large object repeats none of the saved batches, and keeps what they have found.
+func TestVerificationResumesWithinObject(t *testing.T) {
+	const blockSize, batchSize, size = 1 << 10, 128 << 10, 640 << 10
+	o := threeSites(1)
+	o.BlockSize = blockSize
+	w, c := withBucket(t, o)
+	m := w.Machines[0]
+	c.store("large", size)
+	w.mustRun(t, 5*time.Second)
+	w.Machines[1].Disk.FlipBit(blake3.Sum256(uniqueContent("large", blockSize)), 9)
+
+	m.Node.Jobs().Find(verify.FullJob).SetSpeedLimit(batchSize / 20)
+	answerOf[verify.Report](c, "POST", "/v1/verify", `{"full":true}`)
+	w.mustRun(t, 50*time.Second)
+	before := m.Node.Jobs().Find(verify.FullJob).State()
+	if before.ETA < 20*time.Second || before.ETA > 80*time.Second {
+		t.Errorf("halfway through 100 seconds: %+v", before)
+	}
+
+	w.Crash(m)
+	w.BootIfDown(m)
+	w.mustRun(t, time.Second)
+	r := c.awaitVerification()
+	c.expectReport(r, "degraded, 1 with 2 in 2", "b1: 1 damaged, 0 missing, 0 unanswered", "large: 2")
+	if after := m.Node.Jobs().Find(verify.FullJob).State(); r.Bytes != size || before.Bytes+after.Bytes != size {
+		t.Errorf("reported %d bytes, and read %d before the restart and %d after it", r.Bytes, before.Bytes,
+			after.Bytes)
+	}
+}

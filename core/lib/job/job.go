@@ -98,6 +98,16 @@ type Job struct {
 	paused         *rt.Future[struct{}] // set by Resume; nil unless paused
 	pausedAt       time.Duration        // start of the current pause
 	pausesItself   bool                 // see DelegatePause
+
+	doneEarlier int64 // the part of done that preceded passStart; see ResumePass
+	// firstWork and lastWork are the reports of SetRemainingWork from which the ETA is extrapolated.
+	firstWork, lastWork workSample
+}
+
+// workSample is the work that remained at a reading of the Env.Now clock, which is shifted by time paused.
+type workSample struct {
+	remaining int64
+	at        time.Duration
 }
 
 // State is a snapshot of a job's progress.
@@ -111,7 +121,7 @@ type State struct {
 	// Rate is the number of units per second in this pass, excluding pauses, or 0 if unknown.
 	Rate float64
 	// ETA is the estimated time to finish the pass at Rate, or 0 if the pass is complete, the rate is
-	// unknown, or the time is too long for a Duration.
+	// unknown, or the time is too long for a Duration. Job.SetRemainingWork overrides it.
 	ETA time.Duration
 	// Bytes is the number of bytes transferred in this pass, and BytesRate the number per second. Both are 0
 	// for a job that does not count bytes.
@@ -125,13 +135,19 @@ type State struct {
 }
 
 // BeginPass starts a pass over total units. The previous pass counts as finished, even if it was incomplete.
-func (j *Job) BeginPass(total int64) {
+func (j *Job) BeginPass(total int64) { j.ResumePass(0, total) }
+
+// ResumePass is like BeginPass for a pass of which some units were done earlier, such as before a restart. Those do
+// not count toward the rate, which would make the end seem near.
+func (j *Job) ResumePass(done, total int64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	if j.total > 0 {
 		j.passes++
 	}
-	j.done, j.total, j.bytes, j.passStart = 0, total, 0, j.env.Now()
+	j.done, j.total, j.bytes, j.passStart = done, max(done, total), 0, j.env.Now()
+	j.doneEarlier, j.passEnd = done, j.passStart
+	j.firstWork, j.lastWork = workSample{}, workSample{}
 	if j.paused != nil {
 		j.pausedAt = j.passStart
 	}
@@ -176,6 +192,21 @@ func (j *Job) EndPass() {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	j.addDoneLocked(j.total - j.done)
+	j.firstWork, j.lastWork = workSample{}, workSample{}
+}
+
+// SetRemainingWork bases the ETA on another measure than the job's units, whose total may be unknown or whose sizes may
+// differ. The ETA extrapolates the decrease since the highest report. A report of 0 ends the estimate.
+func (j *Job) SetRemainingWork(remaining int64) {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	j.lastWork = workSample{remaining, j.env.Now()}
+	if j.paused != nil {
+		j.lastWork.at = j.pausedAt
+	}
+	if remaining == 0 || remaining > j.firstWork.remaining {
+		j.firstWork = j.lastWork
+	}
 }
 
 // AddToTotal adds newly discovered work to the total of the current pass.
@@ -230,6 +261,8 @@ func (j *Job) Resume() {
 	}
 	j.passStart += j.env.Now() - j.pausedAt
 	j.passEnd += j.env.Now() - j.pausedAt
+	j.firstWork.at += j.env.Now() - j.pausedAt
+	j.lastWork.at += j.env.Now() - j.pausedAt
 	j.paused.Set(struct{}{}, nil)
 	j.paused = nil
 	if j.pausesItself {
@@ -272,12 +305,16 @@ func (j *Job) State() State {
 		s.BytesRate = float64(j.bytes) / elapsed.Seconds()
 	}
 
-	if elapsed > 0 && j.done > 0 {
-		s.Rate = float64(j.done) / elapsed.Seconds()
-		nanosLeft := float64(j.total-j.done) / s.Rate * float64(time.Second)
-		if nanosLeft > 0 && nanosLeft < 1<<63 && !s.Paused {
-			s.ETA = time.Duration(nanosLeft).Round(time.Second)
-		}
+	var nanosLeft float64
+	if elapsed > 0 && j.done > j.doneEarlier {
+		s.Rate = float64(j.done-j.doneEarlier) / elapsed.Seconds()
+		nanosLeft = float64(j.total-j.done) / s.Rate * float64(time.Second)
+	}
+	if decrease := j.firstWork.remaining - j.lastWork.remaining; decrease > 0 {
+		nanosLeft = float64(j.lastWork.remaining) / float64(decrease) * float64(j.lastWork.at-j.firstWork.at)
+	}
+	if nanosLeft > 0 && nanosLeft < 1<<63 && !s.Paused {
+		s.ETA = time.Duration(nanosLeft).Round(time.Second)
 	}
 	return s
 }

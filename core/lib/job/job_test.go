@@ -152,3 +152,32 @@ func TestPace(t *testing.T) {
 		}
 	})
 }
+
+func TestETAOfResumedPass(t *testing.T) {
+	run(t, func(env rt.Env) {
+		j := job.NewRegistry(env).NewJob("scrub", "blocks")
+		j.ResumePass(900, 1000)
+		env.Sleep(env.Background(), 10*time.Second)
+		j.AddDone(10)
+		if s := j.State(); s.Done != 910 || s.Rate != 1 || s.ETA != 90*time.Second {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
+// The estimate from the remaining work excludes pauses, and begins anew with new work.
+func TestETAFromRemainingWork(t *testing.T) {
+	run(t, func(env rt.Env) {
+		j := job.NewRegistry(env).NewJob("verify", "objects")
+		for _, step := range []struct{ remaining, seconds int64 }{{100, 0}, {90, 9}, {0, 0}, {50, 0}, {25, 1}} {
+			j.Pause()
+			env.Sleep(env.Background(), time.Minute)
+			j.Resume()
+			env.Sleep(env.Background(), time.Second)
+			j.SetRemainingWork(step.remaining)
+			if eta := j.State().ETA; eta != time.Duration(step.seconds)*time.Second {
+				t.Errorf("%+v: the estimate is %v", step, eta)
+			}
+		}
+	})
+}

@@ -447,11 +447,10 @@ func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.Pr
 func (m *Migrator) copyRows(ctx context.Context) error {
 	assigned := m.partitionsToCopy()
 	m.merged = m.merged || slices.ContainsFunc(assigned, func(s partitionToCopy) bool { return s.Merges })
-	m.job.BeginPass(int64(len(assigned)))
 	queue := newTransferQueue(m.Env.Self(), assigned, m.Cluster.Nearest(sourceNodesOf(assigned, m.Env.Self())),
 		m.copied)
 	queue.batchMax = m.Env.BatchLimit("rebalance: partitions per transfer", transferPartitionsMax)
-	m.job.AddDone(int64(len(assigned) - len(queue.remaining)))
+	m.job.ResumePass(int64(len(assigned)-len(queue.remaining)), int64(len(assigned)))
 	err := m.copyWithProgress(ctx, func(ctx context.Context) error {
 		return rt.Each(ctx, m.Env, "layout transfer", layout.TransfersPerNode, layout.TransfersPerNode,
 			func(ctx context.Context, _ int) error { return m.runTransfers(ctx, queue) })

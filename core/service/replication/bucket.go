@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"granary/core/internal/service/assignment"
@@ -71,6 +72,9 @@ type bucketReplicator struct {
 	awaitedCopies map[object.Key]object.Key
 	// overwriteCountdowns holds the name of the countdown that limits the wait of each such overwrite.
 	overwriteCountdowns map[object.Key]string
+
+	// changesLeft is the backlog plus the keys that the backfill has yet to queue, for the job's ETA.
+	changesLeft atomic.Int64
 }
 
 // wake makes the replicator reread the bucket's settings and look for changes.

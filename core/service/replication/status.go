@@ -160,7 +160,18 @@ func (br *bucketReplicator) updateLagMetrics(ctx context.Context, page []changef
 		}
 	}
 	br.setGauges(waiting, lag)
+	br.changesLeft.Store(waiting + br.countUnqueuedKeys())
 	return nil
+}
+
+// countUnqueuedKeys estimates the number of keys that the backfill has yet to add to the change feed.
+func (br *bucketReplicator) countUnqueuedKeys() int64 {
+	status := br.localStatus()
+	if !status.Backfilling {
+		return 0
+	}
+	usage, _, _ := br.w.Objects.LocalUsage(br.id) // zero after an error, which the backfill itself reports
+	return max(usage.Objects-status.Backfilled, 0)
 }
 
 // refreshLag updates the lag while no changes are being processed. If the feed cannot be read, the last known lag

@@ -161,9 +161,12 @@ func (w *Worker) superviseReplicators(ctx context.Context) (time.Duration, error
 		}
 	}
 	failed := []error{err}
+	var changesLeft int64
 	for _, c := range w.listActive() {
 		failed = append(failed, c.jobError())
+		changesLeft += c.changesLeft.Load()
 	}
+	w.job.SetRemainingWork(changesLeft)
 	return rt.UntilTick(w.Env, pollInterval), errors.Join(failed...)
 }
 

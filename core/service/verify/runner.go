@@ -75,8 +75,7 @@ func (r *verificationRunner) startVerification(ctx context.Context, w *verificat
 
 // setCurrentVerification makes w the current verification and wakes the job.
 func (r *verificationRunner) setCurrentVerification(w *verification) {
-	r.job.BeginPass(w.Total)
-	r.job.AddDone(w.Report.Objects)
+	r.job.ResumePass(w.Report.Objects, w.Total)
 	r.latest.Store(w.Report.clone())
 	r.current.Store(w)
 	r.job.Wake()
@@ -113,7 +112,7 @@ func (r *verificationRunner) runStep(ctx context.Context) (rest time.Duration, e
 		return wait, nil
 	}
 
-	objects, bytes := w.Report.Objects, w.Report.Bytes
+	objects, bytes := w.Report.Objects, w.Report.Bytes-w.resumedBytes
 	more, err := w.advance(ctx)
 	if err != nil {
 		return 0, err
@@ -125,6 +124,7 @@ func (r *verificationRunner) runStep(ctx context.Context) (rest time.Duration, e
 	_, err = r.runIfCurrent(ctx, w, func() error {
 		r.latest.Store(w.Report.clone())
 		r.job.AddDone(w.Report.Objects - objects)
+		r.job.SetRemainingWork(w.estimateRemainingWork())
 		if r.Env.Now()-r.saved < saveInterval {
 			return nil
 		}
@@ -133,7 +133,7 @@ func (r *verificationRunner) runStep(ctx context.Context) (rest time.Duration, e
 	if err != nil {
 		return 0, err
 	}
-	return 0, r.job.Throttle(ctx, w.Report.Bytes-bytes)
+	return 0, r.job.Throttle(ctx, w.Report.Bytes-w.resumedBytes-bytes)
 }
 
 // publishAndEnd signs and publishes the report. Without a quorum, the report is visible only on this node and

@@ -112,13 +112,14 @@ func (v *Verifier) BeginVerification(ctx context.Context, name string, full bool
 
 	begun, r := w.Report.clone(), v.spotRunner
 	if full {
-		w.Total, r = v.countObjects(ctx, w.remaining), v.fullRunner
+		w.Total, w.TotalBytes = v.countObjects(ctx, w.remaining)
+		r = v.fullRunner
 	}
 	return begun, r.startVerification(ctx, w)
 }
 
-// countObjects estimates the number of object versions in the given buckets.
-func (v *Verifier) countObjects(ctx context.Context, buckets []bucketRef) int64 {
+// countObjects estimates the number and total size of the object versions in the given buckets.
+func (v *Verifier) countObjects(ctx context.Context, buckets []bucketRef) (versions, bytes int64) {
 	ctx, cancel := v.Env.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	ids := make([]bucket.BucketID, len(buckets))
@@ -128,12 +129,12 @@ func (v *Verifier) countObjects(ctx context.Context, buckets []bucketRef) int64 
 	sum, err := quota.SumUsage(ctx, v.Env, ids,
 		func(ctx context.Context, b bucket.BucketID) (object.Usage, error) {
 			u, err := v.Objects.Usage(ctx, b)
-			return object.Usage{Objects: max(u.Objects, u.Versions)}, err
+			return object.Usage{Objects: max(u.Objects, u.Versions), Bytes: u.Bytes}, err
 		})
 	if err != nil {
 		v.Env.Info("not all buckets could be counted: the verification will take longer than its job estimates")
 	}
-	return sum.Objects
+	return sum.Objects, sum.Bytes
 }
 
 // Cancel stops the verifications running on this node, without producing a report.

@@ -51,6 +51,10 @@ type savedProgress struct {
 	Total   int64      `json:"total_objects"` // number of objects, as estimated at the start
 	// NextItem is the first K2V item of the current bucket that has not been added to the report.
 	NextItem itemMarker `json:"next_item"`
+	// TotalBytes is the size of the objects, as estimated at the start, or 0 if it is unknown.
+	TotalBytes int64 `json:"total_bytes,omitempty"`
+	// Partial describes the object that follows After, if its verification has begun.
+	Partial *partialObject `json:"partial,omitempty"`
 }
 
 // verification is the state of one full verification or spot check. Only its job's task uses it.
@@ -64,6 +68,8 @@ type verification struct {
 	tries    int
 	unlisted bool // the current bucket has been reported as unlisted
 	items    itemScan
+	// resumedBytes is the part of Report.Bytes that was taken from Partial instead of being read.
+	resumedBytes int64
 	// result, if not nil, collects the page of ScanUnreadable.
 	result *UnreadablePage
 
@@ -91,6 +97,7 @@ func (vf *verification) advance(ctx context.Context) (more bool, err error) {
 			return true, err
 		}
 		vf.addFinishedToReport()
+		vf.recordPartialObject()
 		vf.stopBucketAfterDeadline(vf.bucketDeadline)
 	case vf.next != nil:
 		err = vf.listNextPage(ctx)
@@ -174,6 +181,7 @@ func (vf *verification) listNextPage(ctx context.Context) error {
 		if v.Size > object.InlineMax {
 			o.blocks = int((v.Size + block.SizeMax - 1) / block.SizeMax)
 		}
+		vf.resumePartialObject(o)
 		vf.page, wait = append(vf.page, o), max(wait, settleTime-vf.Env.Wall().Sub(v.Written))
 	}
 

@@ -167,6 +167,7 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		return 0, err
 	}
 	if b == nil {
+		w.job.SetRemainingWork(0)
 		failed := w.lastErr
 		w.lastErr, w.cursor.Bucket = nil, bucket.BucketID{}
 		return w.endPass(), failed
@@ -185,6 +186,7 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 	began := w.Env.Now()
 	page, err := w.Objects.ExpirePage(ctx, b, now, w.cursor.Next)
 	w.cursor.Next = page.Next
+	w.job.SetRemainingWork(page.ObjectsLeft)
 	if errors.Is(err, errRulesChanged) {
 		w.bucketFailed = true
 	} else if err != nil { // continue after the failed page, so that it does not block the rest

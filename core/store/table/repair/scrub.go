@@ -132,8 +132,7 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 	}
 
 	if !rs.progressShown {
-		rs.job.BeginPass(prefixCount)
-		rs.job.AddDone(prefixesBefore(state.Next))
+		rs.job.ResumePass(prefixesBefore(state.Next), prefixCount)
 		rs.progressShown = true
 	}
 	return rs.scrubNextPage(ctx, state)

@@ -102,6 +102,8 @@ type Stats struct {
 	TransitionBytes int64 `cbor:"7,keyasint,omitempty"`
 	// Traffic is the estimated number of bytes that ExpirePage exchanged with each replica.
 	Traffic int64 `cbor:"-"`
+	// ObjectsLeft is the approximate number of current objects that follow the page of ExpirePage.
+	ObjectsLeft int64 `cbor:"-"`
 	// Next is the cursor at which the scan resumes, or nil if the scan is complete.
 	Next []byte `cbor:"5,keyasint,omitempty"`
 }
@@ -155,10 +157,23 @@ func (expirer *Expirer) ExpirePage(ctx context.Context, b *bucket.Bucket, now ti
 
 	ctx = rpc.WithPriority(ctx, rpc.Background)
 	confirmErr := page.confirmItems(ctx)
-	done := Stats{Next: page.next}
+	done := Stats{Next: page.next, ObjectsLeft: expirer.countObjectsFrom(b.ID, page.next)}
 	done.Traffic, err = expirer.expireItems(ctx, b, page.expired)
 	done.addItems(page.expired)
 	return done, cmp.Or(err, confirmErr)
+}
+
+// countObjectsFrom counts a bucket's current objects from a scan cursor on, using the digests of their rows.
+func (expirer *Expirer) countObjectsFrom(b bucket.BucketID, cursor []byte) (n int64) {
+	if len(cursor) == 0 || cursor[0] == scanPhaseUploads {
+		return 0
+	}
+	// The next page reports any failure of the store.
+	_ = expirer.store.ViewLocal(model.PartitionKeyOf(b), func(r *replica.Reader) error {
+		n = expirer.store.LocalUsage(r, replica.Object, cursor[1:], nil).Count
+		return nil
+	})
+	return n
 }
 
 type previewRequest struct {

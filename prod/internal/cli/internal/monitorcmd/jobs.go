@@ -24,7 +24,7 @@ func printJobs(a *app.App, list []monitorapi.Job) {
 		switch {
 		case j.Paused:
 			state = "paused"
-		case j.Done == j.Total && j.Error == "":
+		case j.Done == j.Total && j.ETASeconds == 0 && j.Error == "":
 			state = "idle"
 		}
 
