@@ -25,8 +25,8 @@ const (
 	throttledWriteTarget = 2 * time.Second
 	// throttleWaitMax is how long a write waits for its turn.
 	throttleWaitMax = 5 * time.Second
-	// laterBatchWaitMax replaces it once a part of the write has been sent. Clients retry a request that was rejected as
-	// a whole, but seldom the rejected items of a batch.
+	// laterBatchWaitMax replaces it once a part of the write has been sent. Clients retry a request that was rejected
+	// as a whole, but seldom the rejected items of a batch.
 	laterBatchWaitMax = time.Minute
 )
 

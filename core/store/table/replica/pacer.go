@@ -13,7 +13,7 @@ import (
 const (
 	// A paced batch has between pacedItemsMin and pacedItemsMax items. An item costs about three seeks if nothing is
 	// cached, so even a largest batch that meets only cold pages ends well within WriteTimeout.
-	pacedItemsMin, pacedItemsFirst, pacedItemsMax = 8, 16, 128
+	pacedItemsMin, pacedItemsMax = 8, 128
 	// pacedGrowthMax is the largest factor by which a batch exceeds the previous one.
 	pacedGrowthMax = 4
 	// pacedBatchTime is the duration that paced batches aim for.
@@ -22,6 +22,9 @@ const (
 	// sliceTime is the time after which a transaction of background work takes no further item. All other writes of
 	// the node wait while it reads from the disk.
 	sliceTime = 250 * time.Millisecond
+	// sliceItemsMin is the number of items that a slice takes regardless of the time. Each slice also waits for the
+	// writes of clients, so a batch would miss its deadline if every item had its own.
+	sliceItemsMin = 4
 	// sliceItemsMax exceeds the size of every message. It lets simulations, in which reads take no time, end a slice.
 	sliceItemsMax = 4096
 )
@@ -48,7 +51,7 @@ func (p Pacer) Batches(n int) iter.Seq2[int, int] {
 			yield(0, n)
 			return
 		}
-		for from, size := 0, pacedItemsFirst; ; {
+		for from, size := 0, pacedItemsMin; ; {
 			began, to := p.Env.Now(), min(from+size, n)
 			if !yield(from, to) || to == n {
 				return
@@ -84,13 +87,13 @@ func (s *Store) UpdateInSlices(ctx context.Context, n int, admit func(kv.Reader)
 			if err := admit(rows(GlobalPK()).Records()); err != nil {
 				return err
 			}
-			deadline := s.env.Now() + sliceTime
+			first, deadline := next, s.env.Now()+sliceTime
 			for end := min(n, next+itemsMax); next < end; {
 				if err := change(rows, next); err != nil {
 					return err
 				}
 				next++
-				if s.env.Now() >= deadline {
+				if next-first >= sliceItemsMin && s.env.Now() >= deadline {
 					break
 				}
 			}

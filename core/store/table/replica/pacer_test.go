@@ -31,9 +31,9 @@ func TestBatchSizesFollowTheDisk(t *testing.T) {
 		want      []int
 	}{
 		{"no congestion", false, time.Second, 1000, []int{1000}},
-		{"cached rows", true, time.Millisecond, 400, []int{16, 64, 128, 128, 64}},
-		{"three seeks", true, 30 * time.Millisecond, 120, []int{16, 50, 50, 4}},
-		{"overloaded disk", true, time.Second, 32, []int{16, 8, 8}},
+		{"cached rows", true, time.Millisecond, 400, []int{8, 32, 128, 128, 104}},
+		{"three seeks", true, 30 * time.Millisecond, 120, []int{8, 32, 50, 30}},
+		{"overloaded disk", true, time.Second, 32, []int{8, 8, 8, 8}},
 	} {
 		clock := &manualClock{}
 		var sizes []int
@@ -79,7 +79,7 @@ func TestSlowUpdateIsSliced(t *testing.T) {
 			clock.now += sliceTime / 2
 			return nil
 		})
-		if err != errFenced || !slices.Equal(starts, []int{0, 2, 4}) || !slices.Equal(changed, []int{0, 1, 2, 3}) {
+		if err != errFenced || !slices.Equal(starts, []int{0, 4, 8}) || changed[len(changed)-1] != 7 {
 			t.Errorf("transactions began at %v and changed %v: %v", starts, changed, err)
 		}
 	})
