@@ -371,8 +371,7 @@ func (j *scrubJob) startProgress() {
 	j.lock.Unlock()
 
 	j.progressStarted = true
-	j.job.BeginPass(total)
-	j.job.AddDone(min(done, total))
+	j.job.ResumePass(min(done, total), total)
 }
 
 // endPass records the end of the current pass.
