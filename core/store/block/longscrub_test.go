@@ -190,3 +190,42 @@ func TestDrainSpeed(t *testing.T) {
 		}
 	}
 }
+
+func (tn *testNode) unplugSecondDisk() {
+	tn.more[0].Dead = true
+	tn.must(func(_ context.Context, s *testStore) error {
+		s.disk.(*array.Array).MarkAbsent("disk 1", block.ErrDisk, local.DiskGrace)
+		return nil
+	})
+	tn.c.Run(time.Second)
+}
+
+func (tn *testNode) expectDrain(when string, want repair.DrainState) {
+	tn.c.T.Helper()
+	if got := tn.store.Drains(); len(got) != 1 || got[0].State != want {
+		tn.c.T.Errorf("%s: drains %+v, want one that is %s", when, got, want)
+	}
+}
+
+// New blocks go to a drained disk while the other one is absent, so the drain is not finished until they have moved.
+func TestDrainWhileTargetIsAbsent(t *testing.T) {
+	for _, isLate := range []bool{false, true} {
+		n, _ := newHalfScrubbedNode(t)
+		n.drain = true
+		n.restartWithPausedScrub()
+		n.expectDrain("with both disks", repair.DrainFinished)
+
+		n.unplugSecondDisk()
+		if isLate {
+			n.restartWithPausedScrub()
+		}
+		preload(some(1, 77), n)
+		n.expectDrain("without the target", repair.DrainRunning)
+
+		n.mountSecondDisk()
+		n.expectDrain("after its return", repair.DrainFinished)
+		if left := len(n.disk.Files()); left > 0 {
+			t.Errorf("late: %t; %d blocks are left on the drained disk", isLate, left)
+		}
+	}
+}

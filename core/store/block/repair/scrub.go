@@ -212,7 +212,7 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	members := j.local.MemberDisks()
 	used, isPaused := disksInUse(members), j.job.State().Paused
 	j.lock.Lock()
-	state, isRequested := j.state, j.requested
+	state, isRequested, hasDrainResults := j.state, j.requested, len(j.drains) > 0
 	j.lock.Unlock()
 	isRunning, disksChanged := state.Current.isRunning(), !slices.Equal(used, state.DisksInUse)
 	isInNamesPass := isRunning && state.Current.Names
@@ -232,6 +232,12 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	case !j.startup.done && (isRunning || !isRequested || isPaused):
 		return j.continueStartupSearch(ctx, isRunning)
 	case isInNamesPass || (isRunning && !isPaused):
+		// The result of a drain that is reported during a long pass must stay up to date.
+		if hasDrainResults {
+			if rest, err := j.continueDrainChecks(ctx, job.Idle); rest != job.Idle {
+				return 0, err
+			}
+		}
 		return 0, j.continuePass(ctx)
 	}
 	return j.beginNextPass(ctx, members, isPaused)
@@ -246,6 +252,15 @@ func (j *scrubJob) noteAwaitedDisk() error {
 	if slices.ContainsFunc(members, func(m local.MemberDisk) bool { return m.Failed != nil && !m.IsLate() }) {
 		j.hasWaited = true
 	}
+
+	// A drained disk receives new blocks if no other disk can take them, so it has to be emptied and checked again.
+	if slices.ContainsFunc(members, isDrained) {
+		j.hasWaited = true
+		j.lock.Lock()
+		clear(j.drains)
+		j.lock.Unlock()
+	}
+
 	if len(disksInUse(members)) == 0 && !slices.ContainsFunc(members, local.MemberDisk.IsHung) {
 		return local.ErrNoDisk
 	}
