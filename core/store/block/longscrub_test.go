@@ -229,3 +229,18 @@ func TestDrainWhileTargetIsAbsent(t *testing.T) {
 		}
 	}
 }
+
+// A node that claims to be adopting files keeps its peers from reporting blocks as lost.
+func TestBriefAbsenceDuringScrubIsNoAdoption(t *testing.T) {
+	n, before := newHalfScrubbedNode(t)
+	n.unplugSecondDisk()
+	job := n.Jobs.Find(repair.ScrubJob)
+	job.SetSpeedLimit(10)
+	job.Resume()
+	n.mountSecondDisk()
+
+	pass, _ := n.store.ScrubStatus()
+	if isAdopting := n.store.Local.IsAdopting(); isAdopting || pass.Began != before.Began || pass.Ended != 0 {
+		t.Errorf("adopting: %t, during the pass %+v", isAdopting, pass)
+	}
+}

@@ -216,7 +216,11 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	j.lock.Unlock()
 	isRunning, disksChanged := state.Current.isRunning(), !slices.Equal(used, state.DisksInUse)
 	isInNamesPass := isRunning && state.Current.Names
-	j.local.SetAdopting(len(used) > 0 && (disksChanged || j.hasWaited || isInNamesPass))
+
+	// The names-only pass after a wait follows a running scrub, which must not hide lost blocks for days. A wait
+	// deletes no records, so they are still complete.
+	isNamesPassNext := disksChanged || (j.hasWaited && !isRunning)
+	j.local.SetAdopting(len(used) > 0 && (isNamesPassNext || isInNamesPass))
 
 	switch {
 	case disksChanged && j.local.AwaitsDisk():
