@@ -137,3 +137,20 @@ func TestListReadsIndexForSeveralShards(t *testing.T) {
 		t.Errorf("listed %.4v and %.4v, and read %d headers", unchanged, grown, f.unsavedSize()/entrySize)
 	}
 }
+
+// A crash during a rewrite of the index costs neither blocks nor space.
+func TestCrashDuringIndexRewrite(t *testing.T) {
+	f := newFixture(t, Options{NoSync: true, rewriteStepSize: 4 * entrySize})
+	blocks := f.fill(20)
+	f.maintain()
+	f.indexIsStale = true
+	_, err := f.Maintain(t.Context(), byPath)
+	_, statErr := os.Stat(f.tempIndexPath())
+	f.must(err, statErr)
+
+	f.crash()
+	f.expect(blocks)
+	if _, err := os.Stat(f.tempIndexPath()); err == nil {
+		t.Error("the incomplete index is still there")
+	}
+}

@@ -34,6 +34,10 @@ func Open(dir durable.Dir, opts Options) (*Store, error) {
 		s.lastNumber = p.number
 	}
 	s.loadIndex(dir)
+	if !opts.ReadOnly {
+		// The remains of an interrupted rewrite could occupy the space without which no other rewrite begins.
+		_ = dir.Remove(s.tempIndexPath())
+	}
 
 	var changed []*pack
 	for _, p := range packs {
