@@ -166,12 +166,22 @@ func (ix *Index) isPresent(h Hash) (ok bool, err error) {
 }
 
 // countMax is the number of records that countKeys scans per read transaction.
-const countMax = 10_000
+// If the metadata exceeds the memory, every 30 records can cost a seek.
+const countMax = 1000
 
 // countKeys counts the records in [lo, hi) that satisfy counts, or all of them if counts is nil. It
 // uses short transactions.
 func countKeys(store kv.Store, lo, hi []byte, counts func(key, record []byte) bool) (n int64, err error) {
+	return countKeysUntil(func() error { return nil }, store, lo, hi, counts)
+}
+
+// countKeysUntil is like countKeys, but calls interrupt before each transaction, and ends with its error.
+func countKeysUntil(interrupt func() error, store kv.Store, lo, hi []byte,
+	counts func(key, record []byte) bool) (n int64, err error) {
 	for {
+		if err := interrupt(); err != nil {
+			return n, err
+		}
 		seen := 0
 		err := store.View(func(r kv.Reader) error {
 			r.Ascend(lo, hi, func(k, v []byte) bool {

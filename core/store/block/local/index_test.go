@@ -27,5 +27,11 @@ func TestCountSpansTransactions(t *testing.T) {
 				t.Errorf("counted %d of %d records: %v", got, want, err)
 			}
 		}
+
+		stopping, stop := env.WithCancel(ctx)
+		got, err := countKeysUntil(stopping.Err, store, keyAt(0), nil, func(_, _ []byte) bool { stop(); return true })
+		if got != countMax || !errors.Is(err, context.Canceled) {
+			t.Errorf("a canceled scan counted %d records, want one transaction of %d; error: %v", got, countMax, err)
+		}
 	})
 }

@@ -77,7 +77,7 @@ func (s *Store) NewFileScrubber(progress ScrubProgress) *FileScrubber {
 // records in the shard.
 func (fs *FileScrubber) FindMissing(ctx context.Context, shard byte) (records int64, err error) {
 	var recorded []Hash
-	records, err = scanPresent(fs.s.kv, shard, func(h Hash) { recorded = append(recorded, h) })
+	records, err = scanPresent(ctx, fs.s.kv, shard, func(h Hash) { recorded = append(recorded, h) })
 	if err != nil {
 		return 0, err
 	}
@@ -102,7 +102,7 @@ func listWithoutFile(ctx context.Context, store kv.Store, disk Disk, shard byte)
 	if err != nil {
 		return nil, 0, err
 	}
-	records, err = scanPresent(store, shard, func(h Hash) {
+	records, err = scanPresent(ctx, store, shard, func(h Hash) {
 		if _, found := slices.BinarySearchFunc(files, h, Hash.Compare); !found {
 			missing = append(missing, h)
 		}
@@ -111,9 +111,9 @@ func listWithoutFile(ctx context.Context, store kv.Store, disk Disk, shard byte)
 }
 
 // scanPresent calls visit, which must not block, for each presence record of a shard. It returns their number.
-func scanPresent(store kv.Store, shard byte, visit func(Hash)) (records int64, err error) {
+func scanPresent(ctx context.Context, store kv.Store, shard byte, visit func(Hash)) (records int64, err error) {
 	lo, hi := presenceRange(shard)
-	return countKeys(store, lo, hi, func(key, _ []byte) bool {
+	return countKeysUntil(ctx.Err, store, lo, hi, func(key, _ []byte) bool {
 		if len(key) != len(keyPresent)+len(Hash{}) {
 			return false // CheckRecord reports a malformed key
 		}
@@ -150,7 +150,7 @@ func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 func (fs *FileScrubber) FindUnreferenced(ctx context.Context, shard byte) error {
 	s := fs.s
 	var recorded []Hash
-	if _, err := scanPresent(s.kv, shard, func(h Hash) { recorded = append(recorded, h) }); err != nil {
+	if _, err := scanPresent(ctx, s.kv, shard, func(h Hash) { recorded = append(recorded, h) }); err != nil {
 		return err
 	}
 

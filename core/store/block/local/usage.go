@@ -44,7 +44,7 @@ func (ix *Index) RecountUsedBytes(ctx context.Context) error {
 	for i := range ix.used.shards {
 		var size, saved int64
 		lo, hi := presenceRange(byte(i))
-		_, err := countKeys(ix.kv, lo, hi, func(_, record []byte) bool {
+		_, err := countKeysUntil(ctx.Err, ix.kv, lo, hi, func(_, record []byte) bool {
 			p := decodePresence(record)
 			size, saved = size+p.size, saved+p.saved
 			return true
@@ -54,9 +54,6 @@ func (ix *Index) RecountUsedBytes(ctx context.Context) error {
 		}
 		ix.used.setShard(i, size)
 		ix.saved.setShard(i, saved)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
 	}
 	return nil
 }
