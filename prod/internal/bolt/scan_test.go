@@ -216,3 +216,14 @@ func TestVerifyLeadsToKeyCorrection(t *testing.T) {
 		t.Errorf("after the correction: %v; the filter answers: %v", err, hasFilter(s))
 	}
 }
+
+// A value that is too long is a damaged row, which the layers above can repair. It must not fail the store.
+func TestVerifyToleratesOverlongValue(t *testing.T) {
+	s := openScattered(t, 200, fast())
+	lengthen := func(n rawNode) { native.PutUint32(n.element(0)[12:], treePageSize) }
+	withChangedNode(t, s, listLeaves(t, s, walkMemoryMax)[0], lengthen, func() {
+		if err := s.Verify(t.Context(), VerifyOptions{}); err != nil {
+			t.Error(err)
+		}
+	})
+}

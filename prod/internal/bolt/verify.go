@@ -45,7 +45,7 @@ func (s *Store) markIfDamaged(path string, err error) {
 func (s *Store) verifyFile(path string, size int64, marked bool) error {
 	if size > 0 && (marked || size <= s.opts.VerifyBytes) {
 		err := withReadOnlyDB(s.dir, path, s.opts.LockTimeout, func(db *bbolt.DB) error {
-			return db.View(func(tx *bbolt.Tx) error { return s.verifyOrRepair(tx, path) })
+			return db.View(func(tx *bbolt.Tx) error { return s.verifyOrRepair(tx, path, marked) })
 		})
 		if err != nil {
 			return err
@@ -57,7 +57,7 @@ func (s *Store) verifyFile(path string, size int64, marked bool) error {
 	return nil
 }
 
-func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
+func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string, marked bool) error {
 	if first, _ := tx.Cursor().First(); first == nil {
 		return nil // the file's creation was interrupted
 	}
@@ -70,6 +70,11 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 		return err
 	}
 	if corrected == 0 {
+		if marked {
+			if err := s.repeatWalk(tx); err != nil {
+				return err
+			}
+		}
 		return checkPages(tx) // restoreFreelist has run
 	}
 	if err := s.replaceByCorrectedCopy(tx, path); err != nil {
@@ -80,6 +85,18 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	s.env.Error("corrected flipped bits in keys of the metadata store; check the disk and the memory",
 		"keys", corrected)
 	return nil
+}
+
+// repeatWalk checks a tree as Verify does. If Open accepted a fault for which Verify fails the store, the node would
+// start and exit forever, and never name the way back.
+func (s *Store) repeatWalk(tx *bbolt.Tx) error {
+	p, err := openPageFile(s.dir, tx, os.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	_, err = p.scanTree(false, func(_, _ []byte) {})
+	return err
 }
 
 // forEachCorrectedRecord calls f for every record in the file, after correcting any single-bit error in its key. It

@@ -144,18 +144,23 @@ func (t treeFile) readHeader(buf rawNode, id uint64) (rawNode, error) {
 	return n, t.checkHeader(n, id)
 }
 
-// readNode is like readHeader, but also reads all keys and values, and verifies that they lie inside the node.
+// readNode is like readHeader, but also reads all keys and values, and verifies that the keys lie inside the node.
+//
+// A value may extend beyond the node, as it may for a cursor. A wrong length then costs one row, which fails its
+// checksum and is repaired, instead of the whole store.
 func (t treeFile) readNode(buf rawNode, id uint64) (rawNode, error) {
 	n, err := t.readHeader(buf, id)
 	if err != nil {
 		return nil, err
 	}
 
-	size := len(n)
+	size, nodeBytes := len(n), int64(n.span())*t.pageSize
 	for i := range n.count() {
 		offset, keySize, valueSize := n.locate(i)
-		size = max(size, pageHeaderSize+i*branchElementSize+offset+keySize+valueSize)
-		if keySize == 0 || keySize > kv.KeyMax || int64(size) > int64(n.span())*t.pageSize {
+		keyEnd := pageHeaderSize + i*branchElementSize + offset + keySize
+		size = max(size, keyEnd+valueSize)
+		isKeyValid := keySize > 0 && keySize <= kv.KeyMax && int64(keyEnd) <= nodeBytes
+		if !isKeyValid || int64(size) > nodeBytes+kv.ValueMax {
 			return nil, newDamageError(fmt.Sprintf("element %d of page %d is out of bounds", i, id))
 		}
 	}
