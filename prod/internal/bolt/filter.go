@@ -121,8 +121,10 @@ func (fs *keyFilters) isBuildDue() bool {
 }
 
 // NeedsKeyFilter reports whether Verify would speed up the store, because it exceeds the memory and has outgrown its
-// filter for absent keys, or has none.
-func (s *Store) NeedsKeyFilter() bool { return s.outgrown.Load() && s.filters.isBuildDue() }
+// filter for absent keys, or has none. On a nearly full disk, that is not worth the growth of the file.
+func (s *Store) NeedsKeyFilter() bool {
+	return s.outgrown.Load() && s.filters.isBuildDue() && !s.opts.isLowOnSpace()
+}
 
 // DisableKeyFilter makes all later views search the tree for absent keys, until the next Open. Call it at any sign of
 // damage, since only a search verifies the records around the key.

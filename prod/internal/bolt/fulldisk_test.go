@@ -52,7 +52,7 @@ func TestDeletionsOnFullDiskReusePages(t *testing.T) {
 }
 
 func TestSnapshotYieldsToDeletionsOnFullDisk(t *testing.T) {
-	for spareBytes, want := range map[int64]error{0: errSnapshotAbandoned, 1: nil} {
+	for spareBytes, want := range map[int64]error{0: ErrAbandoned, 1: nil} {
 		m := newScatteredModel(t, spareBytes)
 		var deleted bool
 		err := m.store.WriteSnapshot(writerFunc(func(b []byte) {
@@ -68,6 +68,28 @@ func TestSnapshotYieldsToDeletionsOnFullDisk(t *testing.T) {
 		// The store is unharmed, and an idle one can be copied however full its disk is.
 		m.verify()
 		m.must(m.store.WriteSnapshot(io.Discard, func(int64, []string) error { return nil }))
+	}
+}
+
+func TestVerifyYieldsToDeletionsOnFullDisk(t *testing.T) {
+	m := newScatteredModel(t, 0)
+	opts := VerifyOptions{CheckRecords: func(kv.Reader) error { m.deleteFromEveryPage(); return nil }}
+	if err := m.store.Verify(t.Context(), opts); !errors.Is(err, ErrAbandoned) || hasFilter(m.store) {
+		t.Errorf("beside deletions: %v; has a filter: %v", err, hasFilter(m.store))
+	}
+	if err := m.store.Verify(t.Context(), VerifyOptions{}); err != nil || !hasFilter(m.store) {
+		t.Errorf("afterwards: %v; has a filter: %v", err, hasFilter(m.store))
+	}
+}
+
+func TestLogIsReplayedOnFullDisk(t *testing.T) {
+	m := newModel(t, 1, outgrown())
+	m.write(50)
+	id := m.store.LogState().ID
+	m.opts.FreeSpace = func() (int64, int64) { return 0, 0 }
+	m.reopen(m.crash())
+	if m.store.LogState().ID == id {
+		t.Error("the log was resumed")
 	}
 }
 

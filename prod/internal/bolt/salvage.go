@@ -18,7 +18,7 @@ import (
 //
 // Source: DESIGN.md, "Salvage".
 type SalvageReader struct {
-	// HasLog is set if the store has log files, which a clean shutdown removes.
+	// HasLog is set if the store has log files, which a shutdown removes once they are applied.
 	HasLog bool
 	// LogErr is not nil if logged writes may be missing. Every record is then uncertain.
 	LogErr error

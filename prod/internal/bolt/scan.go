@@ -2,6 +2,7 @@ package bolt
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -147,7 +148,8 @@ type VerifyOptions struct {
 // Verify checks the pages and keys of the open store in file order, while commits and views continue. If the tree is
 // intact, lookups of absent keys are from then on answered from memory. Any fault ends that until the next Open.
 //
-// Errors: ErrDamaged, which fails the store; ErrRecordsLost; errors of the context and of the functions in opts.
+// Errors: ErrDamaged, which fails the store; ErrRecordsLost; ErrAbandoned; errors of the context and of the functions
+// in opts.
 // Cost: see treeFile.scanTree. As during a snapshot, the file cannot reuse its pages meanwhile.
 func (s *Store) Verify(ctx context.Context, opts VerifyOptions) error {
 	if err := s.commits.Err(); err != nil {
@@ -158,7 +160,7 @@ func (s *Store) Verify(ctx context.Context, opts VerifyOptions) error {
 		err = s.verifyValueFiles(ctx, last, opts)
 	}
 
-	if err != nil && ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrAbandoned) {
 		s.DisableKeyFilter()
 	}
 	if errors.Is(err, ErrDamaged) {
@@ -196,8 +198,9 @@ func (s *Store) verifyTree(ctx context.Context, opts VerifyOptions) (last lastRe
 
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer recoverCheck(&err)
-	tree := snap.treeFile
-	tree.interrupt, last = ctx.Err, lastReferences{}
+	tree, guard := snap.treeFile, s.newGrowthGuard(snap.tx.Size())
+	tree.interrupt = func() error { return cmp.Or(ctx.Err(), guard.checkSpace()) }
+	last = lastReferences{}
 	r := newCheckReader(tree, pending, s.values, s.opts)
 	defer r.close()
 	r.skipReferences = !opts.FollowReferences

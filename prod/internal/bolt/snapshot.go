@@ -18,8 +18,8 @@ import (
 // ErrCheckFailed means that WriteCheckedSnapshot has found a fault in the store.
 var ErrCheckFailed = errors.New("the check of the store failed")
 
-// errSnapshotAbandoned means that a snapshot has given way to the store's own need for space.
-var errSnapshotAbandoned = errors.New("abandoned, because the metadata file cannot reuse its pages meanwhile, and " +
+// ErrAbandoned means that a snapshot or Verify has given way to the store's own need for space.
+var ErrAbandoned = errors.New("abandoned, because the metadata file cannot reuse its pages meanwhile, and " +
 	"its disk is nearly full")
 
 // WriteSnapshot writes a consistent copy of the bbolt file. Commits and views continue meanwhile, and the store's
@@ -77,14 +77,14 @@ func (s *Store) WriteCheckedSnapshot(ctx context.Context, w io.Writer, begin fun
 	if s.ExceedsMemory() {
 		w = &evictingWriter{Writer: w, source: snap.treeFile, yield: s.YieldToRequests}
 	}
-	out := &yieldingWriter{Writer: w, store: s, began: size, checked: size, meta: make([]byte, 0, snap.pageSize)}
+	out := &yieldingWriter{Writer: w, growthGuard: s.newGrowthGuard(size), meta: make([]byte, 0, snap.pageSize)}
 	_, err = snap.tx.WriteTo(out)
 	if err == nil && visit != nil {
 		p := &pageFile{treeFile: snap.treeFile, meta: out.meta}
 		p.yield = s.YieldToRequests
 		p.interrupt = func() error { return cmp.Or(ctx.Err(), out.checkSpace()) }
 		err = s.checkSnapshotSource(p, visit)
-		if err != nil && ctx.Err() == nil && !errors.Is(err, errSnapshotAbandoned) {
+		if err != nil && ctx.Err() == nil && !errors.Is(err, ErrAbandoned) {
 			s.DisableKeyFilter()
 			return fmt.Errorf("%w: %w", ErrCheckFailed, err)
 		}
@@ -147,9 +147,8 @@ func (w *evictingWriter) Write(b []byte) (int, error) {
 // each of them costs new pages for as long as the snapshot pins the old ones.
 type yieldingWriter struct {
 	io.Writer
-	store          *Store
-	began, checked int64  // sizes of the tree at the start, and at the last check of the free space
-	meta           []byte // receives the first page, since checkpoints overwrite the meta pages of the store
+	*growthGuard
+	meta []byte // receives the first page, since checkpoints overwrite the meta pages of the store
 }
 
 // Write implements io.Writer.
@@ -161,12 +160,22 @@ func (w *yieldingWriter) Write(b []byte) (int, error) {
 	return w.Writer.Write(b)
 }
 
+// growthGuard watches the growth of the tree while a long read pins its pages. It is not safe for concurrent use.
+type growthGuard struct {
+	store          *Store
+	began, checked int64 // sizes of the tree at the start, and at the last check of the free space
+}
+
+func (s *Store) newGrowthGuard(treeBytes int64) *growthGuard {
+	return &growthGuard{store: s, began: treeBytes, checked: treeBytes}
+}
+
 // checkSpace fails once the disk has only its reserve left, and the tree has grown by more than can still be borrowed.
-func (w *yieldingWriter) checkSpace() error {
-	if size := w.store.treeBytes.Load(); size > w.checked {
-		w.checked = size
-		if spare, borrowable := w.store.opts.freeSpace(); spare == 0 && size-w.began > borrowable {
-			return errSnapshotAbandoned
+func (g *growthGuard) checkSpace() error {
+	if size := g.store.treeBytes.Load(); size > g.checked {
+		g.checked = size
+		if spare, borrowable := g.store.opts.freeSpace(); spare == 0 && size-g.began > borrowable {
+			return ErrAbandoned
 		}
 	}
 	return nil

@@ -23,7 +23,7 @@ import (
 func (st *Storage) checkMetadataAtStart(ctx context.Context) error {
 	tasks := rt.NewGroup(st.env, st.env.Background())
 	if st.kv.Stats().SizeBytes > st.dir.tuning.VerifyBytes {
-		tasks.Go("metadata verification", func(ctx context.Context) error { return st.verifyStore(ctx, true) })
+		tasks.Go("metadata verification", st.verifyStoreAfterStart)
 
 		// After damage or a restore, intact rows may lack their content. Only the row scrub finds those, and only it
 		// can tell that the damage is over.
@@ -80,6 +80,22 @@ func (st *Storage) countMetadataFaults() int64 {
 // valueFileSpeed limits the verification of the value files, in bytes per second. They can be far larger than the tree.
 const valueFileSpeed = 16 << 20
 
+// verifyRetryInterval is the pause after a verification that has given way to writes on a full disk.
+const verifyRetryInterval = time.Hour
+
+func (st *Storage) verifyStoreAfterStart(ctx context.Context) error {
+	for {
+		err := st.verifyStore(ctx, true)
+		if !errors.Is(err, bolt.ErrAbandoned) {
+			return err
+		}
+		st.log.Warn("the verification of the metadata store will be repeated", "in", verifyRetryInterval, "err", err)
+		if err := st.env.Sleep(ctx, verifyRetryInterval); err != nil {
+			return err
+		}
+	}
+}
+
 // verifyStore checks the store of a running node as a snapshot would be checked, which also renews its filter for
 // absent keys. Damaged pages or keys fail the store, and missing rows stop the node. Any other fault starts the row
 // scrub, which reports and repairs the rows.
@@ -108,7 +124,7 @@ func (st *Storage) verifyStore(ctx context.Context, withValueFiles bool) error {
 		st.log.Info("verified the metadata store", "took", st.env.Now()-began)
 	case errors.Is(err, merkle.ErrRowsMissing):
 		st.stopForMissingRows(err)
-	case errors.Is(err, kv.ErrFailed):
+	case errors.Is(err, kv.ErrFailed), errors.Is(err, bolt.ErrAbandoned):
 		return err
 	default:
 		st.log.Error("the metadata store has faults, so its rows are scrubbed", "err", err)
