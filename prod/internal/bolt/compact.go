@@ -71,7 +71,7 @@ func (c compaction) run() error {
 	}
 
 	// A deletion frees nothing while it is only in the log, and no further commit may come to move it.
-	if c.rowsLogged.Load() {
+	if c.rowsLogged.Load() && !c.mayDeferCheckpoint() {
 		if err := (*commitEngine)(c.Store).checkpointAndWait(); err != nil {
 			return err
 		}
@@ -83,6 +83,17 @@ func (c compaction) run() error {
 		err = cmp.Or(c.compactTree(), err)
 	}
 	return err
+}
+
+// mayDeferCheckpoint reports whether the logged writes should wait for outgrownCheckpointInterval, because a checkpoint
+// is expensive and their space is not needed yet.
+func (c compaction) mayDeferCheckpoint() bool {
+	if c.forced || !c.outgrown.Load() || c.opts.isLowOnSpace() {
+		return false
+	}
+	c.commitMu.Lock()
+	defer c.commitMu.Unlock()
+	return c.env.Now()-c.oldestWrite < outgrownCheckpointInterval
 }
 
 // finishStep releases the files that a step has replaced, and returns an error if the compaction must stop.

@@ -2,6 +2,7 @@ package bolt
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"maps"
 	"path/filepath"
@@ -173,4 +174,23 @@ func TestBackgroundReadersPauseForRequests(t *testing.T) {
 	expectPause("endless commit", time.Hour, true, pauseMax)
 	d.noteLookup()
 	expectPause("one lookup", time.Hour, false, demandTime)
+}
+
+// The node calls Compact every minute, which must not sweep the file each time.
+func TestCompactionKeepsCheckpointInterval(t *testing.T) {
+	for _, c := range []struct {
+		spareBytes int64
+		age        time.Duration
+		isDeferred bool
+	}{{lowSpaceBytes, 0, true}, {lowSpaceBytes, outgrownCheckpointInterval, false}, {0, 0, false}} {
+		opts := outgrown()
+		opts.FreeSpace = func() (int64, int64) { return c.spareBytes, lowSpaceBytes }
+		m := newModel(t, 1, opts)
+		m.setRange(0, 1, 10)
+		m.store.oldestWrite -= c.age
+		m.must(m.store.Compact(t.Context(), func(context.Context, int64) error { return nil }))
+		if isDeferred := m.store.rowsLogged.Load(); isDeferred != c.isDeferred {
+			t.Errorf("%+v: deferred: %v", c, isDeferred)
+		}
+	}
 }
