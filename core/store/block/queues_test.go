@@ -171,3 +171,37 @@ func TestQueueIsCountedWhileItChanges(t *testing.T) {
 		t.Error("every start has counted the whole queue")
 	}
 }
+
+// A commit becomes visible before the counts follow it. A block whose rank has just changed must count as missing in
+// between, or the node would report a complete replica.
+func TestBlockStaysMissingWhileCountsLag(t *testing.T) {
+	for _, ranks := range []struct{ counted, stored local.Rank }{
+		{local.RankUnknown, local.RankConfirmedMissing},
+		{local.RankConfirmedMissing, local.RankUnknown},
+	} {
+		c := newTestCluster(t, 2, sched.Options{Seed: 1})
+		n, blocks := c.nodes[0], some(1, 30)
+		n.Jobs.Find(repair.ResyncJob).Pause()
+		n.storeLocally(blocks, false, sameRef)
+		c.Run(time.Minute)
+
+		queue, prefix := n.store.Local.Index.Repairs, []byte(keyspace.BlockRepairQueue)
+		n.must(func(ctx context.Context, _ *testStore) error {
+			return queue.SetRanks(ctx, []block.Hash{block.HashOf(blocks[0])}, ranks.counted)
+		})
+		n.must(func(ctx context.Context, _ *testStore) error {
+			return n.local.Update(ctx, func(w kv.Writer) error {
+				key := kv.Keys(w, prefix, kv.PrefixEnd(prefix))[0]
+				w.Put(key, append([]byte{byte(ranks.stored)}, w.Get(key)[1:]...))
+				return nil
+			})
+		})
+		n.must(func(context.Context, *testStore) error {
+			missing, _, _, err := queue.HasMissing(0, ^layout.Prefix(0))
+			if !missing {
+				t.Errorf("ranks %+v: no block is reported as missing", ranks)
+			}
+			return err
+		})
+	}
+}

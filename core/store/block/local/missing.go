@@ -1,8 +1,6 @@
 package local
 
 import (
-	"cmp"
-
 	"granary/core/layout"
 	"granary/core/lib/kv"
 )
@@ -76,15 +74,26 @@ func (q *RepairQueue) ListUsedByRank(rank Rank, after Hash, limit int) (page []H
 // such a block is either on a write quorum or not yet acknowledged. If no block is missing, unused reports whether one
 // is absent that no object needed at its latest survey.
 //
-// Cost: once IsCounted, the entries of three hash prefixes, and of those with blocks in transit.
+// Cost: once IsCounted, the entries of one hash prefix, and of those with blocks in transit.
 func (q *RepairQueue) HasMissing(first, last layout.Prefix) (missing, recoverable, unused bool, err error) {
-	recoverable, err = q.hasEntry(classPending, first, last, q.countsAsMissing)
+	// The counts follow the commits with a delay, so an entry may be stored in one class and counted in another. It
+	// must not be overlooked in both. The counts are therefore read before and after the search, and the search also
+	// notes the entries that are no longer pending.
+	readCounts := func() {
+		missing = missing || q.countClass(classConfirmedMissing, first, last) > 0
+		unused = unused || q.countClass(classUnused, first, last) > 0
+	}
+	readCounts()
+	recoverable, err = q.searchPrefixes(classPending, first, last, func(key, record []byte) bool {
+		class := classOf(record)
+		missing, unused = missing || class == classConfirmedMissing, unused || class == classUnused
+		return class == classPending && q.countsAsMissing(key, record)
+	})
 	if recoverable || err != nil {
 		return recoverable, recoverable, false, err
 	}
-	missing, err = q.hasEntry(classConfirmedMissing, first, last, nil)
-	unused, unusedErr := q.hasEntry(classUnused, first, last, nil)
-	return missing, false, unused, cmp.Or(err, unusedErr)
+	readCounts()
+	return missing, false, unused, nil
 }
 
 // HasInTransit reports whether a block in a range of hash prefixes is in transit to this node.

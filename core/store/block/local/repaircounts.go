@@ -98,10 +98,19 @@ func (q *RepairQueue) findPrefix(class repairClass, from int, last layout.Prefix
 // Once the queue is counted, it reads only the prefixes that have entries of that class.
 func (q *RepairQueue) hasEntry(class repairClass, first, last layout.Prefix,
 	matches func(key, record []byte) bool) (found bool, err error) {
+	return q.searchPrefixes(class, first, last, func(key, record []byte) bool {
+		return classOf(record) == class && (matches == nil || matches(key, record))
+	})
+}
+
+// searchPrefixes calls matches for the entries of all classes under the prefixes that hasEntry reads, until it returns
+// true.
+func (q *RepairQueue) searchPrefixes(class repairClass, first, last layout.Prefix,
+	matches func(key, record []byte) bool) (found bool, err error) {
 	search := func(lo, hi []byte) error {
 		return q.kv.View(func(r kv.Reader) error {
 			r.Ascend(lo, hi, func(key, record []byte) bool {
-				found = classOf(record) == class && (matches == nil || matches(key, record))
+				found = matches(key, record)
 				return !found
 			})
 			return nil
