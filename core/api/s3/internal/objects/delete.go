@@ -171,7 +171,24 @@ func (h *Handlers) deleteObjects(w *response.Writer, r *request.Request, a *acce
 			results[i].failure = s3err.From(err, true)
 		}
 	}
-	release := h.reserveDeleteMarkerQuotas(r, a, &list, results)
+
+	// A thousand deletions can take longer than clients wait for a response, if each costs a hard disk several seeks.
+	err = w.RunWithKeepAlive(func() error {
+		h.deleteAuthorized(r, a, &list, results)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	h.auditDeletions(w, &list, results)
+	return w.SendXMLResult(func(d *s3xml.Writer) { list.writeResult(d, results) })
+}
+
+// deleteAuthorized deletes the objects of a DeleteObjects request that have no failure in results yet.
+func (h *Handlers) deleteAuthorized(r *request.Request, a *access.Authorization, list *deleteObjectsRequest,
+	results []deleteResult) {
+	release := h.reserveDeleteMarkerQuotas(r, a, list, results)
 	defer release()
 
 	// Unconditional deletions share one batch, whereas each condition needs a write of its own.
@@ -185,19 +202,8 @@ func (h *Handlers) deleteObjects(w *response.Writer, r *request.Request, a *acce
 			plain = append(plain, i)
 		}
 	}
-
-	// A thousand deletions can take longer than clients wait for a response, if each costs a hard disk several seeks.
-	err = w.RunWithKeepAlive(func() error {
-		deleteUnconditional(r, a, &list, h.rejectObjectsInImportSource(r, a, &list, plain, results), results)
-		deleteIfETagMatches(r, a, &list, h.rejectObjectsInImportSource(r, a, &list, conditional, results), results)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-
-	h.auditDeletions(w, &list, results)
-	return w.SendXMLResult(func(d *s3xml.Writer) { list.writeResult(d, results) })
+	deleteUnconditional(r, a, list, h.rejectObjectsInImportSource(r, a, list, plain, results), results)
+	deleteIfETagMatches(r, a, list, h.rejectObjectsInImportSource(r, a, list, conditional, results), results)
 }
 
 // auditDeletions writes an audit log entry for each object of a DeleteObjects request.
