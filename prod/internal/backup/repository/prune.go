@@ -203,7 +203,7 @@ func (p *pruner) expireTombstones(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := epochs.AdvanceDeletionWatermark(ctx, p.now.Add(-tombstoneAgeMin)); err != nil {
+	if _, err := epochs.AdvanceDeletionWatermark(ctx, p.now.Add(-tombstoneAgeMin)); err != nil {
 		return err
 	}
 	return p.contents.Refresh(ctx)
@@ -331,12 +331,23 @@ func (p *pruner) compactIndex(ctx context.Context) error {
 		return err
 	}
 	for _, step := range []func(context.Context) error{
-		epochs.MaybeCompactSingleEpoch, epochs.MaybeAdvanceWriteEpoch, epochs.MaybeGenerateRangeCheckpoint,
-		epochs.CleanupMarkers, epochs.CleanupSupersededIndexes,
+		withoutStats(epochs.MaybeCompactSingleEpoch),
+		withoutStats(epochs.MaybeAdvanceWriteEpoch),
+		withoutStats(epochs.MaybeGenerateRangeCheckpoint),
+		withoutStats(epochs.CleanupMarkers),
+		withoutStats(epochs.CleanupSupersededIndexes),
 	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// withoutStats discards the statistics that a step of Kopia's maintenance returns.
+func withoutStats[S any](step func(context.Context) (S, error)) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := step(ctx)
+		return err
+	}
 }

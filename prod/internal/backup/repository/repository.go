@@ -124,7 +124,7 @@ func (r *Repository) load(ctx context.Context, passphrase string, create bool) e
 
 func (r *Repository) loadIndex(ctx context.Context) error {
 	shared, err := content.NewSharedManager(ctx, r.storage, r.keys, nil,
-		&content.ManagerOptions{TimeNow: r.indexTime, DisableInternalLog: true}, nil, nil)
+		&content.ManagerOptions{TimeNow: r.indexTime}, nil, nil)
 	if err != nil && !isFault(err) && ctx.Err() == nil {
 		return fmt.Errorf(`%w: %w; if that persists, move the file and its copy out of the backup, `+
 			`and run "kopia index recover --commit"`, ErrDamaged, err)
