@@ -249,7 +249,7 @@ func (d *directory) installFile(name string) error {
 
 // tolerateFailure reports the error of one file, and returns it only if the other files would fail too.
 func (d *directory) tolerateFailure(ctx context.Context, name string, err error) error {
-	if err == nil || ctx.Err() != nil || durable.IsOutOfSpace(err) {
+	if err == nil || ctx.Err() != nil || durable.IsOutOfSpace(err) || errors.Is(err, repository.ErrOutage) {
 		return errors.Join(err, context.Cause(ctx))
 	}
 	d.Result.Failures.Addf("%q: %v", name, err)

@@ -137,9 +137,12 @@ func (r *Restore) tolerateDamage(subject string, err error) error {
 }
 
 // skipFailure reports err, unless it is nil, so that one object cannot prevent the restore of the others. It returns an
-// error if the cluster is down or full.
+// error if the cluster is down or full, or if the destination is unavailable.
 func (r *Restore) skipFailure(ctx context.Context, cluster Cluster, err error) error {
 	if e, ok := errors.AsType[*route.Error](err); err == nil || ok && e.Status == http.StatusInsufficientStorage {
+		return err
+	}
+	if errors.Is(err, repository.ErrOutage) {
 		return err
 	}
 	r.Result.Failures.Addf("%v", err)

@@ -21,8 +21,6 @@ import (
 	"granary/prod/internal/sched"
 )
 
-const attemptsMax = 7 // of a request; the delays between them add up to half a minute
-
 // bucket is the backend for an S3 endpoint.
 type bucket struct {
 	env     *sched.Env
@@ -31,7 +29,11 @@ type bucket struct {
 	prefix  string // empty, or ends with a slash
 	limiter *rateLimiter
 	locks   []io.Closer
-	reached atomic.Bool // a request has succeeded; until then, a mistyped address fails without retries
+	warnf   func(format string, args ...any)
+
+	reached    atomic.Bool // a request has succeeded; until then, a mistyped address fails without retries
+	isWaiting  atomic.Bool // the current outage has been reported
+	hasGivenUp atomic.Bool // an outage has exceeded outageMax
 }
 
 func openBucket(d Destination, limiter *rateLimiter) (backend, error) {
@@ -40,7 +42,7 @@ func openBucket(d Destination, limiter *rateLimiter) (backend, error) {
 		return nil, err
 	}
 	name, prefix, _ := strings.Cut(strings.Trim(u.Path, "/")+"/", "/")
-	b := &bucket{http: outbound.NewHTTPClient(), prefix: prefix, limiter: limiter}
+	b := &bucket{http: outbound.NewHTTPClient(), prefix: prefix, limiter: limiter, warnf: func(string, ...any) {}}
 	b.env = sched.New(rt.NodeID{}, sched.Options{})
 	b.client = s3client.Bucket{Env: b.env, HTTP: b.http,
 		Endpoint: u.Scheme + "://" + u.Host, Name: name, Region: d.Region, Key: d.Key, Secret: d.Secret}
@@ -67,35 +69,8 @@ func (b *bucket) close() (err error) {
 
 func (b *bucket) path(id blob.ID) string { return b.prefix + string(id) }
 
-// retryRequest calls request until it succeeds, fails permanently, or has failed attemptsMax times.
-func (b *bucket) retryRequest(ctx context.Context, request func() error) error {
-	for attempt := 1; ; attempt++ {
-		err := request()
-		switch {
-		case err == nil:
-			b.reached.Store(true)
-			return nil
-		case s3client.IsAbsent(err), errors.Is(err, blob.ErrBlobNotFound):
-			return blob.ErrBlobNotFound
-		case !isTransient(err), !b.reached.Load(), attempt == attemptsMax:
-			return err
-		}
-		if err := sleep(ctx, time.Second/4<<attempt); err != nil {
-			return err
-		}
-	}
-}
-
-func isTransient(err error) bool {
-	if e, ok := errors.AsType[*s3client.Error](err); ok {
-		return e.Code == "RequestTimeout" ||
-			!s3client.IsPermanentError(err) && e.Status != http.StatusInsufficientStorage
-	}
-	return true
-}
-
 func (b *bucket) size(ctx context.Context, id blob.ID) (size int64, err error) {
-	err = b.retryRequest(ctx, func() (err error) {
+	err = b.retryRead(ctx, func() (err error) {
 		if _, size, err = b.client.Head(ctx, b.path(id), ""); err != nil {
 			return cmp.Or(b.client.ConfirmAbsence(ctx, b.path(id), err), blob.ErrBlobNotFound)
 		}
@@ -107,14 +82,26 @@ func (b *bucket) size(ctx context.Context, id blob.ID) (size int64, err error) {
 	return size, err
 }
 
+// read continues a broken response at the first byte that it lacks.
 func (b *bucket) read(ctx context.Context, id blob.ID, offset int64, p []byte) error {
-	object := &s3client.Version{Key: b.path(id)}
-	return b.retryRequest(ctx, func() error {
-		return b.client.GetRange(ctx, object, offset, int64(len(p)), func(body io.Reader) error {
-			_, err := io.ReadFull(b.limiter.limitReader(ctx, body), p)
+	version := &s3client.Version{Key: b.path(id)}
+	for {
+		received := 0
+		err := b.retryRead(ctx, func() error {
+			err := b.client.GetRange(ctx, version, offset, int64(len(p)), func(body io.Reader) (err error) {
+				received, err = io.ReadFull(b.limiter.limitReader(ctx, body), p)
+				return err
+			})
+			if received > 0 {
+				return nil
+			}
 			return err
 		})
-	})
+		if err != nil || received == len(p) {
+			return err
+		}
+		offset, p = offset+int64(received), p[received:]
+	}
 }
 
 // write sends Content-MD5, which buckets with object lock require.

@@ -93,6 +93,9 @@ func connect(ctx context.Context, o Options, create bool) (*Repository, error) {
 func openRepository(ctx context.Context, b backend, o Options, create bool, now func() time.Time) (*Repository, error) {
 	r := &Repository{storage: &storage{backend: b, readOnly: o.ReadOnly, now: now}, warn: o.Warn,
 		readSlots: make(chan struct{}, readsMax), suspects: map[blob.ID]bool{}, close: sync.OnceValue(b.close)}
+	if b, ok := b.(*bucket); ok {
+		b.warnf = r.warnf
+	}
 	if err := r.load(ctx, o.Passphrase, create); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
