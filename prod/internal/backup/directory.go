@@ -37,12 +37,14 @@ type directory struct {
 
 	pending     []string // the files that are complete, but still have temporary names
 	syncedBytes int64    // Progress.Bytes at the last sync
+	syncedAt    time.Time
 }
 
 // The limits of the files that share one sync.
 const (
 	pendingFilesMax = 1000
 	pendingBytesMax = 256 << 20
+	pendingTimeMax  = 10 * time.Second // limits the downloads that a kill wastes on a slow line
 )
 
 // RestoreToDirectory writes the selected part of the run as files, and never writes outside dir:
@@ -67,7 +69,7 @@ func (r *Restore) RestoreToDirectory(ctx context.Context, dir string, o Director
 	}
 	defer top.Close()
 
-	d := &directory{Restore: r, DirectoryOptions: o, root: root, top: top}
+	d := &directory{Restore: r, DirectoryOptions: o, root: root, top: top, syncedAt: time.Now()}
 	return errors.Join(d.writeSelection(ctx), d.installPending(ctx), durable.SyncFileSystem(top))
 }
 
@@ -191,7 +193,8 @@ func (d *directory) writeFile(ctx context.Context, name string, modified time.Ti
 		return d.tolerateFailure(ctx, name, err)
 	}
 	d.pending = append(d.pending, name)
-	if len(d.pending) < pendingFilesMax && d.Progress.Bytes.Load()-d.syncedBytes < pendingBytesMax {
+	if len(d.pending) < pendingFilesMax && d.Progress.Bytes.Load()-d.syncedBytes < pendingBytesMax &&
+		time.Since(d.syncedAt) < pendingTimeMax {
 		return context.Cause(ctx)
 	}
 	return d.installPending(ctx)
@@ -221,6 +224,7 @@ func (d *directory) installPending(ctx context.Context) error {
 	names := d.pending
 	d.pending, d.syncedBytes = nil, d.Progress.Bytes.Load()
 	err := durable.SyncFileSystem(d.top)
+	d.syncedAt = time.Now()
 	for _, name := range names {
 		if err == nil {
 			err = d.tolerateFailure(ctx, name, d.installFile(name))

@@ -31,6 +31,8 @@ type Restore struct {
 
 	repo *repository.Repository
 	mu   sync.Mutex // guards Result.Versions and MapVersion
+
+	inFlight inFlightLimit
 }
 
 // VersionMapping relates the ID that a version has in the backup to its new one.
@@ -199,6 +201,7 @@ func (r *Restore) RestoreCurrent(ctx context.Context, cluster Cluster, b *Bucket
 
 func (r *Restore) restoreVersion(ctx context.Context, target Bucket, v *record, mode contents.Mode) (contents.Result,
 	error) {
+	defer r.inFlight.acquire(v.Size)()
 	result, err := target.Restore(ctx, v.Version, mode,
 		func() (io.ReadCloser, error) { return r.openContent(ctx, v.Content) })
 	r.Progress.Entries.Add(1)

@@ -9,8 +9,10 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"time"
 
 	"granary/core/api/admin/route"
+	"granary/core/api/intake"
 	"granary/core/internal/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -168,11 +170,16 @@ type RestoredVersion struct {
 	ID string `json:"id,omitempty"`
 }
 
+// restorePauseMax is the time for which the content of a version may pause. The client is downloading it from a backup,
+// and waits out outages of up to 90 minutes.
+const restorePauseMax = 2 * time.Hour
+
 // RestoreVersion serves POST /v1/contents/version.
 func (h *Handler) RestoreVersion(w http.ResponseWriter, r *http.Request, q RestoreVersionQuery) error {
 	if err := h.checkMode(q.Mode); err != nil {
 		return err
 	}
+	intake.AllowPauses(w, restorePauseMax)
 	record, content, err := DecodeLine(r.Body)
 	if err != nil {
 		return route.BadRequest("%.200v", err)

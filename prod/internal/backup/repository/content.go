@@ -180,13 +180,16 @@ func (*emptyContent) Close() error { return nil }
 
 // OpenContent returns a reader of stored content. Missing or changed data results in ErrDamaged, never in a truncated
 // body. Reading small contents in about the order in which they were written takes few requests.
-func (r *Repository) OpenContent(ctx context.Context, id ContentID) (io.ReadSeekCloser, error) {
+func (r *Repository) OpenContent(ctx context.Context, id ContentID) (io.ReadCloser, error) {
 	parsed, err := id.parse()
 	if err != nil {
 		return nil, err
 	}
 	if parsed == r.emptyID { // a tree does not refer to the content of an object that stands for a folder
 		return new(emptyContent), nil
+	}
+	if list, ok := parsed.IndexObjectID(); ok {
+		return r.openParts(ctx, list)
 	}
 	return r.openObject(ctx, parsed)
 }

@@ -66,6 +66,8 @@ type memory struct {
 	// hook precedes each operation, and can fail it. An error for "entry" omits a blob from a listing, and one for
 	// "bytes" garbles a read.
 	hook func(op string, id blob.ID) error
+
+	readBytes int
 }
 
 func noFaults(string, blob.ID) error { return nil }
@@ -101,7 +103,7 @@ func (m *memory) size(_ context.Context, id blob.ID) (n int64, err error) {
 func (m *memory) read(_ context.Context, id blob.ID, offset int64, p []byte) error {
 	return m.do("read", id, func() {
 		if m.hook("bytes", id) == nil {
-			copy(p, m.blobs[id][offset:])
+			m.readBytes += copy(p, m.blobs[id][offset:])
 		}
 	})
 }

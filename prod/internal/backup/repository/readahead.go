@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/kopia/kopia/repo/blob"
+	"github.com/kopia/kopia/repo/content"
 )
 
 const (
@@ -15,6 +16,10 @@ const (
 	readAheadMin    = 32 << 10
 	readAheadMax    = 2 << 20
 	largeReadMin    = 512 << 10 // a read of this size is worth a request of its own
+
+	// Read-ahead in packs of data may be unused by a tenth of the requested bytes, and by wasteBytesMin.
+	wasteDivisor  = 10
+	wasteBytesMin = 1 << 20
 )
 
 // extent is a cached range of a pack.
@@ -30,6 +35,8 @@ type extent struct {
 type packCache struct {
 	mu      sync.Mutex
 	extents []*extent // least recently used first
+
+	requested, fetched int64 // total bytes of packs of data
 }
 
 func (c *packCache) evictPack(pack blob.ID) {
@@ -50,31 +57,47 @@ func (c *packCache) addLocked(added *extent) {
 	c.extents = append(c.extents, added)
 }
 
-// findExtent returns an extent that covers the range from start to end, and ends at or before limit.
+// findExtent returns an extent that covers the beginning of the range from start to end, and ends at or before limit.
+// A new extent overlaps no cached one.
 func (s *storage) findExtent(ctx context.Context, pack blob.ID, start, end, limit int64) (_ *extent, cached bool) {
 	c := &s.cache
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	isData := pack[:1] == content.PackBlobIDPrefixRegular
 	ahead := int64(readAheadMin)
 	for i, e := range slices.Backward(c.extents) {
 		if e.pack != pack {
 			continue
 		}
-		if e.start <= start && end <= e.end {
-			e.served += end - start
+		if e.start <= start && start < e.end {
+			served := min(end, e.end) - start
+			e.served += served
+			if isData {
+				c.requested += served
+			}
 			c.extents = append(slices.Delete(c.extents, i, i+1), e)
 			return e, true
 		}
 		ahead += 4 * e.served
 		if e.start > start {
-			limit = min(limit, max(e.start, end))
+			limit = min(limit, e.start)
 		}
 	}
+
+	end = min(end, limit)
 	e := &extent{pack: pack, start: start, end: end, served: end - start}
 	e.load = sync.OnceValues(func() ([]byte, error) { return s.readRange(ctx, pack, e.start, e.end-e.start) })
 	if end-start < largeReadMin {
+		if isData {
+			allowance := wasteBytesMin + c.requested/wasteDivisor - (c.fetched - c.requested)
+			ahead = min(ahead, allowance)
+		}
 		e.end = min(end+min(ahead, readAheadMax), limit)
 		c.addLocked(e)
+	}
+	if isData {
+		c.requested += end - start
+		c.fetched += e.end - start
 	}
 	return e, false
 }
@@ -88,17 +111,26 @@ func (s *storage) readPackRange(ctx context.Context, pack blob.ID, offset, lengt
 	if offset+length > size {
 		return nil, fmt.Errorf("%s is truncated: %w", s.backend.path(pack), blob.ErrInvalidRange)
 	}
-	e, cached := s.findExtent(ctx, pack, offset, offset+length, size)
-	data, err := e.load()
-	if err == nil {
-		return data[offset-e.start:][:length], nil
+
+	var joined []byte
+	for start, end := offset, offset+length; start < end; {
+		e, cached := s.findExtent(ctx, pack, start, end, size)
+		data, err := e.load()
+		if err != nil {
+			s.cache.evictPack(pack)
+			if isFault(err) && (cached || e.end > end) {
+				// The cause may be another reader's cancellation, or a bad sector outside the range.
+				return s.readRange(ctx, pack, offset, length)
+			}
+			return nil, err
+		}
+		piece := data[start-e.start : min(end, e.end)-e.start]
+		if int64(len(piece)) == length {
+			return piece, nil
+		}
+		joined, start = append(joined, piece...), e.end
 	}
-	s.cache.evictPack(pack)
-	if isFault(err) && (cached || e.end > offset+length) {
-		// The cause may be another reader's cancellation, or a bad sector outside the range.
-		return s.readRange(ctx, pack, offset, length)
-	}
-	return nil, err
+	return joined, nil
 }
 
 // loadPack reads a whole pack from the destination into the cache.

@@ -172,6 +172,7 @@ type deadlineExtendingWriter struct {
 	http.ResponseWriter
 	control       *http.ResponseController
 	stallTimeout  time.Duration
+	pauseMax      time.Duration // added to stallTimeout for reads of the body
 	readDeadline  time.Time
 	writeDeadline time.Time
 	receivedBy    time.Time // when a client at the minimum rate will have received everything written so far
@@ -196,6 +197,11 @@ var _ intake.SlowDrainer = (*deadlineExtendingWriter)(nil)
 // AllowSlowDrain implements intake.SlowDrainer.
 func (w *deadlineExtendingWriter) AllowSlowDrain() { w.slowDrain = true }
 
+var _ intake.PauseAllower = (*deadlineExtendingWriter)(nil)
+
+// AllowPauses implements intake.PauseAllower.
+func (w *deadlineExtendingWriter) AllowPauses(limit time.Duration) { w.pauseMax = limit }
+
 // Unwrap returns the underlying writer for http.ResponseController.
 func (w *deadlineExtendingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
@@ -210,7 +216,7 @@ func (w *deadlineExtendingWriter) shouldExtend(deadline *time.Time, next time.Ti
 }
 
 func (w *deadlineExtendingWriter) extendReadDeadline() {
-	if w.shouldExtend(&w.readDeadline, time.Now().Add(w.stallTimeout)) {
+	if w.shouldExtend(&w.readDeadline, time.Now().Add(w.stallTimeout+w.pauseMax)) {
 		w.control.SetReadDeadline(w.readDeadline)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -188,4 +189,21 @@ func TestSlowDrainsAreLimited(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestPauseInUpload(t *testing.T) {
+	for allowed, want := range map[time.Duration]bool{0: false, 59 * time.Minute: false, time.Hour: true} {
+		withConnection(t, func(w http.ResponseWriter, r *http.Request) {
+			intake.AllowPauses(w, allowed)
+			body, _ := io.ReadAll(r.Body)
+			w.Write(body)
+		}, func(conn net.Conn) {
+			fmt.Fprint(conn, "PUT / HTTP/1.0\r\nContent-Length: 12\r\n\r\nbefore ")
+			time.Sleep(time.Hour)
+			fmt.Fprint(conn, "after")
+			if response, _ := io.ReadAll(conn); strings.HasSuffix(string(response), "before after") != want {
+				t.Errorf("with pauses of up to %v, the response is %q", allowed, response)
+			}
+		})
+	}
 }
