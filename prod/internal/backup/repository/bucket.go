@@ -36,8 +36,8 @@ type bucket struct {
 	hasGivenUp atomic.Bool // an outage has exceeded outageMax
 }
 
-func openBucket(d Destination, limiter *rateLimiter) (backend, error) {
-	u, err := url.Parse(d.Location)
+func openBucket(o Options, limiter *rateLimiter) (backend, error) {
+	u, err := url.Parse(o.Location)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,10 @@ func openBucket(d Destination, limiter *rateLimiter) (backend, error) {
 	b := &bucket{http: outbound.NewHTTPClient(), prefix: prefix, limiter: limiter, warnf: func(string, ...any) {}}
 	b.env = sched.New(rt.NodeID{}, sched.Options{})
 	b.client = s3client.Bucket{Env: b.env, HTTP: b.http,
-		Endpoint: u.Scheme + "://" + u.Host, Name: name, Region: d.Region, Key: d.Key, Secret: d.Secret}
+		Endpoint: u.Scheme + "://" + u.Host, Name: name, Region: o.Region, Key: o.Key, Secret: o.Secret}
+	if o.ReadOnly {
+		return b, nil
+	}
 	return b, b.addLock(u.Host)
 }
 

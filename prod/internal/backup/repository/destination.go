@@ -57,16 +57,16 @@ type backend interface {
 	close() error
 }
 
-// openBackend connects to the destination, and locks it.
+// openBackend connects to the destination, and locks it unless it is only read.
 func openBackend(o Options, create bool) (backend, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	limiter := &rateLimiter{bytesPerSecond: o.RateLimit}
 	if o.IsS3() {
-		return openBucket(o.Destination, limiter)
+		return openBucket(o, limiter)
 	}
-	return openDirectory(o.Location, create, limiter)
+	return openDirectory(o, create, limiter)
 }
 
 // rateLimiter limits the combined rate of its readers.

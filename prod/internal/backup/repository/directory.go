@@ -33,13 +33,14 @@ const (
 // mount point of a disk that has been detached, and follows no symbolic link out of the destination.
 type directory struct {
 	root     *os.Root
-	lock     io.Closer
+	lock     io.Closer // nil for a reader
 	limiter  *rateLimiter
 	uid, gid int          // the owner of root
 	folders  sync.RWMutex // held exclusively while a folder may be removed
 }
 
-func openDirectory(location string, create bool, limiter *rateLimiter) (backend, error) {
+func openDirectory(o Options, create bool, limiter *rateLimiter) (backend, error) {
+	location := o.Location
 	if create {
 		_, err := os.Stat(filepath.Dir(filepath.Clean(location)))
 		if err == nil {
@@ -56,19 +57,23 @@ func openDirectory(location string, create bool, limiter *rateLimiter) (backend,
 		return nil, err
 	}
 	d := &directory{root: root, limiter: limiter}
-	if err := d.lockRoot(); err != nil {
+	if err := d.claimRoot(o.ReadOnly); err != nil {
 		return nil, errors.Join(err, root.Close())
 	}
 	return d, nil
 }
 
-func (d *directory) lockRoot() error {
+// claimRoot finds the owner of the destination, and locks it unless it is only read.
+func (d *directory) claimRoot(readOnly bool) error {
 	info, err := d.root.Stat(".")
 	if err != nil {
 		return err
 	}
 	stat := info.Sys().(*syscall.Stat_t)
 	d.uid, d.gid = int(stat.Uid), int(stat.Gid)
+	if readOnly {
+		return nil
+	}
 	f, err := d.root.Open(".")
 	if err != nil {
 		return err
@@ -80,7 +85,12 @@ func (d *directory) lockRoot() error {
 	return err
 }
 
-func (d *directory) close() error { return errors.Join(d.lock.Close(), d.root.Close()) }
+func (d *directory) close() error {
+	if d.lock == nil {
+		return d.root.Close()
+	}
+	return errors.Join(d.lock.Close(), d.root.Close())
+}
 
 func (d *directory) path(id blob.ID) string {
 	switch {
@@ -195,8 +205,10 @@ func (d *directory) list(ctx context.Context, prefix blob.ID) (blobs []blob.Meta
 	d.folders.RLock()
 	defer d.folders.RUnlock()
 	err = fs.WalkDir(d.root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || name == "." {
+		if name == "." {
 			return err
+		} else if err != nil {
+			return ignoreNotFound(translateNotExist(err)) // another command may be removing files
 		}
 		if entry.IsDir() {
 			if top, _, _ := strings.Cut(name, "/"); top != string(prefix[:1]) {
@@ -212,7 +224,7 @@ func (d *directory) list(ctx context.Context, prefix blob.ID) (blobs []blob.Meta
 		if err == nil {
 			blobs = append(blobs, blob.Metadata{BlobID: blob.ID(id), Length: info.Size(), Timestamp: info.ModTime()})
 		}
-		return err
+		return ignoreNotFound(translateNotExist(err))
 	})
 	return blobs, err
 }

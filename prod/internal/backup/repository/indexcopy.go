@@ -42,7 +42,7 @@ func (s *storage) refreshIndexListing(ctx context.Context) error {
 	if s.now().Sub(l.listed).Abs() < listingLifetime {
 		return l.err
 	}
-	blobs, err := s.listPrefixes(ctx, copyPrefix+indexPrefix, indexPrefix)
+	blobs, err := s.listIndexBlobs(ctx)
 	if err == nil {
 		l.blobs = blobs
 	}
@@ -50,6 +50,21 @@ func (s *storage) refreshIndexListing(ctx context.Context) error {
 		l.listed, l.err = s.now(), err
 	}
 	return err
+}
+
+// listIndexBlobs lists the index and its copy. A listing is not atomic, so beside a writer it could include a run's
+// record but miss the earlier blob with its content. A reader, which has no lock, therefore looks for two that agree.
+func (s *storage) listIndexBlobs(ctx context.Context) (map[blob.ID]blob.Metadata, error) {
+	const listingsMax = 5
+	var previous map[blob.ID]blob.Metadata
+	for listings := 1; ; listings++ {
+		blobs, err := s.listPrefixes(ctx, copyPrefix+indexPrefix, indexPrefix)
+		isStable := maps.EqualFunc(blobs, previous, func(a, b blob.Metadata) bool { return a.Length == b.Length })
+		if err != nil || !s.readOnly || isStable || listings == listingsMax {
+			return blobs, err
+		}
+		previous = blobs
+	}
 }
 
 // listIndex returns the index blobs of which the original or the copy exists.

@@ -123,7 +123,7 @@ func (r *Repository) loadKeys(ctx context.Context, passphrase string) error {
 			failure = cmp.Or(ignoreNotFound(err), failure)
 			continue
 		}
-		if b, ok := r.storage.backend.(*bucket); ok { // an endpoint can have several names
+		if b, ok := r.storage.backend.(*bucket); ok && !r.storage.readOnly { // an endpoint can have several names
 			if err := b.addLock(r.ID()); err != nil {
 				return err
 			}

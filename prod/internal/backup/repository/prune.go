@@ -62,6 +62,8 @@ type pruner struct {
 	anyLost bool
 	isFull  bool // the reserve has been released
 	report  *PruneReport
+
+	hasUnknownReader bool // see applyLeases
 }
 
 // Prune removes all runs except the newest keep, the newest keep complete ones, and each kept run together with the
@@ -98,6 +100,9 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int) (err error) {
 		return err
 	}
 	retained, removed := p.catalog.selectRuns(keep)
+	if retained, removed, err = p.applyLeases(ctx, retained, removed); err != nil {
+		return err
+	}
 	anyIntact, allKnown, err := p.markChunks(ctx, retained)
 	if err != nil {
 		return err
@@ -108,6 +113,10 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int) (err error) {
 	}
 	if err := p.removeRuns(ctx, retained, removed); err != nil {
 		return err
+	}
+	if p.hasUnknownReader {
+		p.warnf("a restore is reading an unfinished or removed run, so no space is freed until it ends")
+		return nil
 	}
 	if !allKnown {
 		p.warnf("a run has unreadable metadata, so no space is freed until that run is repaired or pruned")

@@ -36,14 +36,15 @@ var errReadOnly = errors.New("the backup is open for reading only")
 type Options struct {
 	Destination
 	Passphrase string
-	// ReadOnly prevents all writes. Check works either way, but can then neither repair nor record damage.
+	// ReadOnly takes no lock, and prevents all writes but that of ProtectRun. Check works either way, but can then
+	// neither repair nor record damage.
 	ReadOnly  bool
 	RateLimit int64        // bytes per second to and from the destination; 0 means no limit
 	Warn      func(string) // receives reports of damage and repairs, one at a time; may be nil
 }
 
-// Repository is an open backup. It excludes other commands on this machine until it is closed. Reads are safe for
-// concurrent use, also with a Writer. Begin, Release, Check and Prune are not.
+// Repository is an open backup. Unless it is read-only, it excludes other writers on this machine until it is closed.
+// Reads are safe for concurrent use, also with a Writer. Begin, Release, Check and Prune are not.
 type Repository struct {
 	storage   *storage
 	keys      *format.Manager

@@ -28,7 +28,8 @@ const (
 
 // blobName matches the blobs that are listed. Any other file in the destination belongs to someone else.
 var blobName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^([pqs][0-9a-f]{32}-s[0-9a-f]+|c?x[enrsw][0-9][-_0-9a-fs]*|granary\.[a-z]+)$`)
+	return regexp.MustCompile(`^([pqs][0-9a-f]{32}-s[0-9a-f]+|c?x[enrsw][0-9][-_0-9a-fs]*|granary\.[a-z]+|` +
+		leasePrefix + `[0-9a-f]{12})$`)
 })
 
 // faultError is a failure to access the destination. It is no evidence about the data.

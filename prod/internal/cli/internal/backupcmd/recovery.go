@@ -81,7 +81,7 @@ func OpenRecovery(a *app.App, location string, flags RecoveryFlags) (r *Recovery
 	return r, nil
 }
 
-// Close releases the backup's lock and memory, since the process may go on as the node. It can be called again.
+// Close releases the backup's lease and memory, since the process may go on as the node. It can be called again.
 func (r *Recovery) Close() {
 	if r.repo != nil {
 		r.repo.Close()

@@ -99,6 +99,7 @@ func openRun(a *app.App, repo *repository.Repository, at string) (*backup.Restor
 	if err != nil {
 		return nil, nil, err
 	}
+	repo.ProtectRun(a.Ctx, run)
 	r, err := backup.OpenRun(a.Ctx, repo, run)
 	if errors.Is(err, repository.ErrDamaged) {
 		err = fmt.Errorf("%w: choose an earlier run with --at", err)

@@ -1,0 +1,64 @@
+package repository
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestReadersNeedNoLock(t *testing.T) {
+	o, f := initDirectory(t), files{"b/a": "1"}
+	writer := must(Open(ctx, o))
+	run := must(backUp(writer, f, Outcome{Complete: true}))
+	check(t, writeFiles(must(writer.Begin(ctx, "cluster", time.Now())), files{"b/a": "2"}))
+
+	readOnly := o
+	readOnly.ReadOnly = true
+	reader := must(Open(ctx, readOnly))
+	defer reader.Close()
+	reader.ProtectRun(ctx, run)
+	check(t, verifyRun(reader, run, f))
+	check(t, writer.Close())
+
+	writer = must(Open(ctx, o))
+	defer writer.Close()
+	must(backUp(writer, f, Outcome{Complete: true}))
+	for want := range 2 {
+		if report := must(writer.Prune(ctx, 1)); len(report.Removed) != want {
+			t.Errorf("removed %d runs, want %d", len(report.Removed), want)
+		}
+		check(t, reader.Close())
+	}
+}
+
+// TestPruneSparesWhatIsBeingRead prunes for days during a restore, whose command is finally killed.
+func TestPruneSparesWhatIsBeingRead(t *testing.T) {
+	for _, isLeaseLate := range []bool{false, true} {
+		m, old := newMemory(), files{"b/a": noise(100 << 10)}
+		run := m.backUp(old)
+		m.backUp(files{"b/a": "new"})
+		m.advance(2 * day)
+		synctest.Test(t, func(t *testing.T) {
+			reader := m.open()
+			must(reader.Runs(ctx))
+			if isLeaseLate {
+				must(m.open().Prune(ctx, 1))
+			}
+			alive, kill := context.WithCancel(ctx)
+			defer kill()
+			reader.ProtectRun(alive, run)
+			for range 5 {
+				m.do("advance", "", func() { m.advance(day) })
+				time.Sleep(leaseRenewalInterval)
+				synctest.Wait()
+				must(m.open().Prune(ctx, 1))
+			}
+			check(t, verifyRun(reader, run, old))
+		})
+		m.pruneDaily(1)
+		if m.totalSize("p") > 50<<10 || len(m.names(leasePrefix)) > 0 {
+			t.Errorf("after the lease has expired, %v remain", m.names(""))
+		}
+	}
+}
