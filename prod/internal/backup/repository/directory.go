@@ -21,17 +21,12 @@ import (
 	"granary/prod/internal/durable"
 )
 
-const (
-	// layoutFile tells the kopia program how directory.path names blobs. The layout is Kopia's default.
-	layoutFile    = ".shards"
-	layoutContent = `{"default":[1,3],"maxNonShardedLength":20}` + "\n"
-	blobSuffix    = ".f"
-	tempPrefix    = ".granary-tmp-"
-)
+const tempPrefix = ".granary-tmp-"
 
 // directory is the backend for a file system. It works relative to an open directory, so that it never writes to the
 // mount point of a disk that has been detached, and follows no symbolic link out of the destination.
 type directory struct {
+	layout
 	root     *os.Root
 	lock     io.Closer // nil for a reader
 	limiter  *rateLimiter
@@ -59,6 +54,9 @@ func openDirectory(o Options, create bool, limiter *rateLimiter) (backend, error
 	d := &directory{root: root, limiter: limiter}
 	if err := d.claimRoot(o.ReadOnly); err != nil {
 		return nil, errors.Join(err, root.Close())
+	}
+	if d.layout, err = detectLayout(root.FS()); err != nil {
+		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
 }
@@ -90,16 +88,6 @@ func (d *directory) close() error {
 		return d.root.Close()
 	}
 	return errors.Join(d.lock.Close(), d.root.Close())
-}
-
-func (d *directory) path(id blob.ID) string {
-	switch {
-	case id == layoutFile:
-		return layoutFile
-	case len(id) <= 20:
-		return string(id) + blobSuffix
-	}
-	return string(id[:1]+"/"+id[1:4]+"/"+id[4:]) + blobSuffix
 }
 
 func translateNotExist(err error) error {
@@ -211,18 +199,18 @@ func (d *directory) list(ctx context.Context, prefix blob.ID) (blobs []blob.Meta
 			return ignoreNotFound(translateNotExist(err)) // another command may be removing files
 		}
 		if entry.IsDir() {
-			if top, _, _ := strings.Cut(name, "/"); top != string(prefix[:1]) {
+			if !d.mayHoldPrefix(name, prefix) {
 				return fs.SkipDir
 			}
 			return ctx.Err()
 		}
-		id := strings.TrimSuffix(strings.ReplaceAll(name, "/", ""), blobSuffix)
-		if !strings.HasPrefix(id, string(prefix)) || d.path(blob.ID(id)) != name {
+		id := blobIDOfPath(name)
+		if !strings.HasPrefix(string(id), string(prefix)) || d.path(id) != name {
 			return nil
 		}
 		info, err := entry.Info()
 		if err == nil {
-			blobs = append(blobs, blob.Metadata{BlobID: blob.ID(id), Length: info.Size(), Timestamp: info.ModTime()})
+			blobs = append(blobs, blob.Metadata{BlobID: id, Length: info.Size(), Timestamp: info.ModTime()})
 		}
 		return ignoreNotFound(translateNotExist(err))
 	})

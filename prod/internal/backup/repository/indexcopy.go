@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kopia/kopia/repo/blob"
+	"github.com/kopia/kopia/repo/content/indexblob"
 )
 
 const (
@@ -158,6 +159,8 @@ func (r *Repository) repairIndex(ctx context.Context, readAll bool) error {
 			r.noteBadCopy(id)
 		case err != nil:
 			return err
+		case isFault(copyErr) && !r.isAuthenticIndex(ctx, id, original):
+			return copyErr // the copy may be the only intact one
 		case errors.Is(copyErr, blob.ErrBlobNotFound): // an interrupted write
 			data = original
 		default:
@@ -167,4 +170,29 @@ func (r *Repository) repairIndex(ctx context.Context, readAll bool) error {
 		r.noteRepair(s.writeIndex(ctx, id, data))
 	}
 	return ctx.Err()
+}
+
+// isAuthenticIndex reports whether data is the intact content of an index blob.
+func (r *Repository) isAuthenticIndex(ctx context.Context, id blob.ID, data []byte) bool {
+	if !strings.Contains(string(id), "-") { // a marker, of which only the name matters
+		return true
+	}
+	return canDecrypt(ctx, id, indexblob.NewEncryptionManager(fixedBlob{data: data}, r.keys, nil, nil).GetEncryptedBlob)
+}
+
+// canDecrypt calls decrypt with a buffer, whose type is internal to Kopia.
+func canDecrypt[B any](ctx context.Context, id blob.ID, decrypt func(context.Context, blob.ID, *B) error) bool {
+	return decrypt(ctx, id, new(B)) == nil
+}
+
+// fixedBlob is a storage in which every blob has the same content.
+type fixedBlob struct {
+	blob.Storage
+	data []byte
+}
+
+// GetBlob implements blob.Storage.
+func (s fixedBlob) GetBlob(_ context.Context, _ blob.ID, _, _ int64, out blob.OutputBuffer) error {
+	_, err := out.Write(s.data)
+	return err
 }

@@ -133,8 +133,8 @@ func (r *Repository) loadKeys(ctx context.Context, passphrase string) error {
 		}
 		r.repairFile(ctx, keysBlob, data)
 		r.repairFile(ctx, keysCopyBlob, data)
-		if _, ok := r.storage.backend.(*directory); ok {
-			r.repairFile(ctx, layoutFile, []byte(layoutContent))
+		if d, ok := r.storage.backend.(*directory); ok && !d.isDownload {
+			r.repairFile(ctx, layoutFile, d.description)
 		}
 		return nil
 	}

@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -76,6 +77,11 @@ func TestKopiaProgram(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("restored files (-want +got):\n%.2000s", diff)
 	}
+
+	copied := powercut.TempDir(t)
+	kopia("repository", "sync-to", "filesystem", "--path", copied)
+	r = must(Open(ctx, inDirectory(copied)))
+	check(t, errors.Join(verifyAll(r, history, 1, 12), r.Close()))
 
 	kopia("snapshot", "expire", "--all", "--delete")
 	kopia("snapshot", "create", filepath.Join(out, "b", "d"))
