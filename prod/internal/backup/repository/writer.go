@@ -64,6 +64,9 @@ func (r *Repository) Begin(ctx context.Context, cluster string, start time.Time)
 	if err := r.claimMaintenance(ctx); err != nil {
 		return nil, err
 	}
+	if err := r.ensureRecordCopies(ctx); err != nil {
+		return nil, err
+	}
 	r.writing.Store(true)
 	state := runState{Run: Run{Number: c.nextNumber(), Cluster: cluster, Start: start.UTC()}, Attempt: randomID(),
 		Began: r.indexTime().Truncate(time.Second)}
