@@ -180,6 +180,7 @@ check-arm64: ## Run an emulated arm64 build in a mixed cluster, on old data and 
 NO_RACE := Questions|K2VStory|Guides|StatusAdvice|Pages|Golden|PowerCuts.*|DamagedDataDir|InterruptedFirstStart
 NO_RACE := $(NO_RACE)|DamageFailsTheStore|MassDeletionFromTree|CheckpointBatchesAreBounded
 NO_RACE := $(NO_RACE)|EveryBlobDamaged|Interrupted(Run|Prune)|ManyNights|NamesNeverCollide|KopiaProgram
+NO_RACE := $(NO_RACE)|YearsOf.*|PruneAfterWrongClock|InterruptedRewriteOfIndex
 NO_RACE := $(NO_RACE)|BackupOfWholeCluster|RoundTripOfGeneratedStates
 
 race: ## Run the race detector on the tests of prod and on three nodes under load

@@ -83,12 +83,12 @@ func (s *storage) listIndex(ctx context.Context, prefix blob.ID) map[blob.ID]blo
 	return blobs
 }
 
-func encodeIndexCopy(data []byte) []byte {
+func prependChecksum(data []byte) []byte {
 	sum := sha256.Sum256(data)
 	return append(sum[:], data...)
 }
 
-func decodeIndexCopy(stored []byte) (data []byte, ok bool) {
+func stripChecksum(stored []byte) (data []byte, ok bool) {
 	if len(stored) < sha256.Size {
 		return nil, false
 	}
@@ -103,7 +103,7 @@ func (s *storage) writeIndex(ctx context.Context, id blob.ID, data []byte) error
 	if err := s.writeBlob(ctx, id, data); err != nil {
 		return err
 	}
-	if err := s.writeBlob(ctx, copyPrefix+id, encodeIndexCopy(data)); err != nil {
+	if err := s.writeBlob(ctx, copyPrefix+id, prependChecksum(data)); err != nil {
 		return err
 	}
 	s.index.mu.Lock()
@@ -128,7 +128,7 @@ func (s *storage) removeIndex(ctx context.Context, id blob.ID) error {
 // readIndex prefers the copy, because its checksum shows whether the original is needed.
 func (s *storage) readIndex(ctx context.Context, id blob.ID) ([]byte, error) {
 	stored, copyErr := s.readBlob(ctx, copyPrefix+id)
-	if data, ok := decodeIndexCopy(stored); ok {
+	if data, ok := stripChecksum(stored); ok {
 		return data, nil
 	}
 	data, err := s.readBlob(ctx, id)
@@ -151,7 +151,7 @@ func (r *Repository) repairIndex(ctx context.Context, readAll bool) error {
 		}
 		original, err := s.readBlob(ctx, id)
 		stored, copyErr := s.readBlob(ctx, copyPrefix+id)
-		data, ok := decodeIndexCopy(stored)
+		data, ok := stripChecksum(stored)
 		switch {
 		case ok && bytes.Equal(data, original):
 			continue

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/kopia/kopia/repo/blob"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"granary/prod/internal/powercut"
@@ -52,6 +53,13 @@ func TestKopiaProgram(t *testing.T) {
 	var run Run
 	for i, f := range history[:12] {
 		run = must(backUp(r, f, Outcome{Complete: i > 0}))
+	}
+
+	// The program must also read an index that Prune has rewritten.
+	check(t, r.storage.writeIndex(ctx, blob.ID(fmt.Sprint("xe", epochsPerRewrite+unsettledEpochs)), []byte("marker")))
+	must(r.Prune(ctx, 12))
+	if len(r.storage.listIndex(ctx, "xr")) == 0 {
+		t.Fatal("the index was not rewritten")
 	}
 	check(t, r.Close())
 

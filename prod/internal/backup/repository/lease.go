@@ -75,7 +75,7 @@ func (p *pruner) applyLeases(ctx context.Context, retained, removed []storedRun)
 		return nil, nil, err
 	}
 	for id, m := range leases {
-		if p.now.Sub(m.Timestamp) >= leaseLifetime {
+		if p.measureAge(m) >= leaseLifetime {
 			if err := p.storage.removeBlob(ctx, id); err != nil {
 				return nil, nil, err
 			}

@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,6 +65,7 @@ type pruner struct {
 	report  *PruneReport
 
 	hasUnknownReader bool // see applyLeases
+	future           futureBlobs
 }
 
 // Prune removes all runs except the newest keep, the newest keep complete ones, and each kept run together with the
@@ -96,6 +98,7 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int) (err error) {
 	if err := p.readClocks(ctx); err != nil {
 		return err
 	}
+	defer func() { err = cmp.Or(err, p.saveFutureBlobs(ctx)) }()
 	if err := p.healIndex(ctx); err != nil {
 		return err
 	}
@@ -153,16 +156,6 @@ func (p *pruner) freeSpace(ctx context.Context) error {
 	return err
 }
 
-// readClocks sets now, so that one clock that is ahead cannot shorten the safety margins.
-func (p *pruner) readClocks(ctx context.Context) error {
-	if err := p.storage.writeBlob(ctx, clockBlob, nil); err != nil {
-		return err
-	}
-	m, err := p.storage.GetMetadata(ctx, clockBlob)
-	p.now = slices.MinFunc([]time.Time{p.storage.now(), m.Timestamp}, time.Time.Compare)
-	return err
-}
-
 // markChunks fills needed, and revives needed chunks that were deleted. It reports whether any complete run is intact,
 // and whether all needed chunks are known.
 func (p *pruner) markChunks(ctx context.Context, retained []storedRun) (anyIntact, allKnown bool, err error) {
@@ -212,6 +205,9 @@ func (p *pruner) expireTombstones(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := p.removeFutureWatermarks(ctx); err != nil {
+		return err
+	}
 	if _, err := epochs.AdvanceDeletionWatermark(ctx, p.now.Add(-tombstoneAgeMin)); err != nil {
 		return err
 	}
@@ -226,7 +222,7 @@ func (p *pruner) removeUnusedPacks(ctx context.Context) error {
 	}
 	active := map[content.SessionID]bool{}
 	for id, m := range markers {
-		active[content.SessionIDFromBlobID(id)] = p.now.Sub(m.Timestamp) < sessionAgeMin
+		active[content.SessionIDFromBlobID(id)] = p.measureAge(m) < sessionAgeMin
 	}
 	unused, err := p.listUnindexed(ctx, content.PackBlobIDPrefixRegular, content.PackBlobIDPrefixSpecial,
 		content.BlobIDPrefixSession)
@@ -235,7 +231,7 @@ func (p *pruner) removeUnusedPacks(ctx context.Context) error {
 	}
 	for _, id := range slices.Sorted(maps.Keys(unused)) { // a marker must outlast its packs
 		m := unused[id]
-		if p.now.Sub(m.Timestamp) < garbageAgeMin || active[content.SessionIDFromBlobID(id)] ||
+		if p.measureAge(m) < garbageAgeMin || active[content.SessionIDFromBlobID(id)] ||
 			p.mayHoldLostChunk(ctx, m) {
 			continue
 		}
@@ -301,7 +297,7 @@ func (p *pruner) findSparsePacks(ctx context.Context) (map[blob.ID][]packedChunk
 	}
 	return p.groupChunks(ctx, func(info content.Info) bool {
 		m := listed[info.PackBlobID]
-		return used[info.PackBlobID]+packOverhead < m.Length*6/10 && p.now.Sub(m.Timestamp) >= garbageAgeMin
+		return used[info.PackBlobID]+packOverhead < m.Length*6/10 && p.measureAge(m) >= garbageAgeMin
 	})
 }
 
@@ -330,33 +326,4 @@ func (p *pruner) repackSparsePacks(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// compactIndex runs Kopia's maintenance of the index, which has its own safety margins.
-func (p *pruner) compactIndex(ctx context.Context) error {
-	p.needed = nil // compaction needs the memory
-	epochs, _, err := p.contents.EpochManager(ctx)
-	if err != nil {
-		return err
-	}
-	for _, step := range []func(context.Context) error{
-		withoutStats(epochs.MaybeCompactSingleEpoch),
-		withoutStats(epochs.MaybeAdvanceWriteEpoch),
-		withoutStats(epochs.MaybeGenerateRangeCheckpoint),
-		withoutStats(epochs.CleanupMarkers),
-		withoutStats(epochs.CleanupSupersededIndexes),
-	} {
-		if err := step(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// withoutStats discards the statistics that a step of Kopia's maintenance returns.
-func withoutStats[S any](step func(context.Context) (S, error)) func(context.Context) error {
-	return func(ctx context.Context) error {
-		_, err := step(ctx)
-		return err
-	}
 }

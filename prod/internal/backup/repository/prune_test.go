@@ -138,10 +138,11 @@ func TestClockSetBackAfterPrune(t *testing.T) {
 	check(t, verifyAll(m.open(), history, 3))
 }
 
-// TestManyNights runs until Kopia has merged a range of epochs. Content disappears and returns at random, and every
+// TestManyNights runs until the index has been rewritten. Content disappears and returns at random, and every
 // third prune is killed.
 func TestManyNights(t *testing.T) {
 	testtier.SkipSlow(t)
+	useSmallShards(t)
 	m, random := newMemory(), rand.New(rand.NewPCG(1, 2))
 	var history []files
 	for night := 1; night <= 70; night++ {

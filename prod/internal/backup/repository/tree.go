@@ -192,7 +192,8 @@ func (r *Repository) readFolder(ctx context.Context, id object.ID, visit func(di
 // damagedPathsMax limits DamagedRun.Paths.
 const damagedPathsMax = 100
 
-// treeWalker visits the chunks that runs need. It enters an intact folder only once, however many runs share it.
+// treeWalker visits the chunks that runs need. It reads an intact folder or list of chunks only once, however many runs
+// share it.
 type treeWalker struct {
 	r          *Repository
 	visit      func(content.ID) error // returns ErrDamaged for a lost chunk
@@ -212,7 +213,7 @@ func (w *treeWalker) walkRun(ctx context.Context, run storedRun) (DamagedRun, er
 }
 
 func (w *treeWalker) walkEntry(ctx context.Context, parent string, e dirEntry, damage *DamagedRun) error {
-	if ctx.Err() != nil || e.Type == folderType && w.intact[e.Object] {
+	if ctx.Err() != nil || w.intact[e.Object] {
 		return ctx.Err()
 	}
 	err := w.r.visitChunks(ctx, e.Object, w.visit)
@@ -220,6 +221,8 @@ func (w *treeWalker) walkEntry(ctx context.Context, parent string, e dirEntry, d
 		before, name := damage.Count, path.Join(parent, e.Name)
 		err = w.r.readFolder(ctx, e.Object, func(child dirEntry) error { return w.walkEntry(ctx, name, child, damage) })
 		w.intact[e.Object] = err == nil && damage.Count == before
+	} else if _, hasChunkList := e.Object.IndexObjectID(); err == nil && hasChunkList {
+		w.intact[e.Object] = true
 	}
 	if !errors.Is(err, ErrDamaged) {
 		return err
