@@ -32,13 +32,17 @@ type DirectoryOptions struct {
 type directory struct {
 	*Restore
 	DirectoryOptions
-	root *os.Root
-	top  *os.File
+	root  *os.Root
+	top   *os.File
+	names *targetNames
 
-	pending     []string // the files that are complete, but still have temporary names
-	syncedBytes int64    // Progress.Bytes at the last sync
+	pending     []pendingFile
+	syncedBytes int64 // Progress.Bytes at the last sync
 	syncedAt    time.Time
 }
+
+// pendingFile is a file that is complete, but still has a temporary name.
+type pendingFile struct{ name, temp string }
 
 // The limits of the files that share one sync.
 const (
@@ -69,7 +73,8 @@ func (r *Restore) RestoreToDirectory(ctx context.Context, dir string, o Director
 	}
 	defer top.Close()
 
-	d := &directory{Restore: r, DirectoryOptions: o, root: root, top: top, syncedAt: time.Now()}
+	d := &directory{Restore: r, DirectoryOptions: o, root: root, top: top, names: probeTarget(root),
+		syncedAt: time.Now()}
 	return errors.Join(d.writeSelection(ctx), d.installPending(ctx), durable.SyncFileSystem(top))
 }
 
@@ -120,7 +125,7 @@ func (d *directory) writeObjects(ctx context.Context, bucket string) error {
 		}
 		name, isDir, err := namer.Name(v.treeEntry(bucket))
 		if err == nil && isDir {
-			err = d.tolerateFailure(ctx, folder+name, d.root.MkdirAll(folder+name, 0o700))
+			err = d.tolerateFailure(ctx, folder+name, d.createFolder(folder+name))
 		} else if err == nil {
 			err = d.writeContent(ctx, folder+name, v.Modified, v.Content)
 		}
@@ -129,6 +134,17 @@ func (d *directory) writeObjects(ctx context.Context, bucket string) error {
 		}
 	}
 	return nil
+}
+
+func (d *directory) createFolder(name string) error {
+	resolved, err := d.names.resolvePath(name)
+	if err == nil {
+		err = d.root.MkdirAll(resolved, 0o700)
+	}
+	if err == nil {
+		d.names.noteCreated(resolved)
+	}
+	return err
 }
 
 func (d *directory) writeMail(ctx context.Context) error {
@@ -178,21 +194,25 @@ func (d *directory) writeContent(ctx context.Context, name string, modified time
 
 func (d *directory) writeFile(ctx context.Context, name string, modified time.Time, write func(io.Writer) error) error {
 	d.Progress.Entries.Add(1)
-	_, err := d.root.Lstat(name)
+	resolved, err := d.names.resolvePath(name)
+	if err != nil {
+		return d.tolerateFailure(ctx, name, err)
+	}
+	_, err = d.root.Lstat(resolved)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		err = d.root.MkdirAll(path.Dir(name), 0o700)
+		err = d.createFolder(path.Dir(name))
 	case err == nil && !d.Replace:
 		d.Result.Versions.Kept++
 		return context.Cause(ctx)
 	}
 	if err == nil {
-		err = d.writeTemp(tempName(name), modified, write)
+		err = d.writeTemp(tempName(resolved), modified, write)
 	}
 	if err != nil {
 		return d.tolerateFailure(ctx, name, err)
 	}
-	d.pending = append(d.pending, name)
+	d.pending = append(d.pending, pendingFile{name, tempName(resolved)})
 	if len(d.pending) < pendingFilesMax && d.Progress.Bytes.Load()-d.syncedBytes < pendingBytesMax &&
 		time.Since(d.syncedAt) < pendingTimeMax {
 		return context.Cause(ctx)
@@ -221,31 +241,41 @@ func (d *directory) writeTemp(temp string, modified time.Time, write func(io.Wri
 
 // installPending gives files their names once they are durable, so that a repeated restore keeps no truncated one.
 func (d *directory) installPending(ctx context.Context) error {
-	names := d.pending
+	files := d.pending
 	d.pending, d.syncedBytes = nil, d.Progress.Bytes.Load()
 	err := durable.SyncFileSystem(d.top)
 	d.syncedAt = time.Now()
-	for _, name := range names {
+	for _, f := range files {
 		if err == nil {
-			err = d.tolerateFailure(ctx, name, d.installFile(name))
+			err = d.tolerateFailure(ctx, f.name, d.installFile(f))
 		} else {
-			d.root.Remove(tempName(name)) // otherwise a repeat removes it
+			d.root.Remove(f.temp) // otherwise a repeat removes it
 		}
 	}
 	return err
 }
 
-func (d *directory) installFile(name string) error {
+// installFile resolves the name again, because another pending file may have taken it.
+func (d *directory) installFile(f pendingFile) error {
+	resolved, err := d.names.resolvePath(f.name)
+	if err != nil {
+		return errors.Join(err, d.root.Remove(f.temp))
+	}
 	outcome := contents.Restored
-	if _, err := d.root.Lstat(name); err == nil {
+	if _, err := d.root.Lstat(resolved); err == nil {
 		outcome = contents.Replaced
 	}
-	err := fs.ErrExist // it has appeared meanwhile
+	err = fs.ErrExist // it has appeared meanwhile
 	if outcome == contents.Restored || d.Replace {
-		err = d.root.Rename(tempName(name), name)
+		err = d.root.Rename(f.temp, resolved)
 	}
 	if err != nil {
-		return errors.Join(err, d.root.Remove(tempName(name)))
+		return errors.Join(err, d.root.Remove(f.temp))
+	}
+
+	d.names.noteCreated(resolved)
+	if resolved != f.name {
+		d.Result.Notes.Addf("%q is named %q, because this file system cannot store its name", f.name, resolved)
 	}
 	d.Result.Versions.add(outcome, 1)
 	return nil
