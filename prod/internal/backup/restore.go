@@ -33,6 +33,8 @@ type Restore struct {
 	mu   sync.Mutex // guards Result.Versions and MapVersion
 
 	inFlight inFlightLimit
+	// checkpoints has, for each bucket of an unfinished run, the attempts that have reached it, newest first.
+	checkpoints map[string][]repository.Run
 }
 
 // VersionMapping relates the ID that a version has in the backup to its new one.
@@ -113,7 +115,7 @@ func (r *Restore) Contains(ctx context.Context, s Selector, withVersions bool) (
 // readRecords streams the records that s selects in its bucket.
 func (r *Restore) readRecords(ctx context.Context, s Selector) iter.Seq2[*record, error] {
 	return func(yield func(*record, error) bool) {
-		for v, err := range readFile[record](ctx, r.repo, r.Run, versionsFile(s.Bucket)) {
+		for v, err := range r.readManifest(ctx, s.Bucket) {
 			switch {
 			case ctx.Err() != nil:
 				yield(nil, context.Cause(ctx))

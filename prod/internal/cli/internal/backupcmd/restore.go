@@ -40,15 +40,16 @@ func (c restoreCmd) Run(a *app.App) error {
 		return app.UsageError(errors.New("--versions needs --to"))
 	}
 	return c.withRepository(a, readOnly, func(repo *repository.Repository) error {
-		r, _, err := openRun(a, repo, c.At)
+		r, _, err := c.openSelectedRun(a, repo)
 		if err != nil {
 			return err
 		}
-		a.PrintfUnlessJSON("Using %s (%s).\n", describeRun(r.Run), describeState(r.Run))
 		printExclusions(a, r.Report)
 		printRunNotes(a, r.Report)
 		if found, err := r.Contains(a.Ctx, c.Path, c.Versions); err != nil {
 			return err
+		} else if !found && r.IsUnfinished() {
+			return fmt.Errorf("%s is unfinished, and has not saved %s", describeRun(r.Run), c.Path)
 		} else if !found {
 			return fmt.Errorf("%s has no %s: if it had been deleted by then, choose an earlier run with --at",
 				describeRun(r.Run), c.Path)
@@ -94,6 +95,9 @@ func openRun(a *app.App, repo *repository.Repository, at string) (*backup.Restor
 	runs, err := repo.Runs(a.Ctx)
 	if err != nil {
 		return nil, nil, err
+	}
+	if err := checkNotUnfinished(a, repo, runs, at); err != nil {
+		return nil, runs, err
 	}
 	run, err := chooseRun(runs, at, time.Now())
 	if err != nil {

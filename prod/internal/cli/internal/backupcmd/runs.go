@@ -72,6 +72,7 @@ func (c listCmd) Run(a *app.App) error {
 					r.Messages, display.Size(r.Bytes), r.Excluded)
 			}
 			t.Flush("no runs")
+			printUnfinishedRun(a, repo)
 			c.printKeptRuns(a, runs)
 		})
 	})
