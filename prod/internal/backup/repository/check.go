@@ -65,6 +65,8 @@ func (r *Repository) checkPacks(ctx context.Context, report *CheckReport,
 	if err != nil {
 		return nil, err
 	}
+	position := r.loadCheckPosition(ctx)
+	maps.DeleteFunc(packs, func(pack blob.ID, _ []packedChunk) bool { return position.covers(listed[pack]) })
 	var total int64
 	for pack := range packs {
 		total += listed[pack].Length
@@ -87,10 +89,16 @@ func (r *Repository) checkPacks(ctx context.Context, report *CheckReport,
 			report.Problems = append(report.Problems, r.storage.backend.path(pack)+" "+d.problem)
 		}
 		maps.Copy(lost, d.lost)
+		if len(r.suspects) == 0 { // a check that continues must find the damage again
+			r.advanceCheckPosition(ctx, &position, pack)
+		}
 		report.Bytes += listed[pack].Length
 		if progress != nil {
 			progress(report.Bytes, total)
 		}
+	}
+	if position.Last != "" {
+		r.noteRepair(r.storage.removeBlob(ctx, checkPositionBlob))
 	}
 	return lost, nil
 }

@@ -47,6 +47,7 @@ type Options struct {
 // Reads are safe for concurrent use, also with a Writer. Begin, Release, Check and Prune are not.
 type Repository struct {
 	storage   *storage
+	location  string
 	keys      *format.Manager
 	contents  *content.WriteManager
 	objects   *object.Manager // writes to contents
@@ -94,6 +95,7 @@ func connect(ctx context.Context, o Options, create bool) (*Repository, error) {
 func openRepository(ctx context.Context, b backend, o Options, create bool, now func() time.Time) (*Repository, error) {
 	r := &Repository{storage: &storage{backend: b, readOnly: o.ReadOnly, now: now}, warn: o.Warn,
 		readSlots: make(chan struct{}, readsMax), suspects: map[blob.ID]bool{}, close: sync.OnceValue(b.close)}
+	r.location = o.Location
 	if b, ok := b.(*bucket); ok {
 		b.warnf = r.warnf
 	}
