@@ -36,6 +36,7 @@ const (
 type benchmark struct {
 	granary, before, minio, garage string
 	small, large, versions         int
+	outage                         time.Duration
 
 	dir    string // of the current part
 	rows   strings.Builder
@@ -52,7 +53,8 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.IntVar(&b.small, "small", 100_000, "speed: number of objects of 4 KiB")
 	h.Flags.IntVar(&b.large, "large", 20, "speed: number of objects of 50 MB")
 	h.Flags.IntVar(&b.versions, "versions", 1_000_000, "memory: number of tiny versions")
-	only := h.Flags.String("only", "", "run one part: speed, memory, idle or destinations")
+	h.Flags.DurationVar(&b.outage, "outage", 10*time.Minute, "line: duration of the outage")
+	only := h.Flags.String("only", "", "run one part: speed, memory, line, idle or destinations")
 	h.ResultsFlag()
 	if err := h.Setup(ctx); err != nil {
 		return err
@@ -62,7 +64,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		run         func(context.Context) error
 	}{
 		{"speed", b.minio, b.measureSpeed}, {"memory", b.granary, b.measureMemory}, {"idle", b.before, b.measureIdle},
-		{"destinations", b.minio + b.garage, b.testDestinations},
+		{"destinations", b.minio + b.garage, b.testDestinations}, {"line", b.granary, b.measureLines},
 	} {
 		if part.needs == "" || *only != "" && *only != part.name {
 			continue
