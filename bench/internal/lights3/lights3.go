@@ -76,7 +76,8 @@ func (c *Conn) Send(r Request) (body []byte, err error) {
 	}
 	if r.Source != nil {
 		// The wrapper hides the connection's ReadFrom, which would use a small buffer.
-		if _, err := io.CopyBuffer(struct{ io.Writer }{c.conn}, r.Source, make([]byte, 256<<10)); err != nil {
+		buffer := make([]byte, min(r.SourceSize+1, 256<<10))
+		if _, err := io.CopyBuffer(struct{ io.Writer }{c.conn}, r.Source, buffer); err != nil {
 			return nil, err
 		}
 	}
