@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -66,9 +67,13 @@ func (b *benchmark) measureLines(ctx context.Context) error {
 			continue
 		}
 		b.addTarget("Its traffic, relative to the files", traffic, 1.2)
-		if !t.hasOutage {
-			used := float64(t.fileBytes) * 8 / 1e6 / t.seconds / float64(t.megabits)
-			b.addTarget("Share of the line that carries no files", 1-used, 0.2)
+
+		const unusedName = "Share of the line that carries no files"
+		unused := 1 - float64(t.fileBytes)*8/1e6/t.seconds/float64(t.megabits)
+		if t.command == "backup restore" { // to a directory, it fetches one file at a time
+			b.addRow(unusedName, fmt.Sprintf("%.3g", unused), "")
+		} else if !t.hasOutage {
+			b.addTarget(unusedName, unused, 0.2)
 		}
 	}
 	return nil
@@ -91,6 +96,10 @@ func (t *lineTrial) putMixedFiles(source *cluster.Cluster) error {
 }
 
 func (b *benchmark) runLineTrial(ctx context.Context, folder string, t *lineTrial) error {
+	// A node dies with the thread that started it, so another trial's router must not take over and end that thread.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+
 	source, _, err := cluster.StartDev(ctx, b.options(b.granary, folder+"/source"))
 	if err != nil {
 		return err
