@@ -21,6 +21,13 @@ import (
 // extrasFolder receives everything but the current objects. No bucket can have this name.
 const extrasFolder = "_granary/"
 
+// The names in extrasFolder.
+const (
+	extrasConfigFile     = extrasFolder + "granary.toml"
+	extrasVersionsFolder = extrasFolder + "versions/"
+	extrasMailFolder     = extrasFolder + "mail/"
+)
+
 // DirectoryOptions configures RestoreToDirectory.
 type DirectoryOptions struct {
 	Selector
@@ -100,7 +107,7 @@ func (d *directory) writeSelection(ctx context.Context) error {
 	if d.Bucket != "" || d.Config.ConfigFile == "" {
 		return nil
 	}
-	return d.writeFile(ctx, extrasFolder+"granary.toml", d.Run.Start, func(w io.Writer) error {
+	return d.writeFile(ctx, extrasConfigFile, d.Run.Start, func(w io.Writer) error {
 		_, err := io.WriteString(w, d.Config.ConfigFile)
 		return err
 	})
@@ -121,7 +128,7 @@ func (d *directory) writeObjects(ctx context.Context, bucket string) error {
 
 		namer, folder := &current, ""
 		if v.Noncurrent {
-			namer, folder = &noncurrent, extrasFolder+"versions/"
+			namer, folder = &noncurrent, extrasVersionsFolder
 		}
 		name, isDir, err := namer.Name(v.treeEntry(bucket))
 		if err == nil && isDir {
@@ -150,7 +157,7 @@ func (d *directory) createFolder(name string) error {
 func (d *directory) writeMail(ctx context.Context) error {
 	for file, err := range readFile[mailRecord](ctx, d.repo, d.Run, mailFile) {
 		if err == nil {
-			err = d.writeContent(ctx, extrasFolder+"mail/"+file.Name, d.Run.Start, file.Content)
+			err = d.writeContent(ctx, extrasMailFolder+file.Name, d.Run.Start, file.Content)
 		}
 		if err != nil {
 			return err

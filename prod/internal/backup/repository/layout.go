@@ -22,10 +22,13 @@ const (
 	unshardedLength = 20
 )
 
+// newBackupLayout is the content of layoutFile that granary writes.
+const newBackupLayout = `{"default":[1,3],"maxNonShardedLength":20}` + "\n"
+
 // usualLayouts has the contents of layoutFile in a new backup, in a copy by "kopia repository sync-to", and in such a
 // copy with --flat.
 var usualLayouts = []string{
-	`{"default":[1,3],"maxNonShardedLength":20}` + "\n",
+	newBackupLayout,
 	`{"default":[3,3],"maxNonShardedLength":20}` + "\n",
 	`{"default":[],"maxNonShardedLength":20}` + "\n",
 }
