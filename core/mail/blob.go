@@ -61,6 +61,16 @@ type Summary struct {
 	blob BlobID
 }
 
+// validate returns ErrDamaged if a decoded summary is inconsistent.
+func (s *Summary) validate() error {
+	hasAllChunks := int64(len(s.ChunkEnds)) == (s.Size+chunkSize-1)/chunkSize
+	hasValidOffsets := slices.IsSorted(s.ChunkEnds) && (len(s.ChunkEnds) == 0 || s.ChunkEnds[0] >= 0)
+	if s.Root == nil || len(s.Key) != keySize || !hasAllChunks || !hasValidOffsets {
+		return fmt.Errorf("the summary of %v is %w", s.blob, ErrDamaged)
+	}
+	return nil
+}
+
 // chunkNonce returns the nonce for chunk i. A counter is safe because each message has its own key.
 func chunkNonce(i int64) []byte {
 	return binary.BigEndian.AppendUint64(make([]byte, 4, nonceSize), uint64(i))
@@ -176,11 +186,11 @@ func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, indexes []i
 		if err == nil {
 			err = decodeValue(location, plain, s)
 		}
+		if err == nil {
+			err = s.validate()
+		}
 		if err != nil {
 			return err
-		} else if s.Root == nil || len(s.Key) != keySize || !slices.IsSorted(s.ChunkEnds) ||
-			int64(len(s.ChunkEnds)) != (s.Size+chunkSize-1)/chunkSize {
-			return fmt.Errorf("the summary of %v is %w", s.blob, ErrDamaged)
 		}
 		list[i] = s
 		a.cacheSummary(s, 512+len(s.Header)+8*(len(plain)-len(s.Header))) // a decoded part is larger than its encoding
@@ -222,21 +232,32 @@ func (a *Account) dropSummaries() {
 //
 // Errors: ErrNoMessage, ErrDamaged, and any error from w.
 func (a *Account) ReadMessage(ctx context.Context, s *Summary, offset, n int64, w io.Writer) error {
-	end := offset + min(n, s.Size-offset)
-	name, c := rawPrefix+s.blob.String(), a.config.Vault.Cipher(s.Key)
-	starts := append([]int64{0}, s.ChunkEnds...)
+	name := rawPrefix + s.blob.String()
+	return a.decryptMessage(s, offset, n, w, func(from, to int64) ([]byte, error) {
+		raw, err := a.bucket.getObjectRange(ctx, name, from, to-from)
+		if s3client.IsNotFound(err) {
+			return nil, fmt.Errorf("%w: %s", ErrNoMessage, name)
+		}
+		return raw, err
+	})
+}
+
+// decryptMessage implements ReadMessage. readRange returns the bytes of the message's object between two offsets.
+func (s *server) decryptMessage(summary *Summary, offset, n int64, w io.Writer,
+	readRange func(from, to int64) ([]byte, error)) error {
+	end := offset + min(n, summary.Size-offset)
+	name, c := rawPrefix+summary.blob.String(), s.config.Vault.Cipher(summary.Key)
+	starts := append([]int64{0}, summary.ChunkEnds...)
 	for offset < end {
 		first := offset / chunkSize
 		limit := min(first+chunksPerRequest, (end+chunkSize-1)/chunkSize)
-		raw, err := a.bucket.getObjectRange(ctx, name, starts[first], starts[limit]-starts[first])
-		if s3client.IsNotFound(err) {
-			return fmt.Errorf("%w: %s", ErrNoMessage, name)
-		} else if err != nil {
+		raw, err := readRange(starts[first], starts[limit])
+		if err != nil {
 			return err
 		}
 
 		for i := first; i < limit; i++ {
-			chunk, err := a.coders.decryptAndDecompress(c, name, chunkNonce(i),
+			chunk, err := s.coders.decryptAndDecompress(c, name, chunkNonce(i),
 				raw[starts[i]-starts[first]:starts[i+1]-starts[first]])
 			from, to := offset-i*chunkSize, min(end-i*chunkSize, chunkSize)
 			if err == nil && int64(len(chunk)) < to {

@@ -152,15 +152,21 @@ func (u *user) encryptValue(ctx context.Context, location string, v any) ([]byte
 // decryptBytes decrypts the output of encryptBytes. Before opening many values, call fetchContentKeys to batch the key
 // reads. Errors: ErrDamaged.
 func (a *Account) decryptBytes(ctx context.Context, location string, sealed []byte) ([]byte, error) {
+	return a.coders.openSealed(location, sealed, func(id keyID) (cipher.AEAD, error) { return a.cipherOf(ctx, id) })
+}
+
+// openSealed decrypts the output of encryptBytes with the cipher of the content key that it names.
+func (p coderPool) openSealed(location string, sealed []byte, cipherOf func(keyID) (cipher.AEAD, error)) ([]byte,
+	error) {
 	const head = len(keyID{}) + nonceSize
 	if len(sealed) < head {
 		return nil, fmt.Errorf("%s is %w: %d bytes", location, ErrDamaged, len(sealed))
 	}
-	c, err := a.cipherOf(ctx, keyID(sealed))
+	c, err := cipherOf(keyID(sealed))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
 	}
-	return a.coders.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:])
+	return p.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:])
 }
 
 // decryptValue decrypts and decodes the output of encryptValue into v.
@@ -262,12 +268,20 @@ func (a *Account) unwrapKey(id keyID, wrapped []byte) ([]byte, error) {
 	a.lock.Lock()
 	roots := a.roots
 	a.lock.Unlock()
+	return a.unwrapKeyWith(roots, id, wrapped)
+}
+
+func (s *server) unwrapKeyWith(roots []byte, id keyID, wrapped []byte) ([]byte, error) {
 	for root := range slices.Chunk(roots, keySize) {
-		if secret, err := a.config.Vault.Unwrap(root, id[:], wrapped); err == nil && len(secret) == keySize {
+		if secret, err := s.config.Vault.Unwrap(root, id[:], wrapped); err == nil && len(secret) == keySize {
 			return secret, nil
 		}
 	}
-	return nil, fmt.Errorf("content key %v is missing or %w", id, ErrDamaged)
+	return nil, errMissingKey(id)
+}
+
+func errMissingKey(id keyID) error {
+	return fmt.Errorf("content key %v is missing or %w", id, ErrDamaged)
 }
 
 // zstdCoder holds a zstd encoder and decoder, which are pooled because they are expensive to allocate. Each

@@ -1,0 +1,228 @@
+package mail
+
+import (
+	"bytes"
+	"context"
+	"crypto/cipher"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/api/k2v/client"
+)
+
+// ErrOtherKeys means that a backup is encrypted with keys that the user's account does not have, usually because the
+// user has been removed and added again since.
+var ErrOtherKeys = errors.New("the saved mail is encrypted with the keys of a former account")
+
+// ListSavedUsers returns the Address and Bucket of each user in an archive's newest snapshot, sorted by address.
+//
+// Errors: ErrNoUser if the archive has no snapshot, ErrDamaged.
+func ListSavedUsers(ctx context.Context, archive Archive) ([]TransferResult, error) {
+	directory, _, err := readSnapshot(ctx, archive, DirectoryBucket, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	return usersOf(directory)
+}
+
+// savedAccount decrypts a user's snapshot directly from an archive. It makes no request to the store, and is safe for
+// concurrent use.
+type savedAccount struct {
+	*server
+	archive     Archive
+	bucket      string
+	created     int64                    // Unix seconds
+	partitions  map[string][]client.Item // by partition key
+	checkpoints map[string][]byte        // by object key
+	ciphers     map[keyID]cipher.AEAD
+}
+
+// openSavedAccount opens the newest snapshot of the user who had the account's address.
+//
+// Errors: ErrNoUser, ErrOtherKeys, ErrDamaged, ErrUnsupported.
+func (a *Account) openSavedAccount(ctx context.Context, archive Archive, formerPassword string) (*savedAccount, error) {
+	users, err := ListSavedUsers(ctx, archive)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(users, func(u TransferResult) bool { return u.Address == a.address })
+	if i < 0 {
+		return nil, fmt.Errorf("%w: the backup does not include %s", ErrNoUser, a.address)
+	}
+	bucket := users[i].Bucket
+
+	snapshot, _, err := readSnapshot(ctx, archive, bucket, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	p, err := snapshot.decodeProfile()
+	if err != nil {
+		return nil, err
+	}
+	roots, err := a.findSavedRoots(ctx, bucket, &p, formerPassword)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &savedAccount{server: a.server, archive: archive, bucket: bucket, created: p.Created,
+		partitions: map[string][]client.Item{}, checkpoints: map[string][]byte{}, ciphers: map[keyID]cipher.AEAD{}}
+	for _, e := range snapshot.items {
+		s.partitions[e.PK] = append(s.partitions[e.PK], client.Item{SortKey: e.SK, Values: e.Values})
+	}
+	for _, o := range snapshot.objects {
+		s.checkpoints[o.key] = o.content
+	}
+
+	// A damaged key is reported with the values that need it.
+	for _, item := range s.partitions[keysPartition] {
+		var id keyID
+		raw, _ := hex.DecodeString(item.SortKey)
+		copy(id[:], raw)
+		if secret, err := s.unwrapKeyWith(roots, id, firstLiveValue(item)); err == nil {
+			s.ciphers[id] = s.config.Vault.Cipher(secret)
+		}
+	}
+	return s, nil
+}
+
+// findSavedRoots returns the root keys for a saved profile. An account retains all of its earlier root keys, so only
+// the profile of another account needs a password. Errors: ErrOtherKeys.
+func (a *Account) findSavedRoots(ctx context.Context, bucket string, saved *profile, password string) ([]byte, error) {
+	a.lock.Lock()
+	roots := a.roots
+	a.lock.Unlock()
+	for root := range slices.Chunk(roots, keySize) {
+		if public, err := a.config.Vault.PublicKey(root); err == nil && bytes.Equal(public, saved.Public) {
+			return roots, nil
+		}
+	}
+
+	key, err := a.config.Vault.DeriveKey(ctx, password, saved.Salt)
+	if err != nil {
+		return nil, err
+	}
+	roots = a.userByBucket(bucket).decryptRoots(saved, a.config.Vault.Cipher(key))
+	if roots == nil {
+		return nil, ErrOtherKeys
+	}
+	return roots, nil
+}
+
+// decryptBytes is Account.decryptBytes with the keys of the snapshot.
+func (s *savedAccount) decryptBytes(location string, sealed []byte) ([]byte, error) {
+	return s.coders.openSealed(location, sealed, func(id keyID) (cipher.AEAD, error) {
+		if s.ciphers[id] == nil {
+			return nil, errMissingKey(id)
+		}
+		return s.ciphers[id], nil
+	})
+}
+
+func (s *savedAccount) decryptValue(location string, sealed []byte, v any) error {
+	plain, err := s.decryptBytes(location, sealed)
+	if err != nil {
+		return err
+	}
+	return decodeValue(location, plain, v)
+}
+
+// findValue returns the value of an item, or nil if the snapshot lacks it.
+func (s *savedAccount) findValue(pk, sk string) []byte {
+	for _, item := range s.partitions[pk] {
+		if item.SortKey == sk {
+			return firstLiveValue(item)
+		}
+	}
+	return nil
+}
+
+// listMailboxes returns the mailboxes that existed at the time of the snapshot, sorted by name.
+func (s *savedAccount) listMailboxes() ([]MailboxInfo, error) {
+	value := s.findValue(accountPartition, treeKey)
+	if value == nil {
+		return initialTree(s.created).existingMailboxes(), nil
+	}
+	stored, err := decodeUnencrypted[storedTree](value, kindTree)
+	if err != nil {
+		return nil, err
+	}
+	var t mailboxTree
+	if err := s.decryptValue(treeKey, stored.Sealed, &t); err != nil {
+		return nil, err
+	}
+	return t.existingMailboxes(), nil
+}
+
+// listMessages replays the saved log of a mailbox. It omits the repairs of Mailbox.updateView, which only change UIDs
+// and MODSEQs.
+func (s *savedAccount) listMessages(id MailboxID) ([]Message, error) {
+	base, err := s.loadCheckpoint(id)
+	if err != nil {
+		return nil, err
+	}
+	rows := map[string]*logRow{}
+	for _, item := range s.partitions[mailboxPartition(id)] {
+		if item.SortKey == pointerKey {
+			continue
+		}
+		r, err := decodeRow(item)
+		if err == nil && r.Stamp != 0 {
+			err = s.decryptValue(r.associatedData(id), r.Sealed, &r.record)
+		}
+		if err != nil {
+			return nil, err
+		}
+		rows[r.key] = r
+	}
+	return tailOf(base, rows).applyTo(base.view).Messages.Slice(), nil
+}
+
+func (s *savedAccount) loadCheckpoint(id MailboxID) (*checkpoint, error) {
+	p, err := decodeUnencrypted[checkpointPointer](s.findValue(mailboxPartition(id), pointerKey), kindPointer)
+	if err != nil {
+		return nil, err
+	}
+	if p.ID == 0 {
+		return newCheckpoint(0, &View{UIDNext: 1, HighestModSeq: firstModSeq}, nil), nil
+	}
+	key := checkpointObjectKey(id, p.ID)
+	data, err := s.decryptBytes(key, s.checkpoints[key])
+	if err != nil {
+		return nil, err
+	}
+	return decodeCheckpoint(p.ID, data)
+}
+
+// readMessage returns the text of a saved message. Errors: ErrDamaged, also if the archive lacks it.
+func (s *savedAccount) readMessage(ctx context.Context, blob BlobID) ([]byte, error) {
+	name := messageFile(s.bucket, blob.String())
+	f, err := readArchiveFile(ctx, s.archive, name)
+	if err != nil {
+		return nil, err
+	}
+	errIncomplete := fmt.Errorf("the backup file %s is %w: it is incomplete", name, ErrDamaged)
+	if len(f.items) != 1 || len(f.objects) != 1 {
+		return nil, errIncomplete
+	}
+
+	summary := &Summary{blob: blob}
+	if err := s.decryptValue("summary/"+blob.String(), f.items[0].Values[0], summary); err != nil {
+		return nil, err
+	}
+	if err := summary.validate(); err != nil {
+		return nil, err
+	}
+
+	var text bytes.Buffer
+	content := f.objects[0].content
+	err = s.decryptMessage(summary, 0, summary.Size, &text, func(from, to int64) ([]byte, error) {
+		if to > int64(len(content)) {
+			return nil, errIncomplete
+		}
+		return content[from:to], nil
+	})
+	return text.Bytes(), err
+}
