@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -29,10 +30,28 @@ type heldKeys struct {
 	oldest time.Time // time of that change, or else of the next one to deliver; zero if there is none
 }
 
+// changeError is the failure to deliver a change. Its text omits the key, because the errors of jobs are shown to
+// operators who may not see the names of objects.
+type changeError struct {
+	error
+	key object.Key
+}
+
+// Unwrap returns the cause.
+func (e changeError) Unwrap() error { return e.error }
+
+// describeWithKey returns the text of an error, and for a changeError also its key.
+func describeWithKey(err error) string {
+	if e, ok := errors.AsType[changeError](err); ok {
+		return fmt.Sprintf("%v (key %q)", err, e.key)
+	}
+	return err.Error()
+}
+
 // holdKey records that the delivery of a change has failed.
 func (h *heldKeys) holdKey(c *changefeed.Change, err error) {
 	if h.err == nil {
-		*h = heldKeys{keys: map[keyHash]bool{}, err: fmt.Errorf("%w (key %q)", err, c.Key), oldest: c.At}
+		*h = heldKeys{keys: map[keyHash]bool{}, err: changeError{err, c.Key}, oldest: c.At}
 	}
 	h.keys[hashKey(c.Key)] = true
 }

@@ -45,7 +45,7 @@ func (w *Worker) handleStatus(_ context.Context, _ rt.NodeID, req *statusRequest
 				resp.Oldest = h.first.oldest.UnixMilli()
 			}
 			if err := h.lastError(); err != nil {
-				resp.Error = err.Error()
+				resp.Error = describeWithKey(err)
 			}
 			return resp, nil
 		}

@@ -377,7 +377,8 @@ func TestFailingWebhookIsIsolated(t *testing.T) {
 	if got := state(); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
-	if e := w.workers[0].job.State().Error; e != `a private webhook of bucket "photos": `+want.Error {
+	withoutKey := `a private webhook of bucket "photos": webhook returned status 301 Moved Permanently`
+	if e := w.workers[0].job.State().Error; e != withoutKey {
 		t.Errorf("the job says %q", e)
 	}
 	w.run(time.Hour)
@@ -450,8 +451,9 @@ func TestRefusedEventsDelayNoOtherKey(t *testing.T) {
 			w.expect("photos", good...)
 			w.run(assignment.LagThreshold)
 		}
-		if e := w.workers[0].job.State().Error; !strings.Contains(e, `"bad0.jpg"`) {
-			t.Errorf("%+v: the job reports %q", c, e)
+		request := &statusRequest{Bucket: photos, Feed: bucket.Notifier}
+		if s, _ := w.workers[0].handleStatus(t.Context(), rt.NodeID{}, request); !strings.Contains(s.Error, "bad0.") {
+			t.Errorf("%+v: the status reports %q", c, s.Error)
 		}
 		if report, _ := w.workers[0].handleLags(t.Context(), rt.NodeID{}, nil); len(report.Lags) != 1 {
 			t.Errorf("%+v: the lags are %v", c, report.Lags)
