@@ -97,7 +97,7 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 
 	s.backup = &backupapi.Handler{
 		Cluster: n.Cluster, Buckets: n.Buckets, Alerts: n.Alerts, Log: n.Backups, ProcessInfo: c.ProcessInfo,
-		ConfigFile: c.ConfigFile, Layouts: s.layout, Monitor: s.monitor,
+		ConfigFile: c.ConfigFile, Layouts: s.layout, Monitor: s.monitor, Env: n.Env,
 	}
 	s.mail = &mailapi.Handler{ProcessInfo: c.ProcessInfo, Audit: c.Audit, Mail: c.Mail, Auth: auth}
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -25,11 +26,13 @@ func (c retentionClock) readClocks() model.ClockReading {
 
 // applyDefaultRetention returns the lock that a write requests. If that has no retention, the bucket's default
 // retention applies, and starts now. The default is looked up again, because an upload may have begun hours ago.
+// In a bucket that is in use, the default also replaces a weaker retention from a backup.
 //
 // Errors: those of Config.LookUpBucket, other than bucket.ErrNoSuchBucket.
 func (s *Store) applyDefaultRetention(ctx context.Context, w objectWrite) (LockState, error) {
 	l := w.Lock
-	if l.Mode != bucket.NoRetention || w.fromBackup {
+	hasRequestedRetention := l.Mode != bucket.NoRetention && w.restoreMode == ""
+	if hasRequestedRetention || w.restoreMode == RestoreExact {
 		return l, nil
 	}
 
@@ -45,9 +48,20 @@ func (s *Store) applyDefaultRetention(ctx context.Context, w objectWrite) (LockS
 	}
 
 	if config != nil && config.Mode != bucket.NoRetention {
-		l.Mode, l.Until = config.Mode, config.DefaultRetainUntil(s.clock.Estimate()).UnixMilli()
+		if now := s.clock.Estimate(); !exceedsDefaultRetention(l, config, now) {
+			l.Mode, l.Until = config.Mode, config.DefaultRetainUntil(now).UnixMilli()
+		}
 	}
 	return l, nil
+}
+
+// exceedsDefaultRetention reports whether the retention of l is stronger than a bucket's default. A version has only
+// one retention, and combining the mode of one with the date of the other would lock it longer than anybody chose.
+func exceedsDefaultRetention(l LockState, config *bucket.ObjectLock, now time.Time) bool {
+	if l.Mode == config.Mode {
+		return l.RetainUntil().After(config.DefaultRetainUntil(now))
+	}
+	return l.Mode == bucket.Compliance && l.RetainUntil().After(now)
 }
 
 // buildVersionLock returns the lock of a new version: l, plus the requested legal hold, and the requested retention

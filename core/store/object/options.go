@@ -76,16 +76,16 @@ const featureCopiedParts membership.Feature = 4
 // objectWrite holds the destination and the resolved options of a write that creates an object.
 type objectWrite struct {
 	WriteOptions
-	bucket     bucket.BucketID
-	bucketName string
-	objectLock *bucket.ObjectLock // the bucket's configuration when the request began, or nil
-	key        Key
-	versioning bucket.Versioning
-	nextKeys   []Key                 // tried in order if key is taken; see PutAtFreeKey
-	former     []model.FormerVersion // the versions that the object replaces in a place with a trash
-	uploadRead hlc.Stamp             // in a completion, the result of stampReadOfUpload
-	fromBackup bool                  // the default retention does not apply
-	original   *model.OriginalWrite  // see model.Version.Original
+	bucket      bucket.BucketID
+	bucketName  string
+	objectLock  *bucket.ObjectLock // the bucket's configuration when the request began, or nil
+	key         Key
+	versioning  bucket.Versioning
+	nextKeys    []Key                 // tried in order if key is taken; see PutAtFreeKey
+	former      []model.FormerVersion // the versions that the object replaces in a place with a trash
+	uploadRead  hlc.Stamp             // in a completion, the result of stampReadOfUpload
+	restoreMode RestoreMode           // empty unless the version comes from a backup
+	original    *model.OriginalWrite  // see model.Version.Original
 }
 
 // newObjectWrite combines a request's options with the bucket's settings.

@@ -73,7 +73,7 @@ func (s *Store) PlanRestore(ctx context.Context, b *bucket.Bucket, v ExportedVer
 	p *RestorePlan, err error) {
 	p = &RestorePlan{version: v,
 		write: newObjectWrite(b, v.Key, WriteOptions{Lock: v.Lock, Modified: v.Modified.Unix()})}
-	p.write.fromBackup = true
+	p.write.restoreMode = mode
 	if mode == RestoreExact {
 		p.Outcome, err = s.planHistoryEntry(ctx, b, p)
 	} else {

@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/internal/service/backuplog"
+	"granary/core/rt"
 	"granary/core/service/alert"
 	"granary/core/store/bucket"
 )
@@ -15,6 +16,7 @@ import (
 // Handler serves the operations on configuration backups. Its fields must not change once it is in use. It is
 // safe for concurrent use.
 type Handler struct {
+	Env     rt.Env
 	Cluster *membership.Cluster
 	Buckets *bucket.Store
 	Log     *backuplog.Log

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/route"
@@ -26,6 +27,16 @@ type RestoreTarget struct {
 	Public []string `json:"public,omitempty"`
 	// Expiry lists the rules that may delete restored objects, which keep their dates.
 	Expiry []string `json:"expiry,omitempty"`
+	// RetentionMode is GOVERNANCE or COMPLIANCE if restored objects get a default retention, which would end at
+	// RetainUntil if it began now. For a missing bucket, it is the default with which the bucket would be recreated.
+	RetentionMode string    `json:"retention_mode,omitempty"`
+	RetainUntil   time.Time `json:"retain_until,omitzero"`
+}
+
+func (t *RestoreTarget) setRetention(lock *bucket.ObjectLock, now time.Time) {
+	if lock != nil && lock.Mode != bucket.NoRetention {
+		t.RetentionMode, t.RetainUntil = lock.Mode.String(), lock.DefaultRetainUntil(now).UTC()
+	}
 }
 
 // InspectRestoreTarget serves POST /v1/backup/inspect.
@@ -36,13 +47,16 @@ func (h *Handler) InspectRestoreTarget(r route.Request, in BackupEntry) (Restore
 	}
 	b, err := h.Buckets.ByName(r.Ctx, in.Bucket)
 	if errors.Is(err, bucket.ErrNoSuchBucket) {
-		return RestoreTarget{}, nil
+		var out RestoreTarget
+		out.setRetention(saved.ObjectLock, h.Env.Wall())
+		return out, nil
 	} else if err != nil {
 		return RestoreTarget{}, err
 	}
 
 	// Unlike its ID, the creation time of a bucket survives the restore of its cluster.
 	out := RestoreTarget{Exists: true, CreatedAnew: !b.Created.Equal(saved.Created)}
+	out.setRetention(b.ObjectLock, h.Env.Wall())
 	if out.CreatedAnew {
 		has := listProtections(b)
 		out.Lacks = slices.DeleteFunc(listProtections(saved), func(p string) bool { return slices.Contains(has, p) })

@@ -33,7 +33,8 @@ const (
 // different one, as a client would. Both drop the ACL, and the lock if the bucket has no object lock. They keep the
 // date unless the key has other versions, which an old date could expire.
 //
-// No mode applies the bucket's default retention. Only Replace compares the content itself, and not just its ETag.
+// They also apply the bucket's default retention, unless the saved one is stronger.
+// Only Replace compares the content itself, and not just its ETag.
 func (b Bucket) Restore(ctx context.Context, v Version, mode Mode, open func() (io.ReadCloser, error)) (Result, error) {
 	result, err := b.upload(ctx, v, mode, open)
 	if err != nil || mode != Replace || result.Outcome != Unchanged || v.Size == 0 {
