@@ -39,7 +39,7 @@ func lockName(name string) (io.Closer, error) {
 	if runtime.GOOS == "linux" {
 		socket, err := net.Listen("unix", "@"+name)
 		if errors.Is(err, syscall.EADDRINUSE) {
-			return nil, ErrLocked
+			return nil, explainLockHolder("@" + name)
 		}
 		return socket, err
 	}
