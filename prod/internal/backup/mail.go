@@ -234,12 +234,9 @@ func (r *Restore) SelectsMail(s Selector) bool {
 
 // restoreMail restores the mail users that a new cluster lacks, with their passwords.
 func (r *Restore) restoreMail(ctx context.Context, cluster Cluster) error {
-	archive := &mailArchive{repo: r.repo, progress: &r.Progress}
-	for file, err := range readFile[mailRecord](ctx, r.repo, r.Run, mailFile) {
-		if err != nil {
-			return r.tolerateDamage("mail", err)
-		}
-		archive.addFile(file)
+	archive, err := r.openMailArchive(ctx)
+	if err != nil {
+		return r.tolerateDamage("mail", err)
 	}
 	store, err := cluster.OpenMail()
 	if err != nil {

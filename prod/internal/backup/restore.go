@@ -51,6 +51,7 @@ type RestoreResult struct {
 	Versions  Outcomes `json:"objects"` // or files
 	Items     Outcomes `json:"k2v_items"`
 	MailUsers Outcomes `json:"mail_users"`
+	Messages  Outcomes `json:"messages"`
 	Failures  Messages `json:"failures"`
 	Notes     Messages `json:"notes"`
 }

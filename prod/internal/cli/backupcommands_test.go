@@ -75,7 +75,7 @@ func TestRestoreIntoRunningCluster(t *testing.T) {
 	settings := func() string { return c.run(0, "", "key list") + c.run(0, "", "bucket list --json") }
 	before := settings()
 	c.run(ExitFailed, "already belongs to a cluster", "init --from DIR/backup")
-	c.run(0, "1 restored, 1 replaced, 1 already there", restore+"photos --at 1 --replace")
+	c.run(0, "1 restored, 1 replaced, 1 already there", restore+"photos --at 1 --replace --yes")
 	if after := settings(); after != before {
 		t.Errorf("the settings have changed from\n%s\nto\n%s", before, after)
 	}
@@ -164,8 +164,8 @@ func TestRestoreAsksAboutEncryptionAndMail(t *testing.T) {
 
 	c := startBackupCluster(t, 1, "granary init")
 	c.run(ExitFailed, "(?s)another cluster.*was encrypted at rest", "backup restore "+dest)
-	c.run(0, "mail is not restored", "backup restore --yes "+dest)
-	c.run(ExitFailed, "passwords", "backup restore --yes "+dest+" mail/"+backupMailUser)
+	c.run(0, "mail is restored for one user", "backup restore --yes "+dest)
+	c.run(ExitFailed, "mail user add", "backup restore --yes "+dest+" mail/"+backupMailUser)
 	c.run(0, "", "backup restore "+dest+" mail --at 1 --to DIR/files")
 	c.run(0, "", "mail backup restore DIR/files/_granary/mail --user "+backupMailUser)
 	c.openInbox().Close()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/url"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -22,9 +21,9 @@ import (
 // Backup groups the backup commands.
 type Backup struct {
 	Create  createCmd  `cmd:"" help:"Add a run with everything in the cluster to a backup."`
-	List    listCmd    `cmd:"" help:"List the runs of a backup."`
+	List    listCmd    `cmd:"" help:"List the runs of a backup, their files, or the runs that hold a file."`
 	Check   checkCmd   `cmd:"" help:"Read a whole backup, and report any damage."`
-	Restore restoreCmd `cmd:"" help:"Restore files into this cluster or a directory (see also: init --from)."`
+	Restore restoreCmd `cmd:"" help:"Restore files or mail into this cluster or a directory (see also: init --from)."`
 	Prune   pruneCmd   `cmd:"" help:"Delete old runs from a backup."`
 	Forget  forgetCmd  `cmd:"" help:"Stop warning about a destination that is no longer used."`
 
@@ -51,10 +50,7 @@ const (
 // recordName returns the name under which the cluster records the runs to a location.
 func recordName(location string) string {
 	if (repository.Destination{Location: location}).IsS3() {
-		if u, err := url.Parse(location); err == nil && u.User != nil {
-			location = u.Redacted()
-		}
-		return strings.TrimRight(location, "/")
+		return strings.TrimRight(repository.RedactURL(location), "/")
 	}
 	absolute, _ := filepath.Abs(location)
 	return cmp.Or(absolute, location)

@@ -24,20 +24,25 @@ import (
 
 type restoreCmd struct {
 	Destination
-	Path backup.Selector `arg:"" optional:"" help:"BUCKET[/PREFIX] (default: all buckets)."`
+	Path backup.Selector `arg:"" optional:"" help:"BUCKET[/PREFIX] or mail/ADDRESS[/FOLDER] (default: all buckets)."`
 
 	At       string `placeholder:"TIME" help:"Use the last run up to a time, a duration ago (1d), or a run's number."`
 	To       string `xor:"to" placeholder:"DIR" help:"Write files to a directory, without a cluster."`
 	Versions bool   `help:"With --to, also write older versions and the trash."`
 	Replace  bool   `help:"Replace existing objects, items or files."`
 	Mapping  string `xor:"to" placeholder:"FILE" help:"Append the old and new version IDs to a file."`
-	Yes      bool   `help:"Restore even into a new, public or expiring bucket."`
+	Yes      bool   `help:"Accept a rolled-back backup, and a new, public, expiring or locked bucket."`
+
+	PasswordFile string `xor:"to" placeholder:"FILE" help:"File with the mail user's password (default: prompt)."`
 }
 
 // Run restores from one run into the running cluster or a directory.
 func (c restoreCmd) Run(a *app.App) error {
 	if c.Versions && c.To == "" {
 		return app.UsageError(errors.New("--versions needs --to"))
+	}
+	if c.PasswordFile != "" && c.Path.Bucket != mail.DirectoryBucket {
+		return app.UsageError(errors.New("--password-file needs the path mail/ADDRESS"))
 	}
 	return c.withRepository(a, readOnly, func(repo *repository.Repository) error {
 		r, _, err := c.openSelectedRun(a, repo)
@@ -51,13 +56,13 @@ func (c restoreCmd) Run(a *app.App) error {
 		} else if !found && r.IsUnfinished() {
 			return fmt.Errorf("%s is unfinished, and has not saved %s", describeRun(r.Run), c.Path)
 		} else if !found {
-			return fmt.Errorf("%s has no %s: if it had been deleted by then, choose an earlier run with --at",
-				describeRun(r.Run), c.Path)
+			return c.explainMissingPath(r.Run, c.Path)
 		}
 
 		noun := "Files"
 		if c.To == "" {
-			noun, err = "Objects", c.restoreIntoCluster(a, r)
+			noun = display.Choose(r.SelectsMail(c.Path), messagesNoun, "Objects")
+			err = c.restoreIntoCluster(a, repo, r)
 		} else {
 			stop := showProgress(a, &r.Progress)
 			err = r.RestoreToDirectory(a.Ctx, c.To,
@@ -119,9 +124,11 @@ type restoreTarget struct {
 }
 
 // restoreIntoCluster asks all its questions before it changes anything.
-func (c restoreCmd) restoreIntoCluster(a *app.App, r *backup.Restore) (err error) {
+func (c restoreCmd) restoreIntoCluster(a *app.App, repo *repository.Repository, r *backup.Restore) (err error) {
 	if r.SelectsMail(c.Path) {
-		return errors.New(c.explainMail(r))
+		if err := c.checkMailSelection(a, r); err != nil {
+			return err
+		}
 	}
 	server, err := a.NewAdminClient()
 	if err != nil {
@@ -138,8 +145,18 @@ func (c restoreCmd) restoreIntoCluster(a *app.App, r *backup.Restore) (err error
 	if err != nil {
 		return err
 	}
-	if err := confirmRisks(a, c.Yes, risks); err != nil {
+	rollback, err := c.inspectRollback(a, server, repo)
+	if err != nil {
 		return err
+	}
+	if err := confirmRisks(a, c.Yes, append(rollback, risks...)); err != nil {
+		return err
+	}
+	for _, risk := range rollback { // --yes may have been meant for another risk
+		r.Result.Notes.Addf("%s", risk)
+	}
+	if r.SelectsMail(c.Path) {
+		return c.restoreMessages(a, cluster, r)
 	}
 
 	if c.Mapping != "" {
@@ -160,12 +177,6 @@ func (c restoreCmd) restoreIntoCluster(a *app.App, r *backup.Restore) (err error
 		r.Result.Notes.Addf("%s", c.explainMail(r))
 	}
 	return nil
-}
-
-func (c restoreCmd) explainMail(r *backup.Restore) string {
-	return fmt.Sprintf("mail is not restored into a running cluster, because old passwords would work again. To "+
-		"accept that for one user, run granary backup restore %s mail --at %d --to DIR, and then granary mail backup "+
-		"restore DIR/_granary/mail --user ADDRESS", display.ShellQuoteIfNeeded(c.Location), r.Run.Number)
 }
 
 // inspectTargets returns the selected buckets, and the risks of restoring into them.
@@ -229,6 +240,11 @@ func (c restoreCmd) inspectTargets(a *app.App, cluster adminCluster, r *backup.R
 			risks = append(risks, "the bucket "+b.Name+" may expire the restored objects, which keep their dates, "+
 				"through "+strings.Join(state.Expiry, " and "))
 		}
+		retention, err := c.inspectRetention(a, r, b.Name, state)
+		if err != nil {
+			return nil, nil, err
+		}
+		risks = append(risks, retention...)
 	}
 	return targets, risks, nil
 }
@@ -256,6 +272,9 @@ func (c restoreCmd) restoreBucket(a *app.App, cluster adminCluster, r *backup.Re
 	return r.RestoreCurrent(a.Ctx, cluster, t.saved, created.ID, c.Path.Prefix, mode)
 }
 
+// messagesNoun makes printRestoreResult count messages instead of versions.
+const messagesNoun = "Messages"
+
 func printRestoreResult(a *app.App, noun string, r *backup.RestoreResult) {
 	printMessages(a, "note", &r.Notes)
 	printMessages(a, "not restored", &r.Failures)
@@ -267,6 +286,10 @@ func printRestoreResult(a *app.App, noun string, r *backup.RestoreResult) {
 			}
 		}
 		a.Printf(".%s\n", display.Choose(o.Kept > 0, " To overwrite, add --replace.", ""))
+	}
+	if noun == messagesNoun {
+		printOutcomes(noun, r.Messages)
+		return
 	}
 	printOutcomes(noun, r.Versions)
 	if r.Items != (backup.Outcomes{}) {

@@ -44,11 +44,28 @@ func (d Destination) printKeptRuns(a *app.App, runs []repository.Run) {
 	}
 }
 
-type listCmd struct{ Destination }
+type listCmd struct {
+	Destination
+	Path backup.Selector `arg:"" optional:"" help:"BUCKET[/PREFIX] or mail/ADDRESS: list the runs that hold it."`
 
-// Run lists the runs of a backup. It does not contact the cluster.
+	Files    bool   `help:"List the files of the newest run."`
+	At       string `placeholder:"TIME" help:"List the files of the last run up to a time, or of a run's number."`
+	Versions bool   `help:"Include older versions and the trash."`
+}
+
+// Run lists the runs of a backup, or the files of a run. It does not contact the cluster.
 func (c listCmd) Run(a *app.App) error {
+	listsFiles, hasPath := c.Files || c.At != "", c.Path.Bucket != ""
+	if c.Versions && !listsFiles && !hasPath {
+		return app.UsageError(errors.New("--versions needs --files or a path"))
+	}
 	return c.withRepository(a, readOnly, func(repo *repository.Repository) error {
+		if listsFiles {
+			return c.listFiles(a, repo)
+		} else if hasPath {
+			return c.listRunsWithPath(a, repo)
+		}
+
 		runs, err := repo.Runs(a.Ctx)
 		if err != nil {
 			return err
@@ -229,6 +246,11 @@ type forgetCmd struct {
 // Run removes the cluster's record of a destination.
 func (c forgetCmd) Run(a *app.App) error {
 	name := recordName(c.Location)
+	for _, r := range listDestinations(a) {
+		if r.Destination == c.Location { // version 0.4 masked less of a URL
+			name = c.Location
+		}
+	}
 	return app.CallAndPrintSuccess(a, admin.ForgetBackupDestination, backupapi.ForgetRequest{Destination: name},
 		"The cluster no longer expects backups to %s. Nothing was deleted there.\n", name)
 }

@@ -27,8 +27,8 @@ type K2V struct {
 	List   k2vListCmd   `cmd:"" help:"List the items of a partition key."`
 	Index  k2vIndexCmd  `cmd:"" help:"List a bucket's partition keys with their item counts."`
 	Poll   k2vPollCmd   `cmd:"" help:"Wait for an item to change, then show it."`
-	Export k2vExportCmd `cmd:"" hidden:"" help:"Write all items of a bucket to a file."`
-	Import k2vImportCmd `cmd:"" hidden:"" help:"Write the items of an export to a bucket."`
+	Export k2vExportCmd `cmd:"" help:"Write all items of a bucket to a file."`
+	Import k2vImportCmd `cmd:"" help:"Write the items of an export to a bucket."`
 }
 
 // maxK2VValueSize is the most bytes read from standard input for a K2V value. The server's own limit is

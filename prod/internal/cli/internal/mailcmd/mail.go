@@ -45,7 +45,7 @@ type Mail struct {
 	Purge    mailPurgeCmd    `cmd:"" help:"Permanently remove a user's deleted mail, to free its space."`
 	Check    mailCheckCmd    `cmd:"" help:"Check a user's mail for missing, corrupt or unreferenced messages."`
 	Resync   mailResyncCmd   `cmd:"" help:"Force a user's clients to download all mail again."`
-	Backup   mailBackupCmd   `cmd:"" hidden:"" help:"Back up and restore all mail, without the users' keys."`
+	Backup   mailBackupCmd   `cmd:"" help:"Back up an account in your own bucket, or restore an old mail backup."`
 	Promote  mailPromoteCmd  `cmd:"" help:"Make replicated mail usable after a failover."`
 	Init     mailInitCmd     `cmd:"" help:"Create an account in your own bucket, with keys from this machine."`
 	Serve    mailServeCmd    `cmd:"" help:"Serve one user's mail locally from a remote store."`

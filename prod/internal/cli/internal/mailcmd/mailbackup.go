@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,9 +18,10 @@ import (
 	"granary/prod/internal/sched"
 )
 
-// mailBackupCmd groups the commands that back up and restore mail. None of them needs a user's password.
+// mailBackupCmd groups the commands for accounts in a user's own bucket, and for backups from before granary backup
+// included mail. None of them needs a user's password.
 type mailBackupCmd struct {
-	Create  mailBackupCreateCmd  `cmd:"" help:"Add a snapshot of all mail to a backup, while the store runs."`
+	Create  mailBackupCreateCmd  `cmd:"" help:"Add a snapshot of the account in --bucket to a backup."`
 	List    mailBackupListCmd    `cmd:"" help:"List the snapshots in a backup."`
 	Restore mailBackupRestoreCmd `cmd:"" help:"Restore the users that the store lacks from a backup."`
 }
@@ -135,6 +137,10 @@ type mailBackupCreateCmd struct {
 
 // Run adds a snapshot to a mail backup.
 func (c mailBackupCreateCmd) Run(a *app.App) error {
+	if c.Bucket == "" { // an error would end the backups of an existing timer, and the status would not show it
+		fmt.Fprintln(a.Err, "warning: without --bucket, this command is deprecated, and the status does not monitor "+
+			"it: use granary backup create, which includes all mail")
+	}
 	return c.transferMail(a, func(s *mail.Store, archive mail.Archive) ([]mail.TransferResult, error) {
 		return s.BackUp(a.Ctx, archive, int(c.Keep))
 	})
@@ -179,9 +185,26 @@ func (c mailBackupRestoreCmd) Run(a *app.App) (err error) {
 		}
 	}
 	return c.transferMail(a, func(s *mail.Store, archive mail.Archive) ([]mail.TransferResult, error) {
-		return s.Restore(a.Ctx, archive, o)
+		results, err := s.Restore(a.Ctx, archive, o)
+		if c.Bucket != "" {
+			return results, err
+		}
+
+		// A timer may have saved the new cluster before its users were restored.
+		const advice = "choose an earlier snapshot from granary mail backup list with --at"
+		switch {
+		case errors.Is(err, mail.ErrNoUser):
+			err = fmt.Errorf("%w: %s", err, advice)
+		case err == nil && len(results) == 0:
+			err = errors.New("the snapshot has no users: " + advice)
+		case err == nil && !slices.ContainsFunc(results, isRestored):
+			fmt.Fprintln(a.Err, "warning: no user was restored. If some are missing, "+advice)
+		}
+		return results, err
 	})
 }
+
+func isRestored(r mail.TransferResult) bool { return !r.Snapshot.IsZero() || r.AddressRestored }
 
 type mailPromoteCmd struct {
 	mailBucketFlags
