@@ -108,6 +108,13 @@ func packageFiles(program string) (list []archiveFile, err error) {
 	addEmbedded("usr/share/fish/vendor_completions.d/granary.fish", "completion/granary.fish")
 	addEmbedded("usr/share/doc/granary/examples/alerts.yaml", "monitoring/alerts.yaml")
 	addEmbedded("usr/share/doc/granary/examples/dashboard.json", "monitoring/dashboard.json")
+
+	const separation = "usr/share/granary/separate-backup/" // copied to /etc/systemd/system
+	addEmbedded(separation+"granary-backup.service.d/10-separate-user.conf", "debian/separate-user.conf")
+	addEmbedded(separation+"granary-backup-proxy.socket", "debian/granary-backup-proxy.socket")
+	addEmbedded(separation+"granary-backup-proxy.service", "debian/granary-backup-proxy.service")
+	addFromDisk("usr/sbin/granary-backup-setup", "prod/package/debian/granary-backup-setup", 0o755)
+
 	addFromDisk("usr/share/doc/granary/copyright", "LICENSE", 0o644)
 	addFromDisk("usr/share/doc/granary/CHANGELOG.md", "CHANGELOG.md", 0o644)
 	pages, readErr := filepath.Glob("docs/*/*.md")
