@@ -158,6 +158,7 @@ var guides = map[string]guide{
 		s.at = "remote"
 		s.awaitStatus(func(status statusapi.Status) bool { return status.Stored.Versions > 0 })
 	}},
+	"backup-security": {skip: map[string]string{"rescued-backup": "make check-package runs it"}},
 	"change-layout": {start: (*sandbox).startCluster, before: hooks{
 		"layout remove": func(s *sandbox) { s.define("NODE", "beta"); s.awaitSettled() },
 		"node remove":   (*sandbox).awaitSettled,
@@ -208,7 +209,12 @@ var guides = map[string]guide{
 			"server --dev":   func(s *sandbox) { s.at = "" },
 			"mail user list": func(s *sandbox) { s.run("granary mail user add bob@example.org") },
 			"alias bob":      func(s *sandbox) { s.run("granary mail user add bob@example.org") },
-			"backup restore": func(s *sandbox) { s.define("--at 2d", "--at 0s"); s.startSingleNode("restored") },
+			"granary backup list": func(s *sandbox) {
+				defines("/mnt/backup/granary", "./backup", "--at 2d", "--at 0s")(s)
+				s.env = append(s.env, "GRANARY_PASSPHRASE="+s.secret)
+				s.run("granary backup create ./backup --new; granary mail backup create ./mail")
+			},
+			"mail backup restore": func(s *sandbox) { s.startSingleNode("restored") },
 			"create mail-ID": func(s *sandbox) {
 				s.define("mail-ID", s.find(`mail-\w+`, "granary bucket list"))
 				s.at = "remote"

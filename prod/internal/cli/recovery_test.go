@@ -243,7 +243,7 @@ var backupGuide = guide{
 	start: withReplica(startOak),
 	before: hooks{
 		"backup create": defines("/mnt/backup/granary", "./backup", "photos/2026/cat.jpg --at 1d",
-			"photos/edited --at 0s --yes"),
+			"photos/edited --at 0s --yes", "photos/2026/cat.jpg", "photos/edited"),
 		"init --from": func(s *sandbox) {
 			s.stopNode("oak")
 			s.at = ""
