@@ -311,8 +311,17 @@ next-package: ## Build a Debian package of the test-only feature level in bin/ne
 	$(PUBLISH) $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/next/granary ./prod/cmd/granary
 	$(PACKAGE) $(call package_flags,$(NEXT_VERSION)) $(BIN)/next/granary
 
-check-package: next-package $(if $(ONLY),,$(BIN)/browser/node_modules)
-check-package: ## Run the installation guide, an upgrade and a rollback on disposable machines (needs root)
+# The package of a release, built from its commit.
+$(BIN)/granary-%.deb:
+	set -e; source=$$(mktemp -d); trap 'rm -rf $$source' EXIT; \
+		git clone --quiet --shared --no-checkout . $$source; \
+		git -C $$source checkout --quiet $$(awk '$$1 == "$*" { print $$2 }' prod/package/releases.txt); \
+		$(MAKE) -C $$source package VERSION=$* ARCHS=$$($(GO) env GOARCH); \
+		install -D -m 644 $$source/bin/release/*.deb $@
+
+check-package: $(if $(filter backup mail,$(ONLY)),,next-package) $(if $(ONLY),,$(BIN)/browser/node_modules)
+check-package: $(if $(filter upgrade mail,$(ONLY)),,$(BIN)/granary-0.4.0.deb)
+check-package: ## Run the installation guide, backups, an upgrade and a rollback on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh
 

@@ -2,7 +2,8 @@
 # Runs the commands of docs/how-to/install.md and checks their effects. Each machine is a systemd in its own namespaces,
 # on a disposable overlay of this system's files. Needs root, Chromium, and the files that make check-package builds. If
 # Postfix and swaks are installed, it also runs the commands of docs/how-to/mail.md; ONLY=mail runs only those.
-# ONLY=upgrade runs only the upgrade and rollback of the package. Neither needs Chromium.
+# ONLY=upgrade runs only the upgrade and rollback of the package, and ONLY=backup only check-backup.sh. None of
+# these needs Chromium.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 cgroups=/sys/fs/cgroup
@@ -37,10 +38,11 @@ boot() {
 	printf '%s\n' '127.0.0.1 localhost' '10.9.0.1 paris.example.org' '10.9.0.2 lyon.example.org' \
 		'10.9.0.3 lille.example.org' >"$root/etc/hosts"
 	echo "$1" >"$root/etc/hostname"
+	mkdir "$cgroup/$1" # in a shared one, stopping a service would wait for that of every other machine
 	mkfifo "$root/booted"
 	printf '%s\n' '[Service]' 'Type=oneshot' "ExecStart=sh -c 'echo >/booted'" >"$root/etc/systemd/system/booted.service"
 	unshare --mount --net --pid --uts --ipc --fork --kill-child 9<>"$root/booted" bash -euc '
-		echo $$ >'$cgroup'/cgroup.procs
+		echo $$ >'$cgroup'/$1/cgroup.procs
 		exec unshare --cgroup bash -euc "
 			ip link set lo up
 			cd $0
@@ -177,6 +179,10 @@ upgrade() {
 		check_store'
 }
 
+source prod/package/check-backup.sh
+if [ "${ONLY:-backup}" = backup ]; then backup; fi
+[ "${ONLY:-}" != backup ] || exit 0
+
 if [ "${ONLY:-}" != mail ]; then
 	echo "== Upgrade and rollback"
 	upgrade
@@ -203,12 +209,6 @@ on home '
 	granary status --ready
 	systemd-analyze verify granary.service
 	systemd-analyze security --no-pager --threshold=20 granary.service | tail -1
-	systemd-analyze verify granary-backup.timer granary-backup.service
-	install -d -o granary /mnt/backup
-	printf "GRANARY_BACKUP_DESTINATION=/mnt/backup\nGRANARY_PASSPHRASE=only-for-this-check\n" >>/etc/granary/backup.env
-	GRANARY_PASSPHRASE=only-for-this-check runuser -u granary -- granary backup create /mnt/backup --new
-	systemctl start granary-backup || { journalctl --no-pager -u granary-backup; exit 1; }
-	cp /usr/share/granary/backup.env /etc/granary/
 	key=$(granary key create check --create-buckets --json --show-secret)
 	field() { sed -n "s/.*\"$1\": \"\(.*\)\".*/\1/p" <<<"$key"; }
 	s3() {

@@ -1,0 +1,155 @@
+# The part of check.sh that follows docs/how-to/backup.md and docs/how-to/backup-security.md.
+
+# backup_tools defines functions for the commands on a machine.
+backup_tools='
+	refuse() { if "$@"; then echo "this should have failed: $*" >&2; exit 1; fi; }
+	await() { for _ in {1..120}; do ! "$@" || return 0; sleep 1; done; false; }
+	warns() { { granary status --json || true; } | grep "\"kind\": \"$1"; }
+	editor() { cat settings >>"$1"; }
+	sudo() { "$@"; } # so that it finds that function
+	configure() { printf "%s\n" "GRANARY_PASSPHRASE=$passphrase" "GRANARY_BACKUP_DESTINATION=$1" "${@:2}" >settings; }
+	passphrase="not \$for a; shell"
+	unlock() { GRANARY_PASSPHRASE=$passphrase "$@"; }
+	add_photo() {
+		granary key create me >/dev/null
+		granary bucket create photos --owner me
+		mkdir files; head -c 300000 /dev/urandom >files/cat.jpg
+		granary import files photos --skip dates
+	}
+	new_disk() { mkdir -p /disk /mnt/backup; mount -t tmpfs -o mode=755 none /disk; mkdir -m 700 /disk/lost+found; attach; }
+	attach() { mount --bind /disk /mnt/backup; }
+	run_backup() { systemctl reset-failed; systemctl start granary-backup; refuse warns backup-; }
+	as_node() { setpriv --reuid granary --regid granary --init-groups "$@"; }
+
+	# node_reads_passphrase looks for it in the settings and in a job, which waits for as long as the node is stopped.
+	node_reads_passphrase() {
+		local found=false
+		job_has_passphrase() {
+			"$@" grep -qsaF "$passphrase" "/proc/$(systemctl show --value -p ControlPID granary-backup)/environ"
+		}
+		systemctl reset-failed
+		systemctl stop granary
+		systemctl start --no-block granary-backup
+		await job_has_passphrase || exit 1
+		if job_has_passphrase as_node || as_node test -r /etc/granary/backup.env; then found=true; fi
+		systemctl start granary granary-backup || exit 1
+		$found
+	}
+	check_separation() {
+		refuse node_reads_passphrase
+		refuse as_node touch /mnt/backup/granary/planted
+		refuse as_node mv /mnt/backup/granary /mnt/backup/moved
+		refuse runuser -u nobody -- granary status --data /run/granary-backup
+	}
+'
+
+backup_to_disk() {
+	boot shed 10.9.0.4
+	on shed "$(block 'One machine' 1)"
+	on shed "$backup_tools"'
+		[ "$(systemctl show --value -p User granary-backup)" = granary-backup ]
+		systemd-analyze verify granary-backup{.timer,.service,-proxy.socket,-proxy.service}
+		add_photo
+		new_disk; configure /mnt/backup/granary'
+	on shed "$backup_tools$(block 'Back up every night' 1 backup)"
+	on shed "$backup_tools"'
+		refuse warns backup-
+		systemctl is-enabled granary-backup.timer
+		check_separation
+
+		echo "-- the timer adds a run after one by root"
+		unlock granary backup create /mnt/backup/granary
+		mkdir /run/systemd/system/granary-backup.timer.d
+		printf "%s\n" [Timer] OnActiveSec=1 AccuracySec=1 RandomizedDelaySec=0 \
+			>/run/systemd/system/granary-backup.timer.d/soon.conf
+		systemctl daemon-reload; systemctl restart granary-backup.timer
+		has_saved() { journalctl --no-pager -u granary-backup | grep "Saved run $1"; }
+		await has_saved 4
+		systemctl stop granary-backup.timer; run_backup
+		unlock granary backup restore /mnt/backup/granary --to rescued; diff -r files rescued/photos
+
+		echo "-- the disk is not mounted"
+		umount /mnt/backup
+		refuse systemctl start granary-backup
+		warns backup-failed
+		granary status >status || true
+		grep "disk is mounted" status
+		[ -z "$(ls -A /mnt/backup)" ]
+		attach; run_backup
+
+		dpkg --purge granary
+		grep -F "$passphrase" /etc/granary/backup.env
+		[ -z "$(find /etc/systemd/system /run/granary-backup -name "granary-backup?*" -o -name admin.sock)" ]'
+}
+
+backup_to_s3() {
+	boot friend 10.9.0.5
+	on friend "$(block 'One machine' 1)"'
+		sed -i "s/^listen = .127.0.0.1:3900.*/listen = \"10.9.0.5:3900\"\nallow_http = true/" /etc/granary/granary.toml
+		systemctl restart granary'
+	on friend "$(sed -n '/^```sh$/,/^```$/ { /^```$/q; /^granary/p }' docs/how-to/backup-bucket.md |
+		sed 's/--compliance 30d/& --yes/')" >/dev/null
+	local tools
+	tools=$backup_tools$(on friend 'granary env --key backup')$'\n'
+
+	boot flat 10.9.0.6
+	on flat "$(block 'One machine' 1)"
+	on flat "$backup_tools add_photo"
+	on flat "$tools"'
+		configure http://10.9.0.5:3900/vault/nightly "GRANARY_BACKUP_KEY=$AWS_ACCESS_KEY_ID" \
+			"GRANARY_BACKUP_SECRET=$AWS_SECRET_ACCESS_KEY"'
+	on flat "$backup_tools$(block 'Back up every night' 1 backup)"
+	on flat "$tools"'systemctl is-enabled granary-backup.timer; run_backup'
+
+	echo "-- an attacker with the key of the backup overwrites and deletes its files"
+	hash rclone || { echo "not checked: the rescue needs rclone"; return; }
+	on flat "$tools"'
+		rclone config create remote s3 provider=Other env_auth=true no_check_bucket=true endpoint=http://10.9.0.5:3900
+		sleep 1; before=$(date -u +%FT%TZ); sleep 1 # versions are dated in whole seconds
+		for file in $(rclone lsf -R --files-only remote:vault); do rclone copyto /etc/hostname "remote:vault/$file"; done
+		rclone delete remote:vault
+		refuse systemctl start granary-backup
+		warns backup-failed
+		export GRANARY_PASSPHRASE=$passphrase
+		'"$(block 'Rescue a backup from its versions' 1 backup-security | sed 's/version-at .*/version-at $before/')"'
+		diff -r files rescued-files/photos'
+}
+
+# backup_of_old_installation sets up the timer as the guide of 0.4.0 did, which ran it as the node's user.
+backup_of_old_installation() {
+	boot cellar 10.9.0.10
+	cp bin/granary-0.4.0.deb "$work/cellar/root/root/old.deb"
+	on cellar "$(block 'One machine' 1 | sed 's/granary_\*.deb/old.deb/')"
+	on cellar "$backup_tools"'
+		switch_to() { apt-get install -qq --allow-downgrades "$1"; systemctl restart granary; run_backup; }
+		add_photo; new_disk; chown granary /mnt/backup
+		configure /mnt/backup/granary; editor /etc/granary/backup.env
+		unlock as_node env -C / granary backup create /mnt/backup/granary --new
+		systemctl enable --now granary-backup.timer
+
+		switch_to ./granary_*.deb
+		node_reads_passphrase
+		switch_to ./old.deb
+		switch_to ./granary_*.deb
+
+		echo "-- the separation refuses a directory that the node may need"
+		as_node mkdir /mnt/backup/blocks
+		refuse granary-backup-setup
+		run_backup
+		rmdir /mnt/backup/blocks
+
+		'"$(block 'Separate the backup from the node' 1 backup-security)"'
+		check_separation
+		switch_to ./old.deb; check_separation
+		switch_to ./granary_*.deb
+		unlock granary backup check /mnt/backup/granary'
+}
+
+backup() {
+	echo "== Backup to a disk"
+	backup_to_disk
+	echo "== Backup to S3"
+	backup_to_s3
+	echo "== Backup of an installation of 0.4.0"
+	backup_of_old_installation
+}
