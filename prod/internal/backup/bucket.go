@@ -31,6 +31,7 @@ type bucketBackup struct {
 	counts   *BucketReport
 	manifest *fileWriter
 	key      keyState
+	removals removalCounter
 }
 
 // step is a version that is in the listing, in the base run, or in both.
@@ -42,6 +43,8 @@ type step struct {
 	known   *record // from a checkpoint or the base run, if the repository has its content
 	// isHidden is set if a lost row keeps old from being listed.
 	isHidden bool
+	// isNested is set if listed seems to be a file of another backup. fetchVersion clears it if that is not so.
+	isNested bool
 
 	done  chan struct{} // closed once the fields below are set; nil if the step needs no request
 	saved *record       // nil if the version is gone
@@ -53,10 +56,11 @@ type step struct {
 
 // keyState summarizes the steps of the key that is being appended.
 type keyState struct {
-	name                     string
-	existed, exists, differs bool
-	hasRecord, hasNull       bool
-	newest                   *string // see step
+	name                 string
+	oldObject, newObject *record // the current object in the base run and in this one, or nil
+	differs              bool
+	hasRecord, hasNull   bool
+	newest               *string // see step
 }
 
 // saveBucket saves the bucket with the given ID. If that is empty, it only reports what has gone with the bucket.
@@ -77,8 +81,12 @@ func (c *creation) saveBucket(ctx context.Context, name, id string) (err error) 
 			return err
 		}
 	}
-	if err := b.saveVersions(ctx); err != nil || b.manifest == nil {
+	if err := b.saveVersions(ctx); err != nil {
 		return err
+	}
+	b.checkShrinkage()
+	if b.manifest == nil {
+		return nil
 	}
 	return b.manifest.Close()
 }
@@ -168,6 +176,7 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 			continue
 		}
 
+		s.isNested = !e.Marker && b.mayBeNested(ctx, b.source, b.name, e.Key)
 		s.old = seekRecord(base, e.Key, b.writeInBase(e), emitRemoved)
 		candidates := []*record{s.old}
 		for _, c := range cursors {
@@ -207,6 +216,10 @@ func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
 	if s.isMail {
 		return nil
 	}
+	if s.isNested {
+		b.leaveOutNested(s)
+		return nil
+	}
 	if s.isHidden {
 		b.keep[s.old.run] = true
 		return nil
@@ -230,7 +243,10 @@ func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
 
 	r.Noncurrent = k.hasRecord
 	b.moved.addStep(b.name, s, r)
-	k.hasRecord, k.hasNull, k.exists = true, k.hasNull || r.ID == nullVersion, k.exists || r.isCurrentObject()
+	k.hasRecord, k.hasNull = true, k.hasNull || r.ID == nullVersion
+	if r.isCurrentObject() {
+		k.newObject = r
+	}
 	b.counts.Versions++
 	b.Progress.Entries.Add(1)
 	if r.Unsaved != "" && (r.Unsaved != unsavedSSEC || !b.Exclude.SSEC) {
@@ -249,7 +265,8 @@ func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
 // beginKey counts the previous key, unless it is the same.
 func (b *bucketBackup) beginKey(key string) {
 	if key != b.key.name {
-		b.counts.Objects.count(b.key.existed, b.key.exists, b.key.differs)
+		b.counts.Objects.count(b.key.oldObject != nil, b.key.newObject != nil, b.key.differs)
+		b.countRemoval()
 		b.key = keyState{name: key}
 	}
 }
@@ -262,7 +279,9 @@ func (b *bucketBackup) compareWithBase(old, now *record) {
 		return
 	}
 	isGone := now == nil || b.writeInBase(now.Entry) != old.Write
-	b.key.existed = b.key.existed || old.isCurrentObject()
+	if old.isCurrentObject() {
+		b.key.oldObject = old
+	}
 	b.key.differs = b.key.differs || isGone || now.Write == old.Write && now.State != old.State
 
 	lock := old.Lock

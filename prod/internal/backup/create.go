@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/mail"
+	"granary/core/s3/lifecycle"
 	"granary/prod/internal/backup/repository"
 )
 
@@ -36,11 +38,23 @@ var ErrOtherCluster = errors.New("the destination holds the backup of another cl
 // CreateOptions configures a run.
 type CreateOptions struct {
 	Exclude Exclusions
-	// RereadRuns is the number of runs over which all saved content is compared with the cluster's. 0 means never.
+	// IncludeBackups selects the folders in which the files of other backups are saved like any object.
+	IncludeBackups []Selector
+	// AllowShrink names the buckets that may lose most of their contents without a run being kept.
+	AllowShrink []string
+	// AllowLocal records in the backup that the owner accepts a destination beside the cluster's data.
+	AllowLocal bool
+	// RereadRuns is the number of runs over which all saved packs are verified, and all saved content is compared with
+	// the cluster's. 0 means never.
 	RereadRuns int
-	Now        func() time.Time
-	Progress   *Progress
-	Started    func() // called once the repository is known to hold this cluster's backup
+	// VerifyTime limits the time that a run spends on verifying packs. 0 means no limit.
+	VerifyTime time.Duration
+	// LifecycleDay is the length of a day in the cluster's lifecycle rules.
+	LifecycleDay lifecycle.DayLength
+
+	Now      func() time.Time
+	Progress *Progress
+	Started  func() // called once the repository is known to hold this cluster's backup
 }
 
 // creation is a run that is being written.
@@ -60,6 +74,10 @@ type creation struct {
 	mailBuckets map[string]bool
 	keep        map[repository.RunID]bool // the earlier runs that have something which is now lost or excluded
 
+	verified   *repository.Verification   // by the first attempt
+	rules      map[string]lifecycle.Rules // by bucket
+	backupKeys map[Selector]bool          // whether an object holds the keys of a granary backup
+
 	unreadMail, earlierUnreadMail unreadMail
 }
 
@@ -75,10 +93,11 @@ type earlierRun struct {
 func Create(ctx context.Context, repo *repository.Repository, cluster Cluster, o CreateOptions) (repository.Run,
 	*Report, error) {
 	o.Started = sync.OnceFunc(o.Started)
-	moved, reread := &moveSources{}, &hashSet{}
+	moved, reread, verified := &moveSources{}, &hashSet{}, &repository.Verification{}
 	for attempt := 1; ; attempt++ {
 		c := &creation{CreateOptions: o, cluster: cluster, repo: repo, attempt: attempt, moved: moved, reread: reread,
-			mailBuckets: map[string]bool{}, keep: map[repository.RunID]bool{}, unreadMail: unreadMail{}}
+			mailBuckets: map[string]bool{}, keep: map[repository.RunID]bool{}, unreadMail: unreadMail{},
+			verified: verified, rules: map[string]lifecycle.Rules{}, backupKeys: map[Selector]bool{}}
 		if run, report, err := c.attemptRun(ctx); !errors.Is(err, errMissedMove) {
 			return run, report, err
 		}
@@ -134,12 +153,31 @@ func (c *creation) beginRun(ctx context.Context) error {
 	}
 
 	c.Started()
+	if err := c.verifySavedPacks(ctx); err != nil {
+		return err
+	}
+	wasAllowed := slices.ContainsFunc(c.earlier, func(run earlierRun) bool { return run.summary.AllowLocal })
+	c.report.Verified, c.report.AllowLocal = *c.verified, c.AllowLocal || wasAllowed
+
 	if c.writer, err = c.repo.Begin(ctx, c.clusterID, c.Now()); err != nil {
 		return err
 	}
 	checkpoints, err := c.repo.Checkpoints(ctx)
 	checkpoints = slices.DeleteFunc(checkpoints, func(r repository.Run) bool { return r.Cluster != c.clusterID })
 	c.checkpoints = checkpoints[:min(len(checkpoints), checkpointsMax)]
+	return err
+}
+
+// verifySavedPacks continues the verification where the last run that verified anything has stopped.
+func (c *creation) verifySavedPacks(ctx context.Context) (err error) {
+	if c.attempt > 1 || c.RereadRuns <= 0 {
+		return nil
+	}
+	share := repository.Share{Parts: c.RereadRuns, TimeLimit: c.VerifyTime}
+	for _, run := range c.earlier {
+		share.After = cmp.Or(share.After, run.summary.Verified.Last)
+	}
+	*c.verified, err = c.repo.VerifyShare(ctx, share)
 	return err
 }
 
@@ -185,6 +223,9 @@ func (c *creation) saveCluster(ctx context.Context) error {
 		return fmt.Errorf("mail: %w", err)
 	}
 
+	for _, b := range buckets {
+		c.rules[b.Name] = b.Lifecycle
+	}
 	ids := bucketIDs(buckets)
 	names, err := c.listEarlierBuckets(ctx)
 	if err != nil {

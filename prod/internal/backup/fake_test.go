@@ -18,6 +18,7 @@ import (
 	"granary/core/api/admin/backupapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/mail"
+	"granary/core/s3/lifecycle"
 	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/backup/repository"
 )
@@ -43,6 +44,7 @@ type fakeCluster struct {
 	listErr   error  // ends the listing after its first entry
 	afterList func() // runs once, between the next listing and its reads
 	downErr   error
+	rules     lifecycle.Rules
 	aliases   []bucketapi.Bucket // further buckets with the same contents
 
 	mu           sync.Mutex
@@ -103,7 +105,7 @@ func (c *fakeCluster) ListBuckets(context.Context) ([]bucketapi.Bucket, error) {
 	if c.bucketID == "" {
 		return nil, nil
 	}
-	return append([]bucketapi.Bucket{{Name: "b", ID: c.bucketID}}, c.aliases...), nil
+	return append([]bucketapi.Bucket{{Name: "b", ID: c.bucketID, Lifecycle: c.rules}}, c.aliases...), nil
 }
 
 func (c *fakeCluster) List(context.Context, string) iter.Seq2[contents.Entry, error] {
@@ -216,6 +218,7 @@ func newFixture(t *testing.T) *fixture {
 	f := &fixture{fakeCluster: newFakeCluster("A"), t: t,
 		options: CreateOptions{Now: func() time.Time { return testTime }, Progress: new(Progress), Started: func() {}}}
 	f.destination.Location, f.destination.Passphrase = t.TempDir(), "correct horse battery"
+	f.options.AllowShrink = []string{"b"} // most tests have so few objects that any deletion would keep a run
 	var err error
 	f.repo, err = repository.Create(t.Context(), f.destination)
 	f.must(err)

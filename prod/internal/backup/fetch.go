@@ -63,6 +63,8 @@ func (b *bucketBackup) planStep(ctx context.Context, s *step, candidates []*reco
 	}
 
 	switch e := s.listed; {
+	case s.isNested:
+		s.done = make(chan struct{})
 	case e.Marker:
 		s.saved = &record{Version: contents.Version{Entry: *e}}
 	case s.isMail && (b.report.Mail == nil || !b.isDueForReread(e)):
@@ -109,6 +111,11 @@ func classifyError(err error) error {
 
 // fetchVersion sets the result of a step. It returns an error only if the run cannot go on.
 func (b *bucketBackup) fetchVersion(ctx context.Context, s *step) error {
+	s.isNested = s.isNested && b.confirmNested(ctx, *s.listed)
+	if s.isNested {
+		return nil
+	}
+
 	err := b.readListed(ctx, s)
 	if err == nil && b.isDueForReread(s.listed) {
 		b.reread.addHash(hashValues(b.name, s.listed.Key, s.listed.Write))

@@ -118,6 +118,9 @@ func (c *creation) saveMail(ctx context.Context, buckets []bucketapi.Bucket) err
 	if !slices.ContainsFunc(buckets, func(b bucketapi.Bucket) bool {
 		return b.Name == mail.DirectoryBucket && b.Owner == mail.AccessKeyID
 	}) {
+		if len(c.earlier) > 0 && c.earlier[0].summary.Messages > 0 {
+			c.reportShrinkage(mail.DirectoryBucket, c.earlier[0].Run)
+		}
 		return nil
 	}
 	if c.Exclude.matches(mail.DirectoryBucket, "") {
@@ -167,6 +170,7 @@ func (c *creation) saveMail(ctx context.Context, buckets []bucketapi.Bucket) err
 		}
 	}
 	c.report.Mail = &MailReport{Users: len(users)}
+	c.checkMailShrinkage(files, previous)
 	return c.writeMailFiles(ctx, files, previous)
 }
 

@@ -122,7 +122,8 @@ func (c *creation) checkMoves(ctx context.Context, ids map[string]string) error 
 func (c *creation) checkMovesInto(ctx context.Context, bucket, id string, checkpoint repository.Run) error {
 	saved, lastKey := newCursor(readFile[record](ctx, c.repo, checkpoint, versionsFile(bucket))), ""
 	defer saved.close()
-	for e, err := range listUnlessDeleted(ctx, c.cluster.OpenBucket(bucket, id), listVersions) {
+	source := c.cluster.OpenBucket(bucket, id)
+	for e, err := range listUnlessDeleted(ctx, source, listVersions) {
 		if err != nil {
 			c.report.Unsaved.Addf("any objects that were moved in %s during the run: %v", bucket, err)
 			return checkCanContinue(ctx, c.cluster)
@@ -139,6 +140,7 @@ func (c *creation) checkMovesInto(ctx context.Context, bucket, id string, checkp
 		case saved.err != nil:
 			return saved.err
 		case r != nil && r.Key == e.Key && !r.Marker && r.ETag == e.ETag:
+		case c.mayBeNested(ctx, source, bucket, e.Key):
 		case c.attempt < attemptsMax:
 			return errMissedMove
 		default:

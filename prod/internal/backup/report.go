@@ -19,6 +19,12 @@ type Summary struct {
 	// Partial and PartialItems name the buckets whose versions or K2V items could not be listed to their end.
 	Partial      []string `json:"partial_buckets,omitempty"`
 	PartialItems []string `json:"partial_k2v_buckets,omitempty"`
+	// Verified describes the share of the saved packs that the run has verified. It is zero if that was switched off.
+	Verified repository.Verification `json:"verified,omitzero"`
+	// Shrunk lists the buckets that have lost most of their contents since the previous run.
+	Shrunk []Shrinkage `json:"shrunk,omitempty"`
+	// AllowLocal is set if this run or an earlier one had CreateOptions.AllowLocal.
+	AllowLocal bool `json:"allow_local,omitempty"`
 }
 
 // SummaryOf decodes the summary of a run. Errors: ErrFormat.
@@ -39,6 +45,8 @@ type Report struct {
 	Unsaved Messages `json:"unsaved"`
 	Losses  Messages `json:"losses"`
 	Notes   Messages `json:"notes"`
+	// Nested lists the folders in which the files of another backup were left out.
+	Nested []Selector `json:"nested_backups,omitempty"`
 }
 
 // BucketReport describes one bucket in a run.

@@ -83,6 +83,7 @@ func (r *Repository) confirmDamage(ctx context.Context, pack blob.ID, chunks []p
 // moveChunks copies chunks to a new pack, except for the lost ones, which it drops from the index.
 func (r *Repository) moveChunks(ctx context.Context, pack blob.ID, chunks []packedChunk, d packDamage) error {
 	if d.problem != "" {
+		r.hasHealed.Store(true)
 		r.warnf("%s %s; runs store its content again if the source still has it", r.storage.backend.path(pack),
 			d.problem)
 	}

@@ -36,8 +36,8 @@ type PruneReport struct {
 }
 
 // selectRuns splits the runs into those that Prune retains, and the others.
-func (c *catalog) selectRuns(keep int) (retained, removed []storedRun) {
-	keepers := slices.Collect(maps.Values(c.keptBy))
+func (c *catalog) selectRuns(keep int, alsoKeep []RunID) (retained, removed []storedRun) {
+	keepers := slices.AppendSeq(slices.Clone(alsoKeep), maps.Values(c.keptBy))
 	complete := 0
 	for i, run := range slices.Backward(c.runs) {
 		if run.Complete {
@@ -70,21 +70,22 @@ type pruner struct {
 
 // Prune removes all runs except the newest keep, the newest keep complete ones, and each kept run together with the
 // run that keeps it. Because of the safety margins, their space returns only in later calls, after a day or two.
+// The runs in alsoKeep are retained too.
 //
 // Errors: ErrNoRuns; ErrDamaged if it would remove a complete run, and retain only damaged ones.
-func (r *Repository) Prune(ctx context.Context, keep int) (PruneReport, error) {
+func (r *Repository) Prune(ctx context.Context, keep int, alsoKeep ...RunID) (PruneReport, error) {
 	if keep < 1 {
 		return PruneReport{}, fmt.Errorf("cannot keep %d runs: the minimum is 1", keep)
 	}
 	var report PruneReport
 	err := r.retryIfFull(ctx, func(isFull bool) error {
 		p := &pruner{Repository: r, needed: map[content.ID]bool{}, isFull: isFull, report: &report}
-		return p.pruneRuns(ctx, keep)
+		return p.pruneRuns(ctx, keep, alsoKeep)
 	})
 	return report, err
 }
 
-func (p *pruner) pruneRuns(ctx context.Context, keep int) (err error) {
+func (p *pruner) pruneRuns(ctx context.Context, keep int, alsoKeep []RunID) (err error) {
 	if p.catalog, err = p.loadCatalog(ctx); err != nil {
 		return err
 	} else if len(p.catalog.runs) == 0 {
@@ -102,7 +103,7 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int) (err error) {
 	if err := p.healIndex(ctx); err != nil {
 		return err
 	}
-	retained, removed := p.catalog.selectRuns(keep)
+	retained, removed := p.catalog.selectRuns(keep, alsoKeep)
 	if retained, removed, err = p.applyLeases(ctx, retained, removed); err != nil {
 		return err
 	}

@@ -57,6 +57,7 @@ type Repository struct {
 	changes   atomic.Int64 // of index entries
 	timeFloor atomic.Int64 // in Unix seconds; see indexTime
 	writing   atomic.Bool  // a run has begun
+	hasHealed atomic.Bool  // the index has stopped relying on a damaged pack
 	fileLists sync.Map     // from RunID to fileList
 	badCopies []string     // the problems of redundant files, for Check
 	repairErr error        // a failure to rewrite a redundant file, or to read a record

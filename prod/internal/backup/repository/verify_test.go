@@ -1,0 +1,62 @@
+package repository
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kopia/kopia/repo/blob"
+)
+
+// A round reads every pack, and no share much more than its part. A slow destination lengthens the round.
+func TestSharesCoverAllPacks(t *testing.T) {
+	m := newMemory()
+	for i := range 8 {
+		m.backUp(files{fmt.Sprint("b/", i): noise(100_000)})
+	}
+	for _, tt := range []struct {
+		share              Share
+		packsMax, roundMin int
+	}{
+		{Share{Parts: 1}, 8, 1},
+		{Share{Parts: 4}, 3, 4},
+		{Share{Parts: 2, TimeLimit: time.Minute}, 1, 7},
+	} {
+		seen := map[blob.ID]bool{}
+		for run, round := 0, 1; run < round; run++ {
+			r, read := m.open(), map[blob.ID]bool{}
+			m.hook = func(op string, id blob.ID) error {
+				if op == "bytes" && id[0] == 'p' {
+					read[id], seen[id] = true, true
+					m.advance(time.Minute)
+				}
+				return nil
+			}
+			v := must(r.VerifyShare(ctx, tt.share))
+			if len(read) > tt.packsMax || v.RoundRuns < tt.roundMin || r.HasFoundDamage() {
+				t.Fatalf("%+v: read %d packs of data, with the result %+v", tt.share, len(read), v)
+			}
+			tt.share.After, round = v.Last, max(round, v.RoundRuns)
+		}
+		if len(seen) != 8 {
+			t.Errorf("%+v: a round has read %d of 8 packs of data", tt.share, len(seen))
+		}
+	}
+}
+
+func TestRecognizeName(t *testing.T) {
+	m := newMemory()
+	m.backUp(files{"b/a": "1"})
+	m.backUp(files{"b/a": "2"})
+	m.pruneDaily(1)
+	for _, id := range m.names("") {
+		if role, keys := RecognizeName("a/" + string(id)); role == NoRole || keys != "a/kopia.repository" {
+			t.Errorf("%s has the role %d, and the keys %q", id, role, keys)
+		}
+	}
+	for _, name := range []string{"", "/", ".f", "//.f", "photo.jpg", "a/granary.txt", "xs1", "kopia.repository/a"} {
+		if role, _ := RecognizeName(name); role != NoRole {
+			t.Errorf("%q has the role %d", name, role)
+		}
+	}
+}
