@@ -75,7 +75,8 @@ func (c *cluster) mapVersionIDs(m manifest) (mapped manifest) {
 }
 
 // createBackup leaves out the large objects, because a backup does not compress content.
-const createBackup = "backup create --exclude-sse-c --exclude objects/compressible --exclude objects/multipart "
+const createBackup = "backup create --allow-local --exclude-sse-c --exclude objects/compressible " +
+	"--exclude objects/multipart "
 
 // startBackup writes the first run of the backup fixture.
 func (g *generator) startBackup() {

@@ -27,7 +27,7 @@ func (g *generator) restoreFormerCluster() []objectEntry {
 	former.putObject("restored/file", "from the backup")
 	former.startReplication("restored", "restored-replica")
 	repository := filepath.Join(former.root, repositoryDir)
-	former.runCommand(0, "backup create --new "+repository, backupPassphrase())
+	former.runCommand(0, "backup create --allow-local --new "+repository, backupPassphrase())
 
 	g.restoreBackup(repository)
 	g.runCommands("node confirm-recovery")

@@ -99,6 +99,7 @@ func packageFiles(program string) (list []archiveFile, err error) {
 	addEmbedded(configFile, "debian/granary.toml")
 	addEmbedded("usr/lib/systemd/system/granary.service", "debian/granary.service")
 	addEmbedded("usr/lib/systemd/system/granary-backup.service", "debian/granary-backup.service")
+	addEmbedded("usr/lib/systemd/system/granary-backup-failed.service", "debian/granary-backup-failed.service")
 	addEmbedded("usr/lib/systemd/system/granary-backup.timer", "debian/granary-backup.timer")
 	addEmbedded("usr/share/granary/backup.env", "debian/backup.env")
 	addEmbedded("usr/lib/sysusers.d/granary.conf", "debian/sysusers.conf")

@@ -47,6 +47,7 @@ func newAlertChecker(t *testing.T, seed uint64, mutant string) (*alertChecker, [
 	o := DefaultOptions(seed, topology)
 	o.PingInterval = 1500 * time.Millisecond
 	w, s3 := withBucket(t, o, mutant)
+	s3.disableBackupReminder()
 	c := &alertChecker{t: t, w: w, s3: s3, active: map[string]bool{}, shown: map[string][]time.Time{}}
 	w.ReceiveAlert, w.LostDisks = c.receive, map[string][]nodeinfo.DiskFault{}
 	c.call(0, "PUT", "/v1/alerts/phone", `{"url":"`+alertURL+`"}`)

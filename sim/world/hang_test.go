@@ -27,6 +27,7 @@ func newHangCluster(t *testing.T, nodes, disks int) *hangCluster {
 	o := DefaultOptions(1, topology)
 	o.Replicas, o.Partitions, o.ExtraDisks, o.WatchDisks = nodes, 4, disks-1, true
 	w, s3 := withBucket(t, o)
+	s3.disableBackupReminder()
 	c := &hangCluster{client: s3}
 	w.ReceiveAlert = func(_ context.Context, _ *Machine, _ string, m alert.Message) error {
 		c.alerts += m.Title + "\n" + m.Text

@@ -433,6 +433,7 @@ func TestRepairedRowLeavesWarning(t *testing.T) {
 	w.mustRun(t, time.Second)
 	w.Boot(w.Machines[0])
 	w.mustRun(t, time.Minute)
+	c.disableBackupReminder()
 	if kinds := c.warningKinds(); !slices.Equal(kinds, []string{"metadata-corruption"}) {
 		t.Errorf("warnings after the repair: %q", kinds)
 	}

@@ -49,6 +49,7 @@ func agreedAnswer[T, Part any](c *client, path string, part func(T) Part) Part {
 func TestStopCheckIsTrueBehindNAT(t *testing.T) {
 	for zones, needed := range map[string][]int{"oon": nil, "onn": {0}, "ognn": nil, "gnnn": {0}} {
 		w, c := withBucket(t, natOptions(zones))
+		c.disableBackupReminder()
 		for i, m := range w.Machines {
 			w.mustRun(t, 20*time.Second)
 			report := agreedAnswer(c, "/v1/status", func(s statusapi.Status) string {

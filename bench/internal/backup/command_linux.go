@@ -112,7 +112,8 @@ func (s sample) String() string {
 
 func measureCommand(ctx context.Context, env []string, program string, args ...string) (sample, error) {
 	cmd, began := exec.CommandContext(ctx, program, args...), time.Now()
-	cmd.Env = append(slices.Clip(env), "GRANARY_PASSPHRASE=a passphrase for tests", "GOGC=100")
+	cmd.Env = append(slices.Clip(env), "GRANARY_PASSPHRASE=a passphrase for tests", "GOGC=100",
+		"GRANARY_BACKUP_ALLOW_LOCAL=1")
 	cmd.SysProcAttr = cluster.DieWithParent()
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -47,6 +47,10 @@ func formClusterWithCode(code string, perZone int, capacity uint64, zones ...str
 	o.Capacity, o.Replicas, o.Code = capacity, min(3, len(zones)), code
 	c := &simCluster{World: must(world.New(o))}
 	fatalOnError(c.FormCluster())
+
+	// Each scenario should show only the warnings that it provokes.
+	m := c.Machines[0]
+	c.runOnMachine(m, func(ctx context.Context) { fatalOnError(m.Node.BackupLog().SetReminder(ctx, false)) })
 	return c
 }
 

@@ -29,7 +29,7 @@ var codeLine = regexp.MustCompile(`(?m)^Code: ([a-z-]+)$`)
 const codeNoCluster = "no-cluster"
 
 // harmlessWarnings are those that an undamaged cluster has too.
-var harmlessWarnings = map[string]bool{"single-replica": true}
+var harmlessWarnings = map[string]bool{"single-replica": true, "backup-missing": true}
 
 // collectAdvice returns the refusals and then the warnings of the last poll.
 func (t *trial) collectAdvice() []advice {

@@ -57,6 +57,15 @@ var (
 	// ForgetBackupDestination ends the warnings about a retired destination.
 	ForgetBackupDestination = route.JSON(route.ScopeAdmin, "POST /v1/backup/forget",
 		(*backupapi.Handler).ForgetBackupDestination)
+	// RecordBackupFindings raises or ends the warnings about the state of a backup.
+	RecordBackupFindings = route.JSON(route.ScopeAdmin, "POST /v1/backup/findings",
+		(*backupapi.Handler).RecordBackupFindings)
+	// RecordBackupJob records the outcome of a scheduled backup job.
+	RecordBackupJob = route.JSON(route.ScopeAdmin, "POST /v1/backup/jobs", (*backupapi.Handler).RecordBackupJob)
+	// SetBackupReminder sets whether the status warns about a cluster without a backup.
+	SetBackupReminder = route.JSON(route.ScopeAdmin, "PUT /v1/backup/reminder", (*backupapi.Handler).SetBackupReminder)
+	// GetBackupSource identifies the storage of the cluster, which a backup should not share.
+	GetBackupSource = route.JSON(route.ScopeAdmin, "GET /v1/backup/source", (*backupapi.Handler).GetBackupSource)
 )
 
 // Nodes: adding, stopping and removing the members of a cluster.

@@ -209,6 +209,7 @@ const featureAssertionReports membership.Feature = 4
 
 func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
 	r := m.localReport(ctx)
+	r.HasContentRows = r.Blocks == 0 && m.hasContentRows()
 	r.Panics = m.Env.PanicCount()
 	if m.Cluster.RequireFeature(featureAssertionReports) == nil {
 		r.AssertionFailures = m.Env.AssertionFailures()

@@ -95,6 +95,8 @@ type nodeReport struct {
 	Missing []layout.Prefix `cbor:"6,keyasint,omitempty"`
 	// Recoverable is the subset of Missing with a missing block that another replica may hold.
 	Recoverable []layout.Prefix `cbor:"7,keyasint,omitempty"`
+	// HasContentRows is set if the node has no blocks, but small objects or K2V items. Version 0.4 can ignore it.
+	HasContentRows bool `cbor:"70,keyasint,omitempty"`
 	// DiskTotal is the total size of the disks in bytes.
 	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
 	// Paths lists the members to which the node has no direct connection.

@@ -158,6 +158,10 @@ func TestStatusAdvice(t *testing.T) {
 		"granary clock confirm "+time.Now().UTC().Format(time.DateOnly))
 	f.run("granary backup create disk --new; mv disk unmounted; ! granary backup create disk; mv unmounted disk")
 	f.follow(f.awaitAdvice("backup-failed")...)
+	f.run("granary backup report nightly --exit-status 1")
+	f.follow(f.awaitAdvice("backup-job-failed")...)
+	// TestBackupProblemsReachStatus runs these.
+	f.followed = append(f.followed, "granary backup check DEST", "granary backup prune DEST --release RUN")
 	f.run("granary group create family; granary place create group/family")
 	f.follow("granary place trash empty family --yes")
 	f.followed = append(f.followed, "granary mail purge ADDRESS --yes") // TestMailOnFullDisk runs it

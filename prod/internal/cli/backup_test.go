@@ -31,7 +31,7 @@ func TestBackupRestoresIntoNewCluster(t *testing.T) {
 	}
 	key := ok(`key id   (\S+)\nsecret   (\S+)`, "key", "create", "ci", "--data", "a")
 	ok("", "bucket", "create", "photos", "--owner", key[1], "--data", "a")
-	ok("contains 1 access key and 1 bucket", "backup", "file", "--data", "a")
+	ok("contains 1 access key and 1 bucket", "backup", "save-settings", "file", "--data", "a")
 	raw, err := os.ReadFile(filepath.Join(dir, "file"))
 	if err != nil || strings.Contains(string(raw), key[1]) {
 		t.Errorf("the backup shows a key, or: %v", err)

@@ -148,7 +148,7 @@ func (c backupCluster) describeRest() (text string) {
 func TestBackupOfWholeCluster(t *testing.T) {
 	t.Parallel()
 	dest := cmp.Or(os.Getenv("BACKUP_TEST_DESTINATION"), t.TempDir())
-	create := "backup create --exclude-sse-c " + dest
+	create := "backup create --exclude-sse-c --allow-shrink busy " + dest
 	c := startBackupCluster(t, 3, "granary init")
 	c.run(0, "", "key create main --create-buckets --enable-object-lock --set-dates")
 	c.connect()

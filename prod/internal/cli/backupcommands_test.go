@@ -141,6 +141,7 @@ func TestRecoveryPublishesNoDeletedFile(t *testing.T) {
 	lost.destroy()
 	c := startBackupCluster(t, 1, "granary init --from "+filepath.Join(lost.dir, "backup"))
 	c.s.nodes[c.s.at].awaitOutput("access key .*leaked")
+	c.awaitBackupReminder() // nothing has scheduled backups on the new machine
 	c.connect()
 	c.expectAnonymous("kept", http.StatusOK)
 	c.expectAnonymous("mistake", http.StatusNotFound)
@@ -173,10 +174,9 @@ func TestRestoreAsksAboutEncryptionAndMail(t *testing.T) {
 
 func TestMistypedBackupCommandIsNoFileName(t *testing.T) {
 	s := &testStore{t: t, dir: t.TempDir()}
-	for _, word := range []string{"", "lst", "ls", "craete", "Restore", "status", "DIR", "https://host/bucket"} {
-		s.run(ExitUsage, "expected one of create", "backup "+word)
+	for _, word := range []string{"", "craete", "snapshots", "granary.backup", "DIR/disk", "https://host/bucket"} {
+		s.run(ExitUsage, "expected", "backup "+word)
 	}
-	for _, name := range []string{"saved", "./lst", "granary.backup"} {
-		s.run(ExitFailed, "no server is running", "backup "+name)
-	}
+	s.run(ExitUsage, "expected a file", "backup save-settings DIR")
+	s.run(ExitFailed, "no server is running", "backup save-settings saved")
 }

@@ -265,7 +265,8 @@ var guides = map[string]guide{
 	"restart-nodes": {start: (*sandbox).startCluster},
 	"run-at-home":   {start: noNodes},
 	"salvage": {start: withReplica(startOak), before: hooks{"granary salvage": func(s *sandbox) {
-		s.run("granary bucket create archive --owner me; granary import files archive; granary backup granary.backup")
+		s.run("granary bucket create archive --owner me; granary import files archive")
+		s.run("granary backup save-settings granary.backup")
 		s.nodes["oak"].signal(syscall.SIGKILL)
 		s.nodes["oak"].awaitExit()
 		defines("/mnt/old", "oak", "/mnt/new/", "")(s)

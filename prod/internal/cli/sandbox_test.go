@@ -49,6 +49,7 @@ func newSandbox(t *testing.T) *sandbox {
 		t.Fatal(err)
 	}
 	s.env = []string{"PATH=" + s.dir + ":" + os.Getenv("PATH"), "HOME=" + s.dir, runAsGranaryEnv + "=1",
+		allowLocalBackups,
 		"RESTIC_PASSWORD=" + s.secret, "GOGC=400"} // short commands spend much of their time collecting garbage
 	return s
 }

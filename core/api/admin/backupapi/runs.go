@@ -2,14 +2,10 @@ package backupapi
 
 import (
 	"cmp"
-	"fmt"
-	"strings"
 	"time"
-	"unicode"
 
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
-	"granary/core/internal/service/backuplog"
 )
 
 // The values of RunReport.Event.
@@ -36,9 +32,9 @@ type RunReport struct {
 	Error      string `json:"error,omitempty"` // why the run failed
 }
 
-// RunReceipt is the response to a RunReport.
+// RunReceipt is the response to the report of a backup command.
 type RunReceipt struct {
-	// Recorded is false below feature level 4.
+	// Recorded is false below feature level 4, or for findings and jobs below level 5.
 	Recorded bool `json:"recorded"`
 }
 
@@ -57,16 +53,16 @@ type ForgetRequest struct {
 // RecordBackupRun serves POST /v1/backup/runs.
 func (h *Handler) RecordBackupRun(r route.Request, in RunReport) (RunReceipt, error) {
 	name, receipt := in.Destination, RunReceipt{Recorded: h.Log.IsEnabled()}
+	if err := checkName("destination", name); err != nil {
+		return receipt, err
+	}
 	switch {
-	case name == "" || len(name) > backuplog.NameMax || strings.ContainsFunc(name, unicode.IsControl):
-		return receipt, route.BadRequest("the destination must have 1 to %d printable bytes", backuplog.NameMax)
 	case !receipt.Recorded:
 		return receipt, nil
 	case in.Event == RunStarted:
 		return receipt, h.Log.RecordHeartbeat(r.Ctx, name)
 	case in.Event == RunFailed:
-		line := strings.Join(strings.FieldsFunc(in.Error, unicode.IsControl), " ")
-		return receipt, h.Log.RecordFailure(r.Ctx, name, fmt.Sprintf("%.300s", cmp.Or(line, "no reason was given")))
+		return receipt, h.Log.RecordFailure(r.Ctx, name, cmp.Or(shortenToLine(in.Error), "no reason was given"))
 	case in.Event != RunCompleted:
 		return receipt, route.BadRequest("unknown event %.40q: want started, completed or failed", in.Event)
 	case in.Repository == "" || in.Run == "" || max(len(in.Repository), len(in.Run)) > idMax:
@@ -85,10 +81,12 @@ func (h *Handler) ListBackupDestinations(r route.Request, _ route.NoBody) (Desti
 	for _, d := range all {
 		e := statusapi.BackupDestination{Destination: d.Name, Running: d.Running, Overdue: d.Overdue, Error: d.Failure}
 		if len(d.Runs) == 0 {
+			e.Findings = describeFindings(d, "")
 			out.Destinations = append(out.Destinations, e)
 		}
 		for _, run := range d.Runs {
 			e.Repository, e.LastRun, e.LastComplete = run.Repository, run.ID, time.Unix(run.Ended, 0).UTC()
+			e.Findings = describeFindings(d, run.Repository)
 			out.Destinations = append(out.Destinations, e)
 		}
 	}

@@ -72,6 +72,12 @@ type Process struct {
 	DiskFaults []DiskFault
 	// NoWritableDisk is set if every data disk is offline or read-only, or fails its writes.
 	NoWritableDisk bool
+	// IdentifyFileSystems returns an ID for each file system with the node's data. It may access the disks, and is nil
+	// in a simulation.
+	IdentifyFileSystems func() []string
+
+	// LifecycleDay is the length of a day in lifecycle rules. Zero means a calendar day.
+	LifecycleDay time.Duration
 
 	// Zone and Capacity are the defaults used when the node creates or joins a cluster.
 	Zone     string

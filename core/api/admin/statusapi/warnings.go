@@ -22,6 +22,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 	s *Status) (health.Warnings, error) {
 	local, err := h.localWarnings(f, c)
 	getSurvey := func() (health.ClusterSurvey, error) { return h.Health.Survey(ctx) }
+	noBackup := h.missingBackupWarnings(f, c, getSurvey) // first, while the survey of the status is still cached
 	list := slices.Concat(local, h.rollbackWarnings(ctx, c), layoutWarnings(f, c), h.peerWarnings(c, getSurvey),
 		DuplicateNameWarnings(s.Nodes), h.Delays.DelayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
 		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.conditionWarnings(), h.Alerts.Warnings())
@@ -31,7 +32,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 		list = h.appendPeerFaults(ctx, list, c)
 	}
 	list = append(list, h.reclaimWarnings(f, c)...)
-	list = slices.Concat(list, h.backupWarnings(), h.restoredReplicationWarnings())
+	list = slices.Concat(list, noBackup, h.backupWarnings(), h.restoredReplicationWarnings())
 	return append(health.Warnings{}, list...), err
 }
 

@@ -199,6 +199,8 @@ function backupSummary({ backup, warnings }) {
   const warns = kind => warnings.some(w => w.kind === kind);
   if (warns("backup-failed")) return ["warn", "Failed", backup.text];
   if (warns("backup-overdue")) return ["warn", "Overdue", backup.text];
+  if (warns("backup-missing")) return ["warn", "No backup recorded", backup.text];
+  if (warnings.some(w => w.kind.startsWith("backup-"))) return ["warn", "Needs attention", backup.text];
   return [...(backup.last_complete ? ["good", "Backed up"] : ["plain", "No backup recorded"]), backup.text];
 }
 

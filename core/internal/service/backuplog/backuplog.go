@@ -3,6 +3,9 @@
 // Each destination has two replicated files: its complete runs, and the attempt since the last of them. They are
 // separate so that a delayed heartbeat cannot overwrite the record of a run. A command that is killed reports nothing,
 // so an attempt counts as failed once its heartbeats have stopped.
+//
+// A third file holds the destination's findings: the problems that outlast a complete run, such as damage in an earlier
+// run or a failed prune.
 package backuplog
 
 import (
@@ -66,6 +69,9 @@ type Destination struct {
 	Running, Overdue bool
 	// Failure describes the last failed attempt. Only a complete run clears it.
 	Failure string
+	// IntervalDays is the usual time between runs, and at least 1.
+	IntervalDays int
+	Condition
 }
 
 // Log is a node's access to the records. It reads the node's own copy, so the caller must have caught up before a
@@ -142,7 +148,10 @@ func (l *Log) Forget(ctx context.Context, name string) error {
 	if err := l.writeFile(ctx, attemptPrefix+name, nil); err != nil {
 		return err
 	}
-	return l.writeFile(ctx, runsPrefix+name, nil)
+	if err := l.writeFile(ctx, runsPrefix+name, nil); err != nil || !l.RecordsFindings() {
+		return err
+	}
+	return l.replaceFile(ctx, findingsPrefix+name, nil)
 }
 
 // Destinations returns all destinations, sorted by name.
@@ -156,7 +165,7 @@ func (l *Log) Destinations() ([]Destination, error) {
 }
 
 func (l *Log) listNames() (names []string, err error) {
-	for _, prefix := range []string{runsPrefix, attemptPrefix} {
+	for _, prefix := range []string{runsPrefix, attemptPrefix, findingsPrefix} {
 		files, err := l.Files.ListFiles(prefix)
 		if err != nil {
 			return nil, err
@@ -184,6 +193,13 @@ func (l *Log) readDestination(name string) (Destination, error) {
 	d := Destination{Name: name, Runs: h.Runs, Running: a.Heartbeat != 0, Failure: a.Failure, Overdue: h.isOverdue(now)}
 	if d.Running && now.Sub(time.Unix(a.Heartbeat, 0).UTC()) > silenceMax {
 		d.Running, d.Failure = false, "the command was killed, or lost contact with the cluster"
+	}
+	d.IntervalDays = 1
+	if intervals := h.listIntervals(); len(intervals) > 0 {
+		d.IntervalDays = max(1, int(intervals[(len(intervals)-1)/2].Round(day)/day))
+	}
+	if err == nil {
+		d.Condition, err = l.readCondition(name)
 	}
 	return d, err
 }
@@ -218,15 +234,18 @@ func (h history) withRun(run Run) history {
 // is the second longest of the recent ones, which allows for weekends but ignores a single outage, or a week until two
 // are known.
 func (h history) isOverdue(now time.Time) bool {
-	var intervals []time.Duration
-	for i := 1; i < len(h.Schedule); i++ {
-		intervals = append(intervals, time.Duration(h.Schedule[i-1]-h.Schedule[i])*time.Second)
-	}
-	slices.Sort(intervals)
-
-	interval := 7 * day
+	interval, intervals := 7*day, h.listIntervals()
 	if len(intervals) >= 2 {
 		interval = max(day, intervals[len(intervals)-2])
 	}
 	return len(h.Runs) > 0 && now.Sub(time.Unix(h.Runs[0].Ended, 0).UTC()) > interval*3/2
+}
+
+// listIntervals returns the times between the recent runs, shortest first.
+func (h history) listIntervals() (intervals []time.Duration) {
+	for i := 1; i < len(h.Schedule); i++ {
+		intervals = append(intervals, time.Duration(h.Schedule[i-1]-h.Schedule[i])*time.Second)
+	}
+	slices.Sort(intervals)
+	return intervals
 }

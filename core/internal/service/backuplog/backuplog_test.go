@@ -35,3 +35,11 @@ func TestOverdue(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckStandsInForVerification(t *testing.T) {
+	now := time.Unix(1e9, 0).UTC()
+	c := Condition{}.withReport(Report{CheckPassed: true}, now).withReport(Report{RoundRuns: new(0)}, now)
+	if due := now.Add(CheckAgeMax); c.IsUnverified(due) || !c.IsUnverified(due.Add(time.Second)) {
+		t.Errorf("%+v does not become unverified at %v", c, due)
+	}
+}

@@ -98,7 +98,7 @@ scenario_one_node() {
 	expect_failure other "${node[@]}" bucket info other
 
 	echo "-- commands that write files"
-	docker compose exec -T -e GRANARY_PASSPHRASE="$secret" granary granary backup /data/backup
+	docker compose exec -T -e GRANARY_PASSPHRASE="$secret" granary granary backup save-settings /data/backup
 	check_large_import
 
 	echo "-- a restart of the engine"

@@ -27,7 +27,9 @@ type Backup struct {
 	Prune   pruneCmd   `cmd:"" help:"Delete old runs from a backup."`
 	Forget  forgetCmd  `cmd:"" help:"Stop warning about a destination that is no longer used."`
 
-	ConfigFile configFileCmd `cmd:"" default:"withargs" hidden:"" help:"Write only keys and settings to a file."`
+	Reminder     reminderCmd   `cmd:"" help:"Set whether the status warns about a cluster without a backup."`
+	Report       reportCmd     `cmd:"" help:"Tell the status whether a scheduled backup job has succeeded."`
+	SaveSettings configFileCmd `cmd:"" help:"Write only keys and settings to a file, without any objects."`
 }
 
 // Destination holds the arguments that identify a backup.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"granary/core/api/admin"
@@ -16,21 +15,14 @@ import (
 	"granary/prod/internal/encryption"
 )
 
-// configFileCmd is the command granary backup FILE of versions up to 0.3, which scripts may still use.
 type configFileCmd struct {
-	File string `arg:"" optional:"" help:"Backup file to create or overwrite."`
+	File string `arg:"" help:"File to create or overwrite."`
 }
 
 // Run writes an encrypted backup of the access keys, bucket settings and layout. Objects are not included.
 func (c configFileCmd) Run(a *app.App) error {
-	const expected = "expected one of create, list, check, restore, prune and forget"
-	if c.File == "" {
-		return app.UsageError(errors.New(expected))
-	}
-	if info, err := os.Stat(c.File); err == nil && info.IsDir() || strings.Contains(c.File, "://") {
-		return app.UsageError(fmt.Errorf("%s before the destination", expected))
-	} else if err != nil && resemblesCommand(c.File) {
-		return app.UsageError(fmt.Errorf("%s; if %s is a file for keys and settings, write ./%[2]s", expected, c.File))
+	if info, err := os.Stat(c.File); (err == nil && info.IsDir()) || strings.Contains(c.File, "://") {
+		return app.UsageError(errors.New("expected a file; for a directory or a bucket, use granary backup create"))
 	}
 
 	var b backupapi.Backup
@@ -63,26 +55,7 @@ func (c configFileCmd) Run(a *app.App) error {
 	})
 }
 
-// resemblesCommand reports whether a word is probably a mistyped or guessed subcommand.
-func resemblesCommand(word string) bool {
-	// Two words differ by one typing error if they are equal after each has lost at most one letter.
-	variants := func(s string) []string {
-		all := []string{s}
-		for i := range len(s) {
-			all = append(all, s[:i]+s[i+1:])
-		}
-		return all
-	}
-	word = strings.ToLower(word)
-	for command := range strings.FieldsSeq("create list check restore prune forget status verify") {
-		if slices.ContainsFunc(variants(command), func(v string) bool { return slices.Contains(variants(word), v) }) {
-			return true
-		}
-	}
-	return slices.Contains(strings.Fields("delete help info init ls new now remove run show start"), word)
-}
-
-// entryCounts counts the entries of a backup. It is the --json output of granary backup FILE.
+// entryCounts counts the entries of a backup. It is the --json output of granary backup save-settings.
 type entryCounts struct {
 	Keys     int `json:"keys"`
 	Buckets  int `json:"buckets"`

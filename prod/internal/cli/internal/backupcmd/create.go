@@ -12,10 +12,18 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/statusapi"
+	"granary/core/s3/lifecycle"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+)
+
+// Without --reread, a run verifies one of defaultRereadRuns parts of the backup, for at most defaultVerifyTime.
+const (
+	defaultRereadRuns = 30
+	defaultVerifyTime = 30 * time.Minute
 )
 
 type createCmd struct {
@@ -23,7 +31,15 @@ type createCmd struct {
 	New         bool              `help:"Start a new backup in an empty destination."`
 	Exclude     []backup.Selector `sep:"none" placeholder:"BUCKET[/PREFIX]" help:"Leave out these objects, or mail."`
 	ExcludeSSEC bool              `name:"exclude-sse-c" help:"Leave out SSE-C objects, which cannot be read."`
-	Reread      uint16            `default:"30" help:"Reread all saved content once in this many runs; 0: never."`
+
+	Reread *uint16 `placeholder:"N" help:"Verify 1/N of the saved data; 0: none (default: 1/30, for up to 30 minutes)."`
+
+	IncludeBackup []backup.Selector `sep:"none" placeholder:"BUCKET[/PREFIX]" help:"Save other backups found here."`
+	AllowShrink   []string          `placeholder:"BUCKET" help:"Do not warn when most of this bucket disappears."`
+	AllowLocal    bool              `help:"Accept a destination on the node's file systems or in this cluster."`
+
+	source   backupapi.BackupSource
+	findings *findings
 }
 
 // Run adds a run to a backup, and tells the cluster its outcome.
@@ -38,14 +54,31 @@ func (c createCmd) Run(a *app.App) error {
 	}
 
 	record := backupapi.RunReport{Destination: recordName(c.Location), Event: backupapi.RunStarted}
+	c.findings = newFindings(c.Location)
+	c.AllowLocal = c.AllowLocal || a.Getenv("GRANARY_BACKUP_ALLOW_LOCAL") == "1"
 	if err = cluster.CheckReady(a.Ctx); err == nil {
+		c.source, err = describeSource(a)
+	}
+	if err == nil && c.New && !c.AllowLocal {
+		if reason := explainLocal(a.Ctx, c.Location, c.source); reason != "" {
+			return fmt.Errorf("a backup at %s would be lost together with the data, because %s. Mount the backup "+
+				"disk or choose another destination; to use this one anyway, add --allow-local", record.Destination,
+				reason)
+		}
+	}
+	if err == nil {
 		err = c.withRepository(a, mode, func(repo *repository.Repository) error {
 			return c.addRun(a, cluster, repo, &record)
 		})
 	}
+
+	// The findings go first. Otherwise an interruption could leave a complete run in the status, without its warnings.
+	if sendErr := c.findings.sendReport(a); sendErr != nil && err == nil {
+		err = fmt.Errorf("the run is saved, but the cluster could not record its findings: %w", sendErr)
+	}
 	record.Event = backupapi.RunCompleted
 	if err != nil {
-		record.Event, record.Run, record.Error = backupapi.RunFailed, "", fmt.Sprintf("%.200s", err)
+		record.Event, record.Run, record.Error = backupapi.RunFailed, "", fmt.Sprintf("%.300s", err)
 	}
 	switch {
 	case errors.Is(err, repository.ErrLocked) && isRunning(a, record.Destination):
@@ -53,7 +86,7 @@ func (c createCmd) Run(a *app.App) error {
 	case errors.Is(err, repository.ErrExists):
 		return fmt.Errorf("%w: omit --new to add a run", err)
 	case errors.Is(err, repository.ErrNoRepository) && !c.New:
-		err = fmt.Errorf("%w. For the first run, add --new", err)
+		err = c.explainNoBackup(a, err)
 	}
 
 	var receipt backupapi.RunReceipt
@@ -64,6 +97,29 @@ func (c createCmd) Run(a *app.App) error {
 		printWarning(a, "the status shows backups only after granary upgrade finish")
 	}
 	return err
+}
+
+func describeSource(a *app.App) (source backupapi.BackupSource, err error) {
+	err = app.Call(a, admin.GetBackupSource, nil, &source)
+	if isOlderNode(err) {
+		printWarning(a, "the node runs an earlier version, which cannot tell whether the destination is local")
+		return source, nil
+	}
+	return source, err
+}
+
+// explainNoBackup adds the remedy to repository.ErrNoRepository. It suggests a new backup only if the cluster confirms
+// that it has never used the destination. A restored cluster cannot know that.
+func (c createCmd) explainNoBackup(a *app.App, cause error) error {
+	var recorded backupapi.Destinations
+	err := app.Call(a, admin.ListBackupDestinations, nil, &recorded)
+	isKnown := slices.ContainsFunc(recorded.Destinations, func(d statusapi.BackupDestination) bool {
+		return d.Destination == recordName(c.Location)
+	})
+	if err != nil || !recorded.Recorded || isKnown || c.source.Restored {
+		return fmt.Errorf("%w. Make sure that the location is right, and that the backup is available there", cause)
+	}
+	return fmt.Errorf("%w. For the first run, add --new", cause)
 }
 
 // isRunning reports whether the cluster knows of a run to a destination that is in progress.
@@ -88,7 +144,12 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	context.AfterFunc(ctx, stop)
 	var heartbeats sync.WaitGroup
 	o := backup.CreateOptions{Exclude: backup.Exclusions{Paths: c.Exclude, SSEC: c.ExcludeSSEC},
-		RereadRuns: int(c.Reread), Now: time.Now, Progress: new(backup.Progress)}
+		IncludeBackups: c.IncludeBackup, AllowShrink: c.AllowShrink, AllowLocal: c.AllowLocal,
+		RereadRuns: defaultRereadRuns, VerifyTime: defaultVerifyTime, Now: time.Now, Progress: new(backup.Progress),
+		LifecycleDay: lifecycle.DayLength(time.Duration(c.source.LifecycleDaySeconds) * time.Second)}
+	if c.Reread != nil {
+		o.RereadRuns, o.VerifyTime = int(*c.Reread), 0
+	}
 	o.Started = func() {
 		record.Repository = repo.ID()
 		heartbeats.Go(func() { sendHeartbeats(ctx, cluster.server, *record) })
@@ -98,6 +159,8 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	stopProgress()
 	stop()
 	heartbeats.Wait()
+	c.findings.Repository = repo.ID()
+	c.findings.reviewDamage(a, repo, err == nil)
 	if repository.IsFull(err) {
 		return c.explainNoSpace(a, repo)
 	} else if err != nil {
@@ -109,6 +172,10 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	if err != nil {
 		return err
 	}
+	c.findings.reviewRun(run, report)
+	c.findings.reviewShrinkages(a, runs)
+	c.reviewLocation(a, report.AllowLocal)
+
 	result := struct {
 		runJSON
 		*backup.Report
@@ -132,14 +199,52 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	return err
 }
 
+// reviewLocation warns about a local backup that was moved there, or that an earlier version has started.
+func (c createCmd) reviewLocation(a *app.App, isAllowed bool) {
+	reason := ""
+	if !isAllowed {
+		reason = explainLocal(a.Ctx, c.Location, c.source)
+	}
+	if reason != "" {
+		printWarning(a, "the backup would be lost together with the data, because "+reason)
+	}
+	c.findings.setProblem(backupapi.TopicLocal, reason)
+}
+
 func (c createCmd) explainNoSpace(a *app.App, repo *repository.Repository) error {
-	if runs, err := repo.Runs(a.Ctx); err == nil && len(runs) == 0 {
+	runs, err := repo.Runs(a.Ctx)
+	if err == nil && len(runs) == 0 {
 		return errors.New("the destination has no space left for the first run: add space and repeat the command, or " +
 			"start again in an empty destination with --new and --exclude")
 	}
-	// The status shows only the first 200 characters, so the location comes last.
-	return fmt.Errorf("no space left: delete or exclude new data, then run daily until it frees space: granary backup "+
-		"prune --discard-unfinished --keep N %s", display.ShellQuoteIfNeeded(c.Location))
+	// The status shows only the first 300 characters, so the location comes last.
+	return fmt.Errorf("no space left: add space, exclude new data, or release %s. Prune daily until that frees "+
+		"space: granary backup prune --keep N --keep-monthly M %s", describeReleasable(runs),
+		display.ShellQuoteIfNeeded(c.Location))
+}
+
+// describeReleasable lists what a prune could remove, with the flags that make it do so.
+func describeReleasable(runs []repository.Run) string {
+	var kept []int
+	var older []repository.Run
+	newestComplete := backup.SelectMonthlyRuns(runs, 1)
+	for i, run := range runs {
+		if run.Kept {
+			kept = append(kept, run.Number)
+		} else if i < len(runs)-1 && !slices.Contains(newestComplete, run.ID) {
+			older = append(older, run)
+		}
+	}
+
+	text := "unfinished runs (--discard-unfinished)"
+	if len(kept) > 0 {
+		text += fmt.Sprintf(", kept runs (--release %s)", joinNumbers(kept))
+	}
+	if len(older) > 0 {
+		text += fmt.Sprintf(", %s since %s (lower --keep or --keep-monthly)", display.Count(len(older), "older run"),
+			older[0].Start.UTC().Format(time.DateOnly))
+	}
+	return text
 }
 
 // checkNoRunIsLost keeps a new run from replacing the cluster's record of one that the backup has lost. The recorded
@@ -197,6 +302,10 @@ func printReport(a *app.App, run repository.Run, r *backup.Report) {
 	printMessages(a, "not saved", &r.Unsaved)
 	printMessages(a, "lost by the cluster", &r.Losses)
 	a.Printf("\nSaved %s, with all identities, keys and settings. It is %s.\n", describeRun(run), describeState(run))
+	if v := r.Verified; v.Bytes > 0 {
+		a.Printf("Verified %s of the data saved earlier. A whole round takes %s.\n", display.Size(v.Bytes),
+			display.Count(v.RoundRuns, "run"))
+	}
 	printExclusions(a, r)
 }
 

@@ -38,8 +38,8 @@ func describeState(run repository.Run) string {
 func (d Destination) printKeptRuns(a *app.App, runs []repository.Run) {
 	for _, run := range runs {
 		if run.Kept {
-			a.Printf("Run %d has data since lost or excluded. It is kept until you run: granary backup prune %s "+
-				"--keep N --release %[1]d\n", run.Number, display.ShellQuoteIfNeeded(d.Location))
+			a.Printf("Run %d has data since removed or excluded. It is kept until you run: granary backup prune %s "+
+				"--release %[1]d\n", run.Number, display.ShellQuoteIfNeeded(d.Location))
 		}
 	}
 }
@@ -106,12 +106,22 @@ type checkJSON struct {
 	Compared bool `json:"compared_with_cluster"`
 }
 
-// Run reads a whole backup, and looks for the last run that the cluster remembers.
+// Run checks a backup, and tells the cluster the result.
 func (c checkCmd) Run(a *app.App) error {
+	f := newFindings(c.Location)
+	err := c.checkBackup(a, f)
+	f.setCheckOutcome(err)
+	f.trySendReport(a)
+	return err
+}
+
+// checkBackup reads a whole backup, and looks for the last run that the cluster remembers.
+func (c checkCmd) checkBackup(a *app.App, f *findings) error {
 	// The cluster is asked first, because another machine may add a run during the check.
 	recorded := listDestinations(a)
 
 	return c.withRepository(a, readWrite, func(repo *repository.Repository) error {
+		f.Repository = repo.ID()
 		var done, total atomic.Int64
 		stop := a.ShowProgress(func() string {
 			return fmt.Sprintf("%s of %s read", display.Size(done.Load()), display.Size(total.Load()))
@@ -183,35 +193,66 @@ func checkLastRun(records []statusapi.BackupDestination, name, id string, runs [
 
 type pruneCmd struct {
 	Destination
-	Keep    int   `required:"" placeholder:"N" help:"Number of complete runs to keep."`
-	Release []int `placeholder:"RUN" help:"Stop keeping a run that has lost or excluded data."`
+	Keep        *int   `placeholder:"N" help:"Number of complete runs to keep. Required, except with --release alone."`
+	KeepMonthly uint16 `placeholder:"N" help:"Also keep the last complete run of each of this many months."`
+	Release     []int  `placeholder:"RUN" help:"Stop keeping a run for data that was since removed or excluded."`
 
 	DiscardUnfinished bool `help:"Also delete the data of failed runs, which the next run would reuse."`
 }
 
-// Run deletes old runs. It does not contact the cluster.
+// Run deletes old runs, and tells the cluster the result if there is one.
 func (c pruneCmd) Run(a *app.App) error {
-	if c.Keep < 1 {
-		return app.UsageError(fmt.Errorf("--keep %d: must be at least 1", c.Keep))
+	onlyReleases := c.Keep == nil && len(c.Release) > 0 && c.KeepMonthly == 0 && !c.DiscardUnfinished
+	if !onlyReleases && (c.Keep == nil || *c.Keep < 1) {
+		return app.UsageError(errors.New("--keep is required, and must be at least 1"))
 	}
+	f := newFindings(c.Location)
+	err := c.pruneBackup(a, f)
+	if !onlyReleases {
+		f.setOutcome(backupapi.TopicPrune, err)
+	}
+	f.trySendReport(a)
+	return err
+}
+
+// pruneJSON is the --json output of granary backup prune.
+type pruneJSON struct {
+	Removed    int   `json:"removed_runs"`
+	Remaining  int   `json:"remaining_runs"`
+	FreedBytes int64 `json:"freed_bytes"`
+}
+
+func (c pruneCmd) pruneBackup(a *app.App, f *findings) error {
 	return c.withRepository(a, readWrite, func(repo *repository.Repository) error {
+		f.Repository = repo.ID()
 		if err := c.releaseRuns(a, repo); err != nil {
 			return err
 		}
+		runs, err := repo.Runs(a.Ctx)
+		if err != nil {
+			return err
+		}
+		if len(c.Release) > 0 {
+			f.reviewShrinkages(a, runs)
+		}
+		if c.Keep == nil {
+			return a.PrintResult(pruneJSON{Remaining: len(runs)}, func() {
+				a.Printf("Nothing was removed. Later prunes treat a released run like any other.\n")
+				c.printKeptRuns(a, runs)
+			})
+		}
+
 		if c.DiscardUnfinished {
 			if err := repo.DiscardCheckpoints(a.Ctx); err != nil {
 				return err
 			}
 		}
-		report, err := repo.Prune(a.Ctx, c.Keep)
+		report, err := repo.Prune(a.Ctx, *c.Keep, backup.SelectMonthlyRuns(runs, int(c.KeepMonthly))...)
+		f.reviewDamage(a, repo, err == nil)
 		if err != nil {
 			return err
 		}
-		result := struct {
-			Removed    int   `json:"removed_runs"`
-			Remaining  int   `json:"remaining_runs"`
-			FreedBytes int64 `json:"freed_bytes"`
-		}{len(report.Removed), len(report.Remaining), report.FreedBytes}
+		result := pruneJSON{len(report.Removed), len(report.Remaining), report.FreedBytes}
 		return a.PrintResult(result, func() {
 			a.Printf("Removed %s, kept %d, and freed %s. The space of a run is freed by the prunes of later days.\n",
 				display.Count(result.Removed, "run"), result.Remaining, display.Size(result.FreedBytes))

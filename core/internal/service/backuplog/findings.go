@@ -1,0 +1,162 @@
+package backuplog
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/lib/codec"
+)
+
+// featureFindings records the findings of backup commands, failed jobs, and whether the reminder is switched off.
+const featureFindings membership.Feature = 5
+
+const (
+	findingsPrefix = "backup/findings/"
+	jobPrefix      = "backup/job/"
+	reminderFile   = "backup/reminder-off"
+
+	// findingsMax limits the findings of a destination. The oldest ones are dropped first.
+	findingsMax = 32
+	// CheckAgeMax is how long a successful check stands in for the verification by runs.
+	CheckAgeMax = 90 * day
+)
+
+// The topics of findings.
+const (
+	TopicCheck  = "check"  // a check has failed for another reason than damage
+	TopicPrune  = "prune"  // a prune has failed
+	TopicDamage = "damage" // the backup is damaged
+	TopicShrunk = "shrunk" // most of a bucket has disappeared
+	TopicNested = "nested" // the files of another backup were left out
+	TopicLocal  = "local"  // the destination would be lost together with the data
+)
+
+// Topics lists all topics of findings.
+var Topics = []string{TopicCheck, TopicPrune, TopicDamage, TopicShrunk, TopicNested, TopicLocal}
+
+// Finding is a problem of a backup that a complete run does not necessarily end.
+type Finding struct {
+	Topic string `cbor:"1,keyasint"`
+	// Repository tells apart the disks that take turns at a destination. It is empty if none could be opened.
+	Repository string `cbor:"2,keyasint,omitempty"`
+	Text       string `cbor:"3,keyasint"`
+}
+
+// Condition is what the commands have found out about a destination. It is the content of a file under findingsPrefix.
+type Condition struct {
+	Findings []Finding `cbor:"1,keyasint,omitempty"` // newest first
+	// RoundRuns is the number of runs that it takes to verify all saved data. It is 0 if runs verify nothing, and nil
+	// if no run has reported it.
+	RoundRuns *int `cbor:"2,keyasint,omitempty"`
+	// Checked is the time of the last successful check, in Unix seconds, or 0.
+	Checked int64 `cbor:"3,keyasint,omitempty"`
+}
+
+// IsUnverified reports whether neither runs nor recent checks look for damage.
+func (c Condition) IsUnverified(now time.Time) bool {
+	return c.RoundRuns != nil && *c.RoundRuns == 0 && now.Sub(time.Unix(c.Checked, 0).UTC()) > CheckAgeMax
+}
+
+// Report is the change that one command makes to a Condition.
+type Report struct {
+	// Findings replace those of the same topic and repository. One without a text only removes them.
+	Findings    []Finding
+	RoundRuns   *int // set by runs only
+	CheckPassed bool
+}
+
+func (c Condition) withReport(r Report, now time.Time) Condition {
+	for _, f := range r.Findings {
+		c.Findings = slices.DeleteFunc(c.Findings, func(old Finding) bool {
+			return old.Topic == f.Topic && (old.Repository == f.Repository || old.Repository == "")
+		})
+		if f.Text != "" {
+			c.Findings = append([]Finding{f}, c.Findings[:min(len(c.Findings), findingsMax-1)]...)
+		}
+	}
+	if r.RoundRuns != nil {
+		c.RoundRuns = r.RoundRuns
+	}
+	if r.CheckPassed {
+		c.Checked = now.Unix()
+	}
+	return c
+}
+
+// RecordsFindings reports whether the cluster's feature level allows findings and jobs to be recorded.
+func (l *Log) RecordsFindings() bool { return l.Cluster.RequireFeature(featureFindings) == nil }
+
+// RecordFindings applies a report. It ignores a check or a prune of an unknown destination, which may be a copy, the
+// backup of another cluster, or a typing error.
+func (l *Log) RecordFindings(ctx context.Context, name string, r Report) error {
+	names, err := l.listNames()
+	if err != nil {
+		return err
+	}
+	if isRun := r.RoundRuns != nil; !isRun && !slices.Contains(names, name) {
+		return nil
+	}
+
+	c, err := l.readCondition(name)
+	if err != nil {
+		return err
+	}
+	raw, err := codec.Marshal(c.withReport(r, l.Env.Wall()))
+	if err != nil {
+		return err
+	}
+	return l.replaceFile(ctx, findingsPrefix+name, raw)
+}
+
+func (l *Log) readCondition(name string) (c Condition, err error) {
+	raw, err := l.Files.LocalFile(findingsPrefix + name)
+	if err == nil && raw != nil {
+		err = codec.Unmarshal(raw, &c)
+	}
+	return c, err
+}
+
+// RecordJob records the outcome of a scheduled job, such as a systemd unit. Jobs are separate from destinations,
+// because a job can fail before it knows its destination, and because a manual run does not repair it.
+func (l *Log) RecordJob(ctx context.Context, name string, failed bool) error {
+	return l.setFlag(ctx, jobPrefix+name, failed)
+}
+
+// FailedJobs returns the sorted names of the jobs whose last outcome was a failure.
+func (l *Log) FailedJobs() ([]string, error) {
+	names, err := l.Files.ListFiles(jobPrefix)
+	for i := range names {
+		names[i] = strings.TrimPrefix(names[i], jobPrefix)
+	}
+	return names, err
+}
+
+// SetReminder switches the warning about a cluster without a backup on or off.
+func (l *Log) SetReminder(ctx context.Context, enabled bool) error {
+	return l.setFlag(ctx, reminderFile, !enabled)
+}
+
+// IsReminderOff reports whether the operator has switched that warning off. An unreadable setting counts as on.
+func (l *Log) IsReminderOff() bool {
+	raw, err := l.Files.LocalFile(reminderFile)
+	return err == nil && raw != nil
+}
+
+// setFlag creates or removes a file whose content does not matter.
+func (l *Log) setFlag(ctx context.Context, file string, isSet bool) error {
+	if isSet {
+		return l.replaceFile(ctx, file, []byte{1})
+	}
+	return l.replaceFile(ctx, file, nil)
+}
+
+// replaceFile writes one of the files that need featureFindings, or removes it if data is nil.
+func (l *Log) replaceFile(ctx context.Context, file string, data []byte) error {
+	if err := l.Cluster.RequireFeature(featureFindings); err != nil {
+		return err
+	}
+	return l.Files.WriteFile(ctx, file, data)
+}

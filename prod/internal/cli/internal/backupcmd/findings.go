@@ -1,0 +1,184 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/backup"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+)
+
+const needsUpgrade = "the status shows this problem only after granary upgrade finish"
+
+// findings collects what a command finds out about a backup, for the cluster's status.
+type findings struct{ backupapi.FindingsReport }
+
+func newFindings(location string) *findings {
+	return &findings{backupapi.FindingsReport{Destination: recordName(location)}}
+}
+
+// setProblem raises the warning about a topic, or ends it if the text is empty.
+func (f *findings) setProblem(topic, text string) {
+	f.Findings = append(f.Findings, statusapi.BackupFinding{Topic: topic, Text: fmt.Sprintf("%.300s", text)})
+}
+
+// setOutcome records the result of a check or a prune. A command that was mistyped, was interrupted or had to give way
+// to another one says nothing about the backup. If a scheduled job has run it, the job reports its own failure.
+func (f *findings) setOutcome(topic string, err error) {
+	switch {
+	case err == nil:
+		f.setProblem(topic, "")
+	case !app.IsUsageError(err) && !errors.Is(err, context.Canceled) && !errors.Is(err, repository.ErrLocked):
+		f.setProblem(topic, err.Error())
+	}
+}
+
+// setCheckOutcome records the result of a check.
+func (f *findings) setCheckOutcome(err error) {
+	if errors.Is(err, repository.ErrDamaged) {
+		f.setProblem(backupapi.TopicDamage, "a check has found missing or changed files")
+		return
+	}
+	f.setOutcome(backupapi.TopicCheck, err)
+	if err == nil {
+		f.CheckPassed = true
+		f.setProblem(backupapi.TopicDamage, "")
+	}
+}
+
+// reviewDamage follows a run or a prune. If there has been any damage, it finds out whether some run still lacks
+// content. A command that has not finished may not have dealt with the damage, so it cannot end the warning.
+func (f *findings) reviewDamage(a *app.App, repo *repository.Repository, isFinished bool) {
+	if !repo.HasFoundDamage() && !(isFinished && f.isDamageRecorded(a)) {
+		return
+	}
+	text := "some of its files are missing, changed or unreadable"
+	if isFinished {
+		if damaged, err := repo.FindDamagedRuns(a.Ctx); err == nil && len(damaged) == 0 {
+			text = ""
+		} else if err == nil {
+			text = fmt.Sprintf("%s cannot be restored in full, most recently run %d",
+				display.Count(len(damaged), "run"), damaged[len(damaged)-1].Run.Number)
+			printWarning(a, text)
+		}
+	}
+	f.setProblem(backupapi.TopicDamage, text)
+}
+
+func (f *findings) isDamageRecorded(a *app.App) bool {
+	isDamage := func(found statusapi.BackupFinding) bool { return found.Topic == backupapi.TopicDamage }
+	return slices.ContainsFunc(listDestinations(a), func(d statusapi.BackupDestination) bool {
+		return d.Destination == f.Destination && slices.ContainsFunc(d.Findings, isDamage)
+	})
+}
+
+// reviewShrinkages records and prints the buckets that have shrunk without the owner's agreement.
+func (f *findings) reviewShrinkages(a *app.App, runs []repository.Run) {
+	var buckets []string
+	for _, s := range backup.FindShrinkages(runs) {
+		buckets = append(buckets, fmt.Sprintf("%s (kept in run %s)", s.Bucket, joinNumbers(s.Runs)))
+	}
+	text := strings.Join(buckets, ", ")
+	if text != "" {
+		printWarning(a, "most of the contents have disappeared from "+text)
+	}
+	f.setProblem(backupapi.TopicShrunk, text)
+}
+
+// reviewRun records what a committed run has found.
+func (f *findings) reviewRun(run repository.Run, r *backup.Report) {
+	f.RoundRuns = &r.Verified.RoundRuns
+	if run.Complete && r.Verified.RoundRuns > 0 {
+		// The backup can be opened and read again, and has the cluster's last run.
+		f.setProblem(backupapi.TopicCheck, "")
+	}
+
+	var buckets []string // without folders, which the readers of the status may not be allowed to see
+	for _, folder := range r.Nested {
+		buckets = append(buckets, folder.Bucket)
+	}
+	f.setProblem(backupapi.TopicNested, strings.Join(slices.Compact(buckets), ", "))
+}
+
+// sendReport tells the cluster the findings.
+func (f *findings) sendReport(a *app.App) error {
+	if len(f.Findings) == 0 {
+		return nil
+	}
+	server, err := a.NewAdminClient()
+	if err != nil {
+		return err
+	}
+	var receipt backupapi.RunReceipt
+	err = admin.RecordBackupFindings.Call(context.WithoutCancel(a.Ctx), server, f.FindingsReport, &receipt)
+	if err != nil && !isOlderNode(err) {
+		return err
+	}
+	isProblem := func(found statusapi.BackupFinding) bool { return found.Text != "" }
+	if !receipt.Recorded && slices.ContainsFunc(f.Findings, isProblem) {
+		printWarning(a, needsUpgrade)
+	}
+	return nil
+}
+
+// trySendReport is sendReport for the commands that also work without a cluster.
+func (f *findings) trySendReport(a *app.App) {
+	if err := f.sendReport(a); err != nil && !errors.Is(err, app.ErrNoServer) {
+		printWarning(a, "the status will not show this result: "+err.Error())
+	}
+}
+
+// isOlderNode reports whether a call has failed because the node does not have the operation yet.
+func isOlderNode(err error) bool {
+	e, ok := errors.AsType[*route.Error](err)
+	return ok && e.Status == http.StatusNotFound
+}
+
+// joinNumbers formats the numbers of runs as --release takes them.
+func joinNumbers(numbers []int) string {
+	var texts []string
+	for _, n := range numbers {
+		texts = append(texts, strconv.Itoa(n))
+	}
+	return strings.Join(texts, ",")
+}
+
+type reportCmd struct {
+	Job        string `arg:"" help:"Name of the job, such as that of its systemd unit."`
+	ExitStatus int    `required:"" placeholder:"N" help:"0 ends the warning about the job; any other value raises it."`
+}
+
+// Run records the outcome of a scheduled job.
+func (c reportCmd) Run(a *app.App) error {
+	var receipt backupapi.RunReceipt
+	report := backupapi.JobReport{Name: c.Job, Failed: c.ExitStatus != 0}
+	if err := app.Call(a, admin.RecordBackupJob, report, &receipt); err != nil && !isOlderNode(err) {
+		return err
+	}
+	if report.Failed && !receipt.Recorded {
+		printWarning(a, needsUpgrade)
+	}
+	return a.PrintResult(receipt, func() {})
+}
+
+type reminderCmd struct {
+	Enable  bool `xor:"change" required:"" help:"Warn while the cluster has data but no backup (the default)."`
+	Disable bool `xor:"change" required:"" help:"Do not warn, because the data is protected in another way."`
+}
+
+// Run switches the warning about a cluster without a backup on or off.
+func (c reminderCmd) Run(a *app.App) error {
+	return app.CallAndPrintSuccess(a, admin.SetBackupReminder, backupapi.ReminderSetting{Enabled: c.Enable},
+		"The status %s if the cluster has no backup.\n", display.Choose(c.Enable, "warns", "no longer warns"))
+}

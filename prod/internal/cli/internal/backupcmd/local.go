@@ -1,0 +1,56 @@
+package backupcmd
+
+import (
+	"context"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"granary/core/api/admin/backupapi"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/outbound"
+)
+
+// probeTimeout limits the request that identifies an S3 endpoint.
+const probeTimeout = 30 * time.Second
+
+// explainLocal returns the reason why a destination would be lost together with the data, or "" if it finds none. A
+// destination that cannot be reached fails when it is opened, and is examined again by each run.
+func explainLocal(ctx context.Context, location string, source backupapi.BackupSource) string {
+	if (repository.Destination{Location: location}).IsS3() {
+		if slices.Contains(source.HostIDs, fetchHostID(ctx, location)) {
+			return "it is a bucket of this cluster"
+		}
+		return ""
+	}
+
+	id, err := diskfs.IdentifyFileSystem(location)
+	if err != nil { // a new backup creates its directory, but not the parent
+		id, err = diskfs.IdentifyFileSystem(filepath.Dir(filepath.Clean(location)))
+	}
+	if err == nil && slices.Contains(source.FileSystems, id) {
+		return "it is on a file system that holds the node's data"
+	}
+	return ""
+}
+
+// fetchHostID returns the ID with which an S3 server identifies itself, even when it denies a request, or "". Unlike an
+// address, the ID is the same through any proxy or host name.
+func fetchHostID(ctx context.Context, url string) string {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodHead, url, nil)
+	if err != nil || request.URL.User != nil {
+		return ""
+	}
+	client := outbound.NewHTTPClient()
+	defer client.CloseIdleConnections()
+	response, err := client.Do(request)
+	if err != nil {
+		return ""
+	}
+	defer response.Body.Close()
+	return response.Header.Get("X-Amz-Id-2")
+}
