@@ -48,8 +48,8 @@ backup_to_disk() {
 	on shed "$(block 'One machine' 1)"
 	on shed "$backup_tools"'
 		[ "$(systemctl show --value -p User granary-backup)" = granary-backup ]
-		systemd-analyze verify granary-backup{.timer,.service,-proxy.socket,-proxy.service}
-		add_photo
+		systemd-analyze verify granary-backup{.timer,.service,-failed.service,-proxy.socket,-proxy.service}
+		add_photo; await warns backup-missing
 		new_disk; configure /mnt/backup/granary'
 	on shed "$backup_tools$(block 'Back up every night' 1 backup)"
 	on shed "$backup_tools"'
@@ -73,9 +73,17 @@ backup_to_disk() {
 		refuse systemctl start granary-backup
 		warns backup-failed
 		granary status >status || true
-		grep "disk is mounted" status
+		grep "disk is mounted" status; refuse grep -e --new status
 		[ -z "$(ls -A /mnt/backup)" ]
+		refuse granary-backup-setup --new
+		[ -z "$(find /mnt/backup -type f)" ]
 		attach; run_backup
+
+		echo "-- the unit cannot start"
+		mv /etc/granary/backup.env .
+		refuse systemctl start granary-backup
+		await warns backup-job-failed
+		mv backup.env /etc/granary; run_backup
 
 		dpkg --purge granary
 		grep -F "$passphrase" /etc/granary/backup.env
