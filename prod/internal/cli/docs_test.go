@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/alecthomas/kong"
+
 	"granary/core/s3/policy"
 	"granary/sim/testtier"
 )
@@ -22,7 +24,7 @@ var (
 		`granary (data folder|disk [23]|is ready:)|"granary (values|data|data key 1|public test constant/SSE-C)"`)
 )
 
-// TestPages checks that every granary command in the documentation parses.
+// TestPages checks that every granary command in the documentation parses, and is listed in the help.
 func TestPages(t *testing.T) {
 	testtier.SkipSlow(t)
 	pages, err := filepath.Glob("../../../docs/*/*.md")
@@ -44,7 +46,10 @@ func TestPages(t *testing.T) {
 				seen[command] = true
 				// A parser remembers the flags of earlier commands, so it cannot be shared.
 				parser := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard})
-				_, err := parser.Parse(strings.Fields(command))
+				parsed, err := parser.Parse(strings.Fields(command))
+				if err == nil && isHiddenCommand(parsed.Selected()) {
+					t.Errorf("%s: the help hides granary %s", filepath.Base(path), command)
+				}
 				if err != nil && !incomplete.MatchString(err.Error()) {
 					t.Errorf("%s: granary %s: %v", filepath.Base(path), command, err)
 				}
@@ -55,6 +60,8 @@ func TestPages(t *testing.T) {
 		t.Errorf("%d commands in the documentation", len(seen))
 	}
 }
+
+func isHiddenCommand(n *kong.Node) bool { return n != nil && (n.Hidden || isHiddenCommand(n.Parent)) }
 
 // TestPolicies checks that the policies in docs/how-to/access-control.md are valid.
 func TestPolicies(t *testing.T) {
