@@ -39,26 +39,41 @@ func TestPruneSparesWhatIsBeingRead(t *testing.T) {
 		run := m.backUp(old)
 		m.backUp(files{"b/a": "new"})
 		m.advance(2 * day)
-		synctest.Test(t, func(t *testing.T) {
-			reader := m.open()
-			must(reader.Runs(ctx))
-			if isLeaseLate {
-				must(m.open().Prune(ctx, 1))
-			}
-			alive, kill := context.WithCancel(ctx)
-			defer kill()
-			reader.ProtectRun(alive, run)
-			for range 5 {
-				m.do("advance", "", func() { m.advance(day) })
-				time.Sleep(leaseRenewalInterval)
-				synctest.Wait()
-				must(m.open().Prune(ctx, 1))
-			}
-			check(t, verifyRun(reader, run, old))
-		})
+		reader := m.open()
+		must(reader.Runs(ctx))
+		if isLeaseLate {
+			must(m.open().Prune(ctx, 1))
+		}
+		alive, kill := context.WithCancel(ctx)
+		reader.ProtectRun(alive, run)
+		kill() // the loop renews the lease instead
+		lease := m.names(leasePrefix)[0]
+		for range 5 {
+			m.advance(day)
+			m.times[lease] = m.now
+			must(m.open().Prune(ctx, 1))
+		}
+		check(t, verifyRun(reader, run, old))
+
 		m.pruneDaily(1)
 		if m.totalSize("p") > 50<<10 || len(m.names(leasePrefix)) > 0 {
 			t.Errorf("after the lease has expired, %v remain", m.names(""))
 		}
 	}
+}
+
+// Only the code of this package may run in virtual time, so the test opens no repository.
+func TestLeaseIsRenewed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory()
+		r := &Repository{storage: &storage{backend: m}, close: m.close}
+		requests, _ := m.countRequests(func() {
+			r.ProtectRun(ctx, Run{ID: RunID(randomID())})
+			time.Sleep(3*leaseRenewalInterval + time.Minute)
+			check(t, r.Close())
+		})
+		if left := m.names(leasePrefix); requests != 5 || len(left) > 0 {
+			t.Errorf("%d requests have left %v; want a write, three renewals and a removal", requests, left)
+		}
+	})
 }
