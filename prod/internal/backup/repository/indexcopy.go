@@ -157,6 +157,8 @@ func (r *Repository) repairIndex(ctx context.Context, readAll bool) error {
 			continue
 		case ok:
 			r.noteBadCopy(id)
+		case s.readOnly && !readAll && errors.Is(err, blob.ErrBlobNotFound):
+			continue // a prune has removed it since the listing, and Kopia has already loaded what it needs
 		case err != nil:
 			return err
 		case isFault(copyErr) && !r.isAuthenticIndex(ctx, id, original):

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/kopia/kopia/repo/blob"
 )
 
 func TestReadersNeedNoLock(t *testing.T) {
@@ -76,4 +78,22 @@ func TestLeaseIsRenewed(t *testing.T) {
 			t.Errorf("%d requests have left %v; want a write, three renewals and a removal", requests, left)
 		}
 	})
+}
+
+// The reader lists the index when a prune has removed the copy of a blob, but not yet the original.
+func TestReaderOpensDuringRemovalOfIndexBlob(t *testing.T) {
+	const watermark = indexPrefix + "w1"
+	m, f := newMemory(), files{"b/a": "1"}
+	run := m.backUp(f)
+	m.blobs[watermark] = []byte("deletion-watermark")
+	m.hook = func(op string, id blob.ID) error {
+		if op == "read" && id == watermark {
+			delete(m.blobs, id)
+		}
+		return nil
+	}
+	o := Options{Passphrase: passphrase, ReadOnly: true}
+	reader, err := openRepository(ctx, m, o, false, func() time.Time { return m.now })
+	check(t, err)
+	check(t, verifyRun(reader, run, f))
 }
