@@ -192,11 +192,20 @@ func (d *directory) remove(_ context.Context, id blob.ID) error {
 func (d *directory) list(ctx context.Context, prefix blob.ID) (blobs []blob.Metadata, err error) {
 	d.folders.RLock()
 	defer d.folders.RUnlock()
+
+	// A prune may remove anything beside a reader, but only leases disappear beside a writer. A writer must not take
+	// a partial listing for the whole index, or it would remove packs that are in use.
+	ignoreRemoval := func(err error) error {
+		if isReader := d.lock == nil; isReader || prefix == leasePrefix {
+			return ignoreNotFound(translateNotExist(err))
+		}
+		return err
+	}
 	err = fs.WalkDir(d.root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
 		if name == "." {
 			return err
 		} else if err != nil {
-			return ignoreNotFound(translateNotExist(err)) // another command may be removing files
+			return ignoreRemoval(err)
 		}
 		if entry.IsDir() {
 			if !d.mayHoldPrefix(name, prefix) {
@@ -212,7 +221,7 @@ func (d *directory) list(ctx context.Context, prefix blob.ID) (blobs []blob.Meta
 		if err == nil {
 			blobs = append(blobs, blob.Metadata{BlobID: id, Length: info.Size(), Timestamp: info.ModTime()})
 		}
-		return ignoreNotFound(translateNotExist(err))
+		return ignoreRemoval(err)
 	})
 	return blobs, err
 }
