@@ -50,6 +50,9 @@ func TestNestedBackupHidesNoOtherObject(t *testing.T) {
 	friend, f := newFixture(t), newFixture(t)
 	friend.put("film", "1")
 	friend.create(0, 0)
+	_, err := friend.repo.Prune(t.Context(), 1) // writes markers
+	f.must(err)
+	friend.repo.ProtectRun(t.Context(), repository.Run{ID: "abcdef"})
 
 	// These must be saved: files beside a backup, even with the name of a pack, and the Kopia repository of another
 	// program, into which a marker is planted below.
@@ -57,6 +60,7 @@ func TestNestedBackupHidesNoOtherObject(t *testing.T) {
 	for _, key := range []string{"s3/photo.jpg", "s3/granary.txt", "s3/p" + hash + "-s1", "other/xn0_" + hash + "-s1"} {
 		f.put(key, "ordinary")
 	}
+	f.put("s3/xw2026", "ordinary")
 	f.put("other/kopia.repository", `{"tool":"kopia"}`)
 	f.put("other/granary.repository", `{"tool":"granary"}`)
 	ordinary := f.fakeCluster.String()

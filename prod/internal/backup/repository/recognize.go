@@ -16,14 +16,15 @@ const (
 	NoRole    FileRole = iota // no repository has a file of this name
 	KeysRole                  // either copy of the keys
 	PackRole                  // a pack
-	OtherRole                 // the index, or a marker; Kopia can rebuild these from the keys and the packs
+	EpochRole                 // a marker of the index, whose name is short enough for an ordinary file to have it too
+	OtherRole                 // the index, or another marker; Kopia can rebuild these from the keys and the packs
 )
 
 // fileRoles has one group for each role, in their order.
 var fileRoles = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(?:((?:kopia|granary)\.repository)|([pq][0-9a-f]{32}-s[0-9a-f]+)|` +
-		`(s[0-9a-f]{32}-s[0-9a-f]+|c?x[nrs][0-9_]+_[0-9a-f]{32}[-0-9a-fs]*|c?x[ew][0-9]+|` +
-		`granary\.(?:checking|clock|future|repacked|reserve|suspects)))$`)
+		`(c?x[ew][0-9]+)|(s[0-9a-f]{32}-s[0-9a-f]+|c?x[nrs][0-9_]+_[0-9a-f]{32}[-0-9a-fs]*|` +
+		leasePrefix + `[0-9a-f]{12}|granary\.(?:checking|clock|future|repacked|reserve|suspects)))$`)
 })
 
 // RecognizeName returns the role of the file at a slash-separated path, and the path of its repository's keys. It knows
@@ -50,8 +51,17 @@ func RecognizeName(path string) (role FileRole, keysPath string) {
 }
 
 // RecognizeContent reports whether granary has written a file with KeysRole or PackRole. Other programs that use Kopia
-// give their files the same names. It reads only the beginning, and returns false after an error.
+// give their files the same names. It reads only the beginning, and returns false after an error. For
+// EpochRole, it can tell only whether the file is one of Kopia's markers.
 func RecognizeContent(role FileRole, file io.Reader) bool {
+	if role == EpochRole {
+		const markerBytesMax = 64
+		data, err := io.ReadAll(io.LimitReader(file, markerBytesMax))
+		if original, isCopy := stripChecksum(data); isCopy {
+			data = original
+		}
+		return err == nil && (string(data) == "epoch-marker" || string(data) == "deletion-watermark")
+	}
 	if role == PackRole {
 		magic := make([]byte, len(packMagic))
 		_, err := io.ReadFull(file, magic)
