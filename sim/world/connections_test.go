@@ -136,8 +136,16 @@ func TestFailingAntiEntropyIsReported(t *testing.T) {
 }
 
 // Neither an outage that interrupts transfers nor the backlog on a slow link afterwards counts as failing transfers.
+// Whether the first fetches overload the link depends on the schedule, so the test tries several.
 func TestSlowPeerIsNotFailing(t *testing.T) {
+	for seed := range uint64(4) {
+		t.Run(fmt.Sprint("seed=", seed+1), func(t *testing.T) { catchUpOverSlowLink(t, seed+1) })
+	}
+}
+
+func catchUpOverSlowLink(t *testing.T, seed uint64) {
 	o := natOptions("ooo")
+	o.Sched.Seed = seed
 	o.Topology.Zones[2].Up, o.Topology.Zones[2].Down = 500_000, 500_000
 	w, c := withBucket(t, o)
 

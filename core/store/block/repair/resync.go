@@ -354,6 +354,7 @@ func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 
 	began := s.env.Now()
 	stored, err := s.fetcher.FetchForRepair(rpc.WithPriority(ctx, priority), view, h, need, buf)
+	j.window.recordFetch(err)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()

@@ -2,8 +2,10 @@ package repair
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 
@@ -15,6 +17,8 @@ const (
 	windowMax   = 128
 	// windowLatency is the time within which a block must be fetched and stored for the window to grow.
 	windowLatency = 500 * time.Millisecond
+	// blocksPerRecoveryStep is the number of fetched blocks after which a collapsed window may hold one more.
+	blocksPerRecoveryStep = 8
 )
 
 // fetchWindow limits the number of blocks that resync has in progress. A block that takes less than windowLatency
@@ -22,10 +26,15 @@ const (
 //
 // The window thus doubles with each round trip until the link, the disk or the speed limit is saturated. More blocks
 // would only queue there, and take the share of other background traffic, since streams are served in turn.
+//
+// On a very slow downlink, even windowMin blocks from several replicas fill the router's queue for so long that the
+// connections time out, and no block ever arrives. A lost connection therefore collapses the window to one block.
 type fetchWindow struct {
 	slots *rt.Semaphore // of which the window itself holds windowMax - size
 	lock  rt.Locker
 	size  int64
+	// recoveryLeft is the number of blocks to fetch until the lower limit of size is windowMin again.
+	recoveryLeft int64
 }
 
 func newFetchWindow(env rt.Env) *fetchWindow {
@@ -38,8 +47,30 @@ func newFetchWindow(env rt.Env) *fetchWindow {
 func (w *fetchWindow) reset() {
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	w.slots.Overdraw(w.size - windowMin)
-	w.size = windowMin
+	w.shrinkToMinimum()
+}
+
+// minimumSize returns the lower limit of the size. The caller must hold w.lock.
+func (w *fetchWindow) minimumSize() int64 { return windowMin - w.recoveryLeft/blocksPerRecoveryStep }
+
+// shrinkToMinimum requires the caller to hold w.lock.
+func (w *fetchWindow) shrinkToMinimum() {
+	size := min(w.size, w.minimumSize())
+	w.slots.Overdraw(w.size - size)
+	w.size = size
+}
+
+// recordFetch adapts the lower limit of the size to the result of a fetch.
+func (w *fetchWindow) recordFetch(err error) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	switch {
+	case err == nil:
+		w.recoveryLeft = max(w.recoveryLeft-1, 0)
+	case errors.Is(err, rpc.ErrUnknown):
+		w.recoveryLeft = windowMin*blocksPerRecoveryStep - 1
+		w.shrinkToMinimum()
+	}
 }
 
 // acquire waits until another block may start.
@@ -51,7 +82,7 @@ func (w *fetchWindow) release(took time.Duration) {
 	defer w.lock.Unlock()
 	size := min(w.size+1, windowMax)
 	if took >= windowLatency {
-		size = max(w.size-1, windowMin)
+		size = max(w.size-1, w.minimumSize())
 	}
 	w.slots.Release(1 + size - w.size)
 	w.size = size
