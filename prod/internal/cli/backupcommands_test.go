@@ -89,7 +89,9 @@ func TestRestoreIntoRunningCluster(t *testing.T) {
 		c.send("DELETE", "/photos", "")
 	}
 	deleteBucket()
-	c.run(0, "(?s)without grants.*2 restored", restore)
+	// The cluster's last run went to the copy. Nothing else about this restore needs a confirmation.
+	c.run(ExitFailed, `granary: the backup lacks the run.*rolled back\.\nNothing was restored`, restore)
+	c.run(0, "(?s)without grants.*2 restored", restore+"--yes")
 	c.run(0, "photos/secret", "bucket policy photos")
 	c.expectAnonymous("kept", http.StatusForbidden)
 	c.run(0, "", "bucket allow photos --key main --read --write --owner")
