@@ -4,14 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"maps"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
-	"granary/prod/internal/powercut"
 	"granary/sim/testtier"
 )
 
@@ -98,38 +95,6 @@ func TestStopAndStartLeaveWritesInLog(t *testing.T) {
 	}
 	m.opts = separating() // replays the log, as earlier versions do
 	m.reopen(m.store.path)
-}
-
-func TestPowerCutsInResumedLog(t *testing.T) {
-	s := newRecordedStore(t, filepath.Join(powercut.TempDir(t), "kv"), nil)
-	s.opts.SlowDisk, s.opts.SpareMemory = true, noSpareMemory
-	s.open()
-	id := s.store.LogState().ID
-	s.setLarge("a", "first")
-	(*commitEngine)(s.store).sealSegment() // its checkpoint never runs
-	s.set("b", "second")
-
-	before := maps.Clone(s.want)
-	s.want["c"] = "third"
-	s.promise("an interrupted commit is atomic", before, maps.Clone(s.want))
-	s.Kill(FilePaths(s.path)[1], func() { put(s.store, "c", "third") })
-	s.abandon()
-
-	s.open()
-	s.must(s.store.checkpointTask.Wait())
-	s.verify()
-	s.promise("a commit that has been read is durable", maps.Clone(s.want))
-	s.checkpoint()
-	s.set("a", "fourth")
-	s.abandon()
-
-	s.open()
-	s.set("b", "fifth")
-	if s.store.LogState().ID != id {
-		t.Error("the log was not resumed")
-	}
-	s.must(s.store.Close())
-	s.Verify()
 }
 
 // The reads of an update and the work of a checkpoint are progress. Other reads may come from the cache of a hung disk.

@@ -225,3 +225,35 @@ func TestStalePageIsDamage(t *testing.T) {
 		}
 	}
 }
+
+func TestPowerCutsInResumedLog(t *testing.T) {
+	s := newRecordedStore(t, filepath.Join(powercut.TempDir(t), "kv"), nil)
+	s.opts.SlowDisk, s.opts.SpareMemory = true, noSpareMemory
+	s.open()
+	id := s.store.LogState().ID
+	s.setLarge("a", "first")
+	(*commitEngine)(s.store).sealSegment() // its checkpoint never runs
+	s.set("b", "second")
+
+	before := maps.Clone(s.want)
+	s.want["c"] = "third"
+	s.promise("an interrupted commit is atomic", before, maps.Clone(s.want))
+	s.Kill(FilePaths(s.path)[1], func() { put(s.store, "c", "third") })
+	s.abandon()
+
+	s.open()
+	s.must(s.store.checkpointTask.Wait())
+	s.verify()
+	s.promise("a commit that has been read is durable", maps.Clone(s.want))
+	s.checkpoint()
+	s.set("a", "fourth")
+	s.abandon()
+
+	s.open()
+	s.set("b", "fifth")
+	if s.store.LogState().ID != id {
+		t.Error("the log was not resumed")
+	}
+	s.must(s.store.Close())
+	s.Verify()
+}

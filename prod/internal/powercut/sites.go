@@ -68,12 +68,15 @@ func sourceTree() fs.FS {
 
 var loadSites = sync.OnceValues(func() ([]site, error) { return findSites(sourceTree(), parseTable(tableText)) })
 
-// findSites returns the sites in the Go files of a tree, except for tests.
+// findSites returns the sites in the Go files of a tree, except for tests and the generator of test stores.
 //
 // Errors: syntax errors, syncs that bypass package durable, and sites that share a line.
 func findSites(tree fs.FS, verdicts map[string]string) ([]site, error) {
 	f := siteFinder{files: token.NewFileSet(), counts: map[string]int{}}
 	err := fs.WalkDir(tree, ".", func(name string, _ fs.DirEntry, err error) error {
+		if name == "internal/datadir/fillstore" {
+			return fs.SkipDir
+		}
 		if err != nil || path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
 			return err
 		}
