@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"granary/core/service/loss"
 )
 
-// lostCheckpointHeader is the first line of a checkpoint file. Each further line is a loss.Page in JSON.
-const lostCheckpointHeader = "granary lost list checkpoint 1\n"
+// lostCheckpointHeader is the format of the first line of a checkpoint file, which names the node. Each further line is
+// a loss.Page in JSON. The last page is never saved, so that only the node can declare the list complete.
+const lostCheckpointHeader = "granary lost list checkpoint 1 of node %s\n"
 
 // lostPageFunc returns the page of the lost data at a cursor.
 type lostPageFunc func(cursor string) (loss.Page, error)
@@ -24,29 +26,34 @@ type lostCheckpoint struct {
 	saved *bufio.Reader // nil once all saved pages have been returned
 	size  int64         // of the header and the saved pages that have been returned, in bytes
 	fetch lostPageFunc
+	// savedAt is when an earlier listing last wrote the file, or zero if the file is new.
+	savedAt time.Time
 }
 
 // openLostCheckpoint opens or creates a checkpoint file. It refuses a file with any other content.
-func openLostCheckpoint(path string, fetch lostPageFunc) (*lostCheckpoint, error) {
+func openLostCheckpoint(path, nodeID string, fetch lostPageFunc) (*lostCheckpoint, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+	info, err := file.Stat()
+	if err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(fmt.Errorf("the checkpoint %s is not a regular file", path), err, file.Close())
 	}
 
-	header, err := io.ReadAll(io.LimitReader(file, int64(len(lostCheckpointHeader))))
+	wantHeader, savedAt := fmt.Sprintf(lostCheckpointHeader, nodeID), info.ModTime()
+	header, err := io.ReadAll(io.LimitReader(file, int64(len(wantHeader))))
 	if err == nil && len(header) == 0 {
-		_, err = file.WriteString(lostCheckpointHeader)
-	} else if err == nil && string(header) != lostCheckpointHeader {
-		err = fmt.Errorf("%s is not a checkpoint of granary lost list: name a new file", path)
+		savedAt = time.Time{}
+		_, err = file.WriteString(wantHeader)
+	} else if err == nil && string(header) != wantHeader {
+		err = fmt.Errorf("%s is not a checkpoint of granary lost list on this node: name a new file", path)
 	}
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &lostCheckpoint{file: file, saved: bufio.NewReader(file), size: int64(len(lostCheckpointHeader)),
-		fetch: fetch}, nil
+	return &lostCheckpoint{file: file, saved: bufio.NewReader(file), size: int64(len(wantHeader)),
+		fetch: fetch, savedAt: savedAt}, nil
 }
 
 // nextPage returns the saved pages in their order, and then fetches and saves further ones.
@@ -56,7 +63,7 @@ func (c *lostCheckpoint) nextPage(cursor string) (page loss.Page, err error) {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return page, err
 		}
-		if err == nil && json.Unmarshal(line, &page) == nil {
+		if err == nil && json.Unmarshal(line, &page) == nil && page.Next != "" {
 			c.size += int64(len(line))
 			return page, nil
 		}
@@ -71,6 +78,9 @@ func (c *lostCheckpoint) nextPage(cursor string) (page loss.Page, err error) {
 	page, err = c.fetch(cursor)
 	if err != nil {
 		return page, err
+	}
+	if page.Next == "" {
+		return page, nil
 	}
 	return page, json.NewEncoder(c.file).Encode(page)
 }

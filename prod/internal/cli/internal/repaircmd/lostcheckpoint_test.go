@@ -2,6 +2,7 @@ package repaircmd
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,8 @@ func TestLostListResumes(t *testing.T) {
 	var fetched []string
 	listUntil := func(failAt string) (string, error) {
 		var out strings.Builder
-		err := command.list(&app.App{Invocation: app.Invocation{Out: &out}}, func(cursor string) (loss.Page, error) {
+		a := &app.App{Invocation: app.Invocation{Out: &out, Err: io.Discard}}
+		err := command.list(a, "node", func(cursor string) (loss.Page, error) {
 			if cursor == failAt {
 				return loss.Page{}, errors.New("the node has stopped")
 			}
@@ -52,5 +54,30 @@ func TestLostListResumes(t *testing.T) {
 	_, err = listUntil("never")
 	if kept, _ := os.ReadFile(command.Checkpoint); err == nil || string(kept) != "notes" {
 		t.Errorf("an unrelated file now holds %q: %v", kept, err)
+	}
+}
+
+// A list that could not be printed fails and keeps its checkpoint, which only the same node can complete.
+func TestLostListOutlivesFailedOutput(t *testing.T) {
+	command := lostListCmd{Checkpoint: filepath.Join(t.TempDir(), "checkpoint")}
+	fetches := 0
+	list := func(out io.Writer, node string) error {
+		a := &app.App{Invocation: app.Invocation{Out: out, Err: io.Discard}}
+		return command.list(a, node, func(string) (loss.Page, error) {
+			fetches++
+			return loss.Page{Entries: []loss.Entry{{Key: "key"}}}, nil
+		})
+	}
+
+	_, closed := io.Pipe()
+	closed.Close()
+	if err := list(closed, "a"); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("listing to a closed pipe: %v", err)
+	}
+	if err := list(io.Discard, "b"); err == nil {
+		t.Error("another node continued the list")
+	}
+	if err := list(io.Discard, "a"); err != nil || fetches != 2 {
+		t.Errorf("the last page was fetched %d times, want twice; error: %v", fetches, err)
 	}
 }

@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"time"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/loss"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -18,23 +20,34 @@ type lostListCmd struct {
 
 // Run lists the data that cannot be read.
 func (c lostListCmd) Run(a *app.App) error {
-	return c.list(a, func(cursor string) (page loss.Page, err error) {
+	var status statusapi.Status
+	if c.Checkpoint != "" {
+		if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{}, &status); err != nil {
+			return err
+		}
+	}
+	return c.list(a, status.Node.ID, func(cursor string) (page loss.Page, err error) {
 		err = app.Call(a, admin.ListLostData, repairapi.LostDataQuery{Cursor: cursor}, &page)
 		return page, err
 	})
 }
 
-func (c lostListCmd) list(a *app.App, fetch lostPageFunc) error {
+func (c lostListCmd) list(a *app.App, nodeID string, fetch lostPageFunc) error {
 	if c.Checkpoint == "" {
 		return printLostPages(a, fetch)
 	}
-	checkpoint, err := openLostCheckpoint(c.Checkpoint, fetch)
+	checkpoint, err := openLostCheckpoint(c.Checkpoint, nodeID, fetch)
 	if err != nil {
 		return err
 	}
 	defer checkpoint.file.Close()
+	if !checkpoint.savedAt.IsZero() {
+		fmt.Fprintf(a.Err, "Continuing the list of %s. Its entries are not checked again.\n",
+			checkpoint.savedAt.UTC().Format(time.RFC3339))
+	}
 	if err := printLostPages(a, checkpoint.nextPage); err != nil {
-		return fmt.Errorf("%w\nRepeat the command to continue the list", err)
+		return fmt.Errorf("%w\nRepeat the command to continue the list, or delete %s to start over", err,
+			c.Checkpoint)
 	}
 	return os.Remove(c.Checkpoint)
 }
@@ -59,15 +72,16 @@ func printLostPages(a *app.App, nextPage lostPageFunc) error {
 		}
 	}
 
+	var err error
 	switch {
 	case a.JSON && printed == 0:
-		fmt.Fprintln(a.Out, "[]")
+		_, err = fmt.Fprintln(a.Out, "[]")
 	case a.JSON:
-		fmt.Fprintln(a.Out, "\n]")
+		_, err = fmt.Fprintln(a.Out, "\n]")
 	case printed == 0:
-		a.Printf("no lost data\n")
+		_, err = fmt.Fprintln(a.Out, "no lost data")
 	}
-	return nil
+	return err
 }
 
 func printLostEntry(a *app.App, e loss.Entry, first bool) error {
@@ -99,8 +113,9 @@ func printLostEntry(a *app.App, e loss.Entry, first bool) error {
 	case e.Version != "":
 		name += " version " + e.Version
 	}
-	a.Printf(format, e.State, e.Kind, app.EscapeTerminalLine(name))
-	return nil
+	line := fmt.Sprintf(format, e.State, e.Kind, app.EscapeTerminalLine(name))
+	_, err := fmt.Fprint(a.Out, app.EscapeTerminalText(line))
+	return err
 }
 
 type lostDiscardCmd struct {
