@@ -2,6 +2,7 @@ package monitorcmd
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"granary/core/api/admin"
@@ -36,7 +37,7 @@ func printJobs(a *app.App, list []monitorapi.Job) {
 			rate = fmt.Sprintf("%.1f/s", j.Rate)
 		}
 		if j.BytesRate > 0 {
-			rate += ", " + config.Size(j.BytesRate).FormatRounded() + "/s"
+			rate = strings.TrimPrefix(rate+", "+config.Size(j.BytesRate).FormatRounded()+"/s", ", ")
 		}
 
 		limit := ""
