@@ -37,7 +37,11 @@ const (
 
 // The tables would take hours to merge this many rows, so the rows are encoded here. These declarations repeat the
 // parts of the released format that the tables do not export.
-const kindObject, kindContent, kindReference codec.Kind = 0x30, 0x32, 0x40
+const kindObject, kindContent, kindNullScan, kindReference codec.Kind = 0x30, 0x32, 0x38, 0x40
+
+type nullScanCursor struct {
+	FinishedTables int `cbor:"1,keyasint"`
+}
 
 type storedRow struct {
 	Row []byte `cbor:"1,keyasint"`
@@ -240,10 +244,16 @@ func (g *generator) writeRecords() error {
 		return err
 	}
 
-	// The node would read all objects to add the breakdown of their usage, which is zero without versioning. Naming a
-	// table without rows marks that work as done.
-	return g.tree.Update(ctx, func(w kv.Writer) error {
-		merkle.Tree{Writer: w}.ExtendBreakdown(uint8(replica.Version), math.MaxInt)
-		return nil
-	})
+	return g.tree.Update(ctx, finishOneTimeScans)
+}
+
+// finishOneTimeScans marks two scans of all objects as done, which a real node finishes while it is still empty.
+// Neither has any effect without versioning.
+func finishOneTimeScans(w kv.Writer) error {
+	merkle.Tree{Writer: w}.ExtendBreakdown(uint8(replica.Version), math.MaxInt) // that table has no rows to read
+	cursor, err := codec.Seal(kindNullScan, 1, nullScanCursor{FinishedTables: 2})
+	if err == nil {
+		w.Put([]byte(keyspace.NullVersionScan), cursor)
+	}
+	return err
 }
