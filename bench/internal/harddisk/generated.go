@@ -277,6 +277,7 @@ func (t *trial) recordRequests(o outcomes) (succeeded int) {
 	t.Record("requests that got SlowDown", float64(slowed))
 	t.Record(failedRequests, float64(failed-slowed))
 	t.Record("99th percentile of the latency, s", o.latencyAfter(0, 0.99))
+	t.Record("longest request, s", o.latencyAfter(0, 1))
 	t.Record("peak anonymous memory, MB", float64(t.memory.peakAnonymous.Load())/1e6)
 	return len(o.list) - failed
 }

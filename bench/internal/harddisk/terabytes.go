@@ -159,7 +159,8 @@ func deleteObjects(c *lights3.Conn, keys *[]string) error {
 		"</Key></Object></Delete>")
 	sum := md5.Sum(body)
 	answer, err := c.Send(lights3.Request{Method: "POST", Path: bucketPath, Query: "delete=", Body: body,
-		Header: "Content-MD5: " + base64.StdEncoding.EncodeToString(sum[:]) + "\r\n"})
+		Timeout: startTimeout, // the node keeps clients waiting by sending whitespace
+		Header:  "Content-MD5: " + base64.StdEncoding.EncodeToString(sum[:]) + "\r\n"})
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ package lights3
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"errors"
@@ -49,6 +50,8 @@ type Request struct {
 	SourceSize int64
 	// Sink, if not nil, consumes the body of a successful response, which Send then does not return.
 	Sink func(io.Reader) error
+	// Timeout, if not 0, replaces the constant of that name.
+	Timeout time.Duration
 }
 
 // Close closes the connection. The next request opens a new one.
@@ -68,7 +71,7 @@ func (c *Conn) Send(r Request) (body []byte, err error) {
 		c.reader = bufio.NewReaderSize(c.conn, 32<<10)
 	}
 	now := time.Now()
-	if err := c.conn.SetDeadline(now.Add(Timeout)); err != nil {
+	if err := c.conn.SetDeadline(now.Add(cmp.Or(r.Timeout, Timeout))); err != nil {
 		return nil, err
 	}
 	if _, err := c.conn.Write(c.encodeRequest(r, now)); err != nil {
