@@ -26,7 +26,7 @@ const (
 	// readableFile is the file on a generated image that lists the keys of the photos with valid blocks.
 	readableFile = "readable.txt"
 	// jobTimeout limits the wait for a background job on a generated store.
-	jobTimeout = 3 * time.Hour
+	jobTimeout = 8 * time.Hour
 )
 
 // Names of the measurements on generated stores, and their suffixes.
@@ -118,8 +118,12 @@ func (t *trial) startSettledNode(ctx context.Context, s generatedStore) error {
 		t.memory.limitCache(cacheBytes), t.disk.SetDelays(true))
 }
 
+func (t *trial) metadataPath() string {
+	return filepath.Join(t.cluster.Nodes[0].DataDir, "metadata.db")
+}
+
 func (t *trial) recordMetadataSize() error {
-	info, err := os.Stat(filepath.Join(t.cluster.Nodes[0].DataDir, "metadata.db"))
+	info, err := os.Stat(t.metadataPath())
 	if err == nil {
 		t.Record("metadata.db, MB", float64(info.Size())/1e6)
 	}
@@ -255,6 +259,7 @@ func (t *trial) measureUncachedPuts(ctx context.Context, s generatedStore, l loa
 	if err := t.startSettledNode(ctx, s); err != nil {
 		return err
 	}
+	defer t.memory.keepCached(ctx, t.metadataPath())()
 	l.clients, l.count, l.duration = clients, unlimited, t.putTime
 	return t.recordDiskWork(perPut, func() (int, error) {
 		o, err := t.runLoad(ctx, l)
@@ -279,5 +284,6 @@ func (t *trial) recordRequests(o outcomes) (succeeded int) {
 	t.Record("99th percentile of the latency, s", o.latencyAfter(0, 0.99))
 	t.Record("longest request, s", o.latencyAfter(0, 1))
 	t.Record("peak anonymous memory, MB", float64(t.memory.peakAnonymous.Load())/1e6)
+	t.Record("memory at the end, with the page cache, MB", float64(t.memory.readBytes(t.memory.usageFile))/1e6)
 	return len(o.list) - failed
 }

@@ -13,15 +13,18 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
 
 	"granary/bench/internal/harness"
 )
 
 // memoryGroup is a control group that limits the memory of a node, including its page cache.
 type memoryGroup struct {
-	dir, limitFile string
-	cacheBytes     atomic.Int64 // if not 0, the limit follows the anonymous memory at this distance
-	peakAnonymous  atomic.Int64 // in bytes
+	dir, limitFile, usageFile string
+	cacheBytes                atomic.Int64 // if not 0, the limit follows the anonymous memory at this distance
+	peakAnonymous             atomic.Int64 // in bytes
 
 	stop    context.CancelFunc
 	watcher sync.WaitGroup
@@ -39,9 +42,10 @@ func newMemoryGroup(ctx context.Context) (*memoryGroup, error) {
 		return nil, err
 	}
 	// Version 2 allows no limits below a group that has processes, as ours does.
-	g, parent := &memoryGroup{limitFile: "memory.max"}, "/sys/fs/cgroup"
+	g, parent := &memoryGroup{limitFile: "memory.max", usageFile: "memory.current"}, "/sys/fs/cgroup"
 	if match := version1Pattern.FindSubmatch(own); match != nil {
-		g.limitFile, parent = "memory.limit_in_bytes", filepath.Join(parent, "memory", string(match[1]))
+		g.limitFile, g.usageFile = "memory.limit_in_bytes", "memory.usage_in_bytes"
+		parent = filepath.Join(parent, "memory", string(match[1]))
 	}
 	if g.dir, err = os.MkdirTemp(parent, "granary-bench"); err != nil {
 		return nil, fmt.Errorf("create a control group: %w", err)
@@ -79,6 +83,69 @@ func (g *memoryGroup) limitTotal(bytes int64) error {
 func (g *memoryGroup) limitCache(bytes int64) error {
 	g.cacheBytes.Store(bytes)
 	return g.followAnonymousMemory()
+}
+
+// keepCached reads those pages of a file that are cached, every few seconds until stop is called. Some virtual machines
+// drop pages that have been idle for a minute, which would leave a node a fraction of its memory. It does nothing while
+// the group is nearly full, because the kernel must then choose which pages to evict.
+func (g *memoryGroup) keepCached(ctx context.Context, path string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var task sync.WaitGroup
+	task.Go(func() {
+		for harness.Sleep(ctx, 10*time.Second) == nil {
+			if g.readBytes(g.usageFile) < g.readBytes(g.limitFile)/10*9 {
+				_ = touchCachedPages(path) // a failure shows in the reported use of memory
+			}
+		}
+	})
+	return func() {
+		cancel()
+		task.Wait()
+	}
+}
+
+// readBytes returns the number in one of the group's files, or 0 if it has none.
+func (g *memoryGroup) readBytes(file string) (n int64) {
+	text, _ := os.ReadFile(filepath.Join(g.dir, file))
+	_, _ = fmt.Sscan(string(text), &n)
+	return n
+}
+
+func touchCachedPages(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err := errors.Join(err, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM)); err != nil {
+		return err
+	}
+	mapping, err := unix.Mmap(int(f.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return err
+	}
+	defer unix.Munmap(mapping)
+
+	// Few pages are looked up at a time, or the node could evict many before they are read.
+	var isCached [64]byte
+	pageSize, buffer := os.Getpagesize(), make([]byte, 1)
+	for at, step := 0, len(isCached)*pageSize; at+step <= len(mapping); at += step {
+		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&mapping[at])), uintptr(step),
+			uintptr(unsafe.Pointer(&isCached)))
+		if errno != 0 {
+			return errno
+		}
+		for i, flags := range isCached {
+			if flags&1 == 0 {
+				continue
+			}
+			if _, err := f.ReadAt(buffer, int64(at+i*pageSize)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // close removes the group, whose processes must have exited.

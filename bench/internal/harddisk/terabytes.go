@@ -84,6 +84,7 @@ func (t *trial) measureTerabytes(ctx context.Context) error {
 		return err
 	}
 
+	stopCaching := t.memory.keepCached(ctx, t.metadataPath())
 	o := &observations{trial: t}
 	var clients sync.WaitGroup
 	running, stop := context.WithCancel(ctx)
@@ -94,6 +95,7 @@ func (t *trial) measureTerabytes(ctx context.Context) error {
 	err = t.recordDiskWork(" under load", func() (int, error) { return 1, o.snapshotAndFree(ctx, doomed) })
 	stop()
 	clients.Wait()
+	stopCaching()
 	t.recordRequests(o.requests)
 	if err != nil {
 		return err
