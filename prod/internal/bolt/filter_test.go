@@ -100,12 +100,13 @@ func TestFilterIsNotUsedForOlderSnapshots(t *testing.T) {
 func TestFilterSparesReadsOfAbsentKeys(t *testing.T) {
 	s := openScattered(t, 1000, outgrown())
 	countSearches := func() (n int) {
-		_ = s.viewRecords(func(r kv.Reader) error {
+		_ = s.viewTree(func(r *verifyingReader, _ pendingWrites) error {
+			r.onProgress = func() { n++ }
 			for i := range 1000 {
 				r.Get(longKey(2*i + 1))
 			}
 			return nil
-		}, func() { n++ })
+		})
 		return n
 	}
 

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -156,6 +158,59 @@ func TestCompactionKeepsCheckpointInterval(t *testing.T) {
 		m.must(m.store.Compact(t.Context(), func(context.Context, int64) error { return nil }))
 		if isDeferred := m.store.rowsLogged.Load(); isDeferred != c.isDeferred {
 			t.Errorf("%+v: deferred: %v", c, isDeferred)
+		}
+	}
+}
+
+func TestBackgroundReadersStopForLateCommit(t *testing.T) {
+	for _, tt := range []struct{ age, commitEnds, want time.Duration }{
+		{lateCommitTime / 2, time.Hour, lateCommitTime / 2},
+		{lateCommitTime, 4 * time.Second, 4 * time.Second},
+		{lateCommitTime, time.Hour, lateCommitTimeMax},
+	} {
+		var isReading atomic.Bool
+		isReading.Store(true)
+		now := tt.age
+		d := diskShare{now: func() time.Duration { return now }, sleep: func(step time.Duration) {
+			now += step
+			isReading.Store(now < tt.commitEnds)
+		}}
+		d.awaitLateCommit(&isReading)
+		if now != tt.want {
+			t.Errorf("from %v of a commit of %v: waited until %v, want %v", tt.age, tt.commitEnds, now, tt.want)
+		}
+	}
+}
+
+func TestOnlyLongViewsPause(t *testing.T) {
+	s := openScattered(t, 1000, outgrown())
+	err := s.viewTree(func(r *verifyingReader, _ pendingWrites) error {
+		hasPaused := false
+		r.yield = func(time.Duration) { hasPaused = true }
+		for i, want := range []bool{false, false, true} {
+			r.Ascend(nil, nil, all)
+			if hasPaused != want {
+				t.Errorf("after %d records, paused is %t", 1000*(i+1), hasPaused)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOutgrownStoreAddsProcessors(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	for _, tt := range []struct {
+		opts    Options
+		setting string
+		want    int
+	}{{fast(), "", 2}, {outgrown(), "2", 2}, {outgrown(), "", faultingProcessors}} {
+		t.Setenv("GOMAXPROCS", tt.setting)
+		openScattered(t, 10, tt.opts)
+		if got := runtime.GOMAXPROCS(0); got != tt.want {
+			t.Errorf("slow disk %t, GOMAXPROCS=%s: %d processors, want %d", tt.opts.SlowDisk, tt.setting, got, tt.want)
 		}
 	}
 }

@@ -12,6 +12,9 @@ const (
 	pauseStep             = 5 * time.Millisecond
 	// demandTime is how long after a lookup a request is assumed to need the disk.
 	demandTime = 250 * time.Millisecond
+	// A commit that has been reading for lateCommitTime gets the disk to itself, until lateCommitTimeMax. By then its
+	// writes have timed out, and the disk may hang.
+	lateCommitTime, lateCommitTimeMax = 750 * time.Millisecond, 10 * time.Second
 )
 
 // diskShare divides a hard disk between requests and the background readers. A request reads one page after another,
@@ -21,6 +24,7 @@ type diskShare struct {
 	now         func() time.Duration
 	sleep       func(time.Duration)
 	demandUntil atomic.Int64
+	commitBegan atomic.Int64 // when the latest commit began to read
 
 	mu         sync.Mutex
 	pauseUntil time.Duration
@@ -47,19 +51,36 @@ func (d *diskShare) yield(busy time.Duration, isCommitting func() bool) {
 	}
 }
 
+// awaitLateCommit waits while a late commit reads. The updates of one commit can need hundreds of pages, so with only
+// a share of the disk they would time out with an unknown outcome.
+func (d *diskShare) awaitLateCommit(isReading *atomic.Bool) {
+	for isReading.Load() {
+		age := d.now() - time.Duration(d.commitBegan.Load())
+		if age < lateCommitTime || age >= lateCommitTimeMax {
+			return
+		}
+		d.sleep(pauseStep)
+	}
+}
+
 // YieldToRequests pauses a background reader that has kept the disk busy for the given time, if the store exceeds the
 // memory and is in use.
 func (s *Store) YieldToRequests(busy time.Duration) {
 	if s.outgrown.Load() {
 		s.share.yield(busy, func() bool { return s.commitReads.Load() || s.commitWrites.Load() })
+		s.share.awaitLateCommit(&s.commitReads)
 	}
 }
 
 // yieldToCommit is the counterpart for a checkpoint. Writes depend on its progress, so it gives way only to their own
-// reads.
+// reads. A long view uses it too, because it must not pause for its own lookups.
 func (e *commitEngine) yieldToCommit(busy time.Duration) {
-	for left := min(pauseFactor*busy, pauseMax); left >= pauseStep && e.outgrown.Load() && e.commitReads.Load(); {
+	if !e.outgrown.Load() {
+		return
+	}
+	for left := min(pauseFactor*busy, pauseMax); left >= pauseStep && e.commitReads.Load(); {
 		time.Sleep(pauseStep)
 		left -= pauseStep
 	}
+	e.share.awaitLateCommit(&e.commitReads)
 }
