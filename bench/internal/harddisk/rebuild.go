@@ -6,12 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
 	"granary/bench/cluster"
-	"granary/bench/content"
 	"granary/bench/internal/lights3"
 )
 
@@ -52,13 +50,20 @@ func (t *trial) measureRebuiltDisk(ctx context.Context) (err error) {
 	if _, err := node.RunCommand(ctx, "job", "pause", "scrub"); err != nil {
 		return err
 	}
+
+	// The other nodes would serve the blocks for which the disk is slow, but are needed for the quorum.
+	for _, other := range t.cluster.Nodes[1:] {
+		_, err := other.RunCommand(ctx, "job", "pause", "resync")
+		packs, _ := filepath.Glob(filepath.Join(other.DataDir, "blocks", "packs", "*.pack"))
+		for _, pack := range packs {
+			err = errors.Join(err, os.Remove(pack))
+		}
+		if err != nil {
+			return err
+		}
+	}
 	return t.recordDiskWork(perMiB, func() (int, error) {
-		path := objectPath(content.Content{ID: objectID(0), Size: int64(t.largeMiB) << 20})
-		return t.largeMiB, t.sendOnce(lights3.Request{Method: "GET", Path: path, Sink: func(body io.Reader) error {
-			// The other nodes were needed for the metadata. They would now serve the blocks for which the disk is slow.
-			killErr := errors.Join(t.cluster.Nodes[1].Kill(ctx), t.cluster.Nodes[2].Kill(ctx))
-			_, err := content.ReadAndVerify(body)
-			return errors.Join(killErr, err)
-		}})
+		_, err := t.transferLargeObject("GET", 0)
+		return t.largeMiB, err
 	})
 }
