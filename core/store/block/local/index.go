@@ -166,8 +166,9 @@ func (ix *Index) isPresent(h Hash) (ok bool, err error) {
 }
 
 // countMax is the number of records that countKeys scans per read transaction.
-// If the metadata exceeds the memory, every 30 records can cost a seek.
-const countMax = 1000
+// If the metadata exceeds the memory, that takes a few seconds. With far fewer, the storage engine would take the scan
+// for a client's listing, and would not make it pause for commits.
+const countMax = 10_000
 
 // countKeys counts the records in [lo, hi) that satisfy counts, or all of them if counts is nil. It
 // uses short transactions.
