@@ -54,7 +54,7 @@ func newDigestFixture() *digestFixture {
 func partOf(sort []byte, m mark) []byte { return fmt.Appendf(nil, "%s/%d", sort, m.Stamp) }
 
 func (d *digestFixture) newTx(w kv.Writer, pk []byte) *Tx {
-	return &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
+	return &Tx{store: new(Store), Reader: *NewReader(w, pk), w: w, registry: d.registry}
 }
 
 // merge writes a row of one table, with its part if with is set.
@@ -212,7 +212,7 @@ func (d *digestFixture) remove(w kv.Writer, tab *typedTable[mark], pk, sort []by
 	if stored == nil {
 		return
 	}
-	tab.removeRow(&Tx{w: w}, key, stored)
+	tab.removeRow(&Tx{store: new(Store), w: w}, key, stored)
 }
 
 // registerTyped is Register for tests that need the table's unexported fields and methods.

@@ -54,7 +54,7 @@ func (emptyReader) Descend(_, _ []byte, _ func(key, value []byte) bool) {}
 
 func (v *voter) apply(m mark, byMerge bool) quorum.WriteAnswer {
 	v.t.Helper()
-	tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w, stampMax: hlc.StampMax}
+	tx := &Tx{store: new(Store), Reader: *NewReader(v.w, markPK), w: v.w, stampMax: hlc.StampMax}
 	if byMerge {
 		tx.origin = AntiEntropy
 	}
@@ -225,7 +225,7 @@ func TestMirrorDeletions(t *testing.T) {
 		def.Tombstone = func(mark) bool { return false }
 		v := &voter{t: t, tab: registerTyped(&Registry{}, def), w: newWriter()}
 		v.apply(mark{Stamp: uint64(tt.head)}, false)
-		tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w}
+		tx := &Tx{store: new(Store), Reader: *NewReader(v.w, markPK), w: v.w}
 		left, err := v.tab.mirrorDeletion(tx, tx.KeyOf(def.ID, []byte("k")), watermark, false, nil)
 		_, there, e := v.tab.Get(&tx.Reader, []byte("k"))
 		if err != nil || e != nil || left != tt.left || there != left {
