@@ -3,6 +3,7 @@ package health
 import (
 	"testing"
 
+	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/outage"
 	"granary/core/rt"
@@ -113,5 +114,16 @@ func TestLastCopyOnUnreachableNode(t *testing.T) {
 		if e := s.Status().Needs.FailuresWithout(func(id rt.NodeID) bool { return id == ids[0] }); e.IsZero() != c.may {
 			t.Errorf("%s: %+v", name, e)
 		}
+	}
+}
+
+func TestFreeSpaceWhileCounting(t *testing.T) {
+	const capacity, diskFree = 12 << 40, 1 << 40
+	var node membership.NodeStatus
+	report := nodeReport{DiskTotal: capacity, DiskFree: diskFree}
+	survey := ClusterSurvey{reports: map[rt.NodeID]nodeReport{node.ID: report}}
+	free, estimated := survey.freeAfterMigration(node, report.spaceUsage(capacity), 0)
+	if free != diskFree || !estimated {
+		t.Errorf("%d bytes are free, estimated: %v; want an estimate of %d", free, estimated, int64(diskFree))
 	}
 }

@@ -243,6 +243,8 @@ func (s ClusterSurvey) freeAfterMigration(n membership.NodeStatus, now SpaceUsag
 	estimated bool) {
 	r, share := s.reports[n.ID], perPartition*int64(n.Partitions)
 	switch {
+	case now.Unknown && r.DiskTotal > 0: // a large node counts its blocks for minutes after a start
+		return max(0, min(now.Capacity-share, r.DiskFree)), true
 	case now.Unknown:
 		return max(0, now.Capacity-share), true
 	case !s.isFullySynced(n):
