@@ -98,11 +98,12 @@ var scenarios = []harness.Scenario[*trial]{{
 	Targets:     uncachedPutTargets,
 }, {
 	Name: "terabytes", Systems: report.AllSystems[:1], Measure: (*trial).measureTerabytes,
-	Flags: []string{"scale", "memory", "deletions"},
+	Flags: []string{"scale", "memory", "deletions", "free-time"},
 	Description: "A node starts from a cold cache. It then takes a snapshot, and deletes and frees objects of all " +
 		"ages, while four clients each write or read once a second. " + fullStore.String(),
 	Targets: []report.Target{report.AtMost(coldStart, 60), report.AtMost(crashStart, 60),
-		report.AtMost(slowestStatus, 2), report.AtMost(failedRequests, 0), report.AtMost(hangReports, 0)},
+		report.AtMost(slowestStatus, 2), report.AtMost(failedRequests, 0), report.AtMost(hangReports, 0),
+		report.AtMost(blocksLeft, 0)},
 }}
 
 var uncachedPutTargets = []report.Target{report.AtMost(diskTime+perPut, 0.4).Times(report.Before),
@@ -114,6 +115,7 @@ type benchmark struct {
 	blocks, turns, largeMiB, smallObjects int
 	objects, clients, slowdown, laggard   int
 	scalePercent, memoryMB, deletions     int
+	freeTime                              time.Duration
 	coldTime, phaseTime, putTime          time.Duration
 
 	remaining []func() error // the trials that have not begun
@@ -192,6 +194,8 @@ func (b *benchmark) declareFlags(f *flag.FlagSet) {
 	f.IntVar(&b.scalePercent, "scale", 100, "size of the generated stores and of their caches, in `percent`")
 	f.IntVar(&b.memoryMB, "memory", 2000, "memory of the node in terabytes, including its page cache, in `MB`")
 	f.IntVar(&b.deletions, "deletions", deletionsMax, "objects that are deleted and freed in terabytes")
+	f.DurationVar(&b.freeTime, "free-time", 12*time.Hour, "time after the first deletion at which terabytes stops "+
+		"waiting for blocks to be freed")
 	f.DurationVar(&b.putTime, "put-time", 5*time.Minute, "duration of the PUTs in random and photos")
 	f.DurationVar(&b.coldTime, "cold-time", 3*time.Minute, "duration of the PUTs in cold")
 	f.DurationVar(&b.phaseTime, "time", 20*time.Second, "duration of each kind of request in the other scenarios")

@@ -34,6 +34,7 @@ const (
 	crashStart    = "start after a kill, s"
 	slowestStatus = "slowest status, s"
 	hangReports   = "reports of a hung disk"
+	blocksLeft    = "deleted blocks that were not freed in time"
 )
 
 func isSlowDown(err error) bool { return err != nil && strings.Contains(err.Error(), slowDownCode) }
@@ -139,19 +140,32 @@ func (o *observations) snapshotAndFree(ctx context.Context, keys []string) error
 	}
 	if err == nil {
 		o.Record("objects deleted after, s", time.Since(began).Seconds())
-		err = o.awaitJob(ctx, func() error {
-			removed, err := o.cluster.Nodes[0].SumCounters(ctx, "granary_block_removed_total")
-			if want := int64(len(keys) * blocksPerPhoto); err == nil && removed < want {
-				err = fmt.Errorf("%d of %d deleted blocks have been removed", removed, want)
-			}
-			return err
-		})
-	}
-	if err == nil {
-		o.Record("blocks freed after, s", time.Since(began).Seconds())
-		err = harness.Sleep(ctx, time.Minute) // the last holes are synced in the background
+		err = o.awaitFreed(ctx, int64(len(keys)*blocksPerPhoto), began)
 	}
 	return errors.Join(err, <-snapshotErr)
+}
+
+// awaitFreed waits until the node has removed a number of blocks, or freeTime has passed since the deletions began.
+// Blocks that remain miss a target, but do not end the trial.
+func (o *observations) awaitFreed(ctx context.Context, blocks int64, began time.Time) error {
+	for {
+		removed, err := o.cluster.Nodes[0].SumCounters(ctx, "granary_block_removed_total")
+		if err != nil {
+			o.Logf("the metrics are unavailable: %v", err)
+		}
+		if removed >= blocks {
+			o.Record(blocksLeft, 0)
+			o.Record("blocks freed after, s", time.Since(began).Seconds())
+			return harness.Sleep(ctx, time.Minute) // the last holes are synced in the background
+		}
+		if time.Since(began) >= o.freeTime || !o.cluster.Nodes[0].Running() {
+			o.Record(blocksLeft, float64(blocks-removed))
+			return err
+		}
+		if err := harness.Sleep(ctx, 5*time.Second); err != nil {
+			return err
+		}
+	}
 }
 
 // deleteObjects sends one DeleteObjects request, and removes the deleted keys from the list. Its error names SlowDown
