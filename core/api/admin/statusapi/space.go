@@ -180,7 +180,7 @@ const congestedUsageTimeout = 750 * time.Millisecond
 
 // totalUsage sums the usage of all buckets. Errors are reported in the result so that they do not fail the
 // status request.
-func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
+func (h *Handler) totalUsage(ctx context.Context, exceedsMemory bool) *TotalUsage {
 	if n, err := h.Buckets.CountBuckets(bucket.Set{}); err == nil && n > totalUsageBucketsMax {
 		return &TotalUsage{Buckets: n, Error: "there are too many buckets to add up here: see granary usage"}
 	}
@@ -195,7 +195,9 @@ func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
 		ids[i] = b.ID
 	}
 
-	timeout, isCongested := bucketapi.UsageTimeout, h.Tables.Throttle().IsSelfCongested()
+	// Congestion is detected from slow commits, and right after a start there have been none.
+	isCongested := exceedsMemory || h.Tables.Throttle().IsSelfCongested()
+	timeout := bucketapi.UsageTimeout
 	if isCongested {
 		timeout = congestedUsageTimeout
 	}

@@ -62,7 +62,7 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 	if err := h.Ready(); err != nil {
 		s.Ready, s.NotReadyReason = false, err.Error()
 	} else if !q.Brief { // this queries the replicas of every bucket
-		s.Stored = h.totalUsage(r.Ctx)
+		s.Stored = h.totalUsage(r.Ctx, f.MetadataExceedsMemory)
 	}
 
 	if len(c.ID) > 0 {
