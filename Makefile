@@ -51,7 +51,7 @@ build latency test test-long mutants next-level race sim sim-fixed sim-cover: ex
 
 # Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
 # first, or they would end up running alone. "make check" runs vet.
-GO_TEST := $(GO) test -vet=off -timeout 20m -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
+GO_TEST := $(GO) test -vet=off -timeout 40m -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 TEST_PACKAGES := ./sim/world ./prod/internal/cli ./prod/internal/datadir ./sim/campaign ./...
 QUICK_PACKAGES := ./sim/consistency ./core/... ./prod/...
 

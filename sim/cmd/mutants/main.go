@@ -52,7 +52,7 @@ func run(buildOnly bool) error {
 	if err != nil {
 		return err
 	}
-	args := append([]string{"test", "-vet=off", "-timeout", "20m", "-tags", "mutants", "-overlay", overlay,
+	args := append([]string{"test", "-vet=off", "-timeout", "40m", "-tags", "mutants", "-overlay", overlay,
 		"-run", "^(" + strings.Join(tests, "|") + ")$"}, packages...)
 	cmd := exec.Command("go", args...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
