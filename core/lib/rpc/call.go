@@ -127,6 +127,7 @@ func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (re
 	st.id = c.lastStreamID
 	if st.id == streamMax || st.id == c.ep.cfg.CallsPerConn {
 		c.retired = true
+		c.usedUp.Store(true)
 		c.unusable.Store(true)
 	}
 

@@ -124,10 +124,11 @@ func (ep *Endpoint) dialParallel(p *peer) {
 
 // removeParallel removes a closed connection from the peer's parallel connections. If c is the dialled Meta
 // connection, it returns all parallel and idle Bulk connections to be closed as well, because they would not
-// detect that the peer is gone. The caller must hold the endpoint's lock.
+// detect that the peer is gone. That does not apply if c has merely run out of stream numbers. The caller must hold
+// the endpoint's lock.
 func (p *peer) removeParallel(c *conn) (toClose []*conn) {
 	p.parallel = slices.DeleteFunc(p.parallel, func(o *conn) bool { return o == c })
-	if c.class == Meta && c.dialled {
+	if c.class == Meta && c.dialled && !c.usedUp.Load() {
 		toClose = slices.Clone(p.parallel)
 		p.parallelWanted = 0
 		for _, s := range p.bulk {
