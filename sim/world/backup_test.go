@@ -308,18 +308,24 @@ func TestRecreatedBucketRevivesNoAccess(t *testing.T) {
 		t.Helper()
 		body, _ := json.Marshal(entry)
 		got := answerOf[backupapi.RestoreTarget](c, "POST", "/v1/backup/inspect", string(body))
+		if want.RetentionMode != "" {
+			want.RetainUntil = got.RetainUntil
+			if left := got.RetainUntil.Sub(c.w.Env.Wall()); left.Round(time.Hour) != 3*24*time.Hour {
+				t.Errorf("restored objects would be retained for %v, want three days", left)
+			}
+		}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("the target is %+v, want %+v", got, want)
 		}
 	}
 	for _, c := range []*client{c, restoreIntoNewCluster(c)} {
 		expectTarget(c, backupapi.RestoreTarget{Exists: true, Public: []string{"its policy", "1 share link"},
-			Expiry: []string{`lifecycle rule "old"`}})
+			Expiry: []string{`lifecycle rule "old"`}, RetentionMode: "GOVERNANCE"})
 	}
 
 	c.post("/v1/backup/recreate", entry, "bucket_exists")
 	c.expect(204, "DELETE", "/photos", nil)
-	expectTarget(c, backupapi.RestoreTarget{})
+	expectTarget(c, backupapi.RestoreTarget{RetentionMode: "GOVERNANCE"})
 	c.ok(w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			_, err := n.Buckets().Create(ctx, "photos", c.key.ID)
@@ -330,7 +336,7 @@ func TestRecreatedBucketRevivesNoAccess(t *testing.T) {
 		Lacks: []string{"versioning", "default retention", "quota"}})
 	c.expect(204, "DELETE", "/photos", nil)
 	c.post("/v1/backup/recreate", entry, "")
-	expectTarget(c, backupapi.RestoreTarget{Exists: true, CreatedAnew: true})
+	expectTarget(c, backupapi.RestoreTarget{Exists: true, CreatedAnew: true, RetentionMode: "GOVERNANCE"})
 	c.expect(403, "GET", "/photos", nil)
 	if got := c.readPhotos(); got.Quota.Bytes != 7 || *got.ObjectLock != lock || got.Versioning != bucket.Versioned {
 		t.Errorf("the recreated bucket is %+v", got)
