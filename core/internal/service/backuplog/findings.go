@@ -45,7 +45,7 @@ type Finding struct {
 	Text       string `cbor:"3,keyasint"`
 }
 
-// Condition is what the commands have found out about a destination. It is the content of a file under findingsPrefix.
+// Condition holds the findings of the commands about a destination. It is the content of a file under findingsPrefix.
 type Condition struct {
 	Findings []Finding `cbor:"1,keyasint,omitempty"` // newest first
 	// RoundRuns is the number of runs that it takes to verify all saved data. It is 0 if runs verify nothing, and nil

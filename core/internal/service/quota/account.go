@@ -94,7 +94,7 @@ func (e *Enforcer) refreshUsage(ctx context.Context, id any, maxAge time.Duratio
 	return a, err
 }
 
-// usageState says whether a request can use a cachedUsage, and whether that needs another fetch.
+// usageState is the freshness of a cachedUsage for one request.
 type usageState int
 
 const (
