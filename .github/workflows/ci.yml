@@ -14,9 +14,29 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  ci:
+  # The script has the only list of stages, so a new stage cannot be forgotten here.
+  list-stages:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 5
+    outputs:
+      stages: ${{ steps.list.outputs.stages }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash
+        run: |
+          stages=$(.ci/run --list | jq --raw-input --null-input --compact-output '[inputs]')
+          echo "stages=$stages" >>"$GITHUB_OUTPUT"
+
+  ci:
+    name: ${{ matrix.stage }}
+    needs: list-stages
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: ${{ fromJSON(needs.list-stages.outputs.stages) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
     # .ci/run installs the S3 and mail clients with apt-get if it runs as root, as it does in this container.
     container: golang:1.26-bookworm
     steps:
@@ -25,7 +45,9 @@ jobs:
           fetch-depth: 0 # the upgrade test builds an earlier commit
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - run: .ci/run "$STAGE"
+        env:
+          STAGE: ${{ matrix.stage }}
 
   # Releases include binaries for these systems, on which no test runs.
   cross-compile:
