@@ -1,4 +1,4 @@
-# "make help" lists the targets under the "##@" headings, and CONTRIBUTING.md describes them in detail.
+# "make help" lists the targets. CONTRIBUTING.md and bench/README.md describe them in detail.
 SHELL := /bin/bash
 GO ?= go
 BIN := bin
@@ -30,10 +30,23 @@ OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
 	check-console check-journey console-speed check-chart check-containers bench-erasure bench-scale bench-harddisk
 
+# "make help" lists these first, and every other target with a "##" comment under its "##@" heading.
+EVERYDAY := build run test check sim-fixed sim mutants e2e race check-console schema package
+
 .DEFAULT_GOAL := help
 help:
-	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", groups++ ? "\n" : "", substr($$0, 5) } \
-		/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' -v everyday='$(EVERYDAY)' ' \
+		/^##@ / { heading = "\n" substr($$0, 5) "\n" } \
+		/^[a-z0-9-]+:.*## / { \
+			line[$$1] = sprintf("  %-17s %s\n", $$1, $$2); \
+			if (!index(" " everyday " ", " " $$1 " ")) { others = others heading line[$$1]; heading = "" } \
+		} \
+		END { \
+			print "Everyday targets"; \
+			count = split(everyday, names, " "); \
+			for (i = 1; i <= count; i++) printf "%s", line[names[i]]; \
+			printf "%s", others \
+		}' $(MAKEFILE_LIST)
 
 ##@ Build and run
 
