@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"path/filepath"
 	"runtime"
@@ -155,7 +154,7 @@ func (b *benchmark) runOverLine(ctx context.Context, t *lineTrial, store *cluste
 		return err
 	}
 	defer listener.Close()
-	go relayConnections(listener, store.Nodes[0].S3)
+	go harness.RelayConnections(listener, store.Nodes[0].S3, 0)
 
 	args := slices.Concat(strings.Fields(t.command), []string{"http://" + listener.Addr().String() + "/vault"}, flags)
 	return parallel.All(2, func(task int) error {
@@ -173,25 +172,4 @@ func (b *benchmark) runOverLine(ctx context.Context, t *lineTrial, store *cluste
 		return errors.Join(harness.Sleep(ctx, time.Minute), network.Cut("home", "provider"),
 			harness.Sleep(ctx, b.outage), network.Heal("home", "provider"))
 	})
-}
-
-// relayConnections forwards connections to an address until the listener is closed.
-func relayConnections(listener net.Listener, address string) {
-	for {
-		client, err := listener.Accept()
-		if err != nil {
-			return
-		}
-		server, err := net.Dial("tcp", address)
-		if err != nil {
-			client.Close()
-			continue
-		}
-		for _, ends := range [][2]net.Conn{{client, server}, {server, client}} {
-			go func() {
-				defer ends[0].Close()
-				io.Copy(ends[0], ends[1])
-			}()
-		}
-	}
 }

@@ -98,7 +98,7 @@ func measureTransfer(ctx context.Context, o cluster.Options, kind string, sizes 
 		return 0, err
 	}
 	defer l.Close()
-	go relayConnections(l, r.remote.Nodes[0].S3, rate)
+	go harness.RelayConnections(l, r.remote.Nodes[0].S3, rate)
 	r.url = "http://" + l.Addr().String()
 
 	source := r.homeS3
@@ -172,49 +172,4 @@ func (r *slowLineRun) runCommand(ctx context.Context, args ...string) error {
 	cmd.Env, cmd.Stderr = n.Env(), os.Stderr
 	cmd.Stdin = strings.NewReader(r.remote.Key.Secret + "\nthe passphrase of a slow backup\n")
 	return cmd.Run()
-}
-
-// relayConnections forwards the connections of l to an address. They share the rate in each direction.
-func relayConnections(l net.Listener, address string, rate int) {
-	up, down := &line{rate: rate}, &line{rate: rate}
-	for {
-		client, err := l.Accept()
-		if err != nil {
-			return
-		}
-		server, err := net.Dial("tcp", address)
-		if err != nil {
-			client.Close()
-			continue
-		}
-		go up.copyBytes(server, client)
-		go down.copyBytes(client, server)
-	}
-}
-
-// line is one direction of a slow line.
-type line struct {
-	rate   int // bytes per second
-	mu     sync.Mutex
-	freeAt time.Time
-}
-
-// copyBytes copies until either connection fails, and then closes dst.
-func (l *line) copyBytes(dst, src net.Conn) {
-	defer dst.Close()
-	const slack = 20 * time.Millisecond // makes up for late wake-ups
-	for buf := make([]byte, 8<<10); ; {
-		n, err := src.Read(buf)
-		if err != nil {
-			return
-		}
-		l.mu.Lock()
-		wait := max(time.Until(l.freeAt), -slack) + time.Duration(n)*time.Second/time.Duration(l.rate)
-		l.freeAt = time.Now().Add(wait)
-		l.mu.Unlock()
-		time.Sleep(wait)
-		if _, err := dst.Write(buf[:n]); err != nil {
-			return
-		}
-	}
 }
