@@ -23,10 +23,10 @@ type QuorumSet struct {
 
 	// Reduced is set if WithoutLostNodes has removed nodes.
 	Reduced bool
-	// Salvage is set if a loss has left too few nodes that are in sync. Every quorum then consists of all Nodes,
+	// Emergency is set if a loss has left too few nodes that are in sync. Every quorum then consists of all Nodes,
 	// each of which contributes the data that it has. StandIns is also set if no node of the set that was in sync
 	// has survived, in which case Nodes lists all surviving storage nodes.
-	Salvage, StandIns bool
+	Emergency, StandIns bool
 }
 
 // ZoneQuorum is the part of a QuorumSet that lies in one zone. The zone counts toward a write quorum when

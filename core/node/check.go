@@ -90,7 +90,7 @@ func (r *CheckReport) AddFault(format string, args ...any) {
 
 // Check reads the whole store and reports these faults:
 //   - a record that no package recognizes, or that cannot be decoded;
-//   - a row that is inconsistent with itself, its key or its parts;
+//   - a row that is inconsistent with itself, its key or its dependents;
 //   - Merkle tree nodes, K2V item counts and entries of the bucket index that do not match the rows;
 //   - a block with a missing or corrupt file.
 //

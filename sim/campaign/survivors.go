@@ -219,7 +219,7 @@ func (d *disasterRun) checkListing(c workload.Config, reads *check.History) {
 	}
 	for _, op := range reads.Ops {
 		if op.ETag != "" && !listed[op.Key] {
-			d.report(check.NotSalvaged, "%v lacks %q", h.Ops[0], op.Key)
+			d.report(check.SurvivorsNotServing, "%v lacks %q", h.Ops[0], op.Key)
 			return
 		}
 	}
@@ -237,8 +237,8 @@ func (d *disasterRun) checkItems(ctx context.Context) {
 		slices.Sort(sizes)
 		sizes = slices.Compact(sizes)
 		if err != nil && !errors.Is(err, client.ErrNoSuchItem) || !slices.Equal(sizes, want.sizes) {
-			d.report(check.NotSalvaged, "item %s/%s has values of the sizes %v, want %v: %v", want.pk, want.sk, sizes,
-				want.sizes, err)
+			d.report(check.SurvivorsNotServing, "item %s/%s has values of the sizes %v, want %v: %v",
+				want.pk, want.sk, sizes, want.sizes, err)
 		}
 	}
 }

@@ -249,7 +249,7 @@ func TestHTMLOfLongHistory(t *testing.T) {
 	}
 }
 
-// Replicas have diverged if one lacks a row, has a different version of it or lacks its parts. Equal replicas
+// Replicas have diverged if one lacks a row, has a different version of it or lacks its dependents. Equal replicas
 // pass in any order of comparison.
 func TestConverged(t *testing.T) {
 	replica := func(node string, rows map[string]uint64) ReplicaSnapshot {

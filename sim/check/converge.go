@@ -7,15 +7,15 @@ import (
 )
 
 // ReplicaSnapshot is the content of one node's replica of a partition, or of the global tables. It maps the key of
-// each row to a hash of the row with its parts.
+// each row to a hash of the row with its dependents.
 type ReplicaSnapshot struct {
 	Partition string
 	Node      string
 	Rows      map[string]uint64
 }
 
-// ReplicasConverged checks that all replicas of each partition have identical rows and parts. The cluster must have
-// been healed and left idle long enough for anti-entropy to finish.
+// ReplicasConverged checks that all replicas of each partition have identical rows and dependents. The cluster must
+// have been healed and left idle long enough for anti-entropy to finish.
 func ReplicasConverged(replicas []ReplicaSnapshot) []Violation {
 	first := map[string]ReplicaSnapshot{}
 	var all []Violation

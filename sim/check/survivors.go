@@ -9,8 +9,8 @@ import (
 
 // Violation kinds after the loss of more nodes than the quorums tolerate.
 const (
-	// NotSalvaged means that the survivors do not serve data that is on their disks.
-	NotSalvaged ViolationKind = "surviving data not served"
+	// SurvivorsNotServing means that the survivors do not serve data that is on their disks.
+	SurvivorsNotServing ViolationKind = "surviving data not served"
 	// WrongHealth means that a status hides a loss that a client has been told of, or reports one falsely.
 	WrongHealth ViolationKind = "status is wrong about lost data"
 	// ServedWithoutQuorum means that a minority served a request before the other nodes were declared lost.
@@ -59,7 +59,7 @@ func SurvivorsServe(reads *History, rows map[string][]SurvivingRow, unsettled []
 		case op.Mismatch != "":
 			all = append(all, Violation{Kind: WrongBytes, Key: op.Key, Op: -1, By: -1, Text: op.String()})
 		case op.Outcome == OK && !legal, op.Outcome != OK && (op.Kind == Head || !mayFail):
-			all = append(all, Violation{Kind: NotSalvaged, Key: op.Key, Op: -1, By: -1, Text: fmt.Sprintf(
+			all = append(all, Violation{Kind: SurvivorsNotServing, Key: op.Key, Op: -1, By: -1, Text: fmt.Sprintf(
 				"read %d at %v: %v, but the newest of %d surviving rows has the ETag %q", i, op.CalledAt, op,
 				len(rows[op.Key]), want.ETag)})
 		}

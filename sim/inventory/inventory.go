@@ -19,7 +19,7 @@ type RowSummary struct {
 	Prefix    layout.Prefix // layout prefix of the row's partition key
 	Global    bool          // the row is in a global table
 	Key       string        // table, partition key and sort key
-	Sum       uint64        // hash of the row and of its parts on this node
+	Sum       uint64        // hash of the row and of its dependents on this node
 	Tombstone bool          // the row is a tombstone that will be collected
 }
 
@@ -27,11 +27,11 @@ type RowSummary struct {
 //
 // Cost: a full scan in a single transaction.
 func ForEachRow(rows *replica.Store, f func(RowSummary)) error {
-	return ForEachCanonicalRow(rows, func(part replica.Row) []byte { return part.Value }, f)
+	return ForEachCanonicalRow(rows, func(dependent replica.Row) []byte { return dependent.Value }, f)
 }
 
-// ForEachCanonicalRow is like ForEachRow, but hashes the result of canonical in place of the value of each part.
-func ForEachCanonicalRow(rows *replica.Store, canonical func(part replica.Row) []byte, f func(RowSummary)) error {
+// ForEachCanonicalRow is like ForEachRow, but hashes the result of canonical in place of the value of each dependent.
+func ForEachCanonicalRow(rows *replica.Store, canonical func(dependent replica.Row) []byte, f func(RowSummary)) error {
 	return rows.KV().View(func(r kv.Reader) (failed error) {
 		r.Ascend([]byte{rowkey.First}, []byte{rowkey.First + 1}, func(k, stored []byte) bool {
 			s, at, err := rows.Registry().ParseKey(bytes.Clone(k))
@@ -81,7 +81,7 @@ func isTombstone(r kv.Reader, s replica.Schema, key, stored []byte) (bool, error
 	return !kept, err
 }
 
-// hashRow returns the hash of a row and its parts.
+// hashRow returns the hash of a row and its dependents.
 func hashRow(r kv.Reader, s replica.Schema, at replica.Address, key, stored []byte,
 	canonical func(replica.Row) []byte) (uint64, error) {
 	row, err := s.Unseal(stored)
@@ -90,8 +90,8 @@ func hashRow(r kv.Reader, s replica.Schema, at replica.Address, key, stored []by
 	}
 	of := replica.NewReader(r, at.PK)
 	all := merkle.DigestOfRow(key, row, false)
-	_, err = s.Parts(of, at, row, func(part replica.Row) {
-		all = all.Add(merkle.DigestOfRow(of.KeyOf(part.Table, part.Sort), canonical(part), false))
+	_, err = s.Dependents(of, at, row, func(dependent replica.Row) {
+		all = all.Add(merkle.DigestOfRow(of.KeyOf(dependent.Table, dependent.Sort), canonical(dependent), false))
 	})
 	return all.Sum[0], err
 }

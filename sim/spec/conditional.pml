@@ -26,7 +26,7 @@
  * every read quorum stores an acknowledged write in its rows, and BARRIER that no invalid write is decided behind one.
  *
  * Not modelled: progress and its rules; listings; K2V items, with their lack of a fast path and the purge mark in a
- * ballot's row; nodes of version 0.1; amendments of versions; more than twelve ancestors; zones and salvage sets; a
+ * ballot's row; nodes of version 0.1; amendments of versions; more than twelve ancestors; zones and emergency sets; a
  * layout change together with a lost store; the write-back of a monotonic read; the object row after a version was
  * stored late. The votes and fences of plain writes, and the rounds of garbage collection, belong to plain.pml.
  *

@@ -22,7 +22,7 @@
  *
  * Not modelled: other numbers of replicas; conditional writes, K2V items, blocks and zone quorums; the retry of a
  * write, and remembered votes; the steps of a migration, and the wait for stragglers; the agreement on a layout, the
- * transfer of registers, and the refusal of a layout during a migration; nodes that are declared lost, salvage and
+ * transfer of registers, and the refusal of a layout during a migration; nodes that are declared lost, emergency sets and
  * merges; rollbacks that go undetected; a report that is delayed until its version is retired; two copies or two GC
  * rounds at once; progress, for which see TestEveryMigrationEnds in core/cluster/migration.
  */

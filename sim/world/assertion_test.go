@@ -28,7 +28,7 @@ func withProductionAssertions(t *testing.T) (*World, *client) {
 func TestFailedAssertionFailsTheRequest(t *testing.T) {
 	w, c := withProductionAssertions(t)
 	setWriteQuorum := func(size int) {
-		for _, view := range w.Machines[0].Node.Cluster().Routing().Parts {
+		for _, view := range w.Machines[0].Node.Cluster().Routing().Partitions {
 			view.Live[0].Write = size
 		}
 	}

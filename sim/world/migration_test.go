@@ -308,7 +308,7 @@ func TestMigrationProceedsByPartition(t *testing.T) {
 	amidst := func() bool {
 		p := operator.Node.Cluster().Status().Change
 		_, _, dropped := drained.Node.Cluster().DroppableRanges()
-		return p != nil && p.Retired > p.Parts/4 && dropped > p.Parts/4
+		return p != nil && p.Retired > p.Partitions/4 && dropped > p.Partitions/4
 	}
 	if err := w.pollUntil(5*time.Minute, amidst); err != nil {
 		t.Fatalf("never in its midst: %s", w.DescribeMigration())
@@ -317,11 +317,11 @@ func TestMigrationProceedsByPartition(t *testing.T) {
 	w.mustRun(t, 2*time.Second)
 	has, stray := drained.rows(t)
 	p := operator.Node.Cluster().Status().Change
-	if p == nil || p.Retired == p.Parts {
+	if p == nil || p.Retired == p.Partitions {
 		t.Fatalf("the change is over too early to see anything: %s", w.DescribeMigration())
 	}
-	t.Logf("%d of %d parts retired; the old node had %d rows of blocks, and has %d, %d of what it gave up",
-		p.Retired, p.Parts, had, has, stray)
+	t.Logf("%d of %d partitions retired; the old node had %d rows of blocks, and has %d, %d of what it gave up",
+		p.Retired, p.Partitions, had, has, stray)
 	if has == 0 || stray > 0 {
 		t.Errorf("the old node has %d rows, %d of what it gave up", has, stray)
 	}

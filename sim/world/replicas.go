@@ -55,17 +55,18 @@ func (m *Machine) FlaggedRows() (n int) {
 	return n
 }
 
-// canonicalPart returns the value of a part without ContentRow.Began. That field only tells a replica when a segment
-// that it is about to store may become garbage. Joins ignore it, so each replica keeps the one that it received first.
-func canonicalPart(part replica.Row) []byte {
+// canonicalDependent returns the value of a dependent without ContentRow.Began. That field only tells a replica when a
+// segment that it is about to store may become garbage. Joins ignore it, so each replica keeps the one that it received
+// first.
+func canonicalDependent(dependent replica.Row) []byte {
 	var row model.ContentRow
-	if part.Table != replica.Content || codec.Unmarshal(part.Value, &row) != nil || row.Began == 0 {
-		return part.Value
+	if dependent.Table != replica.Content || codec.Unmarshal(dependent.Value, &row) != nil || row.Began == 0 {
+		return dependent.Value
 	}
 	row.Began = 0
 	value, err := codec.Marshal(row)
 	if err != nil {
-		return part.Value
+		return dependent.Value
 	}
 	return value
 }
@@ -76,7 +77,7 @@ func (m *Machine) snapshotReplicas() ([]check.ReplicaSnapshot, error) {
 	}
 	full := check.ReplicaSnapshot{Partition: "of all nodes", Node: m.Name, Rows: map[string]uint64{}}
 	rows := map[layout.Prefix]map[string]uint64{}
-	err := inventory.ForEachCanonicalRow(m.Node.Tables().Store, canonicalPart, func(s inventory.RowSummary) {
+	err := inventory.ForEachCanonicalRow(m.Node.Tables().Store, canonicalDependent, func(s inventory.RowSummary) {
 		if s.Global {
 			full.Rows[s.Key] = s.Sum
 			return

@@ -107,9 +107,9 @@ func TestPartitionsCompleteIncrementally(t *testing.T) {
 	if err := w.pollUntil(10*time.Minute, came); err != nil {
 		t.Fatalf("%+v: %s", moves.State(), w.DescribeMigration())
 	}
-	t.Logf("%d of %d parts are retired when the last rows come, after %v", p.Retired, p.Parts, w.Env.Now())
-	if p.Retired < p.Parts/4 {
-		t.Errorf("%d of %d parts are retired when the last rows come", p.Retired, p.Parts)
+	t.Logf("%d of %d partitions are retired when the last rows come, after %v", p.Retired, p.Partitions, w.Env.Now())
+	if p.Retired < p.Partitions/4 {
+		t.Errorf("%d of %d partitions are retired when the last rows come", p.Retired, p.Partitions)
 	}
 }
 

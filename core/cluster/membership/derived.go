@@ -122,7 +122,7 @@ func (c *Cluster) View(prefix layout.Prefix) (migration.View, error) {
 	if doc.Layout == nil {
 		return migration.View{}, fmt.Errorf("%w: %s", ErrNoLayout, c.NotReadyReason())
 	}
-	return cache.Parts[layout.PartitionOf(prefix, len(cache.Parts))], nil
+	return cache.Partitions[layout.PartitionOf(prefix, len(cache.Partitions))], nil
 }
 
 // IsInSyncReplica reports whether, as far as this node knows, a node is a replica of the partition that contains prefix
@@ -152,9 +152,9 @@ func (c *Cluster) TopologyEpoch() uint64 {
 // uses the larger count.
 func (c *Cluster) EachView(f func(first, last layout.Prefix, v migration.View)) {
 	_, cache := c.snapshot()
-	for p := range cache.Parts {
-		first, last := layout.Partition(p).Range(len(cache.Parts))
-		f(first, last, cache.Parts[p])
+	for p := range cache.Partitions {
+		first, last := layout.Partition(p).Range(len(cache.Partitions))
+		f(first, last, cache.Partitions[p])
 	}
 }
 

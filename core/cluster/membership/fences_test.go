@@ -90,7 +90,7 @@ func TestSourcesOfReplacementStore(t *testing.T) {
 		if (global.Set.Version == 2) != (mutant == skipsOldSet) {
 			t.Errorf("mutant %q: the global tables are copied from version %d", mutant, global.Set.Version)
 		}
-		partition, _ := work.SyncTargetFor(self, routing.Parts[0])
+		partition, _ := work.SyncTargetFor(self, routing.Partitions[0])
 		isCopied := func(id rt.NodeID) bool { return id == w.machines[1].env.Self() }
 		if enough := partition.HasEnoughSources(isCopied); enough != (mutant == countsSelf) {
 			t.Errorf("mutant %q: one source is enough: %v", mutant, enough)
@@ -128,7 +128,7 @@ func TestReadsLeaveReplacedSoleStore(t *testing.T) {
 		}
 		w.run(10 * time.Second)
 
-		version := w.machines[0].c.Routing().Parts[0].ReadSet().Version
+		version := w.machines[0].c.Routing().Partitions[0].ReadSet().Version
 		if (version == 1) != (mutant != "") {
 			t.Errorf("mutant %q: reads use version %d", mutant, version)
 		}

@@ -126,7 +126,7 @@ func TestReadFenceBySteps(t *testing.T) {
 	check("the new node has done half of the steps", half)
 	setProgress(w.machines[3], last-1)
 	check("only the last step is missing", last-1)
-	if s := m.c.Status(); s.Before == nil || s.Change.Retired == 0 || s.Change.Retired == s.Change.Parts {
+	if s := m.c.Status(); s.Before == nil || s.Change.Retired == 0 || s.Change.Retired == s.Change.Partitions {
 		t.Errorf("change: %+v", s.Change)
 	}
 	if _, _, n := m.c.DroppableRanges(); n == 0 {

@@ -13,7 +13,7 @@ import (
 func (s *RoutingState) IsDeadlocked(v View) bool {
 	set := v.ReadSet()
 	inSync := s.progressMatches(func(n NodeProgress) bool { return n.holdsData(set.Version, v.Step) })
-	if set.Salvage || set.HasReadQuorum(inSync) {
+	if set.Emergency || set.HasReadQuorum(inSync) {
 		return false
 	}
 	return !slices.ContainsFunc(set.Nodes, func(id rt.NodeID) bool {
@@ -42,5 +42,5 @@ func (s *RoutingState) HasDeadlock() bool {
 func (w PendingWork) MergeTarget(self rt.NodeID, members []rt.NodeID) SyncTarget {
 	// No member has read-fenced the newest version, so none rejects a request that names it.
 	return SyncTarget{self: self, Merges: true, Set: layout.QuorumSet{Version: w.Newest, Nodes: members,
-		Read: len(members), Write: len(members), Salvage: true}}
+		Read: len(members), Write: len(members), Emergency: true}}
 }

@@ -34,13 +34,13 @@ type Plan struct {
 	Anchor uint64 `cbor:"2,keyasint,omitempty"`
 	// Step is the partition's step in the migration to Newest, or 0 if the coordinator knows of no migration.
 	Step int `cbor:"3,keyasint,omitempty"`
-	// Salvage asks the replica to serve the request even if it is not in sync; see layout.QuorumSet.Salvage.
-	Salvage bool `cbor:"4,keyasint,omitempty"`
+	// Emergency asks the replica to serve the request even if it is not in sync; see layout.QuorumSet.Emergency.
+	Emergency bool `cbor:"4,keyasint,omitempty"`
 }
 
 // Min returns a plan that is rejected by every replica that would reject p or o.
 func (p Plan) Min(o Plan) Plan {
-	least := Plan{min(p.Newest, o.Newest), min(p.Anchor, o.Anchor), p.Step, p.Salvage && o.Salvage}
+	least := Plan{min(p.Newest, o.Newest), min(p.Anchor, o.Anchor), p.Step, p.Emergency && o.Emergency}
 	if o.Anchor < p.Anchor || o.Anchor == p.Anchor && o.Step < p.Step {
 		least.Step = o.Step
 	}
@@ -139,7 +139,7 @@ func AdmitWrite(env rt.Env, r kv.Reader, p Plan) (inSync bool, err error) {
 	}
 
 	inSync, err = g.checkAnchor(env, p)
-	if err == nil && g.LacksWriteFence && !p.Salvage {
+	if err == nil && g.LacksWriteFence && !p.Emergency {
 		return false, ErrNoWriteFence
 	}
 	return inSync, err
@@ -165,7 +165,7 @@ func AdmitOfflineRead(env rt.Env, r kv.Reader, p Plan) error {
 	if !ok {
 		return nil
 	}
-	g.Unverified, p.Salvage = false, false
+	g.Unverified, p.Emergency = false, false
 	return g.admitRead(env, p)
 }
 
@@ -212,7 +212,7 @@ func (g Guard) isInSync(env rt.Env, p Plan) bool {
 	if p.Newest == g.Newest {
 		s.SyncedSteps = StepsDone{g.Newest, g.SyncedStep}
 	}
-	inSync := !g.Unverified && (p.Salvage || s.holdsData(p.Anchor, p.Step))
+	inSync := !g.Unverified && (p.Emergency || s.holdsData(p.Anchor, p.Step))
 	env.Sometimes("replica was not in sync", !inSync)
 	return inSync
 }
@@ -238,14 +238,14 @@ type SourceRequirement struct {
 	Synced uint64 `cbor:"2,keyasint"`
 	// Step is the step of the requested partitions in the migration to Fenced; see Plan.Step.
 	Step int `cbor:"3,keyasint,omitempty"`
-	// Salvage waives the requirement to be in sync; see Plan.Salvage.
-	Salvage bool `cbor:"4,keyasint,omitempty"`
+	// Emergency waives the requirement to be in sync; see Plan.Emergency.
+	Emergency bool `cbor:"4,keyasint,omitempty"`
 }
 
 // asPlan converts the requirement to the Plan that a read from the source's replica set would carry, so that
 // the same guard checks apply.
 func (s SourceRequirement) asPlan() Plan {
-	return Plan{Newest: s.Fenced, Anchor: s.Synced, Step: s.Step, Salvage: s.Salvage}
+	return Plan{Newest: s.Fenced, Anchor: s.Synced, Step: s.Step, Emergency: s.Emergency}
 }
 
 // AdmitSyncSource checks that this store may serve as a source for a node that must acquire its rows. It must be

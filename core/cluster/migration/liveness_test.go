@@ -341,9 +341,9 @@ func TestRoutingAgreesWithGuards(t *testing.T) {
 				return NodeProgress{Generation: 1, Since: 1, Synced: 2}
 			}, nil)
 
-			first, _ := layout.Partition(0).Range(len(r.Parts))
+			first, _ := layout.Partition(0).Range(len(r.Partitions))
 			_, isCounted := r.FirstInSyncReplica(first, func(id rt.NodeID) bool { return id == straggler })
-			if serves := r.Guard(straggler, nil).isInSync(env, r.Parts[0].Plan()); isCounted != serves {
+			if serves := r.Guard(straggler, nil).isInSync(env, r.Partitions[0].Plan()); isCounted != serves {
 				t.Errorf("%+v: counted as in sync: %v, serves reads: %v", progress, isCounted, serves)
 			}
 		}

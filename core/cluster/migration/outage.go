@@ -38,7 +38,7 @@ func (s *RoutingState) QuorumRequirements(reachable, hasSpace func(rt.NodeID) bo
 		nodes[id] = &nodeAvailability{s.Node(id), reachable(id), hasSpace(id)}
 	}
 	c := outage.ClusterQuorums{Global: requirementsOf(s.Global, nodes, false), Zones: outage.NodeZones(live...)}
-	for _, view := range s.Parts {
+	for _, view := range s.Partitions {
 		c.Partitions = append(c.Partitions, requirementsOf(view, nodes, true))
 	}
 	return c
@@ -49,13 +49,13 @@ func requirementsOf(v View, nodes map[rt.NodeID]*nodeAvailability, needsSpace bo
 	read := v.ReadSet()
 	n.Read = outage.QuorumRequirement{Set: read.ForReads(), Eligible: func(id rt.NodeID) bool {
 		node := nodes[id]
-		return node.reachable && (read.Salvage || node.holdsData(read.Version, v.Step))
+		return node.reachable && (read.Emergency || node.holdsData(read.Version, v.Step))
 	}}
 	for i, set := range v.Live {
 		n.Write = append(n.Write, outage.QuorumRequirement{Set: set, Eligible: func(id rt.NodeID) bool {
 			node := nodes[id]
 			stores := node.reachable && (node.hasSpace || !needsSpace)
-			return stores && (i != v.Read || set.Salvage || node.holdsData(set.Version, v.Step))
+			return stores && (i != v.Read || set.Emergency || node.holdsData(set.Version, v.Step))
 		}})
 	}
 	return n

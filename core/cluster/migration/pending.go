@@ -55,7 +55,7 @@ func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte, isAway func(r
 	p.Version = wanted.Number
 	p.Sync = wanted.IsStorageNode(self) && guard.Synced < p.Version
 	p.Uncorrectable = p.Lost && p.Sync && !s.hasGlobalSourceFor(self)
-	p.TransferRegisters = (!guard.Replacement || s.Global.Live[0].Salvage) &&
+	p.TransferRegisters = (!guard.Replacement || s.Global.Live[0].Emergency) &&
 		progress.RegistersTransferred < p.Newest && slices.Contains(s.outgoing, self)
 	return p, p.Sync || p.TransferRegisters
 }
@@ -78,7 +78,7 @@ func (s *RoutingState) canSyncWithPrevious(self rt.NodeID, work PendingWork, isA
 	work.Version = s.Before.Number
 	for view := range s.allViews() {
 		target, needed := work.SyncTargetFor(self, view)
-		if !needed || target.Set.Version == view.ReadSet().Version || target.Set.Salvage {
+		if !needed || target.Set.Version == view.ReadSet().Version || target.Set.Emergency {
 			continue
 		}
 

@@ -10,9 +10,9 @@ import (
 // Progress summarizes a running migration, as known to this node.
 type Progress struct {
 	From, To uint64
-	// Parts is the number of partitions plus one for the global tables. Of these, Readable are read from the
+	// Partitions is the number of partitions plus one for the global tables. Of these, Readable are read from the
 	// new replica set, and Retired no longer use the old one.
-	Parts, Readable, Retired int
+	Partitions, Readable, Retired int
 	// Syncing lists the nodes that are not in sync with the new layout, Transferring the nodes that have not
 	// transferred their Paxos registers, and Fencing the nodes that have not read-fenced the old layout. All
 	// are sorted by ID.
@@ -25,7 +25,7 @@ func (s *RoutingState) Progress() *Progress {
 		return nil
 	}
 	j := s.NewestNumber()
-	p := &Progress{From: s.Before.Number, To: j, Parts: len(s.Parts) + 1}
+	p := &Progress{From: s.Before.Number, To: j, Partitions: len(s.Partitions) + 1}
 	for v := range s.allViews() {
 		if v.ReadSet().Version == j {
 			p.Readable++
@@ -51,10 +51,10 @@ func (s *RoutingState) Progress() *Progress {
 // replica.
 func (s *RoutingState) FirstInSyncReplica(prefix layout.Prefix, reachable func(rt.NodeID) bool) (first rt.NodeID,
 	ok bool) {
-	if len(s.Parts) == 0 {
+	if len(s.Partitions) == 0 {
 		return first, false
 	}
-	v := s.Parts[layout.PartitionOf(prefix, len(s.Parts))]
+	v := s.Partitions[layout.PartitionOf(prefix, len(s.Partitions))]
 	set := v.ReadSet()
 	for i := range set.Nodes {
 		id := set.Nodes[(i+int(prefix))%len(set.Nodes)]
@@ -69,10 +69,10 @@ func (s *RoutingState) FirstInSyncReplica(prefix layout.Prefix, reachable func(r
 // and holds all data that the set has acknowledged. An older set does not count although it is live: other nodes may
 // know that it is retired, and have collected tombstones without it.
 func (s *RoutingState) IsInSyncReplica(id rt.NodeID, prefix layout.Prefix) bool {
-	if len(s.Parts) == 0 {
+	if len(s.Partitions) == 0 {
 		return false
 	}
-	v := s.Parts[layout.PartitionOf(prefix, len(s.Parts))]
+	v := s.Partitions[layout.PartitionOf(prefix, len(s.Partitions))]
 	return slices.ContainsFunc(v.Live[v.Read:], func(set layout.QuorumSet) bool {
 		return slices.Contains(set.Nodes, id) && s.Node(id).holdsData(set.Version, v.Step)
 	})
@@ -81,7 +81,7 @@ func (s *RoutingState) IsInSyncReplica(id rt.NodeID, prefix layout.Prefix) bool 
 // ReplicaHistogram returns a histogram of replica availability: entry i is the number of partitions with i replicas
 // that are reachable and hold all acknowledged data.
 func (s *RoutingState) ReplicaHistogram(reachable func(rt.NodeID) bool) (counts []int) {
-	for _, v := range s.Parts {
+	for _, v := range s.Partitions {
 		set := v.ReadSet()
 		n := layout.CountNodes(set.Nodes, func(id rt.NodeID) bool {
 			return !set.StandIns && s.Node(id).holdsData(set.Version, v.Step) && reachable(id)

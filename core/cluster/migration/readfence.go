@@ -198,6 +198,6 @@ func (s *RoutingState) ReadsBlocked(reachable func(rt.NodeID) bool) bool {
 // partitions in a step.
 func (s *RoutingState) hasReadQuorum(set layout.QuorumSet, step int, reachable func(rt.NodeID) bool) bool {
 	return set.HasReadQuorum(func(id rt.NodeID) bool {
-		return reachable(id) && (set.Salvage || s.Node(id).holdsData(set.Version, step))
+		return reachable(id) && (set.Emergency || s.Node(id).holdsData(set.Version, step))
 	})
 }

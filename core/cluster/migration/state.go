@@ -15,10 +15,10 @@ type RoutingState struct {
 	Layouts
 	// Node returns a node's migration progress, or the zero value for a non-member.
 	Node func(rt.NodeID) NodeProgress
-	// Global is the view of the global tables. Parts holds the view of each partition, using the larger
+	// Global is the view of the global tables. Partitions holds the view of each partition, using the larger
 	// partition count of the live versions. Both are empty before the first layout.
-	Global View
-	Parts  []View
+	Global     View
+	Partitions []View
 
 	steps partitionSteps
 	// before and newest cache the replica sets of the previous and the newest version.
@@ -66,17 +66,17 @@ func NewRoutingState(l Layouts, node func(rt.NodeID) NodeProgress, prev *Routing
 
 	s.Global = s.buildView(before, []layout.QuorumSet{s.voterSet(l.Layout)}, globalStep)
 	if s.canReusePartitionViews(prev) {
-		s.Parts = prev.Parts
+		s.Partitions = prev.Partitions
 		return s
 	}
 
-	s.Parts = make([]View, partitions)
-	for p := range s.Parts {
+	s.Partitions = make([]View, partitions)
+	for p := range s.Partitions {
 		first, _ := layout.Partition(p).Range(partitions)
 		if l.Migrating() {
 			before = s.before.setAt(first)
 		}
-		s.Parts[p] = s.buildView(before, s.newest.setAt(first), s.steps.stepAt(first))
+		s.Partitions[p] = s.buildView(before, s.newest.setAt(first), s.steps.stepAt(first))
 	}
 	return s
 }
@@ -104,7 +104,7 @@ func (s *RoutingState) canReusePartitionViews(prev *RoutingState) bool {
 // version and, until it is retired, the set of the previous version.
 func (s *RoutingState) buildView(before, newest []layout.QuorumSet, step int) View {
 	view := View{Layout: s.NewestNumber(), Live: newest, Step: step}
-	if set := s.salvageIfNeeded(newest[0], step); set.Salvage {
+	if set := s.emergencySetIfNeeded(newest[0], step); set.Emergency {
 		view.Live = []layout.QuorumSet{set}
 	}
 
@@ -120,7 +120,7 @@ func (s *RoutingState) buildView(before, newest []layout.QuorumSet, step int) Vi
 	}
 
 	// Reads and votes move to the new set as soon as it holds the data, or a read fence leaves no choice.
-	old := s.salvageIfNeeded(before[0], step)
+	old := s.emergencySetIfNeeded(before[0], step)
 	if fenced || s.allSynced(newest[0], step) || s.isSoleStoreReplaced(before[0]) && s.isReadable(newest[0], step) {
 		view.Live, view.Read = []layout.QuorumSet{old, view.Live[0]}, 1
 	} else {
@@ -139,7 +139,7 @@ func (s *RoutingState) isSoleStoreReplaced(set layout.QuorumSet) bool {
 // allViews yields the view of each partition, followed by the view of the global tables.
 func (s *RoutingState) allViews() iter.Seq[View] {
 	return func(yield func(View) bool) {
-		for _, view := range s.Parts {
+		for _, view := range s.Partitions {
 			if !yield(view) {
 				return
 			}

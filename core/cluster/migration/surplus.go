@@ -14,12 +14,12 @@ type PrefixRange struct{ First, Last layout.Prefix }
 // The newest version assigns these partitions to other nodes, which hold all of their data, and no
 // coordinator can still read them from this node.
 func (s *RoutingState) DroppableRanges(self rt.NodeID) (surplus []PrefixRange, partitions int) {
-	for p, v := range s.Parts {
+	for p, v := range s.Partitions {
 		if !s.canDropPartition(v, self) {
 			continue
 		}
 		partitions++
-		first, last := layout.Partition(p).Range(len(s.Parts))
+		first, last := layout.Partition(p).Range(len(s.Partitions))
 		if n := len(surplus); n > 0 && surplus[n-1].Last+1 == first {
 			surplus[n-1].Last = last
 			continue
@@ -31,8 +31,8 @@ func (s *RoutingState) DroppableRanges(self rt.NodeID) (surplus []PrefixRange, p
 
 // CanDropRange reports whether DroppableRanges includes all of r.
 func (s *RoutingState) CanDropRange(self rt.NodeID, r PrefixRange) bool {
-	first, last := layout.PartitionOf(r.First, len(s.Parts)), layout.PartitionOf(r.Last, len(s.Parts))
-	return !slices.ContainsFunc(s.Parts[first:last+1], func(v View) bool { return !s.canDropPartition(v, self) })
+	first, last := layout.PartitionOf(r.First, len(s.Partitions)), layout.PartitionOf(r.Last, len(s.Partitions))
+	return !slices.ContainsFunc(s.Partitions[first:last+1], func(v View) bool { return !s.canDropPartition(v, self) })
 }
 
 // canDropPartition reports whether a former replica may drop a partition. All nodes of the partition's only live set
@@ -51,7 +51,7 @@ func (s *RoutingState) MayHoldLastFragments(id rt.NodeID) bool {
 	if s.Node(id).Lost || !s.WasStorageNode(id) {
 		return false
 	}
-	return slices.ContainsFunc(s.Parts, func(v View) bool {
+	return slices.ContainsFunc(s.Partitions, func(v View) bool {
 		set := v.ReadSet()
 		inSync := s.progressMatches(func(n NodeProgress) bool { return n.holdsData(set.Version, v.Step) })
 		return layout.CountNodes(set.Nodes, inSync) < set.Code.Data

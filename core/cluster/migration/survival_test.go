@@ -35,7 +35,7 @@ func newSurvivalModel(t *testing.T, replicas int, nodes []int) *survivalModel {
 	m.applyLayout(replicas, nodes)
 	for _, i := range nodes {
 		m.progress[i] = m.progress[i].WithSynced(1)
-		for p, view := range m.routing.Parts {
+		for p, view := range m.routing.Partitions {
 			m.holds[i][p] = slices.Contains(view.Targets(), modelNodeID(i))
 		}
 	}
@@ -84,7 +84,7 @@ func (m *survivalModel) advance(i int) {
 // serves reports whether a node's guard admits reads from a set.
 func (m *survivalModel) serves(id rt.NodeID, set layout.QuorumSet, view View) bool {
 	plan := Plan{Newest: view.Layout, Anchor: set.Version, Step: view.Step}
-	if set.Salvage {
+	if set.Emergency {
 		return m.routing.Guard(id, nil).checkReadFence(plan) == nil
 	}
 	return !m.routing.Node(id).Lost && servesReads(m.routing, id, plan)
@@ -93,7 +93,7 @@ func (m *survivalModel) serves(id rt.NodeID, set layout.QuorumSet, view View) bo
 // copyData copies a node's partitions, and reports whether all of them had enough sources.
 func (m *survivalModel) copyData(i int, work PendingWork) bool {
 	holds := m.holds[i]
-	for p, view := range m.routing.Parts {
+	for p, view := range m.routing.Partitions {
 		target, needed := work.SyncTargetFor(modelNodeID(i), view)
 		if !needed {
 			continue
@@ -121,7 +121,7 @@ func (m *survivalModel) settle(event string) {
 		m.routing = NewRoutingState(m.layouts, node, m.routing)
 	}
 
-	for p, view := range m.routing.Parts {
+	for p, view := range m.routing.Partitions {
 		if !m.survives(p) {
 			continue
 		}

@@ -27,7 +27,7 @@ func (v View) MayHaveFormerReplicas() bool { return len(v.Live) == 1 && v.Step >
 
 // Plan returns the Plan to send with requests based on this view, which replicas check against their guards.
 func (v View) Plan() Plan {
-	return Plan{Newest: v.Layout, Anchor: v.ReadSet().Version, Step: v.Step, Salvage: v.ReadSet().Salvage}
+	return Plan{Newest: v.Layout, Anchor: v.ReadSet().Version, Step: v.Step, Emergency: v.ReadSet().Emergency}
 }
 
 // Targets returns all nodes that receive a write, without duplicates: the live sets in order, followed by the

@@ -68,7 +68,7 @@ func TestOutageMatchesTallies(t *testing.T) {
 		s := migration.NewRoutingState(layouts, progressOf, nil)
 		up := func(id rt.NodeID) bool { return !down[id] }
 		needs := s.QuorumRequirements(up, func(rt.NodeID) bool { return true })
-		for p, view := range s.Parts {
+		for p, view := range s.Partitions {
 			var want outage.FailedRequests
 			write, read := NewTally(view, true), NewReadTally(view.ReadSet().ForReads())
 			for _, id := range view.Targets() {

@@ -14,20 +14,20 @@ const singleFailureReplicasMax = 4
 
 // classifyReplicas divides a partition's reachable, in-sync replicas into complete ones and partial ones,
 // which are missing blocks. lists select the partitions that count as incomplete from a node's report. A node
-// that failed to report counts as partial, and so do the nodes of a salvage set, which serve without being in sync.
+// that failed to report counts as partial, and so do the nodes of an emergency set, which serve without being in sync.
 func (s ClusterSurvey) classifyReplicas(p int, lists ...func(nodeReport) []layout.Prefix) (complete,
 	partial []rt.NodeID) {
-	parts := s.cluster.Needs.Partitions
-	first, _ := layout.Partition(p).Range(len(parts))
-	for _, id := range parts[p].Read.Set.Nodes {
-		if !parts[p].Read.Eligible(id) {
+	partitions := s.cluster.Needs.Partitions
+	first, _ := layout.Partition(p).Range(len(partitions))
+	for _, id := range partitions[p].Read.Set.Nodes {
+		if !partitions[p].Read.Eligible(id) {
 			continue
 		}
 		lacks := slices.ContainsFunc(lists, func(list func(nodeReport) []layout.Prefix) bool {
 			_, found := slices.BinarySearch(list(s.reports[id]), first)
 			return found
 		})
-		if lacks || s.lacksRows[id] || parts[p].Read.Set.Salvage || s.reports[id].failed {
+		if lacks || s.lacksRows[id] || partitions[p].Read.Set.Emergency || s.reports[id].failed {
 			partial = append(partial, id)
 		} else {
 			complete = append(complete, id)

@@ -20,8 +20,9 @@ type partitionSource struct {
 	partition
 	set  uint64
 	peer rt.NodeID
-	// If either is set, the peer may not have been in sync, so the copy counts only towards a salvage or a merge.
-	salvaged, merged bool
+	// If either is set, the peer may not have been in sync, so the copy counts only towards an emergency set or a
+	// merge.
+	emergency, merged bool
 }
 
 // partition is a range of hash prefixes, or the global tables if global is set.
@@ -47,7 +48,7 @@ func (p partitionToCopy) compare(o partitionToCopy) int {
 // sourceRequirement returns the layout version and migration step that a node must have synced before the
 // partition may be copied from it.
 func (p partitionToCopy) sourceRequirement() migration.SourceRequirement {
-	return migration.SourceRequirement{Synced: p.Set.Version, Step: p.step, Salvage: p.Set.Salvage}
+	return migration.SourceRequirement{Synced: p.Set.Version, Step: p.step, Emergency: p.Set.Emergency}
 }
 
 // canShareTransfer reports whether two partitions are copied in the same way.
@@ -56,7 +57,7 @@ func (p partitionToCopy) canShareTransfer(o partitionToCopy) bool {
 }
 
 func (p partitionToCopy) sourceKey(peer rt.NodeID) partitionSource {
-	return partitionSource{p.partition, p.Set.Version, peer, p.Set.Salvage, p.Merges}
+	return partitionSource{p.partition, p.Set.Version, peer, p.Set.Emergency, p.Merges}
 }
 
 // transferQueue schedules the partitions that a node still has to copy. It is guarded by Migrator.lock.

@@ -221,7 +221,7 @@ func TestCopyOfUnsyncedSurvivorIsRepeated(t *testing.T) {
 	}
 
 	copyOnce(queueFor(layout.QuorumSet{Version: 2, Nodes: []rt.NodeID{self, survivor, former}, Read: 3, Write: 3,
-		Salvage: true, StandIns: true}))
+		Emergency: true, StandIns: true}))
 	q := queueFor(layout.MajorityQuorumSet(2, []rt.NodeID{survivor}))
 	if len(q.remaining) == 0 {
 		t.Fatal("the partition counts as copied without the rows of the former replica")

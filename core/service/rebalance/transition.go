@@ -106,7 +106,7 @@ type Migrator struct {
 	reportAt     time.Duration                        // earliest time of the next progress report
 	dropped      unassignedPartitions                 // the partitions whose rows were deleted last
 	dropAt       time.Duration                        // when to check those partitions for late rows
-	dropAborted  bool                                 // whether a deletion may have left parts without their rows
+	dropAborted  bool                                 // whether a deletion may have left dependents without their rows
 	signedOut    bool                                 // whether EndSessions has succeeded
 	pausedJobs   bool                                 // whether PauseJobs has succeeded
 	searched     bool                                 // whether findKeptBlocksWithoutRole has started a search
@@ -341,7 +341,7 @@ func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
 
 // lacksFullSource reports whether no other node is certain to have all acknowledged rows of a partition.
 func (m *Migrator) lacksFullSource(p partitionToCopy) bool {
-	return !p.global && (p.Set.Salvage || slices.Equal(p.Set.Nodes, []rt.NodeID{m.Env.Self()}))
+	return !p.global && (p.Set.Emergency || slices.Equal(p.Set.Nodes, []rt.NodeID{m.Env.Self()}))
 }
 
 // guardAgainstLostWrites takes the precautions that are due if this store has lost writes that no replica may have.

@@ -239,21 +239,21 @@ func TestProgressCarry(t *testing.T) {
 
 func TestSplitIntoMessages(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var parts []partitionRows
+		var partitions []partitionRows
 		var want []string
 		for p := range rapid.IntRange(1, 4).Draw(t, "parts") {
-			part := partitionRows{PK: []byte{byte(p)}}
+			partition := partitionRows{PK: []byte{byte(p)}}
 			for r := range rapid.IntRange(1, 4).Draw(t, "rows") {
 				size := rapid.SampledFrom([]int{1, chunkMax / 2, chunkMax}).Draw(t, "size")
-				part.Rows = append(part.Rows, replica.Row{Sort: []byte{byte(r)}, Value: make([]byte, size)})
+				partition.Rows = append(partition.Rows, replica.Row{Sort: []byte{byte(r)}, Value: make([]byte, size)})
 				want = append(want, fmt.Sprint(p, r))
 			}
-			parts = append(parts, part)
+			partitions = append(partitions, partition)
 		}
 		var got []string
-		for _, c := range splitIntoMessages(parts, chunkMax) {
+		for _, c := range splitIntoMessages(partitions, chunkMax) {
 			n := 0
-			for _, p := range c.Parts {
+			for _, p := range c.Partitions {
 				for _, row := range p.Rows {
 					got = append(got, fmt.Sprint(p.PK[0], row.Sort[0]))
 					n++

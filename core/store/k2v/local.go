@@ -27,14 +27,14 @@ func (s *Store) handleWriteItems(ctx context.Context, _ rt.NodeID, req *writeIte
 		return nil, fmt.Errorf("batch of %d writes: %w", len(req.Writes), rpc.ErrMalformed)
 	}
 	resp := &writeItemsResponse{Written: make([]writeResult, len(req.Writes))}
-	var parts []partitionRows
+	var partitions []partitionRows
 
 	// The write is planned on this node, so this node's own fence may refuse it and force a new plan.
 	view := func() (migration.View, error) { return s.viewOf(itemPK(req.Writes[0].Bucket, req.Writes[0].PK)) }
 	err := quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.ReplicaFailure, error) {
 		err := s.updateItems(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			l := &localWriter{Store: s, rows: rows}
-			parts, err = l.applyWrites(req.Writes, resp.Written)
+			partitions, err = l.applyWrites(req.Writes, resp.Written)
 			return err
 		})
 		return []quorum.ReplicaFailure{{Node: s.env.Self(), Err: err}}, err
@@ -48,7 +48,7 @@ func (s *Store) handleWriteItems(ctx context.Context, _ rt.NodeID, req *writeIte
 
 	// The values are durable here, and anti-entropy will spread them. The error's kind is dropped on purpose,
 	// so that the coordinator cannot mistake a peer's refusal for a definite failure.
-	if err := s.replicateItems(ctx, parts, req.subject()); err != nil {
+	if err := s.replicateItems(ctx, partitions, req.subject()); err != nil {
 		return nil, errors.New(err.Error())
 	}
 	return resp, nil
@@ -164,7 +164,7 @@ func (l *localWriter) loadItem(pk []byte, w *wireWrite) (*itemWrite, error) {
 }
 
 // storeItems stores the changed items, and returns the rows of all items of the batch for replication.
-func (l *localWriter) storeItems() (parts []partitionRows, err error) {
+func (l *localWriter) storeItems() (partitions []partitionRows, err error) {
 	index := map[string]int{}
 	for _, item := range l.items {
 		sk := []byte(item.keys.SK)
@@ -184,13 +184,13 @@ func (l *localWriter) storeItems() (parts []partitionRows, err error) {
 		row.Value = slices.Clone(row.Value)
 		at, ok := index[string(item.pk)]
 		if !ok {
-			at = len(parts)
-			index[string(item.pk)], parts = at, append(parts, partitionRows{PK: item.pk, plan: item.plan})
+			at = len(partitions)
+			index[string(item.pk)], partitions = at, append(partitions, partitionRows{PK: item.pk, plan: item.plan})
 		}
-		parts[at].Rows = append(parts[at].Rows, row)
-		parts[at].UseReserve = parts[at].UseReserve || item.keys.UseReserve
+		partitions[at].Rows = append(partitions[at].Rows, row)
+		partitions[at].UseReserve = partitions[at].UseReserve || item.keys.UseReserve
 	}
-	return parts, nil
+	return partitions, nil
 }
 
 // initClock initializes the time that this node's new dots must exceed: the maximum of the wall clock, the

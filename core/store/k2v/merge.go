@@ -15,8 +15,8 @@ import (
 
 // mergeRequest replicates items from the replica that wrote them to another replica.
 type mergeRequest struct {
-	Parts []partitionRows `cbor:"1,keyasint"`
-	Plan  migration.Plan  `cbor:"2,keyasint,omitzero"`
+	Partitions []partitionRows `cbor:"1,keyasint"`
+	Plan       migration.Plan  `cbor:"2,keyasint,omitzero"`
 }
 
 type partitionRows struct {
@@ -38,8 +38,8 @@ type mergeResponse struct {
 var methodMerge = rpc.NewMethod[mergeRequest, mergeResponse]("k2v.merge", rpc.Meta)
 
 // replicateItems sends items to a write quorum of each of their live replica sets.
-func (s *Store) replicateItems(ctx context.Context, parts []partitionRows, subject string) error {
-	merges, err := s.batchMerges(parts)
+func (s *Store) replicateItems(ctx context.Context, partitions []partitionRows, subject string) error {
+	merges, err := s.batchMerges(partitions)
 	if err != nil {
 		return err
 	}
@@ -54,11 +54,11 @@ type mergeCall struct {
 	view migration.View
 }
 
-// batchMerges groups parts by replica set and splits each group into messages.
-func (s *Store) batchMerges(parts []partitionRows) (all []*mergeCall, err error) {
+// batchMerges groups partitions by replica set and splits each group into messages.
+func (s *Store) batchMerges(partitions []partitionRows) (all []*mergeCall, err error) {
 	var order []string
 	views, byPlace := map[string]migration.View{}, map[string][]partitionRows{}
-	for _, p := range parts {
+	for _, p := range partitions {
 		view, err := s.viewOf(p.PK)
 		if err != nil {
 			return nil, err
@@ -81,9 +81,9 @@ func (s *Store) batchMerges(parts []partitionRows) (all []*mergeCall, err error)
 }
 
 // splitIntoMessages distributes rows over merge requests of at most sizeMax bytes.
-func splitIntoMessages(parts []partitionRows, sizeMax int) (chunks []mergeRequest) {
+func splitIntoMessages(partitions []partitionRows, sizeMax int) (chunks []mergeRequest) {
 	size := sizeMax + 1
-	for _, p := range parts {
+	for _, p := range partitions {
 		open := false
 		for _, row := range p.Rows {
 			n := len(row.Value) + len(row.Sort) + len(p.PK)
@@ -92,9 +92,10 @@ func splitIntoMessages(parts []partitionRows, sizeMax int) (chunks []mergeReques
 			}
 			c := &chunks[len(chunks)-1]
 			if !open {
-				c.Parts, open = append(c.Parts, partitionRows{PK: p.PK, plan: p.plan, UseReserve: p.UseReserve}), true
+				c.Partitions = append(c.Partitions, partitionRows{PK: p.PK, plan: p.plan, UseReserve: p.UseReserve})
+				open = true
 			}
-			last := &c.Parts[len(c.Parts)-1]
+			last := &c.Partitions[len(c.Partitions)-1]
 			last.Rows = append(last.Rows, row)
 			size += n
 		}
@@ -103,7 +104,7 @@ func splitIntoMessages(parts []partitionRows, sizeMax int) (chunks []mergeReques
 }
 
 func (r *mergeRequest) size() (n int64) {
-	for _, p := range r.Parts {
+	for _, p := range r.Partitions {
 		for _, row := range p.Rows {
 			n += int64(len(row.Value) + len(row.Sort) + len(p.PK))
 		}
@@ -123,7 +124,7 @@ func (s *Store) sendMerge(ctx context.Context, m *mergeCall, subject string) err
 		return nil
 	}
 	if s.learnNewerLayout(ctx, m, tally) {
-		return s.replicateItems(ctx, m.Parts, subject)
+		return s.replicateItems(ctx, m.Partitions, subject)
 	}
 	s.quorum.CountFailure("k2v_write")
 	return tally.QuorumError(subject, s.topology.Describe, true)
@@ -132,7 +133,7 @@ func (s *Store) sendMerge(ctx context.Context, m *mergeCall, subject string) err
 // learnNewerLayout fetches the layout from a replica that rejected an outdated plan, and reports whether the
 // plan of the items has changed. All items of a call share one plan, so checking the first is sufficient.
 func (s *Store) learnNewerLayout(ctx context.Context, m *mergeCall, tally *quorum.Tally) bool {
-	current := func() (migration.View, error) { return s.viewOf(m.Parts[0].PK) }
+	current := func() (migration.View, error) { return s.viewOf(m.Partitions[0].PK) }
 	return quorum.RefreshLayout(ctx, s.topology, tally.Failures(), quorum.PlanChanged(m.Plan, current))
 }
 
@@ -142,7 +143,7 @@ func (s *Store) learnNewerLayout(ctx context.Context, m *mergeCall, tally *quoru
 func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *mergeRequest) *quorum.Tally {
 	tally := quorum.NewTally(view, true)
 	to := slices.Clone(s.topology.Nearest(view.Targets()))
-	if !slices.ContainsFunc(req.Parts, func(p partitionRows) bool { return p.plan != req.Plan }) {
+	if !slices.ContainsFunc(req.Partitions, func(p partitionRows) bool { return p.plan != req.Plan }) {
 		tally.Add(s.env.Self(), quorum.WriteAnswer{Vote: quorum.Newest})
 		to = slices.DeleteFunc(to, func(n rt.NodeID) bool { return n == s.env.Self() })
 	}
@@ -165,7 +166,7 @@ func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *me
 
 // handleMerge merges items that another replica has written, or that a poll has found.
 func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeRequest) (*mergeResponse, error) {
-	for _, p := range req.Parts {
+	for _, p := range req.Partitions {
 		if err := s.tables.LearnLayout(ctx, from, p.PK, req.Plan); err != nil {
 			return nil, err
 		}
@@ -173,7 +174,7 @@ func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeReque
 
 	resp := &mergeResponse{}
 	err := s.updateItems(ctx, func(rows func([]byte) *replica.Tx) error {
-		for _, p := range req.Parts {
+		for _, p := range req.Partitions {
 			if len(p.PK) != itemPKLen {
 				return fmt.Errorf("partition key of %d bytes: %w", len(p.PK), rpc.ErrMalformed)
 			}

@@ -254,7 +254,7 @@ func (c *polledChanges) highestWatermark() (watermark hlc.Stamp) {
 
 // hasWriteQuorum reports whether a write quorum of in-sync replicas of the set has answered.
 func (c *polledChanges) hasWriteQuorum(set layout.QuorumSet) bool {
-	return !set.Salvage && set.HasWriteQuorum(func(n rt.NodeID) bool {
+	return !set.Emergency && set.HasWriteQuorum(func(n rt.NodeID) bool {
 		return slices.ContainsFunc(c.answers, func(a changesAnswer) bool { return a.node == n })
 	})
 }

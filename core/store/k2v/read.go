@@ -116,26 +116,26 @@ func (s *Store) walkIndex(ctx context.Context, b bucket.BucketID, r KeyRange, sk
 
 	scan := rangeScan{rest: q, start: r.Start}
 	for rounds := 0; ; rounds++ {
-		var part table.RangeResult[indexRow]
+		var page table.RangeResult[indexRow]
 		scan.rest.Bytes = table.RoundBytes(rounds)
 		completed, err := budget.RunRound(ctx, scan.hasAdvanced(), func(ctx context.Context) (err error) {
-			part, err = table.ReadRange(ctx, s.tables, s.rows.index, scan.rest)
+			page, err = table.ReadRange(ctx, s.tables, s.rows.index, scan.rest)
 			return err
 		})
 		if !completed {
 			return scan.last, err
 		}
 
-		for i, sort := range part.Sorts {
-			if more, err := f(sort, part.Rows[i]); err != nil || !more {
+		for i, sort := range page.Sorts {
+			if more, err := f(sort, page.Rows[i]); err != nil || !more {
 				return "", err
 			}
 		}
 
-		if part.Whole {
+		if page.Whole {
 			return "", nil
 		}
-		scan.advance(part.Rest, part.Last)
+		scan.advance(page.Rest, page.Last)
 	}
 }
 

@@ -72,9 +72,9 @@ const itemOverhead = 64
 // addPage appends the matching items of a page to the result, and reports whether the search is complete. It
 // stops at the search's limit or, after the first item, when the byte budget left, which all searches of the
 // batch share, is exhausted.
-func (s *searchState) addPage(part table.RangeResult[itemRow], left *int) (done bool) {
-	for i, sk := range part.Sorts {
-		item := itemOf(sk, part.Rows[i].State)
+func (s *searchState) addPage(page table.RangeResult[itemRow], left *int) (done bool) {
+	for i, sk := range page.Sorts {
+		item := itemOf(sk, page.Rows[i].State)
 		if !s.matchesItem(item) {
 			continue
 		}
@@ -89,8 +89,8 @@ func (s *searchState) addPage(part table.RangeResult[itemRow], left *int) (done 
 		}
 		s.out.Items = append(s.out.Items, item)
 	}
-	s.advance(part.Rest, part.Last)
-	return part.Whole
+	s.advance(page.Rest, page.Last)
+	return page.Whole
 }
 
 // truncate ends the result at the last key covered, and reports whether the search has advanced enough for that.
@@ -106,7 +106,7 @@ func (s *searchState) truncate() bool {
 // readSearchRound reads the next rows of each search. It returns nil if the budget ran out, in which case all
 // searches can be truncated. rounds is the number of earlier rounds.
 func (s *Store) readSearchRound(ctx context.Context, open []*searchState, budget *table.ScanBudget, rounds int) (
-	parts []table.RangeResult[itemRow], err error) {
+	pages []table.RangeResult[itemRow], err error) {
 	asks, optional, exhausted := make([]table.RangeRequest, len(open)), true, budget.Exhausted()
 	for i, q := range open {
 		asks[i], optional = q.rest, optional && q.hasAdvanced()
@@ -118,10 +118,10 @@ func (s *Store) readSearchRound(ctx context.Context, open []*searchState, budget
 		}
 	}
 	_, err = budget.RunRound(ctx, optional, func(ctx context.Context) (err error) {
-		parts, err = table.ReadRanges(ctx, s.tables, s.rows.items, asks)
+		pages, err = table.ReadRanges(ctx, s.tables, s.rows.items, asks)
 		return err
 	})
-	return parts, err
+	return pages, err
 }
 
 type reserveKey struct{}
@@ -164,19 +164,19 @@ func (s *Store) runSearches(ctx context.Context, b bucket.BucketID, searches []S
 
 	budget := s.tables.NewScanBudget()
 	for rounds := 0; len(open) > 0; rounds++ {
-		parts, err := s.readSearchRound(ctx, open, budget, rounds)
+		pages, err := s.readSearchRound(ctx, open, budget, rounds)
 		if err != nil {
 			return nil, err
 		}
 
 		var rest []*searchState
 		for i, q := range open {
-			if parts == nil || !q.addPage(parts[i], &left) {
+			if pages == nil || !q.addPage(pages[i], &left) {
 				rest = append(rest, q)
 			}
 		}
 
-		if parts == nil || budget.Exhausted() {
+		if pages == nil || budget.Exhausted() {
 			rest = slices.DeleteFunc(rest, (*searchState).truncate)
 		}
 		open = rest

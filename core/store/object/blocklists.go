@@ -23,7 +23,7 @@ type commitContent struct {
 
 // requireBlockLists returns the block lists that a replica must have before it counts toward the commit of v, or nil if
 // the batch has all content. Every commit passes the result to package table (DESIGN.md, invariant 12).
-func (s *Store) requireBlockLists(b bucket.BucketID, k Key, v model.Version, c commitContent) *table.StoredParts {
+func (s *Store) requireBlockLists(b bucket.BucketID, k Key, v model.Version, c commitContent) *table.StoredDependents {
 	if len(c.rows) > 0 || !v.HasBlocks() {
 		return nil
 	}
@@ -40,18 +40,19 @@ func (s *Store) requireBlockLists(b bucket.BucketID, k Key, v model.Version, c c
 		}
 		return s.rows.Contents.EncodeRow(sort, segment)
 	}
-	return &table.StoredParts{RequiredParts: required, Load: load}
+	return &table.StoredDependents{RequiredDependents: required, Load: load}
 }
 
 // confirmBlockLists makes sure that a write quorum has the block lists of a version that an unacknowledged request has
 // written. Readers may have spread its row with only the first segment.
 func (s *Store) confirmBlockLists(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
-	parts := s.requireBlockLists(b, k, v, commitContent{})
-	if parts == nil || len(parts.Runs) == 1 && parts.Runs[0].Count == 1 || !s.hasFeature(table.FeatureRequiredParts) {
+	dependents := s.requireBlockLists(b, k, v, commitContent{})
+	if dependents == nil || len(dependents.Runs) == 1 && dependents.Runs[0].Count == 1 ||
+		!s.hasFeature(table.FeatureRequiredDependents) {
 		return nil
 	}
 	_, err := s.writeOne(ctx, table.Write{Subject: "block list of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Items: []table.WriteItem{{}}, Parts: parts})
+		Items: []table.WriteItem{{}}, Dependents: dependents})
 	return err
 }
 
@@ -106,7 +107,7 @@ func (uw *uploadWriter) storeBlockLists(ctx context.Context) (commitContent, err
 	for _, row := range rows {
 		c.storedAhead[string(row.Sort)] = row
 	}
-	err := uw.s.tables.WriteParts(ctx, "block list of "+model.QuoteKey(Key(uw.ref.Key)),
+	err := uw.s.tables.WriteDependents(ctx, "block list of "+model.QuoteKey(Key(uw.ref.Key)),
 		model.PartitionKeyOf(uw.ref.Bucket), uw.began, rows)
 	return c, mapUploadRefusal(asDefiniteFailure(err))
 }

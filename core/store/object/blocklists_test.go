@@ -119,7 +119,7 @@ func TestRepairCombinesDifferentSegments(t *testing.T) {
 			for _, n := range c.nodes {
 				n.must(func(ctx context.Context, _ *Store) error { // as the row scrub does
 					key := replica.NewReader(nil, pk).KeyOf(replica.Object, []byte("k"))
-					_, _, err := n.tables.Store.CorrectPartMismatches(ctx, [][]byte{key})
+					_, _, err := n.tables.Store.CorrectDependentMismatches(ctx, [][]byte{key})
 					return err
 				})
 			}

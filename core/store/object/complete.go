@@ -238,7 +238,7 @@ func (c *completion) repeatCompletion(ctx context.Context, up model.UploadRow) (
 	}
 
 	_, err = s.writeOne(ctx, table.Write{Subject: "object " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Began: c.w.uploadRead, Parts: s.requireBlockLists(b, k, *up.Completion, commitContent{}),
+		Began: c.w.uploadRead, Dependents: s.requireBlockLists(b, k, *up.Completion, commitContent{}),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: append(rows, state...)}}})
 	var r *replica.Refusal
 	if errors.As(err, &r) && r.Code == model.RefusedOverwritten || errors.Is(err, quorum.ErrTooOld) {

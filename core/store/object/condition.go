@@ -87,7 +87,7 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 // writeIf writes version v if the current object satisfies c. rows builds the row batch once the version has
 // been assigned its head.
 func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Condition, v model.Version,
-	lists *table.StoredParts, rows func(model.Version) ([]replica.Row, error)) (model.Version, error) {
+	lists *table.StoredDependents, rows func(model.Version) ([]replica.Row, error)) (model.Version, error) {
 	row, err := model.RowQuery(b, k, "", model.FetchObjectArgs{WithContent: true})
 	if err != nil {
 		return v, err
@@ -101,7 +101,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	v.RequestID = c.RequestID
 	var batch []replica.Row
 	write := table.ConditionalWrite{Subject: "object " + model.QuoteKey(k), Row: row, ID: v.ID, Began: v.Began,
-		Parts: lists, Probe: []replica.Row{probe},
+		Dependents: lists, Probe: []replica.Row{probe},
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, s.rows.Objects, row.Sort)
 			if err != nil {
@@ -180,11 +180,11 @@ func (s *Store) storeRepeatedVersion(ctx context.Context, b bucket.BucketID, k K
 // The newer version may even have been deleted meanwhile, by a request that did not find v and restored an older one.
 // Source: DESIGN.md, "Versions".
 func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
-	rows []replica.Row, lists *table.StoredParts) error {
+	rows []replica.Row, lists *table.StoredDependents) error {
 	s.env.Sometimes("a decided version was replaced before it was stored", true)
 	s = s.atLevel(table.ReadAfterWrite)
 	_, err := s.writeOne(ctx, table.Write{Subject: "version of object " + model.QuoteKey(k),
-		PK: model.PartitionKeyOf(b), Items: []table.WriteItem{{With: rows}}, Parts: lists})
+		PK: model.PartitionKeyOf(b), Items: []table.WriteItem{{With: rows}}, Dependents: lists})
 	if err != nil {
 		return err
 	}

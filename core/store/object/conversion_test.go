@@ -107,7 +107,7 @@ func (n *testNode) becomeReplacement() {
 
 // copyWithEvent has a node copy another, and runs event after the given number of round trips of the session. It
 // reports whether the copy had that many.
-func (n *testNode) copyWithEvent(source *testNode, salvage bool, roundTrips int, event func()) (happened bool) {
+func (n *testNode) copyWithEvent(source *testNode, emergency bool, roundTrips int, event func()) (happened bool) {
 	n.c.T.Helper()
 	done := false
 	pause := func(ctx context.Context, _ int) error {
@@ -119,7 +119,7 @@ func (n *testNode) copyWithEvent(source *testNode, salvage bool, roundTrips int,
 	}
 	n.Env.Go("copy", func() {
 		_, err := n.tables.TakeOver(n.Env.Background(), source.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
-			migration.SourceRequirement{Fenced: 1, Synced: 1, Salvage: salvage}, pause)
+			migration.SourceRequirement{Fenced: 1, Synced: 1, Emergency: emergency}, pause)
 		if done = true; err != nil {
 			n.c.T.Error(err)
 		}
@@ -138,7 +138,7 @@ type copyRace struct {
 	name         string
 	setup, event func(source, copier *testNode, h keyHistory)
 	wantObject   bool
-	salvage      bool // the copier offers no rows, and so cannot make the source convert the object
+	emergency    bool // the copier offers no rows, and so cannot make the source convert the object
 }
 
 var copyRaces = []copyRace{
@@ -148,7 +148,7 @@ var copyRaces = []copyRace{
 	{name: "the copier converts the object first", wantObject: true,
 		setup: func(source, _ *testNode, h keyHistory) { source.receive(h.object); source.purgeAlone() },
 		event: func(_, copier *testNode, h keyHistory) { copier.receive(h.version) }},
-	{name: "the source converts the object later", wantObject: true, salvage: true,
+	{name: "the source converts the object later", wantObject: true, emergency: true,
 		setup: func(source, copier *testNode, h keyHistory) {
 			source.receive(h.object)
 			source.purgeAlone()
@@ -199,7 +199,7 @@ func TestConversionDuringCopy(t *testing.T) {
 				copier.becomeReplacement()
 
 				event := func() { race.event(source, copier, h) }
-				happened = copier.copyWithEvent(source, race.salvage, roundTrips, event)
+				happened = copier.copyWithEvent(source, race.emergency, roundTrips, event)
 				if happened && copier.holdsOldObject(h) != race.wantObject {
 					problems = append(problems, fmt.Sprintf("%s after %d round trips", race.name, roundTrips))
 				}

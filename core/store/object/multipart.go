@@ -318,7 +318,7 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow,
 	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, model.QuoteKey(k)), model.PartitionKeyOf(ref.Bucket)
 	w.Items = []table.WriteItem{{With: append(append(rows, row), with.rows...)}}
 	content := model.Version{ID: VersionID(ref.Owner), Size: p.Size, BlockSize: p.BlockSize}
-	w.Parts = s.requireBlockLists(ref.Bucket, k, content, with)
+	w.Dependents = s.requireBlockLists(ref.Bucket, k, content, with)
 	_, err = s.writeOne(ctx, w)
 	return mapUploadRefusal(err)
 }

@@ -14,7 +14,7 @@ import (
 // not, and a migration may have passed between the lists and their row. The result then writes the lists once more
 // before the request is acknowledged, now that a row makes later migrations copy them.
 func (uw *uploadWriter) guardBlockLists(ctx context.Context, commit commitFunc) commitFunc {
-	if uw.s.hasFeature(table.FeatureRequiredParts) {
+	if uw.s.hasFeature(table.FeatureRequiredDependents) {
 		return commit
 	}
 	return func(c commitContent, speculative *table.SpeculativeCommit) error {
@@ -26,7 +26,7 @@ func (uw *uploadWriter) guardBlockLists(ctx context.Context, commit commitFunc) 
 			rows = append(rows, c.storedAhead[sort])
 		}
 		subject := "block list of " + model.QuoteKey(Key(uw.ref.Key))
-		err := uw.s.tables.WriteParts(table.WithoutThrottle(ctx), subject, model.PartitionKeyOf(uw.ref.Bucket),
+		err := uw.s.tables.WriteDependents(table.WithoutThrottle(ctx), subject, model.PartitionKeyOf(uw.ref.Bucket),
 			uw.began, rows)
 		return failureAfterDecision(subject, err)
 	}

@@ -252,7 +252,7 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 	// The sort key of a version row contains its timestamp. A retry with a higher one must therefore also
 	// retire the rows of the earlier attempts, or the write would be listed as several versions.
 	stamp, err := s.writeOne(ctx, table.Write{Subject: "object " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
-		Began: cmp.Or(v.Began, w.uploadRead), Speculative: speculative, Parts: lists,
+		Began: cmp.Or(v.Began, w.uploadRead), Speculative: speculative, Dependents: lists,
 		Items: []table.WriteItem{{With: with.rows, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 			return rows(v.WithHead(replica.Head{Stamp: stamp}), func(k Key, v model.Version) ([]replica.Row, error) {
 				return v.StampHistory.BuildAttemptRows(s.rows, k, v)
@@ -285,8 +285,8 @@ func (s *Store) saveSegment(ctx context.Context, ref block.Ref, segment int, c m
 	if err != nil {
 		return err
 	}
-	return s.tables.WriteParts(ctx, "block list of "+model.QuoteKey(Key(ref.Key)), model.PartitionKeyOf(ref.Bucket),
-		c.Began, []replica.Row{row})
+	return s.tables.WriteDependents(ctx, "block list of "+model.QuoteKey(Key(ref.Key)),
+		model.PartitionKeyOf(ref.Bucket), c.Began, []replica.Row{row})
 }
 
 // retryOnVersioningChange calls write with the bucket's expected versioning state, and again if a replica refuses that

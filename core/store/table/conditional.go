@@ -26,8 +26,8 @@ type ConditionalWrite struct {
 	// to upload the data that the rows reference, or 0 if they reference none; see replica.Batch.
 	ID    [16]byte
 	Began hlc.Stamp
-	// Parts, if not nil, describes the parts of the new state that are not among the rows of Build.
-	Parts *StoredParts
+	// Dependents, if not nil, describes the dependents of the new state that are not among the rows of Build.
+	Dependents *StoredDependents
 	// Check evaluates the condition against the current state, and returns an error if the write must not
 	// proceed. WriteIf returns that error.
 	Check func(*FetchResult) error

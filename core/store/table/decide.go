@@ -37,8 +37,8 @@ func (t *Tables) handlePaxos(ctx context.Context, from rt.NodeID, req *replica.P
 	p, err := answerDespiteLoss(ctx, t, func() (replica.PaxosReply, error) {
 		return t.Store.HandlePaxosRequest(ctx, req, t.maxAcceptableStamp(req.StampFloor), read)
 	})
-	if missing, ok := errors.AsType[*replica.MissingPartsError](err); ok {
-		return &replica.FetchResponse{MissingParts: missing.Parts}, nil
+	if missing, ok := errors.AsType[*replica.MissingDependentsError](err); ok {
+		return &replica.FetchResponse{MissingDependents: missing.Dependents}, nil
 	}
 	var refusal *replica.Refusal
 	if errors.As(err, &refusal) {

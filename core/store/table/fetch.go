@@ -52,7 +52,7 @@ func (t *Tables) RegisterFetch(name string, f Fetcher) { t.fetchers[name] = f }
 
 // RegisterPruner registers a filter for the Fetcher with the given name. The filter runs on a copy of a
 // read's merged rows before read repair or write-back sends them to replicas. It calls PruneRows to remove
-// rows that must not be replicated: rows of a superseded state, and parts without their owning row.
+// rows that must not be replicated: rows of a superseded state, and dependents without their owning row.
 // RegisterPruner must be called before the node starts.
 func (t *Tables) RegisterPruner(name string, f func(*FetchResult)) { t.pruners[name] = f }
 
@@ -209,7 +209,7 @@ func (t *Tables) fetch(ctx context.Context, view func() (migration.View, error),
 	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 		asked, wants := req, v.ReadSet().ForReads()
 		asked.Plan = v.Plan()
-		if opts.Consistency == Eventual && !wants.Salvage { // the nearest node of a salvage set may have no rows
+		if opts.Consistency == Eventual && !wants.Emergency { // the nearest node of an emergency set may have no rows
 			wants.Write, wants.Zones = 1, nil
 		}
 		f, fails, err = t.fetchFromSet(ctx, v, wants, &asked, subject, opts.Offline)
@@ -552,7 +552,7 @@ func (f *FetchResult) buildRepairBatch(lacks []replica.Row) []replica.Row {
 }
 
 // readRepair sends each replica that replied the rows that it lacks, as one batch. A replica refuses a row if
-// its parts are neither stored there nor in the batch, because the row would then be on a quorum while its
+// its dependents are neither stored there nor in the batch, because the row would then be on a quorum while its
 // content is on a single replica. Anti-entropy later transfers both.
 func (f *FetchResult) readRepair(ctx context.Context) {
 	if f.repliesAgree() {

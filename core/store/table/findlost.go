@@ -19,17 +19,17 @@ func FindLostRow[T any](ctx context.Context, t *Tables, tab replica.Table[T], pk
 	isLostBefore := func(end []byte) bool {
 		q := RangeRequest{Subject: "rows before a lost one", PK: pk, Start: start, End: end}
 		for err == nil && (end == nil || bytes.Compare(start, end) < 0) {
-			parts, failure := ReadRanges(ctx, t, tab, []RangeRequest{q})
+			pages, failure := ReadRanges(ctx, t, tab, []RangeRequest{q})
 			switch {
 			case errors.Is(failure, replica.ErrLost):
 				return true
 			case failure != nil:
 				err = failure
-			case parts[0].Whole:
+			case pages[0].Whole:
 				start = end
 				return false
 			default:
-				q = parts[0].Rest
+				q = pages[0].Rest
 				start = q.Start
 			}
 		}

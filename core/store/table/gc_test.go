@@ -346,9 +346,9 @@ func TestOldTombstonesArePurged(t *testing.T) {
 		if err != nil || len(page.Items) != 1 || len(page.Diverged) > 0 { // cells show what is gone
 			t.Errorf("listed %+v, %v", page, err)
 		}
-		part, err := ReadRange(ctx, a.tables, a.cells, RangeRequest{PK: markPK})
-		if err != nil || len(part.Rows) != 1 {
-			t.Errorf("in the range: %+v, %v", part, err)
+		ranged, err := ReadRange(ctx, a.tables, a.cells, RangeRequest{PK: markPK})
+		if err != nil || len(ranged.Rows) != 1 {
+			t.Errorf("in the range: %+v, %v", ranged, err)
 		}
 	})
 	c.Run(time.Minute)

@@ -78,7 +78,7 @@ type heartbeat struct {
 // countsIn reports whether the node counts toward a quorum of the voters. Its store must have every write that was
 // acknowledged under their layout version, unless too few such stores have survived.
 func (h heartbeat) countsIn(voters layout.QuorumSet) bool {
-	return voters.Salvage || h.Since <= voters.Version && voters.Version <= h.Synced
+	return voters.Emergency || h.Since <= voters.Version && voters.Version <= h.Synced
 }
 
 // localHeartbeat returns this node's heartbeat, which covers all rows that the node acknowledged before the
@@ -368,7 +368,7 @@ func (l *globalLease) syncWithVoter(ctx context.Context, voter rt.NodeID) error 
 
 	start, set := l.t.env.Now(), view.ReadSet()
 	source := migration.SourceRequirement{Fenced: view.Layout, Synced: set.Version, Step: view.Step,
-		Salvage: set.Salvage}
+		Emergency: set.Emergency}
 	_, err = l.t.Repairer.TakeOver(ctx, voter, l.t.Store.GlobalRanges(), source,
 		func(context.Context, int) error { return nil })
 	if errors.Is(err, context.DeadlineExceeded) {

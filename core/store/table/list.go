@@ -280,7 +280,7 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 	case Monotonic:
 		set.Write = max(set.Read, set.Write)
 	case Eventual:
-		if !set.Salvage {
+		if !set.Emergency {
 			set.Write, first, hedgeDelay = 1, 1, t.topology.HedgeDelay(nodes)
 		}
 	default:

@@ -171,13 +171,13 @@ func listNaively(m marks, q ListRequest, def replica.TableDef[mark]) (items []st
 		if m[k].Dead || def.Skip != nil && def.Skip([]byte(k)) != nil {
 			continue
 		}
-		part := k
+		foldable := k
 		if def.Foldable != nil {
-			part = k[:def.Foldable([]byte(k))]
+			foldable = k[:def.Foldable([]byte(k))]
 		}
 		item := fmt.Sprint(k, "=", m[k].Stamp)
-		if len(part) >= len(q.Prefix) && len(q.Delimiter) > 0 {
-			before, _, found := strings.Cut(part[len(q.Prefix):], string(q.Delimiter))
+		if len(foldable) >= len(q.Prefix) && len(q.Delimiter) > 0 {
+			before, _, found := strings.Cut(foldable[len(q.Prefix):], string(q.Delimiter))
 			if found {
 				item = string(q.Prefix) + before + string(q.Delimiter) + "*"
 			}
@@ -224,7 +224,7 @@ func choose[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }
 func randomWorld(r *rand.Rand, replicas int) *listingCase {
 	def := markDef()
 	if r.IntN(4) == 0 {
-		// A key ends at its first 0xff, and rows with two of them are parts of others.
+		// A key ends at its first 0xff, and rows with two of them belong to others.
 		def.Foldable = func(k []byte) int {
 			if i := bytes.IndexByte(k, 0xff); i >= 0 {
 				return i

@@ -70,15 +70,15 @@ func (g *admissionGate) recordReply(peer rt.NodeID, resp *writeResponse, err err
 // merely too old, which it would not do if it took its own replica for unavailable.
 //
 // Errors: errNotAdmitted if no peer has answered; those of the local write.
-func (g *admissionGate) storeAdmitted(ctx context.Context, req *writeRequest, parts *StoredParts) (*writeResponse,
-	error) {
+func (g *admissionGate) storeAdmitted(ctx context.Context, req *writeRequest,
+	dependents *StoredDependents) (*writeResponse, error) {
 	defer g.ended.Store(true)
 	answers := g.awaitPeers(ctx, len(req.Items))
 	if answers == nil {
 		return nil, errNotAdmitted
 	}
 	if !slices.ContainsFunc(answers, wireAnswer.isRejection) {
-		return g.storeLocally(ctx, req, parts)
+		return g.storeLocally(ctx, req, dependents)
 	}
 
 	admitted := *req
@@ -90,7 +90,7 @@ func (g *admissionGate) storeAdmitted(ctx context.Context, req *writeRequest, pa
 		}
 	}
 	if len(positions) > 0 {
-		local, err := g.storeLocally(ctx, &admitted, parts)
+		local, err := g.storeLocally(ctx, &admitted, dependents)
 		if err != nil {
 			return nil, err
 		}
@@ -103,14 +103,14 @@ func (g *admissionGate) storeAdmitted(ctx context.Context, req *writeRequest, pa
 
 // storeLocally writes to this node's replica. A speculative write needs no preconditions here, because the peer that
 // admitted it has confirmed them.
-func (g *admissionGate) storeLocally(ctx context.Context, req *writeRequest, parts *StoredParts) (*writeResponse,
-	error) {
+func (g *admissionGate) storeLocally(ctx context.Context, req *writeRequest,
+	dependents *StoredDependents) (*writeResponse, error) {
 	self := g.t.env.Self()
 	resp, err := methodWrite.Call(ctx, g.t.endpoint, self, req)
 	if err != nil {
 		return nil, err
 	}
-	return g.t.resendWithParts(ctx, self, req, parts, resp)
+	return g.t.resendWithDependents(ctx, self, req, dependents, resp)
 }
 
 // awaitPeers returns the most favorable answer that any peer has given for each item, or nil if no peer has answered.

@@ -54,7 +54,7 @@ func allAcked(tallies []*quorum.Tally) bool {
 // gate may be nil.
 func (t *Tables) newReplicaWriter(a *writeAttempt, replicas int, gate *admissionGate,
 	priority rpc.Priority) func(context.Context, rt.NodeID) (*writeResponse, error) {
-	view, req, parts := a.view, a.req, a.Parts // replanAttempt may change a while calls are in flight
+	view, req, dependents := a.view, a.req, a.Dependents // replanAttempt may change a while calls are in flight
 	if gate != nil {
 		replicas-- // this node's replica takes no part in a speculation
 	}
@@ -62,12 +62,12 @@ func (t *Tables) newReplicaWriter(a *writeAttempt, replicas int, gate *admission
 	return func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 		ctx = rpc.WithPriority(ctx, priority)
 		if gate != nil && to == t.env.Self() {
-			return gate.storeAdmitted(ctx, req, parts)
+			return gate.storeAdmitted(ctx, req, dependents)
 		}
 
 		resp, err := send(ctx, to, req)
 		if err == nil {
-			resp, err = t.resendWithParts(ctx, to, req, parts, resp)
+			resp, err = t.resendWithDependents(ctx, to, req, dependents, resp)
 		}
 		if gate != nil {
 			gate.recordReply(to, resp, err)

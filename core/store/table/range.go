@@ -76,10 +76,10 @@ type rangeRequest struct {
 
 func (r *rangeRequest) size() int { return len(r.PK) + len(r.Start) + len(r.End) + rangeOverhead }
 
-// rangesResponse holds one part for each of the leading ranges of the request: as many as fit, and at least
+// rangesResponse holds one page for each of the leading ranges of the request: as many as fit, and at least
 // one.
 type rangesResponse struct {
-	Parts []rangeRows `cbor:"1,keyasint,omitempty"`
+	Pages []rangeRows `cbor:"1,keyasint,omitempty"`
 }
 
 type rangeRows struct {
@@ -101,7 +101,7 @@ const (
 	rangesBytesMax = 1 << 20
 	// rangesBytesMin is the minimum byte budget of a response, however many requests share pageBytesMax.
 	rangesBytesMin = 64 << 10
-	// rangeOverhead is the maximum encoding overhead of a range or a part in bytes, excluding keys and rows.
+	// rangeOverhead is the maximum encoding overhead of a range or a page in bytes, excluding keys and rows.
 	rangeOverhead = 48
 	// deadRowCharge is deducted from a response's byte budget for each row of a run. It bounds the scanning that
 	// the ranges of one request cause together.
@@ -127,14 +127,14 @@ func (t *Tables) readLocalRanges(req *rangesRequest) (*rangesResponse, error) {
 		}
 		room := clampLimit(req.Bytes, t.env.BatchLimit("range read: bytes per response", pageBytesMax))
 		for i := range req.Ranges {
-			part, err := t.readLocalRange(r, &req.Ranges[i], &room, i == 0)
+			page, err := t.readLocalRange(r, &req.Ranges[i], &room, i == 0)
 			if err != nil {
 				return err
 			}
-			if !part.Whole && len(part.Rows) == 0 {
+			if !page.Whole && len(page.Rows) == 0 {
 				break
 			}
-			resp.Parts = append(resp.Parts, part)
+			resp.Pages = append(resp.Pages, page)
 		}
 		return nil
 	})
@@ -146,19 +146,19 @@ func (t *Tables) readLocalRanges(req *rangesRequest) (*rangesResponse, error) {
 
 // readLocalRange returns the leading rows of a range that fit into the byte budget, and deducts their size from
 // it. The first range of a request returns at least one row, if it has any.
-func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, first bool) (part rangeRows, err error) {
+func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, first bool) (page rangeRows, err error) {
 	s, err := t.Store.Registry().Schema(req.Table)
 	if err != nil {
-		return part, err
+		return page, err
 	}
 	id, name, pkLen := s.Describe()
 	if len(req.PK) != pkLen {
-		return part, fmt.Errorf("table %s: range of partition key %x: %w", name, req.PK, replica.ErrMalformedRow)
+		return page, fmt.Errorf("table %s: range of partition key %x: %w", name, req.PK, replica.ErrMalformedRow)
 	}
 
 	*budget -= rangeOverhead
 	if *budget < 0 && !first {
-		return part, nil
+		return page, nil
 	}
 
 	lo, hi := replica.NewReader(nil, req.PK).KeyBounds(id, req.Start, req.End)
@@ -178,7 +178,7 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 		}
 
 		sort, size := k[rowkey.GroupLen+pkLen:], len(k)+len(row)
-		full = size+runs.size > *budget && (len(part.Rows) > 0 || !first) ||
+		full = size+runs.size > *budget && (len(page.Rows) > 0 || !first) ||
 			counted >= clampLimit(req.Max, RangeMax) || skipped > pageRunsMax*req.Runs.Rows
 		if full {
 			return false
@@ -187,7 +187,7 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 		if runs.absorbRow(last, sort, row, !live) {
 			size, skipped = deadRowCharge, skipped+1
 		} else {
-			part.Rows = append(part.Rows, replica.Row{Table: id, Sort: bytes.Clone(sort), Value: bytes.Clone(row)})
+			page.Rows = append(page.Rows, replica.Row{Table: id, Sort: bytes.Clone(sort), Value: bytes.Clone(row)})
 		}
 		if live {
 			counted++
@@ -202,15 +202,15 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 		r.Ascend(lo, hi, visit)
 	}
 
-	part.Runs = runs.finish()
-	if part.Runs != nil {
-		part.End, *budget = last, *budget-runs.size-len(last)
+	page.Runs = runs.finish()
+	if page.Runs != nil {
+		page.End, *budget = last, *budget-runs.size-len(last)
 	}
-	part.Whole = !full
+	page.Whole = !full
 	if err == nil && s.Collectable() {
-		part.Purged, err = replica.NewReader(r, req.PK).PurgeMark()
+		page.Purged, err = replica.NewReader(r, req.PK).PurgeMark()
 	}
-	return part, err
+	return page, err
 }
 
 // ReadRange is like Ranges, but reads a single range.
@@ -351,17 +351,17 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 
 	runs := make([][]deadRun, len(replies))
 	for n, at := range a.index {
-		parts := make([]quorum.Reply[*replica.FetchResponse], 0, len(replies))
+		pages := make([]quorum.Reply[*replica.FetchResponse], 0, len(replies))
 		cut := &rangeCutoff{reverse: a.req.Ranges[n].Reverse}
 		for i, reply := range replies {
-			if n >= len(reply.Value.Parts) {
+			if n >= len(reply.Value.Pages) {
 				return nil, nil // a response filled up before this range
 			}
-			part := reply.Value.Parts[n]
-			cut.lowerToPartEnd(part)
-			runs[i] = part.Runs
-			parts = append(parts, quorum.Reply[*replica.FetchResponse]{Node: reply.Node,
-				Value: &replica.FetchResponse{Rows: part.Rows, Purged: part.Purged}})
+			page := reply.Value.Pages[n]
+			cut.lowerToPageEnd(page)
+			runs[i] = page.Runs
+			pages = append(pages, quorum.Reply[*replica.FetchResponse]{Node: reply.Node,
+				Value: &replica.FetchResponse{Rows: page.Rows, Purged: page.Purged}})
 		}
 
 		rest := out[at].Rest
@@ -373,7 +373,7 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 
 		t.env.Sometimes("a range read skipped dead rows by digest", !rest.disputed && len(runs[0]) > 0)
 		f := &FetchResult{tables: t, view: a.view, pk: a.req.Ranges[n].PK, subject: a.subject,
-			rows: map[rowKey]replica.Row{}, replies: parts, round: emptyRound(t), stampsChecked: true}
+			rows: map[rowKey]replica.Row{}, replies: pages, round: emptyRound(t), stampsChecked: true}
 		if out[at], err = joinRange(f, tab, cut, rest); err != nil {
 			return nil, err
 		}
@@ -387,7 +387,7 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set, first, hedgeDelay := a.view.ReadSet().ForReads(), 0, time.Duration(0)
-	if a.nearest && !set.Salvage {
+	if a.nearest && !set.Emergency {
 		set, first, hedgeDelay = layout.QuorumSet{Nodes: set.Nodes, Write: 1}, 1, nearestHedgeDelay
 	}
 
@@ -400,8 +400,8 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 	var replies []quorum.Reply[*rangesResponse]
 	tally := quorum.NewReadTally(set)
 	for reply := range round.Gather(ctx, hedgeDelay, tally) {
-		if reply.Err == nil && (len(reply.Value.Parts) == 0 || len(reply.Value.Parts) > len(a.index)) {
-			reply.Err = fmt.Errorf("%d parts of %d ranges: %w", len(reply.Value.Parts), len(a.index), rpc.ErrMalformed)
+		if reply.Err == nil && (len(reply.Value.Pages) == 0 || len(reply.Value.Pages) > len(a.index)) {
+			reply.Err = fmt.Errorf("%d parts of %d ranges: %w", len(reply.Value.Pages), len(a.index), rpc.ErrMalformed)
 		}
 		if reply.Err == nil {
 			reply.Err = t.Repairer.ReportFutureStamp(reply.Node, t.checkRangeStamps(reply.Value, replies))
@@ -421,12 +421,12 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 // checkRangeStamps applies Store.CheckStamp to the rows of a response. Replicas usually agree, so it omits the rows
 // that the first accepted reply has in the same position.
 func (t *Tables) checkRangeStamps(resp *rangesResponse, accepted []quorum.Reply[*rangesResponse]) error {
-	for n, part := range resp.Parts {
+	for n, page := range resp.Pages {
 		var checked []replica.Row
-		if len(accepted) > 0 && n < len(accepted[0].Value.Parts) {
-			checked = accepted[0].Value.Parts[n].Rows
+		if len(accepted) > 0 && n < len(accepted[0].Value.Pages) {
+			checked = accepted[0].Value.Pages[n].Rows
 		}
-		for i, row := range part.Rows {
+		for i, row := range page.Rows {
 			if i < len(checked) && row.Table == checked[i].Table && bytes.Equal(row.Value, checked[i].Value) {
 				continue
 			}
@@ -451,7 +451,7 @@ func (c *rangeCutoff) sortsAfter(a, b []byte) bool {
 	return bytes.Compare(a, b) > 0 != c.reverse && !bytes.Equal(a, b)
 }
 
-func (c *rangeCutoff) lowerToPartEnd(p rangeRows) {
+func (c *rangeCutoff) lowerToPageEnd(p rangeRows) {
 	switch {
 	case p.Whole:
 	case p.End != nil:

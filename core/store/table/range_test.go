@@ -50,16 +50,16 @@ func TestRangeRowsIsTheJoin(t *testing.T) {
 		n := c.nodes[r.IntN(3)]
 		var got []string
 		trips := c.do(n, func(ctx context.Context) {
-			for part := (RangeResult[mark]{Rest: q}); !part.Whole; {
+			for page := (RangeResult[mark]{Rest: q}); !page.Whole; {
 				var err error
-				if part, err = ReadRange(ctx, n.tables, n.lists, part.Rest); err != nil {
+				if page, err = ReadRange(ctx, n.tables, n.lists, page.Rest); err != nil {
 					t.Error(err)
 					return
 				}
-				for i, k := range part.Sorts {
+				for i, k := range page.Sorts {
 					got = append(got, string(k))
-					if part.Rows[i].Stamp != want[string(k)].Stamp {
-						t.Errorf("seed %d: %q is %v, want %v", seed, k, part.Rows[i], want[string(k)])
+					if page.Rows[i].Stamp != want[string(k)].Stamp {
+						t.Errorf("seed %d: %q is %v, want %v", seed, k, page.Rows[i], want[string(k)])
 					}
 				}
 			}
@@ -127,19 +127,19 @@ func TestRanges(t *testing.T) {
 			}
 			for len(open) > 0 {
 				rounds++
-				parts, err := ReadRanges(ctx, c.nodes[0].tables, c.nodes[0].lists, open)
+				pages, err := ReadRanges(ctx, c.nodes[0].tables, c.nodes[0].lists, open)
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				var rest []RangeRequest
 				var at []int
-				for i, part := range parts {
-					for _, k := range part.Sorts {
+				for i, page := range pages {
+					for _, k := range page.Sorts {
 						got[index[i]] = append(got[index[i]], string(k))
 					}
-					if !part.Whole {
-						rest, at = append(rest, part.Rest), append(at, index[i])
+					if !page.Whole {
+						rest, at = append(rest, page.Rest), append(at, index[i])
 					}
 				}
 				open, index = rest, at
@@ -170,9 +170,9 @@ func TestNearestRange(t *testing.T) {
 		t.Helper()
 		var got []string
 		trips := c.do(n, func(ctx context.Context) {
-			parts, err := ReadRanges(ctx, n.tables, n.lists, qs)
-			for _, part := range parts {
-				got = append(got, fmt.Sprintf("%s", part.Sorts))
+			pages, err := ReadRanges(ctx, n.tables, n.lists, qs)
+			for _, page := range pages {
+				got = append(got, fmt.Sprintf("%s", page.Sorts))
 			}
 			if err != nil {
 				t.Error(err)

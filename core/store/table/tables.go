@@ -139,8 +139,8 @@ func New(c Config) *Tables {
 	rows := replica.NewStore(replica.StoreConfig{Env: c.Env, KV: c.Store, Clock: c.Clock,
 		Registry: c.Registry, CheckSpace: c.CheckSpace, MinAge: c.GC.WriteMax, PurgeDelay: c.GC.purgeDelay(),
 		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add, CheckRepairSpace: c.CheckRepairSpace,
-		DigestsParts:   func() bool { return c.HasFeature(FeatureRequiredParts) },
-		IsAnyCongested: throttle.isAnyCongested})
+		DigestsDependents: func() bool { return c.HasFeature(FeatureRequiredDependents) },
+		IsAnyCongested:    throttle.isAnyCongested})
 	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
 		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group,
 		IsConfirmedBy: c.IsConfirmedBy})

@@ -56,8 +56,8 @@ type Write struct {
 	Began hlc.Stamp
 	// Speculative, if not nil, lets the write be sent before the blocks that it references are durable.
 	Speculative *SpeculativeCommit
-	// Parts, if not nil, describes the parts of the rows that are not in the batch.
-	Parts *StoredParts
+	// Dependents, if not nil, describes the dependents of the rows that are not in the batch.
+	Dependents *StoredDependents
 }
 
 // WriteResult is the outcome of one item of a Write. Stamp is the timestamp with which the voted row was
@@ -82,8 +82,8 @@ type writeRequest struct {
 	Began hlc.Stamp `cbor:"7,keyasint,omitempty"`
 	// VoteAgain makes the replica ignore its earlier vote on the same rows; see replica.Batch.VoteAgain.
 	VoteAgain bool `cbor:"8,keyasint,omitempty"`
-	// Parts must be present on the replica. It needs FeatureRequiredParts.
-	Parts *replica.RequiredParts `cbor:"9,keyasint,omitempty"`
+	// Dependents must be present on the replica. It needs FeatureRequiredDependents.
+	Dependents *replica.RequiredDependents `cbor:"9,keyasint,omitempty"`
 }
 
 func (r *writeRequest) origin() replica.Origin {
@@ -98,8 +98,8 @@ func (r *writeRequest) origin() replica.Origin {
 
 type writeResponse struct {
 	Answers []wireAnswer `cbor:"1,keyasint,omitempty"` // one answer per item
-	// MissingParts replaces Answers if the replica lacks some of writeRequest.Parts.
-	MissingParts []replica.PartRef `cbor:"2,keyasint,omitempty"`
+	// MissingDependents replaces Answers if the replica lacks some of writeRequest.Dependents.
+	MissingDependents []replica.DependentRef `cbor:"2,keyasint,omitempty"`
 }
 
 type wireAnswer struct {
@@ -152,10 +152,10 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	// The fence and the closed timestamp are checked in the transaction of the merge. If they were checked here, a
 	// migration or a GC round could raise them and copy this replica's rows before the write is stored.
 	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
-		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor), Parts: req.Parts}
+		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor), Dependents: req.Dependents}
 	answers, err := t.mergeDespiteLoss(ctx, b)
-	if missing, ok := errors.AsType[*replica.MissingPartsError](err); ok {
-		return &writeResponse{MissingParts: missing.Parts}, nil
+	if missing, ok := errors.AsType[*replica.MissingDependentsError](err); ok {
+		return &writeResponse{MissingDependents: missing.Dependents}, nil
 	}
 	if err != nil {
 		return nil, t.Repairer.ReportFutureStamp(from, err)
@@ -318,7 +318,7 @@ func (t *Tables) prepareWriteAttempt(ctx context.Context, w Write, pending []int
 		return view, 0, nil, err
 	}
 	if req, err = w.buildRequest(pending, stamp); err == nil {
-		req.StampFloor, req.Plan, req.Parts = floor, view.Plan(), t.requirementOf(w.Parts)
+		req.StampFloor, req.Plan, req.Dependents = floor, view.Plan(), t.requirementOf(w.Dependents)
 	}
 	return view, stamp, req, err
 }

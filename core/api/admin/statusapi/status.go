@@ -151,7 +151,7 @@ func migrationProgress(c membership.Status) *MigrationProgress {
 		}
 		return list
 	}
-	return &MigrationProgress{From: p.From, To: p.To, Parts: p.Parts, Readable: p.Readable, Retired: p.Retired,
+	return &MigrationProgress{From: p.From, To: p.To, Parts: p.Partitions, Readable: p.Readable, Retired: p.Retired,
 		Syncing: names(p.Syncing), Transferring: names(p.Transferring), Fencing: names(p.Fencing)}
 }
 

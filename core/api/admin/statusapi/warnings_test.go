@@ -103,7 +103,7 @@ func TestDuplicateNodeNames(t *testing.T) {
 
 func TestMigrationProgress(t *testing.T) {
 	c := clusterOf(t, 2, "paris", "lyon")
-	c.Change = &migration.Progress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []rt.NodeID{{2}}}
+	c.Change = &migration.Progress{From: 1, To: 2, Partitions: 9, Readable: 3, Retired: 1, Syncing: []rt.NodeID{{2}}}
 	want := &MigrationProgress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []string{"lyon-2"},
 		Transferring: []string{}, Fencing: []string{}}
 	if d := cmp.Diff(want, migrationProgress(c)); d != "" {

@@ -155,7 +155,7 @@ func (r *Registers) admitVote(w kv.Reader, key string, p migration.Plan) error {
 		return err
 	}
 	g, _ := migration.ReadGuard(w)
-	if g.Replacement && !p.Salvage && !r.mayVoteEarly(key) || g.Unverified {
+	if g.Replacement && !p.Emergency && !r.mayVoteEarly(key) || g.Unverified {
 		return migration.ErrSyncing
 	}
 	return nil
@@ -185,7 +185,7 @@ func (r *Registers) updateAcceptorState(ctx context.Context, key string, p migra
 		}
 
 		// After the loss of most voters, the survivors may not know that a ballot has been used.
-		keepsValue := p.Salvage || after.Accepted != before.Accepted || bytes.Equal(after.Value, before.Value)
+		keepsValue := p.Emergency || after.Accepted != before.Accepted || bytes.Equal(after.Value, before.Value)
 		if !r.env.Always(keepsValue, "a ballot of a register carries a single value") {
 			return rt.ErrAssertion
 		}

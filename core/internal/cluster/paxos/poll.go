@@ -52,16 +52,16 @@ func (r *Registers) PollVoters(ctx context.Context, key string, set layout.Quoru
 	return nil, false, failures
 }
 
-// pollVoter reads one voter's accepted value. The salvage flag distinguishes a replacement store, which then answers,
+// pollVoter reads one voter's accepted value. The emergency flag distinguishes a replacement store, which then answers,
 // from one that has merely restarted and is worth waiting for.
 func (r *Registers) pollVoter(ctx context.Context, to rt.NodeID, key string, plan migration.Plan) (polledVote, error) {
 	resp, err := methodPrepare.Call(ctx, r.endpoint, to, &prepareRequest{Key: key, Plan: plan})
 	if errors.Is(err, migration.ErrSyncing) {
-		plan.Salvage = true
+		plan.Emergency = true
 		resp, err = methodPrepare.Call(ctx, r.endpoint, to, &prepareRequest{Key: key, Plan: plan})
 	}
 	if err != nil {
 		return polledVote{}, err
 	}
-	return polledVote{value: resp.State.Value, mayHaveForgotten: plan.Salvage}, nil
+	return polledVote{value: resp.State.Value, mayHaveForgotten: plan.Emergency}, nil
 }

@@ -342,7 +342,7 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 	// Only the voters of the live sets take part in a ballot.
 	view.Learners = nil
 	plan := view.Plan()
-	plan.Salvage = plan.Salvage || view.Live[0].Salvage // unlike for rows, the votes of both live sets count
+	plan.Emergency = plan.Emergency || view.Live[0].Emergency // unlike for rows, the votes of both live sets count
 	round := quorum.StartRound(c.quorum, view.Targets(), 0, changeTimeout,
 		func(ctx context.Context, to rt.NodeID) (R, error) {
 			return call(ctx, to, plan)

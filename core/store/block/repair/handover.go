@@ -59,7 +59,7 @@ func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEnt
 		}
 		plans[i] = view.Plan()
 		switch set := view.ReadSet(); {
-		case set.Salvage: // no node is known to have all references
+		case set.Emergency: // no node is known to have all references
 			page[i].Postponed = true
 		case slices.Contains(set.Nodes, s.env.Self()):
 			own[i] = &plans[i]

@@ -407,12 +407,12 @@ func (j *scrubJob) endPass(ctx context.Context) error {
 	return j.saveState(ctx)
 }
 
-// UpdateDiskResult applies f to the current result of the disk with index part.
-func (j *scrubJob) UpdateDiskResult(part int, f func(*local.ScrubResult)) {
+// UpdateDiskResult applies f to the current result of the disk with the given index.
+func (j *scrubJob) UpdateDiskResult(disk int, f func(*local.ScrubResult)) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	if part >= 0 && part < len(j.state.Current.Disks) {
-		f(&j.state.Current.Disks[part])
+	if disk >= 0 && disk < len(j.state.Current.Disks) {
+		f(&j.state.Current.Disks[disk])
 	}
 }
 

@@ -163,8 +163,9 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 					replica.PickAt(row, fieldObjectWinner, fieldVersionPending) != nil
 			},
 		},
-		PartHooks: replica.PartHooks[ObjectRow]{
-			Parts: func(reader *replica.Reader, at replica.Address, o ObjectRow, f func(replica.Row)) (bool, error) {
+		DependentHooks: replica.DependentHooks[ObjectRow]{
+			Dependents: func(reader *replica.Reader, at replica.Address, o ObjectRow,
+				f func(replica.Row)) (bool, error) {
 				return t.ForEachContentRow(reader, []byte(ObjectKeyOf(at.Sort)), o.Winner, f)
 			},
 		},

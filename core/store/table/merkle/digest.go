@@ -58,7 +58,7 @@ func (u Usage) sub(o Usage) Usage {
 		Breakdown: u.Breakdown.sub(o.Breakdown)}
 }
 
-// DigestOfRow returns the digest of a single row. incomplete is true if parts of the row are missing locally.
+// DigestOfRow returns the digest of a single row. incomplete is true if dependents of the row are missing locally.
 func DigestOfRow(key, row []byte, incomplete bool) Digest {
 	var head [9]byte
 	binary.BigEndian.PutUint64(head[:], uint64(len(key)))

@@ -145,7 +145,7 @@ func checkRanges(t *testing.T, r *rand.Rand, v View) {
 		if bytes.Compare(at.Lo, at.Hi) >= 0 {
 			continue
 		}
-		var want, parts Digest
+		var want, subranges Digest
 		var list []Leaf
 		for i, row := range rows {
 			if bytes.Compare(row.Key, at.Lo) >= 0 && bytes.Compare(row.Key, at.Hi) < 0 {
@@ -156,11 +156,11 @@ func checkRanges(t *testing.T, r *rand.Rand, v View) {
 		same := slices.EqualFunc(got, list, func(a, b Leaf) bool {
 			return a.Sum == b.Sum && bytes.Equal(a.Key, b.Key) && v.RowHash(a.Key) == b.Sum
 		})
-		for _, part := range at.SplitAt(v.Split(at, want.Rows)) {
-			parts = parts.Add(v.Digest(part))
+		for _, subrange := range at.SplitAt(v.Split(at, want.Rows)) {
+			subranges = subranges.Add(v.Digest(subrange))
 		}
-		if d := v.Digest(at); d != want || parts != want || next != nil || !same {
-			t.Errorf("[%x, %x): %v, its parts %v, want %v; %d rows", at.Lo, at.Hi, d, parts, want, len(got))
+		if d := v.Digest(at); d != want || subranges != want || next != nil || !same {
+			t.Errorf("[%x, %x): %v, its subranges %v, want %v; %d rows", at.Lo, at.Hi, d, subranges, want, len(got))
 		}
 	}
 }

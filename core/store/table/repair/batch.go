@@ -18,19 +18,19 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// rowBatch holds a row's parts, followed by the row itself. If Next is nonzero, the batch holds only parts,
-// and the transfer continues with the part at index Next.
+// rowBatch holds a row's dependents, followed by the row itself. If Next is nonzero, the batch holds only dependents,
+// and the transfer continues with the dependent at index Next.
 type rowBatch struct {
 	PK   []byte        `cbor:"1,keyasint"`
 	Rows []replica.Row `cbor:"2,keyasint,omitempty"`
 	Next int           `cbor:"3,keyasint,omitempty"`
 	// Syncing is set if the sender is not in sync for the partition, and so may still have deleted rows.
 	Syncing bool `cbor:"4,keyasint,omitempty"`
-	// Skipped is set if the row exists, but it or one of its parts is unreadable or unsupported.
+	// Skipped is set if the row exists, but it or one of its dependents is unreadable or unsupported.
 	Skipped bool `cbor:"5,keyasint,omitempty"`
 }
 
-// pullRequest requests rows and their parts by local key. Skip is the number of leading parts of the first
+// pullRequest requests rows and their dependents by local key. Skip is the number of leading dependents of the first
 // row to omit.
 type pullRequest struct {
 	Keys [][]byte `cbor:"1,keyasint"`
@@ -45,10 +45,10 @@ type pullResponse struct {
 	Batches []rowBatch `cbor:"1,keyasint,omitempty"`
 }
 
-// methodPull fetches rows and their parts from another replica during anti-entropy.
+// methodPull fetches rows and their dependents from another replica during anti-entropy.
 var methodPull = rpc.NewMethod[pullRequest, pullResponse]("table.pull", rpc.Bulk)
 
-// handlePull returns the requested rows with their parts.
+// handlePull returns the requested rows with their dependents.
 func (r *Repairer) handlePull(_ context.Context, from rt.NodeID, req *pullRequest) (*pullResponse, error) {
 	// Two old images can confirm each other, and are then in sync until they meet a node with a newer one. That node
 	// must not take the rows whose tombstones it has purged before it has exposed the rollback.
@@ -62,8 +62,8 @@ func (r *Repairer) handlePull(_ context.Context, from rt.NodeID, req *pullReques
 	return resp, err
 }
 
-// readRowsForPull reads as many of the requested rows and their parts as fit into one message, omitting the first
-// skip parts of the first row. In the same transaction it checks that this node is in the state that source
+// readRowsForPull reads as many of the requested rows and their dependents as fit into one message, omitting the first
+// skip dependents of the first row. In the same transaction it checks that this node is in the state that source
 // requires. A missing row yields an empty batch.
 func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.SourceRequirement) (*pullResponse, error) {
 	out, size, deadline := &pullResponse{}, 0, r.env.Now()+answerTimeMax
@@ -75,7 +75,7 @@ func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.Sou
 			if size >= r.limits.answerBytes {
 				return nil
 			}
-			b, n, err := r.readRowWithParts(snap, key, skip, r.limits.answerBytes-size)
+			b, n, err := r.readRowWithDependents(snap, key, skip, r.limits.answerBytes-size)
 			if !errors.Is(err, replica.ErrUnknownTable) && r.rows.ReportRowError(err) {
 				b = rowBatch{Skipped: true}
 			} else if err != nil {
@@ -105,14 +105,15 @@ func (r *Repairer) inSync(snap kv.Reader, p layout.Prefix) bool {
 	view, err := r.topology.View(p)
 	return err == nil && slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool {
 		plan := view.Plan()
-		plan.Anchor, plan.Salvage = set.Version, false
+		plan.Anchor, plan.Emergency = set.Version, false
 		return slices.Contains(set.Nodes, r.env.Self()) && migration.AdmitRead(r.env, snap, plan) == nil
 	})
 }
 
-// readRowWithParts reads a row and its parts, omitting the first skip parts. Parts that exceed the byte budget are
-// left for the next batch.
-func (r *Repairer) readRowWithParts(snap kv.Reader, key []byte, skip, budget int) (b rowBatch, size int, err error) {
+// readRowWithDependents reads a row and its dependents, omitting the first skip dependents. Dependents that exceed the
+// byte budget are left for the next batch.
+func (r *Repairer) readRowWithDependents(snap kv.Reader, key []byte,
+	skip, budget int) (b rowBatch, size int, err error) {
 	s, at, err := r.rows.Registry().ParseKey(key)
 	if err == nil && s.Derived() {
 		err = fmt.Errorf("row %x is derived and cannot be pulled on its own: %w", key, replica.ErrMalformedRow)
@@ -147,8 +148,8 @@ func (r *Repairer) readRowWithParts(snap kv.Reader, key []byte, skip, budget int
 		b.Next = i - 1
 	}
 
-	// The parts precede the row, so that the receiver never stores a row whose content is still to come.
-	if _, err := s.Parts(replica.NewReader(snap, b.PK), at, value, take); err != nil {
+	// The dependents precede the row, so that the receiver never stores a row whose content is still to come.
+	if _, err := s.Dependents(replica.NewReader(snap, b.PK), at, value, take); err != nil {
 		return b, 0, err
 	}
 	id, _, _ := s.Describe()
@@ -202,7 +203,7 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 			case errors.Is(err, replica.ErrFull), errors.Is(err, hlc.ErrAhead):
 				skipped = err
 			case r.rows.ReportRowError(err):
-				in.Batches[i].Skipped, in.Batches[i].Next = true, 0 // the row must not follow without these parts
+				in.Batches[i].Skipped, in.Batches[i].Next = true, 0 // the row must not follow without these dependents
 			case err != nil:
 				return err
 			case purge > 0:
@@ -213,7 +214,7 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 	return slices.Compact(purged), cmp.Or(err, skipped)
 }
 
-// countProgress returns the number of rows that arrived completely, and the number of parts received so far
+// countProgress returns the number of rows that arrived completely, and the number of dependents received so far
 // of the next row.
 func (r *pullResponse) countProgress(skip int) (whole, next int, err error) {
 	for _, one := range r.Batches {

@@ -16,19 +16,19 @@ import (
 	"granary/sim/sched"
 )
 
-// Parts that exceed one message are sent ahead of their row in several messages. A missing row yields an
+// Dependents that exceed one message are sent ahead of their row in several messages. A missing row yields an
 // empty batch.
-func TestBatchesOfManyParts(t *testing.T) {
+func TestBatchesOfManyDependents(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env, registry := s.NewEnv(rt.NodeID{1}, "a"), &replica.Registry{}
-	def := markDef(201, "part")
+	def := markDef(201, "dependent")
 	def.Derived = true
-	parts := replica.Register(registry, def)
+	dependents := replica.Register(registry, def)
 	def = markDef(200, "mark")
-	def.Parts = func(r *replica.Reader, at replica.Address, _ mark, f func(replica.Row)) (bool, error) {
+	def.Dependents = func(r *replica.Reader, at replica.Address, _ mark, f func(replica.Row)) (bool, error) {
 		end := kv.PrefixEnd(at.Sort)
-		return true, parts.ScanRows(r, at.Sort, end, func(row replica.Row) bool { f(row); return true })
+		return true, dependents.ScanRows(r, at.Sort, end, func(row replica.Row) bool { f(row); return true })
 	}
 	tab := replica.Register(registry, def)
 	store := memkv.Open(env, memkv.NewDiskImage(), memkv.Options{})
@@ -39,8 +39,8 @@ func TestBatchesOfManyParts(t *testing.T) {
 		err := rows.UpdateLocal(context.Background(), func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(markPK)
 			for i := range 10 {
-				part := mark{Stamp: 1, Pad: make([]byte, answerBytesMax/4)}
-				err = errors.Join(err, parts.Merge(tx, fmt.Appendf(nil, "big/%d", i), part))
+				dependent := mark{Stamp: 1, Pad: make([]byte, answerBytesMax/4)}
+				err = errors.Join(err, dependents.Merge(tx, fmt.Appendf(nil, "big/%d", i), dependent))
 			}
 			for _, sort := range []string{"a", "big", "c"} {
 				err = errors.Join(err, tab.Merge(tx, []byte(sort), mark{Stamp: 1}))

@@ -62,7 +62,7 @@ type node struct {
 	voted replica.Table[mark]
 	plain replica.Table[mark] // without votes
 	full  error               // why there is no room
-	// Each row of objects has one part in contents, under the same sort key, and is garbage collected with it.
+	// Each row of objects has one dependent in contents, under the same sort key, and is garbage collected with it.
 	objects, contents replica.Table[mark]
 }
 
@@ -107,7 +107,7 @@ func (n *node) registerObjects(registry *replica.Registry) {
 	def = markDef(204, "object")
 	def.Newest = func(m mark) hlc.Stamp { return hlc.Stamp(m.Stamp) }
 	def.Tombstone = func(m mark) bool { return m.Dead }
-	def.Parts = func(r *replica.Reader, at replica.Address, _ mark, f func(replica.Row)) (bool, error) {
+	def.Dependents = func(r *replica.Reader, at replica.Address, _ mark, f func(replica.Row)) (bool, error) {
 		row, ok, err := n.contents.GetRow(r, at.Sort)
 		if ok {
 			f(row)

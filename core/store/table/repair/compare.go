@@ -104,8 +104,8 @@ func compareRange(v merkle.View, ask rangeQuery, pageRows int) (a rangeAnswer) {
 
 	a.Starts = v.Split(ask.Range, mine.Rows)
 	if len(a.Starts) > 0 {
-		for _, part := range ask.Range.SplitAt(a.Starts) {
-			a.Digests = append(a.Digests, v.Digest(part).Fingerprint())
+		for _, subrange := range ask.Range.SplitAt(a.Starts) {
+			a.Digests = append(a.Digests, v.Digest(subrange).Fingerprint())
 		}
 		return a
 	}

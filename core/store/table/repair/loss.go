@@ -32,7 +32,8 @@ func (r *Repairer) CountLostRows() int { return r.unreadable.lostCount() }
 type DamageObserver interface {
 	// ReportLostRow is called each time that a row is found to be beyond repair.
 	ReportLostRow(key []byte)
-	// ReportIncompleteRow is called when the scrub finds that a row has lost a part, which other replicas may have.
+	// ReportIncompleteRow is called when the scrub finds that a row has lost a dependent, which other replicas may
+	// have.
 	ReportIncompleteRow(key []byte)
 }
 
@@ -110,7 +111,7 @@ func (r *Repairer) assessLoss(ctx context.Context, key []byte) (loss replica.Los
 func (r *Repairer) isUnneeded(key []byte) (unneeded bool) {
 	s, at, err := r.rows.Registry().ParseKey(key)
 	return err == nil && s.Derived() && r.rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
-		owners, err := s.PartOf(rows, at)
+		owners, err := s.DependentOf(rows, at)
 		unneeded = len(owners) == 0 && err == nil
 		return nil // an unreadable owner has its own place in the queue
 	}) == nil && unneeded
@@ -119,7 +120,7 @@ func (r *Repairer) isUnneeded(key []byte) (unneeded bool) {
 // replaceLostRow replaces a row that is beyond repair with the remains on other replicas, or removes it if they are
 // nil. It does nothing if the row has become readable.
 //
-// Errors: replica.ErrUnreadable if the row is a part whose owner is unreadable too; errors of the store.
+// Errors: replica.ErrUnreadable if the row is a dependent whose owner is unreadable too; errors of the store.
 func (r *Repairer) replaceLostRow(ctx context.Context, key, remains []byte) error {
 	s, at, err := r.rows.Registry().ParseKey(key)
 	if err != nil {
@@ -136,7 +137,7 @@ func (r *Repairer) replaceLostRow(ctx context.Context, key, remains []byte) erro
 			return s.ReplaceUnreadable(tx, key, stored, remains, nil)
 		}
 
-		keys, err := s.PartOf(&tx.Reader, at)
+		keys, err := s.DependentOf(&tx.Reader, at)
 		if err != nil {
 			return err
 		}
@@ -147,7 +148,7 @@ func (r *Repairer) replaceLostRow(ctx context.Context, key, remains []byte) erro
 	})
 }
 
-// markIncomplete stores readable rows again, which records that one of their parts is missing.
+// markIncomplete stores readable rows again, which records that one of their dependents is missing.
 func (r *Repairer) markIncomplete(tx *replica.Tx, keys [][]byte) error {
 	for _, key := range keys {
 		s, _, err := r.rows.Registry().ParseKey(key)
@@ -204,7 +205,7 @@ func (r *Repairer) DiscardIfReplaceable(ctx context.Context, key []byte) error {
 
 // RunDespiteLoss runs the transaction of a request. If that fails on an unreadable row, it asks the other replicas at
 // once whether the row is beyond repair, and if so runs the transaction again. The second run does without a lost
-// part, or fails with replica.ErrLost.
+// dependent, or fails with replica.ErrLost.
 //
 // overwrites, which may be nil, reports whether the request replaces a row whatever its content. Such a row is
 // discarded first, if its table allows that.
@@ -277,7 +278,7 @@ func (r *Repairer) ScanUnreadable(ctx context.Context, from []byte, discard bool
 		r.unreadable.Add(row.Key)
 		row.Loss, err = r.examineRow(ctx, row.Key, discard)
 
-		// A part can be removed only once the rows that may own it are readable or gone.
+		// A dependent can be removed only once the rows that may own it are readable or gone.
 		for owner, _ := replica.UnreadableRow(err); owner != nil; owner, _ = replica.UnreadableRow(err) {
 			if row.Loss, err = r.examineRow(ctx, owner, discard); row.Loss == replica.NoLoss || err != nil {
 				break

@@ -37,9 +37,9 @@ func (s *syncSession) mirrorDeletions(ctx context.Context, missing, differing []
 	return left, s.pullRows(ctx, differing) // fetch values that the removed rows had masked
 }
 
-// lacksOnlyParts reports whether the row that was just pulled equals the local one. If their digests differ
-// nevertheless, the peer lacks some parts.
-func (s *syncSession) lacksOnlyParts(snap kv.Reader, theirs merkle.Leaf) bool {
+// lacksOnlyDependents reports whether the row that was just pulled equals the local one. If their digests differ
+// nevertheless, the peer lacks some dependents.
+func (s *syncSession) lacksOnlyDependents(snap kv.Reader, theirs merkle.Leaf) bool {
 	schema, _, err := s.r.rows.Registry().ParseKey(theirs.Key)
 	stored := snap.Get(theirs.Key)
 	if err != nil || stored == nil {
@@ -70,10 +70,10 @@ func (s *syncSession) watermarksToMirror(keys [][]byte) (map[layout.Prefix]hlc.S
 	return marks, err
 }
 
-// mayBeStandIn reports whether a hash prefix has a salvage set, whose members need not have been replicas.
+// mayBeStandIn reports whether a hash prefix has an emergency set, whose members need not have been replicas.
 func (r *Repairer) mayBeStandIn(p layout.Prefix) bool {
 	view, err := r.topology.View(p)
-	return err != nil || slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool { return set.Salvage })
+	return err != nil || slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool { return set.Emergency })
 }
 
 // pullConvertibleRows looks at the source for those of the given rows that may be the result of a conversion; see
@@ -126,7 +126,7 @@ func (s *syncSession) recordPulledRows(keys [][]byte, got *pullResponse) {
 		case b.Skipped:
 			s.pulled[string(keys[i])] = pulledRow{skipped: true}
 		case b.Next == 0 && len(b.Rows) > 0:
-			head, err := s.headOf(b.Rows[len(b.Rows)-1]) // the row follows its parts
+			head, err := s.headOf(b.Rows[len(b.Rows)-1]) // the row follows its dependents
 			s.pulled[string(keys[i])] = pulledRow{head: head, skipped: err != nil}
 		}
 	}

@@ -54,7 +54,7 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		return peerRows{complete: true}, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
 	}
 
-	if (set.Reduced || set.Salvage) && !set.HasReadQuorum(func(n rt.NodeID) bool { return n != r.env.Self() }) {
+	if (set.Reduced || set.Emergency) && !set.HasReadQuorum(func(n rt.NodeID) bool { return n != r.env.Self() }) {
 		set = layout.QuorumSet{Nodes: others, Read: len(others)} // the other replicas will never return
 	}
 
@@ -147,7 +147,7 @@ func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, vie
 	defer cancel()
 	table, _, _ := s.Describe()
 	req := &rowRequest{Key: key, Plan: view.Plan()}
-	req.Plan.Salvage = true
+	req.Plan.Emergency = true
 	for _, peer := range theirs.unsynced {
 		resp, err := methodGetRow.Call(ctx, r.endpoint, peer, req)
 		switch {

@@ -17,7 +17,7 @@ import (
 )
 
 // ScrubJob is the name of the job that verifies the checksums of all local rows, to find corruption in rows
-// that no request reads. It also checks that rows have their parts, and that parts have a row.
+// that no request reads. It also checks that rows have their dependents, and that dependents have a row.
 const ScrubJob = "row-scrub"
 
 const (
@@ -178,7 +178,7 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 	if err != nil {
 		return 0, err
 	}
-	if err := rs.correctPartMismatches(ctx, state.Next, next); err != nil {
+	if err := rs.correctDependentMismatches(ctx, state.Next, next); err != nil {
 		return 0, err
 	}
 
@@ -230,16 +230,16 @@ func (rs *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, ba
 	return next, size, bad, err
 }
 
-// correctPartMismatches finds and corrects the rows of a page that disagree with their parts. next is the end of the
-// page, or nil for the last one.
-func (rs *rowScrubber) correctPartMismatches(ctx context.Context, from, next []byte) error {
+// correctDependentMismatches finds and corrects the rows of a page that disagree with their dependents. next is the end
+// of the page, or nil for the last one.
+func (rs *rowScrubber) correctDependentMismatches(ctx context.Context, from, next []byte) error {
 	if next == nil {
 		next = []byte{rowkey.First + 1}
 	}
 	var keys [][]byte
 	err := rs.r.store.View(func(snap kv.Reader) error {
 		snap.Ascend(from, next, func(key, stored []byte) bool {
-			if rs.hasPartMismatch(snap, key, stored) {
+			if rs.hasDependentMismatch(snap, key, stored) {
 				keys = append(keys, bytes.Clone(key))
 			}
 			return true
@@ -253,7 +253,7 @@ func (rs *rowScrubber) correctPartMismatches(ctx context.Context, from, next []b
 	missing := 0
 	limit := rs.r.env.BatchLimit("row scrub: corrections per batch", scrubCorrectionsMax)
 	for batch := range slices.Chunk(keys, limit) {
-		incomplete, abandoned, err := rs.r.rows.CorrectPartMismatches(ctx, batch)
+		incomplete, abandoned, err := rs.r.rows.CorrectDependentMismatches(ctx, batch)
 		if err != nil {
 			return err
 		}
@@ -273,18 +273,18 @@ func (rs *rowScrubber) correctPartMismatches(ctx context.Context, from, next []b
 	return nil
 }
 
-// hasPartMismatch reports whether a row needs a correction. It returns false if that depends on an unreadable row,
+// hasDependentMismatch reports whether a row needs a correction. It returns false if that depends on an unreadable row,
 // which the scrub finds by itself.
-func (rs *rowScrubber) hasPartMismatch(snap kv.Reader, key, stored []byte) bool {
+func (rs *rowScrubber) hasDependentMismatch(snap kv.Reader, key, stored []byte) bool {
 	s, at, err := rs.r.rows.Registry().ParseKey(key)
 	if err != nil {
 		return false
 	}
-	found, err := s.HasPartMismatch(rs.r.rows, replica.NewReader(snap, at.PK), at, stored)
+	found, err := s.HasDependentMismatch(rs.r.rows, replica.NewReader(snap, at.PK), at, stored)
 	if !found || err != nil {
 		return false
 	}
-	// While a partition is copied or dropped, many of its parts lack their row for a while.
+	// While a partition is copied or dropped, many of its dependents lack their row for a while.
 	return !s.Derived() || rs.r.inSync(snap, rowkey.Prefix(key))
 }
 

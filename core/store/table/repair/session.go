@@ -79,7 +79,7 @@ type syncSession struct {
 	undecoded  SkippedRowsError // rows that either side could not read
 	notPulled  map[string]bool  // the keys of such rows in the current transfer; nil outside of one
 	// pulledSums has the hashes of the rows that the current transfer of a TakeOver has pulled, by local key. They do
-	// not cover parts.
+	// not cover dependents.
 	pulledSums map[string][2]uint64
 	// readableOnly is set if such rows do not fail the session; see TakeOverReadable.
 	readableOnly bool
@@ -231,7 +231,7 @@ func (s *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a r
 	if len(a.Sums) != len(a.Keys) {
 		return fmt.Errorf("%d keys with %d sums: %w", len(a.Keys), len(a.Sums), replica.ErrMalformedRow)
 	}
-	if s.isSalvage() && len(a.Keys) == 0 && len(s.watermarks) == 0 {
+	if s.isEmergencyCopy() && len(a.Keys) == 0 && len(s.watermarks) == 0 {
 		return nil // an empty store proves no deletion, so there is no need to list the local rows
 	}
 
@@ -266,12 +266,12 @@ func (s *syncSession) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 		return fmt.Errorf("%d digests for %d subranges: %w", len(a.Digests), len(all), replica.ErrMalformedRow)
 	}
 	return s.r.store.View(func(snap kv.Reader) error {
-		for i, part := range slices.Backward(all) {
-			if bytes.Compare(part.Lo, part.Hi) >= 0 {
-				return fmt.Errorf("invalid subrange [%x, %x): %w", part.Lo, part.Hi, replica.ErrMalformedRow)
+		for i, subrange := range slices.Backward(all) {
+			if bytes.Compare(subrange.Lo, subrange.Hi) >= 0 {
+				return fmt.Errorf("invalid subrange [%x, %x): %w", subrange.Lo, subrange.Hi, replica.ErrMalformedRow)
 			}
-			if mine := s.r.rows.MerkleView(snap).Digest(part).Fingerprint(); mine != a.Digests[i] {
-				s.stack = append(s.stack, rangeQuery{part, mine})
+			if mine := s.r.rows.MerkleView(snap).Digest(subrange).Fingerprint(); mine != a.Digests[i] {
+				s.stack = append(s.stack, rangeQuery{subrange, mine})
 			}
 		}
 		return nil

@@ -131,7 +131,7 @@ func (r *Repairer) fetchClosedStamp(ctx context.Context, p layout.Prefix, newest
 	}
 	plan := view.Plan()
 	source := migration.SourceRequirement{Fenced: max(plan.Newest, newest), Synced: plan.Anchor, Step: plan.Step,
-		Salvage: plan.Salvage}
+		Emergency: plan.Emergency}
 
 	failed := errors.New("no replica is connected")
 	for _, peer := range r.topology.Nearest(view.ReadSet().Nodes) {
@@ -156,8 +156,8 @@ func (r *Repairer) fetchClosedStamp(ctx context.Context, p layout.Prefix, newest
 // closed timestamps and GC watermarks. Local rows below a watermark that the peer lacks were deleted, and are
 // removed.
 //
-// If source.Salvage is set, the peer's watermarks may be lower than this node's. Its rows below this node's watermarks
-// that are missing here were deleted too, and are not copied.
+// If source.Emergency is set, the peer's watermarks may be lower than this node's. Its rows below this node's
+// watermarks that are missing here were deleted too, and are not copied.
 //
 // Errors: the same as Sync.
 func (r *Repairer) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,

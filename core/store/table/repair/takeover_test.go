@@ -58,7 +58,8 @@ func (n *node) copyFrom(source *node, merge bool) (err error) {
 		takeOver = n.TakeOverReadable
 	}
 	n.Do(func(ctx context.Context) {
-		_, err = takeOver(ctx, source.ID, everything, migration.SourceRequirement{Fenced: 1, Synced: 1, Salvage: merge},
+		_, err = takeOver(ctx, source.ID, everything,
+			migration.SourceRequirement{Fenced: 1, Synced: 1, Emergency: merge},
 			func(context.Context, int) error { return nil })
 	})
 	return err

@@ -28,7 +28,7 @@ type offerRequest struct {
 }
 
 // offerResponse reports the progress of a pull. Whole is the number of rows that arrived completely, and Next
-// is the number of parts received so far of the following row.
+// is the number of dependents received so far of the following row.
 type offerResponse struct {
 	Whole int  `cbor:"1,keyasint,omitempty"`
 	Next  int  `cbor:"2,keyasint,omitempty"`
@@ -67,13 +67,13 @@ func (s *syncSession) transferRows(ctx context.Context) error {
 
 	// Pulling first saves most offers. If the join equals the peer's row, the peer lacks nothing.
 	onlyHere := len(s.toOffer)
-	var incomplete [][]byte // rows whose parts the source of a copy has lost
+	var incomplete [][]byte // rows whose dependents the source of a copy has lost
 	err := s.r.store.View(func(snap kv.Reader) error {
 		for _, l := range s.toPull {
 			switch {
 			case s.r.rows.MerkleView(snap).RowHash(l.Key) == l.Sum:
-			case s.watermarks != nil && s.lacksOnlyParts(snap, l):
-				// Such a row was not deleted. Removing it would destroy what may be the last copy of its parts.
+			case s.watermarks != nil && s.lacksOnlyDependents(snap, l):
+				// Such a row was not deleted. Removing it would destroy what may be the last copy of its dependents.
 				incomplete = append(incomplete, l.Key)
 			default:
 				s.toOffer = append(s.toOffer, l.Key)
@@ -88,15 +88,15 @@ func (s *syncSession) transferRows(ctx context.Context) error {
 		s.toOffer, err = s.mirrorDeletions(ctx, s.toOffer[:onlyHere], s.toOffer[onlyHere:])
 	}
 
-	// The source of a salvage need not be a replica. If it is one, it copies from this node in turn.
-	if err == nil && !s.isSalvage() {
+	// The source of an emergency copy need not be a replica. If it is one, it copies from this node in turn.
+	if err == nil && !s.isEmergencyCopy() {
 		err = s.offerRows(ctx, append(s.toOffer, incomplete...))
 	}
 	s.toPull, s.toOffer, s.notPulled, s.keyBytes = nil, nil, nil, 0
 	return err
 }
 
-// pullRows fetches rows and their parts from the peer and merges them locally.
+// pullRows fetches rows and their dependents from the peer and merges them locally.
 func (s *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 	for skip := 0; len(keys) > 0; {
 		got, err := s.pullOnce(ctx, keys, skip)
@@ -153,7 +153,7 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 			if b.Skipped && s.notPulled != nil {
 				s.notPulled[string(keys[i])] = true
 			}
-			if s.pulledSums != nil && b.Next == 0 && len(b.Rows) > 0 { // the row follows its parts
+			if s.pulledSums != nil && b.Next == 0 && len(b.Rows) > 0 { // the row follows its dependents
 				s.pulledSums[string(keys[i])] = merkle.DigestOfRow(keys[i], b.Rows[len(b.Rows)-1].Value, false).Sum
 			}
 		}
@@ -178,15 +178,15 @@ func (s *syncSession) distrustFormerReplica(got *pullResponse) {
 	}
 }
 
-// isSalvage reports whether the session copies a peer that may not be in sync.
-func (s *syncSession) isSalvage() bool { return s.watermarks != nil && s.source.Salvage }
+// isEmergencyCopy reports whether the session copies a peer that may not be in sync.
+func (s *syncSession) isEmergencyCopy() bool { return s.watermarks != nil && s.source.Emergency }
 
 // originOf returns the origin of the peer's rows under the partition key of tx.
 func (s *syncSession) originOf(tx *replica.Tx) (replica.Origin, error) {
 	switch {
 	case s.watermarks == nil:
 		return replica.AntiEntropy, nil
-	case !s.isSalvage():
+	case !s.isEmergencyCopy():
 		return replica.Bootstrap, nil
 	}
 	own, err := tx.GCState()

@@ -72,9 +72,9 @@ func (r *Repairer) locateRow(key []byte) (s replica.Schema, at replica.Address, 
 // repairRow reads the row at a local key from a read quorum of the other replicas, and replaces the
 // unreadable copy with their join. Fewer replicas suffice if one of them provably has the content that was lost.
 //
-// If the row is a part that no other replica has, then the rows that need it either reached too few replicas
+// If the row is a dependent that no other replica has, then the rows that need it either reached too few replicas
 // or have been superseded there. They are replaced in the same way, because they would otherwise be served
-// without their part.
+// without their dependent.
 func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 	if unreadable, err := r.isStillUnreadable(key); !unreadable {
 		return err
@@ -86,10 +86,10 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 
 	_, name, _ := s.Describe()
 	theirs, noQuorum := r.readRowFromPeers(ctx, s, view, key)
-	var broken []rowWithLostPart
+	var broken []rowWithLostDependent
 	if theirs.joined == nil {
 		if err = noQuorum; err == nil {
-			broken, err = r.findRowsWithLostPart(ctx, s, view, at)
+			broken, err = r.findRowsWithLostDependent(ctx, s, view, at)
 		}
 		if err != nil {
 			return fmt.Errorf("repair a row of table %s: %w", name, err)
@@ -117,7 +117,7 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 
 		// This replica may have been the only one to learn an acknowledged conditional write, and it dropped the
 		// proposal when it did. With the older row, it would help a quorum to rule that write out.
-		awaitsRecovery := func(b rowWithLostPart) bool { return b.theirs.awaitsRecovery }
+		awaitsRecovery := func(b rowWithLostDependent) bool { return b.theirs.awaitsRecovery }
 		if theirs.awaitsRecovery && lost == nil || slices.ContainsFunc(broken, awaitsRecovery) {
 			return fmt.Errorf("repair a row of table %s: %w", name, errWritePending)
 		}
@@ -134,8 +134,8 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 // errWritePending means that a row can be repaired only after the other replicas have recovered a conditional write.
 var errWritePending = errors.New("a conditional write of the row is pending on another replica")
 
-// rowWithLostPart is a local row that depends on a part that no replica has.
-type rowWithLostPart struct {
+// rowWithLostDependent is a local row that depends on a dependent that no replica has.
+type rowWithLostDependent struct {
 	replica.Schema
 	key    []byte
 	stored []byte // local record
@@ -146,13 +146,13 @@ type rowWithLostPart struct {
 // replicas.
 var errChangedDuringRepair = errors.New("row changed during repair")
 
-// findRowsWithLostPart finds the local rows that need a lost part, and reads them from the other replicas.
-func (r *Repairer) findRowsWithLostPart(ctx context.Context, s replica.Schema, view migration.View,
-	part replica.Address) (broken []rowWithLostPart, err error) {
-	err = r.rows.ViewLocal(part.PK, func(rows *replica.Reader) error {
-		keys, err := s.PartOf(rows, part)
+// findRowsWithLostDependent finds the local rows that need a lost dependent, and reads them from the other replicas.
+func (r *Repairer) findRowsWithLostDependent(ctx context.Context, s replica.Schema, view migration.View,
+	dependent replica.Address) (broken []rowWithLostDependent, err error) {
+	err = r.rows.ViewLocal(dependent.PK, func(rows *replica.Reader) error {
+		keys, err := s.DependentOf(rows, dependent)
 		for _, key := range keys {
-			broken = append(broken, rowWithLostPart{stored: bytes.Clone(rows.Records().Get(key)), key: key})
+			broken = append(broken, rowWithLostDependent{stored: bytes.Clone(rows.Records().Get(key)), key: key})
 		}
 		return err
 	})
@@ -166,7 +166,7 @@ func (r *Repairer) findRowsWithLostPart(ctx context.Context, s replica.Schema, v
 }
 
 // replaceLocalRows replaces each local row with the join of the other replicas' rows.
-func replaceLocalRows(tx *replica.Tx, broken []rowWithLostPart) error {
+func replaceLocalRows(tx *replica.Tx, broken []rowWithLostDependent) error {
 	for _, b := range broken {
 		if !bytes.Equal(tx.Records().Get(b.key), b.stored) {
 			return errChangedDuringRepair

@@ -355,9 +355,9 @@ func (t *typedTable[T]) checkProposed(tx *Tx, at Address, in []byte) error {
 	return t.validateWrite(tx, at, &old, incoming)
 }
 
-// completeFromProposal stores the parts that a row lacks if this replica has accepted the row as a proposal, and
-// reports whether it has all of them now. A recovery spreads only the parts that its query has read. The row resolves
-// the proposal, which may hold one of the few copies of the others.
+// completeFromProposal stores the dependents that a row lacks if this replica has accepted the row as a proposal, and
+// reports whether it has all of them now. A recovery spreads only the dependents that its query has read. The row
+// resolves the proposal, which may hold one of the few copies of the others.
 func (t *typedTable[T]) completeFromProposal(tx *Tx, at Address, v T) (whole bool, err error) {
 	if !t.SupportsConditional() {
 		return false, nil
@@ -367,16 +367,16 @@ func (t *typedTable[T]) completeFromProposal(tx *Tx, at Address, v T) (whole boo
 		return false, err
 	}
 
-	parts := slices.DeleteFunc(a.Accepted.Rows, func(row Row) bool {
+	dependents := slices.DeleteFunc(a.Accepted.Rows, func(row Row) bool {
 		s, err := tx.registry.Schema(row.Table)
 		return err == nil && !s.Derived()
 	})
 	learned := *tx
-	learned.SkipSpaceChecks() // the parts only move from the acceptor to their table
-	if _, err := learned.MergeFrom(Learned, parts); err != nil {
+	learned.SkipSpaceChecks() // the dependents only move from the acceptor to their table
+	if _, err := learned.MergeFrom(Learned, dependents); err != nil {
 		return false, err
 	}
-	return t.hasParts(tx, at, v)
+	return t.hasDependents(tx, at, v)
 }
 
 // pruneAcceptor runs after every merge of a row. It drops the accepted proposal once that is resolved, and
@@ -444,8 +444,8 @@ type PaxosRequest struct {
 	// StampFloor is the highest timestamp that the coordinator's ballot had to exceed.
 	StampFloor hlc.Stamp      `cbor:"7,keyasint,omitempty"`
 	Plan       migration.Plan `cbor:"8,keyasint,omitzero"`
-	// Parts must be present on the replica. It is set only from feature level 4.
-	Parts *RequiredParts `cbor:"9,keyasint,omitempty"`
+	// Dependents must be present on the replica. It is set only from feature level 4.
+	Dependents *RequiredDependents `cbor:"9,keyasint,omitempty"`
 	// UseReserve is the argument of Tx.UseReserve. It is set only from feature level 4.
 	UseReserve bool `cbor:"10,keyasint,omitempty"`
 }
@@ -464,7 +464,7 @@ type PaxosReply struct {
 // HandlePaxosRequest runs one Paxos phase of a conditional write on this replica, and then calls read in the same
 // transaction. For stampMax, see Batch.StampMax.
 //
-// Errors: *Refusal; *MissingPartsError; migration.ErrOldLayout; ErrFull; hlc.ErrAhead; kv store errors.
+// Errors: *Refusal; *MissingDependentsError; migration.ErrOldLayout; ErrFull; hlc.ErrAhead; kv store errors.
 func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMax hlc.Stamp,
 	read func(*Reader) error) (p PaxosReply, err error) {
 	schema, err := s.registry.Schema(q.Row.Table)
@@ -498,7 +498,7 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 		if err = d.run(&p); err != nil {
 			return err
 		}
-		if err := tx.checkRequiredParts(q.Parts); err != nil {
+		if err := tx.checkRequiredDependents(q.Dependents); err != nil {
 			return err
 		}
 

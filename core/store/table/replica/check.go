@@ -84,7 +84,7 @@ func checkRow(r kv.Reader, s Schema, key, stored []byte) error {
 	return s.verifyStored(NewReader(r, at.PK), at, stored)
 }
 
-// verifyStored implements Schema. It checks the encoding, votes, parts and index records of a stored
+// verifyStored implements Schema. It checks the encoding, votes, dependents and index records of a stored
 // row, and runs the Verify hook.
 func (t *typedTable[T]) verifyStored(r *Reader, at Address, stored []byte) error {
 	rec, err := codec.Load[storedRow](stored, t.def.Kind)
@@ -107,8 +107,8 @@ func (t *typedTable[T]) verifyStored(r *Reader, at Address, stored []byte) error
 		}
 	}
 
-	if t.def.Parts != nil && !rec.Incomplete {
-		whole, err := t.def.Parts(r, at, v, func(Row) {})
+	if t.def.Dependents != nil && !rec.Incomplete {
+		whole, err := t.def.Dependents(r, at, v, func(Row) {})
 		if err == nil && !whole {
 			err = errors.New("row is marked complete, but parts are missing")
 		}

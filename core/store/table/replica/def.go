@@ -21,7 +21,7 @@ type TableDef[T any] struct {
 	PKLen int
 	// Global replicates every row to every node. The partition key is then GlobalPK.
 	Global bool
-	// Derived marks rows that depend on other rows: they are parts (see PartHooks), or a replica wrote them
+	// Derived marks rows that depend on other rows: they are dependents (see DependentHooks), or a replica wrote them
 	// while merging another row. Anti-entropy does not compare them separately.
 	Derived bool
 	// Join returns the least upper bound of two rows. It must be commutative, associative and idempotent, and
@@ -39,7 +39,7 @@ type TableDef[T any] struct {
 
 	VoteHooks[T]
 	ListHooks[T]
-	PartHooks[T]
+	DependentHooks[T]
 	GCHooks[T]
 	BirthHooks[T]
 	TxHooks[T]
@@ -89,25 +89,25 @@ type ListHooks[T any] struct {
 	// the default is the whole key. If a prefix lies in the foldable part of one sort key, it must do so in
 	// every sort key that begins with it.
 	Foldable func(sort []byte) int
-	// Skip hides rows that are parts of another row. It returns nil if listings may include the sort key, and
+	// Skip hides rows that belong to another row. It returns nil if listings may include the sort key, and
 	// otherwise the greater sort key at which they continue. It does not depend on values, so all replicas
 	// skip the same rows.
 	Skip func(sort []byte) []byte
 }
 
-// PartHooks tie a row to its parts: rows of Derived tables with the same partition key, such as the content of
-// an object. Parts are replicated before their row in the same batch, and the row's digest covers them.
-type PartHooks[T any] struct {
-	// Parts calls f for each part of a row that this replica stores. whole reports whether none is missing.
-	Parts func(r *Reader, at Address, v T, f func(Row)) (whole bool, err error)
-	// PartOf is the inverse of Parts, and is set on the table of the parts. It returns the local keys of
-	// the rows that need the part at an address.
-	PartOf func(r *Reader, at Address) (keys [][]byte, err error)
-	// Immutable reports whether a part is the only value that its address can ever have, so that a single copy
-	// suffices to repair it. It is optional, and is set on the table of the parts.
+// DependentHooks tie a row to its dependents: rows of Derived tables with the same partition key, such as the content
+// of an object. Dependents are replicated before their row in the same batch, and the row's digest covers them.
+type DependentHooks[T any] struct {
+	// Dependents calls f for each dependent of a row that this replica stores. whole reports whether none is missing.
+	Dependents func(r *Reader, at Address, v T, f func(Row)) (whole bool, err error)
+	// DependentOf is the inverse of Dependents, and is set on the table of the dependents. It returns the local keys of
+	// the rows that need the dependent at an address.
+	DependentOf func(r *Reader, at Address) (keys [][]byte, err error)
+	// Immutable reports whether a dependent is the only value that its address can ever have, so that a single copy
+	// suffices to repair it. It is optional, and is set on the table of the dependents.
 	Immutable func(T) bool
-	// IsAbandoned reports whether no row needs a part, and nothing would ever remove it. The row scrub then calls
-	// OnAbandoned. Both are optional, and are set together on the table of the parts.
+	// IsAbandoned reports whether no row needs a dependent, and nothing would ever remove it. The row scrub then calls
+	// OnAbandoned. Both are optional, and are set together on the table of the dependents.
 	IsAbandoned func(r *Reader, at Address) (bool, error)
 	OnAbandoned func(tx *Tx, at Address) error
 }

@@ -40,7 +40,7 @@ func (t *typedTable[T]) digestOfRecord(key []byte, rec storedRow) merkle.Digest 
 	if t.def.Derived {
 		return merkle.Digest{}
 	}
-	d := merkle.DigestOfRow(key, append(slices.Clip(rec.Row), rec.PresentParts...), rec.Incomplete)
+	d := merkle.DigestOfRow(key, append(slices.Clip(rec.Row), rec.PresentDependents...), rec.Incomplete)
 	if t.def.Usage != nil {
 		d.Usage = t.def.Usage(key[min(len(key), rowkey.GroupLen+t.def.PKLen):], rec.Row)
 	}

@@ -14,22 +14,22 @@ import (
 	"granary/sim/testtier"
 )
 
-// digestFixture has tables for tests of digests: two whose rows are compared, and one of parts between them.
+// digestFixture has tables for tests of digests: two whose rows are compared, and one of dependents between them.
 type digestFixture struct {
 	registry    *Registry
 	first, last *typedTable[mark]
-	parts       *typedTable[mark]
+	dependents  *typedTable[mark]
 }
 
 func newDigestFixture() *digestFixture {
 	d := &digestFixture{registry: &Registry{}}
 	def := markDef()
-	def.ID, def.Name, def.Derived = 201, "part", true
-	d.parts = registerTyped(d.registry, def)
+	def.ID, def.Name, def.Derived = 201, "dependent", true
+	d.dependents = registerTyped(d.registry, def)
 	def = markDef()
 	def.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }
-	def.Parts = func(r *Reader, at Address, m mark, f func(Row)) (bool, error) {
-		row, ok, err := d.parts.GetRow(r, partOf(at.Sort, m))
+	def.Dependents = func(r *Reader, at Address, m mark, f func(Row)) (bool, error) {
+		row, ok, err := d.dependents.GetRow(r, dependentOf(at.Sort, m))
 		if ok {
 			f(row)
 		}
@@ -38,7 +38,7 @@ func newDigestFixture() *digestFixture {
 	def.OnMerge = func(tx *Tx, at Address, old *mark, in, joined mark) error {
 		for _, m := range []*mark{old, &in} {
 			if m != nil && m.Stamp != joined.Stamp {
-				d.parts.Drop(tx, partOf(at.Sort, *m))
+				d.dependents.Drop(tx, dependentOf(at.Sort, *m))
 			}
 		}
 		return nil
@@ -50,19 +50,19 @@ func newDigestFixture() *digestFixture {
 	return d
 }
 
-// partOf returns the sort key of the part that a live mark has.
-func partOf(sort []byte, m mark) []byte { return fmt.Appendf(nil, "%s/%d", sort, m.Stamp) }
+// dependentOf returns the sort key of the dependent that a live mark has.
+func dependentOf(sort []byte, m mark) []byte { return fmt.Appendf(nil, "%s/%d", sort, m.Stamp) }
 
 func (d *digestFixture) newTx(w kv.Writer, pk []byte) *Tx {
 	return &Tx{store: new(Store), Reader: *NewReader(w, pk), w: w, registry: d.registry}
 }
 
-// merge writes a row of one table, with its part if with is set.
+// merge writes a row of one table, with its dependent if with is set.
 func (d *digestFixture) merge(t *testing.T, w kv.Writer, tab *typedTable[mark], pk, sort []byte, m mark, with bool) {
 	t.Helper()
 	tx := d.newTx(w, pk)
 	if with && tab == d.first {
-		if err := d.parts.Merge(tx, partOf(sort, m), mark{Stamp: m.Stamp}); err != nil {
+		if err := d.dependents.Merge(tx, dependentOf(sort, m), mark{Stamp: m.Stamp}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -80,7 +80,7 @@ func digestKeys() (keys [][]byte) {
 }
 
 // The incrementally maintained digests match a recomputation after any sequence of inserts, updates,
-// removals, rollbacks, and lost or restored parts.
+// removals, rollbacks, and lost or restored dependents.
 func TestDigestsEqualARecount(t *testing.T) {
 	testtier.SkipSlow(t)
 	for seed := range uint64(8) {
@@ -158,15 +158,15 @@ func TestDigestsAfterCorruption(t *testing.T) {
 	}
 }
 
-// A row and its part are both corrupted. The row is repaired first, and stays incomplete until the part is
+// A row and its dependent are both corrupted. The row is repaired first, and stays incomplete until the dependent is
 // repaired.
-func TestRepairRowWithCorruptPart(t *testing.T) {
+func TestRepairRowWithCorruptDependent(t *testing.T) {
 	d, w, pk, sort, m := newDigestFixture(), newWriter(), []byte{0}, []byte("k"), mark{Stamp: 5}
 	d.merge(t, w, d.first, pk, sort, m, true)
 	tx := d.newTx(w, pk)
 	key := tx.KeyOf(d.first.def.ID, sort)
-	part := tx.KeyOf(d.parts.def.ID, partOf(sort, m))
-	for _, k := range [][]byte{key, part} {
+	dependent := tx.KeyOf(d.dependents.def.ID, dependentOf(sort, m))
+	for _, k := range [][]byte{key, dependent} {
 		rotten := bytes.Clone(w.Get(k))
 		rotten[len(rotten)/2] ^= 1
 		w.Put(k, rotten)
@@ -223,27 +223,27 @@ func registerTyped(r *Registry, def TableDef[mark]) *typedTable[mark] {
 // A derived row has no digest of its own, but the digest of its owner shows whether it is present (invariants 3 and 5
 // of package repair).
 func TestDerivedRowsCountOnlyThroughTheirOwner(t *testing.T) {
-	digestsOf := func(withOwner, withPart bool) (digests []merkle.Digest) {
+	digestsOf := func(withOwner, withDependent bool) (digests []merkle.Digest) {
 		d, w := newDigestFixture(), newWriter()
 		pk, sort, m := []byte{0}, []byte("k"), mark{Stamp: 1}
 		if withOwner {
-			d.merge(t, w, d.first, pk, sort, m, withPart)
-		} else if err := d.parts.Merge(d.newTx(w, pk), partOf(sort, m), m); err != nil {
+			d.merge(t, w, d.first, pk, sort, m, withDependent)
+		} else if err := d.dependents.Merge(d.newTx(w, pk), dependentOf(sort, m), m); err != nil {
 			t.Fatal(err)
 		}
 		for _, key := range [][]byte{NewReader(w, pk).KeyOf(d.first.def.ID, sort),
-			NewReader(w, pk).KeyOf(d.parts.def.ID, partOf(sort, m))} {
+			NewReader(w, pk).KeyOf(d.dependents.def.ID, dependentOf(sort, m))} {
 			if stored := w.Get(key); stored != nil {
 				digests = append(digests, d.registry.rowDigest(key, stored))
 			}
 		}
 		return digests
 	}
-	if part := digestsOf(false, true); len(part) != 1 || part[0] != (merkle.Digest{}) {
-		t.Errorf("the digest of a derived row is %v", part)
+	if dependent := digestsOf(false, true); len(dependent) != 1 || dependent[0] != (merkle.Digest{}) {
+		t.Errorf("the digest of a derived row is %v", dependent)
 	}
 	if complete, incomplete := digestsOf(true, true)[0], digestsOf(true, false)[0]; complete == incomplete {
-		t.Errorf("a row has the digest %v with and without its part", complete)
+		t.Errorf("a row has the digest %v with and without its dependent", complete)
 	}
 }
 
@@ -251,7 +251,7 @@ func TestDerivedRowsCountOnlyThroughTheirOwner(t *testing.T) {
 func TestOnlyDerivedRowsCanBeDropped(t *testing.T) {
 	d := newDigestFixture()
 	tx := d.newTx(newWriter(), []byte{0})
-	d.parts.Drop(tx, []byte("k"))
+	d.dependents.Drop(tx, []byte("k"))
 	defer func() {
 		if _, ok := recover().(rt.Broken); !ok {
 			t.Error("a row was dropped without a tombstone")

@@ -46,8 +46,8 @@ type Batch struct {
 	// VoteAgain is set when the batch is resent for a different read set. The replica then ignores its
 	// earlier vote, which it may have cast while out of sync or as a non-member of that set.
 	VoteAgain bool
-	// Parts, if not nil, must be present already. Otherwise the whole batch fails with a *MissingPartsError.
-	Parts *RequiredParts
+	// Dependents, if not nil, must be present already. Otherwise the whole batch fails with a *MissingDependentsError.
+	Dependents *RequiredDependents
 }
 
 // Merge merges a batch in one transaction and returns this replica's answer for each item. An item that is
@@ -74,8 +74,8 @@ func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.WriteAnswer, error
 				return err
 			}
 
-			// This comes last, because the parts of a write that is refused anyway may no longer exist.
-			if err := tx.checkRequiredParts(b.Parts); err != nil {
+			// This comes last, because the dependents of a write that is refused anyway may no longer exist.
+			if err := tx.checkRequiredDependents(b.Dependents); err != nil {
 				return err
 			}
 		}
@@ -132,13 +132,13 @@ func (tx *Tx) applyItem(rows []Row) (quorum.WriteAnswer, error) {
 		return answer, err
 	}
 
-	for _, parts := range []bool{true, false} {
+	for _, dependents := range []bool{true, false} {
 		for _, row := range rows {
 			s, err := tx.registry.Schema(row.Table)
 			if err != nil {
 				return answer, err
 			}
-			if s.Derived() != parts {
+			if s.Derived() != dependents {
 				continue
 			}
 			if err := tx.applyRow(s, row, &answer); err != nil {
@@ -269,12 +269,13 @@ func (t *typedTable[T]) validateWrite(tx *Tx, at Address, old *T, incoming T) er
 	return nil
 }
 
-// errMissingParts rejects a row if some of its parts are neither stored locally nor included in its batch.
-var errMissingParts = errors.New("row is missing its parts")
+// errMissingDependents rejects a row if some of its dependents are neither stored locally nor included in its batch.
+var errMissingDependents = errors.New("row is missing its parts")
 
-// hasParts reports whether all parts of a row are stored locally. A part that is beyond repair is not an error.
-func (t *typedTable[T]) hasParts(tx *Tx, at Address, v T) (bool, error) {
-	whole, err := t.def.Parts(&tx.Reader, at, v, func(Row) {})
+// hasDependents reports whether all dependents of a row are stored locally. A dependent that is beyond repair is not an
+// error.
+func (t *typedTable[T]) hasDependents(tx *Tx, at Address, v T) (bool, error) {
+	whole, err := t.def.Dependents(&tx.Reader, at, v, func(Row) {})
 	if tx.IsBeyondRepair(err) {
 		return whole, nil
 	}
@@ -306,14 +307,14 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 			return quorum.WriteAnswer{}, err
 		}
 	}
-	// A part accompanies every change of the row that owns it, and may be large, so it is not stored again.
-	unchangedPart := t.def.Derived && old != nil && bytes.Equal(rec.Row, row)
+	// A dependent accompanies every change of the row that owns it, and may be large, so it is not stored again.
+	unchangedDependent := t.def.Derived && old != nil && bytes.Equal(rec.Row, row)
 	rec.Row = row
 
 	// Read repair must not bring a row to a quorum that cannot serve its content. Other origins may store a row
-	// without its parts, which marks it as incomplete.
-	if t.def.Parts != nil {
-		whole, err := t.hasParts(tx, at, joined)
+	// without its dependents, which marks it as incomplete.
+	if t.def.Dependents != nil {
+		whole, err := t.hasDependents(tx, at, joined)
 		if err == nil && !whole && !checksByOrigin[tx.origin].whole {
 			whole, err = t.completeFromProposal(tx, at, joined)
 		}
@@ -322,11 +323,11 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 		}
 		t.recordCompleteness(tx.store, &tx.Reader, at, &rec, whole)
 		if rec.Incomplete && checksByOrigin[tx.origin].whole {
-			return quorum.WriteAnswer{}, errMissingParts
+			return quorum.WriteAnswer{}, errMissingDependents
 		}
 	}
 
-	if !unchangedPart {
+	if !unchangedDependent {
 		stored, err := codec.Seal(t.def.Kind, t.def.Version, rec)
 		if err != nil {
 			return quorum.WriteAnswer{}, err

@@ -33,7 +33,7 @@ const (
 //   - closed: the row is newer than the closed timestamp.
 //   - purged: the row is not a tombstone that this replica has already purged.
 //   - collected: a row that is missing locally is newer than the GC watermark.
-//   - whole: all parts of the row are stored locally or arrive with it.
+//   - whole: all dependents of the row are stored locally or arrive with it.
 //
 // In addition, the timestamps of any row from another node must not exceed hlc.Clock.Horizon.
 var checksByOrigin = [...]struct{ valid, closed, purged, collected, whole bool }{

@@ -18,6 +18,6 @@ type FetchResponse struct {
 	// but may include writes that have yet to reach the new replicas. Versions 0.1 and 0.2 never set it.
 	NewerLayout bool `cbor:"6,keyasint,omitempty"`
 
-	// MissingParts replaces all other fields if the replica lacks some of PaxosRequest.Parts.
-	MissingParts []PartRef `cbor:"7,keyasint,omitempty"`
+	// MissingDependents replaces all other fields if the replica lacks some of PaxosRequest.Dependents.
+	MissingDependents []DependentRef `cbor:"7,keyasint,omitempty"`
 }

@@ -86,10 +86,11 @@ type Schema interface {
 	RetainsTombstone(r kv.Reader, key []byte) (bool, error)
 	// ConvertedFrom returns the local key of the row that may be converted into the row at a local key, or nil.
 	ConvertedFrom(key []byte) []byte
-	Parts(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
-	PartOf(r *Reader, addressOf Address) (keys [][]byte, err error)
-	// HasPartMismatch reports whether a row lacks other parts than its digest reflects, or is an abandoned part.
-	HasPartMismatch(s *Store, r *Reader, at Address, stored []byte) (bool, error)
+	Dependents(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
+	DependentOf(r *Reader, addressOf Address) (keys [][]byte, err error)
+	// HasDependentMismatch reports whether a row lacks other dependents than its digest reflects, or is an abandoned
+	// dependent.
+	HasDependentMismatch(s *Store, r *Reader, at Address, stored []byte) (bool, error)
 	// Unseal verifies the checksum and the format of a stored record, and returns the encoded row, which aliases
 	// stored. Errors: codec.ErrCorrupt, ErrUnsupportedRow.
 	Unseal(stored []byte) ([]byte, error)
@@ -111,7 +112,7 @@ type Schema interface {
 	checkProposed(tx *Tx, addressOf Address, in []byte) error
 	// checkStamp rejects a row from another node if its timestamps are beyond the clock's horizon.
 	checkStamp(clock *hlc.Clock, row []byte) error
-	correctPartMismatch(tx *Tx, key, stored []byte) error
+	correctDependentMismatch(tx *Tx, key, stored []byte) error
 	dropMoved(tx *Tx, key, stored []byte) error
 	collectRow(tx *Tx, key []byte) error
 	removeRow(tx *Tx, key, stored []byte)
@@ -270,16 +271,17 @@ func (t *typedTable[T]) HasZeroHead(row []byte) bool {
 	return err == nil && h == Head{}
 }
 
-// Parts calls f for each locally stored part of an encoded row, and reports whether all parts are present.
-func (t *typedTable[T]) Parts(r *Reader, at Address, row []byte, f func(Row)) (whole bool, err error) {
-	if t.def.Parts == nil {
+// Dependents calls f for each locally stored dependent of an encoded row, and reports whether all dependents are
+// present.
+func (t *typedTable[T]) Dependents(r *Reader, at Address, row []byte, f func(Row)) (whole bool, err error) {
+	if t.def.Dependents == nil {
 		return true, nil
 	}
 	v, err := t.Decode(row)
 	if err != nil {
 		return false, err
 	}
-	return t.def.Parts(r, at, v, f)
+	return t.def.Dependents(r, at, v, f)
 }
 
 // Join merges two encoded rows with the table's Join hook, and returns the encoded result.

@@ -169,9 +169,9 @@ func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []by
 		return tx.space.values.charge(bytes, full)
 	}
 
-	// The block references and parts of deleted data stay live until a GC round, which needs them on every replica.
-	// So do the values that record deletions. Large content is needed only by a conditional deletion, which first
-	// brings its predecessor to a quorum.
+	// The block references and dependents of deleted data stay live until a GC round, which needs them on every
+	// replica. So do the values that record deletions. Large content is needed only by a conditional deletion, which
+	// first brings its predecessor to a quorum.
 	isLarge := hasContent && len(encoded) > catchUpContentMax
 	isNeeded := !isNew && (!isLarge || tx.origin == Learned || tx.origin == WriteBack)
 	if isNeeded && tx.store.GCExpedited() && !errors.Is(full, ErrReserveLow) {

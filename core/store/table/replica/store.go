@@ -35,9 +35,9 @@ type StoreConfig struct {
 	// OnUnreadable is called with the local key of each unreadable row that a transaction encounters. It returns
 	// what is known about the row's other replicas, and must not block.
 	OnUnreadable func(key []byte) Loss
-	// DigestsParts reports whether the cluster's feature level lets the digest of an incomplete row cover the parts
-	// that it has. It must not block. Nil means no.
-	DigestsParts func() bool
+	// DigestsDependents reports whether the cluster's feature level lets the digest of an incomplete row cover the
+	// dependents that it has. It must not block. Nil means no.
+	DigestsDependents func() bool
 	// IsAnyCongested reports whether the metadata disk of this node or of a connected one cannot keep up. It must not
 	// block. Nil means never.
 	IsAnyCongested func() bool
@@ -62,10 +62,10 @@ type Store struct {
 	isAnyCongested func() bool
 	sliceTurn      *rt.Mutex // see updateInTurn
 
-	onUnreadable     func(key []byte) Loss
-	digestsParts     func() bool
-	firstUnsupported atomic.Pointer[error]
-	hasBreakdown     atomic.Bool // ExtendBreakdown has reached the end of the store
+	onUnreadable      func(key []byte) Loss
+	digestsDependents func() bool
+	firstUnsupported  atomic.Pointer[error]
+	hasBreakdown      atomic.Bool // ExtendBreakdown has reached the end of the store
 }
 
 // ExpeditedRequestMax is the maximum duration of a request while garbage collection is expedited.
@@ -102,7 +102,7 @@ func NewStore(c StoreConfig) *Store {
 	}
 	s := &Store{env: c.Env, onUnreadable: c.OnUnreadable, clock: c.Clock, registry: c.Registry,
 		space: newSpaceAdmission(c), minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
-		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay, digestsParts: c.DigestsParts,
+		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay, digestsDependents: c.DigestsDependents,
 		isAnyCongested: c.IsAnyCongested, sliceTurn: rt.NewMutex(c.Env)}
 	s.kv = reportingStore{c.KV, s}
 	return s

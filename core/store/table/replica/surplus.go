@@ -19,8 +19,8 @@ import (
 // entries and hooks need their content.
 //
 // A newer layout can return the prefixes to this node after any call, and the copy that follows transfers only the
-// rows that differ. Every row that remains therefore keeps its parts. Parts may outlive their row, and the row scrub
-// finds those.
+// rows that differ. Every row that remains therefore keeps its dependents. Dependents may outlive their row, and the
+// row scrub finds those.
 //
 // Errors: migration.ErrOldLayout, without any effect, if the node has another version; kv store errors; errors from
 // OnMove hooks.

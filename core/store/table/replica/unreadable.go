@@ -121,7 +121,7 @@ func (t *typedTable[T]) IsReplaceable(r *Reader, at Address) bool {
 func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byte,
 	hook func(*Tx, Address, *T) error) error {
 	at := t.addressOf(key)
-	if old, err := t.decodeStored(stored); err == nil { // the row is intact, but one of its parts is lost
+	if old, err := t.decodeStored(stored); err == nil { // the row is intact, but one of its dependents is lost
 		updateIndexes(tx.w, t.indexKeys(key, old), nil)
 	} else if errors.Is(err, ErrUnsupportedRow) {
 		return WrapUnreadable(key, err)
@@ -180,9 +180,9 @@ func (t *typedTable[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) 
 		rec.ForgottenUpTo = t.def.Head(v).Stamp
 	}
 
-	if t.def.Parts != nil {
-		whole, err := t.def.Parts(&tx.Reader, at, v, func(Row) {})
-		if err != nil && !errors.Is(err, ErrUnreadable) { // an unreadable part may be waiting for this repair
+	if t.def.Dependents != nil {
+		whole, err := t.def.Dependents(&tx.Reader, at, v, func(Row) {})
+		if err != nil && !errors.Is(err, ErrUnreadable) { // an unreadable dependent may be waiting for this repair
 			return digest, err
 		}
 		t.recordCompleteness(tx.store, &tx.Reader, at, &rec, whole)
@@ -198,13 +198,13 @@ func (t *typedTable[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) 
 	return t.digestOfRecord(key, rec), nil
 }
 
-// PartOf returns the local keys of the rows that need the part at an address, such as the object and the version
-// that share a block list.
-func (t *typedTable[T]) PartOf(r *Reader, at Address) (keys [][]byte, err error) {
-	if t.def.PartOf == nil {
+// DependentOf returns the local keys of the rows that need the dependent at an address, such as the object and the
+// version that share a block list.
+func (t *typedTable[T]) DependentOf(r *Reader, at Address) (keys [][]byte, err error) {
+	if t.def.DependentOf == nil {
 		return nil, nil
 	}
-	return t.def.PartOf(r, at)
+	return t.def.DependentOf(r, at)
 }
 
 // IsImmutable applies the table's Immutable hook to an encoded row.

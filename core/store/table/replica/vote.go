@@ -17,11 +17,11 @@ type storedRow struct {
 	// ForgottenUpTo is the newest timestamp that was dropped from Votes. The replica's votes on heads up to
 	// this timestamp are unknown.
 	ForgottenUpTo hlc.Stamp `cbor:"3,keyasint,omitempty"`
-	// Incomplete is set if parts of the row were missing locally when the row was last merged or scrubbed.
+	// Incomplete is set if dependents of the row were missing locally when the row was last merged or scrubbed.
 	Incomplete bool `cbor:"4,keyasint,omitempty"`
-	// PresentParts is a hash of the sort keys of the parts that an incomplete row had at that time. It is empty for a
-	// complete row, and below feature level 4.
-	PresentParts []byte `cbor:"5,keyasint,omitempty"`
+	// PresentDependents is a hash of the sort keys of the dependents that an incomplete row had at that time. It is
+	// empty for a complete row, and below feature level 4.
+	PresentDependents []byte `cbor:"5,keyasint,omitempty"`
 }
 
 const (

@@ -87,7 +87,7 @@ func (c *client) call(ctx context.Context, view migration.View, to rt.NodeID,
 	req.UseReserve = c.useReserve
 	req.Plan = view.Plan()
 	if !slices.Contains(view.ReadSet().Nodes, to) {
-		req.Plan.Anchor, req.Plan.Salvage = req.Plan.Newest, false
+		req.Plan.Anchor, req.Plan.Emergency = req.Plan.Newest, false
 	}
 	return c.Replicas.Call(ctx, to, &req)
 }

@@ -7,10 +7,10 @@ import (
 	"granary/core/rt"
 )
 
-// salvageIfNeeded returns the set through which a partition is served after a loss of nodes; see DESIGN.md, "Lost
+// emergencySetIfNeeded returns the set through which a partition is served after a loss of nodes; see DESIGN.md, "Lost
 // nodes". That is set itself, unless it has lost nodes and its in-sync survivors are no read quorum. Waiting for
 // more of them to sync could then take days, or forever if they are each other's sources.
-func (s *RoutingState) salvageIfNeeded(set layout.QuorumSet, step int) layout.QuorumSet {
+func (s *RoutingState) emergencySetIfNeeded(set layout.QuorumSet, step int) layout.QuorumSet {
 	if !s.hasLostNodes(set) {
 		return set
 	}
@@ -25,7 +25,7 @@ func (s *RoutingState) salvageIfNeeded(set layout.QuorumSet, step int) layout.Qu
 		}
 		set.Nodes, set.StandIns = s.standInsFor(set.Version), true
 	}
-	set.Salvage, set.Zones, set.Read, set.Write = true, nil, len(set.Nodes), len(set.Nodes)
+	set.Emergency, set.Zones, set.Read, set.Write = true, nil, len(set.Nodes), len(set.Nodes)
 	return set
 }
 
@@ -73,7 +73,7 @@ func (s *RoutingState) StandIns() []rt.NodeID {
 func (s *RoutingState) findOutgoingNodes() {
 	s.outgoingVoters, s.outgoing = s.voterSet(s.Before), s.Before.StorageNodes()
 	if s.isEntirelyLost(s.outgoingVoters) {
-		s.outgoingVoters = s.salvageIfNeeded(s.outgoingVoters, layout.GlobalStep)
+		s.outgoingVoters = s.emergencySetIfNeeded(s.outgoingVoters, layout.GlobalStep)
 		s.outgoing = append(s.outgoing, s.standInsFor(s.Before.Number)...)
 	}
 }
