@@ -1,4 +1,4 @@
-/* The acceptor of the model of conditional writes. Go: core/store/table/replica/acceptor.go. */
+/* The acceptor of the model of conditional writes. Go: core/store/table/replica/paxosrequest.go. */
 
 /* The predicates of PaxosState. A state is a replica or the join of some replies, and p is a proposal's head. */
 #define SUPERSEDES(state, p) (CONFIRMS_LASTING(state, p) || \
