@@ -67,7 +67,8 @@ func (n *Node) createComponents(c Config) error {
 		HandsOverBlocks:      func() bool { return n.cluster.RequireFeature(membership.FeatureFullNodes) == nil },
 		MayRecordRepairState: func() bool { return n.cluster.RequireFeature(membership.FeatureRepairState) == nil },
 		KeepUnreferenced: func() bool {
-			return c.KeepUnreferenced != nil && c.KeepUnreferenced() || n.reclaimer.IsRestoringReferences()
+			isHeld := c.KeepUnreferenced != nil && c.KeepUnreferenced()
+			return isHeld || n.reclaimer.IsRestoringReferences()
 		}})
 	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})

@@ -32,8 +32,11 @@ func (s *commitCountingStore) Update(ctx context.Context, f func(kv.Writer) erro
 	var n uint64
 	err := s.Store.Update(ctx, func(w kv.Writer) error {
 		tracker := &writeDetector{Writer: w}
-		if err := f(tracker); err != nil || !tracker.wrote {
+		if err := f(tracker); err != nil {
 			return err
+		}
+		if !tracker.wrote {
+			return nil
 		}
 		n = readCommitCount(w) + 1
 		w.Put(keyCommits, binary.BigEndian.AppendUint64(nil, n))

@@ -288,8 +288,11 @@ func (c *Cluster) updateDocument(ctx context.Context, f func(document, hlc.Stamp
 		return err
 	}
 	changed, err := c.commitDocument(doc.Join(delta))
-	if err != nil || !changed {
+	if err != nil {
 		return err
+	}
+	if !changed {
+		return nil
 	}
 	c.broadcastDocument()
 	c.gossipWaker.Unpark()

@@ -217,7 +217,9 @@ func withRemovalRequest(known []removalRequest, r removalRequest) []removalReque
 	if i < 0 {
 		return append(known, r)
 	}
-	if old := known[i]; r.Stores && (!old.Stores || r.At > old.At && r.Proof != nil) {
+	old := known[i]
+	isNewerAndSigned := r.At > old.At && r.Proof != nil
+	if r.Stores && (!old.Stores || isNewerAndSigned) {
 		known[i] = r
 	}
 	return known

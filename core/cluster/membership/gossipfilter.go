@@ -48,11 +48,15 @@ func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
 		if id == c.env.Self() {
 			c.recordClaimAboutSelf(m.Info.Stamp)
 		}
-		if m.Info.Value.Validate() != nil || ok && id != from && c.isReachable(id) {
+		isHearsay := ok && id != from
+		if m.Info.Value.Validate() != nil || (isHearsay && c.isReachable(id)) {
 			m.Info = known.Info // only a reachable node itself may change its address and name
 		}
 		m.Progress = c.filterProgress(id, known.Progress, m.Progress)
-		return m, ok || m.Info.Stamp > 0 && c.allowNewMemberFrom(from)
+		if ok {
+			return m, true
+		}
+		return m, m.Info.Stamp > 0 && c.allowNewMemberFrom(from)
 	})
 
 	theirs.Staged.Roles = entriesUpTo(latest, theirs.Staged.Roles).FilterMap(
@@ -84,7 +88,8 @@ func (c *Cluster) filterProgress(id rt.NodeID, known, claimed migration.NodeProg
 	claimed.Lost = false
 	first := migration.NodeProgress{Generation: 1, Store: claimed.Store}
 	isNew := known.Generation == 0 && reflect.DeepEqual(claimed, first)
-	if len(claimed.Store) > storeIDMax || !isNew && !isProgressSigned(id, claimed) {
+	isCredible := len(claimed.Store) <= storeIDMax && (isNew || isProgressSigned(id, claimed))
+	if !isCredible {
 		claimed = migration.NodeProgress{}
 	}
 	claimed.Lost = lost

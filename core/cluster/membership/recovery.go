@@ -68,8 +68,11 @@ func (c *Cluster) readAcceptedVersion(doc document) (*layout.Version, error) {
 		}
 		return key < register
 	})
-	if err != nil || raw == nil {
+	if err != nil {
 		return nil, err
+	}
+	if raw == nil {
+		return nil, nil
 	}
 	return layout.OpenVersion(raw)
 }

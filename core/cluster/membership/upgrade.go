@@ -188,8 +188,11 @@ func (c *Cluster) adoptPeerLevel(from rt.NodeID, announced uint16) error {
 
 // prepareLevel must succeed before a document with a higher feature level is stored.
 func (c *Cluster) prepareLevel(level FeatureLevel) error {
-	if err := level.CheckSupport(c.program.Level); err != nil || c.recordLevel == nil {
+	if err := level.CheckSupport(c.program.Level); err != nil {
 		return err
+	}
+	if c.recordLevel == nil {
+		return nil
 	}
 	if err := c.recordLevel(level); err != nil {
 		return fmt.Errorf("record feature level %d: %w", level, err)

@@ -59,12 +59,16 @@ func (c *Cluster) confirmIrreversibleChanges(from rt.NodeID, ours, theirs docume
 	for id := range theirs.Members.All() {
 		if claims.removed[id] {
 			removed[id] = c.isRemovalConfirmed(ours, id, all)
-			unconfirmed = unconfirmed || !removed[id] && !before.removed[id]
+			if !removed[id] && !before.removed[id] {
+				unconfirmed = true
+			}
 		}
 	}
 	newLayout = claims.number > 0 &&
 		(c.isSafeSuccessor(ours, theirs.Layout, claims.layout) || c.isLayoutConfirmed(ours, from, all))
-	unconfirmed = unconfirmed || claims.number > 0 && !newLayout && before.layout != claims.layout
+	if claims.number > 0 && !newLayout && before.layout != claims.layout {
+		unconfirmed = true
+	}
 	if unconfirmed {
 		others := slices.DeleteFunc(slices.Clone(c.witnessQuorum(ours, rt.NodeID{}).Nodes),
 			containedIn([]rt.NodeID{from}))

@@ -100,7 +100,8 @@ func (p NodeProgress) WithSynced(version uint64) NodeProgress {
 // holdsData reports whether the store holds all acknowledged data of a version for the partitions in a
 // migration step.
 func (p NodeProgress) holdsData(version uint64, step int) bool {
-	return p.Since <= version && version <= p.Synced || p.SyncedSteps.coversStep(version, step)
+	holdsAllSteps := p.Since <= version && version <= p.Synced
+	return holdsAllSteps || p.SyncedSteps.coversStep(version, step)
 }
 
 // isSynced reports whether the store is in sync with version, or a later one, for the partitions in a

@@ -30,7 +30,10 @@ func (s *RoutingState) highestFencedSteps() (one, two int) {
 // which implies that it found their set in the newest version readable. A single node might be lying, so its
 // fence counts only if that set can really have been readable.
 func (s *RoutingState) isReadFenced(newest layout.QuorumSet, step int) bool {
-	return step <= s.fencedByTwo || step <= s.fencedByOne && s.mayHaveBeenReadable(newest, step)
+	if step <= s.fencedByTwo {
+		return true
+	}
+	return step <= s.fencedByOne && s.mayHaveBeenReadable(newest, step)
 }
 
 // mayHaveBeenReadable is like isReadable, but allows for nodes and stores that have been lost since. A fenced node is
@@ -175,8 +178,10 @@ func (s *RoutingState) canReadFence(v View, reachable, waitsFor func(rt.NodeID) 
 		return false
 	}
 	stragglers := slices.DeleteFunc(slices.Clone(newest.Nodes), func(id rt.NodeID) bool { return !lacks(id) })
-	return len(stragglers) == 0 ||
-		!slices.ContainsFunc(stragglers, waitsFor) && s.hasReadQuorum(newest, v.Step, reachable)
+	if len(stragglers) == 0 {
+		return true
+	}
+	return !slices.ContainsFunc(stragglers, waitsFor) && s.hasReadQuorum(newest, v.Step, reachable)
 }
 
 // ReadsBlocked reports whether reads of some partition fail but would succeed if the migration advanced,

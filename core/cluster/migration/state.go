@@ -174,8 +174,8 @@ func (s *RoutingState) Guard(self rt.NodeID, store []byte) Guard {
 	if s.Migrating() && enforced.ReadFencing.Version == g.Newest {
 		g.ReadFenceStep = enforced.ReadFencing.Step
 	}
-	g.Replacement = g.Synced == 0 && (progress.Generation > 1 || !bytes.Equal(progress.Store, store) &&
-		progress.Generation > 0)
+	isOtherStoreRecorded := !bytes.Equal(progress.Store, store) && progress.Generation > 0
+	g.Replacement = g.Synced == 0 && (progress.Generation > 1 || isOtherStoreRecorded)
 	return g
 }
 

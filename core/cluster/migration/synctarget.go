@@ -40,7 +40,8 @@ func (w PendingWork) SyncTargetFor(self rt.NodeID, v View) (s SyncTarget, ok boo
 	s = SyncTarget{Set: set, self: self, complete: held}
 	member := slices.Contains(set.Nodes, self)
 	s.needsOtherSource = set.Version >= w.Version && !w.Replaced
-	s.selfCounts = s.needsOtherSource || set.Version < w.Version && w.Synced >= set.Version && member
+	isInSyncWithOlderSet := set.Version < w.Version && w.Synced >= set.Version && member
+	s.selfCounts = s.needsOtherSource || isInSyncWithOlderSet
 	return s, slices.ContainsFunc(v.Live, func(live layout.QuorumSet) bool {
 		return live.Version == w.Version && slices.Contains(live.Nodes, self)
 	})
@@ -98,7 +99,10 @@ func (s *RoutingState) CanSkipCopy(self rt.NodeID, prefix layout.Prefix) bool {
 		return slices.Contains(old.Nodes, id) && s.Node(id).holdsData(old.Version, 0)
 	}
 	mayLackWrites := func(id rt.NodeID) bool {
-		return s.Node(id).Lost || !stays(id) && !s.Node(id).holdsData(newest.Version, s.steps.stepAt(prefix))
+		if s.Node(id).Lost {
+			return true
+		}
+		return !stays(id) && !s.Node(id).holdsData(newest.Version, s.steps.stepAt(prefix))
 	}
 	return stays(self) && !slices.ContainsFunc(newest.Nodes, mayLackWrites)
 }

@@ -201,8 +201,12 @@ func (t *Tracker) reviewRow() error {
 // warning.
 func (t *Tracker) dropResolved(ctx context.Context) error {
 	for _, l := range t.copyEvidence().Objects {
-		if lost, err := t.Objects.ConfirmLoss(ctx, l); lost || err != nil {
+		lost, err := t.Objects.ConfirmLoss(ctx, l)
+		if err != nil {
 			return err
+		}
+		if lost {
+			return nil
 		}
 		t.updateEvidence(func(e *evidence) {
 			e.Objects = slices.DeleteFunc(e.Objects, func(other object.SuspectedLoss) bool { return other == l })
@@ -270,8 +274,11 @@ func (t *Tracker) saveEvidence(ctx context.Context) (err error) {
 	if e := t.copyEvidence(); !e.isEmpty() && t.RequireFeature(featureStoredEvidence) == nil {
 		raw, err = codec.Seal(kindEvidence, 1, e)
 	}
-	if err != nil || bytes.Equal(raw, t.saved) {
+	if err != nil {
 		return err
+	}
+	if bytes.Equal(raw, t.saved) {
+		return nil
 	}
 	err = t.KV.Update(ctx, func(w kv.Writer) error {
 		if raw == nil {

@@ -66,8 +66,11 @@ func (m *Migrator) reportCompletedSteps(ctx context.Context) error {
 	if err == nil && step > m.pending.Step && step != layout.LastStep {
 		step, err = m.lastCompletedStep(step, m.Blocks.CountRecoverable)
 	}
-	if err != nil || step <= m.pending.Step || step == layout.LastStep {
+	if err != nil {
 		return err
+	}
+	if step <= m.pending.Step || step == layout.LastStep {
+		return nil
 	}
 	if err = m.Cluster.SetStepsDone(ctx, m.pending.Version, step); err != nil {
 		return fmt.Errorf("report finished steps: %w", err)

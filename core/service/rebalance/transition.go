@@ -22,6 +22,14 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
+// A layout assigns partitions to nodes. A node is in sync with a layout version once it holds the acknowledged
+// data of its partitions, and only then do its answers count for reads. It gets there by copying from other
+// replicas, after a layout change or because its store replaces one that was lost or rolled back
+// (PendingWork.Lost). A migration advances in steps, each a group of partitions.
+//
+// If so many stores were rolled back that none has enough sources, the replicas are deadlocked. An operator can
+// then approve a merge, in which they combine what they still have.
+
 const (
 	// retryInterval is the mean delay before a failed step or a busy source is retried.
 	retryInterval = 2 * time.Second
@@ -197,6 +205,9 @@ func (m *Migrator) advanceMigration(ctx context.Context, pending migration.Pendi
 
 // syncWithLayout brings this node in sync with a layout version: it copies the rows, checks that their blocks
 // have arrived, and reports the result to the cluster.
+//
+// It returns an error while work remains, and the job then calls it again. Every step can be repeated. The
+// report comes last, because other nodes drop their data on the strength of it.
 func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.PendingWork) error {
 	// This node is the only replica, so no data needs copying. Whether it has lost writes is known only once it has
 	// heard the other members.
@@ -204,8 +215,9 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 		return m.markOnlyReplicaSynced(ctx, pending)
 	}
 
-	// People cannot sign in until the sessions are ended. In a deadlock they could not anyway, and the rows should stay
-	// as they are until an operator has decided on a merge.
+	// A rollback may have revived sign-in sessions, and people cannot sign in until those are ended, so that
+	// does not wait for the copy. In a deadlock they could not anyway, and the rows should stay as they are
+	// until an operator has decided on a merge.
 	if !m.Cluster.Routing().HasDeadlock() {
 		if err := m.guardAgainstLostWrites(ctx); err != nil {
 			return err
@@ -223,6 +235,8 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 		}
 	}
 
+	// The new layout may need other erasure-coded fragments than those on this node. They must be counted as
+	// missing before any progress is reported, which already happens during the copy.
 	if m.reviewed != pending.Newest {
 		if err := m.reviewBlocks(ctx); err != nil {
 			return fmt.Errorf("review the blocks for the new layout: %w", err)
@@ -235,16 +249,24 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 		// The remaining rows may need the space of the partitions that this node gives away.
 		return errors.Join(err, m.reportCompletedSteps(ctx), m.dropUnassignedRows(ctx))
 	}
+
+	// A merge may have undone writes, so sessions must be ended and all members told before this node serves.
 	if m.merged {
 		if err := m.Merger.BeforeServing(ctx); err != nil {
 			return err
 		}
 	}
+
+	// The lost store may have known a newer layout, and other nodes may rely on its refusing writes under the
+	// older one. Its replacement has to refuse them too.
 	if pending.Lost && !m.merged {
 		if err := m.Cluster.LearnChosenLayout(ctx); err != nil {
 			return fmt.Errorf("find out whether the lost store knew a newer layout: %w", err)
 		}
 	}
+
+	// The finished steps are reported, and the rows given away are dropped, without waiting for the other
+	// blocks.
 	if err := errors.Join(m.reportCompletedSteps(ctx), m.dropUnassignedRows(ctx)); err != nil {
 		return err
 	}
@@ -321,7 +343,10 @@ func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
 			return fmt.Errorf("the sources must learn of this store's new generation: %w", membership.ErrChanged)
 		}
 	}
-	mayLackReferences := m.merged || m.pending.Lost && slices.ContainsFunc(m.partitionsToCopy(), m.lacksFullSource)
+	mayLackReferences := m.merged
+	if !m.merged && m.pending.Lost {
+		mayLackReferences = slices.ContainsFunc(m.partitionsToCopy(), m.lacksFullSource)
+	}
 	if err := m.Cluster.SetSynced(ctx, version); err != nil {
 		return err
 	}
@@ -392,8 +417,11 @@ func (m *Migrator) dropUnassignedRows(ctx context.Context) error {
 	version, ranges, partitions := m.Cluster.DroppableRanges()
 	found := unassignedPartitions{version, partitions}
 	again := found == m.dropped
-	if partitions == 0 || again && m.Env.Now() < m.dropAt {
+	if partitions == 0 {
 		return nil
+	}
+	if again && m.Env.Now() < m.dropAt {
+		return nil // the search for late rows is not due yet
 	}
 
 	total := 0
@@ -433,8 +461,11 @@ func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.Pr
 		m.Env.Count("rebalance_dropped_rows_total", float64(n))
 		m.Env.Sometimes("a newer layout interrupted a drop", total > 0 && errors.Is(err, migration.ErrOldLayout))
 		total += n
-		if err != nil || n < limit {
+		if err != nil {
 			return total, err
+		}
+		if n < limit {
+			return total, nil
 		}
 		if err := m.Env.Sleep(ctx, dropPause); err != nil {
 			return total, err
@@ -638,8 +669,11 @@ func (m *Migrator) checkBlocksArrived() error {
 	if err == nil && missing == 0 {
 		missing, err = m.countAllMissingBlocks(m.Blocks.CountRecoverable)
 	}
-	if err != nil || missing == 0 {
+	if err != nil {
 		return err
+	}
+	if missing == 0 {
+		return nil
 	}
 
 	var offline []string

@@ -202,8 +202,11 @@ func (br *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket
 			return all &^ bucket.Replicator
 		})
 	}
-	if b.Replication == nil || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if b.Replication == nil {
+		return nil, nil
 	}
 
 	if err := br.w.CheckResumed(ctx, *b.Replication); err != nil {
@@ -315,8 +318,11 @@ func (br *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.G
 		defer br.w.nodeSlots.Release(1)
 		err := rt.Guard(br.w.Env, "copy object", func() error {
 			it.changes = br.postponeSkippedVersions(ctx, it.changes)
-			if err := br.postponeUnsettledWrites(ctx, &it); err != nil || len(it.changes) == 0 {
+			if err := br.postponeUnsettledWrites(ctx, &it); err != nil {
 				return err
+			}
+			if len(it.changes) == 0 {
+				return nil
 			}
 			return br.syncKey(ctx, &it)
 		})

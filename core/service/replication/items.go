@@ -274,8 +274,11 @@ func (br *bucketReplicator) sendItems(ctx context.Context, dest itemDestination,
 func (br *bucketReplicator) awaitObjects(ctx context.Context) error {
 	// The feed has all those objects only once a backfill has ended.
 	last, err := br.awaitNoChange(ctx, func(c changefeed.Change) bool { return c.Kind == model.BackfillCursor })
-	if err != nil || last == nil {
+	if err != nil {
 		return err
+	}
+	if last == nil {
+		return nil
 	}
 	_, err = br.awaitNoChange(ctx, func(c changefeed.Change) bool {
 		return bytes.Compare(c.Position, last) <= 0 && br.isUnderWay(c)

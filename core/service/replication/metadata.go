@@ -96,8 +96,11 @@ func (d *destination) syncRetention(ctx context.Context, key, id string, l objec
 	now time.Time) error {
 	until, _ := time.Parse(time.RFC3339, h.Get(headerUntil))
 	stricter := l.Mode == bucket.Compliance && h.Get(headerMode) == bucket.Governance.String() && until.After(now)
-	if l.Mode == bucket.NoRetention || !l.RetainUntil().After(now) || !stricter && !l.RetainUntil().After(until) {
+	if l.Mode == bucket.NoRetention || !l.RetainUntil().After(now) {
 		return nil
+	}
+	if !stricter && !l.RetainUntil().After(until) {
+		return nil // the destination's retention suffices
 	}
 	if l.RetainUntil().After(until) {
 		until = l.RetainUntil()

@@ -185,7 +185,8 @@ func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination
 	if !hasSameContent(info, h, size) {
 		// Stores also differ in how they derive the ETag of a multipart upload from those of its parts.
 		recorded := h.Get(s3client.HeaderSourceVersion)
-		if size != info.Size || recorded != "" || info.Parts == 0 && !s3client.HasOpaqueETag(h) {
+		etagMustMatch := info.Parts == 0 && !s3client.HasOpaqueETag(h)
+		if size != info.Size || recorded != "" || etagMustMatch {
 			return errNotStored
 		}
 		dest.opaqueETags.Store(true)

@@ -53,13 +53,19 @@ func (r *versionReconciler) findSourceVersion(ctx context.Context, v remoteVersi
 	sourceID = v.header.Get(s3client.HeaderSourceVersion)
 	if sourceID != "" {
 		at, err = r.source.findVersion(ctx, sourceID)
-		if err != nil || at >= 0 {
+		if err != nil {
 			return sourceID, at, err
+		}
+		if at >= 0 {
+			return sourceID, at, nil
 		}
 	}
 	sourceID, at, err = r.findImportedVersion(ctx, v)
-	if err != nil || sourceID != "" {
+	if err != nil {
 		return sourceID, at, err
+	}
+	if sourceID != "" {
+		return sourceID, at, nil
 	}
 
 	// After a failover, the source is the former replica, and the destination has the originals.
@@ -121,8 +127,11 @@ func (r *versionReconciler) findImportedVersion(ctx context.Context, v remoteVer
 		info, found, err := r.source.readVersion(ctx, id)
 		// The former ID does not identify a null version, or one that has been restored twice.
 		isRestored := c.RestoredFrom != "" && hasSameContent(&info, v.header, v.size)
-		if err != nil || found && (isRestored || isImportedFrom(&info, v.header)) {
+		if err != nil {
 			return id, i, err
+		}
+		if found && (isRestored || isImportedFrom(&info, v.header)) {
+			return id, i, nil
 		}
 	}
 

@@ -36,8 +36,11 @@ func (r *versionReconciler) pruneCreated(ctx context.Context) error {
 // delete marker, as they would have at that time, and existing markers stay.
 func (r *versionReconciler) hideUnversionedCopies(ctx context.Context) error {
 	r.anonymous = slices.DeleteFunc(r.anonymous, func(v remoteVersion) bool { return v.header == nil })
-	if err := r.matchAnonymous(ctx, 0); err != nil || !r.deleted {
+	if err := r.matchAnonymous(ctx, 0); err != nil {
 		return err
+	}
+	if !r.deleted {
+		return nil
 	}
 
 	h, size, err := r.dest.Head(ctx, r.key, "")

@@ -90,8 +90,8 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 		}
 		name := cmp.Or(change.Version, object.NullVersion)
 		// Every write of the null version replaces the previous one.
-		removes := change.Kind == model.VersionDeleted ||
-			name == object.NullVersion && change.Kind != model.MetadataChanged
+		replacesNull := name == object.NullVersion && change.Kind != model.MetadataChanged
+		removes := change.Kind == model.VersionDeleted || replacesNull
 		removes = removes && dest.target.SendsDeletions()
 		if removes || change.Kind == model.MetadataChanged {
 			s.changed[name] = true
@@ -177,8 +177,11 @@ func (r *versionReconciler) scanDestination(ctx context.Context) error {
 			return err
 		}
 		isLongerKey := func(v s3client.Version) bool { return v.Key != r.key }
-		if err := r.scanPage(ctx, slices.DeleteFunc(page.Versions, isLongerKey)); err != nil || r.isScanComplete() {
+		if err := r.scanPage(ctx, slices.DeleteFunc(page.Versions, isLongerKey)); err != nil {
 			return err
+		}
+		if r.isScanComplete() {
+			return nil
 		}
 		after, id = page.NextKey, page.NextVersion
 		if after != r.key {
@@ -305,7 +308,9 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	// them, unless a deletion has waited for so long that versioning may have changed.
 	name, _, _ := strings.Cut(sourceID, ".")
 	isNull := name == object.NullVersion
-	r.foundOldNull = r.foundOldNull || isNull && at < 0
+	if isNull && at < 0 {
+		r.foundOldNull = true
+	}
 	if r.foundOldNull && !isNull && !r.resumed {
 		delete(r.changed, object.NullVersion)
 	}
@@ -319,8 +324,11 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 		err = r.applyLaterDeletion(ctx, v, sourceID)
 	}
 
-	if err = r.deferRefusal(err); err != nil || at < 0 {
+	if err = r.deferRefusal(err); err != nil {
 		return err
+	}
+	if at < 0 {
+		return nil
 	}
 	if err := r.matchAnonymous(ctx, at); err != nil {
 		return err
@@ -347,8 +355,11 @@ func (r *versionReconciler) applyLaterDeletion(ctx context.Context, v remoteVers
 		return nil
 	}
 	at, err := r.c.w.Objects.VersionDeletedAt(ctx, r.c.id, r.source.key, sourceID)
-	if err != nil || at.Before(r.since) {
+	if err != nil {
 		return err
+	}
+	if at.Before(r.since) {
+		return nil
 	}
 	return r.deleteVersion(ctx, v)
 }
@@ -494,8 +505,12 @@ func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 	defer o.Close()
 
 	info := o.Info()
-	if found, err := r.hasOriginal(ctx, &info); err != nil || found {
+	found, err := r.hasOriginal(ctx, &info)
+	if err != nil {
 		return err
+	}
+	if found {
+		return nil
 	}
 
 	if err := r.skipUnreadable(ctx); err != nil {

@@ -50,8 +50,11 @@ func (u *Upload) Admit(ctx context.Context, h Hash, buf *Buffer, ref Ref) (*Admi
 	b := &AdmittedBlock{upload: u, hash: h, buf: buf, ref: ref}
 	var err error
 	if u.opts.Deduplicate {
-		if b.duplicate, err = u.s.Sender.IsInBucket(ctx, h, ref.Bucket); b.duplicate || err != nil {
+		if b.duplicate, err = u.s.Sender.IsInBucket(ctx, h, ref.Bucket); err != nil {
 			return b, err
+		}
+		if b.duplicate {
+			return b, nil // only the reference will be sent
 		}
 	}
 	return b, b.acquireSlot(ctx)
@@ -141,8 +144,11 @@ func (b *AdmittedBlock) putFragments(ctx context.Context, c replicatedWrite) (st
 
 	// A block that is small, or compresses to the size of a fragment, is not worth coding.
 	stored, err = s.Local.Codec.EncodeIfAtMost(ctx, b.buf, s.Local.Codec.UncodedMax(len(b.buf.Data), plan.k))
-	if stored != nil || err != nil {
-		return stored, err != nil, err
+	if err != nil {
+		return stored, true, err
+	}
+	if stored != nil {
+		return stored, false, nil
 	}
 
 	if c.Buffer, err = s.cutting.Acquire(ctx); err != nil {

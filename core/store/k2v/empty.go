@@ -19,6 +19,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// A bucket may be deleted only if it has no live item, which is one with a value other than a deletion. The
+// deletion first stores a write lock on the nodes, which makes them refuse further writes to the bucket. A
+// conditional write that began earlier may still be pending: replicas have promised to consider it, or have
+// accepted it as a proposal, and it can yet become an item.
+
 // hasItemsRequest asks whether a node stores any live item of a bucket.
 type hasItemsRequest struct {
 	Bucket bucket.BucketID `cbor:"1,keyasint"`
@@ -39,8 +44,13 @@ type hasItemsResponse struct {
 // bucket is deleted.
 var methodHasItems = rpc.NewMethod[hasItemsRequest, hasItemsResponse]("k2v.has_items", rpc.Meta)
 
+// handleHasItems reports whether this node stores a live item of a bucket, or has accepted one as a proposal. A
+// wrong "no" would let the bucket be deleted with its data, so every doubt is an error.
 func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRequest) (*hasItemsResponse, error) {
 	resp := &hasItemsResponse{Next: req.From}
+
+	// The absence of items proves nothing on a node that has yet to copy its rows, or has given them away. A
+	// layout change can cause that in the middle of the scan, so each of its transactions checks again.
 	admit := func(r kv.Reader) error {
 		for _, p := range req.Plans {
 			if err := migration.AdmitRead(s.env, r, p); err != nil {
@@ -57,13 +67,18 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 
 	// Check the pending proposals first, so that a proposal decided in the meantime is found among the items.
 	err = table.EachProposedRow(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
-		resp.Live = resp.Live || bucketOf(at.PK) == req.Bucket && row.isLive()
+		if bucketOf(at.PK) == req.Bucket && row.isLive() {
+			resp.Live = true
+		}
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	budget, pageRows := s.tables.NewScanBudget(), 4*s.tables.ScanLimits().RunRows
+	// An emptied bucket can have more deleted items than one request has time to scan. The caller then
+	// continues at resp.Next.
+	budget := s.tables.NewScanBudget()
+	pageRows := 4 * s.tables.ScanLimits().RunRows
 	scanPage := func(context.Context) (err error) {
 		resp.Next, err = s.rows.items.WalkUnder(s.tables.Store, req.Bucket[:], resp.Next, pageRows, admit,
 			func(_ replica.Address, row itemRow) { resp.Live = resp.Live || statsOfItem(row.State).Entries > 0 })
@@ -128,6 +143,9 @@ func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID, lock *table.B
 }
 
 // checkEmptyOnce makes one attempt of checkEmpty with the current layout. fails lists the nodes that failed.
+//
+// It asks the nodes for live items from the local key from on. next is the key at which the check must
+// continue, or nil if it has reached the end without finding any.
 func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, lock *table.Barrier, from []byte) (next []byte,
 	fails []quorum.ReplicaFailure, err error) {
 	// A bucket's items may be in any partition, so every replica set needs a quorum. Each node is asked only
@@ -150,6 +168,8 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, lock *tab
 
 	round := quorum.StartRound(s.quorum, s.topology.Nearest(nodes), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*hasItemsResponse, error) {
+			// The node must have stored the write lock first. Otherwise it could answer "no items", and then
+			// help to acknowledge a write.
 			if err := lock.Await(ctx, to); err != nil {
 				return nil, err
 			}
@@ -160,9 +180,11 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, lock *tab
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	for reply := range round.Gather(ctx, 0, tallies...) {
+		// One node suffices, since it may be the only one in this quorum that has an acknowledged write.
 		if reply.Err == nil && reply.Value.Live {
 			return nil, nil, bucket.ErrBucketNotEmpty
 		}
+
 		// The quorum has covered only the keys that each of its nodes has covered.
 		if v := reply.Value; reply.Err == nil && v.Next != nil && (next == nil || bytes.Compare(v.Next, next) < 0) {
 			next = v.Next
@@ -173,6 +195,7 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, lock *tab
 		}
 	}
 
+	// Silence is no evidence. Only a read quorum is certain to overlap the quorum of every acknowledged write.
 	for _, t := range tallies {
 		if t.Verdict(false) != quorum.Acked {
 			s.quorum.CountFailure("read")

@@ -289,8 +289,11 @@ func (t *Tables) onItemMove(tx *replica.Tx, at replica.Address, old itemRow) err
 	records := tx.Records()
 	records.Delete(prefixedKey(prefixDirty, at.PK))
 	local, ok, err := t.subtractItem(tx, at, old)
-	if !ok || err != nil || !local.Count.Progress.isEmpty() {
+	if err != nil {
 		return err
+	}
+	if !ok || !local.Count.Progress.isEmpty() {
+		return nil
 	}
 	local.Count.Progress = writeProgress{}
 	return local.putDirty(records, at.PK, t.store.nowMillis())
@@ -301,8 +304,10 @@ func (t *Tables) onItemMove(tx *replica.Tx, at replica.Address, old itemRow) err
 func (t *Tables) onItemCollect(tx *replica.Tx, at replica.Address, old itemRow) error {
 	local, ok, err := t.subtractItem(tx, at, old)
 	switch {
-	case !ok || err != nil:
+	case err != nil:
 		return err
+	case !ok:
+		return nil
 	case statsOfItem(old.State) != PartitionStats{}:
 		return local.putDirty(tx.Records(), at.PK, t.store.nowMillis())
 	case tx.Records().Get(prefixedKey(prefixDirty, at.PK)) == nil:

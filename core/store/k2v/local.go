@@ -18,6 +18,10 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// An item holds concurrent values. Each is identified by a dot: the replica that wrote it, and a time that
+// strictly increases on that replica. A client's causality token lists the latest time that it has read from
+// each replica, and its write supersedes exactly the values that the token covers.
+
 // handleWriteItems writes values on this replica and then replicates them to a write quorum.
 //
 // Errors: an error with a registered RPC kind only if nothing was written; otherwise an error without a kind.
@@ -111,7 +115,11 @@ type itemWrite struct {
 var keyClock = []byte(keyspace.K2VClock)
 
 // applyWrites applies the writes, stores their results in done, and returns the items to replicate.
+//
+// writes must not be empty. Any error rolls back the caller's transaction, and with it the whole batch.
 func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]partitionRows, error) {
+	// Writes to the same item share one working state, so each sees the previous ones, and the item is stored
+	// and replicated only once.
 	index := map[string]*itemWrite{}
 	for i := range writes {
 		w := &writes[i]
@@ -123,9 +131,11 @@ func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]par
 			if item, err = l.loadItem(pk, w); err != nil {
 				return nil, err
 			}
-			index[name], l.items = item, append(l.items, item)
+			index[name] = item
+			l.items = append(l.items, item)
 		}
 
+		// The clock belongs to the node, but reading it takes the transaction handle of some item.
 		if i == 0 {
 			l.initClock(item.tx)
 		}
@@ -140,6 +150,9 @@ func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]par
 	if l.now > stampToDotTime(l.clock.Horizon().Add(-hlc.StoredSkewMax/2)) {
 		return nil, errClockAhead
 	}
+
+	// The clock is committed together with the values. If a restart could set it back, a new value could get a
+	// time that clients believe they have already seen.
 	l.items[0].tx.Records().Put(keyClock, binary.BigEndian.AppendUint64(nil, l.now))
 	return l.storeItems()
 }

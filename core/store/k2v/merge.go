@@ -165,7 +165,13 @@ func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *me
 }
 
 // handleMerge merges items that another replica has written, or that a poll has found.
+//
+// A successful response counts toward the sender's write quorum, so it follows the commit. All items are stored
+// in one transaction, or none is. The request's plan names the layout version by which the sender chose the
+// replicas.
 func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeRequest) (*mergeResponse, error) {
+	// A node that has not heard of that layout could acknowledge the items, and then drop them as belonging to
+	// other nodes. Fetching the layout takes the network, so it precedes the transaction.
 	for _, p := range req.Partitions {
 		if err := s.tables.LearnLayout(ctx, from, p.PK, req.Plan); err != nil {
 			return nil, err
@@ -178,14 +184,23 @@ func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeReque
 			if len(p.PK) != itemPKLen {
 				return fmt.Errorf("partition key of %d bytes: %w", len(p.PK), rpc.ErrMalformed)
 			}
+
+			// An outdated plan is refused in the transaction that stores the items. A new replica that copies
+			// this one therefore either finds them, or the sender has to plan again and include it.
 			inSync, err := migration.AdmitWrite(s.env, rows(p.PK).Records(), req.Plan)
 			if err != nil {
 				return err
 			}
 			resp.Syncing = !inSync
+
+			// The deletion of a bucket locks it, and then asks whether it is empty. No write may reach its
+			// quorum after that answer.
 			if err := s.checkWriteLock(rows, bucket.BucketID(p.PK[:len(bucket.BucketID{})])); err != nil {
 				return err
 			}
+
+			// The rows are whole items, which are joined with the local ones, so a repeated or late request is
+			// harmless. A write that was allowed to use the space reserved for a full disk may do so here too.
 			tx := rows(p.PK)
 			tx.UseReserve(p.UseReserve)
 			if err := tx.ApplyRows(p.Rows); err != nil {

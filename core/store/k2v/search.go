@@ -195,9 +195,11 @@ func (s *Store) runSearches(ctx context.Context, b bucket.BucketID, searches []S
 // DeleteBatch deletes the items that the searches find, and returns the number deleted per search. Each
 // deletion uses the causal context that was read, so concurrent writes survive.
 //
+// An item's causal context identifies the values that a read has returned, and a write supersedes only those.
+//
 // Errors: the same as ReadBatch and InsertBatch. Some items may have been deleted despite an error.
 func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []Search) ([]int, error) {
-	// the results are not returned, and must not abort the deletion halfway
+	// The results are not returned, so the caller's memory reservation must not abort the deletion halfway.
 	ctx = context.WithValue(ctx, reserveKey{}, nil)
 
 	// index maps each open search to its position in the request, since finished searches drop out.
@@ -208,6 +210,8 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 		index[i] = i
 	}
 
+	// Each round reads one page of every open search, and deletes its items before it reads on, which bounds
+	// the memory. A failed read finds nothing, and shares the error handling of the writes.
 	for open := searches; len(open) > 0; {
 		found, err := s.ReadBatch(ctx, b, open)
 		var writes []Write
@@ -220,7 +224,8 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 
 		for len(writes) > 0 && err == nil {
 			n := min(len(writes), s.env.BatchLimit("k2v: deletions per batch", BatchMax))
-			wrote, err = true, s.InsertBatch(ctx, writes[:n])
+			wrote = true // even a batch that fails may take effect
+			err = s.InsertBatch(ctx, writes[:n])
 			writes = writes[n:]
 		}
 
@@ -232,6 +237,7 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 			return deleted, err
 		}
 
+		// A page is counted only now that all of its deletions are acknowledged.
 		var rest []Search
 		var at []int
 		for i, f := range found {
@@ -239,10 +245,12 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 			if f.More {
 				q := open[i]
 				q.Start = f.Next
-				rest, at = append(rest, q), append(at, index[i])
+				rest = append(rest, q)
+				at = append(at, index[i])
 			}
 		}
-		open, index = rest, at
+		open = rest
+		index = at
 	}
 	return deleted, nil
 }

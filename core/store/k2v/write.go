@@ -96,8 +96,11 @@ const chunkMax = 3 << 20
 // Cost: one quorum round trip, plus a round trip within the zone if this node is not a replica.
 func (s *Store) Insert(ctx context.Context, w Write) (crdt.Context, error) {
 	done, err := s.insertAll(ctx, []Write{w})
-	if err != nil || !done[0].Only {
+	if err != nil {
 		return nil, err
+	}
+	if !done[0].Only {
+		return nil, nil
 	}
 	return done[0].Seen, nil
 }
@@ -279,12 +282,19 @@ func replicaSetKey(v migration.View) string {
 
 // sendWriteGroup asks the nearest replica to perform a group's writes, and falls back to the next replica on
 // failure. If a replica has a newer layout, this node fetches it and dispatches the writes again.
+//
+// That replica stores the values, and responds once a write quorum has them. maybeWritten is set if an earlier
+// attempt may have stored them. The error then never claims that the writes had no effect.
 func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten bool) error {
+	// Every replica gets the same write IDs. If one stores a value and its response is lost, the next one's
+	// copy is therefore recognized as the same write.
 	req := &writeItemsRequest{}
 	for _, i := range g.index {
 		req.Writes = append(req.Writes, g.writes[i])
 	}
 
+	// Only replicas that hold all data of the partition may write. The causality token that a replica returns
+	// covers its own earlier writes, so it has to have them.
 	missed := &quorum.Error{Op: "write", Subject: req.subject(), Unknown: maybeWritten}
 	nodes := s.topology.Nearest(s.eligibleWriters(g.view))
 	for i, node := range nodes {
@@ -308,9 +318,12 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 			// A refusal is the request's outcome only if no earlier replica can have written the values.
 			return remoteCause(err)
 		case isLayoutMismatch(err) && s.refreshLayout(ctx, g, node):
+			// Under the new layout, the writes may belong to different replicas, so they are grouped again.
 			return s.dispatchWrites(ctx, g.writeBatch, g.index, missed.Unknown)
 		}
 
+		// After a timeout, for example, this replica may have stored the values, and repair would then spread
+		// them. The outcome stays unknown unless another replica succeeds.
 		s.env.Sometimes("k2v write tried at another replica", true)
 		missed.Unknown = missed.Unknown || !isDefiniteFailure(err)
 		missed.Causes = append(missed.Causes, quorum.ReplicaCause{Node: s.topology.Describe(node), Err: err})
@@ -318,6 +331,7 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 			break
 		}
 	}
+
 	s.quorum.CountFailure("k2v_write")
 	return missed
 }

@@ -174,8 +174,11 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 // the background, so that later listings find identical rows.
 func (f *FetchResult) propagateDecidedRow() error {
 	_, rest, err := f.tallyHolders(true)
-	if err != nil || len(rest) == len(f.view.Targets()) { // no replica has merged the decided row yet
+	if err != nil {
 		return err
+	}
+	if len(rest) == len(f.view.Targets()) {
+		return nil // no replica has merged the decided row yet
 	}
 
 	t, pk, replies := f.tables, f.pk, f.replies // the tasks must not read f, which continues to receive replies

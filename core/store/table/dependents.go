@@ -167,8 +167,11 @@ func (r replicasWithDependents) Call(ctx context.Context, to rt.NodeID,
 	checked.Dependents = &r.write.Dependents.RequiredDependents
 	for {
 		resp, err := r.rowReplicas.Call(ctx, to, &checked)
-		if err != nil || len(resp.MissingDependents) == 0 {
+		if err != nil {
 			return resp, err
+		}
+		if len(resp.MissingDependents) == 0 {
+			return resp, nil
 		}
 		header := writeRequest{PK: req.Row.PK, Plan: req.Plan, Began: r.write.Began}
 		if err := r.t.sendMissingDependents(ctx, to, header, r.write.Dependents, resp.MissingDependents); err != nil {

@@ -191,8 +191,11 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	// The newest row in a read quorum may be on a single replica, where the next read could miss it. Only the
 	// monotonic level pays for ruling that out.
 	f, err := read()
-	if err != nil || level != Monotonic {
+	if err != nil {
 		return f, err
+	}
+	if level != Monotonic {
+		return f, nil
 	}
 	return t.makeReadMonotonic(ctx, f, read)
 }

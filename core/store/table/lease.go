@@ -78,7 +78,8 @@ type heartbeat struct {
 // countsIn reports whether the node counts toward a quorum of the voters. Its store must have every write that was
 // acknowledged under their layout version, unless too few such stores have survived.
 func (h heartbeat) countsIn(voters layout.QuorumSet) bool {
-	return voters.Emergency || h.Since <= voters.Version && voters.Version <= h.Synced
+	hasAllWrites := h.Since <= voters.Version && voters.Version <= h.Synced
+	return voters.Emergency || hasAllWrites
 }
 
 // localHeartbeat returns this node's heartbeat, which covers all rows that the node acknowledged before the
@@ -138,11 +139,18 @@ func (t *Tables) OnHeartbeat(from rt.NodeID, raw []byte, sentAt time.Duration) {
 
 	var theirs heartbeat
 	view, err := t.topology.GlobalView()
-	if err != nil || !slices.Contains(view.ReadSet().Nodes, from) || codec.UnmarshalEnvelope(raw, &theirs) != nil {
+	isFromVoter := err == nil && slices.Contains(view.ReadSet().Nodes, from)
+	if !isFromVoter {
+		return
+	}
+	if err := codec.UnmarshalEnvelope(raw, &theirs); err != nil {
 		return
 	}
 	mine, err := t.localHeartbeat()
-	if err != nil || !theirs.countsIn(view.ReadSet()) || theirs.Newest > mine.Newest {
+	if err != nil {
+		return
+	}
+	if !theirs.countsIn(view.ReadSet()) || theirs.Newest > mine.Newest {
 		return // the voter may lack rows, or coordinators may no longer write to it
 	}
 	if theirs.Rows != mine.Rows {

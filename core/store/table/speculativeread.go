@@ -142,8 +142,11 @@ func (t *Tables) confirmNewest(w *writeRequest) error {
 // isSuperseded reports whether row belongs to a voted table, and is older than the local row.
 func (t *Tables) isSuperseded(r kv.Reader, pk []byte, row replica.Row) (bool, error) {
 	s, err := t.Store.Registry().Schema(row.Table)
-	if err != nil || !s.Voted() {
+	if err != nil {
 		return false, err
+	}
+	if !s.Voted() {
+		return false, nil
 	}
 	stored := r.Get(replica.NewReader(r, pk).KeyOf(row.Table, row.Sort))
 	if stored == nil {

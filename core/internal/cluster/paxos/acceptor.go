@@ -155,7 +155,8 @@ func (r *Registers) admitVote(w kv.Reader, key string, p migration.Plan) error {
 		return err
 	}
 	g, _ := migration.ReadGuard(w)
-	if g.Replacement && !p.Emergency && !r.mayVoteEarly(key) || g.Unverified {
+	lacksEarlierVotes := g.Replacement && !p.Emergency && !r.mayVoteEarly(key)
+	if lacksEarlierVotes || g.Unverified {
 		return migration.ErrSyncing
 	}
 	return nil

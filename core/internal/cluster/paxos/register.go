@@ -18,6 +18,11 @@ import (
 	"granary/core/rt"
 )
 
+// A register is a value on which a quorum of voters agrees (CASPaxos). A change takes one or more attempts,
+// each numbered by a ballot. In the prepare phase, a quorum promises to reject lower ballots, and reports the
+// values that it has accepted. In the accept phase, it stores the new value, which is then decided. A failed
+// attempt may leave its value on a few voters, where any later proposer can find and complete it.
+
 // changeTimeout bounds a change whose context has no deadline.
 const changeTimeout = 10 * time.Second
 
@@ -208,13 +213,19 @@ func (pr *proposal) run(ctx context.Context, f func([]byte) ([]byte, error)) ([]
 
 // tryBallot runs the prepare and accept phases once, with a ballot higher than any that the voters have
 // reported.
+//
+// It returns the decided value. f computes the new value from the current one, or refuses the change with an
+// error.
 func (pr *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
+	// newest has the highest accepted ballot in the quorum, so it reflects every change that may have been
+	// decided.
 	b := ballot{Round: pr.round + 1, Node: pr.env.Self()}
 	newest, decided, err := pr.prepare(ctx, b)
 	if err != nil {
 		return nil, err
 	}
 
+	// Once an earlier attempt has sent a value, the change may have taken effect although that attempt failed.
 	value := newest.Value
 	isRetry := pr.sent != (ballot{}) && !pr.idempotent
 	switch {
@@ -233,6 +244,8 @@ func (pr *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error
 	mustOverride := isRetry && newest.Accepted.compare(pr.sent) < 0
 	decided = decided && !mustOverride
 
+	// A refusal tells the caller something about the current value, so it must not rest on one that may yet
+	// vanish.
 	refused := pr.refused
 	switch {
 	case refused != nil && decided:
@@ -242,6 +255,7 @@ func (pr *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error
 	case len(value) > ValueMax:
 		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", pr.key, len(value), ValueMax)
 	}
+
 	if newest.Accepted == (ballot{}) && value == nil {
 		if mustOverride { // voters cannot accept the absence of a value
 			return nil, pr.quorumError(pr.lastTally, errSuperseded)

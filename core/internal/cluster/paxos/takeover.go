@@ -72,8 +72,11 @@ func (r *Registers) handleListAcceptorStates(_ context.Context, _ rt.NodeID,
 func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source migration.SourceRequirement) error {
 	for req := (&listStatesRequest{Source: source}); ; {
 		resp, err := methodListStates.Call(ctx, r.endpoint, peer, req)
-		if err != nil || len(resp.States) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(resp.States) == 0 {
+			return nil
 		}
 
 		for _, k := range resp.States {

@@ -123,7 +123,10 @@ func (c *Client) cachedMetadata(ctx context.Context, p Provider, sufficient func
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	m = e.metadata
-	if m == nil || c.env.Now()-m.fetched >= staleMax || e.err != nil && !sufficient(m) {
+	if m == nil || c.env.Now()-m.fetched >= staleMax {
+		return nil, e.err
+	}
+	if e.err != nil && !sufficient(m) {
 		return nil, e.err
 	}
 	return m, nil

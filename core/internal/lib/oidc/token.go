@@ -85,7 +85,8 @@ func (c *Client) Verify(ctx context.Context, p Provider, t *Token, audience stri
 		return nil, fmt.Errorf("%w: the claims sub and exp are required", ErrInvalidToken)
 	case expires <= float64(now.Add(-leeway).Unix()):
 		return nil, ErrExpiredToken
-	case notBefore > float64(now.Add(leeway).Unix()) || !hasStart && t.claims["nbf"] != nil:
+	case notBefore > float64(now.Add(leeway).Unix()),
+		!hasStart && t.claims["nbf"] != nil: // the claim is present, but not a number
 		return nil, fmt.Errorf("%w: it is not valid yet, according to its claim nbf", ErrInvalidToken)
 	}
 	return t.claims, nil

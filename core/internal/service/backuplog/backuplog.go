@@ -108,8 +108,11 @@ func (l *Log) expectsBackups(all []Destination) bool {
 func (l *Log) RecordFailure(ctx context.Context, name, reason string) error {
 	all, err := l.Destinations()
 	isKnown := slices.ContainsFunc(all, func(d Destination) bool { return d.Name == name })
-	if err != nil || !isKnown && !l.expectsBackups(all) {
+	if err != nil {
 		return err
+	}
+	if !isKnown && !l.expectsBackups(all) {
+		return nil
 	}
 	raw, err := codec.Marshal(attempt{Failure: reason})
 	if err != nil {
@@ -148,8 +151,11 @@ func (l *Log) Forget(ctx context.Context, name string) error {
 	if err := l.writeFile(ctx, attemptPrefix+name, nil); err != nil {
 		return err
 	}
-	if err := l.writeFile(ctx, runsPrefix+name, nil); err != nil || !l.RecordsFindings() {
+	if err := l.writeFile(ctx, runsPrefix+name, nil); err != nil {
 		return err
+	}
+	if !l.RecordsFindings() {
+		return nil
 	}
 	return l.replaceFile(ctx, findingsPrefix+name, nil)
 }

@@ -43,13 +43,19 @@ func (m *Merger) handleInspect(ctx context.Context, from rt.NodeID, _ *struct{})
 //
 // Errors: ErrNotNeeded, ErrBlocked, ErrLayoutConflict, ErrSnapshot; store errors.
 func (m *Merger) Approve(ctx context.Context, skipSnapshots bool) (waitingFor []rt.NodeID, err error) {
-	if err := m.checkMembers(ctx); err != nil || m.IsApproved() {
+	if err := m.checkMembers(ctx); err != nil {
 		return nil, err
+	}
+	if m.IsApproved() {
+		return nil, nil
 	}
 	state := m.currentState()
 	if !skipSnapshots {
-		if waitingFor, err = m.takeSnapshots(ctx, state); err != nil || len(waitingFor) > 0 {
+		if waitingFor, err = m.takeSnapshots(ctx, state); err != nil {
 			return waitingFor, err
+		}
+		if len(waitingFor) > 0 {
+			return waitingFor, nil
 		}
 	}
 
@@ -77,8 +83,11 @@ func (m *Merger) Approve(ctx context.Context, skipSnapshots bool) (waitingFor []
 func (m *Merger) checkMembers(ctx context.Context) error {
 	cluster := m.config.Cluster
 	offline := m.callMembers(ctx, cluster.FetchDocument)
-	if err := m.checkDeadlock(); err != nil || offline != nil {
-		return cmp.Or(err, offline)
+	if err := m.checkDeadlock(); err != nil {
+		return err
+	}
+	if offline != nil {
+		return offline
 	}
 	members, err := m.inspectMembers(ctx)
 	if err == nil {

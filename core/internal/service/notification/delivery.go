@@ -158,8 +158,11 @@ func (p *poll) advanceScan(ctx context.Context, s *feedScan) (complete bool, err
 			break
 		}
 		page, more, err := p.readPage(ctx, s)
-		if err != nil || more && len(page) == 0 {
+		if err != nil {
 			return false, err
+		}
+		if more && len(page) == 0 {
+			return false, nil
 		}
 
 		for len(page) > 0 {
@@ -205,8 +208,11 @@ func (p *poll) dropOldestChanges(ctx context.Context) error {
 	for from := []byte(nil); ; {
 		page, next, err := p.Changes.ListChanges(ctx, p.hook.id, p.hook.feed, from)
 		n := p.countChangesToDrop(page, p.backlog)
-		if err != nil || n == 0 {
+		if err != nil {
 			return err
+		}
+		if n == 0 {
+			return nil
 		}
 		if err := p.ackChanges(ctx, page[:n]); err != nil {
 			return err

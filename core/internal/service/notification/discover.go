@@ -25,8 +25,11 @@ type feedKey struct {
 // reads no buckets if nothing has changed and no repair is pending.
 func (w *Worker) discoverWebhooks() error {
 	epoch, err := w.Watcher.Epoch()
-	if err != nil || epoch == w.epoch && len(w.unsynced) == 0 {
+	if err != nil {
 		return err
+	}
+	if epoch == w.epoch && len(w.unsynced) == 0 {
+		return nil
 	}
 
 	w.epoch = assignment.Epoch{} // repeat the scan if it fails

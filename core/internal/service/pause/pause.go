@@ -211,8 +211,11 @@ func (g *Gate) BeginAfterRestore(ctx context.Context) error {
 			failures[i] = g.Announce(ctx, members[i])
 			return nil
 		})
-	if err != nil || errors.Join(failures...) == nil {
+	if err != nil {
 		return err
+	}
+	if errors.Join(failures...) == nil {
+		return nil // all members know of the pause
 	}
 	return g.config.Env.Sleep(ctx, table.LeaseDuration)
 }

@@ -132,8 +132,11 @@ func (t Trash) List(ctx context.Context, prefix, from string) (files []File, nex
 // Errors: object.ErrPrecondition if replace would be needed; object.ErrNoSuchVersion; those of
 // object.Store.MoveToFront for a version that was replaced.
 func (t Trash) Restore(ctx context.Context, k object.Key, version string, replace bool) error {
-	if err := object.CheckKey(k); err != nil || version == "" {
-		return cmp.Or(err, object.ErrBadVersion)
+	if err := object.CheckKey(k); err != nil {
+		return err
+	}
+	if version == "" {
+		return object.ErrBadVersion
 	}
 	page, err := t.Objects.ListVersions(ctx, t.Bucket.ID,
 		object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: t.Env.BatchLimit("trash: markers", markersMax)})
@@ -170,8 +173,11 @@ func (t Trash) uncoverVersion(ctx context.Context, v object.VersionEntry, marker
 // has left the trash; object.ErrBadVersion; *quorum.Error.
 func (t Trash) UndoDeletion(ctx context.Context, k object.Key, marker string) error {
 	rank := object.VersionRank(marker)
-	if err := object.CheckKey(k); err != nil || rank == "" {
-		return cmp.Or(err, object.ErrBadVersion)
+	if err := object.CheckKey(k); err != nil {
+		return err
+	}
+	if rank == "" {
+		return object.ErrBadVersion
 	}
 	var newest []object.VersionEntry
 	q := object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: 2}
@@ -219,12 +225,14 @@ func (t Trash) Empty(ctx context.Context, before time.Time, from string,
 		return Emptied{}, err
 	}
 
+	// The whole page is authorized first, so that an error of allowed deletes nothing.
 	out := Emptied{Next: next}
 	var due []File
 	var removals []object.RemoveRequest
 	var keys []object.Key // that may be left with only a delete marker
 	for _, f := range all {
-		if f.Since.After(before) || f.Since.IsZero() && !f.Marker {
+		isCurrentFile := f.Since.IsZero() && !f.Marker
+		if f.Since.After(before) || isCurrentFile {
 			continue
 		}
 		switch ok, err := allowed(ctx, f.Key, f.Version); {
@@ -232,20 +240,24 @@ func (t Trash) Empty(ctx context.Context, before time.Time, from string,
 			return Emptied{}, err
 		case !ok:
 			out.Kept += countFile(f)
-		case f.Since.IsZero():
+		case f.Since.IsZero(): // a current delete marker
 			keys = append(keys, f.Key)
 		default:
-			due, removals = append(due, f), append(removals, object.NoncurrentRemoval(f.Key, f.Version))
+			due = append(due, f)
+			removals = append(removals, object.NoncurrentRemoval(f.Key, f.Version))
 			if f.Key == all[0].Key { // its current version may be on an earlier page
 				keys = append(keys, f.Key)
 			}
 		}
 	}
 
+	// Someone may have restored a file since the listing, so each removal applies only if its version is still
+	// noncurrent.
 	for i, result := range t.Objects.Remove(ctx, t.Bucket, removals) {
 		switch {
 		case result.Err == nil:
-			out.Files, out.Bytes = out.Files+countFile(due[i]), out.Bytes+due[i].Size
+			out.Files += countFile(due[i])
+			out.Bytes += due[i].Size
 		case errors.Is(result.Err, object.ErrLocked):
 			out.Kept++
 		case !errors.Is(result.Err, model.ErrStateChanged): // otherwise it has just been restored
@@ -256,6 +268,8 @@ func (t Trash) Empty(ctx context.Context, before time.Time, from string,
 		return out, err
 	}
 
+	// Current delete markers go last, and only after a new listing of their key. Removing one that still hides
+	// a version would bring the deleted file back. An interruption here leaves only markers, for the next time.
 	keys = slices.Compact(keys)
 	return out, rt.Each(ctx, t.Env, "remove delete marker", concurrency, len(keys),
 		func(ctx context.Context, i int) error { return t.removeLoneMarker(ctx, keys[i]) })
@@ -297,8 +311,11 @@ func countFile(f File) int64 {
 func (t Trash) removeLoneMarker(ctx context.Context, k object.Key) error {
 	page, err := t.Objects.ListVersions(ctx, t.Bucket.ID,
 		object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: 2})
-	if err != nil || page.Truncated || len(page.Versions) != 1 || !page.Versions[0].Marker {
+	if err != nil {
 		return err
+	}
+	if page.Truncated || len(page.Versions) != 1 || !page.Versions[0].Marker {
+		return nil
 	}
 	return t.Objects.Remove(ctx, t.Bucket, []object.RemoveRequest{{Key: k, Version: page.Versions[0].Version}})[0].Err
 }

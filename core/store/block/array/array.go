@@ -33,11 +33,11 @@ type Array struct {
 
 var _ local.MultiDisk = (*Array)(nil)
 
-// New returns an array of the given disks. Each part needs a unique ID, a Name and a Weight, and either a
+// New returns an array of the given disks. Each one needs a unique ID, a Name and a Weight, and either a
 // Disk or, in Failed, the reason why it could not be opened. Such a disk gets a grace period if AwaitedUntil is set.
-func New(env rt.Env, parts []local.MemberDisk) (*Array, error) {
+func New(env rt.Env, members []local.MemberDisk) (*Array, error) {
 	a := &Array{env: env, lock: env.NewLock(), onChange: func() {}, onLateReadError: func(block.Hash) {}}
-	for _, p := range parts {
+	for _, p := range members {
 		if slices.Contains(a.ids, p.ID) {
 			return nil, fmt.Errorf("disk %s at %s is listed twice", p.ID, p.Name)
 		}

@@ -35,7 +35,7 @@ func newRig(t testing.TB, weights ...int64) *rig {
 
 // open makes the array of a node.
 func (r *rig) open(env rt.Env) (*array.Array, error) {
-	var parts []local.MemberDisk
+	var members []local.MemberDisk
 	for i, image := range r.images {
 		d, err := disk.Open(env, image)
 		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: r.weights[i],
@@ -43,9 +43,9 @@ func (r *rig) open(env rt.Env) (*array.Array, error) {
 		if err == nil {
 			p.Disk = d
 		}
-		parts = append(parts, p)
+		members = append(members, p)
 	}
-	a, err := array.New(env, parts)
+	a, err := array.New(env, members)
 	if err == nil {
 		a.WatchForHangs()
 	}
@@ -149,8 +149,9 @@ func TestFullAndFailedDisks(t *testing.T) {
 		if _, err := d.Read(ctx, onOne[0], nil); !errors.Is(err, block.ErrNotFound) || failed != 1 {
 			t.Errorf("read again: %v, %d disks failed", err, failed)
 		}
-		if parts := a.MemberDisks(); parts[1].Failed == nil || parts[0].Failed != nil || parts[2].Failed != nil {
-			t.Errorf("parts %+v", parts)
+		members := a.MemberDisks()
+		if members[1].Failed == nil || members[0].Failed != nil || members[2].Failed != nil {
+			t.Errorf("members %+v", members)
 		}
 		page, err := disktest.ListAll(ctx, d)
 		if err != nil || len(page) != 30-len(onOne) {

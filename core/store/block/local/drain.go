@@ -32,8 +32,11 @@ func (s *Store) DependsOnDrainedDisk(ctx context.Context, d Disk, shard byte) (b
 			mayBeNeeded = mayBeNeeded || isLive || !migration.InSync(s.env, r.Records())
 			return err
 		})
-		if err != nil || mayBeNeeded {
+		if err != nil {
 			return mayBeNeeded, err
+		}
+		if mayBeNeeded {
+			return true, nil
 		}
 	}
 	return false, nil

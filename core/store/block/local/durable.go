@@ -23,8 +23,11 @@ func (s *Store) AwaitDurable(ctx context.Context, h Hash, owner Owner, p migrati
 			_, err = arrival.Get(ctx)
 		}
 		s.removeWaiter(h)
-		if err != nil || held {
+		if err != nil {
 			return err
+		}
+		if held {
+			return nil
 		}
 	}
 }

@@ -18,7 +18,7 @@ const stepScanFactor = 64
 //
 // Cost: proportional to limit.
 func (q *RepairQueue) ListByFewestCopies(limit int) (page []Hash, err error) {
-	parts := q.placement.migratingRanges()
+	ranges := q.placement.migratingRanges()
 	err = q.kv.View(func(r kv.Reader) error {
 		// The rank index alone decides how many blocks of each rank the page has, because it lists every block.
 		var ranks []Rank
@@ -33,7 +33,7 @@ func (q *RepairQueue) ListByFewestCopies(limit int) (page []Hash, err error) {
 			wanted := len(byHash[rank])
 			preferred := listInFetchOrder(r, rank, wanted)
 			if len(preferred) == 0 {
-				preferred = listByStep(r, parts, rank, wanted)
+				preferred = listByStep(r, ranges, rank, wanted)
 			}
 			others := slices.DeleteFunc(byHash[rank], func(h Hash) bool { return slices.Contains(preferred, h) })
 			page = append(page, append(preferred, others...)[:wanted]...)
@@ -46,11 +46,11 @@ func (q *RepairQueue) ListByFewestCopies(limit int) (page []Hash, err error) {
 // listByStep returns up to limit blocks of a rank from the first of the given ranges. It serves the entries that have
 // no fetch order, because they date from an earlier feature level. It gives up if the rank is rare, since the order of
 // a few blocks hardly delays a step.
-func listByStep(r kv.Reader, parts []repairKeyRange, rank Rank, limit int) (page []Hash) {
+func listByStep(r kv.Reader, ranges []repairKeyRange, rank Rank, limit int) (page []Hash) {
 	budget := stepScanFactor * limit
 	wantsMore := func() bool { return len(page) < limit && budget > 0 }
-	for i := 0; i < len(parts) && wantsMore(); i++ {
-		r.Ascend(parts[i].lo, parts[i].hi, func(key, record []byte) bool {
+	for i := 0; i < len(ranges) && wantsMore(); i++ {
+		r.Ascend(ranges[i].lo, ranges[i].hi, func(key, record []byte) bool {
 			budget--
 			if Rank(record[0]) == rank {
 				page = append(page, Hash(key[len(key)-len(Hash{}):]))
@@ -69,14 +69,14 @@ type repairKeyRange struct {
 
 // migratingRanges returns the repair queue ranges of this node's migrating partitions, ordered by migration
 // step.
-func (pl *Placement) migratingRanges() (parts []repairKeyRange) {
+func (pl *Placement) migratingRanges() (ranges []repairKeyRange) {
 	pl.topology.EachView(func(first, last layout.Prefix, v migration.View) {
 		if v.Step == 0 || !slices.Contains(v.Targets(), pl.env.Self()) {
 			return
 		}
 		lo, hi := repairRange(first, last)
-		parts = append(parts, repairKeyRange{v.Step, lo, hi})
+		ranges = append(ranges, repairKeyRange{v.Step, lo, hi})
 	})
-	slices.SortStableFunc(parts, func(a, b repairKeyRange) int { return cmp.Compare(a.step, b.step) })
-	return parts
+	slices.SortStableFunc(ranges, func(a, b repairKeyRange) int { return cmp.Compare(a.step, b.step) })
+	return ranges
 }

@@ -44,7 +44,8 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 		}
 
 		p, loser := s.Index.presenceOf(stored), member.Disk
-		if intact && (best.disk == nil || !best.IsCopy() && p.Covers(recorded)) {
+		beatsFragment := !best.IsCopy() && p.Covers(recorded)
+		if intact && (best.disk == nil || beatsFragment) {
 			best.presence, best.disk, loser = p, member.Disk, best.disk
 		}
 		if loser != nil {
@@ -126,8 +127,11 @@ func (s *Store) ensureDurable(ctx context.Context, d Disk, h Hash, stored []byte
 // they are on a read-only disk. If no file is intact, the block is queued for repair.
 func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 	recorded, present, err := s.Index.lookUpPresence(h)
-	if err != nil || !present {
+	if err != nil {
 		return err
+	}
+	if !present {
+		return nil
 	}
 	if s.AwaitsDisk() {
 		return ErrDiskUnavailable

@@ -67,7 +67,9 @@ func (s *Store) readHandoverState(h Hash, plan migration.Plan) HandoverState {
 	})
 
 	switch {
-	case err != nil || need.Needed:
+	case err != nil:
+		return HandoverPending // in doubt, the former replica keeps its file
+	case need.Needed:
 		return HandoverPending
 	case isLive:
 		return HandoverDone

@@ -109,7 +109,8 @@ func (ix *Index) assessRepair(rows *replica.Reader, h Hash) (n RepairNeed, err e
 		}
 		return !n.Coded || !standard
 	})
-	n.Needed = standard || n.Coded && (!present || ix.Placement.isMisplaced(rows.Records(), h, p.Holding))
+	lacksFragment := func() bool { return !present || ix.Placement.isMisplaced(rows.Records(), h, p.Holding) }
+	n.Needed = standard || (n.Coded && lacksFragment())
 
 	// A fragment is only ever replaced by a copy. Otherwise its code would lose a fragment before the new code
 	// is complete.
@@ -223,8 +224,11 @@ func (ix *Index) unqueueIfUnneeded(ctx context.Context, h Hash) error {
 	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		need, err := ix.assessRepair(&tx.Reader, h)
-		if err != nil || need.Needed {
+		if err != nil {
 			return err
+		}
+		if need.Needed {
+			return nil
 		}
 		ix.Repairs.unqueueRepair(tx, h)
 		return nil

@@ -121,10 +121,10 @@ func (s *Store) homeDisk(h Hash) int {
 	return 0
 }
 
-// OfflineDiskErrors returns one error for each offline disk in parts, in order, with the disk's path and the
+// OfflineDiskErrors returns one error for each offline disk in members, in order, with the disk's path and the
 // cause.
-func OfflineDiskErrors(parts []MemberDisk) (errs []error) {
-	for _, p := range parts {
+func OfflineDiskErrors(members []MemberDisk) (errs []error) {
+	for _, p := range members {
 		if p.Failed != nil {
 			errs = append(errs, fmt.Errorf("the disk at %s is not in use: %w", p.Name, p.Failed))
 		}

@@ -118,8 +118,11 @@ func (ix *Index) RankBlocks(ctx context.Context, page []Hash, results []SurveyRe
 		}
 		return nil
 	})
-	if err != nil || !isOutdated {
+	if err != nil {
 		return changes, err
+	}
+	if !isOutdated {
+		return changes, nil
 	}
 
 	err = ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {

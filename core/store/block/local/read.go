@@ -24,8 +24,11 @@ func (s *Store) VerifyLocalCopy(ctx context.Context, h Hash) error {
 			kept = live && r.Records().Get(presenceKey(h)) != nil
 			return err
 		})
-		if err != nil || !kept {
-			return cmp.Or(err, ErrNotFound)
+		if err != nil {
+			return err
+		}
+		if !kept {
+			return ErrNotFound
 		}
 
 		buf, err := s.checking.Acquire(ctx)
@@ -84,7 +87,9 @@ func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact b
 				held = found
 			}
 			doubt = cmp.Or(doubt, err)
-		case errors.Is(err, ErrUnsearched) || !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrCorrupt):
+		case errors.Is(err, ErrUnsearched): // it matches ErrNotFound, but proves no absence
+			doubt = cmp.Or(doubt, err)
+		case !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrCorrupt):
 			doubt = cmp.Or(doubt, err)
 		}
 	}

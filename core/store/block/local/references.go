@@ -23,8 +23,12 @@ const (
 // HoldsForBucket reports whether a block is present on this node and has a live reference from the bucket.
 // Unreadable references count as absent; the scrub of the tables reports and repairs them.
 func (ix *Index) HoldsForBucket(h Hash, bucket [16]byte) (found bool, err error) {
-	if here, err := ix.isPresent(h); err != nil || !here {
+	here, err := ix.isPresent(h)
+	if err != nil {
 		return false, err
+	}
+	if !here {
+		return false, nil
 	}
 	scanned := 0
 	err = ix.tables.ViewLocal(h[:], func(r *replica.Reader) error {
@@ -149,8 +153,11 @@ func (ix *Index) MarkRefsCoded(ctx context.Context, owner Owner, hashes []Hash, 
 	err := ix.updateRefsIfPlanCurrent(ctx, hashes, p, func(tx *replica.Tx, i int) error {
 		ref, exists, err := ix.rows.refs.Get(&tx.Reader, owner[:])
 		absent[i] = !exists
-		if err != nil || !exists || !ref.isLive() || ref.Coded {
+		if err != nil {
 			return err
+		}
+		if !exists || !ref.isLive() || ref.Coded {
+			return nil
 		}
 		ref.Coded = true
 		return ix.rows.refs.Merge(tx, owner[:], ref)

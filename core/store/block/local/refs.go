@@ -12,6 +12,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// References alone decide which blocks a node keeps. The hooks in this file turn each change of a reference
+// into work for three durable queues: a repair fetches a block, a removal deletes it, and a trim replaces a
+// whole copy with this node's erasure-coded fragment. A lost mark records an operator's decision that no copy
+// of a block will return. Numbered invariants are in ../DESIGN.md.
+
 var kindRef = codec.Register(0x40, 1, "block reference")
 
 // Owner identifies the holder of a block reference: an object version or one attempt to upload a part.
@@ -188,20 +193,28 @@ func (r *RefTable) onReferenceRemoved(tx *replica.Tx, at replica.Address) error 
 // onMerge updates the queues in the transaction that merges a reference, regardless of its origin. A live
 // reference that this node's file does not satisfy queues a repair, a coded reference to a copy queues a trim, and
 // the deletion of the last live reference queues the block's removal.
+//
+// old is the stored reference or nil, in is the incoming one, and joined is the result, which has been stored.
+// Sharing the transaction means that no crash can separate a reference from the work that it calls for
+// (invariant 8).
 func (r *RefTable) onMerge(tx *replica.Tx, at replica.Address, old *refRow, in, joined refRow) error {
-	isDeleted := !in.isLive() || old != nil && !old.isLive()
+	// A wrong join would free a block that is in use, or revive a reference whose block is gone.
+	wasDeleted := old != nil && !old.isLive()
+	isDeleted := wasDeleted || !in.isLive()
 	if !tx.Always(joined.isLive() != isDeleted, "a merged reference is deleted exactly if either side was") {
 		return rt.ErrAssertion
 	}
 
-	h, w := Hash(at.PK), tx.Records()
+	h := Hash(at.PK)
+	w := tx.Records()
+	hasSameFlags := old != nil && old.isMarkedLost() == joined.isMarkedLost() && old.Coded == joined.Coded
 	switch {
 	case r.index == nil:
 		// Offline tools use the table without a store.
-	case !joined.isLive() && (old == nil || old.isLive()):
+	case !joined.isLive() && !wasDeleted:
 		// The reference has just been deleted, or its tombstone has arrived first.
 		return r.onReferenceRemoved(tx, at)
-	case !joined.isLive() || old != nil && old.isMarkedLost() == joined.isMarkedLost() && old.Coded == joined.Coded:
+	case !joined.isLive() || hasSameFlags:
 		// Nothing has changed that the queues depend on.
 	case hasCopy(w, h):
 		// A copy satisfies every reference, and disproves a lost mark (invariant 11).
@@ -209,6 +222,7 @@ func (r *RefTable) onMerge(tx *replica.Tx, at replica.Address, old *refRow, in, 
 			r.index.Trims.queueTrimIfCoded(tx, h)
 		}
 		if joined.isMarkedLost() {
+			// The cleared mark spreads to the other replicas, which then count the block as missing again.
 			return r.refs.Merge(tx, at.Sort, joined.clearLost())
 		}
 	default:

@@ -12,6 +12,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// A block is present if the metadata store has a presence record for its file. It is needed while it has a live
+// reference, which is a row that names an object or upload. The hash lock serializes all changes to one block's
+// file and record. A migration.Plan names the layout version under which the caller found this node to be a
+// replica of the block. Numbered invariants are in ../DESIGN.md.
+
 const (
 	// defaultRemoveDelay is the default for Config.RemoveDelay.
 	defaultRemoveDelay = 10 * time.Minute
@@ -148,6 +153,9 @@ func (s *Store) KeepsUnreferenced() bool { return s.Index.Deletions.isSuspended(
 // If plan is not nil, the lack of a reference counts only if this node may serve a read with that plan. Otherwise a
 // migration may have dropped the reference, or may not have brought it yet.
 //
+// In that order, a crash leaves at worst a file without a record, and never a record that promises a missing
+// file. The caller deletes the queue entry last, so an interrupted removal is repeated.
+//
 // Errors: migration.ErrOldLayout or migration.ErrSyncing if it may not; errors of the disk and the metadata store.
 func (s *Store) Remove(ctx context.Context, h Hash, plan *migration.Plan) (freed int64, err error) {
 	var removed presence
@@ -163,6 +171,8 @@ func (s *Store) Remove(ctx context.Context, h Hash, plan *migration.Plan) (freed
 			if live {
 				return nil
 			}
+
+			// This check shares the transaction, so that a migration cannot drop the references in between.
 			if plan != nil {
 				if err := migration.AdmitRead(s.env, tx.Records(), *plan); err != nil {
 					return err
@@ -174,7 +184,8 @@ func (s *Store) Remove(ctx context.Context, h Hash, plan *migration.Plan) (freed
 			}
 			return nil
 		})
-		if err != nil || live {
+		mayRemoveFile := err == nil && !live
+		if !mayRemoveFile {
 			s.env.Sometimes("a block was referred to again before its removal", live)
 			return err
 		}
@@ -183,6 +194,8 @@ func (s *Store) Remove(ctx context.Context, h Hash, plan *migration.Plan) (freed
 		return s.runBackgroundWrite(ctx, func() error { return s.disk.Remove(ctx, h) })
 	}
 
+	// The lock spans both steps. Otherwise an upload of the same content could store and acknowledge the block
+	// between them, and then lose its file.
 	if err = s.withHashLock(ctx, h, locked); err != nil {
 		return 0, err
 	}

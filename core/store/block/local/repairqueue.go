@@ -245,8 +245,11 @@ func (q *RepairQueue) hasSpaceFor(r kv.Reader, h Hash) bool {
 // PostponeIfFull defers a queued block to the next retry if the node has no space for it, and reports whether
 // it did.
 func (q *RepairQueue) PostponeIfFull(ctx context.Context, h Hash) (full bool, err error) {
-	if err := q.kv.View(func(r kv.Reader) error { full = !q.hasSpaceFor(r, h); return nil }); err != nil || !full {
+	if err := q.kv.View(func(r kv.Reader) error { full = !q.hasSpaceFor(r, h); return nil }); err != nil {
 		return false, err
+	}
+	if !full {
+		return false, nil
 	}
 	return true, q.SetRanks(ctx, []Hash{h}, RankNoSpace)
 }

@@ -7,6 +7,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// This file brings back the blocks in the repair queue: those that have a live reference, which is a row saying
+// that an object or upload needs the block, but no suitable file on this node. A file holds a whole copy or one
+// erasure-coded fragment. It counts only once the metadata store has a presence record for it, which promises
+// that the file is durable. The hash lock serializes all changes to one block's file and record.
+
 // Restore stores a verified copy or fragment of a queued block. It takes the hash lock and writes the file
 // before the presence record. It calls onWrite just before it writes the file, and healed if the block replaces one
 // that was damaged or had vanished.
@@ -14,17 +19,24 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, onWrite, hea
 	return s.withHashLock(ctx, h, func() error {
 		// The block was fetched without the lock. It may have arrived or lost its references in the meantime.
 		need, err := s.Index.RepairNeedOf(h)
-		if err != nil || !need.Needed {
+		shouldWrite := err == nil && need.Needed
+		if !shouldWrite {
 			if need.Present {
 				s.env.Count("block_duplicates_total", 1)
 			}
 			return errors.Join(err, s.Index.unqueueIfUnneeded(ctx, h))
 		}
 
-		if full, err := s.Index.Repairs.PostponeIfFull(ctx, h); full || err != nil {
+		full, err := s.Index.Repairs.PostponeIfFull(ctx, h)
+		if err != nil {
 			return err
 		}
+		if full {
+			return nil // the block stays queued for a later retry
+		}
 
+		// The file comes first. A crash before the record leaves the block queued, and AdoptFile then finds the
+		// file. In the other order, this node would claim a copy that it does not have.
 		var written presence
 		err = s.runBackgroundWrite(ctx, func() (err error) {
 			onWrite()
@@ -38,14 +50,18 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, onWrite, hea
 
 		// References change without the hash lock, so check them once more. If the last one was deleted while the
 		// block was absent, no removal was queued, and a new record would stay until the next scrub.
-		keep, why := false, reasonNew
+		keep := false
+		why := reasonNew // the reason for which the block was queued
 		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(h[:])
 			if keep, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
 				return err
 			}
+
+			// If the block was already present, as a fragment, its record must describe the new file even
+			// without a reference. Its removal was queued when that reference was deleted.
 			keep = keep || need.Present
-			if keep { // a recorded file is left to the removal job
+			if keep {
 				why, err = s.Index.recordPresent(tx, h, written)
 			} else {
 				s.Index.Repairs.unqueueRepair(tx, h)
@@ -56,6 +72,8 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, onWrite, hea
 			return err
 		}
 
+		// The new file has no record, so the removal job will never see it. settleUnrecorded deletes it, unless
+		// it is needed after all or removals are suspended.
 		if !keep {
 			return s.settleUnrecorded(ctx, h, written)
 		}
@@ -73,33 +91,56 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, onWrite, hea
 // Errors: those of the context and the metadata store. A file that cannot be read is ignored.
 func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func()) (size int64, err error) {
 	err = s.withHashLock(ctx, h, func() error {
-		if present, err := s.Index.isPresent(h); err != nil || present {
+		present, err := s.Index.isPresent(h)
+		if err != nil {
 			return err
 		}
+		if present {
+			return nil
+		}
+
+		// Nothing is known about a file without a record. Its content must be verified, and if it may stem from
+		// a failed write, it must be made durable before a record says that it is.
 		var stored []byte
 		usable := false
-		err := s.runBackgroundWrite(ctx, func() error {
+		err = s.runBackgroundWrite(ctx, func() error {
 			stored, usable, _ = s.readVerified(ctx, s.disk, h, buf)
 			usable = usable && s.ensureDurable(ctx, s.disk, h, stored) == nil
 			return ctx.Err()
 		})
-		if err != nil || !usable {
+		if err != nil {
 			return err
 		}
+		if !usable {
+			return nil // the caller has to get the block from another node
+		}
 
-		live, why := false, reasonNew
+		// References change without the hash lock, so they are checked in the transaction that writes the
+		// record. If the last one has been deleted, nothing would queue the block's removal. The file is then
+		// left to the scrub.
+		live := false
+		why := reasonNew // the reason for which the block was queued
 		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(h[:])
-			if live, err = s.rows.hasLiveRef(&tx.Reader); err != nil || !live {
+			if live, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
 				return err
 			}
+			if !live {
+				return nil
+			}
+
+			// The scrub may have started the grace period after which it deletes an unknown file.
 			tx.Records().Delete(unrecordedFileKey(h))
 			why, err = s.Index.recordPresent(tx, h, s.Index.presenceOf(stored))
 			return err
 		})
-		if err != nil || !live {
+		if err != nil {
 			return err
 		}
+		if !live {
+			return nil
+		}
+
 		size = int64(len(stored))
 		if why == reasonLost {
 			healed()
@@ -120,8 +161,11 @@ func (s *Store) RestoreReference(ctx context.Context, h Hash, ref Ref) (restored
 		_, known, err = s.rows.refs.GetRow(r, ref.Owner[:])
 		return err
 	})
-	if err != nil || known {
+	if err != nil {
 		return false, err
+	}
+	if known {
+		return false, nil
 	}
 
 	held, intact, err := s.FindIntactFile(ctx, h)
@@ -157,8 +201,11 @@ func (s *Store) CancelRepair(ctx context.Context, h Hash) error {
 func (s *Store) RebuildFragment(ctx context.Context, h Hash, buf *Buffer) error {
 	return s.withHashLock(ctx, h, func() error {
 		held, present, err := s.Index.Holding(h)
-		if err != nil || !present || held.IsCopy() {
+		if err != nil {
 			return err
+		}
+		if !present || held.IsCopy() {
+			return nil
 		}
 		stored, err := s.Codec.replaceWithFragment(ctx, h, buf, held)
 		if err != nil {

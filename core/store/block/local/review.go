@@ -121,8 +121,11 @@ func (q *RepairQueue) forgetConfirmations(ctx context.Context) error {
 	pageSize := q.env.BatchLimit("block: holdings per review", reviewPage)
 	for after := (Hash{}); ; {
 		page, err := q.ListRankAfter(RankConfirmedMissing, after, pageSize)
-		if err != nil || len(page) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(page) == 0 {
+			return nil
 		}
 		if err := q.SetRanks(ctx, page, RankUnknown); err != nil {
 			return err

@@ -14,6 +14,15 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// The scrub compares two things that cannot be changed in one transaction: a block's file on a disk, and its
+// presence record in the metadata store. A block is "present" if it has that record. A file holds either a
+// whole copy of the block or one erasure-coded fragment, and belongs on the block's home disk, which its hash
+// selects. To adopt a file is to write the missing record for it.
+//
+// A live reference is a row which says that an object or upload needs the block. The hash lock serializes all
+// changes to one block's file and record, but references can change without it. Numbered invariants are in
+// ../DESIGN.md.
+
 const (
 	// scrubGrace is how long a file without a presence record is kept before the scrub removes it.
 	scrubGrace = 24 * time.Hour
@@ -56,7 +65,7 @@ type ScrubProgress interface {
 	// NamesOnly reports whether the pass skips the content of recorded files that are on their home disk.
 	NamesOnly() bool
 	// UpdateDiskResult applies f to the result of the disk with the given index in Store.MemberDisks.
-	UpdateDiskResult(part int, f func(*ScrubResult))
+	UpdateDiskResult(diskIndex int, f func(*ScrubResult))
 	// AddMissing counts a recorded block that has no file.
 	AddMissing()
 }
@@ -125,8 +134,12 @@ func scanPresent(ctx context.Context, store kv.Store, shard byte, visit func(Has
 // confirmMissing rechecks that a recorded block has no readable file on any disk in use, and if so queues its
 // repair. The caller must hold the hash lock.
 func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
-	if here, err := fs.s.Index.isPresent(h); err != nil || !here {
+	here, err := fs.s.Index.isPresent(h)
+	if err != nil {
 		return err
+	}
+	if !here {
+		return nil // removed since it was listed
 	}
 	if fs.s.AwaitsDisk() {
 		return ErrDiskUnavailable
@@ -181,9 +194,9 @@ func (fs *FileScrubber) FindUnreferenced(ctx context.Context, shard byte) error 
 // read.
 //
 // For a file that needs no action, it reads only the presence record from the metadata store, and writes nothing.
-func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
-	if !fs.s.MemberDisks()[part].IsDraining() {
-		return fs.checkFileOnce(ctx, part, d, h)
+func (fs *FileScrubber) CheckFile(ctx context.Context, diskIndex int, d Disk, h Hash) (read int64, err error) {
+	if !fs.s.MemberDisks()[diskIndex].IsDraining() {
+		return fs.checkFileOnce(ctx, diskIndex, d, h)
 	}
 
 	// A drain visits each file once, and only recorded files are moved. One that the first check adopts, as on a disk
@@ -192,26 +205,38 @@ func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash)
 	if err != nil {
 		return 0, err
 	}
-	read, err = fs.checkFileOnce(ctx, part, d, h)
-	if err != nil || wasPresent {
+	read, err = fs.checkFileOnce(ctx, diskIndex, d, h)
+	if err != nil {
 		return read, err
 	}
-	if isAdopted, err := fs.s.Index.isPresent(h); err != nil || !isAdopted {
+	if wasPresent {
+		return read, nil
+	}
+	isAdopted, err := fs.s.Index.isPresent(h)
+	if err != nil {
 		return read, err
 	}
-	return fs.checkFileOnce(ctx, part, d, h)
+	if !isAdopted {
+		return read, nil
+	}
+	return fs.checkFileOnce(ctx, diskIndex, d, h)
 }
 
 // checkFileOnce is CheckFile, except that it does not move a file that it adopts.
-func (fs *FileScrubber) checkFileOnce(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
-	mayBeMissing, isIncomplete := false, false
+//
+// It reads and verifies the file of block h on disk d, and then acts on whether the file is intact and whether
+// the block has a presence record. diskIndex is the index of d in Store.MemberDisks.
+func (fs *FileScrubber) checkFileOnce(ctx context.Context, diskIndex int, d Disk, h Hash) (read int64, err error) {
+	var mayBeMissing, isIncomplete bool
+
+	// Without the lock, a write or removal that is between its file and its record would look like damage.
 	err = fs.s.withHashLock(ctx, h, func() error {
 		recorded, here, err := fs.s.Index.lookUpPresence(h)
 		if err != nil {
 			return err
 		}
 		names := fs.progress.NamesOnly()
-		if here && names && fs.s.homeDisk(h) == part {
+		if here && names && fs.s.homeDisk(h) == diskIndex {
 			return nil
 		}
 
@@ -227,7 +252,10 @@ func (fs *FileScrubber) checkFileOnce(ctx context.Context, part int, d Disk, h H
 		// Correct a record that does not describe the file, even if both are copies: one may be compressed and the
 		// other not. Before a fragment is moved, make sure that it does not overwrite a better file.
 		found := fs.s.Index.presenceOf(stored)
-		if here && intact && (found != recorded || !found.IsCopy() && fs.s.homeDisk(h) != part) {
+		isFragmentToMove := func() bool { return !found.IsCopy() && fs.s.homeDisk(h) != diskIndex }
+		if here && intact && (found != recorded || isFragmentToMove()) {
+			// Reconciling keeps the best of the block's files on all disks, and records that one. It reuses buf
+			// and may remove this file, so both the file and the record must be read again.
 			if err = fs.s.reconcileFiles(ctx, h, buf); err == nil {
 				stored, intact, err = fs.s.readVerified(ctx, d, h, buf)
 			}
@@ -239,11 +267,14 @@ func (fs *FileScrubber) checkFileOnce(ctx context.Context, part int, d Disk, h H
 			}
 		}
 
+		// ErrIncomplete means that only a piece of the file exists. It also matches ErrNotFound, so it comes
+		// first.
 		switch {
 		case errors.Is(err, ErrIncomplete) && !here:
-			return fs.handleUnrecordedFile(ctx, part, d, h, nil, false)
+			return fs.handleUnrecordedFile(ctx, diskIndex, d, h, nil, false)
 		case errors.Is(err, ErrIncomplete):
-			mayBeMissing, isIncomplete = true, true
+			mayBeMissing = true
+			isIncomplete = true
 			return nil
 		case errors.Is(err, ErrNotFound):
 			mayBeMissing = here // otherwise it was removed since the listing
@@ -251,49 +282,53 @@ func (fs *FileScrubber) checkFileOnce(ctx context.Context, part int, d Disk, h H
 		case err != nil:
 			return err
 		case here && intact:
-			return fs.handleIntactFile(ctx, part, d, h, stored)
+			return fs.handleIntactFile(ctx, diskIndex, d, h, stored)
 		case here:
-			return fs.repairDamaged(ctx, part, h, buf)
+			return fs.repairDamaged(ctx, diskIndex, h, buf)
 		}
-		return fs.handleUnrecordedFile(ctx, part, d, h, stored, intact)
+		return fs.handleUnrecordedFile(ctx, diskIndex, d, h, stored, intact)
 	})
 
-	// A pack lists a record whose header has been zeroed until it is read, so FindMissing has not noticed the loss.
+	// This disk lacks the file of a recorded block, but another disk may have it, so confirmMissing tries all
+	// of them before it queues a repair. FindMissing does not catch this case: a pack, which stores many blocks
+	// in one file, keeps listing a block whose header has been zeroed until that block is read.
 	if err == nil && mayBeMissing {
 		err = fs.s.withHashLock(ctx, h, func() error { return fs.confirmMissing(ctx, h) })
 	}
 	if err == nil && isIncomplete {
 		err = fs.s.Reconcile(ctx, h) // removes the file if another disk has an intact one
 	}
+
+	// Nothing can be removed from a read-only disk, which is no reason to stop checking its other files.
 	return read, ignoreReadOnly(err)
 }
 
 // handleIntactFile handles an intact file of a present block: it counts the file, and moves it to its home disk. The
 // caller must hold the hash lock.
-func (fs *FileScrubber) handleIntactFile(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
-	fs.progress.UpdateDiskResult(part, func(r *ScrubResult) {
+func (fs *FileScrubber) handleIntactFile(ctx context.Context, diskIndex int, d Disk, h Hash, stored []byte) error {
+	fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) {
 		r.Checked++
 		r.Bytes += int64(len(stored))
 	})
-	return fs.moveToHomeDisk(ctx, part, d, h, stored)
+	return fs.moveToHomeDisk(ctx, diskIndex, d, h, stored)
 }
 
 // repairDamaged handles a corrupt file of a present block. If another disk has an intact file, the corrupt
 // one is removed; otherwise the block is queued for repair. The caller must hold the hash lock.
-func (fs *FileScrubber) repairDamaged(ctx context.Context, part int, h Hash, buf *Buffer) error {
-	fs.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Bad++ })
+func (fs *FileScrubber) repairDamaged(ctx context.Context, diskIndex int, h Hash, buf *Buffer) error {
+	fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) { r.Bad++ })
 	return fs.s.reconcileFiles(ctx, h, buf)
 }
 
 // listMoveTargets returns the disks to which a block on the given disk should move, best first. That is its home disk,
 // but any other will do to empty a draining disk.
-func (s *Store) listMoveTargets(part int, h Hash) (targets []MemberDisk) {
+func (s *Store) listMoveTargets(diskIndex int, h Hash) (targets []MemberDisk) {
 	home := s.homeDisk(h)
-	if home == part || home < 0 {
+	if home == diskIndex || home < 0 {
 		return nil
 	}
 	members := s.MemberDisks()
-	if !members[part].IsDraining() {
+	if !members[diskIndex].IsDraining() {
 		if members[home].Pressure != NoPressure {
 			return nil
 		}
@@ -310,9 +345,9 @@ func (s *Store) listMoveTargets(part int, h Hash) (targets []MemberDisk) {
 
 // moveToHomeDisk moves an intact block to the first of listMoveTargets that is not full. The caller must hold the hash
 // lock.
-func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, diskIndex int, d Disk, h Hash, stored []byte) error {
 	err := ErrDiskFull
-	for _, target := range fs.s.listMoveTargets(part, h) {
+	for _, target := range fs.s.listMoveTargets(diskIndex, h) {
 		if err = fs.s.writeToDisk(ctx, target.Disk, h, stored); !errors.Is(err, ErrDiskFull) {
 			break
 		}
@@ -324,7 +359,7 @@ func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h 
 		err = d.Remove(ctx, h)
 	}
 	if err == nil {
-		fs.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Moved++ })
+		fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) { r.Moved++ })
 		fs.s.env.Sometimes("a block moved to another disk", true)
 	}
 	return err
@@ -336,12 +371,20 @@ func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h 
 //
 // An intact file of another node's block is recorded too, and left to the removal job. It may be on a disk that was
 // offline during a migration, and the new replicas may still need it.
-func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Disk, h Hash, stored []byte,
-	intact bool) error {
-	s, now := fs.s, wallMillis(fs.s.env, 0)
-	keep, old, adopted, awaitsRepair := s.Index.Deletions.isSuspended(), false, false, false
+func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, diskIndex int, d Disk, h Hash,
+	stored []byte, intact bool) error {
+	s := fs.s
+	now := wallMillis(s.env, 0)
+	keep := s.Index.Deletions.isSuspended() // as after a restore, when references may be missing
+
+	// A record promises that the file survives a power cut, but a failed write may have left it unsynced. It is
+	// therefore made durable before the transaction. handsOver means that the block belongs to other nodes.
 	handsOver := intact && s.mustHandOver(h)
 	adoptable := intact && s.prepareAdoption(ctx, d, h, stored, handsOver)
+
+	// The references are read in the transaction that acts on them, because the hash lock does not protect
+	// them.
+	var old, adopted, awaitsRepair bool
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		w := tx.Records()
@@ -354,6 +397,9 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		// not keep the disk from passing a scrub.
 		why, _ := repairReason(w, h)
 		awaitsRepair = live && !intact && why != reasonUnused && why != reasonMarkedLost
+
+		// Normally the deletion of the last reference queues a removal. A block of other nodes has no reference
+		// here, so it is queued now. The removal job then keeps it for as long as its replicas lack it.
 		adopted = adoptable && (live || handsOver)
 		if adopted && !live {
 			s.Index.Deletions.scheduleRemoval(tx, h)
@@ -370,7 +416,11 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		if seen := w.Get(unrecordedFileKey(h)); seen == nil || decodeStoredSize(seen) > now {
 			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
 		} else {
-			mayBeNeeded := handsOver || intact && s.HandsOverBlocks() && !migration.InSync(s.env, w)
+			mayBeNeeded := handsOver
+			if !mayBeNeeded && intact && s.HandsOverBlocks() {
+				// A node that is still copying its rows may not have received the reference yet.
+				mayBeNeeded = !migration.InSync(s.env, w)
+			}
 			old = !live && !keep && !mayBeNeeded && now-decodeStoredSize(seen) > scrubGrace.Milliseconds()
 			if old {
 				w.Delete(unrecordedFileKey(h))
@@ -382,7 +432,7 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		return err
 	}
 
-	fs.progress.UpdateDiskResult(part, func(r *ScrubResult) {
+	fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) {
 		if awaitsRepair {
 			r.Bad++
 		} else {
@@ -393,11 +443,13 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		}
 	})
 
+	// The file has outlasted its grace period, and the hash lock still keeps an upload from rewriting it. After
+	// a crash at this point, the next scrub finds the file again and starts a new period.
 	if old {
 		if err := d.Remove(ctx, h); err != nil {
 			return err
 		}
-		fs.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Removed++ })
+		fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) { r.Removed++ })
 		s.env.Sometimes("unknown file removed", true)
 	}
 	return nil

@@ -95,8 +95,11 @@ func (r *RefTable) codedRefsDigest(rows *replica.Reader) ([]byte, error) {
 		eligible = scanned <= digestRowsMax && (v.Coded || !v.isLive())
 		return eligible
 	})
-	if err != nil || !eligible || len(owners) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if !eligible || len(owners) == 0 {
+		return nil, nil
 	}
 	digest := HashOf(owners)
 	return digest[:], nil

@@ -11,6 +11,14 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// A replica stores three things for a block: a file with a whole copy or one erasure-coded fragment, a presence
+// record which promises that this file is durable, and a reference row for each object or upload that needs it.
+// The hash lock serializes all changes to one block's file and record.
+//
+// A write's plan names the layout version by which its coordinator chose the replicas. Once a node knows a
+// newer layout, it raises its fence and refuses older plans, because the new replicas may already have copied
+// its references. Numbered invariants are in ../DESIGN.md.
+
 // ErrNeedBody means that a replica received a reference without the block's content, and does not have the
 // block.
 var ErrNeedBody = errors.New("the replica does not have the block")
@@ -26,6 +34,9 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 	p migration.Plan) (held Holding, err error) {
 	var once sync.Once
 	defer once.Do(release)
+
+	// The lock is held until the reference is committed. A concurrent removal therefore either sees the
+	// reference, or has finished before this call looks for the file (invariant 9).
 	err = s.withHashLock(ctx, h, func() error {
 		// This check only avoids a useless file. The one in commitReference is binding.
 		err := s.kv.View(func(r kv.Reader) error { _, err := migration.AdmitWrite(s.env, r, p); return err })
@@ -55,12 +66,15 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 		if err != nil {
 			return err
 		}
-		// A file without a record would take up space until a scrub finds it, so finish even if the caller has left.
+
+		// A file without a record would take up space until a scrub finds it, so finish even if the caller has
+		// left.
 		ctx := s.env.Background()
 		once.Do(release)
 
 		// Only a refusal proves that nothing was committed. After any other error, the file has to stay.
-		held, err = written.Holding, s.commitReference(ctx, h, &written, ref, p)
+		held = written.Holding
+		err = s.commitReference(ctx, h, &written, ref, p)
 		if errors.Is(err, ErrReferenceDeleted) || errors.Is(err, migration.ErrOldLayout) ||
 			errors.Is(err, ErrDiskFull) {
 			err = errors.Join(err, s.settleUnrecorded(ctx, h, written))
@@ -71,7 +85,8 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 		return err
 	})
 
-	// Speculative commits that wait for this block can fail now instead of timing out.
+	// The write of an object's row may be waiting here for this block to become durable (a speculative commit).
+	// It can fail now instead of timing out.
 	if err != nil {
 		s.notifyWaiters(h, err)
 	}
@@ -87,8 +102,11 @@ func (s *Store) settleUnrecorded(ctx context.Context, h Hash, written presence) 
 		return nil
 	}
 	need, err := s.Index.RepairNeedOf(h)
-	if err != nil || need.Present {
+	if err != nil {
 		return err
+	}
+	if need.Present {
+		return nil // a recorded file is left to the removal job
 	}
 
 	// References change without the hash lock, and a record without one would not be queued for removal.
@@ -103,8 +121,11 @@ func (s *Store) settleUnrecorded(ctx context.Context, h Hash, written presence) 
 			return err
 		})
 	}
-	if err != nil || isLive {
+	if err != nil {
 		return err
+	}
+	if isLive {
+		return nil
 	}
 	return s.disk.Remove(ctx, h)
 }
@@ -120,7 +141,8 @@ func (s *Store) AddReference(ctx context.Context, h Hash, ref replica.Row, coded
 		if held, have, err = s.verifyHolding(ctx, h); err != nil {
 			return err
 		}
-		if !have || !held.IsCopy() && !coded {
+		satisfiesReference := held.IsCopy() || coded
+		if !have || !satisfiesReference {
 			return fmt.Errorf("block %v: %w", h, ErrNeedBody)
 		}
 		return s.commitReference(ctx, h, nil, ref, p)
@@ -152,7 +174,8 @@ func (s *Store) commitReference(ctx context.Context, h Hash, written *presence, 
 
 	// A reference that is too old may have had a tombstone that has been collected, so it counts as deleted.
 	refusal := (*replica.Refusal)(nil)
-	if errors.As(err, &refusal) && refusal.Code == RefDeleted || replica.IsTooOld(err) {
+	isDeleted := errors.As(err, &refusal) && refusal.Code == RefDeleted
+	if isDeleted || replica.IsTooOld(err) {
 		return fmt.Errorf("block %v: %w: %w", h, ErrReferenceDeleted, err)
 	}
 	return err
@@ -162,8 +185,11 @@ func (s *Store) commitReference(ctx context.Context, h Hash, written *presence, 
 // file is intact and covers the record.
 func (s *Store) verifyHolding(ctx context.Context, h Hash) (held Holding, ok bool, err error) {
 	held, here, err := s.Index.Holding(h)
-	if err != nil || !here {
+	if err != nil {
 		return held, false, err
+	}
+	if !here {
+		return held, false, nil
 	}
 
 	buf, err := s.checking.Acquire(ctx)

@@ -14,6 +14,12 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// A node keeps a block while it has a reference to it, which is a row that names an object or upload. After a
+// layout change, a former replica drops those rows even if the new replicas, which may be full, have not
+// fetched the blocks. The handover is the check that precedes the removal of its files. A plan names the layout
+// version under which a question is asked, so that a node which lacks the rows of that version does not answer
+// it.
+
 // handoverRequest names blocks, each with the plan of a read of its references.
 type handoverRequest struct {
 	Hashes [][]byte         `cbor:"1,keyasint"`
@@ -45,11 +51,14 @@ func (s *Service) handleHandover(ctx context.Context, _ rt.NodeID, req *handover
 // If this node is itself a replica of a block, its own references decide. The result then has the plan for
 // local.Store.Remove at the block's index.
 func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEntry) ([]*migration.Plan, error) {
+	// Below feature level 4, a migration waits for the blocks, and other nodes may not know this request.
 	own := make([]*migration.Plan, len(page))
 	if !s.local.HandsOverBlocks() {
 		return own, nil
 	}
 
+	// Find out who decides about each block, and collect one request for each other node. The read set consists
+	// of the replicas that currently serve the block's partition.
 	plans := make([]migration.Plan, len(page))
 	var replicas []transfer.ReplicaBatch
 	for i, entry := range page {
@@ -59,7 +68,7 @@ func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEnt
 		}
 		plans[i] = view.Plan()
 		switch set := view.ReadSet(); {
-		case set.Emergency: // no node is known to have all references
+		case set.Emergency: // so many replicas were lost that no node is known to have all references
 			page[i].Postponed = true
 		case slices.Contains(set.Nodes, s.env.Self()):
 			own[i] = &plans[i]
@@ -74,11 +83,13 @@ func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEnt
 		s.removal.handoverAt.Store(int64(s.env.Now()))
 	}
 
+	// A replica that does not answer counts as pending, so it holds up only its own blocks.
 	answers := make([][]local.HandoverState, len(replicas))
 	err := rt.Each(ctx, s.env, "handover", len(replicas), len(replicas), func(ctx context.Context, i int) error {
 		req := &handoverRequest{}
 		for _, at := range replicas[i].Indexes {
-			req.Hashes, req.Plans = append(req.Hashes, page[at].Hash[:]), append(req.Plans, plans[at])
+			req.Hashes = append(req.Hashes, page[at].Hash[:])
+			req.Plans = append(req.Plans, plans[at])
 		}
 		answers[i] = s.askForHandover(ctx, replicas[i].Node, req)
 		return nil
@@ -87,11 +98,15 @@ func (s *Service) checkHandover(ctx context.Context, page []local.DeleteQueueEnt
 		return nil, err
 	}
 
+	// The answers must be unanimous. If one replica has the block and another finds it unreferenced, the second
+	// may merely have missed the reference, and the block would be left with too few copies.
 	previous := map[int]local.HandoverState{}
 	for i, batch := range replicas {
 		for n, at := range batch.Indexes {
 			state := answers[i][n]
-			if other, ok := previous[at]; state == local.HandoverPending || ok && other != state {
+			other, hasOther := previous[at]
+			disagrees := hasOther && other != state
+			if state == local.HandoverPending || disagrees {
 				s.env.Sometimes("a former replica kept a block", true)
 				page[at].Postponed = true
 			}

@@ -61,8 +61,12 @@ func (j *removalJob) removeDue(ctx context.Context) (rest time.Duration, err err
 // retryPostponed retries up to limit postponed removals if that is due, and returns the time until the next retry.
 func (j *removalJob) retryPostponed(ctx context.Context, limit int) (rest time.Duration, err error) {
 	if !j.probe.isActive() {
-		if first, err := j.queue.ListPostponed(local.Hash{}, 1); err != nil || len(first) == 0 {
+		first, err := j.queue.ListPostponed(local.Hash{}, 1)
+		if err != nil {
 			return job.Idle, err
+		}
+		if len(first) == 0 {
+			return job.Idle, nil
 		}
 		if rest := j.roundBegan + j.queue.RetryInterval() - j.env.Now(); rest > 0 && j.roundBegan != 0 {
 			return rest, nil

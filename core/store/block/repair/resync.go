@@ -18,6 +18,12 @@ import (
 	"granary/core/store/block/transfer"
 )
 
+// Resync works through the repair queue, which lists the blocks that this node needs and lacks. A survey asks
+// the other replicas which of them they hold, and the number of copies becomes a block's rank in the queue.
+// Special ranks set aside the blocks that cannot be fetched now. The window limits the concurrent fetches. To
+// adopt a block is to record an intact file that is already on a local disk. The hash lock serializes changes
+// to one block's file.
+
 // ResyncJob is the name of the background job that fetches missing blocks from other replicas.
 const ResyncJob = "resync"
 
@@ -136,13 +142,17 @@ func (j *resyncJob) awaitsSurveys() bool {
 // surveyAndFetch surveys some unranked blocks, and then fetches the blocks with the fewest copies for up to
 // resyncStepTime. It reports whether there was any work.
 func (j *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
+	// Surveys come first. They cost little, and any unranked block may turn out to have a single copy left.
 	if busy, err = j.surveyDue(ctx); err != nil {
 		return busy, err
 	}
 	pageSize := j.s.env.BatchLimit("resync: blocks per page", resyncPage)
 	page, err := j.queue.ListByFewestCopies(pageSize)
-	if err != nil || len(page) == 0 {
+	if err != nil {
 		return busy, err
+	}
+	if len(page) == 0 {
+		return busy, nil
 	}
 	if j.awaitsSurveys() {
 		if !busy {
@@ -167,18 +177,25 @@ func (j *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 		if err := cmp.Or(j.startFetch(ctx, trial, page[0], stopStarting), trial.Wait()); err != nil {
 			return true, err
 		}
-		started[page[0]], page = true, page[1:]
+		started[page[0]] = true
+		page = page[1:]
 	}
+
 	for len(page) > 0 && err == nil {
 		for _, h := range page {
 			started[h] = true
 			err := j.startFetch(starting, fetches, h, stopStarting)
+
+			// The deadline is no failure, and the error of a fetch is returned by the deferred Wait.
 			if starting.Err() != nil {
 				return true, nil
 			} else if err != nil {
 				return true, err
 			}
 		}
+
+		// Read the queue from its head again, since the surveys may have found more urgent blocks. The blocks
+		// in progress are still listed, so the page is enlarged by their number.
 		surveyNow()
 		page, err = j.queue.ListByFewestCopies(pageSize + fetches.Live())
 		page = slices.DeleteFunc(page, func(h local.Hash) bool { return started[h] })
@@ -310,22 +327,35 @@ func (j *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) (local.
 
 // resyncBlock takes one block from the local disks, or else fetches it from other nodes and stores it. It returns only
 // local errors; if the block cannot be fetched, a later retry asks again.
+//
+// lastCopy is set if the survey found only one copy. The block stays in the durable queue until the transaction
+// that records it, so a crash at any point only repeats the work.
 func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool, buf *local.Buffer,
 	turn writeTurn) error {
 	s := j.s
+
+	// The file may still be here, as after the loss of the metadata. That needs neither a transfer nor free
+	// space, so it is tried before the check for space.
 	if size, err := j.adoptFileUsing(ctx, h, buf); err != nil {
 		return err
 	} else if size > 0 {
 		return j.throttle(ctx, size, lastCopy)
 	}
 
+	// The block may have arrived or lost its references since it was listed. CancelRepair checks that again in
+	// its transaction, so it is safe after an error too.
 	need, err := s.index.RepairNeedOf(h)
-	if err != nil || !need.Needed {
+	shouldFetch := err == nil && need.Needed
+	if !shouldFetch {
 		return errors.Join(err, s.local.CancelRepair(ctx, h))
 	}
 
-	if full, err := j.queue.PostponeIfFull(ctx, h); full || err != nil {
+	full, err := j.queue.PostponeIfFull(ctx, h)
+	if err != nil {
 		return err
+	}
+	if full {
+		return nil // the block stays queued for a later retry
 	}
 
 	// Fetch without the hash lock, which would block uploads of the same content for the whole transfer.
@@ -368,6 +398,9 @@ func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 		return j.queue.SetRanks(ctx, []local.Hash{h}, local.RankUnavailable)
 	}
 
+	// A disk keeps blocks in the order of their arrival. Waiting briefly for the fetch that started before this
+	// one keeps the blocks of an object together. Restore then checks under the hash lock that the block is
+	// still needed.
 	turn.awaitTurn(ctx, len(stored), s.env.Now()-began)
 	if err = s.local.Restore(ctx, h, stored, turn.endTurn, s.scrub.countHealed); err != nil {
 		return err
@@ -397,8 +430,11 @@ func (j *resyncJob) recheckTransit(ctx context.Context) error {
 	j.recheckAt = j.s.env.Now() + local.TransitCheckInterval
 	for after := (local.Hash{}); ; {
 		page, err := j.queue.ListRankAfter(local.RankInTransit, after, j.surveyPageSize())
-		if err != nil || len(page) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(page) == 0 {
+			return nil
 		}
 		if _, err := j.surveyCopies(ctx, page); err != nil {
 			return err

@@ -99,8 +99,11 @@ func (s *Service) surveyBlocks(ctx context.Context, page []local.Hash) ([]local.
 // sync.
 func (s *Service) surveyAllMembers(ctx context.Context, page []local.Hash, results []local.SurveyResult) error {
 	indexes, fence, err := s.index.FindUndecodable(page, results)
-	if err != nil || len(indexes) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(indexes) == 0 {
+		return nil
 	}
 
 	// Discard the first answers. The replicas are asked again, and their files must not be counted twice.
@@ -192,7 +195,9 @@ func (s *Service) confirmAbsence(ctx context.Context, page []local.Hash, views [
 
 	for i, denial := range denials {
 		for n, at := range denial.Indexes {
-			if found[i] == nil || found[i].Have[n] != 0 && slices.Contains(views[at].Targets(), denial.Node) {
+			hasSearched := found[i] != nil
+			isOnReplica := hasSearched && found[i].Have[n] != 0 && slices.Contains(views[at].Targets(), denial.Node)
+			if !hasSearched || isOnReplica {
 				results[at].Unanswered = true
 			} else if held, ok := found[i].Holding(n); ok && held.IsCopy() {
 				results[at].Holdings = append(results[at].Holdings, held)

@@ -16,6 +16,11 @@ import (
 	"granary/core/store/block/transfer"
 )
 
+// A block may be erasure-coded if all of its live references, the rows that name the objects and uploads owning
+// it, are marked as coded. Each replica then needs only the fragment for its position in the replica set. A
+// trim destroys the rest of the local copy, so it needs evidence that the other fragments exist and will stay.
+// Numbered rules are in ../DESIGN.md.
+
 // TrimJob is the name of the background job that replaces the copies of erasure-coded blocks with fragments.
 const TrimJob = "trim"
 
@@ -164,7 +169,9 @@ func (j *trimJob) isSetReady(set layout.QuorumSet) bool {
 		return false
 	}
 	for _, holder := range set.Code.Holders {
-		if id := holder.Node; !slices.Contains(set.Nodes, id) || id != s.env.Self() && !s.endpoint.Connected(id) {
+		id := holder.Node
+		canAsk := slices.Contains(set.Nodes, id) && (id == s.env.Self() || s.endpoint.Connected(id))
+		if !canAsk {
 			j.postpone("waiting for " + s.topology.Describe(id))
 			return false
 		}
@@ -178,6 +185,9 @@ func (j *trimJob) isSetReady(set layout.QuorumSet) bool {
 func (j *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandidate,
 	verify bool) ([]local.TrimCandidate, error) {
 	s := j.s
+
+	// The candidates belong to different replica sets. Each node gets one request for all of those that it
+	// shares.
 	var batches []transfer.ReplicaBatch
 	var hashes []local.Hash
 	for i, c := range candidates {
@@ -200,8 +210,12 @@ func (j *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandid
 		for n, at := range b.Indexes {
 			c := candidates[at]
 			held, present := answers[i].Holding(n)
-			if !present || !held.Covers(local.HoldingInSet(c.Set, b.Node)) ||
-				verify && !bytes.Equal(answers[i].Digest(n), c.Digest) {
+			holdsItsShare := present && held.Covers(local.HoldingInSet(c.Set, b.Node))
+
+			// The digest is a hash of the owners of the live references. A replica omits it if its file is
+			// damaged, so one comparison checks both.
+			failsVerification := verify && !bytes.Equal(answers[i].Digest(n), c.Digest)
+			if !holdsItsShare || failsVerification {
 				refusals[at]++
 				s.env.Sometimes("a replica held up a trim", true)
 				j.postpone("waiting for " + s.topology.Describe(b.Node) + " to catch up")

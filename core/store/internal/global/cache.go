@@ -37,8 +37,11 @@ func NewRowCache[T any](env rt.Env) *RowCache[T] {
 func (rc *RowCache[T]) ReadLocal(c *Client, t replica.Table[T], sort string) (v T, err error) {
 	err = c.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		row, ok, err := t.GetRow(r, []byte(sort))
-		if !ok || err != nil {
+		if err != nil {
 			return err
+		}
+		if !ok {
+			return nil
 		}
 
 		rc.lock.Lock()

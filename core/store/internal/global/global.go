@@ -40,8 +40,11 @@ func NewClient(env rt.Env, tables *table.Tables, clock *hlc.Clock) *Client {
 func RegisterFetch[T any](c *Client, t replica.Table[T], fetch string) {
 	c.tables.RegisterFetch(fetch, func(r *replica.Reader, sort []byte) ([]replica.Row, error) {
 		row, ok, err := t.GetRow(r, sort)
-		if !ok || err != nil {
+		if err != nil {
 			return nil, err
+		}
+		if !ok {
+			return nil, nil
 		}
 		return []replica.Row{row}, nil
 	})

@@ -212,7 +212,8 @@ func (c *Collector) throttle(ctx context.Context, bytes int64) error {
 // usually only one replica runs the round.
 func (c *Collector) roundIsDue(p layout.Prefix, oldest, at hlc.Stamp, wait time.Duration) bool {
 	view, err := c.Topology.View(p)
-	if err != nil || len(view.Live) != 1 {
+	isLayoutStable := err == nil && len(view.Live) == 1
+	if !isLayoutStable {
 		return false
 	}
 	nodes := view.Live[0].Nodes
@@ -229,7 +230,8 @@ func (c *Collector) roundIsDue(p layout.Prefix, oldest, at hlc.Stamp, wait time.
 func (c *Collector) groupByReplicaSet(prefixes []layout.Prefix) (all []ReplicaGroup) {
 	for _, p := range prefixes {
 		view, err := c.Topology.View(p)
-		if err != nil || len(view.Live) != 1 {
+		isLayoutStable := err == nil && len(view.Live) == 1
+		if !isLayoutStable {
 			continue
 		}
 		set := view.Live[0]

@@ -78,13 +78,17 @@ func (c *Collector) handleDeleteRanges(ctx context.Context, _ rt.NodeID, req *bi
 func (c *Collector) collectGlobalRows(ctx context.Context, at hlc.Stamp) error {
 	for {
 		view, err := c.Topology.GlobalView()
-		if err != nil || len(view.Live) != 1 || slices.Index(view.Live[0].Nodes, c.Env.Self()) != 0 {
+		isLayoutStable := err == nil && len(view.Live) == 1
+		if !isLayoutStable || slices.Index(view.Live[0].Nodes, c.Env.Self()) != 0 {
 			return nil
 		}
 
 		ranges, more, err := c.Rows.PlanRanges(at, c.Env.BatchLimit("gc: global rows per round", globalBatchMax))
-		if err != nil || len(ranges) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(ranges) == 0 {
+			return nil
 		}
 		if err := c.runGlobalRound(ctx, view.Targets(), &birthRangesRequest{view.Layout, ranges}); err != nil {
 			c.Env.Sometimes("the collection of deleted keys waited for a member", true)
@@ -94,8 +98,11 @@ func (c *Collector) collectGlobalRows(ctx context.Context, at hlc.Stamp) error {
 
 		c.Env.Sometimes("deleted keys were collected", true)
 		c.Env.Info("collected the records of deleted keys", "ranges", len(ranges))
-		if err := c.throttle(ctx, 0); err != nil || !more {
+		if err := c.throttle(ctx, 0); err != nil {
 			return err
+		}
+		if !more {
+			return nil
 		}
 	}
 }

@@ -87,7 +87,9 @@ func (c *Collector) checkNoOldProposals(req *roundRequest) error {
 	visit := func(row replica.RowQuery, a replica.Acceptor) bool {
 		if a.Accepted != nil && a.Accepted.Head.Stamp <= req.At &&
 			slices.Contains(req.Prefixes, layout.PrefixOf(row.PK)) {
-			if schema, err := registry.Schema(row.Table); err != nil || !schema.Voted() {
+			schema, err := registry.Schema(row.Table)
+			isVoted := err == nil && schema.Voted()
+			if !isVoted {
 				found = errOldProposal
 			}
 		}

@@ -18,6 +18,11 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
+// This file fetches the replacement for a local row that fails its checksum. The read set consists of the
+// replicas that currently serve the row, and R of them form a read quorum, which overlaps the quorum of every
+// acknowledged write. The join of several copies is their merged state. A replica is in sync once it has copied
+// all rows that the layout assigns to it.
+
 // peerRows holds the copies of a row on other replicas.
 type peerRows struct {
 	copies []*rowResponse
@@ -54,8 +59,10 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		return peerRows{complete: true}, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
 	}
 
+	// Both flags mean that an operator has declared replicas lost. If the rest cannot form a quorum without
+	// this node, all of them together are the best evidence that will ever exist.
 	if (set.Reduced || set.Emergency) && !set.HasReadQuorum(func(n rt.NodeID) bool { return n != r.env.Self() }) {
-		set = layout.QuorumSet{Nodes: others, Read: len(others)} // the other replicas will never return
+		set = layout.QuorumSet{Nodes: others, Read: len(others)}
 	}
 
 	table, _, _ := s.Describe()
@@ -69,8 +76,10 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 	defer round.Close()
 
 	tally := quorum.NewReadTally(set.ForReads())
-	answered, pending := 0, false
+	answered := 0
+	pending := false
 	addReply := func(reply quorum.Reply[*rowResponse]) {
+		// A copy with a timestamp from the far future could never be overwritten, so it counts as a failure.
 		if reply.Err == nil && reply.Value.Value != nil {
 			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
 				Value: reply.Value.Value}))
@@ -83,15 +92,17 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 			rows.unsynced = append(rows.unsynced, reply.Node)
 		}
 		if reply.Err == nil {
-			rows.readers, pending = append(rows.readers, reply.Node), pending || reply.Value.Pending
+			rows.readers = append(rows.readers, reply.Node)
+			pending = pending || reply.Value.Pending
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 		if reply.Err == nil && reply.Value.Value != nil {
 			rows.copies = append(rows.copies, reply.Value)
 		}
 	}
-	// Keep waiting even when a quorum has become impossible, because a single copy may suffice. A pending write needs
-	// a write quorum, which may be larger.
+
+	// Keep waiting even when a quorum has become impossible, because a single copy may suffice. A pending write
+	// needs a write quorum, which may be larger.
 	for tally.Verdict(false) != quorum.Acked || pending {
 		reply, err := round.Next(ctx, 0)
 		if err != nil {
@@ -100,9 +111,13 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		addReply(reply)
 	}
 
+	// A row may be given up only if no replica was silent. A pending conditional write may have been
+	// acknowledged, and be in no row but the damaged one, so the repair should wait for the peers to finish it.
+	// That is pointless unless they form a write quorum without this node.
 	rows.complete = answered+len(rows.unsynced) == len(others)
 	rows.awaitsRecovery = pending &&
 		view.ReadSet().HasWriteQuorum(func(n rt.NodeID) bool { return slices.Contains(rows.readers, n) })
+
 	for _, c := range rows.copies {
 		if rows.joined == nil {
 			rows.joined = c.Value
@@ -119,6 +134,9 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 
 // joinUnsyncedCopies returns the join of the copies in theirs, and of those on the replicas that are not in sync, or
 // nil if there are none. It fails if one of those replicas does not answer.
+//
+// It is the last search before a row is given up. Waiting for those replicas to get in sync could take forever,
+// because a source with a damaged row does not count toward their copy.
 func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, view migration.View, key []byte,
 	theirs peerRows) (joined []byte, err error) {
 	joined = theirs.joined
@@ -126,7 +144,9 @@ func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, vie
 		return joined, nil
 	}
 
-	// Up to the GC watermark, any replica that is in sync has the last word. A restored store may have deleted rows.
+	// A store that was restored from an old image may have a row that has since been deleted without a trace.
+	// Up to the GC watermark, all in-sync replicas had the same rows, so if one of them has answered, it has
+	// the last word.
 	var gc replica.GCState
 	err = r.store.View(func(snap kv.Reader) (err error) {
 		gc, err = replica.ReadGCState(snap, rowkey.Prefix(key))
@@ -147,6 +167,9 @@ func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, vie
 	defer cancel()
 	table, _, _ := s.Describe()
 	req := &rowRequest{Key: key, Plan: view.Plan()}
+
+	// This flag makes a replica answer although it is not in sync. Each must do so, since it may have the last
+	// copy.
 	req.Plan.Emergency = true
 	for _, peer := range theirs.unsynced {
 		resp, err := methodGetRow.Call(ctx, r.endpoint, peer, req)
@@ -158,6 +181,8 @@ func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, vie
 		case resp.Value == nil || isOutdated(resp.Value):
 			continue
 		}
+
+		// A copy with a timestamp from the far future could never be overwritten.
 		if err := r.rows.CheckStamp(replica.Row{Table: table, Value: resp.Value}); err != nil {
 			return nil, r.ReportFutureStamp(peer, err)
 		}

@@ -107,8 +107,11 @@ func (r *Repairer) CheckUploadAge(ctx context.Context, pk []byte, began hlc.Stam
 		inSync = r.inSync(snap, prefix)
 		return nil
 	})
-	if err != nil || inSync {
+	if err != nil {
 		return err
+	}
+	if inSync {
+		return nil
 	}
 
 	closed, err := r.fetchClosedStamp(ctx, prefix, plan.Newest)
@@ -228,8 +231,12 @@ func (s *syncSession) catchUpRangeTombstones(ctx context.Context, copied []rowke
 	for range rangeTombstoneSyncsMax {
 		again := &syncSession{r: s.r, peer: s.peer, source: s.source, pace: s.pace, watermarks: s.watermarks,
 			readableOnly: s.readableOnly}
-		if done, err := again.run(ctx, []rowkey.Range{keys}); err != nil || done.Rounds == 1 {
+		done, err := again.run(ctx, []rowkey.Range{keys})
+		if err != nil {
 			return err
+		}
+		if done.Rounds == 1 {
+			return nil
 		}
 	}
 	return errRangeTombstonesChanging

@@ -17,6 +17,15 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
+// A sync session has compared this node's rows with a peer's, and this file transfers those that differ. A row
+// travels after its dependents, the rows that hold its content. A session is either routine anti-entropy
+// between equals, or a copy (TakeOver) with which this node gets in sync. Only a copy has watermarks, which are
+// those of the peer, its source.
+//
+// A tombstone is a row that records a deletion. A GC round closes a timestamp against new writes, syncs all
+// replicas, and raises their watermark to that timestamp. The purge mark follows later, and tombstones up to it
+// are removed. From then on, nothing in the rows would stop a delayed copy of a deleted row.
+
 // offerRequest asks a replica to pull rows by local key. The replica pulls as many as fit into one message.
 type offerRequest struct {
 	Keys [][]byte `cbor:"1,keyasint"`
@@ -52,11 +61,17 @@ var methodOffer = rpc.NewMethod[offerRequest, offerResponse]("table.offer", rpc.
 
 // transferRows exchanges the queued rows. It first pulls and merges the peer's rows, and then offers the rows
 // that still differ from the peer's.
+//
+// On entry, toPull lists the peer's rows that are missing or different here, and toOffer those that only this
+// node has.
 func (s *syncSession) transferRows(ctx context.Context) error {
 	keys := make([][]byte, len(s.toPull))
 	for i, l := range s.toPull {
 		keys[i] = l.Key
 	}
+
+	// A copy infers deletions from the differences that remain after the pull. These maps let it recognize rows
+	// that differ for another reason: they could not be pulled, or the source has lost their dependents.
 	s.notPulled = map[string]bool{}
 	if s.watermarks != nil {
 		s.pulledSums = map[string][2]uint64{}
@@ -92,7 +107,11 @@ func (s *syncSession) transferRows(ctx context.Context) error {
 	if err == nil && !s.isEmergencyCopy() {
 		err = s.offerRows(ctx, append(s.toOffer, incomplete...))
 	}
-	s.toPull, s.toOffer, s.notPulled, s.keyBytes = nil, nil, nil, 0
+
+	s.toPull = nil
+	s.toOffer = nil
+	s.notPulled = nil
+	s.keyBytes = 0
 	return err
 }
 
@@ -115,6 +134,8 @@ func (s *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 
 // pullOnce fetches and merges as many rows as fit into one message. It repeats the fetch if this replica
 // closes a timestamp or raises a watermark in the meantime.
+//
+// skip is the number of dependents of the first row that earlier calls have received.
 func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
 	for {
 		// Read the count before the call, so that the merge notices a step at any time during the pull.
@@ -129,6 +150,9 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 			return p, fmt.Errorf("%d batches for %d keys: %w", len(got.Batches), len(keys), replica.ErrMalformedRow)
 		}
 
+		// A response from before a GC step may hold a row that has since been deleted and purged. The merge
+		// therefore compares the count in its transactions. Pulling again is harmless, because merging a row
+		// twice changes nothing.
 		s.distrustFormerReplica(got)
 		p.Purged, err = s.r.mergePulledRows(ctx, got, s.originOf, gcSteps)
 		if errors.Is(err, errGCDuringPull) {
@@ -139,13 +163,16 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		// Skipped batches do not end the session, because later rows may be deletions that free space. The
 		// error is kept, so that the session does not count as a complete sync.
 		if errors.Is(err, replica.ErrFull) || errors.Is(err, hlc.ErrAhead) {
-			s.skipped, p.Full, err = s.r.ReportFutureStamp(s.peer, err), errors.Is(err, replica.ErrFull), nil
+			s.skipped = s.r.ReportFutureStamp(s.peer, err)
+			p.Full = errors.Is(err, replica.ErrFull)
 			s.recordRefusal(keys[:len(got.Batches)])
-		}
-		if err != nil {
+		} else if err != nil {
 			return p, err
 		}
 
+		// Batch i answers key i. A row that either side cannot read still differs, so a GC round must not raise
+		// the watermark of its hash prefix, and a copy must not take it for deleted. The hash of each row by
+		// itself lets a copy see that only the dependents differ.
 		for i, b := range got.Batches {
 			if b.Skipped && len(keys[i]) >= rowkey.GroupLen {
 				p.Skipped = append(p.Skipped, rowkey.Prefix(keys[i]))
@@ -199,12 +226,15 @@ func (s *syncSession) originOf(tx *replica.Tx) (replica.Origin, error) {
 
 // offerRows asks the peer to pull rows. Rows are never pushed, because a replica may accept old rows only
 // from pulls that it started itself.
+//
+// Only the replica that pulls can tell whether a GC step has overtaken the transfer; see pullOnce.
 func (s *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 	source := s.source
 	if s.watermarks != nil { // in a TakeOver, source constrains the peer and not this node
 		source = migration.SourceRequirement{}
 	}
 
+	// Each offer makes the peer pull one message, which may end among the dependents of a row.
 	for skip := 0; len(keys) > 0; {
 		got, err := s.r.sendOffer(ctx, s.peer, &offerRequest{Keys: keys, Skip: skip, Source: source})
 		if err != nil {
@@ -218,10 +248,14 @@ func (s *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 			return nil
 		}
 		if got.Full {
+			// Continue, because later rows may be deletions that free space. The session no longer counts as a
+			// complete sync.
 			s.skipped = fmt.Errorf("%s: %w", s.r.topology.Describe(s.peer), replica.ErrFull)
 			s.recordRefusal(keys[:min(got.Whole+1, len(keys))])
 		}
 
+		// The peer has declined tombstones that it has already purged. Purge them here too, or every session
+		// would offer them again. A copy adopts its source's marks only when it is complete.
 		if s.watermarks == nil {
 			for _, p := range got.Purged {
 				if err := s.r.rows.AdoptPurgeMark(ctx, p.Prefix, p.At); err != nil {
@@ -234,7 +268,8 @@ func (s *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 			return err
 		}
 		s.stats.Sent += got.Whole
-		keys, skip = keys[got.Whole:], got.Next
+		keys = keys[got.Whole:]
+		skip = got.Next
 	}
 	return nil
 }

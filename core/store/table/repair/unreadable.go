@@ -16,6 +16,10 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// A row is unreadable if it fails its checksum. Its replacement must include every write that this replica has
+// acknowledged, which the join (the merged state) of a read quorum of the other replicas does. A dependent is a
+// row that holds the content of other rows, such as the block list of an object.
+
 // repairNextRow repairs the first row in the repair queue, if it is due. Otherwise it tries a row that was beyond
 // repair again, since the row may have been deleted, or an operator may have restored a file.
 func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err error) {
@@ -23,7 +27,8 @@ func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err e
 	if next.key != nil && next.err == nil && r.isOnlyReplica(next.key) {
 		next.due = 0 // there is nothing to wait for
 	}
-	if next.key == nil || lost.key != nil && lost.due < next.due && r.env.Now() < next.due {
+	isLostRowFirst := lost.key != nil && lost.due < next.due
+	if next.key == nil || (isLostRowFirst && r.env.Now() < next.due) {
 		next, err = lost, next.err
 	}
 	if next.key == nil {
@@ -86,6 +91,9 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 
 	_, name, _ := s.Describe()
 	theirs, noQuorum := r.readRowFromPeers(ctx, s, view, key)
+
+	// If no peer has returned the row, the repair removes it. Only a quorum proves that it is absent. The rows
+	// that need it are fetched now, because the transaction cannot wait for the network.
 	var broken []rowWithLostDependent
 	if theirs.joined == nil {
 		if err = noQuorum; err == nil {
@@ -108,8 +116,9 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 			return nil
 		}
 
-		// Without a quorum, the join may lack an acknowledged write. It is safe only if a copy provably
-		// equals the lost row, or if the row never changes.
+		// Without a quorum, the join may lack an acknowledged write. It is safe only if a copy provably equals
+		// the lost row, or if the row never changes. The proof is the Merkle tree, which still has the hash
+		// from before the damage.
 		lost := theirs.findLostRow(r.rows.MerkleView(tx.Records()).RecordedRange(key))
 		if noQuorum != nil && lost == nil && !s.IsImmutable(theirs.joined) {
 			return fmt.Errorf("repair a row of table %s: %w", name, noQuorum)
@@ -118,10 +127,12 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		// This replica may have been the only one to learn an acknowledged conditional write, and it dropped the
 		// proposal when it did. With the older row, it would help a quorum to rule that write out.
 		awaitsRecovery := func(b rowWithLostDependent) bool { return b.theirs.awaitsRecovery }
-		if theirs.awaitsRecovery && lost == nil || slices.ContainsFunc(broken, awaitsRecovery) {
+		mayLackDecidedWrite := theirs.awaitsRecovery && lost == nil
+		if mayLackDecidedWrite || slices.ContainsFunc(broken, awaitsRecovery) {
 			return fmt.Errorf("repair a row of table %s: %w", name, errWritePending)
 		}
 
+		// The row and those that need it change in one transaction, so no read or crash finds them without it.
 		r.env.Count("table_repaired_rows_total", 1)
 		r.env.Sometimes("unreadable row repaired", true)
 		if err := s.ReplaceUnreadable(tx, key, stored, theirs.joined, lost); err != nil {

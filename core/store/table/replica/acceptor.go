@@ -228,8 +228,11 @@ func (t *typedTable[T]) completeFromProposal(tx *Tx, at Address, v T) (whole boo
 		return false, nil
 	}
 	a, _, err := tx.Acceptor(t.def.ID, at.Sort)
-	if err != nil || a.Accepted == nil || a.Accepted.Head != t.stateOf(v).Head {
+	if err != nil {
 		return false, err
+	}
+	if a.Accepted == nil || a.Accepted.Head != t.stateOf(v).Head {
+		return false, nil
 	}
 
 	dependents := slices.DeleteFunc(a.Accepted.Rows, func(row Row) bool {
@@ -251,8 +254,11 @@ func (t *typedTable[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {
 		return nil
 	}
 	a, open, err := loadAcceptor(tx.w, key)
-	if !open || err != nil {
+	if err != nil {
 		return err
+	}
+	if !open {
+		return nil
 	}
 
 	state, accepted := t.stateOf(joined), a.Accepted

@@ -18,6 +18,11 @@ import (
 	"granary/core/rt"
 )
 
+// A deletion is stored as a row, a tombstone. A GC round prepares the removal of tombstones in three steps: all
+// replicas close a timestamp, exchange their rows up to it, and raise their watermarks to it. The purge mark
+// follows after a delay. The state is kept for each hash prefix, the first two bytes of the hash of a partition
+// key.
+
 // GCState is a replica's garbage collection state for one hash prefix. Its marks are compared with the age of
 // a row, which is the row's newest timestamp.
 // Source: core/store/table/gc/DESIGN.md.
@@ -199,8 +204,12 @@ func (s *Store) ChangeGCStates(ctx context.Context, version uint64, under []layo
 // is true, the copy is complete, and the watermarks and purge marks are adopted too. A GC round in progress
 // can no longer complete on this replica.
 //
+// A copy does not bring the tombstones that its source has purged, so these marks must keep the deleted rows
+// out in their place. The call with copied set to false precedes the first row.
+//
 // Errors: hlc.ErrAhead if a timestamp is ahead of the cluster's clocks; kv store errors.
 func (s *Store) AdoptGCStates(ctx context.Context, all []GCState, copied bool) error {
+	// Marks never decrease, so one from the future would make this replica refuse writes until then.
 	for _, theirs := range all {
 		if err := s.checkGCStamp(max(theirs.Closed, theirs.Watermark, theirs.Purged)); err != nil {
 			return err
@@ -216,12 +225,24 @@ func (s *Store) AdoptGCStates(ctx context.Context, all []GCState, copied bool) e
 					s.closed.steps.Add(1)
 				}
 
-				g.Closed, g.Round, g.CopiedWatermark = max(g.Closed, theirs.Closed), 0, hlc.StampMax
+				// Closing early is safe, since it only refuses old writes. But the copy changes the rows, so a
+				// running round must not vouch for them, and no data may be freed on their basis
+				// (PurgeMarkIsFinal).
+				g.Closed = max(g.Closed, theirs.Closed)
+				g.Round = 0
+				g.CopiedWatermark = hlc.StampMax
+
+				// The watermark claims that an old row which is missing here was deleted. That is true only
+				// once all rows have arrived.
 				missedPurge := copied && theirs.Purged > g.Watermark
 				if copied {
-					g.Watermark, g.Purged = max(g.Watermark, theirs.Watermark), max(g.Purged, theirs.Purged)
+					g.Watermark = max(g.Watermark, theirs.Watermark)
+					g.Purged = max(g.Purged, theirs.Purged)
 					g.CopiedWatermark = g.Watermark
 				}
+
+				// A conditional write may still be pending here whose row the others have since deleted and
+				// purged. Completing it would bring the row back.
 				if missedPurge {
 					return s.dropPurgedProposals(w, theirs.Prefix, theirs.Purged)
 				}

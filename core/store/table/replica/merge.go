@@ -14,6 +14,16 @@ import (
 	"granary/core/store/table/merkle"
 )
 
+// Rows arrive late, twice and in any order, so a replica never overwrites one. It stores the join of the
+// incoming and the local state, which is the same in every order. Its vote tells the write's coordinator
+// whether the write was the newest here (Newest), had lost to a later one (Superseded), or was stored without
+// that judgement (Stored).
+//
+// A row's origin is the path by which it arrived, such as a new write or a repair. Its dependents are rows of
+// derived tables that hold its content, such as the block list of an object. A replica is in sync once it has
+// copied the rows that the layout assigns to it, and its fence refuses the writes that were planned under an
+// older layout.
+
 // Refusal is the error with which a table's Validate hook rejects a write. It is deterministic: every replica
 // that has the relevant rows returns the same refusal.
 type Refusal struct {
@@ -66,9 +76,15 @@ func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.WriteAnswer, error
 
 		for i, rows := range b.Items {
 			tx := s.newTx(w, b.PK, &after)
-			tx.origin, tx.stampMax, tx.began, tx.voteAgain = b.Origin, b.StampMax, b.Began, b.VoteAgain
+			tx.origin = b.Origin
+			tx.stampMax = b.StampMax
+			tx.began = b.Began
+			tx.voteAgain = b.VoteAgain
 			if !inSync {
-				tx.unsynced, tx.unsyncedFloor = true, s.unsyncedFloor(w)
+				// This replica does not know yet how far garbage collection has got. It refuses every row that
+				// is old enough to have been deleted and purged.
+				tx.unsynced = true
+				tx.unsyncedFloor = s.unsyncedFloor(w)
 			}
 			if answers[i], err = tx.mergeItem(rows, len(b.Items) == 1); err != nil {
 				return err
@@ -81,11 +97,15 @@ func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.WriteAnswer, error
 		}
 		return nil
 	})
+
+	// Hooks defer their effects outside the store, such as waking a job, until the rows are durable. If the
+	// transaction has failed, they do not run.
 	err = runAfterCommit(after, err)
 
 	// A single item is rejected by rolling back the whole transaction. That is an answer, and not a failure.
 	if a, ok := rejectionAnswer(err); ok {
-		answers[0], err = a, nil
+		answers[0] = a
+		err = nil
 	}
 
 	// A syncing replica may lack a newer write, so its Newest proves nothing. Its Superseded is still true.
@@ -203,7 +223,9 @@ func (tx *Tx) hasExactRow(s Schema, sort, value []byte) bool {
 
 // applyRow checks the encoded row in, merges it into the local row, and returns this replica's vote.
 func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteAnswer, err error) {
-	// Whatever its origin, a row loses against a range tombstone as it would against its own tombstone.
+	// Tables with births, such as that of the access keys, replace their tombstones with range tombstones,
+	// which say that all rows created in some period are deleted. Whatever its origin, a row loses against
+	// those as it would against its own tombstone.
 	if t.def.Births != nil {
 		if err := t.checkBirth(tx, at, in); err != nil {
 			return quorum.WriteAnswer{}, err
@@ -218,6 +240,8 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteA
 	if err != nil {
 		return quorum.WriteAnswer{}, err
 	}
+
+	// A timestamp from the far future would win against every later write, including the row's deletion.
 	if tx.origin != Local && tx.closed != nil {
 		if err := checkHorizon(tx.closed.clock, t.def.Name, t.maxStamp(incoming)); err != nil {
 			return quorum.WriteAnswer{}, err
@@ -227,6 +251,8 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteA
 		return quorum.WriteAnswer{}, err
 	}
 
+	// A damaged local row fails the merge, and is queued for repair. Treating it as missing could replace an
+	// acknowledged write with an older one.
 	var rec storedRow
 	var old *T
 	if stored := tx.storedRecord(t.def.ID, at.Sort); stored != nil {
@@ -240,12 +266,16 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteA
 		old = &v
 	}
 
+	// Only the rows of coordinators and of reads that write back may be refused by the table's rules. Replicas
+	// would never converge if they could refuse what repair brings them from each other.
 	if checksByOrigin[tx.origin].valid {
 		if err := t.validateWrite(tx, at, old, incoming); err != nil {
 			return quorum.WriteAnswer{}, err
 		}
 	}
 
+	// The join cannot keep out a deleted row whose tombstone has been purged, so the row's age has to. All
+	// checks precede the join, so that a refused row runs no merge hook.
 	above, in, err := t.checkAge(tx, at, rec.Row, incoming, in)
 	if err != nil {
 		return quorum.WriteAnswer{}, err
@@ -285,19 +315,24 @@ func (t *typedTable[T]) hasDependents(tx *Tx, at Address, v T) (bool, error) {
 // joinAndStore joins above, the portion of the incoming row that passed checkAge, with the local row. It
 // stores the result, updates the Merkle tree and the indexes, and runs the OnMerge hook. in is the
 // encoding of above.
+//
+// rec is the stored record and old its decoded row, or nil if there is none. After an error, the caller must
+// roll the changes back.
 func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, incoming, above T,
 	in []byte) (quorum.WriteAnswer, error) {
 	key := tx.KeyOf(t.def.ID, at.Sort)
 	var was merkle.Digest
 	var indexed [][]byte
 	if old != nil { // computed before Join, which may modify old
-		was, indexed = t.digestOfRecord(key, rec), t.indexKeys(key, *old)
+		was = t.digestOfRecord(key, rec)
+		indexed = t.indexKeys(key, *old)
 	}
 
 	// The vote is stored in the same record as the row, so that a restart cannot change it. The row is joined
 	// even if it loses, since the vote only tells the coordinator whether to retry.
 	vote := t.castVote(tx, &rec, old, above)
-	joined, row := above, in
+	joined := above
+	row := in
 	if old != nil {
 		var err error
 		if joined, err = t.joinChecked(tx, *old, above); err != nil {
@@ -307,7 +342,9 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 			return quorum.WriteAnswer{}, err
 		}
 	}
-	// A dependent accompanies every change of the row that owns it, and may be large, so it is not stored again.
+
+	// A dependent accompanies every change of the row that owns it, and may be large, so it is not stored
+	// again.
 	unchangedDependent := t.def.Derived && old != nil && bytes.Equal(rec.Row, row)
 	rec.Row = row
 
@@ -316,6 +353,8 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	if t.def.Dependents != nil {
 		whole, err := t.hasDependents(tx, at, joined)
 		if err == nil && !whole && !checksByOrigin[tx.origin].whole {
+			// The dependents may be in a conditional write that this replica has accepted. They must be taken
+			// from there now, because pruneAcceptor is about to drop that proposal.
 			whole, err = t.completeFromProposal(tx, at, joined)
 		}
 		if err != nil {
@@ -334,13 +373,19 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 		}
 		tx.w.Put(key, stored)
 	}
+
+	// Replicas find their differences by comparing Merkle trees. The tree and the indexes change in the row's
+	// transaction, so that no crash can hide a row from repair or from garbage collection.
 	t.merkleTree(tx).UpdateRow(key, was, t.digestOfRecord(key, rec))
 	updateIndexes(tx.w, indexed, t.indexKeys(key, joined))
 
+	// The hook runs after the row is stored, because it may read or merge the row again.
 	if t.def.OnMerge != nil {
 		if err := t.def.OnMerge(tx, at, old, incoming, joined); err != nil {
 			return quorum.WriteAnswer{}, err
 		}
 	}
+
+	// The new state may settle a pending conditional write of the row, whose Paxos record can then go.
 	return vote, t.pruneAcceptor(tx, key, joined)
 }

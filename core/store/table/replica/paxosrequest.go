@@ -11,6 +11,14 @@ import (
 	"granary/core/rt"
 )
 
+// This file is a replica's side of a conditional write, which Paxos decides. A ballot numbers one attempt of a
+// coordinator, and a head identifies one state of a row. The acceptor is the record of the highest ballot that
+// this replica has promised and of the proposal that it has accepted. It exists only while a write is pending.
+// If the coordinator fails, another node finishes the write, which is called recovery.
+//
+// Garbage collection closes a timestamp before it purges the deleted rows up to it, and no older write may
+// arrive after that. A replica is in sync once it has copied the rows that the layout assigns to it.
+
 // Phase is a Paxos phase of a conditional write.
 type Phase uint8
 
@@ -73,7 +81,8 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 	if err != nil {
 		return p, err
 	}
-	if !schema.SupportsConditional() || q.Phase != Prepare && q.Proposal == nil {
+	lacksProposal := q.Phase != Prepare && q.Proposal == nil
+	if !schema.SupportsConditional() || lacksProposal {
 		return p, fmt.Errorf("conditional write of table %d: %w", q.Row.Table, ErrMalformedRow)
 	}
 	if err := s.CheckBallot(q.Ballot, q.Proposal); err != nil {
@@ -126,6 +135,9 @@ type paxosStep struct {
 	unsyncedFloor hlc.Stamp
 }
 
+// run performs the request's phase and fills in the reply p, whose InSync field the caller has set. A ballot
+// that is too low is no error, and leaves p.OK false. The caller commits before it replies, so no crash can
+// make this replica forget a promise or a proposal that a coordinator has counted.
 func (ps *paxosStep) run(p *PaxosReply) (err error) {
 	if ps.acceptor, _, err = loadAcceptor(ps.tx.w, ps.key); err != nil {
 		return err
@@ -163,6 +175,8 @@ func (ps *paxosStep) run(p *PaxosReply) (err error) {
 		p.Promised = p.Promised.Max(Ballot{Stamp: ps.tx.closed.now()})
 	}
 
+	// A rejection stores nothing. It tells the coordinator which ballot to exceed, and which proposal is
+	// pending.
 	p.OK = ps.admitsBallot(p)
 	if !p.OK {
 		p.Accepted = ps.acceptor.Accepted
@@ -178,7 +192,8 @@ func (ps *paxosStep) run(p *PaxosReply) (err error) {
 	if ps.Phase != Prepare {
 		err = ps.acceptProposal()
 	}
-	ps.acceptor.Promised, ps.acceptor.Query = ps.Ballot, ps.Row.Query
+	ps.acceptor.Promised = ps.Ballot
+	ps.acceptor.Query = ps.Row.Query // a recovery needs it to read the row
 	p.Accepted = ps.acceptor.Accepted
 	if err != nil {
 		return err
@@ -318,6 +333,10 @@ func (ps *paxosStep) applyDecision() (ok bool, err error) {
 	if ps.hasAcceptedProposal() {
 		ps.tx.SkipSpaceChecks()
 	}
+
+	// The merge also drops the proposal from the acceptor. It joins the rows with the local ones, so the result
+	// may be newer than the decision, and is read back. purged is nonzero if it skipped an already purged
+	// deletion.
 	purged, err := ps.tx.MergeFrom(Learned, rows)
 	if err != nil {
 		return false, err
@@ -337,5 +356,8 @@ func (ps *paxosStep) applyDecision() (ok bool, err error) {
 	if ps.tx.unsynced && ps.state.Head.Compare(head) > 0 {
 		return true, nil
 	}
+
+	// An in-sync replica confirms only the decided state itself, or a row that records the proposal as lasting,
+	// which means that it stays valid as a version after a plain write has replaced it.
 	return ps.state.Head == head || ps.state.ConfirmsLasting(ps.Proposal), nil
 }

@@ -69,7 +69,10 @@ func (s PaxosState) IsDirectSuccessor(next Head) bool {
 // supersedes reports whether the state has moved past a proposal, so that accepting the proposal would have
 // no effect.
 func (s PaxosState) supersedes(p *Proposal) bool {
-	return s.ConfirmsLasting(p) || s.follows(p.Head.Replaced()) && !s.PlainWriteOvertook(p)
+	if s.ConfirmsLasting(p) {
+		return true
+	}
+	return s.follows(p.Head.Replaced()) && !s.PlainWriteOvertook(p)
 }
 
 // HasResolved reports whether a proposal is no longer pending: it was decided and is stored in the row, has

@@ -55,7 +55,10 @@ func (e *MissingDependentsError) Error() string {
 
 // checkRequiredDependents returns a *MissingDependentsError unless this replica has all of p, which may be nil.
 func (tx *Tx) checkRequiredDependents(p *RequiredDependents) error {
-	if p == nil || p.InSyncOnly && tx.unsynced {
+	if p == nil {
+		return nil
+	}
+	if p.InSyncOnly && tx.unsynced {
 		return nil
 	}
 

@@ -142,7 +142,8 @@ func (tx *Tx) SkipSpaceChecks() { tx.space = nil }
 func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []byte) error {
 	// Global rows must always arrive, because they revoke access. The rows that hooks write follow from one that has
 	// been admitted, but a client's K2V write is a local one too.
-	if tx.space == nil || t.def.Global || tx.origin == Local && t.def.Data == nil {
+	isFromHook := tx.origin == Local && t.def.Data == nil
+	if tx.space == nil || t.def.Global || isFromHook {
 		return nil
 	}
 	isNew := tx.origin == Coordinator || tx.origin == Local
@@ -153,8 +154,11 @@ func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []by
 	}
 
 	growth, err := t.classifyGrowth(tx, at, row)
-	if err != nil || growth == InPlace {
+	if err != nil {
 		return err
+	}
+	if growth == InPlace {
+		return nil
 	}
 	bytes := RowCharge(len(at.Sort), len(encoded))
 	if growth == AddsRecord {

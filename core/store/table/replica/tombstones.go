@@ -17,6 +17,11 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
+// A tombstone is a row that records a deletion, so that late copies of the deleted row lose against it. Each
+// hash prefix, a small share of all rows, has two marks that govern its removal. Up to the GC watermark, a GC
+// round has found that all replicas had the same rows. The purge mark follows the watermark after a delay in
+// which running reads end, and tombstones up to it may be purged. A head identifies one write of a row.
+
 // keyTombstone is the key prefix of the tombstone index. Each tombstone has an entry with an empty value, in
 // which the prefix is followed by:
 //
@@ -126,6 +131,9 @@ func (t *typedTable[T]) ConvertedFrom(key []byte) []byte {
 // row at or below the source's GC watermark, and reports whether anything remains. atSource is true if the
 // source has a different row under the same key, which has already been merged locally, and false if the
 // source has no such row. held lists states of the row that the source is known to hold.
+//
+// A store that was restored from an old image still has rows that were deleted since. If their tombstones have
+// been purged, the only evidence is that the source lacks them although its watermark, mark, covers them.
 func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool, held []Head) (left bool,
 	err error) {
 	v, err := t.decodeStored(tx.w.Get(key))
@@ -138,6 +146,9 @@ func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSou
 		return true, WrapUnreadable(key, err)
 	}
 
+	// Rule out every other reason for the difference before anything is removed. A table that splits by age
+	// (K2V) has several values in a row. A conversion moves an unversioned object to a version row, at a
+	// different time on each replica.
 	own, err := tx.GCState()
 	switch {
 	case err != nil:
@@ -156,6 +167,8 @@ func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSou
 		return true, nil // the source had not converted the row when it was compared
 	}
 
+	// What is newer than the mark may just not have reached the source, and stays. If the row has both kinds of
+	// values, the newer portion marks the older ones as superseded, so merging it drops them.
 	above, left := t.def.Above(v, mark)
 	switch {
 	case !left:
@@ -273,7 +286,8 @@ func (s *Store) SummarizeTombstones(from layout.Prefix) (all []PrefixTombstones,
 			// Advance a copy of the state, to see whether a purge would now move the mark.
 			was := g
 			g.advancePurgeMark(now, s.currentPurgeDelay())
-			summary := PrefixTombstones{Prefix: p, Purgeable: oldest <= g.Purged || oldest <= g.Watermark && g != was}
+			markCanAdvance := oldest <= g.Watermark && g != was
+			summary := PrefixTombstones{Prefix: p, Purgeable: oldest <= g.Purged || markCanAdvance}
 
 			above := g.Watermark + 1
 			if g.Watermark <= g.CopiedWatermark { // the rows were copied, so every tombstone needs a new GC round
@@ -333,8 +347,11 @@ func (s *Store) PurgeTombstones(ctx context.Context, at PurgeCursor) (next Purge
 	err = s.kv.Update(ctx, func(w kv.Writer) (err error) {
 		b.Writer, b.deadline = w, s.env.Now()+sliceTime
 		for len(at.Prefixes) > 0 {
-			if at.next, err = s.purgePrefix(&b, at.Prefixes[0], at.next); at.next != nil || err != nil {
+			if at.next, err = s.purgePrefix(&b, at.Prefixes[0], at.next); err != nil {
 				return err
+			}
+			if at.next != nil {
+				return nil // the batch is full
 			}
 			at.Prefixes = at.Prefixes[1:]
 			if s.env.Now() >= b.deadline {
@@ -351,10 +368,15 @@ func (s *Store) PurgeTombstones(ctx context.Context, at PurgeCursor) (next Purge
 // purgePrefix removes the tombstones of a hash prefix until the batch is full. It returns the index key at which
 // to continue, or nil if the prefix is finished.
 func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next []byte, err error) {
+	// An empty change advances the purge mark if its delay has passed. The mark is committed together with the
+	// removals, so that even after a crash, this replica does not accept the purged tombstones again.
 	g, err := s.changeGCState(b, p, func(*GCState) error { return nil })
 	if err != nil {
 		return nil, err
 	}
+
+	// The index is ordered by age, so the tombstones up to the mark form one range. They are listed first,
+	// because purging changes the index.
 	if from == nil {
 		from = tombstoneKey(p, 1, nil)
 	}
@@ -366,6 +388,8 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 		return b.examined+len(entries) <= limit // one entry more, at which the next batch begins
 	})
 
+	// The writes of clients wait for this transaction, so its size and duration are limited. The deadline does
+	// not apply to the first tombstone, or a slow disk might never make progress.
 	for _, entry := range entries {
 		isOverdue := b.examined > 0 && s.env.Now() >= b.deadline
 		if b.examined == limit || b.written >= bytesMax || isOverdue {
@@ -380,7 +404,10 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 			continue
 		}
 		b.purged++
-		if b.Get(entry) != nil { // OnCollect merged part of the row back in
+
+		// If the table's OnCollect hook has merged a remainder of the row back in, the next batch continues
+		// with it.
+		if b.Get(entry) != nil {
 			return entry, nil
 		}
 	}
@@ -404,6 +431,9 @@ func (s *Store) purgeIfReadable(b *purgeBatch, entry []byte) (purged bool, err e
 
 // purgeEntry removes the tombstone to which an index entry refers. The repair of an unreadable row can leave
 // a stale entry, in which case only the entry is deleted.
+//
+// The caller has checked that the entry's timestamp is at or below the purge mark. after collects the callbacks
+// that hooks want to run after the commit.
 func (s *Store) purgeEntry(w kv.Writer, entry []byte, after *[]func()) (purged bool, err error) {
 	key := entry[tombstoneLen:]
 	schema, at, err := s.registry.ParseKey(key)
@@ -411,6 +441,9 @@ func (s *Store) purgeEntry(w kv.Writer, entry []byte, after *[]func()) (purged b
 		return false, err
 	}
 
+	// The index alone is no evidence for a removal. The row itself must be readable, and be a tombstone of
+	// exactly the entry's age. A live row would be lost, and a newer tombstone may not have reached all
+	// replicas.
 	if stored := w.Get(key); stored != nil {
 		row, err := schema.Unseal(stored)
 		if err != nil {
@@ -421,12 +454,19 @@ func (s *Store) purgeEntry(w kv.Writer, entry []byte, after *[]func()) (purged b
 			return false, err
 		}
 		if tombstone && newest == tombstoneStamp(entry) {
-			if kept, err := schema.RetainsTombstone(w, key); kept || err != nil {
+			kept, err := schema.RetainsTombstone(w, key)
+			if err != nil {
 				return false, err
 			}
+			if kept {
+				return false, nil // the entry stays too, so a later purge tries again
+			}
+
+			// Removing the row also deletes its index entry.
 			return true, schema.collectRow(s.newTx(w, at.PK, after), key)
 		}
 	}
+
 	w.Delete(entry)
 	return false, nil
 }

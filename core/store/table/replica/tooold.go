@@ -12,6 +12,17 @@ import (
 	"granary/core/lib/kv"
 )
 
+// A deletion is stored as a row, a tombstone, which wins the join (the merge of two states) against late copies
+// of what it deleted. Once garbage collection has purged the tombstone, the checks in this file keep those
+// copies out. They use the three marks of GCState, from the newest to the oldest. Up to the closed timestamp,
+// new writes are refused. Up to the watermark, all replicas had the same rows. Up to the purge mark, tombstones
+// may be gone.
+//
+// A replica is in sync once it has copied the rows that the layout assigns to it. A row's origin is the path by
+// which it arrived, and selects the checks: closed for coordinators, readers and replicas that are not in sync;
+// purged for in-sync replicas and decided conditional writes; and collected for the copy of a store with a
+// lower watermark.
+
 // tooOldError rejects a whole batch item because one of its rows is too old. It carries the replica's answer.
 type tooOldError struct {
 	quorum.WriteAnswer
@@ -35,10 +46,15 @@ func IsTooOld(err error) bool { return errors.Is(err, quorum.ErrTooOld) }
 // A row at or below the closed timestamp is accepted only if it was pulled from an in-sync replica or would
 // not change the local row. Tombstones that this replica has already purged are never accepted.
 func (t *typedTable[T]) checkAge(tx *Tx, at Address, old []byte, incoming T, in []byte) (T, []byte, error) {
-	// Almost all rows are newer than every closed timestamp of this node, and need no lookup of the GC state.
 	check := checksByOrigin[tx.origin]
-	if t.def.Newest == nil || tx.closed == nil || !check.closed && !check.purged && !check.collected ||
-		t.def.Oldest(incoming) > max(tx.closed.upperBound(), tx.unsyncedFloor) {
+	isCollectable := t.def.Newest != nil && tx.closed != nil
+	originIsChecked := check.closed || check.purged || check.collected
+	if !isCollectable || !originIsChecked {
+		return incoming, in, nil
+	}
+
+	// Almost all rows are newer than every closed timestamp of this node, and need no lookup of the GC state.
+	if t.def.Oldest(incoming) > max(tx.closed.upperBound(), tx.unsyncedFloor) {
 		return incoming, in, nil
 	}
 
@@ -67,8 +83,12 @@ func (t *typedTable[T]) checkAge(tx *Tx, at Address, old []byte, incoming T, in 
 
 	// A tombstone that this replica would retain, such as a part of an open upload, was lost and not purged.
 	if t.def.AcceptRetained && check.purged {
-		if retained, err := t.def.Retain(&tx.Reader, at, incoming); retained || err != nil {
+		retained, err := t.def.Retain(&tx.Reader, at, incoming)
+		if err != nil {
 			return incoming, in, err
+		}
+		if retained {
+			return incoming, in, nil
 		}
 	}
 
@@ -81,12 +101,16 @@ func (t *typedTable[T]) checkAge(tx *Tx, at Address, old []byte, incoming T, in 
 
 	// All replicas had the same values up to the watermark, so those of a missing row were deleted. Keep the
 	// rest. From an in-sync replica, only a K2V item can contain such values.
-	mayBeDeleted := t.splitsByAge || check.collected && !t.changedAfter(incoming, g.Watermark)
+	mayBeDeleted := t.splitsByAge // the row holds several values, each with its own age
+	if !mayBeDeleted && check.collected {
+		mayBeDeleted = !t.changedAfter(incoming, g.Watermark)
+	}
 	if !mayBeDeleted || t.def.Oldest(incoming) > g.Watermark {
 		return incoming, in, nil
 	}
 	above, left := t.def.Above(incoming, g.Watermark)
 	if !left {
+		// The answer is positive, because this replica's state already supersedes the row.
 		return incoming, in, &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.Stored}}
 	}
 	in, err = codec.Marshal(above)
@@ -99,8 +123,11 @@ func (t *typedTable[T]) checkAge(tx *Tx, at Address, old []byte, incoming T, in 
 func (t *typedTable[T]) refuseOldRow(tx *Tx, g GCState, old []byte, incoming T, in []byte) error {
 	if old != nil {
 		joined, err := t.Join(old, in)
-		if err != nil || bytes.Equal(joined, old) {
+		if err != nil {
 			return err
+		}
+		if bytes.Equal(joined, old) {
+			return nil
 		}
 	}
 

@@ -118,16 +118,26 @@ func (t *typedTable[T]) IsReplaceable(r *Reader, at Address) bool {
 	return t.def.Replaceable != nil && t.def.Replaceable(r, at)
 }
 
+// replaceUnreadable overwrites the record stored at a local key with the encoded row value, or deletes it if
+// value is nil. It cannot be an ordinary merge, which needs the old row to update the indexes and the Merkle
+// tree, the sums of row hashes that replicas compare. lost is the row as it was before the damage, or nil if
+// that is unknown. hook may be nil.
 func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byte,
 	hook func(*Tx, Address, *T) error) error {
 	at := t.addressOf(key)
-	if old, err := t.decodeStored(stored); err == nil { // the row is intact, but one of its dependents is lost
+
+	// An intact row is replaced if one of its dependents, the rows that hold its content, is lost. Only then
+	// are its index entries known. An unsupported row is not damaged but written by a newer version, and must
+	// stay.
+	if old, err := t.decodeStored(stored); err == nil {
 		updateIndexes(tx.w, t.indexKeys(key, old), nil)
 	} else if errors.Is(err, ErrUnsupportedRow) {
 		return WrapUnreadable(key, err)
 	}
 
-	// A recount also erases the hashes of other unreadable rows nearby, which their repair may need.
+	// The tree still includes the hash of the undamaged row, which has to be subtracted. If that row is
+	// unknown, the range around it is recounted. This is the second choice, because a recount also erases the
+	// hashes of other unreadable rows nearby, which their repair may need.
 	var was, digest merkle.Digest
 	if lost != nil {
 		was = t.digestOfRecord(key, storedRow{Row: lost})
@@ -135,6 +145,8 @@ func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byt
 		was = t.merkleTree(tx).RecountCorruptRow(key, stored)
 	}
 
+	// Tables with births, such as that of the access keys, record old deletions as ranges of creation times.
+	// The replacement may come from a replica that has missed one, and must not revive a deleted key.
 	if t.def.Births != nil {
 		deleteBirthEntries(tx.w, key)
 		if value != nil {
@@ -159,10 +171,15 @@ func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byt
 		row = &v
 	}
 	t.merkleTree(tx).UpdateRow(key, was, digest)
+
+	// The detailed usage figures may have been computed while the row was unreadable, and so without it.
 	if was.Usage.Breakdown != (merkle.Breakdown{}) {
 		t.merkleTree(tx).CorrectBreakdown(key)
 	}
 
+	// The hook corrects what was derived from the old row, such as counts and queues. If it needs another
+	// unreadable row, this repair must still commit, or two such rows would block each other. The last repair
+	// completes the work.
 	if hook == nil {
 		return nil
 	}

@@ -69,6 +69,10 @@ func (s *lifecycleScan) confirmUpload(ctx context.Context, item *expiredItem) er
 		return nil
 	}
 	last, err := s.expirer.objects.LastPartTime(ctx, s.b.ID, item.key, *item.upload)
-	item.skipped = err != nil || !rules.ShouldAbortUpload(day, s.now, string(item.key), began, last)
-	return err
+	if err != nil {
+		item.skipped = true
+		return err
+	}
+	item.skipped = !rules.ShouldAbortUpload(day, s.now, string(item.key), began, last)
+	return nil
 }

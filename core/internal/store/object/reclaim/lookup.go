@@ -17,6 +17,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// A block is kept by references, each of which names its owner: an object version or one attempt to upload a
+// part. References are stored with the block, and owners with the bucket, often on other nodes. An owner is
+// orphaned if no row uses it and none ever will, as after an interrupted upload. Its references are then
+// released, which frees the blocks for good.
+
 // findOrphansOwnersMax is the maximum number of owners per look-up request.
 const findOrphansOwnersMax = 256
 
@@ -25,8 +30,13 @@ const findOrphansOwnersMax = 256
 func (s *OrphanScanner) findOrphans(ctx context.Context, b bucket.BucketID, all []*ownerRefs) (refs []block.RefID,
 	err error) {
 	view, err := s.config.Topology.View(layout.PrefixOf(model.PartitionKeyOf(b)))
-	if err != nil || len(view.Live) != 1 { // retry in a later pass if a layout migration is in progress
+	if err != nil {
 		return nil, err
+	}
+
+	// During a layout migration the bucket has two replica sets, and either may lack rows.
+	if len(view.Live) != 1 {
+		return nil, nil // a later pass tries again
 	}
 	set := view.Live[0]
 	req := &findOrphansRequest{Bucket: b, Version: set.Version}
@@ -34,7 +44,8 @@ func (s *OrphanScanner) findOrphans(ctx context.Context, b bucket.BucketID, all 
 		req.Owners = append(req.Owners, o.ownerQuery)
 	}
 
-	// One replica that still has an owner, or does not answer, is enough to keep its references.
+	// One replica that still has an owner, or does not answer, is enough to keep its references. A quorum would
+	// not do: a write that reached a single replica can still spread to the others, and then needs its blocks.
 	orphaned := slices.Repeat([]bool{true}, len(all))
 	lock := s.config.Env.NewLock()
 	err = rt.Each(ctx, s.config.Env, "look up owners", len(set.Nodes), len(set.Nodes),
@@ -54,6 +65,7 @@ func (s *OrphanScanner) findOrphans(ctx context.Context, b bucket.BucketID, all 
 			return nil
 		})
 
+	// After an error, orphaned lacks the objections of some replica, so nothing is released.
 	for i, o := range all {
 		if err == nil && orphaned[i] {
 			refs = append(refs, o.refs...)
@@ -83,6 +95,8 @@ type findOrphansResponse struct {
 // are permanently gone.
 var methodFindOrphans = rpc.NewMethod[findOrphansRequest, findOrphansResponse]("object.find_orphans", rpc.Meta)
 
+// handleFindOrphans reports which of the requested owners are orphaned according to this replica of their
+// bucket. In doubt it answers false, which only keeps blocks for longer.
 func (r *Reclaimer) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *findOrphansRequest) (*findOrphansResponse,
 	error) {
 	if len(req.Owners) > findOrphansOwnersMax {
@@ -91,7 +105,8 @@ func (r *Reclaimer) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *fin
 	}
 	resp := &findOrphansResponse{Orphaned: make([]bool, len(req.Owners))}
 
-	// This node may have lost the rows of the owners. Salvage can recover them only if all nodes keep their blocks.
+	// Removals are suspended after a restore, in which this node may have lost the rows of the owners. The
+	// salvage command can recover their objects only if all nodes keep the blocks.
 	if r.config.Blocks.Local.KeepsUnreferenced() {
 		return resp, nil
 	}
@@ -107,14 +122,21 @@ func (r *Reclaimer) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *fin
 		}
 		return nil
 	})
-	if err != nil || len(suspects) == 0 {
+	if err != nil {
 		return resp, err
+	}
+	if len(suspects) == 0 {
+		return resp, nil
 	}
 
 	// During a migration, this replica may lack the rows that reference the owners.
 	admit := func(records kv.Reader) error {
 		return migration.AdmitIfNotMigrating(r.config.Env, records, req.Version)
 	}
+
+	// A missing row is not enough, because the upload may still be running. IsOrphaned also requires that
+	// garbage collection has passed the owner's newest reference, after which the upload cannot commit.
+	// Otherwise it writes a record that triggers such a collection, which is why this takes write transactions.
 	err = r.config.Tables.Store.UpdateInSlices(ctx, len(suspects), admit,
 		func(rows func([]byte) *replica.Tx, n int) (err error) {
 			tx, i := rows(model.PartitionKeyOf(req.Bucket)), suspects[n]

@@ -109,8 +109,11 @@ func (rr *referenceRestorer) restoreBucket(ctx context.Context, j *job.Job, b bu
 			})
 		rr.restored += restored.Load()
 		j.AddDone(int64(len(refs)))
-		if err != nil || !page.More {
+		if err != nil {
 			return err
+		}
+		if !page.More {
+			return nil
 		}
 
 		req.From = page.Next

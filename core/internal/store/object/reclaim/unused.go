@@ -89,7 +89,8 @@ func (r *Reclaimer) askWhetherUnused(ctx context.Context, b bucket.BucketID, own
 		})
 
 	answered := func(id rt.NodeID) bool { return answers[slices.Index(set.Nodes, id)] != nil }
-	if err != nil && ctx.Err() == nil || !set.HasReadQuorum(answered) {
+	hasFailed := err != nil && ctx.Err() == nil // after a timeout, the answers so far may suffice
+	if hasFailed || !set.HasReadQuorum(answered) {
 		return nil
 	}
 	unused := slices.Repeat([]bool{true}, len(owners))

@@ -124,7 +124,8 @@ func (c *client) awaitQuorum(ctx context.Context, view migration.View, round *Ro
 	// If replicas rejected the layout, fetch theirs now, so that the next attempt uses it.
 	c.causes = tally.Failures()
 	quorum.RefreshLayout(ctx, c.Topology, c.causes, func() bool { return c.layoutChanged(view) })
-	retryable := verdict == quorum.RetryNewer || verdict == quorum.Waiting && tally.RetryWouldReachQuorum()
+	higherBallotSuffices := verdict == quorum.Waiting && tally.RetryWouldReachQuorum()
+	retryable := verdict == quorum.RetryNewer || higherBallotSuffices
 	if retryable || len(c.causes) == 0 {
 		return errPreempted
 	}
@@ -190,7 +191,10 @@ func (c *client) closeBallotAtQuorum(ctx context.Context, view migration.View, b
 
 	highest := b
 	err := c.awaitQuorum(ctx, view, round, func(reply Reply) { highest = highest.Max(reply.Value.Promised) })
-	if err != nil || highest != b {
+	if err != nil {
+		return errPreempted
+	}
+	if highest != b { // the owner of the higher ballot may be recovering a proposal
 		return errPreempted
 	}
 	return nil

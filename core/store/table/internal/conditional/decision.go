@@ -105,8 +105,11 @@ func (c *client) storeReadProposal(ctx context.Context, read Read, head replica.
 func (c *client) awaitHolders(ctx context.Context, read Read) error {
 	for {
 		quorate, _, err := read.Holders()
-		if err != nil || quorate || !c.awaitExpectedReply(ctx, read) {
+		if err != nil {
 			return err
+		}
+		if quorate || !c.awaitExpectedReply(ctx, read) {
+			return nil
 		}
 	}
 }

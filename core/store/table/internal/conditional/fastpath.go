@@ -13,23 +13,33 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// A conditional write is decided by Paxos. On the slow path, a Prepare phase collects promises for a ballot,
+// the number of the attempt, and an Accept phase then proposes the new row. The fast path saves the first
+// phase: a replica accepts only if the proposal directly succeeds its own head, which identifies the state of
+// its row. Another node that finds an accepted proposal may complete it, which is called recovery. In a voted
+// table, such as that of the objects, every write changes the head.
+
 // tryFastPath proposes without a Prepare phase, which decides the write if all replicas accept. It tries
 // twice: on top of the given state, and then on top of the newer state found in the replies.
 //
 // Errors: errUndecided if the write must continue on the slow path. Any other is final.
 func (p *proposer) tryFastPath(ctx context.Context, current Read) (replica.Head, error) {
 	// Plain writes of an unvoted row leave its head as it is, so a replica cannot tell that the coordinator missed one.
-	if s, err := p.Registry.Schema(p.row.Table); err != nil || !s.Voted() {
+	s, err := p.Registry.Schema(p.row.Table)
+	isVoted := err == nil && s.Voted()
+	if !isVoted {
 		return replica.Head{}, errUndecided
 	}
 
 	for range 2 {
 		// The fast quorum is all replicas of one set, so there is none during a migration.
 		view, err := p.currentView()
-		if err != nil || len(view.Live) != 1 {
+		hasOneSet := err == nil && len(view.Live) == 1
+		if !hasOneSet {
 			return replica.Head{}, errUndecided
 		}
 
+		// current may be stale. That is safe, because a replica with another state rejects the proposal.
 		b, err := p.nextBallot(ctx)
 		if err == nil {
 			err = p.buildProposal(b, current)
@@ -47,8 +57,8 @@ func (p *proposer) tryFastPath(ctx context.Context, current Read) (replica.Head,
 			return replica.Head{}, errUndecided
 		}
 
-		// So many replicas rejected the proposal that it can never be decided, which makes a refusal
-		// definite.
+		// So many replicas rejected the proposal that it can never be decided, which makes a refusal definite.
+		// A refusal is an objection to the write itself, and not to its ballot or base.
 		abandoned := p.proposal.Head
 		p.proposal = nil
 		if p.refusal != nil {
@@ -117,7 +127,10 @@ func (v fastVotes) mayBeDecided() bool {
 // isSettled reports whether further answers cannot change the next step: a decision is impossible, or it needs an
 // Accept round for which enough replicas have promised.
 func (v fastVotes) isSettled() bool {
-	return !v.mayBeDecided() || v.hasWriteQuorum() && len(v.rejected) > 0
+	if !v.mayBeDecided() {
+		return true
+	}
+	return v.hasWriteQuorum() && len(v.rejected) > 0
 }
 
 // gatherFastVotes collects the answers to a fast proposal until they are settled or the rest are overdue. It joins the
@@ -166,7 +179,10 @@ func (p *proposer) gatherFastVotes(ctx context.Context, set layout.QuorumSet, ro
 // one is pending, and a write quorum holds the state.
 func (p *proposer) isConclusive(read Read, abandoned replica.Head) bool {
 	decided, sure, err := p.findDecidedProposal(read, abandoned)
-	if decided != nil || !sure || err != nil {
+	if err != nil {
+		return false
+	}
+	if decided != nil || !sure {
 		return false
 	}
 	quorate, _, err := read.Holders()

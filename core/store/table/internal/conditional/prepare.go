@@ -67,7 +67,10 @@ func (c *client) recoverProposal(ctx context.Context, view migration.View, b rep
 	var found *replica.Proposal
 	for _, reply := range promises {
 		p := reply.Value.Accepted
-		if p == nil || state.HasResolved(p) || p.Fast && rulesOutFastProposal(witnesses, p) {
+		if p == nil || state.HasResolved(p) {
+			continue
+		}
+		if p.Fast && rulesOutFastProposal(witnesses, p) {
 			continue
 		}
 		if rulesOutLastingProposal(state, witnesses, p) {
@@ -106,8 +109,11 @@ func rulesOutFastProposal(promises []Reply, p *replica.Proposal) bool {
 // refused. Every proposal decided below ballot b is part of that state or superseded by it.
 func (c *client) replicateState(ctx context.Context, view migration.View, b replica.Ballot, read Read) error {
 	quorate, others, err := read.Holders()
-	if err != nil || quorate {
+	if err != nil {
 		return err
+	}
+	if quorate {
+		return nil
 	}
 	state, err := c.stateOf(read)
 	if err != nil {

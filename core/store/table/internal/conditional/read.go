@@ -100,8 +100,11 @@ func (c *client) settleRead(ctx context.Context, read Read, decided *replica.Pro
 
 	// A replica merges a conditional write only once it is decided.
 	stored, err := c.storeReadProposal(ctx, read, state.Head)
-	if err != nil || stored {
+	if err != nil {
 		return stored, err
+	}
+	if stored {
+		return true, nil
 	}
 	if writeBack == WriteBackAll || writeBack == WriteBackVersions && state.Versioned {
 		return false, c.awaitHolders(ctx, read)
