@@ -297,7 +297,12 @@ func (l *localWriter) addValue(item *itemWrite, w *wireWrite) (crdt.DVVS, error)
 	}
 	l.env.Sometimes("an item was written again after it was forgotten",
 		len(state.Entries) == 0 && item.watermark > 0)
-	return next.RaiseFloor(item.watermark), nil
+
+	next = next.RaiseFloor(item.watermark)
+	if !assertWrite(item.tx, state, next, w.Seen) {
+		return state, rt.ErrAssertion
+	}
+	return next, nil
 }
 
 // valueOverhead is the approximate encoding overhead of a value in a row, in bytes.

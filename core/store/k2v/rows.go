@@ -3,6 +3,7 @@ package k2v
 import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
+	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 
@@ -120,7 +121,10 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 			Validate: func(tx *replica.Tx, at replica.Address, _ *itemRow, _ itemRow) error {
 				return writeLocks.CheckWritable(&tx.Reader, bucketOf(at.PK))
 			},
-			OnMerge: func(tx *replica.Tx, at replica.Address, old *itemRow, _, joined itemRow) error {
+			OnMerge: func(tx *replica.Tx, at replica.Address, old *itemRow, in, joined itemRow) error {
+				if old != nil && !assertMerge(tx, old.State, in.State, joined.State) {
+					return rt.ErrAssertion
+				}
 				return rows.store.onItemMerge(tx, at, old, joined)
 			},
 			OnRepair: func(tx *replica.Tx, at replica.Address, is *itemRow) error {
