@@ -63,7 +63,7 @@ func (tc *adminCluster) inviteOperator() string {
 		return errors.Join(errGroup, errUser, err)
 	})
 	accept := command{"POST", "invitation/accept", `{"token":"` + token + `","password":"walnut tree"}`}
-	return tc.sendAs(0, 200, "", accept).Secret
+	return tc.sendAs(0, http.StatusOK, "", accept).Secret
 }
 
 // expectNoScope checks that every operation that needs a scope refuses a session because of its age.
@@ -84,7 +84,7 @@ func (tc *adminCluster) expectNoScope(bearer string) {
 // expectShortURLs checks that neither a presigned URL nor its credentials last as long as their session.
 func (tc *adminCluster) expectShortURLs(bearer string) {
 	for _, query := range []string{"op=get&object=a&seconds=604800", "op=zip"} {
-		got := tc.sendAs(0, 200, bearer, command{"GET", "my/buckets/photos/presign?" + query, ""})
+		got := tc.sendAs(0, http.StatusOK, bearer, command{"GET", "my/buckets/photos/presign?" + query, ""})
 		tc.must(0, func(ctx context.Context, n *node.Node) error {
 			signed, err := url.Parse(got.URL)
 			if err != nil {
@@ -109,15 +109,16 @@ func TestSessionLifetimes(t *testing.T) {
 	login := command{"POST", "login/password", `{"name":"olga","password":"walnut tree"}`}
 	tc := newAdminCluster(t, "")
 	regular := tc.inviteOperator()
-	unused, usedOnce := tc.sendAs(0, 200, "", login).Secret, tc.sendAs(0, 200, "", login).Secret
+	unused := tc.sendAs(0, http.StatusOK, "", login).Secret
+	usedOnce := tc.sendAs(0, http.StatusOK, "", login).Secret
 	start := tc.Sched.Now()
 	tc.expectShortURLs(regular)
 
 	tc.skipTo(start + 12*time.Hour - time.Minute)
-	tc.sendAs(1, 200, regular, tokens)
+	tc.sendAs(1, http.StatusOK, regular, tokens)
 	tc.skipTo(start + 12*time.Hour)
 	tc.expectNoScope(regular)
-	tc.sendAs(2, 200, tc.sendAs(2, 200, "", login).Secret, tokens)
+	tc.sendAs(2, http.StatusOK, tc.sendAs(2, http.StatusOK, "", login).Secret, tokens)
 
 	// Each use is at another node than the previous one. A refused request does not extend a session.
 	for i, step := range []struct {

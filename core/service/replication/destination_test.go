@@ -74,22 +74,25 @@ func TestCapabilitiesFollowSourceSettings(t *testing.T) {
 	config := Config{Env: env, HTTP: remote, DepartedNodes: none, CheckResumed: resumed}
 	c := &bucketReplicator{w: &Worker{Config: config}, lock: env.NewLock()}
 	b := bucket.Bucket{Replication: &bucket.ReplicationTarget{Endpoint: "https://s3.example.org", Bucket: "backup"}}
-	check := func(step string, probed, versions, locks bool) {
+	type outcome struct{ probed, versions, locks bool }
+	check := func(step string, want outcome) {
 		remote.requests = 0
 		if err := c.probeDestination(env.Background(), &b); err != nil {
 			t.Errorf("%s: %v", step, err)
-		} else if remote.requests > 0 != probed || c.dest.versions != versions || c.dest.locks != locks {
-			t.Errorf("%s: probed %v, versions %v, locks %v; want %v, %v, %v", step,
-				remote.requests > 0, c.dest.versions, c.dest.locks, probed, versions, locks)
+			return
+		}
+		got := outcome{probed: remote.requests > 0, versions: c.dest.versions, locks: c.dest.locks}
+		if got != want {
+			t.Errorf("%s: got %+v, want %+v", step, got, want)
 		}
 	}
 	env.Go("test", func() {
-		check("unversioned", true, false, false)
+		check("unversioned", outcome{probed: true, versions: false, locks: false})
 		b.Versioning = bucket.Versioned
-		check("versioning enabled", true, true, false)
+		check("versioning enabled", outcome{probed: true, versions: true, locks: false})
 		b.ObjectLock = &bucket.ObjectLock{}
-		check("object lock enabled", true, true, true)
-		check("unchanged", false, true, true)
+		check("object lock enabled", outcome{probed: true, versions: true, locks: true})
+		check("unchanged", outcome{probed: false, versions: true, locks: true})
 	})
 	if err := s.Run(time.Minute); err != nil {
 		t.Fatal(err)

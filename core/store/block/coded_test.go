@@ -171,7 +171,7 @@ func TestChangeOfCode(t *testing.T) {
 		c.pause(repair.ResyncJob)
 		wider := c.codedSet(2, 3, 0, 1, 2, 3)
 		c.changeLayout(c.codedSet(1, 2, 0, 1, 2), wider)
-		c.wantAwaited("with a fragment of the old code", 0, true)
+		c.wantMigration("with a fragment of the old code", migrationState{node: 0, waitsForBlock: true})
 		c.place(3, nil, codedRef(1))
 		c.resume(repair.ResyncJob)
 		c.Run(trimTime)
@@ -364,13 +364,13 @@ func TestConfirmedMissingNeedsFence(t *testing.T) {
 		}
 		c.place(3, nil, codedRef(1))
 		c.Run(5 * time.Second)
-		c.wantAwaited("while a member has the old layout", 3, true)
+		c.wantMigration("while a member has the old layout", migrationState{node: 3, waitsForBlock: true})
 		c.nodes[2].fence(migration.Guard{Newest: 2})
 		c.Run(resyncBackoffMax)
-		c.wantAwaited("after all members have the layout", 3, false)
+		c.wantMigration("after all members have the layout", migrationState{node: 3, waitsForBlock: false})
 		c.pause(repair.ResyncJob)
 		c.changeLayout(c.View.Live[1], c.codedSet(3, 2, 2, 1, 3))
-		c.wantAwaited("under the next layout", 3, true)
+		c.wantMigration("under the next layout", migrationState{node: 3, waitsForBlock: true})
 	}, "erasure: missing-by-unfenced", "erasure: missing-of-old-layout")
 }
 
@@ -382,7 +382,7 @@ func TestTooFewFragments(t *testing.T) {
 		c.Run(5 * time.Second)
 		err := c.read(2, transfer.ReadOptions{Coded: true})
 		c.check(errors.Is(err, block.ErrTooFewFragments), "read: %v", err)
-		c.wantAwaited("without enough fragments", 2, false)
+		c.wantMigration("without enough fragments", migrationState{node: 2, waitsForBlock: false})
 		c.nodes[2].must(func(ctx context.Context, s *testStore) error {
 			lost, err := s.ListLost(block.Hash{})
 			c.check(len(lost) == 1, "%d blocks are listed as lost", len(lost))

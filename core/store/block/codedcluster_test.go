@@ -247,11 +247,16 @@ func (c *codedCluster) wantFiles(when string, alternatives ...string) {
 	c.check(slices.Contains(alternatives, got), "%s: the files are %q, want %q", when, got, alternatives)
 }
 
-// wantAwaited expects a migration on a node to wait for the block, or not.
-func (c *codedCluster) wantAwaited(when string, node int, want bool) {
-	c.nodes[node].must(func(_ context.Context, s *testStore) error {
+type migrationState struct {
+	node          int
+	waitsForBlock bool
+}
+
+// wantMigration expects a migration on a node to wait for the block, or not.
+func (c *codedCluster) wantMigration(when string, want migrationState) {
+	c.nodes[want.node].must(func(_ context.Context, s *testStore) error {
 		n, err := s.CountRecoverable(0, 0xffff)
-		c.check(n > 0 == want, "%s: node %d waits for %d blocks", when, node, n)
+		c.check((n > 0) == want.waitsForBlock, "%s: node %d waits for %d blocks", when, want.node, n)
 		return err
 	})
 }

@@ -49,18 +49,18 @@ func TestCompressionSaving(t *testing.T) {
 	}
 
 	earlyStored, earlySaved := put(blocks[0])
-	replica.scrubbed(false)
+	replica.runFullScrub()
 	replica.wantTotals("at the initial level", earlyStored, 0)
 
 	c.pastInitialLevel = true
 	lateStored, lateSaved := put(blocks[1])
 	replica.wantTotals("after the upgrade", earlyStored+lateStored, lateSaved)
-	replica.scrubbed(false)
+	replica.runFullScrub()
 	replica.wantTotals("after a scrub", earlyStored+lateStored, earlySaved+lateSaved)
 
 	c.Run(time.Second) // the next pass must have another start time
 	replica.disk.FlipBit(late, 0)
-	if pass := replica.scrubbed(false); pass.Disks[0].Bad != 1 {
+	if pass := replica.runFullScrub(); pass.Disks[0].Bad != 1 {
 		t.Errorf("the scrub of a corrupt compressed block found %+v", pass)
 	}
 	c.Run(resyncBackoffMax)
@@ -84,7 +84,7 @@ func TestScrubCorrectsRecordedSize(t *testing.T) {
 
 	replica := c.nodes[1]
 	replica.must(func(ctx context.Context, s *testStore) error { return s.disk.Write(ctx, h, plain) })
-	if pass := replica.scrubbed(false); pass.Disks[0].Bad != 0 || pass.Disks[0].Checked != 1 {
+	if pass := replica.runFullScrub(); pass.Disks[0].Bad != 0 || pass.Disks[0].Checked != 1 {
 		t.Errorf("the scrub of an intact block found %+v", pass)
 	}
 	replica.wantTotals("after the scrub", len(plain), 0)
@@ -92,7 +92,7 @@ func TestScrubCorrectsRecordedSize(t *testing.T) {
 	// The replicas now differ in size, and a repair succeeds even if only the larger copy is intact.
 	c.nodes[0].disk.FlipBit(h, 0)
 	c.nodes[2].must(func(ctx context.Context, s *testStore) error { return s.disk.Remove(ctx, h) })
-	c.nodes[2].scrubbed(false)
+	c.nodes[2].runFullScrub()
 	c.Run(2 * resyncBackoffMax)
 	c.wantAll(data)
 }

@@ -22,7 +22,7 @@ func (tn *testNode) addSecondDisk() {
 	tn.crash()
 	tn.more = []*disk.Image{disk.NewImage()}
 	tn.boot()
-	tn.scrubbed(true)
+	tn.awaitNamesOnlyScrub()
 }
 
 // pollDisks asks for the usage of the node's disks, as the health monitor does periodically.
@@ -76,7 +76,7 @@ func TestBlocksMoveInDiskOrder(t *testing.T) {
 	a.more, a.drain = []*disk.Image{disk.NewImage()}, true
 	a.more[0].OnChange = func(h block.Hash) { moved = append(moved, h) }
 	a.boot()
-	a.scrubbed(true)
+	a.awaitNamesOnlyScrub()
 
 	// Several moves overlap, so neighbors may change places.
 	overlap := a.store.Local.MemberDisks()[0].ScrubChecksMax() - 1
@@ -108,7 +108,7 @@ func TestReadOnlyDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Run(time.Minute)
-	if pass := a.scrubbed(false); pass.Disks[1].Bad != 1 || pass.Disks[1].Failed != "" || pass.Missing != 0 {
+	if pass := a.runFullScrub(); pass.Disks[1].Bad != 1 || pass.Disks[1].Failed != "" || pass.Missing != 0 {
 		t.Errorf("the scrub of the read-only disk: %+v", pass)
 	}
 	c.Run(30 * time.Minute)
@@ -120,7 +120,7 @@ func TestReadOnlyDisk(t *testing.T) {
 
 	a.more[0].ReadOnly = false
 	a.pollDisks()
-	a.scrubbed(true)
+	a.awaitNamesOnlyScrub()
 	for _, h := range a.disk.Files() {
 		if a.store.disk.(*array.Array).HomeDisk(h) != 0 {
 			t.Errorf("block %v has not moved home", h)
@@ -201,7 +201,7 @@ func TestCorruptionWarningEndsWithLostBlock(t *testing.T) {
 	a.disk.FlipBit(block.HashOf(data), 999)
 	for range 2 {
 		c.Run(time.Minute)
-		if a.scrubbed(false); len(a.store.CorruptDisks()) != 1 {
+		if a.runFullScrub(); len(a.store.CorruptDisks()) != 1 {
 			t.Errorf("corrupt disks: %v", a.store.CorruptDisks())
 		}
 	}
@@ -209,7 +209,7 @@ func TestCorruptionWarningEndsWithLostBlock(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Run(time.Second)
-	if a.scrubbed(false); len(a.store.CorruptDisks()) != 0 {
+	if a.runFullScrub(); len(a.store.CorruptDisks()) != 0 {
 		t.Errorf("corrupt disks after the block was marked lost: %v", a.store.CorruptDisks())
 	}
 }
@@ -250,7 +250,7 @@ func TestBlocksGiveWayToMetadata(t *testing.T) {
 		t.Errorf("%d blocks were written or moved to the disk under pressure", n)
 	}
 	setPressure(local.NoPressure)
-	a.scrubbed(false)
+	a.runFullScrub()
 	if len(a.disk.Files()) == 0 {
 		t.Error("no block has returned")
 	}

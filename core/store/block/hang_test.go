@@ -54,7 +54,7 @@ func newWornNode(t *testing.T, blocks [][]byte, delay time.Duration) *testNode {
 		return &wornDisk{Disk: d, env: a.Env, delay: delay, badShard: block.HashOf(blocks[0])[0]}
 	}
 	a.boot()
-	pass := a.scrubbed(true)
+	pass := a.awaitNamesOnlyScrub()
 	if pass.Missing > 0 || pass.Disks[0].Moved == 0 || pass.Disks[0].Failed+pass.Disks[1].Failed != "" {
 		t.Fatalf("pass %+v", pass)
 	}

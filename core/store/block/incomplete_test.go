@@ -45,7 +45,7 @@ func TestScrubKeepsLastIncompleteFile(t *testing.T) {
 	}
 
 	for range 2 {
-		a.scrubbed(false)
+		a.runFullScrub()
 		c.Run(25 * time.Hour)
 	}
 	if left := a.disk.Files(); len(left) != 1 || left[0] != last || a.more[0].Peek(spare) == nil {

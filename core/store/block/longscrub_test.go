@@ -135,26 +135,31 @@ func TestInterruptedScrubNeedsFeatureLevel(t *testing.T) {
 
 func TestOverdueScrub(t *testing.T) {
 	n, _ := newHalfScrubbedNode(t)
-	expect := func(when string, day int, running time.Duration, want bool) {
+	type step struct {
+		day         int // to which the wall clock is set
+		runFor      time.Duration
+		wantOverdue bool
+	}
+	expect := func(when string, s step) {
 		t.Helper()
-		n.Env.SetWallOffset(time.Duration(day) * 24 * time.Hour)
-		n.c.Run(running)
-		if since, got := n.store.OverdueScrub(); got != want {
+		n.Env.SetWallOffset(time.Duration(s.day) * 24 * time.Hour)
+		n.c.Run(s.runFor)
+		if since, got := n.store.OverdueScrub(); got != s.wantOverdue {
 			t.Errorf("%s: overdue: %t, since %v", when, got, since)
 		}
 	}
-	expect("just after a start", 31, time.Second, false)
-	expect("a slow pass", 29, 15*time.Minute, false)
-	expect("too slow a pass", 31, time.Second, true)
+	expect("just after a start", step{day: 31, runFor: time.Second, wantOverdue: false})
+	expect("a slow pass", step{day: 29, runFor: 15 * time.Minute, wantOverdue: false})
+	expect("too slow a pass", step{day: 31, runFor: time.Second, wantOverdue: true})
 
 	job := n.Jobs.Find(repair.ScrubJob)
 	job.Resume()
-	expect("after its end", 31, time.Minute, false)
-	expect("after months of sleep", 200, time.Second, false)
+	expect("after its end", step{day: 31, runFor: time.Minute, wantOverdue: false})
+	expect("after months of sleep", step{day: 200, runFor: time.Second, wantOverdue: false})
 	job.Pause()
-	expect("paused for months", 200, time.Second, true)
+	expect("paused for months", step{day: 200, runFor: time.Second, wantOverdue: true})
 	job.Resume()
-	expect("a pass that has begun late", 200, time.Second, false)
+	expect("a pass that has begun late", step{day: 200, runFor: time.Second, wantOverdue: false})
 }
 
 // A drain ignores the default speed limit while there are no clients, but never one that the operator has set.

@@ -212,7 +212,7 @@ func TestScrubOverlapsReads(t *testing.T) {
 	preload(some(blocks, 99), n)
 	n.disk.Timing.Seek = func(*rand.Rand) time.Duration { return readTime / 2 } // a read seeks twice
 	before := n.store.kv.Stats().Updates
-	pass := n.scrubbed(false)
+	pass := n.runFullScrub()
 
 	// The search for missing files adds one seek for each shard that has any.
 	took := time.Duration(pass.Ended-pass.Began) * time.Millisecond

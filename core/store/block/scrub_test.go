@@ -27,6 +27,18 @@ func clusterWithBlocks(t *testing.T, o sched.Options, blocks [][]byte) *testClus
 	return c
 }
 
+// runFullScrub starts a scrub that verifies content, and returns what it found.
+func (tn *testNode) runFullScrub() repair.ScrubPass {
+	tn.c.T.Helper()
+	return tn.scrubbed(false)
+}
+
+// awaitNamesOnlyScrub expects the node to run a names-only scrub by itself, and returns what it found.
+func (tn *testNode) awaitNamesOnlyScrub() repair.ScrubPass {
+	tn.c.T.Helper()
+	return tn.scrubbed(true)
+}
+
 // scrubbed runs until a scrub of the node is over, and returns what it found.
 func (tn *testNode) scrubbed(names bool) repair.ScrubPass {
 	tn.c.T.Helper()
@@ -70,7 +82,7 @@ func TestScrubHeals(t *testing.T) {
 				a.must(func(ctx context.Context, s *testStore) error { return s.disk.Remove(ctx, h) })
 			}
 		}
-		pass := a.scrubbed(false)
+		pass := a.runFullScrub()
 		found := pass.Disks[0]
 		if found.Bad != 20 || pass.Missing != 10 || found.Checked != 60 || found.Bytes < 300_000 {
 			t.Errorf("found %+v", found)
@@ -147,7 +159,7 @@ func TestResyncDetectsStaleSurvey(t *testing.T) {
 	c.nodes[0].disk.FlipBit(h, 8)
 	c.nodes[1].must(remove)
 	c.nodes[2].must(remove)
-	c.nodes[2].scrubbed(false)
+	c.nodes[2].runFullScrub()
 	c.Run(10 * time.Minute)
 	for i, n := range c.nodes {
 		n.must(func(_ context.Context, s *testStore) error {
@@ -178,17 +190,17 @@ func TestScrubUnknownFiles(t *testing.T) {
 			}
 			return s.disk.Write(ctx, junk, []byte("of a write that a crash cut off"))
 		})
-		found := a.scrubbed(false).Disks[0]
+		found := a.runFullScrub().Disks[0]
 		if found.Unknown != 2 || found.Adopted != 1 || found.Removed != 0 || found.Checked != 8 {
 			t.Errorf("found %+v", found)
 		}
 		c.wantAll(blocks...)
 		a.Env.SetWallOffset(scrubGrace / 2)
-		if found := a.scrubbed(false).Disks[0]; found.Unknown != 1 || found.Removed != 0 {
+		if found := a.runFullScrub().Disks[0]; found.Unknown != 1 || found.Removed != 0 {
 			t.Errorf("found %+v", found)
 		}
 		a.Env.SetWallOffset(scrubGrace + time.Hour)
-		a.scrubbed(false)
+		a.runFullScrub()
 		if gone := a.disk.Peek(junk) == nil; gone != (mutant == "") {
 			t.Errorf("mutant %q: file gone: %v", mutant, gone)
 		}
@@ -205,7 +217,7 @@ func TestScrubQueuesUnreferencedBlocks(t *testing.T) {
 		record := func(w kv.Writer) error { w.Put(presenceKey(forgotten), []byte{7: 100}); return nil }
 		return errors.Join(s.disk.Write(ctx, forgotten, append(blocks[1], 0)), s.kv.Update(ctx, record))
 	})
-	a.scrubbed(false)
+	a.runFullScrub()
 	c.Run(2 * removeDelay)
 	if a.disk.Peek(forgotten) != nil {
 		t.Error("the unreferenced block was not removed")
@@ -222,10 +234,10 @@ func TestKeepUnreferenced(t *testing.T) {
 	if err := errors.Join(a.put(data, 1), a.release(1, block.HashOf(data))); err != nil {
 		t.Fatal(err)
 	}
-	a.scrubbed(false)
+	a.runFullScrub()
 	a.Env.SetWallOffset(scrubGrace + time.Hour)
 	for _, a.keepUnreferenced = range []bool{true, false} {
-		a.scrubbed(false)
+		a.runFullScrub()
 		c.Run(30 * time.Minute)
 		for _, h := range []block.Hash{block.HashOf(data), unknown} {
 			if kept := a.disk.Peek(h) != nil; kept != a.keepUnreferenced {
@@ -261,7 +273,7 @@ func TestScrubAfterClockWasAhead(t *testing.T) {
 	a, junk := c.nodes[0], block.Hash{1, 2, 3}
 	a.must(func(ctx context.Context, s *testStore) error { return s.disk.Write(ctx, junk, []byte("junk")) })
 	a.Env.SetWallOffset(50_000 * time.Hour)
-	a.scrubbed(false)
+	a.runFullScrub()
 	for _, offset := range []time.Duration{0, scrubInterval} {
 		_, before := a.store.ScrubStatus()
 		a.Env.SetWallOffset(offset)
@@ -284,7 +296,7 @@ func TestScrubReportsKnownDamageAsCorrupt(t *testing.T) {
 	a.disk.FlipBit(h, 9)
 	for pass := range 2 {
 		c.Run(time.Second) // passes are told apart by their start times
-		if found := a.scrubbed(false).Disks[0]; found.Bad != 1 || found.Unknown != 0 {
+		if found := a.runFullScrub().Disks[0]; found.Bad != 1 || found.Unknown != 0 {
 			t.Errorf("pass %d found %+v", pass, found)
 		}
 	}
@@ -341,7 +353,7 @@ func TestDiskAddDrainAndFailure(t *testing.T) {
 	a.more = []*disk.Image{disk.NewImage(), disk.NewImage()}
 	a.boot()
 	moved := int64(0)
-	for _, d := range a.scrubbed(true).Disks {
+	for _, d := range a.awaitNamesOnlyScrub().Disks {
 		moved += d.Moved
 	}
 	first, second, third := len(a.disk.Files()), len(a.more[0].Files()), len(a.more[1].Files())
@@ -353,7 +365,7 @@ func TestDiskAddDrainAndFailure(t *testing.T) {
 	a.crash()
 	a.drain = true
 	a.boot()
-	a.scrubbed(true)
+	a.awaitNamesOnlyScrub()
 	if n := len(a.disk.Files()); n != 0 {
 		t.Errorf("%d files on a drained disk", n)
 	}

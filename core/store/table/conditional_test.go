@@ -282,31 +282,40 @@ func TestConditionalAcrossPurgeMarks(t *testing.T) {
 }
 
 // An uncontended conditional write takes two round trips, and one whose condition is false takes one. With one
-// node partitioned away it takes three.
+// node partitioned away, a write also waits for that node until it is overdue.
 func TestConditionalRounds(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	c.openConnections()
-	take := func(n *testNode, holder, expect byte, want error, trips int) {
+	type attempt struct {
+		holder, ifHeldBy byte // 0 stands for nobody
+		wantErr          error
+		wantRoundTrips   int
+	}
+	take := func(n *testNode, a attempt) {
 		t.Helper()
 		got := c.do(n, func(ctx context.Context) {
-			if _, err := n.takeLock(ctx, holder, expect, uint16(holder)); !errors.Is(err, want) {
-				t.Errorf("holder %d: %v, want %v", holder, err, want)
+			if _, err := n.takeLock(ctx, a.holder, a.ifHeldBy, uint16(a.holder)); !errors.Is(err, a.wantErr) {
+				t.Errorf("holder %d: %v, want %v", a.holder, err, a.wantErr)
 			}
 		})
-		if got != trips {
-			t.Errorf("holder %d: %d round trips, want %d", holder, got, trips)
+		if got != a.wantRoundTrips {
+			t.Errorf("holder %d: %d round trips, want %d", a.holder, got, a.wantRoundTrips)
 		}
 	}
-	take(c.nodes[0], 1, 0, nil, 2)
-	take(c.nodes[1], 2, 0, errHeld, 1)
-	take(c.nodes[1], 3, 1, nil, 2)
-	take(c.nodes[2], 4, 3, nil, 2)
+
+	// All replicas answer, so it does not matter which node coordinates.
+	take(c.nodes[0], attempt{holder: 1, ifHeldBy: 0, wantRoundTrips: 2})
+	take(c.nodes[1], attempt{holder: 2, ifHeldBy: 0, wantErr: errHeld, wantRoundTrips: 1})
+	take(c.nodes[1], attempt{holder: 3, ifHeldBy: 1, wantRoundTrips: 2})
+	take(c.nodes[2], attempt{holder: 4, ifHeldBy: 3, wantRoundTrips: 2})
+
+	// The fast path needs every replica, but a false condition needs only a quorum.
 	c.Run(time.Second)
 	if err := c.Model.Isolate("a"); err != nil {
 		t.Fatal(err)
 	}
-	take(c.nodes[1], 5, 4, nil, 5) // 3 of them are the wait for a
-	take(c.nodes[1], 6, 4, errHeld, 1)
+	take(c.nodes[1], attempt{holder: 5, ifHeldBy: 4, wantRoundTrips: 5}) // 3 of them are the wait for a
+	take(c.nodes[1], attempt{holder: 6, ifHeldBy: 4, wantErr: errHeld, wantRoundTrips: 1})
 }
 
 // Disabling any single rule of the conditional write protocol produces a history that is not linearizable.

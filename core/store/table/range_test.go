@@ -166,7 +166,11 @@ func TestNearestRange(t *testing.T) {
 	for _, other := range c.nodes[1:] {
 		c.mergeRows(other, other.lists, markPK, marks{"there": {Stamp: 1}})
 	}
-	read := func(want string, wantTrips int, qs ...RangeRequest) {
+	type result struct {
+		keys       string
+		roundTrips int
+	}
+	wantRead := func(want result, qs ...RangeRequest) {
 		t.Helper()
 		var got []string
 		trips := c.do(n, func(ctx context.Context) {
@@ -178,18 +182,20 @@ func TestNearestRange(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if strings.Join(got, "") != want || trips != wantTrips {
-			t.Errorf("%s in %d round trips, want %s in %d", got, trips, want, wantTrips)
+		if strings.Join(got, "") != want.keys || trips != want.roundTrips {
+			t.Errorf("%s in %d round trips, want %s in %d", got, trips, want.keys, want.roundTrips)
 		}
 	}
 	nearest := RangeRequest{PK: markPK, Nearest: true}
-	read("[here]", 0, nearest)
-	read("[here][here there]", 1, nearest, RangeRequest{PK: markPK})
+	wantRead(result{keys: "[here]", roundTrips: 0}, nearest)
+	wantRead(result{keys: "[here][here there]", roundTrips: 1}, nearest, RangeRequest{PK: markPK})
+
+	// The local replica refuses the read, and then one of the others is cut off too.
 	nearest.Start = []byte("t")
 	c.setGuard(n, migration.Guard{Newest: 9, ReadFence: 9, Synced: 9})
-	read("[there]", 1, nearest)
+	wantRead(result{keys: "[there]", roundTrips: 1}, nearest)
 	c.cut(c.nodes[1].Name)
-	read("[there]", 1, nearest)
+	wantRead(result{keys: "[there]", roundTrips: 1}, nearest)
 }
 
 // If a replica of any set has a newer layout, the ranges are read again with that layout. The retries

@@ -294,7 +294,8 @@ func TestOutageSharesOneFetch(t *testing.T) {
 	runWithClients(t, func(env *sched.Env, w *fakeStore, a, _ client) {
 		w.lag, w.fails = func() { advanceTime(env, 10*time.Second) }, errors.New("no quorum")
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Quota: bucket.Quota{Bytes: 100}}
-		puts := func(asked int) {
+		wantOneFetchForFivePuts := func() {
+			t.Helper()
 			w.asked = 0
 			_ = rt.Each(context.Background(), env, "put", 5, 5, func(context.Context, int) error {
 				if err := a.put(b, "k", 1); !errors.Is(err, w.fails) {
@@ -302,17 +303,21 @@ func TestOutageSharesOneFetch(t *testing.T) {
 				}
 				return nil
 			})
-			if w.asked != asked {
-				t.Errorf("asked %d times, want %d", w.asked, asked)
+			if w.asked != 1 {
+				t.Errorf("asked %d times, want once", w.asked)
 			}
 		}
-		puts(1)
-		puts(1)
+		wantOneFetchForFivePuts()
+
+		// The failure is not cached, so later requests fetch again.
+		wantOneFetchForFivePuts()
+
+		// A request starts a fetch and is cancelled. The others need a fetch of their own.
 		ctx, cancel := env.WithCancel(context.Background())
 		env.Go("cancelled", func() { _, _ = a.Admit(ctx, WriteRequest{Bucket: b}) })
 		advanceTime(env, time.Second)
 		cancel()
-		puts(1)
+		wantOneFetchForFivePuts()
 	})
 }
 

@@ -159,19 +159,26 @@ func TestCancelledUpdates(t *testing.T) {
 			})
 		}
 		g := rt.NewGroup(env, env.Background())
-		short := func(name string, want error, committed bool) {
+		type outcome struct {
+			err         error
+			afterCommit bool // whether the call returns only after the first commit
+		}
+		putWithShortTimeout := func(name string, want outcome) {
 			g.Go(name, func(ctx context.Context) error {
 				ctx, cancel := env.WithTimeout(ctx, 100*time.Microsecond)
 				defer cancel()
-				if err := put(ctx, name); !errors.Is(err, want) || (c.Stats().Commits > 0) != committed {
-					t.Errorf("%s: %v after %d commits, want %v", name, err, c.Stats().Commits, want)
+				err := put(ctx, name)
+				if !errors.Is(err, want.err) || (c.Stats().Commits > 0) != want.afterCommit {
+					t.Errorf("%s: %v after %d commits, want %+v", name, err, c.Stats().Commits, want)
 				}
 				return nil
 			})
 		}
-		short("started", nil, true)
+
+		// The first update is being committed when its timeout expires, and the second still waits behind it.
+		putWithShortTimeout("started", outcome{afterCommit: true})
 		env.Sleep(env.Background(), 10*time.Microsecond)
-		short("queued", context.DeadlineExceeded, false)
+		putWithShortTimeout("queued", outcome{err: context.DeadlineExceeded})
 		g.Wait()
 		if err := put(env.Background(), "last"); err != nil {
 			t.Error(err)

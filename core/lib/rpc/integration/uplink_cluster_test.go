@@ -247,11 +247,14 @@ func (h *homes) measure(d time.Duration, flows ...*flow) (m measurement) {
 	return m
 }
 
-// wantShare checks that a rate is within a range, given in percent of a reference.
-func (h *homes) wantShare(what string, rate, reference, low, high int64) {
+// percentOf is the range from low to high percent of a rate.
+type percentOf struct{ rate, low, high int64 }
+
+// wantShare checks that a rate is within a range.
+func (h *homes) wantShare(what string, rate int64, want percentOf) {
 	h.t.Helper()
-	if percent := rate * 100 / reference; percent < low || percent > high {
-		h.t.Errorf("%s is %d %% of %d bytes/s, want %d to %d %%", what, percent, reference, low, high)
+	if percent := rate * 100 / want.rate; percent < want.low || percent > want.high {
+		h.t.Errorf("%s is %d %% of %d bytes/s, want %d to %d %%", what, percent, want.rate, want.low, want.high)
 	}
 }
 
@@ -259,7 +262,7 @@ func (h *homes) wantShare(what string, rate, reference, low, high int64) {
 // take 3 % of the rate.
 func (h *homes) wantFullAndShort(m measurement, rate int64, delayMax time.Duration) {
 	h.t.Helper()
-	h.wantShare("the total rate", m.total, rate, 92, 100)
+	h.wantShare("the total rate", m.total, percentOf{rate: rate, low: 92, high: 100})
 	if m.delay > delayMax {
 		h.t.Errorf("the median queueing delay is %v, want at most %v", m.delay, delayMax)
 	}

@@ -32,7 +32,8 @@ func TestUploadFillsLinkButNotQueue(t *testing.T) {
 			h := newHomes(t, spec, "a1", "b1", "c1")
 			b, c := h.upload("a1", "b1", 3, rpc.Foreground), h.upload("a1", "c1", 3, rpc.Foreground)
 			h.wantFullAndShort(h.measure(12*second, b, c), spec.up, tt.delayMax)
-			h.wantShare("the measured capacity", h.uplink("a1").Rate, spec.up, 85, 105)
+			h.wantShare("the measured capacity", h.uplink("a1").Rate,
+				percentOf{rate: spec.up, low: 85, high: 105})
 		})
 	}
 }
@@ -47,13 +48,15 @@ func TestBottleneckIsKnownWithinTwoBlocks(t *testing.T) {
 		h.pass(10 * ms)
 	}
 	t.Logf("known after %d bytes", f.bytes)
-	h.wantShare("the first estimate", h.uplink("a1").Rate, dsl.up, 70, 115)
+	h.wantShare("the first estimate", h.uplink("a1").Rate, percentOf{rate: dsl.up, low: 70, high: 115})
 	h.pass(2 * second)
 	h.run("a1", func() {
-		h.wantShare("the link's rate", h.nodes["a1"].ep.Link(h.nodes["b1"].Self()).Rate, dsl.up, 80, 110)
+		h.wantShare("the link's rate", h.nodes["a1"].ep.Link(h.nodes["b1"].Self()).Rate,
+			percentOf{rate: dsl.up, low: 80, high: 110})
 	})
 	h.run("b1", func() {
-		h.wantShare("the inbound rate", h.nodes["b1"].ep.Estimate(h.nodes["a1"].Self()).ReceiveLimit, dsl.up, 80, 110)
+		h.wantShare("the inbound rate", h.nodes["b1"].ep.Estimate(h.nodes["a1"].Self()).ReceiveLimit,
+			percentOf{rate: dsl.up, low: 80, high: 110})
 	})
 	f.stopped = true
 	if h.pass(time.Minute); !h.uplink("a1").Bottleneck {
@@ -69,7 +72,8 @@ func TestBottleneckWithShortQueueIsKnown(t *testing.T) {
 	spec.queue = 20 * ms
 	h := newHomes(t, spec, "a1", "b1", "c1")
 	h.measure(4*second, h.upload("a1", "b1", 4, rpc.Foreground))
-	h.wantShare("the measured capacity", h.uplink("a1").Rate, dsl.up, 70, 115)
+	h.wantShare("the measured capacity", h.uplink("a1").Rate,
+		percentOf{rate: dsl.up, low: 70, high: 115})
 }
 
 // The base delay is a minimum over a minute, so it would absorb a queue that is never emptied.
@@ -121,7 +125,8 @@ func TestSharingWithPlainTCP(t *testing.T) {
 				other = h.compete()
 			}
 			h.measure(8*second, ours, other)
-			h.wantShare("the paced flow", h.measure(20*second, ours, other).rates[0], dsl.up, tt.low, tt.high)
+			h.wantShare("the paced flow", h.measure(20*second, ours, other).rates[0],
+				percentOf{rate: dsl.up, low: tt.low, high: tt.high})
 			other.stopped = true
 			h.measure(5*second, ours)
 			h.wantFullAndShort(h.measure(6*second, ours), dsl.up, 30*ms)
@@ -138,7 +143,8 @@ func TestTwoNodesShareAnUplink(t *testing.T) {
 		h.measure(12*second, first, late)
 		m := h.measure(12*second, first, late)
 		h.wantFullAndShort(m, dsl.up, 35*ms)
-		h.wantShare("the first node's rate", m.rates[0], dsl.up, share[0], share[1])
+		h.wantShare("the first node's rate", m.rates[0],
+			percentOf{rate: dsl.up, low: share[0], high: share[1]})
 	}
 }
 
@@ -198,7 +204,7 @@ func TestFastLinkIsNotThrottled(t *testing.T) {
 			h.pass(2 * second)
 			tt.disturb(h)
 			m := h.measure(5*second, paced, plain)
-			h.wantShare("the paced rate", m.rates[0], m.rates[1], 92, 110)
+			h.wantShare("the paced rate", m.rates[0], percentOf{rate: m.rates[1], low: 92, high: 110})
 			if s := h.uplink("a1"); s.Bottleneck {
 				t.Errorf("an unlimited link is reported as %+v", s)
 			}
@@ -227,8 +233,8 @@ func TestLimitsApplyToAllOtherZonesTogether(t *testing.T) {
 		h := newHomes(t, spec, "a1", "a2", "b1", "c1")
 		m := h.measure(20*second, h.upload("a1", "b1", 4, rpc.Foreground), h.download("a1", "c1", 4, rpc.Background),
 			h.upload("b1", "a1", 4, rpc.Foreground), h.download("c1", "a1", 4, rpc.Foreground))
-		h.wantShare("the upload rate", m.rates[0]+m.rates[1], up, 97, 101)
-		h.wantShare("the download rate", m.rates[2]+m.rates[3], down, 97, 101)
+		h.wantShare("the upload rate", m.rates[0]+m.rates[1], percentOf{rate: up, low: 97, high: 101})
+		h.wantShare("the download rate", m.rates[2]+m.rates[3], percentOf{rate: down, low: 97, high: 101})
 		h.run("c1", func() {
 			const took = 4 * mebibyte * 10 / up * second // four blocks at a tenth of the limit
 			estimate := h.nodes["c1"].ep.Estimate(h.nodes["a1"].Self())
@@ -264,7 +270,8 @@ func TestTimetableChangesLimitOfRunningTransfer(t *testing.T) {
 	})
 	h.pass(second)
 	f := h.upload("a1", "b1", 4, rpc.Foreground)
-	h.wantShare("the rate before 20:00", h.measure(3*second, f).total, 250_000, 90, 101)
+	h.wantShare("the rate before 20:00", h.measure(3*second, f).total,
+		percentOf{rate: 250_000, low: 90, high: 101})
 	h.pass(2 * second)
 	h.wantFullAndShort(h.measure(8*second, f), dsl.up, 30*ms)
 }
@@ -279,7 +286,8 @@ func TestRelayedBytesCountAgainstLimit(t *testing.T) {
 			return h.nodes["a1"].ep.ThrottleRelayed(ctx, h.nodes["b1"].Self(), h.nodes["c1"].Self(), size)
 		})
 		h.pass(2 * second)
-		h.wantShare("the relayed rate", h.measure(10*second, f).total, 250_000, 88, 112)
+		h.wantShare("the relayed rate", h.measure(10*second, f).total,
+			percentOf{rate: 250_000, low: 88, high: 112})
 		f.stopped = true
 	}
 }
