@@ -298,7 +298,7 @@ func (a uint128) compare(b uint128) int {
 	switch {
 	case a == b:
 		return 0
-	case a.hi < b.hi || a.hi == b.hi && a.lo < b.lo:
+	case a.hi < b.hi || (a.hi == b.hi && a.lo < b.lo):
 		return -1
 	}
 	return 1

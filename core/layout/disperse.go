@@ -105,7 +105,8 @@ func (d *dispersionSearch) canSwap(a, b replicaSlot) bool {
 		return false
 	}
 	return d.zone[a.node] == d.zone[b.node] ||
-		d.keepsZoneSpread(d.rows[a.partition], a.node, b.node) && d.keepsZoneSpread(d.rows[b.partition], b.node, a.node)
+		(d.keepsZoneSpread(d.rows[a.partition], a.node, b.node) &&
+			d.keepsZoneSpread(d.rows[b.partition], b.node, a.node))
 }
 
 // countNewReplicas returns how many of the replicas a and b are absent from the previous table.

@@ -36,7 +36,7 @@ func (pp *placementProblem) targetLoads(size uint64) []int {
 		v := queue.nodes[0]
 		full := loads[v] == pp.maxPartitions(v, size)
 		for i, l := range pp.levels {
-			full = full || inDomain[i][l.domainOf[v]] >= pp.partitions && repeats[i] == 0
+			full = full || (inDomain[i][l.domainOf[v]] >= pp.partitions && repeats[i] == 0)
 		}
 		if full {
 			heap.Pop(&queue) // the node takes no further partitions

@@ -122,7 +122,7 @@ func (d *dispersionSearch) bestReplicaToMove(v, w int) (best replicaSlot, ok boo
 				gain += d.unshareGain(v, x) - d.shareCost(w, x)
 			}
 		}
-		if !ok || gain > most || gain == most && p < best.partition {
+		if !ok || gain > most || (gain == most && p < best.partition) {
 			best, most, ok = replicaSlot{p, v}, gain, true
 		}
 	}

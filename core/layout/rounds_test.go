@@ -62,12 +62,12 @@ func replay(t *rapid.T, prev, next *Version, perNode int, down []rt.NodeID) {
 			holders := previousNodes(prev, int(m.Partition), partitions)
 			zones, regions := spread(row)
 			finalZones, finalRegions := spread(next.Replicas(m.Partition))
-			if slices.Contains(row, m.To) || !m.Drop.IsZero() && !slices.Contains(row, m.Drop) {
+			if slices.Contains(row, m.To) || (!m.Drop.IsZero() && !slices.Contains(row, m.Drop)) {
 				t.Fatalf("%v of row %v", m, row)
 			}
 			if m.From.IsZero() != !slices.ContainsFunc(holders, func(n rt.NodeID) bool {
 				return !slices.Contains(down, n)
-			}) || !m.From.IsZero() && (!slices.Contains(holders, m.From) || slices.Contains(down, m.From)) {
+			}) || (!m.From.IsZero() && (!slices.Contains(holders, m.From) || slices.Contains(down, m.From))) {
 				t.Fatalf("%v: held by %v, of which %v are down", m, holders, down)
 			}
 			row = append(slices.DeleteFunc(row, func(n rt.NodeID) bool { return n == m.Drop }), m.To)

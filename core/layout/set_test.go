@@ -56,7 +56,7 @@ func TestVoterQuorumsIntersect(t *testing.T) {
 		for mask := range all + 1 {
 			writes, reads := s.HasWriteQuorum(these(mask)), s.HasReadQuorum(these(mask))
 			rest := all &^ mask
-			if writes && (s.HasWriteQuorum(these(rest)) || s.HasReadQuorum(these(rest))) || writes && !reads {
+			if (writes && (s.HasWriteQuorum(these(rest)) || s.HasReadQuorum(these(rest)))) || (writes && !reads) {
 				t.Fatalf("zones %v: %b and %b are both quorums, or it writes and does not read", list, mask, rest)
 			}
 			if !reads && !s.HasWriteQuorum(these(rest)) {

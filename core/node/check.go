@@ -215,7 +215,7 @@ func checkRecord(key, value []byte) (known bool, err error) {
 		return true, err
 	case bytes.Equal(key, keyStoreIdentity):
 		id, err := codec.Load[storeIdentity](value, kindStoreIdentity)
-		if err == nil && (len(id.ID) != 16 || id.Boot == 0 && !id.NeedsBlockCheck) {
+		if err == nil && (len(id.ID) != 16 || (id.Boot == 0 && !id.NeedsBlockCheck)) {
 			err = errors.New("the store ID is missing, or the store was never started")
 		}
 		return true, err

@@ -72,7 +72,7 @@ func (s *watchedStore) isHung() bool {
 
 // IsMetadataHung reports whether the metadata disk has stopped responding. It does not block.
 func (n *Node) IsMetadataHung() bool {
-	return n.commits.isHung() || n.dataDirWatchdog != nil && n.dataDirWatchdog.Err() != nil
+	return n.commits.isHung() || (n.dataDirWatchdog != nil && n.dataDirWatchdog.Err() != nil)
 }
 
 // blockAdmissionCheck extends a check of the free space for a block. Each block that a node accepted without its

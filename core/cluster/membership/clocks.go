@@ -39,7 +39,7 @@ func (d document) clockSources(self rt.NodeID) []rt.NodeID {
 		return nil
 	}
 	return slices.DeleteFunc(version.StorageNodes(), func(id rt.NodeID) bool {
-		return d.progressOf(id).Lost || id == self && isReplacement
+		return d.progressOf(id).Lost || (id == self && isReplacement)
 	})
 }
 

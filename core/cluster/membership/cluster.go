@@ -354,7 +354,7 @@ func (c *Cluster) mergeDocument(ctx context.Context, from rt.NodeID, theirs docu
 // indicates a
 // bug in one of the two programs, but the layout is still valid.
 func (c *Cluster) recomputeAndCompareLayout(theirs, ours *layout.Version) {
-	if ours == nil && theirs.Number != 1 || ours != nil && theirs.Parent != ours.Hash() {
+	if (ours == nil && theirs.Number != 1) || (ours != nil && theirs.Parent != ours.Hash()) {
 		return
 	}
 	if err := theirs.VerifyByRecomputing(ours); err != nil {

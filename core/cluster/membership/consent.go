@@ -101,8 +101,8 @@ func (r removalRequest) hasValidProof() bool {
 func (c *Cluster) newRemovalRequest(by, node rt.NodeID) removalRequest {
 	doc := c.currentDocument()
 	return removalRequest{Node: node, By: by, At: hlc.At(c.clock.Corrected()),
-		Stores: doc.Layout != nil && (doc.Layout.IsStorageNode(node) || doc.Migrating() &&
-			doc.Before.IsStorageNode(node))}
+		Stores: doc.Layout != nil && (doc.Layout.IsStorageNode(node) || (doc.Migrating() &&
+			doc.Before.IsStorageNode(node)))}
 }
 
 // signedRemovalRequest returns this node's signed request to remove node.

@@ -101,7 +101,7 @@ func ReadStoreMembership(r kv.Reader, storeID []byte) (StoreMembership, error) {
 
 	storing := len(doc.rollbackWitnesses(rt.NodeID{})) // no node has the zero ID, so none is left out
 	m.HasPeers = members > 1
-	m.HasReplicas = m.HasPeers && (doc.Layout == nil || doc.Layout.Params.Replicas > 1 && storing > 1)
+	m.HasReplicas = m.HasPeers && (doc.Layout == nil || (doc.Layout.Params.Replicas > 1 && storing > 1))
 	m.IsOnlySource = doc.Migrating() && slices.ContainsFunc(m.owners, doc.Before.IsStorageNode) &&
 		(doc.Before.Params.Replicas == 1 || len(doc.Before.StorageNodes()) == 1)
 	return m, nil

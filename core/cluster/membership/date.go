@@ -89,6 +89,7 @@ func (c *Cluster) dateStatus() DateStatus {
 	c.lock.Lock()
 	compared := c.timekeeper.HasReadings() || c.doc.decidesDateAlone(c.env.Self())
 	c.lock.Unlock()
-	s.NeedsConfirmation = compared && (s.Leaped || current && dates.Accepted.Sub(dates.Confirmed) > hlc.UnconfirmedMax)
+	s.NeedsConfirmation = compared &&
+		(s.Leaped || (current && dates.Accepted.Sub(dates.Confirmed) > hlc.UnconfirmedMax))
 	return s
 }

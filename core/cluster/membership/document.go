@@ -85,7 +85,7 @@ type document struct {
 func (d document) Join(o document) document {
 	j := document{ID: d.ID, Founder: d.Founder, Members: d.Members.Join(o.Members), Origin: d.Origin.Join(o.Origin),
 		Staged: d.Staged.Join(o.Staged), Layouts: d.Layouts.Join(o.Layouts), Level: max(d.Level, o.Level)}
-	if len(d.ID) == 0 || len(o.ID) > 0 && bytes.Compare(o.ID, d.ID) < 0 {
+	if len(d.ID) == 0 || (len(o.ID) > 0 && bytes.Compare(o.ID, d.ID) < 0) {
 		j.ID, j.Founder = o.ID, o.Founder
 	}
 	return j

@@ -97,7 +97,7 @@ func TestMemberValidate(t *testing.T) {
 	}
 	for _, tt := range tests {
 		err := tt.m.Validate()
-		if (err != nil) != (tt.want != nil) || err != nil && !errors.Is(err, ErrBadMember) {
+		if (err != nil) != (tt.want != nil) || (err != nil && !errors.Is(err, ErrBadMember)) {
 			t.Errorf("%+v: %v", tt.m, err)
 		}
 		for _, want := range tt.want {

@@ -504,7 +504,7 @@ func TestStolenNodeSplitsRemovalRequests(t *testing.T) {
 				}
 			}
 		}
-		if len(gone) > 2 || how != "at once" && len(gone) == 0 {
+		if len(gone) > 2 || (how != "at once" && len(gone) == 0) {
 			t.Errorf("%s: %d of 5 are removed somewhere", how, len(gone))
 		}
 	}
@@ -572,7 +572,7 @@ func TestCheckRecordKnowsAllRecords(t *testing.T) {
 	w.honest[0].c.store.View(func(r kv.Reader) error {
 		r.Ascend([]byte("\x01cluster/"), []byte("\x01cluster0"), func(key, value []byte) bool {
 			known, err := CheckRecord(key, value)
-			if err != nil || !known && !bytes.HasSuffix(key, guard) {
+			if err != nil || (!known && !bytes.HasSuffix(key, guard)) {
 				t.Errorf("%q: known %v, %v", key, known, err)
 			}
 			return true

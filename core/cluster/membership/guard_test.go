@@ -115,7 +115,7 @@ func TestReadFenceBySteps(t *testing.T) {
 		for _, v := range views {
 			set := v.Live[len(v.Live)-1]
 			over := v.Step <= upTo
-			read := over || v.Step < last && !slices.Contains(set.Nodes, lags)
+			read := over || (v.Step < last && !slices.Contains(set.Nodes, lags))
 			if (len(v.Live) == 1) != over || (v.ReadSet().Version == 2) != read {
 				t.Fatalf("%s: partitions of step %d, now on %v: %+v", when, v.Step, set.Nodes, v)
 			}
@@ -200,7 +200,7 @@ func TestStragglerAfterMigration(t *testing.T) {
 				return nil
 			})
 		})
-		if answers == 0 && upTo > 0 || others == 0 && upTo < layout.LastStep {
+		if (answers == 0 && upTo > 0) || (others == 0 && upTo < layout.LastStep) {
 			t.Errorf("up to step %d: answers for %d partitions, and not for %d", upTo, answers, others)
 		}
 	}

@@ -92,7 +92,7 @@ func MarkUnverified(w kv.Writer, self rt.NodeID) (trusted bool, err error) {
 // storage nodes of the live versions.
 func (d document) rollbackWitnesses(self rt.NodeID) (nodes []rt.NodeID) {
 	for _, v := range []*layout.Version{d.Layout, d.Before} {
-		if v == nil || v == d.Before && !d.Migrating() {
+		if v == nil || (v == d.Before && !d.Migrating()) {
 			continue
 		}
 		for _, id := range v.StorageNodes() {

@@ -60,7 +60,7 @@ func TestRollbackIsDetected(t *testing.T) {
 			case "compare":
 				why := m.rollbackEvidence(l.is(), l.base)
 				lost := slices.ContainsFunc(heard, func(n int) bool { return !slices.Contains(l.updates, n) })
-				if lost && why == "" || why != "" && !rolledBack {
+				if (lost && why == "") || (why != "" && !rolledBack) {
 					t.Fatalf("%+v of %+v, base %d: %q; updates are lost: %v", m, l.is(), l.base, why, lost)
 				}
 				if why != "" {

@@ -99,7 +99,7 @@ func (c *Cluster) AnnounceSelf(ctx context.Context) error {
 	contested := c.contestedStamp
 	c.lock.Unlock()
 	m, ok := doc.Members.Get(c.env.Self())
-	if !ok || m.Removed || m.Info.Value == c.self && contested <= m.Info.Stamp {
+	if !ok || m.Removed || (m.Info.Value == c.self && contested <= m.Info.Stamp) {
 		return nil
 	}
 	if err := c.self.Validate(); err != nil {

@@ -134,7 +134,7 @@ func (s *story) settled() bool {
 			return false
 		}
 	}
-	return first.doc.Stable == first.doc.NewestNumber() && !first.doc.layoutUsesRemovedNode() || s.stay
+	return (first.doc.Stable == first.doc.NewestNumber() && !first.doc.layoutUsesRemovedNode()) || s.stay
 }
 
 func (s *story) removeNow(ctx context.Context, m *machine, node rt.NodeID) (string, error) {

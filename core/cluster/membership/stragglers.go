@@ -49,7 +49,7 @@ func (c *Cluster) watchStragglers(cache *derivedState) {
 
 // isReachable reports whether id is this node or is connected to it.
 func (c *Cluster) isReachable(id rt.NodeID) bool {
-	return id == c.env.Self() || c.endpoint != nil && c.endpoint.Connected(id)
+	return id == c.env.Self() || (c.endpoint != nil && c.endpoint.Connected(id))
 }
 
 // waitsForStragglers reports whether the migration must still wait for node id to copy its data. It stops

@@ -72,8 +72,8 @@ func TestBadTokens(t *testing.T) {
 		goldenToken + "A", tokenPrefix +
 			"!", encode("text"), encode(short), encode(nowhere), encode(nobody), encode(far)} {
 		if got, err := ParseToken(s); !errors.Is(err, ErrBadToken) ||
-			!strings.Contains(err.Error(), "whole token") &&
-				!strings.Contains(err.Error(), "codec") {
+			(!strings.Contains(err.Error(), "whole token") &&
+				!strings.Contains(err.Error(), "codec")) {
 			t.Errorf("%q: %v, %v", s, got, err)
 		}
 	}

@@ -41,7 +41,7 @@ type Plan struct {
 // Min returns a plan that is rejected by every replica that would reject p or o.
 func (p Plan) Min(o Plan) Plan {
 	least := Plan{min(p.Newest, o.Newest), min(p.Anchor, o.Anchor), p.Step, p.Emergency && o.Emergency}
-	if o.Anchor < p.Anchor || o.Anchor == p.Anchor && o.Step < p.Step {
+	if o.Anchor < p.Anchor || (o.Anchor == p.Anchor && o.Step < p.Step) {
 		least.Step = o.Step
 	}
 	return least

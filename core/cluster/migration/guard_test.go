@@ -57,7 +57,7 @@ func TestGuardOfSteps(t *testing.T) {
 			{plan: Plan{1, 1, 9, false}, open: false, inSync: true}, // a step of the migration before
 		} {
 			err := g.checkReadFence(tt.plan)
-			if (err == nil) != tt.open || err != nil && !errors.Is(err, ErrOldLayout) {
+			if (err == nil) != tt.open || (err != nil && !errors.Is(err, ErrOldLayout)) {
 				t.Errorf("%+v: open: %v", tt.plan, err)
 			}
 			if got := g.isInSync(env, tt.plan); got != tt.inSync {

@@ -78,5 +78,5 @@ func (l Layouts) Migrating() bool { return l.Before != nil && l.Stable < l.Newes
 
 // IsLive reports whether a version is the newest one, or the previous one during a migration.
 func (l Layouts) IsLive(version uint64) bool {
-	return l.NewestNumber() == version || l.Migrating() && l.Before.Number == version
+	return l.NewestNumber() == version || (l.Migrating() && l.Before.Number == version)
 }

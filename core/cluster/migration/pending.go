@@ -65,7 +65,7 @@ func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte, isAway func(r
 // version, and a leaving node has no other.
 func (s *RoutingState) isNeededInPrevious(self rt.NodeID, work PendingWork) bool {
 	return s.readsUseVersion(s.Before.Number) ||
-		work.Lost && !s.Layout.IsStorageNode(self) && !s.hasTransferredRegisters()
+		(work.Lost && !s.Layout.IsStorageNode(self) && !s.hasTransferredRegisters())
 }
 
 // canSyncWithPrevious reports whether a node can get in sync with the previous version. A replacement store cannot if

@@ -42,7 +42,7 @@ func (s *RoutingState) mayHaveBeenReadable(newest layout.QuorumSet, step int) bo
 	return s.hasLostNodes(newest) || newest.HasWriteQuorum(func(id rt.NodeID) bool {
 		// The only node of a version needs no source to get in sync with it, so it is soon no replacement any more.
 		n, isOnlyNode := s.Node(id), len(s.outgoing) == 1 && s.outgoing[0] == id
-		return n.isSynced(s.NewestNumber(), step) || n.IsReplacement() || isOnlyNode && n.Generation > 1
+		return n.isSynced(s.NewestNumber(), step) || n.IsReplacement() || (isOnlyNode && n.Generation > 1)
 	})
 }
 
@@ -166,7 +166,7 @@ func (s *RoutingState) mustProveRetirement(self rt.NodeID) bool {
 	}
 
 	// If no node of the previous version is left, the fences of its stand-ins count.
-	return s.Before.IsStorageNode(self) || s.Layout.IsStorageNode(self) && s.isEntirelyLost(s.voterSet(s.Before))
+	return s.Before.IsStorageNode(self) || (s.Layout.IsStorageNode(self) && s.isEntirelyLost(s.voterSet(s.Before)))
 }
 
 // canReadFence reports whether a node may be the first to read-fence a partition's old replica set. A write

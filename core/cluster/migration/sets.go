@@ -73,7 +73,7 @@ func (s *RoutingState) stepsOf(prev partitionSteps) partitionSteps {
 // copies all of its data at once.
 func (s *RoutingState) usesSteps() bool {
 	isReplacement := s.progressMatches(NodeProgress.IsReplacement)
-	return s.Migrating() || s.Before != nil && len(slices.DeleteFunc(s.UnsyncedNodes(), isReplacement)) > 0
+	return s.Migrating() || (s.Before != nil && len(slices.DeleteFunc(s.UnsyncedNodes(), isReplacement)) > 0)
 }
 
 // stepAt returns the migration step of the partition that contains x, or 0 if no node is migrating.

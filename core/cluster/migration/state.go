@@ -121,7 +121,7 @@ func (s *RoutingState) buildView(before, newest []layout.QuorumSet, step int) Vi
 
 	// Reads and votes move to the new set as soon as it holds the data, or a read fence leaves no choice.
 	old := s.emergencySetIfNeeded(before[0], step)
-	if fenced || s.allSynced(newest[0], step) || s.isSoleStoreReplaced(before[0]) && s.isReadable(newest[0], step) {
+	if fenced || s.allSynced(newest[0], step) || (s.isSoleStoreReplaced(before[0]) && s.isReadable(newest[0], step)) {
 		view.Live, view.Read = []layout.QuorumSet{old, view.Live[0]}, 1
 	} else {
 		view.Live = []layout.QuorumSet{old, newest[0]} // the new replicas are not expected to be in sync yet

@@ -25,7 +25,7 @@ func NewExpectedDelay(self rt.NodeID, connected func(rt.NodeID) bool,
 	hedgeDelay func([]rt.NodeID) time.Duration) ExpectedDelay {
 	return func(nodes []rt.NodeID, answered func(rt.NodeID) bool) time.Duration {
 		expected := slices.DeleteFunc(slices.Clone(nodes), func(n rt.NodeID) bool {
-			return answered(n) || n != self && !connected(n)
+			return answered(n) || (n != self && !connected(n))
 		})
 		if len(expected) == 0 {
 			return 0

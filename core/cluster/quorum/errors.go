@@ -109,7 +109,7 @@ func BlockedBy(err, reason error) bool {
 
 // Is matches ErrUnavailable, and ErrUnknown if the outcome is unknown.
 func (e *Error) Is(target error) bool {
-	return target == ErrUnavailable || target == ErrUnknown && e.Unknown
+	return target == ErrUnavailable || (target == ErrUnknown && e.Unknown)
 }
 
 // Unwrap returns the replicas' errors.

@@ -332,7 +332,7 @@ func (t *Tally) QuorumError(subject string, describe func(rt.NodeID) string, ear
 
 	for i, set := range t.sets {
 		for _, node := range set.Nodes {
-			e.Unknown = e.Unknown || !t.read && t.voteOf(node) != Refused && t.voteOf(node) != TooOld
+			e.Unknown = e.Unknown || (!t.read && t.voteOf(node) != Refused && t.voteOf(node) != TooOld)
 		}
 		if e.Of > 0 || t.hasQuorum(i) {
 			continue

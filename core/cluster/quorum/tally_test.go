@@ -113,7 +113,7 @@ func ackedBy(v migration.View, voted bool, answers map[rt.NodeID]WriteAnswer) bo
 		n := 0
 		for _, id := range set.Nodes {
 			a, ok := answers[id]
-			if ok && (a.Vote == Newest || !(voted && i == 0) && (a.Vote == Superseded || a.Vote == Stored)) {
+			if ok && (a.Vote == Newest || (!(voted && i == 0) && (a.Vote == Superseded || a.Vote == Stored))) {
 				n++
 			}
 		}

@@ -30,7 +30,7 @@ func TestLinksAgainstEveryNodesView(t *testing.T) {
 			for _, at := range slices.DeleteFunc(slices.Clone(nodes), func(id rt.NodeID) bool { return id == lost }) {
 				want = want.worst(naive(v, func(id rt.NodeID) bool {
 					return id != lost && !slices.ContainsFunc(links, func(l IndirectLink) bool {
-						return l.Relays[0] == lost && (l.A == at && l.B == id || l.A == id && l.B == at)
+						return l.Relays[0] == lost && ((l.A == at && l.B == id) || (l.A == id && l.B == at))
 					})
 				}))
 			}

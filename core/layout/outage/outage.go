@@ -132,7 +132,7 @@ func (c ClusterQuorums) totalOutage() FailedRequests {
 
 // failuresWithout returns the effect of losing nodes on a single partition.
 func (pq PartitionQuorums) failuresWithout(lost func(rt.NodeID) bool) (e FailedRequests) {
-	if !pq.Read.isMet(lost) || len(pq.Complete) > 0 && layout.CountNodes(pq.Complete, lost) == len(pq.Complete) ||
+	if !pq.Read.isMet(lost) || (len(pq.Complete) > 0 && layout.CountNodes(pq.Complete, lost) == len(pq.Complete)) ||
 		slices.ContainsFunc(pq.Partial, lost) || !pq.hasEnoughFragments(lost) {
 		e.Reads = 1
 	}

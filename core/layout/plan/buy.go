@@ -195,7 +195,7 @@ func newExpansionSolver(in ExpansionRequest) (*expansionSolver, error) {
 // maxCapacity returns the capacity up to which role i can be enlarged. A gateway is never enlarged.
 func (s *expansionSolver) maxCapacity(i int) uint64 {
 	r := s.roles[i]
-	if s.Prices[r.Zone] == 0 || !s.isNew[i] && !r.IsStorageNode() {
+	if s.Prices[r.Zone] == 0 || (!s.isNew[i] && !r.IsStorageNode()) {
 		return r.Capacity
 	}
 	limit := s.AnyNodeMax

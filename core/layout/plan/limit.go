@@ -67,8 +67,8 @@ func (rb *reportBuilder) limitText() string {
 		case len(w.Nodes) > 0 && !grown:
 			grown = true
 			answers = append(answers, fmt.Sprintf("%s gives %s", w.Text, formatByteDelta(w.Gain)))
-		case w.Gain > 0 && (w.MinZones > 0 && w.MinZones == rb.Settings.MinZones-1 ||
-			w.MinRegions > 0 && w.MinRegions == rb.Settings.MinRegions-1):
+		case w.Gain > 0 && ((w.MinZones > 0 && w.MinZones == rb.Settings.MinZones-1) ||
+			(w.MinRegions > 0 && w.MinRegions == rb.Settings.MinRegions-1)):
 			answers = append(answers, fmt.Sprintf("dropping to %s would give %s", w.Text, formatBytes(w.Usable)))
 		}
 	}

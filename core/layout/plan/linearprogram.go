@@ -156,7 +156,7 @@ func (p *linearProgram) verifySolution(x []float64) error {
 			sum += t.factor * x[t.column]
 			scale = math.Max(scale, math.Abs(t.factor*x[t.column]))
 		}
-		if over := sum - r.right; over > rowTolerance*scale || r.equal && -over > rowTolerance*scale {
+		if over := sum - r.right; over > rowTolerance*scale || (r.equal && -over > rowTolerance*scale) {
 			return fmt.Errorf("plan: linear program: row %d is off by %g", i, over)
 		}
 	}

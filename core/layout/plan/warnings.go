@@ -109,7 +109,7 @@ func (rb *reportBuilder) fillWarnings() {
 // warning about fewer zones is omitted if lessSafe is set, because the FaultToleranceReduced warning covers it.
 func (rb *reportBuilder) warnRegressions(lessSafe bool) {
 	u, s := rb.Usable, rb.Settings
-	if rounding := uint64(rb.Next.Params.Partitions); rb.Next.Split == 0 && u.After < u.Before ||
+	if rounding := uint64(rb.Next.Params.Partitions); (rb.Next.Split == 0 && u.After < u.Before) ||
 		u.After+rounding < u.Before { // splitting an odd partition size loses a byte
 		rb.requireConfirmation(UsableCapacityReduced, "add capacity to the limiting zones or nodes, or remove less",
 			"usable capacity falls from %s to %s", formatBytes(u.Before), formatBytes(u.After))

@@ -159,7 +159,7 @@ func (set shapeSet) addFields(s *shape, t reflect.Type) {
 
 		embedded := f.Anonymous && base.Kind() == reflect.Struct
 		switch {
-		case tag == "-" || !f.IsExported() && !embedded:
+		case tag == "-" || (!f.IsExported() && !embedded):
 		case embedded && options[0] == "":
 			set.addFields(s, base)
 		case s.length >= 0:

@@ -175,7 +175,7 @@ func FuzzItem(f *testing.F) {
 	f.Add([]byte{0xa2, 1, 0xf5, 2, 0x80})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var a item
-		if codec.Unmarshal(data, &a) != nil || a.Deleted && !a.Value.IsZero() {
+		if codec.Unmarshal(data, &a) != nil || (a.Deleted && !a.Value.IsZero()) {
 			return
 		}
 		b := item{Value: crdt.Map[crdt.StringKey, register]{}.JoinKey("a", register{5, "x"})}

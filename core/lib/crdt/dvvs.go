@@ -221,7 +221,7 @@ func joinEntries(a, b DVVSEntry) DVVSEntry {
 	x, y := a.Values, b.Values
 	for len(x) > 0 || len(y) > 0 {
 		switch {
-		case len(y) == 0 || len(x) > 0 && x[0].Time < y[0].Time:
+		case len(y) == 0 || (len(x) > 0 && x[0].Time < y[0].Time):
 			e.Values, x = append(e.Values, x[0]), x[1:]
 		case len(x) == 0 || y[0].Time < x[0].Time:
 			e.Values, y = append(e.Values, y[0]), y[1:]

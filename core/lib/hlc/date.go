@@ -64,7 +64,7 @@ func (c *calendar) observeWall(origin time.Time) {
 	if !c.Corrected.IsZero() {
 		c.shown = c.Corrected
 	}
-	if !c.guarded || isWithin(SkewMax, c.shown, c.accepted) || c.hasQuorum() && !c.hasLeaped() {
+	if !c.guarded || isWithin(SkewMax, c.shown, c.accepted) || (c.hasQuorum() && !c.hasLeaped()) {
 		c.acceptShown()
 	}
 }

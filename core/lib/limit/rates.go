@@ -77,7 +77,7 @@ type admittedKey struct{}
 //
 // Errors: as Admit.
 func (r *ClientRateLimiter) AdmitByAddress(ctx context.Context) (context.Context, error) {
-	if r == nil || r.requests == nil && r.bytes == nil || ctx.Value(admittedKey{}) != nil {
+	if r == nil || (r.requests == nil && r.bytes == nil) || ctx.Value(admittedKey{}) != nil {
 		return ctx, nil
 	}
 	delay, err := r.admit(ctx, ClientFrom(ctx).Address, requestDelayMax)

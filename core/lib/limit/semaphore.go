@@ -46,7 +46,7 @@ func (s *Semaphore) WithReserve(n int64) *Semaphore {
 
 // canGrant reports whether Acquire may give c a unit immediately.
 func (s *Semaphore) canGrant(c Client) bool {
-	return s.free > s.reserved || s.free > 0 && s.heldBy(c) == 0
+	return s.free > s.reserved || (s.free > 0 && s.heldBy(c) == 0)
 }
 
 // Acquire takes one unit, blocking until it is granted. A free unit is granted to the waiting client that

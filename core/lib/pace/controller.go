@@ -210,7 +210,7 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 
 	// The integral term rises only while the rate holds a sender back. A short queue says nothing about the
 	// link if the senders are idle, or if the queue has just been drained on purpose.
-	if offTarget < 0 || s.Limited && settled {
+	if offTarget < 0 || (s.Limited && settled) {
 		c.steady += scale(scale(c.steady, offTarget, response), elapsed, 3*response)
 	}
 

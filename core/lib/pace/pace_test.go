@@ -61,7 +61,7 @@ func FuzzTimetable(f *testing.F) {
 		}
 		at := time.Unix(unix%(1<<40), 0)
 		again, err := pace.ParseTimetable(table.String(), time.UTC, parseRate)
-		if limit := table.At(at); err != nil || limit != again.At(at) || limit != 0 && limit < pace.LimitMin {
+		if limit := table.At(at); err != nil || limit != again.At(at) || (limit != 0 && limit < pace.LimitMin) {
 			t.Errorf("limit %d, after reparsing %d, error %v", limit, again.At(at), err)
 		}
 	})

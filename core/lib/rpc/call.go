@@ -34,7 +34,7 @@ func (ep *Endpoint) callWithRedial(ctx context.Context, to *peer, out outgoingCa
 		}
 
 		canRetry := attempt == 0 && c.unusable.Load() && ctx.Err() == nil && out.body.reader == nil
-		if kind == ErrUnsent && canRetry || errors.Is(err, errRetired) {
+		if (kind == ErrUnsent && canRetry) || errors.Is(err, errRetired) {
 			ep.env.Sometimes("rpc: a call moves to a new connection", true)
 			continue
 		}

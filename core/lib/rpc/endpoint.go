@@ -167,7 +167,7 @@ func (ep *Endpoint) admitRequest(p *peer, st *stream, method []byte) responseSta
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
 	limit := ep.cfg.InboundMaxBytes
-	overPeerLimit := p.serving >= ep.cfg.RequestsMax || p.serving > 0 && p.inboundBytes+bytes > limit/4*3
+	overPeerLimit := p.serving >= ep.cfg.RequestsMax || (p.serving > 0 && p.inboundBytes+bytes > limit/4*3)
 	if overPeerLimit || ep.inboundBytes+bytes > limit {
 		ep.counters.overloaded.Add(1)
 		return statusOverloaded

@@ -102,7 +102,7 @@ func (e *Error) Error() string {
 
 // Is reports whether target is the error's kind, or ErrUnsent if the kind implies it.
 func (e *Error) Is(target error) bool {
-	return target == e.Kind || target == ErrUnsent && e.Kind != ErrUnknown && e.Kind != ErrRemote
+	return target == e.Kind || (target == ErrUnsent && e.Kind != ErrUnknown && e.Kind != ErrRemote)
 }
 
 // Unwrap returns the cause. For ErrRemote with a registered code, the cause wraps the registered error.

@@ -248,7 +248,7 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 	var conns []*conn
 	ep.lock.Lock()
 	for _, c := range ep.conns {
-		if c.peer.isPaced() && (c == c.peer.meta.c || c.class == Bulk && !c.parallel.Load() && !c.isIdleBulk()) {
+		if c.peer.isPaced() && (c == c.peer.meta.c || (c.class == Bulk && !c.parallel.Load() && !c.isIdleBulk())) {
 			conns = append(conns, c)
 		}
 	}

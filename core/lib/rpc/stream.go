@@ -95,7 +95,7 @@ func (st *stream) receiveHead(size uint32, part []byte, flags uint8) (complete b
 	st.hasBody = flags&flagBody != 0
 	st.ended = flags&flagEnd != 0
 	st.assembling = len(part) < st.size
-	if st.ended && (st.assembling || st.hasBody) || !st.ended && !st.assembling && !st.hasBody {
+	if (st.ended && (st.assembling || st.hasBody)) || (!st.ended && !st.assembling && !st.hasBody) {
 		return false, fmt.Errorf("%w: message of %d bytes, %d of them here, with flags %d", errFrame, size,
 			len(part), flags)
 	}

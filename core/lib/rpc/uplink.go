@@ -139,7 +139,7 @@ func (c *conn) awaitDownlinkForMessage(ctx context.Context, n int) error {
 // ctx is done first, it returns the context's error.
 func (ep *Endpoint) ThrottleRelayed(ctx context.Context, from, to rt.NodeID, n int) error {
 	throttle := func(gate *pace.Gate, peer rt.NodeID) error {
-		if gate.Rate() == 0 || !ep.findPeer(peer).isLimited() || n <= ungatedBytesMax && gate.Overdraw(n) {
+		if gate.Rate() == 0 || !ep.findPeer(peer).isLimited() || (n <= ungatedBytesMax && gate.Overdraw(n)) {
 			return nil
 		}
 		return gate.Wait(ctx, n, false)

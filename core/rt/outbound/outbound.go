@@ -38,7 +38,7 @@ func ParseURL(text string) (*url.URL, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrInvalidURL, err)
-	case u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
+	case (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "":
 		return nil, fmt.Errorf("%w %q: want https://host/path or http://host/path", ErrInvalidURL, text)
 	case u.User != nil || u.Fragment != "":
 		return nil, fmt.Errorf("%w: must not contain a user name, password or fragment", ErrInvalidURL)

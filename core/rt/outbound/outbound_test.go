@@ -14,7 +14,7 @@ func TestParseURL(t *testing.T) {
 		"http://example.org/%zz": false, "http://h/" + strings.Repeat("a", URLMax): false,
 	} {
 		u, err := ParseURL(text)
-		if (err == nil) != ok || err != nil && !errors.Is(err, ErrInvalidURL) {
+		if (err == nil) != ok || (err != nil && !errors.Is(err, ErrInvalidURL)) {
 			t.Errorf("%.50q: %v, %v", text, u, err)
 		}
 		if err != nil && strings.Contains(err.Error(), "secret") {

@@ -369,7 +369,7 @@ func testEach(t *testing.T, env rt.Env) {
 		if int(calls.Load()) != n || most.Load() > 3 {
 			t.Errorf("%d of %d calls made, %d concurrently", calls.Load(), n, most.Load())
 		}
-		if n < 2 && err != nil || n > 1 && (err == nil || err.Error() != "odd: 1") {
+		if (n < 2 && err != nil) || (n > 1 && (err == nil || err.Error() != "odd: 1")) {
 			t.Errorf("%d calls: %v, want the error of the first odd index", n, err)
 		}
 	}

@@ -89,7 +89,7 @@ func (s ClusterSurvey) Status() membership.Status {
 func (s ClusterSurvey) possibleFormerReplicas(set layout.QuorumSet) (nodes []rt.NodeID) {
 	for _, n := range s.cluster.Nodes {
 		r := s.reports[n.ID]
-		hasSurplus := r.failed || r.Unreferenced > 0 || n.Connected && s.mayKeepBlocks(n)
+		hasSurplus := r.failed || r.Unreferenced > 0 || (n.Connected && s.mayKeepBlocks(n))
 		if hasSurplus && !n.Lost && !slices.Contains(set.Nodes, n.ID) {
 			nodes = append(nodes, n.ID)
 		}

@@ -89,7 +89,7 @@ func (g connectionGraph) relaysBetween(a, b rt.NodeID) []rt.NodeID {
 	return slices.DeleteFunc(slices.Clone(g.nodes), func(r rt.NodeID) bool {
 		inUse := g.paths[[2]rt.NodeID{a, b}].Relay == r || g.paths[[2]rt.NodeID{b, a}].Relay == r
 		standby := g.dials(a, r) && g.dials(b, r) && (g.uses(r, a, rpc.Reversed) || g.uses(r, b, rpc.Reversed))
-		return r == a || r == b || !inUse && !standby
+		return r == a || r == b || (!inUse && !standby)
 	})
 }
 

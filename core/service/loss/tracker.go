@@ -109,7 +109,7 @@ func (t *Tracker) ReportSuspect(l object.SuspectedLoss) { t.addSuspect(l, false)
 func (t *Tracker) addSuspect(l object.SuspectedLoss, isFromScrub bool) {
 	t.updateEvidence(func(e *evidence) {
 		fits := slices.Contains(e.Objects, l) || t.addLocked(&e.Suspects, l)
-		e.NeedsVerification = e.NeedsVerification || isFromScrub && !fits
+		e.NeedsVerification = e.NeedsVerification || (isFromScrub && !fits)
 	})
 	t.wakeup.Unpark()
 }

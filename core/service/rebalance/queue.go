@@ -112,11 +112,11 @@ func (q *transferQueue) removeCopied() int {
 // either, so waiting for one to end is pointless.
 func (q *transferQueue) beginTransfer(now time.Duration) (peer rt.NodeID, batch []partitionToCopy, idle bool) {
 	for _, s := range q.remaining {
-		if q.inFlight[s.partition] || len(batch) > 0 && !s.canShareTransfer(batch[0]) {
+		if q.inFlight[s.partition] || (len(batch) > 0 && !s.canShareTransfer(batch[0])) {
 			continue
 		}
 		from := q.pickSource(s, now)
-		if from.IsZero() || len(batch) > 0 && from != peer {
+		if from.IsZero() || (len(batch) > 0 && from != peer) {
 			continue
 		}
 		peer, batch = from, append(batch, s)

@@ -260,7 +260,7 @@ func TestTransferSlots(t *testing.T) {
 			_ = env.Sleep(rt.Forever, leaseTTL-1)
 			ask(4, false)
 			_ = env.Sleep(rt.Forever, 1)
-			if !ask(5, false) || mutant == "" && ask(6, false) {
+			if !ask(5, false) || (mutant == "" && ask(6, false)) {
 				t.Error("only the slot of the silent node was free")
 			}
 		})

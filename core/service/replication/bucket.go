@@ -184,7 +184,7 @@ func (br *bucketReplicator) cleanUp(ctx context.Context) {
 func (br *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket, error) {
 	b, err := br.w.Buckets.ByName(ctx, br.name)
 	if errors.Is(err, bucket.ErrNoSuchBucket) ||
-		err == nil && (b.ID != br.id || !assignment.IsAssignedHere(br.w.Env, br.w.Topology, b.ID)) {
+		(err == nil && (b.ID != br.id || !assignment.IsAssignedHere(br.w.Env, br.w.Topology, b.ID))) {
 		return nil, nil
 	}
 
@@ -399,7 +399,7 @@ func (br *bucketReplicator) groupByKey(page []changefeed.Change) (items []keyCha
 // keys have failed. The caller must hold br.lock.
 func (br *bucketReplicator) mustKeyWait(k object.Key) bool {
 	f := br.failed[k]
-	return br.busy[k] || f != nil && br.w.Env.Now() < f.retryAt || f == nil && len(br.failed) >= failedKeysMax
+	return br.busy[k] || (f != nil && br.w.Env.Now() < f.retryAt) || (f == nil && len(br.failed) >= failedKeysMax)
 }
 
 // continueBackfill adds the next page of keys that existed before replication began to the change feed, and

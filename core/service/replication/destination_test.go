@@ -52,7 +52,7 @@ func TestProbeDuringEveryOutage(t *testing.T) {
 			remote := &lockedDestination{unrouted: n}
 			d, err := w.probe(env.Background(), remote, to, sourceFeatures{versions: true, locks: true})
 			met = remote.requests >= n
-			if err != nil && !met || err == nil && !(d.versions && d.locks && d.setsDates) {
+			if (err != nil && !met) || (err == nil && !(d.versions && d.locks && d.setsDates)) {
 				t.Errorf("request %d fails: versions %v, locks %v, dates %v, error %v", n, d.versions, d.locks,
 					d.setsDates, err)
 			}

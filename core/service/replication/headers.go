@@ -98,7 +98,7 @@ func (d *destination) recordDate(h http.Header, modified time.Time) {
 func hasSameContent(info *object.Info, h http.Header, size int64) bool {
 	recorded := h.Get(s3client.HeaderSourceVersion)
 	return size == info.Size && (strings.Trim(h.Get("Etag"), `"`) == info.ETag ||
-		recorded == sourceVersionID(info.VersionName, info.Version) || recorded != "" && isImportedFrom(info, h))
+		recorded == sourceVersionID(info.VersionName, info.Version) || (recorded != "" && isImportedFrom(info, h)))
 }
 
 // hasSameHeaders reports whether a destination object with headers h has the replicated headers of the source
@@ -121,7 +121,7 @@ func hasSameHeaders(info *object.Info, h http.Header) bool {
 // isSameValue compares header values. S3 returns metadata that is not ASCII in the encoding of RFC 2047.
 func isSameValue(got, want string) bool {
 	decoded, err := new(mime.WordDecoder).DecodeHeader(got)
-	return got == want || err == nil && decoded == want
+	return got == want || (err == nil && decoded == want)
 }
 
 // matchesSource reports whether a destination object with headers h and the given size has the same content

@@ -57,7 +57,7 @@ func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destinati
 	}
 
 	err = br.finishUpload(ctx, dest, o, record, up)
-	if record.WithMD5 || !errors.Is(err, s3client.ErrUnconfirmed) && !errors.Is(err, transfer.ErrStaleParts) {
+	if record.WithMD5 || (!errors.Is(err, s3client.ErrUnconfirmed) && !errors.Is(err, transfer.ErrStaleParts)) {
 		return err
 	}
 

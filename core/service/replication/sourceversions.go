@@ -83,7 +83,7 @@ func (l *sourceVersionList) readWrittenSince(ctx context.Context, since int64) e
 
 // covers reports whether the list has been read up to the place of a version.
 func (l *sourceVersionList) covers(sourceID string) bool {
-	return l.complete || l.reached != "" && l.reached <= object.VersionRank(sourceID)
+	return l.complete || (l.reached != "" && l.reached <= object.VersionRank(sourceID))
 }
 
 // indexOf returns the index, at or after from, of the version whose sourceVersionID is sourceID, or -1.

@@ -315,7 +315,7 @@ func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
 		delete(r.changed, object.NullVersion)
 	}
 
-	if r.changed[name] || r.fullScan && at >= 0 {
+	if r.changed[name] || (r.fullScan && at >= 0) {
 		if !isNull || r.nullRemovedAt.IsZero() {
 			delete(r.changed, name)
 		}
@@ -379,7 +379,7 @@ func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 			if info != nil && (r.fullScan || len(r.changed) > 0) {
 				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header)
 			}
-		case r.deleted || v.header == nil && r.dest.target.SendsDeletions():
+		case r.deleted || (v.header == nil && r.dest.target.SendsDeletions()):
 			err = r.deleteVersion(ctx, v)
 		}
 		if err := r.deferRefusal(err); err != nil {

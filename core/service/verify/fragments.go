@@ -57,7 +57,7 @@ func (r Redundancy) limitedBy(o Redundancy) Redundancy {
 func (vf *verification) sampleDecoding(ctx context.Context, o *pendingObject, h block.Hash, copies []copyResult) {
 	if !slices.ContainsFunc(copies, func(c copyResult) bool { return c.Data > 0 }) ||
 		slices.ContainsFunc(copies, func(c copyResult) bool { return c.State != copyIntact }) ||
-		vf.Report.Decoded > 0 && vf.Env.Rand("verify").IntN(decodeOneIn) != 0 {
+		(vf.Report.Decoded > 0 && vf.Env.Rand("verify").IntN(decodeOneIn) != 0) {
 		return
 	}
 

@@ -125,7 +125,7 @@ func majorityContent(copies []copyResult) (content inspect.Result, found bool) {
 // decide this, because it may hold a failed write.
 func (vf *verification) wasReplaced(ctx context.Context, o *pendingObject) bool {
 	now, err := vf.Objects.Head(ctx, vf.At.ID, o.Key, o.Version)
-	return err == nil && now.Version != o.ID || errors.Is(err, object.ErrNoSuchVersion) ||
+	return (err == nil && now.Version != o.ID) || errors.Is(err, object.ErrNoSuchVersion) ||
 		errors.As(err, new(*object.DeleteMarkerError))
 }
 
@@ -190,7 +190,7 @@ func (vf *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 	o.redundancy = o.redundancy.limitedBy(Redundancy{Copies: distinct, Zones: len(zones), Needed: needed})
 	for _, c := range copies {
 		// during a migration, the extra replicas need not have a copy
-		if c.State == copyIntact || c.State != copyCorrupt && n >= vf.Report.Replicas {
+		if c.State == copyIntact || (c.State != copyCorrupt && n >= vf.Report.Replicas) {
 			continue
 		}
 		switch faults := vf.Report.faultsEntryFor(vf.Cluster.Describe(c.node)); c.State {

@@ -84,7 +84,7 @@ type verification struct {
 // remains. A bucket's objects and K2V items take turns, so that a spot check samples both.
 func (vf *verification) advance(ctx context.Context) (more bool, err error) {
 	vf.stopBucketAfterDeadline(vf.deadline)
-	itemsNext := vf.items.pending && (vf.items.turn && vf.tries == 0 || !vf.hasPendingObjects())
+	itemsNext := vf.items.pending && ((vf.items.turn && vf.tries == 0) || !vf.hasPendingObjects())
 	vf.items.turn = !itemsNext && vf.hasPendingObjects()
 	switch {
 	case itemsNext:
@@ -146,7 +146,7 @@ func (vf *verification) randomKey(ctx context.Context) string {
 // stopBucketAfterDeadline stops a spot check's scan of the current bucket once the deadline has passed. A partly
 // verified object is reported based on the verified part.
 func (vf *verification) stopBucketAfterDeadline(deadline time.Duration) {
-	if !vf.spot || vf.Env.Now() < deadline || !vf.hasPendingObjects() && !vf.items.pending {
+	if !vf.spot || vf.Env.Now() < deadline || (!vf.hasPendingObjects() && !vf.items.pending) {
 		return
 	}
 	for _, o := range vf.page {
@@ -197,7 +197,7 @@ func (vf *verification) listNextPage(ctx context.Context) error {
 // unlisted.
 func (vf *verification) handleListError(ctx context.Context, cause error) error {
 	vf.tries++
-	if !vf.isLastTry(vf.tries) && !errors.Is(cause, replica.ErrLost) || ctx.Err() != nil {
+	if (!vf.isLastTry(vf.tries) && !errors.Is(cause, replica.ErrLost)) || ctx.Err() != nil {
 		return vf.Env.Sleep(ctx, listRetryDelay)
 	}
 	vf.reportUnlisted(cause)
@@ -208,7 +208,7 @@ func (vf *verification) handleListError(ctx context.Context, cause error) error 
 // isLastTry reports whether a listing that has failed the given number of times must be given up.
 func (vf *verification) isLastTry(tries int) bool {
 	return tries >= fullTries || vf.result != nil ||
-		vf.spot && (tries >= spotTries || vf.Env.Now()+listRetryDelay >= vf.bucketDeadline)
+		(vf.spot && (tries >= spotTries || vf.Env.Now()+listRetryDelay >= vf.bucketDeadline))
 }
 
 // reportUnlisted records that the current bucket could not be listed completely, unless that is known already.

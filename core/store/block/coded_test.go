@@ -519,7 +519,7 @@ func TestCodedUploadFromHome(t *testing.T) {
 			}
 		}
 		bound := time.Duration(len(blocks)) * block.SizeMax * 8 * time.Second / 20e6
-		if !slowDisk && (copies > 0 || took > bound*5/4) || slowDisk && copies < len(blocks) {
+		if (!slowDisk && (copies > 0 || took > bound*5/4)) || (slowDisk && copies < len(blocks)) {
 			t.Errorf("slow replica %v: %d blocks were sent as copies, in %v; the uplink needs %v", slowDisk, copies,
 				took, bound)
 		}

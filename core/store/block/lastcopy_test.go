@@ -87,7 +87,7 @@ func (tc lastCopyCase) run(t *testing.T) {
 	case "mark lost":
 		// A presence record prevents the first attempt, even if it is wrong.
 		mayHaveCopy := hasCopy || tc.fault != "none"
-		if err := a.markLost(h); err == nil && mayHaveCopy || err != nil && !mayHaveCopy && !tc.isRecorded {
+		if err := a.markLost(h); (err == nil && mayHaveCopy) || (err != nil && !mayHaveCopy && !tc.isRecorded) {
 			t.Errorf("marking the block lost returned %v", err)
 		}
 	case "refused write":

@@ -109,7 +109,7 @@ func (c *replicaCount) addItem(sort []byte, state crdt.DVVS, sign int64) {
 // Join returns the later of two counts from the same replica. A correct replica never produces two counts
 // with the same time; if it does, the greater numbers win, so that the index still converges.
 func (c replicaCount) Join(o replicaCount) replicaCount {
-	if o.At > c.At || o.At == c.At && c.lessThan(o) {
+	if o.At > c.At || (o.At == c.At && c.lessThan(o)) {
 		return o
 	}
 	return c

@@ -119,7 +119,7 @@ func (s *Store) eachPossiblyChangedRow(r *replica.Reader, req *changesRequest, n
 	}
 
 	for _, sk := range slices.DeleteFunc(sorts, func(sk string) bool { return !within.containsKey(sk) }) {
-		if row, ok, err := s.rows.items.GetRow(r, []byte(sk)); err != nil || ok && !f(row) {
+		if row, ok, err := s.rows.items.GetRow(r, []byte(sk)); err != nil || (ok && !f(row)) {
 			return err
 		}
 	}

@@ -76,7 +76,7 @@ func (m pollMarker) join(o pollMarker) pollMarker {
 	for len(a) > 0 || len(b) > 0 {
 		var t seenItem
 		switch {
-		case len(b) == 0 || len(a) > 0 && a[0].SK < b[0].SK:
+		case len(b) == 0 || (len(a) > 0 && a[0].SK < b[0].SK):
 			t, a = a[0], a[1:]
 		case len(a) == 0 || b[0].SK < a[0].SK:
 			t, b = b[0], b[1:]
@@ -148,7 +148,7 @@ func (m pollMarker) isCanonical() bool {
 		})
 	}
 	for i, t := range m.Items {
-		if !sorted(t.Seen) || i > 0 && m.Items[i-1].SK >= t.SK {
+		if !sorted(t.Seen) || (i > 0 && m.Items[i-1].SK >= t.SK) {
 			return false
 		}
 	}

@@ -83,7 +83,7 @@ func (s *searchState) addPage(page table.RangeResult[itemRow], left *int) (done 
 			size += len(v.Bytes)
 		}
 		*left -= size
-		if n := len(s.out.Items); s.limitReached(n) || n > 0 && *left < 0 {
+		if n := len(s.out.Items); s.limitReached(n) || (n > 0 && *left < 0) {
 			s.out.More, s.out.Next = true, string(sk)
 			return true
 		}

@@ -43,7 +43,7 @@ func ParseToken(token string) (crdt.Context, error) {
 	var c crdt.Context
 	for rest := b[8:]; len(rest) > 0; rest = rest[16:] {
 		d := crdt.Dot{Node: binary.BigEndian.Uint64(rest), Time: binary.BigEndian.Uint64(rest[8:])}
-		if n := len(c); d.Time == 0 || n > 0 && c[n-1].Node >= d.Node {
+		if n := len(c); d.Time == 0 || (n > 0 && c[n-1].Node >= d.Node) {
 			return nil, invalidf("causality token: nodes out of order, or a time of zero")
 		}
 		sum ^= d.Node ^ d.Time

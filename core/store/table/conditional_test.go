@@ -131,7 +131,7 @@ var lockModel = porcupine.Model{
 		if holds && (out.unknown || !out.refused) {
 			return true, in.holder
 		}
-		return out.unknown || !holds && out.refused, now
+		return out.unknown || (!holds && out.refused), now
 	},
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v %+v", input, output) },
 }

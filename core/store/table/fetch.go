@@ -441,7 +441,7 @@ func (f *FetchResult) sortedRows() []replica.Row {
 	}
 	sort.Slice(rows, func(i, j int) bool {
 		a, b := rows[i], rows[j]
-		return a.Table < b.Table || a.Table == b.Table && bytes.Compare(a.Sort, b.Sort) < 0
+		return a.Table < b.Table || (a.Table == b.Table && bytes.Compare(a.Sort, b.Sort) < 0)
 	})
 	return rows
 }
@@ -457,7 +457,7 @@ func (f *FetchResult) Close() {
 	}
 	f.closed = true
 	t := f.tables
-	if f.skipRepair || f.round.Outstanding() == 0 && f.repliesAgree() {
+	if f.skipRepair || (f.round.Outstanding() == 0 && f.repliesAgree()) {
 		f.round.Close()
 		return
 	}

@@ -68,7 +68,7 @@ func ListUpToLostRow[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 	if err != nil {
 		return page, err
 	}
-	if lost == nil || !bytes.HasPrefix(lost, q.Prefix) || q.End != nil && bytes.Compare(lost, q.End) >= 0 {
+	if lost == nil || !bytes.HasPrefix(lost, q.Prefix) || (q.End != nil && bytes.Compare(lost, q.End) >= 0) {
 		return list(q)
 	}
 

@@ -78,7 +78,7 @@ func (f *gcFaultRun) read() {
 	f.do(n, func(ctx context.Context) {
 		id, err := n.get(ctx, level)
 		f.logf("%s reads %d, %v", n.Name, id, err)
-		if want := f.last.Write; err != nil || id != want && !(want >= wiped && id == 0) {
+		if want := f.last.Write; err != nil || (id != want && !(want >= wiped && id == 0)) {
 			f.T.Errorf("%s read %d, %v, want %d", n.Name, id, err, want)
 		}
 	})

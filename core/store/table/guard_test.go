@@ -127,7 +127,7 @@ func TestWriteFence(t *testing.T) {
 		}
 		c := newLayoutChange(t, mutant)
 		early := c.take(0)
-		if (early == nil) != want.early || early != nil && !errors.Is(early, migration.ErrOldLayout) {
+		if (early == nil) != want.early || (early != nil && !errors.Is(early, migration.ErrOldLayout)) {
 			t.Errorf("mutant %q: taken over from a node without fence: %v", mutant, early)
 		}
 		if err := c.put(c.before, "between"); err != nil {
@@ -145,7 +145,7 @@ func TestWriteFence(t *testing.T) {
 			t.Errorf("mutant %q: acknowledged before the fence, and taken over: %v", mutant, has)
 		}
 		if err := c.put(c.before, "late"); (err == nil) != want.acked ||
-			err != nil && !errors.Is(err, migration.ErrOldLayout) {
+			(err != nil && !errors.Is(err, migration.ErrOldLayout)) {
 			t.Errorf("mutant %q: a write behind the fence: %v", mutant, err)
 		}
 		if err := c.put(c.both, "known"); err != nil || !c.has("known") {
@@ -198,7 +198,7 @@ func TestReadFence(t *testing.T) {
 			}
 		})
 		stale := err == nil && !found
-		if stale != (mutant != "") || mutant == "" && !errors.Is(err, migration.ErrOldLayout) {
+		if stale != (mutant != "") || (mutant == "" && !errors.Is(err, migration.ErrOldLayout)) {
 			t.Errorf("mutant %q: read of the old set: found %v, %v", mutant, found, err)
 		}
 	}

@@ -331,7 +331,7 @@ func (l *globalLease) leaseError(set layout.QuorumSet) error {
 	e := &quorum.Error{Op: "compare", Subject: "buckets and access keys with other nodes"}
 	known := func(id rt.NodeID) bool {
 		at, ok := l.syncedAt[id]
-		return id == l.t.env.Self() || ok && at >= since
+		return id == l.t.env.Self() || (ok && at >= since)
 	}
 	e.SetCounts(set.ForReads(), known)
 	for _, id := range set.Nodes {

@@ -83,7 +83,7 @@ type ListResult[T any] struct {
 func (r *ListResult[T]) TruncateAtDiverged() bool {
 	k := r.Diverged[0]
 	n := slices.IndexFunc(r.Items, func(it ListItem[T]) bool {
-		return bytes.Compare(it.Sort, k) >= 0 || it.Prefix && bytes.HasPrefix(k, it.Sort)
+		return bytes.Compare(it.Sort, k) >= 0 || (it.Prefix && bytes.HasPrefix(k, it.Sort))
 	})
 	if n < 0 {
 		n = len(r.Items)
@@ -167,7 +167,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 		if opts.Consistency == Monotonic {
 			repairs += len(l.diverged)
 		}
-		if !l.done && (!completed || l.rounds == q.RoundsMax || q.Budget != nil && repairs >= l.divergedMax) {
+		if !l.done && (!completed || l.rounds == q.RoundsMax || (q.Budget != nil && repairs >= l.divergedMax)) {
 			l.truncate()
 		}
 	}

@@ -25,7 +25,7 @@ type mark struct {
 }
 
 func (m mark) Join(o mark) mark {
-	if o.Stamp > m.Stamp || o.Stamp == m.Stamp && o.Dead {
+	if o.Stamp > m.Stamp || (o.Stamp == m.Stamp && o.Dead) {
 		return o
 	}
 	return m
@@ -168,7 +168,7 @@ func listNaively(m marks, q ListRequest, def replica.TableDef[mark]) (items []st
 		if !ok || k < string(start) || above || !strings.HasPrefix(k, string(q.Prefix)) {
 			continue
 		}
-		if m[k].Dead || def.Skip != nil && def.Skip([]byte(k)) != nil {
+		if m[k].Dead || (def.Skip != nil && def.Skip([]byte(k)) != nil) {
 			continue
 		}
 		foldable := k
@@ -274,7 +274,7 @@ func (c *listingCase) pages(t testing.TB, pick func() []int) (items []string, ro
 		l := newListMerger(c.tab, q, false, c.dead)
 		page := listOnePage(t, c.tab, stores, l, c.max, pick, c.hasty)
 		got := formatPage(page)
-		if len(got) > c.q.Max || page.More && len(got) < c.q.Max && c.hasty == nil {
+		if len(got) > c.q.Max || (page.More && len(got) < c.q.Max && c.hasty == nil) {
 			t.Fatalf("page of %d items, max %d, more %v", len(got), c.q.Max, page.More)
 		}
 		items, rounds = append(items, got...), append(rounds, page.Rounds)

@@ -81,7 +81,7 @@ func (l *listMerger) startAfter(from ListPosition) {
 	if bytes.Compare(start, l.lo) > 0 {
 		l.lo = start
 	}
-	if !ok || l.hi != nil && bytes.Compare(l.lo, l.hi) >= 0 {
+	if !ok || (l.hi != nil && bytes.Compare(l.lo, l.hi) >= 0) {
 		l.more, l.done = false, true
 	}
 }
@@ -118,7 +118,7 @@ func (l *listMerger) nextQueries() []pageQuery {
 // groupEnd returns the exclusive end key of a group, clamped to the range of the listing.
 func (l *listMerger) groupEnd(group []byte) []byte {
 	end := kv.PrefixEnd(group)
-	if end == nil || l.hi != nil && bytes.Compare(l.hi, end) < 0 {
+	if end == nil || (l.hi != nil && bytes.Compare(l.hi, end) < 0) {
 		return l.hi
 	}
 	return end

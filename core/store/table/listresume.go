@@ -76,7 +76,7 @@ func ParseListPosition(b []byte) (ListPosition, error) {
 		return bad("%d bytes, want 2 to %d", len(b), 2+kv.KeyMax)
 	}
 	r := ListPosition{positionKind(b[1]), bytes.Clone(b[2:])}
-	if r.kind != afterKey && r.kind != afterPrefix || r.kind == afterPrefix && len(r.key) == 0 {
+	if (r.kind != afterKey && r.kind != afterPrefix) || (r.kind == afterPrefix && len(r.key) == 0) {
 		return bad("kind %d with a key of %d bytes", r.kind, len(r.key))
 	}
 	return r, nil

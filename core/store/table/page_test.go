@@ -146,7 +146,7 @@ func TestPageBytesAreBounded(t *testing.T) {
 		for _, a := range resp.Answers {
 			size, rows = size+len(a.Rows), rows+a.Count
 		}
-		if first && rows != 1 || !first && (size > limit || rows < 20) {
+		if (first && rows != 1) || (!first && (size > limit || rows < 20)) {
 			t.Errorf("%d ranges: %d rows of %d bytes", n, rows, size)
 		}
 	}

@@ -53,7 +53,7 @@ func unpackRows(packed []byte, count int) ([]pageRow, error) {
 			r.row, n, rest, ok = cutVarintField(rest, 1)
 		}
 		r.live = n&1 == 1
-		if !ok || i > 0 && bytes.Compare(rows[i-1].sort, r.sort) >= 0 {
+		if !ok || (i > 0 && bytes.Compare(rows[i-1].sort, r.sort) >= 0) {
 			at := len(packed) - len(rest)
 			return nil, fmt.Errorf("page row %d of %d, at byte %d: %w", i, count, at, replica.ErrMalformedRow)
 		}

@@ -178,7 +178,7 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 		}
 
 		sort, size := k[rowkey.GroupLen+pkLen:], len(k)+len(row)
-		full = size+runs.size > *budget && (len(page.Rows) > 0 || !first) ||
+		full = (size+runs.size > *budget && (len(page.Rows) > 0 || !first)) ||
 			counted >= clampLimit(req.Max, RangeMax) || skipped > pageRunsMax*req.Runs.Rows
 		if full {
 			return false

@@ -64,7 +64,7 @@ func TestRangeRowsIsTheJoin(t *testing.T) {
 				}
 			}
 		})
-		if !slices.Equal(got, expected) || q.Max == 1000 && trips != 1 {
+		if !slices.Equal(got, expected) || (q.Max == 1000 && trips != 1) {
 			t.Errorf("seed %d: %+v in %d round trips:\n%q, want\n%q", seed, q, trips, got, expected)
 		}
 		if err := c.Sched.Run(20 * time.Second); err != nil {
@@ -150,7 +150,7 @@ func TestRanges(t *testing.T) {
 				t.Errorf("long keys %v: range %d shows %d keys, want %d", long, i, len(got[i]), len(want[i]))
 			}
 		}
-		if long != (rounds > 1) || !long && trips != 1 {
+		if long != (rounds > 1) || (!long && trips != 1) {
 			t.Errorf("long keys %v: %d rounds, %d round trips", long, rounds, trips)
 		}
 	}

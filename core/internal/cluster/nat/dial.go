@@ -25,7 +25,7 @@ const (
 func (t *Transport) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 	path, _ := t.endpoint.PathTo(to.Peer)
 	switch {
-	case to.As != nil || !t.isMember(to.Peer) || to.Parallel && path.Kind != rpc.Reversed:
+	case to.As != nil || !t.isMember(to.Peer) || (to.Parallel && path.Kind != rpc.Reversed):
 		return t.Transport.Dial(ctx, to)
 	case to.Parallel:
 		return t.dialReversed(ctx, to)

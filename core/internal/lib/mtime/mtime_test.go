@@ -18,7 +18,7 @@ func TestParse(t *testing.T) {
 		{value: "2019-06-15T12:00:00Z"},
 	} {
 		got, ok := Parse(c.value)
-		if ok != (c.want != "") || ok && got.Format(time.RFC3339Nano) != c.want {
+		if ok != (c.want != "") || (ok && got.Format(time.RFC3339Nano) != c.want) {
 			t.Errorf("Parse(%q) = %v, %v; want %q", c.value, got, ok, c.want)
 		}
 	}

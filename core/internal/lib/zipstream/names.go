@@ -135,7 +135,7 @@ func replaceUnsafeRune(r rune) rune {
 	// Conversion to a Windows code page turns the look-alikes into slashes, backslashes and colons.
 	const forbidden, lookAlikes = `/\:*?"<>|`, "\u2044\u2215\u2216\u2236\uff0f\uff1a\uff3c"
 	if r == unicode.ReplacementChar || strings.ContainsRune(forbidden+lookAlikes, r) || unicode.IsControl(r) ||
-		!isASCII(r) && unicode.In(r, unicode.Zl, unicode.Zp, unicode.Bidi_Control, unicode.Noncharacter_Code_Point) {
+		(!isASCII(r) && unicode.In(r, unicode.Zl, unicode.Zp, unicode.Bidi_Control, unicode.Noncharacter_Code_Point)) {
 		return '_'
 	}
 	return r

@@ -231,7 +231,7 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 		if err != nil {
 			return nil, err
 		}
-		finished := w.done[id] || id == w.cursor.Bucket && w.cursor.Next == nil
+		finished := w.done[id] || (id == w.cursor.Bucket && w.cursor.Next == nil)
 		if finished || !assignment.IsAssignedHere(w.Env, w.Topology, id) {
 			continue
 		}

@@ -56,7 +56,7 @@ func (m *Merger) startSnapshot(state approval) *rt.Future[string] {
 	snapshot := rt.NewFuture[string](m.config.Env)
 	m.lock.Lock()
 	take, earlier := m.takeSnapshot, m.snapshot
-	if take == nil || earlier != nil && m.snapshotOf.covers(state) {
+	if take == nil || (earlier != nil && m.snapshotOf.covers(state)) {
 		m.lock.Unlock()
 		return earlier
 	}

@@ -93,7 +93,7 @@ func (p *deliveryProgress) isRetryDue(now time.Duration) bool {
 // isDue reports whether a poll has work to do. signaled means that a new change may have arrived.
 func (p *deliveryProgress) isDue(now time.Duration, signaled bool) bool {
 	return p.isRetryDue(now) || p.nextRecentFailure(now) != nil ||
-		now >= p.first.resumeAt && (signaled || !p.caughtUp || p.first.err == nil)
+		(now >= p.first.resumeAt && (signaled || !p.caughtUp || p.first.err == nil))
 }
 
 // poll is one round of deliveries to a webhook.

@@ -439,7 +439,7 @@ func TestRefusedEventsDelayNoOtherKey(t *testing.T) {
 		w.pageMax = c.pageMax
 		busy := true
 		w.hooks["photos"].handle = func(_ context.Context, event string) int {
-			if strings.HasPrefix(event, "bad") || busy && strings.HasPrefix(event, "busy") {
+			if strings.HasPrefix(event, "bad") || (busy && strings.HasPrefix(event, "busy")) {
 				return c.status
 			}
 			return 0

@@ -149,7 +149,7 @@ func (e *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err 
 
 	// Only the replicas know whether earlier moves have freed their sources, and what has gone to a trash. Delete
 	// markers share a fetch, because one request may add a thousand.
-	if w.Move || w.Bucket.Trash && !w.Marker {
+	if w.Move || (w.Bucket.Trash && !w.Marker) {
 		return e.tryAdmit(ctx, &w, replaced, 0)
 	}
 	return e.tryAdmit(ctx, &w, replaced, recheckAfter)

@@ -104,7 +104,7 @@ func runWithClients(t *testing.T, f func(env *sched.Env, w *fakeStore, a, b clie
 // expectRefusal compares an error with the text of a refusal, empty for none.
 func expectRefusal(t *testing.T, what string, err error, text string) {
 	t.Helper()
-	if text == "" && err != nil || text != "" && (!errors.Is(err, ErrExceeded) || err.Error() != text) {
+	if (text == "" && err != nil) || (text != "" && (!errors.Is(err, ErrExceeded) || err.Error() != text)) {
 		t.Errorf("%s: %v, want %q", what, err, text)
 	}
 }

@@ -76,7 +76,7 @@ func TestReturnToTickDelaysNoPing(t *testing.T) {
 		w.pings = nil
 		w.pass(5 * time.Second)
 		for i, at := range w.pings[1:] {
-			if at-w.pings[i] > 1100*ms || i >= 2 && at%time.Second != 0 {
+			if at-w.pings[i] > 1100*ms || (i >= 2 && at%time.Second != 0) {
 				t.Fatalf("after a delay of %v: pings at %v", delay, w.pings)
 			}
 		}

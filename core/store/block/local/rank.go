@@ -83,7 +83,7 @@ func (r SurveyResult) rank(need RepairNeed) int {
 // copySize returns the value for RepairEntry.CopySize.
 func (r SurveyResult) copySize(need RepairNeed, codedSizeMin int) uint32 {
 	hasFragments := slices.ContainsFunc(r.Holdings, func(h Holding) bool { return !h.IsCopy() })
-	if hasFragments || need.Present || need.Coded && int(r.Size) >= codedSizeMin {
+	if hasFragments || need.Present || (need.Coded && int(r.Size) >= codedSizeMin) {
 		return 0
 	}
 	return r.Size

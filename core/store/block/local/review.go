@@ -148,7 +148,7 @@ func (ix *Index) listStaleHoldings(r kv.Reader, after Hash) (hashes, stale []Has
 
 	for i, h := range hashes {
 		if ix.Placement.isMisplaced(r, h, records[i].Holding) ||
-			hasCode && ix.Trims.isTrimCandidate(replica.NewReader(r, h[:]), h, records[i]) {
+			(hasCode && ix.Trims.isTrimCandidate(replica.NewReader(r, h[:]), h, records[i])) {
 			stale = append(stale, h)
 		}
 	}

@@ -31,7 +31,7 @@ func TestRestoreBlock(t *testing.T) {
 		{files: [][]byte{miscomputed[1], otherCode[1], good[0], good[2]}, want: nil},
 	} {
 		got, err := new(Salvager).RestoreBlock(h, slices.Values(test.files))
-		if !errors.Is(err, test.want) || err == nil && !bytes.Equal(got, content) {
+		if !errors.Is(err, test.want) || (err == nil && !bytes.Equal(got, content)) {
 			t.Errorf("case %d: %d bytes, %v, want %v", i, len(got), err, test.want)
 		}
 	}

@@ -117,7 +117,7 @@ func (q *TrimQueue) DropObsolete(ctx context.Context, hashes []Hash) error {
 			if err != nil {
 				return err
 			}
-			if digest == nil || !q.placement.isLayoutChanging(tx.Records()) && !q.placement.CodeEnabled() {
+			if digest == nil || (!q.placement.isLayoutChanging(tx.Records()) && !q.placement.CodeEnabled()) {
 				q.unqueueTrim(tx, h)
 			}
 		}

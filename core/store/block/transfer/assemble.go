@@ -55,7 +55,7 @@ func (a *assembler) close() {
 // all new replicas have theirs, which may be long after its layout version was retired.
 func (f *Fetcher) withOtherMembers(replicas []rt.NodeID) []rt.NodeID {
 	others := slices.DeleteFunc(f.topology.DataHolders(), func(id rt.NodeID) bool {
-		return slices.Contains(replicas, id) || id != f.env.Self() && !f.endpoint.Connected(id)
+		return slices.Contains(replicas, id) || (id != f.env.Self() && !f.endpoint.Connected(id))
 	})
 	return slices.Concat(replicas, others)
 }

@@ -203,7 +203,7 @@ func (f *Fanout) awaitReply(ctx context.Context, wait time.Duration) (quorum.Rep
 	reply, err := f.round.Next(ctx, wait)
 	if err == nil {
 		f.last, f.failed = reply.Node, f.failed || reply.Err != nil
-		f.forwarded = f.forwarded || reply.Err == nil && reply.Value.Held.IsCopy() && reply.Value.Forwarding
+		f.forwarded = f.forwarded || (reply.Err == nil && reply.Value.Held.IsCopy() && reply.Value.Forwarding)
 	} else if errors.Is(err, rt.ErrTimeout) {
 		for _, id := range f.outstandingReplicas() {
 			f.s.endpoint.ProbeLiveness(id)

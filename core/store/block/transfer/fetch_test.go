@@ -15,7 +15,7 @@ import (
 func TestReadAll(t *testing.T) {
 	for n := range 12 {
 		got, err := readAllBounded(make([]byte, 0, 8), bytes.NewReader(make([]byte, n)))
-		if n <= 8 && (err != nil || len(got) != n) || n > 8 && !errors.Is(err, local.ErrCorrupt) {
+		if (n <= 8 && (err != nil || len(got) != n)) || (n > 8 && !errors.Is(err, local.ErrCorrupt)) {
 			t.Errorf("%d bytes into 8: %d, %v", n, len(got), err)
 		}
 	}

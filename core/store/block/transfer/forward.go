@@ -108,7 +108,7 @@ func (f *Forwarder) accept(coordinator rt.NodeID, req *putRequest, size int) boo
 	// coordinator's uplink, which slows the upload down.
 	f.lock.Lock()
 	if f.backlog.Blocks+int64(len(req.Forward)) > forwardMax ||
-		len(f.queue) > 0 && now-f.queue[0].queuedAt > forwardWaitMax {
+		(len(f.queue) > 0 && now-f.queue[0].queuedAt > forwardWaitMax) {
 		f.lock.Unlock()
 		s.env.Sometimes("the forwarding backlog was full", true)
 		return false

@@ -39,7 +39,7 @@ func TestSpoolRoundTrip(t *testing.T) {
 				local.SizeMax}).Draw(t, "bytes")
 			data := bytes.Repeat([]byte("content "), local.SizeMax/8)[:size]
 			b, eof, err := s.BufferUpload(ctx, iotest.DataErrReader(bytes.NewReader(data)), local.SizeMax)
-			if err != nil || !eof && size < local.SizeMax || !bytes.Equal(b.Data, data) {
+			if err != nil || (!eof && size < local.SizeMax) || !bytes.Equal(b.Data, data) {
 				t.Fatalf("%d bytes became %d, at the end %v, %v", size, len(b.Data), eof, err)
 			}
 			r, _ := s.NewDownloadReader(b, b.Data)

@@ -144,7 +144,7 @@ func (w *uplinkWindow) tryAdmit(slot *Slot, size int64, force bool) (wait time.D
 	defer w.lock.Unlock()
 	switch {
 	case window == 0 || force:
-	case w.meter.InFlight() >= window || w.waiting > 0 && !slot.waited:
+	case w.meter.InFlight() >= window || (w.waiting > 0 && !slot.waited):
 		// A new block must not overtake the waiting ones, even if there is space.
 		return windowStallMax
 	case w.meter.InFlight() > 0 && rate > 0:
@@ -189,7 +189,7 @@ func (w *uplinkWindow) recordQuorum(slot *Slot, rtt link.RTT) int64 {
 		return 0
 	}
 	sample := w.meter.Sample(now, slot.transfer, load, rtt)
-	w.fast = w.meter.Rate() >= fastRate || w.fast && w.meter.Rate() >= slowRate
+	w.fast = w.meter.Rate() >= fastRate || (w.fast && w.meter.Rate() >= slowRate)
 	return sample
 }
 

@@ -110,7 +110,7 @@ func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
 
 	err := e.syncWithPeer(ctx, peer, shared[peer])
 	e.timedOut = errors.Is(err, errSessionTimeLimit)
-	if hinted && err != nil || e.timedOut {
+	if (hinted && err != nil) || e.timedOut {
 		e.addHint(peer)
 	}
 	if e.timedOut {

@@ -26,7 +26,7 @@ type mark struct {
 }
 
 func (m mark) join(o mark) mark {
-	if o.Stamp > m.Stamp || o.Stamp == m.Stamp && o.Dead {
+	if o.Stamp > m.Stamp || (o.Stamp == m.Stamp && o.Dead) {
 		return o
 	}
 	return m

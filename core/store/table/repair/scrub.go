@@ -118,7 +118,7 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 	now := rs.r.env.Wall().UnixMilli()
 	due := job.UntilDue(state.Began, now, scrubInterval)
 	switch asked := rs.takeRequest(); {
-	case asked || state.Began != 0 && len(state.Next) == 0 && due <= 0:
+	case asked || (state.Began != 0 && len(state.Next) == 0 && due <= 0):
 		rs.progressShown = false
 		return 0, rs.saveState(ctx, scrubState{Began: now, Next: []byte{rowkey.First},
 			CorruptBefore: max(state.Corrupt, state.CorruptBefore)})
@@ -143,7 +143,7 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 // commit per row, so further rows wait for the next pass.
 func (rs *rowScrubber) recordFindings(ctx context.Context, state *scrubState) error {
 	found := rs.r.unreadable.uncounted.Load()
-	if found == 0 || state.Corrupt > 0 && len(state.Resume) > 0 && len(state.Next) == 0 && !rs.isRequested() {
+	if found == 0 || (state.Corrupt > 0 && len(state.Resume) > 0 && len(state.Next) == 0 && !rs.isRequested()) {
 		return nil
 	}
 	state.Corrupt, state.Resume = state.Corrupt+found, []byte{rowkey.First}

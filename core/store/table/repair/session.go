@@ -217,7 +217,7 @@ func (s *syncSession) compareNextRanges(ctx context.Context) error {
 
 // handleRangeAnswer queues the comparisons and row transfers that the peer's answer for a range calls for.
 func (s *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a rangeAnswer) error {
-	s.differed = s.differed || !a.Same && !a.Deferred
+	s.differed = s.differed || (!a.Same && !a.Deferred)
 	switch {
 	case a.Same:
 		return nil

@@ -287,7 +287,7 @@ func (r *Repairer) sendOffer(ctx context.Context, to rt.NodeID, req *offerReques
 	ctx, cancel := r.syncContext(ctx, to)
 	defer cancel()
 	got, err := methodOffer.Call(ctx, r.endpoint, to, req)
-	if err == nil && (got.Whole < 0 || got.Whole > len(req.Keys) || got.Whole == 0 && got.Next <= req.Skip) {
+	if err == nil && (got.Whole < 0 || got.Whole > len(req.Keys) || (got.Whole == 0 && got.Next <= req.Skip)) {
 		err = fmt.Errorf("%d rows of %d, part %d: %w", got.Whole, len(req.Keys), got.Next, replica.ErrMalformedRow)
 	}
 	return got, err

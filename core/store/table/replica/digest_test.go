@@ -131,7 +131,7 @@ func TestDigestsAfterCorruption(t *testing.T) {
 				stored := w.Get(key)
 				_, unreadable := d.last.Unseal(stored)
 				switch {
-				case stored == nil || unreadable == nil && r.IntN(2) == 0:
+				case stored == nil || (unreadable == nil && r.IntN(2) == 0):
 					d.merge(t, w, d.last, pk, sort, m, false)
 				case unreadable == nil && r.IntN(2) == 0:
 					d.remove(w, d.last, pk, sort)

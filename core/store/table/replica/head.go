@@ -71,7 +71,7 @@ func (h Head) rootBallot() Ballot {
 
 // Compare returns -1, 0 or 1 as h is older than, the same as, or newer than o.
 func (h Head) Compare(o Head) int {
-	if c := h.rootBallot().Compare(o.rootBallot()); c != 0 || !h.IsConditional() && !o.IsConditional() {
+	if c := h.rootBallot().Compare(o.rootBallot()); c != 0 || (!h.IsConditional() && !o.IsConditional()) {
 		return c
 	}
 	var a, b Ballot

@@ -14,7 +14,7 @@ type mark struct {
 }
 
 func (m mark) Join(o mark) mark {
-	if o.Stamp > m.Stamp || o.Stamp == m.Stamp && o.Dead {
+	if o.Stamp > m.Stamp || (o.Stamp == m.Stamp && o.Dead) {
 		return o
 	}
 	return m

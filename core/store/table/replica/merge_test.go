@@ -88,7 +88,7 @@ func TestVoteNeverChanges(t *testing.T) {
 				}
 				first[stamp] = want
 			}
-			if got.Vote != want || got.Vote == quorum.Superseded && got.Head != hlc.Stamp(newest) {
+			if got.Vote != want || (got.Vote == quorum.Superseded && got.Head != hlc.Stamp(newest)) {
 				t.Fatalf("seed %d: stamp %d: %+v; want vote %d, newest %d", seed, stamp, got, want, newest)
 			}
 		}

@@ -89,7 +89,7 @@ func SplitFields(fields [][]byte, encoded []byte) error {
 // PickBytes is like PickUint, but for a byte string or a text string. The result aliases encoded.
 func PickBytes(encoded []byte, path ...uint64) []byte {
 	major, n, rest, ok := cborHead(PickAt(encoded, path...))
-	if !ok || major != cborBytes && major != cborText || n > uint64(len(rest)) {
+	if !ok || (major != cborBytes && major != cborText) || n > uint64(len(rest)) {
 		return nil
 	}
 	return rest[:n:n]

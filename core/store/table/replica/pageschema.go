@@ -68,7 +68,7 @@ func rowInRecord(record []byte) (row []byte, ok bool) {
 		return nil, false
 	}
 	major, n, rest, ok := cborHead(record[2:])
-	if !ok || major != cborBytes || n > uint64(len(rest)) || record[0] == 0xa1 && n < uint64(len(rest)) {
+	if !ok || major != cborBytes || n > uint64(len(rest)) || (record[0] == 0xa1 && n < uint64(len(rest))) {
 		return nil, false
 	}
 	return rest[:n:n], true

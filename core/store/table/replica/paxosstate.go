@@ -98,7 +98,7 @@ func (t *typedTable[T]) State(row []byte) (PaxosState, error) {
 
 func (t *typedTable[T]) stateOf(v T) PaxosState {
 	// A row that keeps concurrent values can have lost some of them to a purge, even if it is live.
-	s := PaxosState{Absent: t.splitsByAge || t.def.Tombstone != nil && t.def.Tombstone(v), Decided: t.def.Decided(v)}
+	s := PaxosState{Absent: t.splitsByAge || (t.def.Tombstone != nil && t.def.Tombstone(v)), Decided: t.def.Decided(v)}
 	if t.Voted() {
 		s.Head = t.def.Head(v)
 	} else {

@@ -76,7 +76,7 @@ func (tx *Tx) IsBeyondRepair(err error) bool { return tx.store != nil && tx.stor
 
 // Always is rt.Env.Always, for hooks.
 func (tx *Tx) Always(cond bool, what string) bool {
-	return cond || tx.store != nil && tx.store.env.Always(false, what)
+	return cond || (tx.store != nil && tx.store.env.Always(false, what))
 }
 
 // BatchLimit is rt.Env.BatchLimit, for hooks.

@@ -106,7 +106,7 @@ func (c *client) settleRead(ctx context.Context, read Read, decided *replica.Pro
 	if stored {
 		return true, nil
 	}
-	if writeBack == WriteBackAll || writeBack == WriteBackVersions && state.Versioned {
+	if writeBack == WriteBackAll || (writeBack == WriteBackVersions && state.Versioned) {
 		return false, c.awaitHolders(ctx, read)
 	}
 	return true, nil
