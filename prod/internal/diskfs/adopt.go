@@ -42,7 +42,9 @@ func (d *Disk) adopt(expected ID) error {
 	}
 	if m.id != (ID{}) {
 		// If the ID and the key check disagree, either of them still identifies a disk of this node.
-		if err := d.verifyMarker(m); err == nil || m.id != expected && !d.canDecrypt(m.keyCheck) {
+		err := d.verifyMarker(m)
+		needsNewMarker := err != nil && (m.id == expected || d.canDecrypt(m.keyCheck))
+		if !needsNewMarker {
 			d.id = m.id
 			return err
 		}

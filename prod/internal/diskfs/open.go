@@ -304,7 +304,8 @@ func isTempName(name string) bool {
 	stem, number, _ := strings.Cut(name, ".")
 	_, isBlock := parseBlockFileName(stem)
 	_, err := strconv.ParseUint(number, 10, 64)
-	return name == markerName || err == nil && (isBlock || stem+"." == spoolPrefix)
+	isNumberedFile := err == nil && (isBlock || stem+"." == spoolPrefix)
+	return name == markerName || isNumberedFile
 }
 
 // syncDirs syncs directories concurrently, so that the kernel can commit them together.
@@ -369,7 +370,8 @@ func HasBlocks(root string) (bool, error) {
 	d := &Disk{opts: Options{Root: root}}
 	for shard := range blockDirs {
 		found, err := listBlockDir(d.blockDir(block.Hash{byte(shard)}), byte(shard))
-		if len(found) > 0 || err != nil && !errors.Is(err, os.ErrNotExist) {
+		isUnreadable := err != nil && !errors.Is(err, os.ErrNotExist)
+		if len(found) > 0 || isUnreadable {
 			return len(found) > 0, err
 		}
 	}

@@ -127,8 +127,11 @@ func (d *Disk) removeHiddenFile(dir durable.Dir, h block.Hash) error {
 	if _, err := dir.Stat(d.blockPath(h)); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err := removeFile(dir, d.blockPath(h)); err != nil || d.opts.NoSync {
+	if err := removeFile(dir, d.blockPath(h)); err != nil {
 		return err
+	}
+	if d.opts.NoSync {
+		return nil
 	}
 	return d.syncBlockDir(dir, h)
 }

@@ -112,7 +112,11 @@ func (d *Disk) resumeWrites() {
 
 // fallBackToReadOnly lets Open continue with an existing disk after err, if the error only prevents changes.
 func (d *Disk) fallBackToReadOnly(err error) error {
-	if err == nil || d.id == (ID{}) || !isRefusal(err) && !durable.IsOutOfSpace(err) {
+	if err == nil {
+		return nil
+	}
+	preventsOnlyChanges := isRefusal(err) || durable.IsOutOfSpace(err)
+	if d.id == (ID{}) || !preventsOnlyChanges {
 		return err
 	}
 	_ = d.markReadOnly(err)

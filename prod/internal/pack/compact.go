@@ -17,6 +17,16 @@ import (
 	"granary/prod/internal/point"
 )
 
+// A pack is a file to which blocks are appended as records, each with an authenticated header. The table in
+// memory lists the records by key, which is a fingerprint that different blocks can share. The index is a file
+// from which Open loads the table.
+//
+// A record is live until its block is removed or replaced. It is then garbage, until a hole is punched in its
+// place. One live record keeps a whole pack, so compaction writes the live records of a sparse pack again, to
+// the active pack, which receives all new records. Each copy replaces its original just as a Write would:
+// finishWrite makes it visible once it is durable, and only then erases the original. A recovery hold forbids
+// erasures, so copying would then only use up space.
+
 // One call of Compact ends after this many bytes or records. Either takes a hard disk about a third of a second.
 const (
 	compactBytesMax   = 8 << 20
@@ -41,11 +51,14 @@ func (s *Store) pickSparsestPack() (best *pack) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.packs {
-		hasWork := p.isActive || p.liveBytes > 0 && p.liveBytes != p.unmovableBytes
+		hasMovableRecords := p.liveBytes > 0 && p.liveBytes != p.unmovableBytes
+		hasWork := p.isActive || hasMovableRecords
 		switch {
 		case p.scanErr != nil && !p.isGone: // it may supersede any record of the older packs
 			best = nil
-		case !hasWork || p.appends > 0 || p.isLinked && p.garbage > 0 || !isForced && !s.isSparseLocked(p):
+		case !hasWork || p.appends > 0:
+		case p.isLinked && p.garbage > 0: // other hard links prevent erasures, so moving records would free nothing
+		case !isForced && !s.isSparseLocked(p):
 		case best == nil || p.liveShare() < best.liveShare():
 			best = p
 		}
@@ -117,11 +130,19 @@ func (s *Store) queueSparsestPack() {
 // the returned writes and unlock their keys.
 func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
 	hasRoom func(int64) bool) (copies []pendingWrite, err error) {
+	// The batch is small, because writes and removals of its blocks wait until all of it has been synced. A
+	// record leaves the queue only when its turn has come, so the next call continues where this one ends.
 	began := time.Now()
 	for count, size := 0, int64(0); len(s.moveQueue) > 0 && count < compactRecordsMax && size < compactBytesMax; {
 		r := s.moveQueue[0]
-		if ctx.Err() != nil || time.Since(began) > compactTimeMax ||
-			!hasRoom(offsetOf(r.pages)) || !s.keyLocks.tryLock(r.key) {
+		if ctx.Err() != nil || time.Since(began) > compactTimeMax || !hasRoom(offsetOf(r.pages)) {
+			break
+		}
+
+		// The key stays locked until the copy is visible. The copy could otherwise undo a removal or a write
+		// that came in between. Waiting for the lock could deadlock, since an earlier copy of this batch may
+		// have the same key.
+		if !s.keyLocks.tryLock(r.key) {
 			break
 		}
 		s.moveQueue = s.moveQueue[1:]
@@ -129,8 +150,12 @@ func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
 		var w pendingWrite
 		if s.isCurrent(r) { // or else the block has been removed or replaced since it was queued
 			w = s.appendCopy(dir, r)
-			count, size = count+1, size+offsetOf(r.pages)
+			count++
+			size += offsetOf(r.pages)
 		}
+
+		// A copy that has got a place in a pack is returned even if it has failed, so that finishWrite erases
+		// it.
 		if w.pack == nil {
 			s.keyLocks.unlock(r.key)
 		} else {

@@ -15,6 +15,19 @@ import (
 	"granary/prod/internal/durable"
 )
 
+// A pack is a file to which blocks are appended as records, each with an authenticated header. The table in
+// memory lists the records by key, which is a fingerprint that different blocks can share. The index is a file
+// from which Open loads the table.
+//
+// A record is live until its block is removed or replaced, which retires it: its state becomes dead. Dead
+// records and torn (incomplete) ones are garbage. Erasing garbage punches a hole in its place, and the record
+// stays in the table, in the state erased, until that hole has been synced. A quarantined record has failed its
+// checksum, and is kept outside the table in case it is the last copy of its block.
+//
+// During a recovery hold, which follows damage or a restore, nothing is erased, because the node may be wrong
+// about which blocks it needs. A stamp in the index lets Open skip the scan of an unchanged pack. A suspect
+// pack gets none.
+
 const (
 	// phaseTimeMax ends each phase of Maintain. A node watches the whole call as one operation of the disk, which
 	// would seem to hang if the call grew with the backlog.
@@ -49,27 +62,39 @@ func (s *Store) Remove(dir durable.Dir, h block.Hash) error {
 	return s.removeRecords(dir, h, s.lookUp(h))
 }
 
-// removeRecords retires those of the candidates that belong to a block, oldest first, and tries to erase them. It
-// also ends the block's quarantine.
+// removeRecords retires those of the candidates that belong to block h, and tries to erase them. It also ends
+// the block's quarantine. The caller must have locked the block.
+//
+// The candidates must be ordered oldest first. The newest live record is the block's content, so in any other
+// order a concurrent read, or an error halfway, would bring back older content.
 func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record) error {
 	for _, r := range candidates {
 		if r.state != live {
 			continue
 		}
+
+		// Only the header tells which block a record belongs to. If it is missing, damaged or inaccessible,
+		// there is no evidence that the bytes may be destroyed, so the record is only dropped from the table.
+		// An error would let one bad pack hold up all removals. Other errors, such as a lack of descriptors,
+		// may pass.
 		f, err := s.openRecord(dir, r, os.O_RDONLY)
-		if isUnverifiable(err) || errors.Is(err, fs.ErrPermission) { // one pack must not hold up all removals
+		if isUnverifiable(err) || errors.Is(err, fs.ErrPermission) {
 			s.forget(&h, r)
 			continue
 		} else if err != nil {
 			return err
 		}
 		f.Close()
+
+		// Retiring hides the record, and completes the removal for the caller. The erasure may follow later.
 		if f.head.hash == h && s.retire(h, r) {
 			r.state = dead
 			_ = s.erase(dir, r) // Maintain tries again, and reports the error
 			s.limitUnsyncedPacks(dir, s.packOf(r))
 		}
 	}
+
+	// The block has been removed or has a new record, so its damaged copies are no longer worth keeping.
 	s.releaseQuarantined(h)
 	return nil
 }
@@ -99,28 +124,34 @@ func (s *Store) isErasableLocked(r record) bool {
 	return false
 }
 
-// erase punches a hole in place of a torn or dead record, unless that has to wait. It is the only function that
-// destroys data.
+// erase punches a hole in place of a torn or dead record. It returns nil if that has to wait for older garbage,
+// for the end of a hold, or for the removal of a hard link; Maintain then tries again. No other function
+// destroys a record.
 func (s *Store) erase(dir durable.Dir, r record) error {
 	s.mu.Lock()
-	p, isErasable := s.packs[r.slot], s.isErasableLocked(r)
+	p := s.packs[r.slot]
+	isErasable := s.isErasableLocked(r)
 	s.mu.Unlock()
 	if !isErasable || s.opts.IsHeld() {
 		return nil
 	}
 
-	// A torn record may lack its last pages, so only the first one is required.
+	// The pack holds other blocks too, and another program may have changed it. The header is therefore
+	// verified again, through the descriptor that will punch the hole. A torn record may lack its last pages,
+	// so only the first one is required.
 	f, err := s.openPack(dir, record{slot: r.slot, page: r.page, pages: 1}, os.O_RDWR)
 	if err == nil {
 		defer f.Close()
 		err = s.readHeader(&f, r)
 	}
+
 	done := erasure{record: r}
 	switch {
 	case isUnverifiable(err): // nothing is punched, but an earlier hole may still need its sync
 	case err != nil:
 		return err
 	case s.noteLinks(p, f.stat):
+		// The other link may be somebody's backup, which would get the hole too.
 		return nil
 	default:
 		err := step("punch", func() error { return eraseRange(f, offsetOf(r.page), offsetOf(r.end())) })
@@ -130,6 +161,9 @@ func (s *Store) erase(dir durable.Dir, r record) error {
 		done.hash = &f.head.hash
 	}
 
+	// The record stays in the table until its hole is durable, and so keeps newer garbage of its block from
+	// being erased first. The lock was released for the I/O, so a concurrent call may have recorded the erasure
+	// already.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now, ok := s.table.get(r); ok && now == r {

@@ -259,7 +259,10 @@ func (s *Store) stampPack(dir durable.Dir, p *pack) {
 	// No sync is needed: if the new time is lost, so is the stamp.
 	if hasGarbage {
 		f, err := dir.Open(p.path)
-		if err != nil || errors.Join(expireStamps(f), f.Close()) != nil {
+		if err != nil {
+			return
+		}
+		if errors.Join(expireStamps(f), f.Close()) != nil {
 			return
 		}
 	}

@@ -16,6 +16,19 @@ import (
 	"granary/prod/internal/durable"
 )
 
+// A pack is a file to which blocks are appended as records, each with an authenticated header. The table in
+// memory lists the records by key, which is a fingerprint that different blocks can share. The index is a file
+// from which Open loads the table.
+//
+// The packs are the truth, and the index only saves scanning them. It has a stamp for each pack: a digest of
+// the file's inode, size and modification time, and of its entries. A pack whose stamp does not match, as after
+// a crash or a restore, is reconciled with the table. A suspect pack gets no stamp, so every Open scans it.
+//
+// A record is live, torn (incomplete), dead (retired, because its block was removed or replaced), or erased (a
+// hole has been punched in its place). Torn and dead records are garbage, and are erased later. Only the index
+// knows that a record is dead. A record that fails its checksum is quarantined: hidden, but kept in case it is
+// the last copy of its block.
+
 // Open loads the index, and scans the packs whose state it does not describe exactly. It erases nothing. Unless
 // opts.ReadOnly is set, every visible record is durable afterwards.
 //
@@ -26,8 +39,11 @@ func Open(dir durable.Dir, opts Options) (*Store, error) {
 	s.damaged = map[record]bool{}
 	s.table.seed, s.table.keyMask = maphash.MakeSeed(), s.opts.keyMask
 	packs, err := listPacks(dir, opts.Dir)
-	if err != nil || len(packs) == 0 {
+	if err != nil {
 		return s, err
+	}
+	if len(packs) == 0 {
+		return s, nil
 	}
 	for _, p := range packs {
 		s.addPack(p)
@@ -46,7 +62,9 @@ func Open(dir durable.Dir, opts Options) (*Store, error) {
 			s.opts.OnProgress()
 		}
 		p.inode, p.size, p.isChanged = uint64(stat.Ino), stat.Size, false
-		if err != nil || p.stamp != computeStamp(stat, p.digest) || opts.IncludeRemoved && p.garbage > 0 {
+		matchesIndex := err == nil && p.stamp == computeStamp(stat, p.digest)
+		mustRevealRemoved := opts.IncludeRemoved && p.garbage > 0
+		if !matchesIndex || mustRevealRemoved {
 			changed = append(changed, p)
 		}
 	}
@@ -181,8 +199,8 @@ func (s *Store) reconcilePacks(dir durable.Dir, packs []*pack) error {
 	return nil
 }
 
-// reconcilePack compares the records that the index has for a pack with the file's holes, and scans the rest of the
-// file.
+// reconcilePack makes the table agree with the file of a pack. known has the pack's records according to the
+// index. It fails only if a sync does.
 func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	var stat unix.Stat_t
 	f, err := dir.Open(p.path)
@@ -191,9 +209,13 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		stat, err = statFile(f)
 	}
 	s.mu.Lock()
-	p.stamp, p.isChanged = 0, true
+	p.stamp = 0
+	p.isChanged = true
 	s.mu.Unlock()
 	defer s.setScanError(p, hideSecret(err)) // an earlier error holds until the records are in the table
+
+	// One unreadable pack must not keep the disk from serving the others. Its live records stay in the table,
+	// since nothing shows that they are gone, and RetryScans tries again.
 	if err != nil {
 		s.opts.Warn("cannot scan a pack, so some of its blocks may be missing, and older packs are not compacted",
 			"err", hideSecret(err))
@@ -201,12 +223,15 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		return nil
 	}
 
-	// Records that another index lists as dead may appear now. A pack that cannot be changed must still be served.
+	// The scan makes dead records live again, and their blocks may come back into use. An index that lists them
+	// as dead must not erase them if it is put back, so all stamps are expired by changing the file's time. A
+	// failure is ignored, because a pack that cannot be changed must still be served.
 	if !s.opts.ReadOnly {
 		_ = expireStamps(f)
 	}
 
-	// A killed process leaves records that are not durable, and a failed sync leaves some that are only in the cache.
+	// Every record that the scan finds must be durable. A killed process leaves some that are not, so the sync
+	// comes first. A failed sync leaves some that exist only in the page cache, so the cache is dropped too.
 	if !s.opts.ReadOnly {
 		sync := func() error { return durable.SyncFile(f) }
 		err := step("sync", sync)
@@ -219,14 +244,22 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 		dropCache(f, 0, 0)
 	}
 
+	// Only the data that the confirmed records do not cover is scanned, so the cost depends on what has
+	// changed.
 	s.opts.OnProgress()
 	spans := listDataSpans(f, stat.Size)
 	known = s.dropUnconfirmed(known, spans, stat.Size)
 	found, zeros, debris := scanPack(f, spans, known, s.opts.OnProgress)
 	s.addFound(p, f, stat.Size, found)
-	if !s.opts.ReadOnly && len(known)+len(found) > 0 { // a pack that has lost its name is left alone
+
+	// A copy of a pack may have zeros in place of its holes, and punching them frees that space again. A file
+	// without any authentic record may be a renamed pack, whose headers depend on its old name. It is left
+	// alone.
+	if !s.opts.ReadOnly && len(known)+len(found) > 0 {
 		punchZeros(dir, p.path, stat, zeros, s.opts.OnProgress)
 	}
+
+	// Pages outside all records may be the content of a block whose header is damaged.
 	if debris > 0 || stat.Size > offsetOf(pagesMax) {
 		s.opts.Warn("a pack has pages that belong to no record, and will be kept", "pack", maskSecret(p.path),
 			"pages", debris)
@@ -336,9 +369,11 @@ func (s *Store) resolveDuplicates(dir durable.Dir) error {
 	return nil
 }
 
-// retireSuperseded finds the newest of a block's records that is intact, and retires all before it. If that one was
-// removed, it becomes live again, because the removal did not cover a record that a scan has found since.
+// retireSuperseded finds the newest intact record of block h, and retires all before it. records is ordered
+// oldest first. A block has several live records if a crash has interrupted its replacement, or if an old pack
+// was restored. It fails only if a sync does.
 func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record) error {
+	// Only a record that follows a live one has anything to supersede.
 	oldestLive := slices.IndexFunc(records, func(r record) bool { return r.state == live })
 	for i := len(records) - 1; oldestLive >= 0 && i > oldestLive; i-- {
 		newest := records[i]
@@ -346,7 +381,8 @@ func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record
 			continue
 		}
 
-		// If the newest record cannot be read, the older ones are kept.
+		// Retired records are erased, so their successor must first prove to be intact. If it cannot be read,
+		// nothing is known, and all are kept. If it is damaged, the one before it gets its turn.
 		f, err := s.openRecord(dir, newest, os.O_RDONLY)
 		if err != nil {
 			return nil
@@ -360,6 +396,10 @@ func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record
 			continue
 		}
 
+		// The block was removed, but that did not cover the older record, which a scan has found since. The
+		// block therefore reappears, and must do so with its newest content. The saved index still calls that
+		// record dead, so its stamp is durably expired first. After a crash, it could otherwise have the record
+		// erased when the older ones are already gone.
 		if newest.state == dead {
 			if !s.opts.ReadOnly && expireStamps(f.File) == nil && !s.opts.NoSync {
 				if err := step("sync", func() error { return durable.SyncFile(f.File) }); err != nil {
@@ -368,6 +408,7 @@ func (s *Store) retireSuperseded(dir durable.Dir, h block.Hash, records []record
 			}
 			s.changeState(h, newest, dead, live)
 		}
+
 		for _, older := range records[:i] {
 			s.retire(h, older)
 		}

@@ -58,8 +58,9 @@ func scanPack(f *os.File, spans []span, known []record, onProgress func()) (
 				page += head.pages()
 				continue
 			}
+			isUnreadable := err != nil && err != io.EOF
 			switch last := len(zeros) - 1; {
-			case err != nil && err != io.EOF || !isZero(raw[:n]):
+			case isUnreadable || !isZero(raw[:n]):
 				debris++
 			case last >= 0 && zeros[last].to == page:
 				zeros[last].to++
@@ -82,7 +83,9 @@ func punchZeros(dir durable.Dir, path string, scanned unix.Stat_t, zeros []span,
 		return
 	}
 	defer f.Close()
-	if stat, err := statFile(f); err != nil || stat.Ino != scanned.Ino || stat.Size != scanned.Size || stat.Nlink > 1 {
+	stat, err := statFile(f)
+	isScannedFile := err == nil && stat.Ino == scanned.Ino && stat.Size == scanned.Size
+	if !isScannedFile || stat.Nlink > 1 {
 		return
 	}
 	for _, run := range zeros {
@@ -103,8 +106,11 @@ func holdsData(dir durable.Dir, path string) (bool, error) {
 	}
 	defer f.Close()
 	stat, err := statFile(f)
-	if err != nil || stat.Size > offsetOf(pagesMax) {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if stat.Size > offsetOf(pagesMax) {
+		return true, nil // the end of the file is never scanned, so it may hold anything
 	}
 
 	raw := make([]byte, PageSize)
