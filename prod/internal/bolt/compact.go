@@ -14,6 +14,12 @@ import (
 	"granary/prod/internal/point"
 )
 
+// Large values are stored as entries of immutable value files, and the tree (the bbolt file) has references to
+// them. An entry is live while the tree refers to it. The usage table counts the live bytes of each file, and a
+// file is retired when none are left: it is removed once no reader can need it. Checkpoints move committed
+// writes from the log into the tree. They take turns with compaction through changeTree, in which any error
+// fails the whole store.
+
 const (
 	// lowSpaceBytes is the free space outside the reserve below which compaction becomes urgent, and
 	// checkpoints reuse pages as early as they can.
@@ -160,7 +166,9 @@ func (c compaction) compactValues() error {
 		// Rewriting a file that a snapshot shares frees nothing, so the reserve would not get its space back.
 		files = slices.DeleteFunc(files, func(f candidate) bool {
 			path := f.id.pathIn(c.values.dir)
-			if stat, err := c.dir.Stat(path); err != nil || stat.Nlink <= 1 {
+			stat, err := c.dir.Stat(path)
+			isShared := err == nil && stat.Nlink > 1
+			if !isShared {
 				return false
 			}
 			c.linkedGarbage[path] = f.size - f.live
@@ -243,10 +251,16 @@ func (c compaction) readLiveEntries(sources []fileID) (live []liveEntry, err err
 // mergeValueFiles copies the live entries of some files to a new one, and redirects their references. It does not
 // remove the sources: like any value file, they are retired when they lose their last reference.
 func (c compaction) mergeValueFiles(sources []fileID) error {
+	// The copying happens outside changeTree, so it does not delay checkpoints, and a full disk only ends the
+	// compaction.
 	live, err := c.readLiveEntries(sources)
 	if err != nil {
 		return err
 	}
+
+	// The new file is durable before the tree refers to it. A crash in between leaves an unreferenced file,
+	// which the next start removes. The room must also suffice for the change of the tree, where a lack of it
+	// would be fatal.
 	var refs []valueRef
 	if len(live) > 0 {
 		entries, size := make([]overlay.Write, len(live)), int64(0)
@@ -270,6 +284,10 @@ func (c compaction) mergeValueFiles(sources []fileID) error {
 		if err := c.redirectReferences(live, refs); err != nil {
 			return err
 		}
+
+		// All intact entries have moved, so a source that is still referenced has damaged ones. It is kept, and
+		// the damage is reported once, so that the node can repair the rows. pickValueFiles skips the file
+		// until its live size changes, since another attempt would achieve nothing.
 		for _, id := range sources {
 			if u, referenced := c.usage[id]; referenced {
 				if c.unmovable[id] == 0 {
@@ -300,8 +318,11 @@ func (c compaction) redirectReferences(entries []liveEntry, refs []valueRef) err
 		}
 		return nil
 	})
-	if err != nil || len(refs) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(refs) == 0 {
+		return nil
 	}
 
 	if len(writes) == 0 {

@@ -17,6 +17,10 @@ import (
 	"granary/prod/internal/point"
 )
 
+// The tree is the store's bbolt file. Checkpoints move committed writes from the write-ahead log into it, and
+// record how far they have come as its log position. Checkpoints and the steps of a compaction take turns
+// through changeTree, which holds Store.treeMu, and in which any error fails the whole store.
+
 const (
 	// compactSuffix names the copy that replaces the bbolt file at the end of a compaction.
 	compactSuffix = ".compact"
@@ -97,6 +101,8 @@ func (c compaction) compactTree() (err error) {
 	if err := c.checkTreeReplaceable(); err != nil {
 		return err
 	}
+
+	// Both files exist until the end, so a copy that is unlikely to fit is not begun.
 	before := c.treeBytes.Load()
 	used := before - c.FreePageBytes()
 	if err := c.checkRoom(used + used/4 + 2*dirtyBytesMax); err != nil {
@@ -110,8 +116,13 @@ func (c compaction) compactTree() (err error) {
 	if err != nil {
 		return errors.Join(err, c.dir.RemoveAll(path))
 	}
+
+	// A start deletes an unfinished copy, so its transactions need not be durable one by one.
 	db.NoSync = true
 	target := &treeCopy{db: db, path: path, fill: float64(c.opts.FillPercent) / 100}
+
+	// Checkpoints must stop writing to the copy before it is closed. Once it has been installed, it is the
+	// store, and must stay even if a later step has failed.
 	defer func() {
 		c.treeMu.Lock()
 		c.copy = nil
@@ -123,12 +134,16 @@ func (c compaction) compactTree() (err error) {
 	}()
 
 	for done := false; !done; {
+		// Other writers use the disk too, so the room is checked for each step. A lack of it, or any failure of
+		// the copy, leaves the store intact. Such an error is passed around changeTree, in abandon.
 		var copied int64
-		abandon := c.checkRoom(2 * dirtyBytesMax) // an error that leaves the store intact
+		abandon := c.checkRoom(2 * dirtyBytesMax)
 		if abandon != nil {
 			return abandon
 		}
 		err := c.changeTree(func() (err error) {
+			// From now on, checkpoints repeat their writes in the copied range. The copy is installed in the
+			// same turn in which it gets its last records, so that no checkpoint can come in between.
 			c.copy = target
 			if copied, done, err = c.copyNextRecords(target); err == nil && done {
 				err = c.installCopy(target)
@@ -141,6 +156,8 @@ func (c compaction) compactTree() (err error) {
 		if err = cmp.Or(err, abandon); err == nil && !done && c.opts.Fsync {
 			err = durable.SyncWith(path, db.Sync)
 		}
+
+		// This may sleep to limit the rate, so it must be outside changeTree.
 		if err == nil {
 			err = c.finishStep("tree", copied)
 		}

@@ -52,8 +52,11 @@ func readUnappliedWrites(db *bbolt.DB, dir durable.Dir, path string) (*overlay.L
 	})
 
 	writes := overlay.NewLayer()
-	if err != nil || at.log == 0 {
+	if err != nil {
 		return writes, err
+	}
+	if at.log == 0 {
+		return writes, nil // the file has never had a log
 	}
 
 	err = wal.Replay(dir, path, at.log, at.applied, func(record []byte) error { return decodeRecord(record, writes) })
@@ -78,7 +81,6 @@ func decodeRecord(record []byte, writes *overlay.Layer) error {
 
 // appendEncodedWrite encodes a write as the key's length, the key, the value's length plus 1 (or 0 for a deletion),
 // and the value. Lengths are uvarints.
-
 func appendEncodedWrite(b []byte, w overlay.Write) []byte {
 	b = append(binary.AppendUvarint(b, uint64(len(w.Key))), w.Key...)
 	if w.Value == nil {

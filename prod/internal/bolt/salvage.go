@@ -115,7 +115,8 @@ func (r *SalvageReader) readLog(path string) {
 		if size == 0 {
 			empty++
 		}
-		if err == nil && (size%512 != 0 || empty == 2 && at.applied > 0) {
+		wereBothEmptied := empty == 2 && at.applied > 0
+		if err == nil && (size%512 != 0 || wereBothEmptied) {
 			r.LogErr = errors.Join(r.LogErr, fmt.Errorf("%s is truncated", name))
 		}
 	}

@@ -163,7 +163,8 @@ func parseNode(page []byte) (n treeNode) {
 	}
 	flags, count := native.Uint16(page[pageFlagsAt:]), int(native.Uint16(page[pageCountAt:]))
 	end := pageHeaderSize + count*branchElementSize
-	if flags != branchPage && flags != leafPage || end > len(page) {
+	isNode := flags == branchPage || flags == leafPage
+	if !isNode || end > len(page) {
 		return n
 	}
 
@@ -204,7 +205,8 @@ func (t *salvageTree) readNode(id uint64) treeNode {
 		verified, previous := n.records[:0], []byte(nil)
 		for _, r := range n.records {
 			key, _, err := keysum.RepairKey(r.Key, r.Value)
-			if err != nil || bytes.Compare(previous, key) >= 0 {
+			isVerified := err == nil && bytes.Compare(previous, key) < 0
+			if !isVerified {
 				n.intact = false
 				continue
 			}
@@ -235,8 +237,13 @@ func (t *salvageTree) buildIndex() {
 		if n.intact && len(n.records) == 0 && firstKey == nil {
 			return // an empty store
 		}
-		if !n.intact || len(n.records) == 0 || inTree[id] || bytes.Compare(n.records[0].Key, after) < 0 ||
-			firstKey != nil && !bytes.Equal(firstKey, n.records[0].Key) {
+		if !n.intact || len(n.records) == 0 || inTree[id] {
+			inGap = true
+			return
+		}
+		isOutOfOrder := bytes.Compare(n.records[0].Key, after) < 0
+		contradictsParent := firstKey != nil && !bytes.Equal(firstKey, n.records[0].Key)
+		if isOutOfOrder || contradictsParent {
 			inGap = true
 			return
 		}

@@ -170,7 +170,9 @@ func (s *Store) removeUnreferencedFiles() error {
 
 	// A crash leaves a log and loses no file. Otherwise the tree may be older than the directory, because bbolt
 	// fell back to its previous meta page or the file was replaced, and the surplus may be the only copy of rows.
-	if _, err := s.dir.Stat(wal.FilePaths(s.path)[0]); err != nil || missing > 0 {
+	_, logErr := s.dir.Stat(wal.FilePaths(s.path)[0])
+	isExplainedByCrash := logErr == nil && missing <= 0
+	if !isExplainedByCrash {
 		return s.setAsideValueFiles(ids)
 	}
 

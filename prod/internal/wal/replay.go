@@ -10,6 +10,14 @@ import (
 	"granary/prod/internal/durable"
 )
 
+// The log is a sequence of numbered segments, which alternate between two files. A segment is sealed when the
+// next one begins, and its file is reused once the caller has applied its records elsewhere. At most two
+// segments are therefore unapplied. The checksum of each header covers the log's ID and the segment's number,
+// so the remains of a file's earlier use are not valid records.
+//
+// Each record is synced before the next one is written. An invalid record at the end of the log may thus be an
+// append that a crash has interrupted, and that was never acknowledged. Anywhere else it is damage.
+
 // ErrDamaged means that durable records of a log are corrupt or missing.
 var ErrDamaged = errors.New("damaged log")
 
@@ -22,11 +30,14 @@ func Replay(dir durable.Dir, path string, id, applied uint64, f func(record []by
 	return err
 }
 
-// replaySegments implements Replay, and returns the valid part of each of the two segments.
+// replaySegments implements Replay. It also returns the valid bytes of the two segments after applied, from
+// which Resume continues the log.
 func replaySegments(dir durable.Dir, path string, id, applied uint64,
 	f func(segment uint64, record []byte) error) (contents [2][]byte, _ error) {
 	var end int64 // size of the previous segment, in bytes
 	for n := applied + 1; n <= applied+2; n++ {
+		// A clean stop removes the files, so a missing one counts as empty. If it did have a sealed segment,
+		// the comparison of sizes below reveals that.
 		b, err := dir.ReadFile(segmentPath(path, n))
 		if errors.Is(err, os.ErrNotExist) {
 			continue
@@ -35,6 +46,10 @@ func replaySegments(dir durable.Dir, path string, id, applied uint64,
 			return contents, err
 		}
 
+		// The first record of a segment is not the caller's: it holds the size of the previous segment. That
+		// exposes a loss at the end of a sealed segment, which would otherwise pass for an interrupted append,
+		// and leave a gap in the replayed writes. The size of a segment that has been applied no longer
+		// matters.
 		s := segmentID{id, n}
 		first, next := s.readRecord(b, 0)
 		switch {

@@ -17,8 +17,11 @@ import (
 func Resume(dir durable.Dir, path string, id, applied uint64, sync bool,
 	f func(segment uint64, record []byte) error) (*Log, error) {
 	contents, err := replaySegments(dir, path, id, applied, f)
-	if err != nil || len(contents[0]) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(contents[0]) == 0 {
+		return nil, nil
 	}
 	l, current := &Log{segmentID: segmentID{id, applied + 1}, dir: dir, path: path, sync: sync}, contents[0]
 	if len(contents[1]) > 0 {
@@ -28,7 +31,8 @@ func Resume(dir durable.Dir, path string, id, applied uint64, sync bool,
 
 	for i, name := range FilePaths(path) {
 		stat, err := dir.Stat(name)
-		if err != nil || stat.Size%zerosSize != 0 {
+		isReusable := err == nil && stat.Size%zerosSize == 0
+		if !isReusable {
 			return nil, l.Close()
 		}
 		l.sizes[i] = stat.Size

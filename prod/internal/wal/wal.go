@@ -11,6 +11,10 @@ import (
 	"granary/prod/internal/point"
 )
 
+// The log is a sequence of numbered segments, which alternate between two files. The caller seals a segment
+// with Rotate, and applies its records elsewhere while it appends to the next one. The files are filled with
+// zeros in advance and reused, so that a sync rarely has to write any metadata of the file system.
+
 const (
 	headerSize = 12
 	// align is the alignment of records, in bytes.
@@ -112,6 +116,8 @@ func Create(dir durable.Dir, path string, id uint64, sync bool) (*Log, error) {
 // Errors: file system errors. The record may or may not be in the log afterwards, and the caller must not
 // append again.
 func (l *Log) Append(payload func([]byte) []byte) error {
+	// A segment begins with the size of the previous one. Replay could otherwise not tell a sealed segment that
+	// has lost its end from a complete one. That record shares the write and the sync of the caller's first.
 	b := l.buf[:0]
 	if l.used == 0 {
 		b = l.appendRecord(b, 0, func(b []byte) []byte {
@@ -124,6 +130,8 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 		l.buf = b
 	}
 
+	// A write that was refused for lack of space can be repeated, because it puts the same bytes in the same
+	// place.
 	f := l.files[l.number%2]
 	err := l.writeRecords(f, b)
 	if err != nil && l.MakeRoom != nil && l.MakeRoom(err) {
@@ -135,6 +143,9 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 	if err := point.Pass("wal/written"); err != nil {
 		return err
 	}
+
+	// A failed sync cannot be repeated: the kernel may have dropped the pages, and would then report success.
+	// Since each record is durable before the next one is written, a crash can tear only the last.
 	if l.sync {
 		if err := durable.SyncData(f); err != nil {
 			return err
