@@ -44,7 +44,8 @@ func (b *bucketBackup) readBase(ctx context.Context) iter.Seq2[*record, error] {
 					yield(nil, err)
 					return
 				}
-				if r.Key < end.Key || r.Key == end.Key && r.Write >= end.Write {
+				isCovered := r.Key < end.Key || r.Key == end.Key && r.Write >= end.Write
+				if isCovered {
 					continue
 				}
 				r.run, last = run.ID, r

@@ -14,6 +14,14 @@ import (
 	"granary/prod/internal/backup/repository"
 )
 
+// A run is one backup of the cluster. It has a manifest for each bucket, with a record for each version, in the
+// order of the cluster's listing: by key, and then newest first. A version's Write identifies it, and increases
+// with time. The run also lists its content in trees of files, which keep pruning from freeing it.
+//
+// The base is the previous run, and a checkpoint is the saved progress of an interrupted attempt at this one.
+// Content that either of them has need not be fetched again, but some is reread to verify the cluster. To keep
+// a run is to exempt it from pruning, because it has data that later runs lack.
+
 const (
 	// windowSize is the number of versions by which the listing may be ahead of the manifest.
 	windowSize = 1024
@@ -141,9 +149,13 @@ func (b *bucketBackup) saveVersions(parent context.Context) error {
 	return context.Cause(ctx)
 }
 
-// mergeListing emits a step for each version. If the listing fails, it does not take the remaining ones for removed.
+// mergeListing emits a step for each version that is in the listing or in the base. All inputs have the same
+// order, so one pass in constant memory suffices.
+//
+// listErr is a failure of the listing, which only makes the run incomplete. err is a failure of the repository,
+// which ends it.
 func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (listErr, err error) {
-	base, lastKey := newCursor(b.readBase(ctx)), ""
+	base := newCursor(b.readBase(ctx))
 	defer base.close()
 	var cursors []*cursor[record]
 	for _, run := range b.checkpoints {
@@ -151,6 +163,10 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 		defer c.close()
 		cursors = append(cursors, c)
 	}
+
+	// A record that the listing passes over has left the bucket. One from the base becomes a step, which counts
+	// the removal and checks it against the version's lock. One from a checkpoint is only noted as the possible
+	// source of a move, whose target this attempt may have missed.
 	addRemoved := func(r *record) { b.moved.addRemoved(r.Entry) }
 	emitRemoved := func(old *record) {
 		if !b.Exclude.matches(b.name, old.Key) && !b.isMailObject(old.Key) {
@@ -158,15 +174,24 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 		}
 	}
 
+	lastKey := ""
 	for e, err := range listUnlessDeleted(ctx, b.source, listVersions) {
-		if err != nil || ctx.Err() != nil || base.err != nil {
+		// These returns skip the loops at the end, which would take all remaining versions for removed.
+		if err != nil {
 			return err, base.err
 		}
+		if ctx.Err() != nil || base.err != nil {
+			return nil, base.err
+		}
+
 		s := &step{listed: &e, isFirst: e.Key != lastKey, isMail: b.isMailObject(e.Key)}
 		lastKey = e.Key
 		if b.Exclude.matches(b.name, e.Key) {
 			continue
 		}
+
+		// The cluster cannot list the versions of this key, but nobody has deleted them. They are marked as
+		// hidden, so that the run which has them is kept.
 		if e.Lost {
 			b.report.Unsaved.Addf("%q, or its older versions: the cluster has lost the metadata", b.name+"/"+e.Key)
 			seekRecord(base, e.Key, "", emitRemoved)
@@ -176,6 +201,8 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 			continue
 		}
 
+		// planStep looks for reusable content among the earlier records of the version, and decides whether it
+		// needs a request.
 		s.isNested = !e.Marker && b.mayBeNested(ctx, b.source, b.name, e.Key)
 		s.old = seekRecord(base, e.Key, b.writeInBase(e), emitRemoved)
 		candidates := []*record{s.old}
@@ -187,6 +214,8 @@ func (b *bucketBackup) mergeListing(ctx context.Context, emit func(*step)) (list
 		}
 		emit(s)
 	}
+
+	// The listing is complete, so whatever follows its last entry has been removed.
 	for base.head != nil && ctx.Err() == nil {
 		emitRemoved(base.pop())
 	}
@@ -208,11 +237,15 @@ func (b *bucketBackup) writeInBase(e contents.Entry) string {
 	return e.Write
 }
 
-// appendStep adds the result of a step to the manifest, the tree and the report.
+// appendStep adds the result of a step to the manifest, the tree and the report. Steps must arrive in the order
+// of the listing, because the newer versions of a key determine how the older ones are recorded.
 func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
 	if s.rereadErr != nil {
 		b.reportFailedReread(s)
 	}
+
+	// These steps get no record, and must not count as removals. Mail is saved in its own archive, and the
+	// files of another backup are left out on purpose. A hidden version may now exist only in the earlier run.
 	if s.isMail {
 		return nil
 	}
@@ -230,30 +263,52 @@ func (b *bucketBackup) appendStep(ctx context.Context, s *step) error {
 	} else {
 		b.beginKey(s.old.Key)
 	}
-	k, r := &b.key, s.saved
+
+	// The key may have changed between its listing and its reads. A version that is newer than the one found to
+	// be current has been deleted. A key has only one null version (one written without versioning), so a
+	// second one has been replaced. Recording either would make a restore bring it back.
+	k := &b.key
+	r := s.saved
 	k.newest = cmp.Or(s.newest, k.newest)
-	if r != nil && (k.newest != nil && r.Write > *k.newest || k.hasNull && r.ID == nullVersion) {
-		r = nil // it was deleted or replaced after the listing
+	if r != nil {
+		wasDeleted := k.newest != nil && r.Write > *k.newest
+		wasReplaced := k.hasNull && r.ID == nullVersion
+		if wasDeleted || wasReplaced {
+			r = nil
+		}
 	}
+
+	// A version that has gone still matters: it may have been locked, or moved to a key that the listing has
+	// passed.
 	b.compareWithBase(s.old, r)
 	if r == nil {
 		b.moved.addStep(b.name, s, nil)
 		return nil
 	}
 
+	// The first version that is recorded for a key is the current one, whatever the listing said.
 	r.Noncurrent = k.hasRecord
 	b.moved.addStep(b.name, s, r)
-	k.hasRecord, k.hasNull = true, k.hasNull || r.ID == nullVersion
+	k.hasRecord = true
+	k.hasNull = k.hasNull || r.ID == nullVersion
 	if r.isCurrentObject() {
 		k.newObject = r
 	}
 	b.counts.Versions++
 	b.Progress.Entries.Add(1)
-	if r.Unsaved != "" && (r.Unsaved != unsavedSSEC || !b.Exclude.SSEC) {
+
+	// A version whose content could not be read is recorded too, or a restore would make its predecessor
+	// current. It makes the run incomplete, unless it is encrypted with a client's key (SSE-C) and those are
+	// excluded.
+	isExcluded := r.Unsaved == unsavedSSEC && b.Exclude.SSEC
+	if r.Unsaved != "" && !isExcluded {
 		b.report.Unsaved.Addf("%s: %s", describeVersion(b.name, r.Entry), r.Unsaved)
 	}
-	if err := b.manifest.Encode(r); err != nil || r.Content == "" {
+	if err := b.manifest.Encode(r); err != nil {
 		return err
+	}
+	if r.Content == "" {
+		return nil // the trees list only content
 	}
 	b.counts.Bytes += r.Size
 	if r.Noncurrent {
@@ -282,7 +337,8 @@ func (b *bucketBackup) compareWithBase(old, now *record) {
 	if old.isCurrentObject() {
 		b.key.oldObject = old
 	}
-	b.key.differs = b.key.differs || isGone || now.Write == old.Write && now.State != old.State
+	hasNewState := !isGone && now.Write == old.Write && now.State != old.State
+	b.key.differs = b.key.differs || isGone || hasNewState
 
 	lock := old.Lock
 	if lock.Mode != "COMPLIANCE" || !lock.Until.After(b.Now().Add(clockSkew)) {

@@ -76,7 +76,10 @@ func (s Selector) String() string {
 func (s Selector) matches(bucket, key string) bool {
 	rest, hasPrefix := strings.CutPrefix(key, s.Prefix)
 	endsSegment := s.Prefix == "" || strings.HasSuffix(s.Prefix, "/") || rest == "" || rest[0] == '/'
-	return s.Bucket == "" || s.Bucket == bucket && hasPrefix && endsSegment
+	if s.Bucket == "" {
+		return true
+	}
+	return s.Bucket == bucket && hasPrefix && endsSegment
 }
 
 // Exclusions describes what a run leaves out on purpose.

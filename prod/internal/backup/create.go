@@ -328,8 +328,11 @@ func (c *creation) hasSaved(ctx context.Context, run repository.Run, s Selector)
 		return true, nil
 	}
 	for v, err := range readEarlier[record](ctx, c, run, versionsFile(s.Bucket)) {
-		if err != nil || v.Content != "" && s.matches(s.Bucket, v.Key) {
-			return err == nil, err
+		if err != nil {
+			return false, err
+		}
+		if v.Content != "" && s.matches(s.Bucket, v.Key) {
+			return true, nil
 		}
 	}
 	return false, nil
@@ -364,7 +367,8 @@ func readEarlier[T any](ctx context.Context, c *creation, run repository.Run, na
 			return
 		}
 		for value, err := range readFile[T](ctx, c.repo, run, name) {
-			if err != nil && c.tolerateDamage(err) == nil || !yield(value, err) {
+			endsEarly := err != nil && c.tolerateDamage(err) == nil
+			if endsEarly || !yield(value, err) {
 				return
 			}
 		}

@@ -119,7 +119,9 @@ func (d *directory) writeObjects(ctx context.Context, bucket string) error {
 		switch {
 		case err != nil:
 			return err
-		case v.Marker || v.Noncurrent && !d.Versions:
+		case v.Marker:
+			continue
+		case v.Noncurrent && !d.Versions:
 			continue
 		case v.Unsaved != "":
 			d.reportUnsaved(bucket, v)

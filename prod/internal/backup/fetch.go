@@ -44,7 +44,8 @@ func isGone(err error) bool {
 // looks like an outage, so any failure counts if the previous run has failed too.
 func (b *bucketBackup) isLoss(s *step, err error) bool {
 	_, isUnreadMail := b.earlierUnreadMail[b.name+"/"+s.listed.Key]
-	isRepeated := isUnreadMail || s.old != nil && s.old.State == stateUnread && s.old.Content != ""
+	isUnreadVersion := s.old != nil && s.old.State == stateUnread && s.old.Content != ""
+	isRepeated := isUnreadMail || isUnreadVersion
 	return isRepeated || errors.Is(err, contents.ErrLost) || errors.Is(err, errContentDiffers)
 }
 
@@ -52,7 +53,10 @@ func (b *bucketBackup) isLoss(s *step, err error) bool {
 // earlier records of its version, or nil.
 func (b *bucketBackup) planStep(ctx context.Context, s *step, candidates []*record) error {
 	for _, r := range candidates {
-		if r == nil || r.Content == "" || s.known != nil && s.known.isUpToDate(s.listed) {
+		if r == nil || r.Content == "" {
+			continue
+		}
+		if s.known != nil && s.known.isUpToDate(s.listed) {
 			continue
 		}
 		if ok, err := b.writer.HasContent(ctx, r.Content); err != nil {

@@ -37,8 +37,12 @@ func (r *Restore) RestoreAll(ctx context.Context, cluster Cluster) error {
 	return r.restoreMail(ctx, cluster)
 }
 
-// restoreHistory writes the versions of a key, oldest first. A version cannot be inserted later, so it stops at
-// any failure but damage in the backup.
+// restoreHistory writes the versions and delete markers of a key, oldest first, because each write becomes the
+// current version.
+//
+// A version cannot be inserted later, so it stops at any failure that a repeated restore might overcome. It
+// passes over the versions that the backup cannot supply: those that are damaged in it, and those that are
+// unsaved, because the backup could not read them from the cluster.
 func (r *Restore) restoreHistory(ctx context.Context, target Bucket, bucket string, h *history) error {
 	isVisible := false // the key has a current object
 	for v, err := range h.oldestFirst() {
@@ -48,11 +52,18 @@ func (r *Restore) restoreHistory(ctx context.Context, target Bucket, bucket stri
 		if v.Unsaved == "" {
 			_, err = r.restoreVersion(ctx, target, v, contents.Exact)
 		}
-		if v.Unsaved != "" || isDamaged(err) { // verifyBucket reports damaged versions
+
+		isUnavailable := v.Unsaved != "" || isDamaged(err) // verifyBucket reports damaged versions
+		if isUnavailable {
+			// Leaving it out exposes nothing if a newer version follows, or if the key has no current object so
+			// far.
 			if v.Noncurrent || !isVisible {
 				continue
 			}
-			// The previous version had been replaced, and must not become current again.
+
+			// The previous version had been replaced, and clients must not be served it as the current one. A
+			// delete marker takes the place of the unavailable version, under its identity, so that a repeated
+			// restore recognizes it.
 			v = &record{Version: contents.Version{Entry: contents.Entry{Key: v.Key, ID: v.ID, Write: v.Write,
 				Marker: true, Modified: v.Modified, Written: v.Written}}}
 			_, err = r.restoreVersion(ctx, target, v, contents.Exact)

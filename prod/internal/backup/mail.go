@@ -164,7 +164,8 @@ func (c *creation) saveMail(ctx context.Context, buckets []bucketapi.Bucket) err
 	var files []*mailRecord
 	for _, folder := range archive.folders {
 		for _, r := range folder {
-			if backupErr != nil || isListed[r.bucket()] {
+			isUserRemoved := backupErr == nil && !isListed[r.bucket()]
+			if !isUserRemoved {
 				files = append(files, r)
 			}
 		}

@@ -168,7 +168,13 @@ func (c *cursor[T]) pop() *T {
 
 // seekRecord advances past a write, and returns its record or nil. It passes the records before it to skip.
 func seekRecord(c *cursor[record], key, write string, skip func(*record)) *record {
-	for c.head != nil && (c.head.Key < key || c.head.Key == key && write != "" && c.head.Write > write) {
+	precedes := func(r *record) bool {
+		if r.Key != key {
+			return r.Key < key
+		}
+		return write != "" && r.Write > write // the versions of a key are ordered newest first
+	}
+	for c.head != nil && precedes(c.head) {
 		skip(c.pop())
 	}
 	if c.head != nil && c.head.Key == key && c.head.Write == write {

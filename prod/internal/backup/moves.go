@@ -130,8 +130,10 @@ func (c *creation) checkMovesInto(ctx context.Context, bucket, id string, checkp
 		}
 		isCurrentObject := e.Key != lastKey && !e.Marker && !e.Lost
 		lastKey = e.Key
-		if !isCurrentObject || c.Exclude.matches(bucket, e.Key) ||
-			!c.isFirstListing() && !c.moved.hasSourceOf(bucket, e) {
+		if !isCurrentObject || c.Exclude.matches(bucket, e.Key) {
+			continue
+		}
+		if !c.isFirstListing() && !c.moved.hasSourceOf(bucket, e) {
 			continue
 		}
 

@@ -93,7 +93,8 @@ func OpenRun(ctx context.Context, repo *repository.Repository, run repository.Ru
 // SelectBuckets returns the run's buckets that s names, except those that hold nothing but mail.
 func (r *Restore) SelectBuckets(s Selector) []*BucketReport {
 	return slices.DeleteFunc(slices.Clone(r.Report.Buckets), func(b *BucketReport) bool {
-		return b.Deleted || b.Mail && b.Versions == 0 || !s.matches(b.Name, s.Prefix)
+		hasOnlyMail := b.Mail && b.Versions == 0
+		return b.Deleted || hasOnlyMail || !s.matches(b.Name, s.Prefix)
 	})
 }
 
@@ -106,8 +107,12 @@ func (r *Restore) Contains(ctx context.Context, s Selector, withVersions bool) (
 		return found, nil
 	}
 	for v, err := range r.readRecords(ctx, s) {
-		if err != nil || v.isCurrentObject() || withVersions && !v.Marker {
-			return err == nil, err
+		if err != nil {
+			return false, err
+		}
+		isSelectedVersion := withVersions && !v.Marker
+		if v.isCurrentObject() || isSelectedVersion {
+			return true, nil
 		}
 	}
 	return false, nil
@@ -144,7 +149,10 @@ func (r *Restore) tolerateDamage(subject string, err error) error {
 // skipFailure reports err, unless it is nil, so that one object cannot prevent the restore of the others. It returns an
 // error if the cluster is down or full, or if the destination is unavailable.
 func (r *Restore) skipFailure(ctx context.Context, cluster Cluster, err error) error {
-	if e, ok := errors.AsType[*route.Error](err); err == nil || ok && e.Status == http.StatusInsufficientStorage {
+	if err == nil {
+		return nil
+	}
+	if e, ok := errors.AsType[*route.Error](err); ok && e.Status == http.StatusInsufficientStorage {
 		return err
 	}
 	if errors.Is(err, repository.ErrOutage) {
@@ -196,8 +204,11 @@ func (r *Restore) RestoreCurrent(ctx context.Context, cluster Cluster, b *Bucket
 		}
 		return r.mapVersion(VersionMapping{b.Name, v.Key, v.ID, result.ID})
 	})
-	if err = r.tolerateDamage(b.Name, err); err != nil || prefix != "" {
+	if err = r.tolerateDamage(b.Name, err); err != nil {
 		return err
+	}
+	if prefix != "" {
+		return nil // a prefix selects no K2V items
 	}
 	return r.skipFailure(ctx, cluster, r.restoreItems(ctx, target, b, mode))
 }

@@ -37,17 +37,25 @@ const (
 // Only Replace compares the content itself, and not just its ETag.
 func (b Bucket) Restore(ctx context.Context, v Version, mode Mode, open func() (io.ReadCloser, error)) (Result, error) {
 	result, err := b.upload(ctx, v, mode, open)
-	if err != nil || mode != Replace || result.Outcome != Unchanged || v.Size == 0 {
+	if err != nil {
 		return result, err
 	}
+	if mode != Replace || result.Outcome != Unchanged || v.Size == 0 {
+		return result, nil
+	}
+
+	// The cluster has compared only the metadata, which does not show whether the stored bytes are right.
 	saved, err := hashContent(open())
 	if err != nil {
 		return result, err
 	}
 	current, content, err := b.ReadCurrent(ctx, v.Key)
 	stored, err := hashContent(content, err)
-	if err != nil || bytes.Equal(saved, stored) {
+	if err != nil {
 		return result, err
+	}
+	if bytes.Equal(saved, stored) {
+		return result, nil
 	}
 	if current.ETag != v.ETag { // a client has just written it
 		return Result{Outcome: Kept}, nil
@@ -66,6 +74,9 @@ func hashContent(content io.ReadCloser, err error) ([]byte, error) {
 	return hash.Sum(nil), err
 }
 
+// upload sends a version to the cluster, as a line of metadata followed by the content. The cluster decides
+// whether to write it: the outcome is Unchanged if it has that version already, and Kept if it has another one
+// that the mode does not replace. A request whose response was lost can therefore be repeated.
 func (b Bucket) upload(ctx context.Context, v Version, mode Mode, open func() (io.ReadCloser, error)) (result Result,
 	err error) {
 	line, err := v.EncodeLine()
@@ -77,23 +88,36 @@ func (b Bucket) upload(ctx context.Context, v Version, mode Mode, open func() (i
 		result, err = admin.RestoreVersion.Upload(ctx, b.Client, q, body)
 		return err
 	}
+
 	err = b.retry(ctx, func() error {
 		if v.Size == 0 {
 			return send(bytes.NewReader(line), false)
 		}
+
+		// A dry run without the content spares a resumed restore from transferring everything again. For a
+		// small object, the additional round trip would cost more than it can save.
 		if v.Size > eagerMax {
 			err := send(bytes.NewReader(line), true)
-			if err != nil || result.Outcome == Unchanged || result.Outcome == Kept {
+			if err != nil {
 				return err
 			}
+			if result.Outcome == Unchanged || result.Outcome == Kept {
+				return nil
+			}
 		}
+
+		// Each attempt reads the content from its start. A failure to read the backup is a finalError, which
+		// ends the retries, because they are meant for failures of the cluster.
 		content, err := open()
 		if err != nil {
 			return finalError{error: err}
 		}
 		source := &contentSource{content: content}
 		body := io.MultiReader(bytes.NewReader(line), source)
-		if v.Size <= eagerMax { // a body in memory is sent together with its header
+
+		// A body in memory is sent together with its HTTP header. The limit allows one byte too many, so that
+		// overlong content is not silently cut to the expected size.
+		if v.Size <= eagerMax {
 			buffer := bytes.NewBuffer(make([]byte, 0, len(line)+int(max(v.Size, 0))+bytes.MinRead))
 			_, err = buffer.ReadFrom(io.LimitReader(body, int64(len(line))+v.Size+1))
 			body = buffer
@@ -101,6 +125,9 @@ func (b Bucket) upload(ctx context.Context, v Version, mode Mode, open func() (i
 		if err == nil {
 			err = send(body, false)
 		}
+
+		// If the backup fails during the request, the request fails too. The cause takes precedence, so that
+		// the caller can recognize damage.
 		if failure := source.finish(); failure != nil {
 			return finalError{error: failure}
 		}
@@ -186,8 +213,11 @@ func (r *itemRestore) addItem(ctx context.Context, item Item) error {
 
 func (r *itemRestore) sendBatch(ctx context.Context) error {
 	body, err := json.Marshal(r.batch)
-	if err != nil || len(r.batch) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(r.batch) == 0 {
+		return nil
 	}
 	r.batch, r.batchBytes = nil, 0
 	q := contentapi.RestoreItemsQuery{Bucket: r.bucket.Name, BucketID: r.bucket.ID, Mode: r.mode}

@@ -100,8 +100,11 @@ func (b *bucket) read(ctx context.Context, id blob.ID, offset int64, p []byte) e
 			}
 			return err
 		})
-		if err != nil || received == len(p) {
+		if err != nil {
 			return err
+		}
+		if received == len(p) {
+			return nil
 		}
 		offset, p = offset+int64(received), p[received:]
 	}

@@ -150,10 +150,15 @@ func (r *Repository) checkRuns(ctx context.Context, report *CheckReport, lost ma
 func (r *Repository) probeChunk(ctx context.Context, id content.ID,
 	missingPacks map[blob.ID]bool) (deleted bool, err error) {
 	info, err := r.contents.ContentInfo(ctx, id)
-	if errors.Is(err, content.ErrContentNotFound) || info.Deleted && missingPacks[info.PackBlobID] {
+	isInMissingPack := info.Deleted && missingPacks[info.PackBlobID]
+	if errors.Is(err, content.ErrContentNotFound) || isInMissingPack {
 		return true, ErrDamaged
-	} else if err != nil || !info.Deleted {
+	}
+	if err != nil {
 		return false, err
+	}
+	if !info.Deleted {
+		return false, nil
 	}
 	_, err = r.storage.blobSize(ctx, info.PackBlobID)
 	missingPacks[info.PackBlobID] = errors.Is(err, blob.ErrBlobNotFound)

@@ -87,7 +87,8 @@ func (p *pruner) removeFutureWatermarks(ctx context.Context) error {
 	for id := range p.storage.listIndex(ctx, prefix) {
 		seconds, err := strconv.ParseInt(strings.TrimPrefix(string(id), prefix), 10, 64)
 		isClockSet := p.now.Year() > 2000
-		if err != nil || !isClockSet || !p.isFuture(time.Unix(seconds, 0)) {
+		isMisdated := err == nil && isClockSet && p.isFuture(time.Unix(seconds, 0))
+		if !isMisdated {
 			floor = max(floor, seconds+1)
 			continue
 		}

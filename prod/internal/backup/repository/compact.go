@@ -89,8 +89,11 @@ func (p *pruner) rewriteIndexIfDue(ctx context.Context) error {
 		anyMisdated = anyMisdated || p.needsNewDate(info)
 		return ctx.Err()
 	})
-	if isDue := anyMisdated || settled-rewritten >= epochsPerRewrite; err != nil || !isDue {
+	if err != nil {
 		return err
+	}
+	if isDue := anyMisdated || settled-rewritten >= epochsPerRewrite; !isDue {
+		return nil
 	}
 
 	// Kopia ignores the shards until all of them exist.
@@ -153,8 +156,11 @@ func (p *pruner) removeSupersededIndex(ctx context.Context) error {
 		return err
 	}
 	state, err := epochs.Current(ctx)
-	if err != nil || len(state.LongestRangeCheckpointSets) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(state.LongestRangeCheckpointSets) == 0 {
+		return nil // the index has never been rewritten
 	}
 	replacement := state.LongestRangeCheckpointSets[0]
 	youngest := garbageAgeMin

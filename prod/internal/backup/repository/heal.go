@@ -12,6 +12,10 @@ import (
 	"github.com/kopia/kopia/repo/content"
 )
 
+// Content is split into chunks, which runs (backups) share. Chunks are stored in files called packs, and the
+// index says which pack has each chunk. A blob is any file of the destination. A suspect is a pack that may be
+// damaged.
+
 // suspectsBlob lists the packs in which a command found damage, one on each line. It is only a hint: healIndex reads
 // them again.
 const suspectsBlob = "granary.suspects"
@@ -73,8 +77,11 @@ func (r *Repository) verifyPack(ctx context.Context, pack blob.ID, chunks []pack
 // confirmDamage is like verifyPack, but reports damage only if a second read finds some too.
 func (r *Repository) confirmDamage(ctx context.Context, pack blob.ID, chunks []packedChunk) (packDamage, error) {
 	d, err := r.verifyPack(ctx, pack, chunks)
-	if err != nil || d.problem == "" {
+	if err != nil {
 		return d, err
+	}
+	if d.problem == "" {
+		return d, nil
 	}
 	r.storage.forgetBlob(pack)
 	return r.verifyPack(ctx, pack, chunks)
@@ -116,9 +123,16 @@ func (r *Repository) saveSuspects(ctx context.Context) error {
 // healIndex makes the index stop relying on packs that are missing, truncated, or known to have changed. Kopia would
 // otherwise deduplicate new content against lost chunks.
 func (r *Repository) healIndex(ctx context.Context) error {
-	if r.storage.readOnly || r.repairErr != nil {
-		return cmp.Or(r.repairErr, errReadOnly)
+	if r.repairErr != nil {
+		return r.repairErr
 	}
+	if r.storage.readOnly {
+		return errReadOnly
+	}
+
+	// Reading every pack would take too long. The suspects are those that earlier commands have noted, and
+	// those that are too short for their chunks according to a listing, in which a missing pack has the length
+	// 0.
 	hints, err := r.storage.readBlob(ctx, suspectsBlob)
 	if ignoreNotFound(err) != nil {
 		return err
@@ -136,10 +150,17 @@ func (r *Repository) healIndex(ctx context.Context) error {
 		}
 		return nil
 	})
-	if err != nil || len(r.suspects) == 0 {
+	if err != nil {
 		return err
 	}
+	if len(r.suspects) == 0 {
+		return nil
+	}
 
+	// A listing or a single read can be wrong, so a chunk is dropped only after two reads have found damage.
+	// The next run then stores it again, which repairs the earlier runs too. A failed request is no evidence,
+	// and ends the command. If the rest of the destination is reachable, the error says how to get past that
+	// file.
 	packs, err := r.groupChunks(ctx, func(info content.Info) bool { return r.suspects[info.PackBlobID] })
 	if err != nil {
 		return err
@@ -156,9 +177,15 @@ func (r *Repository) healIndex(ctx context.Context) error {
 			return err
 		}
 	}
+
+	// The hints are cleared only once the changes of the index are durable, so that an interrupted repair is
+	// repeated.
 	clear(r.suspects)
-	if err := r.contents.Flush(ctx); err != nil || len(hints) == 0 {
+	if err := r.contents.Flush(ctx); err != nil {
 		return err
+	}
+	if len(hints) == 0 {
+		return nil
 	}
 	return r.storage.writeBlob(ctx, suspectsBlob, nil)
 }

@@ -61,8 +61,11 @@ func (s *storage) listIndexBlobs(ctx context.Context) (map[blob.ID]blob.Metadata
 	for listings := 1; ; listings++ {
 		blobs, err := s.listPrefixes(ctx, copyPrefix+indexPrefix, indexPrefix)
 		isStable := maps.EqualFunc(blobs, previous, func(a, b blob.Metadata) bool { return a.Length == b.Length })
-		if err != nil || !s.readOnly || isStable || listings == listingsMax {
+		if err != nil {
 			return blobs, err
+		}
+		if !s.readOnly || isStable || listings == listingsMax {
+			return blobs, nil
 		}
 		previous = blobs
 	}

@@ -101,8 +101,11 @@ func (r *Repository) createKeys(ctx context.Context, passphrase string) error {
 		return errors.New("the passphrase is empty")
 	}
 	empty, err := r.storage.backend.isEmpty(ctx)
-	if err != nil || !empty {
-		return cmp.Or(err, ErrNotEmpty)
+	if err != nil {
+		return err
+	}
+	if !empty {
+		return ErrNotEmpty
 	}
 	data, err := generateKeys(ctx, passphrase)
 	if err != nil {

@@ -13,6 +13,17 @@ import (
 	"github.com/kopia/kopia/repo/content"
 )
 
+// Content is split into chunks, which runs (backups) share. Chunks are stored in files called packs, and the
+// index says which pack has each chunk. A blob is any file of the destination. The catalog lists the records
+// that describe the runs, and the checkpoints, which hold the progress of unfinished runs. A run is complete if
+// it has saved everything, and kept if a later run has asked for that, for example after a loss.
+//
+// Pruning marks the chunks that the retained runs need, and frees the others in stages, over several calls. A
+// chunk is first deleted, which only turns its index entry into a tombstone, and can be undone. A later call
+// expires the tombstone, and removes a pack once no entry refers to it. The delays protect commands on other
+// machines, which no lock excludes. Such a writer stores its packs before their index entries, and has a
+// session marker in the meantime.
+
 // The safety margins protect commands on other machines. None is shorter than in Kopia's maintenance.SafetyFull.
 const (
 	garbageAgeMin   = 24 * time.Hour // before a chunk is deleted, and before a file is removed or repacked
@@ -43,7 +54,9 @@ func (c *catalog) selectRuns(keep int, alsoKeep []RunID) (retained, removed []st
 		if run.Complete {
 			complete++
 		}
-		if len(c.runs)-i <= keep || run.Complete && complete <= keep || run.Kept || slices.Contains(keepers, run.ID) {
+		isRecent := len(c.runs)-i <= keep
+		isRecentComplete := run.Complete && complete <= keep
+		if isRecent || isRecentComplete || run.Kept || slices.Contains(keepers, run.ID) {
 			retained = append(retained, run)
 		} else {
 			removed = append(removed, run)
@@ -85,24 +98,39 @@ func (r *Repository) Prune(ctx context.Context, keep int, alsoKeep ...RunID) (Pr
 	return report, err
 }
 
+// pruneRuns makes one attempt at Prune. If the destination is full, Prune deletes the reserve, a file of
+// filler, and makes a second one.
 func (p *pruner) pruneRuns(ctx context.Context, keep int, alsoKeep []RunID) (err error) {
+	// A backup without runs may have lost its index, and all of its content would then look like garbage.
 	if p.catalog, err = p.loadCatalog(ctx); err != nil {
 		return err
 	} else if len(p.catalog.runs) == 0 {
 		return ErrNoRuns
 	}
+
+	// The leftovers of killed commands go first, because that frees space without needing any.
 	if d, ok := p.storage.backend.(*directory); ok && !p.storage.readOnly && !p.isFull {
 		if p.report.FreedBytes, err = d.removeTempFiles(p.storage.now().Add(-garbageAgeMin)); err != nil {
 			return err
 		}
 	}
+
+	// The safety margins depend on the ages of blobs. One that is dated in the future ages from when it was
+	// first seen, which is saved for the next call.
 	if err := p.readClocks(ctx); err != nil {
 		return err
 	}
 	defer func() { err = cmp.Or(err, p.saveFutureBlobs(ctx)) }()
+
+	// The chunks of missing or damaged packs must leave the index before the marking, or their runs would seem
+	// intact.
 	if err := p.healIndex(ctx); err != nil {
 		return err
 	}
+
+	// A restore holds a lease on the run that it reads, which is then retained too. The marking precedes the
+	// removal, because it reveals whether a usable run would remain. The damage that it finds is saved for the
+	// next run to repair.
 	retained, removed := p.catalog.selectRuns(keep, alsoKeep)
 	if retained, removed, err = p.applyLeases(ctx, retained, removed); err != nil {
 		return err
@@ -115,9 +143,14 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int, alsoKeep []RunID) (err
 	if !anyIntact && slices.ContainsFunc(removed, func(run storedRun) bool { return run.Complete }) {
 		return fmt.Errorf("%w: no intact, complete run would remain; create a new run first", ErrDamaged)
 	}
+
+	// The runs go before their chunks, so that an interruption never leaves a listed run without its content.
 	if err := p.removeRuns(ctx, retained, removed); err != nil {
 		return err
 	}
+
+	// An unmarked chunk is garbage only if the marking has seen everything that is in use. In these three cases
+	// it may not have.
 	if p.hasUnknownReader {
 		p.warnf("a restore is reading an unfinished or removed run, so no space is freed until it ends")
 		return nil
@@ -171,7 +204,10 @@ func (p *pruner) markChunks(ctx context.Context, retained []storedRun) (anyIntac
 		if err == nil && deleted {
 			err = p.countChange(ctx, p.contents.UndeleteContent(ctx, id))
 		}
-		p.needed[id], p.anyLost = err == nil, p.anyLost || err != nil
+		p.needed[id] = err == nil
+		if err != nil {
+			p.anyLost = true
+		}
 		return err
 	}}
 	for _, run := range slices.Concat(retained, p.catalog.foreign, p.catalog.checkpoints) {
@@ -179,7 +215,9 @@ func (p *pruner) markChunks(ctx context.Context, retained []storedRun) (anyIntac
 		if err != nil {
 			return false, false, err
 		}
-		anyIntact = anyIntact || run.Complete && damage.Count == 0
+		if run.Complete && damage.Count == 0 {
+			anyIntact = true
+		}
 	}
 	return anyIntact, !walker.anyUnknown, p.contents.Flush(ctx)
 }
@@ -217,10 +255,18 @@ func (p *pruner) expireTombstones(ctx context.Context) error {
 
 // removeUnusedPacks removes the packs to which no index entry refers, and the markers of abandoned sessions.
 func (p *pruner) removeUnusedPacks(ctx context.Context) error {
+	// Just after a repacking, a command that has loaded the index earlier still looks for the chunks in their
+	// old packs.
 	markers, err := p.storage.listPrefixes(ctx, content.BlobIDPrefixSession, repackedBlob)
-	if err != nil || p.now.Sub(markers[repackedBlob].Timestamp).Abs() < repackAgeMin {
+	if err != nil {
 		return err
 	}
+	if p.now.Sub(markers[repackedBlob].Timestamp).Abs() < repackAgeMin {
+		return nil
+	}
+
+	// The packs of a write in progress are not in the index either. Their names contain the ID of their
+	// session, which counts as abandoned only after sessionAgeMin.
 	active := map[content.SessionID]bool{}
 	for id, m := range markers {
 		active[content.SessionIDFromBlobID(id)] = p.measureAge(m) < sessionAgeMin
@@ -230,7 +276,11 @@ func (p *pruner) removeUnusedPacks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, id := range slices.Sorted(maps.Keys(unused)) { // a marker must outlast its packs
+
+	// The names of markers sort after those of packs. A marker must outlast its packs, or after an interruption
+	// they would pass for committed ones whose index is lost. A young pack is spared even without a marker,
+	// since its writer may have committed after the index was loaded.
+	for _, id := range slices.Sorted(maps.Keys(unused)) {
 		m := unused[id]
 		if p.measureAge(m) < garbageAgeMin || active[content.SessionIDFromBlobID(id)] ||
 			p.mayHoldLostChunk(ctx, m) {
@@ -250,7 +300,10 @@ func (p *pruner) mayHoldLostChunk(ctx context.Context, m blob.Metadata) bool {
 		return false
 	}
 	infos, err := p.contents.RecoverIndexFromPackBlob(ctx, m.BlobID, m.Length, false)
-	return err != nil || slices.ContainsFunc(infos, func(info content.Info) bool {
+	if err != nil {
+		return true // an unreadable pack may hold anything
+	}
+	return slices.ContainsFunc(infos, func(info content.Info) bool {
 		present, needed := p.needed[info.ContentID]
 		return needed && !present && !info.Deleted
 	})

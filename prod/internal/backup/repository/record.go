@@ -164,8 +164,11 @@ func (r *Repository) removeRecords(ctx context.Context, ids map[string]bool) err
 // appoint itself, and start to delete.
 func (r *Repository) claimMaintenance(ctx context.Context) error {
 	existing, err := r.findRecords(ctx, maintenanceType)
-	if err != nil || len(existing) > 0 {
+	if err != nil {
 		return err
+	}
+	if len(existing) > 0 {
+		return nil
 	}
 	return r.saveRecords(ctx, r.newRecord(maintenanceType, []byte(`{"owner":"granary@backup-prune"}`)))
 }

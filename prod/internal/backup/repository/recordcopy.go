@@ -15,8 +15,11 @@ import (
 // interrupted commit, and when the kopia program merges all records, which it does even to list them.
 func (r *Repository) ensureRecordCopies(ctx context.Context) error {
 	records, err := r.findRecords(ctx, snapshotType)
-	if err != nil || r.storage.readOnly || r.repairErr != nil {
+	if err != nil {
 		return err
+	}
+	if r.storage.readOnly || r.repairErr != nil {
+		return nil // the destination cannot be repaired
 	}
 
 	packs := map[string][]blob.ID{} // by the ID of the record

@@ -119,8 +119,11 @@ func (r *Repository) load(ctx context.Context, passphrase string, create bool) e
 	if err := r.loadIndex(ctx); err != nil {
 		return err
 	}
-	if err := r.initObjects(ctx); err != nil || !create {
+	if err := r.initObjects(ctx); err != nil {
 		return err
+	}
+	if !create {
+		return nil
 	}
 	runs, err := r.Runs(ctx)
 	if len(runs) > 0 {

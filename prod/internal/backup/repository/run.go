@@ -198,8 +198,11 @@ func (r *Repository) Checkpoints(ctx context.Context) ([]Run, error) {
 // kept.
 func (r *Repository) Release(ctx context.Context, id RunID) error {
 	c, err := r.loadCatalog(ctx)
-	if err != nil || c.keptBy[id] == "" {
+	if err != nil {
 		return err
+	}
+	if c.keptBy[id] == "" {
+		return nil
 	}
 	var releases []record
 	for _, run := range c.runs {
@@ -218,8 +221,11 @@ func (r *Repository) Release(ctx context.Context, id RunID) error {
 func (r *Repository) DiscardCheckpoints(ctx context.Context) error {
 	return r.retryIfFull(ctx, func(bool) error {
 		c, err := r.loadCatalog(ctx)
-		if err != nil || len(c.runs) == 0 {
-			return cmp.Or(err, ErrNoRuns)
+		if err != nil {
+			return err
+		}
+		if len(c.runs) == 0 {
+			return ErrNoRuns
 		}
 		ids := map[string]bool{}
 		for _, checkpoint := range slices.Concat(c.checkpoints, c.obsolete) {

@@ -173,8 +173,12 @@ func (r *Repository) readFolder(ctx context.Context, id object.ID, visit func(di
 			return err
 		}
 	}
-	if token, err := d.Token(); err != nil || token == nil {
+	token, err := d.Token()
+	if err != nil {
 		return err
+	}
+	if token == nil {
+		return nil // the folder is empty
 	}
 	for d.More() {
 		var e dirEntry

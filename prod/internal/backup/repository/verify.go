@@ -65,7 +65,8 @@ func (r *Repository) VerifyShare(ctx context.Context, s Share) (Verification, er
 		if err != nil && !r.isReachable(ctx) {
 			return v, err
 		}
-		if err != nil || d.problem != "" {
+		isIntact := err == nil && d.problem == ""
+		if !isIntact {
 			r.suspects[pack] = true
 			r.storage.forgetBlob(pack)
 		}

@@ -62,8 +62,11 @@ func (c adminCluster) OpenMail() (backup.MailStore, error) {
 // CheckReady implements backup.Cluster.
 func (c adminCluster) CheckReady(ctx context.Context) error {
 	var s statusapi.Status
-	if err := admin.GetStatus.Call(ctx, c.server, statusapi.StatusQuery{Brief: true}, &s); err != nil || s.Ready {
+	if err := admin.GetStatus.Call(ctx, c.server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
 		return err
+	}
+	if s.Ready {
+		return nil
 	}
 	return fmt.Errorf("the node is not ready: %s", s.NotReadyReason)
 }

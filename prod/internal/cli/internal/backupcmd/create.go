@@ -256,7 +256,8 @@ func checkNoRunIsLost(a *app.App, repo *repository.Repository) error {
 	}
 	for _, r := range listDestinations(a) {
 		if r.Repository == repo.ID() && r.LastRun != "" && !slices.ContainsFunc(runs, func(run repository.Run) bool {
-			return string(run.ID) == r.LastRun || run.Complete && run.End.After(r.LastComplete.Add(time.Minute))
+			isLater := run.Complete && run.End.After(r.LastComplete.Add(time.Minute))
+			return string(run.ID) == r.LastRun || isLater
 		}) {
 			return fmt.Errorf(`the backup lacks the run that the cluster completed at %s. If it has lost its index, `+
 				`run "kopia index recover --commit". To go on without that run: granary backup forget %s`,

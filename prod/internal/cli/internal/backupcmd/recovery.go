@@ -121,7 +121,8 @@ func (r *Recovery) ConfirmRisks(a *app.App, isEncrypted bool) error {
 // CheckNode returns an error if a node has a cluster, unless that is an unfinished restore of this run. The node
 // enforces the same rule, but cannot name the run.
 func (r *Recovery) CheckNode(s statusapi.Status) error {
-	if s.Cluster == nil || s.Restore != nil && s.Restore.Run == r.id {
+	isRestoringThisRun := s.Restore != nil && s.Restore.Run == r.id
+	if s.Cluster == nil || isRestoringThisRun {
 		return nil
 	}
 	for _, run := range r.runs {

@@ -132,7 +132,8 @@ func (c checkCmd) checkBackup(a *app.App, f *findings) error {
 		})
 		stop()
 		runs, err := repo.Runs(a.Ctx)
-		if err != nil || failure != nil && !errors.Is(failure, repository.ErrDamaged) {
+		isUnfinished := failure != nil && !errors.Is(failure, repository.ErrDamaged)
+		if err != nil || isUnfinished {
 			for _, problem := range report.Problems {
 				printWarning(a, problem)
 			}
@@ -179,7 +180,8 @@ func checkLastRun(records []statusapi.BackupDestination, name, id string, runs [
 	isKnown := slices.ContainsFunc(records, isOwn) // disks may take turns at one path
 	var last statusapi.BackupDestination
 	for _, r := range records {
-		if (isOwn(r) || !isKnown && r.Destination == name) && r.LastComplete.After(last.LastComplete) {
+		matchesByName := !isKnown && r.Destination == name
+		if (isOwn(r) || matchesByName) && r.LastComplete.After(last.LastComplete) {
 			last = r
 		}
 	}

@@ -25,8 +25,11 @@ func (e *unfinishedError) Error() string {
 // only run of the backup.
 func checkNotUnfinished(a *app.App, repo *repository.Repository, runs []repository.Run, at string) error {
 	checkpoints, err := repo.Checkpoints(a.Ctx)
-	if err != nil || len(checkpoints) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(checkpoints) == 0 {
+		return nil
 	}
 	if len(runs) > 0 && at != strconv.Itoa(checkpoints[0].Number) {
 		return nil
