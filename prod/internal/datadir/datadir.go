@@ -214,8 +214,11 @@ func (dd *dataDir) takeLock() error {
 // the new files.
 func checkOwner(path string) error {
 	info, err := os.Stat(path)
-	if err != nil || os.Geteuid() != 0 {
+	if err != nil {
 		return err
+	}
+	if os.Geteuid() != 0 {
+		return nil
 	}
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if !ok || owner.Uid == 0 {
@@ -257,8 +260,12 @@ func (dd *dataDir) admitStore(store kv.Store) error {
 	if err != nil {
 		return err
 	}
-	if file, err := formatfile.Read(dd.path); err != nil || file.Level >= format.Level {
+	file, err := formatfile.Read(dd.path)
+	if err != nil {
 		return err
+	}
+	if file.Level >= format.Level {
+		return nil
 	}
 	return dd.raiseLevel(format.Level)
 }

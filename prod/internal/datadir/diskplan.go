@@ -178,7 +178,8 @@ func (p diskPlan) checkConfiguredDisks() (err error) {
 	for i, d := range p.configured {
 		hasDisk := d.found != diskfs.ID{}
 		for _, other := range p.configured[:i] {
-			if hasDisk && d.found == other.found || isSamePath(d.path, other.path) {
+			hasSameID := hasDisk && d.found == other.found
+			if hasSameID || isSamePath(d.path, other.path) {
 				return refusal.New(codeDiskUnrecognized, fmt.Errorf("data.disks lists one disk twice, as %s and %s",
 					other.path, d.path), "Remove the link or the copy from the list, or correct the mounts.")
 			}

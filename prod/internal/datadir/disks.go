@@ -99,8 +99,14 @@ func (b *blockDisks) diskSnapshotBytes(ctx context.Context) (bytes int64) {
 // Usage implements local.Disk. The space of snapshots that Write would delete counts as free.
 func (b *blockDisks) Usage(ctx context.Context) (local.DiskUsage, error) {
 	usage, err := b.Array.Usage(ctx)
-	if err != nil || usage.ReadOnly != nil || usage.Free == 0 && b.lacksInodes(ctx) {
+	if err != nil {
 		return usage, err
+	}
+	if usage.ReadOnly != nil {
+		return usage, nil
+	}
+	if usage.Free == 0 && b.lacksInodes(ctx) {
+		return usage, nil
 	}
 	if b.snapshots != nil {
 		bytes, _ := b.expendable.Get(ctx) // 0 if it is unknown
@@ -221,7 +227,10 @@ func checkAnyDiskUsable(parts []local.MemberDisk, mayBeLate bool) error {
 		found, err := diskfs.HasBlocks(m.Name)
 		return found || err != nil
 	}
-	if len(errs) < len(parts) || mayBeLate && !slices.ContainsFunc(parts, isPresent) {
+	if len(errs) < len(parts) {
+		return nil
+	}
+	if mayBeLate && !slices.ContainsFunc(parts, isPresent) {
 		return nil
 	}
 	return fmt.Errorf("no block disk is usable: %w", errors.Join(errs...))

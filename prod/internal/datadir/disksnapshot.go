@@ -21,6 +21,11 @@ import (
 	"granary/prod/internal/diskfs"
 )
 
+// A place is the location for a snapshot on one block disk. A snapshot is foreign if another node or cluster
+// has written it. The node's files are the small files of the data directory, such as its key, without which a
+// snapshot could not be restored into an empty directory. A recovery hold follows damage, a restore or a reset,
+// and keeps everything from which data might still be recovered.
+
 var errSnapshotEvicted = fmt.Errorf("%w: it was deleted to make room for blocks", block.ErrDiskFull)
 
 // diskSnapshotter maintains the disk snapshot: a copy of the metadata on one of the block disks, which survives the
@@ -91,6 +96,7 @@ func (s *diskSnapshotter) mayBeForeign(place diskSnapshot) bool {
 // reconcileDisks returns the places that may hold the snapshot, even if it also returns an error. It refreshes the
 // node's files in every snapshot, and deletes those that are neither wanted nor waiting for a successor.
 func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
+	// If the data directory has vanished, the snapshot may be all that is left of it, so nothing is changed.
 	if err := s.dir.checkPresence(); err != nil {
 		return nil, err
 	}
@@ -98,8 +104,11 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 	s.owner = fmt.Sprintf("cluster %x\nnode %s\n", cluster, s.env.Self())
 	s.refreshNodeFiles()
 
+	// A disk that is away (failed, read-only, absent or hung) is neither a place nor retired, so it is left
+	// alone.
 	s.retired = nil
-	isEnabled, isDiskAway := s.opts.Config.Metadata.DiskSnapshot, false
+	isEnabled := s.opts.Config.Metadata.DiskSnapshot
+	isDiskAway := false
 	for i, disk := range s.disk.MemberDisks() {
 		place := diskSnapshot(disk.Name)
 		watchdog := s.watchdogs[place]
@@ -111,38 +120,43 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 		// Ask about a file in the data directory, because an empty mount point is on another file system.
 		sameDevice, statErr := isOnSameDevice(watchdog, disk.Name, s.dir.filePath(formatName))
 		switch isForeign := s.mayBeForeign(place); {
-		case watchdog.Err() != nil:
+		case watchdog.Err() != nil: // the disk has just hung, so its answers mean nothing
 			isDiskAway = true
 		case !isEnabled:
 			s.retired = append(s.retired, place)
 		case isForeign && len(cluster) == 0:
 			err = errors.Join(err, fmt.Errorf("this node belongs to no cluster: if it was reset, join its cluster "+
 				"again first; otherwise: %w", place.foreignError()))
-		case isForeign:
+		case isForeign: // it may be the last copy of its owner's metadata, and must not be overwritten
 			err = errors.Join(err, place.foreignError())
 		case statErr != nil: // the metadata's device may have failed, which is when the snapshot is needed
 			err = errors.Join(err, statErr)
-		case disk.Weight == 0 || sameDevice:
+		case disk.Weight == 0 || sameDevice: // the disk is being drained, or would fail together with the metadata
 			s.retired = append(s.retired, place)
-		case len(cluster) > 0:
+		case len(cluster) > 0: // a node without a cluster has nothing to save
 			places = append(places, place)
 		}
 	}
 
 	// A retired snapshot may be the only one, so it is left to replaceSnapshot if a successor can be expected.
-	keepRetired := s.hold.isActive() || isEnabled && (len(places) > 0 || isDiskAway)
+	expectsSuccessor := isEnabled && (len(places) > 0 || isDiskAway)
+	keepRetired := s.hold.isActive() || expectsSuccessor
 	if !keepRetired {
 		for _, place := range s.retired {
 			err = errors.Join(err, place.remove(s.watchdogs[place]))
 		}
 	}
+
+	// The node's files can change between two snapshots, and a restore needs the current ones.
 	for _, place := range slices.Concat(places, s.retired) {
 		if s.mayExist(place) && !s.mayBeForeign(place) {
 			err = errors.Join(err, place.saveNodeFiles(s.watchdogs[place], s.nodeFiles))
 		}
 	}
 
-	if len(places) != len(s.due) { // the node has started or joined, or a disk has failed
+	// The places change when the node starts or joins, or a disk fails. A new place takes its schedule from the
+	// date of the last attempt on its disk, so that restarts neither cause nor postpone snapshots.
+	if len(places) != len(s.due) {
 		known := s.due
 		s.due = map[diskSnapshot]time.Duration{}
 		for _, place := range places {

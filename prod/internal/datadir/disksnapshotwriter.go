@@ -155,8 +155,11 @@ func (w *diskSnapshotWriter) claimSpace(size int64) error {
 func (w *diskSnapshotWriter) copyValueFile(from string) error {
 	to := w.target.valuePath(from)
 	info, err := os.Stat(from)
-	if err != nil || w.sizes[to] == info.Size() {
+	if err != nil {
 		return err
+	}
+	if w.sizes[to] == info.Size() {
+		return nil
 	}
 
 	content, readErr := w.readCopy(to)

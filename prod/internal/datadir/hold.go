@@ -247,7 +247,10 @@ func (st *Storage) mayHaveOnlyCopy(s node.StoreSummary) bool {
 	hasLostReplica := routing.Layout != nil && slices.ContainsFunc(lost, routing.Layout.IsStorageNode)
 	paused, err := st.node.Pause().Causes()
 	lacksCompleteReplica := routing.HasDeadlock() || paused.Merged || paused.Restored
-	return !s.HasReplicas || hasLostReplica || lacksCompleteReplica || err != nil
+	if err != nil {
+		return true // without evidence, the data must be kept
+	}
+	return !s.HasReplicas || hasLostReplica || lacksCompleteReplica
 }
 
 // updateHold begins or extends the hold when damage appears or gets worse, and ends it when other replicas have made up

@@ -394,8 +394,11 @@ func readClusterStore(r kv.Reader) (*node.StoreSummary, error) {
 		return nil, err
 	}
 	s, err := node.ReadStoreSummary(r)
-	if err != nil || len(s.Cluster) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(s.Cluster) == 0 {
+		return nil, nil
 	}
 	return &s, nil
 }

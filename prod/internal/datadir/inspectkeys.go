@@ -93,8 +93,12 @@ func (dd *dataDir) restrictKeyFiles(log *telemetry.Log) error {
 // saveSpareKey keeps a second copy of the node key. Without its key, a single node could not use its intact store.
 func (dd *dataDir) saveSpareKey() error {
 	key, err := os.ReadFile(dd.filePath(keyName))
-	if spare, _ := os.ReadFile(dd.filePath(spareKeyName)); err != nil || string(spare) == string(key) {
+	spare, _ := os.ReadFile(dd.filePath(spareKeyName))
+	if err != nil {
 		return err
+	}
+	if string(spare) == string(key) {
+		return nil
 	}
 	return writeDurable(dd.filePath(spareKeyName), string(key))
 }

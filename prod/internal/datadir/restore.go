@@ -24,6 +24,11 @@ import (
 	"granary/prod/internal/wal"
 )
 
+// The metadata store consists of a bbolt file, a write-ahead log, and immutable value files for large values. A
+// snapshot is a copy of it, in the data directory or on a block disk (a disk snapshot). A recovery hold keeps
+// the existing snapshots and all unreferenced blocks from being deleted, so that whatever a restore leaves out
+// can still be recovered.
+
 // ErrNoSnapshot means that the data directory has no snapshot with the requested name.
 var ErrNoSnapshot = errors.New("no such snapshot")
 
@@ -85,9 +90,11 @@ func (in *Inspection) RestoreSnapshot(ctx context.Context, name string) (result 
 	return in.restoreSnapshot(ctx, name)
 }
 
+// restoreSnapshot implements RestoreSnapshot, once the small files of the data directory are in place.
 func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result RestoreResult, err error) {
 	c := in.opts.Config.Data
-	result.IsCurrentStore, result.Snapshot.Name = name == metadataName, name
+	result.IsCurrentStore = name == metadataName
+	result.Snapshot.Name = name
 	from := in.filePath(metadataName)
 	if !result.IsCurrentStore {
 		if result.Snapshot, err = findSnapshot(c, name); err != nil {
@@ -103,6 +110,7 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 		return result, err
 	}
 
+	// The copy will be compared with the blocks on the disks, so all disks must be present.
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	disk, err := in.openDisksReadOnly(env)
@@ -125,6 +133,8 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 		return result, err
 	}
 
+	// An intact store can still be the wrong one: empty, another node's, or from before this node had any
+	// peers.
 	summary := in.peekAtStore(fresh)
 	if summary == nil {
 		return result, fmt.Errorf("%w: it belongs to no cluster, so it holds no data", ErrSnapshotDamaged)
@@ -140,6 +150,9 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 	}
 	result.OnlyReplica = !summary.HasReplicas && !in.hadReplicas(summary)
 
+	// The copy is prepared before it is installed, so that no crash lets the node start with its old identity,
+	// for which the peers assume that it has every acknowledged write. Replicas find their differences by
+	// comparing digests, so those must not count rows that are gone.
 	store, err := bolt.Open(env, fresh, in.storeOptions())
 	if err != nil {
 		return result, err
@@ -154,8 +167,12 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 		return result, err
 	}
 
-	// A held disk snapshot is not brought up to date, so it is held only if it may have more than the restored store.
-	// The commits of different stores cannot be compared, and the dates may be wrong.
+	// The hold begins before the store is replaced. After a crash in between, the node could otherwise delete
+	// the blocks that only the previous store refers to.
+	//
+	// A held disk snapshot is not brought up to date, so it is held only if it may have more than the restored
+	// store. The commits of different stores cannot be compared, and the dates may be wrong, so any sign of
+	// that counts.
 	isNewer := func(s MetadataSnapshot) bool {
 		state := in.peekAtSnapshot(s)
 		isOtherStore := state != nil && !bytes.Equal(state.Store, summary.Store)
@@ -211,7 +228,8 @@ func (dd *dataDir) verifyCurrentStore(ctx context.Context, env *sched.Env, path 
 	if err != nil {
 		return 0, false, err
 	}
-	return damagedValues, report.RowsMissing || report.Faulty > 0 && damagedValues == 0, nil
+	hasFaultsInTree := report.Faulty > 0 && damagedValues == 0
+	return damagedValues, report.RowsMissing || hasFaultsInTree, nil
 }
 
 func errSnapshotFaults(report *node.CheckReport) error {
@@ -247,6 +265,9 @@ func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 	if err := point.Pass("datadir/restore-ready"); err != nil {
 		return "", err
 	}
+
+	// The previous store may have the only copy of recent writes, so it is preserved first. It is linked or
+	// copied rather than moved, so that a crash never leaves the directory without a store.
 	if hasStoreFiles(dd.filePath(metadataName)) {
 		kept = snapshotPath(dd.path, replacedPrefix+time.Now().UTC().Format(snapshotTimeFormat))
 		err = dd.preserveCurrentStore(kept)
@@ -267,6 +288,9 @@ func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 	if err == nil {
 		err = point.Pass("datadir/restore-values")
 	}
+
+	// This rename is the atomic switch. The previous store's log can stay, because a bbolt file replays only
+	// the log whose ID it has recorded.
 	if err == nil {
 		err = os.Rename(fresh, dd.filePath(metadataName))
 	}
@@ -280,7 +304,8 @@ func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 		return kept, err
 	}
 
-	// The other files have been preserved with the previous store.
+	// The other value files have been preserved with the previous store. They are removed only now that the
+	// rename is durable, because until then a power failure could bring back the store that needs them.
 	files, err := bolt.ValueFilePaths(dd.filePath(metadataName))
 	for _, file := range files {
 		if !restored[file] {

@@ -148,7 +148,8 @@ func (in *Inspection) isOutdatedWith(key *encryption.Key, snapshots []string) bo
 	if err == nil && in.store != nil {
 		err = in.checkStoreIsCurrent(snapshots)
 	}
-	return errors.Is(err, bolt.ErrOutdated) || err == nil && in.store == nil && in.lastRun.isInCluster()
+	predatesCluster := err == nil && in.store == nil && in.lastRun.isInCluster()
+	return errors.Is(err, bolt.ErrOutdated) || predatesCluster
 }
 
 func (f *sourceFinder) addPath(path string) error {

@@ -197,6 +197,7 @@ func (s *snapshotter) listSnapshots() ([]MetadataSnapshot, error) {
 // takeSnapshot writes a new snapshot and deletes the oldest ones in excess of keep. A damaged snapshot is
 // discarded, and displaces none. If the snapshotter is shared, the caller holds s.mu.
 func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
+	// The result is recorded for the status. A new snapshot that is damaged suggests that the store itself is.
 	defer func() {
 		s.failure.set(err)
 		if err != nil && ctx.Err() == nil {
@@ -208,7 +209,8 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 		}
 	}()
 
-	// All later writes are below the directory of the snapshots, so they fail in a bare mount point.
+	// If the data directory has been unmounted, nothing may be created in its bare mount point. One check
+	// suffices: all later writes are below the directory of the snapshots, which a bare mount point lacks.
 	if err := s.checkPresence(); err != nil {
 		return err
 	}
@@ -216,13 +218,18 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	if err := createPrivateDir(dir); err != nil {
 		return err
 	}
+
+	// The store's large values are in immutable value files, which a snapshot shares through hard links if it
+	// can.
 	s.canLink = canLinkSnapshots(s.dataDir)
 	name, err := s.nextName()
 	if err != nil {
 		return err
 	}
 
-	// The new snapshot can be verified only once it is written, which is too late if it takes the last one's space.
+	// On a nearly full disk, even the newest snapshot is deleted to make room. Its successor can be verified
+	// only once it is written, so a damaged store would cost the last good snapshot. In that case the store is
+	// verified first.
 	if tree, _ := s.kv.FileBytes(); s.space.wouldDisplaceNewest(tree+s.copiedValueBytes(), s.prefix == upgradePrefix) {
 		err := s.kv.Verify(ctx, bolt.VerifyOptions{
 			CheckRecords: func(r kv.Reader) error { return checkRecordsQuickly(ctx, r) }, FollowReferences: true})
@@ -233,11 +240,18 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	revision := s.kv.Revision() // read first, so that a concurrent commit causes another snapshot
+
+	// The schedule skips a snapshot while the revision is unchanged. It is read first, so that a concurrent
+	// commit, which this snapshot may lack, causes another one.
+	revision := s.kv.Revision()
 	if err := s.writeSnapshot(ctx, snapshotPath(s.dataDir, name)); err != nil {
 		return err
 	}
-	s.lastName, s.lastRevision, s.skips = name, revision, 0
+	s.lastName = name
+	s.lastRevision = revision
+	s.skips = 0
+
+	// The old snapshots expire only now that the new one is verified and durable.
 	return s.removeOldSnapshots(s.keep)
 }
 

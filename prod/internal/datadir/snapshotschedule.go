@@ -93,7 +93,8 @@ func (s *snapshotter) takeSnapshotIfDue(ctx context.Context) error {
 		return nil
 	}
 	list, err := s.listSnapshots()
-	if err != nil || len(list) == 0 || list[len(list)-1].Name != s.lastName || s.kv.Revision() != s.lastRevision {
+	hasLastSnapshot := err == nil && len(list) > 0 && list[len(list)-1].Name == s.lastName
+	if !hasLastSnapshot || s.kv.Revision() != s.lastRevision {
 		return s.takeSnapshot(ctx)
 	}
 	s.skips++

@@ -91,8 +91,11 @@ func (in *Inspection) checkStartWith(opts StartOptions) error {
 			return fmt.Errorf("open data directory %s: %w", in.path, err)
 		}
 	}
-	if err := in.checkStart(true); err != nil || in.kind != "" || !opts.Init.Requested {
+	if err := in.checkStart(true); err != nil {
 		return err
+	}
+	if in.kind != "" || !opts.Init.Requested {
+		return nil
 	}
 	return provision.Request{Init: opts.Init, Config: in.opts.Config}.CheckCanBegin(listBlockDirs(in.opts.Config.Data))
 }

@@ -84,7 +84,10 @@ func (p diskPlan) checkNewDisks() error {
 	}
 	for _, absent := range p.unlisted {
 		hasItsPath := func(d configuredDisk) bool { return isSamePath(d.path, absent.path) }
-		if absent.isPresent || filepath.IsAbs(absent.path) && !slices.ContainsFunc(p.configured, hasItsPath) {
+		if absent.isPresent {
+			continue
+		}
+		if filepath.IsAbs(absent.path) && !slices.ContainsFunc(p.configured, hasItsPath) {
 			continue
 		}
 		return refusal.New(codeDiskUnlisted, fmt.Errorf("%s would become a new disk, but this node's disk %s is in "+

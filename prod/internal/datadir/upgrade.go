@@ -33,8 +33,11 @@ func (st *Storage) programInfo() membership.BuildInfo {
 func (st *Storage) snapshotBeforeUpgrade(ctx context.Context) error {
 	now := st.opts.versionText()
 	last, err := os.ReadFile(st.dir.filePath(versionName))
-	if string(last) == now || err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
+	}
+	if string(last) == now {
+		return nil
 	}
 
 	state, _, err := st.recorder.readState()

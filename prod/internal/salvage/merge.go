@@ -18,6 +18,15 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
+// A row is a record of the metadata, of which several nodes have replicas. Joining two copies of a row merges
+// them, in any order, so that the later changes win. A deleted row remains as a tombstone until that is
+// collected.
+//
+// A store's answer for a key is certain if it is known to be the store's last state. It is not in a gap, a
+// range of keys whose pages are damaged, where only leftovers of any age can be found. An answer is intact if
+// it is certain and passes its checksum. It is reliable if it also comes from the current store of an in-sync
+// replica, and not from a snapshot.
+
 var errRowLost = errors.New("the metadata of this key is lost; it may also have been deleted recently")
 
 // mergedSource implements model.SalvageSource by joining the rows of all nodes.
@@ -114,14 +123,18 @@ func (s *store) readCopies(schema replica.Schema, key []byte) (rows [][]byte, ce
 	return rows, certain, failed
 }
 
-// ReadRow implements model.SalvageSource. The row is stale unless it equals the join of the reliable copies alone.
+// ReadRow implements model.SalvageSource. It joins all useful copies of a row, because doubtful data is better
+// than none. Unless the result equals the join of the reliable copies alone, its field Stale says why it may be
+// outdated.
 func (m *mergedSource) ReadRow(key []byte) (result model.SalvagedRow) {
 	schema, _, err := m.registry.ParseKey(key)
 	if err != nil {
 		return model.SalvagedRow{Err: err}
 	}
+
 	var reliable []byte
-	var isKnown, inGap bool // whether some replica has an intact answer, and whether some store has none
+	isKnown := false // some store has a reliable answer, which may be that the row does not exist
+	inGap := false   // some store has no certain answer
 	var joinErr error
 	join := func(into []byte, rows ...[]byte) []byte {
 		for _, row := range rows {
@@ -138,6 +151,8 @@ func (m *mergedSource) ReadRow(key []byte) (result model.SalvagedRow) {
 		return into
 	}
 
+	// The reliable copies and the doubtful ones are joined separately, the latter in result.Value. That shows
+	// afterwards whether the doubtful ones have contributed anything.
 	for _, stores := range m.nodes {
 		for _, s := range stores {
 			if !m.isUsable(s) {
@@ -149,14 +164,21 @@ func (m *mergedSource) ReadRow(key []byte) (result model.SalvagedRow) {
 			}
 			intact := certain && err == nil
 			if reason := s.staleReason(key, intact); reason == "" {
-				reliable, isKnown = join(reliable, rows...), true
+				reliable = join(reliable, rows...)
+				isKnown = true
 			} else if len(rows) > 0 || !intact {
-				result.Value, result.Stale = join(result.Value, rows...), cmp.Or(result.Stale, reason)
+				result.Value = join(result.Value, rows...)
+				result.Stale = cmp.Or(result.Stale, reason)
 			}
+
+			// A corrupt leftover in a gap may be long obsolete, so only the failure of a certain copy is an
+			// error.
 			inGap = inGap || !certain
 			if certain {
 				result.Err = cmp.Or(result.Err, err)
 			}
+
+			// This node's older stores could only add what it has deleted since.
 			if intact && s.coverage.InSync() {
 				break
 			}
@@ -169,14 +191,23 @@ func (m *mergedSource) ReadRow(key []byte) (result model.SalvagedRow) {
 	if reliable != nil && bytes.Equal(result.Value, reliable) {
 		result.Stale, result.Err = "", nil
 	}
+
+	// A conditional write is first stored as a proposal beside the row. The client may or may not have been
+	// told that it succeeded, so it is included, and marked.
 	if rows := m.proposed[string(key)]; rows != nil {
-		result.Value, result.Stale = join(result.Value, rows...), "a conditional write was in progress"
+		result.Value = join(result.Value, rows...)
+		result.Stale = "a conditional write was in progress"
 	}
+
+	// Finding nothing in a gap does not show that the row was deleted, unless another replica confirms it.
 	if result.Value == nil && inGap && !isKnown {
 		result.Err = cmp.Or(result.Err, errRowLost)
 	}
+
+	// This comes last, because even a reliable row may be older than a copy that could not be joined with it.
 	if joinErr != nil {
-		result.Stale, result.Err = "a copy of its metadata cannot be decoded", joinErr
+		result.Stale = "a copy of its metadata cannot be decoded"
+		result.Err = joinErr
 	}
 	return result
 }
@@ -205,7 +236,10 @@ func (m *mergedSource) RowCopies(key []byte) iter.Seq2[[]byte, error] {
 					continue
 				}
 				rows, _, err := stores[age].readCopies(schema, key)
-				if !yieldAll(rows) || err != nil && !yield(nil, err) {
+				if !yieldAll(rows) {
+					return
+				}
+				if err != nil && !yield(nil, err) {
 					return
 				}
 			}
@@ -221,7 +255,10 @@ func (m *mergedSource) ReadBlock(h block.Hash) ([]byte, error) {
 			if !errors.Is(err, fs.ErrNotExist) {
 				failed = cmp.Or(failed, err)
 			}
-			return err != nil || yield(stored)
+			if err != nil {
+				return true // another disk may have the block
+			}
+			return yield(stored)
 		}
 		for _, disk := range m.Disks {
 			if !offer(disk.Read(h)) {

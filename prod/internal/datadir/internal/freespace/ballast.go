@@ -74,8 +74,11 @@ func (b *Ballast) resize(size int64) error {
 	} else if errors.Is(err, os.ErrNotExist) {
 		err = nil
 	}
-	if err != nil || size == 0 {
+	if err != nil {
 		return err
+	}
+	if size == 0 {
+		return nil
 	}
 	return durable.AllocateFile(path, size)
 }

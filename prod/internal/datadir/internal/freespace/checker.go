@@ -52,7 +52,11 @@ func (c *MetadataChecker) checkUncached() error {
 	}
 	// Free pages may be too scattered for large values. The file then grows, which must not use up the reserve.
 	inside := c.FreePageBytes() - deletionReserve
-	if space.Spare() > 0 || inside > 0 && c.hasHalfOfReserve() || c.MakeRoom(1) {
+	if space.Spare() > 0 {
+		return nil
+	}
+	fitsInFreePages := inside > 0 && c.hasHalfOfReserve()
+	if fitsInFreePages || c.MakeRoom(1) {
 		return nil
 	}
 	return fmt.Errorf("%w: only the reserve is left: free up space on %s", replica.ErrFull, c.Path)
