@@ -49,8 +49,11 @@ func newTenantOrderLimiter(o Options) *tenantOrderLimiter {
 // returns an error if a limit is exceeded. The operator's own names are exempt.
 func (l *tenantOrderLimiter) admitOrder(ctx context.Context, files certmagic.Storage, name string, renewal bool) error {
 	tenant, err := l.Allow(ctx, name)
-	if err != nil || tenant == "" {
+	if err != nil {
 		return err
+	}
+	if tenant == "" {
+		return nil
 	}
 
 	cost := int(orderInterval.Seconds())

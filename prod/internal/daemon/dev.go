@@ -90,7 +90,8 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 
 	id := identity.KeyID(c.KeyID)
 	have, err := n.Identities().Key(ctx, id)
-	if errors.Is(err, identity.ErrNoSuchKey) || err == nil && have.Secret != c.Secret {
+	hasOtherSecret := err == nil && have.Secret != c.Secret
+	if errors.Is(err, identity.ErrNoSuchKey) || hasOtherSecret {
 		_, err = n.Identities().PutKey(ctx, identity.Key{ID: id, Secret: c.Secret, Name: "dev",
 			CreateBuckets: true, EnableObjectLock: true, SetDates: true})
 		if err == nil {

@@ -55,8 +55,11 @@ func (i *Importer) addAttributes(ctx context.Context, m *BucketTask, v *s3client
 	if len(tags) > 0 {
 		h.Set("X-Amz-Tagging", tags.String())
 	}
-	if err != nil || !m.locks {
+	if err != nil {
 		return err
+	}
+	if !m.locks {
+		return nil
 	}
 
 	lock, err := i.readSourceLock(ctx, m, v)
@@ -136,8 +139,11 @@ func (i *Importer) syncAttributes(ctx context.Context, m *BucketTask, p keyVersi
 func (i *Importer) syncLock(ctx context.Context, m *BucketTask, from, to *s3client.Version, repair bool) (string,
 	error) {
 	want, err := i.readSourceLock(ctx, m, from)
-	if err != nil || want.Mode == "" && !want.LegalHold {
+	if err != nil {
 		return "", err
+	}
+	if want.Mode == "" && !want.LegalHold {
+		return "", nil
 	}
 
 	have, err := m.To.ReadLock(ctx, to.Key, to.VersionId)
@@ -189,8 +195,10 @@ func (i *Importer) syncTags(ctx context.Context, m *BucketTask, from, to *s3clie
 	}
 
 	switch {
-	case err != nil || slices.Equal(want, have):
+	case err != nil:
 		return "", err
+	case slices.Equal(want, have):
+		return "", nil
 	case !repair:
 		return "other tags in the destination", nil
 	}

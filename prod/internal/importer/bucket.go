@@ -106,8 +106,11 @@ func (i *Importer) checkDatesCanBeKept(ctx context.Context, m *BucketTask) error
 	if IsPermanentError(err) {
 		return fmt.Errorf("the access key may not set modification dates: use one that was created with "+
 			"--set-dates, or add --skip dates (%w)", err)
-	} else if err != nil || i.ApplyRules {
+	} else if err != nil {
 		return err
+	}
+	if i.ApplyRules {
+		return nil
 	}
 
 	here, err := readSetting(ctx, m.To, &lifecycleSetting)

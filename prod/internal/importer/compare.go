@@ -59,26 +59,41 @@ type keyMatcher struct {
 	sourceTwins, destinationTwins map[twinKey]int
 }
 
-// planKey finds the source's history as a subsequence of the destination's, which may also have versions that
-// the source has deleted since. replace is as in Importer.
+// planKey decides which versions of a key must be copied, and changes nothing in either bucket. p.from has the
+// source's versions and p.to the destination's, oldest first, so the last of each is current.
+//
+// It finds the source's history as a subsequence of the destination's, which may also have versions that the
+// source has deleted since, or that clients have written. replace is the flag --replace, which allows filling
+// gaps and superseding a newer version.
 func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (plan keyPlan, err error) {
-	plan.copies, plan.lost = slices.Repeat([]int{-1}, len(p.from)), make([]bool, len(p.from))
-	if p.err != nil || m.mayBeDeleted(p) {
+	plan.copies = slices.Repeat([]int{-1}, len(p.from))
+	plan.lost = make([]bool, len(p.from))
+	if p.err != nil {
 		return plan, p.err
-	} else if len(p.from) == 0 || len(p.to) == 0 {
+	}
+
+	// If an earlier run must have copied a key that is now absent, copying it again could undo a deletion by a
+	// client.
+	if m.mayBeDeleted(p) {
+		return plan, nil
+	}
+	if len(p.from) == 0 || len(p.to) == 0 {
 		plan.missing = p.from
 		return plan, nil
 	}
 
+	// Copies are recognized by their dates, so a version that replication has written must be compared by its
+	// original date.
 	if err := m.restoreOriginalDates(ctx, p); err != nil {
 		return plan, err
 	}
 	k := keyMatcher{keyVersions: p, m: m, replace: replace, imported: map[int]bool{}, lost: map[int]bool{},
 		sums: map[*s3client.Version]string{}, headers: map[*s3client.Version]map[string]string{},
 		sourceTwins: countTwins(p.from), destinationTwins: countTwins(p.to)}
-	sourceEnd, destinationEnd := 0, 0 // just after the last pair
+
 	// Match greedily and in order. The destination's versions cannot be reordered, so a copy counts only if
 	// it follows the previous one.
+	sourceEnd, destinationEnd := 0, 0 // just after the last pair
 	for s := range p.from {
 		plan.copies[s], plan.lost[s], err = k.findCopy(ctx, s, destinationEnd)
 		if err != nil {
@@ -86,36 +101,49 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 		}
 		if plan.copies[s] >= 0 {
 			plan.gaps += s - sourceEnd
-			sourceEnd, destinationEnd = s+1, plan.copies[s]+1
+			sourceEnd = s + 1
+			destinationEnd = plan.copies[s] + 1
 		}
 	}
 
 	// Versions can only be appended. A gap can therefore be filled only by copying everything from there on
-	// again.
+	// again. That duplicates versions, so it is done only on request, or to recover content that the
+	// destination has lost.
 	start := sourceEnd
 	if plan.gaps > 0 && replace {
 		start = slices.Index(plan.copies, -1)
 	} else if first := slices.Index(plan.lost, true); first >= 0 {
 		start = min(start, first)
 	}
-	plan.missing, plan.repeated = p.from[start:], sourceEnd-start
-	last, current := len(p.from)-1, len(p.to)-1
+	plan.missing = p.from[start:]
+	plan.repeated = sourceEnd - start
+
+	// If the destination's current version is the last match, appending hides nothing that the source lacks.
+	last := len(p.from) - 1
+	current := len(p.to) - 1
 	if destinationEnd == len(p.to) && !k.mayBeLaterWrite(sourceEnd-1, current) {
 		return plan, nil
 	}
 
-	// The destination has further versions after the last match, or that match may be a coincidence, so its current
-	// version may not be the source's.
-	if d, _, err := k.findCopy(ctx, last, current); err != nil || d >= 0 {
-		plan.copies[last], plan.lost[last] = d, false
+	// The destination has further versions after the last match, or that match may be a coincidence. The plan
+	// is still safe if both sides have the same current version.
+	d, _, err := k.findCopy(ctx, last, current)
+	isKnownToDiffer := err == nil && d < 0
+	if !isKnownToDiffer {
+		plan.copies[last] = d
+		plan.lost[last] = false
 		return plan, err
 	}
+
+	// Any appended version would hide the destination's current one, so nothing is copied if that may be the
+	// later write.
 	plan.kept, err = k.findReasonToKeep(ctx)
 	if plan.kept != "" {
 		plan.missing, plan.repeated = nil, 0
 	} else if sourceEnd > last { // the source has deleted its current version, and so restored an older one
 		start = min(start, last)
-		plan.missing, plan.repeated = p.from[start:], last-start
+		plan.missing = p.from[start:]
+		plan.repeated = last - start
 	}
 	return plan, err
 }
@@ -224,24 +252,35 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 	if datesDiffer {
 		// A kept date identifies the source version. Without one, equal content and headers must suffice.
 		imported, err := k.isImported(ctx, d)
-		if err != nil || imported || k.replace && !k.m.versions && !k.m.mayBeClientWrite(to) {
+		if err != nil {
 			return false, err
+		}
+		shouldReplace := k.replace && !k.m.versions && !k.m.mayBeClientWrite(to)
+		if imported || shouldReplace {
+			return false, nil
 		}
 	}
 
 	if from.IsDeleteMarker() {
 		return true, nil
 	}
-	if same, err := k.hasSameContent(ctx, from, to); !same || !datesDiffer && !k.hasTwin(from, to) {
-		return same, err
+	if same, err := k.hasSameContent(ctx, from, to); !same {
+		return false, err
+	}
+	if !datesDiffer && !k.hasTwin(from, to) {
+		return true, nil
 	}
 	return k.hasSameHeaders(ctx, from, to)
 }
 
 // hasSameContent reports whether a source version and a destination version of equal size have the same bytes.
 func (k *keyMatcher) hasSameContent(ctx context.Context, from, to *s3client.Version) (bool, error) {
-	if etag, err := k.m.From.ETag(ctx, from); err != nil || etag == to.ETag {
-		return err == nil, err
+	etag, err := k.m.From.ETag(ctx, from)
+	if err != nil {
+		return false, err
+	}
+	if etag == to.ETag {
+		return true, nil
 	}
 	// Equal content has different ETags if it was encrypted or uploaded with different part sizes.
 	sourceSum, err := k.hashContent(ctx, k.m.From, from)

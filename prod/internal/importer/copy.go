@@ -31,13 +31,15 @@ func (i *Importer) syncKey(ctx context.Context, m *BucketTask, p keyVersions) er
 	for follows := 0; ; follows++ {
 		var attempted bool
 		attempted, err = i.copyMissingVersions(ctx, m, &p, follows > 0)
-		if !attempted || m.versions || follows == followMax || err != nil && !isSourceChange(err) {
+		hasFailed := err != nil && !isSourceChange(err)
+		if !attempted || m.versions || follows == followMax || hasFailed {
 			break
 		}
 		// If the object was overwritten during its copy, the stale copy was written later than the new object.
 		// Without a kept date, another run would take it for a client's write.
 		now, lookupErr := m.lookUpSource(ctx, p.key)
-		if lookupErr != nil || len(now) == 0 || isSameObject(&now[0], &p.from[0]) {
+		wasOverwritten := lookupErr == nil && len(now) > 0 && !isSameObject(&now[0], &p.from[0])
+		if !wasOverwritten {
 			break // the comparison decides
 		}
 		p.from = now
@@ -180,8 +182,9 @@ func (i *Importer) copyWhole(ctx context.Context, m *BucketTask, v *s3client.Ver
 	return stored.ETag, err
 }
 
-// copyParts copies an object as a multipart upload with the given part size, and returns the copy's ETag. It
-// resumes an interrupted upload if possible.
+// copyParts copies an object as a multipart upload with the headers h and the given part size, and returns the
+// copy's ETag. condition is the result of preconditions. After most errors the upload is left in place, so that
+// a retry or a later run can resume it.
 func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Version, h, condition http.Header,
 	size int64) (string, error) {
 	label := uploadLabel(v, h, size)
@@ -189,6 +192,7 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 	if err == nil && up == nil {
 		up = &transfer.Upload{}
 		if up.ID, err = m.To.CreateUpload(ctx, v.Key, h); err == nil {
+			// If clients share the destination, findResumableUpload touches only the upload that is noted here.
 			i.uploads.Store(m.To.Name+"/"+v.Key, up.ID)
 			// The label is stored as the part with the highest number, which the completed object omits. It
 			// tells a later run which content the upload is for.
@@ -199,6 +203,8 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 		return "", err
 	}
 
+	// AddPart skips a part that the resumed upload already has. Even an empty object needs one part. An error
+	// after some progress is marked, so that a large object on an unreliable line does not use up its retries.
 	stored := false
 	for n, off := 1, int64(0); off < v.Size || off == 0; n, off = n+1, off+size {
 		want := min(size, v.Size-off)
@@ -219,7 +225,9 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 	}
 
 	i.job.AddDone(objectOverhead)
-	// Parts from an earlier run were not read again, so the source may have changed since.
+
+	// Parts from an earlier run were not read again, so the source may have changed since. Such an upload would
+	// mix two contents. It is aborted, or the next attempt would resume it again.
 	err = up.VerifyResumedParts(func() (string, error) { return m.From.ETag(ctx, v) })
 	if errors.Is(err, transfer.ErrStaleParts) {
 		return "", errors.Join(err, m.To.AbortUpload(ctx, v.Key, up.ID))
@@ -227,6 +235,8 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 		return "", err
 	}
 
+	// The object becomes visible only now, so this request carries the condition. If that fails, a client has
+	// written the key meanwhile. Its object stays, and the parts would only take up space.
 	if err = m.To.CompleteUpload(ctx, v.Key, up.ID, condition, up.Parts); isPreconditionFailed(err) {
 		err = cmp.Or(m.To.AbortUpload(ctx, v.Key, up.ID), err)
 	}

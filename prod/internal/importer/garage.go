@@ -265,7 +265,10 @@ func (t *garageTask) createBucket(ctx context.Context) (here bucketapi.Bucket, e
 	err = admin.GetBucket.For(t.name).Call(ctx, g.Cluster, nil, &here)
 	missing := hasAdminCode(err, "no_such_bucket")
 	t.hadItems = !missing && (here.Usage == nil || here.Usage.Items > 0)
-	if err != nil && !missing || here.Tags[garageBucketTag] == t.ID {
+	if err != nil && !missing {
+		return here, err
+	}
+	if here.Tags[garageBucketTag] == t.ID {
 		return here, err
 	}
 

@@ -142,7 +142,8 @@ func (g GarageAdminClient) hasNoItems(ctx context.Context) bool {
 	}
 	for _, node := range nodes.Success {
 		row := garageItemRow.FindStringSubmatch(node.Freeform)
-		if !garageObjectRow.MatchString(node.Freeform) || row != nil && row[1] != "0" {
+		hasItems := row != nil && row[1] != "0"
+		if !garageObjectRow.MatchString(node.Freeform) || hasItems {
 			return false
 		}
 	}

@@ -63,8 +63,8 @@ var settings = []bucketSetting{
 // returns only transient errors.
 func (i *Importer) importSettings(ctx context.Context, m *BucketTask, stages ...settingStage) error {
 	for _, s := range settings {
-		if m.remote == nil || !slices.Contains(stages, s.stage) || i.skipsSetting(s.name) ||
-			s.name == settingRetention && !m.locks {
+		isSkippedRetention := s.name == settingRetention && !m.locks
+		if m.remote == nil || !slices.Contains(stages, s.stage) || i.skipsSetting(s.name) || isSkippedRetention {
 			continue
 		}
 
@@ -130,8 +130,11 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 	}
 
 	have, err := readSetting(ctx, m.To, &s)
-	if err != nil || have.canonical == want.canonical {
+	if err != nil {
 		return err
+	}
+	if have.canonical == want.canonical {
+		return nil
 	}
 	if err := i.checkSettingMayChange(m, s.stage, have.canonical != ""); err != nil {
 		return err
@@ -176,7 +179,9 @@ type settingDocument struct {
 func readSetting(ctx context.Context, b *Bucket, s *bucketSetting) (settingDocument, error) {
 	raw, _, err := b.GetSubresource(ctx, s.subresource)
 	switch {
-	case s3client.IsAbsent(err) || isAbsentInGarage(s, err) || s3client.IsUnsupported(err) || err == nil && raw == nil:
+	case s3client.IsAbsent(err) || isAbsentInGarage(s, err) || s3client.IsUnsupported(err):
+		return settingDocument{}, nil
+	case err == nil && raw == nil:
 		return settingDocument{}, nil
 	case err != nil:
 		return settingDocument{}, err

@@ -60,8 +60,11 @@ func (i *Importer) importExtraKey(ctx context.Context, m *BucketTask, p keyVersi
 		return nil
 	}
 	// A key that was recorded after the start may be in the destination, and then has been compared.
-	if p.to, err = m.lookUpDestination(ctx, p.key); err != nil || len(p.to) > 0 {
+	if p.to, err = m.lookUpDestination(ctx, p.key); err != nil {
 		return err
+	}
+	if len(p.to) > 0 {
+		return nil
 	}
 	if err := i.syncKey(ctx, m, p); err != nil {
 		return err

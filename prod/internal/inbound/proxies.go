@@ -19,7 +19,10 @@ func (p TrustedProxies) isTrusted(a netip.Addr) bool {
 // IsLocalOrTrusted reports whether a request's connection comes from this machine or from a trusted proxy.
 func (p TrustedProxies) IsLocalOrTrusted(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	return err != nil || from.Addr().Unmap().IsLoopback() || p.isTrusted(from.Addr())
+	if err != nil {
+		return true // a Unix socket has no IP address
+	}
+	return from.Addr().Unmap().IsLoopback() || p.isTrusted(from.Addr())
 }
 
 // ApplyForwardedHeaders sets r.RemoteAddr and r.TLS to describe the original client if the request comes from a trusted
@@ -27,7 +30,10 @@ func (p TrustedProxies) IsLocalOrTrusted(r *http.Request) bool {
 // if all are. It used TLS if X-Forwarded-Proto is https. Other requests are not modified.
 func (p TrustedProxies) ApplyForwardedHeaders(r *http.Request) {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil || !p.isTrusted(from.Addr()) {
+	if err != nil {
+		return
+	}
+	if !p.isTrusted(from.Addr()) {
 		return
 	}
 	hops, scheme := r.Header.Values("X-Forwarded-For"), r.Header.Values("X-Forwarded-Proto")

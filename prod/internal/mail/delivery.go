@@ -113,10 +113,12 @@ func (t *localTransaction) currentEnvelope() envelope {
 	return t.current
 }
 
-// deliverToAll gives each user among the recipients one copy of a message, and calls report with each
-// recipient's result. It prepends the Return-Path, Delivered-To (RFC 9228) and Received (RFC 5321 §4.4) fields
-// to each copy. Vacation replies follow all deliveries, so that a slow relay delays none.
+// deliverToAll gives each user among the recipients one copy of a message. It calls report, possibly
+// concurrently, with the SMTP reply for each recipient e.to[i]. The failure of one recipient does not affect
+// the others, and is not returned.
 func (s *Server) deliverToAll(ctx context.Context, e envelope, message []byte, report func(i int, err error)) error {
+	// Each copy begins with its own Return-Path, Delivered-To (RFC 9228) and Received (RFC 5321 §4.4) fields.
+	// It is built only when its turn comes, and large messages get fewer tasks, which bounds the memory.
 	tasks := max(1, min(deliveryConcurrency, deliveryBytesMax/(1+len(message))))
 	received := "Received: " + e.via + ";\r\n\t" + s.Env.Wall().Format(time.RFC1123Z) + "\r\n"
 	withTrace := func(i int, text []byte) []byte {
@@ -124,17 +126,22 @@ func (s *Server) deliverToAll(ctx context.Context, e envelope, message []byte, r
 			quoteAddress(e.to[i].address)+"\r\n"+received), text)
 	}
 
-	users, delivered := make([]*mail.Recipient, len(e.to)), make([]bool, len(e.to))
+	users := make([]*mail.Recipient, len(e.to))
 	for i, to := range e.to {
 		users[i] = to.user
 	}
 
+	// A success is reported only once the copy is stored, because the sender then discards the message. Each
+	// task sets a different element of delivered, which therefore needs no lock.
+	delivered := make([]bool, len(e.to))
 	err := s.Store.DeliverAll(ctx, users, tasks, func(i int) []byte { return withTrace(i, message) },
 		func(i int, err error) {
 			delivered[i] = err == nil
 			report(i, s.countDeliveryResult(err))
 		})
 
+	// Vacation replies follow all deliveries, so that a slow relay delays none. A recipient whose delivery has
+	// failed sends no reply, since the message will be retried or bounced.
 	header := message[:mime.HeaderSize(message)]
 	for i, to := range e.to {
 		if delivered[i] {

@@ -37,8 +37,11 @@ type lmtpAllowlistListener struct {
 func (l lmtpAllowlistListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
-		if err != nil || isLocalConn(c) {
+		if err != nil {
 			return c, err
+		}
+		if isLocalConn(c) {
+			return c, nil
 		}
 		from := remoteIP(c)
 		if slices.ContainsFunc(l.server.LMTPFrom, func(p netip.Prefix) bool { return p.Contains(from) }) {

@@ -221,7 +221,10 @@ var originatorFields = []string{"From", "Sender", "Resent-From", "Resent-Sender"
 // a header in which other software might find additional originator fields.
 func originatorAddresses(message []byte) []*netmail.Address {
 	m, err := netmail.ReadMessage(bytes.NewReader(message))
-	if err != nil || len(m.Header["From"]) != 1 {
+	if err != nil {
+		return nil
+	}
+	if len(m.Header["From"]) != 1 {
 		return nil
 	}
 
@@ -238,7 +241,10 @@ func originatorAddresses(message []byte) []*netmail.Address {
 	for _, name := range originatorFields {
 		for _, value := range m.Header[name] {
 			list, err := parser.ParseList(value)
-			if err != nil || len(list) == 0 {
+			if err != nil {
+				return nil
+			}
+			if len(list) == 0 {
 				return nil
 			}
 			all = append(all, list...)

@@ -214,8 +214,11 @@ func (h *webHandler) submitForm(ctx context.Context, client webClient, form url.
 	}
 
 	// The page shows the settings even after a failed action.
-	if loadErr := page.loadSettings(ctx, account); loadErr != nil || errors.Is(err, mail.ErrPassword) {
+	if loadErr := page.loadSettings(ctx, account); loadErr != nil {
 		return errors.Join(err, loadErr)
+	}
+	if errors.Is(err, mail.ErrPassword) {
+		return err // a wrong password gets no session
 	}
 	page.Session = h.sealSession(session)
 	return err

@@ -184,8 +184,8 @@ func (p *settingsPlan) planVersioningAndLock() {
 
 func (p *settingsPlan) planObjectLock(want bucketapi.Retention) {
 	now := p.now.DefaultRetention
-	if !p.isValid("object_lock", want.Validate()) ||
-		p.now.ObjectLock && now.Mode == want.Mode && now.TotalDays() == want.TotalDays() {
+	isUnchanged := p.now.ObjectLock && now.Mode == want.Mode && now.TotalDays() == want.TotalDays()
+	if !p.isValid("object_lock", want.Validate()) || isUnchanged {
 		return
 	}
 	text := "set object lock, " + bucketcmd.FormatDefaultRetention(want)
@@ -287,9 +287,11 @@ func (p *settingsPlan) planPublicAccess() {
 // planACLs plans the ACLs. If hidden is set, the bucket may have a public ACL that p.now does not show.
 func (p *settingsPlan) planACLs(hidden bool) {
 	acls, list := *cmp.Or(p.want.ACLs, &p.now.ACLs), p.want.ACLPublicList
+	mayHaveHiddenACL := acls && hidden
+	setsListing := list != nil && (*list != p.now.PublicList || mayHaveHiddenACL)
 	if list != nil && *list && !acls {
 		p.isValid("acl_public_list", errors.New("it requires acls = true"))
-	} else if acls != p.now.ACLs || list != nil && (*list != p.now.PublicList || acls && hidden) {
+	} else if acls != p.now.ACLs || setsListing {
 		addChange(p, admin.SetACLs, bucketapi.SetACLsRequest{Enabled: acls, PublicList: list}, "%s ACLs, %s anonymous "+
 			"listings", display.Choose(acls, "enable", "disable"),
 			display.Choose(acls && *cmp.Or(list, &p.now.PublicList), "with", "without"))
@@ -365,7 +367,8 @@ func (p *settingsPlan) planCORS() {
 	for _, s := range *p.want.CORS {
 		want.Rules = append(want.Rules, s.ToRule())
 	}
-	if len(want.Rules) > 0 && !p.isValid("cors", want.Rules.Check()) || sameJSON(want, p.now.CORS) {
+	isInvalid := len(want.Rules) > 0 && !p.isValid("cors", want.Rules.Check())
+	if isInvalid || sameJSON(want, p.now.CORS) {
 		return
 	}
 	format := func(rules cors.Rules) []string { return bucketcmd.FormatEach(rules, bucketcmd.FormatCORSRule) }

@@ -70,7 +70,8 @@ type keyScope struct {
 }
 
 func (s keyScope) contains(key string) bool {
-	return key == s.key || s.isPrefix && strings.HasPrefix(key, s.key)
+	isUnderPrefix := s.isPrefix && strings.HasPrefix(key, s.key)
+	return key == s.key || isUnderPrefix
 }
 
 // noVersionsError returns the error for a scope that selects no object.

@@ -99,8 +99,11 @@ func listVersionsAndRenames(ctx context.Context, b *s3client.Bucket, scope keySc
 	if h.Get(s3client.HeaderTrash) == "" {
 		// The bucket may have had a trash earlier.
 		all, err := listVersions(ctx, b, scope)
-		if err != nil || !slices.ContainsFunc(all, func(v s3client.Version) bool { return v.IsRenamed }) {
+		if err != nil {
 			return all, err
+		}
+		if !slices.ContainsFunc(all, func(v s3client.Version) bool { return v.IsRenamed }) {
+			return all, nil
 		}
 	}
 

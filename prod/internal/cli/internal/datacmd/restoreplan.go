@@ -184,5 +184,8 @@ func (p restorePlan) mayDelete(key string, failed map[string]string) bool {
 		return false // any newer object may be the file that was renamed
 	}
 	oldKey := p.newer[key]
-	return oldKey == "" || p.copies[oldKey] != nil && p.copies[oldKey].Key == key && failed[oldKey] == ""
+	if oldKey == "" {
+		return true
+	}
+	return p.copies[oldKey] != nil && p.copies[oldKey].Key == key && failed[oldKey] == ""
 }

@@ -168,7 +168,8 @@ type mailPasswdCmd struct {
 
 // Run changes a user's main password, or adds or removes a device password.
 func (c mailPasswdCmd) Run(a *app.App) error {
-	if c.Remove && c.Device == "" || c.Device == mail.MainPassword || c.Device == mail.RecoveryPassword {
+	lacksDevice := c.Remove && c.Device == ""
+	if lacksDevice || c.Device == mail.MainPassword || c.Device == mail.RecoveryPassword {
 		return app.UsageError(errors.New("--device requires a name other than main and recovery"))
 	}
 	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) (err error) {
