@@ -24,27 +24,32 @@ func TestRunReadsOnlyChanges(t *testing.T) {
 		f.put(key, "1")
 	}
 	f.items = []contents.Item{newItem("a", "1"), newItem("b", "1"), newItem("c", "1"), newItem("z", "1")}
-	f.create(0, 0)
-	f.expect("unchanged run", f.create(0, 0).Buckets[0].Objects, Changes{Total: 6})
-	f.expect("its requests", append(f.reads, f.stats...), "[]")
+	f.createCompleteRun()
 
+	// Without any change, the listing suffices.
+	report := f.createCompleteRun()
+	f.expectEqual("unchanged run", report.Buckets[0].Objects, Changes{Total: 6})
+	f.expectEqual("its requests", append(f.reads, f.stats...), "[]")
+
+	// Change the objects and items in various ways. Only new content is read, and new tags cost one stat.
 	delete(f.keys, "deleted")
 	f.put("added", "2")
-	f.put("marked", "-")
+	f.putDeleteMarker("marked")
 	f.put("versioned", "2")
 	f.overwrite("overwritten", "2")
 	tagged := f.keys["tagged"][0]
 	tagged.State, tagged.Headers = "1", []contents.Header{{Name: "X-Amz-Tagging", Value: "tag"}}
 	f.items = []contents.Item{newItem("b", "2"), newItem("c", "1"), newItem("d", "1")}
-	b := f.create(0, 0).Buckets[0]
-	f.expect("objects", b.Objects, Changes{Total: 5, Added: 1, Changed: 3, Removed: 2})
-	f.expect("items", b.Items, Changes{Total: 3, Added: 1, Changed: 1, Removed: 2})
-	f.expect("reads", f.reads, "[added overwritten versioned]")
-	f.expect("stats", f.stats, "[tagged]")
+	b := f.createCompleteRun().Buckets[0]
+	f.expectEqual("objects", b.Objects, Changes{Total: 5, Added: 1, Changed: 3, Removed: 2})
+	f.expectEqual("items", b.Items, Changes{Total: 3, Added: 1, Changed: 1, Removed: 2})
+	f.expectEqual("reads", f.reads, "[added overwritten versioned]")
+	f.expectEqual("stats", f.stats, "[tagged]")
 
+	// The last run is complete in itself, although it has read only the changes.
 	restored := f.restoreAll()
-	f.expect("restored versions", restored, f.fakeCluster)
-	f.expect("restored items", restored.items, f.items)
+	f.expectEqual("restored versions", restored, f.fakeCluster)
+	f.expectEqual("restored items", restored.items, f.items)
 }
 
 func TestKeysThatChangeDuringRun(t *testing.T) {
@@ -54,7 +59,10 @@ func TestKeysThatChangeDuringRun(t *testing.T) {
 		f.put(key, "1")
 		f.put(key, "2")
 	}
-	f.create(0, 0)
+	f.createCompleteRun()
+
+	// The next run lists version 3 of each key, but all of those have gone when it reads them. It must save
+	// what is current instead, and must not make version 2 current.
 	for _, key := range keys {
 		f.put(key, "3")
 	}
@@ -62,39 +70,45 @@ func TestKeysThatChangeDuringRun(t *testing.T) {
 	f.afterList = func() {
 		delete(f.keys, "erased")
 		f.keys["marked"], f.keys["reverted"] = f.keys["marked"][1:], f.keys["reverted"][2:]
-		f.put("marked", "-")
+		f.putDeleteMarker("marked")
 		f.overwrite("overwritten", "4")
 	}
-	f.create(0, 0)
-	f.expect("restored", f.restoreAll(), "marked=-,2,1 overwritten=4 reverted=1")
+	f.createCompleteRun()
+	f.expectEqual("restored", f.restoreAll(), "marked=-,2,1 overwritten=4 reverted=1")
 
+	// The bucket is deleted and created again after every listing. The run gives up, and does not pass off the
+	// old objects as those of the new bucket.
 	var recreate func()
 	recreate = func() { f.bucketID, f.afterList = f.bucketID+"1", recreate }
 	f.afterList = recreate
-	f.expect("notes", f.create(1, 0).Notes.Count, 1)
-	f.expect("under the settings of a later bucket", f.restoreAll(), "")
+	report := f.createRun(wantProblems{unsaved: 1})
+	f.expectEqual("notes", report.Notes.Count, 1)
+	f.expectEqual("under the settings of a later bucket", f.restoreAll(), "")
 }
 
 // In each case, the first listing of a run finds neither the source of a move nor its target.
 func TestMovesDuringRun(t *testing.T) {
 	for name, removeSource := range map[string]func(*fixture){
 		"first run": func(f *fixture) { delete(f.keys, "z") },
-		"removed":   func(f *fixture) { f.create(0, 0); delete(f.keys, "z") },
-		"marked":    func(f *fixture) { f.create(0, 0); f.put("z", "-") },
+		"removed":   func(f *fixture) { f.createCompleteRun(); delete(f.keys, "z") },
+		"marked":    func(f *fixture) { f.createCompleteRun(); f.putDeleteMarker("z") },
 		"never saved": func(f *fixture) {
 			delete(f.keys, "z")
-			f.create(0, 0)
-			f.put("z", "-").Renamed = true
+			f.createCompleteRun()
+			f.putDeleteMarker("z").Renamed = true
 		},
 	} {
 		f := newFixture(t)
 		f.put("z", "moved")
 		removeSource(f)
 		f.put("new", "1")
+
+		// The target appears after the listing. The run must find it, without reading any object twice.
 		f.afterList = func() { f.put("a", "moved").Former = []contents.Former{{Key: "z"}} }
-		f.expect(name+": notes", f.create(0, 0).Notes.Count, 0)
-		f.expect(name+": reads", f.reads, "[a new]")
-		f.expect(name, f.restoreAll(), f.fakeCluster)
+		report := f.createCompleteRun()
+		f.expectEqual(name+": notes", report.Notes.Count, 0)
+		f.expectEqual(name+": reads", f.reads, "[a new]")
+		f.expectEqual(name, f.restoreAll(), f.fakeCluster)
 	}
 }
 
@@ -102,21 +116,27 @@ func TestMoveOutOfDeletedBucket(t *testing.T) {
 	f := newFixture(t)
 	f.aliases = []bucketapi.Bucket{{Name: "a", ID: "2"}}
 	f.put("file", "1")
-	f.create(0, 0)
+	f.createCompleteRun()
+
+	// Once both buckets have been listed, an object appears in "b", and "a" is deleted. The second attempt must
+	// save that object, and not repeat the rereads of the first.
 	f.options.RereadRuns = 1
 	f.afterList = func() {
 		f.afterList = func() { f.put("moved", "1"); f.aliases = nil }
 	}
-	f.create(0, 0)
-	f.expect("one reread in each bucket", f.reads, "[file file moved]")
-	f.expect("restored", f.restoreAll(), "file=1 moved=1")
+	f.createCompleteRun()
+	f.expectEqual("one reread in each bucket", f.reads, "[file file moved]")
+	f.expectEqual("restored", f.restoreAll(), "file=1 moved=1")
 }
 
 func TestRunEndsDespiteConstantChanges(t *testing.T) {
 	for _, moves := range []bool{false, true} {
 		f, listings := newFixture(t), 0
-		f.create(0, 0)
+		f.createCompleteRun()
 		f.put("0", "first")
+
+		// After every listing, the only object gets another key. That looks like a move only if it keeps its
+		// ETag.
 		var change func()
 		change = func() {
 			listings++
@@ -127,8 +147,9 @@ func TestRunEndsDespiteConstantChanges(t *testing.T) {
 			f.afterList = change
 		}
 		f.afterList = change
-		f.expect("the run names a missed object", f.create(0, 0).Notes.Count == 1, moves)
-		f.expect("it was repeated", listings > 2, moves)
+		report := f.createCompleteRun()
+		f.expectEqual("the run names a missed object", report.Notes.Count == 1, moves)
+		f.expectEqual("it was repeated", listings > 2, moves)
 	}
 }
 
@@ -140,21 +161,28 @@ func TestFailedRereadIsRepeated(t *testing.T) {
 		}
 		v := f.put("raw/1", "1")
 		v.State = "" // as for any version whose attributes have never changed
-		f.expect("a note on mail", f.create(0, 0).Notes.Count == 1, isMail)
-		v.readErr, f.options.RereadRuns = unavailable, 1
-		f.create(1, 0)
-		f.expect("kept without a loss", f.keptRuns(), "[]")
+		report := f.createCompleteRun()
+		f.expectEqual("a note on mail", report.Notes.Count == 1, isMail)
 
+		// One failed reread may be an outage, so it is not a loss yet.
+		v.readErr, f.options.RereadRuns = unavailable, 1
+		f.createRun(wantProblems{unsaved: 1})
+		f.expectEqual("kept without a loss", f.keptRuns(), "[]")
+
+		// Later runs try again even though no reread is due, and now any failure counts as a loss.
 		f.options.RereadRuns = 0
 		for range 2 {
 			v.readErr = unavailable // as for a corrupt block that nobody has marked as lost
-			f.create(0, 1)
+			f.createRun(wantProblems{losses: 1})
 			v.readErr = contents.ErrLost
-			f.create(0, 1)
+			f.createRun(wantProblems{losses: 1})
 		}
+
+		// Once the object is repaired, runs succeed. The four failures have kept only the run before the first
+		// of them.
 		v.readErr = nil
-		f.create(0, 0)
-		f.expect("kept for one loss", f.keptRuns(), "[2]")
+		f.createCompleteRun()
+		f.expectEqual("kept for one loss", f.keptRuns(), "[2]")
 	}
 }
 
@@ -164,23 +192,27 @@ func TestUnreadableObjects(t *testing.T) {
 	f.put("encrypted", "secret").readErr = contents.ErrEncrypted
 	f.put("lost/a", "1").readErr = contents.ErrLost
 	f.put("sound", "1")
-	f.create(2, 0)
-	f.create(2, 0)
-	f.expect("restored", f.restoreAll(), "encrypted=-,replaced sound=1")
 
+	// Every run reports both objects. A restore hides the replaced version behind a delete marker.
+	f.createRun(wantProblems{unsaved: 2})
+	f.createRun(wantProblems{unsaved: 2})
+	f.expectEqual("restored", f.restoreAll(), "encrypted=-,replaced sound=1")
+
+	// Once they are excluded, the run is complete, and does not try to read them.
 	f.options.Exclude = Exclusions{SSEC: true, Paths: []Selector{{"b", "lost/"}}}
-	f.create(0, 0)
-	f.expect("reads", f.reads, "[]")
-	f.expect("restored", f.restoreAll(), "encrypted=-,replaced sound=1")
+	f.createCompleteRun()
+	f.expectEqual("reads", f.reads, "[]")
+	f.expectEqual("restored", f.restoreAll(), "encrypted=-,replaced sound=1")
 }
 
+// A version that vanishes, or whose lock is shortened, is a loss only while it is under a compliance lock.
 func TestVanishedVersions(t *testing.T) {
 	compliance := contents.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
 	remove := func(f *fixture) { delete(f.keys, "locked") }
 	for name, c := range map[string]struct {
-		lock   contents.Lock
-		change func(*fixture)
-		kept   []int
+		lock     contents.Lock
+		change   func(*fixture)
+		wantKept []int // the numbers of the runs
 	}{
 		"version": {compliance, remove, []int{1}},
 		"bucket":  {compliance, func(f *fixture) { f.bucketID = "" }, []int{1}},
@@ -189,29 +221,32 @@ func TestVanishedVersions(t *testing.T) {
 		}, []int{1}},
 		"behind a failed listing": {compliance, func(f *fixture) {
 			f.listErr = errors.New("unavailable")
-			f.create(1, 0)
+			f.createRun(wantProblems{unsaved: 1})
 			f.listErr = nil
 			remove(f)
 		}, []int{1}},
 		"saved only by a partial run": {compliance, func(f *fixture) {
 			f.put("added", "1").Lock, f.listErr = compliance, errors.New("unavailable")
-			f.create(1, 0)
+			f.createRun(wantProblems{unsaved: 1})
 			f.listErr = nil
 			delete(f.keys, "added")
 		}, []int{2}},
 		"expired":    {contents.Lock{Mode: "COMPLIANCE", Until: testTime}, remove, nil},
 		"governance": {contents.Lock{Mode: "GOVERNANCE", Until: compliance.Until}, remove, nil},
-		"marker":     {compliance, func(f *fixture) { f.put("locked", "-") }, nil},
+		"marker":     {compliance, func(f *fixture) { f.putDeleteMarker("locked") }, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			f.put("first", "1")
 			f.put("locked", "1").Lock = c.lock
-			f.create(0, 0)
+			f.createCompleteRun()
+
+			// Only the first run after the change reports the loss, but the last run that had the version stays
+			// kept.
 			c.change(f)
-			f.create(0, len(c.kept))
-			f.create(0, 0)
-			f.expect("kept runs", f.keptRuns(), c.kept)
+			f.createRun(wantProblems{losses: len(c.wantKept)})
+			f.createCompleteRun()
+			f.expectEqual("kept runs", f.keptRuns(), c.wantKept)
 		})
 	}
 }
@@ -222,45 +257,57 @@ func TestRereading(t *testing.T) {
 		f.put(fmt.Sprint(i), "1")
 	}
 	f.options.RereadRuns = 3
-	f.create(0, 0)
+	f.createCompleteRun()
 	all, saved := f.reads, f.String()
+
+	// Runs 2 to 4 together reread each object exactly once.
 	var reread []string
 	for range 3 {
-		f.create(0, 0)
+		f.createCompleteRun()
 		reread = append(reread, f.reads...)
 	}
-	f.expect("reread in three runs", slices.Sorted(slices.Values(reread)), all)
+	f.expectEqual("reread in three runs", slices.Sorted(slices.Values(reread)), all)
 
+	// One object silently changes its content, and another is lost. Run 5 finds both, and run 6 reports them
+	// again although no reread is due. The backup retains the original content.
 	f.keys["1"][0].text, f.keys["2"][0].readErr = "2", contents.ErrLost
 	f.options.RereadRuns = 1
-	f.create(0, 2)
+	f.createRun(wantProblems{losses: 2})
 	f.options.RereadRuns = 0
-	f.create(0, 2)
-	f.expect("kept runs", f.keptRuns(), "[4]")
-	f.expect("restored", f.restoreAll(), saved)
+	f.createRun(wantProblems{losses: 2})
+	f.expectEqual("kept runs", f.keptRuns(), "[4]")
+	f.expectEqual("restored", f.restoreAll(), saved)
 
+	// A repair of both ends the failures.
 	f.keys["1"][0].text, f.keys["2"][0].readErr = "1", nil
-	f.create(0, 0)
+	f.createCompleteRun()
 }
 
 func TestRestoreOnTopOfLostVersionEndsFailures(t *testing.T) {
 	f := newFixture(t)
 	f.options.RereadRuns = 1
 	old, current := f.put("a", "1"), f.put("a", "2")
-	f.create(0, 0)
-	old.readErr, current.readErr = contents.ErrLost, contents.ErrLost
-	f.create(0, 2)
-	f.create(0, 1)
-	f.put("a", "2")
-	f.expect("notes", f.create(0, 0).Notes.Count, 2)
-	f.expect("kept runs", f.keptRuns(), "[1]")
-	f.expect("restored", f.restoreAll(), "a=2,2,1")
+	f.createCompleteRun()
 
-	f.keys["a"][0].readErr = errors.New("corrupt block")
-	f.create(1, 0)
+	// Both versions are lost. The noncurrent one fails only the first run, and the current one every run.
+	old.readErr, current.readErr = contents.ErrLost, contents.ErrLost
+	f.createRun(wantProblems{losses: 2})
+	f.createRun(wantProblems{losses: 1})
+
+	// A restore puts a new version on top. The lost ones are then only noted, and the backup still has them.
 	f.put("a", "2")
-	f.create(0, 1)
-	f.create(0, 0)
+	report := f.createCompleteRun()
+	f.expectEqual("notes", report.Notes.Count, 2)
+	f.expectEqual("kept runs", f.keptRuns(), "[1]")
+	f.expectEqual("restored", f.restoreAll(), "a=2,2,1")
+
+	// A failure that does not prove a loss counts as one when it is repeated, even if the version has been
+	// replaced by then. That too fails only one further run.
+	f.keys["a"][0].readErr = errors.New("corrupt block")
+	f.createRun(wantProblems{unsaved: 1})
+	f.put("a", "2")
+	f.createRun(wantProblems{losses: 1})
+	f.createCompleteRun()
 }
 
 func TestOnlyRestoredClusterContinuesBackup(t *testing.T) {
@@ -268,72 +315,91 @@ func TestOnlyRestoredClusterContinuesBackup(t *testing.T) {
 	for _, key := range []string{"a", "a", "b"} {
 		f.put(key, "1").Lock = contents.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
 	}
-	f.create(0, 0)
+	f.createCompleteRun()
+
+	// Having the same objects does not entitle another cluster to add a run.
 	f.fakeCluster = f.restoreAll()
 	if _, _, err := f.tryCreate(); !errors.Is(err, ErrOtherCluster) {
 		t.Fatalf("another cluster: %v", err)
 	}
 
+	// A restored cluster may. Its versions have new IDs, but are neither read again nor reported as lost.
 	f.config.RestoredFrom = []string{"A"}
 	f.put("a", "2")
-	f.expect("changes", f.create(0, 0).Buckets[0].Objects, Changes{Total: 2, Changed: 1})
-	f.expect("reads", f.reads, "[a]")
-	f.expect("later changes", f.create(0, 0).Buckets[0].Objects, Changes{Total: 2})
+	report := f.createCompleteRun()
+	f.expectEqual("changes", report.Buckets[0].Objects, Changes{Total: 2, Changed: 1})
+	f.expectEqual("reads", f.reads, "[a]")
+	report = f.createCompleteRun()
+	f.expectEqual("later changes", report.Buckets[0].Objects, Changes{Total: 2})
 }
 
 func TestFailedRunResumes(t *testing.T) {
 	f := newFixture(t)
 	f.put("a", "1")
 	f.put("b", "2")
+
+	// The node goes down after it has listed "a", so no run is committed.
 	down := errors.New("the node is down")
 	f.listErr, f.downErr = down, down
 	if _, _, err := f.tryCreate(); !errors.Is(err, down) {
 		t.Fatal(err)
 	}
-	f.expect("runs", len(f.listRuns()), 0)
+	f.expectEqual("runs", len(f.listRuns()), 0)
 
+	// The next attempt takes "a" from the checkpoint.
 	f.listErr, f.downErr = nil, nil
-	f.expect("changes", f.create(0, 0).Buckets[0].Objects, Changes{Total: 2, Added: 2})
-	f.expect("reads", f.reads, "[b]")
-	f.expect("restored", f.restoreAll(), f.fakeCluster)
+	report := f.createCompleteRun()
+	f.expectEqual("changes", report.Buckets[0].Objects, Changes{Total: 2, Added: 2})
+	f.expectEqual("reads", f.reads, "[b]")
+	f.expectEqual("restored", f.restoreAll(), f.fakeCluster)
 }
 
 func TestRunAfterLossOfPacks(t *testing.T) {
 	f := newFixture(t)
 	f.put("a", "1")
-	f.create(0, 0)
+	f.createCompleteRun()
 	packs, _ := filepath.Glob(filepath.Join(f.destination.Location, "p*"))
 	f.put("b", "2")
-	f.create(0, 0)
+	f.createCompleteRun()
+
+	// The backup loses the content of "a". The next run must not rely on it, although the object is unchanged.
 	for _, path := range packs {
 		f.must(os.RemoveAll(path))
 	}
-	f.create(0, 0)
-	f.expect("a was read again", slices.Contains(f.reads, "a"), true)
-	f.expect("restored", f.restoreAll(), f.fakeCluster)
+	f.createCompleteRun()
+	f.expectEqual("a was read again", slices.Contains(f.reads, "a"), true)
+	f.expectEqual("restored", f.restoreAll(), f.fakeCluster)
 }
 
 func TestNewExclusionKeepsEarlierRun(t *testing.T) {
 	f := newFixture(t)
 	f.put("dir/a", "1").Lock = contents.Lock{Mode: "COMPLIANCE", Until: testTime.Add(time.Hour)}
 	f.put("other", "1")
-	f.create(0, 0)
+	f.createCompleteRun()
+
 	for _, step := range []struct {
-		exclude Selector
-		notes   int
-	}{{Selector{"typo", ""}, 1}, {Selector{"b", "d"}, 0}, {Selector{"b", "dir"}, 1}, {Selector{"b", "dir"}, 0},
-		{Selector{"b", ""}, 1}, {Selector{"b", ""}, 0}} {
+		exclude   Selector
+		wantNotes int
+	}{
+		{exclude: Selector{"typo", ""}, wantNotes: 1}, // run 2: there is no such bucket
+		{exclude: Selector{"b", "d"}, wantNotes: 0},   // run 3: "d" does not match "dir/a"
+		{exclude: Selector{"b", "dir"}, wantNotes: 1}, // run 4 leaves out "dir/a", and keeps run 3
+		{exclude: Selector{"b", "dir"}, wantNotes: 0}, // run 5: nothing new is excluded
+		{exclude: Selector{"b", ""}, wantNotes: 1},    // run 6 leaves out "other", and keeps run 5
+		{exclude: Selector{"b", ""}, wantNotes: 0},
+	} {
 		f.options.Exclude.Paths = []Selector{step.exclude}
-		f.expect("notes for "+step.exclude.String(), f.create(0, 0).Notes.Count, step.notes)
+		report := f.createCompleteRun()
+		f.expectEqual("notes for "+step.exclude.String(), report.Notes.Count, step.wantNotes)
 	}
-	f.expect("kept runs", f.keptRuns(), "[3 5]")
+	f.expectEqual("kept runs", f.keptRuns(), "[3 5]")
 }
 
 func TestBucketCreatedDuringRun(t *testing.T) {
 	f, dir := newFixture(t), t.TempDir()
 	f.put("file", "1")
 	f.afterList = func() { f.aliases = []bucketapi.Bucket{{Name: "a", ID: "2"}} }
-	f.create(0, 0)
+	f.createCompleteRun()
 	f.must(f.openNewest().RestoreToDirectory(t.Context(), dir, DirectoryOptions{}))
-	f.expect("restored", f.readTree(dir+"/a"), "[1]")
+	f.expectEqual("restored", f.readTree(dir+"/a"), "[1]")
 }

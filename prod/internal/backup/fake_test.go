@@ -50,7 +50,7 @@ type fakeCluster struct {
 	mu           sync.Mutex
 	keys         map[string][]*fakeVersion // newest first
 	writes       int
-	reads, stats []string
+	reads, stats []string // the keys whose content, and whose attributes alone, the last run has requested
 }
 
 func newFakeCluster(id string) *fakeCluster {
@@ -67,6 +67,8 @@ func (c *fakeCluster) put(key, text string) *fakeVersion {
 	c.keys[key] = slices.Insert(c.keys[key], 0, v)
 	return v
 }
+
+func (c *fakeCluster) putDeleteMarker(key string) *fakeVersion { return c.put(key, "-") }
 
 // overwrite replaces an object, as in a bucket without versioning.
 func (c *fakeCluster) overwrite(key, text string) {
@@ -233,7 +235,8 @@ func (f *fixture) must(err error) {
 	}
 }
 
-func (f *fixture) expect(what string, got, want any) {
+// expectEqual compares two values as fmt.Sprint formats them. For a cluster, see fakeCluster.String.
+func (f *fixture) expectEqual(what string, got, want any) {
 	f.t.Helper()
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		f.t.Errorf("%s: got %.300s, want %.300s", what, fmt.Sprint(got), fmt.Sprint(want))
@@ -253,14 +256,28 @@ func (f *fixture) tryCreate() (repository.Run, *Report, error) {
 	return Create(f.t.Context(), f.repo, f.fakeCluster, f.options)
 }
 
-// create adds a run, and checks the numbers of its problems.
-func (f *fixture) create(unsaved, losses int) *Report {
+// wantProblems has the numbers of the problems that a run must report.
+type wantProblems struct {
+	unsaved int // versions or listings that the run could not read
+	losses  int // versions or locks that an earlier run has saved, and that the cluster has lost
+}
+
+// createCompleteRun adds a run, which must be complete and report no problem.
+func (f *fixture) createCompleteRun() *Report {
+	f.t.Helper()
+	return f.createRun(wantProblems{})
+}
+
+// createRun adds a run, which must report exactly the given problems, and be complete only if there are none.
+func (f *fixture) createRun(want wantProblems) *Report {
 	f.t.Helper()
 	run, r, err := f.tryCreate()
 	f.must(err)
-	if r.Unsaved.Count != unsaved || r.Losses.Count != losses || run.Complete != (unsaved+losses == 0) {
-		f.t.Fatalf("run %d is complete: %v, with unsaved %q and losses %q; want %d and %d", run.Number, run.Complete,
-			r.Unsaved.First, r.Losses.First, unsaved, losses)
+	got := wantProblems{unsaved: r.Unsaved.Count, losses: r.Losses.Count}
+	wantComplete := want == wantProblems{}
+	if got != want || run.Complete != wantComplete {
+		f.t.Fatalf("run %d is complete: %v, with unsaved %q and losses %q; want %+v", run.Number, run.Complete,
+			r.Unsaved.First, r.Losses.First, want)
 	}
 	slices.Sort(f.reads)
 	return r
@@ -273,6 +290,7 @@ func (f *fixture) listRuns() []repository.Run {
 	return runs
 }
 
+// keptRuns returns the numbers of the runs that are exempt from pruning. The first run has the number 1.
 func (f *fixture) keptRuns() (numbers []int) {
 	for _, run := range f.listRuns() {
 		if run.Kept {
@@ -294,6 +312,6 @@ func (f *fixture) restoreAll() *fakeCluster {
 	f.t.Helper()
 	c, r := newFakeCluster("B"), f.openNewest()
 	f.must(r.RestoreAll(f.t.Context(), c))
-	f.expect("failures", r.Result.Failures.First, "[]")
+	f.expectEqual("failures", r.Result.Failures.First, "[]")
 	return c
 }

@@ -25,40 +25,46 @@ func TestLongHistory(t *testing.T) {
 	for i := range 2*historyChunk + 1 {
 		f.put("a", fmt.Sprint(i))
 	}
-	f.create(0, 0)
-	f.expect("restored", f.restoreAll(), f.fakeCluster)
+	f.createCompleteRun()
+	f.expectEqual("restored", f.restoreAll(), f.fakeCluster)
 }
 
 func TestResumedRestoreIsVerified(t *testing.T) {
 	f := newFixture(t)
 	f.put("a", "1")
 	f.put("a", "2")
-	f.create(0, 0)
+	f.createCompleteRun()
+
+	// The new cluster has the newer version, but lacks the older one, which can no longer be inserted.
 	c := f.restoreAll()
 	c.keys["a"] = c.keys["a"][:1]
 
+	// A repeated restore must report that, and still map the ID of the version that it did not have to write.
 	r := f.openNewest()
 	var mapping []VersionMapping
 	r.MapVersion = func(m VersionMapping) error { mapping = append(mapping, m); return nil }
 	f.must(r.RestoreAll(t.Context(), c))
-	f.expect("failures", r.Result.Failures.Count, 1)
-	f.expect("mapping", mapping, "[{b a vA000002 vB000002}]")
+	f.expectEqual("failures", r.Result.Failures.Count, 1)
+	f.expectEqual("mapping", mapping, "[{b a vA000002 vB000002}]")
 }
 
 func TestDamageRevivesNoReplacedVersion(t *testing.T) {
 	f := newFixture(t)
 	f.put("a", "replaced")
-	f.create(0, 0)
+	f.createCompleteRun()
 	sound, _ := filepath.Glob(f.destination.Location + "/p/*/*")
 	f.put("a", "current")
-	f.create(0, 0)
+	f.createCompleteRun()
+
+	// Remove the pack with the current version.
 	packs, _ := filepath.Glob(f.destination.Location + "/p/*/*")
 	f.must(os.Remove(slices.DeleteFunc(packs, func(p string) bool { return p == sound[0] })[0]))
 
+	// A delete marker takes its place.
 	c, r := newFakeCluster("B"), f.openNewest()
 	f.must(r.RestoreAll(t.Context(), c))
-	f.expect("restored", c, "a=-,replaced")
-	f.expect("failures", r.Result.Failures.Count, 1)
+	f.expectEqual("restored", c, "a=-,replaced")
+	f.expectEqual("failures", r.Result.Failures.Count, 1)
 }
 
 func TestRestoreCurrentRevivesNothing(t *testing.T) {
@@ -66,17 +72,19 @@ func TestRestoreCurrentRevivesNothing(t *testing.T) {
 	for _, key := range []string{"a", "d/deleted", "d/edited", "d/encrypted", "e"} {
 		f.put(key, "1")
 	}
-	f.put("d/deleted", "-")
+	f.putDeleteMarker("d/deleted")
 	f.put("d/edited", "2")
 	f.put("d/encrypted", "2").readErr = contents.ErrEncrypted
 	f.items = []contents.Item{newItem("a", "1")}
-	f.create(1, 0)
+	f.createRun(wantProblems{unsaved: 1})
 
+	// Neither the deleted key nor the unsaved one gets its old version back, and the latter is reported. A
+	// prefix selects no K2V items.
 	c, r := newFakeCluster("B"), f.openNewest()
 	f.must(r.RestoreCurrent(t.Context(), c, r.Report.Buckets[0], "", "d/", contents.Missing))
-	f.expect("restored", c, "d/edited=2")
-	f.expect("items", c.items, "[]")
-	f.expect("failures", r.Result.Failures.Count, 1)
+	f.expectEqual("restored", c, "d/edited=2")
+	f.expectEqual("items", c.items, "[]")
+	f.expectEqual("failures", r.Result.Failures.Count, 1)
 }
 
 // readTree returns the sorted contents of the regular files below dir.
@@ -100,22 +108,26 @@ func TestRestoreStaysInItsDirectory(t *testing.T) {
 		f.put(key, fmt.Sprint(i))
 	}
 	f.put("deleted", "old")
-	f.put("deleted", "-")
+	f.putDeleteMarker("deleted")
 	f.items = []contents.Item{newItem("a", "1")}
-	f.create(0, 0)
+	f.createCompleteRun()
 
+	// The target already has a file, and symbolic links to a file and a folder outside it.
 	dir, outside := filepath.Join(parent, "target"), filepath.Join(parent, "outside")
 	f.must(errors.Join(os.MkdirAll(dir+"/b", 0o700), os.Mkdir(outside, 0o700),
 		os.WriteFile(dir+"/b/existing", []byte("mine"), 0o600), os.WriteFile(outside+"/a", []byte("safe"), 0o600),
 		os.Symlink(outside+"/a", dir+"/b/file-link"), os.Symlink(outside, dir+"/b/folder-link")))
+
+	// The first restore leaves the file and the link to a file alone, and the second replaces both. Object 9
+	// would have to be written through the link to the folder, and is the one failure of each.
 	for i, want := range []string{"[0 1 2 3 4 5 6 mine]", "[0 1 2 3 4 5 6 7 8]"} {
 		r := f.openNewest()
 		f.must(r.RestoreToDirectory(t.Context(), dir, DirectoryOptions{Replace: i == 1, Versions: i == 1}))
-		f.expect("inside", f.readTree(dir+"/b"), want)
-		f.expect("outside", f.readTree(outside), "[safe]")
-		f.expect("failures", r.Result.Failures.Count, 1)
+		f.expectEqual("inside", f.readTree(dir+"/b"), want)
+		f.expectEqual("outside", f.readTree(outside), "[safe]")
+		f.expectEqual("failures", r.Result.Failures.Count, 1)
 	}
-	f.expect("versions", f.readTree(dir+"/_granary/versions"), "[old]")
+	f.expectEqual("versions", f.readTree(dir+"/_granary/versions"), "[old]")
 	f.must(k2v.ReadExport(strings.NewReader(f.readTree(dir + "/_granary/k2v")[0]),
 		func(k2v.Entry) error { return nil }))
 }
@@ -123,7 +135,7 @@ func TestRestoreStaysInItsDirectory(t *testing.T) {
 func TestPowerCutAfterRestoreToDirectory(t *testing.T) {
 	f, dir := newFixture(t), t.TempDir()
 	f.put("a", "content")
-	f.create(0, 0)
+	f.createCompleteRun()
 	r := f.openNewest()
 	cuts := powercut.Record(t, dir)
 	cuts.Promise("the file is complete or absent", func() error {
@@ -146,11 +158,11 @@ func TestPowerCutAfterRestoreToDirectory(t *testing.T) {
 func TestFormat(t *testing.T) {
 	f := newFixture(t)
 	f.put("a", "1").Lock = contents.Lock{Mode: "COMPLIANCE", Until: testTime, LegalHold: true}
-	f.put("a", "-")
+	f.putDeleteMarker("a")
 	f.put("b", "1").readErr = contents.ErrEncrypted
 	f.items = []contents.Item{newItem("a", "1")}
 	f.options.Exclude = Exclusions{SSEC: true, Paths: []Selector{{"b", "tmp/"}}}
-	f.create(0, 0)
+	f.createCompleteRun()
 	run := f.listRuns()[0]
 	names, err := f.repo.ListFiles(t.Context(), run)
 	f.must(err)
@@ -184,10 +196,10 @@ func TestSelectorMatchesWholeSegments(t *testing.T) {
 	for _, key := range []string{"cat", "cat.private", "cat/a", "cats"} {
 		f.put(key, "1")
 	}
-	f.create(0, 0)
+	f.createCompleteRun()
 	for prefix, want := range map[string]string{"cat": "cat=1 cat/a=1", "cat/": "cat/a=1", "ca": ""} {
 		c, r := newFakeCluster("B"), f.openNewest()
 		f.must(r.RestoreCurrent(t.Context(), c, r.Report.Buckets[0], "", prefix, contents.Missing))
-		f.expect(prefix, c, want)
+		f.expectEqual(prefix, c, want)
 	}
 }

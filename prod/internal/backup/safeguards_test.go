@@ -21,7 +21,7 @@ func TestRunsRepairDamagedPacks(t *testing.T) {
 	f := newFixture(t)
 	for _, key := range []string{"a", "b", "c", "deleted"} {
 		f.put(key, strings.Repeat(key[:1], 100_000))
-		f.create(0, 0)
+		f.createCompleteRun()
 	}
 	delete(f.keys, "deleted")
 	packs, _ := filepath.Glob(filepath.Join(f.destination.Location, "p", "*", "*"))
@@ -35,21 +35,23 @@ func TestRunsRepairDamagedPacks(t *testing.T) {
 	// Each share has at least one pack of data: one of the four, or one of at most three replacements.
 	f.options.RereadRuns = 4
 	for range 7 {
-		f.create(0, 0)
+		f.createCompleteRun()
 	}
+
+	// Only run 4 has the deleted object, which could not be read again.
 	damaged, err := f.repo.FindDamagedRuns(t.Context())
 	f.must(err)
 	if len(damaged) != 1 || damaged[0].Run.Number != 4 {
 		t.Errorf("damaged runs: %+v; want only run 4", damaged)
 	}
-	f.expect("restored", f.restoreAll(), f.fakeCluster)
+	f.expectEqual("restored", f.restoreAll(), f.fakeCluster)
 }
 
 func TestNestedBackupHidesNoOtherObject(t *testing.T) {
 	testtier.SkipSlow(t)
 	friend, f := newFixture(t), newFixture(t)
 	friend.put("film", "1")
-	friend.create(0, 0)
+	friend.createCompleteRun()
 	_, err := friend.repo.Prune(t.Context(), 1) // writes markers
 	f.must(err)
 	friend.repo.ProtectRun(t.Context(), repository.Run{ID: "abcdef"})
@@ -65,6 +67,8 @@ func TestNestedBackupHidesNoOtherObject(t *testing.T) {
 	f.put("other/granary.repository", `{"tool":"granary"}`)
 	ordinary := f.fakeCluster.String()
 
+	// Store the friend's backup twice, in the layouts of a directory and of a bucket. Exactly those files are
+	// left out.
 	root := os.DirFS(friend.destination.Location)
 	f.must(fs.WalkDir(root, ".", func(name string, _ fs.DirEntry, err error) error {
 		if stem, isBlob := strings.CutSuffix(name, ".f"); isBlob {
@@ -75,18 +79,24 @@ func TestNestedBackupHidesNoOtherObject(t *testing.T) {
 		}
 		return err
 	}))
-	f.expect("folders", f.create(0, 0).Nested, "[b/copied/ b/s3/]")
-	f.expect("restored", f.restoreAll(), ordinary)
+	report := f.createCompleteRun()
+	f.expectEqual("folders", report.Nested, "[b/copied/ b/s3/]")
+	f.expectEqual("restored", f.restoreAll(), ordinary)
 
+	// Run 2 includes them on request.
 	f.options.IncludeBackups = []Selector{{"b", ""}}
-	f.expect("folders when included", f.create(0, 0).Nested, "[]")
-	f.expect("restored when included", f.restoreAll(), f.fakeCluster)
+	report = f.createCompleteRun()
+	f.expectEqual("folders when included", report.Nested, "[]")
+	f.expectEqual("restored when included", f.restoreAll(), f.fakeCluster)
 
+	// Leaving one out again is no shrinkage, but keeps run 2.
 	f.options.IncludeBackups = []Selector{{"b", "s3"}}
-	f.expect("shrunk by leaving out", f.create(0, 0).Shrunk, "[]")
-	f.expect("the last run with the files is kept", f.keptRuns(), "[2]")
+	report = f.createCompleteRun()
+	f.expectEqual("shrunk by leaving out", report.Shrunk, "[]")
+	f.expectEqual("the last run with the files is kept", f.keptRuns(), "[2]")
 	f.options.Exclude.Paths = []Selector{{"b", "copied"}}
-	f.expect("folders when excluded", f.create(0, 0).Nested, "[]")
+	report = f.createCompleteRun()
+	f.expectEqual("folders when excluded", report.Nested, "[]")
 }
 
 func TestShrinkingBucketKeepsEarlierRun(t *testing.T) {
@@ -113,7 +123,7 @@ func TestShrinkingBucketKeepsEarlierRun(t *testing.T) {
 		"half":           {func(f *fixture) { remove(f, "b", "c") }, false},
 		"most objects":   {func(f *fixture) { remove(f, "b", "c", "d") }, true},
 		"most bytes":     {func(f *fixture) { remove(f, "large") }, true},
-		"delete marker":  {func(f *fixture) { f.put("large", "-") }, true},
+		"delete marker":  {func(f *fixture) { f.putDeleteMarker("large") }, true},
 		"K2V items":      {func(f *fixture) { f.items = nil }, true},
 		"deleted bucket": {func(f *fixture) { f.bucketID = "" }, true},
 		"replaced":       {func(f *fixture) { remove(f, "large"); f.put("z", "other").ETag = "other" }, true},
@@ -129,16 +139,18 @@ func TestShrinkingBucketKeepsEarlierRun(t *testing.T) {
 		for _, key := range []string{"b", "c", "d", "large"} {
 			f.put(key, key)
 		}
-		f.create(0, 0)
+		f.createCompleteRun()
+
+		// Two runs follow the change, so run 1 survives the pruning only if it is kept.
 		tt.change(f)
-		f.create(0, 0)
-		f.create(0, 0)
+		f.createCompleteRun()
+		f.createCompleteRun()
 		pruned, err := f.repo.Prune(t.Context(), 1)
 		f.must(err)
-		f.expect(name+": run 1 remains", pruned.Remaining[0].Number == 1, tt.isKept)
-		f.expect(name+": reported", fmt.Sprint(FindShrinkages(f.listRuns())) == "[{b [1]}]", tt.isKept)
+		f.expectEqual(name+": run 1 remains", pruned.Remaining[0].Number == 1, tt.isKept)
+		f.expectEqual(name+": reported", fmt.Sprint(FindShrinkages(f.listRuns())) == "[{b [1]}]", tt.isKept)
 		f.must(f.repo.Release(t.Context(), pruned.Remaining[0].ID))
-		f.expect(name+": after the release", FindShrinkages(f.listRuns()), "[]")
+		f.expectEqual(name+": after the release", FindShrinkages(f.listRuns()), "[]")
 	}
 }
 
@@ -167,6 +179,8 @@ func TestMonthlyRuns(t *testing.T) {
 		_, _, err := f.tryCreate()
 		f.must(err)
 	}
+
+	// The last two months with runs are July and December. Run 4 is incomplete, so run 3 stands for July.
 	monthly := SelectMonthlyRuns(f.listRuns(), 2)
 	pruned, err := f.repo.Prune(t.Context(), 1, monthly...)
 	f.must(err)
@@ -174,5 +188,5 @@ func TestMonthlyRuns(t *testing.T) {
 	for _, run := range pruned.Remaining {
 		numbers = append(numbers, run.Number)
 	}
-	f.expect("remaining runs", numbers, "[3 6]")
+	f.expectEqual("remaining runs", numbers, "[3 6]")
 }

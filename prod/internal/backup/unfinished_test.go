@@ -28,7 +28,7 @@ func TestRescueFromUnfinishedRun(t *testing.T) {
 	r, err := OpenUnfinishedRun(ctx, f.repo, checkpoints)
 	f.must(err)
 	f.must(r.RestoreToDirectory(ctx, dir, DirectoryOptions{}))
-	f.expect("files", f.readTree(dir), "[b2 c1 d1]")
-	f.expect("failures", r.Result.Failures.First, "[]")
-	f.expect("notes", r.Result.Notes.Count, 1)
+	f.expectEqual("files", f.readTree(dir), "[b2 c1 d1]")
+	f.expectEqual("failures", r.Result.Failures.First, "[]")
+	f.expectEqual("notes", r.Result.Notes.Count, 1)
 }

@@ -63,7 +63,7 @@ func TestEveryBlobDamaged(t *testing.T) {
 				for _, f := range history {
 					m.backUp(f)
 				}
-				check(t, verifyAll(m.open(), slices.Concat(history, history), 1, 2, 3, 4))
+				check(t, verifyAll(m.open(), slices.Concat(history, history), requiredRuns{1, 2, 3, 4}))
 			})
 		}
 	}
@@ -76,7 +76,7 @@ func TestNewRunReplacesLostPack(t *testing.T) {
 		m := base.clone()
 		delete(m.blobs, pack)
 		m.backUp(f)
-		check(t, verifyAll(m.open(), []files{f, f}, 1, 2))
+		check(t, verifyAll(m.open(), []files{f, f}, requiredRuns{1, 2}))
 	}
 }
 
@@ -159,7 +159,7 @@ func TestUnreadablePacks(t *testing.T) {
 		}
 		delete(m.blobs, bad)
 		m.backUp(f)
-		check(t, verifyAll(m.open(), []files{f, f}, 1, 2))
+		check(t, verifyAll(m.open(), []files{f, f}, requiredRuns{1, 2}))
 	}
 }
 
@@ -188,7 +188,7 @@ func TestLostKeysOnReadOnlyMedium(t *testing.T) {
 	wantError(t, errorOf(m.open().Check(ctx, nil)), ErrDamaged)
 	m.hook = noFaults
 	wantError(t, errorOf(m.connect(true)), ErrExists)
-	check(t, verifyAll(m.open(), []files{f}, 1))
+	check(t, verifyAll(m.open(), []files{f}, requiredRuns{1}))
 }
 
 func TestUnreadableKeys(t *testing.T) {
@@ -211,7 +211,7 @@ func TestUnreadableKeys(t *testing.T) {
 		}
 		delete(unreadable, pack)
 		check(t, errorOf(backUp(m.open(), f, Outcome{Complete: true})))
-		check(t, verifyAll(m.open(), []files{f, f}, 1, 2))
+		check(t, verifyAll(m.open(), []files{f, f}, requiredRuns{1, 2}))
 	}
 }
 
@@ -226,7 +226,7 @@ func TestChangedPassphrase(t *testing.T) {
 
 	r, err := openRepository(ctx, m, Options{Passphrase: "new"}, false, time.Now)
 	check(t, err)
-	check(t, verifyAll(r, []files{f, f}, 1, 2))
+	check(t, verifyAll(r, []files{f, f}, requiredRuns{1, 2}))
 	wantError(t, errorOf(m.connect(false)), ErrPassphrase)
 }
 
@@ -270,7 +270,7 @@ func TestInterruptedFirstRun(t *testing.T) {
 		if r, err := m.connect(true); !errors.Is(err, ErrExists) {
 			check(t, command(must(r, err)))
 		}
-		return verifyAll(m.open(), []files{f}, 1)
+		return verifyAll(m.open(), []files{f}, requiredRuns{1})
 	})
 }
 
@@ -287,7 +287,8 @@ func TestInterruptedRun(t *testing.T) {
 		if runs := must(r.Runs(ctx)); runs[0].Kept != (len(runs) == 2) || err == nil && len(runs) != 2 {
 			return fmt.Errorf("runs: %+v", runs)
 		}
-		return errors.Join(verifyRun(r, first, history[0]), command(r), verifyAll(m.open(), history, 1, 2))
+		return errors.Join(verifyRun(r, first, history[0]), command(r),
+			verifyAll(m.open(), history, requiredRuns{1, 2}))
 	})
 }
 
@@ -302,9 +303,9 @@ func TestInterruptedPrune(t *testing.T) {
 	for range 3 { // these delete chunks, repack, and remove packs
 		base.advance(day)
 		interruptEverywhere(t, base, command, func(m *memory, _ error) error {
-			err := verifyAll(m.open(), history, 2)
+			err := verifyAll(m.open(), history, requiredRuns{2})
 			m.advance(5 * day)
-			return errors.Join(err, command(m.open()), verifyAll(m.open(), history, 2))
+			return errors.Join(err, command(m.open()), verifyAll(m.open(), history, requiredRuns{2}))
 		})
 		check(t, command(base.open()))
 	}

@@ -40,7 +40,7 @@ func testLifecycle(t *testing.T, o Options) {
 	wantError(t, errorOf(Create(ctx, o)), ErrExists)
 
 	r = must(Open(ctx, o))
-	check(t, verifyAll(r, history, 1, 2))
+	check(t, verifyAll(r, history, requiredRuns{1, 2}))
 	if report := must(r.Prune(ctx, 1)); len(report.Removed) != 1 {
 		t.Errorf("pruned %+v", report)
 	}
@@ -49,7 +49,7 @@ func testLifecycle(t *testing.T, o Options) {
 	}
 	wantError(t, errorOf(r.Check(ctx, nil)), ErrDamaged)
 	must(backUp(r, history[1], Outcome{Complete: true}))
-	check(t, verifyAll(r, append(history, history[1]), 2, 3))
+	check(t, verifyAll(r, append(history, history[1]), requiredRuns{2, 3}))
 	check(t, r.Close())
 	o.Passphrase = "wrong"
 	wantError(t, errorOf(Open(ctx, o)), ErrPassphrase)
@@ -111,20 +111,20 @@ func TestPowerCutsInBackup(t *testing.T) {
 	r := must(Open(ctx, o))
 	must(backUp(r, history[0], Outcome{Complete: true}))
 	recording := powercut.Record(t, o.Location, reserveBlob+blobSuffix)
-	promise := func(name string, required ...int) {
+	promise := func(name string, required requiredRuns) {
 		recording.Promise(name, func() error {
 			r, err := Open(ctx, o)
 			if err != nil {
 				return err
 			}
 			defer r.Close()
-			return verifyAll(r, history, required...)
+			return verifyAll(r, history, required)
 		})
 	}
-	promise("during a run", 1)
+	promise("during a run", requiredRuns{1})
 	must(backUp(r, history[1], Outcome{Complete: true}))
-	promise("after a run", 1, 2)
-	promise("while pruning", 2)
+	promise("after a run", requiredRuns{1, 2})
+	promise("while pruning", requiredRuns{2})
 	must(r.Prune(ctx, 1))
 	check(t, r.Close())
 	recording.Verify()

@@ -234,9 +234,12 @@ func verifyRun(r *Repository, run Run, want files) error {
 	return err
 }
 
+// requiredRuns has the numbers of the runs that a repository must have. It may have others too.
+type requiredRuns []int
+
 // verifyAll checks the repository and restores each run. Run n must have history[n-1], and the required runs
 // must exist.
-func verifyAll(r *Repository, history []files, required ...int) error {
+func verifyAll(r *Repository, history []files, required requiredRuns) error {
 	if report, err := r.Check(ctx, nil); err != nil {
 		return fmt.Errorf("%w: %+v", err, report)
 	}

@@ -89,7 +89,7 @@ func TestKopiaProgram(t *testing.T) {
 	copied := powercut.TempDir(t)
 	kopia("repository", "sync-to", "filesystem", "--path", copied)
 	r = must(Open(ctx, inDirectory(copied)))
-	check(t, errors.Join(verifyAll(r, history, 1, 12), r.Close()))
+	check(t, errors.Join(verifyAll(r, history, requiredRuns{1, 12}), r.Close()))
 
 	kopia("snapshot", "expire", "--all", "--delete")
 	kopia("snapshot", "create", filepath.Join(out, "b", "d"))
@@ -102,7 +102,7 @@ func TestKopiaProgram(t *testing.T) {
 		t.Errorf("removed %d runs, want 11", n)
 	}
 	must(backUp(r, f, Outcome{Complete: true}))
-	check(t, verifyAll(r, history, 12, 13))
+	check(t, verifyAll(r, history, requiredRuns{12, 13}))
 	check(t, os.RemoveAll(filepath.Join(home, ".cache")))
 	kopia("snapshot", "verify", "--verify-files-percent=100")
 }

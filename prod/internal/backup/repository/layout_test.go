@@ -48,7 +48,7 @@ func TestCarriedCopies(t *testing.T) {
 				must(backUp(r, history[1], Outcome{Complete: true}))
 				check(t, r.Close())
 				r, want = must(Open(ctx, o)), c.actual
-				check(t, errors.Join(verifyAll(r, history, 1, 2), r.Close()))
+				check(t, errors.Join(verifyAll(r, history, requiredRuns{1, 2}), r.Close()))
 			}
 			if got, _ := os.ReadFile(filepath.Join(o.Location, layoutFile)); string(got) != want {
 				t.Errorf("%s has %q, want %q", layoutFile, got, want)

@@ -15,30 +15,38 @@ import (
 
 func TestRetention(t *testing.T) {
 	m := newMemory()
-	add := func(complete bool, keep ...RunID) RunID {
+	addRun := func(o Outcome) RunID {
 		m.advance(-day) // the order must not depend on the clock
-		return must(backUp(m.open(), files{"b/a": "1"}, Outcome{Complete: complete, Keep: keep})).ID
+		return must(backUp(m.open(), files{"b/a": "1"}, o)).ID
 	}
-	prune := func(keep int, want ...int) {
+	pruneKeeping := func(count int) PruneReport { return must(m.open().Prune(ctx, count)) }
+	expectRemaining := func(report PruneReport, want []int) {
 		t.Helper()
-		report := must(m.open().Prune(ctx, keep))
 		got := numbers(must(m.open().Runs(ctx)))
 		if !slices.Equal(got, want) || !slices.Equal(numbers(report.Remaining), want) {
 			t.Fatalf("runs %v remain, reported %v, want %v", got, numbers(report.Remaining), want)
 		}
 	}
-	first := add(true)
-	add(false, first)
+
+	// Run 2 asks to keep run 1. That is released, but runs 3 and 4 ask again.
+	first := addRun(Outcome{Complete: true})
+	keepFirst := Outcome{Complete: false, Keep: []RunID{first}}
+	addRun(keepFirst)
 	check(t, m.open().Release(ctx, first))
-	add(false, first)
-	add(false, first)
+	addRun(keepFirst)
+	addRun(keepFirst)
+
+	// Runs 5 to 7 are complete, and 8 to 10 are not. Their requests to keep an unknown run have no effect.
 	for _, complete := range []bool{true, true, true, false, false, false} {
-		add(complete, "a lost run")
+		addRun(Outcome{Complete: complete, Keep: []RunID{"a lost run"}})
 	}
-	prune(2, 1, 4, 6, 7, 9, 10)
-	prune(1, 1, 4, 7, 10)
+
+	// The newest runs and the newest complete ones remain, and so do run 1 and the last run that asks for it.
+	expectRemaining(pruneKeeping(2), []int{1, 4, 6, 7, 9, 10})
+	expectRemaining(pruneKeeping(1), []int{1, 4, 7, 10})
 	check(t, m.open().Release(ctx, first))
-	prune(1, 7, 10)
+	expectRemaining(pruneKeeping(1), []int{7, 10})
+
 	if _, err := m.open().Prune(ctx, 0); err == nil {
 		t.Error("pruned all runs")
 	}
@@ -50,34 +58,45 @@ func TestPruneWithLostContent(t *testing.T) {
 	m.backUp(history[0])
 	old := m.names("p")[0]
 	m.backUp(history[1])
+
+	// Run 2 loses its content, so run 1 is the only intact one, and must not be removed.
 	delete(m.blobs, slices.DeleteFunc(m.names("p"), func(id blob.ID) bool { return id == old })[0])
 	wantError(t, errorOf(m.open().Prune(ctx, 1)), ErrDamaged)
+
+	// With a new intact run, the space of run 1 is freed although the damaged run remains.
 	m.backUp(history[2])
 	m.pruneDaily(2)
 	report, _ := m.open().Check(ctx, nil)
 	if m.blobs[old] != nil || len(report.Damaged) != 1 || report.Damaged[0].Run.Number != 2 {
 		t.Errorf("packs %v, report %+v", m.names("p"), report)
 	}
+
+	// Pruning that one too leaves an intact backup.
 	must(m.open().Prune(ctx, 1))
-	check(t, verifyAll(m.open(), history, 3))
+	check(t, verifyAll(m.open(), history, requiredRuns{3}))
 }
 
 func TestPruneRevivesReturnedPack(t *testing.T) {
 	m := newMemory()
 	history := []files{{"b/a": "1"}, {"b/a": "2"}}
 	m.backUp(history[0])
+
+	// The pack of run 1 is missing during run 2, which deletes its chunk from the index. Then it returns.
 	pack := m.names("p")[0]
 	data := m.blobs[pack]
 	delete(m.blobs, pack)
 	m.backUp(history[1])
 	m.blobs[pack] = data
 	m.pruneDaily(2)
-	check(t, verifyAll(m.open(), history, 1, 2))
+	check(t, verifyAll(m.open(), history, requiredRuns{1, 2}))
 }
 
 func TestPruneSparesContentOfLostFolder(t *testing.T) {
 	m, f := newMemory(), files{"b/a": "1"}
 	run := m.backUp(f)
+
+	// Damage the root folder, so that Prune cannot see which content the run needs. The manifest still leads to
+	// it.
 	r := m.open()
 	root, _, _ := must(r.loadCatalog(ctx)).runs[0].root.Object.ContentID()
 	info := must(r.contents.ContentInfo(ctx, root))
@@ -88,6 +107,8 @@ func TestPruneSparesContentOfLostFolder(t *testing.T) {
 
 func TestPruneSparesUnindexedAndForeignFiles(t *testing.T) {
 	m := newMemory()
+
+	// Store a chunk with an index blob of its own, let a run reuse it, and lose both copies of that blob.
 	r := m.open()
 	must(copyToObject(ctx, r.objects, strings.NewReader("1"), 1))
 	check(t, r.contents.Flush(ctx))
@@ -95,6 +116,8 @@ func TestPruneSparesUnindexedAndForeignFiles(t *testing.T) {
 	m.backUp(files{"b/a": "1"})
 	delete(m.blobs, index)
 	delete(m.blobs, copyPrefix+index)
+
+	// Both the unindexed pack and a foreign file with the prefix of packs must survive.
 	m.blobs["photo.jpg"] = []byte("not ours")
 	m.pruneDaily(1)
 	if len(m.names("p")) != 2 {
@@ -122,7 +145,7 @@ func TestSafetyMargins(t *testing.T) {
 	}
 	must(w.Commit(ctx, Outcome{Complete: true}))
 	m.pruneDaily(1)
-	check(t, verifyAll(m.open(), history, 3))
+	check(t, verifyAll(m.open(), history, requiredRuns{3}))
 }
 
 func TestClockSetBackAfterPrune(t *testing.T) {
@@ -133,9 +156,9 @@ func TestClockSetBackAfterPrune(t *testing.T) {
 	m.pruneDaily(1)
 	m.advance(-30 * day)
 	m.backUp(history[2])
-	check(t, verifyAll(m.open(), history, 2, 3))
+	check(t, verifyAll(m.open(), history, requiredRuns{2, 3}))
 	m.pruneDaily(1)
-	check(t, verifyAll(m.open(), history, 3))
+	check(t, verifyAll(m.open(), history, requiredRuns{3}))
 }
 
 // TestManyNights runs until the index has been rewritten. Content disappears and returns at random, and every
@@ -167,7 +190,7 @@ func TestManyNights(t *testing.T) {
 			wantError(t, err, errInjected)
 		}
 		m.hook = noFaults
-		check(t, verifyAll(m.open(), history, max(1, night-1), night))
+		check(t, verifyAll(m.open(), history, requiredRuns{max(1, night-1), night}))
 	}
 	m.pruneDaily(2)
 	if len(m.names("xr")) == 0 || len(m.names("xn")) > 80 || len(m.names("s")) > 0 ||
@@ -183,6 +206,9 @@ func TestPruneSparesContentOfLostChunkList(t *testing.T) {
 	list, _ := must(copyToObject(ctx, r.hasher, strings.NewReader(f["b/a"]), -1)).IndexObjectID()
 	chunk, _, _ := list.ContentID()
 	info := must(r.contents.ContentInfo(ctx, chunk))
+
+	// The list of the file's chunks is damaged only while Prune runs. The chunks must still be there
+	// afterwards.
 	m.flip(info.PackBlobID, int(info.PackOffset))
 	m.pruneDaily(1)
 	m.flip(info.PackBlobID, int(info.PackOffset))
@@ -195,12 +221,16 @@ func TestPruneSparesUnindexedRuns(t *testing.T) {
 		m.backUp(files{"b/a": "1"})
 		first := m.names(indexPrefix)
 		m.backUp(files{"b/a": noise(100 << 10)})
+
+		// The index loses run 2, or both runs.
 		for _, id := range m.names(indexPrefix) {
 			if isWhole || !slices.Contains(first, id) {
 				delete(m.blobs, id)
 				delete(m.blobs, copyPrefix+id)
 			}
 		}
+
+		// The large file of run 2 is spared until two later runs exist, when it would have been pruned anyway.
 		for _, want := range []bool{true, false} {
 			m.advance(day)
 			m.backUp(files{"b/a": "3"})
@@ -219,11 +249,17 @@ func TestPruneOfFullDestination(t *testing.T) {
 	history := []files{{"b/a": shared, "b/old": noise(2 << 20)}, {"b/a": shared}, next}
 	first := m.backUp(history[0])
 	must(backUp(m.open(), history[1], Outcome{Complete: true, Keep: []RunID{first.ID}}))
+
+	// A release works in a full destination.
 	m.limit = m.totalSize("")
 	check(t, m.open().Release(ctx, first.ID))
+
+	// Begin restores the reserve that the release has used. Then the destination is full again.
 	m.limit = 0
 	must(m.open().Begin(ctx, "cluster", m.now))
 	m.limit = m.totalSize("")
+
+	// The first attempt must fail, and pruning must make room by the fourth.
 	for night := 0; ; night++ {
 		m.advance(day)
 		_, err := backUp(m.open(), next, Outcome{Complete: true})
@@ -235,7 +271,7 @@ func TestPruneOfFullDestination(t *testing.T) {
 		must(m.open().Prune(ctx, 1))
 	}
 	m.pruneDaily(2)
-	check(t, verifyAll(m.open(), history, 2, 3))
+	check(t, verifyAll(m.open(), history, requiredRuns{2, 3}))
 	if size := m.totalSize("p"); size > 2<<20 {
 		t.Errorf("%d bytes remain", size)
 	}
@@ -267,5 +303,5 @@ func TestDestinationFilledByFailedRun(t *testing.T) {
 	if !succeeds() {
 		t.Fatal("the destination stays full")
 	}
-	check(t, verifyAll(m.open(), history, 1, 2))
+	check(t, verifyAll(m.open(), history, requiredRuns{1, 2}))
 }

@@ -58,7 +58,7 @@ func TestOverwriteWithEqualSizeAndDate(t *testing.T) {
 		t.Errorf("stored %d bytes", w.StoredBytes())
 	}
 	m.backUp(history[1])
-	check(t, verifyAll(m.open(), history, 1, 2))
+	check(t, verifyAll(m.open(), history, requiredRuns{1, 2}))
 }
 
 func TestResume(t *testing.T) {
@@ -121,7 +121,7 @@ func TestOnlyPruneDeletes(t *testing.T) {
 		check(t, w.Checkpoint(ctx))
 		must(w.Commit(ctx, Outcome{Complete: true}))
 	}
-	check(t, verifyAll(m.open(), history, 1, 2, 9, 17))
+	check(t, verifyAll(m.open(), history, requiredRuns{1, 2, 9, 17}))
 }
 
 func TestFewRequests(t *testing.T) {

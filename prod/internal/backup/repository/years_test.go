@@ -62,7 +62,7 @@ func TestYearsOfConstantData(t *testing.T) {
 		costs["stored bytes"] = append(costs["stored bytes"], m.totalSize(""))
 		costs["bytes of the index"] = append(costs["bytes of the index"], m.totalSize(indexPrefix))
 	}
-	check(t, verifyAll(m.open(), history, nights-keep+1, nights))
+	check(t, verifyAll(m.open(), history, requiredRuns{nights - keep + 1, nights}))
 
 	// The costs rise and fall with each rewrite of the index, so their peaks are compared.
 	for name, cost := range costs {
@@ -141,7 +141,7 @@ func TestPruneAfterWrongClock(t *testing.T) {
 			m.backUp(history[night])
 			must(m.open().Prune(ctx, 2))
 			m.now = now
-			check(t, verifyAll(m.open(), history, night+1))
+			check(t, verifyAll(m.open(), history, requiredRuns{night + 1}))
 		}
 		if stored := m.totalSize("p"); stored > 4*size {
 			t.Errorf("after an error of %v, the packs have %d bytes", offset, stored)
@@ -195,7 +195,7 @@ func TestInterruptedRewriteOfIndex(t *testing.T) {
 				k.advance(day)
 				must(k.open().Prune(ctx, 2))
 			}
-			check(t, verifyAll(k.open(), history, night-1, night))
+			check(t, verifyAll(k.open(), history, requiredRuns{night - 1, night}))
 		}
 	}
 	if kills["write"] < 4 || kills["remove"] < 4 {
