@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -17,14 +18,14 @@ func TestWhoMayPublish(t *testing.T) {
 	anna := h.signIn(t, 200, "1", "anna", "family")
 	h.changeIdentity(t, "user/anna",
 		peopleapi.IdentityChange{Policy: new(strings.Replace(readOnlyPolicy, "GetObject", "*", 1))})
-	share := func(who bearerClient, days int64, status int) {
+	shareForDays := func(who bearerClient, days int64, wantStatus int) {
 		t.Helper()
-		callExpecting(t, status, who, admin.CreateMyShareLink, peopleapi.CreateMyShareLinkRequest{
+		callExpecting(t, wantStatus, who, admin.CreateMyShareLink, peopleapi.CreateMyShareLinkRequest{
 			ShareSettings: peopleapi.ShareSettings{Bucket: DevBucket}, ValidSeconds: days * 86400})
 	}
 	callExpecting(t, 200, h.operator, admin.SetShareLimits, peopleapi.ShareLimits{MaxLifetimeSeconds: 365 * 86400})
-	share(anna, 365, 200)
-	share(anna, 366, 400)
+	shareForDays(anna, 365, http.StatusOK)
+	shareForDays(anna, 366, http.StatusBadRequest)
 
 	// Temporary credentials have the form of a console session, but are not accepted as one.
 	key := callExpecting(t, 200, anna, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "laptop"})
@@ -36,12 +37,12 @@ func TestWhoMayPublish(t *testing.T) {
 	}
 	session := anna
 	session.bearer = c.SessionToken + "." + c.SecretAccessKey
-	share(session, 1, 401)
+	shareForDays(session, 1, http.StatusUnauthorized)
 	callExpecting(t, 401, session, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "more"})
 
 	h.changeIdentity(t, "group/family",
 		peopleapi.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny","Action":"granary:CreateShareLink"}}`)})
-	share(anna, 1, 403)
+	shareForDays(anna, 1, http.StatusForbidden)
 	callExpecting(t, 400, h.operator, admin.UpdateIdentity.For("group/family"),
 		peopleapi.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny","Action":"iam:CreateShareLink"}}`)})
 

@@ -40,8 +40,16 @@ func TestKeyRotationWaitsForEveryDisk(t *testing.T) {
 	onSmallDisk(t, func(mount string) {
 		opts, a, b := options(t.TempDir()), t.TempDir(), filepath.Join(mount, "b")
 		opts.Config.Data.Disks = []string{a, b}
-		restart := func(wantLog, wantWarning bool, keys ...string) {
+		type outcome int
+		const (
+			wantSilence    outcome = iota
+			wantUnfinished         // the status warns, and the newest key does not open disk b
+			wantFinished           // the log says that the older keys can be removed
+		)
+		restart := func(want outcome, keys ...string) {
 			t.Helper()
+			wantLog := want == wantFinished
+			wantWarning := want == wantUnfinished
 			opts.Log, opts.Config.Encryption.KeyFile = &logBuffer{}, keyFile(t, keys...)
 			d := start(t, opts)
 			defer d.StopWithShortTimeout()
@@ -60,27 +68,28 @@ func TestKeyRotationWaitsForEveryDisk(t *testing.T) {
 			}
 		}
 		first, second := encryption.GenerateMasterKey(), encryption.GenerateMasterKey()
-		restart(false, false, first)
+		restart(wantSilence, first)
 		const futureLine = "color dark blue\n"
 		marker, err := os.ReadFile(filepath.Join(b, "DISK"))
 		mustSucceed(t, err, os.WriteFile(filepath.Join(b, "DISK"), append(marker, futureLine...), 0o600))
 
+		// Disk b cannot take the new key while it is read-only or full.
 		remount("ro")
-		restart(false, true, second, first)
+		restart(wantUnfinished, second, first)
 		remount("rw,size=1") // the DISK file takes the only page
-		restart(false, true, second, first)
-		restart(false, true, second)
+		restart(wantUnfinished, second, first)
+		restart(wantUnfinished, second)
 		remount("size=1m")
-		restart(true, false, second, first)
+		restart(wantFinished, second, first)
 		if opensDisk(t, first, a) || opensDisk(t, first, b) {
 			t.Error("the old key still opens a disk")
 		}
 
 		// An absent disk catches up even if it returns after its master key was discarded.
 		mustSucceed(t, os.Rename(b, b+".absent"))
-		restart(false, true, first, second)
+		restart(wantUnfinished, first, second)
 		mustSucceed(t, os.Rename(b+".absent", b))
-		restart(false, false, first)
+		restart(wantSilence, first)
 		if marker, _ = os.ReadFile(filepath.Join(b, "DISK")); !strings.HasSuffix(string(marker), futureLine) {
 			t.Errorf("the unknown line is lost: %q", marker)
 		}

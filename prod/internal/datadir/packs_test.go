@@ -35,22 +35,26 @@ func TestPacksInRunningNode(t *testing.T) {
 	if err != nil || len(blocks) != 1 || blocks[0].Offset == 0 {
 		t.Fatalf("the blocks are %v, %v", blocks, err)
 	}
-	expect := func(when string, isReadable bool, warnings int) {
+	type state struct {
+		isReadable bool // the content is still in the pack
+		warnings   int
+	}
+	expect := func(when string, want state) {
 		t.Helper()
 		mustSucceed(t, disk.Maintain(ctx))
 		raw, _ := os.ReadFile(blocks[0].Path)
-		if bytes.Contains(raw, content) != isReadable || len(d.packWarnings()) != warnings {
-			t.Errorf("%s: want readable: %t and %d warnings, got %v", when, isReadable, warnings, d.packWarnings())
+		if bytes.Contains(raw, content) != want.isReadable || len(d.packWarnings()) != want.warnings {
+			t.Errorf("%s: want %+v, got the warnings %v", when, want, d.packWarnings())
 		}
 	}
 
 	mustSucceed(t, d.hold.begin(nil, false), disk.Remove(ctx, h))
-	expect("during a hold", true, 0)
+	expect("during a hold", state{isReadable: true, warnings: 0})
 	link := filepath.Join(base, "link")
 	mustSucceed(t, os.Link(blocks[0].Path, link), d.hold.release())
-	expect("with a link", true, 1)
+	expect("with a link", state{isReadable: true, warnings: 1})
 	mustSucceed(t, os.Remove(link))
-	expect("afterwards", false, 0)
+	expect("afterwards", state{isReadable: false, warnings: 0})
 }
 
 // A write that finds its pack deleted makes the node notice the loss of blocks that nobody reads.

@@ -65,11 +65,12 @@ func TestSnapshotsOutliveCompaction(t *testing.T) {
 		opts := options(t.TempDir())
 		d := start(t, opts)
 		data, s := d.dir.path, newTestSnapshotter(d)
-		expectValues := func(linked, copied int) {
+		type charged struct{ ifLinked, ifCopied int } // the values that count towards the size of the snapshots
+		expectValues := func(c charged) {
 			t.Helper()
-			want := copied
+			want := c.ifCopied
 			if link {
-				want = linked
+				want = c.ifLinked
 			}
 			files, _ := listSnapshotFiles(data)
 			if got := int(snapshotBytes(data)-totalSize(files)) / len(inlineContent); got != want {
@@ -85,11 +86,11 @@ func TestSnapshotsOutliveCompaction(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		expectValues(0, 6)
+		expectValues(charged{ifLinked: 0, ifCopied: 6})
 		deleteAndCompact(t, d, "a", "b")
 		d.StopWithShortTimeout() // a background job's read transaction may still have needed the old file
 		d = start(t, opts)
-		expectValues(3, 6)
+		expectValues(charged{ifLinked: 3, ifCopied: 6})
 		putInline(t, d, "d")
 
 		// The third name is that of the store which the first restore replaces.
@@ -154,30 +155,35 @@ func TestSnapshotSchedule(t *testing.T) {
 	}
 	defer s.kv.Close()
 	s.verify = func(context.Context, string, string) error { return nil } // this is no store of a node
-	expect := func(when, key string, taken bool, kept int) {
+	type snapshots struct {
+		hasNew bool
+		count  int
+	}
+	writeAndExpect := func(when, key string, want snapshots) {
 		t.Helper()
 		before := listSnapshotNames(t, s.dataDir)
 		err := s.kv.Update(t.Context(), func(w kv.Writer) error { w.Put([]byte(key), nil); return nil })
 		err = errors.Join(err, s.takeSnapshotIfDue(t.Context()))
 		after := listSnapshotNames(t, s.dataDir)
-		if err != nil || len(after) != kept || slices.Contains(before, after[kept-1]) == taken {
+		if err != nil || len(after) != want.count || slices.Contains(before, after[want.count-1]) == want.hasNew {
 			t.Fatalf("%s: %v became %v: %v", when, before, after, err)
 		}
 	}
 
 	const row, clock = "\x80row", keyspace.ClockCeiling
 	for _, kept := range []int{1, 2, 3, 3} {
-		expect("changed", row, true, kept)
+		writeAndExpect("changed", row, snapshots{hasNew: true, count: kept})
 	}
 	for _, kept := range []int{2, 1, 1} {
-		expect("idle", clock, false, kept)
+		writeAndExpect("idle", clock, snapshots{hasNew: false, count: kept})
 	}
 	if err := removeSnapshot(s.dataDir, s.lastName); err != nil {
 		t.Fatal(err)
 	}
-	expect("idle without a snapshot", clock, true, 1)
+	writeAndExpect("idle without a snapshot", clock, snapshots{hasNew: true, count: 1})
 	s.tuning.LargeSnapshotBytes = 1
-	if expect("large", row, false, 1); s.untilDue().Round(time.Hour) != 6*time.Hour {
+	writeAndExpect("large", row, snapshots{hasNew: false, count: 1})
+	if s.untilDue().Round(time.Hour) != 6*time.Hour {
 		t.Errorf("the next snapshot of a large store is due in %v", s.untilDue())
 	}
 }

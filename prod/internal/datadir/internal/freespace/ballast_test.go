@@ -64,35 +64,39 @@ func TestBallastAtQuota(t *testing.T) {
 		}
 		b.ReleaseIfDiskFull()
 	}
-	expect := func(when string, wantHeld int64, wantFull bool) {
+	type state struct {
+		ballast       int64 // in bytes
+		refusesWrites bool
+	}
+	expect := func(when string, want state) {
 		t.Helper()
 		checker := MetadataChecker{Path: dir, Reserve: full, Quota: b.Quota,
 			FreePageBytes: func() int64 { return 0 }, MakeRoom: func(int64) bool { return false }}
-		if held, _, _ := b.measure(); held != wantHeld || (checker.Check() != nil) != wantFull {
-			t.Errorf("%s: the ballast has %d bytes, want %d; check: %v", when, held, wantHeld, checker.Check())
+		if held, _, _ := b.measure(); held != want.ballast || (checker.Check() != nil) != want.refusesWrites {
+			t.Errorf("%s: the ballast has %d bytes, want %d; check: %v", when, held, want.ballast, checker.Check())
 		}
 	}
 	start()
 	b.Restore(func(f func()) { f() })
 	b.Quota.NoteError(syscall.EIO)
-	expect("with room", full, false)
+	expect("with room", state{ballast: full, refusesWrites: false})
 	for range 2 {
 		b.Quota.NoteError(syscall.EDQUOT)
-		expect("after a refusal", full/2, true)
+		expect("after a refusal", state{ballast: full / 2, refusesWrites: true})
 	}
 	for _, allowed = range []int64{full / 2, full / 4, full / 8} {
 		start()
-		expect("during a start", 0, true)
+		expect("during a start", state{ballast: 0, refusesWrites: true})
 		if missing := b.Restore(func(f func()) { f() }); missing != 2*full-allowed {
 			t.Errorf("%d bytes are missing, want %d", missing, 2*full-allowed)
 		}
-		expect("after a start", allowed/2, true)
+		expect("after a start", state{ballast: allowed / 2, refusesWrites: true})
 	}
 	allowed = 2 * full
 	if _, err := b.grow(); err != nil {
 		t.Fatal(err)
 	}
-	expect("with room again", full, false)
+	expect("with room again", state{ballast: full, refusesWrites: false})
 }
 
 func TestCompleteBallastIsRarelyChecked(t *testing.T) {
