@@ -172,7 +172,9 @@ func (s *Store) appendCopies(ctx context.Context, dir durable.Dir,
 func (s *Store) appendCopy(dir durable.Dir, r record) pendingWrite {
 	h, content, err := s.readMovable(dir, r)
 	if err == nil {
-		return s.beginWrite(dir, h, content)
+		w := s.beginWrite(dir, h, content)
+		w.original = &r
+		return w
 	}
 	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOMEM) {
 		return pendingWrite{err: err} // the record is not at fault

@@ -154,8 +154,7 @@ func (s *Store) erase(dir durable.Dir, r record) error {
 		// The other link may be somebody's backup, which would get the hole too.
 		return nil
 	default:
-		err := step("punch", func() error { return eraseRange(f, offsetOf(r.page), offsetOf(r.end())) })
-		if err != nil {
+		if err := s.punchRecord(f, r); err != nil {
 			return err
 		}
 		done.hash = &f.head.hash
@@ -172,6 +171,21 @@ func (s *Store) erase(dir durable.Dir, r record) error {
 		s.addErasuresLocked(p, done)
 	}
 	return nil
+}
+
+// punchRecord destroys the bytes of a record, whose header has been read through f.
+func (s *Store) punchRecord(f recordFile, r record) error {
+	isGarbage := r.state == torn || r.state == dead
+	matchesHeader := f.page == r.page && f.head.pages() == r.pages && s.table.keyOf(f.head.hash) == r.key
+	err := cmp.Or(
+		s.assert(isGarbage, "only a torn or dead record is erased"),
+		s.assert(matchesHeader, "a hole covers exactly the record whose header was verified"),
+		s.assert(f.stat.Nlink <= 1, "no hole is punched in a pack with other hard links"),
+	)
+	if err != nil {
+		return err
+	}
+	return step("punch", func() error { return eraseRange(f, offsetOf(r.page), offsetOf(r.end())) })
 }
 
 func (s *Store) addErasuresLocked(p *pack, erasures ...erasure) {
@@ -412,7 +426,7 @@ func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (more boo
 
 		hasData, err := holdsData(dir, p.path)
 		if err == nil && !hasData {
-			err = step("remove", func() error { return dir.Remove(p.path) })
+			err = s.removePack(dir, p)
 		}
 		first = cmp.Or(first, err)
 
@@ -424,4 +438,17 @@ func (s *Store) removeEmptyPacks(ctx context.Context, dir durable.Dir) (more boo
 		return true
 	})
 	return more, first
+}
+
+// removePack deletes the file of an empty pack.
+func (s *Store) removePack(dir durable.Dir, p *pack) error {
+	// Zeros alone are not enough: a record that is about to be appended would be acknowledged in a deleted file.
+	s.mu.Lock()
+	hasRecords := p.records != 0 || p.quarantined != 0 || p.liveBytes != 0 || p.garbage != 0
+	mayGetRecords := p.isActive || p.appends != 0 || p.file != nil
+	s.mu.Unlock()
+	if err := s.assert(!hasRecords && !mayGetRecords, "only a pack that is out of use is deleted"); err != nil {
+		return err
+	}
+	return step("remove", func() error { return dir.Remove(p.path) })
 }

@@ -30,6 +30,14 @@ func newFixture(t testing.TB, opts Options) *fixture {
 	f := &fixture{t: t, opts: opts}
 	f.opts.Dir = filepath.Join(powercut.TempDir(t), "packs")
 	f.opts.IsHeld = func() bool { return f.isHeld }
+	if opts.Always == nil { // no crash or damage in any test may trip an assertion
+		f.opts.Always = func(cond bool, what string) bool {
+			if !cond {
+				t.Errorf("assertion failed: %s", what)
+			}
+			return cond
+		}
+	}
 	f.crash()
 	return f
 }

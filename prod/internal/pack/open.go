@@ -98,6 +98,9 @@ func (o Options) withDefaults() Options {
 	if o.OnProgress == nil {
 		o.OnProgress = func() {}
 	}
+	if o.Always == nil {
+		o.Always = func(cond bool, _ string) bool { return cond }
+	}
 	if o.Warn == nil {
 		o.Warn = func(string, ...any) {}
 	}
