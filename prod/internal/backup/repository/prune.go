@@ -79,6 +79,10 @@ type pruner struct {
 
 	hasUnknownReader bool // see applyLeases
 	future           futureBlobs
+
+	// These hold IDs of records, as evidence for the assertions.
+	marked  map[string]bool // all chunks of the run are in needed
+	removed map[string]bool
 }
 
 // Prune removes all runs except the newest keep, the newest keep complete ones, and each kept run together with the
@@ -171,6 +175,9 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int, alsoKeep []RunID) (err
 
 // freeSpace takes the steps that need much space after those that free some.
 func (p *pruner) freeSpace(ctx context.Context) error {
+	if err := p.assertAllRunsMarked(); err != nil {
+		return err
+	}
 	for _, step := range []func(context.Context) error{p.expireTombstones, p.removeUnusedPacks, p.deleteUnusedChunks} {
 		if err := step(ctx); err != nil {
 			return err
@@ -210,11 +217,13 @@ func (p *pruner) markChunks(ctx context.Context, retained []storedRun) (anyIntac
 		}
 		return err
 	}}
+	p.marked = map[string]bool{}
 	for _, run := range slices.Concat(retained, p.catalog.foreign, p.catalog.checkpoints) {
 		damage, err := walker.walkRun(ctx, run)
 		if err != nil {
 			return false, false, err
 		}
+		p.marked[run.recordID] = !walker.anyUnknown
 		if run.Complete && damage.Count == 0 {
 			anyIntact = true
 		}
@@ -231,9 +240,13 @@ func (p *pruner) removeRuns(ctx context.Context, retained, removed []storedRun) 
 		isKeeper := func(run storedRun) bool { return string(run.ID) == rec.Labels["by"] }
 		ids[rec.ID] = !slices.ContainsFunc(p.catalog.runs, isKeeper)
 	}
+	if err := p.assertMayRemoveRecords(ids, retained); err != nil {
+		return err
+	}
 	if err := p.removeRecords(ctx, ids); err != nil {
 		return err
 	}
+	p.removed = ids
 	p.report.Removed, p.report.Remaining = append(p.report.Removed, describeRuns(removed)...), describeRuns(retained)
 	return nil
 }
@@ -274,6 +287,9 @@ func (p *pruner) removeUnusedPacks(ctx context.Context) error {
 	unused, err := p.listUnindexed(ctx, content.PackBlobIDPrefixRegular, content.PackBlobIDPrefixSpecial,
 		content.BlobIDPrefixSession)
 	if err != nil {
+		return err
+	}
+	if err := p.assertPacksUnneeded(ctx, unused); err != nil {
 		return err
 	}
 
