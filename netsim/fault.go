@@ -125,7 +125,7 @@ func (m *Model) Reaches(from, to string) (bool, error) {
 		return false, err
 	}
 	cut, extra := m.activeFaults(p)
-	return p.from == p.to || !cut && p.path.Loss+extra.Loss < TotalLoss, nil
+	return p.from == p.to || (!cut && p.path.Loss+extra.Loss < TotalLoss), nil
 }
 
 func (m *Model) addRule(r faultRule) error {

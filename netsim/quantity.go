@@ -95,7 +95,7 @@ func parseQuantity(s string, units []unit) (int64, error) {
 // result overflows or is not an integer.
 func scaleDecimal(number string, size int64) (int64, bool) {
 	whole, frac, dotted := strings.Cut(number, ".")
-	if dotted && frac == "" || len(frac) > 12 {
+	if (dotted && frac == "") || len(frac) > 12 {
 		return 0, false
 	}
 	digits, err := strconv.ParseInt(whole+frac, 10, 64)

@@ -14,7 +14,7 @@ import (
 
 // sendPending sends as much as the congestion and receive windows allow, retransmissions first.
 func (s *Stream) sendPending(now time.Duration) {
-	if s.halted || len(s.retransmits) == 0 && s.sent == s.queued {
+	if s.halted || (len(s.retransmits) == 0 && s.sent == s.queued) {
 		return
 	}
 	if s.inFlight == 0 && !s.tcp.KeepWindow && now-s.lastSent > s.rto.baseRTO(s.tcp) {
@@ -70,7 +70,7 @@ func (s *Stream) nextTrainSize() int64 {
 	}
 	left := min(s.queued-s.sent, train)
 	n := min(left, s.cwnd-s.inFlight, s.windowEnd-s.sent)
-	if n <= 0 || n < left && n < segment && s.inFlight > 0 {
+	if n <= 0 || (n < left && n < segment && s.inFlight > 0) {
 		return 0
 	}
 	if n < left && n > segment {

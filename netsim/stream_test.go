@@ -390,7 +390,7 @@ func (d *driver) check() {
 			waits++
 		}
 	}
-	if flight != s.inFlight || lost != s.lost || waits != len(s.retransmits) || lost > 0 && s.rtoDeadline == 0 {
+	if flight != s.inFlight || lost != s.lost || waits != len(s.retransmits) || (lost > 0 && s.rtoDeadline == 0) {
 		d.t.Fatalf("flight %d is %d, lost %d is %d, again %d is %d, alarm %v",
 			s.inFlight, flight, s.lost, lost, len(s.retransmits), waits, s.rtoDeadline)
 	}

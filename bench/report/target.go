@@ -50,7 +50,7 @@ func (r *Results) judge(scenario string, t Target) judgement {
 	}
 
 	j.result, j.verdict = FormatNumber(value)+remark, verdictMissed // which includes NaN
-	if t.isMinimum && value >= t.bound || !t.isMinimum && value <= t.bound {
+	if (t.isMinimum && value >= t.bound) || (!t.isMinimum && value <= t.bound) {
 		j.verdict = verdictMet
 	}
 	return j

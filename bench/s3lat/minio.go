@@ -39,7 +39,7 @@ type S3Store struct {
 // NewS3Store returns a Store for an endpoint without sending a request.
 func NewS3Store(e Endpoint) (*S3Store, error) {
 	scheme, host, found := strings.Cut(e.URL, "://")
-	if !found || scheme != "http" && scheme != "https" {
+	if !found || (scheme != "http" && scheme != "https") {
 		return nil, fmt.Errorf("endpoint %q: want http://host:port or https://host:port", e.URL)
 	}
 	client, err := minio.NewCore(strings.TrimSuffix(host, "/"), &minio.Options{

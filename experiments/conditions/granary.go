@@ -86,7 +86,7 @@ func (s *s3Client) sendUntilDefinite(c *lockClient, method, lock, condition, val
 	header := http.Header{condition: {value}, "Amz-Sdk-Invocation-Id": {fmt.Sprint(s.lastRequest)}}
 	for {
 		status, etag, err = s.sendRequest(c, method, "/locks/"+lock, header.Clone(), content)
-		if err != nil || status != http.StatusServiceUnavailable && status != http.StatusConflict {
+		if err != nil || (status != http.StatusServiceUnavailable && status != http.StatusConflict) {
 			return status, etag, repeated, err
 		}
 		c.run.ambiguous++

@@ -44,7 +44,7 @@ func TestMonotonicReadsThroughS3(t *testing.T) {
 		if err := c.measure(1); err != nil {
 			t.Fatal(err)
 		}
-		if c.nonMonotonic > 0 != tc.back || tc.level != table.Eventual && c.stale > 0 {
+		if c.nonMonotonic > 0 != tc.back || (tc.level != table.Eventual && c.stale > 0) {
 			t.Errorf("%v: %d of %d went back, %d were stale", tc.level, c.nonMonotonic, c.trials, c.stale)
 		}
 	}

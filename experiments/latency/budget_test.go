@@ -119,7 +119,7 @@ func TestLargeObjectThroughputBudget(t *testing.T) {
 				continue // the first opens the parallel connections
 			}
 			puts = append(puts, put.Total)
-			if jitter == 0 && put.Total > most || get.Total > most {
+			if (jitter == 0 && put.Total > most) || get.Total > most {
 				t.Errorf("jitter %v: PUT took %v, GET %v; want %v at most", jitter, put.Total, get.Total, most)
 			}
 		}

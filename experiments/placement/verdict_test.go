@@ -26,7 +26,7 @@ func TestVerdictOfEvents(t *testing.T) {
 		}
 		violations := one.number(t, "violations_pct")
 		plain := line["method"] == "consistent hashing"
-		if plain && violations < 25 || !plain && violations != 0 {
+		if (plain && violations < 25) || (!plain && violations != 0) {
 			t.Errorf("%s: %v %% of rows violate zones: %v", line["method"], violations, line)
 		}
 		ripple := one.number(t, "moved_over_least")

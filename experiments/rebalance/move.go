@@ -180,8 +180,8 @@ func (r *migrationRun) checkRead(i int, key string) (ok bool) {
 	want, s := r.acked[key], r.currentCounts()
 	status, body := r.sendRequest(i, "GET", key, "")
 	var got int
-	if _, err := fmt.Sscan(body, &got); status == http.StatusOK && err != nil ||
-		status != http.StatusOK && status != http.StatusNotFound {
+	if _, err := fmt.Sscan(body, &got); (status == http.StatusOK && err != nil) ||
+		(status != http.StatusOK && status != http.StatusNotFound) {
 		s.failed++
 		return false
 	}

@@ -13,7 +13,7 @@ type queuedPacket struct {
 }
 
 func (p *queuedPacket) before(q *queuedPacket) bool {
-	return p.due < q.due || p.due == q.due && p.order < q.order
+	return p.due < q.due || (p.due == q.due && p.order < q.order)
 }
 
 // packetHeap is a min-heap of packets by delivery time. It avoids container/heap, which would allocate for

@@ -260,7 +260,7 @@ func (d *disasterRun) waitInSilence(ctx context.Context) error {
 	for _, m := range d.survivors {
 		l := m.Node.Cluster().Layouts()
 		hasQuorum := l.Layout.Voters().HasReadQuorum(survives) ||
-			l.Migrating() && l.Before.Voters().HasReadQuorum(survives)
+			(l.Migrating() && l.Before.Voters().HasReadQuorum(survives))
 		if !hasQuorum && m.HoldsLease() {
 			d.report(check.ServedWithoutQuorum, "%s holds a lease %v after the loss", m.Name, d.Silence)
 		}
@@ -290,7 +290,7 @@ func (d *disasterRun) awaitDeclarations(ctx context.Context) error {
 	}
 	if !slices.ContainsFunc(d.survivors, func(m *world.Machine) bool {
 		l := m.Node.Cluster().Layouts()
-		return l.Layout.IsStorageNode(m.ID) || l.Before != nil && l.Before.IsStorageNode(m.ID)
+		return l.Layout.IsStorageNode(m.ID) || (l.Before != nil && l.Before.IsStorageNode(m.ID))
 	}) {
 		d.w.Env.Sometimes("only gateways survived", true)
 		return errRecoveryEnds

@@ -79,8 +79,8 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 		return p
 	}
 	homes := stream(homesStream)
-	atHome := homes.IntN(3) == 0 && !o.NoHomes || o.Homes
-	calm := atHome && homes.IntN(6) == 0 && len(o.Always) == 0 && !o.Clocks || o.NoFaults
+	atHome := (homes.IntN(3) == 0 && !o.NoHomes) || o.Homes
+	calm := (atHome && homes.IntN(6) == 0 && len(o.Always) == 0 && !o.Clocks) || o.NoFaults
 	p.Config.drawNodes(stream(1), atHome)
 	p.Config.drawSimulatorSettings(stream(2))
 	if atHome {
@@ -231,7 +231,7 @@ const tinyLimitsStream = 37
 
 // drawTinyLimits gives a third of the plans of swarm testing tiny limits. A topic decides for itself.
 func (c *Config) drawTinyLimits(r *rand.Rand, o Options) {
-	if o.TinyLimits || o.Swarm && o.Focus == "" && r.IntN(3) == 0 {
+	if o.TinyLimits || (o.Swarm && o.Focus == "" && r.IntN(3) == 0) {
 		c.TinyLimits = true
 	}
 }

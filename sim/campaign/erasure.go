@@ -282,7 +282,8 @@ func (sim *simulation) checkWithoutLastDomain() error {
 	config := &sim.plan.Config
 	var survivors []int
 	for i, m := range sim.w.Machines {
-		if config.Zones >= 3 && int(m.Zone[0]-'a') == config.Zones-1 || config.Zones < 3 && i == len(config.Nodes)-1 {
+		if (config.Zones >= 3 && int(m.Zone[0]-'a') == config.Zones-1) ||
+			(config.Zones < 3 && i == len(config.Nodes)-1) {
 			sim.w.Crash(m)
 		} else {
 			survivors = append(survivors, i)

@@ -80,7 +80,7 @@ func (p *Plan) drawFocused(r *rand.Rand, stream func(uint64) *rand.Rand) {
 	// spread over enough time for several GC rounds, which interact with replicas that copy rows. They enable more
 	// workloads, to share the cost of the idle time.
 	w := drawWorkloadSet(r, 50)
-	if c.Span = time.Duration(6+r.IntN(15)) * time.Second; r.IntN(8) == 0 || resyncs && r.IntN(3) == 0 {
+	if c.Span = time.Duration(6+r.IntN(15)) * time.Second; r.IntN(8) == 0 || (resyncs && r.IntN(3) == 0) {
 		c.Span, w = time.Duration(35+r.IntN(25))*time.Second, drawWorkloadSet(r, 75)
 	}
 	if c.Replicas > 0 { // the sizes of quorums matter most while a replica syncs

@@ -75,7 +75,7 @@ func (sim *simulation) checkLastingHang() error {
 	}
 
 	hasAlternative := cmp.Or(sim.plan.Config.Replicas, 3) >= 3
-	if err := m.Node.CheckServing(); isMetadata && err == nil || !isMetadata && hasAlternative && err != nil {
+	if err := m.Node.CheckServing(); (isMetadata && err == nil) || (!isMetadata && hasAlternative && err != nil) {
 		return fmt.Errorf("the readiness of %s while %s hangs: %v", m.Name, name, err)
 	}
 	if hasAlternative {

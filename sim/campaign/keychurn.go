@@ -74,7 +74,7 @@ func (sim *simulation) checkKeyCollection(keys *churnedKeys, holders []*credenti
 	for _, h := range holders {
 		// The key that assumed a role is deleted with its user, and not with the role.
 		deletes := h.Revocation == "delete row" || h.Revocation == "delete user" ||
-			h.Revocation == "delete principal" && h.Kind != "assumed role"
+			(h.Revocation == "delete principal" && h.Kind != "assumed role")
 		if deletes && h.row != h.principal && h.requests.RevocationAcked != 0 {
 			keys.deleted = append(keys.deleted, h.row)
 		}

@@ -137,7 +137,7 @@ func (d *disturbanceDrawer) drawFaults() {
 		kinds = append(kinds, pick(d.r, blockKinds))
 	}
 	kinds = slices.DeleteFunc(kinds, func(k fault.Kind) bool {
-		return k == fault.LayoutChange || k.Destructive() && d.replicas == 1 || k.CutsPower() && d.c.NoSync
+		return k == fault.LayoutChange || (k.Destructive() && d.replicas == 1) || (k.CutsPower() && d.c.NoSync)
 	})
 	if len(kinds) == 0 {
 		return
@@ -197,7 +197,7 @@ func (d *disturbanceDrawer) drawLayoutChanges() {
 			d.add(fault.Event{At: at, Kind: fault.OfflineDisk, On: shrunk,
 				For: pick(d.r, []time.Duration{d.c.Span, d.drawUpTo(d.c.Span)})})
 		}
-		if d.r.IntN(8) == 0 || at > firstRoundTime && d.r.IntN(2) == 0 {
+		if d.r.IntN(8) == 0 || (at > firstRoundTime && d.r.IntN(2) == 0) {
 			d.drawMigrationPause(at, shrunk)
 		}
 

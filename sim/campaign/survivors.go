@@ -236,7 +236,7 @@ func (d *disasterRun) checkItems(ctx context.Context) {
 		}
 		slices.Sort(sizes)
 		sizes = slices.Compact(sizes)
-		if err != nil && !errors.Is(err, client.ErrNoSuchItem) || !slices.Equal(sizes, want.sizes) {
+		if (err != nil && !errors.Is(err, client.ErrNoSuchItem)) || !slices.Equal(sizes, want.sizes) {
 			d.report(check.SurvivorsNotServing, "item %s/%s has values of the sizes %v, want %v: %v",
 				want.pk, want.sk, sizes, want.sizes, err)
 		}
@@ -286,7 +286,7 @@ func (d *disasterRun) awaitFullRedundancy() error {
 			for _, key := range slices.Sorted(maps.Keys(b.rows)) {
 				was, is := check.NewestRow(b.rows[key]), check.NewestRow(rows[key])
 				unsettled := slices.ContainsFunc(d.unsettled, func(op check.Op) bool { return op.Key == key })
-				if !unsettled && (is.ETag != was.ETag || was.Restorable && !is.Restorable) {
+				if !unsettled && (is.ETag != was.ETag || (was.Restorable && !is.Restorable)) {
 					left = append(left, check.Violation{Kind: check.NotRedundant, Key: key, Op: -1, By: -1,
 						Text: problem})
 				}

@@ -79,7 +79,7 @@ type flakyWebhook struct {
 func (fw *flakyWebhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	const refuse, disconnect, outcomes = 0, 1, 8
 	outcome := fw.random.IntN(outcomes)
-	if fw.down || !fw.healed && outcome == refuse {
+	if fw.down || (!fw.healed && outcome == refuse) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}

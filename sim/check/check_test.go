@@ -268,7 +268,7 @@ func TestConverged(t *testing.T) {
 	} {
 		elsewhere := ReplicaSnapshot{Partition: "1", Node: "x"}
 		got := ReplicasConverged([]ReplicaSnapshot{elsewhere, replica("x", full), replica("y", tt.other)})
-		if (len(got) > 0) != (tt.want != "") || len(got) > 0 && !strings.Contains(got[0].Text, tt.want) {
+		if (len(got) > 0) != (tt.want != "") || (len(got) > 0 && !strings.Contains(got[0].Text, tt.want)) {
 			t.Errorf("%s: %v, want %q", name, got, tt.want)
 		}
 	}

@@ -40,7 +40,7 @@ func checkConditions(h *History, budget int, mixed bool) (all []Violation, unkno
 	plain := map[string]bool{}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		plain[op.Key] = plain[op.Key] || op.Kind.isWrite() && op.Condition == "" && op.Outcome != Failed
+		plain[op.Key] = plain[op.Key] || (op.Kind.isWrite() && op.Condition == "" && op.Outcome != Failed)
 		if !op.constrainsConditionalKey() {
 			continue
 		}
@@ -52,7 +52,7 @@ func checkConditions(h *History, budget int, mixed bool) (all []Violation, unkno
 			Return: ret})
 	}
 	for key, ops := range of { //det:ok sorted below
-		if plain[key] && !mixed || !slices.ContainsFunc(ops,
+		if (plain[key] && !mixed) || !slices.ContainsFunc(ops,
 			func(o porcupine.Operation) bool { return o.Input.(*Op).Condition != "" }) {
 			continue
 		}
@@ -127,7 +127,7 @@ func stepConditionalModel(now string, op *Op) (ok bool, next string) {
 	if op.Kind == Delete {
 		next = ""
 	}
-	holds := op.Condition == "" || op.Condition == now || op.Condition == WasAbsent && now == ""
+	holds := op.Condition == "" || op.Condition == now || (op.Condition == WasAbsent && now == "")
 	switch {
 	case op.ConditionFailed:
 		return !holds, now

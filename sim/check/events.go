@@ -79,7 +79,7 @@ func VersionEventsDelivered(c *BucketContents, events []NotificationEvent, h *Ve
 		}
 		announces := func(e NotificationEvent) bool {
 			// A client's deletion succeeds without an event if the version has just expired.
-			named := e.Name == name || name == bucket.EventPut && e.createsObject() || op.ByID && e.removesVersion()
+			named := e.Name == name || (name == bucket.EventPut && e.createsObject()) || (op.ByID && e.removesVersion())
 			return named && e.Key == op.Key && e.Version == op.Version
 		}
 		if !slices.ContainsFunc(events, announces) {
@@ -152,7 +152,7 @@ func PhantomVersions(c *BucketContents, events []NotificationEvent, h *VersionHi
 		}
 		retries := func(o NotificationEvent) bool { // a retraction does not identify the content
 			return o.Key == e.Key && known[versionMapKey(o.Key, o.Version)] && o.Sequencer > e.Sequencer &&
-				(retracts(e) || o.Name == e.Name && o.ETag == e.ETag)
+				(retracts(e) || (o.Name == e.Name && o.ETag == e.ETag))
 		}
 		if !slices.ContainsFunc(events, retracts) || !slices.ContainsFunc(events, retries) {
 			all = append(all, c.NewViolation(PhantomVersion, e.Key, "%+v", e))

@@ -148,7 +148,7 @@ func BlockPlaced(s BlockState, assigned map[string]local.Holding) (all []Violati
 			want = fullCopy
 		}
 		switch {
-		case !isReplica && n.Referenced || !n.Referenced && n.Recorded:
+		case (!isReplica && n.Referenced) || (!n.Referenced && n.Recorded):
 			all = append(all, s.newViolation(Misplaced, "%s should hold nothing", n.Node))
 		case n.Referenced && !(n.Recorded && n.Record == want && slices.Equal(n.Files, []local.Holding{want})):
 			all = append(all, s.newViolation(Misplaced, "%s should hold the %s", n.Node, describeHolding(want)))

@@ -188,7 +188,7 @@ func (h *History) FormatKeyOps(key string) []string {
 	var lines []string
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Key == key && op.Kind != List || op.Kind == List && op.Listing != nil && op.Listing.coversKey(key) {
+		if (op.Key == key && op.Kind != List) || (op.Kind == List && op.Listing != nil && op.Listing.coversKey(key)) {
 			lines = append(lines, fmt.Sprintf("#%d %s", i, op))
 		}
 	}

@@ -286,7 +286,7 @@ func (ic *itemChecker) checkRead(r *ItemOp) {
 		}
 		for _, v := range r.Got.Values {
 			swept := w.Sweep && ic.writes[v] != nil && ic.writes[v].Outcome == OK && ic.writes[v].Return < w.Call
-			if swept || slices.Contains(w.From.Values, v) && v != w.Value && !ic.mayMissSecondCopy(w, v, r) {
+			if swept || (slices.Contains(w.From.Values, v) && v != w.Value && !ic.mayMissSecondCopy(w, v, r)) {
 				ic.addViolation(ItemSuperseded, r, "%q was replaced by %v", v, w)
 			}
 		}
@@ -442,8 +442,8 @@ func (ic *itemChecker) findDroppedWrites(polls []PolledState, final CausalContex
 		byPoll := hasWritesNotIn(poll.CausalContext, last.CausalContext)
 		byItem := hasWritesNotIn(poll.CausalContext, final)
 		for _, w := range ic.ops {
-			isReturned := slices.Contains(poll.Values, w.Value) || w.Value == "" && poll.Deleted
-			mayLack := byPoll && w.Return > last.Call || (byPoll || byItem) && w.Outcome == Unknown
+			isReturned := slices.Contains(poll.Values, w.Value) || (w.Value == "" && poll.Deleted)
+			mayLack := (byPoll && w.Return > last.Call) || ((byPoll || byItem) && w.Outcome == Unknown)
 			if w.Write && isReturned && wasUnacknowledged(w, poll.At) && mayLack {
 				dropped = append(dropped, w)
 			}

@@ -40,7 +40,7 @@ func TestLinearizableRegister(t *testing.T) {
 	} {
 		got, unknown, err := Linearizable(&History{Ops: c.ops}, 0)
 		if err != nil || unknown > 0 || len(got) != min(len(c.want), 1) ||
-			len(got) > 0 && !strings.HasSuffix(got[0].String(), c.want) {
+			(len(got) > 0 && !strings.HasSuffix(got[0].String(), c.want)) {
 			t.Errorf("%s: %v, %d unknown, %v; want %q", c.name, got, unknown, err, c.want)
 		}
 	}

@@ -43,5 +43,5 @@ func (op *VersionOp) showsDeleted(key, version string) bool {
 			func(v ListedVersion) bool { return v.Key == key && v.Version == version })
 	}
 	return op.Key == key && op.Version == version &&
-		(op.ByID || op.Kind == Get && op.Value == 0 && !op.Marker)
+		(op.ByID || (op.Kind == Get && op.Value == 0 && !op.Marker))
 }

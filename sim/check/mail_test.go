@@ -176,8 +176,8 @@ func TestMail(t *testing.T) {
 		for _, v := range Mail(mailStory(t, c.story)) {
 			got = append(got, v.Kind)
 		}
-		if got = slices.Compact(got); c.want == "" && got != nil ||
-			c.want != "" && !slices.Equal(got, []ViolationKind{c.want}) {
+		if got = slices.Compact(got); (c.want == "" && got != nil) ||
+			(c.want != "" && !slices.Equal(got, []ViolationKind{c.want})) {
 			t.Errorf("%s: %q, want %q", c.story, got, c.want)
 		}
 	}

@@ -49,12 +49,12 @@ func countAdditions(ops []*MailOp, box uint64, text int) (n int, delayed bool) {
 			copies = op.countCopies(text)
 		case op.Kind == MailRestore && slices.ContainsFunc(ops, func(removal *MailOp) bool {
 			return removal.Box == box && removal.Call < op.Return &&
-				(removal.Kind == MailEmpty || removal.removesMessages() && removal.countCopies(text) > 0)
+				(removal.Kind == MailEmpty || (removal.removesMessages() && removal.countCopies(text) > 0))
 		}):
 			copies = 1
 		}
 		n += copies
-		delayed = delayed || copies > 0 && (op.Return == Never || op.Duration >= mailOnTime)
+		delayed = delayed || (copies > 0 && (op.Return == Never || op.Duration >= mailOnTime))
 	}
 	return n, delayed
 }
@@ -98,7 +98,8 @@ func (c *mailChecker) wasSkipped(box uint64, text int) bool {
 			})
 			return !listed && !c.anyOp(func(op *MailOp) bool {
 				_, named := op.findMessage(uid)
-				return op.Box == box && op.Call < view.Return && (op.Kind == MailEmpty || op.removesMessages() && named)
+				return op.Box == box && op.Call < view.Return &&
+					(op.Kind == MailEmpty || (op.removesMessages() && named))
 			})
 		})
 	})

@@ -12,7 +12,7 @@ func (c *mailChecker) checkFlags(i int) {
 	view := c.ops[i]
 	changes, first := map[uint32][]*MailOp{}, map[uint32]string{}
 	for _, op := range c.ops {
-		if op.Box != view.Box || op.Call > view.Return || op.Kind != MailStore && op.Kind != MailAdd {
+		if op.Box != view.Box || op.Call > view.Return || (op.Kind != MailStore && op.Kind != MailAdd) {
 			continue
 		}
 		for _, m := range op.Messages {
@@ -44,7 +44,7 @@ func hasFlag(flags, flag string) bool { return slices.Contains(strings.Fields(fl
 // initial is set if the message may have been added with that value.
 func flagValueAllowed(changes []*MailOp, view *MailOp, flag string, on, initial bool) bool {
 	writes := func(op *MailOp, value bool) bool {
-		return value && slices.Contains(op.Set, flag) || !value && slices.Contains(op.Clear, flag)
+		return (value && slices.Contains(op.Set, flag)) || (!value && slices.Contains(op.Clear, flag))
 	}
 	hides := func(op *MailOp) bool { return writes(op, !on) && op.acknowledgedBefore(view.Call) }
 	if initial && !slices.ContainsFunc(changes, hides) {

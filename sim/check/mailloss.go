@@ -52,7 +52,7 @@ func (c *mailChecker) checkNoUnexpectedMessages(i int) {
 			continue
 		}
 		for _, m := range op.Messages {
-			added[m.Text] = added[m.Text] || op.Kind == MailAdd && op.Call < view.Return
+			added[m.Text] = added[m.Text] || (op.Kind == MailAdd && op.Call < view.Return)
 			if !view.Fresh || !op.removesMessages() || op.Box != view.Box || !op.acknowledgedBefore(view.Call) {
 				continue
 			}

@@ -97,7 +97,7 @@ func TestRegistersAgree(t *testing.T) {
 	for seed := range uint64(3000) {
 		h := guessed(rand.New(rand.NewPCG(seed, 3)), 8)
 		got, unknown, err := MonotonicReads(h, 0)
-		if err != nil || unknown > 0 || len(got) > 0 && got[0].Op < 0 {
+		if err != nil || unknown > 0 || (len(got) > 0 && got[0].Op < 0) {
 			t.Fatalf("seed %d: %d unknown, %v, %v\n%s", seed, unknown, err, got,
 				strings.Join(h.FormatKeyOps("k"), "\n"))
 		}

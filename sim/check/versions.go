@@ -178,7 +178,7 @@ func (c *versionChecker) checkFailedWrites(i int, read *VersionOp) {
 		case wrote && op.Outcome == Failed:
 			c.addViolation(FailedWriteSeen, read.Key, read.Version, "in #%d was written by #%d, which failed", i, n)
 			return
-		case op.Outcome != Failed && (wrote || op.Kind == Lock && op.Version == read.Version):
+		case op.Outcome != Failed && (wrote || (op.Kind == Lock && op.Version == read.Version)):
 			allowed = append(allowed, op.Locks...)
 		}
 	}

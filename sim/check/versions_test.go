@@ -62,8 +62,8 @@ func TestVersions(t *testing.T) {
 			h.End(h.Begin(op), cmp.Or(op.Outcome, OK), 0)
 		}
 		got := VersionLifetimes(&h, 0)
-		if c.fault == "" && len(got) > 0 || c.fault != "" && (len(got) != 1 || got[0].Kind != c.fault ||
-			!strings.Contains(got[0].Text, c.text)) {
+		if (c.fault == "" && len(got) > 0) || (c.fault != "" && (len(got) != 1 || got[0].Kind != c.fault ||
+			!strings.Contains(got[0].Text, c.text))) {
 			t.Errorf("%s: %v, want %q: %s", c.name, got, c.fault, c.text)
 		}
 	}

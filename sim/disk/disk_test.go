@@ -415,7 +415,7 @@ func TestInterruptedWrite(t *testing.T) {
 		}
 		s.Stop()
 		got := m.image.Peek(h)
-		if got != nil && string(got) != text || m.image.Interrupt != nil {
+		if (got != nil && string(got) != text) || m.image.Interrupt != nil {
 			t.Errorf("%q is left", got)
 		}
 		seen[got != nil]++

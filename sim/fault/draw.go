@@ -28,7 +28,7 @@ func (c Constraints) DrawVictims(r *rand.Rand) (names []string) {
 	zone := t.Zones[r.IntN(len(t.Zones))].Name
 	lone := t.Nodes[r.IntN(len(t.Nodes))].Name
 	for _, n := range t.Nodes {
-		if len(t.Zones) >= 3 && n.Zone == zone || len(t.Zones) < 3 && n.Name == lone {
+		if (len(t.Zones) >= 3 && n.Zone == zone) || (len(t.Zones) < 3 && n.Name == lone) {
 			names = append(names, n.Name)
 		}
 	}
@@ -89,7 +89,7 @@ func (c Constraints) drawDrainableNodes(r *rand.Rand, victims []string) (names [
 	for _, i := range r.Perm(len(c.Topology.Nodes)) {
 		n := c.Topology.Nodes[i]
 		victim := slices.Contains(victims, n.Name)
-		if !zones[n.Zone] || steady < 3 || c.Permanent && !victim && others <= len(victims) {
+		if !zones[n.Zone] || steady < 3 || (c.Permanent && !victim && others <= len(victims)) {
 			zones[n.Zone] = true
 			if steady++; !victim {
 				others++

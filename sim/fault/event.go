@@ -64,7 +64,7 @@ func Parse(line string) (e Event, err error) {
 		return parseError("there is no kind %q", words[1])
 	}
 	e.On, e.To, ok = strings.Cut(words[2], ">")
-	if ok != (f.target == zonePair) || e.On == "" || ok && e.To == "" {
+	if ok != (f.target == zonePair) || e.On == "" || (ok && e.To == "") {
 		return parseError("%q is not what a %s hits", words[2], e.Kind)
 	}
 	if last := words[len(words)-1]; last != "good" {

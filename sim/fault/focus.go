@@ -31,7 +31,8 @@ func DrawFocusedPlan(r *rand.Rand, s Constraints, victims []string, only []Kind)
 		if f.Kind == LayoutChange {
 			layoutChanges++
 		}
-		if f.target == natZone && len(s.natZones()) == 0 || f.Kind == LayoutChange && layoutChanges > layoutChangesMax {
+		if (f.target == natZone && len(s.natZones()) == 0) ||
+			(f.Kind == LayoutChange && layoutChanges > layoutChangesMax) {
 			f, _ = Kill.lookupInfo()
 		}
 		e := Event{At: at, Kind: f.Kind, For: logUniform(r, shortest, longest), Aimed: r.IntN(100) < aimedPercent}

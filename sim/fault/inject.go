@@ -73,7 +73,7 @@ func (in *Injector) IsActive(k Kind, on string) bool {
 // beginFault starts a fault. The fault is skipped if healing has begun, if its target does not exist, or if
 // too many stores would be lost at once.
 func (in *Injector) beginFault(e Event) {
-	if in.healed || !in.targetsExist(e) || e.Kind == LostStore && !in.toleratesLoss(e, nil) {
+	if in.healed || !in.targetsExist(e) || (e.Kind == LostStore && !in.toleratesLoss(e, nil)) {
 		return
 	}
 	a := &activeFault{Event: e}
@@ -319,7 +319,7 @@ func (in *Injector) machineStateFromFaults(m *machine.Machine) (f machineState) 
 		if a.Kind == ZoneLoss && a.On == m.Zone {
 			f.poweredOff = true
 		}
-		f.killed = f.killed || a.Kind == Restarts && a.down == m.Name
+		f.killed = f.killed || (a.Kind == Restarts && a.down == m.Name)
 		if a.On != m.Name {
 			continue
 		}

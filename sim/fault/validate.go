@@ -18,7 +18,7 @@ func (e Event) Validate(t netsim.Topology) error {
 	switch {
 	case !known:
 		problem = "there is no such kind"
-	case e.At < 0 || e.For < 0 || e.Amount < 0 && e.Kind != ClockSkew:
+	case e.At < 0 || e.For < 0 || (e.Amount < 0 && e.Kind != ClockSkew):
 		problem = "a time or the amount is negative"
 	case info.target == node && t.ZoneOf(e.On).Name == "":
 		problem = "the target must be a node of the topology"

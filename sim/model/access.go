@@ -42,8 +42,8 @@ func (r *Request) checkNames(has Query) (code string) {
 		}
 		// A deleted guest gets nothing new, but what it has left behind can be revoked, or kept in a new policy.
 		known := func(e Entry) bool {
-			return e == GuestEntry(named.Guest) || removed && e.Section != Bans && sameRule(e) ||
-				named.Section == Statements && e.inPolicy() && e.Guest == named.Guest
+			return e == GuestEntry(named.Guest) || (removed && e.Section != Bans && sameRule(e)) ||
+				(named.Section == Statements && e.inPolicy() && e.Guest == named.Guest)
 		}
 		if removed && named.Section != Grants && named.Section != Bans {
 			if !has(sameRule) {
@@ -86,16 +86,16 @@ func (a *Access) authorize(has Query) (code string) {
 
 // isCoveredBy reports whether an entry allows or denies the probe.
 func (a *Access) isCoveredBy(e Entry) bool {
-	if e.Guest != "" && e.Guest != a.Guest || !strings.HasPrefix(a.Prefix, e.Name) {
+	if (e.Guest != "" && e.Guest != a.Guest) || !strings.HasPrefix(a.Prefix, e.Name) {
 		return false
 	}
 	switch e.Section {
 	case Grants:
 		return (e.Action == Read) == (a.Action == Read || a.Action == List)
 	case PrefixGrants:
-		return e.Action == a.Action || e.Action == Read && a.Action == List
+		return e.Action == a.Action || (e.Action == Read && a.Action == List)
 	case PublicPrefixes:
-		return a.Action == Read || a.Action == List && e.Value == "list"
+		return a.Action == Read || (a.Action == List && e.Value == "list")
 	case Bans:
 		return a.Action == DeleteVersion
 	}

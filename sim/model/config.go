@@ -131,7 +131,7 @@ func (e Entry) isPublic() bool { return e.inPolicy() && e.Guest == "" && !e.Deni
 
 // Denies reports whether the entry is a policy statement with the effect Deny.
 func (e Entry) Denies() bool {
-	return e.Section == Bans || e.Section == Statements && e.Value == "Deny"
+	return e.Section == Bans || (e.Section == Statements && e.Value == "Deny")
 }
 
 // wholeSections has the requests that replace a whole section.

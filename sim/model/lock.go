@@ -23,7 +23,7 @@ type Lock struct {
 
 // retains reports whether the retention binds a request of the bucket's owner.
 func (l Lock) retains(now time.Duration, bypass bool) bool {
-	return l.Until > now && (l.Mode == Compliance || l.Mode == Governance && !bypass)
+	return l.Until > now && (l.Mode == Compliance || (l.Mode == Governance && !bypass))
 }
 
 // checkNewLock returns the code with which a request fails because of the lock that it sets, if it does.

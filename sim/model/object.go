@@ -126,7 +126,7 @@ func (x *execution) moveObject() *Response {
 		return writeResponse(x.p.Written, "")
 	}
 	replaced := current.ID != source.ID || current.Created != source.Created
-	if replaced || x.Versioning == Unversioned && current != source {
+	if replaced || (x.Versioning == Unversioned && current != source) {
 		return fail(Conflict)
 	}
 	x.env.NewID = x.env.MarkerID

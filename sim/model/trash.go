@@ -37,7 +37,7 @@ func (s Settings) Rules() []Rule {
 // isAgainstTrash reports whether a trash forbids the request to every access key.
 func (r *Request) isAgainstTrash() bool {
 	return r.Kind == PutVersioning || r.Kind == PutLifecycle || r.Kind == DeleteBucket ||
-		r.Kind == DeleteObject && r.VersionID != ""
+		(r.Kind == DeleteObject && r.VersionID != "")
 }
 
 // setTrash enables or disables the trash. Disabling it keeps versioning and all versions.

@@ -62,7 +62,7 @@ func (b Bucket) With(v Version, depth int) Bucket {
 // which a request for that version fails.
 func (b Bucket) find(key, id string) (v Version, code string) {
 	versions := b.VersionsOf(key)
-	if id == "" || id == Null && b.Versioning == Unversioned {
+	if id == "" || (id == Null && b.Versioning == Unversioned) {
 		if len(versions) == 0 || versions[0].Marker {
 			return Version{}, NoSuchKey
 		}

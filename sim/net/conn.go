@@ -152,7 +152,7 @@ func (c *Conn) acceptsPackets() bool {
 			c.sendReset()
 		}
 		return false
-	case !c.t.alive() || c.broken != nil || c.t.closed && !c.closed:
+	case !c.t.alive() || c.broken != nil || (c.t.closed && !c.closed):
 		c.sendReset()
 		return false
 	case c.closed && !c.remote.closed:

@@ -96,12 +96,12 @@ func (d *dialAttempt) handleRequest(round int) {
 		return
 	}
 	p := n.transports[d.host]
-	if p == nil || !p.alive() && !p.refuses || round > 0 && p.env.Paused() {
+	if p == nil || (!p.alive() && !p.refuses) || (round > 0 && p.env.Paused()) {
 		return
 	}
 	var refusal error
 	switch {
-	case p.refuses, p.closed || p != d.peer && round > 0:
+	case p.refuses, p.closed || (p != d.peer && round > 0):
 		refusal = d.dialError(rpc.ErrUnreachable, "connection refused")
 	case round < n.opts.TLSRounds:
 	case p.self != d.target.Peer:

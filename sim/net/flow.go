@@ -125,7 +125,7 @@ func (f *flow) sendFIN() {
 // onTimer advances the stream, first halting it if the sender is dead or its linger time has expired.
 func (f *flow) onTimer() {
 	c := f.from
-	if !c.t.alive() || c.closed && f.net.sched.Now()-c.closedAt > f.net.opts.Linger {
+	if !c.t.alive() || (c.closed && f.net.sched.Now()-c.closedAt > f.net.opts.Linger) {
 		f.stream.HaltSender()
 	}
 	f.stream.AdvanceTo(f.net.sched.Now())

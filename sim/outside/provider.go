@@ -122,7 +122,7 @@ func (p *Provider) redeemCode(w http.ResponseWriter, r *http.Request) {
 	g, challenge := p.findGrant(form.Get("code"), "%d"), sha256.Sum256([]byte(form.Get("code_verifier")))
 	if g == nil || g.redeemed || id != p.ClientID || secret != p.ClientSecret ||
 		form.Get("redirect_uri") != g.request.Get("redirect_uri") ||
-		g.request.Has("code_challenge") && g.request.Get("code_challenge") != encode(challenge[:]) {
+		(g.request.Has("code_challenge") && g.request.Get("code_challenge") != encode(challenge[:])) {
 		w.WriteHeader(http.StatusBadRequest)
 		w.Write(encodeJSON(map[string]string{"error": "invalid_grant"}))
 		return

@@ -220,7 +220,7 @@ func (r *conversionRun) writeKeyAtPull(nth int) {
 	copying, pulls := false, 0
 	r.play("lose 100% of requests of table.write,table.offer ab>c")
 	r.onCall = func(from string, to *world.Machine, method string) {
-		copying = copying || from == "c" && method == "table.resolve_pending"
+		copying = copying || (from == "c" && method == "table.resolve_pending")
 		if !copying || from != "c" || method != "table.pull" {
 			return
 		}

@@ -82,7 +82,7 @@ func (s script) awaitCopy(m *world.Machine) bool {
 // expectViolation requires that a run fails in the given way with a mutant, and passes without one.
 func expectViolation(t *testing.T, mutant string, result enumerate.Result, want check.ViolationKind) {
 	t.Helper()
-	if mutant == "" && result.Failed() || mutant != "" && !hasViolation(result, want) {
+	if (mutant == "" && result.Failed()) || (mutant != "" && !hasViolation(result, want)) {
 		t.Errorf("mutant %q: violations %v, error %v", mutant, result.Violations, result.Err)
 	}
 }

@@ -76,7 +76,7 @@ func (s Setup) parseNoiseRule(action string) (n noiseRule, err error) {
 		return n, errors.New(`want "lose N% of KIND of METHODS FROM>TO", or the same with "delay" and "by DURATION"`)
 	case n.percent < 1 || n.percent > 100 || n.delay < 0 || n.delay > lateDelayMax:
 		return n, fmt.Errorf("want 1%% to 100%%, and a delay of up to %v", lateDelayMax)
-	case n.spell < 0 || n.spell > 0 && !slices.Contains(spellScopes, n.per):
+	case n.spell < 0 || (n.spell > 0 && !slices.Contains(spellScopes, n.per)):
 		return n, fmt.Errorf("want a spell per one of %v, and a positive duration", spellScopes)
 	case n.from == "" || n.to == "" || strings.Trim(n.from+n.to, s.allNames()) != "":
 		return n, fmt.Errorf("want nodes from a to %s", s.spareName())
@@ -85,7 +85,7 @@ func (s Setup) parseNoiseRule(action string) (n noiseRule, err error) {
 }
 
 func (n noiseRule) matches(m enumerate.Message) bool {
-	if n.kind != "messages" && m.Reply != (n.kind == "replies") ||
+	if (n.kind != "messages" && m.Reply != (n.kind == "replies")) ||
 		!strings.Contains(n.from, m.From) || !strings.Contains(n.to, m.To) {
 		return false
 	}

@@ -56,7 +56,7 @@ var faultMethods = []string{readMethod, "table.write", "table.paxos", "table.res
 // isPlaceable reports whether faults can be placed at the messages of an RPC method. Generated requests also use blocks
 // and registers, so only the membership protocol is exempt for them.
 func (s Setup) isPlaceable(method string) bool {
-	return slices.Contains(faultMethods, method) || s.Subject == Model && !strings.HasPrefix(method, "cluster.")
+	return slices.Contains(faultMethods, method) || (s.Subject == Model && !strings.HasPrefix(method, "cluster."))
 }
 
 // Options configure a run. They do not occur in the text of a scenario.
@@ -150,7 +150,7 @@ func (r *run) interceptCall(ctx context.Context, from rt.NodeID, to *world.Machi
 	handle func(context.Context) error) error {
 	placeable := r.isPlaceable(method)
 	i := slices.IndexFunc(r.w.Machines, func(m *world.Machine) bool { return m.ID == from })
-	if !placeable && len(r.noise.rules) == 0 || i < 0 { // a node that joins calls with the identity of its token
+	if (!placeable && len(r.noise.rules) == 0) || i < 0 { // a node that joins calls with the identity of its token
 		return handle(ctx)
 	}
 	caller := r.w.Machines[i]
@@ -238,7 +238,7 @@ func (r *run) writeInitialState(ctx context.Context) error {
 		send(remove, r.keys()...)
 		replicas := r.w.Machines[:r.Replicas]
 		somePurged := func() bool { return slices.ContainsFunc(replicas, r.hasNoTombstones) }
-		if !r.await(ctx, purgeTime, 200*time.Millisecond, somePurged) || r.State == Purged && !r.awaitPurge(ctx) {
+		if !r.await(ctx, purgeTime, 200*time.Millisecond, somePurged) || (r.State == Purged && !r.awaitPurge(ctx)) {
 			return fmt.Errorf("tombstones remain after %v", purgeTime)
 		}
 	}

@@ -107,8 +107,8 @@ func TestPastDefects(t *testing.T) {
 			}
 		}
 		result := play(t, Options{Mutants: mutants}, c.scenario)
-		found := hasViolation(result, c.want) || c.want == "" && result.Err != nil
-		if mutants[0] == "" && result.Failed() || mutants[0] != "" && !found {
+		found := hasViolation(result, c.want) || (c.want == "" && result.Err != nil)
+		if (mutants[0] == "" && result.Failed()) || (mutants[0] != "" && !found) {
 			t.Errorf("mutant %q, scenario %q: violations %v, error %v", mutants[0], c.scenario, result.Violations,
 				result.Err)
 		}
@@ -123,7 +123,7 @@ func TestNewReplicaTakesNoPurgedRow(t *testing.T) {
 	oldCoordinator := sched.MutantsToTest("conditional: a new replica rules out a fast proposal")[0]
 	for _, mutant := range append(sched.MutantsToTest("gc: a new replica takes old rows from an unsynced store"), "") {
 		result := play(t, Options{Mutants: []string{oldCoordinator, mutant}}, text)
-		if mutant == "" && result.Failed() || mutant != "" && !hasViolation(result, check.Resurrected) {
+		if (mutant == "" && result.Failed()) || (mutant != "" && !hasViolation(result, check.Resurrected)) {
 			t.Errorf("mutant %q: violations %v, error %v", mutant, result.Violations, result.Err)
 		}
 	}

@@ -6,7 +6,7 @@ type timerHeap []*Timer
 
 func (h timerHeap) less(i, j int) bool {
 	a, b := h[i], h[j]
-	return a.at < b.at || a.at == b.at && a.seq < b.seq
+	return a.at < b.at || (a.at == b.at && a.seq < b.seq)
 }
 
 func (h timerHeap) swap(i, j int) {

@@ -17,7 +17,7 @@ func TestBatchLimit(t *testing.T) {
 
 		s := New(Options{Seed: seed, TinyLimits: true})
 		value := s.NewEnv(rt.NodeID{'a'}, "a").BatchLimit("rows", production)
-		if value < 1 || value > 15 && value != production {
+		if value < 1 || (value > 15 && value != production) {
 			t.Errorf("seed %d: the limit is %d, want 1 to 15, or %d", seed, value, production)
 		}
 		seen[value] = true

@@ -127,7 +127,7 @@ func (p *Plan) validate(c *Cluster) error {
 	written := map[check.ValueID]bool{0: true}
 	for _, op := range slices.Concat(p.Ops, p.Late) {
 		switch {
-		case op.At < 0 || op.Kind != check.Get && op.Kind != check.Put && op.Kind != check.Delete:
+		case op.At < 0 || (op.Kind != check.Get && op.Kind != check.Put && op.Kind != check.Delete):
 			errs = append(errs, fmt.Errorf("op %v: want a get, put or delete at time 0 or later", op))
 		case c.MachineNamed(op.Node) == nil:
 			errs = append(errs, fmt.Errorf("op %v: the topology has no such node", op))

@@ -143,7 +143,7 @@ func (b *requestBody) Close() error {
 
 // discardRest discards the unread part of the body before a response, unless it exceeds drainMax.
 func (b *requestBody) discardRest() {
-	if b.ended || b.closed || b.x.req.Expect && !b.continueSent || b.remaining > drainMax {
+	if b.ended || b.closed || (b.x.req.Expect && !b.continueSent) || b.remaining > drainMax {
 		b.closed = true
 		return
 	}

@@ -42,7 +42,7 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 			t.Helper()
 			s := answerOf[statusapi.StopCheck](c, method, path, "")
 			if s.OKToStop != (waitsFor == nil) ||
-				!s.OKToStop && !strings.Contains(s.Until, "permit of "+waitsFor.Name) {
+				(!s.OKToStop && !strings.Contains(s.Until, "permit of "+waitsFor.Name)) {
 				t.Fatalf("seed %d: %s %s: %+v", seed, method, path, s)
 			}
 		}

@@ -297,7 +297,7 @@ func TestAlertsUnderFaults(t *testing.T) {
 		r, model := rand.New(rand.NewPCG(seed, 0)), c.w.Net.Model()
 		var isolated *Machine
 		receiverDown := false
-		c.fail = func(from *Machine) bool { return receiverDown || from == isolated && seed%2 == 0 }
+		c.fail = func(from *Machine) bool { return receiverDown || (from == isolated && seed%2 == 0) }
 		c.loseResponse = func(*Machine) bool { return r.IntN(4) == 0 }
 		for range 10 {
 			m := nodes[r.IntN(len(nodes))]

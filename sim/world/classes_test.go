@@ -286,7 +286,7 @@ func TestTransferOutlastsRollingRestart(t *testing.T) {
 		if method == "PUT" {
 			body = uniqueContent("b", classObjectSize)
 		}
-		if a := c.do(method, "/photos/a", body); a.Code != 200 || body == nil && !bytes.Equal(a.Body.Bytes(), data) {
+		if a := c.do(method, "/photos/a", body); a.Code != 200 || (body == nil && !bytes.Equal(a.Body.Bytes(), data)) {
 			t.Errorf("%s: status %d: %.400s", method, a.Code, a.Body)
 		}
 	}

@@ -67,7 +67,7 @@ func TestClusterReports(t *testing.T) {
 		t.Errorf("health: %+v", s.Health)
 	}
 	for _, n := range s.Nodes {
-		if n.Connected != n.LastContact.IsZero() || !n.Connected && n.LastContact.Sub(crashed).Abs() > time.Minute {
+		if n.Connected != n.LastContact.IsZero() || (!n.Connected && n.LastContact.Sub(crashed).Abs() > time.Minute) {
 			t.Errorf("%s: last contact %v; %s crashed at %v", n.Name, n.LastContact, other.Name, crashed)
 		}
 	}

@@ -51,7 +51,7 @@ func TestEveryWriteIsGeneratedOrListed(t *testing.T) {
 	}
 
 	runOperatorSteps(t, log)
-	for batch := 0; batch < batchesMin || len(missing()) > 0 && batch < batchesMax; batch++ {
+	for batch := 0; batch < batchesMin || (len(missing()) > 0 && batch < batchesMax); batch++ {
 		runGeneratedSteps(t, log, uint64(batch))
 	}
 

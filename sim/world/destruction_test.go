@@ -39,7 +39,7 @@ func (h *heldVersions) put(c *client, key string, size int, header ...string) {
 // expectViolation checks that some violation contains the text want or, if that is empty, that there is none.
 func expectViolation(t *testing.T, found []check.Violation, want string) {
 	t.Helper()
-	if !strings.Contains(fmt.Sprint(found), want) || want == "" && len(found) > 0 {
+	if !strings.Contains(fmt.Sprint(found), want) || (want == "" && len(found) > 0) {
 		t.Errorf("want violation %q, found %v", want, found)
 	}
 }

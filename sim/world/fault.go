@@ -66,7 +66,7 @@ func (w *World) RollbackDetectable(m *Machine, b machine.Backup) (bool, error) {
 			return false, err
 		}
 		later := heard.Boot > was.Boot || heard.Seq > was.Seq
-		if now < life || now == life && !(bytes.Equal(heard.Store, was.Store) && later) {
+		if now < life || (now == life && !(bytes.Equal(heard.Store, was.Store) && later)) {
 			return false, nil
 		}
 	}

@@ -504,7 +504,7 @@ func TestK2VClockFarAhead(t *testing.T) {
 			})
 		})
 		if last := i == 2; (wrote != nil) != last || errors.Is(wrote, quorum.ErrUnknown) ||
-			last && !strings.Contains(wrote.Error(), "days ahead") {
+			(last && !strings.Contains(wrote.Error(), "days ahead")) {
 			t.Errorf("%d of 3 replicas are ahead: %v", i+1, wrote)
 		}
 	}

@@ -51,7 +51,7 @@ func (cc *k2vConditionCluster) insert(at int, sk string, c k2v.Condition,
 
 func (cc *k2vConditionCluster) want(what string, err, want error) {
 	cc.Helper()
-	if !errors.Is(err, want) || want == nil && err != nil {
+	if !errors.Is(err, want) || (want == nil && err != nil) {
 		cc.Errorf("%s: %v, want %v", what, err, want)
 	}
 }

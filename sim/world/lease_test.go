@@ -46,7 +46,7 @@ func revokedWhileCutOff(t *testing.T, mutants ...string) (soon, later, back int)
 func TestRevocationReachesCutOffNode(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("global lease: endless") {
 		soon, later, back := revokedWhileCutOff(t, mutant)
-		if soon != 200 || back != 403 || later != 503 && mutant == "" || later != 200 && mutant != "" {
+		if soon != 200 || back != 403 || (later != 503 && mutant == "") || (later != 200 && mutant != "") {
 			t.Errorf("mutant %q: at once %d, want 200; after the lease %d, want 503; back again %d, want 403",
 				mutant, soon, later, back)
 		}

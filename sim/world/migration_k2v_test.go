@@ -274,8 +274,8 @@ func TestK2VSyncingStoreDoesNotCountForQuorum(t *testing.T) {
 		w.Crash(away)
 		var refused *k2v.Error
 		err := insert()
-		if (err == nil) != (mutant != "") || err != nil &&
-			(!errors.As(err, &refused) || refused.Code != "OutcomeUnknown") {
+		if (err == nil) != (mutant != "") || (err != nil &&
+			(!errors.As(err, &refused) || refused.Code != "OutcomeUnknown")) {
 			t.Errorf("mutant %q: one replica in sync, and one that is not: %v", mutant, err)
 		}
 	}

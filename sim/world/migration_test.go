@@ -120,7 +120,7 @@ func (bp *bucketProbe) path(i int) string { return fmt.Sprintf("/photos/%03d", i
 func (bp *bucketProbe) get(i int) {
 	got := bp.do("GET", bp.path(i), nil)
 	if body := got.Body.String(); got.Code != 200 || !strings.HasPrefix(body, bp.text[i]) ||
-		i%8 == 0 && len(body) != len(bp.text[i])+padding {
+		(i%8 == 0 && len(body) != len(bp.text[i])+padding) {
 		bp.wrong = append(bp.wrong, fmt.Sprintf("%d: %d %.60q, want %q", i, got.Code, body, bp.text[i]))
 	}
 }

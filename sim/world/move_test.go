@@ -120,7 +120,7 @@ func raceMoves(t *testing.T, versioning bucket.Versioning, mutants ...string) (w
 			if state == "- old" && version != "" && c.describeObjects(a+"?versionId="+version) == "old1" {
 				continue // the tags belong to a version, and that version stays at the old key
 			}
-			if state == "- -" || status[1] == 200 && !slices.Contains(race.allowed, state) {
+			if state == "- -" || (status[1] == 200 && !slices.Contains(race.allowed, state)) {
 				wrong = append(wrong, fmt.Sprintf("%s: statuses %v leave %q", a, status, state))
 			}
 		}

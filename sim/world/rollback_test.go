@@ -64,7 +64,7 @@ func TestRolledBackStoreIsDetected(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("membership: a rolled-back store serves") {
 		for seed := range uint64(3) {
 			denied, there := rollBack(t, seed, mutant)
-			if (denied > 0) != (mutant != "") || there != 20 && mutant == "" {
+			if (denied > 0) != (mutant != "") || (there != 20 && mutant == "") {
 				t.Errorf("seed %d, mutant %q: of 20 acknowledged objects %d were denied, and %d are there",
 					seed, mutant, denied, there)
 			}

@@ -100,7 +100,7 @@ func deletionRaces(t *testing.T, w *World, what string, write func(context.Conte
 		switch {
 		case deleted == nil && put == nil:
 			both = append(both, later)
-		case errors.Is(put, bucket.ErrWriteLocked) || deleted == nil && errors.Is(put, quorum.ErrUnknown):
+		case errors.Is(put, bucket.ErrWriteLocked) || (deleted == nil && errors.Is(put, quorum.ErrUnknown)):
 			refused++
 		case errors.Is(deleted, bucket.ErrBucketNotEmpty):
 			full++

@@ -66,7 +66,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		{"speed", b.minio, b.measureSpeed}, {"memory", b.granary, b.measureMemory}, {"idle", b.before, b.measureIdle},
 		{"destinations", b.minio + b.garage, b.testDestinations}, {"line", b.granary, b.measureLines},
 	} {
-		if part.needs == "" || *only != "" && *only != part.name {
+		if part.needs == "" || (*only != "" && *only != part.name) {
 			continue
 		}
 		b.dir = filepath.Join(h.Dir, part.name)

@@ -76,7 +76,7 @@ func TestDifferences(t *testing.T) {
 		{name: "ends early", granary: "> list\na\nb\n", want: "section 2"},
 	} {
 		err := checkKnownDifferences("mutt", diffOutputs("mutt", dovecot, c.granary), c.named)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
 		}
 	}

@@ -82,7 +82,7 @@ func isSelected(t trial, only string) bool {
 	_, isMail := t.(*mailClient)
 	isMail = isMail || t == trial(postfixTrial{})
 	names := strings.Split(only, ",")
-	return only == "" || slices.Contains(names, t.label()) || isMail && slices.Contains(names, "mail")
+	return only == "" || slices.Contains(names, t.label()) || (isMail && slices.Contains(names, "mail"))
 }
 
 func passOrFail(err error) string {

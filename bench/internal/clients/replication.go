@@ -166,7 +166,7 @@ func (r *replicatedBucket) awaitBacklog(ctx context.Context) (s *bucketapi.Repli
 		}
 		unexplained := func(k bucketapi.PendingKey) bool { return !strings.Contains(k.Error, "slashes") }
 		if s = to.State; s == nil || s.Listing || slices.ContainsFunc(s.PendingKeys, unexplained) ||
-			s.Pending > 0 && len(s.PendingKeys) == 0 {
+			(s.Pending > 0 && len(s.PendingKeys) == 0) {
 			return fmt.Errorf("replication has not caught up: %s", out)
 		}
 		return nil

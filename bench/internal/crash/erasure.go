@@ -50,7 +50,7 @@ func checkHasFragments(c *cluster.Cluster) error {
 		blocks, err := n.StoredBlocks()
 		found := false
 		for _, b := range blocks {
-			found = found || b.Size > block.SizeMax/2 && b.Size < block.SizeMax/2+64
+			found = found || (b.Size > block.SizeMax/2 && b.Size < block.SizeMax/2+64)
 		}
 		if err != nil || !found {
 			return errors.Join(err, fmt.Errorf("%s stores no fragment, so the test proves nothing", n.Name))

@@ -49,7 +49,7 @@ func (l *Load) KillAndRestart(ctx context.Context, k KillPlan) (KillResult, erro
 		if err := k.Point.arm(n, true); err != nil {
 			return d, err
 		}
-		if n.WaitExit(ctx, failpointTimeout) || k.MustReach && n.WaitExit(ctx, time.Minute) {
+		if n.WaitExit(ctx, failpointTimeout) || (k.MustReach && n.WaitExit(ctx, time.Minute)) {
 			d.Cause = k.Point.String()
 		} else if k.MustReach {
 			return d, fmt.Errorf("%s did not reach the failpoint %s", n.Name, k.Point)

@@ -269,7 +269,7 @@ func (t *natTest) killAtRandom(ctx context.Context) error {
 func (t *natTest) restartAll(ctx context.Context) error {
 	out, err := t.cluster.Nodes[0].RunCommand(ctx, "node", "restart", "--rolling", "--wait", "1m")
 	refused := err != nil && strings.Contains(err.Error(), "2 of 3") && strings.Contains(err.Error(), "no open port")
-	if t.open == 1 && !refused || t.open > 1 && err != nil {
+	if (t.open == 1 && !refused) || (t.open > 1 && err != nil) {
 		return errors.Join(fmt.Errorf("the rolling restart printed %q", out), err)
 	}
 	t.Logf("  rolling restart: %d of 3 nodes", strings.Count(out, "restarted"))

@@ -73,7 +73,7 @@ func (l *Load) useBlockFiles() {
 // listFailpoints returns the failpoints that a node reaches under load.
 func (l *Load) listFailpoints(node int) []Failpoint {
 	packs, _ := filepath.Glob(filepath.Join(l.cluster.Nodes[node].DataDir, "blocks", "packs", "*.pack"))
-	if l.hasBlockFileNode && node == blockFileNode || len(packs) == 0 {
+	if (l.hasBlockFileNode && node == blockFileNode) || len(packs) == 0 {
 		return slices.Concat(Failpoints, blockFileFailpoints)
 	}
 	return slices.Concat(Failpoints, packFailpoints)

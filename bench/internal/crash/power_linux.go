@@ -141,7 +141,7 @@ func (p *powerTest) runRound(ctx context.Context, fileSystem string, lastCut int
 		for _, d := range p.disks {
 			cleanup = errors.Join(cleanup, d.unmount(ctx))
 		}
-		if cleanup == nil && (err == nil || p.noSync && errors.Is(err, errNotRecovered)) {
+		if cleanup == nil && (err == nil || (p.noSync && errors.Is(err, errNotRecovered))) {
 			cleanup = os.RemoveAll(folder)
 		}
 		if cleanup != nil {

@@ -109,7 +109,7 @@ func (v *versionLoad) recordRequest(node int, op check.VersionOp, request func(*
 	defer v.mu.Unlock()
 	v.history.Ops[i] = op
 	v.history.End(i, classifyOutcome(err), time.Since(v.began))
-	if err == nil && (op.Kind == check.Put || op.Kind == check.Delete && !op.ByID) {
+	if err == nil && (op.Kind == check.Put || (op.Kind == check.Delete && !op.ByID)) {
 		v.created = append(v.created, versionRef{op.Key, op.Version, op.Marker})
 	}
 	return wrapError(fmt.Sprintf("%v of version %q of", op.Kind, op.Version), op.Key, err)

@@ -129,7 +129,7 @@ func (t *trial) followAdvice(ctx context.Context) error {
 					return nil // waiting cannot help
 				}
 				pause := time.Duration(len(earlier)) * attemptInterval
-				if isExhausted || len(earlier) > 0 && time.Since(earlier[len(earlier)-1]) < pause {
+				if isExhausted || (len(earlier) > 0 && time.Since(earlier[len(earlier)-1]) < pause) {
 					continue
 				}
 
@@ -147,7 +147,7 @@ func (t *trial) followAdvice(ctx context.Context) error {
 			return fault
 		})
 		// A migration waits two minutes for a node that has been replaced.
-		acted = acted || fault != nil && t.isMovingData() && time.Since(t.began) < 6*patience
+		acted = acted || (fault != nil && t.isMovingData() && time.Since(t.began) < 6*patience)
 	}
 	t.logState()
 	if fault != nil {

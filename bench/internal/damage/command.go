@@ -169,7 +169,7 @@ func (r *runner) transcriptPath(c *cell) string {
 // selectCells applies the flags. With -set, a cell gets the settings that are closest to the drawn ones.
 func (r *runner) selectCells(all []*cell, only *regexp.Regexp) (cells []*cell) {
 	for _, c := range all {
-		if !only.MatchString(c.name()) || r.sample && !c.isInSample() || r.failed && !exists(r.transcriptPath(c)) {
+		if !only.MatchString(c.name()) || (r.sample && !c.isInSample()) || (r.failed && !exists(r.transcriptPath(c))) {
 			continue
 		}
 		allowed := slices.DeleteFunc(slices.Clone(c.candidates), func(s settings) bool { return !s.matches(r.set) })

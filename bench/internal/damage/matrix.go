@@ -176,5 +176,5 @@ var sampleOmitted = regexp.MustCompile(`packs/|-old-index$`)
 // others.
 func (c *cell) isInSample() bool {
 	const oneIn = 12
-	return sampleCore.MatchString(c.name()) || hashText(c.name())%oneIn == 0 && !sampleOmitted.MatchString(c.name())
+	return sampleCore.MatchString(c.name()) || (hashText(c.name())%oneIn == 0 && !sampleOmitted.MatchString(c.name()))
 }

@@ -143,7 +143,7 @@ func (t *trial) undoDamage(m *machine) error {
 }
 
 func (t *trial) removeObstacle(ctx context.Context, a advice) error {
-	if err := t.undoDamage(a.machine); err != nil || !a.isRefusal && !strings.Contains(a.text, "restart the node") {
+	if err := t.undoDamage(a.machine); err != nil || (!a.isRefusal && !strings.Contains(a.text, "restart the node")) {
 		return err
 	}
 	return errors.Join(a.machine.Stop(ctx), a.machine.start())

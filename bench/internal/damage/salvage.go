@@ -64,7 +64,7 @@ func readSalvaged(dir string) (objects, error) {
 		if err := json.Unmarshal([]byte(line), &entry); err != nil {
 			return nil, err
 		}
-		if entry.Result != "recovered" && entry.Result != "stale" || entry.Bucket == probeBucket {
+		if (entry.Result != "recovered" && entry.Result != "stale") || entry.Bucket == probeBucket {
 			continue
 		}
 		f, err := os.Open(filepath.Join(dir, entry.Path))

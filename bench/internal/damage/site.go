@@ -181,7 +181,7 @@ func (m *machine) poll(ctx context.Context) error {
 
 	log := m.readLog()
 	output := strings.TrimSpace(logLine.ReplaceAllString(log[m.logStart:], ""))
-	if m.exits++; !m.isRestartable() || m.exits > 3 || m.exits > 1 && codeLine.MatchString(output) {
+	if m.exits++; !m.isRestartable() || m.exits > 3 || (m.exits > 1 && codeLine.MatchString(output)) {
 		m.refusal = fmt.Sprintf("exit code %d: %s", m.ExitCode(), output)
 		return nil
 	}

@@ -218,7 +218,7 @@ func expectResponse(ctx context.Context, r *rawRequest, code string, status int)
 			return fmt.Errorf("status %d, and no XML: %w: %.200s", resp.StatusCode, err, body)
 		}
 	}
-	if e.Code != code || status != resp.StatusCode || code != "" && e.Message == "" {
+	if e.Code != code || status != resp.StatusCode || (code != "" && e.Message == "") {
 		return fmt.Errorf("status %d, code %q, message %q, want status %d, code %q: %.300s", resp.StatusCode,
 			e.Code, e.Message, status, code, body)
 	}

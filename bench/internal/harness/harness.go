@@ -43,7 +43,7 @@ func (c Command) Run(args []string) error {
 	if h.Dir == "" {
 		return err
 	}
-	h.keep = h.keep || err != nil && h.KeepOnFailure
+	h.keep = h.keep || (err != nil && h.KeepOnFailure)
 	return errors.Join(err, h.RemoveUnlessKept(h.Dir))
 }
 

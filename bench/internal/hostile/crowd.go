@@ -137,11 +137,11 @@ func (c *hostileClient) connect(from [4]byte) {
 func (g *hostileGroup) serviceClient(i int) bool {
 	one := g.clients[i]
 	n, err := syscall.Read(one.fd, g.buf[:])
-	if err != nil && !errors.Is(err, syscall.EAGAIN) || err == nil && n == 0 {
+	if (err != nil && !errors.Is(err, syscall.EAGAIN)) || (err == nil && n == 0) {
 		return false
 	}
 	if n > 0 && (one.behavior == upload || // an early response means that the node rejected the upload
-		one.behavior == download && !one.gotResponse && !bytes.HasPrefix(g.buf[:n], []byte("HTTP/1.1 200 "))) {
+		(one.behavior == download && !one.gotResponse && !bytes.HasPrefix(g.buf[:n], []byte("HTTP/1.1 200 ")))) {
 		return false
 	}
 	one.gotResponse = one.gotResponse || n > 0

@@ -30,7 +30,7 @@ func (b *benchmark) measureOperation(what string, clients, maxOps int, op func(k
 		wg.Go(func() {
 			for {
 				i := int(next.Add(1)) - 1
-				if maxOps > 0 && i >= maxOps || maxOps == 0 && time.Since(start) > b.duration {
+				if (maxOps > 0 && i >= maxOps) || (maxOps == 0 && time.Since(start) > b.duration) {
 					return
 				}
 				from := time.Now()

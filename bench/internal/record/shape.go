@@ -34,7 +34,7 @@ func formatRequest(r *http.Request, body []byte) string {
 	mode := r.Header.Get("X-Amz-Content-Sha256")
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 		value := strings.Join(r.Header[name], ",")
-		if omittedHeaders[name] || name == "X-Amz-Content-Sha256" && len(mode) == 64 {
+		if omittedHeaders[name] || (name == "X-Amz-Content-Sha256" && len(mode) == 64) {
 			continue
 		}
 		if redactedHeaders[name] {
@@ -61,7 +61,7 @@ func decodeAWSChunked(wire []byte) (body []byte, trailer []string) {
 		line, rest, _ := bytes.Cut(wire, []byte("\r\n"))
 		size, _, _ := strings.Cut(string(line), ";")
 		n, err := strconv.ParseUint(size, 16, 31)
-		if err != nil || n > 0 && int(n)+2 > len(rest) {
+		if err != nil || (n > 0 && int(n)+2 > len(rest)) {
 			return body, nil
 		}
 		if n == 0 {

@@ -149,12 +149,12 @@ func (f *Figure) listProblems() []string {
 	check(f.Kind == Lines || f.Kind == Bars, "kind is %q, want %q or %q", f.Kind, Lines, Bars)
 	check(f.Title != "", "no title")
 	check(f.X.Label != "" && f.Y.Label != "", "an axis has no label")
-	check(f.Kind != Lines || f.X.Column != "" && f.X.Category == "", "lines want x.column, and no x.category")
-	check(f.Kind != Bars || f.X.Category != "" && f.X.Column == "", "bars want x.category, and no x.column")
+	check(f.Kind != Lines || (f.X.Column != "" && f.X.Category == ""), "lines want x.column, and no x.category")
+	check(f.Kind != Bars || (f.X.Category != "" && f.X.Column == ""), "bars want x.category, and no x.column")
 	check(f.Kind != Lines || f.X.Only == nil, "x.only is for categories")
-	check(f.Kind != Bars || f.X.Min == nil && f.X.Max == nil, "x has categories, so neither min nor max")
+	check(f.Kind != Bars || (f.X.Min == nil && f.X.Max == nil), "x has categories, so neither min nor max")
 	for _, side := range []float64{f.Width, f.Height} {
-		check(side == 0 || side >= sideMin && side <= sideMax, "a side of %g points, want %d to %d", side,
+		check(side == 0 || (side >= sideMin && side <= sideMax), "a side of %g points, want %d to %d", side,
 			sideMin, sideMax)
 	}
 	check(len(f.Series) > 0, "no [[figure.series]]")

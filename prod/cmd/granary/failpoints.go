@@ -26,7 +26,7 @@ import (
 // A file with the suffix .slow-syncs is read in the same way. It contains a duration such as "5s", by which
 // every later sync is delayed; "0s" removes the delay. Each of the two files cancels the effect of the other.
 func init() {
-	if len(os.Args) < 2 || os.Args[1] != "server" && os.Args[1] != "init" && os.Args[1] != "join" {
+	if len(os.Args) < 2 || (os.Args[1] != "server" && os.Args[1] != "init" && os.Args[1] != "join") {
 		return
 	}
 	fmt.Fprintln(os.Stderr, "failpoints are built in: this binary is for tests")

@@ -44,7 +44,7 @@ func (b *bucketBackup) readBase(ctx context.Context) iter.Seq2[*record, error] {
 					yield(nil, err)
 					return
 				}
-				isCovered := r.Key < end.Key || r.Key == end.Key && r.Write >= end.Write
+				isCovered := r.Key < end.Key || (r.Key == end.Key && r.Write >= end.Write)
 				if isCovered {
 					continue
 				}

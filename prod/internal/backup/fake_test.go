@@ -123,7 +123,7 @@ func (c *fakeCluster) List(context.Context, string) iter.Seq2[contents.Entry, er
 	}
 	return func(yield func(contents.Entry, error) bool) {
 		for _, e := range entries {
-			if !yield(e, nil) || c.listErr != nil && !yield(contents.Entry{}, c.listErr) {
+			if !yield(e, nil) || (c.listErr != nil && !yield(contents.Entry{}, c.listErr)) {
 				return
 			}
 		}

@@ -93,7 +93,7 @@ func (s *slots) compare(r kv.Reader, from, to int) error {
 	}
 	for i := from; i < to; i += 16 {
 		got := r.Get(slotKey(i))
-		if (got != nil) != (s[i] != 0) || got != nil && !bytes.Equal(got, slotValue(i, s[i])) {
+		if (got != nil) != (s[i] != 0) || (got != nil && !bytes.Equal(got, slotValue(i, s[i]))) {
 			return fmt.Errorf("key %d has %.20q, want the value of update %d", i, got, s[i])
 		}
 	}

@@ -91,7 +91,8 @@ func (c crashedStore) compare(t *testing.T, r *SalvageReader) (lost, uncertain i
 		values, certain, _ := r.Get([]byte(key))
 		found := slices.ContainsFunc(values, func(v []byte) bool { return string(v) == want })
 		isCorrupt := len(values) == 1 && (len(values[0]) == 0 || !c.written[string(values[0])])
-		if certain && (want == "" && len(values) > 0 || want != "" && !found && !isCorrupt) || found && !listed[key] {
+		if (certain && ((want == "" && len(values) > 0) || (want != "" && !found && !isCorrupt))) ||
+			(found && !listed[key]) {
 			t.Fatalf("key %s: %d values, certain %v, found %v, listed %v", key[198:], len(values), certain, found,
 				listed[key])
 		}

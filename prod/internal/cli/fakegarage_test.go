@@ -149,7 +149,7 @@ func (g *fakeGarage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case b == nil:
 		w.WriteHeader(http.StatusNotFound)
-	case needsOwner && !grant.Permissions.Owner || !needsOwner && !grant.Permissions.Read:
+	case (needsOwner && !grant.Permissions.Owner) || (!needsOwner && !grant.Permissions.Read):
 		w.WriteHeader(http.StatusForbidden)
 	case scope[2] == "k2v":
 		json.NewEncoder(w).Encode(b.answerK2V(r))

@@ -84,7 +84,7 @@ func (f *fakeSource) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (f *fakeSource) serveObject(w http.ResponseWriter, r *http.Request, key string) {
 	q := r.URL.Query()
 	n := slices.IndexFunc(f.versions, func(v fakeVersion) bool {
-		return v.key == key && (q.Has("versionId") && v.id == q.Get("versionId") || !q.Has("versionId") && v.latest)
+		return v.key == key && ((q.Has("versionId") && v.id == q.Get("versionId")) || (!q.Has("versionId") && v.latest))
 	})
 	if n < 0 {
 		w.WriteHeader(http.StatusNotFound)
@@ -96,7 +96,7 @@ func (f *fakeSource) serveObject(w http.ResponseWriter, r *http.Request, key str
 		w.WriteHeader(http.StatusForbidden)
 	case q.Has("tagging"):
 		io.WriteString(w, "<Tagging><TagSet>"+v.tags+"</TagSet></Tagging>")
-	case q.Has("retention") && v.retention == "" || q.Has("legal-hold") && v.hold == "":
+	case (q.Has("retention") && v.retention == "") || (q.Has("legal-hold") && v.hold == ""):
 		w.WriteHeader(http.StatusBadRequest) // like MinIO
 		io.WriteString(w, "<Error><Code>NoSuchObjectLockConfiguration</Code></Error>")
 	case q.Has("retention"):

@@ -37,7 +37,7 @@ func parseRate(text string) (int64, error) {
 	}
 	size, err := ParseSize(amount)
 	switch {
-	case err != nil || inBits && strings.HasSuffix(amount, "B"):
+	case err != nil || (inBits && strings.HasSuffix(amount, "B")):
 		return 0, fmt.Errorf("rate %.40q: expected bits or bytes per second, such as 8Mbit/s or 1MB/s, or off", text)
 	case inBits:
 		return int64(size) / 8, nil

@@ -26,7 +26,7 @@ func TestEveryPathIsResolved(t *testing.T) {
 			l.resolvePaths()
 			want := "/etc/granary/" + value
 			if slices.Contains(notPaths, k.name) || strings.HasSuffix(k.name, "listen") ||
-				value == ACME && k.shortName() == "tls_cert" || value == Syslog && k.name == "audit.file" {
+				(value == ACME && k.shortName() == "tls_cert") || (value == Syslog && k.name == "audit.file") {
 				want = value
 			}
 			if *target != want {

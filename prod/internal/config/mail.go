@@ -90,7 +90,7 @@ func (m *Mail) RelayURL() (*url.URL, error) {
 		return nil, nil
 	}
 	u, err := url.Parse(m.Relay)
-	if err != nil || u.Scheme != "smtp" && u.Scheme != "smtps" || u.Port() == "" || u.Hostname() == "" ||
+	if err != nil || (u.Scheme != "smtp" && u.Scheme != "smtps") || u.Port() == "" || u.Hostname() == "" ||
 		u.Path+u.RawQuery+u.Fragment != "" {
 		return nil, errors.New("expected smtp://host:port or smtps://host:port, with an optional USER@ before " +
 			"the host")
@@ -158,8 +158,8 @@ func (l *loader) validateMail(m Mail) {
 	}
 	l.checkDomains("mail.domains", m.Domains)
 	l.checkTLSPair("mail", m.TLSCert, m.TLSKey)
-	if m.TLSCert == ACME && (m.Host == "" || l.out.S3.TLSCert != ACME &&
-		(l.out.Web.TLSCert != ACME || l.out.Web.Listen == "")) {
+	if m.TLSCert == ACME && (m.Host == "" || (l.out.S3.TLSCert != ACME &&
+		(l.out.Web.TLSCert != ACME || l.out.Web.Listen == ""))) {
 		l.recordKeyError("mail.tls_cert", errors.New("acme requires mail.host and a listener that answers ACME "+
 			"challenges: web.listen with web.tls_cert = \"acme\", or s3.tls_cert = \"acme\""))
 	}

@@ -32,7 +32,7 @@ func TestInsecureMailSettingsAreRejected(t *testing.T) {
 			flags = append(flags, FlagSetting{Key: "mail." + key, Value: value})
 		}
 		_, err := Load(Sources{Flags: flags})
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", settings, err, want)
 		}
 	}

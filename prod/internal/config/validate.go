@@ -391,7 +391,7 @@ func checkAdvertise(addr string) error {
 		return err
 	}
 	host, port, _ := net.SplitHostPort(addr)
-	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() || port == "0" {
+	if ip, err := netip.ParseAddr(host); host == "" || (err == nil && ip.IsUnspecified()) || port == "0" {
 		return fmt.Errorf("%.60q: must be an address that other nodes can connect to", addr)
 	}
 	return nil

@@ -29,7 +29,7 @@ func TestConsoleSettings(t *testing.T) {
 			flags = append(flags, FlagSetting{Key: key, Value: value})
 		}
 		_, err := Load(Sources{Flags: flags})
-		if (err == nil) != (c.wantError == "") || err != nil && !strings.Contains(err.Error(), c.wantError) {
+		if (err == nil) != (c.wantError == "") || (err != nil && !strings.Contains(err.Error(), c.wantError)) {
 			t.Errorf("%s: got %v, want %q", c.settings, err, c.wantError)
 		}
 	}

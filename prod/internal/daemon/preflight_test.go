@@ -66,7 +66,7 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 			d.StopWithShortTimeout()
 		}
 		if (checked == nil) != (tt.want == "") || (checked == nil) != (err == nil) ||
-			checked != nil && !strings.Contains(checked.Error(), tt.want) {
+			(checked != nil && !strings.Contains(checked.Error(), tt.want)) {
 			t.Errorf("check: %v\nstart: %v\nwant %q", checked, err, tt.want)
 		}
 	}
@@ -97,7 +97,7 @@ func TestCheckRestart(t *testing.T) {
 		change(&next)
 		d.opts.CheckRestart = func(context.Context) (*config.Config, error) { return &next, nil }
 		if err := d.checkRestart(t.Context()); (err == nil) != (want == "") ||
-			err != nil && !strings.Contains(err.Error(), want) {
+			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}

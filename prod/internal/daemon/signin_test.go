@@ -49,8 +49,8 @@ func callExpecting[In, Out any](t *testing.T, status int, c route.Client, op rou
 	out Out) {
 	t.Helper()
 	err := op.Call(t.Context(), c, in, &out)
-	if e, _ := errors.AsType[*route.Error](err); e == nil && (err != nil || status != 200) ||
-		e != nil && e.Status != status {
+	if e, _ := errors.AsType[*route.Error](err); (e == nil && (err != nil || status != 200)) ||
+		(e != nil && e.Status != status) {
 		t.Fatalf("got %v, want status %d", err, status)
 	}
 	return out

@@ -63,7 +63,7 @@ func TestAssumeRoleWithMinioGo(t *testing.T) {
 	expect := func(c *minio.Client, op, object, refusal string) {
 		t.Helper()
 		if err := request(c, op, object, []byte("x")); (err == nil) != (refusal == "") ||
-			err != nil && !strings.Contains(err.Error(), refusal) {
+			(err != nil && !strings.Contains(err.Error(), refusal)) {
 			t.Errorf("%s %s: got %v, want %q", op, object, err, refusal)
 		}
 	}

@@ -198,7 +198,7 @@ func (d *Daemon) redirectToHTTPS(w http.ResponseWriter, r *http.Request) {
 // webPortSuffix returns the ":port" part of website URLs, or "" for the scheme's default port.
 func (d *Daemon) webPortSuffix() string {
 	_, port, _ := net.SplitHostPort(d.listeners.web.Addr().String())
-	if d.opts.Config.Web.TLS() && port == "443" || !d.opts.Config.Web.TLS() && port == "80" {
+	if (d.opts.Config.Web.TLS() && port == "443") || (!d.opts.Config.Web.TLS() && port == "80") {
 		return ""
 	}
 	return ":" + port

@@ -258,7 +258,7 @@ func (v webVisit) findProblems(resp *http.Response, body, modified string, cache
 	if status == 206 {
 		want = want[v.from:]
 	}
-	hasContent := status == 200 || status == 206 || status == v.status && v.body != ""
+	hasContent := status == 200 || status == 206 || (status == v.status && v.body != "")
 	if v.method == "GET" && hasContent && body != want {
 		problems = append(problems, fmt.Sprintf("the body is %q, want %q", body, want))
 	}

@@ -38,7 +38,7 @@ func absolutePath(path string) string {
 // isSamePath reports whether two paths name one directory, which need not exist. An empty path names none.
 func isSamePath(a, b string) bool {
 	return a != "" && b != "" && (absolutePath(a) == absolutePath(b) ||
-		!isHungDir(a) && !isHungDir(b) && isSameFile(a, b))
+		(!isHungDir(a) && !isHungDir(b) && isSameFile(a, b)))
 }
 
 // diskRecord is the readable content of the files DISK and DISKS.

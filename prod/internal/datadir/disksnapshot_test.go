@@ -141,7 +141,7 @@ func TestDiskSnapshotKeepsBetterValueFile(t *testing.T) {
 				before := countLost()
 				err := updateDiskSnapshot(t, d, true)
 				after := countLost()
-				if after > before || err == nil && after > 0 || err != nil && originalState == "intact" {
+				if after > before || (err == nil && after > 0) || (err != nil && originalState == "intact") {
 					t.Errorf("%s copy, %s original: %d lost values became %d: %v", copyState, originalState, before,
 						after, err)
 				}

@@ -178,7 +178,7 @@ func inspectFiles(opts Options) (*Inspection, error) {
 	case !hasStore && in.remains.exist():
 		in.problem = in.errStoreLost()
 	case len(in.nodeKeys) > 0:
-	case !errors.Is(in.keyErr, fs.ErrNotExist) || in.lastRun.isInCluster() && !in.isHeld:
+	case !errors.Is(in.keyErr, fs.ErrNotExist) || (in.lastRun.isInCluster() && !in.isHeld):
 		in.problem = fmt.Errorf("%w: %w", errNodeKeyLost, in.keyErr)
 	}
 	return in, nil

@@ -327,7 +327,7 @@ func TestPermissionAdviceForContainers(t *testing.T) {
 	_, err := tryStart(t.Context(), options(volume+"/granary"))
 	text := fmt.Sprint(err)
 	if refusal.CodeOf(err) != codePermission || !strings.Contains(text, "sudo install -d") ||
-		strings.Contains(text, "chown") || os.Geteuid() != 0 && !strings.Contains(text, `user: "`) {
+		strings.Contains(text, "chown") || (os.Geteuid() != 0 && !strings.Contains(text, `user: "`)) {
 		t.Error(err)
 	}
 

@@ -101,7 +101,7 @@ func (s *snapshotSpace) measureSnapshots() (total, spareBytes, newestBytes int64
 	defer s.sizesMu.Unlock()
 	spare, newest, protected := s.classifySnapshots(s.listing.listFiles(s.dataDir))
 	list, removed, began := slices.Concat(spare, newest, protected), s.removedValueFiles(), time.Now()
-	if !slices.Equal(list, s.sizes.listed) || removed != s.sizes.removed && began.After(s.sizes.notBefore) {
+	if !slices.Equal(list, s.sizes.listed) || (removed != s.sizes.removed && began.After(s.sizes.notBefore)) {
 		measured := slices.Clone(list)
 		addValueBytes(s.dataDir, measured)
 		s.sizes = snapshotSizes{list, measured, removed, began.Add(100 * time.Since(began))}

@@ -144,7 +144,7 @@ func errorAt(t *testing.T, name, errno string) {
 	}
 
 	renamed := strings.HasPrefix(name, "folder") || name == "rename-after"
-	sticky := strings.HasPrefix(name, "folder") || strings.HasPrefix(name, "sync") && errno == "EIO"
+	sticky := strings.HasPrefix(name, "folder") || (strings.HasPrefix(name, "sync") && errno == "EIO")
 	full := errno == "ENOSPC" && !sticky
 	if errors.Is(err, block.ErrDiskFull) != full || errors.Is(err, block.ErrDisk) == full {
 		t.Errorf("error %v, want disk full: %v", err, full)
@@ -302,7 +302,7 @@ func packErrorAt(t *testing.T, step, suffix, errno string) {
 	err := d.Write(ctx, h, []byte("new"))
 	mustSucceed(t, failpoint.Disable("pack/"+step+suffix))
 
-	sticky, want := step == "folder" || step == "sync" && errno == "EIO", old
+	sticky, want := step == "folder" || (step == "sync" && errno == "EIO"), old
 	if step == "punch" {
 		want = "new"
 		mustSucceed(t, err)

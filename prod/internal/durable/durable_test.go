@@ -27,7 +27,7 @@ func TestWrite(t *testing.T) {
 			}
 			return nil
 		})
-		if errors.Is(err, broken) != (tt.at != "") || tt.at == "" && err != nil {
+		if errors.Is(err, broken) != (tt.at != "") || (tt.at == "" && err != nil) {
 			t.Errorf("broken at %q: %v after %q", tt.at, err, steps)
 		}
 		if got, err := os.ReadFile(path); err != nil || string(got) != tt.want {

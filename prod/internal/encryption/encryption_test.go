@@ -103,7 +103,7 @@ func TestReadKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		keys, err := ReadKeyFile(path)
-		if len(keys) != c.want && err == nil || errors.Is(err, ErrKeyFile) != (c.want == 0) {
+		if (len(keys) != c.want && err == nil) || errors.Is(err, ErrKeyFile) != (c.want == 0) {
 			t.Errorf("%.20q, mode %04o: %d keys, %v, want %d", c.content, c.mode, len(keys), err, c.want)
 		}
 	}

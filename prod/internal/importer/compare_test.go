@@ -194,7 +194,7 @@ func TestPlanConverges(t *testing.T) {
 			p.to = append(p.to, plan.missing...)
 			again, _ := planKey(t.Context(), m, p, false)
 			if err != nil || len(again.missing)+again.gaps > 0 || p.to[len(p.to)-1] != p.from[len(p.from)-1] ||
-				len(repeated) > 0 && len(plan.missing) > 1 {
+				(len(repeated) > 0 && len(plan.missing) > 1) {
 				t.Fatalf("source %q changes %q to %q; then %+v, %v", formatHistory(p.from), before,
 					formatHistory(p.to), again, err)
 			}
@@ -241,7 +241,7 @@ func TestOrderHistory(t *testing.T) {
 			}
 		}
 		got := formatHistory(ordered)
-		if IsPermanentError(err) != (tt.want == "error") || err == nil && got != tt.want {
+		if IsPermanentError(err) != (tt.want == "error") || (err == nil && got != tt.want) {
 			t.Errorf("%s: %q, %v; want %q", tt.name, got, err, tt.want)
 		}
 	}

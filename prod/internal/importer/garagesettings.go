@@ -81,7 +81,7 @@ func (i *Importer) importQuota(ctx context.Context, m *BucketTask, here bucketap
 	t := m.garage
 	size, objects := t.Quotas.MaxSize, t.Quotas.MaxObjects
 	want := bucketapi.Quota{Bytes: *cmp.Or(size, new(int64)), Objects: *cmp.Or(objects, new(int64))}
-	if size != nil && want.Bytes == 0 || objects != nil && want.Objects == 0 {
+	if (size != nil && want.Bytes == 0) || (objects != nil && want.Objects == 0) {
 		return permanentError{errors.New("a limit of 0 forbids writes in Garage, but means no limit here: revoke the " +
 			"write permissions instead")}
 	}

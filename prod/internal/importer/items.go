@@ -135,7 +135,7 @@ func (i *Importer) forEachItemPage(ctx context.Context, c *k2v.Client, pk string
 		search := k2v.Search{PK: pk, Start: page.NextStart, Limit: itemPageMax}
 		err := retry(ctx, i.env, func() error {
 			found, err := c.ReadBatch(ctx, []k2v.Search{search})
-			if err == nil && (len(found) != 1 || found[0].More && found[0].NextStart <= search.Start) {
+			if err == nil && (len(found) != 1 || (found[0].More && found[0].NextStart <= search.Start)) {
 				err = permanentError{fmt.Errorf("the listing of the partition key %q does not advance", pk)}
 			} else if err == nil {
 				page = found[0]
@@ -203,7 +203,7 @@ func (i *Importer) syncItems(ctx context.Context, m *BucketTask, pk string, item
 	}
 
 	switch {
-	case tooLarge || isItemRefused(err) && len(items) > 1:
+	case tooLarge || (isItemRefused(err) && len(items) > 1):
 		first, err := i.syncItems(ctx, m, pk, items[:len(items)/2])
 		if err != nil {
 			return 0, err

@@ -115,7 +115,7 @@ func (r *Report) addUnverified(format string, args ...any) {
 
 // objectsMatch reports whether all objects and their properties were found in the destination.
 func (i *Importer) objectsMatch(r *Report) bool {
-	if r.Different > r.Newer || r.Newer > 0 && !i.Shared {
+	if r.Different > r.Newer || (r.Newer > 0 && !i.Shared) {
 		return false
 	}
 	return !slices.ContainsFunc(r.NotImported, func(o Omission) bool {

@@ -257,10 +257,10 @@ func (e *xmlElement) canonicalChildren() (all []string) {
 		} else if name == "Date" {
 			content, _, _ = strings.Cut(content, "T") // lifecycle dates are at midnight
 		}
-		isDefault := content == "false" && name != "Key" && name != "Value" && name != "Prefix" ||
-			content == "0" && name == "MaxAgeSeconds" || strings.TrimSpace(content) == ""
+		isDefault := (content == "false" && name != "Key" && name != "Value" && name != "Prefix") ||
+			(content == "0" && name == "MaxAgeSeconds") || strings.TrimSpace(content) == ""
 		switch {
-		case isDefault || name == "ObjectLockEnabled" || name == "ID" && strings.HasSuffix(e.XMLName.Local, "Rule"):
+		case isDefault || name == "ObjectLockEnabled" || (name == "ID" && strings.HasSuffix(e.XMLName.Local, "Rule")):
 		case name == "And":
 			all = append(all, c.canonicalChildren()...)
 		default:

@@ -145,7 +145,7 @@ func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Head
 	switch {
 	case parts == 0 && v.Size <= putMax:
 		size = 0
-	case parts == 0 || size < partMin && parts > 1 || size <= 0 || (v.Size+size-1)/size != parts:
+	case parts == 0 || (size < partMin && parts > 1) || size <= 0 || (v.Size+size-1)/size != parts:
 		size = partSizeFor(v.Size)
 	}
 	return h, size, nil

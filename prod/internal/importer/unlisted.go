@@ -17,7 +17,7 @@ func (t *BucketTask) ListsOutOfOrder() bool { return strings.HasPrefix(t.server,
 // mayBeUnlisted reports whether the source may have a key although its listing does not.
 func (t *BucketTask) mayBeUnlisted(key string) bool {
 	_, named := t.extraKeys[key]
-	return named || t.isMinIO() && strings.Contains(key, "/")
+	return named || (t.isMinIO() && strings.Contains(key, "/"))
 }
 
 // loadExtraKeys replaces t.extraKeys. It must not run concurrently with a pass over the keys.

@@ -152,7 +152,7 @@ func mergeListings(from, to iter.Seq2[[]s3client.Version, error]) iter.Seq2[keyV
 
 			// An exhausted listing is nil. If both have the same key, both advance.
 			var p keyVersions
-			if b == nil || a != nil && a[0].Key <= b[0].Key {
+			if b == nil || (a != nil && a[0].Key <= b[0].Key) {
 				p.key, p.from = a[0].Key, a
 			} else {
 				p.key = b[0].Key

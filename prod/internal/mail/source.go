@@ -32,7 +32,7 @@ type ImportSource struct {
 // and imap:// requires STARTTLS except on loopback.
 func ParseImportURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != config.IMAP && u.Scheme != config.IMAPS || u.Hostname() == "" ||
+	if err != nil || (u.Scheme != config.IMAP && u.Scheme != config.IMAPS) || u.Hostname() == "" ||
 		len(u.Path+u.RawQuery) > 1 {
 		return nil, errors.New("expected imaps://[USER@]host[:PORT] or imap://[USER@]host[:PORT]")
 	}

@@ -38,7 +38,7 @@ func TestDescribe(t *testing.T) {
 		if err != nil {
 			got = err.Error()
 		}
-		if !strings.Contains(got, want) || err == nil && got != want || strings.Contains(got, "hunter2") {
+		if !strings.Contains(got, want) || (err == nil && got != want) || strings.Contains(got, "hunter2") {
 			t.Errorf("%s: got %q, want %q", url, got, want)
 		}
 	}

@@ -262,7 +262,7 @@ func (n *checkedNode) readEverything(mustSucceed bool) {
 		"contents/versions", "contents/versions?bucket=photos", "contents/items", "contents/items?bucket=photos",
 		"/presign", "/presign?op=list&key=GKTEST")
 	for _, d := range admin.Operations() {
-		if d.Method != http.MethodGet || d.MediaType != route.MediaJSON && d.MediaType != route.MediaText {
+		if d.Method != http.MethodGet || (d.MediaType != route.MediaJSON && d.MediaType != route.MediaText) {
 			continue
 		}
 		if line := "GET " + names.Replace(d.Path); mustSucceed && d.Scope != route.ScopeUser {

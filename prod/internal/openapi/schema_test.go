@@ -107,7 +107,7 @@ func componentName(t reflect.Type, d direction) string {
 // addComponent stores the inferred schema s of a struct with its comments, and returns its name.
 func (set *schemaSet) addComponent(t reflect.Type, s *jsonschema.Schema, d direction) string {
 	name := componentName(t, d)
-	if other := set.types[name]; t.Name() == "" || other != nil && other != t {
+	if other := set.types[name]; t.Name() == "" || (other != nil && other != t) {
 		set.t.Fatalf("%s needs a name that no other type of the API has", t)
 	}
 	if set.types[name] == t {

@@ -126,7 +126,7 @@ func TestPowerCutsInPacks(t *testing.T) {
 				after.crash()
 				got := after.read(h)
 				if !slices.ContainsFunc(versions, func(v int) bool {
-					return v == missing && got == nil || bytes.Equal(got, testContent(v, 9000))
+					return (v == missing && got == nil) || bytes.Equal(got, testContent(v, 9000))
 				}) {
 					return fmt.Errorf("it is %.20q, of %d bytes", got, len(got))
 				}

@@ -79,8 +79,8 @@ func TestFindSites(t *testing.T) {
 		for _, s := range sites {
 			names = append(names, s.name)
 		}
-		if (err != nil) != (tt.wantErr != "") || err != nil && !strings.Contains(err.Error(), tt.wantErr) ||
-			err == nil && strings.Join(names, ", ") != tt.wantSites {
+		if (err != nil) != (tt.wantErr != "") || (err != nil && !strings.Contains(err.Error(), tt.wantErr)) ||
+			(err == nil && strings.Join(names, ", ") != tt.wantSites) {
 			t.Errorf("%s: found %q, %v", tt.code, names, err)
 		}
 	}

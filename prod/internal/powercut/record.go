@@ -266,7 +266,7 @@ func (r *Recording) readDir(path string, seen map[*node]bool) *version {
 			matched, _ := filepath.Match(pattern, child)
 			return matched
 		})
-		if ignored || !e.IsDir() && !e.Type().IsRegular() {
+		if ignored || (!e.IsDir() && !e.Type().IsRegular()) {
 			continue
 		}
 		v.entries[e.Name()] = r.observe(child, seen)

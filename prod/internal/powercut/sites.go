@@ -131,7 +131,7 @@ func (f *siteFinder) inspectFile(name string, file *ast.File) {
 func (f *siteFinder) addIfSite(scope string, call *ast.CallExpr) bool {
 	full := types.ExprString(call.Fun)
 	callee := full[strings.LastIndex(full, ".")+1:]
-	if len(call.Args) == 0 || !slices.Contains(syncFunctions, callee) && !slices.Contains(syncFunctions, full) {
+	if len(call.Args) == 0 || (!slices.Contains(syncFunctions, callee) && !slices.Contains(syncFunctions, full)) {
 		return false
 	}
 	at := f.files.Position(call.Lparen)

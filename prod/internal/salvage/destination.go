@@ -212,7 +212,7 @@ func fileName(element, identity string, attempt int) string {
 	}
 
 	element = strings.Map(func(r rune) rune {
-		if isUnsafe(r) || strings.ContainsRune(`\:*?"<>|`, r) || attempt > 1 && r > unicode.MaxASCII {
+		if isUnsafe(r) || strings.ContainsRune(`\:*?"<>|`, r) || (attempt > 1 && r > unicode.MaxASCII) {
 			return '_'
 		}
 		return r

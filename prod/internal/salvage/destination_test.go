@@ -35,7 +35,7 @@ func TestHostileKeys(t *testing.T) {
 	for key, path := range paths {
 		content, err := os.ReadFile(filepath.Join(folder, path))
 		name, inside := strings.CutPrefix(filepath.Clean(path), "objects/b/")
-		if string(content) != key || !inside || slices.Contains(ordinary, key) && name != key {
+		if string(content) != key || !inside || (slices.Contains(ordinary, key) && name != key) {
 			t.Errorf("%.40q is at %.80q, which holds %.40q: %v", key, path, content, err)
 		}
 	}

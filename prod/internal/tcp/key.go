@@ -75,7 +75,7 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 		return id, false, fmt.Errorf("tcp: node key: %w", err)
 	}
 	block, _ := pem.Decode(raw)
-	if block == nil || block.Type != keyType && block.Type != encryptedKeyType {
+	if block == nil || (block.Type != keyType && block.Type != encryptedKeyType) {
 		return id, false, fmt.Errorf("tcp: node key %s: not a PEM file with a %q", path, keyType)
 	}
 

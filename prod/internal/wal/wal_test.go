@@ -245,7 +245,7 @@ func TestPowerCut(t *testing.T) {
 		applied := max(0, len(segments)-2)
 		want := strings.Join(slices.Concat(segments[applied:]...), " ")
 		got, err := replay(path, l.log, uint64(applied))
-		if err != nil || got != want && got != strings.TrimSpace(want+" "+last) {
+		if err != nil || (got != want && got != strings.TrimSpace(want+" "+last)) {
 			t.Fatalf("seed %d: %v; %d bytes, want %d, perhaps with %d more", seed, err, len(got), len(want), len(last))
 		}
 	}
@@ -302,7 +302,7 @@ func FuzzReplay(f *testing.F) {
 			}
 			return nil
 		})
-		if end < 0 || end > int64(len(file))+align || err != nil && !errors.Is(err, ErrDamaged) {
+		if end < 0 || end > int64(len(file))+align || (err != nil && !errors.Is(err, ErrDamaged)) {
 			t.Errorf("ends at %d of %d: %v", end, len(file), err)
 		}
 	})

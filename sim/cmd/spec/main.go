@@ -93,7 +93,7 @@ func selectSearches(models []*model, o options) ([]search, error) {
 	for _, m := range models {
 		for _, s := range m.searches {
 			wanted := len(o.names) == 0 || slices.Contains(o.names, m.name)
-			if !slices.Contains(o.names, s.String()) && (!wanted || s.large && !o.all) {
+			if !slices.Contains(o.names, s.String()) && (!wanted || (s.large && !o.all)) {
 				continue
 			}
 			lacksRule := func(name string) bool { return !m.hasRule(name) }

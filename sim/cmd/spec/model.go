@@ -169,7 +169,7 @@ func (m *model) parseSearches(list string) error {
 
 func (m *model) parseSearch(fields []string) (search, error) {
 	if len(fields) < 3 || !slices.Contains([]kind{kindClean, kindBreak, kindIdle}, kind(fields[0])) ||
-		fields[1] != "small" && fields[1] != "large" {
+		(fields[1] != "small" && fields[1] != "large") {
 		return search{}, errors.New("want clean|break|idle small|large NAME [BOUND=VALUE ...]")
 	}
 

@@ -189,7 +189,7 @@ func TestParseReport(t *testing.T) {
 	} {
 		states, violation, err := parseReport(c.report)
 		if states != c.states || violation != c.violation || (err != nil) != (c.err != "") ||
-			err != nil && !strings.Contains(err.Error(), c.err) {
+			(err != nil && !strings.Contains(err.Error(), c.err)) {
 			t.Errorf("%q: got %d states, violation %q and error %v", c.report, states, violation, err)
 		}
 	}

@@ -112,7 +112,7 @@ func TestEveryKindHappensAndEnds(t *testing.T) {
 				t.Errorf("counted as %v", in.Counts())
 			}
 			run(t, w, e.For+time.Minute)
-			if tt.during != nil && tt.during(w) && e.Kind != fault.TornWrite || !down()(w) {
+			if (tt.during != nil && tt.during(w) && e.Kind != fault.TornWrite) || !down()(w) {
 				t.Error("it is still there")
 			}
 			for _, m := range w.Machines {

@@ -132,7 +132,7 @@ func (p *Player) awaitDelivery(m Message, caller, callee *sched.Env) bool {
 	}
 
 	stalled := slices.Contains(p.stalled, caller)
-	p.waitWhile(callee, func() bool { return slices.Contains(p.stalled, caller) || held && p.releases == releases })
+	p.waitWhile(callee, func() bool { return slices.Contains(p.stalled, caller) || (held && p.releases == releases) })
 	return held || !stalled || !caller.Dead()
 }
 

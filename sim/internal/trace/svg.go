@@ -262,7 +262,7 @@ func (c *canvas) drawOperations() {
 func (c *canvas) drawFaults() {
 	for _, s := range c.spans {
 		for _, n := range c.nodes {
-			if s.To < c.from || s.From > c.to || s.Track != "*" && s.Track != n.Name && s.Track != n.Zone {
+			if s.To < c.from || s.From > c.to || (s.Track != "*" && s.Track != n.Name && s.Track != n.Zone) {
 				continue
 			}
 			x, y := c.axis.x(s.From), c.rowY[n.Name]

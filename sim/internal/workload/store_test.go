@@ -205,7 +205,7 @@ func (n *testNode) list(w http.ResponseWriter, q url.Values) {
 	out, lines, last, truncated := "", 0, "", false
 	for i, key := range slices.Sorted(maps.Keys(n.s.objects)) {
 		name, group := key, false
-		if rest, ok := strings.CutPrefix(key, prefix); !ok || n.s.hide && i%7 == 2 {
+		if rest, ok := strings.CutPrefix(key, prefix); !ok || (n.s.hide && i%7 == 2) {
 			continue
 		} else if j := strings.Index(rest, delim); delim != "" && j >= 0 {
 			name, group = prefix+rest[:j+len(delim)], true

@@ -47,7 +47,7 @@ func DrawVersionOps(r *rand.Rand, nodes int, span time.Duration, first uint64, l
 			op.Size = 40_000 + r.Int64N(40_000) // large enough to be stored in blocks
 		}
 		op.Max = []int{1, 3, 1000}[r.IntN(3)]
-		lock := op.Kind == LockVersion || (op.Kind == Put || op.Kind == Create) && r.IntN(2) == 0
+		lock := op.Kind == LockVersion || ((op.Kind == Put || op.Kind == Create) && r.IntN(2) == 0)
 		if locks && lock {
 			// Many retentions expire during the workload, and some long after it.
 			op.Retain = []time.Duration{-1, span, time.Hour, span / 2, span / 4, span / 8}[r.IntN(6)]

@@ -44,7 +44,7 @@ func (b *bucketHistory) checkConfig() {
 }
 
 func changesConfig(op *Operation) bool {
-	return op.Kind.ConcernsConfig() && op.Kind != model.Probe && op.Kind != model.GetConfig ||
+	return (op.Kind.ConcernsConfig() && op.Kind != model.Probe && op.Kind != model.GetConfig) ||
 		op.Kind == model.CreateBucket || op.Kind == model.DeleteBucket
 }
 
@@ -77,7 +77,7 @@ func (s configState) hash() uint64             { return uint64(len(s.Config)) }
 func (c *configHistory) searchChanges() verdict {
 	var events []event[configState]
 	for _, op := range c.ops {
-		if op.Outcome != Answered || !slices.Contains(c.changes, op) && !showsConfig(op) {
+		if op.Outcome != Answered || (!slices.Contains(c.changes, op) && !showsConfig(op)) {
 			continue
 		}
 		optional := c.mayKeepEntries(op)
@@ -103,8 +103,8 @@ func (c *configHistory) agrees(op *Operation, want model.Config) bool {
 	for _, e := range c.entries {
 		shown := slices.Contains(op.Response.Config, e)
 		excuses := func(o *Operation) bool {
-			causes := shown && slices.Contains(o.Adds(), e) || !shown && o.Removes(e)
-			return o.Call <= op.Return && (causes && o.Outcome == Unknown || c.mayAddVoidGrant(o, e))
+			causes := (shown && slices.Contains(o.Adds(), e)) || (!shown && o.Removes(e))
+			return o.Call <= op.Return && ((causes && o.Outcome == Unknown) || c.mayAddVoidGrant(o, e))
 		}
 		if shown != slices.Contains(want, e) && !slices.ContainsFunc(c.changes, excuses) {
 			return false
@@ -155,11 +155,11 @@ func (c *configHistory) possibleStates(e model.Entry, from, to time.Duration) (p
 	superseded := time.Duration(-1) // changes that have ended before this time no longer count
 	for _, op := range slices.Backward(c.changes) {
 		adds := slices.Contains(op.Adds(), e)
-		if op.Call > to || op.end() < superseded || !adds && !op.Removes(e) {
+		if op.Call > to || op.end() < superseded || (!adds && !op.Removes(e)) {
 			continue
 		}
 		present, absent = present || adds, absent || !adds
-		if op.Call > superseded && op.end() < from && (adds || !op.mayKeepDenial(e) && !c.mayKeepEntries(op)) {
+		if op.Call > superseded && op.end() < from && (adds || (!op.mayKeepDenial(e) && !c.mayKeepEntries(op))) {
 			superseded = op.Call
 		}
 	}
@@ -222,7 +222,8 @@ func (c *configHistory) explains(op *Operation) bool {
 		})
 		// The guide does not say with which code the key of a deleted user is refused.
 		ofUser := op.Kind == model.Probe && model.GuestEntry(op.Access.Guest).Section == model.Users
-		if code == op.Response.Error || ofUser && code == model.NoSuchGuest && op.Response.Error == model.AccessDenied {
+		if code == op.Response.Error ||
+			(ofUser && code == model.NoSuchGuest && op.Response.Error == model.AccessDenied) {
 			return true
 		}
 		questionsMax = max(questionsMax, questions)

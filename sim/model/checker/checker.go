@@ -126,7 +126,7 @@ func (b *bucketHistory) checkAvailability() {
 	}
 	for _, op := range b.all {
 		competes := func(o *Operation) bool {
-			related := op.Key == "" || o.Key == "" && !o.Kind.ConcernsConfig() || Folder(o.Key) == Folder(op.Key)
+			related := op.Key == "" || (o.Key == "" && !o.Kind.ConcernsConfig()) || Folder(o.Key) == Folder(op.Key)
 
 			// A conditional write also competes with a plain one that is acknowledged, but has yet to reach a replica.
 			call := op.Call

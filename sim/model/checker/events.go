@@ -84,7 +84,7 @@ func isTagging(e check.NotificationEvent) bool { return strings.HasPrefix(e.Name
 func (f *folderEvents) isWatched(key string) bool {
 	first := slices.IndexFunc(f.ops, func(op *Operation) bool { return op.changesVersions(key) })
 	return slices.ContainsFunc(f.bucketHistory.ops, func(set *Operation) bool {
-		if set.Kind != model.SetNotification || !set.Succeeded() || first >= 0 && f.ops[first].Call < set.Return {
+		if set.Kind != model.SetNotification || !set.Succeeded() || (first >= 0 && f.ops[first].Call < set.Return) {
 			return false
 		}
 		return !slices.ContainsFunc(f.bucketOps, func(op *Operation) bool {
@@ -172,7 +172,7 @@ func (f *folderEvents) isExcused(op *Operation, e model.Event) bool {
 	if (op == nil || op.Outcome == Unknown) && f.mayLoseWrite(e.Key) {
 		return true
 	}
-	if op == nil || op.createsVersion() && !op.isConditional() || e.VersionID != model.Null {
+	if op == nil || (op.createsVersion() && !op.isConditional()) || e.VersionID != model.Null {
 		return false
 	}
 
@@ -182,8 +182,8 @@ func (f *folderEvents) isExcused(op *Operation, e model.Event) bool {
 
 	// An unconditional write may replace the null version before the replicas learn the outcome of another change.
 	return slices.ContainsFunc(f.ops, func(o *Operation) bool {
-		replacesNull := o.createsVersion() && cmp.Or(o.Response.Version.ID, model.Null) == model.Null ||
-			o.Kind == model.DeleteObject && o.VersionID == model.Null
+		replacesNull := (o.createsVersion() && cmp.Or(o.Response.Version.ID, model.Null) == model.Null) ||
+			(o.Kind == model.DeleteObject && o.VersionID == model.Null)
 		return o != op && o.changesVersions(e.Key) && !o.isConditional() && replacesNull && o.end() >= op.Call
 	})
 }
@@ -215,7 +215,7 @@ func (f *folderEvents) mayCause(op *Operation, e model.Event) bool {
 	}
 	if op.Kind == model.MoveObject && op.Source == e.Key {
 		renames := slices.Contains(f.possibleTrash(op.Call, op.end()), true)
-		return e.Name == model.EventMarker || e.Name == model.EventDeleted && (e.VersionID == model.Null || renames)
+		return e.Name == model.EventMarker || (e.Name == model.EventDeleted && (e.VersionID == model.Null || renames))
 	}
 	if op.Key != e.Key {
 		return false
@@ -231,10 +231,10 @@ func (f *folderEvents) mayCause(op *Operation, e model.Event) bool {
 	switch e.Name {
 	case model.EventDeleted:
 		named := op.Kind == model.DeleteObject && cmp.Or(op.VersionID, model.Null) == e.VersionID
-		return named || retried && e.VersionID != model.Null || op.Kind == model.EmptyTrash ||
+		return named || (retried && e.VersionID != model.Null) || op.Kind == model.EmptyTrash ||
 			op.Kind == model.RestoreFromTrash
 	case model.EventMarker:
-		return op.Kind == model.DeleteObject && op.VersionID == "" && sameID || f.mayMistakeNullVersion(op)
+		return (op.Kind == model.DeleteObject && op.VersionID == "" && sameID) || f.mayMistakeNullVersion(op)
 	case model.EventTagging, model.EventTagsDeleted:
 		return e.Name == op.WriteEvent() && cmp.Or(op.VersionID, e.VersionID) == e.VersionID
 	}
@@ -262,8 +262,8 @@ func (f *folderEvents) checkMirror(listing *Operation) {
 
 // changesNullVersion reports whether the request may delete or tag the null version itself.
 func (op *Operation) changesNullVersion() bool {
-	return op.Kind == model.DeleteObject && op.VersionID == model.Null ||
-		op.Kind == model.PutTagging && cmp.Or(op.VersionID, model.Null) == model.Null
+	return (op.Kind == model.DeleteObject && op.VersionID == model.Null) ||
+		(op.Kind == model.PutTagging && cmp.Or(op.VersionID, model.Null) == model.Null)
 }
 
 // mayReorderNullVersion reports whether the null version of a key was changed during a conditional write, while

@@ -113,14 +113,14 @@ func (f *folderHistory) creationTime(w *Operation) time.Duration {
 func (f *folderHistory) lastShown(w *Operation, key string, current bool) time.Duration {
 	written, last := w.Response.Version, w.Call
 	ambiguous := slices.ContainsFunc(f.ops, func(o *Operation) bool {
-		return o != w && o.changesVersions(key) && o.createsVersion() && o.Response.Version.ID == written.ID &&
-			o.Response.Version.ETag == written.ETag || o.Outcome == Unknown && o.changesVersions(key)
+		return (o != w && o.changesVersions(key) && o.createsVersion() && o.Response.Version.ID == written.ID &&
+			o.Response.Version.ETag == written.ETag) || (o.Outcome == Unknown && o.changesVersions(key))
 	})
 	if !w.Succeeded() || w.Key != key || ambiguous {
 		return last
 	}
 	for _, op := range f.ops {
-		if op.Key != key || !op.Succeeded() || !isObjectRead(op) || op.Kind == model.ListVersions && !op.AtRest {
+		if op.Key != key || !op.Succeeded() || !isObjectRead(op) || (op.Kind == model.ListVersions && !op.AtRest) {
 			continue
 		}
 		shown := shownVersions(op)
@@ -150,7 +150,7 @@ func (f *folderHistory) expire(s folderState, key string, selects func(model.Exp
 			}
 			inForce := slices.ContainsFunc(f.possibleLifecycles(due, never),
 				func(o []model.Rule) bool { return slices.Equal(o, rules) })
-			if !inForce || !e.Hides && f.survives(e.Version) {
+			if !inForce || (!e.Hides && f.survives(e.Version)) {
 				continue
 			}
 			for _, after := range f.applyExpiration(s.Bucket, e, markerIDs) {

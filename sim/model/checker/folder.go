@@ -146,7 +146,7 @@ func (f *folderHistory) hasLeftTrace(op *Operation) bool {
 func (f *folderHistory) existenceEvents(extra *Operation) (initial []folderState, events []event[folderState]) {
 	ops := filter(f.bucketOps, func(op *Operation) bool {
 		changesExistence := op.Kind == model.CreateBucket || op.Kind == model.DeleteBucket
-		return op == extra || changesExistence && op.mayHaveEffect() && op.end() >= f.ops[0].Call
+		return op == extra || (changesExistence && op.mayHaveEffect() && op.end() >= f.ops[0].Call)
 	})
 	initial = []folderState{{Bucket: model.Bucket{Exists: true}}}
 	if !slices.ContainsFunc(ops, func(op *Operation) bool { return op.Kind == model.DeleteBucket }) {
@@ -157,8 +157,8 @@ func (f *folderHistory) existenceEvents(extra *Operation) (initial []folderState
 		events = append(events, event[folderState]{op, op.Call, op.end(), func(s folderState) []folderState {
 			next, response := s.Apply(&op.Request, model.Env{})
 			next.Settings = model.Settings{}
-			if op.Outcome == Unknown && next.Equal(s.Bucket) ||
-				op.Outcome != Unknown && (!response.Equal(&op.Response) || op.Return < s.notBefore) {
+			if (op.Outcome == Unknown && next.Equal(s.Bucket)) ||
+				(op.Outcome != Unknown && (!response.Equal(&op.Response) || op.Return < s.notBefore)) {
 				return nil
 			}
 			s.Bucket = next
@@ -170,7 +170,7 @@ func (f *folderHistory) existenceEvents(extra *Operation) (initial []folderState
 
 // requestEvents returns one event for each step of a request, and the number of transitions that each may try.
 func (f *folderHistory) requestEvents(op *Operation, relaxed bool) (events []event[folderState], cost int) {
-	if op.Outcome == Unknown && (isObjectRead(op) || op.Kind == model.CreateUpload) || f.isExempt(op) {
+	if (op.Outcome == Unknown && (isObjectRead(op) || op.Kind == model.CreateUpload)) || f.isExempt(op) {
 		return nil, 0
 	}
 	r := &request{op: op, settings: f.possibleSettings(op), envs: f.possibleEnvs(op), matches: f.matcher(op)}
@@ -249,7 +249,8 @@ func execute(b model.Bucket, r *model.Request, p model.Progress, settings model.
 func (r *request) accept(s folderState, before running, t transition) []folderState {
 	if t.response != nil {
 		// An interrupted request that ends without an effect explains nothing more than one that stops earlier.
-		if r.op.Outcome == Unknown && t.bucket.Equal(s.Bucket) || r.op.Outcome != Unknown && !r.matches(t.response) {
+		if (r.op.Outcome == Unknown && t.bucket.Equal(s.Bucket)) ||
+			(r.op.Outcome != Unknown && !r.matches(t.response)) {
 			return nil
 		}
 	}
@@ -308,7 +309,7 @@ func (f *folderHistory) possibleIDs(key string, marker bool, writer *Operation) 
 		}
 		taken := slices.ContainsFunc(f.ops, func(o *Operation) bool {
 			sameWrite := writer != nil &&
-				(o.Invocation == writer.Invocation || o.Upload != "" && o.Upload == writer.Upload)
+				(o.Invocation == writer.Invocation || (o.Upload != "" && o.Upload == writer.Upload))
 			if writer != nil && writer.Succeeded() && writer.isConditional() && o.Return < writer.Call &&
 				slices.Contains(shownVersions(o), v) {
 				return !sameWrite // the version is older than the request

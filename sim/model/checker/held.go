@@ -25,7 +25,7 @@ func (h *History) Held() (held []HeldVersion) {
 				}
 				// A repeated request may acknowledge a version that has been replaced since its first attempt.
 				first := folder[slices.IndexFunc(folder, func(o *Operation) bool {
-					return o.Invocation == op.Invocation || op.Upload != "" && o.Upload == op.Upload
+					return o.Invocation == op.Invocation || (op.Upload != "" && o.Upload == op.Upload)
 				})]
 				destroys := func(o *Operation) bool { return o.mayDestroy(op, first.Call, inPlace) }
 				if !slices.ContainsFunc(folder, destroys) && !slices.ContainsFunc(bucketOps, destroys) {

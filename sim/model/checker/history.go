@@ -150,9 +150,9 @@ func (h *History) Describe(v check.Violation) (lines []string) {
 	}
 
 	for i, op := range h.Ops {
-		related := op.Key == "" && (folder == "" || !isSettingRead(op)) || folder != "" && Folder(op.Key) == folder
+		related := (op.Key == "" && (folder == "" || !isSettingRead(op))) || (folder != "" && Folder(op.Key) == folder)
 		if culprit.Kind.ConcernsConfig() || op.Kind.ConcernsConfig() {
-			related = op == culprit || culprit.Kind.ConcernsConfig() && changesConfig(op)
+			related = op == culprit || (culprit.Kind.ConcernsConfig() && changesConfig(op))
 		}
 		if op.Bucket == bucket && related && op.Call <= culprit.Return && (op.Outcome != Refused || op == culprit) {
 			lines = append(lines, fmt.Sprintf("#%d %v", i, op))

@@ -63,7 +63,7 @@ func newItemHistory(b *bucketHistory, ops []*Operation) *itemHistory {
 // writeOf returns the write of which op is an attempt, or nil.
 func (h *itemHistory) writeOf(op *Operation) *itemWrite {
 	for _, w := range h.writes {
-		if w.op == op || op.isConditional() && w.op.Invocation == op.Invocation {
+		if w.op == op || (op.isConditional() && w.op.Invocation == op.Invocation) {
 			return w
 		}
 	}
@@ -114,7 +114,7 @@ func (h *itemHistory) certainEffect(w *itemWrite) model.Item {
 func (h *itemHistory) possibleEffect(w *itemWrite) model.Item {
 	token := h.possibleToken(w.op)
 	for _, o := range h.writes {
-		found := w.op.Kind == model.DeleteBatch || w.op.IfNoneMatch && !o.Live()
+		found := w.op.Kind == model.DeleteBatch || (w.op.IfNoneMatch && !o.Live())
 		if found && o != w && o.op.Call < w.op.end() {
 			token = token.Join(model.Item{Written: []model.Value{o.Value}})
 		}
@@ -231,7 +231,7 @@ func (h *itemHistory) sources(op *Operation, data string, known model.Item) (sou
 // showsSecondCopy reports whether op may show a retried value beside one that has replaced it. At rest, only the copy
 // of a client that polls a range may still have it. Source: "Polling a range" in docs/reference/k2v.md.
 func (h *itemHistory) showsSecondCopy(op *Operation, w *itemWrite) bool {
-	if !h.mayLinger(w) || op.AtRest && op.Kind != model.PollRange {
+	if !h.mayLinger(w) || (op.AtRest && op.Kind != model.PollRange) {
 		return false
 	}
 	return slices.ContainsFunc(h.writes, func(o *itemWrite) bool {
@@ -244,7 +244,7 @@ func (h *itemHistory) showsSecondCopy(op *Operation, w *itemWrite) bool {
 func (h *itemHistory) fullestState(op *Operation) (item model.Item) {
 	replaced := h.acknowledgedBefore(op.Call).Replaced
 	for _, w := range h.writes {
-		own := w.op == op || op.isConditional() && w.op.Invocation == op.Invocation
+		own := w.op == op || (op.isConditional() && w.op.Invocation == op.Invocation)
 		if !own && w.op.Call < op.Return && (!slices.Contains(replaced, w.Value) || h.mayLinger(w)) {
 			item.Written = append(item.Written, w.Value)
 		}

@@ -135,7 +135,7 @@ func TestItemHistories(t *testing.T) {
 	for _, test := range tests {
 		for _, faults := range []bool{false, true} {
 			violations := Check(itemTestHistory(faults, test.steps)).Violations
-			if want := test.want == legal || test.want == needsFaults && faults; want != (len(violations) == 0) {
+			if want := test.want == legal || (test.want == needsFaults && faults); want != (len(violations) == 0) {
 				t.Errorf("%s, faults %v: got violations %v, want legal = %v", test.name, faults, violations, want)
 			}
 		}

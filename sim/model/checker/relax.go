@@ -76,7 +76,7 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 	// A node repeats a write that meets a newer one, or a replica with other settings. At the level monotonic, only a
 	// completion leaves a trace of that, because it never withdraws its first attempt.
 	differs := func(s model.Settings) bool { return s.Versioning != r.settings[0].Versioning }
-	mayRepeat := competes && (!f.Monotonic || op.Kind == model.CompleteUpload) ||
+	mayRepeat := (competes && (!f.Monotonic || op.Kind == model.CompleteUpload)) ||
 		slices.ContainsFunc(r.settings, differs)
 	if mayRepeat && op.createsVersion() && !op.isConditional() && op.mayHaveEffect() {
 		ids := f.possibleIDs(op.Key, op.Kind == model.DeleteObject, op)
@@ -194,7 +194,7 @@ func (r *request) preview(s folderState) (all []model.Bucket) {
 
 // isExempt reports whether an operation has changed nothing, and has a response that any state would excuse.
 func (f *folderHistory) isExempt(op *Operation) bool {
-	if op.Outcome != Answered || op.Succeeded() && !isObjectRead(op) {
+	if op.Outcome != Answered || (op.Succeeded() && !isObjectRead(op)) {
 		return false
 	}
 
@@ -218,10 +218,10 @@ func (f *folderHistory) matcher(op *Operation) func(*model.Response) bool {
 	if op.Response.Error != "" {
 		// S3 does not say which error takes precedence if a request is both invalid and refused by the state.
 		return func(r *model.Response) bool {
-			return r.Error == op.Response.Error || r.Error == model.InvalidRequest && op.Lock != model.Lock{}
+			return r.Error == op.Response.Error || (r.Error == model.InvalidRequest && op.Lock != model.Lock{})
 		}
 	}
-	if op.Kind != model.ListVersions || op.AtRest || !expires && !slices.ContainsFunc(f.ops, changes) {
+	if op.Kind != model.ListVersions || op.AtRest || (!expires && !slices.ContainsFunc(f.ops, changes)) {
 		return op.Response.Equal
 	}
 
@@ -246,10 +246,10 @@ func (f *folderHistory) isUnsettled(op *Operation, id string) bool {
 			continue
 		}
 		if !op.overlaps(o) {
-			acknowledged = acknowledged || o.Return < op.Call && o.createsVersion() && o.Response.Version.ID == id
+			acknowledged = acknowledged || (o.Return < op.Call && o.createsVersion() && o.Response.Version.ID == id)
 			continue
 		}
-		if id == model.Null || o.Kind == model.DeleteObject && o.VersionID == id {
+		if id == model.Null || (o.Kind == model.DeleteObject && o.VersionID == id) {
 			return !op.AtRest
 		}
 		changing = true

@@ -23,8 +23,8 @@ func (b *bucketHistory) checkSettings() {
 	events := b.enablingEvents()
 	for _, op := range b.bucketOps {
 		reads := isSettingRead(op)
-		if op.Response.Error == model.BucketNotEmpty || reads && op.Outcome == Unknown ||
-			op.Response.Error == model.AccessDenied && b.mayBeAbsent(op) { // a place is granted after its creation
+		if op.Response.Error == model.BucketNotEmpty || (reads && op.Outcome == Unknown) ||
+			(op.Response.Error == model.AccessDenied && b.mayBeAbsent(op)) { // a place is granted after its creation
 			continue
 		}
 		if reads && !op.AtRest && b.mayBeHalfDeleted(op) {
@@ -40,7 +40,8 @@ func (b *bucketHistory) checkSettings() {
 				return []settingsState{s}
 			}
 			next, response := s.Apply(&op.Request, model.Env{})
-			if op.Outcome == Unknown && next.Equal(s.Bucket) || op.Outcome != Unknown && !response.Equal(&op.Response) {
+			if (op.Outcome == Unknown && next.Equal(s.Bucket)) ||
+				(op.Outcome != Unknown && !response.Equal(&op.Response)) {
 				return b.applyWithStaleTrash(s, op)
 			}
 			return []settingsState{{next}}
@@ -82,7 +83,7 @@ func possibleValues[T any](ops []*Operation, from, to time.Duration, valueOf fun
 	}
 	for _, op := range ops {
 		v, ok := valueOf(op)
-		superseded := newest != nil && op != newest && (op.end() < newest.Call || newest.AtRest && !op.AtRest)
+		superseded := newest != nil && op != newest && (op.end() < newest.Call || (newest.AtRest && !op.AtRest))
 		if ok && op.Call <= to && !superseded {
 			all = append(all, v)
 		}
@@ -96,14 +97,14 @@ func (b *bucketHistory) mayBeAbsent(op *Operation) bool {
 		return false // the driver has created it long enough before
 	}
 	created := func(o *Operation) bool {
-		known := o.Kind == model.CreateBucket && o.Succeeded() || o.AtRest && o.Succeeded()
+		known := (o.Kind == model.CreateBucket && o.Succeeded()) || (o.AtRest && o.Succeeded())
 		return known && o.Return < op.Call-SettingsDelay
 	}
 	absent := possibleValues(b.bucketOps, op.Call, op.end(), func(o *Operation) (absent, ok bool) {
 		if o.Kind == model.DeleteBucket {
 			return true, o.mayHaveEffect()
 		}
-		return false, o.Kind == model.CreateBucket && o.Succeeded() || o.AtRest && o.Succeeded()
+		return false, (o.Kind == model.CreateBucket && o.Succeeded()) || (o.AtRest && o.Succeeded())
 	})
 	return !slices.ContainsFunc(b.bucketOps, created) || slices.Contains(absent, true)
 }
@@ -155,7 +156,7 @@ func (b *bucketHistory) possibleSettings(op *Operation) (all []model.Settings) {
 	for _, versioning := range b.possibleVersioning(op.Call, op.end()) {
 		for _, lock := range locks {
 			for _, trash := range b.possibleTrash(op.Call, op.end()) {
-				if !lock.Enabled && !trash || versioning == model.Enabled {
+				if (!lock.Enabled && !trash) || versioning == model.Enabled {
 					all = append(all, model.Settings{Versioning: versioning, ObjectLock: lock, Trash: trash})
 				}
 			}

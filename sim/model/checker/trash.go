@@ -186,7 +186,7 @@ func (r *request) deleteAhead(s folderState, id string) (next []folderState) {
 
 	after := s
 	for _, v := range candidates {
-		if v.ID == id || id == "" && isUnseen(v.ID) {
+		if v.ID == id || (id == "" && isUnseen(v.ID)) {
 			after.Bucket = after.Without(v.Key, v.ID)
 		}
 	}

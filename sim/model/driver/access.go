@@ -75,7 +75,7 @@ func classifyAdminError(reply Reply) (checker.Outcome, string) {
 func (d *Driver) probeAll(b *bucket) (answered bool) {
 	guests, configured := []string{""}, false
 	for _, op := range d.history.Ops {
-		configured = configured || op.Bucket == b.name && op.Kind.ConcernsConfig()
+		configured = configured || (op.Bucket == b.name && op.Kind.ConcernsConfig())
 		if op.Bucket == b.name && !slices.Contains(guests, op.Access.Guest) {
 			guests = append(guests, op.Access.Guest)
 		}

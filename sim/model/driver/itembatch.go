@@ -199,7 +199,7 @@ func (d *Driver) follow(s generator.Step, node int, p *partition) (answered bool
 			f = follower{}
 		}
 		p.followers[s.Key] = f
-		if code != model.MarkerExpired && (code != "" || !more && s.Wait == 0) {
+		if code != model.MarkerExpired && (code != "" || (!more && s.Wait == 0)) {
 			return true
 		}
 	}

@@ -127,7 +127,7 @@ func (d *Driver) resolve(s generator.Step) (r model.Request, ok bool) {
 	}
 
 	u, ok := byRank(target.uploads, s.Upload)
-	if !ok || s.Kind == model.CompleteUpload && len(u.parts) == 0 {
+	if !ok || (s.Kind == model.CompleteUpload && len(u.parts) == 0) {
 		return r, false
 	}
 	r.Upload = u.id

@@ -96,7 +96,7 @@ func (l *lane) drawRetention() model.Lock {
 // newObject returns a step that creates an object.
 func (l *lane) newObject(kind model.Kind) Step {
 	s := Step{Kind: kind, Key: l.key(), Size: l.drawSize(), Tags: l.drawTags(20)}
-	if l.bucket.locks && l.oneIn(4) || l.oneIn(100) {
+	if (l.bucket.locks && l.oneIn(4)) || l.oneIn(100) {
 		s.Lock = pick(l.generator, l.drawRetention(), l.drawRetention(), model.Lock{Hold: true})
 	}
 	return s

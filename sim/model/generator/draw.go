@@ -143,7 +143,7 @@ func (g *generator) newLane(index int, b *bucket) *lane {
 		return l
 	}
 	for _, f := range features {
-		if g.IntN(100) >= f.percent || f.needsLocks && !b.locks || f.notInPlaces && b.place {
+		if g.IntN(100) >= f.percent || (f.needsLocks && !b.locks) || (f.notInPlaces && b.place) {
 			continue
 		}
 		for range pick(g, 1, 1, 2, 4) {

@@ -217,7 +217,7 @@ func TestRoundTripOfRareStates(t *testing.T) {
 	checkRoundTrip(t, from, to)
 
 	for _, v := range to.listWithS3("locked") {
-		isLocked := v.Key == "1" || v.Key == "k" && v.VersionId == "null"
+		isLocked := v.Key == "1" || (v.Key == "k" && v.VersionId == "null")
 		reply := to.try(driver.S3, "DELETE "+v.target("locked"), "")
 		expectEqual(t, "the lock of "+v.target("locked"), isLocked, reply.Status != http.StatusNoContent)
 	}

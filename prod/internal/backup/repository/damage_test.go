@@ -105,7 +105,7 @@ func TestPassingFaultsDropNothing(t *testing.T) {
 		check(t, m.open().ensureReserve(ctx, repackBytesMax))
 		before, failed := m.names(""), false
 		m.hook = func(op string, id blob.ID) error {
-			if id[0] == 'p' && (op == "entry" || op == faulty && !failed) {
+			if id[0] == 'p' && (op == "entry" || (op == faulty && !failed)) {
 				failed = failed || op == faulty
 				return errInjected
 			}
@@ -238,12 +238,12 @@ func interruptEverywhere(t *testing.T, base *memory, command func(*Repository) e
 		for at, reached := 1, true; reached; at++ {
 			m, n := base.clone(), 0
 			m.hook = func(op string, _ blob.ID) error {
-				counts := op == "write" || op == "remove" && mode != "full" ||
-					mode == "once" && op != "entry" && op != "bytes"
+				counts := op == "write" || (op == "remove" && mode != "full") ||
+					(mode == "once" && op != "entry" && op != "bytes")
 				if counts {
 					n++
 				}
-				if counts && (n == at || n > at && mode != "once") {
+				if counts && (n == at || (n > at && mode != "once")) {
 					return errInjected
 				}
 				return nil
@@ -284,7 +284,7 @@ func TestInterruptedRun(t *testing.T) {
 	command := func(r *Repository) error { return errorOf(backUp(r, f, Outcome{Keep: []RunID{first.ID}})) }
 	interruptEverywhere(t, base, command, func(m *memory, err error) error {
 		r := m.open()
-		if runs := must(r.Runs(ctx)); runs[0].Kept != (len(runs) == 2) || err == nil && len(runs) != 2 {
+		if runs := must(r.Runs(ctx)); runs[0].Kept != (len(runs) == 2) || (err == nil && len(runs) != 2) {
 			return fmt.Errorf("runs: %+v", runs)
 		}
 		return errors.Join(verifyRun(r, first, history[0]), command(r),

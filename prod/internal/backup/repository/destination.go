@@ -32,7 +32,7 @@ func (d Destination) Validate() error {
 		return nil
 	}
 	u, err := url.Parse(d.Location)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || hasCredentials(d.Location) ||
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || hasCredentials(d.Location) ||
 		u.RawQuery+u.Fragment != "" || strings.Trim(u.Path, "/") == "" || d.Key == "" {
 		return errors.New("a backup on an S3 endpoint needs https://HOST/BUCKET[/PREFIX] and --key")
 	}

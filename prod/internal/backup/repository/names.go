@@ -75,7 +75,7 @@ func (n *Namer) advanceTo(e Entry) error {
 	top := firstSegment(e.Path)
 	ordered := !n.top[top] && !n.top[top+"/"]
 	if n.top != nil && top == firstSegment(n.last) {
-		ordered = e.Path > n.last || e.Path == n.last && (e.Version != "" || !n.current)
+		ordered = e.Path > n.last || (e.Path == n.last && (e.Version != "" || !n.current))
 	}
 	if !ordered {
 		return fmt.Errorf("%q is out of order after %q", e.Path, n.last)
@@ -85,7 +85,7 @@ func (n *Namer) advanceTo(e Entry) error {
 	}
 	n.top[top] = true
 	n.files = slices.DeleteFunc(n.files, func(size int) bool { return !strings.HasPrefix(e.Path, n.last[:size]) })
-	n.current = e.Version == "" || e.Path == n.last && n.current
+	n.current = e.Version == "" || (e.Path == n.last && n.current)
 	n.last = e.Path
 	return nil
 }
@@ -104,7 +104,7 @@ func (n *Namer) Name(e Entry) (path string, isDir bool, err error) {
 			break
 		}
 		suffix := ""
-		if slices.Contains(n.files, len(e.Path)-len(after)-1) || path == "" && n.top[segment] {
+		if slices.Contains(n.files, len(e.Path)-len(after)-1) || (path == "" && n.top[segment]) {
 			suffix = folderSuffix
 		}
 		path, rest = path+escapeName(segment, suffix)+"/", after

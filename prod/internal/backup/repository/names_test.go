@@ -60,7 +60,7 @@ func TestNamesNeverCollide(t *testing.T) {
 				for p := name; p != "."; p, isDir = path.Dir(p), true {
 					wasDir, seen := isFolder[p]
 					stillOpen := wasDir && isDir && strings.HasPrefix(previous+"/", p+"/")
-					if seen && !stillOpen || len(path.Base(p)) > nameSizeMax {
+					if (seen && !stillOpen) || len(path.Base(p)) > nameSizeMax {
 						t.Fatalf("%q: cannot create %q", k, p)
 					} else if seen {
 						break

@@ -107,7 +107,7 @@ func TestResume(t *testing.T) {
 func TestOnlyPruneDeletes(t *testing.T) {
 	m := newMemory()
 	m.hook = func(op string, id blob.ID) error {
-		if op == "remove" && id[0] != 's' || op == "write" && m.blobs[id] != nil {
+		if (op == "remove" && id[0] != 's') || (op == "write" && m.blobs[id] != nil) {
 			t.Errorf("%s %s", op, id)
 		}
 		return nil

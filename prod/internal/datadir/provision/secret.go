@@ -36,7 +36,7 @@ func (s *IgnoredSecret) Warnings() (list health.Warnings) {
 		return nil
 	}
 	k, err := s.identities.LocalKey(s.key)
-	list.AddIf(err != nil || k.Secret == s.valid && !k.Disabled, "init-secret", "", "GRANARY_INIT_SECRET differs "+
+	list.AddIf(err != nil || (k.Secret == s.valid && !k.Disabled), "init-secret", "", "GRANARY_INIT_SECRET differs "+
 		"from the secret of the access key %s, but has no effect on an existing store, so the key's old secret is "+
 		"still valid: to revoke it, run granary key rotate %[1]s --overlap 0s; then set the variable to the key's "+
 		"secret, or remove "+config.InitVariable, s.key)

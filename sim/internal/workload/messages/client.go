@@ -214,8 +214,8 @@ func (s *session) checkStepError(step Step, err error) {
 	lasting := !slices.Contains(volatileMailboxes, step.Box) && !slices.Contains(volatileMailboxes, step.To)
 	code, _ := mail.SMTPReply(err)
 	if slices.ContainsFunc(permanentErrors, func(kind error) bool { return errors.Is(err, kind) }) ||
-		lasting && step.Kind != Status && errors.Is(err, mail.ErrNoMailbox) ||
-		(step.Kind == Deliver || step.Kind == File) && code >= 500 {
+		(lasting && step.Kind != Status && errors.Is(err, mail.ErrNoMailbox)) ||
+		((step.Kind == Deliver || step.Kind == File) && code >= 500) {
 		s.addViolation(check.MailRefused, step.Box, "step %d, %s: %v", step.ID, step.Kind, err)
 	}
 }

@@ -221,8 +221,8 @@ func (s *session) recordAllViews() error {
 func (s *session) listMailboxes() ([]mail.MailboxInfo, error) {
 	boxes, err := s.account.Mailboxes(s.ctx)
 	return slices.DeleteFunc(boxes, func(b mail.MailboxInfo) bool {
-		used := slices.Contains(stableMailboxes, b.Name) || b.Name == "Junk" && s.household.enabled
-		return b.UIDValidity == 0 || b.SpecialUse != "" && !used
+		used := slices.Contains(stableMailboxes, b.Name) || (b.Name == "Junk" && s.household.enabled)
+		return b.UIDValidity == 0 || (b.SpecialUse != "" && !used)
 	}), err
 }
 

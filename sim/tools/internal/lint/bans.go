@@ -147,7 +147,7 @@ func (c *determinismChecker) setsMultipartBoundary(id *ast.Ident) bool {
 	ast.Inspect(fn, func(n ast.Node) bool {
 		if call, ok := n.(*ast.CallExpr); ok && call.Pos() > id.Pos() {
 			pkg, name := c.calleeName(call)
-			set = set || pkg == "mime/multipart" && name == "Writer.SetBoundary"
+			set = set || (pkg == "mime/multipart" && name == "Writer.SetBoundary")
 		}
 		return true
 	})

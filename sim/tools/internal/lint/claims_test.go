@@ -148,6 +148,6 @@ func commandRuns(command, test, dir string) bool {
 	selected, _ := regexp.MatchString(m[1], test) // an invalid pattern selects nothing
 	return selected && slices.ContainsFunc(strings.Fields(m[2]), func(pattern string) bool {
 		parent, recursive := strings.CutSuffix(pattern, "/...")
-		return parent == "./"+dir || recursive && isUnder("./"+dir, parent)
+		return parent == "./"+dir || (recursive && isUnder("./"+dir, parent))
 	})
 }

@@ -112,7 +112,7 @@ func checkEvidence(t *testing.T, tree fs.FS) (problems []string) {
 			return fs.SkipDir
 		}
 		isPage := entry.Name() == "DESIGN.md" || name == promisePage ||
-			path.Dir(name) == "docs/internals" && path.Ext(name) == ".md"
+			(path.Dir(name) == "docs/internals" && path.Ext(name) == ".md")
 		if !isPage && path.Ext(name) != ".go" && path.Ext(name) != ".patch" {
 			return nil
 		}

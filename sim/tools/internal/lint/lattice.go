@@ -185,7 +185,7 @@ func (ir *ImportRules) checkThirdPartyImport(from, imp string, test bool) string
 		if !isUnder(imp, r.key()) {
 			continue
 		}
-		if isUnderAny(from, r.cols[1]) || (test || isTestSupport(from)) && isUnderAny(from, r.cols[2]) {
+		if isUnderAny(from, r.cols[1]) || ((test || isTestSupport(from)) && isUnderAny(from, r.cols[2])) {
 			return ""
 		}
 		return fmt.Sprintf("allowed in [%s], in tests also in [%s]: %s",
@@ -245,5 +245,5 @@ func withoutInternal(p string) string { return strings.ReplaceAll(p, "/internal/
 // isTestSupport reports whether p is test support in core: a conformance suite, whose name ends in "test", or the
 // package for golden files.
 func isTestSupport(p string) bool {
-	return isUnder(p, "core") && strings.HasSuffix(p, "test") || p == "core/lib/golden"
+	return (isUnder(p, "core") && strings.HasSuffix(p, "test")) || p == "core/lib/golden"
 }

@@ -169,7 +169,7 @@ func TestLatticeRejectsImports(t *testing.T) {
 			p = Package{Path: c.from, TestImports: []string{c.imp}}
 		}
 		got := strings.Join(l.CheckPackage(p), "\n")
-		if c.wantReason == "" && got != "" || !strings.Contains(got, c.wantReason) {
+		if (c.wantReason == "" && got != "") || !strings.Contains(got, c.wantReason) {
 			t.Errorf("%s imports %s (test: %v): got %q, want the reason to have %q",
 				c.from, c.imp, c.test, got, c.wantReason)
 		}

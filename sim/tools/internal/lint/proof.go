@@ -69,7 +69,7 @@ func (c *determinismChecker) loopIgnoresMapOrder(loop *ast.RangeStmt) bool {
 
 func isBlank(e ast.Expr) bool {
 	id, ok := e.(*ast.Ident)
-	return e == nil || ok && id.Name == "_"
+	return e == nil || (ok && id.Name == "_")
 }
 
 // rangesOverMapValues reports whether loop ranges over maps.Values, whose loop variable may repeat.
@@ -147,14 +147,14 @@ func (p *mapOrderProver) checkStmt(s ast.Stmt) bool {
 	case *ast.SwitchStmt:
 		return p.checkSwitch(s)
 	case *ast.RangeStmt:
-		inner := s.Tok == token.DEFINE || isBlank(s.Key) && isBlank(s.Value)
+		inner := s.Tok == token.DEFINE || (isBlank(s.Key) && isBlank(s.Value))
 		_, iterates := p.c.pass.TypesInfo.TypeOf(s.X).Underlying().(*types.Signature)
 		return inner && !iterates && p.isPure(s.X) && p.checkInnerLoopOrCase(s.Body.List)
 	case *ast.BranchStmt:
-		if s.Label != nil || s.Tok != token.BREAK && s.Tok != token.CONTINUE {
+		if s.Label != nil || (s.Tok != token.BREAK && s.Tok != token.CONTINUE) {
 			return false
 		}
-		p.breaks = p.breaks || s.Tok == token.BREAK && p.depth == 0
+		p.breaks = p.breaks || (s.Tok == token.BREAK && p.depth == 0)
 		return true
 	case *ast.ReturnStmt:
 		return p.checkReturn(s)
@@ -169,7 +169,7 @@ func (p *mapOrderProver) checkInnerLoopOrCase(list []ast.Stmt) bool {
 }
 
 func (p *mapOrderProver) checkSwitch(s *ast.SwitchStmt) bool {
-	if !p.checkStmt(s.Init) || s.Tag != nil && !p.isPure(s.Tag) {
+	if !p.checkStmt(s.Init) || (s.Tag != nil && !p.isPure(s.Tag)) {
 		return false
 	}
 	for _, clause := range s.Body.List {

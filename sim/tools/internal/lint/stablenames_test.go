@@ -164,7 +164,7 @@ func (s nameSet) addDeclared(f *File, n ast.Node) {
 			return
 		}
 		switch name, value := n.Names[0].Name, stringValue(n.Values[0]); {
-		case !admin && strings.HasSuffix(name, "Job") || name == "JobName":
+		case (!admin && strings.HasSuffix(name, "Job")) || name == "JobName":
 			s.add("job", value)
 		case n.Type != nil && types.ExprString(n.Type) == "NoticeCode":
 			s.add("layout-notice", value)
@@ -205,7 +205,8 @@ func (s nameSet) addDeclared(f *File, n ast.Node) {
 // inspectProduct visits every syntax node of core and prod, except for tests.
 func inspectProduct(t *testing.T, visit func(*File, ast.Node)) {
 	for _, f := range filesOf(t) {
-		if f.Test || f.Syntax == nil || isTestSupport(f.Dir()) || !isUnder(f.Path, "core") && !isUnder(f.Path, "prod") {
+		if f.Test || f.Syntax == nil || isTestSupport(f.Dir()) ||
+			(!isUnder(f.Path, "core") && !isUnder(f.Path, "prod")) {
 			continue
 		}
 		for n := range ast.Preorder(f.Syntax) {

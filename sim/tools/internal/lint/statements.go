@@ -15,7 +15,7 @@ import (
 func CheckIfHeaders(files []*File) []string {
 	var problems []string
 	for _, f := range files {
-		if f.Test || f.Syntax == nil || !isUnder(f.Path, "core") && !isUnder(f.Path, "prod") {
+		if f.Test || f.Syntax == nil || (!isUnder(f.Path, "core") && !isUnder(f.Path, "prod")) {
 			continue
 		}
 		for node := range ast.Preorder(f.Syntax) {

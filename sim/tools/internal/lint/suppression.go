@@ -27,7 +27,7 @@ func suppressionsIn(fset *token.FileSet, f *ast.File) []Suppression {
 	for _, group := range f.Comments {
 		for _, comment := range group.List {
 			reason, ok := strings.CutPrefix(comment.Text, suppressionMark)
-			if !ok || reason != "" && reason[0] != ' ' && reason[0] != '\t' {
+			if !ok || (reason != "" && reason[0] != ' ' && reason[0] != '\t') {
 				continue
 			}
 			pos := fset.Position(comment.Pos())
@@ -87,5 +87,5 @@ func applySuppressions(fset *token.FileSet, found []analysis.Diagnostic, es []Su
 }
 
 func (s Suppression) coversLine(line int) bool {
-	return line == s.Pos.Line || s.ownLine && line == s.Pos.Line+1
+	return line == s.Pos.Line || (s.ownLine && line == s.Pos.Line+1)
 }

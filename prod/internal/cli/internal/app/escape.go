@@ -20,8 +20,8 @@ func escapeControls(text, keep string) string {
 	for text != "" {
 		r, size := utf8.DecodeRuneInString(text)
 		char := text[:size]
-		if r == utf8.RuneError && size == 1 ||
-			unicode.In(r, unicode.Cc, unicode.Bidi_Control) && !strings.ContainsRune(keep, r) {
+		if (r == utf8.RuneError && size == 1) ||
+			(unicode.In(r, unicode.Cc, unicode.Bidi_Control) && !strings.ContainsRune(keep, r)) {
 			char = strings.Trim(strconv.QuoteToASCII(char), `"`)
 		}
 		b.WriteString(char)

@@ -27,7 +27,7 @@ func TestParsePastTime(t *testing.T) {
 		"": "", "5": "", "-1d": "", "1M": "", "1 month": "", "1d5": "", "2026-13-01": "", "200y200y": "",
 	} {
 		at, err := ParsePastTime(text, now)
-		if got := at.UTC().Format(time.DateTime); (err != nil) != (want == "") || err == nil && got != want {
+		if got := at.UTC().Format(time.DateTime); (err != nil) != (want == "") || (err == nil && got != want) {
 			t.Errorf("%q: %s, %v; want %q", text, got, err, want)
 		}
 	}
@@ -44,7 +44,7 @@ func FuzzParseDuration(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		got, err := parseDuration(text)
 		want, stdErr := time.ParseDuration(text)
-		if got < 0 || err == nil && stdErr == nil && (got-want).Abs() > time.Duration(len(text))*time.Millisecond {
+		if got < 0 || (err == nil && stdErr == nil && (got-want).Abs() > time.Duration(len(text))*time.Millisecond) {
 			t.Errorf("%q: %v, want %v", text, got, want)
 		}
 	})

@@ -302,7 +302,7 @@ const websiteURLHeader = "X-Granary-Website"
 // --index or --error is set.
 func (p *websitePublisher) configureWebsite(ctx context.Context) error {
 	_, header, err := p.bucket.GetSubresource(ctx, "website")
-	if s3client.IsNotFound(err) || err == nil && p.Index+p.Error != "" {
+	if s3client.IsNotFound(err) || (err == nil && p.Index+p.Error != "") {
 		index, errorDoc := p.Index, p.Error
 		index = cmp.Or(index, bucketcmd.DefaultIndexDocument)
 		for _, key := range []string{"404.html", "error.html"} {

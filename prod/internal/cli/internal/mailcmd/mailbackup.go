@@ -43,7 +43,7 @@ func (aa mailArchiveArgs) openArchive(a *app.App) (mail.Archive, error) {
 	}
 
 	u, err := url.Parse(aa.Location)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil ||
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.User != nil ||
 		u.RawQuery+u.Fragment != "" || strings.Trim(u.Path, "/") == "" || aa.Key == "" {
 		return nil, app.UsageError(
 			errors.New("a backup on an S3 endpoint needs https://HOST/BUCKET[/PREFIX] and --key"))

@@ -89,7 +89,7 @@ func (s mailSettings) printMutt(a *app.App) {
 		set("smtp_url", muttURL(s.SMTP, "smtp", s.Address+"@"))
 	}
 
-	if s.IMAP.Security == "none" || s.SMTP != nil && s.SMTP.Security == "none" {
+	if s.IMAP.Security == "none" || (s.SMTP != nil && s.SMTP.Security == "none") {
 		set("ssl_force_tls", "no")
 	}
 	if s.IMAP.Security == "none" {

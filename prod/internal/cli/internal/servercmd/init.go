@@ -33,7 +33,7 @@ import (
 
 // convertDevStore turns a --dev store into the first node of a cluster, keeping its data.
 func (i Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
-	if i.Replicas != 1 && i.Replicas != 3 || i.MinZones != 0 || i.Zones != 0 || i.Gateway || i.From != "" {
+	if (i.Replicas != 1 && i.Replicas != 3) || i.MinZones != 0 || i.Zones != 0 || i.Gateway || i.From != "" {
 		return app.UsageError(errors.New("the data directory holds a --dev store, which keeps its data and grows to " +
 			"three replicas: omit --replicas, --zones, --min-zones, --gateway and --from, or choose another " +
 			"directory with --data"))
@@ -104,7 +104,7 @@ func (i Init) Run(a *app.App, line *kong.Context) error {
 	}
 	isDevStore := datadir.IsDevDataDir(loaded.Config.Data.Dir)
 	if coded.HasCode() && (isDevStore || i.From != "" ||
-		i.Replicas != coded.Replicas && i.Replicas != layout.DefaultParams().Replicas) {
+		(i.Replicas != coded.Replicas && i.Replicas != layout.DefaultParams().Replicas)) {
 		return app.UsageError(
 			errors.New("--code cannot be combined with --replicas, --from or a --dev store; set the " +
 				"code later with granary layout params --code"))
@@ -411,7 +411,7 @@ func awaitLayout(a *app.App, server *app.Client, s statusapi.Status) statusapi.S
 
 		tolerance := faultToleranceAfterJoin(s)
 		known := tolerance == nil || tolerance.Survives != ""
-		if s.Ready && known || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
+		if (s.Ready && known) || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
 			break
 		}
 

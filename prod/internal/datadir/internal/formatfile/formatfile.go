@@ -73,7 +73,7 @@ func parse(text string) (f File, err error) {
 	if err := f.Check(membership.LevelMax); formatErr == nil && err != nil {
 		return File{}, err
 	}
-	if !wellFormed || formatErr != nil || levelErr != nil || level == 0 || f.Kind != KindNode && f.Kind != KindDev {
+	if !wellFormed || formatErr != nil || levelErr != nil || level == 0 || (f.Kind != KindNode && f.Kind != KindDev) {
 		return File{}, fmt.Errorf("%w: corrupt %s file: %.100q", ErrCorrupt, Name, text)
 	}
 	return f, nil

@@ -54,6 +54,6 @@ func (r Rules) skips(class, subject string) bool {
 	return slices.ContainsFunc(r.skipped[class], func(rule string) bool {
 		prefix, isPattern := strings.CutSuffix(rule, "*")
 		return subject == rule || strings.HasPrefix(subject, rule+"/") ||
-			isPattern && strings.HasPrefix(subject, prefix)
+			(isPattern && strings.HasPrefix(subject, prefix))
 	})
 }

@@ -169,7 +169,7 @@ func (d *discovery) describeStruct(encoding string, s *types.Struct, addField fu
 	for i := range s.NumFields() {
 		field, tags := s.Field(i), reflect.StructTag(s.Tag(i))
 		tag := cmp.Or(tags.Get(encoding), tags.Get("json")) // the CBOR library falls back to JSON tags
-		if tag == "-" || !field.Exported() && !field.Embedded() {
+		if tag == "-" || (!field.Exported() && !field.Embedded()) {
 			continue
 		}
 		parts := strings.Split(tag, ",")
