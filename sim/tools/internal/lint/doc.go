@@ -12,6 +12,8 @@
 //  5. Formats. Nothing that a released version stores or sends may change; see the subpackage schema.
 //  6. Invariants. Each numbered invariant of a design page names a test that exists; see invariants_test.go.
 //  7. Build time. Tests must not force other packages to be compiled again; see recompile_test.go.
+//  8. Conditions. An if header hides no step ([CheckIfHeaders]), and && inside || has parentheses
+//     ([CheckMixedConditions]).
 //
 // go test -run . ./sim/tools/internal/lint applies all rules to the whole module. The analyzer is also a vet tool:
 //

@@ -59,3 +59,27 @@ func mentionsName(e ast.Expr, name string) bool {
 	}
 	return false
 }
+
+// CheckMixedConditions reports each && expression that is an operand of || without parentheses, in tests too. A reader
+// could not tell whether the precedence is what the author has intended.
+func CheckMixedConditions(files []*File) []string {
+	var problems []string
+	for _, f := range files {
+		if f.Syntax == nil {
+			continue
+		}
+		for node := range ast.Preorder(f.Syntax) {
+			or, ok := node.(*ast.BinaryExpr)
+			if !ok || or.Op != token.LOR {
+				continue
+			}
+			for _, operand := range []ast.Expr{or.X, or.Y} {
+				if and, ok := operand.(*ast.BinaryExpr); ok && and.Op == token.LAND {
+					problems = append(problems, fmt.Sprintf("%s:%d: && inside || needs parentheses or a name",
+						f.Path, f.Set.Position(and.Pos()).Line))
+				}
+			}
+		}
+	}
+	return problems
+}

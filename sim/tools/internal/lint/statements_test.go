@@ -35,3 +35,32 @@ func TestIfHeadersReportsHiddenSteps(t *testing.T) {
 		}
 	}
 }
+
+// TestMixedConditions checks the conditions of the tree.
+func TestMixedConditions(t *testing.T) {
+	for _, fault := range CheckMixedConditions(filesOf(t)) {
+		t.Error(fault)
+	}
+}
+
+func TestMixedConditionsNeedParentheses(t *testing.T) {
+	for condition, wantProblems := range map[string]int{
+		"a || b || c":           0,
+		"a && b && c":           0,
+		"a || (b && c)":         0,
+		"(a || b) && c":         0,
+		"a || f(b && c)":        0,
+		"a || b && c":           1,
+		"a && b || c":           1,
+		"a && (b || c && d)":    1,
+		"a && b || c || d && e": 2,
+	} {
+		f := ParseFile("bench/p/p_test.go", "package p\nvar x = "+condition+"\n")
+		if f.Err != nil {
+			t.Fatal(f.Err)
+		}
+		if problems := CheckMixedConditions([]*File{f}); len(problems) != wantProblems {
+			t.Errorf("%s: got %q, want %d problems", condition, problems, wantProblems)
+		}
+	}
+}
