@@ -238,9 +238,10 @@ func (c *client) restoreVersions(name string, versions []object.VersionEntry, co
 	c.ok(c.w.WithBucket(name, func(ctx context.Context, _ *bucket.Store, b bucket.Bucket) error {
 		objects := c.w.Machines[0].Node.Objects()
 		for _, v := range slices.Backward(versions) {
-			plan, err := objects.PlanRestore(ctx, &b, object.ExportedVersion{VersionEntry: v}, object.RestoreExact)
+			plan, err := objects.Restorer().PlanRestore(ctx, &b, object.ExportedVersion{VersionEntry: v},
+				object.RestoreExact)
 			if err == nil {
-				_, err = objects.Restore(ctx, plan, strings.NewReader(content))
+				_, err = objects.Restorer().Restore(ctx, plan, strings.NewReader(content))
 			}
 			if err != nil {
 				return err

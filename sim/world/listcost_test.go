@@ -57,9 +57,10 @@ func loadVersions(ctx context.Context, n *node.Node, b *bucket.Bucket, keys []st
 
 func loadUploads(ctx context.Context, n *node.Node, b *bucket.Bucket, keys []string, dead bool) error {
 	for _, k := range keys {
-		id, err := n.Objects().CreateUpload(ctx, b.ID, object.Key(k), nil, "", "", nil, object.UploadOptions{})
+		id, err := n.Objects().Uploads().CreateUpload(ctx, b.ID, object.Key(k), nil, "", "", nil,
+			object.UploadOptions{})
 		if err == nil && dead {
-			err = n.Objects().AbortUpload(ctx, b.ID, object.Key(k), id)
+			err = n.Objects().Uploads().AbortUpload(ctx, b.ID, object.Key(k), id)
 		}
 		if err != nil {
 			return err

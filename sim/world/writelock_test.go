@@ -157,12 +157,13 @@ func TestBucketDeletionAbortsUploads(t *testing.T) {
 	var id object.UploadID
 	part := func(ctx context.Context, n *node.Node) error {
 		data := strings.NewReader("content")
-		_, err := n.Objects().PutPart(ctx, b.ID, "key", id, 1, data.Size(), plainBody{data}, object.PartOptions{})
+		_, err := n.Objects().Uploads().PutPart(ctx, b.ID, "key", id, 1, data.Size(), plainBody{data},
+			object.PartOptions{})
 		return err
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		if err := w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			id, err = n.Objects().CreateUpload(ctx, b.ID, "key", nil, "", "", nil, object.UploadOptions{})
+			id, err = n.Objects().Uploads().CreateUpload(ctx, b.ID, "key", nil, "", "", nil, object.UploadOptions{})
 			if err != nil {
 				return err
 			}
@@ -183,7 +184,7 @@ func TestBucketDeletionAbortsUploads(t *testing.T) {
 			if err := part(ctx, n); !errors.Is(err, object.ErrNoSuchUpload) {
 				t.Errorf("a part of the old upload: %v", err)
 			}
-			page, err := n.Objects().ListUploads(ctx, again.ID, "", "", "", "", 10)
+			page, err := n.Objects().Uploads().ListUploads(ctx, again.ID, "", "", "", "", 10)
 			if len(page.Uploads) > 0 {
 				t.Errorf("the new bucket has %v", page.Uploads)
 			}

@@ -217,14 +217,14 @@ func (w *world) stored() (all []any) {
 		objects := w.host.Node.Objects()
 		buckets, bucketsErr := w.buckets.LocalBuckets()
 		versions, versionsErr := objects.ListVersions(ctx, b.ID, object.VersionsQuery{Max: 100})
-		uploads, uploadsErr := objects.ListUploads(ctx, b.ID, "", "", "", "", 100)
+		uploads, uploadsErr := objects.Uploads().ListUploads(ctx, b.ID, "", "", "", "", 100)
 		all = []any{buckets, versions, uploads}
 		for _, v := range versions.Versions {
 			info, err := objects.Head(ctx, b.ID, v.Key, v.Version) // fails for a delete marker
 			all = append(all, info, err != nil)
 		}
 		for _, u := range uploads.Uploads {
-			parts, _, _, err := objects.ListParts(ctx, b.ID, u.Key, u.ID, 0, 100)
+			parts, _, _, err := objects.Uploads().ListParts(ctx, b.ID, u.Key, u.ID, 0, 100)
 			all, uploadsErr = append(all, parts), errors.Join(uploadsErr, err)
 		}
 		return errors.Join(bucketsErr, versionsErr, uploadsErr)

@@ -64,9 +64,16 @@ func (p *objectProbe) Copy(ctx context.Context, b *bucket.Bucket, k object.Key, 
 	return p.Objects.Copy(ctx, b, k, p.probeSource(src), h, opts)
 }
 
-func (p *objectProbe) CopyPart(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int,
+func (p *objectProbe) Uploads() backend.Uploads { return probedUploads{p.Objects.Uploads(), p} }
+
+type probedUploads struct {
+	backend.Uploads
+	probe *objectProbe
+}
+
+func (p probedUploads) CopyPart(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int,
 	src object.CopySource, opts object.PartOptions) (object.PartInfo, error) {
-	return p.Objects.CopyPart(ctx, b, k, u, n, p.probeSource(src), opts)
+	return p.Uploads.CopyPart(ctx, b, k, u, n, p.probe.probeSource(src), opts)
 }
 
 // probeSource applies failAll to the content that a copy reads.

@@ -40,7 +40,7 @@ var _ Buckets = (*bucket.Store)(nil)
 // AdaptObjectStore adapts an object.Store to the Objects interface.
 func AdaptObjectStore(s *object.Store) backend.Objects { return storeAdapter{s} }
 
-// storeAdapter wraps an object.Store so that Get returns the Object interface.
+// storeAdapter wraps an object.Store so that its methods return the interfaces of package backend.
 type storeAdapter struct{ *object.Store }
 
 // Get opens an object for reading. On failure it returns a nil interface, not a typed nil pointer.
@@ -52,6 +52,9 @@ func (s storeAdapter) Get(ctx context.Context, b bucket.BucketID, k object.Key, 
 	}
 	return found, nil
 }
+
+// Uploads adapts object.Store.Uploads.
+func (s storeAdapter) Uploads() backend.Uploads { return s.Store.Uploads() }
 
 // WithOptions adapts object.Store.WithOptions.
 func (s storeAdapter) WithOptions(o table.ReadOptions) backend.Objects {

@@ -385,7 +385,8 @@ const lastUpload = "uploadId=LAST"
 func (w *world) createUpload(key object.Key) {
 	w.t.Helper()
 	w.withBucket(func(ctx context.Context, b bucket.Bucket) (err error) {
-		w.uploadID, err = w.host.Node.Objects().CreateUpload(ctx, b.ID, key, nil, "", "", nil, object.UploadOptions{})
+		w.uploadID, err = w.host.Node.Objects().Uploads().CreateUpload(ctx, b.ID, key, nil, "", "", nil,
+			object.UploadOptions{})
 		return err
 	})
 }

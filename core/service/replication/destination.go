@@ -182,9 +182,9 @@ func (w *Worker) checkDestination(ctx context.Context, b *bucket.Bucket, to buck
 		return err
 	}
 
-	local, err := w.Objects.ListUploads(ctx, b.ID, key, "", "", "", 1000)
+	local, err := w.Objects.Uploads().ListUploads(ctx, b.ID, key, "", "", "", 1000)
 	for page := local; err == nil && page.Truncated; {
-		page, err = w.Objects.ListUploads(ctx, b.ID, key, "", page.NextKey, page.NextUpload, 1000)
+		page, err = w.Objects.Uploads().ListUploads(ctx, b.ID, key, "", page.NextKey, page.NextUpload, 1000)
 		local.Uploads = append(local.Uploads, page.Uploads...)
 	}
 

@@ -141,7 +141,7 @@ func (n *testNode) compose() {
 	n.changeFeed = changefeed.New(changefeed.Config{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock,
 		ListKeys: n.store.ListVersionedKeys})
 	n.expirer = expiry.New(expiry.Config{Env: n.Env, Store: n.tables.Store, Rows: rows, Objects: n.store,
-		Topology: topology, Endpoint: n.Endpoint,
+		Uploads: n.store.Uploads(), Topology: topology, Endpoint: n.Endpoint,
 		CheckRules: func(context.Context, *bucket.Bucket) error { return nil }})
 	n.deleter = BucketDeleter{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock}
 	n.repair = repair.New(repair.Config{Env: n.Env, Blocks: n.blocks, KV: n.local, Topology: topology,

@@ -20,12 +20,12 @@ import (
 // Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, ErrDeclaredSize,
 // ErrEncrypted, any error from o.Combine, *quorum.Error.
 // Cost: 1 round trip with a speculative read, else 2, or more for thousands of parts.
-func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
+func (u Uploads) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
 	error) {
 	if err := checkPartOrder(o.Parts); err != nil {
 		return Info{}, err
 	}
-	c, err := s.newCompletion(ctx, newObjectWrite(in, k, WriteOptions{Condition: o.Condition}), id, o)
+	c, err := u.newCompletion(ctx, newObjectWrite(in, k, WriteOptions{Condition: o.Condition}), id, o)
 	if err != nil {
 		return Info{}, err
 	}
@@ -41,7 +41,7 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	// second attempt is then not definite.
 	info, err = c.completeAfterQuorumRead(ctx)
 	if errors.Is(early, quorum.ErrUnknown) {
-		s.env.Sometimes("a speculative completion had an unknown outcome", true)
+		u.s.env.Sometimes("a speculative completion had an unknown outcome", true)
 		err = quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
 	}
 	return info, err
@@ -57,13 +57,13 @@ type completion struct {
 	nonce     uint64 // see UploadRow.CompletionNonce
 }
 
-func (s *Store) newCompletion(ctx context.Context, w objectWrite, id UploadID, o CompleteOptions) (c *completion,
+func (u Uploads) newCompletion(ctx context.Context, w objectWrite, id UploadID, o CompleteOptions) (c *completion,
 	err error) {
-	c = &completion{s: s, w: w, id: id, options: o, versionID: model.CompletedVersionID(id, o.Parts)}
+	c = &completion{s: u.s, w: w, id: id, options: o, versionID: model.CompletedVersionID(id, o.Parts)}
 	for c.nonce == 0 {
-		c.nonce = s.env.Rand("object/id").Uint64()
+		c.nonce = u.s.env.Rand("object/id").Uint64()
 	}
-	c.w.uploadRead, err = s.stampReadOfUpload(ctx, id)
+	c.w.uploadRead, err = u.stampReadOfUpload(ctx, id)
 	return c, err
 }
 
@@ -72,11 +72,11 @@ func (s *Store) newCompletion(ctx context.Context, w objectWrite, id UploadID, o
 // that was sent, if any.
 func (c *completion) completeSpeculatively(ctx context.Context) (info Info, confirmed bool, err error) {
 	s, k, parts := c.s, c.w.key, c.options.Parts
-	if c.w.Condition.IsSet() || parts[len(parts)-1].Number >= parts[0].Number+s.partsPerFetch() {
+	if c.w.Condition.IsSet() || parts[len(parts)-1].Number >= parts[0].Number+s.Uploads().partsPerFetch() {
 		return Info{}, false, nil
 	}
 
-	args, err := s.fetchPartsArgsFrom(k, c.id, parts[0].Number)
+	args, err := s.Uploads().fetchPartsArgsFrom(k, c.id, parts[0].Number)
 	if err != nil {
 		return Info{}, false, nil
 	}
@@ -90,7 +90,7 @@ func (c *completion) completeSpeculatively(ctx context.Context) (info Info, conf
 	defer f.Close()
 
 	up, found, _ := table.DecodeRow(f, s.rows.Uploads, model.UploadSortKey(k, c.id))
-	attempts, err := s.decodeAttempts(f)
+	attempts, err := s.Uploads().decodeAttempts(f)
 	if err != nil || !found || !up.IsOpen() ||
 		decryptPartSums(c.w.bucket, k, c.id, up, attempts, c.options.SSEC) != nil {
 		return Info{}, false, nil
@@ -109,7 +109,7 @@ func (c *completion) completeSpeculatively(ctx context.Context) (info Info, conf
 // completeAfterQuorumRead reads the upload and its parts at a quorum, and then completes it.
 func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) {
 	b, k := c.w.bucket, c.w.key
-	up, attempts, err := c.s.readListedParts(ctx, b, k, c.id, c.options.Parts)
+	up, attempts, err := c.s.Uploads().readListedParts(ctx, b, k, c.id, c.options.Parts)
 	if err != nil {
 		return Info{}, err
 	}
@@ -132,7 +132,7 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 	if err != nil {
 		return Info{}, err
 	}
-	if err := c.s.replicateBlockLists(ctx, b, k, v, attempts); err != nil {
+	if err := c.s.Uploads().replicateBlockLists(ctx, b, k, v, attempts); err != nil {
 		return Info{}, err
 	}
 	return c.commit(ctx, up, attempts, v, nil)
@@ -251,7 +251,7 @@ func (c *completion) repeatCompletion(ctx context.Context, up model.UploadRow) (
 // if the winner listed the same parts.
 func (c *completion) resolveCompletionRace(ctx context.Context) (Info, error) {
 	s, b, k, id := c.s, c.w.bucket, c.w.key, c.id
-	up, f, err := s.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
+	up, f, err := s.Uploads().readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
 	if err != nil {
 		return Info{}, err
 	}

@@ -120,7 +120,7 @@ func playOvertakenCompletion(c *versionCluster) error {
 	u := c.upload("k")
 	parts := u.parts([]byte("first"))
 	complete := func(ctx context.Context, s *Store, pause time.Duration) error {
-		_, err := s.CompleteUpload(ctx, versionedBucket, "k", u.id, CompleteOptions{Parts: parts, Size: -1,
+		_, err := s.Uploads().CompleteUpload(ctx, versionedBucket, "k", u.id, CompleteOptions{Parts: parts, Size: -1,
 			Condition: Condition{Absent: true}, Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				return BodyDigests{ETag: "whole"}, s.env.Sleep(ctx, pause)
 			}})

@@ -154,14 +154,14 @@ func (uw *uploadWriter) referToPart(ctx context.Context, source *Object, p model
 //
 // Errors: as Get for the source and as PutPart for the destination; ErrInvalidRange; any error from
 // src.Check.
-func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int,
+func (u Uploads) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int,
 	src CopySource, opts PartOptions) (PartInfo, error) {
-	if err := s.copies.Acquire(ctx, limit.ClientFrom(ctx)); err != nil {
+	if err := u.s.copies.Acquire(ctx, limit.ClientFrom(ctx)); err != nil {
 		return PartInfo{}, err
 	}
-	defer s.copies.Release(limit.ClientFrom(ctx), 1)
+	defer u.s.copies.Release(limit.ClientFrom(ctx), 1)
 
-	o, err := s.Get(ctx, src.Bucket, src.Key, GetOptions{Offset: src.Start, SSEC: src.SSEC,
+	o, err := u.s.Get(ctx, src.Bucket, src.Key, GetOptions{Offset: src.Start, SSEC: src.SSEC,
 		Version: src.Version, Ranged: src.End > 0})
 	if err != nil {
 		return PartInfo{}, err
@@ -181,6 +181,6 @@ func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 		return PartInfo{}, err
 	}
 	defer r.Close()
-	opts.copied = s.hasFeature(featureCopiedParts)
-	return s.PutPart(ctx, b, k, id, n, end-src.Start, src.Body(io.Reader(r)), opts)
+	opts.copied = u.s.hasFeature(featureCopiedParts)
+	return u.PutPart(ctx, b, k, id, n, end-src.Start, src.Body(io.Reader(r)), opts)
 }

@@ -3,7 +3,8 @@
 //
 // Store is the entry point. A node calls model.RegisterTables, creates the Store with New, and calls Store.Start to
 // run its background job. Any node can coordinate a request for any bucket. [Store.WithOptions] selects the
-// consistency level of a request.
+// consistency level of a request. [Store.Uploads] provides multipart uploads, and [Store.Restorer] writes the
+// versions of a backup.
 //
 // Package model defines the rows. The change feed, lifecycle rules and the release of blocks have the packages
 // changefeed, expiry and reclaim, which a request never calls.

@@ -84,12 +84,13 @@ func TestEncryptedParts(t *testing.T) {
 	one, two := content(1, PartSizeMin+77), content(2, 999)
 	for name, key := range map[Key]*ssec.Key{"with the key": aliceKey, "without": nil} {
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
-			id, err := s.CreateUpload(ctx, testBucket, name, nil, "SHA256", "", aliceKey, UploadOptions{})
+			id, err := s.Uploads().CreateUpload(ctx, testBucket, name, nil, "SHA256", "", aliceKey, UploadOptions{})
 			if err != nil {
 				return err
 			}
 			part := func(n int, data []byte, key *ssec.Key) error {
-				_, err := s.PutPart(ctx, testBucket, name, id, n, int64(len(data)), secret(data, key), PartOptions{})
+				_, err := s.Uploads().PutPart(ctx, testBucket, name, id, n, int64(len(data)), secret(data, key),
+					PartOptions{})
 				return err
 			}
 			err = errors.Join(part(2, two, aliceKey), part(1, two, aliceKey), part(1, one, aliceKey))
@@ -103,7 +104,7 @@ func TestEncryptedParts(t *testing.T) {
 				return fmt.Errorf("part with another key: %v", err)
 			}
 			var sums int
-			info, err := s.CompleteUpload(ctx, plainBucket, name, id, CompleteOptions{Size: -1, SSEC: key,
+			info, err := s.Uploads().CompleteUpload(ctx, plainBucket, name, id, CompleteOptions{Size: -1, SSEC: key,
 				Parts: []PartRef{{Number: 1, ETag: tagOf(one)}, {Number: 2, ETag: tagOf(two)}},
 				Combine: func(up UploadInfo, parts []PartInfo) (BodyDigests, error) {
 					for _, p := range parts {
@@ -209,15 +210,17 @@ func TestEncryptedAtRest(t *testing.T) {
 			putSecret(ctx, s, "large", text, key)); err != nil {
 			return err
 		}
-		id, err := s.CreateUpload(ctx, testBucket, "upload", nil, "SHA256", "FULL_OBJECT", key, UploadOptions{})
+		id, err := s.Uploads().CreateUpload(ctx, testBucket, "upload", nil, "SHA256", "FULL_OBJECT", key,
+			UploadOptions{})
 		if err != nil {
 			return err
 		}
-		_, err = s.PutPart(ctx, testBucket, "upload", id, 1, int64(len(text)), secret(text, key), PartOptions{})
+		_, err = s.Uploads().PutPart(ctx, testBucket, "upload", id, 1, int64(len(text)), secret(text, key),
+			PartOptions{})
 		if err != nil {
 			return err
 		}
-		_, err = s.CompleteUpload(ctx, plainBucket, "upload", id, CompleteOptions{Size: -1, SSEC: key,
+		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, "upload", id, CompleteOptions{Size: -1, SSEC: key,
 			Parts: []PartRef{{Number: 1, ETag: tagOf(text)}},
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				return BodyDigests{ETag: "x-1", Checksums: []Checksum{{Algo: "SHA256", Value: legibleSum("all")}}}, nil

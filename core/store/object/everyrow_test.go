@@ -111,12 +111,12 @@ func putOrphanedBlock(ctx context.Context, s *Store, k Key, data []byte) error {
 }
 
 func putAbortedUpload(ctx context.Context, s *Store, k Key, data []byte) error {
-	id, err := s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, UploadOptions{})
+	id, err := s.Uploads().CreateUpload(ctx, testBucket, k, nil, "", "", nil, UploadOptions{})
 	if err != nil {
 		return err
 	}
-	_, err = s.PutPart(ctx, testBucket, k, id, 1, int64(len(data)), newBody(data), PartOptions{})
-	return errors.Join(err, s.AbortUpload(ctx, testBucket, k, id))
+	_, err = s.Uploads().PutPart(ctx, testBucket, k, id, 1, int64(len(data)), newBody(data), PartOptions{})
+	return errors.Join(err, s.Uploads().AbortUpload(ctx, testBucket, k, id))
 }
 
 func (r *lostRowRun) deleteObjects() {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"time"
 
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -86,20 +85,6 @@ func (s *Store) ListVersionRange(ctx context.Context, b bucket.BucketID, k Key,
 		return bytes.Compare(others[:], own[:])
 	})
 	return all, nil
-}
-
-// LastPartTime returns the time at which the latest part of an upload was stored, or the zero time if it has none.
-//
-// Errors: *quorum.Error.
-// Cost: 1 round trip for every 1,000 part attempts.
-func (s *Store) LastPartTime(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (last time.Time, err error) {
-	parts, _, err := s.scanParts(ctx, b, k, id, 0, PartMax)
-	for _, p := range parts {
-		if p.Modified.After(last) {
-			last = p.Modified
-		}
-	}
-	return last, err
 }
 
 // checkMarkerIsAlone lists a key's versions at a quorum, because one replica may have missed some, and returns

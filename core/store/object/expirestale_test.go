@@ -132,7 +132,7 @@ func TestExpirationOfUploadAtStaleReplica(t *testing.T) {
 			if _, err := stale.expirer.ExpirePage(ctx, plainBucket, later.Add(3*24*time.Hour), []byte{1}); err != nil {
 				return err
 			}
-			page, err := s.ListUploads(ctx, testBucket, "", "", "", "", PageMax)
+			page, err := s.Uploads().ListUploads(ctx, testBucket, "", "", "", "", PageMax)
 			uploads = page.Uploads
 			return err
 		})
@@ -172,7 +172,7 @@ func TestExpirationContinuesAfterLostRow(t *testing.T) {
 				t.Errorf("table %d: the versions are %q", lost, got)
 			}
 			a.must(func(ctx context.Context, s *Store) error {
-				page, err := s.ListUploads(ctx, testBucket, prefix, "", "", "", PageMax)
+				page, err := s.Uploads().ListUploads(ctx, testBucket, prefix, "", "", "", PageMax)
 				if len(page.Uploads) > 0 {
 					t.Errorf("table %d: the upload of %q remains", lost, prefix)
 				}

@@ -187,7 +187,8 @@ func (h *history) upload(k Key) error {
 	v, options := h.newVersion(k)
 	u := &uploadTest{c: h.c, k: k}
 	err := h.send("create upload of "+string(k), func(ctx context.Context, s *Store) (err error) {
-		u.id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, UploadOptions{Modified: options.Modified})
+		u.id, err = s.Uploads().CreateUpload(ctx, testBucket, k, nil, "", "", nil,
+			UploadOptions{Modified: options.Modified})
 		return err
 	})
 	if err != nil {
@@ -204,9 +205,10 @@ func (h *history) upload(k Key) error {
 	restore()
 
 	complete := func(ctx context.Context, s *Store) (Info, error) {
-		return s.CompleteUpload(ctx, &h.bucket, k, u.id, CompleteOptions{Size: -1, Condition: options.Condition,
-			Parts:   []PartRef{{Number: 1, ETag: tagOf([]byte(v.data))}},
-			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: v.data}, nil }})
+		return s.Uploads().CompleteUpload(ctx, &h.bucket, k, u.id,
+			CompleteOptions{Size: -1, Condition: options.Condition,
+				Parts:   []PartRef{{Number: 1, ETag: tagOf([]byte(v.data))}},
+				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: v.data}, nil }})
 	}
 	err = h.sendTwice(fmt.Sprint("complete ", options.Condition.IsSet()), func(ctx context.Context, s *Store) error {
 		info, err := complete(ctx, s)

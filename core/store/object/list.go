@@ -185,7 +185,7 @@ func commonPrefixOf(key, prefix, delimiter string) (folder string, ok bool) {
 //
 // Errors: ErrBadToken if uploadMarker is not an upload ID; *quorum.Error.
 // Cost: 1 round trip if the replicas have converged.
-func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, delimiter, keyMarker,
+func (u Uploads) ListUploads(ctx context.Context, b bucket.BucketID, prefix, delimiter, keyMarker,
 	uploadMarker string, max int) (UploadsPage, error) {
 	if !utf8.ValidString(delimiter) {
 		delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
@@ -195,9 +195,10 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 		return UploadsPage{}, err
 	}
 
-	res, err := table.ListRows(ctx, s.tables, s.rows.Uploads, table.ListRequest{Subject: "uploads",
-		PK: model.PartitionKeyOf(b), Budget: s.tables.NewScanBudget(),
-		Prefix: model.EscapePrefix(prefix), Delimiter: model.EscapePrefix(delimiter), From: from, Max: max}, s.options)
+	res, err := table.ListRows(ctx, u.s.tables, u.s.rows.Uploads, table.ListRequest{Subject: "uploads",
+		PK: model.PartitionKeyOf(b), Budget: u.s.tables.NewScanBudget(),
+		Prefix: model.EscapePrefix(prefix), Delimiter: model.EscapePrefix(delimiter), From: from, Max: max},
+		u.s.options)
 	if err != nil {
 		return UploadsPage{}, err
 	}

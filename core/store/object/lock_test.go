@@ -168,16 +168,16 @@ func TestLockOfUploads(t *testing.T) {
 		var up UploadID
 		a.must(func(ctx context.Context, s *Store) (err error) {
 			lock := a.retentionFor(bucket.Compliance, time.Hour)
-			up, err = s.CreateUpload(ctx, testBucket, "up", nil, "", "", nil, UploadOptions{Lock: lock})
+			up, err = s.Uploads().CreateUpload(ctx, testBucket, "up", nil, "", "", nil, UploadOptions{Lock: lock})
 			if err != nil {
 				return err
 			}
-			_, err = s.PutPart(ctx, testBucket, "up", up, 1, 4, newBody([]byte("part")), PartOptions{})
+			_, err = s.Uploads().PutPart(ctx, testBucket, "up", up, 1, 4, newBody([]byte("part")), PartOptions{})
 			return err
 		})
 		var v string
 		b.must(func(ctx context.Context, s *Store) error {
-			i, err := s.CompleteUpload(ctx, plainBucket, "up", up, CompleteOptions{
+			i, err := s.Uploads().CompleteUpload(ctx, plainBucket, "up", up, CompleteOptions{
 				Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
 				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil }})
 			v = i.VersionName

@@ -20,17 +20,25 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Uploads provides the multipart uploads of a Store. An upload begins with CreateUpload, receives its parts from
+// PutPart and CopyPart, and ends with CompleteUpload or AbortUpload. All of its state is in replicated rows, so each
+// call may go to another node. It is safe for concurrent use.
+type Uploads struct{ s *Store }
+
+// Uploads returns the multipart uploads of s, at the same consistency level.
+func (s *Store) Uploads() Uploads { return Uploads{s} }
+
 // CreateUpload starts a multipart upload, in 1 round. algo and typ are its checksum algorithm and type, or
 // empty. key, if not nil, is the SSE-C key of all parts.
 //
 // Errors: ErrBadKey, *quorum.Error.
-func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, headers []Header, algo,
+func (u Uploads) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, headers []Header, algo,
 	typ string, key *ssec.Key, opts UploadOptions) (UploadID, error) {
-	if err := cmp.Or(CheckKey(k), s.checkRowFits(model.PartitionKeyOf(b))); err != nil {
+	if err := cmp.Or(CheckKey(k), u.s.checkRowFits(model.PartitionKeyOf(b))); err != nil {
 		return UploadID{}, err
 	}
-	id := UploadID(s.env.Secret(len(UploadID{}))).WithCoding(s.shouldCode(headers))
-	stamp, err := s.clock.Now(ctx)
+	id := UploadID(u.s.env.Secret(len(UploadID{}))).WithCoding(u.s.shouldCode(headers))
+	stamp, err := u.s.clock.Now(ctx)
 	if err != nil {
 		return id, err
 	}
@@ -41,7 +49,7 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 		return id, err
 	}
 
-	lock, err := s.retention.buildVersionLock(LockState{}, opts.Lock)
+	lock, err := u.s.retention.buildVersionLock(LockState{}, opts.Lock)
 	if err != nil {
 		return id, err
 	}
@@ -52,23 +60,23 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 		return id, err
 	}
 
-	row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
+	row, err := u.s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {
 		return id, err
 	}
-	return id, s.saveRows(ctx, b, "upload of "+model.QuoteKey(k), row)
+	return id, u.s.saveRows(ctx, b, "upload of "+model.QuoteKey(k), row)
 }
 
 // readUpload runs the named fetch at a quorum and returns the upload's row together with the fetch result,
 // which the caller must close. It returns ErrNoSuchUpload for a missing or aborted upload.
-func (s *Store) readUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID, fetch string,
+func (u Uploads) readUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID, fetch string,
 	args []byte) (model.UploadRow, *table.FetchResult, error) {
 	sort := model.UploadSortKey(k, id)
-	f, err := s.tables.Fetch(ctx, fetch, model.PartitionKeyOf(b), args, "upload of "+model.QuoteKey(k), s.options)
+	f, err := u.s.tables.Fetch(ctx, fetch, model.PartitionKeyOf(b), args, "upload of "+model.QuoteKey(k), u.s.options)
 	if err != nil {
 		return model.UploadRow{}, nil, err
 	}
-	row, ok, err := table.DecodeRow(f, s.rows.Uploads, sort)
+	row, ok, err := table.DecodeRow(f, u.s.rows.Uploads, sort)
 	if err == nil && (!ok || row.State == model.UploadAborted) {
 		err = fmt.Errorf("upload %v of %s: %w", id, model.QuoteKey(k), ErrNoSuchUpload)
 	}
@@ -81,8 +89,8 @@ func (s *Store) readUpload(ctx context.Context, b bucket.BucketID, k Key, id Upl
 
 // readOpenUpload reads an upload's row at a quorum, and returns ErrNoSuchUpload unless the upload is still in
 // progress.
-func (s *Store) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (model.UploadRow, error) {
-	row, f, err := s.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
+func (u Uploads) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (model.UploadRow, error) {
+	row, f, err := u.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
 	if err != nil {
 		return row, err
 	}
@@ -108,10 +116,11 @@ func uploadInfoOf(id UploadID, k Key, row model.UploadRow) UploadInfo {
 //
 // Errors: ErrNoSuchUpload, *quorum.Error.
 // Cost: no quorum read if the nearest replica has the upload, otherwise 1 round trip.
-func (s *Store) HeadUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (UploadInfo, error) {
-	row, f, err := s.atLevel(table.Eventual).readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
+func (u Uploads) HeadUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (UploadInfo, error) {
+	nearest := u.s.atLevel(table.Eventual).Uploads()
+	row, f, err := nearest.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
 	if err != nil {
-		if row, f, err = s.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id)); err != nil {
+		if row, f, err = u.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id)); err != nil {
 			return UploadInfo{}, err
 		}
 	}
@@ -125,7 +134,7 @@ func (s *Store) HeadUpload(ctx context.Context, b bucket.BucketID, k Key, id Upl
 // Errors: ErrNoSuchUpload, ErrInvalidPart, ErrTooLarge; ErrEncrypted, ErrNotEncrypted or ErrUploadKey for a
 // wrong SSE-C key; any error from body; *quorum.Error.
 // Cost: about 1 round trip after the last byte with a speculative commit, else 2.
-func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int, size int64,
+func (u Uploads) PutPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int, size int64,
 	body Body, opts PartOptions) (PartInfo, error) {
 	if n < 1 || n > PartMax {
 		return PartInfo{}, fmt.Errorf("part number %d: %w: want 1 to %d", n, ErrInvalidPart, PartMax)
@@ -135,16 +144,16 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	}
 
 	// Each attempt owns its blocks, so discarding one upload of a part number cannot free those of another.
-	owner := block.Owner(model.NewID(s.env))
+	owner := block.Owner(model.NewID(u.s.env))
 	ref := block.Ref{Owner: owner, Key: string(k), Upload: id, Part: n, Coded: id.IsCoded()}
 	key := body.SSEC()
 	if key != nil && size < 0 {
 		return PartInfo{}, fmt.Errorf("encrypted part %d: %w: its size must be known", n, ErrInvalidPart)
 	}
-	if err := s.checkUploadFits(ctx, max(size, 1), ref.Coded); err != nil {
+	if err := u.s.checkUploadFits(ctx, max(size, 1), ref.Coded); err != nil {
 		return PartInfo{}, err
 	}
-	w, err := s.newUploadWriter(ctx, b, ref, key, size, opts.Deduplicate)
+	w, err := u.s.newUploadWriter(ctx, b, ref, key, size, opts.Deduplicate)
 	if err != nil {
 		return PartInfo{}, err
 	}
@@ -152,9 +161,9 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	defer w.cancelUnlessCommitted()
 
 	// Look up the upload while the body is stored, which hides that round trip.
-	lookup := s.newBoundedTasks(ctx, inFlightMax)
+	lookup := u.s.newBoundedTasks(ctx, inFlightMax)
 	defer lookup.cancelAndWait()
-	found := s.findUploadOfPart(lookup, w)
+	found := u.findUploadOfPart(lookup, w)
 	if err := w.storeBody(ctx, body, nil, false); err != nil {
 		return PartInfo{}, err
 	}
@@ -162,7 +171,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if err != nil {
 		return PartInfo{}, err
 	}
-	return s.commitPart(ctx, w, size, sums, opts, found)
+	return u.commitPart(ctx, w, size, sums, opts, found)
 }
 
 // partTarget is the result of the quorum read that accompanies a new attempt to upload a part.
@@ -173,9 +182,9 @@ type partTarget struct {
 }
 
 // commitPart stores the row of the part whose body w has received, and waits for the quorum read found.
-func (s *Store) commitPart(ctx context.Context, w *uploadWriter, size int64, sums BodyDigests, opts PartOptions,
+func (u Uploads) commitPart(ctx context.Context, w *uploadWriter, size int64, sums BodyDigests, opts PartOptions,
 	found *rt.Future[partTarget]) (PartInfo, error) {
-	up, err := s.uploadForPart(ctx, w.ref, w.key, found)
+	up, err := u.uploadForPart(ctx, w.ref, w.key, found)
 	if err != nil {
 		return PartInfo{}, err
 	}
@@ -188,10 +197,10 @@ func (s *Store) commitPart(ctx context.Context, w *uploadWriter, size int64, sum
 			p.Checksums); err != nil {
 			return err
 		}
-		if p.Stamp, err = s.clock.Now(ctx); err != nil {
+		if p.Stamp, err = u.s.clock.Now(ctx); err != nil {
 			return err
 		}
-		return s.savePart(ctx, w.ref, up, p, with, table.Write{Began: w.began, Speculative: ahead})
+		return u.savePart(ctx, w.ref, up, p, with, table.Write{Began: w.began, Speculative: ahead})
 	})
 	if err != nil {
 		return PartInfo{}, err
@@ -202,8 +211,8 @@ func (s *Store) commitPart(ctx context.Context, w *uploadWriter, size int64, sum
 
 	// Attempts are ordered by their timestamps, and an earlier one may come from a clock that is ahead of this one.
 	if err == nil && target.replaced >= p.Stamp {
-		if p.Stamp, err = s.clock.NowAfter(ctx, target.replaced); err == nil {
-			err = s.savePart(ctx, w.ref, up, p, lists, table.Write{Began: w.began})
+		if p.Stamp, err = u.s.clock.NowAfter(ctx, target.replaced); err == nil {
+			err = u.savePart(ctx, w.ref, up, p, lists, table.Write{Began: w.began})
 		}
 	}
 	if err != nil && !errors.Is(err, ErrNoSuchUpload) {
@@ -213,11 +222,11 @@ func (s *Store) commitPart(ctx context.Context, w *uploadWriter, size int64, sum
 }
 
 // findUploadOfPart starts readPartTarget for w's part. A failure stops w.
-func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future[partTarget] {
-	found, ref := rt.NewFuture[partTarget](s.env), w.ref
+func (u Uploads) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future[partTarget] {
+	found, ref := rt.NewFuture[partTarget](u.s.env), w.ref
 	tasks.spawn("find upload", func(ctx context.Context) error {
 		defer found.Set(partTarget{}, errFetchAborted) // takes effect only after a panic
-		target, err := s.readPartTarget(ctx, ref, w.key)
+		target, err := u.readPartTarget(ctx, ref, w.key)
 		found.Set(target, err)
 		if err != nil {
 			w.failed.Set(struct{}{}, err)
@@ -229,20 +238,20 @@ func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future
 
 // readPartTarget reads the upload that a part belongs to and the part's other attempts at a quorum. It checks that the
 // upload is in progress, and that key is its SSE-C key.
-func (s *Store) readPartTarget(ctx context.Context, ref block.Ref, key *ssec.Key) (target partTarget, err error) {
+func (u Uploads) readPartTarget(ctx context.Context, ref block.Ref, key *ssec.Key) (target partTarget, err error) {
 	b, k, id := bucket.BucketID(ref.Bucket), Key(ref.Key), UploadID(ref.Upload)
 	args, err := codec.Marshal(model.FetchPartsArgs{Sort: model.UploadSortKey(k, id), First: ref.Part, Last: ref.Part})
 	if err != nil {
 		return target, err
 	}
-	up, f, err := s.readUpload(ctx, b, k, id, model.QueryParts, args)
+	up, f, err := u.readUpload(ctx, b, k, id, model.QueryParts, args)
 	if err != nil {
 		return target, err
 	}
 	defer f.Close()
 
 	target.upload = up
-	attempts, err := s.decodeAttempts(f)
+	attempts, err := u.decodeAttempts(f)
 	for _, a := range attempts {
 		if a.owner != ref.Owner {
 			target.replaced = max(target.replaced, a.stamp)
@@ -255,7 +264,7 @@ func (s *Store) readPartTarget(ctx context.Context, ref block.Ref, key *ssec.Key
 // found, is still in progress, it prefers the nearest replica's row, whose parameters are the same on every
 // replica. The caller must still wait for found before it acknowledges the part. If the row was stale, a
 // replica that missed the end of the upload stores an attempt that is collected with the others.
-func (s *Store) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key,
+func (u Uploads) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key,
 	found *rt.Future[partTarget]) (model.UploadRow, error) {
 	if found.Done() {
 		target, err := found.Get(ctx)
@@ -263,10 +272,10 @@ func (s *Store) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key,
 	}
 	k, id := Key(ref.Key), UploadID(ref.Upload)
 	sort := model.UploadSortKey(k, id)
-	if f, _, ok := s.tables.FetchSpeculatively(ctx, model.QueryUpload, model.PartitionKeyOf(ref.Bucket), sort,
-		"upload of "+model.QuoteKey(k), s.options.Consistency); ok {
+	if f, _, ok := u.s.tables.FetchSpeculatively(ctx, model.QueryUpload, model.PartitionKeyOf(ref.Bucket), sort,
+		"upload of "+model.QuoteKey(k), u.s.options.Consistency); ok {
 		defer f.Close()
-		up, ok, _ := table.DecodeRow(f, s.rows.Uploads, sort)
+		up, ok, _ := table.DecodeRow(f, u.s.rows.Uploads, sort)
 		if ok && up.IsOpen() && up.CheckSSECKey(ref.Bucket, k, id, key) == nil {
 			return up, nil
 		}
@@ -290,15 +299,15 @@ func (d BodyDigests) PartChecksums(algo, typ string) []Checksum {
 }
 
 // savePart commits a part attempt.
-func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow, p model.PartRow, with commitContent,
+func (u Uploads) savePart(ctx context.Context, ref block.Ref, up model.UploadRow, p model.PartRow, with commitContent,
 	w table.Write) error {
 	k, id, n := Key(ref.Key), UploadID(ref.Upload), ref.Part
 
 	// A new upload's row accompanies the part, for replicas that have missed its creation. An older one must be left to
 	// repair. A replica without it cannot tell it from the row of a collected upload, and would refuse the whole batch.
 	var rows []replica.Row
-	if !s.tables.Store.MayBeClosed(up.Created) {
-		row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
+	if !u.s.tables.Store.MayBeClosed(up.Created) {
+		row, err := u.s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 		if err != nil {
 			return err
 		}
@@ -310,7 +319,7 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow,
 		stored.Checksums = nil
 	}
 
-	row, err := s.rows.Uploads.EncodeRow(model.PartSortKey(k, id, n, ref.Owner), model.UploadRow{Part: &stored})
+	row, err := u.s.rows.Uploads.EncodeRow(model.PartSortKey(k, id, n, ref.Owner), model.UploadRow{Part: &stored})
 	if err != nil {
 		return err
 	}
@@ -318,8 +327,8 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow,
 	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, model.QuoteKey(k)), model.PartitionKeyOf(ref.Bucket)
 	w.Items = []table.WriteItem{{With: append(append(rows, row), with.rows...)}}
 	content := model.Version{ID: VersionID(ref.Owner), Size: p.Size, BlockSize: p.BlockSize}
-	w.Dependents = s.requireBlockLists(ref.Bucket, k, content, with)
-	_, err = s.writeOne(ctx, w)
+	w.Dependents = u.s.requireBlockLists(ref.Bucket, k, content, with)
+	_, err = u.s.writeOne(ctx, w)
 	return mapUploadRefusal(err)
 }
 
@@ -346,32 +355,32 @@ func mapUploadRefusal(err error) error {
 //
 // Errors: ErrNoSuchUpload, also for a completed upload; *quorum.Error.
 // Cost: 3 round trips.
-func (s *Store) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) error {
-	read, err := s.stampReadOfUpload(ctx, id)
+func (u Uploads) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) error {
+	read, err := u.stampReadOfUpload(ctx, id)
 	if err != nil {
 		return err
 	}
-	up, err := s.readOpenUpload(ctx, b, k, id)
+	up, err := u.readOpenUpload(ctx, b, k, id)
 	if err != nil {
 		return err
 	}
-	if up.Ended, err = s.clock.Now(ctx); err != nil {
+	if up.Ended, err = u.s.clock.Now(ctx); err != nil {
 		return err
 	}
 
 	start, end := model.PartsRange(k, id, 0, PartMax)
-	parts, err := s.tables.Usage(ctx, model.PartitionKeyOf(b), "parts of "+model.QuoteKey(k),
+	parts, err := u.s.tables.Usage(ctx, model.PartitionKeyOf(b), "parts of "+model.QuoteKey(k),
 		table.UsageSpan{Table: replica.Upload, Start: start, End: end})
 	if err != nil {
 		return err
 	}
 
 	up.State, up.Size, up.PartsCharge = model.UploadAborted, parts[0].Bytes, parts[0].Metadata
-	row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
+	row, err := u.s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {
 		return err
 	}
-	_, err = s.writeOne(ctx, table.Write{Subject: "upload of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
+	_, err = u.s.writeOne(ctx, table.Write{Subject: "upload of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
 		Began: read, Items: []table.WriteItem{{With: []replica.Row{row}}}})
 	return mapUploadRefusal(err)
 }
@@ -379,9 +388,9 @@ func (s *Store) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id Up
 // stampReadOfUpload returns the table.Write.Began of a request that is about to read an upload, and then to end it. A
 // replica that has yet to copy the upload's row needs it to rule out that the row was collected. It is 0 if the upload
 // is too young for that.
-func (s *Store) stampReadOfUpload(ctx context.Context, id UploadID) (hlc.Stamp, error) {
-	if created := hlc.Stamp(binary.BigEndian.Uint64(id[:])); !s.tables.Store.MayBeClosed(created) {
+func (u Uploads) stampReadOfUpload(ctx context.Context, id UploadID) (hlc.Stamp, error) {
+	if created := hlc.Stamp(binary.BigEndian.Uint64(id[:])); !u.s.tables.Store.MayBeClosed(created) {
 		return 0, nil
 	}
-	return s.clock.Now(ctx)
+	return u.s.clock.Now(ctx)
 }

@@ -33,7 +33,7 @@ func (c *testCluster) upload(k Key) *uploadTest {
 	c.T.Helper()
 	u := &uploadTest{c: c, k: k}
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{Name: "Expires", Value: "b"}}, "", "", nil,
+		u.id, err = s.Uploads().CreateUpload(ctx, testBucket, k, []Header{{Name: "Expires", Value: "b"}}, "", "", nil,
 			UploadOptions{})
 		return err
 	})
@@ -41,7 +41,7 @@ func (c *testCluster) upload(k Key) *uploadTest {
 }
 
 func (u *uploadTest) part(ctx context.Context, s *Store, n int, data []byte) (PartRef, error) {
-	info, err := s.PutPart(ctx, testBucket, u.k, u.id, n, int64(len(data)),
+	info, err := s.Uploads().PutPart(ctx, testBucket, u.k, u.id, n, int64(len(data)),
 		etagBody{bytes.NewReader(data), tagOf(data)}, PartOptions{})
 	return PartRef{Number: n, ETag: info.ETag}, err
 }
@@ -51,11 +51,12 @@ func (u *uploadTest) complete(ctx context.Context, s *Store, parts ...PartRef) (
 }
 
 func (u *uploadTest) completeIf(ctx context.Context, s *Store, cond Condition, parts ...PartRef) (Info, error) {
-	return s.CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: parts, Size: -1, Condition: cond,
-		Combine: func(_ UploadInfo, parts []PartInfo) (BodyDigests, error) {
-			return BodyDigests{ETag: fmt.Sprintf("whole-%d", len(parts)),
-				Checksums: []Checksum{{Algo: "CRC32", Value: "AAAAAA==-2", Type: "COMPOSITE"}}}, nil
-		}})
+	return s.Uploads().CompleteUpload(ctx, plainBucket, u.k, u.id,
+		CompleteOptions{Parts: parts, Size: -1, Condition: cond,
+			Combine: func(_ UploadInfo, parts []PartInfo) (BodyDigests, error) {
+				return BodyDigests{ETag: fmt.Sprintf("whole-%d", len(parts)),
+					Checksums: []Checksum{{Algo: "CRC32", Value: "AAAAAA==-2", Type: "COMPOSITE"}}}, nil
+			}})
 }
 
 // parts uploads contents as parts 1, 3, 5, … from different nodes.
@@ -145,7 +146,7 @@ func TestPartUploadedTwice(t *testing.T) {
 				return err
 			}
 		}
-		parts, more, _, err := s.ListParts(ctx, testBucket, u.k, u.id, 0, 10)
+		parts, more, _, err := s.Uploads().ListParts(ctx, testBucket, u.k, u.id, 0, 10)
 		if err != nil || more || len(parts) != 1 || parts[0].ETag != tagOf(other) {
 			return fmt.Errorf("listed %+v, more %v, %v", parts, more, err)
 		}
@@ -189,7 +190,7 @@ func TestCompletionOfUnacknowledgedPart(t *testing.T) {
 
 			a.must(func(ctx context.Context, s *Store) error {
 				s = s.WithOptions(options)
-				parts, _, _, err := s.ListParts(ctx, testBucket, u.k, u.id, 0, 1)
+				parts, _, _, err := s.Uploads().ListParts(ctx, testBucket, u.k, u.id, 0, 1)
 				if err != nil || len(parts) != 1 {
 					return fmt.Errorf("listed %v: %v", parts, err)
 				}
@@ -253,7 +254,7 @@ func TestCompleteTwice(t *testing.T) {
 				err := u.part(ctx, s, 2, []byte("late"))
 			return err
 		}),
-		n.do(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) }),
+		n.do(func(ctx context.Context, s *Store) error { return s.Uploads().AbortUpload(ctx, testBucket, u.k, u.id) }),
 	} {
 		if !errors.Is(err, ErrUploadConflict) && !errors.Is(err, ErrNoSuchUpload) {
 			t.Errorf("after the completion: %v", err)
@@ -275,7 +276,7 @@ func TestSlowComplete(t *testing.T) {
 	slow.Env.Go("slow complete", func() {
 		ctx := slow.Env.Background()
 		s := slow.store.atLevel(table.Monotonic) // a speculative completion would be stopped before the replicas vote
-		_, slowErr = s.CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+		_, slowErr = s.Uploads().CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				entered.Set(struct{}{}, nil)
 				_, err := resume.Get(ctx)
@@ -323,7 +324,9 @@ func TestAbort(t *testing.T) {
 	if err := c.Model.Isolate(late.Name); err != nil {
 		t.Fatal(err)
 	}
-	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
+	c.nodes[0].must(func(ctx context.Context, s *Store) error {
+		return s.Uploads().AbortUpload(ctx, testBucket, u.k, u.id)
+	})
 	c.Run(time.Minute)
 	c.Model.ClearFaults()
 	c.Run(10 * time.Second)
@@ -340,10 +343,10 @@ func TestAbort(t *testing.T) {
 				return err
 			}),
 			"abort": n.do(func(ctx context.Context, s *Store) error {
-				return s.AbortUpload(ctx, testBucket, u.k, u.id)
+				return s.Uploads().AbortUpload(ctx, testBucket, u.k, u.id)
 			}),
 			"list": n.do(func(ctx context.Context, s *Store) error {
-				_, _, _, err := s.ListParts(ctx, testBucket, u.k, u.id, 0, 1)
+				_, _, _, err := s.Uploads().ListParts(ctx, testBucket, u.k, u.id, 0, 1)
 				return err
 			}),
 		} {
@@ -365,11 +368,11 @@ func TestLatePart(t *testing.T) {
 	err := n.do(func(ctx context.Context, s *Store) error {
 		body.before = func() {
 			_ = n.Env.Sleep(ctx, time.Second) // the upload was found by now
-			if err := s.AbortUpload(ctx, testBucket, u.k, u.id); err != nil {
+			if err := s.Uploads().AbortUpload(ctx, testBucket, u.k, u.id); err != nil {
 				t.Error(err)
 			}
 		}
-		_, err := s.PutPart(ctx, testBucket, u.k, u.id, 1, -1, body, PartOptions{})
+		_, err := s.Uploads().PutPart(ctx, testBucket, u.k, u.id, 1, -1, body, PartOptions{})
 		return err
 	})
 	if !errors.Is(err, ErrNoSuchUpload) {
@@ -409,7 +412,7 @@ func TestCopyPart(t *testing.T) {
 			end = int64(len(data))
 		}
 		err := n.do(func(ctx context.Context, s *Store) error {
-			info, err := s.CopyPart(ctx, testBucket, u.k, u.id, 1, CopySource{Bucket: testBucket, Key: "src",
+			info, err := s.Uploads().CopyPart(ctx, testBucket, u.k, u.id, 1, CopySource{Bucket: testBucket, Key: "src",
 				Start: r.start, End: r.end, Check: func(Info) error { return nil },
 				Body: func(src io.Reader) Body { return &hashingBody{Reader: src} }}, PartOptions{})
 			if err == nil && (info.Size != end-r.start || info.ETag != tagOf(data[r.start:end])) {
@@ -451,7 +454,9 @@ func TestListUploads(t *testing.T) {
 		}
 	}
 	u := c.upload("gone")
-	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
+	c.nodes[0].must(func(ctx context.Context, s *Store) error {
+		return s.Uploads().AbortUpload(ctx, testBucket, u.k, u.id)
+	})
 	for _, q := range []struct{ prefix, delimiter, want string }{
 		{prefix: "", delimiter: "", want: "a a a\x00 a\x00\x00b a/ a/b a/b a/b/c ab b"},
 		{prefix: "a\x00", delimiter: "", want: "a\x00 a\x00\x00b"},
@@ -472,11 +477,11 @@ func TestListUploads(t *testing.T) {
 		}
 	}
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
-		page, err := s.ListUploads(ctx, testBucket, "a/", "/", "a/", "", 10)
+		page, err := s.Uploads().ListUploads(ctx, testBucket, "a/", "/", "a/", "", 10)
 		if err == nil && len(page.Uploads) != 2 {
 			err = fmt.Errorf("behind the key a/ itself: %+v", page)
 		}
-		if _, bad := s.ListUploads(ctx, testBucket, "", "", "a", "zz", 10); !errors.Is(bad, ErrBadToken) {
+		if _, bad := s.Uploads().ListUploads(ctx, testBucket, "", "", "a", "zz", 10); !errors.Is(bad, ErrBadToken) {
 			err = fmt.Errorf("malformed marker: %v", bad)
 		}
 		return err
@@ -487,7 +492,7 @@ func TestListUploads(t *testing.T) {
 func listUploads(ctx context.Context, s *Store, prefix, delimiter string, max int) (all []string, err error) {
 	key, id := "", ""
 	for pages := 0; pages < 100; pages++ {
-		page, err := s.ListUploads(ctx, testBucket, prefix, delimiter, key, id, max)
+		page, err := s.Uploads().ListUploads(ctx, testBucket, prefix, delimiter, key, id, max)
 		if err != nil {
 			return nil, err
 		}
@@ -532,7 +537,7 @@ func TestListParts(t *testing.T) {
 		c.nodes[1].must(func(ctx context.Context, s *Store) error {
 			after := 0
 			for i := 0; ; {
-				parts, more, info, err := s.ListParts(ctx, testBucket, u.k, u.id, after, max)
+				parts, more, info, err := s.Uploads().ListParts(ctx, testBucket, u.k, u.id, after, max)
 				if err != nil || info.ID != u.id || more != (i+len(parts) < 30) || more && len(parts) != max {
 					return fmt.Errorf("%d parts after %d, more %v: %v", len(parts), after, more, err)
 				}

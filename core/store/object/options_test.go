@@ -70,7 +70,7 @@ func TestExplicitDate(t *testing.T) {
 	c := newTestCluster(t, 3, 0)
 	a, u := c.nodes[0], &uploadTest{c: c, k: "multipart"}
 	a.must(func(ctx context.Context, s *Store) (err error) {
-		u.id, err = s.CreateUpload(ctx, testBucket, u.k, nil, "", "", nil, UploadOptions{Modified: date})
+		u.id, err = s.Uploads().CreateUpload(ctx, testBucket, u.k, nil, "", "", nil, UploadOptions{Modified: date})
 		return err
 	})
 	parts := u.parts([]byte("part"))

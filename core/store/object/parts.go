@@ -3,6 +3,7 @@ package object
 import (
 	"context"
 	"slices"
+	"time"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
@@ -34,28 +35,28 @@ func newPartAttempt(sort []byte, row model.PartRow) partAttempt {
 }
 
 // partsPerFetch returns the number of part numbers that one fetch covers.
-func (s *Store) partsPerFetch() int {
-	return s.env.BatchLimit("object: parts per fetch", model.PartsPerFetch)
+func (u Uploads) partsPerFetch() int {
+	return u.s.env.BatchLimit("object: parts per fetch", model.PartsPerFetch)
 }
 
 // fetchPartsArgsFrom encodes the arguments that fetch partsPerFetch part numbers, starting at first.
-func (s *Store) fetchPartsArgsFrom(k Key, id UploadID, first int) ([]byte, error) {
+func (u Uploads) fetchPartsArgsFrom(k Key, id UploadID, first int) ([]byte, error) {
 	return codec.Marshal(model.FetchPartsArgs{Sort: model.UploadSortKey(k, id), First: first,
-		Last: min(first+s.partsPerFetch()-1, PartMax)})
+		Last: min(first+u.partsPerFetch()-1, PartMax)})
 }
 
 // readListedParts reads an upload's row and the attempts for the parts in refs, ordered by part number.
-func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
+func (u Uploads) readListedParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
 	refs []PartRef) (up model.UploadRow, all []partAttempt, err error) {
 	var firsts []int
 	for _, ref := range refs {
-		if len(firsts) == 0 || ref.Number >= firsts[len(firsts)-1]+s.partsPerFetch() {
+		if len(firsts) == 0 || ref.Number >= firsts[len(firsts)-1]+u.partsPerFetch() {
 			firsts = append(firsts, ref.Number)
 		}
 	}
 
 	ups, found := make([]model.UploadRow, len(firsts)), make([][]partAttempt, len(firsts))
-	tasks := s.newBoundedTasks(ctx, inFlightMax)
+	tasks := u.s.newBoundedTasks(ctx, inFlightMax)
 	defer tasks.cancelAndWait()
 	for i, first := range firsts {
 		if err := tasks.acquireSlot(ctx); err != nil {
@@ -63,7 +64,7 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 		}
 		tasks.spawn("fetch parts", func(ctx context.Context) (err error) {
 			defer tasks.slots.Release(1)
-			ups[i], found[i], err = s.fetchAttempts(ctx, b, k, id, first)
+			ups[i], found[i], err = u.fetchAttempts(ctx, b, k, id, first)
 			return err
 		})
 	}
@@ -79,14 +80,14 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 
 // fetchAttempts reads, at a quorum, an upload's row and the attempts for partsPerFetch part numbers starting
 // at first.
-func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
+func (u Uploads) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
 	first int) (up model.UploadRow,
 	all []partAttempt, err error) {
-	args, err := s.fetchPartsArgsFrom(k, id, first)
+	args, err := u.fetchPartsArgsFrom(k, id, first)
 	if err != nil {
 		return up, nil, err
 	}
-	up, f, err := s.readUpload(ctx, b, k, id, model.QueryParts, args)
+	up, f, err := u.readUpload(ctx, b, k, id, model.QueryParts, args)
 	if err != nil {
 		return up, nil, err
 	}
@@ -95,7 +96,7 @@ func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id 
 	if up.IsOpen() {
 		underreplicated = f.FindUnderreplicated(ctx, replica.Upload, isPartSortKey)
 	}
-	all, err = s.decodeAttempts(f)
+	all, err = u.decodeAttempts(f)
 	for i, a := range all {
 		all[i].underreplicated = underreplicated[string(model.PartSortKey(k, id, a.Number, a.owner))]
 	}
@@ -113,37 +114,37 @@ func isPartSortKey(sort []byte) bool {
 // blocks and its full segments were durable before any replica stored it, which leaves only the last segment.
 //
 // Cost: up to 2 round trips for every inFlightMax such attempts.
-func (s *Store) replicateBlockLists(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
+func (u Uploads) replicateBlockLists(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
 	attempts []partAttempt) error {
 	attempts = slices.DeleteFunc(slices.Clone(attempts), func(a partAttempt) bool {
 		used := func(p model.Part) bool { return p.Owner == a.owner }
 		return !a.underreplicated || !slices.ContainsFunc(v.Parts, used) ||
-			model.BlockCount(a.Size, a.blockSize)%s.rows.SegmentBlocks == 0
+			model.BlockCount(a.Size, a.blockSize)%u.s.rows.SegmentBlocks == 0
 	})
 	if len(attempts) == 0 {
 		return nil
 	}
-	began, err := s.clock.Now(ctx)
+	began, err := u.s.clock.Now(ctx)
 	if err != nil {
 		return err
 	}
 
-	err = rt.Each(ctx, s.env, "save block list", inFlightMax, len(attempts), func(ctx context.Context, i int) error {
+	err = rt.Each(ctx, u.s.env, "save block list", inFlightMax, len(attempts), func(ctx context.Context, i int) error {
 		a := attempts[i]
-		last := model.SegmentID{Owner: a.owner, Number: model.BlockCount(a.Size, a.blockSize) / s.rows.SegmentBlocks}
-		row, err := s.readContentRow(ctx, b, k, model.ContentSortKey([]byte(k), last.Owner, last.Number), true)
+		last := model.SegmentID{Owner: a.owner, Number: model.BlockCount(a.Size, a.blockSize) / u.s.rows.SegmentBlocks}
+		row, err := u.s.readContentRow(ctx, b, k, model.ContentSortKey([]byte(k), last.Owner, last.Number), true)
 		if err != nil {
 			return err
 		}
 		ref := block.Ref{Owner: a.owner, Bucket: b, Key: string(k)}
-		return s.saveSegment(ctx, ref, last.Number, model.ContentRow{Hashes: row.Hashes, Began: began})
+		return u.s.saveSegment(ctx, ref, last.Number, model.ContentRow{Hashes: row.Hashes, Began: began})
 	})
 	return asDefiniteFailure(err)
 }
 
 // decodeAttempts returns the part attempts in the result of FetchParts, ordered by part number.
-func (s *Store) decodeAttempts(f *table.FetchResult) (all []partAttempt, err error) {
-	sorts, rows, err := table.DecodeRows(f, s.rows.Uploads)
+func (u Uploads) decodeAttempts(f *table.FetchResult) (all []partAttempt, err error) {
+	sorts, rows, err := table.DecodeRows(f, u.s.rows.Uploads)
 	for i, row := range rows {
 		if row.Part != nil {
 			all = append(all, newPartAttempt(sorts[i], *row.Part))
@@ -157,16 +158,16 @@ func (s *Store) decodeAttempts(f *table.FetchResult) (all []partAttempt, err err
 //
 // Errors: ErrNoSuchUpload, *quorum.Error.
 // Cost: 1 round trip for up to 1,000 part attempts.
-func (s *Store) ListParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, after,
+func (u Uploads) ListParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, after,
 	max int) (parts []PartInfo, truncated bool, info UploadInfo, err error) {
 	var up model.UploadRow
-	tasks := s.newBoundedTasks(ctx, inFlightMax)
+	tasks := u.s.newBoundedTasks(ctx, inFlightMax)
 	defer tasks.cancelAndWait()
 	tasks.spawn("find upload", func(ctx context.Context) (err error) {
-		up, err = s.readOpenUpload(ctx, b, k, id)
+		up, err = u.readOpenUpload(ctx, b, k, id)
 		return err
 	})
-	parts, truncated, err = s.scanParts(ctx, b, k, id, after, max)
+	parts, truncated, err = u.scanParts(ctx, b, k, id, after, max)
 	if failed := tasks.wait(); failed != nil {
 		err = failed
 	}
@@ -176,8 +177,22 @@ func (s *Store) ListParts(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 	return parts, truncated, uploadInfoOf(id, k, up), nil
 }
 
+// LastPartTime returns the time at which the latest part of an upload was stored, or the zero time if it has none.
+//
+// Errors: *quorum.Error.
+// Cost: 1 round trip for every 1,000 part attempts.
+func (u Uploads) LastPartTime(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (last time.Time, err error) {
+	parts, _, err := u.scanParts(ctx, b, k, id, 0, PartMax)
+	for _, p := range parts {
+		if p.Modified.After(last) {
+			last = p.Modified
+		}
+	}
+	return last, err
+}
+
 // scanParts pages through an upload's attempts and returns the newest attempt for each part number.
-func (s *Store) scanParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, after,
+func (u Uploads) scanParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, after,
 	max int) (parts []PartInfo, truncated bool, err error) {
 	start, end := model.PartsRange(k, id, min(after, PartMax), PartMax)
 	q := table.ListRequest{Subject: "parts of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
@@ -185,7 +200,7 @@ func (s *Store) scanParts(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 		From:   table.AfterPrefix(start), End: end}
 	var newest hlc.Stamp // timestamp of the last element of parts
 	for more := true; more; {
-		page, err := table.ScanRows(ctx, s.tables, s.rows.Uploads, q, s.options)
+		page, err := table.ScanRows(ctx, u.s.tables, u.s.rows.Uploads, q, u.s.options)
 		if err != nil {
 			return nil, false, err
 		}

@@ -151,35 +151,37 @@ func TestReclaim(t *testing.T) {
 	})
 	part := content(7, PartSizeMin)
 	a.must(func(ctx context.Context, s *Store) error {
-		id, err := s.CreateUpload(ctx, testBucket, "multi", nil, "", "", nil, UploadOptions{})
+		id, err := s.Uploads().CreateUpload(ctx, testBucket, "multi", nil, "", "", nil, UploadOptions{})
 		if err != nil {
 			return err
 		}
 		for _, n := range []int{1, 1, 2, 3} { // the first twice, the third not needed
-			_, err := s.PutPart(ctx, testBucket, "multi", id, n, int64(len(part)), newBody(part), PartOptions{})
+			_, err := s.Uploads().PutPart(ctx, testBucket, "multi", id, n, int64(len(part)), newBody(part),
+				PartOptions{})
 			if err != nil {
 				return err
 			}
 		}
-		_, err = s.CompleteUpload(ctx, plainBucket, "multi", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, "multi", id, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "etag"}, {Number: 2, ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		if err != nil {
 			return err
 		}
-		gone, err := s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, UploadOptions{})
+		gone, err := s.Uploads().CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, UploadOptions{})
 		if err == nil {
-			_, err = s.PutPart(ctx, testBucket, "aborted", gone, 1, 100, newBody(part[:100]), PartOptions{})
+			_, err = s.Uploads().PutPart(ctx, testBucket, "aborted", gone, 1, 100, newBody(part[:100]), PartOptions{})
 		}
 		if err == nil {
-			err = s.AbortUpload(ctx, testBucket, "aborted", gone)
+			err = s.Uploads().AbortUpload(ctx, testBucket, "aborted", gone)
 		}
 		if err != nil {
 			return err
 		}
 		for range abortBatchMax + 1 { // left unfinished in a bucket that is deleted
-			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil, UploadOptions{})
+			id, err := s.Uploads().CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil, UploadOptions{})
 			if err == nil {
-				_, err = s.PutPart(ctx, testBucket, "unfinished", id, 1, 100, newBody(part[:100]), PartOptions{})
+				_, err = s.Uploads().PutPart(ctx, testBucket, "unfinished", id, 1, 100, newBody(part[:100]),
+					PartOptions{})
 			}
 			if err != nil {
 				return err

@@ -21,6 +21,14 @@ const featureOriginalWrites membership.Feature = 4
 // ErrNotRestorable means that a version cannot be restored into a bucket in the requested mode.
 var ErrNotRestorable = errors.New("the version cannot be restored")
 
+// Restorer writes versions from a backup, which Store.Export has described, to a Store. Each version takes two calls:
+// PlanRestore decides whether it must be written, and Restore writes it. In between, the caller can check quotas or
+// end a dry run. It is safe for concurrent use.
+type Restorer struct{ s *Store }
+
+// Restorer returns a Restorer that writes to s.
+func (s *Store) Restorer() Restorer { return Restorer{s} }
+
 // RestoreMode selects what the restore of a version may change. Source: DESIGN.md, "Restoring a backup".
 type RestoreMode string
 
@@ -54,7 +62,7 @@ type RestorePlan struct {
 	write   objectWrite
 }
 
-// Writes reports whether the plan must be passed to Store.Restore.
+// Writes reports whether the plan must be passed to Restorer.Restore.
 func (p *RestorePlan) Writes() bool { return p.Outcome == Restored || p.Outcome == Replaced }
 
 // requireState makes the write fail unless the object row still holds current.
@@ -69,25 +77,25 @@ func (p *RestorePlan) requireState(current model.Version) {
 //
 // Errors: ErrNotRestorable, ErrBadKey, membership.ErrUpgradeUnfinished, *quorum.Error.
 // Cost: 1 or 2 round trips. Except in RestoreExact, it reads all of a current object that has the ETag of v.
-func (s *Store) PlanRestore(ctx context.Context, b *bucket.Bucket, v ExportedVersion, mode RestoreMode) (
+func (r Restorer) PlanRestore(ctx context.Context, b *bucket.Bucket, v ExportedVersion, mode RestoreMode) (
 	p *RestorePlan, err error) {
 	p = &RestorePlan{version: v,
 		write: newObjectWrite(b, v.Key, WriteOptions{Lock: v.Lock, Modified: v.Modified.Unix()})}
 	p.write.restoreMode = mode
 	if mode == RestoreExact {
-		p.Outcome, err = s.planHistoryEntry(ctx, b, p)
+		p.Outcome, err = r.planHistoryEntry(ctx, b, p)
 	} else {
-		p.Outcome, err = s.planCurrentObject(ctx, b, p, mode)
+		p.Outcome, err = r.planCurrentObject(ctx, b, p, mode)
 	}
 	return p, err
 }
 
 // planHistoryEntry completes a plan in the mode RestoreExact.
-func (s *Store) planHistoryEntry(ctx context.Context, b *bucket.Bucket, p *RestorePlan) (RestoreOutcome, error) {
+func (r Restorer) planHistoryEntry(ctx context.Context, b *bucket.Bucket, p *RestorePlan) (RestoreOutcome, error) {
 	v, w := &p.version, &p.write
 	isNull := v.Version == NullVersion
 	switch {
-	case !s.hasFeature(featureOriginalWrites):
+	case !r.s.hasFeature(featureOriginalWrites):
 		return "", fmt.Errorf("restore a history: %w", membership.ErrUpgradeUnfinished)
 	case b.Versioning == bucket.Unversioned && (!isNull || v.Marker):
 		return "", fmt.Errorf("%w: bucket %s has no versioning", ErrNotRestorable, b.Name)
@@ -100,7 +108,7 @@ func (s *Store) planHistoryEntry(ctx context.Context, b *bucket.Bucket, p *Resto
 	}
 	w.former, w.original = v.Former, &model.OriginalWrite{Order: v.Order.Bytes(), Written: v.FirstWritten.UnixMilli()}
 
-	current, err := s.readCurrentVersion(ctx, b.ID, v.Key)
+	current, err := r.s.readCurrentVersion(ctx, b.ID, v.Key)
 	p.requireState(current)
 	switch {
 	case err != nil || !current.IsListable():
@@ -109,30 +117,30 @@ func (s *Store) planHistoryEntry(ctx context.Context, b *bucket.Bucket, p *Resto
 		return Kept, nil
 	case bytes.Equal(current.Original.Order, w.original.Order):
 		// The request that wrote it may have stopped right after the decision.
-		if err := s.storeRepeatedVersion(ctx, b.ID, v.Key, current); err != nil {
+		if err := r.s.storeRepeatedVersion(ctx, b.ID, v.Key, current); err != nil {
 			return "", err
 		}
-		return Unchanged, s.confirmBlockLists(ctx, b.ID, v.Key, current)
+		return Unchanged, r.s.confirmBlockLists(ctx, b.ID, v.Key, current)
 	case bytes.Compare(current.Original.Order, w.original.Order) > 0:
 		return Unchanged, nil
 	}
-	if displaces, err := s.displacesNullVersion(ctx, w); displaces || err != nil {
+	if displaces, err := r.displacesNullVersion(ctx, w); displaces || err != nil {
 		return Kept, err
 	}
 	return Restored, nil
 }
 
 // displacesNullVersion reports whether a write would destroy an object that is its key's null version.
-func (s *Store) displacesNullVersion(ctx context.Context, w *objectWrite) (bool, error) {
+func (r Restorer) displacesNullVersion(ctx context.Context, w *objectWrite) (bool, error) {
 	if w.versioning == bucket.Versioned {
 		return false, nil
 	}
-	null, err := s.readMetadata(ctx, w.bucket, w.key, NullVersion)
+	null, err := r.s.readMetadata(ctx, w.bucket, w.key, NullVersion)
 	return null.Exists(), err
 }
 
 // planCurrentObject completes a plan in any mode but RestoreExact.
-func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *RestorePlan, mode RestoreMode) (
+func (r Restorer) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *RestorePlan, mode RestoreMode) (
 	RestoreOutcome, error) {
 	v, w := &p.version, &p.write
 	if v.Marker {
@@ -143,7 +151,7 @@ func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Rest
 		w.Lock = LockState{}
 	}
 
-	current, err := s.readMetadata(ctx, b.ID, v.Key, "")
+	current, err := r.s.readMetadata(ctx, b.ID, v.Key, "")
 	isRowLost := errors.Is(err, replica.ErrLost)
 	if err != nil && !isRowLost {
 		return "", err
@@ -157,7 +165,7 @@ func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Rest
 
 	outcome := Restored
 	if current.Exists() {
-		outcome, err = s.compareWithCurrent(ctx, p, current, mode)
+		outcome, err = r.compareWithCurrent(ctx, p, current, mode)
 		if err != nil || outcome != Restored || current.RowVersionID() == NullVersion {
 			return outcome, err
 		}
@@ -165,7 +173,7 @@ func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Rest
 	if b.Versioning != bucket.Suspended {
 		return outcome, nil
 	}
-	switch displaces, err := s.displacesNullVersion(ctx, w); {
+	switch displaces, err := r.displacesNullVersion(ctx, w); {
 	case displaces && mode != RestoreMissing:
 		return Replaced, nil
 	case displaces:
@@ -176,7 +184,7 @@ func (s *Store) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Rest
 }
 
 // compareWithCurrent returns the outcome for a key that has an object. Restored means that its data is lost.
-func (s *Store) compareWithCurrent(ctx context.Context, p *RestorePlan, current model.Version, mode RestoreMode) (
+func (r Restorer) compareWithCurrent(ctx context.Context, p *RestorePlan, current model.Version, mode RestoreMode) (
 	RestoreOutcome, error) {
 	v, replace := &p.version, mode != RestoreMissing
 	sameContent := current.EncryptedSums == nil && current.Size == v.Size && current.ETag.String() == v.ETag
@@ -186,7 +194,7 @@ func (s *Store) compareWithCurrent(ctx context.Context, p *RestorePlan, current 
 	}
 
 	overwrites := replace && !same
-	err := s.checkReadable(ctx, p.write.bucket, v.Key, !overwrites)
+	err := r.checkReadable(ctx, p.write.bucket, v.Key, !overwrites)
 	isLost := errors.Is(err, block.ErrLost) || replace && isBlockDamage(err) || mode == RestoreRepair && err == nil
 	if errors.Is(err, replica.ErrLost) {
 		isLost, p.write.Condition = true, Condition{} // a conditional write would have to read the lost row
@@ -218,8 +226,8 @@ func comparableHeaders(headers []Header) []Header {
 }
 
 // checkReadable reads the first content row of a current object, and all of its blocks if withBlocks is set.
-func (s *Store) checkReadable(ctx context.Context, b bucket.BucketID, k Key, withBlocks bool) error {
-	o, err := s.get(ctx, b, k, GetOptions{}, withBlocks)
+func (r Restorer) checkReadable(ctx context.Context, b bucket.BucketID, k Key, withBlocks bool) error {
+	o, err := r.s.get(ctx, b, k, GetOptions{}, withBlocks)
 	if err != nil {
 		return err
 	}
@@ -239,15 +247,15 @@ func (s *Store) checkReadable(ctx context.Context, b bucket.BucketID, k Key, wit
 // Restore writes the version of a plan, which must be one that Writes. It stores the ETag and the checksums as given.
 //
 // Errors: as Put; ErrPrecondition, ErrNoSuchKey or model.ErrStateChanged if the key has changed since PlanRestore.
-func (s *Store) Restore(ctx context.Context, p *RestorePlan, content io.Reader) (Info, error) {
+func (r Restorer) Restore(ctx context.Context, p *RestorePlan, content io.Reader) (Info, error) {
 	v := p.version
 	switch {
 	case v.Marker:
-		marker := model.Version{ID: model.NewID(s.env), State: model.StateMarker, Renamed: v.Renamed}
-		return s.commitVersion(ctx, p.write, marker, commitContent{}, nil)
+		marker := model.Version{ID: model.NewID(r.s.env), State: model.StateMarker, Renamed: v.Renamed}
+		return r.s.commitVersion(ctx, p.write, marker, commitContent{}, nil)
 	case len(v.Parts) > 0:
-		return s.restoreMultipart(ctx, p.write, v, content)
+		return r.restoreMultipart(ctx, p.write, v, content)
 	}
 	body := restoredBody{content, BodyDigests{ETag: v.ETag, Checksums: v.Checksums}}
-	return s.putBody(ctx, p.write, v.Headers, v.Size, body)
+	return r.s.putBody(ctx, p.write, v.Headers, v.Size, body)
 }

@@ -26,31 +26,33 @@ func (b restoredBody) Sums() (BodyDigests, error) { return b.digests, nil }
 func (restoredBody) SSEC() *ssec.Key { return nil }
 
 // restoreMultipart writes v through a multipart upload, so that only each part has to arrive within table.RequestMax.
-func (s *Store) restoreMultipart(ctx context.Context, w objectWrite, v ExportedVersion, content io.Reader) (Info,
+func (r Restorer) restoreMultipart(ctx context.Context, w objectWrite, v ExportedVersion, content io.Reader) (Info,
 	error) {
-	if err := s.abortRestoreUploads(ctx, w); err != nil {
+	if err := r.abortRestoreUploads(ctx, w); err != nil {
 		return Info{}, err
 	}
-	id, err := s.CreateUpload(ctx, w.bucket, w.key, v.Headers, "", "", nil,
+	id, err := r.s.Uploads().CreateUpload(ctx, w.bucket, w.key, v.Headers, "", "", nil,
 		UploadOptions{Request: restoreUploadRequest})
 	if err != nil {
 		return Info{}, err
 	}
-	info, err := s.restoreParts(ctx, w, id, v, content)
+	info, err := r.restoreParts(ctx, w, id, v, content)
 	if err != nil {
-		_ = s.AbortUpload(s.env.Background(), w.bucket, w.key, id) // otherwise the next attempt does, or its expiry
+		// If this fails too, the next attempt aborts the upload, or it expires.
+		_ = r.s.Uploads().AbortUpload(r.s.env.Background(), w.bucket, w.key, id)
 	}
 	return info, err
 }
 
 // abortRestoreUploads aborts the uploads that interrupted restores have left at a key.
-func (s *Store) abortRestoreUploads(ctx context.Context, w objectWrite) error {
-	page, err := s.ListUploads(ctx, w.bucket, string(w.key), "", "", "", PageMax)
+func (r Restorer) abortRestoreUploads(ctx context.Context, w objectWrite) error {
+	page, err := r.s.Uploads().ListUploads(ctx, w.bucket, string(w.key), "", "", "", PageMax)
 	for _, upload := range page.Uploads {
 		if upload.Key != w.key || upload.Request != restoreUploadRequest {
 			continue
 		}
-		if err := s.AbortUpload(ctx, w.bucket, w.key, upload.ID); err != nil && !errors.Is(err, ErrNoSuchUpload) {
+		err := r.s.Uploads().AbortUpload(ctx, w.bucket, w.key, upload.ID)
+		if err != nil && !errors.Is(err, ErrNoSuchUpload) {
 			return err
 		}
 	}
@@ -58,14 +60,15 @@ func (s *Store) abortRestoreUploads(ctx context.Context, w objectWrite) error {
 }
 
 // restoreParts uploads the parts of v and completes the upload.
-func (s *Store) restoreParts(ctx context.Context, w objectWrite, id UploadID, v ExportedVersion, content io.Reader) (
+func (r Restorer) restoreParts(ctx context.Context, w objectWrite, id UploadID, v ExportedVersion, content io.Reader) (
 	_ Info, err error) {
 	// The ETags of parts are not kept. A random one makes sure that no client's part takes the place of these.
-	etag := VersionID(s.env.Secret(len(VersionID{}))).String()
+	etag := VersionID(r.s.env.Secret(len(VersionID{}))).String()
 	options := CompleteOptions{Size: v.Size}
 	for _, p := range v.Parts {
 		body := restoredBody{io.LimitReader(content, p.Size), BodyDigests{ETag: etag}}
-		if _, err := s.PutPart(ctx, w.bucket, w.key, id, p.Number, p.Size, body, PartOptions{}); err != nil {
+		_, err := r.s.Uploads().PutPart(ctx, w.bucket, w.key, id, p.Number, p.Size, body, PartOptions{})
+		if err != nil {
 			return Info{}, err
 		}
 		options.Parts = append(options.Parts, PartRef{Number: p.Number, ETag: etag})
@@ -74,11 +77,11 @@ func (s *Store) restoreParts(ctx context.Context, w objectWrite, id UploadID, v 
 		return Info{}, fmt.Errorf("after the last part: %w", err)
 	}
 
-	c, err := s.newCompletion(ctx, w, id, options)
+	c, err := r.s.Uploads().newCompletion(ctx, w, id, options)
 	if err != nil {
 		return Info{}, err
 	}
-	up, attempts, err := s.readListedParts(ctx, w.bucket, w.key, id, options.Parts)
+	up, attempts, err := r.s.Uploads().readListedParts(ctx, w.bucket, w.key, id, options.Parts)
 	if err == nil {
 		err = checkUploadIsOpen(w.key, id, up)
 	}
@@ -94,7 +97,7 @@ func (s *Store) restoreParts(ctx context.Context, w objectWrite, id UploadID, v 
 	for i, p := range v.Parts {
 		stored.Parts[i].Sum = p.Sum
 	}
-	if err := s.replicateBlockLists(ctx, w.bucket, w.key, stored, attempts); err != nil {
+	if err := r.s.Uploads().replicateBlockLists(ctx, w.bucket, w.key, stored, attempts); err != nil {
 		return Info{}, err
 	}
 	return c.commit(ctx, up, attempts, stored, nil)

@@ -72,7 +72,7 @@ func TestListingsAfterMarkerInFolder(t *testing.T) {
 		versions := n.pageAfter(q)
 		n.must(func(ctx context.Context, s *Store) error {
 			objects, err := s.List(ctx, testBucket, ListQuery{Prefix: "p/", Delimiter: "/", After: "p/a/1", Max: 9})
-			uploads, failed := s.ListUploads(ctx, testBucket, "p/", "/", "p/a/1", uploadMarker, 9)
+			uploads, failed := s.Uploads().ListUploads(ctx, testBucket, "p/", "/", "p/a/1", uploadMarker, 9)
 			for _, got := range [][]string{objects.Prefixes, versions, uploads.Prefixes} {
 				if !slices.Equal(got, want) {
 					t.Errorf("with an ID marker: %v; listed %q, want %q", withID, got, want)
@@ -90,7 +90,7 @@ func TestUploadsOfKeyAreListedOldestFirst(t *testing.T) {
 		want = append(want, c.upload("k").id)
 	}
 	c.nodes[1].must(func(ctx context.Context, s *Store) error {
-		page, err := s.ListUploads(ctx, testBucket, "", "", "", "", PageMax)
+		page, err := s.Uploads().ListUploads(ctx, testBucket, "", "", "", "", PageMax)
 		for _, u := range page.Uploads {
 			got = append(got, u.ID)
 		}

@@ -77,7 +77,9 @@ func completeAfterMissedAbort(t *testing.T, mutants ...string) (replicas int, er
 	c := newSpeculatingCluster(t, mutants...)
 	u := c.upload("k")
 	refs := u.parts([]byte("one"))
-	c.withoutFirstNode(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
+	c.withoutFirstNode(func(ctx context.Context, s *Store) error {
+		return s.Uploads().AbortUpload(ctx, testBucket, u.k, u.id)
+	})
 	c.nodes[0].tables.StoreLocallyFirstForTest() // it stands for a nearby replica, which waits for no peer
 	_, _, err = u.timeCompletion(refs...)
 	return c.replicasWithObject("k"), err
@@ -94,7 +96,9 @@ func TestCompletionAfterMissedAbortHasNoEffect(t *testing.T) {
 func TestPartAfterMissedAbortIsRefused(t *testing.T) {
 	c := newSpeculatingCluster(t)
 	u := c.upload("k")
-	c.withoutFirstNode(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
+	c.withoutFirstNode(func(ctx context.Context, s *Store) error {
+		return s.Uploads().AbortUpload(ctx, testBucket, u.k, u.id)
+	})
 	err := c.nodes[0].do(func(ctx context.Context, s *Store) error {
 		_, err := u.part(ctx, s, 1, []byte("late"))
 		return err
@@ -136,7 +140,8 @@ func completeAfterMissedPart(t *testing.T, mutants ...string) error {
 	u := c.upload("k")
 	putPart := func(data string) func(context.Context, *Store) error {
 		return func(ctx context.Context, s *Store) error {
-			_, err := s.PutPart(ctx, testBucket, u.k, u.id, 1, int64(len(data)), newBody([]byte(data)), PartOptions{})
+			_, err := s.Uploads().PutPart(ctx, testBucket, u.k, u.id, 1, int64(len(data)), newBody([]byte(data)),
+				PartOptions{})
 			return err
 		}
 	}
@@ -167,7 +172,7 @@ func TestCompletionWithLostConfirmation(t *testing.T) {
 	c.Sched.After(2100*time.Millisecond, c.Model.ClearFaults)
 	var info Info
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		info, err = s.CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+		info, err = s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil }})
 		return err
 	})
@@ -194,7 +199,7 @@ func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
 		c.setVersioning(bucket.Versioned)
 		c.Run(time.Second)
 		complete := func(ctx context.Context, s *Store) (Info, error) {
-			return s.CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+			return s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
 				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil }})
 		}
 
@@ -288,7 +293,7 @@ func (c *testCluster) deleteOneOfTwoCompletions(removed int) (kept string) {
 	var names [2]string
 	n.must(func(ctx context.Context, s *Store) error {
 		s = s.atLevel(table.Monotonic) // reads at a quorum before it writes
-		slow, err := s.CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+		slow, err := s.Uploads().CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				fast, err := u.complete(ctx, s, refs...)
 				names[0] = fast.VersionName
@@ -342,7 +347,7 @@ func TestPartReplacedByNodeWithSlowClock(t *testing.T) {
 			if ref, err = u.part(ctx, s, 1, []byte("new")); err != nil {
 				return err
 			}
-			parts, _, _, err := s.ListParts(ctx, testBucket, u.k, u.id, 0, 1)
+			parts, _, _, err := s.Uploads().ListParts(ctx, testBucket, u.k, u.id, 0, 1)
 			if err == nil && parts[0].ETag != ref.ETag {
 				problems = append(problems, "the replaced part is listed")
 			}

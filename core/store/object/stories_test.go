@@ -157,7 +157,7 @@ func (n *testNode) complete1(k Key, id UploadID) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		refs := []PartRef{{Number: 1, ETag: "etag"}}
-		up, all, err := s.readListedParts(ctx, testBucket, k, id, refs)
+		up, all, err := s.Uploads().readListedParts(ctx, testBucket, k, id, refs)
 		if err != nil {
 			return err
 		}
@@ -187,11 +187,11 @@ func (n *testNode) complete1(k Key, id UploadID) {
 func (n *testNode) upload(k Key, data []byte, times int) (id UploadID) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, UploadOptions{}); err != nil {
+		if id, err = s.Uploads().CreateUpload(ctx, testBucket, k, nil, "", "", nil, UploadOptions{}); err != nil {
 			return err
 		}
 		for range times {
-			if _, err := s.PutPart(ctx, testBucket, k, id, 1, int64(len(data)), newBody(data),
+			if _, err := s.Uploads().PutPart(ctx, testBucket, k, id, 1, int64(len(data)), newBody(data),
 				PartOptions{}); err != nil {
 				return err
 			}
@@ -210,7 +210,7 @@ func abortAgainstCompletion(c *testCluster) error {
 	id := a.upload("k", data, 1)
 	last.complete1("k", id)
 	c.isolate(last)
-	a.must(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, "k", id) })
+	a.must(func(ctx context.Context, s *Store) error { return s.Uploads().AbortUpload(ctx, testBucket, "k", id) })
 	c.heal()
 	return c.expectSurvivesGC(a, data)
 }
@@ -295,7 +295,7 @@ func partTwice(c *testCluster) error {
 
 // completeOne completes an upload of one part.
 func completeOne(ctx context.Context, s *Store, id UploadID) error {
-	_, err := s.CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+	_, err := s.Uploads().CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
 		ETag: "etag"}}, Size: -1, Combine: combineNothing})
 	return err
 }
@@ -344,7 +344,7 @@ func sleepInCompletion(c *testCluster, speculative bool) error {
 	var late error
 	skipAttempt := !speculative
 	a.Env.Go("slow completion", func() {
-		_, late = a.store.CompleteUpload(a.Env.Background(), plainBucket, "k", id, CompleteOptions{
+		_, late = a.store.Uploads().CompleteUpload(a.Env.Background(), plainBucket, "k", id, CompleteOptions{
 			Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				if skipAttempt { // an error ends the speculative attempt
@@ -503,7 +503,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 	var v model.Version
 	a.must(func(ctx context.Context, s *Store) error {
 		refs := []PartRef{{Number: 1, ETag: "etag"}}
-		_, all, err := s.readListedParts(ctx, testBucket, "k", id, refs)
+		_, all, err := s.Uploads().readListedParts(ctx, testBucket, "k", id, refs)
 		if err != nil {
 			return err
 		}
@@ -525,8 +525,8 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 		if err := completeOne(ctx, s, id); err != nil {
 			return err
 		}
-		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil, UploadOptions{})
-		return errors.Join(err, s.AbortUpload(ctx, testBucket, "other", up))
+		up, err := s.Uploads().CreateUpload(ctx, testBucket, "other", nil, "", "", nil, UploadOptions{})
+		return errors.Join(err, s.Uploads().AbortUpload(ctx, testBucket, "other", up))
 	})
 	c.nodes[1].expectContent("k", data)
 }
@@ -566,11 +566,12 @@ func TestOrphans(t *testing.T) {
 	c.settle()
 	c.clean()
 	a.must(func(ctx context.Context, s *Store) error {
-		err := s.savePart(ctx, refs[2], model.UploadRow{}, model.PartRow{}, commitContent{}, table.Write{Began: began})
+		err := s.Uploads().savePart(ctx, refs[2], model.UploadRow{}, model.PartRow{}, commitContent{},
+			table.Write{Began: began})
 		if !errors.Is(err, ErrTooSlow) {
 			return fmt.Errorf("late attempt: %w", err)
 		}
-		_, err = s.CompleteUpload(ctx, plainBucket, "open", open, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, "open", open, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		return err
 	})

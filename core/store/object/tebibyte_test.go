@@ -116,7 +116,7 @@ func (o *hugeObject) putParts(ctx context.Context, s *Store) error {
 	if _, err := put(ctx, s, "blocks", slices.Concat(o.first, o.other)); err != nil {
 		return err
 	}
-	up, err := s.readOpenUpload(ctx, testBucket, o.k, o.id)
+	up, err := s.Uploads().readOpenUpload(ctx, testBucket, o.k, o.id)
 	if err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (o *hugeObject) putParts(ctx context.Context, s *Store) error {
 			return err
 		}
 		o.refs[i] = PartRef{Number: ref.Part, ETag: p.ETag.String()}
-		return s.savePart(ctx, ref, up, p, commitContent{rows: []replica.Row{row}}, table.Write{})
+		return s.Uploads().savePart(ctx, ref, up, p, commitContent{rows: []replica.Row{row}}, table.Write{})
 	})
 }
 

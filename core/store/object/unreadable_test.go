@@ -41,16 +41,16 @@ func (n *testNode) awaitRowRepair() {
 // object completes a multipart upload of a key of two parts, and leaves a third one over.
 func (n *testNode) object(k Key, part []byte) (id UploadID) {
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, UploadOptions{}); err != nil {
+		if id, err = s.Uploads().CreateUpload(ctx, testBucket, k, nil, "", "", nil, UploadOptions{}); err != nil {
 			return err
 		}
 		for i := range 3 {
-			_, err := s.PutPart(ctx, testBucket, k, id, i+1, int64(len(part)), newBody(part), PartOptions{})
+			_, err := s.Uploads().PutPart(ctx, testBucket, k, id, i+1, int64(len(part)), newBody(part), PartOptions{})
 			if err != nil {
 				return err
 			}
 		}
-		_, err = s.CompleteUpload(ctx, plainBucket, k, id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err = s.Uploads().CompleteUpload(ctx, plainBucket, k, id, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "etag"}, {Number: 2, ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		return err
 	})
@@ -70,9 +70,10 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 		a.must(func(ctx context.Context, s *Store) (err error) {
 			_, first := put(ctx, s, "inline", []byte("old"))
 			_, second := put(ctx, s, "long", long)
-			aborted, err = s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, UploadOptions{})
+			aborted, err = s.Uploads().CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, UploadOptions{})
 			if err == nil {
-				_, err = s.PutPart(ctx, testBucket, "aborted", aborted, 1, 100, newBody(part[:100]), PartOptions{})
+				_, err = s.Uploads().PutPart(ctx, testBucket, "aborted", aborted, 1, 100, newBody(part[:100]),
+					PartOptions{})
 			}
 			return errors.Join(first, second, err)
 		})
@@ -96,7 +97,7 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 			_, first := put(ctx, s, "inline", []byte("new"))
 			_, second := put(ctx, s, "long", long[:50*kib])
 			_, third := put(ctx, s, "parts", long[:60*kib])
-			return errors.Join(first, second, third, s.AbortUpload(ctx, testBucket, "aborted", aborted))
+			return errors.Join(first, second, third, s.Uploads().AbortUpload(ctx, testBucket, "aborted", aborted))
 		})
 		for _, k := range []string{"inline", "long", "parts"} {
 			late.corruptRow(replica.Object, []byte(k))
@@ -256,13 +257,13 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	var id UploadID
 	a.must(func(ctx context.Context, s *Store) (err error) {
 		if _, err = put(ctx, s, "k", []byte("old")); err == nil {
-			id, err = s.CreateUpload(ctx, testBucket, "k", nil, "", "", nil, UploadOptions{})
+			id, err = s.Uploads().CreateUpload(ctx, testBucket, "k", nil, "", "", nil, UploadOptions{})
 		}
 		return err
 	})
 	told, uploaded := rt.NewFuture[struct{}](a.Env), false
 	a.Env.Go("slow part", func() {
-		_, err := a.store.PutPart(a.Env.Background(), testBucket, "k", id, 1, int64(len(data)),
+		_, err := a.store.Uploads().PutPart(a.Env.Background(), testBucket, "k", id, 1, int64(len(data)),
 			slowBody{bytes.NewReader(data), told}, PartOptions{})
 		uploaded = err == nil
 	})
@@ -276,7 +277,7 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	}
 	c.settle()
 	a.must(func(ctx context.Context, s *Store) error {
-		_, err := s.CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
+		_, err := s.Uploads().CompleteUpload(ctx, plainBucket, "k", id, CompleteOptions{Parts: []PartRef{{Number: 1,
 			ETag: "slow"}}, Size: -1, Combine: combineNothing})
 		return err
 	})

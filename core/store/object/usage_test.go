@@ -92,7 +92,9 @@ func TestUsage(t *testing.T) {
 			return err
 		})
 	after("an abort", Usage{Objects: 3, Bytes: 50 + part + 9},
-		func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, given.k, given.id) })
+		func(ctx context.Context, s *Store) error {
+			return s.Uploads().AbortUpload(ctx, testBucket, given.k, given.id)
+		})
 	c.settle()
 	c.clean()
 	c.expectUsage("after garbage collection", Usage{Objects: 3, Bytes: 50 + part + 9})

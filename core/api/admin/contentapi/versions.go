@@ -209,7 +209,7 @@ func (h *Handler) restoreVersion(ctx context.Context, q RestoreVersionQuery, v o
 	if err != nil {
 		return out, err
 	}
-	plan, err := h.Objects.PlanRestore(ctx, b, v, q.Mode)
+	plan, err := h.Objects.Restorer().PlanRestore(ctx, b, v, q.Mode)
 	out.Outcome = plan.Outcome
 	if err != nil || !plan.Writes() {
 		return out, err
@@ -224,7 +224,7 @@ func (h *Handler) restoreVersion(ctx context.Context, q RestoreVersionQuery, v o
 	if q.DryRun {
 		return out, nil
 	}
-	info, err := h.Objects.Restore(ctx, plan, content)
+	info, err := h.Objects.Restorer().Restore(ctx, plan, content)
 	out.ID = cmp.Or(info.VersionName, object.NullVersion)
 	return out, err
 }

@@ -249,7 +249,7 @@ func (a *Authorization) loadUploadHeaders(b *bucket.Bucket) error {
 	if err != nil {
 		return nil
 	}
-	up, err := a.Objects.HeadUpload(r.Context, b.ID, r.Key, id)
+	up, err := a.Objects.Uploads().HeadUpload(r.Context, b.ID, r.Key, id)
 	if err != nil && !errors.Is(err, object.ErrNoSuchUpload) {
 		return err
 	}

@@ -54,6 +54,12 @@ type Objects interface {
 	// Move copies an object to bucket b, and deletes the source unless it has changed meanwhile.
 	Move(ctx context.Context, b *bucket.Bucket, m object.MoveRequest) (object.Info, error)
 
+	// Uploads returns the multipart uploads, at the same consistency level.
+	Uploads() Uploads
+}
+
+// Uploads provides the operations on multipart uploads. object.Uploads implements it. Errors are as for Objects.
+type Uploads interface {
 	// CreateUpload starts a multipart upload. algo and typ are its checksum algorithm and type, or "" for
 	// none. key is the SSE-C key, or nil.
 	CreateUpload(ctx context.Context, b bucket.BucketID, k object.Key, headers []object.Header,

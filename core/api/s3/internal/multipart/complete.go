@@ -69,7 +69,7 @@ func (h *Handlers) completeUpload(w *response.Writer, r *request.Request, a *acc
 
 	var info object.Info
 	err = w.RunWithKeepAlive(func() (err error) {
-		info, err = a.Objects.CompleteUpload(r.Context, &a.Bucket, r.Key, id, o)
+		info, err = a.Objects.Uploads().CompleteUpload(r.Context, &a.Bucket, r.Key, id, o)
 		return err
 	})
 	if err != nil {

@@ -35,7 +35,7 @@ func (h *Handlers) uploadPartCopy(w *response.Writer, r *request.Request, a *acc
 
 	// Each part stores a checksum in the upload's algorithm, so the algorithm must be known before the source
 	// is read.
-	_, _, up, err := a.Objects.ListParts(r.Context, a.Bucket.ID, r.Key, id, object.PartMax, 1)
+	_, _, up, err := a.Objects.Uploads().ListParts(r.Context, a.Bucket.ID, r.Key, id, object.PartMax, 1)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (h *Handlers) uploadPartCopy(w *response.Writer, r *request.Request, a *acc
 
 	var part object.PartInfo
 	err = ingest.RunCopy(w, a, use, func(ctx context.Context) (err error) {
-		part, err = a.Objects.CopyPart(ctx, a.Bucket.ID, r.Key, id, n, src,
+		part, err = a.Objects.Uploads().CopyPart(ctx, a.Bucket.ID, r.Key, id, n, src,
 			object.PartOptions{Deduplicate: a.MayDeduplicate()})
 		return err
 	})

@@ -28,7 +28,8 @@ func (h *Handlers) listParts(w *response.Writer, r *request.Request, a *access.A
 	}
 
 	// The store is asked even for an empty page, because the response describes the upload.
-	parts, truncated, up, err := a.Objects.ListParts(r.Context, a.Bucket.ID, r.Key, id, int(after), max(maxParts, 1))
+	parts, truncated, up, err := a.Objects.Uploads().ListParts(r.Context, a.Bucket.ID, r.Key, id, int(after),
+		max(maxParts, 1))
 	if err != nil {
 		return err
 	}
@@ -88,7 +89,7 @@ func listUploads(w *response.Writer, r *request.Request, a *access.Authorization
 
 	var page object.UploadsPage
 	if maxUploads > 0 {
-		page, err = a.Objects.ListUploads(r.Context, a.Bucket.ID, prefix, delimiter, keyMarker, uploadMarker,
+		page, err = a.Objects.Uploads().ListUploads(r.Context, a.Bucket.ID, prefix, delimiter, keyMarker, uploadMarker,
 			maxUploads)
 		if err != nil {
 			return err

@@ -43,7 +43,7 @@ func (h *Handlers) createUpload(w *response.Writer, r *request.Request, a *acces
 		return err
 	}
 
-	id, err := a.Objects.CreateUpload(r.Context, a.Bucket.ID, r.Key, headers, algo.String(), typ.String(),
+	id, err := a.Objects.Uploads().CreateUpload(r.Context, a.Bucket.ID, r.Key, headers, algo.String(), typ.String(),
 		r.SSEC, object.UploadOptions{Lock: lock, Modified: r.Modified, Request: policyHeaders})
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (h *Handlers) uploadPart(w *response.Writer, r *request.Request, a *access.
 		return err
 	}
 
-	part, err := a.Objects.PutPart(r.Context, a.Bucket.ID, r.Key, id, n, body.Size, body,
+	part, err := a.Objects.Uploads().PutPart(r.Context, a.Bucket.ID, r.Key, id, n, body.Size, body,
 		object.PartOptions{Deduplicate: a.MayDeduplicate()})
 	if err != nil {
 		return body.PreferReadError(err)
@@ -111,7 +111,7 @@ func abortUpload(w *response.Writer, r *request.Request, a *access.Authorization
 	if err != nil {
 		return err
 	}
-	if err := a.Objects.AbortUpload(r.Context, a.Bucket.ID, r.Key, id); err != nil {
+	if err := a.Objects.Uploads().AbortUpload(r.Context, a.Bucket.ID, r.Key, id); err != nil {
 		return err
 	}
 	return w.SendEmpty(http.StatusNoContent)

@@ -133,7 +133,7 @@ func (expirer *Expirer) expireBatch(ctx context.Context, b *bucket.Bucket, batch
 		return []error{expirer.objects.TransitionVersion(ctx, b, e.key, model.VersionRef{Name: e.name, Head: e.head},
 			e.class)}
 	case e.upload != nil:
-		return []error{expirer.objects.AbortUpload(ctx, b.ID, e.key, *e.upload)}
+		return []error{expirer.uploads.AbortUpload(ctx, b.ID, e.key, *e.upload)}
 	case e.name == "":
 		return []error{expirer.objects.ExpireObject(ctx, b, e.key, e.head)}
 	}

@@ -68,7 +68,7 @@ func (s *lifecycleScan) confirmUpload(ctx context.Context, item *expiredItem) er
 		item.skipped = false
 		return nil
 	}
-	last, err := s.expirer.objects.LastPartTime(ctx, s.b.ID, item.key, *item.upload)
+	last, err := s.expirer.uploads.LastPartTime(ctx, s.b.ID, item.key, *item.upload)
 	if err != nil {
 		item.skipped = true
 		return err

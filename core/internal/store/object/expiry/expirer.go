@@ -25,13 +25,11 @@ type Topology interface {
 }
 
 // Objects carries out what a scan has found due. *object.Store implements it. The scan reads one replica, which may be
-// stale, so each method but AbortUpload checks at a quorum that its subject is unchanged.
+// stale, so each method checks at a quorum that its subject is unchanged.
 type Objects interface {
 	// ListVersionRange returns the versions of a key that a quorum has between two positions, newest first.
 	ListVersionRange(ctx context.Context, b bucket.BucketID, k model.Key,
 		newest, oldest model.VersionOrder) ([]model.Version, error)
-	// LastPartTime returns the time of the latest part of an upload that a quorum has, or the zero time.
-	LastPartTime(ctx context.Context, b bucket.BucketID, k model.Key, id model.UploadID) (time.Time, error)
 	// ExpireObject deletes the current object of a key if its row still has the given head.
 	ExpireObject(ctx context.Context, b *bucket.Bucket, k model.Key, head replica.Head) error
 	// ExpireVersions permanently deletes noncurrent versions of a key, or else a delete marker that is its only
@@ -42,7 +40,13 @@ type Objects interface {
 	NeedsTransition(v model.Version, class string) bool
 	// TransitionVersion moves a version to a storage class.
 	TransitionVersion(ctx context.Context, b *bucket.Bucket, k model.Key, v model.VersionRef, class string) error
-	// AbortUpload aborts a multipart upload.
+}
+
+// Uploads ends the multipart uploads that a scan has found due. object.Uploads implements it.
+type Uploads interface {
+	// LastPartTime returns the time of the latest part of an upload that a quorum has, or the zero time.
+	LastPartTime(ctx context.Context, b bucket.BucketID, k model.Key, id model.UploadID) (time.Time, error)
+	// AbortUpload aborts a multipart upload. It does not check that the upload is still due.
 	AbortUpload(ctx context.Context, b bucket.BucketID, k model.Key, id model.UploadID) error
 }
 
@@ -52,6 +56,7 @@ type Config struct {
 	Store    *replica.Store
 	Rows     *model.Tables
 	Objects  Objects
+	Uploads  Uploads
 	Topology Topology
 	Endpoint *rpc.Endpoint
 	// CheckRules returns an error unless the rules of the given copy of a bucket are still in force. It is called
@@ -71,6 +76,7 @@ type Expirer struct {
 	store    *replica.Store
 	rows     *model.Tables
 	objects  Objects
+	uploads  Uploads
 	topology Topology
 	endpoint *rpc.Endpoint
 	day      lifecycle.DayLength
@@ -80,8 +86,8 @@ type Expirer struct {
 
 // New returns a node's Expirer and registers its RPC handler.
 func New(c Config) *Expirer {
-	x := &Expirer{env: c.Env, store: c.Store, rows: c.Rows, objects: c.Objects, topology: c.Topology,
-		endpoint: c.Endpoint, day: c.Day, checkRules: c.CheckRules,
+	x := &Expirer{env: c.Env, store: c.Store, rows: c.Rows, objects: c.Objects, uploads: c.Uploads,
+		topology: c.Topology, endpoint: c.Endpoint, day: c.Day, checkRules: c.CheckRules,
 		PageRows: c.Env.BatchLimit("lifecycle: rows per page", 1000)}
 	rpc.Handle(c.Endpoint, methodPreviewExpiration, x.handlePreviewExpiration)
 	return x
