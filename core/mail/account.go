@@ -347,7 +347,10 @@ func (a *Account) checkStillListed(ctx context.Context) error {
 		return nil
 	}
 	entry, err := a.directory.readAddress(ctx, a.address)
-	if err != nil && !errors.Is(err, ErrNoUser) || entry.isAddressOf(a.bucket.name) {
+	if err != nil && !errors.Is(err, ErrNoUser) {
+		return err
+	}
+	if entry.isAddressOf(a.bucket.name) {
 		return err
 	}
 	a.lock.Lock()

@@ -196,8 +196,11 @@ func isBucketName(name string) bool {
 // Errors: ErrDamaged, before anything is deleted, if the newest snapshot shows that the account has lost an item.
 func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket string, keep int) error {
 	times, err := ListSnapshots(ctx, archive, bucket)
-	if err != nil || len(times) <= keep {
+	if err != nil {
 		return err
+	}
+	if len(times) <= keep {
+		return nil
 	}
 
 	expired := times[:len(times)-keep]
@@ -240,8 +243,11 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 // that lists a removed user for as long as the archive has that user's mail, because a restore starts from it.
 func pruneDirectorySnapshots(ctx context.Context, archive Archive, keep int) error {
 	times, err := ListSnapshots(ctx, archive, DirectoryBucket)
-	if err != nil || len(times) <= keep {
+	if err != nil {
 		return err
+	}
+	if len(times) <= keep {
+		return nil
 	}
 
 	listed := map[string]bool{} // the buckets in newer snapshots

@@ -84,8 +84,11 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 		name := snapshotFile(DirectoryBucket, at)
 		err = archive.Put(ctx, name, directory.encode(name))
 	}
-	if err != nil || keep <= 0 {
+	if err != nil {
 		return users, err
+	}
+	if keep <= 0 {
+		return users, nil
 	}
 
 	hasProblems := false
@@ -191,7 +194,8 @@ func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.
 		return err
 	}
 	for _, e := range rest.items {
-		if e.PK != accountPartition || e.SK != treeKey && e.SK != profileKey {
+		isTreeOrProfile := e.PK == accountPartition && (e.SK == treeKey || e.SK == profileKey)
+		if !isTreeOrProfile {
 			f.items = append(f.items, e)
 		}
 	}
@@ -229,8 +233,11 @@ func (b *bucketClient) copyMail(ctx context.Context, archive Archive, f *archive
 			return err
 		}
 		after, err := b.readBatch(ctx, itemSearch(accountPartition, purgedKey))
-		if err != nil || bytes.Equal(firstLiveValue(before[0]...), firstLiveValue(after[0]...)) {
+		if err != nil {
 			return err
+		}
+		if bytes.Equal(firstLiveValue(before[0]...), firstLiveValue(after[0]...)) {
+			return nil
 		}
 
 		// Pruning finds the archive's messages only through the snapshots that list them.
@@ -334,8 +341,11 @@ func (b *bucketClient) copyMessages(ctx context.Context, archive Archive, f *arc
 // copyMessage uploads a message to the archive. It returns false if the summary or the object is missing.
 func (b *bucketClient) copyMessage(ctx context.Context, archive Archive, blob string, size int64) (bool, error) {
 	summary, err := b.readImmutable(ctx, []client.Search{itemSearch(summaryPartition(blob), blob)})
-	if err != nil || summary[0] == nil {
+	if err != nil {
 		return false, err
+	}
+	if summary[0] == nil {
+		return false, nil
 	}
 	content, err := b.getObjectRange(ctx, rawPrefix+blob, 0, size)
 	if hasErrorCode(err, "NoSuchKey") {

@@ -121,8 +121,12 @@ func (b *bucketClient) examineMessage(ctx context.Context, blob string) (message
 	after, err := b.selectWithSummary(ctx, blob)
 
 	switch {
-	case err != nil || len(after) != len(before) || hasObject == hadSummary:
+	case err != nil:
 		return messageSound, err
+	case len(after) != len(before): // the message is being stored or deleted
+		return messageSound, nil
+	case hasObject == hadSummary: // it is complete, or completely gone
+		return messageSound, nil
 	case hadSummary:
 		return messageNoObject, nil
 	}

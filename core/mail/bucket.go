@@ -203,8 +203,11 @@ func (b *bucketClient) updateItem(ctx context.Context, pk, sk string, change fun
 		}
 		old, token := firstLiveValue(found[0]...), causalityTokenOf(found[0])
 		value, err := change(old)
-		if err != nil || bytes.Equal(value, old) {
+		if err != nil {
 			return err
+		}
+		if bytes.Equal(value, old) {
+			return nil
 		}
 		if old == nil {
 			token = ""
@@ -270,8 +273,11 @@ func (b *bucketClient) eachObjectOlderThan(ctx context.Context, prefix string, b
 				return nil
 			})
 		marker = page.NextKey
-		if err != nil || marker == "" {
+		if err != nil {
 			return err
+		}
+		if marker == "" {
+			return nil
 		}
 	}
 }

@@ -162,8 +162,11 @@ func (r *Recipient) deliverShared(ctx context.Context, message []byte, copies us
 		})
 		return nil
 	})
-	if err != nil || cmp.Or(results...) == nil {
+	if err != nil {
 		return err
+	}
+	if cmp.Or(results...) == nil {
+		return nil
 	}
 
 	for i, u := range r.users {

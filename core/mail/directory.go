@@ -109,8 +109,11 @@ func (d *directory) updateAddress(ctx context.Context, name string, change func(
 		if err == nil {
 			err = change(&a)
 		}
-		if err != nil || a.Bucket == "" {
+		if err != nil {
 			return nil, err
+		}
+		if a.Bucket == "" {
+			return nil, nil
 		}
 		return codec.Seal(kindAddress, 1, a)
 	})

@@ -34,8 +34,11 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	}
 
 	last, err := decodeUnencrypted[int64](firstLiveValue(found[0]...), kindLastGC)
-	if err != nil || a.env.Wall().Sub(time.Unix(cmp.Or(last, a.created), 0).UTC()).Abs() < gcInterval {
+	if err != nil {
 		return err
+	}
+	if a.env.Wall().Sub(time.Unix(cmp.Or(last, a.created), 0).UTC()).Abs() < gcInterval {
+		return nil
 	}
 	if err := a.CollectGarbage(ctx); err != nil {
 		return err
@@ -200,8 +203,11 @@ func (m *Mailbox) deleteObsoleteCheckpoint(ctx context.Context, key string) erro
 			return err
 		}
 		p, err := decodeUnencrypted[checkpointPointer](firstLiveValue(found[0]...), kindPointer)
-		if err != nil || checkpointObjectKey(m.id, p.ID) == key {
+		if err != nil {
 			return err
+		}
+		if checkpointObjectKey(m.id, p.ID) == key {
+			return nil
 		}
 		if _, err := m.swapCheckpointPointer(ctx, causalityTokenOf(found[0]), p); err != nil {
 			return err
@@ -214,8 +220,11 @@ func (m *Mailbox) deleteObsoleteCheckpoint(ctx context.Context, key string) erro
 // purgeMailboxes permanently removes the logs and checkpoints of the selected deleted mailboxes.
 func (a *Account) purgeMailboxes(ctx context.Context, selected func(deletedMailbox) bool) error {
 	t, err := a.readTree(ctx)
-	if err != nil || !slices.ContainsFunc(t.Deleted, selected) {
+	if err != nil {
 		return err
+	}
+	if !slices.ContainsFunc(t.Deleted, selected) {
+		return nil
 	}
 
 	purged := map[MailboxID]bool{}

@@ -110,8 +110,11 @@ func (b *bucketClient) promoteUser(ctx context.Context, r *TransferResult) error
 
 	err = b.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
 		p, err := decodeProfile(old)
-		if err != nil || old == nil {
+		if err != nil {
 			return old, err
+		}
+		if old == nil {
+			return old, nil
 		}
 		p.MailboxIDs = max(p.MailboxIDs, last)
 		p.markRestored(b.env.Wall())

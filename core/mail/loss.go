@@ -94,8 +94,11 @@ func (m *Mailbox) findLostMessages(ctx context.Context) ([]Message, error) {
 // checkNoLostMessages returns ErrDamaged if findLostMessages finds any.
 func (m *Mailbox) checkNoLostMessages(ctx context.Context) error {
 	lost, err := m.findLostMessages(ctx)
-	if err != nil || len(lost) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(lost) == 0 {
+		return nil
 	}
 	return fmt.Errorf("mailbox %d is %w: it has lost its checkpoint with %d messages; to bring them back, run "+
 		"granary mail restore %s --since 1s", m.id, ErrDamaged, len(lost), m.owner.address)
@@ -104,8 +107,11 @@ func (m *Mailbox) checkNoLostMessages(ctx context.Context) error {
 // restoreLostMessages appends the messages that findLostMessages finds, and returns their number.
 func (m *Mailbox) restoreLostMessages(ctx context.Context) (int, error) {
 	lost, err := m.findLostMessages(ctx)
-	if err != nil || len(lost) == 0 {
+	if err != nil {
 		return 0, err
+	}
+	if len(lost) == 0 {
+		return 0, nil
 	}
 	uids, err := m.appenderFor(m.id).addEntries(ctx, entriesOf(lost), noop)
 	if err == nil {
@@ -138,7 +144,8 @@ func (b *bucketClient) checkSupersedes(ctx context.Context, newer, older *archiv
 		if present[[2]string{e.PK, e.SK}] {
 			continue
 		}
-		lost := e.PK == keysPartition || e.PK == accountPartition && e.SK == treeKey
+		isTree := e.PK == accountPartition && e.SK == treeKey
+		lost := e.PK == keysPartition || isTree
 		if id, ok := parseMailboxPartition(e.PK); ok && e.SK == pointerKey {
 			// The purge of a mailbox deletes its pointer too, but leaves no checkpoint.
 			remains, err := b.listCheckpoints(ctx, id)

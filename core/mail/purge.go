@@ -123,8 +123,11 @@ func (a *Account) confirmCopies(ctx context.Context, sources []MailboxID, list [
 		return nil
 	}
 	purged, err := a.isAnyPurged(ctx, sources, list)
-	if err != nil || !purged {
+	if err != nil {
 		return err
+	}
+	if !purged {
+		return nil
 	}
 
 	var copies UIDSet
@@ -145,8 +148,11 @@ func (a *Account) isAnyPurged(ctx context.Context, sources []MailboxID, list []M
 		_, ok := marks[id]
 		return ok
 	}
-	if err != nil || !slices.ContainsFunc(sources, isMarked) {
+	if err != nil {
 		return false, err
+	}
+	if !slices.ContainsFunc(sources, isMarked) {
+		return false, nil
 	}
 	t, err := a.readTree(ctx)
 	if err != nil {

@@ -130,8 +130,11 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 // servers.
 func (u *user) checkQuota(ctx context.Context, more int64) error {
 	p, err := u.recentProfile(ctx)
-	if err != nil || p.Quota == 0 {
+	if err != nil {
 		return err
+	}
+	if p.Quota == 0 {
+		return nil
 	}
 	u.lock.Lock()
 	used, until := u.usage, u.usageExpiry

@@ -45,7 +45,8 @@ func (u *user) deleteOldReceipts(ctx context.Context) error {
 	var list []client.BatchWrite
 	for _, item := range found[0] {
 		at, err := decodeUnencrypted[int64](firstLiveValue(item), kindReceipt)
-		if isDamaged(err) || err == nil && at < u.config.ConfirmedDate().Add(-receiptMaxAge).Unix() {
+		isExpired := err == nil && at < u.config.ConfirmedDate().Add(-receiptMaxAge).Unix()
+		if isDamaged(err) || isExpired {
 			list = append(list, client.BatchWrite{PK: receiptPartition, SK: item.SortKey, Token: &item.Token})
 		}
 	}

@@ -113,9 +113,11 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 	top := UID(0)
 	for _, r := range rows {
 		old := m.rows[r.key]
-		m.published = m.published && (r.Stamp == 0 || old != nil && old.Stamp == r.Stamp)
+		isKnown := old != nil && old.Stamp == r.Stamp
+		m.published = m.published && (r.Stamp == 0 || isKnown)
 		top = max(top, r.last)
-		if old == nil || r.Stamp != 0 || old.isPending() && !r.isPending() {
+		endsPendingClaim := old != nil && old.isPending() && !r.isPending()
+		if old == nil || r.Stamp != 0 || endsPendingClaim {
 			m.rows[r.key] = r
 		}
 	}
@@ -198,8 +200,11 @@ func (m *Mailbox) readUntilConsistent(ctx context.Context) error {
 // order to agree with that view.
 func (m *Mailbox) updateView(ctx context.Context) error {
 	for range 100 {
-		if err := m.readUntilConsistent(ctx); err != nil || m.published {
+		if err := m.readUntilConsistent(ctx); err != nil {
 			return err
+		}
+		if m.published {
+			return nil
 		}
 		if err := m.repairOrPublish(ctx, tailOf(m.base, m.rows)); err != nil {
 			return err

@@ -23,8 +23,8 @@ type OfflineReads interface {
 // It precedes the first lookup of a bucket or access key. admitted is nil unless the decision was already made.
 func (exc *exchange) beginOfflineRead(admitted *bucket.OfflineRead) {
 	method := exc.r.HTTP.Method
-	if exc.h.config.Offline == nil || exc.r.BucketName == "" ||
-		method != http.MethodGet && method != http.MethodHead && method != http.MethodOptions {
+	isRead := method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
+	if exc.h.config.Offline == nil || exc.r.BucketName == "" || !isRead {
 		return
 	}
 	if admitted == nil {

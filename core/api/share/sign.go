@@ -64,7 +64,8 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 	signer := auth.Signer{Key: auth.KeyID(link.ID), Secret: auth.Secret(link.Secret), Region: h.Region, Service: "s3"}
 	r := auth.Request{Method: http.MethodGet, Host: host, Path: "/" + s.Bucket + "/"}
 	readsFolder := !s.Upload && !s.File
-	readsPath := readsFolder || s.File && in.Path == ""
+	readsSharedFile := s.File && in.Path == ""
+	readsPath := readsFolder || readsSharedFile
 	switch {
 	case in.Op == "describe":
 		return out, nil

@@ -163,8 +163,9 @@ func (h *Handler) findWebsiteBucket(ctx context.Context, host string,
 		return bucket.Bucket{}, ErrNoWebsite
 	}
 	b, err := byName(ctx, h.bucketNameForHost(host))
-	if err == nil && b.Website == nil || errors.Is(err, bucket.ErrNoSuchBucket) ||
-		errors.Is(err, bucket.ErrInvalidName) {
+	isMissing := errors.Is(err, bucket.ErrNoSuchBucket) || errors.Is(err, bucket.ErrInvalidName)
+	hasNoWebsite := err == nil && b.Website == nil
+	if isMissing || hasNoWebsite {
 		return bucket.Bucket{}, ErrNoWebsite
 	}
 	return b, err

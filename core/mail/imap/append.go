@@ -143,8 +143,11 @@ func parseCopy(move bool) func(*parser) commandFunc {
 		set, name := p.expectSpace().readSequenceSet(p.uid), p.expectSpace().readMailboxName()
 		return func(s *session) error {
 			list, from, err := s.currentMessages(set)
-			if err != nil || len(list) == 0 {
+			if err != nil {
 				return err
+			}
+			if len(list) == 0 {
+				return nil
 			}
 
 			var info mail.MailboxInfo

@@ -44,8 +44,11 @@ func parseCreate(p *parser) commandFunc {
 func parseDelete(p *parser) commandFunc {
 	name := p.expectSpace().readMailboxName()
 	return func(s *session) error {
-		if err := s.account.DeleteMailbox(s.ctx, name); err != nil || s.box == nil {
+		if err := s.account.DeleteMailbox(s.ctx, name); err != nil {
 			return err
+		}
+		if s.box == nil {
+			return nil
 		}
 		// the client deleted its own mailbox, so the session continues
 		if _, err := s.latestView(); errors.Is(err, errMailboxDeleted) {

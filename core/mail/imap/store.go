@@ -46,8 +46,11 @@ func parseStore(p *parser) commandFunc {
 func (c *storeCommand) run(s *session) error {
 	b := s.box
 	indexes, err := b.resolveSet(c.set)
-	if err != nil || len(indexes) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(indexes) == 0 {
+		return nil
 	}
 	if c.conditional {
 		return c.runConditional(s, indexes)
@@ -126,8 +129,11 @@ func parseExpunge(p *parser) commandFunc {
 // Cost: two round trips, or none if the cached view has no such message.
 func (s *session) expungeDeleted(include func(mail.UID) bool) error {
 	v, err := s.latestView()
-	if err != nil || s.box.readOnly {
+	if err != nil {
 		return err
+	}
+	if s.box.readOnly {
+		return nil
 	}
 
 	marked := func(v *mail.View) (uids mail.UIDSet) {

@@ -189,7 +189,12 @@ func (c *ChunkParser) parseChunkHeader(line []byte) error {
 		return bodyError(ErrMalformedChunk, "the size of a chunk",
 			"must be 1 to 16 hexadecimal digits, with no extension other than chunk-signature")
 	}
-	if extended != (c.chain != nil) || extended && !decodeHexSHA256(&c.chunkSignature, string(signature)) {
+	needsSignature := c.chain != nil
+	isWellFormed := extended == needsSignature
+	if isWellFormed && needsSignature {
+		isWellFormed = decodeHexSHA256(&c.chunkSignature, string(signature))
+	}
+	if !isWellFormed {
 		return bodyError(ErrMalformedChunk, "the signature of a chunk",
 			"must be 64 hexadecimal digits in a signed chunk, and absent in an unsigned chunk")
 	}

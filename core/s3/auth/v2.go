@@ -76,7 +76,9 @@ func isV2(r *Request, params []queryParam) bool {
 // verifyV2 authenticates a request signed with Signature Version 2, in the Authorization header or as a
 // presigned URL, if the verifier's SigV2Mode allows that form.
 func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, lookup SecretLookup) (Verified, error) {
-	if _, n := r.firstHeader("Authorization"); v.V2 == SigV2None || v.V2 == SigV2Links && n > 0 {
+	_, n := r.firstHeader("Authorization")
+	isForbiddenHeader := v.V2 == SigV2Links && n > 0
+	if v.V2 == SigV2None || isForbiddenHeader {
 		mode := "links"
 		if n > 0 {
 			mode = "all"
@@ -140,8 +142,9 @@ func parseV2(r *Request, params []queryParam) (authClaimV2, error) {
 		}
 	}
 
+	usesHeaderAndQuery := n == 1 && len(values) > 0
 	switch {
-	case n > 1 || n == 1 && len(values) > 0:
+	case n > 1 || usesHeaderAndQuery:
 		return c, verifyError(ErrTwoMechanisms, "Authorization",
 			"use either one Authorization header or query parameters")
 	case n == 1:

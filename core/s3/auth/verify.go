@@ -151,8 +151,9 @@ func ClaimedKey(r *Request) KeyID {
 func parseClaim(r *Request, params []queryParam) (c authClaim, err error) {
 	inQuery := queryMechanism(params)
 	authorization, n := r.firstHeader("Authorization")
+	usesHeaderAndQuery := n == 1 && inQuery == ByQuery
 	switch {
-	case n > 1 || n == 1 && inQuery == ByQuery:
+	case n > 1 || usesHeaderAndQuery:
 		return authClaim{}, verifyError(ErrTwoMechanisms, "Authorization",
 			"use either one Authorization header or query parameters")
 	case n == 1:
@@ -168,8 +169,11 @@ func parseClaim(r *Request, params []queryParam) (c authClaim, err error) {
 // except signed chunks.
 func verifyAnonymous(r *Request) (Verified, error) {
 	value, err := r.singleHeader("X-Amz-Content-Sha256")
-	if err != nil || value == "" {
+	if err != nil {
 		return Verified{}, err
+	}
+	if value == "" {
+		return Verified{}, nil
 	}
 	p, err := parsePayload(value)
 	if err != nil {

@@ -35,7 +35,8 @@ type Version struct {
 func (r Rules) ExpirationTime(day DayLength, key string, v Version) (at time.Time, rule string, ok bool) {
 	for i := range r {
 		candidate := &r[i]
-		if candidate.Disabled || candidate.Days == 0 && candidate.Date == 0 || !candidate.matches(key, &v) {
+		expiresObjects := candidate.Days != 0 || candidate.Date != 0
+		if candidate.Disabled || !expiresObjects || !candidate.matches(key, &v) {
 			continue
 		}
 		when := time.Unix(candidate.Date, 0).UTC()

@@ -80,7 +80,10 @@ func (f *Filter) isPrefixOnly() bool { return len(f.Tags) == 0 && f.SizeMin == 0
 
 // matches reports whether the filter selects a version of the object with the given key.
 func (f *Filter) matches(key string, v *Version) bool {
-	if !strings.HasPrefix(key, f.Prefix) || v.Marker && !f.isPrefixOnly() {
+	if !strings.HasPrefix(key, f.Prefix) {
+		return false
+	}
+	if v.Marker && !f.isPrefixOnly() { // a delete marker has neither tags nor a size
 		return false
 	}
 	for _, t := range f.Tags {

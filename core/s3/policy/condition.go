@@ -39,8 +39,10 @@ func (c *condition) evaluate(r *Request) bool {
 			return len(have) > 0 != (c.values[0] == "true")
 		case c.forAll:
 			return !slices.ContainsFunc(have, func(v string) bool { return !fits(v) })
+		case c.ifExists && len(have) == 0:
+			return true
 		}
-		return c.ifExists && len(have) == 0 || slices.ContainsFunc(have, fits)
+		return slices.ContainsFunc(have, fits)
 	}
 
 	have, ok := c.key.value(r)

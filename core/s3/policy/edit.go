@@ -96,8 +96,11 @@ func (p *Policy) WithoutStatements(bucket string, sids ...string) (*Policy, erro
 func (p *Policy) WithoutPublicAccess(bucket string) (*Policy, error) {
 	p, err := p.editStatements(bucket, nil,
 		func(s *statement) bool { return exceedsPublicThreshold(s.publicSourceNetworks()) })
-	if err != nil || !p.IsPublic() {
+	if err != nil {
 		return p, err
+	}
+	if !p.IsPublic() {
+		return p, nil
 	}
 	// The remaining statements are public only in combination.
 	return p.editStatements(bucket, nil, func(s *statement) bool { return len(s.publicSourceNetworks()) > 0 })

@@ -149,7 +149,13 @@ func (s *statement) appliesTo(r *Request, action, resource string) bool {
 
 // appliesToSender reports whether the sender of a request is among the statement's principals.
 func (s *statement) appliesToSender(r *Request) bool {
-	return s.principals.contains(r) || s.deny && !s.principals.negated &&
+	if s.principals.contains(r) {
+		return true
+	}
+
+	// A membership that is uncertain can take access away, but never grant it.
+	deniesNamedPrincipals := s.deny && !s.principals.negated
+	return deniesNamedPrincipals &&
 		slices.ContainsFunc(r.PossibleGroups, func(id string) bool { return slices.Contains(s.principals.keys, id) })
 }
 

@@ -71,14 +71,19 @@ func (p *Policy) DeniesIssuing(r *Request, identity string, always bool) (decide
 	}
 	for i := range p.statements {
 		s := &p.statements[i]
-		if !s.deny || always && len(s.conditions) > 0 {
+		if !s.deny {
+			continue
+		}
+		if always && len(s.conditions) > 0 {
 			continue
 		}
 		action := strings.ToLower(string(r.Action))
 		named := !s.actions.negated && slices.ContainsFunc(s.actions.patterns,
 			func(pattern string) bool { return isForeignAction(pattern) && r.matcher.match(pattern, action) })
-		if (named || r.Action == AssumeRole) && s.appliesTo(r, action, iamPrefix+":"+identity) ||
-			r.matcher.steps > stepsMax {
+		mayCoverAction := named || r.Action == AssumeRole
+		applies := mayCoverAction && s.appliesTo(r, action, iamPrefix+":"+identity)
+		isUndecided := r.matcher.steps > stepsMax // matching was cut short, so the denial may apply
+		if applies || isUndecided {
 			return s.displayName(i)
 		}
 	}
@@ -87,8 +92,8 @@ func (p *Policy) DeniesIssuing(r *Request, identity string, always bool) (decide
 
 // isIdentityResource reports whether a resource pattern is valid in an identity policy.
 func isIdentityResource(pattern string) bool {
-	return pattern == "*" || strings.HasPrefix(pattern, arnPrefix) ||
-		strings.HasPrefix(pattern, "arn:") && !strings.Contains(pattern, ":s3:")
+	isOfOtherService := strings.HasPrefix(pattern, "arn:") && !strings.Contains(pattern, ":s3:")
+	return pattern == "*" || strings.HasPrefix(pattern, arnPrefix) || isOfOtherService
 }
 
 // folderActions are the actions, in lower case, that give access to the content of a bucket.

@@ -146,8 +146,11 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	if err != nil && !errors.Is(err, ErrBucketOwned) {
 		return nil, err
 	}
-	if err := s.applySavedRow(ctx, b, row); err != nil || row.Replication.Value == nil {
+	if err := s.applySavedRow(ctx, b, row); err != nil {
 		return nil, err
+	}
+	if row.Replication.Value == nil {
+		return nil, nil
 	}
 	// No backfill makes up for a late feed, so it must exist before the first client writes.
 	return row.Replication.Value, s.SetConsumers(ctx, b, func(c ChangeConsumers) ChangeConsumers {

@@ -41,7 +41,8 @@ func (s *ClusterStore) AcquireLock(ctx context.Context, name string) (release fu
 		var seen []byte
 		stale := last != nil && s.env.Now()-since >= lockTimeout
 		err := s.changeClusterLock(ctx, name, func(now clusterLockState, raw []byte) (clusterLockState, error) {
-			free := len(now.Holder) == 0 || bytes.Equal(now.Holder, id) || stale && bytes.Equal(raw, last)
+			isAbandoned := stale && bytes.Equal(raw, last)
+			free := len(now.Holder) == 0 || bytes.Equal(now.Holder, id) || isAbandoned
 			seen = raw
 			if !free {
 				return now, errLockHeld

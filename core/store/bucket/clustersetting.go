@@ -15,8 +15,11 @@ var clusterSettings = []string{defaultQuotaFile, linkLifetimeFile, maxRetentionF
 // readClusterSetting returns a setting from this node's copy, or fallback if it was never set.
 func (s *ClusterStore) readClusterSetting(name string, fallback int64) (value int64, err error) {
 	raw, err := s.LocalFile(name)
-	if err != nil || raw == nil {
+	if err != nil {
 		return fallback, err
+	}
+	if raw == nil {
+		return fallback, nil
 	}
 	err = codec.Unmarshal(raw, &value)
 	return value, err

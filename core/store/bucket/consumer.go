@@ -67,8 +67,11 @@ func (s *Store) ConsumersOf(b BucketID) (all ChangeConsumers, err error) {
 // to the transaction of the object write.
 func (t *Tables) Consumers(reader *replica.Reader, b BucketID) (ChangeConsumers, error) {
 	g, _, err := t.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
-	if err != nil || g.State == bucketDeleted {
+	if err != nil {
 		return 0, err
+	}
+	if g.State == bucketDeleted {
+		return 0, nil
 	}
 	return g.Consumers, nil
 }

@@ -31,8 +31,11 @@ func (s *Store) EditSettings(ctx context.Context, name string, edit func(context
 		versioning = l.versioning
 		return err
 	})
-	if err != nil || versioning == nil {
+	if err != nil {
 		return err
+	}
+	if versioning == nil {
+		return nil
 	}
 	return s.awaitVersioning(ctx, name, versioning)
 }

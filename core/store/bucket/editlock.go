@@ -99,8 +99,11 @@ func (s *ClusterStore) withEditLock(ctx context.Context, subject string,
 		released.Set(struct{}{}, l.release(ctx))
 		return nil
 	})
-	if err != nil || !l.written {
+	if err != nil {
 		return err
+	}
+	if !l.written {
+		return nil
 	}
 	_, err = released.Get(ctx)
 	return quorum.WrapPartialFailure(name, err)

@@ -46,8 +46,11 @@ func (s *Store) SetImportSource(ctx context.Context, b Bucket, from *ImportSourc
 		sourceSetting.assign(delta, stamp, from)
 		return nil
 	})
-	if err != nil || from != nil {
+	if err != nil {
 		return err
+	}
+	if from != nil {
+		return nil
 	}
 	return s.deleteUnlistedKeys(ctx, b.ID)
 }

@@ -91,8 +91,11 @@ func (s *Store) readPublishedRecord(name string) (nameRecord, error) {
 	row, err := global.ReadLocal(s.global, s.rows.buckets, name)
 	n := nameRecord{Stamp: row.Incarnation.Stamp, Incarnation: row.Incarnation.Value}
 	b, live := s.toBucket(row, name)
-	if err != nil || !live {
+	if err != nil {
 		return n, err
+	}
+	if !live {
+		return n, nil
 	}
 	lock, err := global.ReadLocal(s.global, s.rows.writeLocks, string(b.ID[:]))
 	if n.Incarnation.Trash { // the row may not have reached this node
@@ -183,7 +186,8 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 
 		// A refusal publishes too. It reveals a record whose author may have crashed before publishing it,
 		// and the client's next request must find that record.
-		if err == nil || refused && !errors.Is(err, quorum.ErrUnavailable) {
+		isDefiniteRefusal := refused && !errors.Is(err, quorum.ErrUnavailable)
+		if err == nil || isDefiniteRefusal {
 			unpublished := s.publishName(ctx, name, decided)
 			err = cmp.Or(err, quorum.WrapPartialFailure(fmt.Sprintf("bucket %q", name), unpublished))
 		}
@@ -199,8 +203,11 @@ func (s *Store) readNameRecord(ctx context.Context, name string) (nameRecord, er
 		return nameRecord{}, err
 	}
 	n, err := decodeNameRecord(value)
-	if err != nil || n.Stamp == 0 {
+	if err != nil {
 		return nameRecord{}, err
+	}
+	if n.Stamp == 0 {
+		return nameRecord{}, nil
 	}
 	return n, s.publishName(ctx, name, n)
 }
@@ -209,8 +216,11 @@ func (s *Store) readNameRecord(ctx context.Context, name string) (nameRecord, er
 // nodes in the background. If that fails, the sweep on a node that accepted the record publishes it later.
 func (s *Store) publishName(ctx context.Context, name string, n nameRecord) error {
 	known, err := global.ReadLocal(s.global, s.rows.buckets, name)
-	if err != nil || known.Incarnation.Stamp >= n.Stamp {
+	if err != nil {
 		return err
+	}
+	if known.Incarnation.Stamp >= n.Stamp {
+		return nil
 	}
 
 	row, err := s.rows.buckets.EncodeRow([]byte(name), n.toBucketRow())

@@ -113,8 +113,11 @@ func (s *Store) changeRules(ctx context.Context, b Bucket, list setting[ruleList
 			}
 			return err
 		})
-		if err != nil || empty {
+		if err != nil {
 			return err
+		}
+		if empty {
+			return nil
 		}
 		err = s.SyncNotificationFeeds(ctx, b)
 		return quorum.WrapPartialFailure(fmt.Sprintf("notifications of bucket %q", b.Name), err)

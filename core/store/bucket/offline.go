@@ -84,7 +84,10 @@ func (o *OfflineRead) ByNameLocal(ctx context.Context, name string) (Bucket, err
 
 func (o *OfflineRead) readAdmittedBucket(name string) (Bucket, bool) {
 	row, err := o.s.buckets.ReadLocal(o.s.global, o.s.rows.buckets, o.bucket)
-	if err != nil || name != o.bucket {
+	if err != nil {
+		return Bucket{}, false
+	}
+	if name != o.bucket {
 		return Bucket{}, false
 	}
 	return o.s.toBucket(row, name)

@@ -48,8 +48,11 @@ func (s *Store) SetKeyQuota(ctx context.Context, id identity.KeyID, bytes int64)
 // this node's copy. Places are left out, because each has its own quota.
 func (s *Store) KeyQuota(id identity.KeyID) (q Quota, owned []BucketID, err error) {
 	k, err := s.identities.LocalKey(id)
-	if err != nil || k.QuotaBytes == 0 {
+	if err != nil {
 		return q, nil, err
+	}
+	if k.QuotaBytes == 0 {
+		return q, nil, nil
 	}
 	all, err := s.Search(SearchQuery{In: OwnedBy(id)})
 	for _, b := range all {

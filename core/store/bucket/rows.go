@@ -155,12 +155,14 @@ func (b bucketRow) MaxStamp() hlc.Stamp {
 }
 
 func (b *bucketRow) hasTrash() bool {
-	return b.Trash.Value || b.Trash.Stamp == 0 && b.Incarnation.Value.Trash
+	hasInitialTrash := b.Trash.Stamp == 0 && b.Incarnation.Value.Trash
+	return b.Trash.Value || hasInitialTrash
 }
 
 // versioning returns the versioning state that the bucket reports.
 func (b *bucketRow) versioning() Versioning {
-	if b.hasTrash() || b.Versioning.Stamp == 0 && b.Incarnation.Value.Trash {
+	hasInitialVersioning := b.Versioning.Stamp == 0 && b.Incarnation.Value.Trash
+	if b.hasTrash() || hasInitialVersioning {
 		return Versioned
 	}
 	return b.Versioning.Value

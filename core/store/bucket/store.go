@@ -94,8 +94,12 @@ func (s *Store) Identities() *identity.Store { return s.identities }
 // register, because the row of a new bucket may not have reached a quorum yet.
 func (s *Store) readBucketForChange(ctx context.Context, name string) (bucketRow, hlc.Stamp, error) {
 	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.buckets, "bucket", name)
-	if _, ok := s.toBucket(row, name); ok || err != nil {
+	_, exists := s.toBucket(row, name)
+	if err != nil {
 		return row, stamp, err
+	}
+	if exists {
+		return row, stamp, nil
 	}
 	decided, err := s.readNameRecord(ctx, name)
 	if err != nil {

@@ -57,8 +57,11 @@ func (a *acceptedNames) takeAll() []string {
 func (s *Store) sweepWriteLocks(ctx context.Context) error {
 	// The rows of buckets with change feeds are flagged too, so an idle node must not read them in every sweep.
 	digest, err := s.SettingsDigest()
-	if err != nil || digest == s.sweep.writeLocksDigest {
+	if err != nil {
 		return err
+	}
+	if digest == s.sweep.writeLocksDigest {
+		return nil
 	}
 	active, err := s.rows.writeLocks.FlaggedRows(s.tables.Store)
 	if err != nil {

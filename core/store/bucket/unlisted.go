@@ -21,16 +21,24 @@ func unlistedFileName(b BucketID, key string) string {
 // Errors: *quorum.Error.
 func (s *Store) RecordUnlistedKey(ctx context.Context, b BucketID, key string) error {
 	name := unlistedFileName(b, key)
-	if data, err := s.cluster.LocalFile(name); err != nil || data != nil {
+	data, err := s.cluster.LocalFile(name)
+	if err != nil {
 		return err
+	}
+	if data != nil {
+		return nil
 	}
 	return s.cluster.WriteFile(ctx, name, []byte(key))
 }
 
 // RecordUnlistedKey fails with table.ErrOffline unless this node already has the record.
 func (o *OfflineRead) RecordUnlistedKey(b BucketID, key string) error {
-	if data, err := o.s.cluster.LocalFile(unlistedFileName(b, key)); err != nil || data != nil {
+	data, err := o.s.cluster.LocalFile(unlistedFileName(b, key))
+	if err != nil {
 		return err
+	}
+	if data != nil {
+		return nil
 	}
 	return fmt.Errorf("record unlisted key %.80q: %w", key, table.ErrOffline)
 }

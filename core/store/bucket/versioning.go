@@ -46,8 +46,11 @@ func (v Versioning) String() string { return versionings[min(int(v), len(version
 // all of them do.
 func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error {
 	barrier, err := s.publishVersioning(ctx, b, v)
-	if err != nil || v != Versioned {
+	if err != nil {
 		return err
+	}
+	if v != Versioned {
+		return nil
 	}
 	if l, ok := ctx.Value(editLockKey(editLockPrefix + settingsSubject(b.Name))).(*editLock); ok {
 		l.versioning = barrier
@@ -78,8 +81,11 @@ func (s *Store) publishVersioning(ctx context.Context, b Bucket, v Versioning) (
 		now.Versioning = v
 		return nil
 	})
-	if err != nil || v != Versioned {
+	if err != nil {
 		return barrier, err
+	}
+	if v != Versioned {
+		return barrier, nil
 	}
 
 	// A pending unversioned write would otherwise be recovered later, and replace an object without keeping it. The
@@ -137,8 +143,12 @@ const firstWriteLock = 1
 // replicas then insist on versioning from the bucket's first write on, and an interruption leaves only an unused row.
 // It writes nothing and returns false if the name is taken.
 func (s *Store) enableVersioningAhead(ctx context.Context, name string, n nameRecord) (bool, error) {
-	if now, err := s.readNameRecord(ctx, name); err != nil || now.Incarnation.Live {
+	now, err := s.readNameRecord(ctx, name)
+	if err != nil {
 		return false, err
+	}
+	if now.Incarnation.Live {
+		return false, nil
 	}
 	row, err := s.rows.writeLocks.EncodeRow(n.Incarnation.ID, n.toWriteLockRow(name))
 	if err != nil {

@@ -42,7 +42,10 @@ type writeLockRow struct {
 
 // Join implements crdt.Lattice. The row with the higher change count wins.
 func (r writeLockRow) Join(o writeLockRow) writeLockRow {
-	if r.Count < o.Count || r.Count == o.Count && r.State < o.State {
+	if r.Count < o.Count {
+		return o
+	}
+	if r.Count == o.Count && r.State < o.State {
 		return o
 	}
 	return r
@@ -103,8 +106,11 @@ const refusedVersioning = "bucket-versioning-"
 func (t *Tables) ReadVersioning(ctx context.Context, tables *table.Tables, b BucketID) (Versioning, error) {
 	result, err := table.ReadRange(ctx, tables, t.writeLocks, table.RangeRequest{Subject: "versioning state",
 		PK: replica.GlobalPK(), Start: b[:], End: append(b[:], 0), Max: 1})
-	if err != nil || len(result.Rows) == 0 {
+	if err != nil {
 		return Unversioned, err
+	}
+	if len(result.Rows) == 0 {
+		return Unversioned, nil
 	}
 	return result.Rows[0].Versioning, nil
 }

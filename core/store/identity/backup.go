@@ -1,7 +1,6 @@
 package identity
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,8 +106,11 @@ func (e BackupEntry) DescribeCredential() (kind, name string) {
 // Errors: ErrInvalidToken; ErrNoSuchIdentity if its owner is missing; those of codec.Load; *quorum.Error.
 func (s *Store) RestoreToken(ctx context.Context, hash string, saved []byte) error {
 	row, err := codec.Load[tokenRow](saved, kindToken)
-	if err != nil || len(hash) != len(hashSecret("")) {
-		return cmp.Or(err, ErrInvalidToken)
+	if err != nil {
+		return err
+	}
+	if len(hash) != len(hashSecret("")) {
+		return ErrInvalidToken
 	}
 	existing, err := global.ReadLocal(s.global, s.rows.tokens, hash)
 	if err != nil {
@@ -120,8 +122,11 @@ func (s *Store) RestoreToken(ctx context.Context, hash string, saved []byte) err
 
 	if owner := &row.State.Value.Owner; owner.User != "" {
 		user, err := s.readQuorumKey(ctx, owner.User)
-		if err != nil || !user.State.Value.Live {
-			return cmp.Or(err, errMissing(owner.User))
+		if err != nil {
+			return err
+		}
+		if !user.State.Value.Live {
+			return errMissing(owner.User)
 		}
 		owner.Generation, owner.Epoch = user.Generation, user.TokenEpoch
 	}
@@ -192,8 +197,11 @@ func (s *Store) isRestorable(id KeyID, ref reference) bool {
 // Errors: those of codec.Load and PutProvider.
 func (s *Store) RestoreProvider(ctx context.Context, saved []byte) error {
 	row, err := codec.Load[providerRow](saved, kindProvider)
-	if err != nil || row.State.Value == nil {
-		return cmp.Or(err, ErrInvalidProvider)
+	if err != nil {
+		return err
+	}
+	if row.State.Value == nil {
+		return ErrInvalidProvider
 	}
 	return s.PutProvider(ctx, *row.State.Value)
 }
@@ -244,8 +252,11 @@ func (s *Store) restoreSessionLog(ctx context.Context, id KeyID, saved sessionLo
 		return nil
 	}
 	row, _, err := s.readKeyForChange(ctx, id)
-	if err != nil || !row.State.Value.Live {
+	if err != nil {
 		return err
+	}
+	if !row.State.Value.Live {
+		return nil
 	}
 	row.Sessions = row.Sessions.Join(saved)
 	return global.Write(ctx, s.global, s.rows.keys, string(id), row)
@@ -279,13 +290,19 @@ func (s *Store) restoreSignIn(ctx context.Context, id KeyID, record signInRecord
 		return nil
 	}
 	row, stamp, err := s.readKeyForChange(ctx, id)
-	if err != nil || !row.State.Value.Live || row.Claimed.Stamp != 0 {
+	if err != nil {
 		return err
+	}
+	if !row.State.Value.Live || row.Claimed.Stamp != 0 {
+		return nil
 	}
 	for i, claimed := range record.Groups {
 		group, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(claimed.Group))
-		if err != nil || !group.State.Value.Live {
-			return cmp.Or(err, errMissing(claimed.Group))
+		if err != nil {
+			return err
+		}
+		if !group.State.Value.Live {
+			return errMissing(claimed.Group)
 		}
 		record.Groups[i].Reference = group.reference()
 	}

@@ -33,8 +33,11 @@ func (k keyRow) reference() reference { return reference{k.Generation, k.Born} }
 // If that was collected, it returns a tombstone. A missing row would look like one that has not arrived yet.
 func (s *Store) readLocalKey(id KeyID, born hlc.Stamp) (keyRow, error) {
 	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
-	if err != nil || row.State.Stamp != 0 {
+	if err != nil {
 		return row, err
+	}
+	if row.State.Stamp != 0 {
+		return row, nil
 	}
 	collected, err := s.tables.Store.IsCollected(born)
 	if collected {
@@ -47,8 +50,11 @@ func (s *Store) readLocalKey(id KeyID, born hlc.Stamp) (keyRow, error) {
 // the copy of a rolled-back voter, so this node's own record of the deletion does that.
 func (s *Store) readQuorumKey(ctx context.Context, id KeyID) (keyRow, error) {
 	row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
-	if err != nil || row.Born == 0 {
+	if err != nil {
 		return row, err
+	}
+	if row.Born == 0 {
+		return row, nil
 	}
 	local, err := s.readLocalKey(id, row.Born)
 	if local.Generation == generationDeleted {

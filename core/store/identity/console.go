@@ -111,7 +111,10 @@ func (s *Store) DeriveS3Session(c *Caller, expires time.Time) (Credentials, erro
 func (s *Store) ConsoleCaller(ctx context.Context, bearer string) (*Caller, error) {
 	token, secret, _ := strings.Cut(bearer, ".")
 	session, err := parseSession(token)
-	if err != nil || session.Use != UseConsole {
+	if err != nil {
+		return nil, ErrInvalidSession
+	}
+	if session.Use != UseConsole {
 		return nil, ErrInvalidSession
 	}
 	signer, err := s.findSigner(ctx, session.Key, session, token, false)
@@ -122,8 +125,11 @@ func (s *Store) ConsoleCaller(ctx context.Context, bearer string) (*Caller, erro
 		return nil, ErrInvalidSession
 	}
 	c, err := s.ResolveCaller(ctx, signer, secret)
-	if err != nil || session.signIn == nil || !c.HasPassword() { // such a session lasts only SessionLifetime
+	if err != nil {
 		return c, err
+	}
+	if session.signIn == nil || !c.HasPassword() { // such a session lasts only SessionLifetime
+		return c, nil
 	}
 
 	now := s.env.Wall()

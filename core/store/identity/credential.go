@@ -232,8 +232,11 @@ func (s *Store) restoreCredential(ctx context.Context, id KeyID, saved credentia
 		return fmt.Errorf("the password of %s: %w", id, err)
 	}
 	row, stamp, err := s.readKeyForChange(ctx, id)
-	if err != nil || !row.State.Value.Live {
+	if err != nil {
 		return err
+	}
+	if !row.State.Value.Live {
+		return nil
 	}
 	if row.Credential.Generation.Stamp == 0 {
 		// The lowest generation loses against a concurrent invitation.

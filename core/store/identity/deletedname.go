@@ -71,8 +71,11 @@ func (k keyRow) isTombstone() bool { return k.Generation > 0 && !k.State.Value.L
 // Errors: store errors.
 func (s *Store) IsDeletedName(id KeyID) (bool, error) {
 	row, err := global.ReadLocal(s.global, s.rows.keys, string(id))
-	if err != nil || row.State.Value.Live {
+	if err != nil {
 		return false, err
+	}
+	if row.State.Value.Live {
+		return false, nil
 	}
 	var namesake keyRow
 	if other, ok := id.namesake(); ok {
@@ -96,7 +99,8 @@ func (s *Store) DeletedNames() (deleted []DeletedName, err error) {
 	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		err := s.rows.keys.Scan(r, nil, nil, func(sort []byte, row keyRow) bool {
 			id := KeyID(sort)
-			if row.isTombstone() || row.Generation > 0 && id.Kind() != KindAccessKey {
+			isReusedName := row.Generation > 0 && id.Kind() != KindAccessKey
+			if row.isTombstone() || isReusedName {
 				deleted = append(deleted, DeletedName{ID: id, Recreated: fromMillis(row.State.Value.Created)})
 			}
 			return true

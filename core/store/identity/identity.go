@@ -431,8 +431,11 @@ func (s *Store) checkIdentityCount(kind Kind) error {
 		count = len(s.rows.keys.SortKeys(r, start, end))
 		return nil
 	})
-	if err != nil || count < most {
+	if err != nil {
 		return err
+	}
+	if count < most {
+		return nil
 	}
 	live, err := s.scanKeys(kind, "") // the count included deleted rows
 	if err == nil && len(live) >= most {

@@ -339,8 +339,12 @@ func decodeClaim(raw []byte) (invitationClaim, error) {
 // claimInvitation proposes a password for the invitation of a row, and returns the decided claim.
 func (s *Store) claimInvitation(ctx context.Context, row namedRow, hash password.Hash) (invitationClaim, error) {
 	decided, err := s.registers.Change(ctx, claimPrefix+string(row.id), func(raw []byte) ([]byte, error) {
-		if claim, err := decodeClaim(raw); err != nil || claim.compareTo(row.keyRow) >= 0 {
+		claim, err := decodeClaim(raw)
+		if err != nil {
 			return raw, err
+		}
+		if claim.compareTo(row.keyRow) >= 0 {
+			return raw, nil
 		}
 		return codec.Seal(kindInvitationClaim, 1,
 			invitationClaim{row.Generation, row.Credential.Generation, passwordRule(hash), hash})
@@ -374,8 +378,11 @@ func (s *Store) eraseClaimedHash(ctx context.Context, id KeyID, row keyRow) {
 	}
 	_, err := s.registers.Change(ctx, claimPrefix+string(id), func(raw []byte) ([]byte, error) {
 		claim, err := decodeClaim(raw)
-		if err != nil || claim.Hash == "" || claim.compareTo(row) > 0 {
+		if err != nil {
 			return raw, err
+		}
+		if claim.Hash == "" || claim.compareTo(row) > 0 {
+			return raw, nil
 		}
 		claim.Hash = ""
 		return codec.Seal(kindInvitationClaim, 1, claim)

@@ -193,7 +193,10 @@ func (k keyRow) MaxStamp() hlc.Stamp {
 
 // precedes reports whether this copy of a row is older than the creation of the incarnation that ref names.
 func (k keyRow) precedes(ref reference) bool {
-	return k.Generation < ref.Generation || k.Generation == ref.Generation && !k.State.Value.Live
+	if k.Generation == ref.Generation {
+		return !k.State.Value.Live
+	}
+	return k.Generation < ref.Generation
 }
 
 func (k keyRow) toKey(id KeyID) (Key, bool) {
@@ -279,8 +282,11 @@ func (s *Store) lookUpKeyRow(ctx context.Context, id KeyID, offline bool) (keyRo
 	}
 
 	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
-	if err != nil || row.State.Value.Live {
+	if err != nil {
 		return row, err
+	}
+	if row.State.Value.Live {
+		return row, nil
 	}
 	if err := s.global.AdmitLookupMiss(ctx, "access key", string(id)); err != nil {
 		return keyRow{}, err
@@ -491,8 +497,11 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 // deleteKeyIf is DeleteKey, but does nothing unless the row, as read from a quorum, meets a condition.
 func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow) bool) error {
 	row, stamp, err := s.readKeyForChange(ctx, id)
-	if err != nil || !condition(row) {
+	if err != nil {
 		return err
+	}
+	if !condition(row) {
+		return nil
 	}
 
 	found, previous := row.State.Value.Live, row

@@ -93,12 +93,17 @@ func (p Provider) validate(all []Provider) error {
 
 func isIssuerURL(issuer string) bool {
 	u, err := url.Parse(issuer)
-	if err != nil || len(issuer) > issuerBytesMax || u.Host == "" || u.User != nil || u.RawQuery != "" ||
-		u.Fragment != "" {
+	if err != nil {
+		return false
+	}
+	if len(issuer) > issuerBytesMax || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
 		return false
 	}
 	address, _ := netip.ParseAddr(u.Hostname())
-	return u.Scheme == "https" || u.Scheme == "http" && (address.IsLoopback() || u.Hostname() == "localhost")
+	if u.Scheme == "http" {
+		return address.IsLoopback() || u.Hostname() == "localhost"
+	}
+	return u.Scheme == "https"
 }
 
 // PutProvider adds a provider, or replaces the one with the same issuer. It does not check the JWKS.

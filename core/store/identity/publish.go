@@ -22,8 +22,11 @@ func (s *Store) LinkExpiry(link Key) (time.Time, error) {
 // policy.CreateShareLink, so that action needs membership.FeatureLinkPolicies.
 func (s *Store) checkNewPolicy(document string) error {
 	p := policy.ParseIdentityOrDenyAll(document)
-	if err := s.CheckPolicyLevel(p); err != nil || !p.NamesOwnAction() {
+	if err := s.CheckPolicyLevel(p); err != nil {
 		return err
+	}
+	if !p.NamesOwnAction() {
+		return nil
 	}
 	if err := s.requireFeature(membership.FeatureLinkPolicies); err != nil {
 		return fmt.Errorf("policy with the action %s: %w", policy.CreateShareLink, err)

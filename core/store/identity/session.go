@@ -129,8 +129,11 @@ func sessionSecret(rowSecret, token string) string {
 // tokens without the cluster, so this is checked at every use.
 func (s *Session) suits(kind Kind) bool {
 	switch {
-	case !IsSessionName(s.Name) || len(s.Policy) > SessionPolicyMax || s.source != nil && kind != KindRole,
-		s.signIn != nil && kind != KindUser:
+	case !IsSessionName(s.Name) || len(s.Policy) > SessionPolicyMax:
+		return false
+	case s.source != nil && kind != KindRole:
+		return false
+	case s.signIn != nil && kind != KindUser:
 		return false
 	case kind == KindAccessKey:
 		return s.Use == UseS3 && s.Rule == ""
@@ -195,8 +198,13 @@ func parseSession(token string) (*Session, error) {
 	}
 	var t sessionToken
 	encoded, err := base64.RawURLEncoding.DecodeString(token)
-	if err != nil || codec.Unmarshal(encoded, &t) != nil || t.Version != sessionVersion || t.Key == "" ||
-		len(t.Key) > KeyIDMax {
+	if err != nil {
+		return nil, ErrInvalidSession
+	}
+	if err := codec.Unmarshal(encoded, &t); err != nil {
+		return nil, ErrInvalidSession
+	}
+	if t.Version != sessionVersion || t.Key == "" || len(t.Key) > KeyIDMax {
 		return nil, ErrInvalidSession
 	}
 	return &Session{Key: t.Key, Use: t.Use, Expires: time.Unix(t.Expires, 0).UTC(), Name: t.Name, Rule: t.Rule,
@@ -239,7 +247,10 @@ func (s *Store) findRequestSigner(ctx context.Context, id KeyID, token string, o
 		return s.findSigner(ctx, id, nil, "", offline)
 	}
 	session, err := parseSession(token)
-	if err != nil || session.id != id || session.Use != UseS3 {
+	if err != nil {
+		return Signer{}, ErrInvalidSession
+	}
+	if session.id != id || session.Use != UseS3 {
 		return Signer{}, ErrInvalidSession
 	}
 	return s.findSigner(ctx, session.Key, session, token, offline)

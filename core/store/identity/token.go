@@ -170,11 +170,17 @@ func (s *Store) checkTokenOwner(owner TokenOwner) error {
 		return err
 	}
 	c, err := r.resolve(row, nil, "")
-	if errors.Is(err, ErrDenied) || owner.Epoch < row.TokenEpoch ||
-		err == nil && !slices.ContainsFunc(c.Groups, func(g Key) bool { return g.Scope == AdminScope }) {
+	isRevoked := owner.Epoch < row.TokenEpoch
+	if errors.Is(err, ErrDenied) || isRevoked {
 		return ErrNoSuchToken
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(c.Groups, func(g Key) bool { return g.Scope == AdminScope }) {
+		return ErrNoSuchToken
+	}
+	return nil
 }
 
 // DeleteToken revokes an admin token. Every node stops accepting it within table.LeaseDuration, except in

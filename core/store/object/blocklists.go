@@ -47,10 +47,19 @@ func (s *Store) requireBlockLists(b bucket.BucketID, k Key, v model.Version, c c
 // written. Readers may have spread its row with only the first segment.
 func (s *Store) confirmBlockLists(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
 	dependents := s.requireBlockLists(b, k, v, commitContent{})
-	if dependents == nil || len(dependents.Runs) == 1 && dependents.Runs[0].Count == 1 ||
-		!s.hasFeature(table.FeatureRequiredDependents) {
+	if dependents == nil {
 		return nil
 	}
+	hasOnlyFirstSegment := len(dependents.Runs) == 1 && dependents.Runs[0].Count == 1
+	if hasOnlyFirstSegment {
+		return nil // that segment travels with the row
+	}
+	if !s.hasFeature(table.FeatureRequiredDependents) {
+		return nil // replicas would not check the lists
+	}
+
+	// This write has no rows of its own. It succeeds once each replica of a write quorum has all of the
+	// lists.
 	_, err := s.writeOne(ctx, table.Write{Subject: "block list of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
 		Items: []table.WriteItem{{}}, Dependents: dependents})
 	return err

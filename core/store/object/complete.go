@@ -241,7 +241,8 @@ func (c *completion) repeatCompletion(ctx context.Context, up model.UploadRow) (
 		Began: c.w.uploadRead, Dependents: s.requireBlockLists(b, k, *up.Completion, commitContent{}),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: append(rows, state...)}}})
 	var r *replica.Refusal
-	if errors.As(err, &r) && r.Code == model.RefusedOverwritten || errors.Is(err, quorum.ErrTooOld) {
+	isOverwritten := errors.As(err, &r) && r.Code == model.RefusedOverwritten
+	if isOverwritten || errors.Is(err, quorum.ErrTooOld) {
 		err = nil // the upload was completed and the object has since been overwritten
 	}
 	return up.Completion.ObjectInfo(k), mapUploadRefusal(err)

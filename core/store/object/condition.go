@@ -76,8 +76,8 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 			f.Close()
 		}
 		failed = c.Check(k, v.ETag.String())
-		if failed == nil || len(c.RequestID) > 0 &&
-			string(c.RequestID) == string(v.RequestID) {
+		isOwnEarlierWrite := len(c.RequestID) > 0 && string(c.RequestID) == string(v.RequestID)
+		if failed == nil || isOwnEarlierWrite {
 			return nil
 		}
 	}
@@ -143,8 +143,11 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 		return applied.Version, failureAfterDecision(write.Subject, err)
 	}
 	v = v.WithHead(head)
-	if err != nil || stored {
+	if err != nil {
 		return v, err
+	}
+	if stored {
+		return v, nil
 	}
 	err = s.storeReplacedVersion(ctx, b, k, v, batch[:len(batch)-1], lists)
 	return v, failureAfterDecision(write.Subject, err)
@@ -195,14 +198,20 @@ func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k K
 			return err
 		}
 		current, err := s.readCurrentVersion(ctx, b, k)
-		if err != nil || !current.HidesNewerVersion(v) {
+		if err != nil {
 			return err
+		}
+		if !current.HidesNewerVersion(v) {
+			return nil
 		}
 
 		// A client may have deleted v too, so it is not simply copied.
 		newest, err := s.newestVersion(ctx, b, k, model.NullSortKey(k))
-		if err != nil || !current.HidesNewerVersion(newest.Version) {
+		if err != nil {
 			return err
+		}
+		if !current.HidesNewerVersion(newest.Version) {
+			return nil
 		}
 		err = s.replaceObjectRow(ctx, b, k, current, newest)
 		if err != nil && !errors.Is(err, model.ErrStateChanged) {

@@ -38,7 +38,8 @@ func (s *Store) PutAtFreeKey(ctx context.Context, b *bucket.Bucket, keys []Key, 
 // advanceKeyAfter redirects w to its next key, if there is one and err means that w lost its key to another
 // object. After any other error w may still take effect, and the content would be stored twice.
 func (w *objectWrite) advanceKeyAfter(err error) bool {
-	if len(w.nextKeys) == 0 || !errors.Is(err, ErrPrecondition) && !errors.Is(err, ErrConflict) {
+	isKeyTaken := errors.Is(err, ErrPrecondition) || errors.Is(err, ErrConflict)
+	if len(w.nextKeys) == 0 || !isKeyTaken {
 		return false
 	}
 	w.key, w.nextKeys = w.nextKeys[0], w.nextKeys[1:]

@@ -197,8 +197,11 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 
 	if name == NullVersion && s.options.Consistency == table.Monotonic {
 		v, f, err := s.readUnversionedAsNull(ctx, b, k, args)
-		if f != nil || err != nil {
+		if err != nil {
 			return v, f, err
+		}
+		if f != nil {
+			return v, f, nil
 		}
 	}
 
@@ -254,8 +257,11 @@ func (s *Store) readUnversionedAsNull(ctx context.Context, b bucket.BucketID, k 
 		// A null version without an object row is either a write that has just arrived, which the repetition finds, or
 		// one that has lost its object row.
 		v, f, err = s.atLevel(table.ReadAfterWrite).readRowState(ctx, b, k, NullVersion, args)
-		if err != nil || v.State == 0 || repeated {
+		if err != nil {
 			return v, f, err
+		}
+		if v.State == 0 || repeated {
+			return v, f, nil
 		}
 		f.Close()
 	}
@@ -266,15 +272,19 @@ func (s *Store) readUnversionedAsNull(ctx context.Context, b bucket.BucketID, k 
 func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, opts GetOptions) error {
 	for {
 		found, err := o.loadFirstContent(f, opts)
-		if found || err != nil {
+		if err != nil {
 			return err
+		}
+		if found {
+			return nil
 		}
 
 		// A completion does not carry the block lists of the parts, so a replica or a Paxos proposal may have the row
 		// while only another replica has the list. The first list is then fetched like the later ones. Nor does the
 		// proposal of a large object carry its list.
 		isLarge := model.BlockCount(o.version.Size, o.version.BlockSize) >= o.s.rows.SegmentBlocks
-		if o.version.Multipart || isLarge && o.version.Head().IsConditional() {
+		mayBeLargeProposal := isLarge && o.version.Head().IsConditional()
+		if o.version.Multipart || mayBeLargeProposal {
 			return nil
 		}
 		if !f.AwaitReply(ctx) {
@@ -301,8 +311,11 @@ func (o *Object) loadFirstContent(f *table.FetchResult, opts GetOptions) (bool, 
 	}
 
 	content, ok, err := table.DecodeRow(f, o.s.rows.Contents, sort)
-	if !ok || err != nil {
+	if err != nil {
 		return false, err
+	}
+	if !ok {
+		return false, nil
 	}
 	if v.Inline {
 		o.payload = content.Data

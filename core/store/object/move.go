@@ -205,20 +205,29 @@ func (s *Store) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) e
 		return nil
 	}
 	null, err := s.identifyVersion(ctx, b, k, NullVersion)
-	if err != nil || null == (VersionID{}) {
+	if err != nil {
 		return err
+	}
+	if null == (VersionID{}) {
+		return nil
 	}
 
 	// A concurrent write may have replaced the null version since, so the current version is judged by its name.
 	current, err := s.readCurrentVersion(ctx, b.ID, k)
-	if err != nil || current.Versioning != bucket.Versioned {
+	if err != nil {
 		return err
+	}
+	if current.Versioning != bucket.Versioned {
+		return nil
 	}
 
 	// An older version also becomes current when a concurrent request deletes the null version.
 	again, err := s.identifyVersion(ctx, b, k, NullVersion)
-	if err != nil || again != null {
+	if err != nil {
 		return err
+	}
+	if again != null {
+		return nil
 	}
 	return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrOldNullVersion)
 }

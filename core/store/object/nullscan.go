@@ -46,8 +46,11 @@ func (n *nullVersionScan) advance(ctx context.Context) error {
 	tables := []replica.Table[model.ObjectRow]{n.s.rows.Objects, n.s.rows.Versions}
 	cursor, err := n.loadCursor()
 	n.done = cursor.Tables >= len(tables)
-	if n.done || err != nil {
+	if err != nil {
 		return err
+	}
+	if n.done {
+		return nil
 	}
 
 	var stale []replica.Address

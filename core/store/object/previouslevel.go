@@ -18,8 +18,11 @@ func (uw *uploadWriter) guardBlockLists(ctx context.Context, commit commitFunc) 
 		return commit
 	}
 	return func(c commitContent, speculative *table.SpeculativeCommit) error {
-		if err := commit(c, speculative); err != nil || len(c.storedAhead) == 0 {
+		if err := commit(c, speculative); err != nil {
 			return err
+		}
+		if len(c.storedAhead) == 0 {
+			return nil
 		}
 		var rows []replica.Row
 		for _, sort := range slices.Sorted(maps.Keys(c.storedAhead)) {

@@ -93,8 +93,11 @@ func (s *Store) readContentRow(ctx context.Context, b bucket.BucketID, k Key, so
 
 	for {
 		row, ok, err := table.DecodeRow(f, s.rows.Contents, sort)
-		if ok || err != nil {
+		if err != nil {
 			return row, err
+		}
+		if ok {
+			return row, nil
 		}
 		if !f.AwaitReply(ctx) {
 			cause := errContentMissing

@@ -144,18 +144,23 @@ func (s *Store) chooseSuccessor(ctx context.Context, b bucket.BucketID, k Key, a
 	error) {
 	for {
 		next, err := s.newestVersion(ctx, b, k, after)
-		if err != nil || !next.IsListable() {
+		if err != nil {
 			return next, err
+		}
+		if !next.IsListable() {
+			return next, nil
 		}
 		row, err := model.RowQuery(b, k, next.RowVersionID(), model.FetchObjectArgs{WithContent: true})
 		if err != nil {
 			return next, err
 		}
 		head, err := s.tables.PreemptWrites(ctx, row, "version of object "+model.QuoteKey(k))
-		if err != nil || head == next.Head() {
-			next.SourceHasBallot = s.hasFeature(featureSourceBallots)
-			return next, err
+		hasChanged := err == nil && head != next.Head()
+		if hasChanged {
+			continue // the version has been amended or deleted since it was read
 		}
+		next.SourceHasBallot = s.hasFeature(featureSourceBallots)
+		return next, err
 	}
 }
 

@@ -124,8 +124,12 @@ func (r Restorer) planHistoryEntry(ctx context.Context, b *bucket.Bucket, p *Res
 	case bytes.Compare(current.Original.Order, w.original.Order) > 0:
 		return Unchanged, nil
 	}
-	if displaces, err := r.displacesNullVersion(ctx, w); displaces || err != nil {
+	displaces, err := r.displacesNullVersion(ctx, w)
+	if err != nil {
 		return Kept, err
+	}
+	if displaces {
+		return Kept, nil
 	}
 	return Restored, nil
 }
@@ -166,8 +170,11 @@ func (r Restorer) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Re
 	outcome := Restored
 	if current.Exists() {
 		outcome, err = r.compareWithCurrent(ctx, p, current, mode)
-		if err != nil || outcome != Restored || current.RowVersionID() == NullVersion {
+		if err != nil {
 			return outcome, err
+		}
+		if outcome != Restored || current.RowVersionID() == NullVersion {
+			return outcome, nil
 		}
 	}
 	if b.Versioning != bucket.Suspended {

@@ -24,8 +24,11 @@ func (s *Store) IsWriteSettled(ctx context.Context, b bucket.BucketID, k Key, ve
 		gc, err = r.GCState()
 		return err
 	})
-	if err != nil || at.Before(gc.Watermark.Time()) {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if at.Before(gc.Watermark.Time()) {
+		return true, nil
 	}
 
 	current, err := s.readCurrentVersion(ctx, b, k)

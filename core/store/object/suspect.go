@@ -124,8 +124,11 @@ func (s *Store) isBlockLostUnnoticed(ctx context.Context, h block.Hash, v model.
 	if slices.ContainsFunc(refs, func(r block.Ref) bool { return slices.Contains(owners, r.Owner) }) {
 		// The scrub would queue it too, but may be delayed. A node with an intact fragment has nothing to queue,
 		// even if too few of the others are left.
-		if err := s.blocks.Local.Reconcile(ctx, h); err != nil || !s.blocks.Local.HasIntactFile(ctx, h) {
+		if err := s.blocks.Local.Reconcile(ctx, h); err != nil {
 			return false, err
+		}
+		if !s.blocks.Local.HasIntactFile(ctx, h) {
+			return false, nil
 		}
 	}
 

@@ -229,8 +229,11 @@ func (uw *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *bl
 			buf.Release()
 			return nil
 		}
-		if err := uw.storeBlock(ctx, buf); err != nil || eof {
+		if err := uw.storeBlock(ctx, buf); err != nil {
 			return err
+		}
+		if eof {
+			return nil
 		}
 	}
 }

@@ -107,8 +107,11 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 			if err := change(v); err != nil {
 				return err
 			}
-			if err := s.rows.CheckLockAllowsChange(e.key, now, *v); err != nil || !proposed {
+			if err := s.rows.CheckLockAllowsChange(e.key, now, *v); err != nil {
 				return err
+			}
+			if !proposed {
+				return nil
 			}
 			return s.checkNoncurrent(ctx, e, now) // a restoration may have preempted the proposal
 		}, func(found versionWithContent) error {

@@ -97,8 +97,11 @@ func (j *versionRepairJob) finishPendingVersionEdit(ctx context.Context, at repl
 		}
 		return err
 	})
-	if err != nil || !local.Winner.Pending {
+	if err != nil {
 		return err
+	}
+	if !local.Winner.Pending {
+		return nil
 	}
 
 	// The local row only shows that there is work to do. It may be outdated, so the state to apply comes from a
@@ -137,8 +140,11 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 		}
 		return err
 	})
-	if err != nil || !differs {
+	if err != nil {
 		return err
+	}
+	if !differs {
+		return nil
 	}
 
 	// An unfinished edit of the current version also makes the rows differ. It is finished first, so that the
@@ -168,8 +174,11 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 	if err == nil && now.MissedWriteOf(newest.Version) {
 		return j.restoreMissingObjectRow(ctx, at, now, newest.Version)
 	}
-	if err != nil || !now.HidesNewerVersion(newest.Version) {
+	if err != nil {
 		return err
+	}
+	if !now.HidesNewerVersion(newest.Version) {
+		return nil
 	}
 	if err := j.s.replaceObjectRow(ctx, b, k, now, newest); !errors.Is(err, model.ErrStateChanged) {
 		return err
@@ -185,9 +194,11 @@ func (j *versionRepairJob) restoreMissingObjectRow(ctx context.Context, at repli
 	return j.s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
 		local, _, err := j.s.rows.Versions.Get(&tx.Reader, v.SortKey(Key(at.Sort)))
-		// without the version row, its content is not on this replica
-		if err != nil || local.Winner.Head() != v.Head() {
+		if err != nil {
 			return err
+		}
+		if local.Winner.Head() != v.Head() {
+			return nil // without the version row, its content is not on this replica
 		}
 		allowed, err := j.s.rows.CanRestoreObjectRow(&tx.Reader, now, v)
 		if !allowed {

@@ -188,7 +188,10 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 		old, err = h.Keys.UpdateIdentity(r.Ctx, old.ID, update,
 			identity.FieldCreateBuckets, identity.FieldEnableObjectLock, identity.FieldSetDates)
 	}
-	if err == nil || route.ToError(err).Code != "no_such_key" {
+	if err == nil {
+		return h.DescribeKey(old), nil
+	}
+	if route.ToError(err).Code != "no_such_key" {
 		return h.DescribeKey(old), err
 	}
 
@@ -401,8 +404,11 @@ func (h *Handler) checkMailKeyUnused(id identity.KeyID) error {
 		return nil
 	}
 	owned, err := h.Buckets.CountBuckets(bucket.OwnedBy(id))
-	if err != nil || owned == 0 {
+	if err != nil {
 		return err
+	}
+	if owned == 0 {
+		return nil
 	}
 	return &route.Error{Status: http.StatusConflict, Code: "mail_key",
 		Message: "the mail server needs this key for its buckets",

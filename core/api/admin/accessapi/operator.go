@@ -29,7 +29,10 @@ type OperatorS3Query struct {
 // MayChangeAccess implements route.AccessClassifier. It is true for changes of a bucket and of an object's ACL.
 func (q OperatorS3Query) MayChangeAccess(method string) bool {
 	target, err := url.ParseRequestURI(q.Request)
-	if err != nil || method != http.MethodPut && method != http.MethodDelete {
+	if err != nil {
+		return false
+	}
+	if method != http.MethodPut && method != http.MethodDelete {
 		return false
 	}
 	_, key, _ := strings.Cut(strings.TrimPrefix(target.Path, "/"), "/")

@@ -20,12 +20,18 @@ const listedPoliciesMax = 10
 // Errors: a *route.Error with route.CodeConfirmationRequired; store errors.
 func (h *Handler) CheckReusedName(k identity.Key) error {
 	isReused, err := h.Keys.IsDeletedName(k.ID)
-	if err != nil || !isReused {
+	if err != nil {
 		return err
 	}
+	if !isReused {
+		return nil
+	}
 	holders, err := h.findPoliciesFavoring(k)
-	if err != nil || len(holders) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(holders) == 0 {
+		return nil
 	}
 
 	if more := len(holders) - listedPoliciesMax; more > 0 {

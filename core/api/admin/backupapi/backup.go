@@ -155,8 +155,11 @@ func (h *Handler) RestoreBackupEntry(r route.Request, in BackupEntry) (RestoreRe
 	}
 
 	target, err := h.Buckets.RestoreEntry(r.Ctx, in.toStoreEntry())
-	if err != nil || in.Bucket == "" || in.Prepare {
+	if err != nil {
 		return RestoreResult{}, explainUndecodable(err)
+	}
+	if in.Bucket == "" || in.Prepare {
+		return RestoreResult{}, nil
 	}
 	var out RestoreResult
 	if target != nil {

@@ -238,8 +238,11 @@ func (h *Handler) changeVersionDeletion(r route.Request, id identity.KeyID, in G
 		ban := policy.DenyVersionDeletion(b.Name, string(id))
 		return h.Buckets.EditPolicy(r.Ctx, b, func(p *policy.Policy) (*policy.Policy, error) {
 			p, err := p.WithoutStatements(b.Name, ban.Sid)
-			if err != nil || allow {
+			if err != nil {
 				return p, err
+			}
+			if allow {
+				return p, nil
 			}
 			return p.WithStatements(b.Name, ban)
 		})
@@ -274,8 +277,11 @@ func (h *Handler) SetACLs(r route.Request, in SetACLsRequest) (Bucket, error) {
 		} else if !b.Ownership.EnablesACLs() {
 			b.Ownership = bucket.OwnerPreferred
 		}
-		if err := h.Buckets.SetOwnership(r.Ctx, *b, b.Ownership); err != nil || in.PublicList == nil {
+		if err := h.Buckets.SetOwnership(r.Ctx, *b, b.Ownership); err != nil {
 			return err
+		}
+		if in.PublicList == nil {
+			return nil
 		}
 		b.PublicRead = publicList
 		return quorum.WrapPartialFailure("ACL of bucket "+b.Name, h.Buckets.SetPublicRead(r.Ctx, *b, publicList))

@@ -47,8 +47,11 @@ func (h *Handler) checkBlocksHandedOver(r route.Request, n membership.NodeStatus
 	if errors.Is(err, membership.ErrNoLayout) {
 		return nil
 	}
-	if err != nil || !survey.DependsOnFormerReplica(n) {
+	if err != nil {
 		return err
+	}
+	if !survey.DependsOnFormerReplica(n) {
+		return nil
 	}
 	return &route.Error{Status: http.StatusConflict, Code: "node_has_data",
 		Message: fmt.Sprintf("node %s may hold blocks that their new replicas still lack", members.DisplayName(n)),

@@ -40,8 +40,11 @@ func (h *Handler) MergeReplicas(r route.Request, in MergeRequest) (out MergeResu
 	err = h.Delays.RunProtected(r, lockapi.Operation{Text: "merge the replicas", Arguments: in.SkipSnapshot},
 		func() error {
 			waiting, err := h.Merger.Approve(r.Ctx, in.SkipSnapshot)
-			if err != nil || len(waiting) == 0 {
+			if err != nil {
 				return err
+			}
+			if len(waiting) == 0 {
+				return nil
 			}
 			status := h.Cluster.Status()
 			for _, id := range waiting {

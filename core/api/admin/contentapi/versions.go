@@ -211,8 +211,11 @@ func (h *Handler) restoreVersion(ctx context.Context, q RestoreVersionQuery, v o
 	}
 	plan, err := h.Objects.Restorer().PlanRestore(ctx, b, v, q.Mode)
 	out.Outcome = plan.Outcome
-	if err != nil || !plan.Writes() {
+	if err != nil {
 		return out, err
+	}
+	if !plan.Writes() {
+		return out, nil
 	}
 	if q.Mode != object.RestoreExact {
 		release, err := h.admitObject(ctx, b, v, q.DryRun)

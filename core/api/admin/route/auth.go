@@ -105,7 +105,9 @@ func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.Adm
 	if needed == ScopeUser {
 		return t, errNotPerson()
 	}
-	if has, err := ParseScope(t.Scope); err != nil || has < needed {
+	has, err := ParseScope(t.Scope)
+	hasNeededScope := err == nil && has >= needed // an unknown scope grants nothing
+	if !hasNeededScope {
 		return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
 			Message: fmt.Sprintf("token %s has scope %s, but this request requires %s", t.Name, t.Scope, needed),
 			Hint:    "create a token with that scope: granary token create NAME --scope " + needed.String()}
@@ -119,7 +121,10 @@ var statusSubjects = []string{"alerts", "blocks", "cluster", "jobs", "layout", "
 
 // needsLease reports whether a request must be refused if this node cannot know of its token's revocation.
 func needsLease(r *http.Request, needed Scope) bool {
-	return needed > ScopeRead || needed == ScopeRead && !slices.Contains(statusSubjects, subjectOf(r.URL.Path))
+	if needed == ScopeRead {
+		return !slices.Contains(statusSubjects, subjectOf(r.URL.Path))
+	}
+	return needed > ScopeRead
 }
 
 // subjectOf returns the first segment of a path below /v1/.
@@ -158,7 +163,8 @@ func IsAddressedToLoopback(r *http.Request) bool {
 func IsLoopbackHost(hostPort string) bool {
 	host := (&url.URL{Host: hostPort}).Hostname()
 	at, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && at.IsLoopback()
+	isLoopbackAddress := err == nil && at.IsLoopback()
+	return host == "localhost" || isLoopbackAddress
 }
 
 // IsTokenValid reports whether a secret belongs to a session, or to a token in this node's copy.

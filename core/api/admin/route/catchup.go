@@ -55,8 +55,12 @@ type AccessClassifier interface{ MayChangeAccess(method string) bool }
 // node has every acknowledged change of buckets and identities. Handlers resolve names and search for credentials in
 // this node's copy, which the lease alone allows to be several seconds old. A read can ask for the same wait.
 func (router *Router) catchUp(ctx context.Context, d *Description, r *http.Request, in any) error {
-	catchesUp := d.CatchesUp || d.Scope >= ScopeRead && r.Header.Get(CatchUpHeader) == "true"
-	if c, ok := in.(AccessClassifier); !catchesUp || ok && !c.MayChangeAccess(r.Method) {
+	isRequested := d.Scope >= ScopeRead && r.Header.Get(CatchUpHeader) == "true"
+	catchesUp := d.CatchesUp || isRequested
+	if !catchesUp {
+		return nil
+	}
+	if c, ok := in.(AccessClassifier); ok && !c.MayChangeAccess(r.Method) {
 		return nil
 	}
 	if d.ExemptsOperator && router.auth.isOperator(r) {

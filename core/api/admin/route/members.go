@@ -44,7 +44,8 @@ const membersSessionName = "members"
 // operator's password could sign in there, and reach the private listener through the operator's browser by DNS
 // rebinding, which checkOrigin prevents only for a sign-in. The same must hold for the successors of that session.
 func SessionName(ctx context.Context, previous *identity.Caller) string {
-	if IsMembersListener(ctx) || previous != nil && isMembersSession(previous) {
+	replacesMembersSession := previous != nil && isMembersSession(previous)
+	if IsMembersListener(ctx) || replacesMembersSession {
 		return membersSessionName
 	}
 	return ""

@@ -30,7 +30,10 @@ func (a *Authenticator) checkOrigin(r *http.Request) error {
 // rebinding). The browser then treats the stranger's page as the node's own. With HTTPS, the certificate prevents it.
 func canBeRebound(origin string) bool {
 	u, err := url.Parse(origin)
-	if err != nil || u.Scheme != "http" || IsLoopbackHost(u.Host) {
+	if err != nil {
+		return false
+	}
+	if u.Scheme != "http" || IsLoopbackHost(u.Host) {
 		return false
 	}
 	_, err = netip.ParseAddr(u.Hostname())

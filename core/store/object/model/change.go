@@ -140,8 +140,12 @@ func (t *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 		return nil // the deletion of that version is the change
 	}
 
-	if isNew, err := isNewChange(tx, at.Sort, key, now.Head()); err != nil || !isNew {
+	isNew, err := isNewChange(tx, at.Sort, key, now.Head())
+	if err != nil {
 		return err
+	}
+	if !isNew {
+		return nil
 	}
 	return t.appendChange(tx, at, key, old, now, allConsumers)
 }
@@ -182,8 +186,12 @@ func (t *Tables) recordRepairedWrite(tx *replica.Tx, at replica.Address, v Versi
 // entries normally have the same sort key, so that one acknowledgement covers both.
 func (t *Tables) recordAgain(tx *replica.Tx, at replica.Address, key []byte, v Version,
 	selected bucket.ChangeConsumers) error {
-	if closed, err := tx.IsClosed(v.Head().Stamp); err != nil || closed {
+	closed, err := tx.IsClosed(v.Head().Stamp)
+	if err != nil {
 		return err
+	}
+	if closed {
+		return nil
 	}
 	return t.appendChange(tx, at, key, nil, v, selected)
 }
@@ -193,8 +201,11 @@ func (t *Tables) appendChange(tx *replica.Tx, at replica.Address, key []byte, ol
 	selected bucket.ChangeConsumers) error {
 	consumers, err := t.writeLocks.Consumers(&tx.Reader, BucketOf(at.PK))
 	consumers &= selected
-	if err != nil || consumers == 0 {
+	if err != nil {
 		return err
+	}
+	if consumers == 0 {
+		return nil
 	}
 
 	head := now.Head()
@@ -231,8 +242,12 @@ func isNewChange(tx *replica.Tx, versionSort, key []byte, head replica.Head) (bo
 	// ballot or to update a replica that lacks the row. Such a change may have been delivered and collected. A new
 	// entry would then be too old for the other replicas to accept, and would stay here forever.
 	if o := tx.Origin(); o == replica.Coordinator || o == replica.Learned {
-		if closed, err := tx.IsClosed(head.Stamp); err != nil || !closed {
-			return err == nil, err
+		closed, err := tx.IsClosed(head.Stamp)
+		if err != nil {
+			return false, err
+		}
+		if !closed {
+			return true, nil
 		}
 	}
 

@@ -17,8 +17,11 @@ func (t *Tables) checkNoUnversionedProposal(tx *replica.Tx, at replica.Address, 
 		return nil
 	}
 	a, _, err := tx.Acceptor(replica.Object, at.Sort)
-	if err != nil || a.Accepted == nil {
+	if err != nil {
 		return err
+	}
+	if a.Accepted == nil {
+		return nil
 	}
 	proposed, err := t.Objects.Decode(a.Accepted.Rows[len(a.Accepted.Rows)-1].Value)
 	if err != nil {

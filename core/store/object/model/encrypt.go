@@ -147,8 +147,11 @@ func (v *Version) DecryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) erro
 
 	sums, err := DecryptChecksumList(key, v.ObjectScope(b, k), v.EncryptedSums, v.Checksums)
 	v.Checksums = sums.Checksums
-	if err != nil || len(sums.PartSums) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(sums.PartSums) == 0 {
+		return nil
 	}
 	if len(sums.PartSums) != len(v.Parts) {
 		return fmt.Errorf("object %s: %d parts, but checksums of %d: %w", QuoteKey(k), len(v.Parts),

@@ -195,16 +195,25 @@ func (t *Tables) isContentAbandoned(reader *replica.Reader, at replica.Address) 
 			return false, nil
 		}
 		current, err := t.currentOwners(reader, key)
-		if err != nil || current[owner] {
+		if err != nil {
 			return false, err
+		}
+		if current[owner] {
+			return false, nil
 		}
 	}
 	version, err := t.findVersionByOwner(reader, key, owner)
-	if err != nil || version != nil || t.findAttemptByOwner(reader, key, owner) != nil {
+	if err != nil {
 		return false, err
 	}
+	if version != nil || t.findAttemptByOwner(reader, key, owner) != nil {
+		return false, nil
+	}
 	listed, err := t.isListedAsGarbage(reader, key, owner)
-	return !listed && err == nil, err
+	if err != nil {
+		return false, err
+	}
+	return !listed, nil
 }
 
 // onContentAbandoned records abandoned content as garbage. It is not dropped at once, because this replica may merely
@@ -218,8 +227,11 @@ func (t *Tables) onContentAbandoned(tx *replica.Tx, at replica.Address) error {
 // keeps the row while the key has an undecided conditional write, which may reference the owners.
 func (t *Tables) retainGarbage(reader *replica.Reader, at replica.Address, _ GarbageRow) (bool, error) {
 	gc, err := reader.GCState()
-	if err != nil || !gc.PurgeMarkIsFinal() {
+	if err != nil {
 		return true, err
+	}
+	if !gc.PurgeMarkIsFinal() {
+		return true, nil
 	}
 	open, _, err := reader.Acceptor(replica.Object, []byte(ObjectKeyOf(at.Sort)))
 	return open.Accepted != nil, err
@@ -333,19 +345,29 @@ func (t *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old Upload
 	// The attempt is still needed if the object, the version of its completion, or that version's garbage lists it.
 	_, owner := ParsePartSortKey(at.Sort)
 	object, _, err := t.Objects.GetRow(&tx.Reader, []byte(k))
-	if err != nil || bytes.Contains(object.Value, owner[:]) {
+	if err != nil {
 		return err
+	}
+	if bytes.Contains(object.Value, owner[:]) {
+		return nil
 	}
 	up, known, err := t.Uploads.GetRow(&tx.Reader, UploadSortKeyOfPart(at.Sort))
 	if err != nil {
 		return err
 	}
-	if kept, err := t.completionUsesOwner(&tx.Reader, []byte(k), up, owner); kept || err != nil {
+	kept, err := t.completionUsesOwner(&tx.Reader, []byte(k), up, owner)
+	if err != nil {
 		return err
 	}
+	if kept {
+		return nil
+	}
 	replaced, _, err := t.Garbage.GetRow(&tx.Reader, GarbageSortKey([]byte(k), id))
-	if err != nil || bytes.Contains(replaced.Value, owner[:]) {
+	if err != nil {
 		return err
+	}
+	if bytes.Contains(replaced.Value, owner[:]) {
+		return nil
 	}
 
 	gc, err := tx.GCState()
@@ -392,8 +414,12 @@ func (t *Tables) IsOrphaned(tx *replica.Tx, key []byte, owner block.Owner, newes
 		return false, err
 	}
 	gc, err := tx.GCState()
-	if err != nil || newestRef <= gc.Purged && gc.PurgeMarkIsFinal() {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	canNoLongerCommit := newestRef <= gc.Purged && gc.PurgeMarkIsFinal()
+	if canNoLongerCommit {
+		return true, nil
 	}
 	return false, t.MarkUnreferenced(tx, key, owner, newestRef)
 }
@@ -401,8 +427,11 @@ func (t *Tables) IsOrphaned(tx *replica.Tx, key []byte, owner block.Owner, newes
 // IsUsed reports whether a local object, version or part references an owner, or an undecided conditional write may.
 func (t *Tables) IsUsed(reader *replica.Reader, key []byte, owner block.Owner) (bool, error) {
 	open, _, err := reader.Acceptor(replica.Object, key)
-	if err != nil || open.Accepted != nil {
+	if err != nil {
 		return true, err
+	}
+	if open.Accepted != nil {
+		return true, nil
 	}
 	object, _, err := t.Objects.Get(reader, key)
 	if err != nil {
@@ -413,5 +442,8 @@ func (t *Tables) IsUsed(reader *replica.Reader, key []byte, owner block.Owner) (
 		return true, nil
 	}
 	of, err := t.findVersionByOwner(reader, key, owner)
-	return of != nil || err != nil, err
+	if err != nil {
+		return true, err
+	}
+	return of != nil, nil
 }

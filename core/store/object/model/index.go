@@ -123,8 +123,12 @@ func (t *Tables) isListedAsGarbage(reader *replica.Reader, key []byte, owner blo
 		row, _, err := t.Garbage.GetRow(reader, sort)
 		return bytes.Contains(row.Value, owner[:]), err
 	}
-	if listed, err := listsOwner(GarbageSortKey(key, owner)); listed || err != nil {
+	listed, err := listsOwner(GarbageSortKey(key, owner))
+	if err != nil {
 		return listed, err
+	}
+	if listed {
+		return true, nil
 	}
 	found, err := findByOwner(t.Garbage, reader, key, owner, listsOwner)
 	return found != nil, err

@@ -135,8 +135,11 @@ func (t *Tables) isAheadOfNullRow(now, null Version) bool {
 // another one, which has been deleted and purged since.
 func (t *Tables) RestoreNullVersion(tx *replica.Tx, k Key, current Version) error {
 	object, _, err := t.Objects.Get(&tx.Reader, []byte(k))
-	if err != nil || object.Winner.Head() != current.Head() {
+	if err != nil {
 		return err
+	}
+	if object.Winner.Head() != current.Head() {
+		return nil
 	}
 	return t.ensureVersionRow(tx, k, object.Winner)
 }
@@ -154,9 +157,12 @@ func (t *Tables) ensureVersionRow(tx *replica.Tx, k Key, v Version) error {
 	v.Amended = replica.Head{} // if set, it is the head of the write that restored the object row
 	v.SourceHasBallot = false
 
-	// A corrupt row must not fail the merge of another row. It is repaired from another replica.
 	row, found, err := t.Versions.Get(&tx.Reader, v.SortKey(k))
-	if err != nil || found && t.compareStates(row.Winner, v) >= 0 {
+	if err != nil {
+		// A corrupt row must not fail the merge of another row. It is repaired from another replica.
+		return nil
+	}
+	if found && t.compareStates(row.Winner, v) >= 0 {
 		return nil
 	}
 	return t.Versions.Merge(tx, v.SortKey(k), ObjectRow{Winner: v})
@@ -191,8 +197,11 @@ func (t *Tables) onRowLoss(tx *replica.Tx, k Key) error {
 	if null.Winner.IsListable() && (!newest.IsListable() || null.Winner.NewerThan(newest)) {
 		newest = null.Winner
 	}
-	if err != nil || !newest.IsListable() {
+	if err != nil {
 		return err
+	}
+	if !newest.IsListable() {
+		return nil
 	}
 	newest.Pending = false
 	return t.Objects.Merge(tx, []byte(k), ObjectRow{Winner: newest})

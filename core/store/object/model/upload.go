@@ -106,12 +106,18 @@ func (t *Tables) retainUpload(reader *replica.Reader, at replica.Address, u Uplo
 		return t.Uploads.HasRowInRange(reader, start, end), nil
 	}
 	gc, err := reader.GCState()
-	if err != nil || !gc.PurgeMarkIsFinal() {
+	if err != nil {
 		return true, err
 	}
+	if !gc.PurgeMarkIsFinal() {
+		return true, nil
+	}
 	up, ok, err := t.Uploads.GetRow(reader, UploadSortKeyOfPart(at.Sort))
-	if err != nil || !ok {
+	if err != nil {
 		return false, err
+	}
+	if !ok {
+		return false, nil
 	}
 	ended := hlc.Stamp(replica.PickUint(up.Value, fieldUploadEnded))
 	return ended == 0 || ended > gc.Purged, err
@@ -253,9 +259,15 @@ func (t *Tables) admitRecompletion(tx *replica.Tx, at replica.Address, done Vers
 	if err == nil && !ok {
 		head, err = assumedHeadOfMissingRow(&tx.Reader)
 	}
-	if err != nil || now.Winner.ID == done.ID || head.Compare(done.Head()) < 0 ||
-		ok && head.Stamp == done.Stamp {
+	if err != nil {
 		return err
+	}
+
+	isStillCurrent := now.Winner.ID == done.ID
+	hasOlderState := head.Compare(done.Head()) < 0
+	hasSameStamp := ok && head.Stamp == done.Stamp
+	if isStillCurrent || hasOlderState || hasSameStamp {
+		return nil
 	}
 	return &replica.Refusal{Code: RefusedOverwritten, Msg: "the upload was completed and its object has since " +
 		"been overwritten"}

@@ -239,7 +239,8 @@ func (t *Tables) admitVersion(tx *replica.Tx, at replica.Address, old *ObjectRow
 // checkNotCollected refuses to clear Pending in a version that has been deleted and purged since its coordinator read
 // it. That write repeats the whole version under a new timestamp, so the closed timestamp does not stop it.
 func checkNotCollected(tx *replica.Tx, old *ObjectRow, in ObjectRow) error {
-	if in.Applied == 0 || old != nil && old.Winner.State != 0 {
+	hasVersion := old != nil && old.Winner.State != 0
+	if in.Applied == 0 || hasVersion {
 		return nil
 	}
 	collected, err := tx.WasCollected(in.Winner.Head().Stamp)
@@ -285,9 +286,14 @@ func (t *Tables) retireVersion(tx *replica.Tx, key []byte, loser, winner Version
 	if tx.IsBeyondRepair(err) { // the content stays until that row is discarded
 		return nil
 	}
-	if err != nil || ok && row.Winner.ID == loser.ID && row.Winner.State != StateRemoved {
+	if err != nil {
 		return err
 	}
+	remainsAsVersion := ok && row.Winner.ID == loser.ID && row.Winner.State != StateRemoved
+	if remainsAsVersion {
+		return nil
+	}
+
 	// If there is no version row, it may still arrive and reference the content.
 	return t.discardContent(tx, key, loser, winner.Head().Stamp, !ok)
 }
@@ -370,8 +376,11 @@ func (t *Tables) onVersionCollect(tx *replica.Tx, at replica.Address, old Object
 // that version.
 func (t *Tables) discardUnlessCurrent(tx *replica.Tx, key []byte, v Version, at hlc.Stamp, unreferenced bool) error {
 	object, _, err := t.Objects.Get(&tx.Reader, key)
-	if err != nil || object.Winner.ID == v.ID && object.Winner.Exists() {
+	if err != nil {
 		return err
+	}
+	if object.Winner.ID == v.ID && object.Winner.Exists() {
+		return nil
 	}
 	return t.discardContent(tx, key, v, at, unreferenced)
 }
@@ -385,8 +394,11 @@ func (v Version) WithHead(h replica.Head) Version {
 
 // IsRetryOf reports whether current was written by an earlier attempt of the request that is writing v.
 func (v Version) IsRetryOf(current Version) bool {
-	same := len(v.RequestID) > 0 && string(v.RequestID) == string(current.RequestID)
-	return v.ID == current.ID || same && v.State == current.State && v.ETag.String() == current.ETag.String()
+	if v.ID == current.ID {
+		return true
+	}
+	isSameRequest := len(v.RequestID) > 0 && string(v.RequestID) == string(current.RequestID)
+	return isSameRequest && v.State == current.State && v.ETag.String() == current.ETag.String()
 }
 
 // IsDuplicateOf reports whether two versions have the same content, metadata and tags.

@@ -63,12 +63,18 @@ const raceMax = time.Minute
 // client has deleted since, so this is no proof.
 func (t *Tables) MayHaveLostNullVersion(reader *replica.Reader, k Key) (bool, error) {
 	null, _, err := t.Versions.Get(reader, NullSortKey(k))
-	if err != nil || null.amendedNullVersion() == (replica.Head{}) || !t.OrdersByWrite() {
+	if err != nil {
 		return false, err
 	}
+	if null.amendedNullVersion() == (replica.Head{}) || !t.OrdersByWrite() {
+		return false, nil
+	}
 	object, _, err := t.Objects.Get(reader, []byte(k))
-	if err != nil || object.Lasted == (replica.ChainPosition{}) {
+	if err != nil {
 		return false, err
+	}
+	if object.Lasted == (replica.ChainPosition{}) {
+		return false, nil
 	}
 
 	last := Version{ID: object.Lasted.Own.ID, Stamp: object.Lasted.Own.Stamp,

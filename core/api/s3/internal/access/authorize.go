@@ -240,8 +240,8 @@ func (a *Authorization) authorizeReadThroughBypass() error {
 // before it is authorized.
 func (a *Authorization) loadUploadHeaders(b *bucket.Bucket) error {
 	r := a.request
-	if !operation.PartUploads.Has(r.Op) && r.Op != operation.CompleteMultipartUpload ||
-		!b.NeedsUploadHeaders(a.Caller) {
+	continuesUpload := operation.PartUploads.Has(r.Op) || r.Op == operation.CompleteMultipartUpload
+	if !continuesUpload || !b.NeedsUploadHeaders(a.Caller) {
 		return nil
 	}
 	a.uploadHeaders = http.Header{}

@@ -28,9 +28,10 @@ func (a *Authorization) checkBucketAccess(who *identity.Caller, b *bucket.Bucket
 	// PutObjectLegalHold are in the body. If any policy applies, which may depend on them, these operations
 	// are authorized after the body is read.
 	setsLock := r.Op == operation.PutObjectRetention || r.Op == operation.PutObjectLegalHold
-	inBody := r.Op == operation.DeleteObjects || r.Op == operation.PutObjectTagging ||
-		setsLock && b.ObjectLock != nil && !r.IsAnonymous()
-	if !inBody || b.Policy == nil && !who.HasPolicies() {
+	hasLockInBody := setsLock && b.ObjectLock != nil && !r.IsAnonymous()
+	inBody := r.Op == operation.DeleteObjects || r.Op == operation.PutObjectTagging || hasLockInBody
+	isAuthorizedLater := inBody && (b.Policy != nil || who.HasPolicies())
+	if !isAuthorizedLater {
 		action := ActionForVersion(r.Op.Action, NormalizeVersion(b, r.Params.Get("versionId")))
 		err = a.EvaluateFor(who, b, action, r.Key, r.Headers, tags)
 	}

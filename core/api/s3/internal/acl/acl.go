@@ -161,8 +161,12 @@ func (h *Handlers) storeACL(r *request.Request, a *access.Authorization, public 
 	if r.Key == "" { // this node's copy of the bucket may be too old to skip the write
 		return h.Buckets.SetPublicRead(r.Context, a.Bucket, public)
 	}
-	if stored, err := readStoredACL(r, a); err != nil || stored == public {
+	stored, err := readStoredACL(r, a)
+	if err != nil {
 		return err
+	}
+	if stored == public {
+		return nil
 	}
 	return a.Objects.SetPublicRead(r.Context, &a.Bucket, r.Key, r.Version, public)
 }

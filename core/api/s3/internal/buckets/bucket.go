@@ -79,8 +79,11 @@ func (h *Handlers) checkBucketLimit(r *request.Request, a *access.Authorization,
 		return nil
 	}
 	own, err := h.Buckets.CountBuckets(bucket.OwnedBy(a.Caller.ID()))
-	if err != nil || own+inFlight < h.BucketsMax {
+	if err != nil {
 		return err
+	}
+	if own+inFlight < h.BucketsMax {
+		return nil
 	}
 
 	same, err := h.Buckets.BucketsVisibleTo(r.Context, a.Caller, bucket.Page{Prefix: r.BucketName, Limit: 1})

@@ -93,7 +93,10 @@ func (h *Handlers) mayBeFolder(r *request.Request, a *access.Authorization, k ob
 	if err == nil {
 		page, err = h.Imports.MergeListing(r, a, page, q)
 	}
-	return err != nil || len(page.Entries) > 0 || page.Truncated
+	if err != nil {
+		return true
+	}
+	return len(page.Entries) > 0 || page.Truncated
 }
 
 // mayHoldHiddenObject reports whether a write to the request's key could displace an object that the write's

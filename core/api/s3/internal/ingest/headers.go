@@ -58,8 +58,11 @@ func RequestTags(r *request.Request, a *access.Authorization) (string, error) {
 	if err == nil {
 		err = s3xml.CheckTags(tags, tagging.ObjectMax)
 	}
-	if err != nil || len(tags) == 0 {
+	if err != nil {
 		return "", err
+	}
+	if len(tags) == 0 {
+		return "", nil
 	}
 	return tags.String(), a.Require("s3:PutObjectTagging")
 }

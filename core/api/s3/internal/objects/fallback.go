@@ -138,8 +138,11 @@ func importSourceInfo(r *request.Request, a *access.Authorization, from *s3clien
 		return info, err
 	}
 	info = object.Info{Key: r.Key, Size: size, ETag: request.UnquoteETag(h.Get("Etag")), Stamp: hlc.At(modified)}
-	if info.Headers, err = request.ExtractStoredHeaders(h); err != nil || !a.Tags.Loaded {
+	if info.Headers, err = request.ExtractStoredHeaders(h); err != nil {
 		return info, err
+	}
+	if !a.Tags.Loaded {
+		return info, nil
 	}
 	tags, err := from.Tags(r.Context, string(r.Key), "")
 	if len(tags) > 0 {

@@ -115,8 +115,11 @@ func (h *Handlers) authorizeRetention(r *request.Request, a *access.Authorizatio
 		fields.Set(ingest.HeaderLockUntil, l.RetainUntil().Format(ingest.LockTimeFormat))
 	}
 	err := a.Evaluate(&a.Bucket, r.Op.Action, r.Key, fields, a.LazyTags(&a.Bucket, r.Key, r.Version))
-	if err != nil || l.Mode == bucket.NoRetention {
+	if err != nil {
 		return err
+	}
+	if l.Mode == bucket.NoRetention {
+		return nil
 	}
 	return h.Ingester.Buckets.CheckRetention(&a.Bucket, l.RetainUntil())
 }

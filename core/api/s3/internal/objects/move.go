@@ -27,7 +27,8 @@ func requestsMove(r *request.Request) bool {
 func (h *Handlers) moveObject(w *response.Writer, r *request.Request, a *access.Authorization, src object.CopySource,
 	use bucket.RequestAuthorization, lock object.LockState) error {
 	from := &use.Bucket
-	if from.ID == a.Bucket.ID && src.Key == r.Key || src.Version != "" {
+	isSameObject := from.ID == a.Bucket.ID && src.Key == r.Key
+	if isSameObject || src.Version != "" {
 		return s3err.New("InvalidRequest", "The source of a move must be another object, without a version ID.")
 	}
 	for _, name := range []string{"X-Amz-Tagging-Directive", "X-Amz-Checksum-Algorithm", object.HeaderClass,

@@ -37,7 +37,10 @@ func headerOfParam(param string, anyName bool) string {
 		return ""
 	}
 	name := http.CanonicalHeaderKey(param)
-	if isAmzName(param) || anyName && operation.IsKnownHeader(name) && !slices.Contains(transportHeaders, name) {
+	if isAmzName(param) {
+		return name
+	}
+	if anyName && operation.IsKnownHeader(name) && !slices.Contains(transportHeaders, name) {
 		return name
 	}
 	return ""
@@ -52,7 +55,8 @@ func (r *Request) hasStandardHeadersInQuery() bool {
 	if presignedV2 || strings.HasPrefix(r.HTTP.Header.Get("Authorization"), "AWS ") {
 		return false
 	}
-	return presigned || r.HTTP.Method != http.MethodGet && r.HTTP.Method != http.MethodHead
+	isRead := r.HTTP.Method == http.MethodGet || r.HTTP.Method == http.MethodHead
+	return presigned || !isRead
 }
 
 // isAmzName reports whether a name begins with x-amz-, in any case.

@@ -184,7 +184,8 @@ func (r *Request) OpenFormFile() (body *Body, maxSize int64, err error) {
 func (f *Form) Read(p []byte) (int, error) {
 	n, err := f.file.Read(p)
 	f.size += int64(n)
-	if err == io.EOF || f.Policy.SizeMax >= 0 && f.size > f.Policy.SizeMax {
+	isTooLarge := f.Policy.SizeMax >= 0 && f.size > f.Policy.SizeMax
+	if err == io.EOF || isTooLarge {
 		if wrong := f.Policy.CheckSize(f.size); wrong != nil {
 			return 0, wrong
 		}

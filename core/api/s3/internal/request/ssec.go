@@ -69,5 +69,6 @@ func (r *Request) ParseSSECKey(names SSECHeaders) (*ssec.Key, error) {
 // isSecureConnection reports whether the request arrived over TLS or from the loopback interface.
 func isSecureConnection(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	return r.TLS != nil || err == nil && from.Addr().Unmap().IsLoopback()
+	isFromLoopback := err == nil && from.Addr().Unmap().IsLoopback()
+	return r.TLS != nil || isFromLoopback
 }
