@@ -12,6 +12,10 @@ import (
 	"granary/core/rt"
 )
 
+// Adding a message takes three writes. Its content is uploaded as a blob. A claim, which is a row in the
+// mailbox's log, reserves its IMAP UID. Once both are stored, the claim is rewritten with the message's
+// entry, which names the blob and makes the message visible. Until then the claim is pending.
+
 const (
 	// claimBatchMax is the maximum number of messages in one UID claim.
 	claimBatchMax = 10_000
@@ -87,11 +91,13 @@ func checkMessageSize(message []byte, limit int64) error {
 	return nil
 }
 
-// storeMessages uploads messages and adds them to a mailbox. If confirm fails, no message is added. The
-// user's profile must have been read.
+// storeMessages uploads messages, adds them to a mailbox and returns their UIDs. confirm runs concurrently
+// with the uploads, and if it fails, no message is added. After an error, the UIDs are those of the first
+// messages, which were added nevertheless. The user's profile must have been read.
 func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageToAppend,
 	confirm func(context.Context) error) ([]UID, error) {
-	entries, size := make([]messageEntry, len(list)), int64(0)
+	entries := make([]messageEntry, len(list))
+	size := int64(0)
 	for i, m := range list {
 		if m.Date.IsZero() {
 			m.Date = u.env.Wall()
@@ -100,6 +106,7 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 		size += int64(len(m.Bytes))
 	}
 
+	// No entry is written unless store succeeds, so after a failure nothing can refer to the blobs.
 	store := func(ctx context.Context) error {
 		err := rt.Each(ctx, u.env, "mail blobs", 16, len(list)+1, func(ctx context.Context, i int) error {
 			if i > 0 {
@@ -113,6 +120,8 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 		return err
 	}
 
+	// A small upload overlaps with the claim, which saves round trips. A large one goes first, because it
+	// would outlast blobWait, and readers would wait for its pending claim in vain.
 	if size > int64(u.env.BatchLimit("mail: bytes uploaded during a claim", overlapMax)) || len(list) > 8 {
 		if err := store(ctx); err != nil {
 			return nil, err
@@ -124,6 +133,8 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 	if err == nil {
 		u.addUsage(size)
 	} else if errors.As(err, new(claimError)) {
+		// The remaining entries were never sent. After any other error an entry may still appear, so its blob
+		// must stay.
 		u.discardUploads(entries[len(uids):])
 	}
 	return uids, err

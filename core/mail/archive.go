@@ -213,15 +213,22 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 	for i, at := range slices.Backward(times) {
 		f, err := readArchiveFile(ctx, archive, snapshotFile(bucket, at))
 		if i < len(expired) && isDamaged(err) {
+			// It is deleted below. Its list of messages is unknown, so those that only it included stay
+			// behind.
 			continue
 		} else if err != nil {
 			return err
 		}
+
+		// If the account has lost an item, such as an encryption key, its newest snapshot lacks it too. An
+		// older snapshot may then be the last usable one, so each is compared with the newest before anything
+		// is deleted.
 		if newest == nil {
 			newest = f
 		} else if err := s.newBucket(bucket).checkSupersedes(ctx, newest, f, at); err != nil {
 			return err
 		}
+
 		for _, blob := range f.messages {
 			if !seen[blob] && i < len(expired) {
 				unused = append(unused, messageFile(bucket, blob))
@@ -230,6 +237,7 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 		}
 	}
 
+	// Only the expired snapshots show that these messages may go, so they must outlast the messages.
 	err = s.transferEach(ctx, len(unused), func(ctx context.Context, i int) error {
 		return archive.Delete(ctx, unused[i])
 	})
@@ -239,8 +247,9 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 	return err
 }
 
-// pruneDirectorySnapshots deletes all but the newest keep snapshots of the directory. It also keeps the last one
-// that lists a removed user for as long as the archive has that user's mail, because a restore starts from it.
+// pruneDirectorySnapshots deletes all but the newest keep snapshots of the directory, which maps the
+// addresses of users to their buckets. It also keeps the last one that lists a removed user for as long as
+// the archive has that user's mail, because a restore finds users only through such a snapshot.
 func pruneDirectorySnapshots(ctx context.Context, archive Archive, keep int) error {
 	times, err := ListSnapshots(ctx, archive, DirectoryBucket)
 	if err != nil {
@@ -250,18 +259,28 @@ func pruneDirectorySnapshots(ctx context.Context, archive Archive, keep int) err
 		return nil
 	}
 
+	// Going from the newest to the oldest, the first snapshot that lists a user is the last one that was
+	// taken of that user. Each decision depends only on newer snapshots, so an interrupted call can be
+	// repeated.
 	listed := map[string]bool{} // the buckets in newer snapshots
 	for i, at := range slices.Backward(times) {
-		name, needed := snapshotFile(DirectoryBucket, at), i >= len(times)-keep
+		name := snapshotFile(DirectoryBucket, at)
+		needed := i >= len(times)-keep
 		var users []TransferResult
 		f, err := readArchiveFile(ctx, archive, name)
 		if err == nil {
 			users, err = usersOf(f)
 		}
-		if err != nil && (needed || !isDamaged(err)) {
+
+		// An old snapshot that is damaged can restore nothing, and is deleted. If a recent one is damaged,
+		// the older ones may be the only usable ones, so pruning stops. It also stops at any other error,
+		// which may be temporary.
+		isDisposable := !needed && isDamaged(err)
+		if err != nil && !isDisposable {
 			return err
 		}
 
+		// A user whom no newer snapshot lists has been removed since.
 		for _, u := range users {
 			if !needed && !listed[u.Bucket] {
 				saved, err := ListSnapshots(ctx, archive, u.Bucket)

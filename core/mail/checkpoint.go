@@ -15,6 +15,14 @@ import (
 	"granary/core/lib/codec"
 )
 
+// A mailbox is stored as a checkpoint, which is an S3 object, and a log of later rows in the key-value store
+// K2V. A row is either a claim, which reserves UIDs and then adds messages, or a change of existing messages.
+// One more K2V item, the pointer, names the current checkpoint. Any server may write a checkpoint at any
+// time.
+//
+// A causality token identifies the state of a K2V item that was read. A deletion with a token removes only
+// that state, and a swap with a token fails if the item has changed.
+
 const (
 	// Thresholds for the replay cost of the log rows since the last checkpoint; see logTail.replayWeight. At
 	// checkpointWeight, a new checkpoint is written immediately. At idleCheckpointWeight, it is written when
@@ -271,13 +279,18 @@ func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 // writeCheckpointWithout is like writeCheckpoint, but omits the expunged messages in drop. Only garbage
 // collection may drop any, because these records are its evidence.
 func (m *Mailbox) writeCheckpointWithout(ctx context.Context, drop UIDSet) error {
+	// The view and the pointer's token are taken under one lock. The swap below therefore succeeds only if
+	// the new checkpoint includes everything in the one that it replaces.
 	if err := m.lockAndRefresh(ctx, true); err != nil {
 		return err
 	}
-	next, old, token := m.buildCheckpoint(drop), m.pointer, m.pointerToken
+	next := m.buildCheckpoint(drop)
+	old := m.pointer
+	token := m.pointerToken
 	m.mutex.Unlock()
 
-	// If the pointer was lost, a new one would make the checkpoint that it named look obsolete.
+	// A mailbox without a pointer either has no checkpoint yet, or has lost the pointer. After a loss, a new
+	// pointer would make the old checkpoint look obsolete, although it holds the only record of its messages.
 	if old.ID == 0 {
 		if err := m.checkNoLostMessages(ctx); err != nil {
 			return err
@@ -289,6 +302,8 @@ func (m *Mailbox) writeCheckpointWithout(ctx context.Context, drop UIDSet) error
 	m.ownCheckpoint = next
 	m.lock.Unlock()
 
+	// The object is stored before the pointer names it. A crash in between leaves an unused object, which
+	// garbage collection deletes. From here on, an error skips all remaining steps.
 	data, err := next.marshal()
 	if err == nil {
 		data, err = m.encryptBytes(ctx, checkpointObjectKey(m.id, next.id), data)
@@ -303,7 +318,8 @@ func (m *Mailbox) writeCheckpointWithout(ctx context.Context, drop UIDSet) error
 	}
 
 	// The loser of a race deletes only its own object. It must leave the rows, which the winner's checkpoint
-	// may lack.
+	// may lack. After any other error the swap may or may not take effect, so both the object and the rows
+	// stay.
 	m.env.Sometimes("mail checkpoints collided", errors.Is(err, errConflict))
 	if errors.Is(err, errConflict) {
 		return m.bucket.deleteObject(ctx, checkpointObjectKey(m.id, next.id))
@@ -312,12 +328,17 @@ func (m *Mailbox) writeCheckpointWithout(ctx context.Context, drop UIDSet) error
 	}
 
 	// The pointer is marked as clean only after all the rows that the checkpoint lists have been deleted.
+	// Until then the next checkpoint lists them again, so that a row which survives a crash is not applied
+	// twice. The mark only keeps that list short, so it can be skipped if the swap has returned no token.
 	p.Clean = true
 	if err == nil && token != "" {
 		if _, err = m.swapCheckpointPointer(ctx, token, p); errors.Is(err, errConflict) {
 			err = nil // the next checkpoint lists these rows again
 		}
 	}
+
+	// No pointer can name the previous checkpoint again. If this step is not reached, garbage collection
+	// deletes it.
 	if err == nil && old.ID != 0 {
 		err = m.bucket.deleteObject(ctx, checkpointObjectKey(m.id, old.ID))
 	}

@@ -15,6 +15,17 @@ import (
 	"granary/core/rt"
 )
 
+// Terms used in this file:
+//
+//   - A blob is the stored content of a message. Mailboxes hold entries that refer to blobs, and copies share
+//     one.
+//   - Expunging a message leaves a record in its mailbox, whose ModSeq is the time of the expunge. The record
+//     has the flag Deleted if the user deleted the message, and lacks it if the message was only moved.
+//   - The tree lists the mailboxes of an account, including the deleted ones.
+//   - Deleted mail is retained for Config.KeepDeleted. A purge ends that retention early. Before it deletes
+//     any blob, it stores purge marks, which cover the records that it has chosen.
+//   - A mailbox is stored as a checkpoint object, a pointer that names it, and a log of later changes.
+
 const (
 	// gcInterval is the interval between garbage collections of an account. Any server on which the user is
 	// logged in may run one.
@@ -255,10 +266,13 @@ func (a *Account) purgeMailboxes(ctx context.Context, selected func(deletedMailb
 //
 // It also recovers the messages of a checkpoint whose pointer the store has lost, whatever their age.
 func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, err error) {
+	// Garbage collection may be deleting older mail right now, which would then return without its content.
 	if oldest := a.env.Wall().Add(-a.config.KeepDeleted); since.Before(oldest) {
 		since = oldest
 	}
 
+	// The mailboxes come first. Their messages then count as present and are not restored a second time
+	// elsewhere, and the messages that were expunged from them have a mailbox to return to.
 	undeleted, err := a.restoreMailboxes(ctx, since)
 	if err != nil {
 		return 0, err
@@ -274,10 +288,14 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 		return 0, err
 	}
 
+	// A restored message counts as present too, so an interrupted call can be repeated without creating
+	// duplicates.
 	for i, list := range selectRestorable(boxes, views, stampAt(since), marks) {
 		if undeleted[boxes[i].ID] {
 			n += views[i].Messages.Len()
 		}
+
+		// A record can outlive its blob. For the others a new entry suffices, and no content is copied.
 		if list, err = a.omitCollected(ctx, list); err != nil {
 			return n, err
 		}
@@ -285,11 +303,16 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 		if err != nil {
 			return n + len(uids), err
 		}
+
+		// A purge may have begun since the marks were read. confirmCopies reads them again now that the
+		// entries are written: either the purge sees the entries and keeps their blobs, or this call sees its
+		// marks, removes the entries and fails.
 		if err := a.confirmCopies(ctx, []MailboxID{boxes[i].ID}, list, boxes[i].ID, uids); err != nil {
 			return n, err
 		}
 		n += len(uids)
 
+		// Messages that have vanished with a pointer were never expunged, so no record leads to them.
 		found, err := a.mailboxByID(boxes[i].ID).restoreLostMessages(ctx)
 		n += found
 		if err != nil {
@@ -299,7 +322,8 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 	return n, nil
 }
 
-// selectRestorable returns the expunged messages to restore to each mailbox, without their Deleted flag.
+// selectRestorable returns, for each mailbox, the messages to restore to it among those expunged at or after
+// the timestamp since. views[i] is the state of boxes[i]. Each blob is selected at most once.
 func selectRestorable(boxes []MailboxInfo, views []*View, since uint64, marks purgeMarks) [][]Message {
 	type location struct {
 		box int
@@ -307,7 +331,7 @@ func selectRestorable(boxes []MailboxInfo, views []*View, since uint64, marks pu
 	}
 
 	// A move also expunges the message, so an expunged message is lost only if no mailbox has its blob.
-	live, last := map[BlobID]bool{}, map[BlobID]location{} // a moved message is restored to its most recent mailbox
+	live := map[BlobID]bool{}
 	purged := map[BlobID]bool{}
 	for i, v := range views {
 		for _, m := range v.Messages.All() {
@@ -317,10 +341,16 @@ func selectRestorable(boxes []MailboxInfo, views []*View, since uint64, marks pu
 			purged[m.Blob] = purged[m.Blob] || marks.covers(boxes[i].ID, *m)
 		}
 	}
+
+	// A message that was moved and then deleted has a record in each mailbox that it has passed through. It
+	// returns only to the one that it left last.
+	last := map[BlobID]location{}
 	for i, v := range views {
 		for _, m := range v.expunged.All() {
-			// A record without the flag may be that of a copy which confirmCopies has removed.
-			if marks.covers(boxes[i].ID, *m) || purged[m.Blob] && !m.Flags.Has(Deleted) {
+			// A copy that has raced with a purge is withdrawn by confirmCopies. That leaves a record without
+			// the flag, which is newer than the marks, and must not bring the purged message back.
+			mayBeWithdrawnCopy := purged[m.Blob] && !m.Flags.Has(Deleted)
+			if marks.covers(boxes[i].ID, *m) || mayBeWithdrawnCopy {
 				continue
 			}
 			if m.ModSeq >= max(since, last[m.Blob].msg.ModSeq) {
@@ -329,6 +359,8 @@ func selectRestorable(boxes []MailboxInfo, views []*View, since uint64, marks pu
 		}
 	}
 
+	// Going through the mailboxes again keeps the messages in their original order. They lose the flag
+	// Deleted, or the client's next EXPUNGE would remove them again.
 	lists := make([][]Message, len(views))
 	for i, v := range views {
 		for _, m := range v.expunged.Slice() {

@@ -127,7 +127,13 @@ func (b *bucketClient) promoteUser(ctx context.Context, r *TransferResult) error
 	return err
 }
 
-// repairReplicatedMailboxes checks a block of mailboxes, and deletes the rows whose content key is missing.
+// repairReplicatedMailboxes makes the mailboxIDBlock mailboxes from the ID first on readable, as far as
+// possible, in a bucket that replication has filled. It reports every loss in r.
+//
+// A mailbox consists of a checkpoint object, a pointer that names it, and a log of rows with later changes.
+// Rows and checkpoints are encrypted with content keys, which are stored in the same bucket. Replication
+// copies all of these independently, so it may have stopped after a row but before its key, or after a
+// pointer but before its checkpoint.
 func (b *bucketClient) repairReplicatedMailboxes(ctx context.Context, first MailboxID, r *TransferResult) error {
 	logs, err := b.readLogs(ctx, first, mailboxIDBlock)
 	if err != nil {
@@ -145,10 +151,14 @@ func (b *bucketClient) repairReplicatedMailboxes(ctx context.Context, first Mail
 		hasKey[item.SortKey] = true
 	}
 
+	// An encrypted value begins with the ID of its key, so this test needs no password.
 	lacksKey := func(sealed []byte) bool { return len(sealed) >= len(keyID{}) && !hasKey[keyID(sealed).String()] }
 	for i, items := range logs {
-		id, unreadable := first+MailboxID(i), []client.BatchWrite(nil)
+		id := first + MailboxID(i)
+		var unreadable []client.BatchWrite
 		for _, item := range items {
+			// One row that cannot be decrypted makes its whole mailbox unreadable. A malformed row stays,
+			// since nothing shows that its key is missing.
 			if item.SortKey != pointerKey {
 				if row, err := decodeRow(item); err == nil && lacksKey(row.Sealed) {
 					unreadable = append(unreadable,
@@ -157,6 +167,8 @@ func (b *bucketClient) repairReplicatedMailboxes(ctx context.Context, first Mail
 				continue
 			}
 
+			// An unusable checkpoint is only reported. Deleting its pointer would hide the loss of all
+			// messages in it.
 			p, err := decodeUnencrypted[checkpointPointer](firstLiveValue(item), kindPointer)
 			if err != nil {
 				return err
@@ -168,6 +180,7 @@ func (b *bucketClient) repairReplicatedMailboxes(ctx context.Context, first Mail
 			}
 		}
 
+		// A write without a value is a deletion. Its token confines it to the state that was read above.
 		if err := b.insertAll(ctx, unreadable); err != nil {
 			return err
 		} else if len(unreadable) > 0 {

@@ -167,9 +167,16 @@ func (m *backupMerge) loadCurrentMailboxes(ctx context.Context) error {
 // contentHash is the SHA-256 of a message's text.
 type contentHash [sha256.Size]byte
 
-// matchGroup pairs the saved messages of a group with readable current ones that have the same text.
+// matchGroup pairs the saved messages of a group with readable current ones that have the same text. A saved
+// message that gets no match will be restored.
+//
+// The ID of a message's stored content, its blob, cannot serve for this, because a restored message gets a
+// new one. A repeated restore would then add it again.
 func (m *backupMerge) matchGroup(ctx context.Context, g *messageGroup) error {
-	hashes, readable := map[BlobID]contentHash{}, map[contentHash][]*messageCopy{}
+	// A current message whose content is lost or damaged must not count as present, since the backup can
+	// replace it. Any other error may be temporary, and ignoring it would create a duplicate.
+	hashes := map[BlobID]contentHash{}
+	readable := map[contentHash][]*messageCopy{}
 	for _, c := range g.current {
 		hash, err := m.account.hashMessage(ctx, c.Blob)
 		if errors.Is(err, ErrNoMessage) || isDamaged(err) || isContentLost(err) {
@@ -177,7 +184,8 @@ func (m *backupMerge) matchGroup(ctx context.Context, g *messageGroup) error {
 		} else if err != nil {
 			return err
 		}
-		hashes[c.Blob], readable[hash] = hash, append(readable[hash], c)
+		hashes[c.Blob] = hash
+		readable[hash] = append(readable[hash], c)
 	}
 	if len(readable) == 0 {
 		return nil
@@ -197,16 +205,23 @@ func (m *backupMerge) matchGroup(ctx context.Context, g *messageGroup) error {
 		hashes[c.Blob] = sha256.Sum256(text)
 	}
 
+	// Each current message accounts for only one saved message, so that a user who had two copies gets both
+	// back.
 	pairIf := func(accepts func(saved, current *messageCopy) bool) {
 		for _, saved := range g.saved {
 			for _, current := range readable[hashes[saved.Blob]] {
 				if saved.match == nil && current.match == nil && accepts(saved, current) {
-					saved.match, current.match = current, saved
+					saved.match = current
+					current.match = saved
 				}
 			}
 		}
 	}
+
+	// Messages that are still in their mailbox are paired first. Otherwise one could be taken for the moved
+	// copy of another, and the message would be restored to the wrong mailbox.
 	pairIf(func(saved, current *messageCopy) bool { return saved.mailbox == current.mailbox })
+
 	// The remaining copies were moved. Clients delete by moving to the trash, so a copy there is about to disappear.
 	pairIf(func(_, current *messageCopy) bool { return !current.inTrash })
 	return nil

@@ -10,6 +10,11 @@ import (
 	"granary/core/lib/codec"
 )
 
+// The content of a message is a blob, which all copies of the message share. Expunging a message leaves a
+// record in its mailbox, and a deleted mailbox stays in the account's tree of mailboxes. Both retain their
+// blobs for a while, so that they can be restored. A purge ends that retention early: it chooses the existing
+// deletions, scans all mailboxes, and deletes the blobs that nothing else refers to.
+
 // deletionSet identifies deletions by their records, and so independently of any clock. The zero value is empty.
 type deletionSet struct {
 	mailboxes map[MailboxID]bool
@@ -141,8 +146,10 @@ func (a *Account) confirmCopies(ctx context.Context, sources []MailboxID, list [
 	return errors.Join(errPurged, err)
 }
 
-// isAnyPurged reports whether a purge has chosen the deletion of a message that none of the sources still contains.
+// isAnyPurged reports whether a purge may delete the blob of any message in list. The caller has just written
+// copies of these messages, and sources are the mailboxes that they came from.
 func (a *Account) isAnyPurged(ctx context.Context, sources []MailboxID, list []Message) (bool, error) {
+	// If no source has a mark yet, any purge of them scans later, finds the copies and keeps their blobs.
 	marks, err := a.readPurgeMarks(ctx)
 	isMarked := func(id MailboxID) bool {
 		_, ok := marks[id]
@@ -154,15 +161,20 @@ func (a *Account) isAnyPurged(ctx context.Context, sources []MailboxID, list []M
 	if !slices.ContainsFunc(sources, isMarked) {
 		return false, nil
 	}
+
+	// Marks are never removed, so this one may be from a purge that has nothing to do with these messages.
+	// The current state of the originals decides.
 	t, err := a.readTree(ctx)
 	if err != nil {
 		return false, err
 	}
 
-	live, purged := map[BlobID]bool{}, map[BlobID]bool{}
+	live := map[BlobID]bool{}
+	purged := map[BlobID]bool{}
 	hasDeletedSource := false
 	for _, id := range sources {
 		if !slices.ContainsFunc(t.Names, func(box MailboxInfo) bool { return box.ID == id }) {
+			// A deleted mailbox is purged as a whole, so any of the messages may be affected.
 			hasDeletedSource = true
 			continue
 		}
@@ -170,6 +182,9 @@ func (a *Account) isAnyPurged(ctx context.Context, sources []MailboxID, list []M
 		if err != nil {
 			return false, err
 		}
+
+		// A UID can name another message in each source, so the findings are recorded under the blob that was
+		// found.
 		for _, m := range list {
 			if i, ok := v.Messages.Find(m.UID); ok {
 				live[v.Messages.At(i).Blob] = true
@@ -178,6 +193,8 @@ func (a *Account) isAnyPurged(ctx context.Context, sources []MailboxID, list []M
 			}
 		}
 	}
+
+	// An original that is still in a mailbox protects its blob, whatever has happened to other records of it.
 	isPurged := func(m Message) bool { return !live[m.Blob] && (purged[m.Blob] || hasDeletedSource) }
 	return slices.ContainsFunc(list, isPurged), nil
 }

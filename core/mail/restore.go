@@ -13,6 +13,15 @@ import (
 	"granary/core/lib/codec"
 )
 
+// Each user's account is stored in one bucket, as S3 objects and as items of the key-value store K2V. Terms
+// used in this file:
+//
+//   - The profile is the item that makes a bucket an account. Without it, nobody can log in or deliver mail.
+//     Servers cache it for cacheTTL.
+//   - A message consists of an object with its content and an item with its summary.
+//   - The tree lists the mailboxes. Each mailbox consists of a checkpoint object and a log of items.
+//   - A delivery receipt records that the user has received a message, so that the sender's retry is skipped.
+
 // staleWriteWindow is how long a server may go on writing to an account after its profile was deleted.
 const staleWriteWindow = cacheTTL + requestTimeout
 
@@ -96,10 +105,11 @@ func (b *bucketClient) ensureBucket(ctx context.Context) error {
 	return nil
 }
 
-// restoreUser fills a user's bucket from a snapshot, unless it holds an account. The profile is written last,
-// which makes the account usable. It calls beforeWriting before it changes anything.
+// restoreUser fills a user's bucket from the newest snapshot that is not later than limit, unless the bucket
+// holds an account. It calls beforeWriting before it changes anything, and describes its work in r.
 func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit time.Time, beforeWriting func() error,
 	r *TransferResult) error {
+	// The steps below delete mailboxes, so they require a definite answer that there is no account.
 	if p, _, err := b.readStoredProfile(ctx); err == nil {
 		r.Address = p.Address
 		return nil
@@ -112,6 +122,8 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 		return err
 	}
 
+	// The profile is held back until the end. An interrupted restore thus leaves no account that could be
+	// used while it is incomplete, and the next call starts over.
 	p, err := f.decodeProfile()
 	if err != nil {
 		return err
@@ -124,12 +136,15 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 		return e.PK == receiptPartition && strings.HasPrefix(e.SK, deliveryReceiptPrefix)
 	})
 
+	// Servers that still have the profile of a removed account in their cache must have stopped writing.
 	if err := beforeWriting(); err != nil {
 		return err
 	}
 	if err := b.ensureBucket(ctx); err != nil {
 		return err
 	}
+
+	// As in a delivery, the messages are stored before the mailboxes that refer to them.
 	if err := b.restoreMessages(ctx, archive, f.messages, r); err != nil {
 		return err
 	}
@@ -137,13 +152,17 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 		return err
 	}
 
+	// The account will reuse UIDs that were issued after the snapshot. markRestored gives all mailboxes a new
+	// UIDVALIDITY, which makes IMAP clients discard their caches. The write requires that there is still no
+	// profile, so it cannot replace one that was created meanwhile.
 	p.markRestored(b.env.Wall())
 	value, err := codec.Seal(kindProfile, 1, p)
 	if err == nil {
 		_, err = b.compareAndSwap(ctx, accountPartition, profileKey, "", value)
 	}
 	if err == nil {
-		r.Address, r.Snapshot = p.Address, at
+		r.Address = p.Address
+		r.Snapshot = at
 	}
 	return err
 }

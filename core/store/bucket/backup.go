@@ -100,6 +100,8 @@ func (s *Store) withoutObsoleteAccess(name string, row bucketRow) bucketRow {
 // Errors: identity.ErrKeyExists; ErrBucketExists if the bucket has another owner; errors from codec.Load;
 // *quorum.Error.
 func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *ReplicationTarget, err error) {
+	// BackupConfig puts the buckets last, so the keys and webhooks to which they refer are restored before
+	// them.
 	if entry.Setting != "" {
 		return nil, s.cluster.restoreClusterSetting(ctx, entry)
 	}
@@ -124,23 +126,40 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	if err != nil {
 		return nil, err
 	}
+
+	// The objects are restored between a call with Prepare and one without. Meanwhile no quota may refuse
+	// them, and they must not be announced or replicated as new writes, or be looked up at the source of an
+	// import.
 	if entry.Prepare {
-		row.Quota.Value, row.Replication.Value, row.Source.Value = Quota{}, nil, nil
-		row.PrivateWebhooks.Value, row.NotificationRules.Value = ruleList{}, ruleList{}
-	}
-	if to := row.Replication.Value; to != nil {
-		to.Restored, to.DepartedNodes = true, ""
+		row.Quota.Value = Quota{}
+		row.Replication.Value = nil
+		row.Source.Value = nil
+		row.PrivateWebhooks.Value = ruleList{}
+		row.NotificationRules.Value = ruleList{}
 	}
 
-	// An interruption must not leave the owner with a permission that had been revoked.
+	// The destination of replication may be newer than the backup. Restored protects it: it then receives
+	// only objects that change, and no deletions. The departed nodes were those of the old cluster.
+	if to := row.Replication.Value; to != nil {
+		to.Restored = true
+		to.DepartedNodes = ""
+	}
+
+	// The incarnation holds what is fixed when a bucket is created, such as its owner. Creation normally
+	// grants the owner access, and the saved grants follow in a second step. An interruption in between must
+	// not leave the owner with a permission that had been revoked, so the bucket is then created without that
+	// grant.
 	incarnation := row.Incarnation.Value
 	grant, _ := row.Grants.Get(incarnation.Owner)
 	isRevoked := incarnation.NoOwnerGrant || incarnation.ownerPermissions()&^grant.Value != 0
 	incarnation.NoOwnerGrant = isRevoked && s.requireFeature(membership.FeatureBackups) == nil
 
-	// The bucket keeps its creation time, by which the restored share links recognize it.
+	// The bucket keeps its creation time, by which the restored share links recognize it. ErrBucketOwned
+	// means that it exists with this owner, as after an earlier call, so the settings are still applied.
 	b, err := s.createBucket(ctx, entry.Bucket, nameRecord{Incarnation: incarnation})
-	if errors.Is(err, ErrBucketOwned) && b.Place { // its record does not show whether it has a trash by now
+	if errors.Is(err, ErrBucketOwned) && b.Place {
+		// A place, the bucket for the files of a user or a group, may have had its trash turned on or off.
+		// createBucket has returned only the state at its creation.
 		b, err = s.ByNameFromQuorum(ctx, entry.Bucket)
 	}
 	if err != nil && !errors.Is(err, ErrBucketOwned) {
@@ -152,7 +171,9 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	if row.Replication.Value == nil {
 		return nil, nil
 	}
-	// No backfill makes up for a late feed, so it must exist before the first client writes.
+
+	// Replication learns of writes from the bucket's change feed. It does not scan a restored bucket for
+	// objects that it has missed, so the feed must exist before the first client writes.
 	return row.Replication.Value, s.SetConsumers(ctx, b, func(c ChangeConsumers) ChangeConsumers {
 		return c | Replicator
 	})

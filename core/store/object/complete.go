@@ -14,6 +14,16 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Terms used in this file:
+//
+//   - An attempt is one upload of a part. A part that was sent twice has two. Each has a block list, which
+//     names the blocks of its content.
+//   - A completion turns the listed attempts into a version of the object. The version's ID is derived from
+//     the upload ID and the part list, so a retry arrives at the same one.
+//   - A speculative read asks only the nearest replica. A write that is based on it takes effect only if a
+//     read quorum confirms that it has the same rows, so a missed abort or part prevents the write.
+//   - A write with an unknown outcome has failed, but may still become visible.
+
 // CompleteUpload assembles the listed parts of a multipart upload into an object. It is idempotent: a retry
 // with the same parts returns the same object and never overwrites a later write.
 //
@@ -71,11 +81,21 @@ func (u Uploads) newCompletion(ctx context.Context, w objectWrite, id UploadID, 
 // confirmed is false, no read quorum is known to have returned these rows, and err is the outcome of the write
 // that was sent, if any.
 func (c *completion) completeSpeculatively(ctx context.Context) (info Info, confirmed bool, err error) {
-	s, k, parts := c.s, c.w.key, c.options.Parts
-	if c.w.Condition.IsSet() || parts[len(parts)-1].Number >= parts[0].Number+s.Uploads().partsPerFetch() {
+	s := c.s
+	k := c.w.key
+	parts := c.options.Parts
+	if c.w.Condition.IsSet() {
+		// A conditional write may be decided as soon as it is proposed, so it cannot await a confirmation.
 		return Info{}, false, nil
 	}
 
+	// The confirmation covers a single fetch, which must therefore include all listed parts.
+	if parts[len(parts)-1].Number >= parts[0].Number+s.Uploads().partsPerFetch() {
+		return Info{}, false, nil
+	}
+
+	// Until the commit, nothing has been written. Every obstacle is left to the caller's quorum read, because
+	// one replica may be out of date and cannot justify an error.
 	args, err := s.Uploads().fetchPartsArgsFrom(k, c.id, parts[0].Number)
 	if err != nil {
 		return Info{}, false, nil
@@ -91,8 +111,13 @@ func (c *completion) completeSpeculatively(ctx context.Context) (info Info, conf
 
 	up, found, _ := table.DecodeRow(f, s.rows.Uploads, model.UploadSortKey(k, c.id))
 	attempts, err := s.Uploads().decodeAttempts(f)
-	if err != nil || !found || !up.IsOpen() ||
-		decryptPartSums(c.w.bucket, k, c.id, up, attempts, c.options.SSEC) != nil {
+	if err != nil {
+		return Info{}, false, nil
+	}
+	if !found || !up.IsOpen() {
+		return Info{}, false, nil
+	}
+	if decryptPartSums(c.w.bucket, k, c.id, up, attempts, c.options.SSEC) != nil {
 		return Info{}, false, nil
 	}
 
@@ -101,6 +126,8 @@ func (c *completion) completeSpeculatively(ctx context.Context) (info Info, conf
 		return Info{}, false, nil
 	}
 
+	// The write travels while the read is being confirmed, which saves the round trip. commit.Ready is set by
+	// that confirmation.
 	info, err = c.commit(ctx, up, attempts, v, commit)
 	s.env.Sometimes("a speculative completion was not confirmed", !commit.Ready.Done())
 	return info, commit.Ready.Done(), err
@@ -189,8 +216,18 @@ func (c *completion) buildVersion(up model.UploadRow, attempts []partAttempt) (m
 // commit writes version v and the completed upload's row in one batch. speculative is nil after a quorum read.
 func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []partAttempt, v model.Version,
 	speculative *table.SpeculativeCommit) (Info, error) {
-	s, k := c.s, c.w.key
-	up.CompletionNonce, up.Size, up.PartsCharge = c.nonce, 0, int64(len(attempts))*PartQuotaBytes(k)
+	s := c.s
+	k := c.w.key
+
+	// The nonce tells this call's writes from those of other calls: only the call that has completed the
+	// upload may freely retry with a later timestamp. The totals let the bucket's usage discount the
+	// attempts, whose rows remain until they are collected.
+	up.CompletionNonce = c.nonce
+	up.Size = 0
+	up.PartsCharge = int64(len(attempts)) * PartQuotaBytes(k)
+
+	// Replicas must have the block lists to count toward the quorum. If all attempts are on a write quorum, a
+	// replica that is still copying the bucket is exempt, since it will receive the lists with the attempts.
 	lists := commitContent{ofDurableParts: true}
 	for _, a := range attempts {
 		up.Size += a.Size
@@ -207,14 +244,17 @@ func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []
 		return info, err
 	}
 
-	// A competing completion is often the client's own retry. If it listed the same parts, its result is this
-	// one's.
+	// A replica has refused the write, perhaps because another call has completed the upload. That call is
+	// often the client's own retry. If it listed the same parts, this call reports its result.
 	err = mapUploadRefusal(err)
 	if r.Code == model.RefusedCompleted || r.Code == model.RefusedOverwritten {
 		s.env.Sometimes("two completions of one upload met", true)
 		info, err = c.resolveCompletionRace(ctx)
 	}
-	if !c.w.Condition.IsSet() { // other replicas may have stored the object
+
+	// Each replica judges an unconditional write by itself, so others may have stored the object, and a
+	// remaining error has an unknown outcome. The refusal of a conditional write is final.
+	if !c.w.Condition.IsSet() {
 		err = quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
 	}
 	return info, err

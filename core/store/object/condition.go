@@ -12,6 +12,16 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Terms used in this file:
+//
+//   - The object row of a key holds its current version. A versioned bucket also has a version row for each
+//     version. A head identifies and orders the states of a row.
+//   - A conditional write is a Paxos round on the object row. It is decided, and can no longer be undone,
+//     once a quorum has accepted its proposal. Replicas store its rows only after that.
+//   - A plain write has no condition and bypasses Paxos. It can replace a decided proposal that no replica
+//     has stored yet.
+//   - The block lists of a version name the blocks that hold its content.
+
 // ErrPrecondition means that the current object does not satisfy the condition of a write.
 var ErrPrecondition = errors.New("precondition failed")
 
@@ -84,20 +94,27 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 	return failed
 }
 
-// writeIf writes version v if the current object satisfies c. rows builds the row batch once the version has
-// been assigned its head.
+// writeIf writes version v if the current object satisfies c, and returns the version as it was written. rows
+// builds the batch, with the object row last, once the version has been assigned its head. lists, if not nil,
+// names the block lists that a replica must have in addition to that batch.
 func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Condition, v model.Version,
 	lists *table.StoredDependents, rows func(model.Version) ([]replica.Row, error)) (model.Version, error) {
 	row, err := model.RowQuery(b, k, "", model.FetchObjectArgs{WithContent: true})
 	if err != nil {
 		return v, err
 	}
+
+	// Replicas validate the probe before there is a proposal, and never store it. They refuse it if the
+	// bucket is being deleted or has another versioning state. Without it, one outdated replica could accept
+	// the proposal, which another node might complete after the bucket has changed.
 	probe, err := s.rows.Objects.EncodeRow(row.Sort,
 		model.ObjectRow{Winner: model.Version{Versioning: v.Versioning, Original: v.Original}})
 	if err != nil {
 		return v, err
 	}
 
+	// The request ID is stored with the version, so that a retry can recognize it. Check and Build may run
+	// several times, if other writes compete for the row.
 	v.RequestID = c.RequestID
 	var batch []replica.Row
 	write := table.ConditionalWrite{Subject: "object " + model.QuoteKey(k), Row: row, ID: v.ID, Began: v.Began,
@@ -107,8 +124,9 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 			if err != nil {
 				return err
 			}
-			if err = c.Check(k, now.Winner.ETag.String()); err == nil && c.expectedHead != (replica.Head{}) &&
-				c.expectedHead != now.Winner.Head() {
+			err = c.Check(k, now.Winner.ETag.String())
+			hasOtherHead := c.expectedHead != (replica.Head{}) && c.expectedHead != now.Winner.Head()
+			if err == nil && hasOtherHead {
 				err = model.ErrStateChanged
 			}
 
@@ -123,6 +141,9 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 			return batch, err
 		}}
 
+	// Without versioning, a write that is replaced at once need not leave a trace. A version, however, must
+	// remain in its key's history, so we need to know whether a write quorum has stored its rows. markLasting
+	// keeps the proposal compatible with older nodes during an upgrade.
 	var head replica.Head
 	stored := true
 	if v.Versioning == bucket.Unversioned {
@@ -135,6 +156,8 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	// The steps below follow a decision, so they are not throttled, and their failure leaves the outcome unknown.
 	ctx = table.WithoutThrottle(ctx)
 	if applied, ok := errors.AsType[alreadyAppliedError](err); ok {
+		// The earlier attempt may have crashed right after its decision. This one acknowledges the write, so
+		// it must first bring the version row and the block lists to a write quorum.
 		s.env.Sometimes("a conditional write was repeated", true)
 		err = s.storeRepeatedVersion(ctx, b, k, applied.Version)
 		if err == nil {
@@ -142,6 +165,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 		}
 		return applied.Version, failureAfterDecision(write.Subject, err)
 	}
+
 	v = v.WithHead(head)
 	if err != nil {
 		return v, err
@@ -149,6 +173,9 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	if stored {
 		return v, nil
 	}
+
+	// A plain write may have erased the proposal. The object row is then obsolete, but the other rows must be
+	// stored before the client learns the version's ID.
 	err = s.storeReplacedVersion(ctx, b, k, v, batch[:len(batch)-1], lists)
 	return v, failureAfterDecision(write.Subject, err)
 }
@@ -186,6 +213,8 @@ func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k K
 	rows []replica.Row, lists *table.StoredDependents) error {
 	s.env.Sometimes("a decided version was replaced before it was stored", true)
 	s = s.atLevel(table.ReadAfterWrite)
+
+	// The version row comes first, so that any later search for the key's newest version finds it.
 	_, err := s.writeOne(ctx, table.Write{Subject: "version of object " + model.QuoteKey(k),
 		PK: model.PartitionKeyOf(b), Items: []table.WriteItem{{With: rows}}, Dependents: lists})
 	if err != nil {
@@ -193,10 +222,14 @@ func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k K
 	}
 
 	for {
-		// A deletion that is decided from now on finds v. An earlier one must not end after the check below.
+		// A deletion that is decided from now on finds v. An earlier one could still make an older version
+		// current after the check below, so it is finished first.
 		if err := s.FinishVersionChanges(ctx, b, k); err != nil {
 			return err
 		}
+
+		// Usually the newer write is still current. The object row is wrong only if a deletion has set it to
+		// a version older than v, or to none.
 		current, err := s.readCurrentVersion(ctx, b, k)
 		if err != nil {
 			return err
@@ -213,6 +246,9 @@ func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k K
 		if !current.HidesNewerVersion(newest.Version) {
 			return nil
 		}
+
+		// This write requires that the row still holds current. Whether it wins or loses, the next iteration
+		// checks the result, because newest may have been deleted meanwhile.
 		err = s.replaceObjectRow(ctx, b, k, current, newest)
 		if err != nil && !errors.Is(err, model.ErrStateChanged) {
 			return err

@@ -15,6 +15,16 @@ import (
 	"granary/core/store/table"
 )
 
+// Terms used in this file:
+//
+//   - A copy by reference shares the blocks of its source. It adds its own references, which keep them from
+//     being freed.
+//   - A head identifies one state of a key's row. Every write and every change of metadata produces a new
+//     one.
+//   - A place is a bucket for the files of a user or a group. If it has a trash, deleted and replaced files
+//     remain for a while as noncurrent versions.
+//   - The null version is the one version of a key that was written while versioning was off or suspended.
+
 // ErrSourceChanged means that a move stored its copy, but kept the source because it was written meanwhile.
 var ErrSourceChanged = errors.New("the source changed while it was being moved")
 
@@ -79,9 +89,14 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 		return Info{}, err
 	}
 
+	// The copy and the deletion could each destroy an old version that the client has not asked to remove, so
+	// both keys are checked before either is written.
 	if err := cmp.Or(s.checkNullVersion(ctx, m.FromBucket, m.From), s.checkNullVersion(ctx, b, m.To)); err != nil {
 		return Info{}, err
 	}
+
+	// The copy is always conditional, so that it cannot replace an object that appears after the target was
+	// found free.
 	condition, err := s.chooseTargetCondition(ctx, b.ID, m, copied)
 	if err != nil {
 		return Info{}, err
@@ -89,10 +104,13 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	w := newObjectWrite(b, m.To, WriteOptions{Condition: condition, Lock: m.Lock, Cause: model.CauseCopy})
 	renames := m.IsRename(b, copied.Size)
 	if renames {
+		// The source version will be removed, so the copy keeps the record from which a restore finds its old
+		// key.
 		w.former = s.formerVersionsOfCopy(m.From, source.version)
 	}
 	info, err := s.copyByReference(ctx, w, source, copied)
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
+		// The target has changed since it was read. ErrNoSuchKey would wrongly blame the source.
 		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.To), ErrConflict)
 	} else if err != nil {
 		return Info{}, err
@@ -104,16 +122,19 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	// The ETag would not do as the condition: it survives a change of the tags, and a rewrite of the same bytes.
 	unchanged := Condition{ETag: "*", expectedHead: source.version.Head()}
 	removal := RemoveRequest{Key: m.From, Condition: unchanged, renamed: renames}
-	ctx = table.WithoutThrottle(ctx)
+	ctx = table.WithoutThrottle(ctx) // a move that is half done should not be held back
 	switch err := s.removeIf(ctx, m.FromBucket, removal).Err; {
 	case err == nil && renames:
+		// The delete marker has put the source in the trash, where a renamed file does not belong.
 		dropCopiedVersion(ctx, s, b, m.From, source.version)
 		return info, nil
 	case err == nil, errors.Is(err, ErrNoSuchKey):
+		// If another request has deleted the source, the result is the same.
 		return info, nil
 	case errors.Is(err, model.ErrStateChanged):
 		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.From), ErrSourceChanged)
 	default:
+		// The copy exists, so the error must not claim that the move had no effect.
 		return Info{}, quorum.WrapPartialFailure("move of object "+model.QuoteKey(m.From), err)
 	}
 }

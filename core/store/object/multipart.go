@@ -20,6 +20,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// A multipart upload has one row with its parameters and its state: open, completed or aborted. Each request
+// that uploads a part is an attempt, with its own row and its own blocks. Of several attempts with one part
+// number, the one with the highest timestamp counts. Garbage collection frees the unused attempts after the
+// upload has ended.
+
 // Uploads provides the multipart uploads of a Store. An upload begins with CreateUpload, receives its parts from
 // PutPart and CopyPart, and ends with CompleteUpload or AbortUpload. All of its state is in replicated rows, so each
 // call may go to another node. It is safe for concurrent use.
@@ -181,17 +186,25 @@ type partTarget struct {
 	replaced hlc.Stamp
 }
 
-// commitPart stores the row of the part whose body w has received, and waits for the quorum read found.
+// commitPart stores the row of the attempt whose body w has received. found is the quorum read of the upload
+// and of the part's other attempts, which may still be in progress. A nil error means that the part may be
+// acknowledged.
 func (u Uploads) commitPart(ctx context.Context, w *uploadWriter, size int64, sums BodyDigests, opts PartOptions,
 	found *rt.Future[partTarget]) (PartInfo, error) {
+	// The upload's parameters determine which checksums are stored. Taking them from the nearest replica lets
+	// the write below overlap with the quorum read.
 	up, err := u.uploadForPart(ctx, w.ref, w.key, found)
 	if err != nil {
 		return PartInfo{}, err
 	}
+
+	// commitUpload waits for the blocks, and may call the function twice. The row and its block lists are
+	// kept, in case they must be written again below.
 	var p model.PartRow
 	var lists commitContent
 	err = w.commitUpload(ctx, size, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
-		lists, p = with, model.PartRow{Size: w.size, ETag: model.NewETag(sums.ETag), Copied: opts.copied,
+		lists = with
+		p = model.PartRow{Size: w.size, ETag: model.NewETag(sums.ETag), Copied: opts.copied,
 			Checksums: sums.PartChecksums(up.Algo.String(), up.Type.String()), BlockSize: w.blockCapacity}
 		if p.EncryptedSums, err = model.EncryptChecksums(w.key, model.CipherScope{Ref: w.ref, Size: size},
 			p.Checksums); err != nil {
@@ -206,15 +219,20 @@ func (u Uploads) commitPart(ctx context.Context, w *uploadWriter, size int64, su
 		return PartInfo{}, err
 	}
 
-	// A replica that lost its store may have accepted a part of an upload that has ended.
+	// The successful write does not prove that the upload is open, because a replica that lacks the upload's
+	// row, for example after losing its store, accepts any part. Only the quorum read does.
 	target, err := found.Get(ctx)
 
-	// Attempts are ordered by their timestamps, and an earlier one may come from a clock that is ahead of this one.
+	// An earlier attempt may come from a clock that is ahead of this one, and would then outrank the part
+	// that is about to be acknowledged. In that case the row is written again with a higher timestamp.
 	if err == nil && target.replaced >= p.Stamp {
 		if p.Stamp, err = u.s.clock.NowAfter(ctx, target.replaced); err == nil {
 			err = u.savePart(ctx, w.ref, up, p, lists, table.Write{Began: w.began})
 		}
 	}
+
+	// The attempt is stored by now and may be listed, so a failure has an unknown outcome, unless the upload
+	// is gone.
 	if err != nil && !errors.Is(err, ErrNoSuchUpload) {
 		err = quorum.WrapPartialFailure(fmt.Sprintf("part %d of %s", w.ref.Part, model.QuoteKey(Key(w.ref.Key))), err)
 	}

@@ -14,6 +14,18 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Each version of a key has a version row, and the key's object row is a copy of the newest one, the current
+// version. A deletion or an amendment (a change of metadata) is decided on the version row. This file then
+// brings the object row up to date, which any node may do at any time. Further terms:
+//
+//   - A head identifies a state of a row. Each write of the object row here requires the head that was read.
+//   - To restore a version is to make it current after a newer one was deleted.
+//   - A late version comes from an unacknowledged write, and has spread only after an older version was
+//     restored. The object row hides it until some node repairs that row.
+//   - The null version was written without versioning. Its row sorts first whatever its age, and the other
+//     version rows follow, newest first.
+//   - A version is listable if it is an object or a delete marker that has not been deleted by its ID.
+
 // versionWithContent is a version together with the content rows that must accompany any write of it.
 type versionWithContent struct {
 	model.Version
@@ -61,6 +73,8 @@ func (s *Store) readVersion(ctx context.Context, b bucket.BucketID, k Key, name 
 func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key, guess model.Version,
 	changed ...model.VersionOrder) error {
 	for {
+		// Which version row matters depends on the object row. Reading the guessed one at the same time saves
+		// a round trip, and a wrong guess only costs another read.
 		var current model.Version
 		var row versionWithContent
 		err := s.inParallel(ctx, func(ctx context.Context) (err error) {
@@ -79,16 +93,22 @@ func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key
 
 		switch {
 		case current.OutdatedBy(row.Version):
+			// The current version has been amended or deleted since it was copied.
 			err = s.updateOutdatedObjectRow(ctx, b, k, current, row)
 		case slices.ContainsFunc(changed, current.MayHideVersionAt):
+			// A repair may have read a late version before its change, and be about to copy that old state. A
+			// new head makes its write fail.
 			err = s.rewriteObjectRow(ctx, b, k, current, row)
 		}
 		if !errors.Is(err, model.ErrStateChanged) {
 			return err
 		}
 
-		// Any node that reads the row's next state reads the versions after that, and so finds their changes.
-		guess, changed = current, nil
+		// Another node has written the object row first, perhaps with an outdated copy, so it is examined
+		// again. It needs no rewrite any more: any node that reads its new state reads the versions after
+		// that, and so finds their changes.
+		guess = current
+		changed = nil
 	}
 }
 
@@ -251,6 +271,7 @@ const deletedCandidatesMax = 2
 //
 // Cost: 1 round trip if the nearest replica is up to date.
 func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, after []byte) (versionWithContent, error) {
+	// list returns a candidate: the first version after the sort key that appears to exist.
 	deleted := 0
 	list := func(ctx context.Context, level table.Consistency) (first model.Version, err error) {
 		if deleted < deletedCandidatesMax {
@@ -268,6 +289,7 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 
 	guess, _ := list(ctx, table.Eventual) // on error, the missing guess costs one more round trip
 	for {
+		// The null version is read separately, because the position of its row says nothing about its age.
 		var first model.Version
 		var null, guessed versionWithContent
 		err := s.inParallel(ctx, func(ctx context.Context) (err error) {
@@ -282,18 +304,23 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 			}
 			return err
 		})
+
 		switch {
 		case err != nil:
 			return versionWithContent{}, err
 		case null.IsListable() && (!first.IsListable() || null.NewerThan(first)):
+			// It does not matter whether the candidate still exists, since all further ones are older.
 			return null, nil
 		case !first.IsListable():
 			return versionWithContent{}, nil
 		case first.S3VersionID() != guess.S3VersionID():
+			// The wrong row was read. The candidate needs a quorum read of its own, because it lacks its
+			// content, and may come from a replica that has missed its deletion.
 			guess = first
 		case guessed.IsListable():
 			return guessed, nil
-		default: // the version was deleted
+		default:
+			// The quorum knows that the candidate was deleted, so the search continues behind it.
 			after = first.SortKey(k)
 			deleted++
 		}

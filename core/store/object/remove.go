@@ -15,6 +15,16 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// The object row of a key holds its current version. A versioned bucket also has a version row for each
+// version, and the object row is a copy of the newest one. There are two kinds of deletion:
+//
+//   - Deleting an object writes a newer state over it: a tombstone in an unversioned bucket, and otherwise a
+//     delete marker, which is a version of its own.
+//   - Deleting a version takes three steps. A conditional write of the version row decides the deletion and
+//     marks it as pending. The object row is then reconciled, that is, set to the newest remaining version.
+//     Finally the mark is cleared. After a crash, readers and a background job finish any deletion that still
+//     has the mark.
+
 // RemoveRequest identifies an object to delete, or a version to delete permanently, in a call of Store.Remove.
 type RemoveRequest struct {
 	Key     Key
@@ -140,14 +150,18 @@ func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, re
 	return slices.DeleteFunc(indexes, func(i int) bool { return results[i].Err != nil })
 }
 
-// removeVersions permanently deletes the selected versions. If a key's current version is among them, its
-// newest remaining version becomes current after all deletions are decided.
+// removeVersions permanently deletes the versions that removals names at the given indexes, and stores the
+// outcomes at the same indexes of results. If a key's current version is among them, its newest remaining
+// version becomes current after all deletions are decided.
 func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) {
 	pacer := s.tables.Throttle().PacerFor(1, func(int) []byte { return model.PartitionKeyOf(b) })
 	edits := make([]*versionEdit, len(removals))
-	lock, currentReads := s.env.NewLock(), map[Key]*rt.Future[model.Version]{}
-	startEdit := func(r RemoveRequest) *versionEdit { // the edits of a key share one read of its object row
+
+	// The edits of a key share one read of its object row. They start concurrently, hence the lock.
+	lock := s.env.NewLock()
+	currentReads := map[Key]*rt.Future[model.Version]{}
+	startEdit := func(r RemoveRequest) *versionEdit {
 		lock.Lock()
 		defer lock.Unlock()
 		if currentReads[r.Key] == nil {
@@ -165,6 +179,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		return nil
 	})
 
+	// Only the decided deletions need the other steps. The slice gives their keys a deterministic order.
 	var keys []Key
 	pending := map[Key][]int{}
 	for _, i := range indexes {
@@ -177,7 +192,8 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		}
 	}
 
-	// One reconciliation covers all edits of a key that were decided before it.
+	// Reads by key use only the object row, so it must be correct before a deletion is acknowledged. One
+	// reconciliation covers all edits of a key that were decided before it.
 	failures := make([]error, len(keys))
 	_ = pacer.Each(ctx, "restore version", versionDeletesMax, len(keys), func(ctx context.Context, n int) error {
 		var decided []*versionEdit
@@ -188,8 +204,9 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		return nil
 	})
 
-	// A deletion stays pending unless its object row is up to date. Without the mark it counts as a tombstone, and
-	// could be purged while the object row still holds the deleted version.
+	// A deletion stays pending unless its object row is up to date. Without the mark it counts as a
+	// tombstone, and could be purged while the object row still holds the deleted version. Others will finish
+	// such a deletion, so its outcome is reported as unknown.
 	var applied []*versionEdit
 	for n, k := range keys {
 		for _, i := range pending[k] {
@@ -201,6 +218,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		}
 	}
 
+	// The client need not wait for this step, since a leftover mark only causes another reconciliation.
 	if len(applied) > 0 {
 		s.clearPendingLater(b, applied)
 	}
@@ -227,21 +245,29 @@ func removeResultOf(v model.Version, err error) RemoveResult {
 	return RemoveResult{Version: v.S3VersionID(), Marker: v.Versioning != bucket.Unversioned}
 }
 
-// writeDeletions writes tombstones or delete markers for the selected objects in one batch.
+// writeDeletions writes tombstones or delete markers in one batch, for the objects that removals names at the
+// given indexes. It stores the outcomes at the same indexes of results.
 func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) {
+	// A key that is listed twice gets a single marker. The markers are created outside the retries, so that
+	// all attempts share an ID and a StampHistory. That history lets a later attempt withdraw the version
+	// rows of earlier ones, which would otherwise be listed as additional markers.
 	first := map[Key]int{} // index of the first removal of each key
 	markers := map[Key]model.Version{}
 	var keys []Key
 	for _, i := range indexes {
 		if k := removals[i].Key; markers[k].StampHistory == nil {
-			first[k], keys = i, append(keys, k)
+			first[k] = i
+			keys = append(keys, k)
 			markers[k] = model.Version{ID: model.NewID(s.env), State: model.StateMarker,
 				Modified:     s.chooseExplicitDate(removals[i].Modified),
 				StampHistory: &model.AttemptStamps{}}
 		}
 	}
 
+	// This node's copy of the versioning state may be out of date. Replicas then refuse the write, and the
+	// function runs again with the state that a quorum has. Its error only asks for that retry, since each
+	// key has its own result.
 	_ = s.retryOnVersioningChange(ctx, b.ID, b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
 		w := table.Write{PK: model.PartitionKeyOf(b.ID),
 			Subject:     fmt.Sprintf("deletion of %s", model.QuoteKey(keys[0])),
@@ -250,6 +276,8 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 			w.Subject = fmt.Sprintf("deletion of %d objects", len(keys))
 		}
 
+		// Replicas vote on the timestamp of each key. If they have a newer write, Voted is called again with
+		// a higher timestamp, so that the deletion does not lose to an object from a clock that is ahead.
 		for _, k := range keys {
 			v := markers[k]
 			v.Versioning = versioning
@@ -263,22 +291,28 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 			k := keys[n]
 			v := markers[k].WithHead(replica.Head{Stamp: result.Stamp})
 			v.Versioning = versioning
-			// some replicas refused the previous attempt, but others may have stored it
+
+			// Some replicas refused the previous attempt, but others may have stored it. A failure of this
+			// attempt therefore leaves the outcome unknown.
 			if results[first[k]].Err != nil {
 				result.Err = quorum.WrapPartialFailure(w.Subject, result.Err)
 			}
 			results[first[k]] = removeResultOf(v, result.Err)
 			if bucket.IsVersioningRefusal(result.Err) {
-				retry, refused = append(retry, k), result.Err
+				retry = append(retry, k)
+				refused = result.Err
 			}
 		}
 
+		// Only the refused keys are repeated. Deleting the others again could remove an object written
+		// meanwhile.
 		if refused != nil {
 			keys = retry
 		}
 		return refused
 	})
 
+	// All requests for one key share its outcome.
 	for _, i := range indexes {
 		results[i] = results[first[removals[i].Key]]
 	}

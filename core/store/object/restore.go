@@ -15,6 +15,15 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Terms used in this file:
+//
+//   - The object row of a key holds its current version. A row or a block is lost if no replica can read it.
+//   - A version is listable if it is an object or a delete marker.
+//   - The null version is the one version of a key that was written while versioning was off or suspended.
+//     Another such write replaces it, even if it is not current.
+//   - A restored version is a new write, with a new version ID. In the mode RestoreExact, its field Original
+//     records the position (Order) that it had in the saved history. Later versions have higher positions.
+
 // featureOriginalWrites allows model.Version.Original.
 const featureOriginalWrites membership.Feature = 4
 
@@ -90,9 +99,15 @@ func (r Restorer) PlanRestore(ctx context.Context, b *bucket.Bucket, v ExportedV
 	return p, err
 }
 
-// planHistoryEntry completes a plan in the mode RestoreExact.
+// planHistoryEntry returns the outcome for the mode RestoreExact, and fills in p.write. The caller restores
+// the versions of a key oldest first, and may start over after an interruption.
 func (r Restorer) planHistoryEntry(ctx context.Context, b *bucket.Bucket, p *RestorePlan) (RestoreOutcome, error) {
-	v, w := &p.version, &p.write
+	v := &p.version
+	w := &p.write
+
+	// The bucket must be able to hold the version as it was. A history can mix the null version with others,
+	// so each is written under the versioning state that produces its kind, whichever state the bucket has
+	// now.
 	isNull := v.Version == NullVersion
 	switch {
 	case !r.s.hasFeature(featureOriginalWrites):
@@ -106,24 +121,34 @@ func (r Restorer) planHistoryEntry(ctx context.Context, b *bucket.Bucket, p *Res
 	case b.Versioning != bucket.Unversioned:
 		w.versioning = bucket.Suspended
 	}
-	w.former, w.original = v.Former, &model.OriginalWrite{Order: v.Order.Bytes(), Written: v.FirstWritten.UnixMilli()}
+	w.former = v.Former
+	w.original = &model.OriginalWrite{Order: v.Order.Bytes(), Written: v.FirstWritten.UnixMilli()}
 
+	// The current version shows how far an earlier restore has come, so no separate record of progress is
+	// needed. The write requires that same state, and so cannot overwrite a concurrent write.
 	current, err := r.s.readCurrentVersion(ctx, b.ID, v.Key)
 	p.requireState(current)
 	switch {
-	case err != nil || !current.IsListable():
+	case err != nil:
 		return Restored, err
+	case !current.IsListable():
+		return Restored, nil
 	case current.Original == nil:
+		// A client has written the key, and a saved version must not hide that newer data.
 		return Kept, nil
 	case bytes.Equal(current.Original.Order, w.original.Order):
-		// The request that wrote it may have stopped right after the decision.
+		// This very version is current, but the request that wrote it may have crashed halfway. Its version
+		// row and the lists of its blocks must be on a write quorum before it is reported as present.
 		if err := r.s.storeRepeatedVersion(ctx, b.ID, v.Key, current); err != nil {
 			return "", err
 		}
 		return Unchanged, r.s.confirmBlockLists(ctx, b.ID, v.Key, current)
 	case bytes.Compare(current.Original.Order, w.original.Order) > 0:
+		// A later version has been restored, so this one was restored before it.
 		return Unchanged, nil
 	}
+
+	// The version is next in its history. It is still skipped if writing it would destroy an existing object.
 	displaces, err := r.displacesNullVersion(ctx, w)
 	if err != nil {
 		return Kept, err
@@ -143,28 +168,39 @@ func (r Restorer) displacesNullVersion(ctx context.Context, w *objectWrite) (boo
 	return null.Exists(), err
 }
 
-// planCurrentObject completes a plan in any mode but RestoreExact.
+// planCurrentObject returns the outcome for any mode but RestoreExact, and fills in p.write. These modes
+// write to a bucket that is in use.
 func (r Restorer) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *RestorePlan, mode RestoreMode) (
 	RestoreOutcome, error) {
-	v, w := &p.version, &p.write
+	v := &p.version
+	w := &p.write
 	if v.Marker {
 		return "", fmt.Errorf("%w: a delete marker needs the mode %s", ErrNotRestorable, RestoreExact)
 	}
+
+	// Public access may have been revoked since the backup, so the object returns as a private one.
 	v.Headers = WithPublicRead(v.Headers, false)
 	if b.ObjectLock == nil {
 		w.Lock = LockState{}
 	}
 
+	// The write requires the state on which this plan is based, so that it cannot overwrite a concurrent
+	// write. A lost row counts as a missing object. No condition can be evaluated on it, so it is replaced
+	// unconditionally.
 	current, err := r.s.readMetadata(ctx, b.ID, v.Key, "")
 	isRowLost := errors.Is(err, replica.ErrLost)
 	if err != nil && !isRowLost {
 		return "", err
 	}
-	if !isRowLost { // only an unconditional write replaces a lost row
+	if !isRowLost {
 		p.requireState(current)
 	}
-	if b.Versioning != bucket.Unversioned && (isRowLost || current.IsListable()) {
-		w.Modified = 0 // lifecycle rules count the age of the older versions from this date
+
+	// Lifecycle rules count the age of a noncurrent version from the date of its successor. The saved date
+	// could make older versions expire at once, so the object then gets the date of the restore.
+	mayHaveOlderVersions := isRowLost || current.IsListable()
+	if b.Versioning != bucket.Unversioned && mayHaveOlderVersions {
+		w.Modified = 0
 	}
 
 	outcome := Restored
@@ -173,10 +209,16 @@ func (r Restorer) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Re
 		if err != nil {
 			return outcome, err
 		}
-		if outcome != Restored || current.RowVersionID() == NullVersion {
+		if outcome != Restored {
 			return outcome, nil
 		}
+		if current.RowVersionID() == NullVersion {
+			return Restored, nil // the only version that the write can destroy is the one that it repairs
+		}
 	}
+
+	// So far the write seems to destroy nothing. While versioning is suspended, however, it replaces a null
+	// version further down in the history, which RestoreMissing must not do.
 	if b.Versioning != bucket.Suspended {
 		return outcome, nil
 	}
@@ -190,29 +232,49 @@ func (r Restorer) planCurrentObject(ctx context.Context, b *bucket.Bucket, p *Re
 	}
 }
 
-// compareWithCurrent returns the outcome for a key that has an object. Restored means that its data is lost.
+// compareWithCurrent returns the outcome for a key that has the object current. Restored means that this
+// object is the saved one, but that its content must be written again. It adjusts p for that repair.
 func (r Restorer) compareWithCurrent(ctx context.Context, p *RestorePlan, current model.Version, mode RestoreMode) (
 	RestoreOutcome, error) {
-	v, replace := &p.version, mode != RestoreMissing
+	v := &p.version
+	replace := mode != RestoreMissing
+
+	// A backup has no objects that are encrypted with a client's key, so such an object always differs.
 	sameContent := current.EncryptedSums == nil && current.Size == v.Size && current.ETag.String() == v.ETag
 	same := sameContent && slices.Equal(comparableHeaders(current.Headers), comparableHeaders(v.Headers))
 	if !sameContent && !replace {
 		return Kept, nil
 	}
 
+	// Equal metadata does not prove that the content is still there, so the object is read. If it will be
+	// overwritten anyway, its blocks do not matter, but a lost content row still affects how it must be
+	// written.
 	overwrites := replace && !same
 	err := r.checkReadable(ctx, p.write.bucket, v.Key, !overwrites)
-	isLost := errors.Is(err, block.ErrLost) || replace && isBlockDamage(err) || mode == RestoreRepair && err == nil
+
+	// RestoreMissing needs proof of a loss. The other modes also rewrite a block that an absent node may
+	// still have, and RestoreRepair takes the caller's word that readable content is wrong.
+	isDamaged := replace && isBlockDamage(err)
+	hasWrongContent := mode == RestoreRepair && err == nil
+	isLost := errors.Is(err, block.ErrLost) || isDamaged || hasWrongContent
 	if errors.Is(err, replica.ErrLost) {
-		isLost, p.write.Condition = true, Condition{} // a conditional write would have to read the lost row
+		isLost = true
+		p.write.Condition = Condition{} // a conditional write would have to read the lost row
 	}
+
+	// Any other failure, such as a missing quorum, says nothing about the object, and must not lead to a
+	// write. The exception is an encrypted object, which is expected to be unreadable without its key.
+	isUnexplained := err != nil && !isLost && !errors.Is(err, ErrEncrypted)
 	switch {
-	case err != nil && !isLost && !errors.Is(err, ErrEncrypted):
+	case isUnexplained:
 		return "", err
 	case overwrites:
 		return Replaced, nil
-	case isLost: // only the content comes from the backup
-		v.Headers, p.write.Lock = current.Headers, current.Lock
+	case isLost:
+		// Only the content comes from the backup. The tags or the lock may have been changed on purpose
+		// since.
+		v.Headers = current.Headers
+		p.write.Lock = current.Lock
 		return Restored, nil
 	case same:
 		return Unchanged, nil

@@ -59,7 +59,9 @@ func (r Restorer) abortRestoreUploads(ctx context.Context, w objectWrite) error 
 	return err
 }
 
-// restoreParts uploads the parts of v and completes the upload.
+// restoreParts uploads the parts of the saved version v to the open upload id, and completes it. content
+// holds the parts one after another. They keep their numbers and sizes, since clients can read an object by
+// part number.
 func (r Restorer) restoreParts(ctx context.Context, w objectWrite, id UploadID, v ExportedVersion, content io.Reader) (
 	_ Info, err error) {
 	// The ETags of parts are not kept. A random one makes sure that no client's part takes the place of these.
@@ -73,10 +75,16 @@ func (r Restorer) restoreParts(ctx context.Context, w objectWrite, id UploadID, 
 		}
 		options.Parts = append(options.Parts, PartRef{Number: p.Number, ETag: etag})
 	}
+
+	// The parts have read only their own bytes. Reading on to the end detects surplus content, and any error
+	// that the reader reports last, while the object is still invisible.
 	if _, err := readInlineBody(content, 0); err != nil {
 		return Info{}, fmt.Errorf("after the last part: %w", err)
 	}
 
+	// The rest follows CompleteUpload, which cannot be used because it computes the ETag and the checksums
+	// anew, and would not apply the options in w. The upload is read back to find the attempts, which are the
+	// stored rows of its parts. A concurrent restore of the same key may have aborted it.
 	c, err := r.s.Uploads().newCompletion(ctx, w, id, options)
 	if err != nil {
 		return Info{}, err
@@ -88,15 +96,25 @@ func (r Restorer) restoreParts(ctx context.Context, w objectWrite, id UploadID, 
 	if err != nil {
 		return Info{}, err
 	}
+
+	// No minimum size applies to the parts, since they were accepted once. The new version has the blocks of
+	// this upload, and the attributes of the saved version.
 	stored, _, err := assembleParts(attempts, options, 0)
 	if err != nil {
 		return Info{}, err
 	}
-	stored.ID, stored.Upload, stored.Coded = c.versionID, id[:], id.IsCoded()
-	stored.Headers, stored.ETag, stored.Checksums = v.Headers, model.NewETag(v.ETag), v.Checksums
+	stored.ID = c.versionID
+	stored.Upload = id[:]
+	stored.Coded = id.IsCoded()
+	stored.Headers = v.Headers
+	stored.ETag = model.NewETag(v.ETag)
+	stored.Checksums = v.Checksums
 	for i, p := range v.Parts {
 		stored.Parts[i].Sum = p.Sum
 	}
+
+	// The commit makes the object visible and ends the upload. It does not carry the lists of the parts'
+	// blocks, so any list that the read has not found on a write quorum is written first.
 	if err := r.s.Uploads().replicateBlockLists(ctx, w.bucket, w.key, stored, attempts); err != nil {
 		return Info{}, err
 	}

@@ -24,6 +24,16 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Terms used in this file:
+//
+//   - To commit a version is to write the one batch of rows that makes it visible: the key's object row,
+//     which holds its current version, and in a versioned bucket also a version row. Large content is stored
+//     beforehand as blocks, whose hashes form its block lists.
+//   - A plain write has no condition. Replicas vote on its timestamp, and it is repeated with a higher one if
+//     they already have a newer write. A conditional write is instead proposed and decided with Paxos.
+//   - A speculative commit is sent while the last blocks are still on their way. Replicas hold it back until
+//     they know that these blocks are durable.
+
 // Topology is the view of the cluster that the object store needs: replica placement and the compliance clock.
 type Topology interface {
 	View(layout.Prefix) (migration.View, error)
@@ -216,13 +226,23 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 	return info, err
 }
 
-// commitWithVersioning makes one commit attempt under the versioning state in v.Versioning.
+// commitWithVersioning makes one attempt to commit v under the versioning state in v.Versioning. with locates
+// the content, and speculative is nil if all blocks are durable. extraRows returns further rows for the same
+// batch.
 func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model.Version, with commitContent,
 	speculative *table.SpeculativeCommit, extraRows func(model.Version) ([]replica.Row, error)) (Info, error) {
-	b, k := w.bucket, w.key
+	b := w.bucket
+	k := w.key
+
+	// A replica counts toward the quorum only if it has the block lists that the batch does not carry.
+	// Otherwise the object could be acknowledged while too few replicas know which blocks it consists of.
 	lists := s.requireBlockLists(b, k, v, with)
+
+	// The rows contain the version's timestamp, so they are built again for each attempt. The object row
+	// comes last, as writeIf requires.
 	rows := func(stamped model.Version, state func(Key, model.Version) ([]replica.Row, error)) ([]replica.Row, error) {
 		if stamped.EncryptedSums != nil {
+			// Checksums in the clear would reveal something about encrypted content.
 			stamped.Checksums = nil
 		}
 		rows, err := extraRows(stamped)
@@ -245,12 +265,19 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 		})
 
 		// If the request is a retry, the version to report is the one that its earlier attempt wrote.
-		v.ID, v.Stamp, v.Chain, v.Versioning = written.ID, written.Stamp, written.Chain, written.Versioning
+		v.ID = written.ID
+		v.Stamp = written.Stamp
+		v.Chain = written.Chain
+		v.Versioning = written.Versioning
 		return v.ObjectInfo(k), err
 	}
 
 	// The sort key of a version row contains its timestamp. A retry with a higher one must therefore also
-	// retire the rows of the earlier attempts, or the write would be listed as several versions.
+	// retire the rows of the earlier attempts, which StampHistory remembers, or the write would be listed as
+	// several versions.
+	//
+	// Began lets replicas refuse a request that has taken so long that garbage collection may have freed its
+	// content.
 	stamp, err := s.writeOne(ctx, table.Write{Subject: "object " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
 		Began: cmp.Or(v.Began, w.uploadRead), Speculative: speculative, Dependents: lists,
 		Items: []table.WriteItem{{With: with.rows, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {

@@ -19,6 +19,13 @@ import (
 	"granary/core/store/table"
 )
 
+// An upload stores its content as blocks, each with a reference that keeps it from being freed. A reference
+// names an owner, which is the version or the part that is being written. Nothing is visible until the
+// commit, a final batch of rows that leads to the owner's block list.
+//
+// A speculative commit saves a round trip. It is sent while some blocks are still one copy short of their
+// write quorum, and each replica merges it only once it has confirmed that these blocks are durable.
+
 const (
 	// inFlightMax is the maximum number of concurrent block transfers per request.
 	inFlightMax = 16
@@ -304,10 +311,17 @@ func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write comm
 	if err := checkContentLength(size, uw.size); err != nil {
 		return err
 	}
+
+	// A block that has failed must stop the upload here. As long as no commit was sent, the failure is
+	// definite, and the references can be released at once.
 	blocks, err := uw.awaitPendingBlocks(ctx)
 	if err != nil {
 		return err
 	}
+
+	// Block lists that are too long for the commit are written as late as possible, because nothing repairs
+	// or migrates them until a row refers to them. If the replicas are too old to check that they still have
+	// the lists, guardBlockLists writes them once more after the commit.
 	with, err := uw.storeBlockLists(ctx)
 	if err != nil {
 		return err
@@ -322,13 +336,17 @@ func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write comm
 			return err
 		}
 
+		// From here on a replica may merge the rows even if write fails, so cancelUnlessCommitted must keep
+		// the references.
 		uw.commitSent = true
 		err = write(with, &table.SpeculativeCommit{Preconditions: needs, Ready: ready})
 		uw.committed = err == nil
 		switch timedOut := errors.Is(err, quorum.ErrUnknown); {
 		case timedOut && !ready.Done() && uw.s.options.Consistency != table.Monotonic:
-			// The commit timed out while the blocks were still on their way, so the replicas were probably just
-			// waiting for them. Commit again once they are durable, but remember that this attempt may yet be merged.
+			// The commit timed out while the blocks were still on their way, so the replicas were probably
+			// just waiting for them. Commit again once they are durable, but remember that this attempt may
+			// yet be merged. The monotonic level cannot do so: a reader may have seen this attempt and then a
+			// later write, after which the object must not appear again.
 			uw.s.env.Sometimes("a batch sent ahead ran out of time", true)
 			unknown = err
 		case timedOut || !errors.Is(err, table.ErrPrecondition):
@@ -341,6 +359,7 @@ func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write comm
 		}
 	}
 
+	// Replicas merge an ordinary commit at once, so it must wait until all blocks are durable.
 	if _, err = ready.Get(ctx); err == nil {
 		uw.commitSent = true
 		err = write(with, nil)

@@ -18,6 +18,16 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Terms used in this file:
+//
+//   - Each version has a version row. The key's object row is a copy of the newest one, the current version.
+//   - An amendment changes the tags, the lock or other metadata of a version.
+//   - A conditional write is a Paxos round on one row: it reads the row (Prepare), and proposes a new state
+//     (Accept). It is decided once a quorum has accepted it, and starts another attempt if a competitor
+//     preempts it.
+//   - A restoration makes an older version current after the current one was deleted. It first preempts all
+//     conditional writes of that older version's row.
+
 // versionEdit is an amendment or deletion of one version, in three steps: decideVersionEdit changes the version row
 // and marks it as pending, applyEditToObjectRow brings the object row up to date, and clearPending removes the mark.
 //
@@ -101,9 +111,13 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 	s = s.atLevel(table.ReadAfterWrite) // the outcome must not depend on the level that the client chose
 	decide := func() (err error) {
 		proposed := false
-		e.result, e.stored, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, func(v *model.Version) error {
+
+		// apply derives the new state from the row that an attempt has read. Checking the lock here orders
+		// the edit with any concurrent change of the lock, which is a conditional write of the same row.
+		apply := func(v *model.Version) error {
 			now := *v
-			v.Bypass, v.Pending = false, true
+			v.Bypass = false // an earlier edit's permission to bypass the lock does not carry over
+			v.Pending = true // lets others update the object row if this node crashes
 			if err := change(v); err != nil {
 				return err
 			}
@@ -111,19 +125,27 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 				return err
 			}
 			if !proposed {
-				return nil
+				return nil // prepare is about to make the check below
 			}
 			return s.checkNoncurrent(ctx, e, now) // a restoration may have preempted the proposal
-		}, func(found versionWithContent) error {
+		}
+
+		// prepare checks the conditions that involve the object row, before a new proposal is built.
+		prepare := func(found versionWithContent) error {
 			proposed = true
 			if err := s.checkNoncurrent(ctx, e, found.Version); err != nil {
 				return err
 			}
 			return s.prepareObjectRowForEdit(ctx, e, found)
-		})
+		}
+
+		e.result, e.stored, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, apply, prepare)
 		return err
 	}
 
+	// Nodes of versions 0.1 and 0.2 acknowledge a conditional write while its version exists only in a
+	// proposal for the object row. Completing that proposal creates the missing version row, so the edit gets
+	// a second try.
 	err := decide()
 	if errors.Is(err, ErrNoSuchVersion) && mayBeInLastingProposal(e.name, e.result.Version) {
 		if err = s.resolvePendingWrites(ctx, e.bucket, e.key); err == nil {
@@ -131,7 +153,12 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 		}
 	}
 
-	if err != nil && (e.result.Pending || e.onlyCurrent && e.result.State == model.StateRemoved) {
+	// The error may tell the client about another request's edit, such as a deletion, which the object row
+	// does not reflect yet. That edit is finished first, or a later read by key could contradict this
+	// response.
+	isCurrentRemoved := e.onlyCurrent && e.result.State == model.StateRemoved
+	mayRevealUnfinishedEdit := e.result.Pending || isCurrentRemoved
+	if err != nil && mayRevealUnfinishedEdit {
 		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.Version), err)
 	}
 	return translateVersionRefusal(err)

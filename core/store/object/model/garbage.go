@@ -14,6 +14,18 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// This file decides when one replica frees content. It uses these terms:
+//
+//   - Content belongs to an owner: a single-part version, or one attempt to upload a part. An owner's content
+//     rows hold either its bytes or the list of its blocks.
+//   - Three kinds of row can reference an owner: the key's object row, which holds its current version, a
+//     version row, and the row of a part attempt.
+//   - A completion is the version that a multipart upload has produced. It references the owners of the
+//     attempts that it uses.
+//   - The purge mark is a timestamp on which the replicas agree in a round of garbage collection (GC). All of
+//     them have every write up to it, and all earlier requests have ended. It is not final on a replica that
+//     has copied its rows from others, until that replica has taken part in a round.
+
 // GarbageRow lists block owners whose content is a candidate for deletion because the row that referenced
 // them was overwritten or removed. Its sort key is the object key and the ID of the version or upload.
 // Garbage rows are local: each replica records its own, and they are never replicated. A garbage row is a
@@ -240,9 +252,11 @@ func (t *Tables) retainGarbage(reader *replica.Reader, at replica.Address, _ Gar
 // freeOwnersMax is the maximum number of owners freed in one transaction.
 const freeOwnersMax = 256
 
-// freeGarbage runs when a garbage row is collected. It drops the content of each listed owner that no row
-// references.
+// freeGarbage runs in the transaction that collects, and thereby removes, the garbage row g. It drops the
+// content of each listed owner that no row references.
 func (t *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g GarbageRow) error {
+	// Above the purge mark, a read may still be using the content, or another replica may still serve the old
+	// version. The collector has checked this already, but a mistake here could not be undone.
 	gc, err := tx.GCState()
 	if err != nil {
 		return err
@@ -251,6 +265,9 @@ func (t *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g GarbageRow) e
 		return rt.ErrAssertion
 	}
 
+	// A garbage row only nominates its owners. A row may reference them by now, for example because a write
+	// was retried with a later timestamp, so each kind of row is consulted. Skipping such an owner leaks
+	// nothing: it is recorded as garbage again when that row goes.
 	key := []byte(ObjectKeyOf(at.Sort))
 	needed, err := t.currentOwners(&tx.Reader, key)
 	if err != nil {
@@ -272,11 +289,15 @@ func (t *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g GarbageRow) e
 			}
 			referenced = other != nil
 		}
+
+		// This row was recorded without knowing of any reference. A version may have used the owner since,
+		// and have been overwritten only recently. Its own garbage row then decides when the content goes.
 		if !referenced && g.Unreferenced {
 			if referenced, err = t.isListedAsGarbage(&tx.Reader, key, owner); err != nil {
 				return err
 			}
 		}
+
 		if !referenced {
 			if err := t.freeOwnerContent(tx, key, owner); err != nil {
 				return err
@@ -338,11 +359,15 @@ func (t *Tables) freeOwnerContent(tx *replica.Tx, key []byte, owner block.Owner)
 // by accident.
 func (t *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old UploadRow) error {
 	k, id, ok := ParseUploadSortKey(UploadSortKeyOfPart(at.Sort))
+
+	// The table also holds the rows of the uploads themselves, which have no content.
 	if old.Part == nil || !ok {
 		return nil
 	}
 
-	// The attempt is still needed if the object, the version of its completion, or that version's garbage lists it.
+	// The upload's state does not tell whether the attempt is in use: a completion may omit it, and may also
+	// win over a concurrent abort. The rows that could reference it are therefore searched, starting with the
+	// current object.
 	_, owner := ParsePartSortKey(at.Sort)
 	object, _, err := t.Objects.GetRow(&tx.Reader, []byte(k))
 	if err != nil {
@@ -351,6 +376,8 @@ func (t *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old Upload
 	if bytes.Contains(object.Value, owner[:]) {
 		return nil
 	}
+
+	// In a versioned bucket, the completion may live on as a noncurrent version.
 	up, known, err := t.Uploads.GetRow(&tx.Reader, UploadSortKeyOfPart(at.Sort))
 	if err != nil {
 		return err
@@ -362,6 +389,9 @@ func (t *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old Upload
 	if kept {
 		return nil
 	}
+
+	// The completion may have been overwritten so recently that it is still being read. Its garbage row frees
+	// the owner when that is safe, whereas the row below would do so at once.
 	replaced, _, err := t.Garbage.GetRow(&tx.Reader, GarbageSortKey([]byte(k), id))
 	if err != nil {
 		return err
@@ -374,9 +404,12 @@ func (t *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old Upload
 	if err != nil {
 		return err
 	}
+
 	// A replica copy may have removed the upload row first, and that row names only one of several concurrent
-	// completions, so a version may still reference the owner.
+	// completions, so a version may still reference the owner. freeGarbage looks for such a version, and
+	// Unreferenced makes it look for that version's garbage too.
 	unsure := !known || replica.PickUint(up.Value, fieldUploadCompletion, fieldVersionVersioning) != 0
+
 	// The upload ended before the purge mark, so its content need not wait for another GC round.
 	return t.Garbage.Merge(tx, GarbageSortKey([]byte(k), owner), GarbageRow{At: cmp.Or(gc.Purged, tx.Now()),
 		Owners: owner[:], Size: old.Part.Size, Unreferenced: unsure})

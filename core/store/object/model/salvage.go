@@ -181,13 +181,19 @@ func (s *Salvager) findCurrent(k Key) SalvagedVersion {
 	return newest
 }
 
-// Extents returns the content of a version, in order. Each Data is valid until the next extent.
+// Extents returns the content of a version in order, as one extent per block. An unreadable extent carries
+// its error and does not end the sequence, so that the caller can save the rest at the right offsets. Each
+// Data is valid until the next extent. keys holds the candidates for a version that is encrypted with a
+// client's key (SSE-C).
 //
 // Errors: v.Err; ErrEncrypted if the version uses SSE-C and none of the keys fits.
 func (s *Salvager) Extents(v SalvagedVersion, keys []*ssec.Key) (iter.Seq[SalvagedExtent], error) {
 	if v.Err != nil {
 		return nil, v.Err
 	}
+
+	// The key is not stored, but only the right one decrypts the version's checksums. Each trial works on a
+	// copy, because decrypting changes the version.
 	var key *ssec.Key
 	if v.Encrypted {
 		i := slices.IndexFunc(keys, func(key *ssec.Key) bool {
@@ -204,26 +210,37 @@ func (s *Salvager) Extents(v SalvagedVersion, keys []*ssec.Key) (iter.Seq[Salvag
 		var offset int64
 		perSegment := s.rows.SegmentBlocks
 		for _, p := range v.version.PartList() {
+			// A small object is stored inline, in its content row, and is treated as a single block.
 			size := v.version.BlockSizeOf(p)
 			if v.version.Inline || size <= 0 {
 				size = p.Size
 			}
+
+			// Encryption binds each block to its object, its part and its position, which decryption must
+			// repeat.
 			scope := v.version.PartScope(s.bucket, v.Key,
 				BlockPosition{Owner: p.Owner, part: p.Number, ownerSize: p.Size})
 			var content ContentRow
 			var contentErr error
 			for i, blocks := 0, BlockCount(p.Size, size); i < blocks; i++ {
+				// The hashes of a part's blocks are listed in segments, with one content row for each.
 				if i%perSegment == 0 {
 					content, contentErr = s.readContent(ContentSortKey([]byte(v.Key), p.Owner, i/perSegment),
 						min(perSegment, blocks-i))
 				}
-				e := SalvagedExtent{offset, min(size, p.Size-int64(i)*size), bytes.Clone(content.Data), contentErr}
+
+				// The extent starts with the inline content or the row's error. Even an incomplete segment
+				// may have this block's hash, and the result of reading the block then replaces both.
+				e := SalvagedExtent{Offset: offset, Size: min(size, p.Size-int64(i)*size),
+					Data: bytes.Clone(content.Data), Err: contentErr}
 				if at := i % perSegment * HashLen; at+HashLen <= len(content.Hashes) {
 					e.Data, e.Err = s.source.ReadBlock(block.Hash(content.Hashes[at:]))
 				}
 				if e.Err == nil && key != nil {
 					e.Data, e.Err = key.Open(scope.AssociatedData(i), e.Data)
 				}
+
+				// Data of the wrong length would shift everything that follows it.
 				if e.Err == nil && int64(len(e.Data)) != e.Size {
 					e.Err = fmt.Errorf("found %d bytes at offset %d, expected %d", len(e.Data), offset, e.Size)
 				}

@@ -14,6 +14,19 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Terms used in this file:
+//
+//   - Each version of a key has a version row, and the key's object row is a copy of the newest one. The
+//     state that a row holds is its Winner.
+//   - A version has moved (StateMoved) if its write was retried with a later timestamp. It then has a new row
+//     under a new version ID, with the same content.
+//   - A deletion (StateRemoved) or an amendment, which changes metadata, is decided with Paxos on the version
+//     row. It is Pending until the object row reflects it.
+//   - Blocks that are discarded or marked as garbage are freed later, and only if no row references them
+//     then.
+//   - A flag on a row asks this replica's background job to repair it.
+//   - The change feed records the changes of a bucket for event notifications and bucket replication.
+
 // NullVersion is the version ID of a version written before versioning was enabled or while it was suspended.
 // A key has at most one null version.
 const NullVersion = "null"
@@ -315,9 +328,13 @@ func (t *Tables) retireIncomingVersion(tx *replica.Tx, key []byte, loser, winner
 	return t.retireVersion(tx, key, loser, winner)
 }
 
-// onVersionMerge is the merge hook of the version table. It discards the content of a deleted version or an
-// overwritten null version, maintains the repair flags, and records the change in the feed.
+// onVersionMerge runs in the transaction in which a replica merges the incoming version row in with its
+// stored row old, which may be nil, into joined. It discards the content of a deleted version or an
+// overwritten null version, maintains the repair flags, and records the change in the feed. A crash cannot
+// separate these from the merge.
 func (t *Tables) onVersionMerge(tx *replica.Tx, at replica.Address, old *ObjectRow, in, joined ObjectRow) error {
+	// Rows arrive in any order, so either state may have lost. An incoming loser has brought its content
+	// along.
 	losers := []Version{in.Winner}
 	if old != nil {
 		losers = append(losers, old.Winner)
@@ -332,9 +349,14 @@ func (t *Tables) onVersionMerge(tx *replica.Tx, at replica.Address, old *ObjectR
 				return err
 			}
 		}
-		if loser.State == StateMoved || loser.ID == joined.Winner.ID && joined.Winner.State != StateRemoved {
+
+		// The record of a move has no content to discard. A version that has won, or was only amended or
+		// moved, still needs its own.
+		keepsContent := loser.ID == joined.Winner.ID && joined.Winner.State != StateRemoved
+		if loser.State == StateMoved || keepsContent {
 			continue
 		}
+
 		// A write that raced with a versioning change may have left a null version that shares content with
 		// its real version.
 		unreferenced := loser.Versioning == bucket.Suspended
@@ -344,15 +366,19 @@ func (t *Tables) onVersionMerge(tx *replica.Tx, at replica.Address, old *ObjectR
 		}
 	}
 
-	if old != nil && old.Winner.Pending || joined.Winner.Pending {
+	// The flag follows Pending, so that the job finishes the change if its coordinator has crashed.
+	wasPending := old != nil && old.Winner.Pending
+	if wasPending || joined.Winner.Pending {
 		t.Versions.SetFlag(tx, at.Sort, joined.Winner.Pending)
 	}
 
-	// A coordinator sends the version of a plain write with its object row, but that of a conditional write alone.
+	// A version row that arrives alone may disagree with the object row. Only the coordinator of a new,
+	// unconditional write is certain to send both together.
 	if tx.Origin() != replica.Coordinator || in.Winner.Amended != (replica.Head{}) || in.Winner.Head().IsConditional() {
 		t.flagObjectRowIfStale(tx, []byte(ObjectKeyOf(at.Sort)))
 	}
 
+	// Two kinds of write repeat a state that the replica already has, and must not appear in the feed.
 	if in.Applied != 0 && old != nil && t.compareStates(old.Winner, in.Winner) >= 0 {
 		return nil // clearing Pending is not a client-visible change
 	}
