@@ -92,22 +92,30 @@ func TestChangesCatchUp(t *testing.T) {
 func TestChangesWithoutQuorum(t *testing.T) {
 	testtier.SkipSlow(t)
 	w := newClusterOfThree(t).stopOthers()
-	expectRefusal := func(method, path string, want bool) {
+	const refused, admitted = true, false
+	expect := func(method, path string, wantRefusal bool) {
 		code, body := w.do(method, path, "{}", nil)
-		if (code == http.StatusServiceUnavailable && strings.Contains(body, "catch up with the cluster")) != want {
+		isRefused := code == http.StatusServiceUnavailable && strings.Contains(body, "catch up with the cluster")
+		if isRefused != wantRefusal {
 			t.Errorf("%s %s: %d %s", method, path, code, body)
 		}
 	}
+
+	// Every operation that must catch up is refused, unless it exempts the operator.
 	for _, d := range admin.Operations() {
 		if d.CatchesUp && d.Method != "" {
-			expectRefusal(d.Method, placeholders.Replace(d.Path), !d.ExemptsOperator)
+			expect(d.Method, placeholders.Replace(d.Path), !d.ExemptsOperator)
 		}
 	}
-	expectRefusal("PUT", s3Path("/photos?policy"), true)
-	expectRefusal("PUT", s3Path("/photos/a?acl"), true)
-	expectRefusal("PUT", s3Path("/photos/a"), false)
-	expectRefusal("POST", "/v1/sign-in-links", false)
-	expectRefusal("POST", "/v1/nodes/there/remove-now", false)
+
+	// An S3 request is refused only if it can change access.
+	expect("PUT", s3Path("/photos?policy"), refused)
+	expect("PUT", s3Path("/photos/a?acl"), refused)
+	expect("PUT", s3Path("/photos/a"), admitted)
+
+	// The operator can still sign in, remove a node and sign out.
+	expect("POST", "/v1/sign-in-links", admitted)
+	expect("POST", "/v1/nodes/there/remove-now", admitted)
 	w.must("DELETE", "/v1/sessions", "", nil)
 }
 

@@ -46,15 +46,27 @@ func putWith(target string, headers ...string) ask {
 	return ask{method: "PUT", target: target, headers: headers}
 }
 
-// checkPublic checks whether anonymous clients, and keys without a grant, can read a target.
-func (w *world) checkPublic(target string, public bool) {
+// visibility is the expected result of a read without permissions.
+type visibility bool
+
+const (
+	isPublic  visibility = true
+	isPrivate visibility = false
+)
+
+// expectVisibility checks whether anonymous clients, and keys without a grant, can read a target.
+func (w *world) expectVisibility(target string, want visibility) {
 	w.t.Helper()
+	status := 403
+	if want == isPublic {
+		status = 200
+	}
 	for _, key := range []string{"-", guestKey} {
 		for _, method := range []string{"GET", "HEAD"} {
 			if method == "HEAD" && strings.Contains(target, "?") {
 				continue
 			}
-			resp, _ := w.must(403-203*oneIf(public), ask{method: method, target: target, key: key})
+			resp, _ := w.must(status, ask{method: method, target: target, key: key})
 			if resp.Header.Get(object.HeaderACL) != "" {
 				w.t.Errorf("%s %s returns the stored ACL as a header", method, target)
 			}
@@ -65,8 +77,8 @@ func (w *world) checkPublic(target string, public bool) {
 // TestObjectACLOfWrites checks that every kind of write stores the ACL of its own request, and no other.
 func TestObjectACLOfWrites(t *testing.T) {
 	w := newACLWorld(t)
-	w.checkPublic("/bucket/public", true)
-	w.checkPublic("/bucket/private", false)
+	w.expectVisibility("/bucket/public", isPublic)
+	w.expectVisibility("/bucket/private", isPrivate)
 	const source = "X-Amz-Copy-Source: bucket/public"
 	for _, c := range []struct {
 		put    ask
@@ -83,25 +95,25 @@ func TestObjectACLOfWrites(t *testing.T) {
 		{put: putWith("/bucket/a?acl", "X-Amz-Acl: private")},
 	} {
 		w.must(200, c.put)
-		w.checkPublic("/bucket/a", c.public)
+		w.expectVisibility("/bucket/a", visibility(c.public))
 		if _, acl := w.must(200, ask{method: "GET", target: "/bucket/a?acl"}); strings.Contains(acl,
 			request.AllUsersGroup) != c.public {
 			t.Errorf("after %s %v, the ACL is %s", c.put.target, c.put.headers, acl)
 		}
 	}
 	w.upload("parts", 0, []int{1}, []string{"x"}, publicRead)
-	w.checkPublic("/bucket/parts", true)
+	w.expectVisibility("/bucket/parts", isPublic)
 	if resp := w.serve(w.form(formAsk{fields: []string{"key=up/a", "acl=public-read"}})); resp.StatusCode != 204 {
 		t.Fatal(text(resp))
 	}
-	w.checkPublic("/bucket/up/a", true)
+	w.expectVisibility("/bucket/up/a", isPublic)
 }
 
 // TestPublicReadAllowsOnlyReads checks that a public object gives no other access to itself or its bucket.
 func TestPublicReadAllowsOnlyReads(t *testing.T) {
 	w := newACLWorld(t)
 	for _, target := range []string{"/bucket", "/bucket/public?acl", "/bucket/public?tagging"} {
-		w.checkPublic(target, false)
+		w.expectVisibility(target, isPrivate)
 	}
 	for _, a := range []ask{putWith("/bucket/public"), putWith("/bucket/private?acl", publicRead),
 		{method: "DELETE", target: "/bucket/public"}} {
@@ -122,13 +134,13 @@ func TestPublishingRequiresReadAccess(t *testing.T) {
 	w.grant(bucket.Grant{Write: true})
 	w.refused(403, "AccessDenied", canned)
 	w.refused(403, "AccessDenied", ask{method: "PUT", target: canned.target, key: guestKey, body: publicACLXML})
-	w.checkPublic("/bucket/private", false)
+	w.expectVisibility("/bucket/private", isPrivate)
 	w.must(200, ask{method: "PUT", target: "/bucket/own", key: guestKey, headers: []string{publicRead}})
 	w.must(200, ask{method: "PUT", target: "/bucket/own?acl", key: guestKey, headers: []string{"X-Amz-Acl: private"}})
 
 	w.grant(bucket.Grant{Read: true, Write: true})
 	w.must(200, canned)
-	w.checkPublic("/bucket/private", true)
+	w.expectVisibility("/bucket/private", isPublic)
 }
 
 // TestPrivateObjectsLookMissing checks that a denied read does not reveal whether the object exists.
@@ -175,7 +187,7 @@ func TestRevokeACLs(t *testing.T) {
 				running.Allowed(running.Caller, &after) {
 				t.Error("the running request must be allowed before the change, and denied after it")
 			}
-			w.checkPublic("/bucket/public", false)
+			w.expectVisibility("/bucket/public", isPrivate)
 		})
 	}
 }
@@ -196,9 +208,9 @@ func TestDisabledACLs(t *testing.T) {
 		t.Errorf("the policy appears in the ACL: %s", acl)
 	}
 	w.must(204, ask{method: "DELETE", target: "/bucket?policy"})
-	w.checkPublic("/bucket/public", true)
-	w.checkPublic("/bucket/revoked", false)
-	w.checkPublic("/bucket/by-policy", false)
+	w.expectVisibility("/bucket/public", isPublic)
+	w.expectVisibility("/bucket/revoked", isPrivate)
+	w.expectVisibility("/bucket/by-policy", isPrivate)
 }
 
 // TestPreventPublicACLs checks that the public access block and policies prevent every way to set a public ACL.
@@ -229,8 +241,8 @@ func TestPreventPublicACLs(t *testing.T) {
 			}
 			w.refused(403, "AccessDenied", putWith("/bucket/private?x-amz-acl=+public-read"))
 			w.refused(400, "InvalidArgument", putWith("/bucket/private", "X-Amz-Acl: private", publicRead))
-			w.checkPublic("/bucket/private", false)
-			w.checkPublic("/bucket/public", true)
+			w.expectVisibility("/bucket/private", isPrivate)
+			w.expectVisibility("/bucket/public", isPublic)
 			w.must(200, putWith("/bucket/public?acl", "X-Amz-Acl: private"))
 		})
 	}
@@ -240,9 +252,9 @@ func TestPreventPublicACLs(t *testing.T) {
 func TestBucketACL(t *testing.T) {
 	w := newACLWorld(t)
 	w.must(200, putWith("/bucket?acl", publicRead))
-	w.checkPublic("/bucket", true)
-	w.checkPublic("/bucket?versions", true)
-	w.checkPublic("/bucket/private", false)
+	w.expectVisibility("/bucket", isPublic)
+	w.expectVisibility("/bucket?versions", isPublic)
+	w.expectVisibility("/bucket/private", isPrivate)
 	w.refused(400, "InvalidBucketAclWithObjectOwnership", ask{method: "PUT", target: "/bucket?ownershipControls",
 		body: ownershipXML("BucketOwnerEnforced")})
 	w.refused(400, "AccessControlListNotSupported", putWith("/bucket?acl", "X-Amz-Acl: public-read-write"))
@@ -250,12 +262,12 @@ func TestBucketACL(t *testing.T) {
 	w.refused(400, "MissingSecurityHeader", putWith("/bucket?acl"))
 	w.refused(400, "MalformedACLError", ask{method: "PUT", target: "/bucket?acl", body: "<Other/>"})
 	w.must(200, putWith("/bucket?acl", "X-Amz-Acl: private"))
-	w.checkPublic("/bucket", false)
+	w.expectVisibility("/bucket", isPrivate)
 
 	w.refused(400, "InvalidBucketAclWithObjectOwnership", putWith("/fresh", publicRead))
 	w.refused(400, "InvalidArgument", putWith("/fresh", "X-Amz-Object-Ownership: Somebody"))
 	w.must(200, putWith("/fresh", publicRead, "X-Amz-Object-Ownership: BucketOwnerPreferred"))
-	w.checkPublic("/fresh", true)
+	w.expectVisibility("/fresh", isPublic)
 	w.checkConfiguration("/fresh?ownershipControls", ownershipXML("BucketOwnerPreferred"))
 }
 

@@ -23,22 +23,27 @@ func TestRates(t *testing.T) {
 	w.put("a", "x")
 	w.config.Rates = limit.NewClientRateLimiter(w.env, 1, 0)
 	w.restart()
-	expectDelay := func(key, address string, status int, want bool) {
+	const delayed, immediate = true, false
+	expectResponse := func(key, address string, status int, wantDelay bool) {
 		t.Helper()
 		began := w.env.Now()
 		w.must(status, ask{method: "GET", target: "/bucket/a", key: key, tamper: from(address)})
-		if took := w.env.Now() - began; (took > time.Second/2) != want {
+		if took := w.env.Now() - began; (took > time.Second/2) != wantDelay {
 			t.Errorf("%s at %s took %v", key, address, took)
 		}
 	}
+
+	// A burst of five requests passes, and the sixth has to wait.
 	for range 5 {
-		expectDelay(adminKey, "192.0.2.1:1", 200, false)
+		expectResponse(adminKey, "192.0.2.1:1", 200, immediate)
 	}
-	expectDelay(adminKey, "192.0.2.1:1", 200, true)
-	expectDelay(guestKey, "192.0.2.3:1", 403, false)
-	expectDelay(guestKey, "192.0.2.1:2", 403, true)
-	expectDelay(adminKey, "192.0.2.2:1", 200, false) // the key's own limit has recovered meanwhile
-	expectDelay(adminKey, "192.0.2.2:1", 200, true)
+	expectResponse(adminKey, "192.0.2.1:1", 200, delayed)
+
+	// Another key is delayed only if it comes from the same address, whatever its port.
+	expectResponse(guestKey, "192.0.2.3:1", 403, immediate)
+	expectResponse(guestKey, "192.0.2.1:2", 403, delayed)
+	expectResponse(adminKey, "192.0.2.2:1", 200, immediate) // the key's own limit has recovered meanwhile
+	expectResponse(adminKey, "192.0.2.2:1", 200, delayed)
 }
 
 // TestRateLimitRejects checks that a request gets SlowDown and Retry-After if it would have to wait too long.

@@ -221,7 +221,7 @@ func TestReadRanges(t *testing.T) {
 func TestRoundTrips(t *testing.T) {
 	play(t, func(s *scene) {
 		a, b := s.login(0), s.login(1)
-		rounds := func(what string, want time.Duration, f func()) {
+		expectRoundTrips := func(what string, want time.Duration, f func()) {
 			t.Helper()
 			s.sleep(3 * time.Second)
 			began := s.Env.Now()
@@ -231,26 +231,26 @@ func TestRoundTrips(t *testing.T) {
 		}
 		s.add(a, mail.Inbox, "first")
 		var inbox *mail.Mailbox
-		rounds("open a new mailbox", 1, func() { inbox = s.open(a, mail.Inbox) })
+		expectRoundTrips("open a new mailbox", 1, func() { inbox = s.open(a, mail.Inbox) })
 		for range 14 {
 			second(a.Copy(s.ctx, mail.Inbox, must(inbox.Sync(s.ctx)).Messages.Slice()))
 		}
 		list := must(inbox.Sync(s.ctx)).Messages.Slice()
-		rounds("append, and see it", 3, func() {
+		expectRoundTrips("append, and see it", 3, func() {
 			uid := s.add(a, mail.Inbox, "more")[0]
 			_, shown := inbox.View().Messages.Find(uid)
 			s.want("shown", shown, true)
 		})
-		rounds("copy 10,000", 4, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
+		expectRoundTrips("copy 10,000", 4, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
 		for _, op := range []mail.FlagOp{mail.AddFlags, mail.RemoveFlags} {
-			rounds("store", 1, func() { must(inbox.StoreFlags(s.ctx, uids(1, 1<<20), op, mail.Seen)) })
+			expectRoundTrips("store", 1, func() { must(inbox.StoreFlags(s.ctx, uids(1, 1<<20), op, mail.Seen)) })
 		}
-		rounds("expunge", 1, func() { must(inbox.Expunge(s.ctx, uids(2, 2000))) })
-		rounds("open again", 1, func() { s.open(a, mail.Inbox) })
+		expectRoundTrips("expunge", 1, func() { must(inbox.Expunge(s.ctx, uids(2, 2000))) })
+		expectRoundTrips("open again", 1, func() { s.open(a, mail.Inbox) })
 		b = s.login(2)
-		rounds("open with a checkpoint", 2, func() { s.open(b, mail.Inbox) })
+		expectRoundTrips("open with a checkpoint", 2, func() { s.open(b, mail.Inbox) })
 		s.want("the same view", s.open(b, mail.Inbox).View().Messages.Slice(), inbox.View().Messages.Slice())
-		listAll := func(want int) func() {
+		expectMailboxCount := func(want int) func() {
 			return func() {
 				names, views, err := b.ListWithViews(s.ctx,
 					func(all []mail.MailboxInfo) []mail.MailboxInfo { return all })
@@ -261,11 +261,11 @@ func TestRoundTrips(t *testing.T) {
 				}), -1)
 			}
 		}
-		rounds("list with status", 1, listAll(6))
+		expectRoundTrips("list with status", 1, expectMailboxCount(6))
 		check(a.DeleteMailbox(s.ctx, "Junk"))
 		must(a.CreateMailbox(s.ctx, "new/child", ""))
-		rounds("list with the status of new mailboxes", 2, listAll(8))
+		expectRoundTrips("list with the status of new mailboxes", 2, expectMailboxCount(8))
 		r := must(s.Stores[0].Recipient(s.ctx, world.MailAddress))
-		rounds("deliver", 3, func() { check(r.Deliver(s.ctx, []byte("new"))) })
+		expectRoundTrips("deliver", 3, func() { check(r.Deliver(s.ctx, []byte("new"))) })
 	})
 }

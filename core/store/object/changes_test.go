@@ -226,7 +226,7 @@ func TestChangeFeedAfterReplicaOutage(t *testing.T) {
 func TestChangeRowsAreCollected(t *testing.T) {
 	c := reclaimCluster(t, 6)
 	a := c.nodes[0]
-	rows := func(when string, want int) {
+	expectChangeRows := func(when string, want int) {
 		t.Helper()
 		a.remove("others") // what is old is looked for only while there is something
 		c.Run(20 * time.Minute)
@@ -246,13 +246,17 @@ func TestChangeRowsAreCollected(t *testing.T) {
 	a.writes("a", "1")
 	a.writes("b", "1")
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
-	rows("waiting", 3)
+
+	// Unacknowledged changes stay: the two writes, and the deletion that each check adds.
+	expectChangeRows("waiting", 3)
 	if got := a.changes(bucket.Notifier); got != "put a 1 put b 1 deleted others 0" {
 		t.Errorf("%s", got)
 	}
-	rows("taken", 1)
+
+	// Reading has acknowledged those three, which leaves only the deletion of this check.
+	expectChangeRows("taken", 1)
 	c.setBucket(bucket.Unversioned, 0)
-	rows("no consumer", 0)
+	expectChangeRows("no consumer", 0)
 }
 
 // TestLastChangeMatchesCurrentState: a key's last change describes its current state, even if an

@@ -48,6 +48,12 @@ func (n *testNode) setLegalHold(k Key, version string, on bool) error {
 	})
 }
 
+// Whether a request asks to bypass a retention in governance mode.
+const (
+	withBypass    = true
+	withoutBypass = false
+)
+
 // tryDeleteVersion tries to delete a version.
 func (n *testNode) tryDeleteVersion(k Key, version string, bypass bool) error {
 	return n.do(func(ctx context.Context, s *Store) error {
@@ -86,26 +92,26 @@ func TestRetention(t *testing.T) {
 		hour := a.retentionFor(bucket.Compliance, time.Hour)
 		v := a.putLocked("k", data, hour)
 		g := a.putLocked("g", data, a.retentionFor(bucket.Governance, time.Hour))
-		c.expectLocked("deletion", b.tryDeleteVersion("k", v, false))
-		c.expectLocked("deletion with bypass", b.tryDeleteVersion("k", v, true))
+		c.expectLocked("deletion", b.tryDeleteVersion("k", v, withoutBypass))
+		c.expectLocked("deletion with bypass", b.tryDeleteVersion("k", v, withBypass))
 		c.expectLocked("a shorter retention",
-			b.setRetention("k", v, b.retentionFor(bucket.Compliance, time.Minute), true))
+			b.setRetention("k", v, b.retentionFor(bucket.Compliance, time.Minute), withBypass))
 		c.expectLocked("a weaker retention",
-			b.setRetention("k", v, b.retentionFor(bucket.Governance, 2*time.Hour), true))
-		c.expectLocked("no retention", b.setRetention("k", v, LockState{}, true))
-		c.expectLocked("deletion without bypass", b.tryDeleteVersion("g", g, false))
+			b.setRetention("k", v, b.retentionFor(bucket.Governance, 2*time.Hour), withBypass))
+		c.expectLocked("no retention", b.setRetention("k", v, LockState{}, withBypass))
+		c.expectLocked("deletion without bypass", b.tryDeleteVersion("g", g, withoutBypass))
 		c.expectLocked("a shorter retention",
-			b.setRetention("g", g, b.retentionFor(bucket.Governance, time.Minute), false))
+			b.setRetention("g", g, b.retentionFor(bucket.Governance, time.Minute), withoutBypass))
 		b.removes("k", "")
 		a.writes("k", "newer")
 		a.expect("k", v, data, "", "newer")
-		c.expectAllowed("deletion with bypass", b.tryDeleteVersion("g", g, true))
+		c.expectAllowed("deletion with bypass", b.tryDeleteVersion("g", g, withBypass))
 		c.expectAllowed("a longer retention",
-			b.setRetention("k", v, b.retentionFor(bucket.Compliance, 2*time.Hour), false))
+			b.setRetention("k", v, b.retentionFor(bucket.Compliance, 2*time.Hour), withoutBypass))
 		c.Run(time.Hour + time.Minute)
-		c.expectLocked("deletion before the later date", a.tryDeleteVersion("k", v, false))
+		c.expectLocked("deletion before the later date", a.tryDeleteVersion("k", v, withoutBypass))
 		c.Run(time.Hour)
-		c.expectAllowed("deletion afterwards", a.tryDeleteVersion("k", v, false))
+		c.expectAllowed("deletion afterwards", a.tryDeleteVersion("k", v, withoutBypass))
 		b.expect("k", v, "-", "", "newer")
 		b.expect("g", g, "-")
 		c.checkContentRows()
@@ -123,8 +129,8 @@ func TestLegalHold(t *testing.T) {
 	v := a.putLocked("k", "held", LockState{LegalHold: true})
 	c.expectAllowed("hold", b.setLegalHold("old", "", true))
 	a.writes("old", "newer")
-	c.expectLocked("deletion", b.tryDeleteVersion("k", v, true))
-	c.expectLocked("deletion of the null version", b.tryDeleteVersion("old", NullVersion, true))
+	c.expectLocked("deletion", b.tryDeleteVersion("k", v, withBypass))
+	c.expectLocked("deletion of the null version", b.tryDeleteVersion("old", NullVersion, withBypass))
 	a.expect("old", NullVersion, "from before", "", "newer")
 	info := Info{}
 	a.must(func(ctx context.Context, s *Store) (err error) {
@@ -136,8 +142,8 @@ func TestLegalHold(t *testing.T) {
 	}
 	c.expectAllowed("end of a hold", a.setLegalHold("k", v, false))
 	c.expectAllowed("end of a hold", a.setLegalHold("old", NullVersion, false))
-	c.expectAllowed("deletion", b.tryDeleteVersion("k", v, false))
-	c.expectAllowed("deletion", b.tryDeleteVersion("old", NullVersion, false))
+	c.expectAllowed("deletion", b.tryDeleteVersion("k", v, withoutBypass))
+	c.expectAllowed("deletion", b.tryDeleteVersion("old", NullVersion, withoutBypass))
 	a.expect("k", v, "-")
 	a.expect("old", NullVersion, "-", "", "newer")
 	c.checkContentRows()
@@ -183,7 +189,7 @@ func TestLockOfUploads(t *testing.T) {
 			v = i.VersionName
 			return err
 		})
-		if err := b.tryDeleteVersion("up", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
+		if err := b.tryDeleteVersion("up", v, withBypass); errors.Is(err, ErrLocked) != (mutant == "") {
 			t.Errorf("deletion of an uploaded version: %v, mutant %q", err, mutant)
 		}
 		c.checkBuffersReleased()
@@ -199,10 +205,10 @@ func TestLockAndClocks(t *testing.T) {
 		v := a.putLocked("k", "locked", a.retentionFor(bucket.Compliance, time.Hour))
 		for _, n := range c.nodes {
 			n.Env.SetWallOffset(50 * time.Second)
-			c.expectLocked("deletion where the clock jumped", n.tryDeleteVersion("k", v, true))
+			c.expectLocked("deletion where the clock jumped", n.tryDeleteVersion("k", v, withBypass))
 		}
 		c.Run(time.Hour - 40*time.Second) // by the wall clocks it is over
-		if err := b.tryDeleteVersion("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
+		if err := b.tryDeleteVersion("k", v, withBypass); errors.Is(err, ErrLocked) != (mutant == "") {
 			t.Errorf("deletion where all clocks jumped: %v, mutant %q", err, mutant)
 		}
 		if mutant != "" {
@@ -210,7 +216,7 @@ func TestLockAndClocks(t *testing.T) {
 		}
 		a.expect("k", v, "locked")
 		c.Run(time.Minute)
-		c.expectAllowed("deletion afterwards", a.tryDeleteVersion("k", v, false))
+		c.expectAllowed("deletion afterwards", a.tryDeleteVersion("k", v, withoutBypass))
 		c.checkBuffersReleased()
 	}
 }
@@ -243,7 +249,7 @@ func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *tes
 func TestReplicasEnforceRetention(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("lock: no check at the replica") {
 		_, gateway, v := wrongGateway(t, mutant)
-		if err := gateway.tryDeleteVersion("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
+		if err := gateway.tryDeleteVersion("k", v, withBypass); errors.Is(err, ErrLocked) != (mutant == "") {
 			t.Errorf("deletion by a node whose clocks are wrong: %v, mutant %q", err, mutant)
 		}
 		if mutant == "" {

@@ -47,7 +47,7 @@ func TestMoveMultipartObject(t *testing.T) {
 	c.settle()
 	c.Run(time.Minute)
 	o.k = "moved"
-	c.nodes[1].wantsLists(parts)
+	c.nodes[1].expectSegmentCount(parts)
 	c.nodes[1].must(o.readInto(parts))
 }
 

@@ -99,14 +99,14 @@ func liveHuge(t testing.TB, parts int) {
 		n.start()
 	}
 	c.Run(10 * time.Minute)
-	late.wantsLists(parts + 1) // and that of the blocks' own object
+	late.expectSegmentCount(parts + 1) // and that of the blocks' own object
 	late.must(o.readInto(parts / 2))
 
 	step("deletion", func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, o.k) })
 	c.settle()
 	c.Run(time.Duration(2*parts) * roundTrip) // references go one after another
 	for _, n := range c.nodes {
-		n.wantsLists(1)
+		n.expectSegmentCount(1)
 	}
 	c.clean()
 }
@@ -160,8 +160,8 @@ func (o *hugeObject) readInto(part int) func(context.Context, *Store) error {
 	}
 }
 
-// wantsLists expects that a node has so many segments of block lists.
-func (n *testNode) wantsLists(want int) {
+// expectSegmentCount checks the number of block list segments that a node stores.
+func (n *testNode) expectSegmentCount(want int) {
 	n.c.T.Helper()
 	n.must(func(_ context.Context, s *Store) error {
 		return n.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {

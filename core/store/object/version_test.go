@@ -431,7 +431,9 @@ func TestDeletedVersionFreesSpace(t *testing.T) {
 	})
 	a.removes("k", "")
 	c.settle()
-	check := func(left ...int) {
+
+	// expectOnlyVersions checks that exactly the versions with these indexes in names can be read.
+	expectOnlyVersions := func(left ...int) {
 		t.Helper()
 		c.settle()
 		want := [][]byte{data, content(2, 50*kib), content(3, 40*kib), data}
@@ -446,14 +448,14 @@ func TestDeletedVersionFreesSpace(t *testing.T) {
 		}
 		c.clean()
 	}
-	check(0, 1, 2, 3)
+	expectOnlyVersions(0, 1, 2, 3)
 	a.removes("k", names[1])
-	check(0, 2, 3)
+	expectOnlyVersions(0, 2, 3)
 	a.removes("k", names[2])
 	a.removes("k", names[0])
-	check(3)
+	expectOnlyVersions(3)
 	a.removes("k", names[3])
-	check()
+	expectOnlyVersions()
 }
 
 // TestTagsOfVersions: tags change on the requested version, and on the object if that version is current.

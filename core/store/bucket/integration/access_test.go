@@ -44,31 +44,38 @@ func TestPolicy(t *testing.T) {
 		}
 	}
 	stranger := policy.Request{Action: "s3:GetObject", Object: "a"}
-	expect := func(when string, allowed bool) {
+	const allowed, denied = true, false
+	expectStranger := func(when string, wantAllowed bool) {
 		t.Helper()
 		w.run(time.Second)
 		for i := range 3 {
 			got, err := w.find(i, "photos")
-			if d := got.Decide(callerOf(stranger.Key), stranger); err != nil || d.Allowed != allowed {
+			if d := got.Decide(callerOf(stranger.Key), stranger); err != nil || d.Allowed != wantAllowed {
 				t.Errorf("%s, node %d: %+v, %v", when, i, d, err)
 			}
 		}
 	}
-	expect("at first", false)
+
+	// A public policy opens the bucket on every node.
+	expectStranger("at first", denied)
 	if err := set(public); err != nil {
 		t.Fatal(err)
 	}
-	expect("public", true)
+	expectStranger("public", allowed)
+
+	// A public access block overrides that policy, and refuses a new one.
 	block(&policy.PublicAccessBlock{RestrictPublicBuckets: true, BlockPublicPolicy: true})
-	expect("restricted", false)
+	expectStranger("restricted", denied)
 	if err := set(public); !errors.Is(err, bucket.ErrPublicBlocked) {
 		t.Errorf("blocked: %v", err)
 	}
+
+	// A block without any flag is stored, but has no effect.
 	block(&policy.PublicAccessBlock{})
 	if b.PublicAccessBlock == nil {
 		t.Error("a block of nothing is none")
 	}
-	expect("a block of nothing", true)
+	expectStranger("a block of nothing", allowed)
 	block(nil)
 	if b.PublicAccessBlock != nil {
 		t.Errorf("a block that was taken away: %+v", b.PublicAccessBlock)
@@ -79,7 +86,7 @@ func TestPolicy(t *testing.T) {
 	if err := set(nil); err != nil {
 		t.Fatal(err)
 	}
-	expect("taken away", false)
+	expectStranger("taken away", denied)
 }
 
 // A policy cannot deny an owner the management of the policy itself, but it can deny other actions that a

@@ -15,8 +15,11 @@ import (
 	"granary/sim/sched"
 )
 
+// objectAccess is what a principal may do with the objects of a bucket.
+type objectAccess struct{ read, write bool }
+
 // checkPermissions compares the permissions of a principal on a bucket with the expected ones.
-func (tc *testCluster) checkPermissions(id identity.KeyID, name string, read, write bool) error {
+func (tc *testCluster) checkPermissions(id identity.KeyID, name string, want objectAccess) error {
 	return tc.on(1, func(ctx context.Context, s *bucket.Store) error {
 		c, errCaller := s.Identities().CallerFor(ctx, id, "")
 		b, errBucket := s.ByName(ctx, name)
@@ -25,7 +28,7 @@ func (tc *testCluster) checkPermissions(id identity.KeyID, name string, read, wr
 		}
 		reads := b.Decide(c, policy.Request{Action: "s3:GetObject", Object: "a"}).Allowed
 		writes := b.Decide(c, policy.Request{Action: "s3:PutObject", Object: "a"}).Allowed
-		if reads != read || writes != write {
+		if reads != want.read || writes != want.write {
 			return fmt.Errorf("%s in %s: reads %v, writes %v", id, name, reads, writes)
 		}
 		return nil
@@ -64,7 +67,7 @@ func TestLateGrantIsNotInherited(t *testing.T) {
 			})
 			w.Net.Model().ClearFaults()
 			w.run(2 * table.LeaseDuration)
-			failures = append(failures, w.checkPermissions(member, name, false, false))
+			failures = append(failures, w.checkPermissions(member, name, objectAccess{}))
 
 			var saved []bucket.BackupEntry
 			w.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
@@ -78,13 +81,13 @@ func TestLateGrantIsNotInherited(t *testing.T) {
 				}
 				return errors.Join(errBucket, err)
 			})
-			failures = append(failures, w.checkPermissions(member, name, false, true))
+			failures = append(failures, w.checkPermissions(member, name, objectAccess{write: true}))
 
 			w.must(1, func(ctx context.Context, s *bucket.Store) error {
 				_, err := s.RestoreEntry(ctx, saved[len(saved)-1])
 				return err
 			})
-			failures = append(failures, w.checkPermissions(member, name, false, false))
+			failures = append(failures, w.checkPermissions(member, name, objectAccess{}))
 		}
 		if err := errors.Join(failures...); (err == nil) != (mutant == "") {
 			t.Errorf("with mutant %q: %v", mutant, err)
@@ -149,8 +152,9 @@ func TestLatePolicyIsNotInherited(t *testing.T) {
 			{"user/emil", "user/emil", grantByPolicy("user/emil", policy.AccessRead)},
 			{"finn", "finn", grantByPolicy("finn", policy.AccessRead)},
 		} {
-			check := func(when string, write bool) {
-				if err := w.checkPermissions(c.created, "photos", mutant != "", write); err != nil {
+			inherits := mutant != ""
+			check := func(when string, want objectAccess) {
+				if err := w.checkPermissions(c.created, "photos", want); err != nil {
 					t.Errorf("with mutant %q, %s: %v", mutant, when, err)
 				}
 			}
@@ -161,7 +165,7 @@ func TestLatePolicyIsNotInherited(t *testing.T) {
 			if !w.photos().Policy.NamesAccessKey(string(c.created)) {
 				t.Fatalf("the policy for %s has not arrived", c.deleted)
 			}
-			check("after the arrival", false)
+			check("after the arrival", objectAccess{read: inherits})
 
 			var saved []bucket.BackupEntry
 			w.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
@@ -169,12 +173,12 @@ func TestLatePolicyIsNotInherited(t *testing.T) {
 				return err
 			})
 			w.must(1, grantByPolicy(c.created, policy.AccessWrite))
-			check("after an edit", true)
+			check("after an edit", objectAccess{read: inherits, write: true})
 			w.must(1, func(ctx context.Context, s *bucket.Store) error {
 				_, err := s.RestoreEntry(ctx, saved[len(saved)-1])
 				return err
 			})
-			check("after a restore", false)
+			check("after a restore", objectAccess{read: inherits})
 		}
 	}
 }
@@ -187,7 +191,7 @@ func TestUserSucceedsAccessKey(t *testing.T) {
 			takeName(ctx, s, identity.Key{ID: "user/ben"}), s.Identities().DeleteKey(ctx, "ben"))
 	})
 	w.must(1, grantByPolicy(anna, policy.AccessWrite))
-	if err := w.checkPermissions("user/ben", "photos", true, false); err != nil {
+	if err := w.checkPermissions("user/ben", "photos", objectAccess{read: true}); err != nil {
 		t.Error(err)
 	}
 }
@@ -204,7 +208,8 @@ func TestLateBucketIsNotInherited(t *testing.T) {
 		if _, err := w.find(0, "photos"); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.checkPermissions(anna, "photos", mutant != "", mutant != ""); err != nil {
+		inherits := mutant != ""
+		if err := w.checkPermissions(anna, "photos", objectAccess{read: inherits, write: inherits}); err != nil {
 			t.Errorf("with mutant %q: %v", mutant, err)
 		}
 	}

@@ -47,14 +47,15 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 		return errors.Join(errUser, err, blockHome(ctx, s))
 	})
 	link := o.addCenturyLink()
-	expectLink := func(works bool) {
+	const allowed, denied = true, false
+	expectLink := func(wantAllowed bool) {
 		t.Helper()
 		o.run(time.Second)
 		o.must(2, func(ctx context.Context, s *bucket.Store) (err error) {
 			o.home, err = s.ByName(ctx, "home")
 			return err
 		})
-		if d := o.decide(link, o.home, readHome); d.Allowed != works {
+		if d := o.decide(link, o.home, readHome); d.Allowed != wantAllowed {
 			t.Errorf("the link got %+v", d)
 		}
 	}
@@ -86,7 +87,7 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 	useNewFeatures(http.StatusConflict)
 	call("POST", "share-links", century, http.StatusOK)
 	call("POST", "upgrade/finish", "", http.StatusOK)
-	expectLink(true)
+	expectLink(allowed)
 	o.must(0, func(_ context.Context, s *bucket.Store) error {
 		raw, err := s.Cluster().LocalFile("share-links/max-lifetime")
 		if raw != nil {
@@ -96,18 +97,19 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 	})
 	call("POST", "share-links", century, http.StatusOK)
 
+	// A limit refuses new links that exceed it, and ends an existing link once that is older than the limit.
 	call("PUT", "share-limits", `{"max_lifetime_seconds":3600}`, http.StatusOK)
-	expectLink(true)
+	expectLink(allowed)
 	call("POST", "share-links", century, http.StatusBadRequest)
 	call("PUT", "share-limits", `{"max_lifetime_seconds":10}`, http.StatusOK)
-	expectLink(false)
+	expectLink(denied)
 	useNewFeatures(http.StatusOK)
 	const oldApply = `{"remove_trust":[{"provider":"","claims":{}}]}`
 	if got := call("POST", "identities/role%2Fr", oldApply, http.StatusBadRequest); !strings.Contains(got, "0.1") {
 		t.Errorf("a client of version 0.1 is told %s", got)
 	}
-	expectLink(true)
+	expectLink(allowed)
 	o.must(0, blockHome)
-	expectLink(false)
+	expectLink(denied)
 	call("POST", "share-links", century, http.StatusForbidden)
 }
