@@ -21,7 +21,7 @@ func (a addressEntry) buckets() []string { return append([]string{a.Bucket}, a.O
 
 // isFreeForAlias reports whether the address can become an alias. Versions 0.1 and 0.2 marked the aliases of a
 // user as Removing, and an interrupted removal could leave them behind without the user.
-func (a addressEntry) isFreeForAlias() bool { return a.Bucket == "" || a.Alias && a.Removing }
+func (a addressEntry) isFreeForAlias() bool { return a.Bucket == "" || (a.Alias && a.Removing) }
 
 // removeBucket removes one user from an alias. The entry becomes absent with its last user.
 func (a *addressEntry) removeBucket(name string) {

@@ -233,7 +233,7 @@ func (b *bucketClient) insertAll(ctx context.Context, list []client.BatchWrite) 
 // hasErrorCode reports whether err is a K2V or S3 error response with the given error code.
 func hasErrorCode(err error, code string) bool {
 	k2v, s3 := new(client.Error), new(s3client.Error)
-	return errors.As(err, &k2v) && k2v.Code == code || errors.As(err, &s3) && s3.Code == code
+	return (errors.As(err, &k2v) && k2v.Code == code) || (errors.As(err, &s3) && s3.Code == code)
 }
 
 func isNoSuchBucket(err error) bool { return hasErrorCode(err, "NoSuchBucket") }

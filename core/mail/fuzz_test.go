@@ -35,7 +35,7 @@ func FuzzValues(f *testing.F) {
 		}
 		r, err := decodeRow(client.Item{SortKey: key, Values: []client.Value{nil, value, value}})
 		rejected := errors.Is(err, ErrDamaged) || errors.Is(err, ErrUnsupported)
-		if !rejected && (err != nil || r.key != key || r.isClaim() && r.First > r.last) {
+		if !rejected && (err != nil || r.key != key || (r.isClaim() && r.First > r.last)) {
 			t.Fatalf("%q with %x: %+v, %v", key, data, r, err)
 		}
 	})

@@ -157,11 +157,11 @@ func (m *Mailbox) updateViewAsOf(ctx context.Context, began time.Duration) error
 // caller must hold m.mutex.
 func (m *Mailbox) publishView(v *View, weight int) {
 	m.published = true
-	due := weight >= checkpointWeight || weight > 1 && m.env.Buggify("mail early checkpoint", 0.2)
+	due := weight >= checkpointWeight || (weight > 1 && m.env.Buggify("mail early checkpoint", 0.2))
 	m.lock.Lock()
 	old, changed := m.view, m.changed
 	m.view, m.tailWeight, m.changed = v, weight, rt.NewFuture[struct{}](m.env)
-	m.owner.usageStale = m.owner.usageStale || old != nil && old.Bytes != v.Bytes
+	m.owner.usageStale = m.owner.usageStale || (old != nil && old.Bytes != v.Bytes)
 	due = due && !m.checkpointing
 	m.checkpointing = m.checkpointing || due
 	m.lock.Unlock()

@@ -104,7 +104,7 @@ func (f *filingTable) chooseMailbox(message []byte) MailboxID {
 		// The first rule wins, not the first header field. After a match, only earlier rules can change the
 		// result.
 		for i, r := range f.Rules[:first] {
-			if spam && !r.IncludeSpam || !field.HasName(r.Field) || budget == 0 {
+			if (spam && !r.IncludeSpam) || !field.HasName(r.Field) || budget == 0 {
 				continue
 			}
 			if !decoded {

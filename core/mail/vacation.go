@@ -51,7 +51,7 @@ func (a *Account) Vacation(ctx context.Context) (Vacation, error) {
 // Errors: ErrInvalid.
 func (a *Account) SetVacation(ctx context.Context, v Vacation) error {
 	switch {
-	case v != Vacation{} && strings.TrimSpace(v.Text) == "" || len(v.Text) > vacationTextMax ||
+	case (v != Vacation{} && strings.TrimSpace(v.Text) == "") || len(v.Text) > vacationTextMax ||
 		!utf8.ValidString(v.Text):
 		return fmt.Errorf("%w vacation reply: its text must be 1 to %d bytes long", ErrInvalid, vacationTextMax)
 	case len(v.Subject) > subjectLenMax || !utf8.ValidString(v.Subject) ||
@@ -86,7 +86,7 @@ func (r *Recipient) ClaimVacationReply(ctx context.Context, sender string, messa
 	}
 
 	v, now, own := p.Vacation, u.env.Wall().Unix(), []string{p.Address, NormalizeAddress(r.address)}
-	if v.Text == "" || now < v.Start || v.End != 0 && now >= v.End || !deservesReply(sender, own, message) {
+	if v.Text == "" || now < v.Start || (v.End != 0 && now >= v.End) || !deservesReply(sender, own, message) {
 		return nil, nil
 	}
 

@@ -127,7 +127,7 @@ func TestSimulate(t *testing.T) {
 	} {
 		var s layoutapi.LayoutSimulation
 		w.must("POST", "/v1/layout/simulate", body, &s)
-		if s.Usable != want.Usable || want.Moves != 0 && s.Moves != want.Moves {
+		if s.Usable != want.Usable || (want.Moves != 0 && s.Moves != want.Moves) {
 			t.Errorf("%s: usable %d, %d moves, want %d, %d", body, s.Usable, s.Moves, want.Usable, want.Moves)
 		}
 		if len(s.Table) == 0 || s.Report == nil || len(s.Prices) != len(s.Nodes) {

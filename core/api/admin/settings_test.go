@@ -85,7 +85,7 @@ func TestPrivateOverridesFailedRequest(t *testing.T) {
 			if method == "table.write" {
 				writes++
 			}
-			if method == "table.write" && writes > 1 || method == "table.pull" {
+			if (method == "table.write" && writes > 1) || method == "table.pull" {
 				return errors.New("the test has dropped the request")
 			}
 			return nil

@@ -113,7 +113,7 @@ func selectOperation(method string, r *parsedRequest) (*operation, error) {
 		return opPollRange, nil
 	case !item && (method == http.MethodGet || method == http.MethodHead):
 		return opReadIndex, nil
-	case !item && (method == "SEARCH" || method == http.MethodPost && p.Has("search")):
+	case !item && (method == "SEARCH" || (method == http.MethodPost && p.Has("search"))):
 		return opReadBatch, nil
 	case !item && method == http.MethodPost && p.Has("delete"):
 		return opDeleteBatch, nil

@@ -30,7 +30,7 @@ func (c *placeCluster) charges() (files, trash int64) {
 	c.callAdmin(200, byOperator, "GET", "/v1/usage", "", &report)
 	files, trash = b.Usage.ChargedBytes, *b.Usage.TrashBytes
 	if m, r := mine[1], report.Buckets[0]; m.Bytes != files || *m.TrashBytes != trash || r.Bytes != files ||
-		r.TrashBytes != trash || trash >= r.Quota.Bytes && r.FreeBytes != 0 {
+		r.TrashBytes != trash || (trash >= r.Quota.Bytes && r.FreeBytes != 0) {
 		c.t.Errorf("the reports differ: %+v, %+v, %+v", b.Usage, m, r)
 	}
 	return files, trash

@@ -69,7 +69,7 @@ func TestNoHandlerRunsWithoutAuthorization(t *testing.T) {
 
 			started = 0
 			resp := w.serve(r)
-			want := oneIf(sender.allowed || op == operation.ListBuckets && sender.key == guestKey)
+			want := oneIf(sender.allowed || (op == operation.ListBuckets && sender.key == guestKey))
 			if started != want || resp.StatusCode != http.StatusForbidden {
 				t.Errorf("%s from %s: started %d times, want %d; status %d", op.Name, sender.name, started, want,
 					resp.StatusCode)

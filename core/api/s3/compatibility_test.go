@@ -21,7 +21,7 @@ func TestOperationTable(t *testing.T) {
 		if o == operation.ListBuckets || o == operation.CreateBucket {
 			continue
 		}
-		if o.Level == operation.AtObject && !o.Action.IsObjectAction() || o.Action.GrantedBy() == 0 {
+		if (o.Level == operation.AtObject && !o.Action.IsObjectAction()) || o.Action.GrantedBy() == 0 {
 			t.Errorf("%s: the action %s is not one of core/s3/policy, or not of an object", o.Name, o.Action)
 		}
 	}

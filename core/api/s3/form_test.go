@@ -121,16 +121,16 @@ func TestForms(t *testing.T) {
 			c.f.file, c.f.fields = "hello", append([]string{"key=up/${filename}"}, c.f.fields...)
 			resp := w.serve(w.form(c.f))
 			got := text(resp)
-			if resp.StatusCode != c.status || errorCode(got) != c.want && !strings.Contains(got, c.want) &&
-				!strings.HasSuffix(resp.Header.Get("Location"), c.want) {
+			if resp.StatusCode != c.status || (errorCode(got) != c.want && !strings.Contains(got, c.want) &&
+				!strings.HasSuffix(resp.Header.Get("Location"), c.want)) {
 				t.Fatalf("%d %v %s", resp.StatusCode, resp.Header, got)
 			}
 			o := w.head("up/a ü.txt")
-			if (o != nil) != (c.status < 400) || o != nil && w.content(o.Key) != "hello" {
+			if (o != nil) != (c.status < 400) || (o != nil && w.content(o.Key) != "hello") {
 				t.Errorf("stored: %+v", o)
 			}
-			if c.name == "class" && object.StorageClassOf(o.Headers) != "GLACIER" ||
-				c.name == "headers" && len(o.Headers)+len(o.Checksums) != 3 {
+			if (c.name == "class" && object.StorageClassOf(o.Headers) != "GLACIER") ||
+				(c.name == "headers" && len(o.Headers)+len(o.Checksums) != 3) {
 				t.Errorf("%+v", o)
 			}
 		})

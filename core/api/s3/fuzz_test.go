@@ -107,11 +107,11 @@ func FuzzRoute(f *testing.F) {
 		}
 		if routed, err := s3.RouteForTest(w.h, httptest.NewRecorder(), r); err == nil && method != "OPTIONS" {
 			op := routed.Op
-			if op == nil || op.Method != method && !(op.AlsoPost && method == "POST") || op.Level != routed.Level {
+			if op == nil || (op.Method != method && !(op.AlsoPost && method == "POST")) || op.Level != routed.Level {
 				t.Fatalf("%s %s: %+v", method, target, op)
 			}
-			if op.Level != operation.AtService && bucket.CheckName(routed.BucketName) != nil ||
-				op.Level == operation.AtObject && request.CheckObjectKey(string(routed.Key)) != nil {
+			if (op.Level != operation.AtService && bucket.CheckName(routed.BucketName) != nil) ||
+				(op.Level == operation.AtObject && request.CheckObjectKey(string(routed.Key)) != nil) {
 				t.Fatalf("%s: bucket %q, key %q", target, routed.BucketName, routed.Key)
 			}
 			rule := op.HeaderRule(http.CanonicalHeaderKey(header))
@@ -127,7 +127,7 @@ func FuzzRoute(f *testing.F) {
 
 // broke reports whether the server failed. A panic gives the status 500, or an answer that is cut off.
 func broke(resp *http.Response) bool {
-	return resp.StatusCode < 200 || resp.StatusCode >= 500 && resp.StatusCode != http.StatusNotImplemented
+	return resp.StatusCode < 200 || (resp.StatusCode >= 500 && resp.StatusCode != http.StatusNotImplemented)
 }
 
 // FuzzForm sends forms. An upload needs a signed policy, and gets no further than that allows.

@@ -237,7 +237,7 @@ func (w *world) stored() (all []any) {
 func (o outcome) expectRefusal(t *testing.T, code, cause string) {
 	t.Helper()
 	isNamed := errorCode(o.body) == code && strings.Contains(strings.ToLower(o.body), strings.ToLower(cause))
-	if o.status != s3err.CodeByName[code].Status || !isNamed && o.body != "" { // a response to HEAD has no body
+	if o.status != s3err.CodeByName[code].Status || (!isNamed && o.body != "") { // a response to HEAD has no body
 		t.Errorf("%s with %s: status %d, want %s: %s", o.operation, cause, o.status, code, o.body)
 	}
 	if o.changed {
@@ -355,7 +355,7 @@ func documentWith(path, content string) string {
 func isReadByLenientParser(path string) bool {
 	if name, ok := strings.CutPrefix(path, "CompleteMultipartUpload/Part/"); ok {
 		algo, err := auth.ParseAlgorithm(strings.TrimPrefix(name, "Checksum"))
-		return name == "PartNumber" || name == "ETag" || err == nil && algo != auth.NoAlgorithm
+		return name == "PartNumber" || name == "ETag" || (err == nil && algo != auth.NoAlgorithm)
 	}
 	return slices.Contains([]string{"Delete/Quiet", "Delete/Object/Key", "Delete/Object/VersionId",
 		"Delete/Object/ETag"}, path)
@@ -380,7 +380,7 @@ func TestModelElements(t *testing.T) {
 			switch {
 			case rule >= 0:
 				got.expectRefusal(t, "NotImplemented", operation.ElementRules[rule].Note)
-			case isUnknown || isLenient && !isReadByLenientParser(path):
+			case isUnknown || (isLenient && !isReadByLenientParser(path)):
 				t.Errorf("%s: the element %s is not read, and has no rule in package operation", o.name, path)
 			}
 		}

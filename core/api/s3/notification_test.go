@@ -68,7 +68,7 @@ func TestNotificationConfiguration(t *testing.T) {
 		put := ask{method: "PUT", target: "/bucket?notification",
 			body: "<NotificationConfiguration>" + c.rules + "</NotificationConfiguration>"}
 		resp := w.do(put)
-		if body := text(resp); resp.StatusCode != c.status || c.status != 200 && !strings.Contains(body, c.want) {
+		if body := text(resp); resp.StatusCode != c.status || (c.status != 200 && !strings.Contains(body, c.want)) {
 			t.Errorf("%s: status %d, %s; want %d, %s", c.rules, resp.StatusCode, body, c.status, c.want)
 		}
 		if c.status == 200 {

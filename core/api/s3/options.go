@@ -75,7 +75,7 @@ func (exc *exchange) applyWriteCondition() error {
 	switch {
 	case len(match) == 0 && !absent:
 		return nil
-	case len(match) > 1 || len(match) > 0 && absent:
+	case len(match) > 1 || (len(match) > 0 && absent):
 		return s3err.New("NotImplemented", "Only one condition is supported: either If-Match with a single ETag, "+
 			"or If-None-Match.")
 	}

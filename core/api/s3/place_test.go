@@ -166,7 +166,7 @@ func (c *placeCluster) serveAdmin(at int, bearer, method, path string, body any)
 func (c *placeCluster) callAdmin(status int, bearer, method, path string, body, out any) {
 	c.t.Helper()
 	rec := c.serveAdmin(0, bearer, method, path, body)
-	if rec.Code != status || out != nil && json.Unmarshal(rec.Body.Bytes(), out) != nil {
+	if rec.Code != status || (out != nil && json.Unmarshal(rec.Body.Bytes(), out) != nil) {
 		c.t.Errorf("%s %s: status %d, want %d: %s", method, path, rec.Code, status, rec.Body)
 	}
 }

@@ -93,7 +93,7 @@ func TestWritesCheckQuotas(t *testing.T) {
 			r := w.serve(c.do())
 			asked := strings.Join(q.asked, ", ")
 			if asked != c.want || refused != (r.StatusCode == http.StatusForbidden) ||
-				!refused && (r.StatusCode >= 300 || q.ended != len(q.asked)) {
+				(!refused && (r.StatusCode >= 300 || q.ended != len(q.asked))) {
 				t.Errorf("%s, refused: %v: status %d, asked %q, ended %d, want %q", c.what, refused,
 					r.StatusCode, asked, q.ended, c.want)
 			}

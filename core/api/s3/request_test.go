@@ -144,7 +144,7 @@ func TestPresignedV2(t *testing.T) {
 		{method: "GET", target: "http://s3.example.org/bucket?prefix=a", status: 403, want: "AccessDenied"},
 	} {
 		resp := send(c.method, c.target, c.body)
-		if got := text(resp); resp.StatusCode != c.status || got != c.want && errorCode(got) != c.want {
+		if got := text(resp); resp.StatusCode != c.status || (got != c.want && errorCode(got) != c.want) {
 			t.Errorf("%s %s: %d %s", c.method, c.target, resp.StatusCode, got)
 		}
 	}

@@ -50,6 +50,6 @@ func (f *Filter) matches(c *completedRequest) bool {
 		strings.HasPrefix(e.Object, string(f.Prefix)) &&
 		(f.AccessKey == "" || e.Key == f.AccessKey) &&
 		(f.Operation == "" || strings.EqualFold(e.Operation, f.Operation)) &&
-		(f.StatusMax == 0 || f.StatusMin <= e.Status && e.Status <= f.StatusMax) &&
+		(f.StatusMax == 0 || (f.StatusMin <= e.Status && e.Status <= f.StatusMax)) &&
 		c.stats.Total-c.stats.Phases[timing.Poll] >= f.DurationMin
 }

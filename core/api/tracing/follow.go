@@ -185,7 +185,7 @@ func (t *Tracer) Follow(ctx context.Context, nodes []rt.NodeID, after string, f 
 		}
 
 		elapsed := t.Env.Now() - began
-		if err != nil || after == "" || count >= batchFull || count > 0 && elapsed >= followMin ||
+		if err != nil || after == "" || count >= batchFull || (count > 0 && elapsed >= followMin) ||
 			elapsed >= followMax {
 			return t.assembleBatch(readers), err
 		}

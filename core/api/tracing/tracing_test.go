@@ -148,7 +148,7 @@ func FuzzCursor(f *testing.F) {
 	f.Add("a.1.2x")
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := parseCursor(text)
-		if err == nil && c.String() != text || err != nil && !errors.Is(err, ErrBadCursor) {
+		if (err == nil && c.String() != text) || (err != nil && !errors.Is(err, ErrBadCursor)) {
 			t.Errorf("%q: %v, %v", text, c, err)
 		}
 	})

@@ -70,7 +70,7 @@ func (s *fakeStore) ServeSubrequest(w http.ResponseWriter, r *http.Request, _ *b
 		status, code = 503, "SlowDown"
 	case r.Header.Get("Authorization") != "" || r.URL.RawQuery != "" || r.Host != "":
 		status, code = 400, "NotAnonymous"
-	case s.secret[key] || r.Referer() == "https://thief.example" && key == "style.css":
+	case s.secret[key] || (r.Referer() == "https://thief.example" && key == "style.css"):
 		status, code = 403, "AccessDenied"
 	case !ok:
 		status, code = 404, "NoSuchKey"

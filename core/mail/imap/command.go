@@ -105,16 +105,16 @@ type command struct {
 // readCommandName parses the tag, the optional UID prefix and the name of a command.
 func (p *parser) readCommandName() *command {
 	c := &command{tag: p.readTag()}
-	if p.err != nil || len(p.rest) > 0 && !p.hasPrefix(" ") {
+	if p.err != nil || (len(p.rest) > 0 && !p.hasPrefix(" ")) {
 		c.tag = "*"
 	}
 	c.uid = p.expectSpace().accept("UID ")
 	c.name = p.readWord()
 	c.commandSpec, p.uid = commandSpecs[c.name], c.uid
-	if c.parse == nil || c.uid && c.flags&hasUIDForm == 0 {
+	if c.parse == nil || (c.uid && c.flags&hasUIDForm == 0) {
 		p.failUnknown("command", c.name)
 	}
-	c.freezeSeqNums = p.err != nil || c.flags&freezesSeqNums != 0 && !c.uid
+	c.freezeSeqNums = p.err != nil || (c.flags&freezesSeqNums != 0 && !c.uid)
 	return c
 }
 

@@ -156,7 +156,7 @@ func (f *fetchCommand) streamMessages(s *session, indexes []int) (firstErr error
 				if err == nil {
 					err = f.sendMessage(s, &list[i])
 				}
-				if s.out.err != nil || err != nil && statusForError(err).code == errUnavailable.code {
+				if s.out.err != nil || (err != nil && statusForError(err).code == errUnavailable.code) {
 					return err
 				}
 				firstErr, list[i] = cmp.Or(firstErr, err), messageContent{}

@@ -36,7 +36,7 @@ func parseAll(data []byte, in stateSet, enabled extensionSet) (list []*command) 
 	reader := bufio.NewReaderSize(bytes.NewReader(data), 64)
 	for {
 		r, err := readRequest(reader, preAuthCommandMax, func(r *rawCommand, n, total int64, wait bool) error {
-			if total > 1000 && !r.hasMessageLiterals() || total > 2000 {
+			if (total > 1000 && !r.hasMessageLiterals()) || total > 2000 {
 				return statusNo("LIMIT", "Too long.")
 			}
 			return nil

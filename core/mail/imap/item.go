@@ -61,7 +61,7 @@ func (p *parser) readFetchItems() (items []fetchItem) {
 	read := func() {
 		for _, it := range p.readFetchItem() {
 			if i := slices.IndexFunc(items, func(o fetchItem) bool { return o.name == it.name }); i < 0 ||
-				it.section != nil && it.section.form != formEnvelope {
+				(it.section != nil && it.section.form != formEnvelope) {
 				items = append(items, it)
 			}
 		}

@@ -177,8 +177,8 @@ func (p *searchKeyParser) readDateTest(relation string) func(time.Time) bool {
 	return func(t time.Time) bool {
 		y, m, d := t.Date()
 		order := time.Date(y, m, d, 0, 0, 0, 0, time.UTC).Compare(day)
-		return relation == "BEFORE" && order < 0 || relation == "ON" && order == 0 ||
-			relation == "SINCE" && order >= 0
+		return (relation == "BEFORE" && order < 0) || (relation == "ON" && order == 0) ||
+			(relation == "SINCE" && order >= 0)
 	}
 }
 

@@ -109,7 +109,7 @@ func matchPattern(pattern, name string) bool {
 	for _, c := range []byte(pattern) {
 		if c == '*' || c == '%' {
 			for i := range len(name) {
-				fits[i+1] = fits[i+1] || fits[i] && (c == '*' || name[i] != mail.Separator[0])
+				fits[i+1] = fits[i+1] || (fits[i] && (c == '*' || name[i] != mail.Separator[0]))
 			}
 			continue
 		}
@@ -144,7 +144,7 @@ func (l *listCommand) matchingEntries(s *session, boxes []mail.MailboxInfo) (lis
 			encoded := s.clientEncodedName(name)
 			matched := slices.ContainsFunc(l.patterns, func(pattern string) bool {
 				return matchPattern(pattern, encoded) ||
-					name == mail.Inbox && matchPattern(strings.ToUpper(pattern), name)
+					(name == mail.Inbox && matchPattern(strings.ToUpper(pattern), name))
 			})
 			tree[name] = &listEntry{MailboxInfo: mail.MailboxInfo{Name: name}, matched: matched}
 		}
@@ -154,20 +154,20 @@ func (l *listCommand) matchingEntries(s *session, boxes []mail.MailboxInfo) (lis
 	for _, info := range boxes {
 		e := at(info.Name)
 		e.MailboxInfo = info
-		e.selected = (e.Subscribed || !l.onlySubscribed && e.exists()) && (e.SpecialUse != "" || !l.onlySpecial)
+		e.selected = (e.Subscribed || (!l.onlySubscribed && e.exists())) && (e.SpecialUse != "" || !l.onlySpecial)
 		for i := range len(e.Name) {
 			if e.Name[i] == mail.Separator[0] {
 				parent := at(e.Name[:i])
 				parent.hasChildren = parent.hasChildren || e.exists()
 				parent.hasSelected = parent.hasSelected || e.selected
-				parent.hasUnmatched = parent.hasUnmatched || e.selected && !e.matched
+				parent.hasUnmatched = parent.hasUnmatched || (e.selected && !e.matched)
 			}
 		}
 	}
 
 	all := !l.onlySubscribed && !l.onlySpecial
 	for _, name := range slices.Sorted(maps.Keys(tree)) {
-		if e := tree[name]; e.matched && (e.selected || all && e.hasChildren || l.recursive && e.hasUnmatched) {
+		if e := tree[name]; e.matched && (e.selected || (all && e.hasChildren) || (l.recursive && e.hasUnmatched)) {
 			list = append(list, e)
 		}
 	}
@@ -217,7 +217,7 @@ func (l *listCommand) formatAttributes(e *listEntry) string {
 	}
 	add(`\Subscribed`, l.subscribed && e.Subscribed)
 	add(`\NonExistent`, l.extended && !e.exists())
-	add(`\Noselect`, l.lsub && !e.Subscribed || !l.lsub && !l.extended && !e.exists())
+	add(`\Noselect`, (l.lsub && !e.Subscribed) || (!l.lsub && !l.extended && !e.exists()))
 	add(`\HasChildren`, l.children && e.hasChildren)
 	add(`\HasNoChildren`, l.children && !e.hasChildren)
 	add(e.SpecialUse, l.special && e.SpecialUse != "")

@@ -46,7 +46,7 @@ func (c *cache) run(command string) {
 		gone, vanished := strings.CutPrefix(strings.TrimSpace(line), "* VANISHED ")
 		switch {
 		case strings.HasPrefix(line, "t BAD") || strings.HasPrefix(line, "* BYE"),
-			keepsNumbers.MatchString(command) && (vanished || m != nil && m[2] == "EXPUNGE"):
+			keepsNumbers.MatchString(command) && (vanished || (m != nil && m[2] == "EXPUNGE")):
 			c.t.Errorf("%q got %q", command, line)
 		case vanished:
 			for r := range strings.SplitSeq(gone, ",") {

@@ -91,7 +91,7 @@ var quoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 // formatString formats text as an IMAP quoted string, or as a literal if it cannot be quoted. UTF-8 is
 // allowed inside quotes only if utf8 is true.
 func formatString(text string, utf8 bool) string {
-	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' && !utf8 }) {
+	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || (r > '~' && !utf8) }) {
 		return "{" + strconv.Itoa(len(text)) + "}\r\n" + text
 	}
 	return `"` + quoter.Replace(text) + `"`

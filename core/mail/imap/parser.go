@@ -96,7 +96,7 @@ func (p *parser) atDigit() bool { return len(p.rest) > 0 && isDigit(p.rest[0]) }
 const tagMax = 256
 
 func (p *parser) readTag() string {
-	tag := p.readWhile("a tag", func(c byte) bool { return c != '+' && isAtomChar(c) || c == ']' })
+	tag := p.readWhile("a tag", func(c byte) bool { return (c != '+' && isAtomChar(c)) || c == ']' })
 	if len(tag) > tagMax {
 		p.fail(statusBad("A tag can be at most %d bytes long.", tagMax))
 	}

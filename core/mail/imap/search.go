@@ -47,7 +47,7 @@ func parseSearch(p *parser) commandFunc {
 	if c.all && c.partial.first > 0 {
 		p.fail(statusBad("ALL and PARTIAL are mutually exclusive."))
 	}
-	c.all = c.all || !c.save && !c.wantsResponse()
+	c.all = c.all || (!c.save && !c.wantsResponse())
 	charset := "UTF-8"
 	if p.accept(" CHARSET ") {
 		charset = p.readAstring()
@@ -164,7 +164,7 @@ func (c *searchCommand) findMatches(s *session) (found []int, err error) {
 			pending = append(pending, m.index)
 		}
 		if len(pending) > 0 && (k == n-1 || int64(len(found)) >= limit ||
-			c.usesIndex && spanOf(k) != spanOf(k+1) || !c.usesIndex && len(pending) == summaryBatchSize) {
+			(c.usesIndex && spanOf(k) != spanOf(k+1)) || (!c.usesIndex && len(pending) == summaryBatchSize)) {
 			more, err := c.matchWithIndex(s, pending, limit)
 			if err != nil {
 				return nil, err

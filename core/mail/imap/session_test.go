@@ -32,7 +32,7 @@ func checkGrammar(text string) error {
 		}
 		for depth, last := 0, ""; last != "\r\n"; {
 			m := token.FindStringSubmatch(text)
-			if m == nil || len(m[0])+atoi(m[1]) > len(text) || depth < 0 || m[0] == "\r\n" && depth > 0 {
+			if m == nil || len(m[0])+atoi(m[1]) > len(text) || depth < 0 || (m[0] == "\r\n" && depth > 0) {
 				return fmt.Errorf("a response is malformed at %.100q", text)
 			}
 			last, text = m[0], text[len(m[0])+atoi(m[1]):]

@@ -75,7 +75,7 @@ func (s *sequenceSet) expandStar(last mail.UID) mail.UIDSet {
 // containsNumber is equivalent to s.expandStar(last).Has(n), but does not allocate.
 func (s *sequenceSet) containsNumber(n, last mail.UID) bool {
 	r := s.starRange(last)
-	return s.star && r.First <= n && n <= r.Last || s.fixed.Has(n)
+	return (s.star && r.First <= n && n <= r.Last) || s.fixed.Has(n)
 }
 
 // intersectUIDs returns the intersection of two UID sets.

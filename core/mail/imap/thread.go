@@ -218,8 +218,8 @@ func mergeBySubject(threads []*threadNode) (merged []*threadNode) {
 	bySubject := map[string]*threadNode{}
 	for _, n := range threads {
 		subject := n.firstItem().Subject
-		if old := bySubject[subject]; old == nil || old.item != nil && (n.item == nil ||
-			old.item.IsReply && !n.item.IsReply) {
+		if old := bySubject[subject]; old == nil || (old.item != nil && (n.item == nil ||
+			(old.item.IsReply && !n.item.IsReply))) {
 			bySubject[subject] = n
 		}
 	}
@@ -231,7 +231,7 @@ func mergeBySubject(threads []*threadNode) (merged []*threadNode) {
 			merged = append(merged, n)
 		case n.item == nil:
 			into.children = append(into.children, n.children...)
-		case into.item == nil || n.item.IsReply && !into.item.IsReply:
+		case into.item == nil || (n.item.IsReply && !into.item.IsReply):
 			into.children = append(into.children, n)
 		default:
 			moved := *into

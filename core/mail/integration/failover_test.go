@@ -79,7 +79,7 @@ func TestReplicationAndPromotion(t *testing.T) {
 			for range 90 {
 				s.sleep(2 * time.Second)
 				rows, _, err := replica.ReadPage(s.ctx, "box/1", "")
-				ahead = ahead || len(rows) > 0 && stored == 0
+				ahead = ahead || (len(rows) > 0 && stored == 0)
 				if check(err); export(source) == export(replica) {
 					return
 				}

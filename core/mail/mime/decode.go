@@ -56,7 +56,7 @@ func decodeBase64(text []byte) []byte {
 }
 
 func keepBase64Rune(r rune) rune {
-	if 'A' <= r && r <= 'Z' || 'a' <= r && r <= 'z' || '0' <= r && r <= '9' || r == '+' || r == '/' {
+	if ('A' <= r && r <= 'Z') || ('a' <= r && r <= 'z') || ('0' <= r && r <= '9') || r == '+' || r == '/' {
 		return r
 	}
 	return -1

@@ -79,7 +79,7 @@ func checkMessage(t *testing.T, message []byte) *Part {
 		g := grammar{t: t, rest: string(root.AppendStructure(nil, f)), format: f}
 		g.body(func(path []int, size int64) {
 			offset, n, ok := root.SectionRange(path, SectionWhole)
-			if n != size || !ok && size > 0 {
+			if n != size || (!ok && size > 0) {
 				t.Fatalf("part %v has %d bytes, and the structure says %d", path, n, size)
 			}
 			if data, _ := root.DecodeBinary(path, message[offset:offset+n]); int64(len(data)) > n {
@@ -232,7 +232,7 @@ func (g *grammar) single(part func(path []int, size int64), path []int) {
 	g.expect(" ").textOrNil()
 	g.expect(" ").text()
 	part(path, g.expect(" ").number())
-	if m.matchesType("message", "rfc822") || g.format.Rev2 && m.matchesType("message", "global") {
+	if m.matchesType("message", "rfc822") || (g.format.Rev2 && m.matchesType("message", "global")) {
 		g.expect(" ").envelope()
 		g.expect(" ").body(part, path, true)
 		g.expect(" ").number()

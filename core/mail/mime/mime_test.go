@@ -262,7 +262,7 @@ func TestSentDate(t *testing.T) {
 		"":                                      "",
 	} {
 		got, ok := SentDate([]byte("Date: " + value + "\r\n"))
-		if ok != (want != "") || ok && got.Format(time.RFC3339) != want {
+		if ok != (want != "") || (ok && got.Format(time.RFC3339) != want) {
 			t.Errorf("%q: got %v, %v", value, got, ok)
 		}
 	}

@@ -65,7 +65,7 @@ func (p *parser) parsePart(start int, parent partContext) (*Part, delimiter) {
 		part.kind = kindMessage
 	}
 
-	if !complete || part.kind != kindLeaf && (parent.depth == depthMax || p.parts == partsMax) {
+	if !complete || (part.kind != kindLeaf && (parent.depth == depthMax || p.parts == partsMax)) {
 		part.kind = kindOpaque
 	}
 	var next delimiter
@@ -146,7 +146,7 @@ func (p *parser) copyStructureFields(part *Part, enclosed bool) bool {
 	for f := range Fields(p.message[part.Header:part.Body]) {
 		essential := slices.ContainsFunc(essentialFields, f.HasName)
 		shown := slices.ContainsFunc(contentFields, f.HasName) ||
-			enclosed && slices.ContainsFunc(envelopeFields[:], f.HasName)
+			(enclosed && slices.ContainsFunc(envelopeFields[:], f.HasName))
 		switch {
 		case essential && len(f.Raw) > min(p.fieldBudget, essentialReserve):
 			complete = false

@@ -144,7 +144,7 @@ func stripTags(document string) string {
 func tagName(text string) (name string, closing bool) {
 	text, closing = strings.CutPrefix(text, "/")
 	n := 0
-	for n < len(text) && ('a' <= text[n]|0x20 && text[n]|0x20 <= 'z' || text[n] == '!' || text[n] == '?') {
+	for n < len(text) && (('a' <= text[n]|0x20 && text[n]|0x20 <= 'z') || text[n] == '!' || text[n] == '?') {
 		n++
 	}
 	return strings.ToLower(text[:n]), closing

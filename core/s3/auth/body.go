@@ -103,7 +103,7 @@ func (s *BodySpec) checkSDKAlgorithm(r *Request) error {
 	if err != nil {
 		return err
 	}
-	if n > 1 || a != s.Checksum.Algorithm && !(s.HasMD5 && s.Checksum.Algorithm == NoAlgorithm) {
+	if n > 1 || (a != s.Checksum.Algorithm && !(s.HasMD5 && s.Checksum.Algorithm == NoAlgorithm)) {
 		return checksumError(ErrMalformedChecksum, "x-amz-sdk-checksum-algorithm",
 			"send the corresponding checksum in a header or in the trailer")
 	}

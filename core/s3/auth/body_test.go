@@ -81,7 +81,7 @@ func TestPlainBodies(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			b := NewBodyVerifier(c.src, c.payload, c.spec)
 			_, err := io.ReadAll(b)
-			if c.want == nil && err != nil || c.want != nil && !errors.Is(err, c.want) {
+			if (c.want == nil && err != nil) || (c.want != nil && !errors.Is(err, c.want)) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
 			if err == nil && b.Sums().SHA256 != good.SHA256 {

@@ -9,7 +9,7 @@ const upperHex = "0123456789ABCDEF"
 
 // isUnreserved reports whether c is left unescaped in a canonical URI.
 func isUnreserved(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' ||
+	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') ||
 		c == '-' || c == '.' || c == '_' || c == '~'
 }
 

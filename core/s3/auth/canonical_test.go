@@ -84,7 +84,7 @@ func TestPathMatchesReference(t *testing.T) {
 			want = append(want, slowEscape(s, ""))
 		}
 		got, err := appendCanonicalURI(nil, raw)
-		if (err == nil) != ok || ok && string(got) != strings.Join(want, "/") {
+		if (err == nil) != ok || (ok && string(got) != strings.Join(want, "/")) {
 			t.Fatalf("%q: %q, %v; the twin %q", raw, got, err, want)
 		}
 		if twice := string(appendEscapedPath(nil, raw)); twice != slowEscape(raw, "/") {

@@ -177,7 +177,7 @@ func ParseChecksumType(s string, a Algorithm) (ChecksumType, error) {
 		t = Composite
 	}
 	if int(a) < len(algorithms) {
-		if of := algorithms[a]; t == FullObject && of.full || t == Composite && of.composite {
+		if of := algorithms[a]; (t == FullObject && of.full) || (t == Composite && of.composite) {
 			return t, nil
 		}
 	}

@@ -119,7 +119,7 @@ func TestChecksumTypes(t *testing.T) {
 	}
 	for _, c := range cases {
 		got, err := ParseChecksumType(c.text, c.a)
-		if got != c.want || (err == nil) != c.ok || err != nil && !errors.Is(err, ErrUnknownAlgorithm) {
+		if got != c.want || (err == nil) != c.ok || (err != nil && !errors.Is(err, ErrUnknownAlgorithm)) {
 			t.Errorf("%q for %v: %v, %v", c.text, c.a, got, err)
 		}
 	}

@@ -142,7 +142,7 @@ func (c *authClaim) setSignedHeaders(s string) error {
 // isLowerToken reports whether s is a non-empty, lower-case header name.
 func isLowerToken(s string) bool {
 	for i := range len(s) {
-		if s[i] <= ' ' || s[i] > '~' || 'A' <= s[i] && s[i] <= 'Z' {
+		if s[i] <= ' ' || s[i] > '~' || ('A' <= s[i] && s[i] <= 'Z') {
 			return false
 		}
 	}

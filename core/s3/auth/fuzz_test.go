@@ -41,7 +41,7 @@ func FuzzChunkReader(f *testing.F) {
 		bytewise, err2 := c.read(iotest.OneByteReader(bytes.NewReader(wire)))
 		wantRefusal(t, err1)
 		wantRefusal(t, err2)
-		if (err1 == nil) != (err2 == nil) || err1 == nil && !bytes.Equal(whole, bytewise) {
+		if (err1 == nil) != (err2 == nil) || (err1 == nil && !bytes.Equal(whole, bytewise)) {
 			t.Fatalf("at once %q, %v; bytewise %q, %v", whole, err1, bytewise, err2)
 		}
 		if err1 == nil && len(whole) != int(decoded) {
@@ -140,8 +140,8 @@ func FuzzV2(f *testing.F) {
 		params, _ := parseQuery(query)
 		signed, _ := appendSubresourcesV2([]byte(path), params)
 		byHeader := (authorization == byDate || authorization == byAmzDate) && v.At.Equal(v2Time)
-		if v.Key != docKey || string(signed) != resource || !byHeader &&
-			v.PresignedSignature != linked.PresignedSignature {
+		if v.Key != docKey || string(signed) != resource || (!byHeader &&
+			v.PresignedSignature != linked.PresignedSignature) {
 			t.Fatalf("%q of %q, %q with %q verifies", authorization, date, amzDate, query)
 		}
 	})

@@ -73,7 +73,7 @@ func TestPost(t *testing.T) {
 		t.Fatalf("%+v", v)
 	}
 	for size, want := range map[int64]error{9: ErrPolicyTooSmall, 10: nil, 100: nil, 101: ErrPolicyTooLarge} {
-		if err := v.Policy.CheckSize(size); want == nil && err != nil || want != nil && !errors.Is(err, want) {
+		if err := v.Policy.CheckSize(size); (want == nil && err != nil) || (want != nil && !errors.Is(err, want)) {
 			t.Errorf("%d bytes: %v", size, err)
 		}
 	}

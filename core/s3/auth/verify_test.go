@@ -265,7 +265,7 @@ func TestSkewBounds(t *testing.T) {
 		{off: -SkewMax - 1, want: false},
 	} {
 		_, err := docVerifier().Verify(signed(t), docTime.Add(c.off), docLookup)
-		if (err == nil) != c.want || err != nil && !errors.Is(err, ErrSkew) {
+		if (err == nil) != c.want || (err != nil && !errors.Is(err, ErrSkew)) {
 			t.Errorf("clock off by %v: %v", c.off, err)
 		}
 	}
@@ -315,7 +315,7 @@ func TestAnonymous(t *testing.T) {
 			r.Header["X-Amz-Content-Sha256"] = []string{c.hash}
 		}
 		v, err := docVerifier().Verify(r, docTime, nobody)
-		if c.kind != 0 && !errors.Is(err, c.kind) || c.kind == 0 && err != nil {
+		if (c.kind != 0 && !errors.Is(err, c.kind)) || (c.kind == 0 && err != nil) {
 			t.Errorf("%s: %v", c.hash, err)
 		}
 		if v.Mechanism != Anonymous || v.Payload.Mode != c.mode {
@@ -516,7 +516,7 @@ func TestBothSecretsValidDuringRotation(t *testing.T) {
 		for secrets, want := range map[[2]Secret]Secret{{"new", docSecret}: docSecret,
 			{docSecret, "old"}: docSecret, {"new", "newer"}: ""} {
 			v, err := verify(func(KeyID, string) ([]Secret, error) { return secrets[:], nil })
-			if v.Secret != want || want == "" && !errors.Is(err, ErrSignature) || want != "" && err != nil {
+			if v.Secret != want || (want == "" && !errors.Is(err, ErrSignature)) || (want != "" && err != nil) {
 				t.Errorf("%s: signed by %q, %v", name, string(v.Secret), err)
 			}
 		}

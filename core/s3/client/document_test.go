@@ -53,8 +53,8 @@ func TestOnlyTheRequestedDocumentIsAccepted(t *testing.T) {
 				func(c context.Context, bucket *Bucket) {
 					ctx, b = c, bucket
 					err := tt.call()
-					if body == right && err != nil ||
-						body != right && (!errors.Is(err, ErrUnexpectedDocument) || IsUnsupported(err)) {
+					if (body == right && err != nil) ||
+						(body != right && (!errors.Is(err, ErrUnexpectedDocument) || IsUnsupported(err))) {
 						t.Errorf("%s with the response %q: %v", tt.root, body, err)
 					}
 				})

@@ -47,8 +47,8 @@ func FuzzAnswers(f *testing.F) {
 		status := int(code % 600)
 		check := func(_ any, err error) {
 			var e *Error
-			if errors.As(err, &e) && (e.Status != status || len(e.Error()) > 2048) ||
-				e == nil && status/100 != 2 {
+			if (errors.As(err, &e) && (e.Status != status || len(e.Error()) > 2048)) ||
+				(e == nil && status/100 != 2) {
 				t.Errorf("status %d with %q: %v", status, body, err)
 			}
 		}
@@ -59,7 +59,7 @@ func FuzzAnswers(f *testing.F) {
 			for _, v := range page.Versions {
 				kind := v.XMLName.Local
 				if strings.Trim(v.ETag, `"`) != v.ETag ||
-					kind != "Version" && kind != "Contents" && !v.IsDeleteMarker() {
+					(kind != "Version" && kind != "Contents" && !v.IsDeleteMarker()) {
 					t.Errorf("%q lists %+v", body, v)
 				}
 			}

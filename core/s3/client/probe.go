@@ -38,6 +38,6 @@ var md5ETag = regexp.MustCompile(`^"?[0-9a-fA-F]{32}(-[1-9][0-9]*)?"?$`)
 // Source: "ETag" under "Object" in the S3 API reference.
 func HasOpaqueETag(h http.Header) bool {
 	etag := h.Get("Etag")
-	return etag != "" && !md5ETag.MatchString(etag) ||
+	return (etag != "" && !md5ETag.MatchString(etag)) ||
 		strings.HasPrefix(h.Get("X-Amz-Server-Side-Encryption"), "aws:kms")
 }

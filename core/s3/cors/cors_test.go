@@ -184,8 +184,8 @@ func TestCheck(t *testing.T) {
 	}
 	for _, tt := range tests {
 		err := tt.rules.Check()
-		if good := tt.fault == ""; good != (err == nil) || !good && (!errors.Is(err, ErrInvalid) ||
-			!strings.Contains(err.Error(), tt.fault)) {
+		if good := tt.fault == ""; good != (err == nil) || (!good && (!errors.Is(err, ErrInvalid) ||
+			!strings.Contains(err.Error(), tt.fault))) {
 			t.Errorf("%s: %v; want %q", tt.name, err, tt.fault)
 		}
 	}
@@ -233,8 +233,8 @@ func FuzzPreflight(f *testing.F) {
 			}
 			return
 		}
-		if got := out.Get("Access-Control-Allow-Origin"); got != "*" && got != origin || got == "*" &&
-			pattern != "*" && origin != "*" {
+		if got := out.Get("Access-Control-Allow-Origin"); (got != "*" && got != origin) || (got == "*" &&
+			pattern != "*" && origin != "*") {
 			t.Fatalf("origin %q is told %q", origin, got)
 		}
 		if got := out.Get("Access-Control-Allow-Headers"); got != strings.Join(names, ", ") {

@@ -170,8 +170,8 @@ func TestCheck(t *testing.T) {
 		{fault: "is duplicated", rules: Rules{{Days: 1, Filter: Filter{Tags: tagging.Set{{Key: "a"}, {Key: "a"}}}}}},
 	} {
 		err := tt.rules.CheckAndAssignIDs()
-		if (err == nil) != (tt.fault == "") || err != nil && (!errors.Is(err, ErrInvalid) ||
-			!strings.Contains(err.Error(), tt.fault)) {
+		if (err == nil) != (tt.fault == "") || (err != nil && (!errors.Is(err, ErrInvalid) ||
+			!strings.Contains(err.Error(), tt.fault))) {
 			t.Errorf("%.200v: %v, want %q", tt.rules, err, tt.fault)
 		}
 	}

@@ -139,7 +139,7 @@ func (r *Rule) validate() error {
 		return errors.New("the rule has no action")
 	case r.Date%CalendarDay.seconds() != 0:
 		return errors.New("the Date must be at midnight UTC")
-	case r.Days != 0 && r.Date != 0 || r.Markers && (r.Days != 0 || r.Date != 0):
+	case (r.Days != 0 && r.Date != 0) || (r.Markers && (r.Days != 0 || r.Date != 0)):
 		return errors.New("an Expiration must have only one of Days, Date and ExpiredObjectDeleteMarker")
 	case r.Markers && !r.isPrefixOnly():
 		return errors.New("ExpiredObjectDeleteMarker cannot be combined with a tag or size filter: filter by " +
@@ -147,10 +147,11 @@ func (r *Rule) validate() error {
 	case r.UploadDays != 0 && !r.isPrefixOnly():
 		return errors.New("AbortIncompleteMultipartUpload cannot be combined with a tag or size filter: filter " +
 			"by prefix only")
-	case r.NoncurrentKept < 0 || r.NoncurrentKept > NoncurrentKeptMax || r.NoncurrentKept > 0 && r.NoncurrentDays == 0:
+	case r.NoncurrentKept < 0 || r.NoncurrentKept > NoncurrentKeptMax ||
+		(r.NoncurrentKept > 0 && r.NoncurrentDays == 0):
 		return fmt.Errorf("NewerNoncurrentVersions %d: want 1 to %d, with NoncurrentDays", r.NoncurrentKept,
 			NoncurrentKeptMax)
-	case r.SizeMin < 0 || r.SizeMax < 0 || r.SizeMax != 0 && r.SizeMin > r.SizeMax:
+	case r.SizeMin < 0 || r.SizeMax < 0 || (r.SizeMax != 0 && r.SizeMin > r.SizeMax):
 		return fmt.Errorf("the size range of %d to %d bytes is invalid", r.SizeMin, r.SizeMax)
 	}
 	return errors.Join(validateTransitions(r.Transitions, false), validateTransitions(r.NoncurrentTransitions, true),

@@ -111,7 +111,7 @@ func validateTransitions(all []Transition, noncurrent bool) error {
 			return errors.New("the Date of a transition must be at midnight UTC")
 		case t.Date != 0 && (t.Days != 0 || noncurrent):
 			return errors.New("a transition cannot have a Date together with days, or for noncurrent versions")
-		case t.Kept < 0 || t.Kept > NoncurrentKeptMax || t.Kept > 0 && !noncurrent:
+		case t.Kept < 0 || t.Kept > NoncurrentKeptMax || (t.Kept > 0 && !noncurrent):
 			return fmt.Errorf("NewerNoncurrentVersions %d: want 1 to %d, for noncurrent versions only", t.Kept,
 				NoncurrentKeptMax)
 		}

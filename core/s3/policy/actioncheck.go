@@ -87,7 +87,7 @@ func (ps *parser) checkDenyHasResources(s *statement) {
 func (a *actionInfo) acceptsResource(pattern string) bool {
 	canStartWith := func(prefix string) bool {
 		wildcard := strings.IndexAny(pattern, "*?")
-		return strings.HasPrefix(pattern, prefix) || wildcard >= 0 && strings.HasPrefix(prefix, pattern[:wildcard])
+		return strings.HasPrefix(pattern, prefix) || (wildcard >= 0 && strings.HasPrefix(prefix, pattern[:wildcard]))
 	}
 	switch {
 	case a.name == ListAllMyBuckets:

@@ -110,7 +110,7 @@ func (ps *parser) parseCondition(c *condition, m jsonMember) bool {
 		c.values = append(c.values, value)
 	}
 
-	if len(c.values) == 0 || c.op == nil && len(c.values) != 1 {
+	if len(c.values) == 0 || (c.op == nil && len(c.values) != 1) {
 		ps.addProblem("Condition %s: %d values", c.key.name, len(c.values))
 	}
 	return true

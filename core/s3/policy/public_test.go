@@ -40,7 +40,7 @@ func TestPublicNetworks(t *testing.T) {
 			continue
 		}
 		private, err := p.WithoutPublicAccess("b")
-		if err != nil || private.IsPublic() || !tt.public && len(private.statements) != len(p.statements) {
+		if err != nil || private.IsPublic() || (!tt.public && len(private.statements) != len(p.statements)) {
 			t.Errorf("%s: Private returned %s, %v", tt.name, private.Document(), err)
 		}
 	}

@@ -36,7 +36,7 @@ func (p *plain) covers(r *Request) bool {
 		resource += "/" + r.Object
 	}
 	keys := p.Principal["AWS"]
-	if !slices.Contains(keys, "*") && (r.Key == "" || !slices.Contains(keys, r.Key)) ||
+	if (!slices.Contains(keys, "*") && (r.Key == "" || !slices.Contains(keys, r.Key))) ||
 		!anyLike(p.Action, string(r.Action)) || !anyLike(p.Resource, resource) {
 		return false
 	}

@@ -34,7 +34,7 @@ func TestCheck(t *testing.T) {
 		if err == nil {
 			err = set.Check()
 		}
-		if (err == nil) != tt.ok || err != nil && !errors.Is(err, ErrInvalid) || !slices.Equal(set, tt.want) {
+		if (err == nil) != tt.ok || (err != nil && !errors.Is(err, ErrInvalid)) || !slices.Equal(set, tt.want) {
 			t.Errorf("%.40q: %q, %v", tt.header, set, err)
 		}
 		if again, err := Parse(set.String()); err != nil || !slices.Equal(again, set) {

@@ -93,8 +93,8 @@ func TestCheck(t *testing.T) {
 	}
 	for _, c := range tests {
 		err := c.site.Check()
-		if (err != nil) != (c.want != "") || err != nil &&
-			(!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), c.want)) {
+		if (err != nil) != (c.want != "") || (err != nil &&
+			(!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("%+v: %v; want %q", c.site, err, c.want)
 		}
 	}

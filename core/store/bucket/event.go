@@ -55,5 +55,5 @@ func CheckEventPattern(pattern string) error {
 
 func matchesEvent(pattern, event string) bool {
 	start, open := strings.CutSuffix(pattern, "*")
-	return event == pattern || open && strings.HasPrefix(event, start)
+	return event == pattern || (open && strings.HasPrefix(event, start))
 }

@@ -206,7 +206,7 @@ func (s Set) countEntries(r kv.Reader) (n int) {
 
 // isActive reports whether background work must watch the row, which is then flagged.
 func (r writeLockRow) isActive() bool {
-	return r.State == writesLocked || r.State == writesOpen && r.Consumers != 0
+	return r.State == writesLocked || (r.State == writesOpen && r.Consumers != 0)
 }
 
 // writeLockHooks returns the hooks that flag the active rows of the write lock table.

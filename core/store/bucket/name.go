@@ -22,8 +22,8 @@ func CheckName(name string) error {
 
 	for i := range len(name) {
 		c := name[i]
-		alnum := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
-		if !alnum && (c != '-' && c != '.' || i == 0 || i == len(name)-1) {
+		alnum := (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9')
+		if !alnum && ((c != '-' && c != '.') || i == 0 || i == len(name)-1) {
 			return bad("only lower-case letters, digits, hyphens and dots, a letter or digit at both ends")
 		}
 	}

@@ -66,7 +66,7 @@ func (n NotificationRule) Matches(event, key string) bool {
 // URL-encoded, whereas other stores take them literally, so both forms match.
 func (n NotificationRule) matchesFilter(has func(key, filter string) bool, key, filter string) bool {
 	decoded, err := url.QueryUnescape(filter)
-	return has(key, filter) || n.Webhook != "" && err == nil && has(key, decoded)
+	return has(key, filter) || (n.Webhook != "" && err == nil && has(key, decoded))
 }
 
 // validate checks the rule's ID, events and filters.

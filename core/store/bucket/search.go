@@ -97,7 +97,7 @@ func (n *nameRange) seek(r kv.Reader, from string, q *SearchQuery) {
 	start, end := n.set.entryKey(max(from, n.prefix, q.Prefix)), kv.PrefixEnd(n.set.entryKey(""))
 	r.Ascend(start, end, func(key, _ []byte) bool {
 		_, name := parseIndexEntry(key)
-		if !strings.HasPrefix(name, n.prefix) || !strings.HasPrefix(name, q.Prefix) || n.exact && name != n.prefix {
+		if !strings.HasPrefix(name, n.prefix) || !strings.HasPrefix(name, q.Prefix) || (n.exact && name != n.prefix) {
 			return false
 		}
 		if strings.Contains(name, q.Text) {

@@ -96,7 +96,7 @@ func TestDeletionDoesNotCopyContent(t *testing.T) {
 	c := newTestCluster(t, 1, 0)
 	a, data := c.nodes[0], string(content(1, InlineMax))
 	check := func(name string, mayRead bool, f func()) {
-		if cost := c.measure(f); cost.writtenBytes >= InlineMax || cost.readBytes >= InlineMax && !mayRead {
+		if cost := c.measure(f); cost.writtenBytes >= InlineMax || (cost.readBytes >= InlineMax && !mayRead) {
 			t.Errorf("%s: %+v", name, cost)
 		}
 	}

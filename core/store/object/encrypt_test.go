@@ -132,8 +132,8 @@ func TestEncryptedParts(t *testing.T) {
 			}
 			for i, data := range [][]byte{one, two} {
 				sums := o.Parts()[i].Checksums
-				if err == nil && (len(sums) > 0) != (key != nil) ||
-					len(sums) > 0 && sums[0].Value != legibleSum(tagOf(data)) {
+				if (err == nil && (len(sums) > 0) != (key != nil)) ||
+					(len(sums) > 0 && sums[0].Value != legibleSum(tagOf(data))) {
 					err = fmt.Errorf("part %d has the checksums %v", i+1, sums)
 				}
 			}

@@ -338,7 +338,7 @@ func (h *history) expire(k Key) error {
 			return err
 		}
 		for i, v := range before {
-			if i > kept && before[i-1].old || len(before) == 1 && v.data == "" {
+			if (i > kept && before[i-1].old) || (len(before) == 1 && v.data == "") {
 				if _, err := s.Head(ctx, testBucket, k, v.name); errors.Is(err, ErrNoSuchVersion) {
 					h.drop(k, v.name)
 				}

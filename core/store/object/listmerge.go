@@ -35,7 +35,7 @@ func (p ListPage) Merge(o ListPage, maxEntries int) ListPage {
 	out := ListPage{Truncated: p.Truncated || o.Truncated || len(all) > maxEntries, NextKey: p.NextKey}
 	token := p.NextToken
 	for n, name := range slices.Sorted(maps.Keys(all)) {
-		if n == maxEntries || p.Truncated && name > end || o.Truncated && name > o.NextKey {
+		if n == maxEntries || (p.Truncated && name > end) || (o.Truncated && name > o.NextKey) {
 			break
 		}
 		next := table.AfterKey([]byte(name))

@@ -100,7 +100,7 @@ type versionsEnd struct {
 
 // covers reports whether v is listed at or before the position.
 func (e *versionsEnd) covers(v listedVersion) bool {
-	return v.prefix && v.key == e.key || v.compare(listedVersion{key: e.key, order: e.order}) <= 0
+	return (v.prefix && v.key == e.key) || v.compare(listedVersion{key: e.key, order: e.order}) <= 0
 }
 
 // sortKeyLimit returns the lowest sort key that follows all version rows of the position's key or prefix.
@@ -457,7 +457,7 @@ func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 // "" for the null version, whose ID does not reveal its age, and for an invalid ID.
 func VersionRank(id string) string {
 	raw, err := base64.RawURLEncoding.DecodeString(id)
-	if err != nil || len(raw) != model.BallotOrderLen && len(raw) != 2*model.BallotOrderLen {
+	if err != nil || (len(raw) != model.BallotOrderLen && len(raw) != 2*model.BallotOrderLen) {
 		return ""
 	}
 	return string(raw)

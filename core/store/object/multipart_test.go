@@ -538,7 +538,7 @@ func TestListParts(t *testing.T) {
 			after := 0
 			for i := 0; ; {
 				parts, more, info, err := s.Uploads().ListParts(ctx, testBucket, u.k, u.id, after, max)
-				if err != nil || info.ID != u.id || more != (i+len(parts) < 30) || more && len(parts) != max {
+				if err != nil || info.ID != u.id || more != (i+len(parts) < 30) || (more && len(parts) != max) {
 					return fmt.Errorf("%d parts after %d, more %v: %v", len(parts), after, more, err)
 				}
 				for _, p := range parts {

@@ -33,7 +33,7 @@ func TestAssemble(t *testing.T) {
 				want = &all[i]
 			}
 		}
-		if ok != (want != nil) || ok && got.owner != want.owner {
+		if ok != (want != nil) || (ok && got.owner != want.owner) {
 			t.Fatalf("picked %+v of %+v", got, all)
 		}
 	})
@@ -61,7 +61,7 @@ func TestAssemble(t *testing.T) {
 		{o: CompleteOptions{Parts: refs("bc"), Size: -1}, want: ErrPartTooSmall},
 	} {
 		v, infos, err := assembleParts(all, test.o, PartSizeMin)
-		if !errors.Is(err, test.want) || err == nil && (len(infos) != 2 || v.Size != PartSizeMin+5) {
+		if !errors.Is(err, test.want) || (err == nil && (len(infos) != 2 || v.Size != PartSizeMin+5)) {
 			t.Errorf("%+v: %+v, %v", test.o, v, err)
 		}
 		if err == nil && (v.BlockSizeOf(v.Parts[0]) != 8 || v.BlockSizeOf(v.Parts[1]) != 9) {
@@ -99,8 +99,8 @@ func FuzzMarkers(f *testing.F) {
 			}
 		}
 		sort, err := model.VersionSortKey(Key(key), marker)
-		if err != nil && !errors.Is(err, ErrBadVersion) ||
-			err == nil && model.UnescapePrefix(sort[:model.EscapedKeyLen(sort)]) != key {
+		if (err != nil && !errors.Is(err, ErrBadVersion)) ||
+			(err == nil && model.UnescapePrefix(sort[:model.EscapedKeyLen(sort)]) != key) {
 			t.Errorf("version %q of %q: %q, %v", marker, key, sort, err)
 		}
 	})

@@ -130,7 +130,7 @@ func TestJobFinishesChange(t *testing.T) {
 			}
 		}
 		ofVersion := change.visible(b.head(v))
-		if ofObject != ofVersion || ofVersion != (*result == nil) && !errors.Is(*result, quorum.ErrUnknown) {
+		if ofObject != ofVersion || (ofVersion != (*result == nil) && !errors.Is(*result, quorum.ErrUnknown)) {
 			t.Errorf("%s cut after %v: visible in the object: %v, in the version: %v, result: %v",
 				change.name, delay, ofObject, ofVersion, *result)
 		}

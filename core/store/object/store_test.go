@@ -183,7 +183,7 @@ func TestRemove(t *testing.T) {
 		}
 		errs := removeAll(ctx, s, "a", "", "b", "a")
 		for i, err := range errs {
-			if (err != nil) != (i == 1) || i == 1 && !errors.Is(err, ErrBadKey) {
+			if (err != nil) != (i == 1) || (i == 1 && !errors.Is(err, ErrBadKey)) {
 				return fmt.Errorf("key %d: %v", i, err)
 			}
 		}

@@ -242,7 +242,7 @@ func TestListedVersions(t *testing.T) {
 	for size := 1; size < 12; size++ {
 		got := a.versions(VersionsQuery{Delimiter: "/", Max: size})
 		if want := []string{of("a"), "d/", of("e"), of("e\x00")}; len(strings.Fields(got)) != 13 ||
-			size == 1 && got != strings.Join(want, " ") {
+			(size == 1 && got != strings.Join(want, " ")) {
 			t.Errorf("folded in pages of %d: %s", size, got)
 		}
 		if got := a.versions(VersionsQuery{Prefix: "d/x", Max: size}); got != of("d/x") {

@@ -146,7 +146,7 @@ func (v Version) parse() (e object.ExportedVersion, err error) {
 	e.Key, e.Version, e.Marker, e.Size, e.ETag = object.Key(v.Key), v.ID, v.Marker, v.Size, v.ETag
 	e.Modified, e.FirstWritten, e.Renamed = v.Modified, v.Written, v.Renamed
 	order, err := hex.DecodeString(v.Write)
-	if err != nil || len(order) != model.BallotOrderLen && len(order) != len(e.Order) {
+	if err != nil || (len(order) != model.BallotOrderLen && len(order) != len(e.Order)) {
 		return e, fmt.Errorf("write %.80q: want the value from a listing", v.Write)
 	}
 	copy(e.Order[:], order)

@@ -38,7 +38,7 @@ func TestDiskWarnings(t *testing.T) {
 		list := diskWarnings(f, membership.Status{Layout: version})
 		if len(list) != 1 || list[0].Kind != test.kind || !strings.Contains(list[0].Text, test.text) ||
 			strings.Contains(list[0].Text, "%!") || f.DiskState() != test.state ||
-			test.replicas == 1 && strings.Contains(list[0].Text, "other nodes") {
+			(test.replicas == 1 && strings.Contains(list[0].Text, "other nodes")) {
 			t.Errorf("%+v: state %b, warnings %+v", test, f.DiskState(), list)
 		}
 	}

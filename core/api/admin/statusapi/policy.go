@@ -96,7 +96,7 @@ func (h *Handler) findMisplacedConditionKeys() ([]string, error) {
 	}
 	last := h.PolicyScan.last.Load()
 	if last != nil &&
-		(last.settings == settings || count > policyScanCheapMax && h.Env.Now() < last.began+policyScanPause) {
+		(last.settings == settings || (count > policyScanCheapMax && h.Env.Now() < last.began+policyScanPause)) {
 		return last.buckets, nil
 	}
 

@@ -24,7 +24,7 @@ func (h *Handler) reclaimWarnings(f nodeinfo.Process, c membership.Status) (list
 	var hasTrash, hasVersions, hasMail bool
 	for _, b := range buckets {
 		hasTrash = hasTrash || b.Trash
-		hasVersions = hasVersions || !b.Trash && b.Versioning != bucket.Unversioned
+		hasVersions = hasVersions || (!b.Trash && b.Versioning != bucket.Unversioned)
 		hasMail = hasMail || b.Owner == h.MailKey
 	}
 

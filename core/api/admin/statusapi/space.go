@@ -164,7 +164,7 @@ func (e UsageEntry) withFreeBytes(available int64) UsageEntry {
 	if e.Quota.Bytes > 0 {
 		e.FreeBytes = max(0, min(available, e.Quota.Bytes-e.Bytes))
 	}
-	if e.Quota.Objects > 0 && e.Objects >= e.Quota.Objects || e.Quota.Bytes > 0 && e.TrashBytes >= e.Quota.Bytes {
+	if (e.Quota.Objects > 0 && e.Objects >= e.Quota.Objects) || (e.Quota.Bytes > 0 && e.TrashBytes >= e.Quota.Bytes) {
 		e.FreeBytes = 0
 	}
 	return e

@@ -69,7 +69,7 @@ func TestWarnings(t *testing.T) {
 		f, c = healthyProcess, clusterOf(t, 2, "paris", "lyon")
 		change()
 		got := slices.Concat(processWarnings(f, c), layoutWarnings(f, c), h.peerWarnings(c, noSurvey))
-		if !strings.Contains(got.String(), want) || want == "" && len(got) > 0 {
+		if !strings.Contains(got.String(), want) || (want == "" && len(got) > 0) {
 			t.Errorf("got the warnings %q, want %q", got, want)
 		}
 	}

@@ -79,9 +79,9 @@ var (
 
 // Is reports whether the error's code corresponds to the sentinel error target.
 func (e *Error) Is(target error) bool {
-	return target == ErrNoSuchItem && e.Code == "NoSuchKey" ||
-		target == ErrMarkerExpired && e.Code == "MarkerExpired" ||
-		target == ErrPrecondition && e.Code == "PreconditionFailed"
+	return (target == ErrNoSuchItem && e.Code == "NoSuchKey") ||
+		(target == ErrMarkerExpired && e.Code == "MarkerExpired") ||
+		(target == ErrPrecondition && e.Code == "PreconditionFailed")
 }
 
 // Response is an HTTP response with its complete body.

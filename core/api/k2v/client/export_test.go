@@ -23,7 +23,7 @@ func TestReadExport(t *testing.T) {
 		{text: `{}`, want: "expected an item"},
 	} {
 		err := ReadExport(strings.NewReader(c.text), func(Entry) error { return nil })
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%q: error %v, want %q", c.text, err, c.want)
 		}
 	}

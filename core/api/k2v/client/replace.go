@@ -89,7 +89,7 @@ func (c *Client) readEntries(ctx context.Context, entries []Entry) ([]currentIte
 	if lost && len(entries) == 1 {
 		return []currentItem{{lost: true}}, nil
 	}
-	if lost || refused && refusal.Code == "InvalidRequest" && len(entries) > 1 {
+	if lost || (refused && refusal.Code == "InvalidRequest" && len(entries) > 1) {
 		first, err := c.readEntries(ctx, entries[:len(entries)/2])
 		if err != nil {
 			return nil, err

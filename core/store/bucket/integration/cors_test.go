@@ -47,7 +47,7 @@ func TestCORS(t *testing.T) {
 		w.run(time.Second)
 		for i := range 3 {
 			got := see(i)
-			if len(got) != len(rules) || len(got) > 0 && got[0].Origins[0] != rules[0].Origins[0] {
+			if len(got) != len(rules) || (len(got) > 0 && got[0].Origins[0] != rules[0].Origins[0]) {
 				t.Errorf("round %d, node %d: %+v", round, i, got)
 			}
 		}

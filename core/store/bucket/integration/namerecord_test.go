@@ -43,7 +43,7 @@ func TestOneCreatorWins(t *testing.T) {
 		w.run(time.Second)
 		for i := range 3 {
 			b, err := w.find(i, "photos")
-			if err != nil || len(won) == 1 && b.Owner != won[0] {
+			if err != nil || (len(won) == 1 && b.Owner != won[0]) {
 				t.Errorf("seed %d, node %d: %+v, %v; want one of %v", seed, i, b, err, won)
 			}
 		}

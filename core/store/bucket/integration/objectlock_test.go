@@ -38,7 +38,7 @@ func TestObjectLockRequiresVersioning(t *testing.T) {
 		if err == nil && !enabled {
 			locked++
 		}
-		if (now.ObjectLock != nil) != (err == nil) || err == nil && now.Versioning != bucket.Versioned {
+		if (now.ObjectLock != nil) != (err == nil) || (err == nil && now.Versioning != bucket.Versioned) {
 			t.Errorf("after %v: %v, %+v, %v", after, err, now.ObjectLock, now.Versioning)
 		}
 	}

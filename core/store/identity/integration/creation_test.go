@@ -46,7 +46,7 @@ func (tc *testCluster) raceCreations(id identity.KeyID, cutAfter time.Duration) 
 
 	k, err := tc.Machines[2].Node.Identities().LocalKey(id)
 	hasFirst, hasSecond := k.Policy != "", k.Name != ""
-	if hasFirst && hasSecond || errs[0] == nil && !hasFirst || errs[1] == nil && !hasSecond {
+	if (hasFirst && hasSecond) || (errs[0] == nil && !hasFirst) || (errs[1] == nil && !hasSecond) {
 		err = fmt.Errorf("%s, cut after %v: it has the policy %q and the name %q after %v", id, cutAfter, k.Policy,
 			k.Name, errs)
 	}

@@ -296,7 +296,7 @@ func (t *Tables) onChangeMerged(tx *replica.Tx, at replica.Address, old *ChangeR
 // reportRetractedVersion appends the deletion of a version ID to the feed if the ID was retracted after the consumer
 // may have published it, so that a mirror does not keep it forever.
 func (t *Tables) reportRetractedVersion(tx *replica.Tx, at replica.Address, old *ChangeRow, c ChangeRow) error {
-	if !c.needsCorrection() || old != nil && old.needsCorrection() {
+	if !c.needsCorrection() || (old != nil && old.needsCorrection()) {
 		return nil
 	}
 

@@ -68,7 +68,7 @@ func (h *Header) UnmarshalCBOR(data []byte) error {
 	if err := codec.Unmarshal(data, &s); err != nil {
 		return err
 	}
-	if !s.Code.Known() || s.Code != 0 && s.UserName != "" {
+	if !s.Code.Known() || (s.Code != 0 && s.UserName != "") {
 		return fmt.Errorf("unknown header %d %.80q", s.Code, s.UserName)
 	}
 	*h = Header{Name: headerNames[s.Code] + s.UserName, Value: s.Value}

@@ -97,7 +97,7 @@ func (t *Tables) FirstContentSortKey(v Version, key []byte, offset int64, part i
 // PartRange returns the byte range of part number n. Errors: ErrInvalidPart.
 func (v Version) PartRange(n int) (off, length int64, err error) {
 	for i, p := range v.PartList() {
-		if i+1 == n && !v.Multipart || p.Number == n && v.Multipart {
+		if (i+1 == n && !v.Multipart) || (p.Number == n && v.Multipart) {
 			return off, p.Size, nil
 		}
 		off += p.Size

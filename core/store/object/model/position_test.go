@@ -51,11 +51,11 @@ func TestLocate(t *testing.T) {
 		for off := int64(-2); off < v.Size+3; off++ {
 			at, ok := v.LocateOffset(off)
 			inside := off >= 0 && off < int64(len(all))
-			if ok != inside || ok && at != all[off] {
+			if ok != inside || (ok && at != all[off]) {
 				t.Fatalf("byte %d of %+v: %+v, %v", off, v, at, ok)
 			}
-			if begin := v.StartOffset(off, 0); off >= 0 && begin != off || off < 0 &&
-				begin != max(0, v.Size+off) {
+			if begin := v.StartOffset(off, 0); (off >= 0 && begin != off) || (off < 0 &&
+				begin != max(0, v.Size+off)) {
 				t.Fatalf("offset %d of %d begins at %d", off, v.Size, begin)
 			}
 		}

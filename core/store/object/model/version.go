@@ -89,7 +89,7 @@ func VersionSortKey(k Key, name string) ([]byte, error) {
 		return NullSortKey(k), nil
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(name)
-	if err != nil || len(raw) != BallotOrderLen && len(raw) != 2*BallotOrderLen {
+	if err != nil || (len(raw) != BallotOrderLen && len(raw) != 2*BallotOrderLen) {
 		return nil, fmt.Errorf("%w %.80q", ErrBadVersion, name)
 	}
 	var p VersionOrder

@@ -19,7 +19,7 @@ func FuzzCORSXML(f *testing.F) {
 		rules, err := parseCORS(b)
 		if err != nil {
 			f := s3err.From(err, true)
-			if f.Status >= 500 && f.Name != "NotImplemented" || len(f.ClientMessage()) > 4096 {
+			if (f.Status >= 500 && f.Name != "NotImplemented") || len(f.ClientMessage()) > 4096 {
 				t.Fatalf("%q: %v", b, err)
 			}
 			return

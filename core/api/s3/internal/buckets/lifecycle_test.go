@@ -49,7 +49,7 @@ func FuzzLifecycleXML(f *testing.F) {
 		rules, err := parseLifecycle(b)
 		if err != nil {
 			f := s3err.From(err, true)
-			if f.Status >= 500 && f.Name != "NotImplemented" || len(f.ClientMessage()) > 9000 {
+			if (f.Status >= 500 && f.Name != "NotImplemented") || len(f.ClientMessage()) > 9000 {
 				t.Fatalf("%q: %v", b, err)
 			}
 			return

@@ -121,7 +121,7 @@ func escapeControls(b []byte) []byte {
 				digits, base = digits[1:], 16
 			}
 			n, err := strconv.ParseInt(strings.TrimSuffix(digits, ";"), base, 32)
-			if err != nil || n != '%' && s3xml.IsChar(rune(n)) {
+			if err != nil || (n != '%' && s3xml.IsChar(rune(n))) {
 				return found
 			}
 			text = string(rune(n))

@@ -130,7 +130,7 @@ func movedHeaders(r *request.Request, a *access.Authorization, from *bucket.Buck
 	}
 	fields := headersWithTags(r, tags)
 	for _, h := range source.Headers {
-		if h.Name == request.HeaderRedirect || h.Name == object.HeaderClass && h.Value != a.Bucket.StorageClass {
+		if h.Name == request.HeaderRedirect || (h.Name == object.HeaderClass && h.Value != a.Bucket.StorageClass) {
 			fields[h.Name] = []string{h.Value}
 		}
 	}

@@ -121,7 +121,7 @@ func IsSubresource(param string) bool { return param != "" && byParam[param] != 
 func Find(method string, level Level, param string, hasCopySource bool) (found *Operation) {
 	for _, o := range byParam[param] {
 		switch {
-		case o.Level != level || o.Method != method && !(o.AlsoPost && method == post):
+		case o.Level != level || (o.Method != method && !(o.AlsoPost && method == post)):
 		case o.CopySource == hasCopySource:
 			return o
 		case !o.CopySource:

@@ -119,7 +119,7 @@ func trimHeaderValue(value string) string { return strings.Trim(value, " \t") }
 
 // HasControlCharacter reports whether a value contains a character that HTTP does not allow in a header.
 func HasControlCharacter(value string) bool {
-	return strings.ContainsFunc(value, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f })
+	return strings.ContainsFunc(value, func(r rune) bool { return (r < ' ' && r != '\t') || r == 0x7f })
 }
 
 // bodyRequest returns the request as package auth needs it to verify the body: the real headers, which

@@ -135,7 +135,7 @@ func (r *Request) storedChecksumAlgorithm(sent auth.Algorithm) (auth.Algorithm, 
 // default checksum, and every CRC if none was sent.
 func extraPartHashers(sent auth.Algorithm) (all []*auth.Hasher) {
 	for a := auth.CRC32; a <= auth.CRC64NVME; a++ {
-		if sent == auth.NoAlgorithm || a == DefaultChecksum && a != sent {
+		if sent == auth.NoAlgorithm || (a == DefaultChecksum && a != sent) {
 			all = append(all, auth.NewHasher(auth.HasherOptions{SkipMD5: true, Algorithm: a}))
 		}
 	}

@@ -84,7 +84,7 @@ func (p *Preconditions) FailedHeader(info *object.Info, now time.Time) string {
 		if etagMatches(p.noneMatch, info.ETag, true) {
 			return IfNoneMatch
 		}
-	case p.modified.IsZero() || p.modified.After(now) && p.modified.After(modified):
+	case p.modified.IsZero() || (p.modified.After(now) && p.modified.After(modified)):
 	case !modified.After(p.modified):
 		return IfModifiedSince
 	}

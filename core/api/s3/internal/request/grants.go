@@ -42,7 +42,7 @@ func (r *Request) ParseGrantHeaders() error {
 			for item := range strings.SplitSeq(list, ",") {
 				kind, grantee, _ := strings.Cut(item, "=")
 				kind, grantee = strings.ToLower(strings.TrimSpace(kind)), strings.Trim(grantee, `" `)
-				if grantee == "" || kind != "id" && kind != "uri" && kind != "emailaddress" {
+				if grantee == "" || (kind != "id" && kind != "uri" && kind != "emailaddress") {
 					return s3err.InvalidArgument(strings.ToLower(h.name), s3err.Sanitize(list),
 						`Each grantee must have the form id="KEY" or uri="GROUP".`)
 				}

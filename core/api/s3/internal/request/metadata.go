@@ -36,7 +36,7 @@ func ExtractStoredHeaders(fields http.Header) ([]object.Header, error) {
 		if name == "Content-Encoding" && value != "" {
 			value = auth.StripChunkedEncoding(value)
 		}
-		if value == "" || name == object.HeaderClass && value == object.ClassStandard {
+		if value == "" || (name == object.HeaderClass && value == object.ClassStandard) {
 			continue
 		}
 		if name == HeaderRedirect {

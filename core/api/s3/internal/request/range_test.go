@@ -18,7 +18,7 @@ func FuzzRange(f *testing.F) {
 			return
 		}
 		e, err := ParseRange(value).resolveForSize(size)
-		if err == nil && (e.Off < 0 || e.Length < 0 || e.Off+e.Length > size || e.Partial && e.Length == 0) {
+		if err == nil && (e.Off < 0 || e.Length < 0 || e.Off+e.Length > size || (e.Partial && e.Length == 0)) {
 			t.Fatalf("%q of %d bytes: %+v", value, size, e)
 		}
 	})

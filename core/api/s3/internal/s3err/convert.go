@@ -126,7 +126,7 @@ func From(err error, writes bool) *Error {
 		writes = false // retrying cannot help, whether or not the write was stored
 	}
 	for _, k := range errorKinds {
-		if !errors.Is(err, k.kind) || k.code == "OutcomeUnknown" && !writes {
+		if !errors.Is(err, k.kind) || (k.code == "OutcomeUnknown" && !writes) {
 			continue
 		}
 		message := ""

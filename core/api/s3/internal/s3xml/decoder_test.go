@@ -21,7 +21,7 @@ func TestXMLLimits(t *testing.T) {
 			"text":       strings.Repeat("a", xmlTokenSizeMax-1+more),
 		} {
 			err := Unmarshal([]byte("<Root>"+inner+"</Root>"), "Root", &struct{}{})
-			if more == 0 && err != nil || more > 0 && !errors.Is(err, errXMLLimits) {
+			if (more == 0 && err != nil) || (more > 0 && !errors.Is(err, errXMLLimits)) {
 				t.Errorf("%s, %d beyond the bound: %v", name, more, err)
 			}
 		}

@@ -12,7 +12,7 @@ func AppendPercentEncoded(dst []byte, s string) []byte {
 	const digits = "0123456789ABCDEF"
 	for i := range len(s) {
 		c := s[i]
-		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' ||
+		if ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') ||
 			c == '-' || c == '.' || c == '_' || c == '~' || c == '/' {
 			dst = append(dst, c)
 			continue
@@ -156,7 +156,7 @@ func appendXMLChars(dst []byte, s string, exact bool) []byte {
 			dst = append(dst, "&lt;"...)
 		case r == '>':
 			dst = append(dst, "&gt;"...)
-		case r == '\r' || exact && !IsChar(r):
+		case r == '\r' || (exact && !IsChar(r)):
 			dst = append(strconv.AppendInt(append(dst, "&#x"...), int64(r), 16), ';')
 		case !IsChar(r):
 			dst = append(dst, "\ufffd"...)
@@ -179,5 +179,5 @@ var needsNoXMLEscape = func() (is [256]bool) {
 
 // IsChar reports whether XML 1.0 allows the character.
 func IsChar(r rune) bool {
-	return r >= ' ' && r != 0xfffe && r != 0xffff || r == '\t' || r == '\n' || r == '\r'
+	return (r >= ' ' && r != 0xfffe && r != 0xffff) || r == '\t' || r == '\n' || r == '\r'
 }
