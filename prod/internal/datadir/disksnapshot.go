@@ -122,7 +122,7 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 		switch isForeign := s.mayBeForeign(place); {
 		case watchdog.Err() != nil: // the disk has just hung, so its answers mean nothing
 			isDiskAway = true
-		case !isEnabled:
+		case !isEnabled && !isForeign:
 			s.retired = append(s.retired, place)
 		case isForeign && len(cluster) == 0:
 			err = errors.Join(err, fmt.Errorf("this node belongs to no cluster: if it was reset, join its cluster "+

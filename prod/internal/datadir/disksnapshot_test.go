@@ -382,6 +382,22 @@ func TestDrainKeepsDiskSnapshot(t *testing.T) {
 	})
 }
 
+// Switching the snapshot off is a statement about this node's metadata. Another node's may have no other copy.
+func TestDisabledDiskSnapshotSparesThatOfAnotherNode(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d := start(t, opts)
+		mustSucceed(t, updateDiskSnapshot(t, d, true), d.StopWithShortTimeout())
+		mustSucceed(t, os.WriteFile(place.ownerPath(), []byte("cluster 01\nnode 02\n"), 0o600))
+
+		opts.Config.Metadata.DiskSnapshot = false
+		start(t, opts)
+		if !place.exists() {
+			t.Error("the snapshot of another node was deleted")
+		}
+	})
+}
+
 func TestDiskSnapshotReclaimsTemporaryFile(t *testing.T) {
 	onSmallDisk(t, func(mount string) {
 		opts, place := diskSnapshotOptions(t, mount)
