@@ -97,7 +97,8 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 
 	// The store cannot reuse space while a snapshot is open, so most of the work is done before. A file may vanish
 	// or still be growing now, which the second round corrects.
-	w.job.BeginPass(w.kv.Stats().SizeBytes)
+	w.job.BeginPass(2 * w.kv.Stats().SizeBytes) // the check reads everything again
+	defer w.job.EndPass()
 	for _, file := range files {
 		if err := w.copyValueFile(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err

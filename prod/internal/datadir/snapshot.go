@@ -295,12 +295,13 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 
 	w := &pacedSnapshotWriter{env: s.env, job: s.job, pause: s.pause, noSync: s.noSync, ctx: ctx, file: f,
 		evicts: s.kv.ExceedsMemory()}
-	err = s.kv.WriteSnapshot(w, func(bytes int64, valueFiles []string) error {
-		bytes += s.copiedValueBytes()
+	defer s.job.EndPass()
+	err = s.kv.WriteSnapshot(w, func(treeBytes int64, valueFiles []string) error {
+		bytes := treeBytes + s.copiedValueBytes()
 		if err := s.space.admitSnapshot(f, bytes, s.prefix == upgradePrefix); err != nil {
 			return err
 		}
-		s.job.BeginPass(bytes)
+		s.job.BeginPass(bytes + treeBytes) // the check reads the tree again
 		err := placeValueFiles(path, valueFiles, func(to, from string) error { return s.addValueFile(ctx, to, from) })
 		return errors.Join(err, point.Pass("datadir/snapshot-linked"))
 	})

@@ -88,6 +88,12 @@ func TestSnapshots(t *testing.T) {
 	if s.nextDelay() != s.tuning.SnapshotRetry {
 		t.Errorf("the first is due in %v", s.nextDelay())
 	}
+	s.verify = func(ctx context.Context, path, valueDir string) error {
+		if state := s.job.State(); state.Done >= state.Total {
+			t.Errorf("the job seems finished before the snapshot is checked: %+v", state)
+		}
+		return d.checkSnapshotQuickly(ctx, path, valueDir)
+	}
 	stop, stopped := make(chan struct{}), make(chan error)
 	client := s3Client(t, d)
 	go func() {
