@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 
 	"go.etcd.io/bbolt"
 
@@ -43,18 +42,13 @@ func (s *Store) markIfDamaged(path string, err error) {
 //
 // Errors: kv.ErrFailed if the corruption cannot be corrected.
 func (s *Store) verifyFile(path string, size int64, marked bool) error {
-	if size > 0 && (marked || size <= s.opts.VerifyBytes) {
-		err := withReadOnlyDB(s.dir, path, s.opts.LockTimeout, func(db *bbolt.DB) error {
-			return db.View(func(tx *bbolt.Tx) error { return s.verifyOrRepair(tx, path, marked) })
-		})
-		if err != nil {
-			return err
-		}
+	isDue := marked || size <= s.opts.VerifyBytes
+	if size == 0 || !isDue {
+		return nil
 	}
-	if marked {
-		return s.dir.Remove(path + markerSuffix)
-	}
-	return nil
+	return withReadOnlyDB(s.dir, path, s.opts.LockTimeout, func(db *bbolt.DB) error {
+		return db.View(func(tx *bbolt.Tx) error { return s.verifyOrRepair(tx, path, marked) })
+	})
 }
 
 func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string, marked bool) error {
@@ -146,13 +140,10 @@ func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
 		return err
 	}
 	err = errors.Join(s.copyCorrected(tx, db), durable.SyncWith(fresh, db.Sync), db.Close())
-	if err == nil {
-		err = s.dir.Rename(fresh, path)
-	}
 	if err != nil {
 		return err
 	}
-	return s.dir.SyncDir(filepath.Dir(path)) // before the marker is removed
+	return s.dir.Rename(fresh, path) // openFile syncs the directory before it removes the marker
 }
 
 func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {
