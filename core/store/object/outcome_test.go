@@ -59,6 +59,22 @@ func TestReplannedWrite(t *testing.T) {
 	}
 }
 
+// Two replicas refuse a deletion because the versioning has changed, and the coordinator then fails to read the new
+// state. It cannot know what the third replica has done.
+func TestRefusedDeletionWithoutRetryHasUnknownOutcome(t *testing.T) {
+	c := newSpeculatingCluster(t, "")
+	a := c.nodes[0]
+	c.setBucketAt(c.nodes[:2], bucket.Versioned, 0)
+	c.inject(requestFault{from: a, to: "abc", method: "table.ranges"})
+
+	err := a.do(func(ctx context.Context, s *Store) error {
+		return s.Remove(ctx, plainBucket, []RemoveRequest{{Key: "k"}})[0].Err
+	})
+	if !errors.Is(err, quorum.ErrUnknown) {
+		t.Errorf("%v, want %v", err, quorum.ErrUnknown)
+	}
+}
+
 // One replica has missed the enabling of versioning, and another is unreachable. The first must not talk the
 // coordinator into a write without a version, which would later replace the object from before versioning.
 func TestOutdatedReplicaDoesNotChooseVersioning(t *testing.T) {

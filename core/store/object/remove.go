@@ -312,9 +312,12 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 		return refused
 	})
 
-	// All requests for one key share its outcome.
+	// All requests for one key share its outcome. That is still a refusal if the retry could not begin.
 	for _, i := range indexes {
 		results[i] = results[first[removals[i].Key]]
+		if err := results[i].Err; err != nil {
+			results[i].Err = asUnknownOutcome("deletion of "+model.QuoteKey(removals[i].Key), err)
+		}
 	}
 }
 
