@@ -83,7 +83,7 @@ func CoordinatorError(op, subject string, cause error, unknown bool) *Error {
 }
 
 // WrapPartialFailure wraps the error of a multi-step operation in which one step failed after an earlier step may
-// have taken effect. The result always matches ErrUnknown. Incomplete returns nil if err is nil.
+// have taken effect. The result always matches ErrUnknown, except that it is nil if err is nil.
 func WrapPartialFailure(subject string, err error) error {
 	if err == nil || errors.Is(err, ErrUnknown) {
 		return err
