@@ -148,7 +148,7 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	// The incarnation holds what is fixed when a bucket is created, such as its owner. Creation normally
 	// grants the owner access, and the saved grants follow in a second step. An interruption in between must
 	// not leave the owner with a permission that had been revoked, so the bucket is then created without that
-	// grant.
+	// grant. Nodes can store such an incarnation only from the feature level of FeatureBackups.
 	incarnation := row.Incarnation.Value
 	grant, _ := row.Grants.Get(incarnation.Owner)
 	isRevoked := incarnation.NoOwnerGrant || incarnation.ownerPermissions()&^grant.Value != 0

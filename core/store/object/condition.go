@@ -30,7 +30,7 @@ var ErrPrecondition = errors.New("precondition failed")
 var ErrConflict = table.ErrConflict
 
 // Condition is a precondition on the current object for a write or deletion, as in If-Match and
-// If-None-Match. The zero Condition always holds.
+// If-None-Match. The zero value means that the write has no condition; see IsSet.
 type Condition struct {
 	// Absent requires that the object does not exist.
 	Absent bool
@@ -47,7 +47,7 @@ type Condition struct {
 func (c Condition) IsSet() bool { return c.Absent || c.ETag != "" }
 
 // Check evaluates the condition against the ETag of the current object, where "" means that no object exists.
-// It returns nil if the write may proceed.
+// It returns nil if the write may proceed. The condition must be set.
 //
 // Errors: ErrPrecondition, ErrNoSuchKey.
 func (c Condition) Check(k Key, etag string) error {

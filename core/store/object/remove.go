@@ -312,7 +312,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 		return refused
 	})
 
-	// All requests for one key share its outcome. That is still a refusal if the retry could not begin.
+	// All requests for one key share its outcome. A refusal that could not be retried leaves that unknown.
 	for _, i := range indexes {
 		results[i] = results[first[removals[i].Key]]
 		if err := results[i].Err; err != nil {

@@ -76,7 +76,7 @@ func (s *Store) removeRecords(dir durable.Dir, h block.Hash, candidates []record
 		// Only the header tells which block a record belongs to. If it is missing, damaged or inaccessible,
 		// there is no evidence that the bytes may be destroyed, so the record is only dropped from the table.
 		// An error would let one bad pack hold up all removals. Other errors, such as a lack of descriptors,
-		// may pass.
+		// may be temporary, and are returned so that the removal is repeated.
 		f, err := s.openRecord(dir, r, os.O_RDONLY)
 		if isUnverifiable(err) || errors.Is(err, fs.ErrPermission) {
 			s.forget(&h, r)
