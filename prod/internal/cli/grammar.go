@@ -26,6 +26,7 @@ type commandGrammar struct {
 	Init    servercmd.Init    `cmd:"" help:"Create a cluster with this machine as its first node."`
 	Join    servercmd.Join    `cmd:"" help:"Add this machine to an existing cluster."`
 	Console accesscmd.Console `cmd:"" help:"Print a one-time sign-in link for the web console."`
+	Backup  backupcmd.Backup  `cmd:"" help:"Back up the whole cluster, and restore files."`
 
 	Bucket bucketcmd.Bucket `cmd:"" topic:"Buckets and data" help:"Manage buckets, their permissions and settings."`
 
@@ -73,7 +74,6 @@ type commandGrammar struct {
 	Disk     repaircmd.Disk     `cmd:"" help:"Replace a block disk, or repair its identity."`
 	Lost     repaircmd.Lost     `cmd:"" help:"List data that is lost for good, and clean up after it."`
 	GC       repaircmd.GC       `cmd:"" help:"Free the space of overwritten and deleted data early."`
-	Backup   backupcmd.Backup   `cmd:"" help:"Back up the whole cluster, and restore files."`
 	Snapshot repaircmd.Snapshot `cmd:"" help:"Take, list and restore snapshots of a node's metadata."`
 	Salvage  repaircmd.Salvage  `cmd:"" help:"Write the objects on stopped nodes' disks as ordinary files."`
 

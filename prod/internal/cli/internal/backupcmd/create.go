@@ -42,6 +42,13 @@ type createCmd struct {
 	findings *findings
 }
 
+// Help explains the secrets, which have no flags.
+func (createCmd) Help() string {
+	return "The backup is encrypted with a passphrase, which is read from GRANARY_PASSPHRASE or standard input. " +
+		"Keep a copy outside the cluster: nothing can be restored without it. The secret key of an S3 destination " +
+		"is read from GRANARY_BACKUP_SECRET."
+}
+
 // Run adds a run to a backup, and tells the cluster its outcome.
 func (c createCmd) Run(a *app.App) error {
 	server, err := a.NewAdminClient()

@@ -175,8 +175,8 @@ func (r *Recovery) printCredentials(a *app.App) {
 	}
 	for i, c := range r.Config.Credentials() {
 		if i == 0 {
-			fmt.Fprintln(out, "\nThese credentials will work again, even if they were revoked after the backup. "+
-				"Revoke them once the restore has finished:")
+			fmt.Fprintln(out, "\nThese credentials will work again unless they have expired. If you revoked any "+
+				"of them after the backup was made, revoke them again once the restore has finished:")
 		}
 		fmt.Fprintf(out, "  %s %s\n", c.Kind, app.EscapeTerminalLine(c.Name))
 	}
