@@ -90,7 +90,8 @@ func (c *alertChecker) receive(ctx context.Context, from *Machine, _ string, m a
 	return from.Env.Sleep(ctx, 200*time.Millisecond)
 }
 
-// poll returns the keys of the warnings that the running nodes show about themselves and about the cluster.
+// poll returns the keys of the warnings that the running nodes show about themselves and about the cluster. The
+// value is false for a symptom of another warning.
 func (c *alertChecker) poll() map[string]bool {
 	keys := map[string]bool{}
 	for i, m := range c.w.Machines {
@@ -102,7 +103,7 @@ func (c *alertChecker) poll() map[string]bool {
 		for _, w := range s.Warnings {
 			if w.Node == "" || w.Node == m.ID.String() {
 				c.shown[m.Name+w.Key()] = append(c.shown[m.Name+w.Key()], m.Env.Wall())
-				keys[w.Key()] = true
+				keys[w.Key()] = keys[w.Key()] || w.PartOf == ""
 			}
 		}
 	}
@@ -138,7 +139,14 @@ func (c *alertChecker) expectAgreement(d time.Duration) {
 			return m.Down() && strings.Contains(key, "/"+m.ID.String()+"/")
 		})
 	})
-	if want := c.poll(); !maps.Equal(got, want) {
+	want := c.poll()
+	for key, isMain := range want {
+		if !isMain { // a symptom may have been raised before its cause
+			delete(want, key)
+			delete(got, key)
+		}
+	}
+	if !maps.Equal(got, want) {
 		c.faultf("the receiver knows %v, but the nodes show %v", got, want)
 	}
 }
@@ -216,7 +224,7 @@ func TestAlertsSurviveFailedDeliveries(t *testing.T) {
 		c.expectTitles(3 * time.Minute)
 		for i := range nodes {
 			text := c.call(i, "GET", "/v1/status?brief", "") + c.call(i, "GET", "/v1/alerts", "")
-			if !strings.Contains(text, "to be delivered to phone") || strings.Contains(text, "secret-topic") {
+			if !strings.Contains(text, "are not reaching phone") || strings.Contains(text, "secret-topic") {
 				c.faultf("node %d: %s", i, text)
 			}
 		}

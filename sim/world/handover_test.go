@@ -247,7 +247,7 @@ func TestFullNodeHoldsUpMigrationAtPreviousLevel(t *testing.T) {
 	c, _, _ := moveToFullNode(t, func(o *Options) { o.FeatureLevel = membership.Level3 })
 	c.w.mustRun(t, 5*time.Minute)
 	status := answerOf[statusapi.Status](c, "GET", "/v1/status", "")
-	if status.Cluster.Migration == nil || !strings.Contains(status.Warnings.String(), "upgrade finish first") {
+	if status.Cluster.Migration == nil || !strings.Contains(status.Warnings.String(), "upgrade finish` first") {
 		t.Fatalf("migration %+v; warnings:\n%v", status.Cluster.Migration, status.Warnings)
 	}
 	answerOf[any](c, "POST", "/v1/upgrade/finish", "")

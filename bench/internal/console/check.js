@@ -16,6 +16,7 @@ import { checkLinkLimits } from "./check-link-limits.js";
 import { checkPlaces } from "./check-places.js";
 import { checkSessions } from "./check-sessions.js";
 import { checkSignIn } from "./check-sign-in.js";
+import { checkSingleNodeStatus } from "./check-status.js";
 import { checkThumbnails } from "./check-thumbnails.js";
 import { checkLargeTrash, checkTrash, checkUndo } from "./check-trash.js";
 import { checkUploads } from "./check-uploads.js";
@@ -32,6 +33,7 @@ async function checkOverview(page, name) {
       .replace(/\n+/g, "\n")
       .replace(/(?<![-\w.])\d[\d.]*(?= (of|%|.B))/g, "N")
       .replace(/(?<=(remove|assign|accept-loss|connect) )[a-z2-7]{8}\b/g, "ID")
+      .replace(/The last connection error was ".*?"\.|This node has no connection to it\./g, "CAUSE.")
       .replace(/\S+(?= will be full)/, "X") + "\n";
   if (process.env.UPDATE) writeFileSync(file, text);
   assert.equal(text, readFileSync(file, "utf8"));
@@ -341,6 +343,7 @@ const scenes = {
 const real = {
   zip: () => startNode("attic").then(checkZip),
   real: checkRealNode,
+  status: checkSingleNodeStatus,
   files: () => startNode("attic").then(checkFiles),
   browsing: () => startNode("attic").then(checkBrowsing),
   thumbnails: () => startNode("attic").then(checkThumbnails),

@@ -40,7 +40,7 @@ async function freeAddresses(count) {
 
 // startNode starts and initializes a node, and returns the link that init prints. A restartable node keeps its
 // addresses after kill and restart. Any other has no setting for the console.
-export async function startNode(name, { restartable } = {}) {
+export async function startNode(name, { restartable, initFlags = [] } = {}) {
   const folder = mkdtempSync(tmpdir() + "/console-"),
     data = ["--data", folder + "/data"],
     [s3, peers, admin] = restartable ? await freeAddresses(3) : ["127.0.0.1:0", "127.0.0.1:0"],
@@ -51,9 +51,9 @@ export async function startNode(name, { restartable } = {}) {
     s3URL: restartable && "http://" + s3,
     granary: (...args) => execFileSync(bin + "granary", [...args, ...data], { encoding: "utf8" }),
     kill: () => node.child.kill("SIGKILL") && once(node.child, "exit"),
-    restart: async () => (node.child = (await start("granary", "server", ...data, ...options)).child),
+    restart: async (...flags) => (node.child = (await start("granary", "server", ...data, ...options, ...flags)).child),
   };
   await node.restart();
   process.on("exit", () => rmSync(folder, { recursive: true, maxRetries: 5 }));
-  return Object.assign(node, { link: linkIn(node.granary("init", "--replicas=1", "--zone=home")) });
+  return Object.assign(node, { link: linkIn(node.granary("init", "--replicas=1", "--zone=home", ...initFlags)) });
 }

@@ -62,6 +62,7 @@ func TestDrawnSettingsHaveEveryPair(t *testing.T) {
 func TestFindCommand(t *testing.T) {
 	for _, c := range []struct{ text, name, want string }{
 		{text: "run granary disk adopt /mnt/a --yes, or --help", name: "disk adopt", want: "disk adopt /mnt/a --yes"},
+		{text: "run `granary disk adopt '/mnt/a' --yes`, and", name: "disk adopt", want: "disk adopt /mnt/a --yes"},
 		{text: "run granary layout remove abcd1234 and wait", name: "layout remove", want: "layout remove abcd1234"},
 		{text: "check the disk", name: "scrub start", want: ""},
 	} {

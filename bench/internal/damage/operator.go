@@ -275,7 +275,8 @@ func findCommand(text, name string) []string {
 	}
 	args := strings.Fields(name)
 	for i, word := range strings.Fields(rest) {
-		arg := strings.TrimRight(word, ".,;:)")
+		word = strings.ReplaceAll(word, "'", "") // the quotes around a path
+		arg := strings.TrimRight(word, ".,;:)`")
 		isNodeID := i == 0 && strings.HasSuffix(name, " remove")
 		if !isNodeID && !strings.HasPrefix(arg, "--") && !strings.HasPrefix(arg, "/") {
 			break

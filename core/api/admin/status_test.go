@@ -40,7 +40,7 @@ func TestStatusWarnings(t *testing.T) {
 	w.Machines[0].Node.Jobs().NewJob(gc.JobName, "prefixes").SetError(errors.New("node-c does not answer"))
 	s := w.status()
 	for _, want := range []string{"third (zone lille) is offline", "metadata.fsync is off",
-		"/mnt/b is offline", "a disk of node there is full", "not being reclaimed: node-c does not answer"} {
+		"/mnt/b is offline", "a disk of node there is full", "collection reports: node-c does not answer"} {
 		if !strings.Contains(s.Warnings.String(), want) {
 			t.Errorf("the status does not warn of %q: %q", want, s.Warnings)
 		}

@@ -163,14 +163,29 @@ func (w *Worker) Status(d Destination) (s DeliveryStatus) {
 // Warnings returns a warning for each destination that does not receive its alerts. It sends no messages.
 func (w *Worker) Warnings() (list health.Warnings) {
 	destinations, err := w.Destinations()
-	list.AddIf(err != nil, kindUndelivered, "", "cannot read the alert destinations: %v", err)
+	if err != nil {
+		list.Add(health.Warning{
+			Kind:   kindUndelivered,
+			Title:  "the alert destinations cannot be read",
+			Cause:  health.Sentence(err.Error()),
+			Remedy: health.UnreadableRemedy,
+		})
+	}
 	for _, d := range destinations {
 		s, cause := w.Status(d), ""
 		if s.LastErr != nil {
 			cause = fmt.Sprintf(" (%v)", s.LastErr)
 		}
-		list.AddIf(s.LastErr != nil || s.Age >= overdueAge, kindUndelivered, d.Name, "alerts have been waiting "+
-			"for %v to be delivered to %s%s: see granary alert test %[2]s", s.Age.Truncate(time.Second), d.Name, cause)
+		if s.LastErr != nil || s.Age >= overdueAge {
+			list.Add(health.Warning{
+				Kind:    kindUndelivered,
+				Subject: d.Name,
+				Title:   fmt.Sprintf("alerts are not reaching %s", d.Name),
+				Cause: fmt.Sprintf("They have been waiting for %v to be delivered%s.",
+					s.Age.Truncate(time.Second), cause),
+				Remedy: fmt.Sprintf("Check the destination, and try it with `granary alert test %s`.", d.Name),
+			})
+		}
 	}
 	return list
 }

@@ -67,6 +67,27 @@ func newMessage(batch ledger) Message {
 	return m
 }
 
+// shortenText returns the text of a warning in at most textMax bytes. The cause, which may quote a long error, is
+// shortened first. The remedy loses only whole sentences or alternatives, so that no command is cut off or parted from
+// its caveat.
+func shortenText(w health.Warning) string {
+	const causeMin, ellipsis, more = 150, "...", " For more, run `granary status`."
+	excess := len(w.JoinFields()) - textMax
+	if excess > 0 && len(w.Cause) > causeMin+len(ellipsis) {
+		w.Cause = strings.ToValidUTF8(w.Cause[:max(causeMin, len(w.Cause)-excess-len(ellipsis))], "") + ellipsis
+	}
+
+	text := w.JoinFields()
+	if len(text) <= textMax {
+		return text
+	}
+	text = text[:textMax-len(more)]
+	if end := max(strings.LastIndex(text, ". "), strings.LastIndex(text, "; or ")); end >= 0 {
+		text = text[:end] + "."
+	}
+	return text + more
+}
+
 // summarizeKinds names the kinds of up to three alerts, and counts the others.
 func summarizeKinds(alerts []Alert) string {
 	var kinds []string
@@ -89,8 +110,10 @@ func summarizeKinds(alerts []Alert) string {
 func (a Alert) describe() string {
 	const layout = "2006-01-02 15:04 UTC"
 	if a.Resolved.IsZero() {
-		return fmt.Sprintf("Warning from node %s, %s:\n%s", a.Observer, a.Raised.Format(layout), a.Text)
+		return fmt.Sprintf("Warning from node %s, %s:\n%s", a.Observer, a.Raised.Format(layout),
+			health.Sentence(a.Text))
 	}
 	return fmt.Sprintf("Resolved after %v. Node %s had reported, %s:\n%s", a.Resolved.Sub(a.Raised).Round(time.Second),
-		a.Observer, a.Raised.Format(layout), a.Text)
+		a.Observer, a.Raised.Format(layout),
+		health.Sentence(a.Text))
 }

@@ -97,7 +97,7 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 		key := crdt.StringKey(strings.ToValidUTF8(w.Key(), "?")) // the encoding accepts only UTF-8
 		if r, _ := known.Get(key); r.Change.Value.Active {
 			delete(differing, key)
-		} else if inScope(w) {
+		} else if inScope(w) && !isCovered(w, list, inScope) {
 			differing[key] = w
 		}
 	}
@@ -126,6 +126,19 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 	}
 }
 
+// isCovered reports whether a warning is a symptom that needs no alert besides the one about its cause. A critical
+// symptom of another kind does, because it may appear long after its cause. So does one whose cause another node would
+// have to report, because that node may be unable to.
+func isCovered(w health.Warning, list health.Warnings, inScope func(health.Warning) bool) bool {
+	if w.PartOf == "" {
+		return false
+	}
+	return w.Severity == health.SeverityNote || slices.ContainsFunc(list, func(main health.Warning) bool {
+		isEscalation := w.Severity == health.SeverityCritical && w.Kind != main.Kind
+		return main.Key() == w.PartOf && inScope(main) && !isEscalation
+	})
+}
+
 // followsRestart reports whether a warning is expected for a while after a node has started.
 func followsRestart(w health.Warning) bool {
 	return w.Kind == health.KindBlocksUnconfirmed || w.Kind == health.KindCatchingUp
@@ -146,10 +159,9 @@ func (o *observer) recordChange(key crdt.StringKey, last crdt.LWW[change], w hea
 		next.Value.Active = false
 		o.Env.Info("a warning has cleared", "kind", w.Kind, "text", w.Text)
 	} else {
-		if len(w.Text) > textMax {
-			w.Text = strings.ToValidUTF8(w.Text[:textMax], "") + "..."
-		}
-		w.Text, w.Subject = strings.ToValidUTF8(w.Text, "?"), strings.ToValidUTF8(w.Subject, "?")
+		// The ledger has only the fields that all versions store and exchange.
+		w = health.Warning{Kind: w.Kind, Node: w.Node, Subject: strings.ToValidUTF8(w.Subject, "?"),
+			Text: strings.ToValidUTF8(shortenText(w), "?")}
 		next.Value = change{Warning: w, Active: true, Observer: o.NodeName, Raised: next.Stamp}
 		if last.Stamp != 0 && next.Stamp.Sub(last.Stamp) < flapWindow {
 			next.Value.Flaps = min(last.Value.Flaps, flapsMax-1) + 1

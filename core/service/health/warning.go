@@ -1,12 +1,28 @@
 package health
 
 import (
-	"fmt"
+	"cmp"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
+// The values of Warning.Severity.
+const (
+	// SeverityCritical means that requests fail, or that a disk or data is damaged or unavailable.
+	SeverityCritical = "critical"
+	// SeverityWarning means that data or its confidentiality is at risk, or that a task is unfinished.
+	SeverityWarning = "warning"
+	// SeverityNote marks information that needs no action.
+	SeverityNote = "note"
+)
+
+// UnreadableRemedy is the advice for a record that a node fails to read from its own metadata store.
+const UnreadableRemedy = "Check the log and the metadata disk of this node."
+
 // Warning describes a setting or state that needs an operator's attention. Kind, Subject and Node identify it
-// for as long as it lasts, whereas Text may change.
+// for as long as it lasts, whereas the other fields may change. Alerts, and versions up to 0.4, have only those three
+// and Text.
 type Warning struct {
 	// Kind is a stable code, such as "node-offline".
 	Kind string `json:"kind" cbor:"1,keyasint"`
@@ -16,8 +32,38 @@ type Warning struct {
 	// Node is the ID of the node on whose own observation the warning rests. It is empty for a warning about the
 	// cluster, which every node can derive.
 	Node string `json:"node,omitempty" cbor:"3,keyasint,omitempty"`
-	// Text states the fact and the remedy. It contains no secrets.
+	// Text states the fact, the cause and the remedy in one line, without those of the warnings that are part of this
+	// one. Like the other fields, it contains no secrets.
 	Text string `json:"text" cbor:"4,keyasint"`
+
+	// Severity is critical, warning or note. A note needs no action.
+	Severity string `json:"severity,omitempty" cbor:"-"`
+	// Title states the fact in one clause, which is not capitalized and has no period.
+	Title string `json:"title,omitempty" cbor:"-"`
+	// Cause explains the reason and the consequences, in the same format as Remedy.
+	Cause string `json:"cause,omitempty" cbor:"-"`
+	// Remedy says what to do, in sentences. Each line is a paragraph or, after "- ", an item of a list. Commands are
+	// enclosed in backquotes.
+	Remedy string `json:"remedy,omitempty" cbor:"-"`
+	// PartOf is set if this is a symptom that another warning of the list covers, and identifies that one as
+	// KIND/NODE/SUBJECT. Symptoms are listed for programs that watch for their kind, and are not shown to people.
+	PartOf string `json:"part_of,omitempty" cbor:"-"`
+}
+
+var lineJoiner = strings.NewReplacer("\n- ", " ", "\n", " ")
+
+// JoinFields returns the title, the cause and the remedy in one line.
+func (w Warning) JoinFields() string {
+	return lineJoiner.Replace(w.Title + ". " + w.Cause + " " + w.Remedy)
+}
+
+// Sentence capitalizes a clause, and ends it with a period.
+func Sentence(clause string) string {
+	if clause == "" {
+		return ""
+	}
+	first, size := utf8.DecodeRuneInString(clause)
+	return string(unicode.ToUpper(first)) + strings.TrimSuffix(clause[size:], ".") + "."
 }
 
 // Key returns the warning's identity as one string.
@@ -26,16 +72,10 @@ func (w Warning) Key() string { return w.Kind + "/" + w.Node + "/" + w.Subject }
 // Warnings is a list of warnings.
 type Warnings []Warning
 
-// Add appends a warning about the cluster, with a text formatted as by fmt.Sprintf.
-func (ws *Warnings) Add(kind, subject, format string, args ...any) {
-	*ws = append(*ws, Warning{Kind: kind, Subject: subject, Text: fmt.Sprintf(format, args...)})
-}
-
-// AddIf is like Add, but does nothing unless cond is true.
-func (ws *Warnings) AddIf(cond bool, kind, subject, format string, args ...any) {
-	if cond {
-		ws.Add(kind, subject, format, args...)
-	}
+// Add appends a warning, and derives its Text. Its severity defaults to SeverityWarning.
+func (ws *Warnings) Add(w Warning) {
+	w.Text, w.Severity = w.JoinFields(), cmp.Or(w.Severity, SeverityWarning)
+	*ws = append(*ws, w)
 }
 
 // ObservedBy sets Node in all warnings of the list, and returns the list.

@@ -75,7 +75,7 @@ func adminURL(s *sandbox) string {
 func requestDelayedOperation(s *sandbox) string {
 	token := s.find(`granary-admin-\S+`, "granary token create stolen --scope admin")
 	s.run("! GRANARY_ADMIN_TOKEN=" + token + " granary node invite --admin " + adminURL(s))
-	return s.find(`object-lock cancel (\S+)`, "granary status")
+	return s.find(`object-lock cancel ([\w-]+)`, "granary status")
 }
 
 // loseNode stops a node, and waits until the current node has noticed.

@@ -197,7 +197,7 @@ func copyItemsBack(s *sandbox) {
 func awaitPause(s *sandbox) {
 	s.t.Helper()
 	s.awaitStatus(func(status statusapi.Status) bool {
-		return status.Ready && strings.Contains(status.Warnings.String(), "then run granary node confirm-recovery")
+		return status.Ready && strings.Contains(status.Warnings.String(), "run `granary node confirm-recovery`")
 	})
 }
 

@@ -3,6 +3,7 @@ package datadir
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"granary/core/rt"
@@ -62,13 +63,25 @@ func (st *Storage) compactMetadata(ctx context.Context, pace func(context.Contex
 // compactionWarnings reports that compaction is stalled, because deletions of small objects then free nothing.
 func (st *Storage) compactionWarnings() (list health.Warnings) {
 	err := st.compactionError.get()
-	list.AddIf(errors.Is(err, bolt.ErrNoRoom) || durable.IsOutOfSpace(err), "compaction-stalled", "",
-		"the space of deleted metadata and small objects cannot be freed, because compaction has no room for a "+
-			"temporary copy: move other files off the disk, enlarge it, or delete large objects; see "+
-			"docs/how-to/disk-space.md")
-	list.AddIf(st.linkedGarbage.Load() > 0, "compaction-stalled", "snapshots",
-		"the space of deleted small objects cannot be freed, because metadata snapshots share their files: finish "+
-			"any upgrade or recovery, free up more space, or delete the snapshots in %s; see docs/how-to/disk-space.md",
-		st.dir.filePath(snapshotsName))
+	if errors.Is(err, bolt.ErrNoRoom) || durable.IsOutOfSpace(err) {
+		list.Add(health.Warning{
+			Kind:  "compaction-stalled",
+			Title: "the space of deleted metadata and small objects cannot be freed",
+			Cause: "Freeing it requires compaction, and compaction has no room for a temporary copy.",
+			Remedy: "To make room for compaction, move other files off the disk, enlarge it, or delete large " +
+				"objects. See docs/how-to/disk-space.md.",
+		})
+	}
+	if st.linkedGarbage.Load() > 0 {
+		list.Add(health.Warning{
+			Kind:    "compaction-stalled",
+			Subject: "snapshots",
+			Title:   "the space of deleted small objects cannot be freed",
+			Cause:   "The metadata snapshots share their files.",
+			Remedy: fmt.Sprintf("To release the files of the snapshots, finish any upgrade or recovery, free up "+
+				"more space, or delete the snapshots in %s. See docs/how-to/disk-space.md.",
+				st.dir.filePath(snapshotsName)),
+		})
+	}
 	return list
 }

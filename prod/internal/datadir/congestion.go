@@ -12,14 +12,18 @@ func (st *Storage) checkCongestion() (list health.Warnings, state membership.Dis
 	if !st.kv.IsBottleneck() {
 		return nil, 0
 	}
-	remedy := "move the data directory to an SSD, and keep the blocks on the hard disk with data.block_dir"
+	remedy := "Move the data directory to an SSD, and keep the blocks on the hard disk with data.block_dir"
 	if st.kv.ExceedsMemory() {
 		size, _ := st.kv.FileBytes()
 		remedy += ", or add memory, because " + metadataName + " (" + config.Size(size).FormatRounded() +
 			") does not fit into the page cache"
 	}
-	list.Add("metadata-disk-slow", "", "the metadata disk is the bottleneck, so writes wait or get SlowDown, or this "+
-		"replica falls behind: %s; see docs/reference/sizing.md", remedy)
+	list.Add(health.Warning{
+		Kind:   "metadata-disk-slow",
+		Title:  "the metadata disk is the bottleneck",
+		Cause:  "Writes have to wait or fail with SlowDown, or this replica falls behind.",
+		Remedy: remedy + ". See docs/reference/sizing.md.",
+	})
 	if st.node.Cluster().RequireFeature(membership.FeatureCongestion) == nil {
 		state = membership.MetadataSlow
 	}

@@ -63,10 +63,14 @@ func (st *Storage) reportKeyRotation() {
 		}
 		if cause != nil {
 			st.log.Warn("key rotation is not finished; keep the older keys", "disk", member.Name, "cause", cause)
+			list.Add(health.Warning{
+				Kind:    "key-rotation",
+				Subject: member.Name,
+				Title:   "key rotation is not finished",
+				Cause:   fmt.Sprintf("The disk at %s cannot be updated: %v.", member.Name, cause),
+				Remedy:  "Keep the older keys, repair or remove the disk, and restart the node.",
+			})
 		}
-		list.AddIf(cause != nil, "key-rotation", member.Name, "key rotation is not finished, because the disk at %s "+
-			"cannot be updated: %v; keep the older keys, repair or remove the disk, and restart the node",
-			member.Name, cause)
 	}
 
 	st.keyWarnings = list

@@ -284,8 +284,14 @@ func (st *Storage) updateHold(s node.StoreSummary) error {
 
 // holdWarnings reports a hold that will not end by itself.
 func (st *Storage) holdWarnings() (list health.Warnings) {
-	list.AddIf(st.holdNeedsOperator.Load() && hasAnyEntry(st.dir.path, holdName), "recovery-hold", "", "after "+
-		"damage, a restore, a reset or the adoption of a disk, this node keeps its snapshots and frees no blocks; "+
-		"once you have recovered what you need (see docs/how-to/recover.md), run granary snapshot release --yes on it")
+	if st.holdNeedsOperator.Load() && hasAnyEntry(st.dir.path, holdName) {
+		list.Add(health.Warning{
+			Kind:  "recovery-hold",
+			Title: "this node keeps its snapshots and frees no blocks",
+			Cause: "It does so after damage or a recovery, because they may hold data that you still need.",
+			Remedy: "Check that no data is missing (see docs/how-to/recover.md). Then run `granary snapshot " +
+				"release --yes` on this node.",
+		})
+	}
 	return list
 }

@@ -3,7 +3,9 @@ package datadir
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -77,18 +79,37 @@ func (st *Storage) packWarnings() (list health.Warnings) {
 
 		// A lack of permission has a warning of its own.
 		if err := fileDisk(m).PackScanError(); err != nil && !errors.Is(err, os.ErrPermission) {
-			list.Add("pack-unreadable", m.Name, "a pack on the disk at %s is unreadable (%v), so its blocks are "+
-				"fetched from other replicas, if there are any, and older packs are not compacted: stop the node "+
-				"and repair the file system, or replace the disk", m.Name, err)
+			list.Add(health.Warning{
+				Kind:    "pack-unreadable",
+				Subject: m.Name,
+				Title:   fmt.Sprintf("a pack on the disk at %s is unreadable", m.Name),
+				Cause: fmt.Sprintf("A pack is a file that holds many blocks. They are fetched from other "+
+					"replicas, if there are any, and older packs are not compacted. The error was: %v.", err),
+				Remedy: "Either stop the node and repair the file system, or replace the disk.",
+			})
 		}
 
 		size := fileDisk(m).LinkedGarbage()
-		list.AddIf(size > 0, "packs-hard-linked", m.Name, "%s of deleted blocks on the disk at %s cannot be erased, "+
-			"because their pack files have other hard links: delete the copy that has those links, such as one made "+
-			"by cp -al", config.Size(size).FormatRounded(), m.Name)
-		cause := fileDisk(m).CompactionPause()
-		list.AddIf(cause != "" && !m.IsDraining(), "compaction-paused", m.Name, "deleting objects may free no space "+
-			"on the disk at %s, where compaction is paused because %s", m.Name, cause)
+		if size > 0 {
+			list.Add(health.Warning{
+				Kind:    "packs-hard-linked",
+				Subject: m.Name,
+				Title: fmt.Sprintf("%s of deleted blocks on the disk at %s cannot be erased",
+					config.Size(size).FormatRounded(), m.Name),
+				Cause:  "Their pack files have other hard links.",
+				Remedy: "Delete the copy that has those links, such as one made by `cp -al`.",
+			})
+		}
+		cause, remedy, _ := strings.Cut(fileDisk(m).CompactionPause(), "; ")
+		if cause != "" && !m.IsDraining() {
+			list.Add(health.Warning{
+				Kind:    "compaction-paused",
+				Subject: m.Name,
+				Title:   fmt.Sprintf("deleting objects may free no space on the disk at %s", m.Name),
+				Cause:   fmt.Sprintf("Its compaction is paused because %s.", cause),
+				Remedy:  fmt.Sprintf("To let compaction resume, %s.", remedy),
+			})
+		}
 	}
 	return list
 }

@@ -117,12 +117,25 @@ func (l *lastError) get() error {
 // snapshotWarnings reports failed snapshots. A lack of space in the data directory has its own warning.
 func (st *Storage) snapshotWarnings() (list health.Warnings) {
 	err := st.snapshotFailure.get()
-	list.AddIf(err != nil && !errors.Is(err, block.ErrDiskFull), "snapshot-failed", "",
-		"the last metadata snapshot failed: %v; see docs/how-to/recover.md", err)
+	if err != nil && !errors.Is(err, block.ErrDiskFull) {
+		list.Add(health.Warning{
+			Kind:   "snapshot-failed",
+			Title:  "the last metadata snapshot failed",
+			Cause:  fmt.Sprintf("The error was: %v.", err),
+			Remedy: "Check the disk. If the metadata is damaged, see docs/how-to/recover.md.",
+		})
+	}
 	if s := st.disk.snapshotter.Load(); s != nil {
 		err := s.failure.get()
-		list.AddIf(err != nil, "snapshot-failed", "disk", "the metadata snapshot on a block disk needs attention: "+
-			"%v; see docs/how-to/snapshots.md", err)
+		if err != nil {
+			list.Add(health.Warning{
+				Kind:    "snapshot-failed",
+				Subject: "disk",
+				Title:   "the metadata snapshot on a block disk needs attention",
+				Cause:   fmt.Sprintf("The node reports: %v.", err),
+				Remedy:  "Correct that, as docs/how-to/snapshots.md describes.",
+			})
+		}
 	}
 	return list
 }

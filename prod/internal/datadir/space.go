@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"context"
+	"fmt"
 
 	"granary/core/rt"
 	"granary/core/service/health"
@@ -91,8 +92,15 @@ func choosePressure(now local.SpacePressure, space diskfs.Space, freeElsewhere f
 // quotaWarnings explains why a disk is full although df shows free space.
 func (st *Storage) quotaWarnings() (list health.Warnings) {
 	add := func(quota *diskfs.Quota, path string) {
-		list.AddIf(quota.IsReached(), "disk-full", path, "the file system of %s refuses writes although it reports "+
-			"free space, so it has probably reached a quota: raise the quota, or free up at least 128 MiB", path)
+		if quota.IsReached() {
+			list.Add(health.Warning{
+				Kind:    "disk-full",
+				Subject: path,
+				Title:   fmt.Sprintf("the file system of %s has probably reached a quota", path),
+				Cause:   "It refuses writes although it reports free space.",
+				Remedy:  "Raise the quota, or free up at least 128 MiB.",
+			})
+		}
 	}
 	add(st.ballast.Quota, st.dir.path)
 	for _, m := range st.disk.MemberDisks() {

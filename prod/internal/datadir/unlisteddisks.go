@@ -169,9 +169,16 @@ func (st *Storage) unlistedDiskWarnings() (list health.Warnings) {
 		if d.isPresent {
 			continue
 		}
-		list.AddIf(st.hasUnavailableBlocks(), "disk-unlisted", d.name(), "the unavailable blocks may be on the former "+
-			"disk %s, which data.disks leaves out: before you delete any object, mount and list it, and restart the "+
-			"node", d.name())
+		if st.hasUnavailableBlocks() {
+			list.Add(health.Warning{
+				Kind:    "disk-unlisted",
+				Subject: d.name(),
+				Title:   fmt.Sprintf("the unavailable blocks may be on the former disk %s", d.name()),
+				Cause:   "This node has used that disk before, but data.disks no longer lists it.",
+				Remedy: "Before you delete any object, mount the disk, add it to data.disks, and restart the " +
+					"node.",
+			})
+		}
 	}
 	return list
 }

@@ -48,8 +48,8 @@ func (d *Disk) hasRoomToCompact(size int64) bool {
 	return false
 }
 
-// CompactionPause returns the cause and the remedy if compaction is paused on a file system that needs it to free
-// space, and otherwise "". It needs no I/O.
+// CompactionPause returns the cause and the remedy, separated by a semicolon, if compaction is paused on a file system
+// that needs it to free space, and otherwise "". It needs no I/O.
 func (d *Disk) CompactionPause() string {
 	if d.suitsPacks {
 		return ""

@@ -169,14 +169,25 @@ func (h *Handler) describeEndOfWait(d bucket.DelayedRequest) string {
 func (h *Handler) DelayedRequestWarnings() (warnings health.Warnings) {
 	all, err := h.Buckets.Cluster().DelayedRequests()
 	if err != nil {
-		warnings.Add("request-delayed", "", "cannot read the admin requests delayed by object lock: %v", err)
+		warnings.Add(health.Warning{
+			Kind:   "request-delayed",
+			Title:  "the admin requests that object lock has delayed cannot be read",
+			Cause:  health.Sentence(err.Error()),
+			Remedy: health.UnreadableRemedy,
+		})
 		return warnings
 	}
 	for _, stored := range all {
 		d := h.describeDelayedRequest(stored)
-		warnings.Add("request-delayed", d.ID, "token %s has asked to %s, which puts locked data at risk, "+
-			"and may do so from %s: if this is unexpected, run granary object-lock cancel %s and delete the "+
-			"token", d.Token, d.Operation, h.describeEndOfWait(stored), d.ID)
+		warnings.Add(health.Warning{
+			Kind:    "request-delayed",
+			Subject: d.ID,
+			Title:   fmt.Sprintf("token %s has asked to %s", d.Token, d.Operation),
+			Cause: fmt.Sprintf("This puts locked data at risk, so the request has to wait. The token may carry "+
+				"it out from %s.", h.describeEndOfWait(stored)),
+			Remedy: fmt.Sprintf("If this is unexpected, run `granary object-lock cancel %s` and delete the "+
+				"token.", d.ID),
+		})
 	}
 	return warnings
 }

@@ -25,7 +25,11 @@ type Restore struct {
 type BackupSummary struct {
 	// LastComplete is the time at which it ended. It is absent if none is recorded.
 	LastComplete time.Time `json:"last_complete,omitzero"`
-	Text         string    `json:"text"`
+	// Destination is its directory or URL.
+	Destination string `json:"destination,omitempty"`
+	// Running lists the destinations to which a backup is being written now.
+	Running []string `json:"running,omitempty"`
+	Text    string   `json:"text"`
 	// RoundRuns is the number of runs that it takes to verify all data at that destination, and RoundDays the time
 	// that they take, assuming at most one run a day. Both are absent if runs are not known to verify anything.
 	RoundRuns int `json:"round_runs,omitempty"`
@@ -88,6 +92,7 @@ func (h *Handler) summarizeBackups() *BackupSummary {
 	}
 	for _, d := range all {
 		if d.Running {
+			s.Running = append(s.Running, d.Name)
 			s.Text += "; running to " + d.Name
 		} else if d.Failure != "" {
 			s.Text += "; the last attempt at " + d.Name + " failed"
@@ -98,7 +103,7 @@ func (h *Handler) summarizeBackups() *BackupSummary {
 
 // summarizeDestination describes a destination that has a complete run.
 func summarizeDestination(d backuplog.Destination) *BackupSummary {
-	s := &BackupSummary{LastComplete: time.Unix(d.Runs[0].Ended, 0).UTC(),
+	s := &BackupSummary{LastComplete: time.Unix(d.Runs[0].Ended, 0).UTC(), Destination: d.Name,
 		Text: fmt.Sprintf("completed %s, to %s", formatRunEnd(d.Runs[0]), d.Name)}
 	if d.RoundRuns != nil {
 		s.RoundRuns, s.RoundDays = *d.RoundRuns, *d.RoundRuns*d.IntervalDays
@@ -124,9 +129,15 @@ func (h *Handler) missingBackupWarnings(f nodeinfo.Process, c membership.Status,
 		return nil
 	}
 	survey, err := getSurvey()
-	list.AddIf(err == nil && survey.HasContent(), "backup-missing", "", "the cluster has data but no complete backup: "+
-		"schedule granary backup create DEST, or if the data is protected in another way, run granary backup "+
-		"reminder --disable")
+	if err == nil && survey.HasContent() {
+		list.Add(health.Warning{
+			Kind:  "backup-missing",
+			Title: "the cluster has data but no complete backup",
+			Cause: "Only a backup protects against mistakes, attacks and the loss of all nodes.",
+			Remedy: "Schedule `granary backup create DEST`, as docs/how-to/backup.md describes. If the data is " +
+				"protected in another way, run `granary backup reminder --disable`.",
+		})
+	}
 	return list
 }
 
@@ -138,26 +149,49 @@ func (h *Handler) backupWarnings() (list health.Warnings) {
 	}
 	for _, d := range all {
 		quoted := phrase.QuoteForShell(d.Name)
-		remedy := fmt.Sprintf("run granary backup create %s, or if that destination is retired, granary backup "+
-			"forget %[1]s", quoted)
+		remedy := fmt.Sprintf("start the backup again: with its scheduled job if it has one, or else with "+
+			"`granary backup create %s`.\nIf you no longer use that destination, run `granary backup forget %s`.",
+			quoted, quoted)
 		if d.Failure != "" {
-			list.Add("backup-failed", d.Name, "the last backup to %s failed: %s; correct that and %s", d.Name,
-				d.Failure, remedy)
+			list.Add(health.Warning{
+				Kind:    "backup-failed",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the last backup to %s failed", d.Name),
+				Cause:   fmt.Sprintf("The error was: %s.", strings.TrimSuffix(d.Failure, ".")),
+				Remedy:  "Correct that, and " + remedy,
+			})
 		} else if d.Overdue {
-			list.Add("backup-overdue", d.Name, "no backup to %s has been completed since %s: %s", d.Name,
-				formatRunEnd(d.Runs[0]), remedy)
+			list.Add(health.Warning{
+				Kind:    "backup-overdue",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the backup to %s is overdue", d.Name),
+				Cause:   fmt.Sprintf("No backup has been completed since %s.", formatRunEnd(d.Runs[0])),
+				Remedy:  "Check its schedule, and " + remedy,
+			})
 		}
-		list.AddIf(d.IsUnverified(h.Env.Wall()), "backup-unverified", d.Name, "the backup at %s is not being checked "+
-			"for damage: stop passing --reread 0, or run granary backup check %s at least every %.0f days", d.Name,
-			quoted, backuplog.CheckAgeMax.Hours()/24)
+		if d.IsUnverified(h.Env.Wall()) {
+			list.Add(health.Warning{
+				Kind:    "backup-unverified",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the backup at %s is not being checked for damage", d.Name),
+				Cause:   "Its runs do not read back any stored data, and there has been no recent check.",
+				Remedy: fmt.Sprintf("Stop passing --reread 0, or run `granary backup check %s` at least every "+
+					"%.0f days.", quoted, backuplog.CheckAgeMax.Hours()/24),
+			})
+		}
 		list = append(list, findingWarnings(d)...)
 	}
 
 	jobs, _ := h.Backups.FailedJobs() // damaged metadata has its own warning
 	for _, job := range jobs {
-		list.Add("backup-job-failed", job, "the scheduled backup job %s failed: correct the error in its log and "+
-			"start it again, or if the job is retired, run granary backup report %s --exit-status 0", job,
-			phrase.QuoteForShell(job))
+		list.Add(health.Warning{
+			Kind:    "backup-job-failed",
+			Subject: job,
+			Title:   fmt.Sprintf("the scheduled backup job %s failed", job),
+			Cause:   "The job ended with an error, or could not start.",
+			Remedy: fmt.Sprintf("Look for the error in the job's log, and start the job again. If the job is no "+
+				"longer used, run `granary backup report %s --exit-status 0`.", phrase.QuoteForShell(job)),
+		})
 	}
 	return list
 }
@@ -177,24 +211,56 @@ func findingWarnings(d backuplog.Destination) (list health.Warnings) {
 
 		switch f.Topic {
 		case backuplog.TopicCheck:
-			list.Add("backup-check-failed", d.Name, "the last check of the backup at %s failed: %s; correct that and "+
-				"run granary backup check %s", where, f.Text, quoted)
+			list.Add(health.Warning{
+				Kind:    "backup-check-failed",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the last check of the backup at %s failed", where),
+				Cause:   health.Sentence("the error was: " + f.Text),
+				Remedy:  fmt.Sprintf("Correct that, and run `granary backup check %s`.", quoted),
+			})
 		case backuplog.TopicPrune:
-			list.Add("backup-prune-failed", d.Name, "the last prune of the backup at %s failed: %s; correct that and "+
-				"prune again", where, f.Text)
+			list.Add(health.Warning{
+				Kind:    "backup-prune-failed",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the last prune of the backup at %s failed", where),
+				Cause:   health.Sentence("the error was: " + f.Text),
+				Remedy:  "Correct that, and prune again.",
+			})
 		case backuplog.TopicDamage:
-			list.Add("backup-damaged", d.Name, "the backup at %s is damaged: %s; each run saves again what the "+
-				"cluster still has, and granary backup check %s lists the rest", where, f.Text, quoted)
+			list.Add(health.Warning{
+				Kind:    "backup-damaged",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the backup at %s is damaged", where),
+				Cause:   health.Sentence(f.Text),
+				Remedy: fmt.Sprintf("Make another backup, which saves the damaged data again if the cluster "+
+					"still has it. Then run `granary backup check %s` to see whether any damage remains.", quoted),
+			})
 		case backuplog.TopicShrunk:
-			list.Add("backup-bucket-shrunk", d.Name, "most of the contents have disappeared from %s: restore them "+
-				"from the backup at %s, or make sure that this was intended; then run granary backup prune %s "+
-				"--release RUN", f.Text, where, quoted)
+			list.Add(health.Warning{
+				Kind:    "backup-bucket-shrunk",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("most of the contents have disappeared from %s", f.Text),
+				Cause:   fmt.Sprintf("A run of the backup at %s found far less data than an earlier one.", where),
+				Remedy: fmt.Sprintf("Unless this was intended, restore the contents from the backup. Then allow "+
+					"the earlier run to be pruned with `granary backup prune %s --release RUN`.", quoted),
+			})
 		case backuplog.TopicNested:
-			list.Add("backup-nested", d.Name, "the backup at %s leaves out the files of another backup in %s: pass "+
-				"the folders that the run's output names to --exclude or --include-backup", where, f.Text)
+			list.Add(health.Warning{
+				Kind:    "backup-nested",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the backup at %s leaves out the files of another backup", where),
+				Cause:   fmt.Sprintf("Those files are in %s.", f.Text),
+				Remedy: "The output of the run names their folders. Pass each one to --exclude to confirm this, " +
+					"or to --include-backup to save it.",
+			})
 		case backuplog.TopicLocal:
-			list.Add("backup-local", d.Name, "the backup at %s would be lost together with the data: %s; move it "+
-				"elsewhere, or accept that by passing --allow-local to one run", where, f.Text)
+			list.Add(health.Warning{
+				Kind:    "backup-local",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the backup at %s would be lost together with the data", where),
+				Cause:   health.Sentence(f.Text),
+				Remedy:  "Move the backup elsewhere, or accept the risk by passing --allow-local to one run.",
+			})
 		}
 	}
 	return list
@@ -207,10 +273,17 @@ func (h *Handler) restoredReplicationWarnings() (list health.Warnings) {
 	}
 	all, _ := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithDestinations()}) // damage has its own warning
 	for _, b := range all {
-		list.AddIf(b.Replication != nil && b.Replication.Restored && len(list) < effectsMax, "replication-restored",
-			b.Name, "since the restore, bucket %s replicates only objects that change, and no deletions or K2V items: "+
-				"copy back what only its destination has, then set the destination again; see granary bucket "+
-				"replicate %s", b.Name, b.Name)
+		if b.Replication != nil && b.Replication.Restored && len(list) < effectsMax {
+			list.Add(health.Warning{
+				Kind:    "replication-restored",
+				Subject: b.Name,
+				Title:   fmt.Sprintf("bucket %s replicates only objects that change", b.Name),
+				Cause: "The destination may be newer than the restored backup, so existing objects, deletions " +
+					"and K2V items are not sent to it.",
+				Remedy: fmt.Sprintf("Copy back the data that only the destination has, and then set the "+
+					"destination again. To see the current setting, run `granary bucket replicate %s`.", b.Name),
+			})
+		}
 	}
 	return list
 }

@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"fmt"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -11,17 +12,37 @@ import (
 const stampLeadWarn = 10 * time.Minute
 
 // dateWarnings returns the warnings about a date that the node doubts, and about timestamps that a wrong date has left.
-func dateWarnings(d membership.DateStatus) (list health.Warnings) {
+func dateWarnings(c membership.Status) (list health.Warnings) {
+	d := c.Date
 	effect, from, shown := "expiration is delayed", d.Confirmed, d.Shown.Format(time.DateOnly)
 	if d.Leaped {
 		effect, from = "writes and mail are refused", d.Accepted
 	}
-	list.AddIf(d.NeedsConfirmation, "date-unconfirmed", "",
-		"%s, because the date has jumped from %s to %s: correct the clocks or, if they are right, run "+
-			"granary clock confirm %s", effect, from.Format(time.DateOnly), shown, shown)
-	list.AddIf(d.StampLead > stampLeadWarn, "future-timestamps", "",
-		"the other nodes reject this node's writes, because a wrong clock has left its timestamps %v ahead: "+
-			"rebuild its data directory as the guide \"Recover from wrong clocks\" describes",
-		d.StampLead.Round(time.Minute))
+	if d.NeedsConfirmation {
+		list.Add(health.Warning{
+			Kind:  "date-unconfirmed",
+			Title: fmt.Sprintf("%s, because the date has jumped", effect),
+			Cause: fmt.Sprintf("The clocks went from %s to %s. Either the cluster was switched off in between, "+
+				"or they are wrong.", from.Format(time.DateOnly), shown),
+			Remedy: fmt.Sprintf("Correct the clocks. If they are right, run `granary clock confirm %s`.", shown),
+		})
+	}
+	if d.StampLead > stampLeadWarn {
+		list.Add(health.Warning{
+			Kind:   "future-timestamps",
+			Title:  "the other nodes reject this node's writes",
+			Cause:  fmt.Sprintf("A wrong clock has left its timestamps %v ahead.", d.StampLead.Round(time.Minute)),
+			Remedy: futureTimestampsRemedy(c),
+		})
+	}
 	return list
+}
+
+func futureTimestampsRemedy(c membership.Status) string {
+	if !isReplicated(c) {
+		return "Correct its clock, and send clients to other nodes. Keep its data directory, which has the only " +
+			"copy of its data, and make a backup."
+	}
+	return "Correct its clock. If the other replicas are online and complete, rebuild this node from them, as " +
+		"docs/how-to/wrong-clocks.md describes."
 }

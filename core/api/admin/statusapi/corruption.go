@@ -2,6 +2,7 @@ package statusapi
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"time"
 
@@ -17,68 +18,125 @@ import (
 // been rolled back.
 func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
 	if f.MetadataFaults > 0 {
-		list.Add("metadata-damaged", "", "the metadata store of this node is damaged (faults: %d): check the "+
-			"disk; if this warning persists, stop the node and run granary check; do so before you delete "+
-			"objects that appear to be lost, because they may still be recoverable", f.MetadataFaults)
+		list.Add(health.Warning{
+			Kind:  "metadata-damaged",
+			Title: "the metadata store of this node is damaged",
+			Cause: fmt.Sprintf("The node has found %s in it.", phrase.Count(int64(f.MetadataFaults), "fault")),
+			Remedy: "Check the disk. If this warning persists, stop the node and run `granary check`. Do so " +
+				"before you delete objects that appear to be lost, because they may still be recoverable.",
+		})
 	}
 
 	if j := h.Jobs.Find(repair.RowRepairJob); j != nil {
 		if s := j.State(); s.Total > s.Done {
-			list.Add("rows-unreadable", "", "%d rows of this node fail their checksum, and will be repaired if "+
-				"an intact replica exists: check the disk", s.Total-s.Done)
+			list.Add(health.Warning{
+				Kind:  "rows-unreadable",
+				Title: fmt.Sprintf("%d metadata rows of this node fail their checksum", s.Total-s.Done),
+				Cause: "The disk has returned damaged data. The rows will be repaired if an intact replica " +
+					"exists.",
+				Remedy: "Check the disk and its cable.",
+			})
 		}
 	}
 
 	lost := h.Tables.Repairer.CountLostRows()
-	list.AddIf(lost > 0, "rows-lost", "", "no replica can repair at least %s of this node: see granary lost "+
-		"list; copy damaged files in metadata.db-values back from a snapshot if you can, or stop the node and "+
-		"recover the objects from its snapshots with granary salvage; "+
-		"otherwise overwrite or delete the lost data, or give it up for good with granary lost discard --yes",
-		phrase.Count(int64(lost), "row"))
+	if lost > 0 {
+		list.Add(health.Warning{
+			Kind:  "rows-lost",
+			Title: "some metadata of this node is lost",
+			Cause: fmt.Sprintf("It is damaged, and no replica can repair at least %s.",
+				phrase.Count(int64(lost), "row")),
+			Remedy: "Run `granary lost list` to see which data is affected.\nIf files in metadata.db-values are " +
+				"damaged, copy them back from a snapshot. Otherwise stop the node and recover the objects from " +
+				"its snapshots with `granary salvage`, or restore them from a backup.\nIf the data cannot be " +
+				"recovered, overwrite or delete it, or give it up for good with `granary lost discard --yes`.",
+		})
+	}
 	if err := h.Tables.Store.UnsupportedRowError(); err != nil {
-		list.Add("rows-unsupported", "", "since it started, this node has found rows that its version of granary "+
-			"cannot read, and has left them unchanged: install the newest version that the cluster has run (%v)",
-			err)
+		list.Add(health.Warning{
+			Kind:   "rows-unsupported",
+			Title:  "this node has found rows that its version of granary cannot read",
+			Cause:  fmt.Sprintf("It has left them unchanged. The error was: %v.", err),
+			Remedy: "Install the newest version that the cluster has run.",
+		})
 	}
 
 	if c.GossipError != nil {
-		list.Add("document-unsupported", "", "this node %v", c.GossipError)
+		list.Add(health.Warning{
+			Kind:   "document-unsupported",
+			Title:  "this node misses changes to the members and the layout",
+			Cause:  fmt.Sprintf("It %v.", c.GossipError),
+			Remedy: "Install the same version of granary on all nodes.",
+		})
 	}
 
 	// Connected peers confirm within one round trip that this node's store was not rolled back, so only
 	// disconnected peers are reported.
 	unconfirmed := members.NamesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
 	if len(unconfirmed) > 0 {
-		list.Add("store-unconfirmed", "", "since it started, this node has not been confirmed by %s: if its data "+
-			"directory was rolled back, it may serve stale data until they are back online",
-			strings.Join(unconfirmed, ", "))
+		list.Add(health.Warning{
+			Kind: "store-unconfirmed",
+			Title: fmt.Sprintf("since it started, this node has not been confirmed by %s",
+				strings.Join(unconfirmed, ", ")),
+			Cause: "That matters only if its data directory was replaced with an older copy, because it may " +
+				"then serve stale data.",
+			Remedy: "Bring the offline nodes back online.",
+		})
 	}
 	return list
 }
 
+const corruptionCause = "The data did not match its checksum, so the disk may be failing."
+
 // scrubWarnings returns warnings about this node's disks that have corrupted data. Repairs hide such a disk from
 // clients, so the warnings last until a scrub finds it intact. It also warns of an overdue scrub.
 func (h *Handler) scrubWarnings() (list health.Warnings) {
-	const remedy = "check the disk and its cable, and replace it if this recurs; to clear this warning, run granary " +
-		"scrub start on this node"
+	const remedy = "Check the disk and its cable, and replace the disk if this recurs. To clear this warning, " +
+		"run `granary scrub start` on this node."
 	for _, d := range h.Blocks.CorruptDisks() {
 		disk := "the data disk of this node"
 		if d.Name != "" {
 			disk = "the disk at " + d.Name
 		}
-		list.Add("disk-corruption", d.Name, "%s has returned %s: %s", disk,
-			phrase.Count(d.Blocks, "corrupt block"), remedy)
+		list.Add(health.Warning{
+			Kind:    "disk-corruption",
+			Subject: d.Name,
+			Title:   fmt.Sprintf("%s has returned %s", disk, phrase.Count(d.Blocks, "corrupt block")),
+			Cause:   corruptionCause,
+			Remedy:  remedy,
+		})
 	}
 
 	since, isOverdue := h.Blocks.OverdueScrub()
-	list.AddIf(isOverdue, "scrub-overdue", "", "the scrub of this node that was due on %s has not finished, so "+
-		"damaged blocks may go unnoticed: see granary job list, and resume the job, raise its speed limit, or keep "+
-		"the machine running for longer", since.Format(time.DateOnly))
+	if isOverdue {
+		list.Add(health.Warning{
+			Kind:  "scrub-overdue",
+			Title: "the scrub of this node is overdue",
+			Cause: fmt.Sprintf("The scrub that was due on %s has not finished, so damaged blocks may go "+
+				"unnoticed.", since.Format(time.DateOnly)),
+			Remedy: "Find the scrub in `granary job list`. Resume it, raise its speed limit, or keep the " +
+				"machine running for longer.",
+		})
+	}
 
 	rows, err := h.Tables.Repairer.CorruptRows()
-	list.AddIf(err != nil, "metadata-corruption", "", "the state of the row scrub is unreadable: %v", err)
-	list.AddIf(rows > 0, "metadata-corruption", "", "the metadata disk of this node has returned %s: %s",
-		phrase.Count(rows, "corrupt row"), remedy)
+	if err != nil {
+		list.Add(health.Warning{
+			Kind:   "metadata-corruption",
+			Title:  "the state of the row scrub is unreadable",
+			Cause:  health.Sentence(err.Error()),
+			Remedy: health.UnreadableRemedy,
+		})
+	}
+	if rows > 0 {
+		list.Add(health.Warning{
+			Kind: "metadata-corruption",
+			Title: fmt.Sprintf("the metadata disk of this node has returned %s",
+				phrase.Count(rows, "corrupt row")),
+			Cause:  corruptionCause,
+			Remedy: remedy,
+		})
+	}
 	return list
 }
 
@@ -86,8 +144,14 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 func peerCorruptionWarnings(nodes []Node) (list health.Warnings) {
 	for _, n := range nodes {
 		var reported health.Warnings
-		reported.AddIf(n.CorruptBlocks > 0 && !n.Self, "disk-corruption", "", "a disk of node %s has returned "+
-			"corrupt blocks: run granary status on that node for details", cmp.Or(n.Name, n.ID))
+		if n.CorruptBlocks > 0 && !n.Self {
+			reported.Add(health.Warning{
+				Kind:   "disk-corruption",
+				Title:  fmt.Sprintf("a disk of node %s has returned corrupt blocks", cmp.Or(n.Name, n.ID)),
+				Cause:  corruptionCause,
+				Remedy: askNodeRemedy,
+			})
+		}
 		list = append(list, reported.ObservedBy(n.ID)...)
 	}
 	return list

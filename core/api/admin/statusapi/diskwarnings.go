@@ -1,9 +1,11 @@
 package statusapi
 
 import (
+	"fmt"
 	"strings"
 
 	"granary/core/api/admin/internal/members"
+	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
@@ -11,8 +13,11 @@ import (
 )
 
 // hangRemedy is the advice for a disk that does not respond.
-const hangRemedy = "check its cable, power supply or network mount, and the kernel log; the node uses it again as " +
-	"soon as it responds; if it does not, see docs/how-to/disks.md"
+const hangRemedy = "Check its cable, power supply or network mount, and the kernel log. The node uses the disk " +
+	"again as soon as it responds. If it does not, see docs/how-to/disks.md."
+
+// seeUsageRemedy is the general advice on a lack of space. The advice of spaceWarnings replaces it, if there is any.
+const seeUsageRemedy = "Free up space, or add disks or nodes. To see what takes the space, run `granary usage`."
 
 // surveyFunc returns the reports of all nodes, which can take a round trip.
 type surveyFunc func() (health.ClusterSurvey, error)
@@ -26,97 +31,211 @@ func peerDiskWarnings(n membership.NodeStatus, getSurvey surveyFunc) (list healt
 	var paths []string
 	for _, d := range survey.FailedDisks(n.ID) {
 		if d.IsHung {
-			list.Add(health.KindDiskHung, d.Path, "the disk at %s on node %s does not respond: "+hangRemedy, d.Path,
-				members.DisplayName(n))
+			list.Add(health.Warning{
+				Kind:    health.KindDiskHung,
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the disk at %s on node %s does not respond", d.Path, members.DisplayName(n)),
+				Cause:   "Requests to the disk neither finish nor fail.",
+				Remedy:  hangRemedy,
+			})
 		} else {
 			paths = append(paths, d.Path)
 		}
 	}
-	subject := ""
+	cause := "The node cannot use all of its disks."
 	if len(paths) > 0 {
-		subject = " about " + strings.Join(paths, ", ")
+		cause = "The fault affects " + strings.Join(paths, ", ") + "."
 	}
-	list.AddIf(len(paths) > 0 || len(list) == 0, "disk-failed", "",
-		"a disk of node %s failed or is read-only: run granary status on that node for details%s",
-		members.DisplayName(n), subject)
+	if len(paths) > 0 || len(list) == 0 {
+		list.Add(health.Warning{
+			Kind:   "disk-failed",
+			Title:  fmt.Sprintf("a disk of node %s failed or is read-only", members.DisplayName(n)),
+			Cause:  cause,
+			Remedy: askNodeRemedy,
+		})
+	}
 	return list
 }
 
 // diskWarnings returns warnings about the faults and the free space of this node's disks.
 func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
-	blocks, writes := "its blocks are fetched from other nodes (see granary job list)", "new blocks go to other disks"
+	blocks, writes := "Its blocks are fetched from other nodes", "new blocks go to other disks"
 	delay := " once it has been offline for ten minutes"
 	if f.NoWritableDisk {
-		blocks, writes, delay = "other nodes serve its blocks", "this node cannot store new blocks", ""
+		blocks, writes, delay = "The other nodes serve its blocks", "this node cannot store new blocks", ""
 	}
-	if c.Layout == nil || c.Layout.Params.Replicas == 1 {
-		blocks, delay = "objects with blocks on it cannot be read, because there is no other replica", ""
+	if !isReplicated(c) {
+		blocks, delay = "Objects with blocks on it cannot be read, because there is no other replica", ""
 	}
 
-	const adopt = "stop the node, run granary disk adopt %[1]s --yes, and start it again"
-	const makeWritable = "check the file system and mount it read-write, or correct the owner and permissions"
+	const makeWritable = "Check the file system and mount it read-write, or correct the owner and permissions."
 	for _, d := range f.DiskFaults {
+		cause := health.Sentence("the node reports: " + d.Cause)
 		switch d.Kind {
 		case nodeinfo.DiskAbsent:
-			list.Add("disk-failed", d.Path, "the disk at %[1]s is offline: %[2]s; %[3]s; check its path and its "+
-				"permissions, and mount it: the node then uses it without a restart; if its DISK file is damaged, or "+
-				"to replace it with an empty disk, "+adopt, d.Path, d.Cause, blocks+delay)
+			list.Add(health.Warning{
+				Kind:    "disk-failed",
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the disk at %s is offline", d.Path),
+				Cause:   fmt.Sprintf("%s %s.", cause, blocks+delay),
+				Remedy: fmt.Sprintf("Check its path and its permissions, and mount it. The node then uses it "+
+					"without a restart.\nIf its DISK file is damaged, or to replace it with an empty disk, %s",
+					adoptionRemedy(c, d.Path)),
+			})
 		case nodeinfo.DiskBroken:
-			list.Add("disk-failed", d.Path, "the disk at %[1]s is offline after errors: %[2]s; %[3]s; check the disk "+
-				"and restart the node; to replace it with an empty disk, "+adopt, d.Path, d.Cause, blocks)
+			list.Add(health.Warning{
+				Kind:    "disk-failed",
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the disk at %s is offline after errors", d.Path),
+				Cause:   fmt.Sprintf("%s %s.", cause, blocks),
+				Remedy: fmt.Sprintf("Check the disk, and restart the node.\nTo replace it with an empty disk, %s",
+					adoptionRemedy(c, d.Path)),
+			})
 		case nodeinfo.DiskHung:
-			list.Add(health.KindDiskHung, d.Path, "the disk at %s does not respond: %s; %s; %s; "+hangRemedy, d.Path,
-				d.Cause, writes, blocks+delay)
+			list.Add(health.Warning{
+				Kind:    health.KindDiskHung,
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the disk at %s does not respond", d.Path),
+				Cause:   fmt.Sprintf("%s Meanwhile, %s. %s.", cause, writes, blocks+delay),
+				Remedy:  hangRemedy,
+			})
 		case nodeinfo.DataDirHung:
-			list.Add(health.KindDiskHung, d.Path, "the disk of the data directory %s does not respond, so this node "+
-				"cannot store anything: %s; "+hangRemedy, d.Path, d.Cause)
+			list.Add(health.Warning{
+				Kind:    health.KindDiskHung,
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the disk of the data directory %s does not respond", d.Path),
+				Cause:   cause + " This node cannot store anything.",
+				Remedy:  hangRemedy,
+			})
 		case nodeinfo.DiskWritesFail:
-			list.Add("disk-failed", d.Path, "writes to the disk at %s fail: %s; check the disk and its file system, "+
-				"or replace it as docs/how-to/disks.md describes; the next successful write clears this warning",
-				d.Path, d.Cause)
+			list.Add(health.Warning{
+				Kind:    "disk-failed",
+				Subject: d.Path,
+				Title:   fmt.Sprintf("writes to the disk at %s fail", d.Path),
+				Cause:   cause,
+				Remedy: "Check the disk and its file system, or replace it as docs/how-to/disks.md describes. " +
+					"The next successful write clears this warning.",
+			})
 		case nodeinfo.DiskReadOnly:
-			list.Add("disk-read-only", d.Path, "the disk at %s is read-only: %s; its blocks are still served, but %s; "+
-				makeWritable+"; no restart is needed", d.Path, d.Cause, writes)
+			list.Add(health.Warning{
+				Kind:    "disk-read-only",
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the disk at %s is read-only", d.Path),
+				Cause:   fmt.Sprintf("%s Its blocks are still served, but %s.", cause, writes),
+				Remedy:  makeWritable + " No restart is needed.",
+			})
 		case nodeinfo.DiskOutOfInodes:
-			list.Add("disk-out-of-inodes", d.Path, "the disk at %s is out of inodes, so it accepts no blocks despite "+
-				"its free space (see df -i): delete files of other programs, enlarge the file system, or delete "+
-				"objects and run granary gc --now --yes", d.Path)
+			list.Add(health.Warning{
+				Kind:    "disk-out-of-inodes",
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the disk at %s is out of inodes", d.Path),
+				Cause: "Its file system cannot create more files, so it accepts no blocks despite its free " +
+					"space (see `df -i`).",
+				Remedy: "Delete files of other programs, enlarge the file system, or delete objects and run " +
+					"`granary gc --now --yes`.",
+			})
 		case nodeinfo.DiskFileUnreadable:
-			list.Add("disk-permissions", d.Path, "the node may not read some blocks on the disk at %[1]s: %[2]s; give "+
-				"the files to the node's user with chown -R and chmod -R u+rwX on %[1]s", d.Path, d.Cause)
+			list.Add(health.Warning{
+				Kind:    "disk-permissions",
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the node may not read some blocks on the disk at %s", d.Path),
+				Cause:   cause,
+				Remedy: fmt.Sprintf("Give the files in %s to the node's user, with `chown -R` and `chmod -R "+
+					"u+rwX`.", d.Path),
+			})
 		case nodeinfo.DataDirLost:
-			list.Add("disk-failed", d.Path, "the disk at %s has failed, and the node cannot work without it: %s; "+
-				"repair or replace the disk, and restart the node", d.Path, d.Cause)
+			list.Add(health.Warning{
+				Kind:    "disk-failed",
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the disk at %s has failed, and the node cannot work without it", d.Path),
+				Cause:   cause,
+				Remedy: "Repair the disk, and restart the node. If it cannot be repaired, see " +
+					"docs/how-to/recover.md.",
+			})
 		case nodeinfo.DataDirReadOnly:
-			list.Add("disk-read-only", d.Path, "the data directory %s is read-only, so the node stops when a write "+
-				"fails: %s; "+makeWritable, d.Path, d.Cause)
+			list.Add(health.Warning{
+				Kind:    "disk-read-only",
+				Subject: d.Path,
+				Title:   fmt.Sprintf("the data directory %s is read-only", d.Path),
+				Cause:   cause + " The node stops as soon as a write fails.",
+				Remedy:  makeWritable,
+			})
 		}
 	}
 	return append(list, freeSpaceWarnings(f)...)
 }
 
+// adoptionRemedy completes a sentence with the steps that make a node accept the disk at path.
+func adoptionRemedy(c membership.Status, path string) string {
+	remedy := fmt.Sprintf("stop the node, run `granary disk adopt %s --yes`, and start it again.",
+		phrase.QuoteForShell(path))
+	if !isReplicated(c) {
+		remedy += " Keep the old disk: without it, its objects can only be restored from a backup."
+	}
+	return remedy
+}
+
 // drainWarnings returns a warning for each disk of this node that a drain has failed to empty.
 func drainWarnings(drains []repair.Drain) (list health.Warnings) {
 	for _, d := range drains {
-		list.AddIf(d.State == repair.DrainIncomplete, "drain-incomplete", d.Name, "the disk at %s is being drained, "+
-			"but still has blocks that are on no other disk of this node: keep it, make sure that the other disks "+
-			"have free space, and run granary scrub start", d.Name)
+		if d.State == repair.DrainIncomplete {
+			list.Add(health.Warning{
+				Kind:    "drain-incomplete",
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the disk at %s has not been drained completely", d.Name),
+				Cause:   "It still has blocks that are on no other disk of this node.",
+				Remedy: "Keep the disk attached, make sure that the other disks have free space, and run " +
+					"`granary scrub start`.",
+			})
+		}
 	}
 	return list
 }
 
 // freeSpaceWarnings returns warnings about this node's free space, unless a disk fault already explains them.
 func freeSpaceWarnings(f nodeinfo.Process) (list health.Warnings) {
-	list.AddIf(f.DiskError != "" && !f.NoWritableDisk, "free-space-unknown", "", "the free space is unknown: %s",
-		f.DiskError)
-	list.AddIf(f.MetadataFull != "" && !f.HasDiskFault(nodeinfo.DataDirLost), "disk-full", "metadata",
-		"the metadata disk is full, so small objects and K2V items are rejected: %s", f.MetadataFull)
-	list.AddIf(f.SnapshotsStarved, "disk-nearly-full", "snapshots", "the disk has no room for a metadata snapshot, "+
-		"so this node has no recent one to restore: free up space")
-	list.AddIf(f.DataDiskFull() && !f.HasDiskFault(nodeinfo.DiskOutOfInodes), "disk-full", "data",
-		"the disk is full: uploads are rejected; reads and deletions still work; granary usage lists the remedies")
-	list.AddIf(!f.DataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
-		"disk-nearly-full", "", "the disk is nearly full: uploads will be rejected once only the reserve is left; "+
-			"granary usage lists the remedies")
+	if f.DiskError != "" && !f.NoWritableDisk {
+		list.Add(health.Warning{
+			Kind:   "free-space-unknown",
+			Title:  "the free space is unknown",
+			Cause:  health.Sentence("the error was: " + f.DiskError),
+			Remedy: "Check that the disks are mounted, and that the node may read them.",
+		})
+	}
+	if f.DataDiskFull() && !f.HasDiskFault(nodeinfo.DiskOutOfInodes) {
+		list.Add(health.Warning{
+			Kind:    "disk-full",
+			Subject: "data",
+			Title:   "the disk is full",
+			Cause:   "New uploads are rejected, but reads and deletions still work.",
+			Remedy:  seeUsageRemedy,
+		})
+	}
+	if f.MetadataFull != "" && !f.HasDiskFault(nodeinfo.DataDirLost) {
+		list.Add(health.Warning{
+			Kind:    "disk-full",
+			Subject: "metadata",
+			Title:   "the metadata disk is full",
+			Cause:   fmt.Sprintf("Writes of small objects and K2V items are rejected (%s).", f.MetadataFull),
+			Remedy:  seeUsageRemedy,
+		})
+	}
+	if f.SnapshotsStarved {
+		list.Add(health.Warning{
+			Kind:    "disk-nearly-full",
+			Subject: "snapshots",
+			Title:   "the disk has no room for a metadata snapshot",
+			Cause:   "If the metadata of this node is damaged, there will be no recent snapshot to restore.",
+			Remedy:  seeUsageRemedy,
+		})
+	}
+	if !f.DataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20 {
+		list.Add(health.Warning{
+			Kind:   "disk-nearly-full",
+			Title:  "the disk is nearly full",
+			Cause:  "Uploads will be rejected once only the reserve is left.",
+			Remedy: seeUsageRemedy,
+		})
+	}
 	return list
 }

@@ -22,7 +22,7 @@ func TestDiskWarnings(t *testing.T) {
 		{fault: nodeinfo.DiskAbsent, replicas: 3, kind: "disk-failed", text: "fetched from other nodes", state: failed},
 		{fault: nodeinfo.DiskAbsent, last: true, replicas: 3, kind: "disk-failed", text: "other nodes serve",
 			state: unusable},
-		{fault: nodeinfo.DiskAbsent, replicas: 1, kind: "disk-failed", text: "disk adopt /mnt/a --yes", state: failed},
+		{fault: nodeinfo.DiskAbsent, replicas: 1, kind: "disk-failed", text: "adopt '/mnt/a' --yes", state: failed},
 		{fault: nodeinfo.DiskBroken, replicas: 1, kind: "disk-failed", text: "no other replica", state: failed},
 		{fault: nodeinfo.DiskReadOnly, replicas: 1, kind: "disk-read-only", text: "go to other disks", state: failed},
 		{fault: nodeinfo.DiskReadOnly, last: true, replicas: 1, kind: "disk-read-only", text: "cannot store",

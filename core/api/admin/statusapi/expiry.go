@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"fmt"
 	"time"
 
 	"granary/core/api/admin/internal/phrase"
@@ -22,12 +23,17 @@ func certificateWarnings(certificates []nodeinfo.Certificate, now time.Time) (li
 		if c.NotAfter.Sub(now) > min(expiryNotice, c.NotAfter.Sub(c.NotBefore)/4) {
 			continue
 		}
-		remedy := "replace the file and its key; if this warning stays, the log tells why they cannot be loaded"
+		remedy := "Replace the file and its key. If this warning stays, the log explains why they cannot be loaded."
 		if c.ACME {
-			remedy = "its renewal has not succeeded; check its DNS record and the log"
+			remedy = "Check its DNS record, and look in the log for the reason why its renewal has not succeeded."
 		}
-		list.Add("certificate-expiry", c.Name, "the TLS certificate %s %s: %s", c.Name,
-			describeExpiry(c.NotAfter, now), remedy)
+		list.Add(health.Warning{
+			Kind:    "certificate-expiry",
+			Subject: c.Name,
+			Title:   fmt.Sprintf("the TLS certificate %s %s", c.Name, describeExpiry(c.NotAfter, now)),
+			Cause:   "Clients refuse to connect to a server whose certificate has expired.",
+			Remedy:  remedy,
+		})
 	}
 	return list
 }
@@ -36,16 +42,28 @@ func certificateWarnings(certificates []nodeinfo.Certificate, now time.Time) (li
 // is deleted, because it must not be reported as resolved at the moment when the token stops working.
 func (h *Handler) tokenWarnings() (list health.Warnings) {
 	tokens, err := h.Keys.Tokens()
-	list.AddIf(err != nil, "token-expiry", "", "cannot read the admin tokens: %v", err)
+	if err != nil {
+		list.Add(health.Warning{
+			Kind:   "token-expiry",
+			Title:  "the admin tokens cannot be read",
+			Cause:  health.Sentence(err.Error()),
+			Remedy: health.UnreadableRemedy,
+		})
+	}
 	now := h.Env.Wall()
 	for _, t := range tokens {
 		if t.Expires.IsZero() || t.Expires.Sub(t.Created) < temporaryTokenLifetime ||
 			t.Expires.Sub(now) > expiryNotice {
 			continue
 		}
-		list.Add("token-expiry", t.Name, "the admin token %s %s: if it is still needed, replace it with granary "+
-			"token create NAME --scope %s --expires 90d, then run granary token delete %s", t.Name,
-			describeExpiry(t.Expires, now), t.Scope, phrase.QuoteForShell(t.Name))
+		list.Add(health.Warning{
+			Kind:    "token-expiry",
+			Subject: t.Name,
+			Title:   fmt.Sprintf("the admin token %s %s", t.Name, describeExpiry(t.Expires, now)),
+			Cause:   "Programs that use an expired token are refused.",
+			Remedy: fmt.Sprintf("If it is still needed, replace it with `granary token create NAME --scope %s "+
+				"--expires 90d`. Then run `granary token delete %s`.", t.Scope, phrase.QuoteForShell(t.Name)),
+		})
 	}
 	return list
 }

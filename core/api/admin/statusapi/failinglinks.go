@@ -65,18 +65,32 @@ func failingLinkWarnings(c membership.Status) (list health.Warnings) {
 		evidence := ""
 		for _, l := range links {
 			if l.OnlySync == onlySync && l.Error != "" {
-				evidence = fmt.Sprintf("; the last error at %s was %q", members.Namer(c)(l.From), l.Error)
+				evidence = fmt.Sprintf(" The last error at %s was %q.", members.Namer(c)(l.From), l.Error)
 				break
 			}
 		}
 
-		list.AddIf(!onlySync, "transfers-failing", n.ID.String(), "node %s is online, but its transfers with %s keep "+
-			"failing: the network between them probably drops large packets, blocks new connections or is "+
-			"overloaded; check the MTU of any VPN or PPPoE link, and the firewalls%s",
-			members.DisplayName(n), peers, evidence)
-		list.AddIf(onlySync, "anti-entropy-failing", n.ID.String(), "node %s is online, but its anti-entropy with %s "+
-			"keeps failing, so missed writes are not repaired: a metadata disk may be failing, or the network may be "+
-			"unreliable; check the logs of these nodes%s", members.DisplayName(n), peers, evidence)
+		if !onlySync {
+			list.Add(health.Warning{
+				Kind:    "transfers-failing",
+				Subject: n.ID.String(),
+				Title: fmt.Sprintf("node %s is online, but its transfers with %s keep failing",
+					members.DisplayName(n), peers),
+				Cause: fmt.Sprintf("The network between them probably drops large packets, blocks new "+
+					"connections or is overloaded.%s", evidence),
+				Remedy: "Check the MTU of any VPN or PPPoE link, and the firewalls.",
+			})
+		} else {
+			list.Add(health.Warning{
+				Kind:    "anti-entropy-failing",
+				Subject: n.ID.String(),
+				Title: fmt.Sprintf("node %s is online, but its anti-entropy with %s keeps failing",
+					members.DisplayName(n), peers),
+				Cause: fmt.Sprintf("The nodes cannot compare their metadata, so missed writes are not repaired. "+
+					"A metadata disk may be failing, or the network may be unreliable.%s", evidence),
+				Remedy: "Check the logs of these nodes.",
+			})
+		}
 	}
 	return list
 }

@@ -35,7 +35,7 @@ func faultTolerance(f nodeinfo.Process, c membership.Status,
 
 	survey := c.Needs.FaultTolerance()
 	s := &FaultTolerance{Survives: string(survey.Survives()), Text: survey.Text(members.Namer(c)),
-		Stopped: !survey.Now.IsZero()}
+		Stopped: !survey.Now.IsZero(), ReadsWork: survey.Now.Writes > 0 && survey.Now.Reads == 0}
 	for _, l := range survey.Losses {
 		if l.Node.IsZero() {
 			s.NeededZones = append(s.NeededZones, string(l.Zone))

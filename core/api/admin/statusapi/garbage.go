@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"fmt"
 	"time"
 
 	"granary/core/api/admin/internal/members"
@@ -44,17 +45,27 @@ func (h *Handler) garbageWarnings(f nodeinfo.Process, c membership.Status) (list
 	if len(offline) > 0 && hasCurrentLayout(f, c) && len(connectingNodes(f, c)) == 0 {
 		waiting := h.recentGarbage() + h.Blocks.TrimBacklog().Bytes
 		if waiting > 0 {
-			list.Add("gc-stalled", "", "%d MB of deleted, overwritten or converted objects are waiting, but no space "+
-				"is freed in partitions with an offline replica: bring %s back online, or replace the lost nodes",
-				(waiting+999_999)/1_000_000, phrase.JoinNames(offline))
+			list.Add(health.Warning{
+				Kind: "gc-stalled",
+				Title: fmt.Sprintf("%d MB of deleted, overwritten or converted objects are waiting to be freed",
+					(waiting+999_999)/1_000_000),
+				Cause:  "No space is freed in partitions with an offline replica.",
+				Remedy: fmt.Sprintf("Bring %s back online, or replace the lost nodes.", phrase.JoinNames(offline)),
+			})
 			return list
 		}
 	}
 
 	if j := h.Jobs.Find(gc.JobName); j != nil {
 		cause := j.State().Error
-		list.AddIf(cause != "", "gc-stalled", "",
-			"the space of overwritten and deleted data is not being reclaimed: %s", cause)
+		if cause != "" {
+			list.Add(health.Warning{
+				Kind:   "gc-stalled",
+				Title:  "the space of overwritten and deleted data is not being reclaimed",
+				Cause:  health.Sentence("garbage collection reports: " + cause),
+				Remedy: "Correct that. Garbage collection then resumes by itself.",
+			})
+		}
 	}
 	return list
 }

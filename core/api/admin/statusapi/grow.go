@@ -1,32 +1,51 @@
 package statusapi
 
-import "granary/core/cluster/membership"
+import (
+	"granary/core/api/admin/internal/members"
+	"granary/core/cluster/membership"
+	"granary/core/service/health"
+)
 
-// singleReplicaWarning explains why data has only one replica and how to add more. It returns "" if the data
-// is replicated.
-func singleReplicaWarning(c membership.Status) string {
+// isReplicated reports whether the live layout keeps more than one replica.
+func isReplicated(c membership.Status) bool { return c.Layout != nil && c.Layout.Params.Replicas > 1 }
+
+// singleReplicaWarnings explains why data has only one replica, if that is the case, and how to add more.
+func singleReplicaWarnings(c membership.Status) (list health.Warnings) {
 	const (
-		lost   = "only one replica: an object is lost if its node is lost; "
-		invite = "granary switches to three replicas automatically: see granary node invite"
+		automatic = "granary switches to three replicas automatically. To add a node, run `granary node invite`."
+		manual    = "run `granary layout params --replicas 3`, and then `granary layout apply`."
 	)
-	switch {
-	case c.Layout.Params.Replicas > 1 && c.Before != nil && c.Before.Params.Replicas == 1:
-		return "some data has only one replica until the new nodes have copied it: see granary job list on " +
-			"those nodes"
-	case c.Layout.Params.Replicas > 1:
-		return ""
-	case c.Growth == nil:
-		return lost + "once three nodes have joined, run granary layout params --replicas 3, then granary " +
-			"layout apply"
-	case c.Growth.Plain:
-		return lost + "the data is encrypted, but a new node has no key: give that node a key and an empty data " +
-			"directory, or, once three nodes have joined, run granary layout params --replicas 3, then " +
-			"granary layout apply"
-	case c.Growth.Missing > 1:
-		return lost + "once two more nodes have joined, " + invite
-	case c.Growth.Missing == 1:
-		return lost + "once one more node has joined, " + invite
+	w := health.Warning{
+		Kind:  "single-replica",
+		Title: "the data has only one replica",
+		Cause: "If a node or a disk is lost, its objects can only be restored from a backup.",
 	}
-	return lost + "granary switches to three replicas once the new nodes are connected, if they have space for " +
-		"all data: see granary layout simulate --replicas 3"
+	switch {
+	case isReplicated(c) && c.Before != nil && c.Before.Params.Replicas == 1:
+		w.Title = "some data has only one replica"
+		w.Cause = "The new nodes are still copying it."
+		w.Remedy = "Keep all nodes online. To see the progress, run `granary job list` on the new nodes."
+	case isReplicated(c):
+		return nil
+	case c.Growth == nil:
+		w.Remedy = "For more replicas, add nodes. Once three nodes have joined, " + manual
+	case c.Growth.Plain:
+		w.Cause += " The data is encrypted, and is not replicated automatically because a new node has no key."
+		w.Remedy = "Give the new node a key and an empty data directory. To accept an unencrypted replica " +
+			"instead, wait until three nodes have joined, " + manual
+	case c.Growth.Missing > 1:
+		w.Remedy = "Once two more nodes have joined, " + automatic
+	case c.Growth.Missing == 1:
+		w.Remedy = "Once one more node has joined, " + automatic
+	default:
+		w.Remedy = "Keep the new nodes connected. The cluster then switches to three replicas, if they have " +
+			"space for all data. To check that, run `granary layout simulate --replicas 3`."
+	}
+
+	// Running a single node is a choice, not a fault. If it lacks a recent backup, another warning reports that.
+	if len(members.NamesWhere(c, func(n membership.NodeStatus) bool { return !n.Removed })) == 1 {
+		w.Severity = health.SeverityNote
+	}
+	list.Add(w)
+	return list
 }

@@ -1,6 +1,8 @@
 package statusapi
 
 import (
+	"fmt"
+
 	"granary/core/internal/lib/password"
 	"granary/core/service/health"
 )
@@ -11,8 +13,14 @@ const guessingThreshold = 100
 
 // guessingWarnings returns a warning if somebody seems to be guessing passwords at this node.
 func guessingWarnings(f password.Failures) (list health.Warnings) {
-	list.AddIf(f.Count >= guessingThreshold, "password-guessing", "", "%d attempts to enter the password of an "+
-		"account or share link have failed at this node in 24 hours, most recently from %s: look for the addresses "+
-		"in the audit log, and block them", f.Count, f.LastNetwork)
+	if f.Count >= guessingThreshold {
+		list.Add(health.Warning{
+			Kind:  "password-guessing",
+			Title: "somebody seems to be guessing passwords",
+			Cause: fmt.Sprintf("%d attempts to enter the password of an account or share link have failed at "+
+				"this node in 24 hours, most recently from %s.", f.Count, f.LastNetwork),
+			Remedy: "Look for the addresses in the audit log, and block them.",
+		})
+	}
 	return list
 }

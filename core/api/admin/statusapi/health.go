@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/service/health"
@@ -26,6 +27,9 @@ const (
 // risks of the configuration: a single node without faults is healthy.
 type Health struct {
 	State string `json:"state"` // healthy, degraded, offline or starting
+	// Verdict is the word to show to people. It equals State, except that it is "full" instead of "offline" if only
+	// a lack of space makes requests fail. Versions up to 0.4 lack it.
+	Verdict string `json:"verdict,omitempty"`
 	// Reasons lists the faults, the most serious first. It is absent in a healthy cluster.
 	Reasons []string `json:"reasons,omitempty"`
 }
@@ -34,7 +38,8 @@ type Health struct {
 func summarizeHealth(s Status) Health {
 	tolerance := cmp.Or(s.FaultTolerance, &FaultTolerance{Survives: "unknown"})
 	if tolerance.Survives == "" {
-		return Health{Starting, []string{"this node is still connecting to its peers"}}
+		return Health{State: Starting, Verdict: Starting,
+			Reasons: []string{"this node is still connecting to its peers"}}
 	}
 
 	var reasons []string
@@ -45,7 +50,9 @@ func summarizeHealth(s Status) Health {
 	}
 	add(!s.Ready, "this node does not serve S3")
 	add(s.Restore != nil, "a backup is being restored")
-	add(tolerance.Stopped, "requests are failing")
+	onlyWritesFail := len(reasons) == 0 && tolerance.ReadsWork
+	add(onlyWritesFail, "writes are failing, but reads still work")
+	add(tolerance.Stopped && !onlyWritesFail, "requests are failing")
 	state := Degraded
 	if len(reasons) > 0 {
 		state = Offline
@@ -83,8 +90,9 @@ func summarizeHealth(s Status) Health {
 	addNodes("cannot exchange data with some peers", "cannot exchange data with some peers",
 		func(n Node) bool { return n.TransfersFailing })
 	addNodes("is marked lost", "are marked lost", func(n Node) bool { return n.Partitions > 0 && n.Lost })
-	addNodes("has a full or failed disk", "have full or failed disks",
-		func(n Node) bool { return n.Connected && n.Disks != "" })
+	addNodes("has a failed disk", "have failed disks",
+		func(n Node) bool { return n.Connected && strings.Contains(n.Disks, "failed") })
+	addNodes("is full", "are full", func(n Node) bool { return n.Connected && n.Disks == "full" })
 	if i := s.Integrity; i != nil {
 		add(i.Degraded > 0, "%d of %d partitions lack a replica", i.Degraded, i.Partitions)
 	}
@@ -92,5 +100,16 @@ func summarizeHealth(s Status) Health {
 	if len(reasons) == 0 {
 		state = Healthy
 	}
-	return Health{state, reasons}
+	verdict := state
+	if onlyWritesFail && lacksOnlySpace(s.Nodes) {
+		verdict = "full"
+	}
+	return Health{State: state, Verdict: verdict, Reasons: reasons}
+}
+
+// lacksOnlySpace reports whether a node is full, and no node with data is offline or has a failed disk.
+func lacksOnlySpace(nodes []Node) bool {
+	isFull := func(n Node) bool { return n.Disks == "full" }
+	isBroken := func(n Node) bool { return n.Partitions > 0 && (!n.Connected || strings.Contains(n.Disks, "failed")) }
+	return slices.ContainsFunc(nodes, isFull) && !slices.ContainsFunc(nodes, isBroken)
 }

@@ -12,6 +12,7 @@ func TestSummarizeHealth(t *testing.T) {
 	warn := func(kind string) func(*Status) {
 		return func(s *Status) { s.Warnings = health.Warnings{{Kind: kind}} }
 	}
+	writesFail := &FaultTolerance{Survives: "nothing", Stopped: true, ReadsWork: true}
 	for _, c := range []struct {
 		change func(*Status)
 		want   string
@@ -24,7 +25,12 @@ func TestSummarizeHealth(t *testing.T) {
 			want: "degraded: nodes a and b are offline"},
 		{change: func(s *Status) { s.Nodes[0].Connected, s.Nodes[0].Lost = false, true },
 			want: "degraded: node a is marked lost"},
-		{change: func(s *Status) { s.Nodes[1].Disks = "failed" }, want: "degraded: node b has a full or failed disk"},
+		{change: func(s *Status) { s.Nodes[1].Disks = "failed" }, want: "degraded: node b has a failed disk"},
+		{change: func(s *Status) { s.Nodes[1].Disks = "full" }, want: "degraded: node b is full"},
+		{change: func(s *Status) { s.Nodes[1].Disks, s.FaultTolerance = "full", writesFail },
+			want: "full: writes are failing, but reads still work; node b is full"},
+		{change: func(s *Status) { s.Nodes[1].Disks, s.FaultTolerance = "full, failed", writesFail },
+			want: "offline: writes are failing, but reads still work; node b has a failed disk"},
 		{change: func(s *Status) { s.Integrity.Degraded = 3 }, want: "degraded: 3 of 256 partitions lack a replica"},
 		{change: warn("blocks-unavailable"), want: "degraded: some objects have blocks that are on no reachable node"},
 		{change: warn("objects-unreadable"), want: "degraded: some objects are unreadable"},
@@ -39,7 +45,11 @@ func TestSummarizeHealth(t *testing.T) {
 			Integrity: &Integrity{Partitions: 256}, Nodes: []Node{{Name: "a", Partitions: 1, Connected: true},
 				{Name: "b", Partitions: 1, Connected: true}, {Name: "gateway", Connected: true}}}
 		c.change(&s)
-		if h := summarizeHealth(s); h.State+": "+strings.Join(h.Reasons, "; ") != c.want {
+		h := summarizeHealth(s)
+		if h.State != strings.Replace(h.Verdict, "full", Offline, 1) {
+			t.Errorf("the state does not match the verdict: %+v", h)
+		}
+		if h.Verdict+": "+strings.Join(h.Reasons, "; ") != c.want {
 			t.Errorf("%+v, want %s", h, c.want)
 		}
 	}

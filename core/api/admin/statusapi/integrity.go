@@ -68,10 +68,16 @@ func (i *Integrity) unreadableWarnings() (list health.Warnings) {
 		if r.Bucket != "" {
 			where = " of bucket " + r.Bucket
 		}
-		list.AddIf(!warned[r.Bucket], "objects-unreadable", r.Bucket, "on %s, %d of the objects%s had no intact, "+
-			"reachable replica: granary lost list names them; once they are restored or deleted, run granary verify "+
-			"--full", r.Ended.Format(time.DateOnly),
-			r.ObjectsWithFewerCopies(1), where)
+		if !warned[r.Bucket] {
+			list.Add(health.Warning{
+				Kind:    "objects-unreadable",
+				Subject: r.Bucket,
+				Title:   "a verification has found unreadable objects",
+				Cause: fmt.Sprintf("On %s, %d of the objects%s had no intact, reachable replica.",
+					r.Ended.Format(time.DateOnly), r.ObjectsWithFewerCopies(1), where),
+				Remedy: lostObjectsRemedy,
+			})
+		}
 		warned[r.Bucket] = true
 	}
 	return list

@@ -35,8 +35,13 @@ func (h *Handler) lagWarnings(ctx context.Context) (warnings health.Warnings) {
 func describeLags(lags []assignment.Lag, command string) (warnings health.Warnings) {
 	for i, l := range lags {
 		if i == lagWarningsMax {
-			warnings.Add("bucket-lagging", command, "%d more are behind: see granary bucket %s BUCKET",
-				len(lags)-i, command)
+			warnings.Add(health.Warning{
+				Kind:    "bucket-lagging",
+				Subject: command,
+				Title:   fmt.Sprintf("%d more destinations are behind", len(lags)-i),
+				Cause:   fmt.Sprintf("The status lists only the first %d.", lagWarningsMax),
+				Remedy:  fmt.Sprintf("To check a bucket, run `granary bucket %s BUCKET`.", command),
+			})
 			break
 		}
 		state := fmt.Sprintf("is %v behind", l.Age.Truncate(time.Second))
@@ -45,8 +50,14 @@ func describeLags(lags []assignment.Lag, command string) (warnings health.Warnin
 		} else if len(l.Omitted) > 0 && l.Age < assignment.LagThreshold {
 			state = "is incomplete, because the destination drops " + strings.Join(l.Omitted, ", ")
 		}
-		warnings.Add("bucket-lagging", l.Bucket+": "+l.Consumer, "%s of bucket %s %s: see granary bucket %s %[2]s",
-			l.Consumer, l.Bucket, state, command)
+		warnings.Add(health.Warning{
+			Kind:    "bucket-lagging",
+			Subject: l.Bucket + ": " + l.Consumer,
+			Title:   fmt.Sprintf("%s of bucket %s %s", l.Consumer, l.Bucket, state),
+			Cause:   "The destination has not received all changes to the bucket.",
+			Remedy: fmt.Sprintf("To see the backlog and the last error, run `granary bucket %s %s`.",
+				command, l.Bucket),
+		})
 	}
 	return warnings
 }

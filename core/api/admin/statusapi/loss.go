@@ -14,35 +14,48 @@ import (
 // unavailableCountMax is the number of unavailable blocks at which the status stops counting.
 const unavailableCountMax = 10_000
 
-const lostObjectsText = "has found objects whose content is on no node: granary lost list names them; restore or " +
-	"delete them, and run granary verify --full if this warning then persists"
-
-// The warning blocks-unavailable has one of these texts. Its kind stays the same during a check, so that a restart does
-// not resolve the alert about a real loss.
 const (
-	unavailableBlocksText = "blocks that objects need are on no reachable node: bring any offline node or disk back " +
-		"online; otherwise upload or delete the objects that granary lost list shows as lost"
-	recheckedBlocksText = "blocks that objects need are being checked after a change of the available nodes or " +
-		"disks, and may be intact: wait, or run granary lost list, which searches all disks"
-	unfetchedBlocksText = "blocks that objects need cannot be fetched while transfers between nodes fail, and may " +
-		"be intact on other nodes: repair the network, then run granary status again"
+	lostObjectsCause  = "The objects are still listed, but reading them fails."
+	lostObjectsRemedy = "Run `granary lost list` to see their names, and restore them from a backup or delete " +
+		"them. If this warning then persists, run `granary verify --full`."
 )
 
-func describeUnavailableBlocks(isRechecking, transfersFail bool) string {
-	if transfersFail {
-		return unfetchedBlocksText
+// The title of the warning blocks-unavailable ends with one of these texts. Its kind stays the same during a check, so
+// that a restart does not resolve the alert about a real loss.
+const (
+	unavailableBlocksText = "blocks that objects need are on no reachable node"
+	recheckedBlocksText   = "blocks that objects need are being checked"
+	unfetchedBlocksText   = "blocks that objects need cannot be fetched"
+)
+
+// unavailableBlocksWarning returns a warning whose title begins with prefix, such as the number of blocks.
+func unavailableBlocksWarning(prefix string, isRechecking, transfersFail bool) health.Warning {
+	w := health.Warning{Kind: "blocks-unavailable"}
+	switch {
+	case transfersFail:
+		w.Title = prefix + " " + unfetchedBlocksText
+		w.Cause = "Transfers between nodes are failing. The blocks may be intact on other nodes."
+		w.Remedy = "Repair the network, and then run `granary status` again."
+	case isRechecking:
+		w.Title = prefix + " " + recheckedBlocksText
+		w.Cause = "They were missing before the available nodes or disks changed, and may be intact."
+		w.Remedy = "Wait, or run `granary lost list`, which searches all disks."
+	default:
+		w.Title = prefix + " " + unavailableBlocksText
+		w.Cause = "The objects that contain these blocks cannot be read."
+		w.Remedy = "Bring any offline node or disk back online. If the blocks are gone for good, restore, " +
+			"upload or delete the objects that `granary lost list` shows as lost."
 	}
-	if isRechecking {
-		return recheckedBlocksText
-	}
-	return unavailableBlocksText
+	return w
 }
 
 // isAboutRecheck reports whether a warning is about unavailable blocks that are being checked.
-func isAboutRecheck(w health.Warning) bool { return strings.HasSuffix(w.Text, recheckedBlocksText) }
+func isAboutRecheck(w health.Warning) bool { return strings.HasSuffix(w.Title, recheckedBlocksText) }
 
 // isAboutFailedFetch reports whether a warning is about unavailable blocks that failing transfers may explain.
-func isAboutFailedFetch(w health.Warning) bool { return strings.HasSuffix(w.Text, unfetchedBlocksText) }
+func isAboutFailedFetch(w health.Warning) bool {
+	return strings.HasSuffix(w.Title, unfetchedBlocksText)
+}
 
 // lossWarnings returns warnings about the blocks and objects that this node has found on no node.
 func (h *Handler) lossWarnings(c membership.Status) (list health.Warnings, err error) {
@@ -55,9 +68,17 @@ func (h *Handler) lossWarnings(c membership.Status) (list health.Warnings, err e
 
 	// Alerts pass a status without a survey, which lists no failing links.
 	transfersFail := unavailable > 0 && (hasFailingTransfers(c, h.Env.Self()) || h.Health.HasFailedTransferTest())
-	list.AddIf(unavailable > 0, "blocks-unavailable", "", "%s %s", count,
-		describeUnavailableBlocks(h.Blocks.IsRechecking(), transfersFail))
-	list.AddIf(h.Losses.Tracker.HasLostObjects(), "objects-unreadable", "", "this node %s", lostObjectsText)
+	if unavailable > 0 {
+		list.Add(unavailableBlocksWarning(count, h.Blocks.IsRechecking(), transfersFail))
+	}
+	if h.Losses.Tracker.HasLostObjects() {
+		list.Add(health.Warning{
+			Kind:   "objects-unreadable",
+			Title:  "this node has found objects whose content is on no node",
+			Cause:  lostObjectsCause,
+			Remedy: lostObjectsRemedy,
+		})
+	}
 	return list, err
 }
 
@@ -84,13 +105,48 @@ func (h *Handler) appendPeerFaults(ctx context.Context, list health.Warnings, c 
 }
 
 func describeFaults(node string, f health.DataFaults, isRechecking, transfersFail bool) (list health.Warnings) {
-	const remedy = ": run granary status on that node for advice"
-	list.AddIf(f.BlocksUnavailable, "blocks-unavailable", "", "node %s reports that %s", node,
-		describeUnavailableBlocks(isRechecking, transfersFail))
-	list.AddIf(f.ObjectsLost, "objects-unreadable", "", "node %s %s", node, lostObjectsText)
-	list.AddIf(f.RowsLost, "rows-lost", "", "no replica can repair some rows of node %s"+remedy, node)
-	list.AddIf(f.RowsUnreadable, "rows-unreadable", "", "rows of node %s fail their checksum"+remedy, node)
-	list.AddIf(f.RowsUnsupported, "rows-unsupported", "", "node %s has rows in an unsupported format"+remedy, node)
-	list.AddIf(f.MetadataDamaged, "metadata-damaged", "", "the metadata store of node %s is damaged"+remedy, node)
+	if f.BlocksUnavailable {
+		list.Add(unavailableBlocksWarning("node "+node+" reports that", isRechecking, transfersFail))
+	}
+	if f.ObjectsLost {
+		list.Add(health.Warning{
+			Kind:   "objects-unreadable",
+			Title:  fmt.Sprintf("node %s has found objects whose content is on no node", node),
+			Cause:  lostObjectsCause,
+			Remedy: lostObjectsRemedy,
+		})
+	}
+	if f.RowsLost {
+		list.Add(health.Warning{
+			Kind:   "rows-lost",
+			Title:  fmt.Sprintf("some metadata of node %s is lost", node),
+			Cause:  "It is damaged, and no replica can repair it.",
+			Remedy: askNodeRemedy,
+		})
+	}
+	if f.RowsUnreadable {
+		list.Add(health.Warning{
+			Kind:   "rows-unreadable",
+			Title:  fmt.Sprintf("metadata rows of node %s fail their checksum", node),
+			Cause:  "Its disk has returned damaged data.",
+			Remedy: askNodeRemedy,
+		})
+	}
+	if f.RowsUnsupported {
+		list.Add(health.Warning{
+			Kind:   "rows-unsupported",
+			Title:  fmt.Sprintf("node %s has rows in an unsupported format", node),
+			Cause:  "A newer version of granary may have written them.",
+			Remedy: askNodeRemedy,
+		})
+	}
+	if f.MetadataDamaged {
+		list.Add(health.Warning{
+			Kind:   "metadata-damaged",
+			Title:  fmt.Sprintf("the metadata store of node %s is damaged", node),
+			Cause:  "The node has found faults in it.",
+			Remedy: askNodeRemedy,
+		})
+	}
 	return list
 }

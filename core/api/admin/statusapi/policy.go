@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -15,15 +16,26 @@ const policyWarningsMax = 10
 // policyWarnings returns a warning for each bucket policy that allows access to a deleted user, group, role or key.
 func (h *Handler) policyWarnings() (list health.Warnings) {
 	stale, err := h.Buckets.StaleStatements()
-	list.AddIf(err != nil, "stale-policy", "", "cannot check the bucket policies: %v", err)
+	if err != nil {
+		list.Add(health.Warning{
+			Kind:   "stale-policy",
+			Title:  "the bucket policies cannot be checked",
+			Cause:  health.Sentence(err.Error()),
+			Remedy: health.UnreadableRemedy,
+		})
+	}
 	for _, s := range stale[:min(len(stale), policyWarningsMax)] {
 		state := "which has been deleted"
 		if s.Inherited {
 			state = "but was written for an earlier holder of that name"
 		}
-		list.Add("stale-policy", s.Bucket+" "+string(s.Principal), "the policy of bucket %s allows access to %s, %s: "+
-			"review it with granary bucket policy %s, and set it again", s.Bucket, s.Principal.Describe(), state,
-			s.Bucket)
+		list.Add(health.Warning{
+			Kind:    "stale-policy",
+			Subject: s.Bucket + " " + string(s.Principal),
+			Title:   fmt.Sprintf("the policy of bucket %s is out of date", s.Bucket),
+			Cause:   fmt.Sprintf("It allows access to %s, %s.", s.Principal.Describe(), state),
+			Remedy:  fmt.Sprintf("Review it with `granary bucket policy %s`, and set it again.", s.Bucket),
+		})
 	}
 	return list
 }
@@ -32,18 +44,41 @@ func (h *Handler) policyWarnings() (list health.Warnings) {
 // are refused now, but an earlier version may have stored them, or a backup restored them.
 func (h *Handler) conditionWarnings() health.Warnings {
 	list, err := h.bucketConditionWarnings()
-	list.AddIf(err != nil, "policy-condition", "buckets", "cannot check the bucket policies: %v", err)
+	if err != nil {
+		list.Add(health.Warning{
+			Kind:    "policy-condition",
+			Subject: "buckets",
+			Title:   "the bucket policies cannot be checked",
+			Cause:   health.Sentence(err.Error()),
+			Remedy:  health.UnreadableRemedy,
+		})
+	}
 
 	problems, err := h.Keys.MisplacedConditionKeys(policyWarningsMax)
-	list.AddIf(err != nil, "policy-condition", "identities", "cannot check the identity policies: %v", err)
+	if err != nil {
+		list.Add(health.Warning{
+			Kind:    "policy-condition",
+			Subject: "identities",
+			Title:   "the identity policies cannot be checked",
+			Cause:   health.Sentence(err.Error()),
+			Remedy:  health.UnreadableRemedy,
+		})
+	}
 	for _, p := range problems {
-		list.Add("policy-condition", p.ID.Describe(), misplacedKeyText, p.ID.Describe(), p.Problem)
+		list.Add(misplacedKeyWarning(p.ID.Describe(), p.Problem))
 	}
 	return list
 }
 
-const misplacedKeyText = "the policy of %s may not do what was intended, because %s: correct or remove the " +
-	"statement; see docs/reference/bucket-policies.md"
+func misplacedKeyWarning(subject, problem string) health.Warning {
+	return health.Warning{
+		Kind:    "policy-condition",
+		Subject: subject,
+		Title:   fmt.Sprintf("the policy of %s may not do what was intended", subject),
+		Cause:   fmt.Sprintf("The reason is that %s.", problem),
+		Remedy:  "Correct or remove the statement. See docs/reference/bucket-policies.md.",
+	}
+}
 
 // PolicyScanCache holds a node's last scan of the bucket policies, which its handlers share. The zero value is empty.
 type PolicyScanCache struct{ last atomic.Pointer[policyScan] }
@@ -78,7 +113,9 @@ func (h *Handler) bucketConditionWarnings() (list health.Warnings, err error) {
 		}
 		if len(found) == 1 && found[0].Name == name {
 			subject, problem := "bucket "+name, found[0].Policy.DescribeMisplacedKey()
-			list.AddIf(problem != "", "policy-condition", subject, misplacedKeyText, subject, problem)
+			if problem != "" {
+				list.Add(misplacedKeyWarning(subject, problem))
+			}
 		}
 	}
 	return list, nil

@@ -38,13 +38,12 @@ func connectionError(n membership.NodeStatus) string {
 	return strings.ReplaceAll(n.ConnectionError.Error(), "\n", ": ")
 }
 
-// offlineReason returns the clause that follows the remedies for an offline member, or "" if no reason is known. It
-// comes last because alerts truncate long texts, and must not separate a command from its caveat.
+// offlineReason returns the cause of the warning about an offline member.
 func offlineReason(n membership.NodeStatus) string {
 	if text := connectionError(n); text != "" {
-		return fmt.Sprintf("; the last connection error was %q", text)
+		return fmt.Sprintf("The last connection error was %q.", text)
 	}
-	return ""
+	return "This node has no connection to it."
 }
 
 // connectionWarnings returns warnings about relays that are single points of failure, and about pairs of
@@ -67,8 +66,13 @@ func connectionWarnings(f nodeinfo.Process, c membership.Status) (list health.Wa
 			return slices.ContainsFunc(link.Relays, c.Needs.LostBy(l))
 		})
 		if l.Disconnects && relays && !reportedAsNode {
-			list.Add("single-relay", subject, "%s is a single point of failure, because nodes without an open port "+
-				"reach each other only through it: open the peer port of a node in another zone", subject)
+			list.Add(health.Warning{
+				Kind:    "single-relay",
+				Subject: subject,
+				Title:   fmt.Sprintf("%s is a single point of failure", subject),
+				Cause:   "The nodes without an open port reach each other only through it.",
+				Remedy:  "Open the peer port of a node in another zone.",
+			})
 		}
 	}
 
@@ -83,8 +87,12 @@ func connectionWarnings(f nodeinfo.Process, c membership.Status) (list health.Wa
 		if len(pairs) > 1 {
 			more = fmt.Sprintf(", nor are %d more pairs", len(pairs)-1)
 		}
-		list.Add("nodes-disconnected", "", "nodes %s are running but not connected to each other%s: check their "+
-			"addresses, firewalls and networks", pairs[0], more)
+		list.Add(health.Warning{
+			Kind:   "nodes-disconnected",
+			Title:  fmt.Sprintf("nodes %s are running but not connected to each other%s", pairs[0], more),
+			Cause:  "They have no direct connection, and no other node relays between them.",
+			Remedy: "Check their addresses, firewalls and networks.",
+		})
 	}
 	return list
 }

@@ -28,17 +28,50 @@ func (h *Handler) reclaimWarnings(f nodeinfo.Process, c membership.Status) (list
 		hasMail = hasMail || b.Owner == h.MailKey
 	}
 
-	list.AddIf(hasVersions, "space-retained", "versions", "deleted objects in versioned buckets keep their space: "+
-		"delete their versions too, by version ID or with a lifecycle rule")
-	list.AddIf(hasTrash, "space-retained", "trash", "deleted files stay in the trash of their place for %d days: to "+
-		"remove them now, run granary place trash empty PLACE --yes", lifecycle.TrashDays)
-	list.AddIf(hasMail, "space-retained", "mail", "expunged mail is kept for %s, and then until its user logs in: "+
-		"to remove it now, run granary mail purge ADDRESS --yes with the user's password",
-		formatRetention(time.Duration(f.Mail.KeepDeletedSeconds)*time.Second))
+	if hasVersions {
+		list.Add(health.Warning{
+			Kind:     "space-retained",
+			Severity: health.SeverityNote,
+			Subject:  "versions",
+			Title:    "deleted objects in versioned buckets keep their space",
+			Cause:    "Deleting an object only hides its versions.",
+			Remedy:   "In versioned buckets, delete the old versions too, by version ID or with a lifecycle rule.",
+		})
+	}
+	if hasTrash {
+		list.Add(health.Warning{
+			Kind:     "space-retained",
+			Severity: health.SeverityNote,
+			Subject:  "trash",
+			Title:    "files in the trash keep their space",
+			Cause:    fmt.Sprintf("Deleted files stay in the trash of their place for %d days.", lifecycle.TrashDays),
+			Remedy:   "To remove deleted files from the trash, run `granary place trash empty PLACE --yes`.",
+		})
+	}
+	if hasMail {
+		list.Add(health.Warning{
+			Kind:     "space-retained",
+			Severity: health.SeverityNote,
+			Subject:  "mail",
+			Title:    "deleted mail keeps its space",
+			Cause: fmt.Sprintf("Expunged mail is kept for %s, and then until its user logs in.",
+				formatRetention(time.Duration(f.Mail.KeepDeletedSeconds)*time.Second)),
+			Remedy: "To remove deleted mail now, run `granary mail purge ADDRESS --yes` with the user's " +
+				"password.",
+		})
+	}
 	gc := h.Tables.GC()
-	list.Add("space-retained", "garbage", "removed data frees its space after about %s, of which the cluster must "+
-		"be running for %s: to free it within minutes, run granary gc --now --yes",
-		formatRetention(gc.WriteMax+gc.ReadMax), formatRetention(gc.ReadMax))
+	list.Add(health.Warning{
+		Kind:     "space-retained",
+		Severity: health.SeverityNote,
+		Subject:  "garbage",
+		Title:    "deleted data does not free its space at once",
+		Cause: fmt.Sprintf("The cluster must be running for %s of the waiting period.",
+			formatRetention(gc.ReadMax)),
+		Remedy: fmt.Sprintf("Deleted data frees its space after about %s, or later if the cluster is switched "+
+			"off. To free it within minutes, run `granary gc --now --yes`.",
+			formatRetention(gc.WriteMax+gc.ReadMax)),
+	})
 	return list
 }
 

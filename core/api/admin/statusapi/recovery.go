@@ -1,6 +1,8 @@
 package statusapi
 
 import (
+	"fmt"
+
 	"granary/core/service/health"
 	"granary/core/store/bucket"
 )
@@ -18,8 +20,14 @@ func recoveryWarnings(recoveries []bucket.Recovery) (list health.Warnings) {
 		default:
 			fact = "an interrupted change of its versioning was completed, so it is now " + r.Versioning.String()
 		}
-		list.Add("bucket-change-interrupted", r.Bucket, "bucket %s: %s: to clear this warning, set the intended "+
-			"state with granary bucket versioning %[1]s --enable, or with --suspend", r.Bucket, fact)
+		list.Add(health.Warning{
+			Kind:    "bucket-change-interrupted",
+			Subject: r.Bucket,
+			Title:   fmt.Sprintf("a change to bucket %s was interrupted", r.Bucket),
+			Cause:   health.Sentence(fact),
+			Remedy: fmt.Sprintf("To clear this warning, set the intended state with `granary bucket versioning "+
+				"%s --enable`, or with --suspend.", r.Bucket),
+		})
 	}
 	return list
 }

@@ -1,6 +1,8 @@
 package statusapi
 
 import (
+	"fmt"
+
 	"granary/core/api/admin/internal/members"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
@@ -14,17 +16,30 @@ func incompleteReplicaWarnings(c membership.Status, getSurvey surveyFunc) (list 
 		return nil
 	}
 	for _, n := range c.Nodes {
-		remedy := "it is searching its disks, as it does after every start and disk failure; if this persists, see " +
-			"the scrub in granary job list on that node"
+		cause := "it is searching its disks, as it does after every start and disk failure."
+		remedy := "Wait. If this persists, look at the scrub in `granary job list` on that node."
 		if n.Disks&membership.DisksFailed != 0 {
-			remedy = "a disk has failed or does not respond; bring it back, or replace the disk or the node"
+			cause = "a disk has failed or does not respond."
+			remedy = "Bring the disk back, or replace it as docs/how-to/disks.md describes."
 		}
-		list.AddIf(survey.HasUnconfirmedBlocks(n), health.KindBlocksUnconfirmed, n.ID.String(),
-			"it is unknown which blocks node %s has, so it does not count as a complete replica: %s",
-			members.DisplayName(n), remedy)
-		list.AddIf(survey.IsCatchingUp(n), health.KindCatchingUp, n.ID.String(), "node %s has missed writes, and does "+
-			"not count as a complete replica until it has caught up: keep it online; if this persists, see "+
-			"anti-entropy in granary job list", members.DisplayName(n))
+		if survey.HasUnconfirmedBlocks(n) {
+			list.Add(health.Warning{
+				Kind:    health.KindBlocksUnconfirmed,
+				Subject: n.ID.String(),
+				Title:   fmt.Sprintf("node %s does not count as a complete replica", members.DisplayName(n)),
+				Cause:   "It is unknown which blocks it has, because " + cause,
+				Remedy:  remedy,
+			})
+		}
+		if survey.IsCatchingUp(n) {
+			list.Add(health.Warning{
+				Kind:    health.KindCatchingUp,
+				Subject: n.ID.String(),
+				Title:   fmt.Sprintf("node %s has missed writes", members.DisplayName(n)),
+				Cause:   "It does not count as a complete replica until it has caught up.",
+				Remedy:  "Keep it online. If this persists, look at anti-entropy in `granary job list`.",
+			})
+		}
 	}
 	return list
 }

@@ -34,16 +34,29 @@ func (h *Handler) rollbackWarnings(ctx context.Context, c membership.Status) (li
 	switch {
 	case c.Removed:
 	case c.Deadlocked && !h.Merger.IsApproved():
-		list.Add("replicas-deadlocked", "", "too many nodes were rolled back or emptied for any of them to catch up, "+
-			"so requests fail: start all nodes, then run granary node merge-replicas --yes, which keeps all data "+
-			"that any node still has; %s may be lost%s", MergeLosses, CodedMergeCaveat(c))
+		list.Add(health.Warning{
+			Kind:  "replicas-deadlocked",
+			Title: "requests fail until the replicas are merged",
+			Cause: "Too many nodes were rolled back or emptied for any of them to catch up from the others.",
+			Remedy: fmt.Sprintf("Start all nodes, then run `granary node merge-replicas --yes`, which keeps all "+
+				"data that any node still has, although %s may be lost%s.", MergeLosses, CodedMergeCaveat(c)),
+		})
 	case c.Deadlocked:
-		list.Add("replicas-merging", "", "the replicas are being merged, and requests fail until that has "+
-			"finished: keep all nodes running, and see granary job list on the syncing nodes")
+		list.Add(health.Warning{
+			Kind:   "replicas-merging",
+			Title:  "the replicas are being merged",
+			Cause:  "Requests fail until the merge has finished.",
+			Remedy: "Keep all nodes running. To see the progress, run `granary job list` on the syncing nodes.",
+		})
 	case h.Cluster.Origin().IsRestoring():
-		list.Add("restore-unfinished", "", "the cluster refuses clients until its backup is restored: if the command "+
-			"that created it has ended, repeat that; to do without the missing data, which can expose deleted "+
-			"files, run granary node confirm-recovery --incomplete")
+		list.Add(health.Warning{
+			Kind:  "restore-unfinished",
+			Title: "the cluster refuses clients until its backup is restored",
+			Cause: "It was created from a backup, and the restore has not finished.",
+			Remedy: "If the command that created the cluster has ended, run it again.\nTo do without the " +
+				"missing data instead, which can expose deleted files, run `granary node confirm-recovery " +
+				"--incomplete`.",
+		})
 	default:
 		return h.pauseWarnings(ctx)
 	}
@@ -61,16 +74,26 @@ func (h *Handler) pauseWarnings(ctx context.Context) (list health.Warnings) {
 	if effects, err := h.Pause.Preview(ctx, causes); err == nil {
 		outcome = describeEffects(effects)
 	}
-	text := fmt.Sprintf("%v, so %s may have been lost, and lifecycle rules and bucket replication are paused; %s; "+
-		"repeat the lost changes, copy back what only replication destinations have, then run granary node "+
-		"confirm-recovery", causes, MergeLosses, outcome)
-	if causes.FromBackup {
-		text = fmt.Sprintf("%v, so lifecycle rules, bucket replication, event notifications and alerts are paused; "+
-			"%s; unless this is a rehearsal, repeat the revocations and legal holds since the backup, copy back "+
-			"what only replication destinations have, then run granary node confirm-recovery", causes, outcome)
+
+	w := health.Warning{Kind: "recovery-unconfirmed"}
+	if causes.Merged {
+		w = health.Warning{Kind: "merge-unconfirmed"}
 	}
-	list.AddIf(causes.Merged, "merge-unconfirmed", "", "%s", text)
-	list.AddIf(!causes.Merged, "recovery-unconfirmed", "", "%s", text)
+	if causes.FromBackup {
+		w.Title = "lifecycle rules, bucket replication, event notifications and alerts are paused"
+		w.Cause = fmt.Sprintf("They wait for your confirmation, because %v.", causes)
+		w.Remedy = "If this is a rehearsal, do nothing. Otherwise repeat the revocations and legal holds since " +
+			"the backup"
+	} else {
+		w.Title = "lifecycle rules and bucket replication are paused"
+		w.Cause = fmt.Sprintf("They wait for your confirmation, because %v, so %s may have been lost.",
+			causes, MergeLosses)
+		w.Remedy = "Repeat the lost changes"
+	}
+	w.Cause += "\nAs things stand, " + outcome + "."
+	w.Remedy += ", copy back any data that only a replication destination has, and then run `granary node " +
+		"confirm-recovery`."
+	list.Add(w)
 	return list
 }
 

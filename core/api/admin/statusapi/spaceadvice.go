@@ -28,8 +28,7 @@ func spaceWarnings(c membership.Status, nodes []health.NodeSpace) health.Warning
 		}
 		fillsSoon := n.DaysLeft > 0 && n.DaysLeft <= diskFullWarningDays
 		if n.Percent >= health.WarnPercent || fillsSoon || n.hasFullMetadataDisk() {
-			text := n.describe() + ": " + strings.Join(n.remedies(), "; or ") + n.caveats()
-			list = append(list, health.Warning{Kind: "node-nearly-full", Node: n.ID, Text: text})
+			list.Add(n.buildWarning())
 		}
 	}
 	return list
@@ -42,6 +41,26 @@ type fullNode struct {
 	disks      membership.DiskState
 	partitions int
 	cluster    membership.Status
+}
+
+// missingDiskCause is the cause of a lack of space that a failed disk explains.
+const missingDiskCause = "One of its disks is out of service."
+
+func (n fullNode) buildWarning() health.Warning {
+	w := health.Warning{Kind: "node-nearly-full", Node: n.ID, Title: n.describe()}
+
+	// The free space omits the disks that are out of service, so it says nothing about what the node can hold.
+	hasSpareCapacity := n.Used < n.Capacity/100*health.WarnPercent
+	lacksDisk := n.disks&membership.DisksFailed != 0 && n.Used+n.Free < n.Capacity
+	if lacksDisk && hasSpareCapacity && !n.hasFullMetadataDisk() {
+		w.Cause = missingDiskCause
+		w.Remedy = "First mount, repair or replace that disk. " + askNodeRemedy + n.caveats()
+		return w
+	}
+
+	w.Cause = "A node rejects uploads once it has filled its disks or reached its capacity in the layout."
+	w.Remedy = "Make room in one of these ways:\n- " + strings.Join(n.remedies(), "; or\n- ") + "." + n.caveats()
+	return w
 }
 
 // hasFullMetadataDisk reports whether the node refuses data although it has room for blocks.
@@ -72,20 +91,11 @@ func (n fullNode) describe() string {
 	return text
 }
 
-// remedies returns the alternative ways to make room. Deleting is one of them, unless a failed disk may explain the
-// shortage.
+// remedies returns the alternative ways to make room.
 func (n fullNode) remedies() []string {
-	// The free space omits the disks that are out of service, so it says nothing about what the node can hold.
-	hasSpareCapacity := n.Used < n.Capacity/100*health.WarnPercent
-	lacksDisk := n.disks&membership.DisksFailed != 0 && n.Used+n.Free < n.Capacity
-	if lacksDisk && hasSpareCapacity && !n.hasFullMetadataDisk() {
-		return []string{"one of its disks is out of service, so mount, repair or replace that disk first, as " +
-			"granary status on that node advises"}
-	}
-
 	list := []string{"delete data"}
 	if n.anyLacksRows() || n.hasFullMetadataDisk() {
-		list[0] += ", beginning with objects of up to 32 KiB, K2V items and mail, and run granary gc --now --yes"
+		list[0] += ", beginning with objects of up to 32 KiB, K2V items and mail, and run `granary gc --now --yes`"
 	}
 
 	if n.Unreferenced*block.SizeMax > n.Used/20 {
@@ -112,8 +122,8 @@ func (n fullNode) remedies() []string {
 		return list
 	}
 	if !isLimitedByDisks && !n.hasFullMetadataDisk() {
-		list = append(list, fmt.Sprintf("raise its capacity with granary layout assign %.8s --capacity SIZE and "+
-			"granary layout apply", n.ID))
+		list = append(list, fmt.Sprintf("raise its capacity with `granary layout assign %.8s --capacity SIZE` and "+
+			"`granary layout apply`", n.ID))
 	}
 	return append(list, n.newNodeRemedy())
 }
@@ -122,16 +132,17 @@ func (n fullNode) remedies() []string {
 func (n fullNode) newNodeRemedy() string {
 	// The rows of a bucket stay together, so a further node may take none of them.
 	if n.Metadata > n.Used/2 || n.hasFullMetadataDisk() || n.disks&membership.NoRoomForRows != 0 {
-		return fmt.Sprintf("replace it with a larger node in zone %s (granary node invite), then run granary layout "+
-			"remove %.8s and granary layout apply", n.Zone, n.ID)
+		return fmt.Sprintf("replace it with a larger node in zone %s (`granary node invite`), then run `granary "+
+			"layout remove %.8s` and `granary layout apply`", n.Zone, n.ID)
 	}
 
 	// The layout goes by capacities, and must not leave this node more data than it has room for.
-	commands := "granary layout apply"
+	commands := "`granary layout apply`"
 	if room := n.Used + n.Free; room < n.Capacity-n.Capacity/20 {
-		commands = fmt.Sprintf("granary layout assign %.8s --capacity %s and %s", n.ID, formatCapacity(room), commands)
+		commands = fmt.Sprintf("`granary layout assign %.8s --capacity %s` and %s",
+			n.ID, formatCapacity(room), commands)
 	}
-	return fmt.Sprintf("add a node in zone %s (granary node invite), then run %s",
+	return fmt.Sprintf("add a node in zone %s (`granary node invite`), then run %s",
 		strings.Join(n.zonesToExtend(), " and one in zone "), commands)
 }
 
@@ -168,10 +179,11 @@ func (n fullNode) zonesToExtend() (zones []string) {
 // caveats returns the sentences that follow the remedies.
 func (n fullNode) caveats() (text string) {
 	if n.cluster.Level < membership.FeatureLevel(membership.FeatureFullNodes) {
-		text += ". Run granary upgrade finish first: until then, a full node holds up every layout change"
+		text += "\nRun `granary upgrade finish` first. Until then, a full node holds up every layout change."
 	}
 	if n.cluster.Change != nil {
-		text += ". The next layout, and the space of large objects, wait for the running migration"
+		text += "\nUntil the running migration has finished, no other layout can be applied, and deleting large " +
+			"objects frees no space."
 	}
 	return text
 }
@@ -200,9 +212,16 @@ func (h *Handler) handoverWarnings(ctx context.Context, c membership.Status) (li
 		if !n.Connected {
 			remedy = "bring it back online"
 		}
-		list.AddIf(!isLeaving && len(lacking) > 0 && survey.DependsOnFormerReplica(n), "node-still-needed",
-			n.ID.String(), "node %s has left the layout, but may hold blocks that are missing on %s: %s until they "+
-				"have been fetched", members.DisplayName(n), phrase.JoinNames(lacking), remedy)
+		if !isLeaving && len(lacking) > 0 && survey.DependsOnFormerReplica(n) {
+			list.Add(health.Warning{
+				Kind:    "node-still-needed",
+				Subject: n.ID.String(),
+				Title:   fmt.Sprintf("node %s has left the layout, but is still needed", members.DisplayName(n)),
+				Cause:   fmt.Sprintf("It may hold blocks that are missing on %s.", phrase.JoinNames(lacking)),
+				Remedy: fmt.Sprintf("Do not remove or erase the node, and %s until the blocks have been fetched.",
+					remedy),
+			})
+		}
 	}
 	return list
 }

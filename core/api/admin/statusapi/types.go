@@ -57,7 +57,7 @@ type Status struct {
 	Nodes   []Node         `json:"nodes,omitempty"`
 	// PortCheck is set only in the response to a join.
 	PortCheck *PortCheck `json:"port_check,omitempty"`
-	// Warnings describes settings and states that put data or its confidentiality at risk.
+	// Warnings describes settings and states that put data or its confidentiality at risk, the worst first.
 	Warnings health.Warnings `json:"warnings"`
 }
 
@@ -82,6 +82,8 @@ type FaultTolerance struct {
 	Buckets []string `json:"buckets,omitempty"`
 	// Stopped is set if some requests are already failing.
 	Stopped bool `json:"stopped,omitempty"`
+	// ReadsWork is set if writes are failing, but no reads.
+	ReadsWork bool `json:"reads_work,omitempty"`
 	// NeededZones and NeededNodes (by ID) list the single points of failure: losing any one of them would
 	// make more requests fail.
 	NeededZones []string `json:"needed_zones,omitempty"`

@@ -7,6 +7,7 @@ import (
 
 	"granary/core/api/admin/internal/members"
 	"granary/core/cluster/membership"
+	"granary/core/service/health"
 )
 
 // versionOf returns the version of granary on a node; empty if it is unknown.
@@ -17,9 +18,8 @@ func versionOf(n membership.NodeStatus) string {
 	return n.Program.Version
 }
 
-// upgradeWarning describes an unfinished upgrade and its next step. It returns "" if no upgrade is in
-// progress.
-func upgradeWarning(c membership.Status) string {
+// upgradeWarnings describes an unfinished upgrade, if there is one, and its next step.
+func upgradeWarnings(c membership.Status) (list health.Warnings) {
 	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n membership.NodeStatus) bool {
 		return n.Removed || n.Lost || n.Program == nil
 	})
@@ -37,18 +37,28 @@ func upgradeWarning(c membership.Status) string {
 	}
 
 	slices.Sort(older)
-	const next = "one at a time, then run granary upgrade finish"
+	const next = "one at a time, then run `granary upgrade finish`."
+	w := health.Warning{
+		Kind:  "upgrade-unfinished",
+		Title: "nodes run different versions of granary",
+		Cause: "The features of the new version stay disabled until the upgrade is finished.",
+	}
 	switch names := strings.Join(older, ", "); {
 	case names != "" && newest == c.Level:
-		return fmt.Sprintf("granary on %s is too old for this cluster and may return wrong results: upgrade it now",
-			names)
+		w.Severity = health.SeverityCritical
+		w.Title = fmt.Sprintf("granary on %s is too old for this cluster", names)
+		w.Cause = "It does not support all features that the cluster uses, and may return wrong results."
+		w.Remedy = "Upgrade it now."
 	case names != "":
-		return fmt.Sprintf("nodes run different versions of granary: upgrade %s, %s", names, next)
+		w.Remedy = fmt.Sprintf("Upgrade %s, %s", names, next)
 	case len(versions) > 1:
-		return "nodes run different versions of granary: upgrade the older ones, " + next
+		w.Remedy = "Upgrade the older ones, " + next
 	case newest > c.Level:
-		return "the upgrade is not finished: run granary upgrade finish to enable the new features; after that, " +
-			"the old version can no longer start"
+		w.Title = "the upgrade is not finished"
+		w.Remedy = "Run `granary upgrade finish`. After that, the old version can no longer start."
+	default:
+		return nil
 	}
-	return ""
+	list.Add(w)
+	return list
 }

@@ -16,6 +16,9 @@ import (
 	"granary/core/service/health"
 )
 
+// askNodeRemedy is the advice for a fault whose details only the affected node knows.
+const askNodeRemedy = "For details and advice, run `granary status` on that node."
+
 // collectWarnings returns the warnings of a status whose nodes, space and integrity have been filled in. After an
 // error, the list is incomplete.
 func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c membership.Status,
@@ -33,17 +36,23 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 	}
 	list = append(list, h.reclaimWarnings(f, c)...)
 	list = slices.Concat(list, noBackup, h.backupWarnings(), h.restoredReplicationWarnings())
-	return append(health.Warnings{}, list...), err
+	return arrangeWarnings(list), err
 }
 
 // localWarnings returns the warnings that only this node can observe. It sends no messages.
 func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health.Warnings, error) {
 	list := append(processWarnings(f, c), h.corruptionWarnings(f, c)...)
-	list.AddIf(hasCurrentLayout(f, c) && max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn, "clock-offset", "",
-		"the clock of this node is off by %v from its peers: synchronize it, for example with NTP",
-		c.ClockOffset.Round(time.Millisecond))
+	if hasCurrentLayout(f, c) && max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn {
+		list.Add(health.Warning{
+			Kind: "clock-offset",
+			Title: fmt.Sprintf("the clock of this node is off by %v from its peers",
+				c.ClockOffset.Round(time.Millisecond)),
+			Cause:  "Signatures, expiry dates and the order of writes depend on accurate clocks.",
+			Remedy: "Synchronize the clock, for example with NTP.",
+		})
+	}
 	list = append(list, bugWarnings("this node", h.Env.PanicCount(), h.Env.AssertionFailures())...)
-	list = append(list, dateWarnings(c.Date)...)
+	list = append(list, dateWarnings(c)...)
 	list = append(list, guessingWarnings(h.Passwords.RecentFailures())...)
 	lost, err := h.lossWarnings(c)
 	list = slices.Concat(list, lost, h.scrubWarnings(), drainWarnings(h.Blocks.Drains()), h.garbageWarnings(f, c),
@@ -53,15 +62,42 @@ func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health
 
 // processWarnings returns warnings about the settings and disks of this node's process.
 func processWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
-	list.AddIf(!f.MetadataFsync, "fsync-off", "metadata", "metadata.fsync is off: acknowledged writes, or all "+
-		"metadata of this node, may be lost when power fails; turn it on and restart the node")
-	list.AddIf(!f.BlocksFsync, "fsync-off", "data",
-		"data.fsync is off: acknowledged objects may be lost when power fails; turn it on and restart the node")
-	const plain = "%s is served to other machines without TLS (port %s): data and client identities are " +
-		"visible in transit; set s3.tls_cert and s3.tls_key, or replace s3.allow_http with s3.trusted_proxies"
-	list.AddIf(f.K2VPlain, "plain-http", "k2v", plain, "K2V", portOf(f.K2VListen))
-	list.AddIf(f.S3Plain, "plain-http", "s3", plain, "S3", portOf(f.S3Listen))
+	if !f.MetadataFsync {
+		list.Add(health.Warning{
+			Kind:    "fsync-off",
+			Subject: "metadata",
+			Title:   "the setting metadata.fsync is off",
+			Cause:   "A power failure can destroy acknowledged writes, or all metadata of this node.",
+			Remedy:  "Turn the setting on, and restart the node.",
+		})
+	}
+	if !f.BlocksFsync {
+		list.Add(health.Warning{
+			Kind:    "fsync-off",
+			Subject: "data",
+			Title:   "the setting data.fsync is off",
+			Cause:   "A power failure can destroy acknowledged objects.",
+			Remedy:  "Turn the setting on, and restart the node.",
+		})
+	}
+	if f.S3Plain {
+		list.Add(plainHTTPWarning("S3", f.S3Listen))
+	}
+	if f.K2VPlain {
+		list.Add(plainHTTPWarning("K2V", f.K2VListen))
+	}
 	return slices.Concat(list, diskWarnings(f, c), f.Warnings)
+}
+
+func plainHTTPWarning(api, listen string) health.Warning {
+	return health.Warning{
+		Kind:    "plain-http",
+		Subject: strings.ToLower(api),
+		Title:   fmt.Sprintf("%s is served to other machines without TLS (port %s)", api, portOf(listen)),
+		Cause:   "Data and the identities of clients are visible in transit.",
+		Remedy: "Set s3.tls_cert and s3.tls_key. Behind a reverse proxy, replace s3.allow_http with " +
+			"s3.trusted_proxies instead.",
+	}
 }
 
 // portOf returns the port of a listener. The host would mislead, because a wildcard address is reported as loopback.
@@ -69,12 +105,23 @@ func portOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1
 
 // bugWarnings returns the warnings about a node's recovered panics and failed assertions.
 func bugWarnings(node string, panics, assertions int64) (list health.Warnings) {
-	list.AddIf(panics > 0, "panic", "", "%s has recovered from internal errors (panics: %d), which are bugs in "+
-		"granary: please report the lines with \"panic\" in its log; restarting the node clears this warning",
-		node, panics)
-	list.AddIf(assertions > 0, "assertion", "", "internal consistency checks have failed on %s (failures: %d), which "+
-		"indicates a bug in granary: please report the lines with \"invariant violated\" in its log; restarting the "+
-		"node clears this warning", node, assertions)
+	if panics > 0 {
+		list.Add(health.Warning{
+			Kind:   "panic",
+			Title:  fmt.Sprintf("%s has recovered from internal errors (panics: %d)", node, panics),
+			Cause:  "These errors are bugs in granary.",
+			Remedy: "Please report the lines with \"panic\" in its log. Restarting the node clears this warning.",
+		})
+	}
+	if assertions > 0 {
+		list.Add(health.Warning{
+			Kind:  "assertion",
+			Title: fmt.Sprintf("internal consistency checks have failed on %s (failures: %d)", node, assertions),
+			Cause: "This indicates a bug in granary.",
+			Remedy: "Please report the lines with \"invariant violated\" in its log. Restarting the node clears " +
+				"this warning.",
+		})
+	}
 	return list
 }
 
@@ -89,43 +136,78 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 	if !hasCurrentLayout(f, c) {
 		return nil
 	}
-	single, upgrade := singleReplicaWarning(c), upgradeWarning(c)
-	list.AddIf(single != "", "single-replica", "", "%s", single)
-	list.AddIf(upgrade != "", "upgrade-unfinished", "", "%s", upgrade)
+	list = append(singleReplicaWarnings(c), upgradeWarnings(c)...)
 
 	encrypted := slices.ContainsFunc(c.Nodes, func(n membership.NodeStatus) bool {
 		return n.Member.Encrypted && !n.Removed && !n.Lost && (n.Capacity > 0 || n.Partitions > 0)
 	})
 	zones, starting := map[string]bool{}, len(connectingNodes(f, c)) > 0
 	for _, n := range c.Nodes {
-		list.AddIf(n.KeyShared && !n.Removed, "node-key-shared", n.ID.String(), "several machines seem to be running "+
-			"as node %s, whose store keeps being replaced: look for a cloned or restored machine with the same "+
-			"node.key, and stop it; to use it as another node, let it join with an empty data directory",
-			members.DisplayName(n))
+		if n.KeyShared && !n.Removed {
+			list.Add(health.Warning{
+				Kind:    "node-key-shared",
+				Subject: n.ID.String(),
+				Title:   fmt.Sprintf("several machines seem to be running as node %s", members.DisplayName(n)),
+				Cause:   "The node keeps reconnecting with a different metadata store.",
+				Remedy: "Look for a cloned or restored machine with the same node.key, and stop it. To use that " +
+					"machine as another node, let it join with an empty data directory.",
+			})
+		}
 		if n.Partitions == 0 {
 			continue
 		}
 		zones[string(n.Zone)] = true
-		list.AddIf(encrypted && !n.Member.Encrypted && !n.Lost, "node-unencrypted", n.ID.String(), "node %s stores "+
-			"data without encryption while other nodes encrypt it, so requests for server-side encryption are "+
-			"rejected", members.DisplayName(n))
-		list.AddIf(!starting && !n.Connected && !n.Lost, "node-offline", n.ID.String(), "node %s (zone %s) is "+
-			"offline: bring it back online; %sif it is permanently lost, %s%s", members.DisplayName(n), n.Zone,
-			newAddressRemedy(c, n), replacementRemedy(c, n), offlineReason(n))
+		if encrypted && !n.Member.Encrypted && !n.Lost {
+			list.Add(health.Warning{
+				Kind:    "node-unencrypted",
+				Subject: n.ID.String(),
+				Title:   fmt.Sprintf("node %s stores data without encryption", members.DisplayName(n)),
+				Cause: "Other nodes encrypt their data. Until all of them do, requests for server-side " +
+					"encryption are rejected.",
+				Remedy: "Enable encryption on that node, as docs/how-to/encryption-at-rest.md describes.",
+			})
+		}
+		if !starting && !n.Connected && !n.Lost {
+			list.Add(health.Warning{
+				Kind:    "node-offline",
+				Subject: n.ID.String(),
+				Title:   fmt.Sprintf("node %s (zone %s) is offline", members.DisplayName(n), n.Zone),
+				Cause:   offlineReason(n),
+				Remedy:  "Bring it back online.\n" + newAddressRemedy(c, n) + replacementRemedy(c, n),
+			})
+		}
 	}
 	if !starting {
 		list = slices.Concat(list, connectionWarnings(f, c), failingLinkWarnings(c), underReplicationWarnings(c))
-		list.AddIf(c.Undecided != "", "no-quorum", "", "buckets, access keys and the layout cannot be changed "+
-			"until nodes are back online: %s", c.Undecided)
+		if c.Undecided != "" {
+			list.Add(health.Warning{
+				Kind:   "no-quorum",
+				Title:  "buckets, access keys and the layout cannot be changed",
+				Cause:  fmt.Sprintf("Too few nodes are online: %s.", c.Undecided),
+				Remedy: "Bring the offline nodes back online.",
+			})
+		}
 	}
 
-	list.AddIf(c.Layout.Params.Replicas > 1 && len(zones) == 1, "single-zone", "",
-		"all nodes are in one zone: losing that zone loses all data; add nodes in other zones")
+	if c.Layout.Params.Replicas > 1 && len(zones) == 1 {
+		list.Add(health.Warning{
+			Kind:   "single-zone",
+			Title:  "all nodes are in one zone",
+			Cause:  "Losing that zone loses all data.",
+			Remedy: "Add nodes in other zones.",
+		})
+	}
 	// with new nodes waiting for the switch to three replicas, applying the staged roles would only spread
 	// the single replica
 	joined := c.Growth != nil && c.Growth.Missing < 2
-	list.AddIf(!joined && (len(c.Pending) > 0 || c.PendingParams), "layout-staged", "",
-		"layout changes are staged but not applied: see granary layout plan")
+	if !joined && (len(c.Pending) > 0 || c.PendingParams) {
+		list.Add(health.Warning{
+			Kind:   "layout-staged",
+			Title:  "layout changes are staged but not applied",
+			Cause:  "Staged changes have no effect until they are applied.",
+			Remedy: "Review them with `granary layout plan`, and then apply or discard them.",
+		})
+	}
 	return list
 }
 
@@ -136,15 +218,29 @@ func (h *Handler) peerWarnings(c membership.Status, getSurvey surveyFunc) (list 
 			continue
 		}
 		reported := bugWarnings("node "+members.DisplayName(n), n.Panics, n.AssertionFailures)
-		remedy := "delete data, or add disks or nodes, as granary usage advises"
+		remedy := seeUsageRemedy
 		if n.Partitions == 0 {
-			remedy = "it has no partitions, so wait until their data has left it, or remove other files from its disks"
+			remedy = "It has no partitions, so wait until their data has left it, or remove other files from " +
+				"its disks."
 		}
-		reported.AddIf(n.Disks&membership.DisksFull != 0, "disk-full", "", "a disk of node %s is full, so the node "+
-			"rejects new data: %s", members.DisplayName(n), remedy)
+		if n.Disks&membership.DisksFull != 0 {
+			reported.Add(health.Warning{
+				Kind:   "disk-full",
+				Title:  fmt.Sprintf("a disk of node %s is full", members.DisplayName(n)),
+				Cause:  "The node rejects new data.",
+				Remedy: remedy,
+			})
+		}
 		reported = append(reported, peerDiskWarnings(n, getSurvey)...)
-		reported.AddIf(n.Disks&membership.MetadataSlow != 0, "metadata-disk-slow", "", "the metadata disk of node %s "+
-			"cannot keep up with the writes: run granary status on that node for advice", members.DisplayName(n))
+		if n.Disks&membership.MetadataSlow != 0 {
+			reported.Add(health.Warning{
+				Kind: "metadata-disk-slow",
+				Title: fmt.Sprintf("the metadata disk of node %s cannot keep up with the writes",
+					members.DisplayName(n)),
+				Cause:  "Writes are delayed, or that replica falls behind.",
+				Remedy: askNodeRemedy,
+			})
+		}
 		list = append(list, reported.ObservedBy(n.ID.String())...)
 	}
 	return list
@@ -166,23 +262,41 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 		if copies == 1 {
 			kind, have = "partitions-at-risk", "only one replica"
 		}
-		list.Add(kind, "", "%d of %d partitions have %s that is complete and reachable: %s", n, total, have,
-			underReplicationRemedy(c))
+		list.Add(health.Warning{
+			Kind:   kind,
+			Title:  fmt.Sprintf("%d of %d partitions have %s that is complete and reachable", n, total, have),
+			Cause:  "Their other replicas are offline, lost or still syncing.",
+			Remedy: underReplicationRemedy(c),
+		})
 	}
 
 	for _, n := range c.Nodes {
-		list.AddIf(n.Lost && !n.Removed, "node-lost", n.ID.String(),
-			"node %s is marked lost: remove it with granary node remove %s once no layout uses it",
-			members.DisplayName(n), n.ID.Short())
-		list.AddIf(c.Change == nil && n.Partitions > 0 && !n.Lost && n.Synced < c.Layout.Number, "node-syncing",
-			n.ID.String(), "node %s is still syncing and does not serve as a replica until it has finished: see "+
-				"granary job list on that node", members.DisplayName(n))
+		if n.Lost && !n.Removed {
+			list.Add(health.Warning{
+				Kind:    "node-lost",
+				Subject: n.ID.String(),
+				Title:   fmt.Sprintf("node %s is marked lost", members.DisplayName(n)),
+				Cause:   "Its loss has been accepted, but it is still a member of the cluster.",
+				Remedy: fmt.Sprintf("Once no layout uses the node, remove it with `granary node remove %s`.",
+					n.ID.Short()),
+			})
+		}
+		if c.Change == nil && n.Partitions > 0 && !n.Lost && n.Synced < c.Layout.Number {
+			list.Add(health.Warning{
+				Kind:    "node-syncing",
+				Subject: n.ID.String(),
+				Title:   fmt.Sprintf("node %s is still syncing", members.DisplayName(n)),
+				Cause:   "It does not serve as a replica until it has copied its share of the data.",
+				Remedy:  "Keep it online. To see the progress, run `granary job list` on that node.",
+			})
+		}
 	}
 	return list
 }
 
-// lossCaveat follows the advice to accept a loss, whose --yes skips the warning of the command itself.
-const lossCaveat = "; recent writes, deletions and revocations may then be undone"
+// lossCaveat follows the advice to accept a loss, whose --yes skips the warning of the command itself. It ends the
+// same sentence, so that an alert that is shortened has either both or neither.
+const lossCaveat = ", but recent writes, deletions and revocations may then be undone."
 
 // underReplicationRemedy returns advice on how to restore missing replicas.
 func underReplicationRemedy(c membership.Status) string {
@@ -190,18 +304,19 @@ func underReplicationRemedy(c membership.Status) string {
 	markedLost := func(n membership.NodeStatus) bool { return n.Partitions > 0 && n.Lost }
 	switch {
 	case c.Undecided != "": // without a quorum no new layout can replace them
-		return "bring the offline nodes back online; if that is impossible, granary node accept-loss NODE --yes " +
-			"lets the cluster continue without a node and the data that only it held" + lossCaveat
+		return "Bring the offline nodes back online. If that is impossible, `granary node accept-loss NODE " +
+			"--yes` lets the cluster continue without a node and the data that only it held" + lossCaveat
 	case slices.ContainsFunc(c.Nodes, down):
-		return "bring the offline nodes back online; to replace a permanently lost node, add a new one, then " +
-			"run granary layout remove NODE and granary layout apply"
+		return "Bring the offline nodes back online. To replace a permanently lost node, add a new one, then " +
+			"run `granary layout remove NODE` and `granary layout apply`."
 	case c.Change == nil && slices.ContainsFunc(c.Nodes, markedLost):
-		return "add replacements for the nodes that are marked lost, then run granary layout apply"
+		return "Add replacements for the nodes that are marked lost, then run `granary layout apply`."
 	}
 	if c.Deadlocked {
-		return "they stay unavailable until the replicas have been merged"
+		return "They stay unavailable until the replicas have been merged."
 	}
-	return "the syncing nodes are creating more replicas: see granary job list on those nodes" + stalledSyncRemedy(c)
+	return "Wait while the syncing nodes create more replicas. To see the progress, run `granary job list` on " +
+		"those nodes." + stalledSyncRemedy(c)
 }
 
 // stalledSyncRemedy returns advice on the offline members, if there are any. A syncing node may need one that has no
@@ -216,8 +331,8 @@ func stalledSyncRemedy(c membership.Status) string {
 	if len(offline) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; if they make no progress, bring %s back online; if that is impossible, granary node "+
-		"accept-loss NODE --yes lets them finish without a node and the data that only it held",
+	return fmt.Sprintf("\nIf they make no progress, bring %s back online. If that is impossible, `granary node "+
+		"accept-loss NODE --yes` lets them finish without a node and the data that only it held",
 		phrase.JoinNames(offline)) + lossCaveat
 }
 
@@ -227,22 +342,22 @@ func newAddressRemedy(c membership.Status, n membership.NodeStatus) string {
 	if c.Undecided == "" {
 		return ""
 	}
-	return fmt.Sprintf("if it is running but no longer at %s, run granary node connect %s ADDRESS; ", n.Member.Addr,
-		n.ID.Short())
+	return fmt.Sprintf("If it is running but no longer at %s, run `granary node connect %s ADDRESS`.\n",
+		n.Member.Addr, n.ID.Short())
 }
 
 // replacementRemedy returns advice on how to replace a node that will not come back. The commands use its ID,
 // because the replacement may have taken its name by the time they are run.
 func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 	if c.Undecided != "" { // without a quorum no new layout can replace it
-		return fmt.Sprintf("granary node accept-loss %s --yes lets the cluster continue without it and the "+
-			"data that only it held", n.ID.Short()) + lossCaveat
+		return fmt.Sprintf("If it is permanently lost, `granary node accept-loss %s --yes` lets the cluster "+
+			"continue without it and the data that only it held", n.ID.Short()) + lossCaveat
 	}
-	remedy := fmt.Sprintf("add a new node with granary node invite, then run granary layout remove %s and granary "+
-		"layout apply", n.ID.Short())
+	remedy := fmt.Sprintf("If it is permanently lost, add a new node with `granary node invite`, then run "+
+		"`granary layout remove %s` and `granary layout apply`.", n.ID.Short())
 	if c.Change != nil { // the migration waits for the node if it may have the last copy of a block
-		remedy += fmt.Sprintf("; if the current migration makes no progress, granary node accept-loss %s --yes "+
-			"lets it finish without the data that only this node held", n.ID.Short()) + lossCaveat
+		remedy += fmt.Sprintf("\nIf the current migration makes no progress, `granary node accept-loss %s "+
+			"--yes` lets it finish without the data that only this node held", n.ID.Short()) + lossCaveat
 	}
 	return remedy
 }
@@ -256,7 +371,7 @@ func (h *Handler) LocalWarnings(ctx context.Context) (health.Warnings, error) {
 	if !self.Unknown {
 		list = append(list, spaceWarnings(h.Cluster.Status(), []health.NodeSpace{self})...)
 	}
-	return list, err
+	return arrangeWarnings(list), err
 }
 
 // StatusWarnings returns all warnings of the status. After an error, the list is incomplete.
@@ -283,13 +398,20 @@ func DuplicateNameWarnings(nodes []Node) (warnings health.Warnings) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(ids)) {
-		remedy := "give each a unique name under [node] in its granary.toml, and restart it"
+		remedy := "Give each node a unique name under [node] in its granary.toml, and restart it."
 		if id := offline[name]; id != "" {
-			remedy = fmt.Sprintf("if the offline one has been replaced, run granary node remove %.8s once no layout "+
-				"uses it; otherwise %s", id, remedy)
+			remedy += fmt.Sprintf(" If the offline one has been replaced, run `granary node remove %.8s` "+
+				"instead, once no layout uses it.", id)
 		}
-		warnings.AddIf(len(ids[name]) > 1, "duplicate-name", name,
-			"nodes %s share the name %s, so commands need their IDs: %s", phrase.JoinNames(ids[name]), name, remedy)
+		if len(ids[name]) > 1 {
+			warnings.Add(health.Warning{
+				Kind:    "duplicate-name",
+				Subject: name,
+				Title:   fmt.Sprintf("nodes %s share the name %s", phrase.JoinNames(ids[name]), name),
+				Cause:   "Commands need their IDs to tell them apart.",
+				Remedy:  remedy,
+			})
+		}
 	}
 	return warnings
 }

@@ -1,7 +1,6 @@
 package statusapi
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -27,29 +26,29 @@ func TestWarnings(t *testing.T) {
 	var c membership.Status
 	for want, change := range map[string]func(){
 		"1 of 8 partitions have no replica": func() { c.Copies = []int{1, 0, 7} },
-		"2 of 8 partitions have only one replica that is complete and reachable: the syncing nodes": func() {
+		"Wait while the syncing nodes create more replicas": func() {
 			c.Copies = []int{0, 2, 6}
 		},
-		"to replace a permanently lost node, add a new one, then run granary layout remove": func() {
+		"To replace a permanently lost node, add a new one, then run `granary layout remove": func() {
 			c.Copies, c.Nodes[1].Connected = []int{0, 8}, false
 		},
-		"if that is impossible, granary node accept-loss": func() {
+		"If that is impossible, `granary node accept-loss": func() {
 			c.Copies, c.Nodes[1].Connected, c.Undecided = []int{0, 8}, false, undecided
 		},
-		"if they make no progress, bring lyon-2 back online; if that is impossible, granary node accept-loss": func() {
+		"If they make no progress, bring lyon-2 back online. If that is impossible, `granary node accept-loss": func() {
 			c.Copies, c.Nodes[1].Connected, c.Nodes[1].Partitions = []int{0, 8}, false, 0 // it is being drained
 		},
-		"add replacements for the nodes that are marked lost": func() { c.Copies, c.Nodes[1].Lost = []int{0, 8}, true },
-		"lyon-2 (zone lyon) is offline: bring it back online; if it is permanently lost, add a new node with " +
-			"granary node invite, then run granary layout remove aiaaaaaa and granary layout apply": func() {
+		"Add replacements for the nodes that are marked lost": func() { c.Copies, c.Nodes[1].Lost = []int{0, 8}, true },
+		"Bring it back online. If it is permanently lost, add a new node with `granary node invite`, then run " +
+			"`granary layout remove aiaaaaaa` and `granary layout apply`": func() {
 			c.Nodes[1].Connected = false
 		},
-		"if it is permanently lost, granary node accept-loss aiaaaaaa --yes": func() {
+		"If it is permanently lost, `granary node accept-loss aiaaaaaa --yes": func() {
 			c.Nodes[1].Connected, c.Undecided = false, undecided
 		},
-		"changed until nodes are back online: 2 of 3 zones": func() { c.Undecided = undecided },
-		"lyon-2 is full, so the node rejects new data":      func() { c.Nodes[1].Disks = membership.DisksFull },
-		"lyon-2 failed or is read-only: run granary status": func() { c.Nodes[1].Disks = membership.DisksFailed },
+		"Too few nodes are online: 2 of 3 zones":    func() { c.Undecided = undecided },
+		"lyon-2 is full. The node rejects new data": func() { c.Nodes[1].Disks = membership.DisksFull },
+		"lyon-2 failed or is read-only":             func() { c.Nodes[1].Disks = membership.DisksFailed },
 
 		"is still syncing":       func() { c.Nodes[1].Synced = 0 },
 		"is marked lost":         func() { c.Nodes[1].Lost = true },
@@ -150,18 +149,5 @@ func TestSpaceAdviceWithFailedDisk(t *testing.T) {
 		if strings.Contains(got, "mount") != test.wantMount || shrinks == test.wantMount {
 			t.Errorf("%+v: %s", test, got)
 		}
-	}
-}
-
-// Alerts keep the first 600 bytes of a warning, which must include the caveat of accept-loss.
-func TestLongConnectionErrorKeepsLossCaveat(t *testing.T) {
-	c := clusterOf(t, 2, "paris", "lyon")
-	c.Undecided = "no quorum"
-	c.Nodes[1].Connected, c.Nodes[1].ConnectionError = false, errors.New(strings.Repeat("x", 600))
-	list := layoutWarnings(healthyProcess, c)
-	if !slices.ContainsFunc(list, func(w health.Warning) bool {
-		return w.Kind == "node-offline" && len(w.Text) > 600 && strings.Contains(w.Text[:600], lossCaveat)
-	}) {
-		t.Errorf("got the warnings %q", list)
 	}
 }

@@ -1,4 +1,4 @@
-// The overview page: the cluster's health and warnings, four summaries, and the state of each zone and node.
+// The overview page: the cluster's health and warnings, five summaries, and the state of each zone and node.
 
 import { callAPI, get, hasScope, path } from "./api.js";
 import {
@@ -13,6 +13,7 @@ import {
   formDialog,
   formatDuration,
   formatSize,
+  formatTime,
   groupByZone,
   h,
   link,
@@ -41,21 +42,18 @@ export default async function () {
     healthCard(s),
     h(
       "div.answers",
-      summaryCard(
-        "Fault tolerance",
-        s.cluster.layout_version ? faultToleranceSummary(s.fault_tolerance) : noLayout,
-        command`granary status`,
-      ),
-      summaryCard("Stopping this node", stopCheckSummary(s.stop), command`granary node ok-to-stop --dry-run`),
+      summaryCard("Storage", spaceSummary(s, stored), command`granary usage`, link("#usage", "Details")),
+      summaryCard("Backup", backupSummary(s), command`granary backup create DEST`),
       summaryCard(
         "Data integrity",
         integritySummary(s),
         command`granary verify`,
         s.integrity && hasScope("admin") && button("Verify now", startVerification, "link"),
       ),
-      summaryCard("Storage", spaceSummary(s.space, stored), command`granary usage`, link("#usage", "Details")),
+      summaryCard("Fault tolerance", faultToleranceSummary(s), command`granary status`),
+      !isSingleNode(s) &&
+        summaryCard("Stopping this node", stopCheckSummary(s.stop), command`granary node ok-to-stop --dry-run`),
     ),
-    s.backup && summaryCard("Backup", backupSummary(s), command`granary backup create DEST`),
     migrationCard(s.cluster.layout_change),
     section(
       "Zones and nodes",
@@ -64,7 +62,7 @@ export default async function () {
         "div.cards",
         groupByZone(s.nodes.filter(n => !n.removed)).map(([zone, list]) => zoneCard(s, zone, list)),
       ),
-      h("small", "Each status assumes a single failure: one zone or one node."),
+      !isSingleNode(s) && h("small", "Each status assumes a single failure: one zone or one node."),
     ),
     linksSection(s),
     alertsSection(alerts),
@@ -91,54 +89,56 @@ function alertsSection(destinations) {
 
 const healthTones = { healthy: "good", degraded: "warn", offline: "bad" };
 
-// healthCard shows the cluster's state, followed by the warnings, which say what to do about it.
-function healthCard({ health: { state, reasons }, warnings, ready, not_ready_reason }) {
+// A single node cannot survive its own loss. That is its owner's choice, so the page does not show it as a fault.
+const isSingleNode = ({ cluster, nodes }) =>
+  cluster?.layout_version > 0 && cluster.replicas === 1 && nodes.every(n => n.self || n.removed);
+
+// healthCard shows the cluster's state, followed by one warning for each cause.
+function healthCard({ health: { state, verdict, reasons }, warnings: all, ready, not_ready_reason }) {
+  const warnings = all.filter(w => !w.part_of && w.severity !== "note");
   const [tone, headline] =
     state === "healthy" && warnings.length
       ? ["warn", "Healthy, with " + pluralize(warnings.length, "warning")]
-      : [healthTones[state] ?? "plain", capitalize(state)];
+      : [healthTones[state] ?? "plain", capitalize(verdict ?? state)];
   const sentences = reasons ?? ["all requests are served, and no replica is missing"];
   return h(
     "section.card.health." + tone,
     h("h2", badge(tone, headline)),
+    h("p", sentences.map(text => capitalize(text) + ".").join(" ")),
     warnings.length && warningList(warnings),
-    h(
-      "p",
-      sentences.map(text => capitalize(text) + ".").join(" "),
-      !ready && h("small", capitalize(not_ready_reason) + "."),
-    ),
+    !ready && h("small", capitalize(not_ready_reason) + "."),
   );
 }
 
-// These kinds of warning report a fault that needs action now. They precede those about lasting risks.
-const urgentKinds = [
-  "blocks-unavailable",
-  "objects-unreadable",
-  "rows-lost",
-  "metadata-damaged",
-  "disk-failed",
-  "disk-hung",
-  "disk-read-only",
-  "disk-full",
-  "disk-out-of-inodes",
-  "node-offline",
-  "transfers-failing",
-];
-
-// warningList shows one warning of each kind, so that a large zone that is offline does not bury the others.
+// warningList shows one warning of each kind, so that a large zone that is offline does not bury the others. The
+// server has put the worst first.
 function warningList(warnings) {
-  const kinds = new Set([...urgentKinds, ...warnings.map(w => w.kind)]),
-    groups = [...kinds].map(kind => warnings.filter(w => w.kind === kind)).filter(group => group.length);
+  const kinds = new Set(warnings.map(w => w.kind)),
+    groups = [...kinds].map(kind => warnings.filter(w => w.kind === kind));
   const showAll = group => dialog("Warnings", h("ul.warnings", group.map(w => warningItem(w))));
   const moreButton = group =>
     group.length > 1 && button(`${group.length - 1} more like this`, () => showAll(group), "link");
   return h("ul.warnings", groups.map(group => warningItem(group[0], moreButton(group))));
 }
 
-// warningItem emphasizes the fact, which ends at the first colon, and puts the remedy below it.
-function warningItem({ text }, action) {
-  const [fact, ...remedy] = text.split(": ");
-  return h("li", h("strong", capitalize(fact)), asParagraph(remedy.join(": ")), action);
+// Behind a load balancer, the status may come from a node of version 0.4, whose warnings have only a text.
+function warningItem({ title, cause, remedy, severity, text }, action) {
+  return h(
+    "li",
+    badge(severity === "critical" ? "bad" : "warn", capitalize(title ?? text)),
+    cause && h("div.cause", formatAdvice(cause)),
+    remedy && formatAdvice(remedy, h("strong", "What to do: ")),
+    action,
+  );
+}
+
+// formatAdvice renders the paragraphs, list items and commands of a cause or a remedy.
+function formatAdvice(text, label) {
+  const markCommands = line => line.split(/`([^`]*)`/).map((part, i) => (i % 2 ? h("code", part) : part));
+  return text.split(/\n(?!- )/).flatMap((block, i) => {
+    const [paragraph, ...items] = block.split("\n- ").map(markCommands);
+    return [h("p", i === 0 && label, paragraph), items.length && h("ul", items.map(item => h("li", item)))];
+  });
 }
 
 const formatBitRate = bytesPerSecond => `${((bytesPerSecond * 8) / 1e6).toFixed(1)} Mbit/s`;
@@ -195,16 +195,37 @@ const summaryCard = (heading, [tone, headline, ...details], ...footer) =>
 const asParagraph = text => (text && typeof text === "string" ? h("p", capitalize(text) + ".") : text);
 const noLayout = ["plain", "No data yet", "the cluster has no layout"];
 
+const backupVerdicts = {
+  "backup-damaged": "Damaged",
+  "backup-failed": "Last attempt failed",
+  "backup-job-failed": "Last attempt failed",
+  "backup-overdue": "Overdue",
+  "backup-missing": "No backup yet",
+};
+
 function backupSummary({ backup, warnings }) {
-  const warns = kind => warnings.some(w => w.kind === kind);
-  if (warns("backup-failed")) return ["warn", "Failed", backup.text];
-  if (warns("backup-overdue")) return ["warn", "Overdue", backup.text];
-  if (warns("backup-missing")) return ["warn", "No backup recorded", backup.text];
-  if (warnings.some(w => w.kind.startsWith("backup-"))) return ["warn", "Needs attention", backup.text];
-  return [...(backup.last_complete ? ["good", "Backed up"] : ["plain", "No backup recorded"]), backup.text];
+  if (!backup) return noLayout;
+  const { last_complete, destination, running, round_runs, round_days, text } = backup;
+  const worst = warnings.find(w => w.kind.startsWith("backup-"));
+  let verdict = last_complete ? ["good", "Backed up"] : ["plain", "No backup recorded"];
+  if (worst) verdict = ["warn", backupVerdicts[worst.kind] ?? "Needs attention"];
+  if (!destination) return [...verdict, text];
+  return [
+    ...verdict,
+    `the last complete backup was made on ${formatTime(last_complete)}, to ${destination}`,
+    running && `a backup to ${running.join(", ")} is running`,
+    round_runs === 1 && "each run verifies all of it",
+    round_runs > 1 && `verifying all of it takes ${round_runs} runs, or about ${pluralize(round_days, "day")}`,
+  ];
 }
 
-function faultToleranceSummary({ loss, text, stopped, buckets }) {
+function faultToleranceSummary(s) {
+  if (!s.cluster.layout_version) return noLayout;
+  const { loss, text, stopped, buckets } = s.fault_tolerance;
+  if (isSingleNode(s)) {
+    const note = s.warnings.find(w => w.kind === "single-replica");
+    return ["plain", "Single node", note?.cause && formatAdvice(note.cause + "\n" + note.remedy)];
+  }
   if (!loss) return ["plain", "Unknown", text];
   const others = buckets?.length > 10 ? ` and ${pluralize(buckets.length - 10, "other")}` : "";
   const degraded = { nothing: "At risk", "any node": "Node failures only" }[loss];
@@ -290,7 +311,8 @@ async function sumBucketUsage() {
   return { objects: sum("objects"), bytes: sum("bytes") + sum("item_bytes") };
 }
 
-function spaceSummary(space, stored) {
+function spaceSummary(s, stored) {
+  const { space } = s;
   if (!space) return noLayout;
   const percent = Math.max(0, ...space.nodes.map(n => n.percent)),
     tone = usageTone(percent);
@@ -306,7 +328,9 @@ function spaceSummary(space, stored) {
       : "this includes replicas and metadata",
     h("strong", `${space.estimated ? "About " : ""}${formatSize(space.free_bytes)} available`),
     bar([tone, percent / 100]),
-    `the fullest node is at ${percent} %${cause}. Node ${space.limited_by} will be full first`,
+    isSingleNode(s)
+      ? `the node is ${percent} % full${cause}`
+      : `the fullest node is at ${percent} %${cause}. Node ${space.limited_by} will be full first`,
     space.days_left &&
       `at last week's growth rate, a node will be full in ${pluralize(space.days_left, "day")}`,
   ];
@@ -333,8 +357,9 @@ export function migrationCard(change) {
 
 // healthBadge returns the tone and label of an online zone or node. needed means that losing it would make
 // more requests fail.
-function healthBadge({ loss, stopped }, needed) {
-  if (needed) return ["warn", "must stay online"];
+function healthBadge(s, needed) {
+  const { loss, stopped } = s.fault_tolerance ?? {};
+  if (needed && !isSingleNode(s)) return ["warn", "must stay online"];
   return loss && !stopped ? ["good", "healthy"] : ["plain", "online"];
 }
 
@@ -342,7 +367,7 @@ function zoneCard(s, zone, list) {
   const down = list.every(n => !n.connected && !n.connecting);
   const { needed_zones = [], needed_nodes = [] } = s.fault_tolerance;
   const needed = needed_zones.includes(zone) || list.some(n => needed_nodes.includes(n.id));
-  const verdict = down ? ["bad", "offline"] : healthBadge(s.fault_tolerance, needed);
+  const verdict = down ? ["bad", "offline"] : healthBadge(s, needed);
   return h(
     "div.card",
     h("div.spread", h("h3", zone || "No role"), zone && badge(...verdict)),
@@ -360,7 +385,7 @@ const nodeState = (s, n) =>
       ? ["plain", "connecting"]
       : !n.connected
         ? ["bad", "offline"]
-        : healthBadge(s.fault_tolerance ?? {}, s.fault_tolerance?.needed_nodes?.includes(n.id));
+        : healthBadge(s, s.fault_tolerance?.needed_nodes?.includes(n.id));
 
 export const nodeBadges = (s, n) => [
   badge(...nodeState(s, n)),

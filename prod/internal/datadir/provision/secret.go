@@ -1,6 +1,8 @@
 package provision
 
 import (
+	"fmt"
+
 	"granary/core/service/health"
 	"granary/core/store/identity"
 	"granary/prod/internal/config"
@@ -36,9 +38,15 @@ func (s *IgnoredSecret) Warnings() (list health.Warnings) {
 		return nil
 	}
 	k, err := s.identities.LocalKey(s.key)
-	list.AddIf(err != nil || (k.Secret == s.valid && !k.Disabled), "init-secret", "", "GRANARY_INIT_SECRET differs "+
-		"from the secret of the access key %s, but has no effect on an existing store, so the key's old secret is "+
-		"still valid: to revoke it, run granary key rotate %[1]s --overlap 0s; then set the variable to the key's "+
-		"secret, or remove "+config.InitVariable, s.key)
+	isRevoked := err == nil && (k.Secret != s.valid || k.Disabled)
+	if !isRevoked {
+		list.Add(health.Warning{
+			Kind:  "init-secret",
+			Title: fmt.Sprintf("GRANARY_INIT_SECRET differs from the secret of the access key %s", s.key),
+			Cause: "The variable has no effect on an existing store, so the key's old secret is still valid.",
+			Remedy: fmt.Sprintf("To revoke it, run `granary key rotate %s --overlap 0s`. Then set the variable "+
+				"to the key's secret, or remove %s.", s.key, config.InitVariable),
+		})
+	}
 	return list
 }

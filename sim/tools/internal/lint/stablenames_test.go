@@ -175,24 +175,26 @@ func (s nameSet) addDeclared(f *File, n ast.Node) {
 			s.add("warning", value)
 		}
 	case *ast.CallExpr:
-		switch method := calledMethod(n); {
-		case method == "NewJob" && !isUnder(f.Path, "prod/internal/importer"): // an import is not a node's job
+		// An import is not a node's job.
+		if calledMethod(n) == "NewJob" && !isUnder(f.Path, "prod/internal/importer") {
 			s.add("job", stringValue(n.Args[0]))
-		case method == "AddIf":
-			s.add("warning", stringValue(n.Args[1]))
-		case method == "Add" && admin && len(n.Args) >= 3:
-			s.add("warning", stringValue(n.Args[0]))
 		}
 	case *ast.AssignStmt:
 		if path.Base(f.Path) == "warnings.go" && admin && types.ExprString(n.Lhs[0]) == "kind" {
 			s.add("warning", stringValue(n.Rhs[0]))
 		}
 	case *ast.KeyValueExpr:
-		if key, ok := n.Key.(*ast.Ident); ok && admin {
-			s.add(map[string]string{"Code": "error", "Kind": "warning"}[key.Name], stringValue(n.Value))
+		if key, ok := n.Key.(*ast.Ident); ok && admin && key.Name == "Code" {
+			s.add("error", stringValue(n.Value))
 		}
-	case *ast.CompositeLit: // a row in the table of errors or of settings
+	case *ast.CompositeLit: // a warning, or a row in the table of errors or of settings
 		switch {
+		case n.Type != nil && types.ExprString(n.Type) == "health.Warning":
+			for _, element := range n.Elts {
+				if field, ok := element.(*ast.KeyValueExpr); ok && types.ExprString(field.Key) == "Kind" {
+					s.add("warning", stringValue(field.Value))
+				}
+			}
 		case len(n.Elts) == 4 && admin && strings.HasPrefix(types.ExprString(n.Elts[1]), "http.Status"):
 			s.add("error", stringValue(n.Elts[2]))
 		case len(n.Elts) == 3 && isUnder(f.Path, "prod/internal/config") &&

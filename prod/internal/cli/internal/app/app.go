@@ -161,6 +161,16 @@ func (a *App) ProgramName() string {
 	return display.ShellQuoteIfNeeded(a.Program)
 }
 
+// TerminalWidth returns the number of columns of a stream, or 0 if it is not a terminal.
+func TerminalWidth(stream any) int {
+	if f, ok := stream.(*os.File); ok {
+		if width, _, err := term.GetSize(int(f.Fd())); err == nil {
+			return width
+		}
+	}
+	return 0
+}
+
 // IsTerminal reports whether stream is an interactive terminal.
 func IsTerminal(stream any) bool {
 	f, ok := stream.(*os.File)

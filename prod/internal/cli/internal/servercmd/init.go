@@ -371,13 +371,15 @@ func saveConfig(a *app.App, loaded *config.Loaded) error {
 }
 
 // awaitLayoutAndPrintMembership waits briefly for the cluster's first layout. Unless --json is set, it then
-// prints which failures the cluster survives, followed by the formatted message. It returns the latest
-// status.
+// prints which failures a cluster of several nodes survives, followed by the formatted message. It returns the
+// latest status.
 func awaitLayoutAndPrintMembership(a *app.App, server *app.Client, s statusapi.Status, format string,
 	args ...any) statusapi.Status {
 	s = awaitLayout(a, server, s)
 	if !a.JSON {
-		statuscmd.PrintFaultTolerance(a, faultToleranceAfterJoin(s))
+		if !statuscmd.IsSingleNode(s) {
+			statuscmd.PrintFaultTolerance(a, faultToleranceAfterJoin(s))
+		}
 		a.Printf(format, args...)
 	}
 	return s

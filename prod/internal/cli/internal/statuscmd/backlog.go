@@ -13,7 +13,7 @@ func printCopyBacklog(a *app.App, b *statusapi.CopyBacklog) {
 	if b == nil {
 		return
 	}
-	a.Printf("backlog %s (%s) on the way to the remaining replicas", display.Count(int(b.Blocks), "block"),
+	a.Printf("backlog  %s (%s) on the way to the remaining replicas", display.Count(int(b.Blocks), "block"),
 		display.Size(b.Bytes))
 	if b.SecondsLeft > 0 {
 		a.Printf("; about %v left", time.Duration(b.SecondsLeft)*time.Second)

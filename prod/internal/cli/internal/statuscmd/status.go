@@ -1,14 +1,16 @@
 package statuscmd
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
-	"granary/core/service/health"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/bucketcmd"
 	"granary/prod/internal/cli/internal/display"
@@ -56,16 +58,50 @@ const maxBucketsShown = 10
 
 // printHealth prints the cluster's health in one word, with the reasons.
 func printHealth(a *app.App, h statusapi.Health) {
+	verdict := cmp.Or(h.Verdict, h.State)
 	if len(h.Reasons) > 0 {
-		a.Printf("health   %s: %s\n", h.State, strings.Join(h.Reasons, "; "))
-	} else if h.State != "" {
-		a.Printf("health   %s\n", h.State)
+		a.Printf("health   %s: %s\n", verdict, strings.Join(h.Reasons, "; "))
+	} else if verdict != "" {
+		a.Printf("health   %s\n", verdict)
 	}
 }
 
+// IsSingleNode reports whether the cluster has a layout, and only one member.
+func IsSingleNode(s statusapi.Status) bool {
+	hasPeer := slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return !n.Self && !n.Removed })
+	return s.Cluster != nil && s.Cluster.Layout > 0 && s.Cluster.Replicas == 1 && !hasPeer
+}
+
 func printStatus(a *app.App, s statusapi.Status) {
-	printHealth(a, s.Health)
-	PrintFaultTolerance(a, s.FaultTolerance)
+	printWrapped(a, func() { printHealth(a, s.Health) })
+	if PrintWarnings(a, s.Warnings) {
+		a.Printf("\n")
+	}
+	printWrapped(a, func() { printDetails(a, s) })
+	if s.Cluster != nil {
+		a.Printf("\n")
+		printNodeTable(a, s.Nodes, app.TerminalWidth(a.Out))
+	}
+	printNotes(a, s.Warnings)
+}
+
+// describeReadiness returns the state of the S3 endpoint, which can accept requests that the cluster then fails.
+func describeReadiness(s statusapi.Status) string {
+	switch {
+	case !s.Ready:
+		return "NOT READY: " + s.NotReadyReason
+	case s.FaultTolerance == nil || !s.FaultTolerance.Stopped:
+		return "ready"
+	case s.FaultTolerance.ReadsWork:
+		return "ready for reads, but writes are failing"
+	}
+	return "listening, but requests are failing"
+}
+
+func printDetails(a *app.App, s statusapi.Status) {
+	if !IsSingleNode(s) {
+		PrintFaultTolerance(a, s.FaultTolerance)
+	}
 	PrintIntegritySummary(a, s.Integrity)
 	printCopyBacklog(a, s.Backlog)
 	printCoding(a, s.Coding)
@@ -74,17 +110,13 @@ func printStatus(a *app.App, s statusapi.Status) {
 		a.Printf("backup   %s\n", s.Backup.Text)
 	}
 
-	ready := "ready"
-	if !s.Ready {
-		ready = "NOT READY: " + s.NotReadyReason
-	}
 	dev := ""
 	if s.Dev {
 		dev = ", a --dev store"
 	}
 	up := (time.Duration(s.Node.UptimeSeconds) * time.Second).String()
 	a.Printf("node     %s (%s), granary %s, up %s%s\n", s.Node.Name, display.ShortID(s.Node.ID), s.Version, up, dev)
-	a.Printf("S3       %s, region %s: %s\n", s.S3.Endpoint, s.S3.Region, ready)
+	a.Printf("S3       %s, region %s: %s\n", s.S3.Endpoint, s.S3.Region, describeReadiness(s))
 	if s.K2V != "" {
 		a.Printf("K2V      %s\n", s.K2V)
 	}
@@ -125,19 +157,6 @@ func printStatus(a *app.App, s statusapi.Status) {
 		}
 		a.Printf("\n")
 		printMigration(a, c.Migration)
-		a.Printf("\n")
-		PrintNodes(a, s.Nodes)
-	}
-	PrintWarnings(a, s.Warnings)
-}
-
-// PrintWarnings prints the warnings of a status.
-func PrintWarnings(a *app.App, list health.Warnings) {
-	if len(list) > 0 {
-		a.Printf("\nWarnings:\n")
-	}
-	for _, w := range list {
-		a.Printf("  ! %s\n", w.Text)
 	}
 }
 
@@ -173,8 +192,48 @@ func printMigration(a *app.App, c *statusapi.MigrationProgress) {
 }
 
 // PrintNodes prints a table of the members of the cluster.
-func PrintNodes(a *app.App, list []statusapi.Node) {
-	t := a.NewTable("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION")
+func PrintNodes(a *app.App, list []statusapi.Node) { printNodeTable(a, list, 0) }
+
+// printNodeTable omits the least important columns if the table is wider than width, unless that is 0.
+func printNodeTable(a *app.App, list []statusapi.Node, width int) {
+	rows := formatNodeRows(list)
+	for _, heading := range []string{"PARTITIONS", "VERSION", "RTT", "ADDRESS"} {
+		if width == 0 || measureTable(rows) <= width {
+			break
+		}
+		column := slices.Index(rows[0], heading)
+		for i := range rows {
+			rows[i] = slices.Delete(rows[i], column, column+1)
+		}
+	}
+
+	t := a.NewTable(rows[0]...)
+	for _, row := range rows[1:] {
+		var cells []any
+		for _, cell := range row {
+			cells = append(cells, cell)
+		}
+		t.AddRow(cells...)
+	}
+	t.Flush("no nodes: this node is not in a cluster; see granary init and granary join")
+}
+
+// measureTable returns the width of an app.Table with the given rows.
+func measureTable(rows [][]string) (width int) {
+	const gap = 2
+	for column := range rows[0] {
+		widest := 0
+		for _, row := range rows {
+			widest = max(widest, utf8.RuneCountInString(row[column]))
+		}
+		width += widest + gap
+	}
+	return width - gap
+}
+
+// formatNodeRows returns the headings of the node table, followed by a row for each node.
+func formatNodeRows(list []statusapi.Node) [][]string {
+	rows := [][]string{{"NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION"}}
 	for _, n := range list {
 		capacity, state, rtt := formatNodeCapacity(n), "offline", ""
 		switch {
@@ -205,9 +264,10 @@ func PrintNodes(a *app.App, list []statusapi.Node) {
 		if n.NoOpenPort {
 			n.Address += " (no open port)"
 		}
-		t.AddRow(display.ShortID(n.ID), n.Name, n.Zone, capacity, n.Partitions, n.Address, state, rtt, n.Version)
+		rows = append(rows, []string{display.ShortID(n.ID), n.Name, n.Zone, capacity, fmt.Sprint(n.Partitions),
+			n.Address, state, rtt, n.Version})
 	}
-	t.Flush("no nodes: this node is not in a cluster; see granary init and granary join")
+	return rows
 }
 
 // formatNodeCapacity returns a node's capacity in the live layout, followed by any staged change.

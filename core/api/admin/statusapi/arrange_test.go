@@ -1,0 +1,95 @@
+package statusapi
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/cluster/membership"
+	"granary/core/service/health"
+)
+
+func TestOneWarningForEachCause(t *testing.T) {
+	var f nodeinfo.Process
+	var c membership.Status
+	var space []health.NodeSpace
+	fillNode := func(i int) {
+		usage := health.SpaceUsage{Capacity: 8e9, Used: 4e9, Percent: 100}
+		space = append(space, health.NodeSpace{ID: c.Nodes[i].ID.String(), SpaceUsage: usage})
+	}
+	for name, test := range map[string]struct {
+		change  func()
+		want    []string // severity and kind of the warnings that are shown
+		inFirst string
+	}{
+		"full disk": {
+			change: func() {
+				f.DiskFree, f.MetadataFull, f.SnapshotsStarved = 0, "no space", true
+				fillNode(0)
+			},
+			want:    []string{"critical disk-full"},
+			inFirst: "add a disk",
+		},
+		"another node is full too": {
+			change: func() {
+				f.DiskFree = 0
+				fillNode(1)
+			},
+			want: []string{"critical disk-full", "warning node-nearly-full"},
+		},
+		"full for lack of a disk": {
+			change: func() {
+				f.DiskFaults = []nodeinfo.DiskFault{{Path: "/mnt/a", Kind: nodeinfo.DiskAbsent}}
+				c.Nodes[0].Disks = membership.DisksFailed
+				fillNode(0)
+			},
+			want: []string{"critical disk-failed"},
+		},
+		"offline node and a risky setting": {
+			change: func() {
+				f.S3Plain, f.K2VPlain = true, true
+				c.Copies, c.Nodes[1].Connected, c.Undecided = []int{0, 8}, false, "zone lyon is missing"
+			},
+			want:    []string{"critical node-offline", "warning plain-http"},
+			inFirst: "the layout cannot be changed",
+		},
+		"single node": {
+			change: func() { c = clusterOf(t, 1, "paris") },
+			want:   []string{"note single-replica"},
+		},
+		"one replica on two nodes": {
+			change: func() { c.Layout.Params.Replicas = 1 },
+			want:   []string{"warning single-replica"},
+		},
+	} {
+		f, c, space = healthyProcess, clusterOf(t, 2, "paris", "lyon"), nil
+		test.change()
+		local := processWarnings(f, c).ObservedBy(c.Nodes[0].ID.String())
+		collected := slices.Concat(local, layoutWarnings(f, c), spaceWarnings(c, space))
+		list := arrangeWarnings(collected)
+
+		var shown []string
+		for _, w := range list {
+			if w.PartOf == "" {
+				shown = append(shown, w.Severity+" "+w.Kind)
+			}
+		}
+		if !slices.Equal(shown, test.want) || !strings.Contains(list[0].JoinFields(), test.inFirst) {
+			t.Errorf("%s: got %q, want %q with %q in: %s", name, shown, test.want, test.inFirst, list[0].JoinFields())
+		}
+		if len(list) != len(collected) {
+			t.Errorf("%s: programs see only %d of %d warnings", name, len(list), len(collected))
+		}
+	}
+}
+
+func TestOnlyReplicatedNodeIsToldToRebuild(t *testing.T) {
+	for replicas, want := range map[int]bool{1: false, 2: true} {
+		c := clusterOf(t, replicas, "paris", "lyon")
+		c.Date.StampLead = 2 * stampLeadWarn
+		if remedy := dateWarnings(c)[0].Remedy; strings.Contains(remedy, "rebuild") != want {
+			t.Errorf("with %d replicas: %s", replicas, remedy)
+		}
+	}
+}

@@ -1,0 +1,42 @@
+package alert
+
+import (
+	"strings"
+	"testing"
+
+	"granary/core/service/health"
+)
+
+func TestShortenedTextKeepsCommandsWithCaveats(t *testing.T) {
+	const advice = "Run `granary node accept-loss a --yes`, but recent writes may be undone."
+	for size := range textMax {
+		w := health.Warning{Title: "node a is offline", Cause: strings.Repeat("e", 2*textMax),
+			Remedy: strings.Repeat("r", size) + ". " + advice}
+		text := shortenText(w)
+		if len(text) > textMax || strings.Contains(text, "accept") != strings.Contains(text, advice) {
+			t.Fatalf("got %d bytes: %s", len(text), text)
+		}
+		if size < textMax/2 && !strings.Contains(text, advice) {
+			t.Fatalf("a long cause has displaced the remedy: %s", text)
+		}
+	}
+}
+
+func TestSymptomsThatNeedAlerts(t *testing.T) {
+	main := health.Warning{Kind: "node-offline"}
+	for _, test := range []struct {
+		severity            string
+		isMainInScope, want bool
+	}{
+		{severity: health.SeverityWarning, isMainInScope: true, want: false},
+		{severity: health.SeverityWarning, isMainInScope: false, want: true},
+		{severity: health.SeverityCritical, isMainInScope: true, want: true},
+		{severity: health.SeverityNote, isMainInScope: false, want: false},
+	} {
+		symptom := health.Warning{Kind: "symptom", Severity: test.severity, PartOf: main.Key()}
+		inScope := func(health.Warning) bool { return test.isMainInScope }
+		if got := !isCovered(symptom, health.Warnings{main, symptom}, inScope); got != test.want {
+			t.Errorf("%+v: got %v", test, got)
+		}
+	}
+}
