@@ -40,3 +40,18 @@ func TestSymptomsThatNeedAlerts(t *testing.T) {
 		}
 	}
 }
+
+func TestStandingWarningDoesNotSilenceNewProblem(t *testing.T) {
+	for standing, later := range map[string]string{
+		"backup-failed":       "backup-job-failed",
+		"node-offline":        "partitions-at-risk",
+		"node-nearly-full":    "disk-nearly-full",
+		"metadata-corruption": "rows-unreadable",
+	} {
+		main := health.Warning{Kind: standing}
+		symptom := health.Warning{Kind: later, Severity: health.SeverityWarning, PartOf: main.Key()}
+		if isCovered(symptom, health.Warnings{main, symptom}, func(health.Warning) bool { return true }) {
+			t.Errorf("%s gets no alert while %s is active", later, standing)
+		}
+	}
+}

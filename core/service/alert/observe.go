@@ -126,11 +126,16 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 	}
 }
 
+// independentKinds lists the symptoms that can also be a new problem, while the warning that includes them has been
+// active for weeks. For example, the job of one backup can fail while the disk of another is unplugged.
+var independentKinds = []string{"backup-job-failed", "disk-nearly-full", "node-syncing", "partitions-at-risk",
+	"rows-unreadable"}
+
 // isCovered reports whether a warning is a symptom that needs no alert besides the one about its cause. A critical
 // symptom of another kind does, because it may appear long after its cause. So does one whose cause another node would
 // have to report, because that node may be unable to.
 func isCovered(w health.Warning, list health.Warnings, inScope func(health.Warning) bool) bool {
-	if w.PartOf == "" {
+	if w.PartOf == "" || slices.Contains(independentKinds, w.Kind) {
 		return false
 	}
 	return w.Severity == health.SeverityNote || slices.ContainsFunc(list, func(main health.Warning) bool {
