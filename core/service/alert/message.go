@@ -73,13 +73,18 @@ func newMessage(batch ledger) Message {
 func shortenText(w health.Warning) string {
 	const causeMin, ellipsis, more = 150, "...", " For more, run `granary status`."
 	excess := len(w.JoinFields()) - textMax
-	if excess > 0 && len(w.Cause) > causeMin+len(ellipsis) {
-		w.Cause = strings.ToValidUTF8(w.Cause[:max(causeMin, len(w.Cause)-excess-len(ellipsis))], "") + ellipsis
+	if excess <= 0 {
+		return w.JoinFields()
+	}
+	if len(w.Cause) > causeMin+len(ellipsis) {
+		kept := max(causeMin, len(w.Cause)-excess-len(ellipsis)-len(more))
+		w.Cause = strings.ToValidUTF8(w.Cause[:kept], "") + ellipsis
 	}
 
+	// Even a complete remedy refers to the status, because the cause may have listed what its command will delete.
 	text := w.JoinFields()
-	if len(text) <= textMax {
-		return text
+	if len(text)+len(more) <= textMax {
+		return text + more
 	}
 	text = text[:textMax-len(more)]
 	if end := max(strings.LastIndex(text, ". "), strings.LastIndex(text, "; or ")); end >= 0 {

@@ -16,6 +16,9 @@ func TestShortenedTextKeepsCommandsWithCaveats(t *testing.T) {
 		if len(text) > textMax || strings.Contains(text, "accept") != strings.Contains(text, advice) {
 			t.Fatalf("got %d bytes: %s", len(text), text)
 		}
+		if !strings.HasSuffix(text, "run `granary status`.") {
+			t.Fatalf("the text does not say where the rest is: %s", text)
+		}
 		if size < textMax/2 && !strings.Contains(text, advice) {
 			t.Fatalf("a long cause has displaced the remedy: %s", text)
 		}

@@ -47,9 +47,10 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 			Cause: fmt.Sprintf("It is damaged, and no replica can repair at least %s.",
 				phrase.Count(int64(lost), "row")),
 			Remedy: "Run `granary lost list` to see which data is affected.\nIf files in metadata.db-values are " +
-				"damaged, copy them back from a snapshot. Otherwise stop the node and recover the objects from " +
-				"its snapshots with `granary salvage`, or restore them from a backup.\nIf the data cannot be " +
-				"recovered, overwrite or delete it, or give it up for good with `granary lost discard --yes`.",
+				"damaged, copy them back from a snapshot if you can. Otherwise stop the node and recover the " +
+				"objects from its snapshots with `granary salvage`, or restore them from a backup.\nIf the data " +
+				"cannot be recovered, overwrite or delete it, or give it up for good with " +
+				"`granary lost discard --yes`.",
 		})
 	}
 	if err := h.Tables.Store.UnsupportedRowError(); err != nil {

@@ -167,12 +167,13 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 
 // adoptionRemedy completes a sentence with the steps that make a node accept the disk at path.
 func adoptionRemedy(c membership.Status, path string) string {
-	remedy := fmt.Sprintf("stop the node, run `granary disk adopt %s --yes`, and start it again.",
+	remedy := fmt.Sprintf("stop the node, run `granary disk adopt %s --yes`, and start it again",
 		phrase.QuoteForShell(path))
 	if !isReplicated(c) {
-		remedy += " Keep the old disk: without it, its objects can only be restored from a backup."
+		// The caveat ends the same sentence, so that a shortened alert cannot have the command without it.
+		remedy += ", but keep the old disk: without it, its objects can only be restored from a backup"
 	}
-	return remedy
+	return remedy + "."
 }
 
 // drainWarnings returns a warning for each disk of this node that a drain has failed to empty.
