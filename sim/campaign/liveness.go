@@ -182,6 +182,11 @@ func (sim *simulation) checkEvents(h *flakyWebhook, c *check.BucketContents) []c
 	events := h.events[c.Bucket]
 	sim.w.Env.Sometimes("a webhook mirrored a bucket with versions",
 		c.Bucket == versionsBucket && len(events) > 0)
+	changesLayout := func(e fault.Event) bool { return e.Kind == fault.LayoutChange }
+	if c.Bucket == bucketName && slices.ContainsFunc(sim.plan.Faults, changesLayout) {
+		events = withoutDroppedPuts(events, c, sim.History)
+	}
+
 	var missing []check.Violation
 	wrong := check.EventsReproduceBucket(c, events)
 	switch c.Bucket {
@@ -195,6 +200,26 @@ func (sim *simulation) checkEvents(h *flakyWebhook, c *check.BucketContents) []c
 		wrong = append(wrong, check.PhantomVersions(c, events, &check.VersionHistory{})...)
 	}
 	return append(missing, sim.exemptLostWrites(c.Bucket, wrong)...)
+}
+
+// withoutDroppedPuts omits the events of puts that were never acknowledged, and whose content the bucket does not list.
+// Such a put may have reached only a replica that was leaving its partition, after the new replicas had copied it. That
+// replica still serves the change feed for a while, and then drops its rows. The guide states this exception.
+func withoutDroppedPuts(events []check.NotificationEvent, c *check.BucketContents,
+	h *check.History) []check.NotificationEvent {
+	return slices.DeleteFunc(slices.Clone(events), func(e check.NotificationEvent) bool {
+		hasPut := func(outcome check.Outcome) bool {
+			return slices.ContainsFunc(h.Ops, func(op check.Op) bool {
+				return op.Kind == check.Put && op.Key == e.Key && op.ETag == e.ETag && op.Outcome == outcome
+			})
+		}
+		for _, v := range c.Versions {
+			if v.Key == e.Key && v.ETag == e.ETag {
+				return false
+			}
+		}
+		return e.ETag != "" && hasPut(check.Unknown) && !hasPut(check.OK)
+	})
 }
 
 // destroysRows is the set of fault kinds that make a replica lose stored rows.
