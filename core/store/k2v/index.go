@@ -1,10 +1,11 @@
 package k2v
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
+	"math"
 	"math/bits"
 	"slices"
 	"time"
@@ -357,12 +358,17 @@ const (
 	indexFlushInterval = time.Second
 	// indexPageSize is the number of dirty counts that are read and sent at a time.
 	indexPageSize = 1000
+	// indexProbeSize replaces indexPageSize for the first page of each bucket after a flush has failed.
+	indexProbeSize = 16
+	// indexFailuresMax is the number of failed buckets after which a periodic flush leaves the rest to the next one.
+	indexFailuresMax = 16
 )
 
 // runIndexFlusher periodically sends changed counts to the index, until ctx ends.
 func (s *Store) runIndexFlusher(ctx context.Context) error {
+	flusher := indexFlusher{s: s, failuresMax: indexFailuresMax}
 	for s.env.Sleep(ctx, rt.UntilTick(s.env, indexFlushInterval)) == nil {
-		if err := s.FlushIndex(ctx); err != nil {
+		if err := flusher.flush(ctx); err != nil {
 			s.env.Debug("failed to update the k2v index; will retry", "err", err)
 		}
 	}
@@ -371,16 +377,56 @@ func (s *Store) runIndexFlusher(ctx context.Context) error {
 
 // FlushIndex sends all of this node's changed counts to the index. A bucket whose index has no quorum does
 // not block the counts of other buckets.
-func (s *Store) FlushIndex(ctx context.Context) (failed error) {
-	for from := prefixDirty; from != nil; {
-		next, err := s.flushIndexPage(ctx, from)
-		failed = cmp.Or(failed, err)
-		if ctx.Err() != nil {
-			return cmp.Or(failed, ctx.Err())
-		}
-		from = next
+func (s *Store) FlushIndex(ctx context.Context) error {
+	flusher := indexFlusher{s: s, failuresMax: math.MaxInt}
+	return flusher.flush(ctx)
+}
+
+// indexFlusher sends dirty counts to the index, bucket by bucket. While that fails, a flush costs the same however many
+// counts are waiting.
+type indexFlusher struct {
+	s           *Store
+	failuresMax int
+	next        []byte // the dirty record at which the next flush starts, or nil for the first
+	probing     bool   // a flush has failed, and none has covered all counts without a failure since
+}
+
+// flush continues until the last dirty count, or until failuresMax buckets have failed. It returns the first error.
+func (f *indexFlusher) flush(ctx context.Context) (failed error) {
+	pageSize := f.s.countPageSize()
+	firstPageSize := pageSize
+	if f.probing {
+		firstPageSize = min(pageSize, indexProbeSize)
 	}
-	return failed
+	resumed := f.next != nil
+	if !resumed {
+		f.next = prefixDirty
+	}
+
+	for limit, failures := firstPageSize, 0; f.next != nil && failures < f.failuresMax && ctx.Err() == nil; {
+		page, err := f.s.readDirtyPage(f.next, limit)
+		if err != nil {
+			return err
+		}
+
+		// Unreadable counts are rebuilt, and left to the next flush.
+		for _, pk := range page.unreadable {
+			failed = cmp.Or(failed, f.s.repairCount(ctx, pk))
+		}
+		if len(page.counts) > 0 {
+			err = f.s.sendCounts(ctx, page.counts)
+		}
+
+		f.next, limit = page.next, firstPageSize
+		if err != nil {
+			// The index of a bucket is one partition, so its other pages would fail too.
+			failed, failures, f.next = cmp.Or(failed, err), failures+1, kv.PrefixEnd(page.bucketPrefix)
+		} else if bytes.HasPrefix(page.next, page.bucketPrefix) {
+			limit = pageSize
+		}
+	}
+	f.probing = failed != nil || resumed
+	return cmp.Or(failed, ctx.Err())
 }
 
 type dirtyCount struct {
@@ -388,48 +434,50 @@ type dirtyCount struct {
 	local localCount
 }
 
-// flushIndexPage sends one page of dirty counts, starting at the key from, in one batch per bucket. next is
-// the start of the following page, or nil. Counts that could not be sent stay dirty. Unreadable ones are rebuilt, and
-// left to the next flush.
-func (s *Store) flushIndexPage(ctx context.Context, from []byte) (next []byte, err error) {
-	var dirty []dirtyCount
-	var unreadable [][]byte
+// dirtyPage holds consecutive dirty counts of one bucket.
+type dirtyPage struct {
+	bucketPrefix []byte // the common prefix of the bucket's dirty records
+	counts       []dirtyCount
+	unreadable   [][]byte // the partition keys of counts that cannot be decoded
+	next         []byte   // the following dirty record of any bucket, or nil
+}
+
+// readDirtyPage reads up to limit dirty counts, starting at the record from.
+func (s *Store) readDirtyPage(from []byte, limit int) (page dirtyPage, err error) {
 	err = s.store.View(func(r kv.Reader) error {
 		var pks [][]byte
-		pks, next = s.listRecordPage(r, prefixDirty, from)
+		r.Ascend(from, kv.PrefixEnd(prefixDirty), func(k, _ []byte) bool {
+			if len(pks) == limit || !bytes.HasPrefix(k, page.bucketPrefix) {
+				page.next = slices.Clone(k)
+				return false
+			}
+			pks = append(pks, slices.Clone(k[len(prefixDirty):]))
+			if page.bucketPrefix == nil {
+				b := bucketOf(pks[0])
+				page.bucketPrefix = prefixedKey(prefixDirty, b[:])
+			}
+			return true
+		})
+
 		for _, pk := range pks {
 			local, err := codec.Load[localCount](r.Get(prefixedKey(prefixCount, pk)), kindCount)
 			if err != nil {
-				unreadable = append(unreadable, pk)
+				page.unreadable = append(page.unreadable, pk)
 				continue
 			}
-			dirty = append(dirty, dirtyCount{pk, local})
+			page.counts = append(page.counts, dirtyCount{pk, local})
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-
-	var failed []error
-	for _, pk := range unreadable {
-		failed = append(failed, s.repairCount(ctx, pk))
-	}
-	for rest := dirty; len(rest) > 0; {
-		n := 1
-		for n < len(rest) && bucketOf(rest[n].pk) == bucketOf(rest[0].pk) {
-			n++
-		}
-		failed = append(failed, s.sendCounts(ctx, rest[:n]))
-		rest = rest[n:]
-	}
-	return next, errors.Join(failed...)
+	return page, err
 }
+
+func (s *Store) countPageSize() int { return s.env.BatchLimit("k2v: counts per flush", indexPageSize) }
 
 // listRecordPage returns the partition keys of one page of the records with a prefix, starting at the key from. next is
 // the start of the following page, or nil.
 func (s *Store) listRecordPage(r kv.Reader, prefix, from []byte) (pks [][]byte, next []byte) {
-	pageSize := s.env.BatchLimit("k2v: counts per flush", indexPageSize)
+	pageSize := s.countPageSize()
 	r.Ascend(from, kv.PrefixEnd(prefix), func(k, _ []byte) bool {
 		pks = append(pks, slices.Clone(k[len(prefix):]))
 		return len(pks) < pageSize

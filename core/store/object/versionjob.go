@@ -3,7 +3,6 @@ package object
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"granary/core/lib/job"
@@ -23,21 +22,68 @@ const (
 	versionJobInterval = 3 * time.Second
 	// versionJobTasks is the number of rows repaired concurrently.
 	versionJobTasks = 16
+	// flaggedPageMin and flaggedPageMax bound the flagged rows of a table that one pass tries to repair. In between, it
+	// tries flaggedPageGrowth times as many as the previous pass has finished.
+	flaggedPageMin    = 32
+	flaggedPageMax    = 4096
+	flaggedPageGrowth = 4
 	// breakdownBatches is the number of transactions in which each pass extends the breakdown of the usage.
 	breakdownBatches = 32
 )
 
 // versionRepairJob repairs the object and version rows that remain flagged on this node.
 type versionRepairJob struct {
-	s           *Store
-	job         *job.Job
-	lastFlagged map[string]bool // rows that were flagged in the previous pass
-	scan        nullVersionScan
+	s      *Store
+	job    *job.Job
+	queues []*flaggedRowQueue
+	scan   nullVersionScan
 }
 
 func newVersionRepairJob(s *Store, jobs *job.Registry) *versionRepairJob {
-	return &versionRepairJob{s: s, job: jobs.NewJob(VersionJob, "version changes finished"),
-		scan: nullVersionScan{s: s}}
+	j := &versionRepairJob{s: s, job: jobs.NewJob(VersionJob, "version changes finished"), scan: nullVersionScan{s: s}}
+	j.queues = []*flaggedRowQueue{
+		{store: s.tables.Store, table: s.rows.Versions, repair: j.finishPendingVersionEdit},
+		{store: s.tables.Store, table: s.rows.Objects, repair: j.repairObjectRow},
+	}
+	return j
+}
+
+// flaggedRowQueue cycles through the flagged rows of a table, one page in each pass. Pages grow only while flags get
+// cleared, so a queue that cannot be repaired costs the same at any length.
+type flaggedRowQueue struct {
+	store  *replica.Store
+	table  replica.Table[model.ObjectRow]
+	repair func(context.Context, replica.Address) error
+	page   []replica.Address // read at the end of the previous pass
+	next   []byte            // the start of the following page
+}
+
+// listRemaining returns the rows of the current page that are still flagged.
+func (q *flaggedRowQueue) listRemaining() (remaining []replica.Address, err error) {
+	for _, at := range q.page {
+		err := q.store.ViewLocal(at.PK, func(r *replica.Reader) error {
+			if q.table.IsFlagged(r, at.Sort) {
+				remaining = append(remaining, at)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return remaining, nil
+}
+
+// loadNextPage replaces the current page. The first page follows the last one.
+func (q *flaggedRowQueue) loadNextPage() error {
+	remaining, err := q.listRemaining()
+	if err != nil {
+		return err
+	}
+	finished := len(q.page) - len(remaining)
+	limit := min(max(flaggedPageGrowth*finished, flaggedPageMin), flaggedPageMax)
+	q.page, q.next, err = q.table.FlaggedPage(q.store, q.next, limit)
+	return err
 }
 
 func (j *versionRepairJob) nextInterval() time.Duration {
@@ -46,30 +92,26 @@ func (j *versionRepairJob) nextInterval() time.Duration {
 
 func (j *versionRepairJob) runPass(ctx context.Context) error {
 	scanErr := j.scan.advance(ctx)
-	return errors.Join(j.repairFlaggedRows(ctx), scanErr, j.s.tables.ExtendBreakdown(ctx, breakdownBatches))
+	err := j.repairFlaggedRows(ctx)
+	for _, q := range j.queues {
+		err = errors.Join(err, q.loadNextPage())
+	}
+	return errors.Join(err, scanErr, j.s.tables.ExtendBreakdown(ctx, breakdownBatches))
 }
 
+// repairFlaggedRows repairs the rows of the current pages that their coordinators have not finished in the meantime.
 func (j *versionRepairJob) repairFlaggedRows(ctx context.Context) error {
-	seen := map[string]bool{}
 	var due []func(context.Context) error
-	for _, kind := range []struct {
-		table  replica.Table[model.ObjectRow]
-		repair func(context.Context, replica.Address) error
-	}{{j.s.rows.Versions, j.finishPendingVersionEdit}, {j.s.rows.Objects, j.repairObjectRow}} {
-		flagged, err := kind.table.FlaggedRows(j.s.tables.Store)
+	for _, q := range j.queues {
+		remaining, err := q.listRemaining()
 		if err != nil {
 			return err
 		}
-		for _, at := range flagged {
-			name := fmt.Sprintf("%d/%x/%x", kind.table.ID(), at.PK, at.Sort)
-			seen[name] = true
-			if j.lastFlagged[name] {
-				due = append(due, func(ctx context.Context) error { return kind.repair(ctx, at) })
-			}
+		for _, at := range remaining {
+			due = append(due, func(ctx context.Context) error { return q.repair(ctx, at) })
 		}
 	}
 
-	j.lastFlagged = seen
 	if len(due) == 0 {
 		return nil
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"errors"
+	"math"
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
@@ -30,19 +31,35 @@ func (t *typedTable[T]) SetFlag(tx *Tx, sort []byte, on bool) {
 	}
 }
 
+// IsFlagged implements Table.
+func (t *typedTable[T]) IsFlagged(r *Reader, sort []byte) bool {
+	return r.Records().Get(flagKey(t.def.ID, r.KeyOf(t.def.ID, sort))) != nil
+}
+
 // FlaggedRows implements Table.
 func (t *typedTable[T]) FlaggedRows(s *Store) (all []Address, err error) {
+	all, _, err = t.FlaggedPage(s, nil, math.MaxInt)
+	return all, err
+}
+
+// FlaggedPage implements Table.
+func (t *typedTable[T]) FlaggedPage(s *Store, from []byte, limit int) (page []Address, next []byte, err error) {
 	prefix := flagKey(t.def.ID, nil)
 	err = s.kv.View(func(r kv.Reader) error {
-		r.Ascend(prefix, kv.PrefixEnd(prefix), func(k, _ []byte) bool {
-			if row := k[len(prefix):]; len(row) >= rowkey.GroupLen+t.def.PKLen {
-				all = append(all, t.addressOf(bytes.Clone(row)))
+		r.Ascend(flagKey(t.def.ID, from), kv.PrefixEnd(prefix), func(k, _ []byte) bool {
+			row := bytes.Clone(k[len(prefix):])
+			if len(page) == limit {
+				next = row
+				return false
+			}
+			if len(row) >= rowkey.GroupLen+t.def.PKLen {
+				page = append(page, t.addressOf(row))
 			}
 			return true
 		})
 		return nil
 	})
-	return all, err
+	return page, next, err
 }
 
 // checkFlagRecord validates a flag record. known is false if key belongs to another kind of record.

@@ -66,6 +66,13 @@ type Table[T any] interface {
 	// Cost: proportional to the number of flags.
 	FlaggedRows(s *Store) (all []Address, err error)
 
+	// FlaggedPage is like FlaggedRows, but returns at most limit rows. It starts at from, or at the beginning if from
+	// is nil. next is the start of the following page, or nil.
+	FlaggedPage(s *Store, from []byte, limit int) (page []Address, next []byte, err error)
+
+	// IsFlagged reports whether a row is flagged on this node.
+	IsFlagged(r *Reader, sort []byte) bool
+
 	// Walk calls f for up to max local rows of the table, across all partition keys, in local key order. It
 	// starts at from, or at the beginning if from is nil, and returns the key at which to continue, or nil at the
 	// end. The arguments of f are valid until Walk returns.
