@@ -45,6 +45,18 @@ func runScript(p *campaign.Plan, script []request) (s simulation, reads []check.
 	return s, reads
 }
 
+// requirePictures checks that both pictures in dir show the first violation.
+func (s simulation) requirePictures(t *testing.T, dir string) {
+	t.Helper()
+	for _, name := range []string{"history.html", "space-time.svg"} {
+		picture, err := os.ReadFile(filepath.Join("..", "..", dir, name))
+		if err != nil || !strings.Contains(string(picture), s.Violations[0].Text) {
+			t.Errorf("%s does not show the violation: %v", name, err)
+		}
+		report(t, "picture: %s", filepath.Join(dir, name))
+	}
+}
+
 // readDuringSlowWrite reads twice while the write of v2 has reached only replica A. The first read's quorum is
 // {A, B}, and the second one's is {B, C}.
 func readDuringSlowWrite(level check.ConsistencyLevel) (simulation, []check.ValueID) {
@@ -73,13 +85,7 @@ func TestNotLinearizableAtDefaultLevel(t *testing.T) {
 		t.Fatalf("read %v, want v2 and v1, which violates only linearizability; see %s\n%v", reads, dir, s.Report())
 	}
 	report(t, "as expected, porcupine rejects a read of v2 that is followed by a read of v1")
-	for _, name := range []string{"history.html", "space-time.svg"} {
-		picture, err := os.ReadFile(filepath.Join("..", "..", dir, name))
-		if err != nil || !strings.Contains(string(picture), s.Violations[0].Text) {
-			t.Errorf("%s does not show the violation: %v", name, err)
-		}
-		report(t, "picture: %s", filepath.Join(dir, name))
-	}
+	s.requirePictures(t, dir)
 
 	s, reads = readDuringSlowWrite(check.Monotonic)
 	s.requireConsistent(t)
@@ -90,19 +96,20 @@ func TestNotLinearizableAtDefaultLevel(t *testing.T) {
 }
 
 // A and B store v1, but B's vote is delayed. v1 is read and overwritten before it reaches C, which answers that it is
-// superseded. If the gateway retried it with a higher timestamp instead of waiting for B, v1 would return.
+// superseded. If the gateway retried it with a higher timestamp instead of waiting for B, v1 would return. The
+// delay is longer than a write at the default level would wait.
 func TestMonotonicWriteTakesEffectOnce(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("monotonic: hedged retry") {
 		p := newPlan(1, check.Monotonic, mutant)
 		p.Faults = []fault.Event{
 			slowLink(replicaB, gateway, 2500*ms, 990*ms, time.Second),
-			slowLink(gateway, replicaC, 800*ms, 990*ms, time.Second),
+			slowLink(gateway, replicaC, 400*ms, 990*ms, time.Second),
 			slowLink(replicaA, replicaC, 1200*ms, 990*ms, time.Second), // delays read repair
 		}
 		s, reads := runScript(p, []request{
 			{1000 * ms, workload.Put, gateway},
 			{1100 * ms, workload.Get, replicaA},
-			{1500 * ms, workload.Put, replicaB},
+			{1300 * ms, workload.Put, replicaB},
 			{5000 * ms, workload.Get, replicaA},
 		})
 		want := []check.ValueID{1, 1}
@@ -114,5 +121,93 @@ func TestMonotonicWriteTakesEffectOnce(t *testing.T) {
 			t.Fatalf("mutant %q: read %v, want %v; see %s", mutant, reads, want, s.draw(t, t.Name()))
 		}
 		report(t, "v1 is overwritten with v2 while its votes are delayed; reads return %v", reads)
+	}
+}
+
+// deleteDuringSlowWrite reads v1 while it has reached only replica A, deletes it, and reads again much later.
+func deleteDuringSlowWrite(level check.ConsistencyLevel, deleteAt time.Duration) (simulation, []check.ValueID) {
+	p := newPlan(1, level, "")
+	p.Faults = []fault.Event{
+		slowLink(gateway, replicaB, 900*ms, 990*ms, 500*ms),
+		slowLink(gateway, replicaC, 900*ms, 990*ms, 500*ms),
+		slowLink(replicaA, replicaB, 400*ms, 1190*ms, 500*ms), // these two delay read repair
+		slowLink(replicaA, replicaC, 400*ms, 1190*ms, 500*ms),
+	}
+	return runScript(p, []request{
+		{1000 * ms, workload.Put, gateway},
+		{1100 * ms, workload.Get, replicaA},
+		{deleteAt, workload.Delete, replicaB},
+		{2500 * ms, workload.Get, replicaC},
+	})
+}
+
+// The second anomaly: a write takes effect twice. B and C receive the deletion before v1, exactly as if it had been
+// acknowledged earlier with a fast clock, so the gateway must retry v1 with a higher timestamp. A monotonic read
+// returns later, when a quorum has voted for v1, and no retry can follow.
+func TestWriteCanTakeEffectTwiceAtDefaultLevel(t *testing.T) {
+	s, reads := deleteDuringSlowWrite(check.ReadAfterWrite, 1250*ms)
+	dir := s.draw(t, "twice")
+	if !slices.Equal(reads, []check.ValueID{1, 1}) || s.Err != nil || len(s.Violations) != 1 ||
+		s.Violations[0].Kind != check.NotLinearizable {
+		t.Fatalf("read %v, want v1 twice, which violates only linearizability; see %s\n%v", reads, dir, s.Report())
+	}
+	report(t, "as expected, porcupine rejects a read of v1 after v1 was read and deleted")
+	s.requirePictures(t, dir)
+
+	s, _ = deleteDuringSlowWrite(check.Monotonic, 1250*ms)
+	s.requireConsistent(t)
+	s, reads = deleteDuringSlowWrite(check.Monotonic, 1750*ms)
+	s.requireConsistent(t)
+	if !slices.Equal(reads, []check.ValueID{1, 0}) {
+		t.Fatalf("read %v at the monotonic level, want v1 and then no object", reads)
+	}
+	report(t, "at the monotonic level, v1 stays deleted")
+}
+
+// A write is read and replaced before it reaches C, and B's vote is later still. The write is not repeated, because
+// its coordinator waits for that vote. If A coordinates, it also receives the replacement before it stores the write.
+func TestSlowWriteTakesEffectOnce(t *testing.T) {
+	for _, test := range []struct {
+		coordinator, other int
+		mutant             string
+	}{
+		{gateway, replicaA, "table: a retry does not wait for overdue votes"},
+		{replicaA, gateway, "table: the coordinator votes late"},
+	} {
+		for _, mutant := range sched.MutantsToTest(test.mutant) {
+			for _, writes := range []struct {
+				slow, replacement workload.Kind
+				reads             []check.ValueID
+			}{
+				{workload.Put, workload.Delete, []check.ValueID{2, 0}},
+				{workload.Put, workload.Put, []check.ValueID{2, 3}},
+				{workload.Delete, workload.Put, []check.ValueID{0, 2}},
+			} {
+				p := newPlan(1, check.ReadAfterWrite, mutant)
+				p.Faults = []fault.Event{
+					slowLink(test.coordinator, replicaC, 700*ms, 990*ms, time.Second),
+					slowLink(replicaB, test.coordinator, 1500*ms, 990*ms, time.Second),
+					slowLink(replicaB, replicaC, 900*ms, 1190*ms, time.Second), // delays read repair
+				}
+				s, reads := runScript(p, []request{
+					{500 * ms, workload.Put, test.coordinator},
+					{1000 * ms, writes.slow, test.coordinator},
+					{1100 * ms, workload.Get, replicaB},
+					{1250 * ms, writes.replacement, test.other},
+					{5000 * ms, workload.Get, replicaB},
+				})
+
+				want := writes.reads
+				if mutant == "" {
+					s.requireConsistent(t)
+				} else {
+					want[1] = want[0]
+				}
+				if !slices.Equal(reads, want) {
+					t.Errorf("%s at %s, mutant %q: read %v, want %v", writes.slow, nodes[test.coordinator].Name, mutant,
+						reads, want)
+				}
+			}
+		}
 	}
 }

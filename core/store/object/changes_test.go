@@ -12,10 +12,12 @@ import (
 
 	"granary/core/internal/store/object/changefeed"
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
+	"granary/netsim"
 	"granary/sim/sched"
 )
 
@@ -442,4 +444,38 @@ func TestUnacknowledgedWriteInChangeFeed(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A write can be replaced on its coordinator's replica before that has stored it, and be acknowledged with its vote.
+// The change must then survive the loss of the only other replica that has voted for it.
+func TestReplacedWriteIsInChangeFeed(t *testing.T) {
+	c := newTestCluster(t, 1, 1<<20)
+	a, b, last := c.nodes[0], c.nodes[1], c.nodes[2]
+	a.writes("warm-up", "1")
+	last.writes("warm-up", "1")
+	c.setBucket(bucket.Unversioned, bucket.Notifier)
+	if err := c.Model.Degrade("b", "a", netsim.Degradation{Delay: time.Second}); err != nil {
+		t.Fatal(err)
+	}
+	end := c.inject(requestFault{from: a, to: "c", method: writeMethod})
+
+	var slow *rt.Group
+	a.must(func(_ context.Context, s *Store) error {
+		slow = rt.NewGroup(s.env, s.env.Background())
+		slow.Go("slow put", func(ctx context.Context) error {
+			_, err := put(ctx, s, "k", []byte("1"))
+			return err
+		})
+		return nil
+	})
+	c.Run(roundTrip)
+	last.writes("k", "22")
+	a.must(func(context.Context, *Store) error { return slow.Wait() })
+	b.crash()
+	end()
+
+	if got, want := a.changes(bucket.Notifier), "put k 1 put k 2"; got != want {
+		t.Errorf("the feed has %q, want %q", got, want)
+	}
+	a.expectContent("k", []byte("22"))
 }

@@ -271,7 +271,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 	_ = s.retryOnVersioningChange(ctx, b.ID, b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
 		w := table.Write{PK: model.PartitionKeyOf(b.ID),
 			Subject:     fmt.Sprintf("deletion of %s", model.QuoteKey(keys[0])),
-			Consistency: s.options.Consistency}
+			Consistency: s.options.Consistency, Replaceable: versioning == bucket.Unversioned}
 		if len(keys) > 1 {
 			w.Subject = fmt.Sprintf("deletion of %d objects", len(keys))
 		}

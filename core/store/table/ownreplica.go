@@ -9,6 +9,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
+	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
@@ -37,6 +38,8 @@ type admissionGate struct {
 	pending    []rt.NodeID                             // the peers whose replies awaitPeers has not seen
 	unanswered atomic.Int32                            // the number of calls to peers that have not returned
 	ended      atomic.Bool                             // storeAdmitted has returned
+	votesEarly bool                                    // Write.Replaceable
+	stamp      hlc.Stamp                               // the timestamp of the attempt
 }
 
 // newAdmissionGate returns the gate for an attempt that goes to the given replicas, or nil if it needs none.
@@ -53,7 +56,7 @@ func (t *Tables) newAdmissionGate(a *writeAttempt, replicas []rt.NodeID) *admiss
 		return nil
 	}
 	g := &admissionGate{t: t, replies: rt.NewQueue[quorum.Reply[*writeResponse]](t.env, len(replicas)),
-		pending: slices.DeleteFunc(slices.Clone(replicas), isSelf)}
+		pending: slices.DeleteFunc(slices.Clone(replicas), isSelf), votesEarly: a.Replaceable, stamp: a.stamp}
 	g.unanswered.Store(int32(len(g.pending)))
 	return g
 }
@@ -73,6 +76,7 @@ func (g *admissionGate) recordReply(peer rt.NodeID, resp *writeResponse, err err
 func (g *admissionGate) storeAdmitted(ctx context.Context, req *writeRequest,
 	dependents *StoredDependents) (*writeResponse, error) {
 	defer g.ended.Store(true)
+	req = g.voteEarly(req)
 	answers := g.awaitPeers(ctx, len(req.Items))
 	if answers == nil {
 		return nil, errNotAdmitted
@@ -82,11 +86,12 @@ func (g *admissionGate) storeAdmitted(ctx context.Context, req *writeRequest,
 	}
 
 	admitted := *req
-	admitted.Items = nil
+	admitted.Items, admitted.WasNewest = nil, nil
 	var positions []int
 	for i, answer := range answers {
 		if !answer.isRejection() {
 			admitted.Items, positions = append(admitted.Items, req.Items[i]), append(positions, i)
+			admitted.WasNewest = append(admitted.WasNewest, req.WasNewest != nil && req.WasNewest[i])
 		}
 	}
 	if len(positions) > 0 {
@@ -99,6 +104,19 @@ func (g *admissionGate) storeAdmitted(ctx context.Context, req *writeRequest,
 		}
 	}
 	return &writeResponse{Answers: answers}, nil
+}
+
+// voteEarly returns the request for this node's replica, with the votes that it would cast now.
+//
+// While the gate waits for a slow response, a client can read the write from a peer and replace it. A vote that is cast
+// after that would force a retry, and the write would take effect twice.
+func (g *admissionGate) voteEarly(req *writeRequest) *writeRequest {
+	if !g.votesEarly {
+		return req
+	}
+	own := *req // the calls to the peers share req
+	own.WasNewest = g.t.Store.PreviewVotes(replica.Batch{PK: req.PK, Items: req.Items, Plan: req.Plan}, g.stamp)
+	return &own
 }
 
 // storeLocally writes to this node's replica. A speculative write needs no preconditions here, because the peer that

@@ -2,6 +2,8 @@ package table
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/rpc"
@@ -22,12 +24,15 @@ func (t *Tables) writeToQuorum(ctx context.Context, a *writeAttempt, tallies []*
 	round := quorum.StartRound(t.quorum, t.topology.Nearest(replicas), 0, replica.WriteTimeout, send)
 
 	// Count the votes as they arrive, until each item has a quorum or cannot get one. After the hedge delay, an
-	// item that a replica has found superseded stops waiting too, so that it can be retried.
+	// item that a replica has found superseded stops waiting too. It is retried, unless an overdue vote settles it.
 	var last rt.NodeID
+	var latency time.Duration
+	began := t.env.Now()
 	for reply := range round.Gather(ctx, t.topology.HedgeDelay(replicas), tallies...) {
 		t.tallyReply(reply, tallies)
-		last = reply.Node
+		last, latency = reply.Node, t.env.Now()-began
 	}
+	t.awaitOverdueVotes(ctx, round, a.view.ReadSet().Nodes, tallies, began+overdueVoteFactor*latency)
 	if gate != nil {
 		gate.awaitOwnReplica(ctx, round, tallies, last)
 		if !gate.ended.Load() && allAcked(tallies) {
@@ -38,6 +43,46 @@ func (t *Tables) writeToQuorum(ctx context.Context, a *writeAttempt, tallies []*
 	// Return at the quorum. The slower replicas still receive the write.
 	round.FinishInBackground(a.req.size())
 	return allAcked(tallies)
+}
+
+const (
+	// overdueVoteFactor limits the wait for an overdue vote to this multiple of the time that the other votes took.
+	overdueVoteFactor = 4
+	// retryReserve is the time before a write's deadline that is kept for its retries.
+	retryReserve = replica.WriteTimeout / 2
+)
+
+// awaitOverdueVotes postpones the retry of items that a connected voter can still acknowledge, at most until the
+// monotonic time until. A client may have read and replaced such an item, which a higher timestamp would bring back.
+//
+// Source: core/cluster/quorum/DESIGN.md, "A retry can repeat a write".
+func (t *Tables) awaitOverdueVotes(ctx context.Context, round *quorum.Round[*writeResponse], voters []rt.NodeID,
+	tallies []*quorum.Tally, until time.Duration) {
+	isUndecided := func(tally *quorum.Tally) bool { return tally.Verdict(false) == quorum.Waiting }
+	isExpected := func(id rt.NodeID) bool {
+		return !tallies[0].Answered(id) && (id == t.env.Self() || t.endpoint.Connected(id))
+	}
+
+	// During a layout change, an item that has won its vote still needs the other replica sets, and is not retried.
+	cannotRetry := func(tally *quorum.Tally) bool { return tally.Verdict(true) == quorum.Waiting }
+
+	for round.Err() == nil && slices.ContainsFunc(tallies, isUndecided) {
+		wait := until - t.env.Now()
+		if left, ok := t.env.Remaining(ctx); ok {
+			wait = min(wait, left-retryReserve)
+		}
+		if slices.ContainsFunc(tallies, cannotRetry) {
+			wait = 0 // until the deadline
+		} else if wait <= 0 || !slices.ContainsFunc(voters, isExpected) {
+			return
+		}
+
+		reply, err := round.Next(ctx, wait)
+		if err != nil {
+			return
+		}
+		t.tallyReply(reply, tallies)
+	}
 }
 
 func allAcked(tallies []*quorum.Tally) bool {

@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
+	"granary/netsim"
 )
 
 // put is a write of one voted mark.
@@ -71,6 +72,52 @@ func TestRetryWithHigherStamp(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A write that one replica finds superseded waits only briefly for another that has just fallen silent, and no longer
+// than the hedge delay for one that is known to be offline.
+func TestRetryWithSilentReplica(t *testing.T) {
+	const tripsPerAttempt = 4 // longer than the hedge delay
+	for _, test := range []struct {
+		silence  time.Duration
+		tripsMax int
+	}{{0, 5 * tripsPerAttempt}, {10 * time.Second, 2 * tripsPerAttempt}} {
+		c := newTestCluster(t, 1, false)
+		c.openConnections()
+		n, peer := c.nodes[0], c.nodes[1]
+		c.mergeRows(peer, peer.marks, markPK, marks{"k": futureMark(c, time.Hour)})
+		slow := netsim.Degradation{Delay: (tripsPerAttempt - 1) * roundTrip}
+		if err := errors.Join(c.Model.Degrade("b", "a", slow), c.Model.Isolate("c")); err != nil {
+			t.Fatal(err)
+		}
+		c.Run(test.silence)
+
+		var stamps []hlc.Stamp
+		var err error
+		trips := c.do(n, func(ctx context.Context) { _, err = n.tables.WriteOne(ctx, n.voted(put("k"), &stamps)) })
+		if err != nil || len(stamps) != 2 || trips > test.tripsMax {
+			t.Errorf("after %v of silence: %d attempts in %d round trips: %v", test.silence, len(stamps), trips, err)
+		}
+	}
+}
+
+// The early vote of the coordinator's replica does not overlook a newer row that it had before the write began.
+func TestEarlyVoteSeesEarlierWrites(t *testing.T) {
+	c := newTestCluster(t, 1, false)
+	c.openConnections()
+	newer := futureMark(c, time.Hour)
+	for _, n := range c.nodes[:2] {
+		c.mergeRows(n, n.marks, markPK, marks{"k": newer})
+	}
+
+	n := c.nodes[0]
+	w := n.voted(put("k"), new([]hlc.Stamp))
+	w.Replaceable = true
+	c.do(n, func(ctx context.Context) {
+		if stamp, err := n.tables.WriteOne(ctx, w); err != nil || uint64(stamp) <= newer.Stamp {
+			t.Errorf("got timestamp %d, want one above %d: %v", stamp, newer.Stamp, err)
+		}
+	})
 }
 
 // A failed write returns on time, names the missing replicas, and reports whether it may have taken effect.

@@ -52,6 +52,9 @@ type Write struct {
 	// Decided is set if the rows only record the outcome of a conditional write that a quorum has already accepted.
 	// This node's replica then stores them at once, without waiting for another replica to admit them.
 	Decided bool
+	// Replaceable is set if all items are voted, and a newer write replaces them for good, which is not true of an
+	// object's version. This node's replica then votes before it stores them; see admissionGate.voteEarly.
+	Replaceable bool
 	// Began is the time at which the request started to upload the referenced data; see replica.Batch.
 	Began hlc.Stamp
 	// Speculative, if not nil, lets the write be sent before the blocks that it references are durable.
@@ -84,6 +87,8 @@ type writeRequest struct {
 	VoteAgain bool `cbor:"8,keyasint,omitempty"`
 	// Dependents must be present on the replica. It needs FeatureRequiredDependents.
 	Dependents *replica.RequiredDependents `cbor:"9,keyasint,omitempty"`
+	// WasNewest is replica.Batch.WasNewest. A coordinator sends it only to itself, so it needs no feature level.
+	WasNewest []bool `cbor:"10,keyasint,omitempty"`
 }
 
 func (r *writeRequest) origin() replica.Origin {
@@ -152,7 +157,8 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	// The fence and the closed timestamp are checked in the transaction of the merge. If they were checked here, a
 	// migration or a GC round could raise them and copy this replica's rows before the write is stored.
 	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
-		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor), Dependents: req.Dependents}
+		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor), Dependents: req.Dependents,
+		WasNewest: req.WasNewest}
 	answers, err := t.mergeDespiteLoss(ctx, b)
 	if missing, ok := errors.AsType[*replica.MissingDependentsError](err); ok {
 		return &writeResponse{MissingDependents: missing.Dependents}, nil

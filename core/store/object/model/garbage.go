@@ -100,7 +100,11 @@ func (t *Tables) onObjectMerge(tx *replica.Tx, at replica.Address, old *ObjectRo
 	if tx.Origin() != replica.Coordinator { // a new write cannot make the object row disagree with the version rows
 		t.flagObjectRowIfStale(tx, at.Sort)
 	}
-	if in.Winner.Versioning != bucket.Unversioned || in.Winner.Head() != joined.Winner.Head() {
+
+	// Every replica whose vote can acknowledge a write must have its change, even if it has a newer write already.
+	wonVote := tx.Origin() == replica.Coordinator && tx.VotedNewest()
+	lost := in.Winner.Head() != joined.Winner.Head() && !wonVote
+	if in.Winner.Versioning != bucket.Unversioned || lost {
 		return nil // the version row records the change, or the write lost and will be retried with a later timestamp
 	}
 	return t.recordChange(tx, at, at.Sort, old, in.Winner)

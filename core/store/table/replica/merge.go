@@ -56,6 +56,9 @@ type Batch struct {
 	// VoteAgain is set when the batch is resent for a different read set. The replica then ignores its
 	// earlier vote, which it may have cast while out of sync or as a non-member of that set.
 	VoteAgain bool
+	// WasNewest is nil, or the result of PreviewVotes on this replica. The items that it marks get the vote Newest even
+	// if a newer write has arrived since.
+	WasNewest []bool
 	// Dependents, if not nil, must be present already. Otherwise the whole batch fails with a *MissingDependentsError.
 	Dependents *RequiredDependents
 }
@@ -80,6 +83,7 @@ func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.WriteAnswer, error
 			tx.stampMax = b.StampMax
 			tx.began = b.Began
 			tx.voteAgain = b.VoteAgain
+			tx.wasNewest = i < len(b.WasNewest) && b.WasNewest[i]
 			if !inSync {
 				// This replica does not know yet how far garbage collection has got. It refuses every row that
 				// is old enough to have been deleted and purged.
@@ -331,6 +335,9 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	// The vote is stored in the same record as the row, so that a restart cannot change it. The row is joined
 	// even if it loses, since the vote only tells the coordinator whether to retry.
 	vote := t.castVote(tx, &rec, old, above)
+	if t.Voted() {
+		tx.votedNewest = vote.Vote == quorum.Newest
+	}
 	joined := above
 	row := in
 	if old != nil {

@@ -55,8 +55,10 @@ type Tx struct {
 	space      *spaceAdmission // nil admits every row
 	useReserve bool            // see UseReserve
 	// began is when the upload behind the rows began, and voteAgain discards earlier votes; see Batch.
-	began     hlc.Stamp
-	voteAgain bool
+	began       hlc.Stamp
+	voteAgain   bool
+	wasNewest   bool // see Batch.WasNewest
+	votedNewest bool // see VotedNewest
 	// unsynced is set for a coordinator's write at a replica that is not in sync.
 	unsynced bool
 	// unsyncedFloor is the timestamp that a coordinator's rows must exceed while this replica is not in sync;

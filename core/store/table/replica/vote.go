@@ -3,8 +3,10 @@ package replica
 import (
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/rt"
 )
 
@@ -56,6 +58,8 @@ func (t *typedTable[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quo
 			rec.rememberVote(head.rootBallot(), in.Stamp)
 		}
 		return quorum.WriteAnswer{Vote: quorum.Newest}
+	case tx.wasNewest:
+		return quorum.WriteAnswer{Vote: quorum.Newest}
 	// a write quorum held this plain write when the chain started
 	case !in.IsConditional() && in.rootBallot() == head.rootBallot():
 		return quorum.WriteAnswer{Vote: quorum.Newest}
@@ -78,6 +82,49 @@ func (t *typedTable[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quo
 		return quorum.WriteAnswer{Vote: quorum.Stored}
 	}
 	return quorum.WriteAnswer{Vote: quorum.Superseded, Head: head.RootStamp()}
+}
+
+// VotedNewest reports, to the merge hook of a voted table, whether the incoming row has received the vote Newest. Such
+// a write can be acknowledged even if a newer one has replaced it here.
+func (tx *Tx) VotedNewest() bool { return tx.votedNewest }
+
+// PreviewVotes reports for each item of a plain write with the given timestamp whether this replica would now vote
+// Newest. The last row of each item must be its voted row. It stores nothing, and reports false if the replica is not
+// in sync or cannot read the row.
+func (s *Store) PreviewVotes(b Batch, stamp hlc.Stamp) []bool {
+	newest := make([]bool, len(b.Items))
+	err := s.kv.View(func(r kv.Reader) error {
+		if inSync, err := migration.AdmitWrite(s.env, r, b.Plan); err != nil || !inSync {
+			return err
+		}
+		reader := NewReader(r, b.PK)
+		for i, rows := range b.Items {
+			head, err := s.readLocalHead(reader, rows[len(rows)-1])
+			newest[i] = err == nil && head.RootStamp() < stamp
+		}
+		return nil
+	})
+	if err != nil { // the merge will meet the error too, and report it
+		clear(newest)
+	}
+	return newest
+}
+
+// readLocalHead returns the head of this replica's copy of a voted row, which is zero if it has none.
+func (s *Store) readLocalHead(r *Reader, row Row) (Head, error) {
+	stored := r.storedRecord(row.Table, row.Sort)
+	if stored == nil {
+		return Head{}, nil
+	}
+	schema, err := s.registry.Schema(row.Table)
+	if err != nil {
+		return Head{}, err
+	}
+	value, err := schema.Unseal(stored)
+	if err != nil {
+		return Head{}, err
+	}
+	return schema.Head(value)
 }
 
 // joinChecked joins two states of a row, and asserts that the table's Join orders them as castVote does. A replica
