@@ -91,7 +91,7 @@ func (c *alertChecker) receive(ctx context.Context, from *Machine, _ string, m a
 }
 
 // poll returns the keys of the warnings that the running nodes show about themselves and about the cluster. The
-// value is false for a symptom of another warning.
+// value tells whether an alert is required. A symptom of another warning needs one only if it is critical.
 func (c *alertChecker) poll() map[string]bool {
 	keys := map[string]bool{}
 	for i, m := range c.w.Machines {
@@ -103,7 +103,8 @@ func (c *alertChecker) poll() map[string]bool {
 		for _, w := range s.Warnings {
 			if w.Node == "" || w.Node == m.ID.String() {
 				c.shown[m.Name+w.Key()] = append(c.shown[m.Name+w.Key()], m.Env.Wall())
-				keys[w.Key()] = keys[w.Key()] || w.PartOf == ""
+				isEscalation := w.Severity == "critical" && !strings.HasPrefix(w.PartOf, w.Kind+"/")
+				keys[w.Key()] = keys[w.Key()] || w.PartOf == "" || isEscalation
 			}
 		}
 	}
@@ -140,8 +141,8 @@ func (c *alertChecker) expectAgreement(d time.Duration) {
 		})
 	})
 	want := c.poll()
-	for key, isMain := range want {
-		if !isMain { // a symptom may have been raised before its cause
+	for key, isRequired := range want {
+		if !isRequired { // a symptom may have been raised before its cause
 			delete(want, key)
 			delete(got, key)
 		}
