@@ -56,6 +56,7 @@ func checkConditions(h *History, budget int, mixed bool) (all []Violation, unkno
 			func(o porcupine.Operation) bool { return o.Input.(*Op).Condition != "" }) {
 			continue
 		}
+		ops = dropImpliedReads(ops, conditionalReadResult)
 		steps := budget
 		switch {
 		case porcupine.CheckOperations(conditionalModel(&steps), ops):
@@ -64,7 +65,7 @@ func checkConditions(h *History, budget int, mixed bool) (all []Violation, unkno
 		default:
 			all = append(all, Violation{Kind: ConditionViolated, Key: key, Op: -1, By: -1,
 				Picture: &picture.Picture{Model: conditionalModel, Ops: ops},
-				Text:    fmt.Sprintf("no linearization of its %d operations explains their results", len(ops))})
+				Text:    fmt.Sprintf("no linearization of its %d operations explains their results", len(of[key]))})
 		}
 	}
 	slices.SortFunc(all, func(a, b Violation) int { return cmp.Compare(a.Key, b.Key) })

@@ -60,7 +60,8 @@
 // page of its lower neighbor to the page of its upper neighbor. A common prefix asserts that at least one key
 // under it exists.
 //
-// A violation that porcupine has found or confirmed carries a [picture.Picture].
+// A violation that porcupine has found or confirmed carries a [picture.Picture]. The searches for a linearization, and
+// their pictures, omit each read during which a shorter read had the same result. That changes no verdict.
 //
 // Histories and checkers are not safe for concurrent use. Checkers never block or read a clock, and
 // budgets are counted in steps, so verdicts are the same on every machine.

@@ -169,7 +169,8 @@ func (h *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
-	if porcupine.CheckOperations(h.atomicRegisterModel(r, &budget), h.atomicOperations(r)) {
+	ops := dropImpliedReads(h.atomicOperations(r), atomicReadResult)
+	if porcupine.CheckOperations(h.atomicRegisterModel(r, &budget), ops) {
 		return porcupine.Ok
 	}
 	if budget < 0 {
@@ -180,7 +181,7 @@ func (h *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.
 
 // atomicPicture returns the picture of searchLinearization.
 func (h *keyedHistory) atomicPicture(r *keyHistory) *picture.Picture {
-	return &picture.Picture{Ops: h.atomicOperations(r),
+	return &picture.Picture{Ops: dropImpliedReads(h.atomicOperations(r), atomicReadResult),
 		Model: func(steps *int) porcupine.Model { return h.atomicRegisterModel(r, steps) }}
 }
 
