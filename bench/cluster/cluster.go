@@ -34,6 +34,10 @@ type Options struct {
 	GarageNoSync bool
 	// GarageK2V enables Garage's K2V API, which not every build has.
 	GarageK2V bool
+	// GarageConsistency is Garage's consistency_mode, or empty for its default.
+	GarageConsistency string
+	// MinIOOwnDrives means that each node's directory is a mount point, so a MinIO cluster needs no test mode.
+	MinIOOwnDrives bool
 }
 
 // AccessKey is an access key that may create buckets.

@@ -21,6 +21,8 @@ type Emulator struct {
 	*wan.Client
 	// Places lists the nodes, in topology order. A caller may truncate it to keep the last nodes out of a cluster.
 	Places []wan.NodeInfo
+	// Gateway may be set to the name of a node that is to store no data. MinIO has no such nodes, and ignores it.
+	Gateway string
 
 	binary, name string
 }
@@ -57,7 +59,13 @@ func StartEmulator(wanBinary, topology string, flags ...string) (*Emulator, erro
 }
 
 // Specs returns a spec for each node of the network. Every node serves S3 on 127.0.0.1:3900 in its namespace.
-func (e *Emulator) Specs() []NodeSpec { return wanSpecs(e.binary, e.name, e.Places) }
+func (e *Emulator) Specs() []NodeSpec {
+	specs := wanSpecs(e.binary, e.name, e.Places)
+	for i := range specs {
+		specs[i].Gateway = specs[i].Name == e.Gateway
+	}
+	return specs
+}
 
 // Dial opens a TCP connection from inside a node's network namespace.
 func (e *Emulator) Dial(node int, address string) (conn net.Conn, err error) {
@@ -95,7 +103,7 @@ func (e *Emulator) StartMinIO(ctx context.Context, o Options) (*Cluster, error) 
 		addresses = append(addresses, net.JoinHostPort(e.Places[i].Addr.String(), wanS3Port))
 	}
 	// The wildcard address covers only the interfaces of the node's namespace.
-	return c.startMinIONodes(ctx, addresses, func(*Node) string { return ":" + wanS3Port })
+	return c.startMinIONodes(ctx, o, addresses, func(*Node) string { return ":" + wanS3Port })
 }
 
 const wanS3Port = "3900"

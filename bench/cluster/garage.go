@@ -104,6 +104,9 @@ func (g *GarageCluster) startNode(o Options, n *Node, replicas int) error {
 	g.Admin = "http://" + ports[0]
 	config := fmt.Appendf(nil, garageConfig, n.DataDir, replicas, n.Peers, g.Token, Region, n.S3, ports[0],
 		!o.GarageNoSync)
+	if o.GarageConsistency != "" {
+		config = fmt.Appendf(nil, "consistency_mode = %q\n%s", o.GarageConsistency, config)
+	}
 	if o.GarageK2V {
 		config = fmt.Appendf(config, "\n[k2v_api]\napi_bind_addr = %q\n", n.K2V)
 	}
@@ -136,7 +139,11 @@ func (g *GarageCluster) addNode(ctx context.Context, o Options, spec NodeSpec, r
 		}
 	}
 	id, _, _ := strings.Cut(address, "@")
-	return g.Nodes[0].retryCommand(ctx, "layout", "assign", "-z", n.Zone, "-c", "100G", id)
+	role := "--capacity=100G"
+	if spec.Gateway {
+		role = "--gateway"
+	}
+	return g.Nodes[0].retryCommand(ctx, "layout", "assign", "-z", n.Zone, role, id)
 }
 
 // finishSetup applies the layout, imports the access key, and waits until all nodes accept it.

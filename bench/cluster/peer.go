@@ -107,12 +107,12 @@ func StartMinIOCluster(ctx context.Context, o Options) (*Cluster, error) {
 		}
 		c.Nodes, addresses = append(c.Nodes, n), append(addresses, address)
 	}
-	return c.startMinIONodes(ctx, addresses, func(n *Node) string { return n.S3 })
+	return c.startMinIONodes(ctx, o, addresses, func(n *Node) string { return n.S3 })
 }
 
 // startMinIONodes runs MinIO on the nodes of c, and returns c once they serve requests. The nodes reach each other at
 // the given addresses. listenAddress returns the single address on which a node serves both clients and peers.
-func (c *Cluster) startMinIONodes(ctx context.Context, addresses []string,
+func (c *Cluster) startMinIONodes(ctx context.Context, o Options, addresses []string,
 	listenAddress func(*Node) string) (*Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 	defer cancel()
@@ -120,9 +120,11 @@ func (c *Cluster) startMinIONodes(ctx context.Context, addresses []string,
 	parity := len(c.Nodes) / 2 // MinIO's default for up to nine drives
 	var drives []string
 	for i, n := range c.Nodes {
-		// MINIO_CI_CD allows drives on the root file system.
+		if !o.MinIOOwnDrives {
+			n.Setenv("MINIO_CI_CD=on") // allows drives on the root file system
+		}
 		n.env = append(n.env, "MINIO_ROOT_USER="+c.Key.ID, "MINIO_ROOT_PASSWORD="+c.Key.Secret, "MINIO_BROWSER=off",
-			"MINIO_UPDATE=off", "MINIO_CI_CD=on", fmt.Sprint("MINIO_STORAGE_CLASS_STANDARD=EC:", parity))
+			"MINIO_UPDATE=off", fmt.Sprint("MINIO_STORAGE_CLASS_STANDARD=EC:", parity))
 		drives = append(drives, "http://"+addresses[i]+n.DataDir)
 	}
 	for _, n := range c.Nodes {

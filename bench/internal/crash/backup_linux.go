@@ -19,6 +19,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/internal/harness"
 	"granary/bench/internal/lights3"
+	"granary/bench/loopdisk"
 )
 
 const (
@@ -36,7 +37,7 @@ type backupTest struct {
 	Options
 	rand     *rand.Rand
 	source   *cluster.Cluster
-	disk     *loopDisk
+	disk     *loopdisk.Disk
 	files    backupFiles
 	runs     map[int]backupFiles // the runs that must be restorable, by number
 	duration map[string]time.Duration
@@ -48,7 +49,7 @@ type backupTest struct {
 //
 // Errors: errors.ErrUnsupported without root or the mkfs programs.
 func CheckBackups(ctx context.Context, o Options) error {
-	if err := checkLoopDiskSupport(powerCutFileSystems); err != nil {
+	if err := loopdisk.CheckSupport(powerCutFileSystems); err != nil {
 		return err
 	}
 	for i, fileSystem := range powerCutFileSystems {
@@ -72,10 +73,10 @@ func (b *backupTest) nodeOptions(folder string) cluster.Options {
 
 // runRound injects the faults whose numbers belong to one file system.
 func (b *backupTest) runRound(ctx context.Context, fileSystem string, first int) (err error) {
-	if b.disk, err = newLoopDisk(filepath.Join(b.Folder, "disk"), fileSystem); err != nil {
+	if b.disk, err = loopdisk.New(filepath.Join(b.Folder, "disk"), fileSystem); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, b.disk.unmount(ctx)) }()
+	defer func() { err = errors.Join(err, b.disk.Unmount(ctx)) }()
 	if b.source, _, err = cluster.StartDev(ctx, b.nodeOptions("source")); err != nil {
 		return err
 	}
@@ -111,7 +112,7 @@ func (b *backupTest) runRound(ctx context.Context, fileSystem string, first int)
 	return b.fillDestination(ctx)
 }
 
-func (b *backupTest) destination() string { return filepath.Join(b.disk.mountPoint, "backup") }
+func (b *backupTest) destination() string { return filepath.Join(b.disk.MountPoint, "backup") }
 
 // runCommand runs a subcommand of granary backup, and notes how long it takes if it succeeds.
 func (b *backupTest) runCommand(ctx context.Context, command string, flags ...string) (string, error) {
@@ -140,14 +141,14 @@ func (b *backupTest) interruptCommand(ctx context.Context, cutsPower bool, comma
 	}()
 	err := harness.Sleep(ctx, delay)
 	if cutsPower {
-		err = errors.Join(err, b.disk.cutPower())
+		err = errors.Join(err, b.disk.CutPower())
 	}
 	kill()
 	result := <-ended
 	b.Logf("%s after %v (power cut: %v): finished: %v", command, delay.Round(time.Millisecond), cutsPower,
 		result == nil)
 	if cutsPower {
-		err = errors.Join(err, b.disk.unmount(ctx), b.disk.mount())
+		err = errors.Join(err, b.disk.Unmount(ctx), b.disk.Mount())
 	} else if result != nil && strings.Contains(result.Error(), "exit status") {
 		err = errors.Join(err, result)
 	}
@@ -301,7 +302,7 @@ func (b *backupTest) killRecovery(ctx context.Context) error {
 
 // fillDestination checks that a run fails on a full disk without harm, and succeeds once there is space.
 func (b *backupTest) fillDestination(ctx context.Context) error {
-	filler, err := os.Create(filepath.Join(b.disk.mountPoint, "filler"))
+	filler, err := os.Create(filepath.Join(b.disk.MountPoint, "filler"))
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/content"
+	"granary/bench/history"
 	"granary/bench/internal/harness"
 	"granary/sim/check"
 )
@@ -31,12 +32,12 @@ const (
 // linearizable.
 type conditionalWriteLoad struct {
 	load         *Load
-	recorder     *historyRecorder
+	recorder     *history.Recorder
 	races, swaps atomic.Int64
 }
 
 func newConditionalWriteLoad(ctx context.Context, l *Load) (*conditionalWriteLoad, error) {
-	c := &conditionalWriteLoad{load: l, recorder: &historyRecorder{began: time.Now()}}
+	c := &conditionalWriteLoad{load: l, recorder: history.NewRecorder()}
 	return c, l.clients[0].MakeBucket(ctx, conditionBucket, minio.MakeBucketOptions{})
 }
 
@@ -99,23 +100,23 @@ func (c *conditionalWriteLoad) measureRaces(ctx context.Context, nodes [2]int, d
 // readPrecondition returns the precondition that currently holds for a key: its ETag, or check.WasAbsent.
 func (c *conditionalWriteLoad) readPrecondition(ctx context.Context, node int, key string) (condition string,
 	err error) {
-	i := c.recorder.beginOp(check.Op{Client: node, Kind: check.Head, Key: key, Size: -1})
+	i := c.recorder.BeginOp(check.Op{Client: node, Kind: check.Head, Key: key, Size: -1})
 	info, err := c.load.clients[node].StatObject(ctx, conditionBucket, key, minio.StatObjectOptions{})
 	switch {
 	case httpStatus(err) == http.StatusNotFound:
-		c.recorder.endOp(i, check.OK, func(op *check.Op) { op.Absent = true })
+		c.recorder.EndOp(i, check.OK, func(op *check.Op) { op.Absent = true })
 		return check.WasAbsent, nil
 	case err != nil:
-		c.recorder.endOp(i, check.Failed, nil)
+		c.recorder.EndOp(i, check.Failed, nil)
 		return "", wrapError("HEAD", key, err)
 	}
-	c.recorder.endOp(i, check.OK, func(op *check.Op) { op.ETag = info.ETag })
+	c.recorder.EndOp(i, check.OK, func(op *check.Op) { op.ETag = info.ETag })
 	return info.ETag, nil
 }
 
 // writeIf writes a new value under a precondition. A failed precondition is not an error.
 func (c *conditionalWriteLoad) writeIf(ctx context.Context, node int, key, condition string) error {
-	value := content.Content{ID: c.recorder.newContentID(), Size: 100}
+	value := content.Content{ID: c.recorder.NewContentID(), Size: 100}
 	sum := md5.Sum(value.Bytes())
 	var options minio.PutObjectOptions
 	if condition == check.WasAbsent {
@@ -123,11 +124,11 @@ func (c *conditionalWriteLoad) writeIf(ctx context.Context, node int, key, condi
 	} else {
 		options.SetMatchETag(condition)
 	}
-	i := c.recorder.beginOp(check.Op{Client: node, Kind: check.Put, Key: key, Condition: condition, Size: value.Size,
+	i := c.recorder.BeginOp(check.Op{Client: node, Kind: check.Put, Key: key, Condition: condition, Size: value.Size,
 		Value: check.ValueID(value.ID), ETag: hex.EncodeToString(sum[:]), Note: "if " + condition})
 	_, err := c.load.clients[node].PutObject(ctx, conditionBucket, key, value.Reader(), value.Size, "", "", options)
 	refused := httpStatus(err) == http.StatusPreconditionFailed || minio.ToErrorResponse(err).Code == "NoSuchKey"
-	c.recorder.endOp(i, classifyOutcome(err), func(op *check.Op) { op.ConditionFailed = refused })
+	c.recorder.EndOp(i, classifyOutcome(err), func(op *check.Op) { op.ConditionFailed = refused })
 	if refused {
 		return nil
 	}
@@ -136,15 +137,16 @@ func (c *conditionalWriteLoad) writeIf(ctx context.Context, node int, key, condi
 
 // verify checks that each key is linearizable. The clients must have stopped.
 func (c *conditionalWriteLoad) verify() error {
-	violations, unknown := check.ConditionalWrites(&c.recorder.history, 0)
+	h := c.recorder.Snapshot()
+	violations, unknown := check.ConditionalWrites(h, 0)
 	if len(violations) == 0 && unknown > 0 {
 		return fmt.Errorf("porcupine gave up on %d keys with conditional writes", unknown)
 	}
-	return describeViolations(violations, c.recorder.history.FormatKeyOps)
+	return describeViolations(violations, h.FormatKeyOps)
 }
 
 func (c *conditionalWriteLoad) summary() string {
-	s := c.recorder.countOps()
+	s := countOps(c.recorder)
 	return fmt.Sprintf("%d writes in %d races and %d swaps; %d of unknown outcome", s.puts, c.races.Load(),
 		c.swaps.Load(), s.unknown)
 }

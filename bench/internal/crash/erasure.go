@@ -125,8 +125,8 @@ func CheckConversion(ctx context.Context, o Options) error {
 				return err
 			}
 			c.Nodes, l.clients = slices.Delete(c.Nodes, 1, 2), slices.Delete(l.clients, 1, 2)
-			since := l.recorder.nextEvent()
-			return errors.Join(l.readAllKeys(ctx), l.recorder.checkHistory(since))
+			since := l.recorder.NextEvent()
+			return errors.Join(l.readAllKeys(ctx), checkHistory(l.recorder, since))
 		}},
 	} {
 		if err := step.run(); err != nil {

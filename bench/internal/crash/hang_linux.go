@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"granary/bench/cluster"
+	"granary/bench/loopdisk"
 )
 
 // The requests FIFREEZE and FITHAW, which fsfreeze uses.
@@ -25,14 +26,14 @@ const freezeRequest, thawRequest = 0xc0045877, 0xc0045878
 //
 // Errors: errors.ErrUnsupported without root or mkfs.ext4.
 func CheckHungDisk(ctx context.Context, o Options) (err error) {
-	if err := checkLoopDiskSupport([]string{"ext4"}); err != nil {
+	if err := loopdisk.CheckSupport([]string{"ext4"}); err != nil {
 		return err
 	}
-	disk, err := newLoopDisk(filepath.Join(o.Folder, "hung-disk"), "ext4")
+	disk, err := loopdisk.New(filepath.Join(o.Folder, "hung-disk"), "ext4")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, disk.unmount(ctx), os.Remove(disk.image)) }()
+	defer func() { err = errors.Join(err, disk.Unmount(ctx), os.Remove(disk.Image)) }()
 	c, err := cluster.StartThreeNodes(ctx, cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, "hang")})
 	if err != nil {
 		return err
@@ -40,7 +41,7 @@ func CheckHungDisk(ctx context.Context, o Options) (err error) {
 	defer func() { err = errors.Join(err, c.Close()) }()
 
 	n := c.Nodes[0]
-	n.Setenv("GRANARY_DATA_DISKS=" + filepath.Join(n.DataDir, "blocks") + "=1G," + disk.mountPoint)
+	n.Setenv("GRANARY_DATA_DISKS=" + filepath.Join(n.DataDir, "blocks") + "=1G," + disk.MountPoint)
 	if err := errors.Join(n.Stop(ctx), n.Start(), c.WaitReady(ctx)); err != nil {
 		return err
 	}
@@ -52,8 +53,8 @@ func CheckHungDisk(ctx context.Context, o Options) (err error) {
 	return errors.Join(awaitHangWarnings(thawed, c, disk, false), c.Stop(ctx))
 }
 
-func (o Options) uploadWhileFrozen(ctx context.Context, c *cluster.Cluster, disk *loopDisk) (err error) {
-	root, _, err := disk.openRoot() // which verifies that it is not the machine's own file system
+func (o Options) uploadWhileFrozen(ctx context.Context, c *cluster.Cluster, disk *loopdisk.Disk) (err error) {
+	root, _, err := disk.OpenRoot() // which verifies that it is not the machine's own file system
 	if err != nil {
 		return err
 	}
@@ -88,11 +89,11 @@ func (o Options) uploadWhileFrozen(ctx context.Context, c *cluster.Cluster, disk
 }
 
 // awaitHangWarnings waits until the status of every node reports the disk as hung, or until none does.
-func awaitHangWarnings(ctx context.Context, c *cluster.Cluster, disk *loopDisk, want bool) error {
+func awaitHangWarnings(ctx context.Context, c *cluster.Cluster, disk *loopdisk.Disk, want bool) error {
 	return cluster.Poll(ctx, time.Second, func() error {
 		for _, n := range c.Nodes {
 			out, err := n.RunCommand(ctx, "status", "--json")
-			isNamed := strings.Contains(out, `"disk-hung"`) && strings.Contains(out, "the disk at "+disk.mountPoint)
+			isNamed := strings.Contains(out, `"disk-hung"`) && strings.Contains(out, "the disk at "+disk.MountPoint)
 			if err != nil || isNamed != want {
 				return fmt.Errorf("status of %s: %v: %s", n.Name, err, out)
 			}

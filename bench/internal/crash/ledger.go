@@ -3,67 +3,24 @@ package crash
 import (
 	"fmt"
 	"strings"
-	"sync"
-	"time"
 
+	"granary/bench/history"
 	"granary/sim/check"
 )
 
-// historyRecorder records the requests and responses of clients for the checkers. It is safe for concurrent use.
-type historyRecorder struct {
-	began time.Time
-
-	mu        sync.Mutex
-	history   check.History
-	lastValue uint64
-}
-
-// newContentID returns a unique content ID for a write.
-func (r *historyRecorder) newContentID() uint64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.lastValue++
-	return r.lastValue
-}
-
-// beginOp records the start of an operation and returns its index in the history.
-func (r *historyRecorder) beginOp(op check.Op) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.history.Begin(time.Since(r.began), op)
-}
-
-// endOp records the completion of operation i. If change is not nil, it is called first to fill in the result.
-func (r *historyRecorder) endOp(i int, o check.Outcome, change func(*check.Op)) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if change != nil {
-		change(&r.history.Ops[i])
-	}
-	r.history.End(time.Since(r.began), i, o)
-}
-
-// nextEvent returns a new event number in the history's logical order.
-func (r *historyRecorder) nextEvent() int64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.history.Tick()
-}
-
 // checkHistory runs all checkers on the history. Every key must have been read at or after event number
 // since.
-func (r *historyRecorder) checkHistory(since int64) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	verdict, err := check.CrossCheck(&r.history, 0)
+func checkHistory(r *history.Recorder, since int64) error {
+	h := r.Snapshot()
+	verdict, err := check.CrossCheck(h, 0)
 	if err != nil {
 		return err
 	}
-	all := append(verdict.Violations, check.Durable(&r.history, since)...)
+	all := append(verdict.Violations, check.Durable(h, since)...)
 	if n := len(verdict.Report.Unknown); n > 0 {
 		return fmt.Errorf("porcupine gave up on %d of %d keys", n, verdict.Report.Keys)
 	}
-	return describeViolations(all, r.history.FormatKeyOps)
+	return describeViolations(all, h.FormatKeyOps)
 }
 
 // describeViolations returns an error with the first violations, or nil if there are none. lines, unless nil,
@@ -86,13 +43,12 @@ func describeViolations(all []check.Violation, lines func(key string) []string) 
 // opCounts holds the number of recorded operations by outcome and by kind.
 type opCounts struct{ ok, failed, unknown, puts, deletes, gets, lists int }
 
-func (r *historyRecorder) countOps() opCounts {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := opCounts{ok: r.history.CountOutcome(check.OK), failed: r.history.CountOutcome(check.Failed),
-		unknown: r.history.CountOutcome(check.Unknown)}
-	for i := range r.history.Ops {
-		switch r.history.Ops[i].Kind {
+func countOps(r *history.Recorder) opCounts {
+	h := r.Snapshot()
+	s := opCounts{ok: h.CountOutcome(check.OK), failed: h.CountOutcome(check.Failed),
+		unknown: h.CountOutcome(check.Unknown)}
+	for i := range h.Ops {
+		switch h.Ops[i].Kind {
 		case check.Put:
 			s.puts++
 		case check.Delete:

@@ -3,21 +3,21 @@ package crash
 import (
 	"strings"
 	"testing"
-	"time"
 
+	"granary/bench/history"
 	"granary/sim/check"
 )
 
 // write records an acknowledged put.
-func (r *historyRecorder) write(key string) check.ValueID {
-	v := check.ValueID(r.newContentID())
-	r.endOp(r.beginOp(check.Op{Kind: check.Put, Key: key, Value: v, Size: 20}), check.OK, nil)
+func recordWrite(r *history.Recorder, key string) check.ValueID {
+	v := check.ValueID(r.NewContentID())
+	r.EndOp(r.BeginOp(check.Op{Kind: check.Put, Key: key, Value: v, Size: 20}), check.OK, nil)
 	return v
 }
 
 // read records a read of a value, of nothing if it is 0.
-func (r *historyRecorder) read(key string, v check.ValueID) {
-	r.endOp(r.beginOp(check.Op{Kind: check.Get, Key: key, Size: -1}), check.OK, func(op *check.Op) {
+func recordRead(r *history.Recorder, key string, v check.ValueID) {
+	r.EndOp(r.BeginOp(check.Op{Kind: check.Get, Key: key, Size: -1}), check.OK, func(op *check.Op) {
 		op.Value, op.Absent = v, v == 0
 	})
 }
@@ -27,44 +27,44 @@ func TestRecorderDetectsViolations(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir()) // for the pictures
 	for _, c := range []struct {
 		name string
-		play func(l *historyRecorder) (since int64)
+		play func(l *history.Recorder) (since int64)
 		want string // empty: passes
 	}{
-		{name: "honest", play: func(l *historyRecorder) int64 {
-			v, since := l.write("k"), l.nextEvent()
-			l.read("k", v)
+		{name: "honest", play: func(l *history.Recorder) int64 {
+			v, since := recordWrite(l, "k"), l.NextEvent()
+			recordRead(l, "k", v)
 			return since
 		}, want: ""},
-		{name: "unknown outcomes may have happened or not", play: func(l *historyRecorder) int64 {
-			v := l.write("k")
-			w := check.ValueID(l.newContentID())
-			l.endOp(l.beginOp(check.Op{Kind: check.Put, Key: "k", Value: w, Size: 20}), check.Unknown, nil)
-			since := l.nextEvent()
-			l.read("k", v)
-			l.read("k", w)
+		{name: "unknown outcomes may have happened or not", play: func(l *history.Recorder) int64 {
+			v := recordWrite(l, "k")
+			w := check.ValueID(l.NewContentID())
+			l.EndOp(l.BeginOp(check.Op{Kind: check.Put, Key: "k", Value: w, Size: 20}), check.Unknown, nil)
+			since := l.NextEvent()
+			recordRead(l, "k", v)
+			recordRead(l, "k", w)
 			return since
 		}, want: ""},
-		{name: "lost", play: func(l *historyRecorder) int64 {
-			l.write("k")
-			since := l.nextEvent()
-			l.read("k", 0)
+		{name: "lost", play: func(l *history.Recorder) int64 {
+			recordWrite(l, "k")
+			since := l.NextEvent()
+			recordRead(l, "k", 0)
 			return since
 		}, want: "lost"},
-		{name: "stale", play: func(l *historyRecorder) int64 {
-			v := l.write("k")
-			w, since := l.write("k"), l.nextEvent()
-			l.read("k", w)
-			l.read("k", v)
+		{name: "stale", play: func(l *history.Recorder) int64 {
+			v := recordWrite(l, "k")
+			w, since := recordWrite(l, "k"), l.NextEvent()
+			recordRead(l, "k", w)
+			recordRead(l, "k", v)
 			return since
 		}, want: "stale"},
-		{name: "never read again", play: func(l *historyRecorder) int64 {
-			l.read("k", l.write("k"))
-			return l.nextEvent()
+		{name: "never read again", play: func(l *history.Recorder) int64 {
+			recordRead(l, "k", recordWrite(l, "k"))
+			return l.NextEvent()
 		}, want: "unreadable"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			l := &historyRecorder{began: time.Now()}
-			err := l.checkHistory(c.play(l))
+			l := history.NewRecorder()
+			err := checkHistory(l, c.play(l))
 			if c.want == "" && err != nil {
 				t.Error(err)
 			}

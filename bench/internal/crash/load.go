@@ -13,6 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
+	"granary/bench/history"
 	"granary/bench/parallel"
 )
 
@@ -21,7 +22,7 @@ import (
 type Load struct {
 	cluster   *cluster.Cluster
 	clients   []*minio.Core
-	recorder  *historyRecorder
+	recorder  *history.Recorder
 	seed      uint64
 	pace      time.Duration
 	progress  atomic.Pointer[successTracker]
@@ -43,7 +44,7 @@ const loadBucket = "under-load"
 // NewLoad creates a bucket and the clients for a load. Each client pauses for pace between operations, to
 // leave CPU time for the servers.
 func NewLoad(ctx context.Context, c *cluster.Cluster, seed uint64, pace time.Duration) (*Load, error) {
-	l := &Load{cluster: c, recorder: &historyRecorder{began: time.Now()}, seed: seed, pace: pace,
+	l := &Load{cluster: c, recorder: history.NewRecorder(), seed: seed, pace: pace,
 		outages: outageLog{current: -1}}
 	for i := range c.Nodes {
 		client, err := c.S3Client(i)
@@ -128,7 +129,7 @@ func (l *Load) Failures() (int64, error) {
 
 // Summary returns the number of operations by kind and by outcome.
 func (l *Load) Summary() string {
-	s := l.recorder.countOps()
+	s := countOps(l.recorder)
 	return fmt.Sprintf("%d operations: %d puts, %d deletes, %d reads, %d listings; %d acknowledged, "+
 		"%d failed, %d of unknown outcome", s.ok+s.failed+s.unknown, s.puts, s.deletes, s.gets, s.lists,
 		s.ok, s.failed, s.unknown)
@@ -139,14 +140,14 @@ func (l *Load) Summary() string {
 //
 // Errors: unreadable keys; incorrect usage; violations found by the checkers.
 func (l *Load) Verify(ctx context.Context) error {
-	since := l.recorder.nextEvent()
+	since := l.recorder.NextEvent()
 	if err := l.readAllKeys(ctx); err != nil {
 		return err
 	}
 	if err := l.checkBucketUsage(ctx); err != nil {
 		return err
 	}
-	return l.recorder.checkHistory(since)
+	return checkHistory(l.recorder, since)
 }
 
 // readAllKeys reads every key through every node and records the results in the history.

@@ -16,6 +16,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/internal/harness"
+	"granary/bench/loopdisk"
 	"granary/bench/parallel"
 )
 
@@ -81,7 +82,7 @@ func CheckPackCompaction(ctx context.Context, o Options) error {
 }
 
 func (p *powerTest) runRounds(ctx context.Context) error {
-	if err := checkLoopDiskSupport(powerCutFileSystems); err != nil {
+	if err := loopdisk.CheckSupport(powerCutFileSystems); err != nil {
 		return err
 	}
 	o := p.Options
@@ -127,7 +128,7 @@ type powerTest struct {
 	causes                            map[string]int
 
 	// The current round.
-	disks   []*loopDisk
+	disks   []*loopdisk.Disk
 	cluster *cluster.Cluster
 	load    *Load
 }
@@ -139,7 +140,7 @@ func (p *powerTest) runRound(ctx context.Context, fileSystem string, lastCut int
 	defer func() {
 		cleanup := p.cluster.Close()
 		for _, d := range p.disks {
-			cleanup = errors.Join(cleanup, d.unmount(ctx))
+			cleanup = errors.Join(cleanup, d.Unmount(ctx))
 		}
 		if cleanup == nil && (err == nil || (p.noSync && errors.Is(err, errNotRecovered))) {
 			cleanup = os.RemoveAll(folder)
@@ -149,7 +150,7 @@ func (p *powerTest) runRound(ctx context.Context, fileSystem string, lastCut int
 		}
 	}()
 	for i := range 3 {
-		d, err := newLoopDisk(filepath.Join(folder, fmt.Sprint("node", i+1)), fileSystem)
+		d, err := loopdisk.New(filepath.Join(folder, fmt.Sprint("node", i+1)), fileSystem)
 		if err != nil {
 			return err
 		}
@@ -201,24 +202,24 @@ func (p *powerTest) startCluster(ctx context.Context, folder string) error {
 		return nil
 	}
 	// Only the clients' writes should be at stake, and not the cluster itself.
-	return parallel.All(len(p.disks), func(i int) error { return p.disks[i].flush() })
+	return parallel.All(len(p.disks), func(i int) error { return p.disks[i].Flush() })
 }
 
 // cutFirstStart cuts the power while each node creates its data directory.
 func (p *powerTest) cutFirstStart(ctx context.Context, opts cluster.Options) error {
 	for i, d := range p.disks {
 		point := randomFailpoint(p.rand, firstStartFailpoints)
-		if err := point.arm(&cluster.Node{DataDir: d.mountPoint}, false); err != nil {
+		if err := point.arm(&cluster.Node{DataDir: d.MountPoint}, false); err != nil {
 			return err
 		}
-		opts.Env = []string{"GRANARY_DATA_DIR=" + d.mountPoint}
+		opts.Env = []string{"GRANARY_DATA_DIR=" + d.MountPoint}
 		limited, cancel := context.WithTimeout(ctx, 4*failpointTimeout)
 		_, err := cluster.RunStandalone(limited, opts, "server")
 		reached := limited.Err() == nil && wasKilled(err)
 		if cancel(); !reached {
 			return fmt.Errorf("the first start did not reach the failpoint %s: %w", point, err)
 		}
-		if err := errors.Join(d.cutPower(), p.restorePower(ctx, i)); err != nil {
+		if err := errors.Join(d.CutPower(), p.restorePower(ctx, i)); err != nil {
 			return err
 		}
 	}
@@ -380,7 +381,7 @@ func (p *powerTest) cutPower(ctx context.Context, nodes []int, cause string) err
 	p.countCut(len(nodes), cause)
 	return parallel.All(len(nodes), func(k int) error {
 		i := nodes[k]
-		if err := errors.Join(p.disks[i].cutPower(), p.cluster.Nodes[i].Kill(ctx)); err != nil {
+		if err := errors.Join(p.disks[i].CutPower(), p.cluster.Nodes[i].Kill(ctx)); err != nil {
 			return err
 		}
 		return p.restorePower(ctx, i)
@@ -390,10 +391,10 @@ func (p *powerTest) cutPower(ctx context.Context, nodes []int, cause string) err
 // restorePower mounts a node's disk anew, and discards any failpoint that its last process has not read.
 func (p *powerTest) restorePower(ctx context.Context, node int) error {
 	d := p.disks[node]
-	if err := errors.Join(os.RemoveAll(d.mountPoint+armSuffix), d.unmount(ctx)); err != nil {
+	if err := errors.Join(os.RemoveAll(d.MountPoint+armSuffix), d.Unmount(ctx)); err != nil {
 		return err
 	}
-	return d.mount()
+	return d.Mount()
 }
 
 func (p *powerTest) restartNodes(ctx context.Context, nodes []int) error {

@@ -125,7 +125,7 @@ func (v *versionLoad) retentionEnd(retention time.Duration) (time.Time, time.Dur
 // put creates a version, with a COMPLIANCE retention period unless retention is 0.
 func (v *versionLoad) put(ctx context.Context, node int, key string, size int64,
 	retention time.Duration) error {
-	value := content.Content{ID: v.load.recorder.newContentID(), Size: size}
+	value := content.Content{ID: v.load.recorder.NewContentID(), Size: size}
 	op := check.VersionOp{Kind: check.Put, Key: key, Value: check.ValueID(value.ID)}
 	options := minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true}
 	if retention > 0 {

@@ -105,24 +105,24 @@ func classifyOutcome(err error) check.Outcome {
 }
 
 func (w *worker) put(ctx context.Context, node int, key string, size int64) error {
-	c := content.Content{ID: w.recorder.newContentID(), Size: size}
+	c := content.Content{ID: w.recorder.NewContentID(), Size: size}
 	body := c.Bytes()
 	sum := md5.Sum(body)
-	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.Put, Key: key,
+	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.Put, Key: key,
 		Value: check.ValueID(c.ID), Size: size, ETag: hex.EncodeToString(sum[:]),
 		Note: w.cluster.Nodes[node].Name})
 	info, err := w.clients[node].PutObject(ctx, loadBucket, key, c.Reader(), size, "", "", minio.PutObjectOptions{})
 	if err == nil && info.ETag != hex.EncodeToString(sum[:]) {
 		err = fmt.Errorf("PUT %s: ETag %q, want %x", key, info.ETag, sum)
 	}
-	w.recorder.endOp(i, classifyOutcome(err), nil)
+	w.recorder.EndOp(i, classifyOutcome(err), nil)
 	return wrapError("PUT", key, err)
 }
 
 // putMultipart stores an object of two parts.
 func (w *worker) putMultipart(ctx context.Context, node int, key string) error {
 	client := w.clients[node]
-	c := content.Content{ID: w.recorder.newContentID(), Size: partSize + 1 + w.rand.Int64N(1<<20)}
+	c := content.Content{ID: w.recorder.NewContentID(), Size: partSize + 1 + w.rand.Int64N(1<<20)}
 	body := c.Bytes()
 	id, err := client.NewMultipartUpload(ctx, loadBucket, key, minio.PutObjectOptions{})
 	if err != nil {
@@ -141,45 +141,45 @@ func (w *worker) putMultipart(ctx context.Context, node int, key string) error {
 		parts = append(parts, minio.CompletePart{PartNumber: i + 1, ETag: p.ETag})
 	}
 	whole := md5.Sum(sums)
-	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.Put, Key: key, Value: check.ValueID(c.ID),
+	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.Put, Key: key, Value: check.ValueID(c.ID),
 		Size: c.Size,
 		ETag: hex.EncodeToString(whole[:]) + "-2", Note: "multipart, " + w.cluster.Nodes[node].Name})
 	_, err = client.CompleteMultipartUpload(ctx, loadBucket, key, id, parts, minio.PutObjectOptions{})
-	w.recorder.endOp(i, classifyOutcome(err), nil)
+	w.recorder.EndOp(i, classifyOutcome(err), nil)
 	return wrapError("complete an upload of", key, err)
 }
 
 func (w *worker) remove(ctx context.Context, node int, key string) error {
-	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.Delete, Key: key,
+	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.Delete, Key: key,
 		Note: w.cluster.Nodes[node].Name})
 	err := w.clients[node].RemoveObject(ctx, loadBucket, key, minio.RemoveObjectOptions{})
-	w.recorder.endOp(i, classifyOutcome(err), nil)
+	w.recorder.EndOp(i, classifyOutcome(err), nil)
 	return wrapError("DELETE", key, err)
 }
 
 func (w *worker) get(ctx context.Context, node int, key string) error {
-	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.Get, Key: key, Size: -1,
+	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.Get, Key: key, Size: -1,
 		Note: w.cluster.Nodes[node].Name})
 	body, info, _, err := w.clients[node].GetObject(ctx, loadBucket, key, minio.GetObjectOptions{})
 	if httpStatus(err) == http.StatusNotFound && minio.ToErrorResponse(err).Code == "NoSuchKey" {
-		w.recorder.endOp(i, check.OK, func(op *check.Op) { op.Absent = true })
+		w.recorder.EndOp(i, check.OK, func(op *check.Op) { op.Absent = true })
 		return nil
 	}
 	if err != nil {
-		w.recorder.endOp(i, check.Failed, nil)
+		w.recorder.EndOp(i, check.Failed, nil)
 		return wrapError("GET", key, err)
 	}
 	defer body.Close()
 	got, err := content.ReadAndVerify(body)
 	switch {
 	case errors.Is(err, content.ErrCorrupt):
-		w.recorder.endOp(i, check.OK, func(op *check.Op) {
+		w.recorder.EndOp(i, check.OK, func(op *check.Op) {
 			op.Value, op.Mismatch = check.ValueID(got.ID), err.Error()
 		})
 	case err != nil: // an interrupted read does not constrain the history
-		w.recorder.endOp(i, check.Failed, nil)
+		w.recorder.EndOp(i, check.Failed, nil)
 	default:
-		w.recorder.endOp(i, check.OK, func(op *check.Op) {
+		w.recorder.EndOp(i, check.OK, func(op *check.Op) {
 			op.Value, op.Size, op.ETag = check.ValueID(got.ID), info.Size, info.ETag
 		})
 	}
@@ -194,16 +194,16 @@ func (w *worker) list(ctx context.Context, node int) error {
 	} else {
 		l.Delimiter = "/"
 	}
-	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.List, Key: l.Prefix, Listing: l})
+	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.List, Key: l.Prefix, Listing: l})
 	token := ""
 	for {
-		p := check.ListPage{Call: w.recorder.nextEvent()}
+		p := check.ListPage{Call: w.recorder.NextEvent()}
 		r, err := w.clients[node].ListObjectsV2(loadBucket, l.Prefix, "", token, l.Delimiter, listPageSize)
 		if err != nil {
-			w.recorder.endOp(i, check.Failed, nil)
+			w.recorder.EndOp(i, check.Failed, nil)
 			return wrapError("list", l.Prefix, err)
 		}
-		p.Return, p.Truncated = w.recorder.nextEvent(), r.IsTruncated
+		p.Return, p.Truncated = w.recorder.NextEvent(), r.IsTruncated
 		for _, o := range r.Contents {
 			p.Entries = append(p.Entries, check.ListEntry{Key: o.Key, ETag: strings.Trim(o.ETag, `"`),
 				Size: o.Size})
@@ -213,7 +213,7 @@ func (w *worker) list(ctx context.Context, node int) error {
 		}
 		l.Pages = append(l.Pages, p)
 		if !r.IsTruncated || ctx.Err() != nil {
-			w.recorder.endOp(i, check.OK, nil)
+			w.recorder.EndOp(i, check.OK, nil)
 			return nil
 		}
 		token = r.NextContinuationToken

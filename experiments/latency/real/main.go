@@ -28,11 +28,11 @@ import (
 
 // experiment holds the options and results of one invocation.
 type experiment struct {
-	programs    map[report.System]program // the systems to measure
-	wan         string                    // path of the binary
-	count       int                       // requests per operation
-	idleCount   int                       // requests per operation in the measurements with idle periods
-	bigCount    int                       // requests per operation on the largest objects
+	programs    map[report.System]cluster.Program // the systems to measure
+	wan         string                            // path of the binary
+	count       int                               // requests per operation
+	idleCount   int                               // requests per operation in the measurements with idle periods
+	bigCount    int                               // requests per operation on the largest objects
 	idle        time.Duration
 	attempts    int // maximum attempts per measurement when the network emulation is inaccurate
 	congestion  string
@@ -79,7 +79,7 @@ func realMain() (err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if r.programs, err = identifyPrograms(ctx, binaries, *garageVersion); err != nil {
+	if r.programs, err = cluster.IdentifyPrograms(ctx, binaries, *garageVersion); err != nil {
 		return err
 	}
 	if _, ok := r.programs[report.Before]; ok {
@@ -104,7 +104,7 @@ func (e *experiment) compareBuilds(ctx context.Context, rounds int) error {
 	for round := range rounds {
 		for _, system := range report.AllSystems[:2] {
 			fmt.Printf("round %d: %s\n", round+1, system)
-			e.programs, e.rows = map[report.System]program{report.Current: builds[system]}, nil
+			e.programs, e.rows = map[report.System]cluster.Program{report.Current: builds[system]}, nil
 			if err := e.runScenarios(ctx); err != nil {
 				return err
 			}

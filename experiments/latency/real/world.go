@@ -42,16 +42,13 @@ func (e *experiment) startTestbed(ctx context.Context, s scenario, folder string
 	if w.network, err = cluster.StartEmulator(e.wan, s.topology, flags...); err != nil {
 		return nil, err
 	}
-	options := cluster.Options{Binary: e.programs[s.system].path, Folder: folder}
+	options := cluster.Options{Binary: e.programs[s.system].Path, Folder: folder}
 	if s.system != report.Current {
 		w.cluster, err = w.network.StartSystem(ctx, s.system, options)
 		return w, err
 	}
-	places := w.network.Specs()
-	for i := range places {
-		places[i].Gateway = places[i].Name == s.gateway
-	}
-	w.cluster, err = cluster.StartFromSpecs(ctx, options, places)
+	w.network.Gateway = s.gateway
+	w.cluster, err = cluster.StartFromSpecs(ctx, options, w.network.Specs())
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +137,7 @@ func (e *experiment) measureOnce(ctx context.Context, w *testbed, m measurement)
 	}
 	rows = times.SummaryRows(like, m.plan, round, quorum)
 	for i := range rows {
-		rows[i].Version = e.programs[w.scenario.system].version
+		rows[i].Version = e.programs[w.scenario.system].Version
 	}
 	if m.rate > 0 {
 		rows = throughputRows(rows, m.rate)

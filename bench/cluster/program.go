@@ -1,6 +1,4 @@
-//go:build linux
-
-package main
+package cluster
 
 import (
 	"context"
@@ -11,8 +9,8 @@ import (
 	"granary/bench/report"
 )
 
-// program is the binary of a measured system.
-type program struct{ path, version string }
+// Program is the binary of a measured system.
+type Program struct{ Path, Version string }
 
 // versionPatterns match the output of each system's --version, and capture the version.
 var versionPatterns = map[report.System]*regexp.Regexp{
@@ -22,11 +20,11 @@ var versionPatterns = map[report.System]*regexp.Regexp{
 	report.MinIO:   regexp.MustCompile(` version (?:RELEASE\.)?(\d{4}-\d\d-\d\d|\S+)`),
 }
 
-// identifyPrograms asks each selected binary for its version, so that a wrong path is reported before the
+// IdentifyPrograms asks each selected binary for its version, so that a wrong path is reported before the
 // first measurement. garageVersion, if not empty, replaces the version that Garage reports.
-func identifyPrograms(ctx context.Context, binaries map[report.System]*string,
-	garageVersion string) (map[report.System]program, error) {
-	programs := map[report.System]program{}
+func IdentifyPrograms(ctx context.Context, binaries map[report.System]*string,
+	garageVersion string) (map[report.System]Program, error) {
+	programs := map[report.System]Program{}
 	for system, path := range binaries {
 		if *path == "" {
 			continue
@@ -43,7 +41,7 @@ func identifyPrograms(ctx context.Context, binaries map[report.System]*string,
 		if system == report.Garage && garageVersion != "" {
 			version = garageVersion
 		}
-		programs[system] = program{path: *path, version: version}
+		programs[system] = Program{Path: *path, Version: version}
 	}
 	return programs, nil
 }

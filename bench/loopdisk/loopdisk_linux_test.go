@@ -1,4 +1,4 @@
-package crash
+package loopdisk
 
 import (
 	"path/filepath"
@@ -9,8 +9,8 @@ import (
 // otherwise stop this machine.
 func TestLoopDiskRejectsOtherFileSystems(t *testing.T) {
 	for _, path := range []string{t.TempDir(), "/", "/proc"} {
-		d := loopDisk{image: filepath.Join(t.TempDir(), "image"), mountPoint: path}
-		if root, _, err := d.openRoot(); err == nil {
+		d := Disk{Image: filepath.Join(t.TempDir(), "image"), MountPoint: path}
+		if root, _, err := d.OpenRoot(); err == nil {
 			root.Close()
 			t.Errorf("%s passes for the mount point of the image", path)
 		}
