@@ -290,6 +290,12 @@ latency-real: build ## Measure real processes 100 ms apart; GARAGE=FILE and MINI
 		-granary $(BIN)/granary -wan $(BIN)/wan -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS) || status=$$?; \
 		$(BIN)/plots experiments/latency && exit $$status
 
+.PHONY: consistency-real
+consistency-real: build ## Check the consistency of real processes; GARAGE=FILE and MINIO=FILE add those stores (needs root)
+	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
+	$(GO) build -o $(BIN)/consistency-real ./experiments/consistency/real
+	$(BIN)/consistency-real -granary $(BIN)/granary -wan $(BIN)/wan -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS)
+
 uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO=FILE add comparisons (needs root)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./experiments/uplink ./plots/cmd/plots
 	@status=0; $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5) $(BIN)/uplink -granary $(BIN)/granary \
