@@ -1,6 +1,9 @@
 package servercmd
 
 import (
+	"errors"
+	"fmt"
+
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
@@ -23,7 +26,19 @@ func (c configCheckCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	if err := daemon.CheckConfigFiles(a.Ctx, a.DataDirOptions(loaded.Config)); err != nil {
+
+	var unit serviceUnit
+	if loaded.File == config.SystemFile {
+		unit = readServiceUnit(a.Ctx)
+	}
+	sandboxErr := unit.checkSandbox(loaded.Config)
+
+	// Root passes every check of permissions, which would say nothing about the next start.
+	if err := becomeNodeUser(loaded.Config.Data.Dir, unit); err != nil {
+		fmt.Fprintf(a.Err, "warning: permissions are not checked for the node's user: %v\n", err)
+	}
+	filesErr := daemon.CheckConfigFiles(a.Ctx, a.DataDirOptions(loaded.Config))
+	if err := errors.Join(sandboxErr, checkReadable(loaded.File), filesErr); err != nil {
 		return app.UsageError(err)
 	}
 	return a.PrintResult(map[string]any{"ok": true, "file": loaded.File}, func() {

@@ -25,7 +25,9 @@ const (
 
 // ReadOnlyAdvice follows an error from a read-only file system.
 const ReadOnlyAdvice = "The file system is read-only. If the kernel's log shows errors, repair it first. Then " +
-	"mount it read-write, and start the node again. granary salvage can copy objects out without writing to it."
+	"mount it read-write, and start the node again. granary salvage can copy objects out without writing to it. " +
+	"If only the systemd service cannot write there, the cause is its sandbox: run sudo systemctl edit granary, and " +
+	"add the directory to ReadWritePaths under [Service]."
 
 // unsupportedErrors are the errors with which file systems reject what they do not implement.
 var unsupportedErrors = []error{errors.ErrUnsupported, os.ErrPermission, syscall.ENODEV, syscall.EINVAL,
