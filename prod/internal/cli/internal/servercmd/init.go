@@ -21,6 +21,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
+	"granary/core/layout/plan"
 	"granary/prod/internal/cli/internal/accesscmd"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/backupcmd"
@@ -118,6 +119,9 @@ func (i Init) Run(a *app.App, line *kong.Context) error {
 		return i.restoreCluster(a, loaded.Config, slices.ContainsFunc(line.Path, isReplicas))
 	}
 
+	if err := i.checkMinZones(i.Replicas); err != nil {
+		return err
+	}
 	zones, err := i.chooseMinZones(a, app.IsTerminal(a.In) && app.IsTerminal(a.Out) && !a.JSON)
 	if err != nil {
 		return err
@@ -474,6 +478,23 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 	})
 }
 
+// checkMinZones asks for a confirmation if --min-zones lets one zone hold so many replicas that the others are no
+// majority. The first layout is applied automatically, so no plan would show the operator that risk.
+func (i Init) checkMinZones(replicas int) error {
+	if i.MinZones < 0 || i.MinZones > replicas {
+		return app.UsageError(fmt.Errorf("--min-zones %d: must be between 0 and the number of replicas, %d",
+			i.MinZones, replicas))
+	}
+	isFullySpread := i.MinZones == 0 || i.MinZones == replicas
+	inOneZone := replicas - i.MinZones + 1
+	if isFullySpread || 2*inOneZone < replicas || slices.Contains(i.Confirm, string(plan.FaultToleranceReduced)) {
+		return nil
+	}
+	return app.UsageError(fmt.Errorf("--min-zones %d lets every layout put %d of an object's %d replicas into one "+
+		"zone, so the cluster may not survive the loss of a zone, however many it has. Omit the flag to use as many "+
+		"zones as possible, or add --confirm %s", i.MinZones, inOneZone, replicas, plan.FaultToleranceReduced))
+}
+
 // chooseMinZones returns the minimum number of zones that a new cluster waits for. In an interactive session
 // it prompts for the number of zones unless a flag provides it.
 func (i Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
@@ -493,6 +514,9 @@ func (i Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
 	switch {
 	case zones < 0:
 		return 0, app.UsageError(fmt.Errorf("--zones %d: must be at least 1", zones))
+	case i.Replicas == 1:
+		// A minimum of one zone would stay in force when the cluster grows, and let all replicas share a zone.
+		return 0, nil
 	case zones >= i.Replicas:
 		return i.Replicas, nil
 	case zones == 1 || zones == 2:

@@ -51,3 +51,29 @@ func TestFaultToleranceAfterJoin(t *testing.T) {
 		}
 	}
 }
+
+func TestMinZonesThatRisksAQuorumNeedsConfirmation(t *testing.T) {
+	for _, tt := range []struct {
+		flags     Init
+		isRefused bool
+	}{
+		{flags: Init{Replicas: 3}},
+		{flags: Init{Replicas: 3, MinZones: 3}},
+		{flags: Init{Replicas: 2, MinZones: 2}},
+		{flags: Init{Replicas: 5, MinZones: 4}},
+		{flags: Init{Replicas: 3, MinZones: 2, Confirm: []string{"fault_tolerance_reduced"}}},
+		{flags: Init{Replicas: 3, MinZones: 2}, isRefused: true},
+		{flags: Init{Replicas: 4, MinZones: 3}, isRefused: true},
+		{flags: Init{Replicas: 1, MinZones: 2}, isRefused: true},
+	} {
+		if err := tt.flags.checkMinZones(tt.flags.Replicas); (err != nil) != tt.isRefused {
+			t.Errorf("%d replicas in at least %d zones: %v", tt.flags.Replicas, tt.flags.MinZones, err)
+		}
+	}
+}
+
+func TestSingleNodeKeepsNoMinimumOfZones(t *testing.T) {
+	if zones, err := (Init{Replicas: 1, Zones: 1}).chooseMinZones(&app.App{}, false); zones != 0 || err != nil {
+		t.Errorf("got a minimum of %d zones, %v", zones, err)
+	}
+}

@@ -41,6 +41,9 @@ func (i Init) restoreCluster(a *app.App, c config.Config, hasReplicas bool) erro
 	if hasReplicas && i.Replicas != params.Replicas {
 		params = layoutapi.Params{Replicas: i.Replicas, Partitions: params.Partitions, Tolerance: params.Tolerance}
 	}
+	if err := i.checkMinZones(params.Replicas); err != nil {
+		return err
+	}
 	if i.MinZones != 0 {
 		params.MinZones, params.MinRegions = i.MinZones, min(params.MinRegions, i.MinZones)
 	}
@@ -82,7 +85,7 @@ func (i Init) runRecovery(a *app.App, server *app.Client, recovery *backupcmd.Re
 				r.Capacity)
 		}
 		a.PrintfUnlessJSON("\nKeep this command running: the restore begins once enough nodes have joined. For a " +
-			"single node, run: granary layout params --replicas 1 --min-zones 1\n")
+			"single node, run: granary layout params --replicas 1 --min-zones 0\n")
 	}
 	for !s.Ready {
 		a.SleepPollInterval()
