@@ -338,9 +338,9 @@ $(BIN)/granary-%.deb:
 		$(MAKE) -C $$source package VERSION=$* ARCHS=$$($(GO) env GOARCH); \
 		install -D -m 644 $$source/bin/release/*.deb $@
 
-check-package: $(if $(filter backup mail,$(ONLY)),,next-package) $(if $(ONLY),,$(BIN)/browser/node_modules)
-check-package: $(if $(filter upgrade mail,$(ONLY)),,$(BIN)/granary-0.4.0.deb)
-check-package: ## Run the installation guide, backups, an upgrade and a rollback on disposable machines (needs root)
+check-package: $(if $(filter backup cluster mail,$(ONLY)),,next-package) $(if $(ONLY),,$(BIN)/browser/node_modules)
+check-package: $(if $(filter cluster upgrade mail,$(ONLY)),,$(BIN)/granary-0.4.0.deb)
+check-package: ## Run the guides to installation, clusters, disks, backups and upgrades on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh
 

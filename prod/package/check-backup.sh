@@ -2,7 +2,6 @@
 
 # backup_tools defines functions for the commands on a machine.
 backup_tools='
-	refuse() { if "$@"; then echo "this should have failed: $*" >&2; exit 1; fi; }
 	await() { for _ in {1..120}; do ! "$@" || return 0; sleep 1; done; false; }
 	warns() { { granary status --json || true; } | grep "\"kind\": \"$1"; }
 	editor() { cat settings >>"$1"; }
@@ -45,13 +44,13 @@ backup_tools='
 
 backup_to_disk() {
 	boot shed 10.9.0.4
-	on shed "$(block 'One machine' 1)"
+	on shed "$(steps how-to/install 'One machine')"
 	on shed "$backup_tools"'
 		[ "$(systemctl show --value -p User granary-backup)" = granary-backup ]
 		systemd-analyze verify granary-backup{.timer,.service,-failed.service,-proxy.socket,-proxy.service}
 		add_photo; await warns backup-missing
 		new_disk; configure /mnt/backup/granary'
-	on shed "$backup_tools$(block 'Back up every night' 1 backup)"
+	on shed "$backup_tools$(steps how-to/backup 'Back up every night')"
 	on shed "$backup_tools"'
 		refuse warns backup-
 		systemctl is-enabled granary-backup.timer
@@ -92,7 +91,7 @@ backup_to_disk() {
 
 backup_to_s3() {
 	boot friend 10.9.0.5
-	on friend "$(block 'One machine' 1)"'
+	on friend "$(steps how-to/install 'One machine')"'
 		sed -i "s/^listen = .127.0.0.1:3900.*/listen = \"10.9.0.5:3900\"\nallow_http = true/" /etc/granary/granary.toml
 		systemctl restart granary'
 	on friend "$(sed -n '/^```sh$/,/^```$/ { /^```$/q; /^granary/p }' docs/how-to/backup-bucket.md |
@@ -101,12 +100,12 @@ backup_to_s3() {
 	tools=$backup_tools$(on friend 'granary env --key backup')$'\n'
 
 	boot flat 10.9.0.6
-	on flat "$(block 'One machine' 1)"
+	on flat "$(steps how-to/install 'One machine')"
 	on flat "$backup_tools add_photo"
 	on flat "$tools"'
 		configure http://10.9.0.5:3900/vault/nightly "GRANARY_BACKUP_KEY=$AWS_ACCESS_KEY_ID" \
 			"GRANARY_BACKUP_SECRET=$AWS_SECRET_ACCESS_KEY"'
-	on flat "$backup_tools$(block 'Back up every night' 1 backup)"
+	on flat "$backup_tools$(steps how-to/backup 'Back up every night')"
 	on flat "$tools"'systemctl is-enabled granary-backup.timer; run_backup'
 
 	echo "-- an attacker with the key of the backup overwrites and deletes its files"
@@ -127,7 +126,7 @@ backup_to_s3() {
 backup_of_old_installation() {
 	boot cellar 10.9.0.10
 	cp bin/granary-0.4.0.deb "$work/cellar/root/root/old.deb"
-	on cellar "$(block 'One machine' 1 | sed 's/granary_\*.deb/old.deb/')"
+	on cellar "$(steps how-to/install 'One machine' | sed 's/granary_\*.deb/old.deb/')"
 	on cellar "$backup_tools"'
 		switch_to() { apt-get install -qq --allow-downgrades "$1"; systemctl restart granary; run_backup; }
 		add_photo; new_disk; chown granary /mnt/backup

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/how-to/install.md and checks their effects. Each machine is a systemd in its own namespaces,
-# on a disposable overlay of this system's files. Needs root, Chromium, and the files that make check-package builds. If
-# Postfix and swaks are installed, it also runs the commands of docs/how-to/mail.md; ONLY=mail runs only those.
-# ONLY=upgrade runs only the upgrade and rollback of the package, and ONLY=backup only check-backup.sh. None of
-# these needs Chromium.
+# Runs the commands of the guides that need systemd, and checks their effects. Each machine is a systemd in its own
+# namespaces, on a disposable overlay of this system's files. Needs root, Chromium, and the files that make check-package
+# builds. If Postfix and swaks are installed, it also runs the commands of docs/how-to/mail.md; ONLY=mail runs only those.
+# ONLY=upgrade runs only the upgrade and rollback of the package, ONLY=backup only check-backup.sh, and ONLY=cluster only
+# check-cluster.sh. None of these needs Chromium.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 cgroups=/sys/fs/cgroup
@@ -52,6 +52,7 @@ boot() {
 			mount -t sysfs -o ro none sys
 			mount -t cgroup2 none sys/fs/cgroup
 			mount -t tmpfs -o mode=755 none run
+			mount -t tmpfs none tmp
 			mount -t tmpfs -o mode=755 none dev
 			for device in null:1:3 zero:1:5 full:1:7 random:1:8 urandom:1:9 tty:5:0; do
 				mknod -m 666 dev/\${device%%:*} c \$(cut -d: -f2- <<<\$device | tr : \" \")
@@ -74,23 +75,43 @@ boot() {
 on() {
 	nsenter -t "${pid[$1]}" --all --root --wd env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 		bash -euo pipefail -c 'trap "[ \$? = 0 ] || journalctl --no-pager -n 30 >&2" EXIT
-			cd; sudo() { env "$@"; }'$'\n'"$2"
+			cd
+			sudo() { if [ "$1" = -u ]; then runuser -u "$2" -- "${@:3}"; else env "$@"; fi; }
+			refuse() { if "$@"; then echo "this should have failed: $*" >&2; exit 1; fi; }
+			set_data_key() {
+				local file=/etc/granary/granary.toml
+				grep -qFx "[data]" $file || echo "[data]" >>$file
+				sed -i -e "/^${1%% *} =/d" -e "/^\[data\]/a $1" $file
+			}'$'\n'"$2"
 }
 
-# block SECTION N [PAGE] prints the Nth block of commands in a section of a page.
+# block SECTION N PAGE prints the Nth block of commands in a section of a page.
 block() {
 	awk -v section="## $1" -v n="$2" '/^## / { here = $0 == section } /^```$/ { on = 0 }
-		here && on && i == n; /^```sh$/ { on = 1; i += here }' "docs/how-to/${3:-install}.md" | grep .
+		here && on && i == n; /^```sh$/ { on = 1; i += here }' "docs/how-to/$3.md" | grep .
 }
 
-# browse NAME SECTION COMMANDS SECONDS opens the printed sign-in link in Chromium, in the machine's network, and
+# steps PAGE SECTION [NUMBERS] prints the commands in the numbered steps of a section, or in those whose number matches a
+# pattern such as [1-3]. A setting in a block of TOML becomes a command that writes it to the section [data].
+steps() {
+	awk -v section="## $2" -v numbers="^${3:-[0-9]}[.]" '
+		/^##/ { here = $0 == section }
+		/^[^ ]/ { wanted = here && $0 ~ numbers }
+		{ sub(/^ +/, "") }
+		/^```/ { language = substr($0, 4) }
+		wanted && language == "console" && sub(/^\$ /, "")
+		wanted && language == "toml" && / = / { print "set_data_key \047" $0 "\047" }' "docs/$1.md" |
+		grep . || echo "echo 'no commands in: $*' >&2; exit 1"
+}
+
+# browse NAME PAGE SECTION COMMANDS SECONDS opens the printed sign-in link in Chromium, in the machine's network, and
 # uploads a file to a new bucket. It fails if the section has more than COMMANDS commands or took SECONDS or longer.
 browse() {
 	local typed=$SECONDS commands
 	nsenter -t "${pid[$1]}" --net node bench/internal/console/first-bucket.js "$(grep -o 'http.*#sign-in.*' "$work/told")"
-	commands=$(for n in 1 2 3 4; do block "$2" $n || true; done | wc -l)
-	echo "== $2: $commands commands took $typed s; a bucket with a file was in the browser after $SECONDS s"
-	((commands <= $3 && SECONDS < $4)) || { echo "want at most $3 commands, and less than $4 s"; exit 1; }
+	commands=$(steps "$2" "$3" | wc -l)
+	echo "== $3: $commands commands took $typed s; a bucket with a file was in the browser after $SECONDS s"
+	((commands <= $4 && SECONDS < $5)) || { echo "want at most $4 commands, and less than $5 s"; exit 1; }
 }
 
 # mail runs the commands of docs/how-to/mail.md, with a certificate of its own in place of Let's Encrypt's.
@@ -132,7 +153,7 @@ mail() {
 upgrade() {
 	boot attic 10.9.0.7
 	cp bin/next/*.deb "$work/attic/root/root/next.deb"
-	on attic "$(block 'One machine' 1)"
+	on attic "$(steps how-to/install 'One machine')"
 	on attic '
 		key=$(granary key create check --create-buckets --json --show-secret)
 		field() { sed -n "s/.*\"$1\": \"\(.*\)\".*/\1/p" <<<"$key"; }
@@ -179,6 +200,10 @@ upgrade() {
 		check_store'
 }
 
+source prod/package/check-cluster.sh
+if [ "${ONLY:-cluster}" = cluster ]; then cluster; fi
+[ "${ONLY:-}" != cluster ] || exit 0
+
 source prod/package/check-backup.sh
 if [ "${ONLY:-backup}" = backup ]; then backup; fi
 [ "${ONLY:-}" != backup ] || exit 0
@@ -196,8 +221,8 @@ if hash postfix swaks; then mail; else echo "not checked: this needs Postfix and
 echo "== One machine"
 boot home 10.9.0.9
 SECONDS=0
-on home "$(block 'One machine' 1)" | tee "$work/told"
-browse home 'One machine' 5 120
+on home "$(steps how-to/install 'One machine')" | tee "$work/told"
+browse home how-to/install 'One machine' 5 120
 
 # The program tolerates the failure of some unusual system calls, so it would only be slower if the unit denied them.
 allowed=$(on home 'systemctl show --property SystemCallFilter --value granary')
@@ -229,18 +254,7 @@ on home '
 	grep -q "^# mine" /etc/granary/granary.toml
 	dpkg --purge granary
 	[ ! -e /etc/granary ]
-	! systemctl is-active granary
+	refuse systemctl is-active granary
 	[ -e /var/lib/granary/FORMAT ]'
 
-echo "== Three machines"
-boot paris 10.9.0.1
-boot lyon 10.9.0.2
-boot lille 10.9.0.3
-SECONDS=0
-on paris "$(block 'Three machines' 1)" | tee "$work/told"
-mapfile -t tokens < <(grep -o 'granary-join-[^ ]*' "$work/told")
-on lyon "$(block 'Three machines' 2 | sed "s/TOKEN1/${tokens[0]}/")"
-on lille "$(block 'Three machines' 3 | sed "s/TOKEN2/${tokens[1]}/")" | tee "$work/told"
-browse lille 'Three machines' 10 600
-for machine in paris lyon lille; do on $machine 'granary status --ready'; done
 echo "== all documented commands work"

@@ -38,6 +38,9 @@ func TestPages(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, code := range codeOf.FindAllString(string(page), -1) {
+			if strings.HasPrefix(strings.TrimSpace(code), "```console") { // the output names commands within sentences
+				code = strings.Join(transcriptCommand.FindAllString(code, -1), "\n")
+			}
 			for _, m := range commandsIn.FindAllStringSubmatch(formatConstants.ReplaceAllString(code, ""), -1) {
 				command, _, _ := strings.Cut(strings.TrimPrefix(m[1], "granary "), ", ")
 				if seen[command] {

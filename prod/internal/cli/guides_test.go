@@ -24,6 +24,8 @@ type guide struct {
 	before map[string]func(*sandbox)
 	skip   map[string]string
 	check  func(*sandbox) // checks the guide's promises at the end
+	// omit lists the headings of the sections that another test runs.
+	omit []string
 }
 
 var (
@@ -32,8 +34,8 @@ var (
 	// shellCommand matches a line, together with any here-document, continuation lines and quoted line breaks.
 	shellCommand = regexp.MustCompile(`(?m)^.*<<'?EOF'?\n(?s:.*?)^EOF|(?:\\\n|'[^']*'|.)+`)
 	// transcriptCommand matches a command after a prompt, and the start of the error message if one is shown.
-	transcriptCommand = regexp.MustCompile(`(?m)^\$ (.*)\n(granary: )?`)
-	sudoPrefix        = regexp.MustCompile(`^sudo (-u granary )?(granary |curl )`)
+	transcriptCommand = regexp.MustCompile(`(?m)^ *\$ (.*)\n( *granary: )?`)
+	sudoPrefix        = regexp.MustCompile(`(^|\$\()sudo (?:-u granary )?(granary |curl )`)
 	// outsideCommand matches the commands that change the system, or belong to other software.
 	outsideCommand = regexp.MustCompile(`\b(sudo|docker) |^(cd /etc|go|make|ssh|journalctl|helm|kubectl|mc|git|` +
 		`juicefs|kopia|proxmox-backup-manager|swaks)\b`)
@@ -56,7 +58,7 @@ func commandsOfGuide(page string) (commands []string) {
 		}
 	}
 	for i, command := range commands {
-		commands[i] = sudoPrefix.ReplaceAllString(strings.TrimSpace(command), "$2")
+		commands[i] = sudoPrefix.ReplaceAllString(strings.TrimSpace(command), "$1$2")
 	}
 	return commands
 }
@@ -82,7 +84,21 @@ func TestGuides(t *testing.T) {
 	}
 }
 
+// findSection returns a section of a page, with its subsections.
+func findSection(t *testing.T, page, heading string) string {
+	t.Helper()
+	_, section, ok := strings.Cut(page, "\n## "+heading+"\n")
+	if !ok {
+		t.Fatalf("the guide no longer has the section %q", heading)
+	}
+	section, _, _ = strings.Cut(section, "\n## ")
+	return section
+}
+
 func (g guide) follow(s *sandbox, page string) {
+	for _, heading := range g.omit {
+		page = strings.Replace(page, findSection(s.t, page, heading), "", 1)
+	}
 	commands := commandsOfGuide(page)
 	indexOf := func(part string) int {
 		i := slices.IndexFunc(commands, func(c string) bool { return strings.Contains(c, part) })

@@ -98,7 +98,7 @@ func moveCluster(s *sandbox) {
 		addresses[name] = s.startNode(name, "granary server")
 	}
 	s.find("is not beta", "! granary node connect beta "+addresses["gamma"])
-	defines("192.168.7.21", addresses["beta"], "lille.example.org", addresses["gamma"])(s)
+	defines("lyon 192.168.7.21", "beta "+addresses["beta"], "lille lille.example.org", "gamma "+addresses["gamma"])(s)
 }
 
 // checkHomeFolder checks that a user has everything that clients need in their own folder, and nothing in another.
@@ -160,16 +160,25 @@ var guides = map[string]guide{
 	}},
 	"backup-security": {skip: map[string]string{"rescued-backup": "make check-package runs it"}},
 	"change-layout": {start: (*sandbox).startCluster, before: hooks{
-		"layout remove": func(s *sandbox) { s.define("NODE", "beta"); s.awaitSettled() },
-		"node remove":   (*sandbox).awaitSettled,
+		"granary status": func(s *sandbox) {
+			loseNode(s, "gamma")
+			defines("pn2zysnw", "gamma", "remove lyon", "remove beta")(s)
+		},
+		"node remove pn2zysnw": (*sandbox).awaitSettled,
+		"layout remove lyon":   (*sandbox).awaitSettled,
+		"node remove lyon":     (*sandbox).awaitSettled,
 	}},
-	"disk-space":     {before: hooks{"layout assign": defines("NODE", "oak", "SIZE", "3G")}},
+	"disk-space": {setup: withBuckets("videos") + "mv files/2026 files/2019; granary import files videos",
+		before: hooks{"layout assign": defines("2T", "3G")}},
 	"erasure-coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
 	"disks": {
+		// make check-package runs these.
+		omit: []string{"Replace a failed disk", "Replace the disk of the data directory",
+			"Add a disk", "Drain a disk"},
 		setup: withBuckets("photos") + "head -c 99999 /dev/urandom > files/large\n" + withObjects,
 		before: hooks{
 			"systemctl stop":  func(s *sandbox) { s.stopNode("oak") },
-			"cp -a":           defines("/var/lib/granary", "oak", "/mnt/new", "new"),
+			"cp -a":           func(s *sandbox) { s.run("cp -a oak/. new/") },
 			"sudo mount":      func(s *sandbox) { s.run("rm -r oak; mv new oak") },
 			"systemctl start": func(s *sandbox) { s.startNode("oak", "granary server"); s.awaitSettled() },
 		},
@@ -201,8 +210,9 @@ var guides = map[string]guide{
 	},
 	"containers": {skip: map[string]string{"cd prod": "make check-containers runs it",
 		"curl": "make check-containers runs it", "COMPOSE_FILE": "make check-containers runs it"}},
-	"install":   {start: noNodes, before: hooks{"--replicas 3 --zone": func(s *sandbox) { s.at = "" }}},
-	"lifecycle": {setup: withBuckets("photos logs")},
+	"install":      {start: noNodes, omit: []string{"Move a node into the service"}},
+	"last-resorts": lastResortsGuide,
+	"lifecycle":    {setup: withBuckets("photos logs")},
 	"mail": {
 		start: withRemoteStore(withBuckets("backups") + "granary key create replica"),
 		before: hooks{

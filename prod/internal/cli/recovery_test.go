@@ -201,17 +201,21 @@ func awaitPause(s *sandbox) {
 	})
 }
 
-// confirmRecovery follows the section of recover.md with which the other recoveries end.
-func confirmRecovery(s *sandbox) {
+// followLastResort follows one section of last-resorts.md, on the nodes that the sandbox already has.
+func followLastResort(s *sandbox, heading string, before hooks) {
 	s.t.Helper()
-	page, err := os.ReadFile("../../../docs/how-to/recover.md")
+	page, err := os.ReadFile("../../../docs/how-to/last-resorts.md")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "\n## Confirm a recovery\n")
-	section, _, _ = strings.Cut(section, "\n## ")
+	guide{start: noNodes, before: before}.follow(s, findSection(s.t, string(page), heading))
+}
+
+// confirmRecovery follows the section with which the other recoveries end.
+func confirmRecovery(s *sandbox) {
+	s.t.Helper()
 	awaitPause(s)
-	guide{start: noNodes, before: hooks{"granary import": copyItemsBack}}.follow(s, section)
+	followLastResort(s, "Confirm a recovery", hooks{"granary import": copyItemsBack})
 }
 
 // checkRecovered checks that a recovered store works as before: changes reach the replica, which has gained no
@@ -241,9 +245,10 @@ func checkRecovered(s *sandbox) {
 // backupGuide loses the whole store, whose replication must then go on as before.
 var backupGuide = guide{
 	start: withReplica(startOak),
+	omit:  []string{"Get a mail folder back"}, // the mail guide has the same commands
 	before: hooks{
-		"backup create": defines("/mnt/backup/granary", "./backup", "photos/2026/cat.jpg --at 1d",
-			"photos/edited --at 0s --yes", "photos/2026/cat.jpg", "photos/edited"),
+		"backup create": defines("/mnt/backup/granary", "./backup", "--replace", "--replace --yes",
+			"photos/2026/cat.jpg", "photos/edited"),
 		"init --from": func(s *sandbox) {
 			s.stopNode("oak")
 			s.at = ""
@@ -269,35 +274,55 @@ var failbackGuide = guide{
 	check: checkRecovered,
 }
 
-// snapshotsGuide takes a single node back to a snapshot, and then resets it.
+// snapshotsGuide takes a snapshot of a single node, and then follows the last resorts to go back to it.
 var snapshotsGuide = guide{
 	start: withReplica(startOak),
-	before: hooks{
-		"snapshot list": func(s *sandbox) {
-			s.define("2026-11-26T23-00-13.120Z", s.find(`(?s).*(\d{4}-\S+Z)`, "granary snapshot list"))
-			changeAndReplicate(s)
-			s.stopNode(s.at)
-		},
-		"snapshot release": func(s *sandbox) {
-			s.startNode(s.at, "granary server")
-			confirmRecovery(s)
-			checkRecovered(s)
-		},
-		"node reset": func(s *sandbox) { s.stopNode(s.at) },
+	setup: "granary bucket create archive --owner me",
+	check: func(s *sandbox) {
+		defines("2027-01-01T09-58-32.958Z", s.find(`(?s).*(\d{4}-\S+Z)`, "granary snapshot list"),
+			"/var/lib/granary", "oak", "/mnt/spare/", "", "photos photos", "archive archive")(s)
+		s.run("granary import files archive") // only salvage brings these back
+		changeAndReplicate(s)
+
+		followLastResort(s, "Preserve the disks", hooks{"systemctl stop": func(s *sandbox) { s.stopNode("oak") }})
+		followLastResort(s, "Restore a metadata snapshot", hooks{
+			"systemctl start":  func(s *sandbox) { s.startNode("oak", "granary server"); awaitPause(s) },
+			"snapshot release": confirmRecovery,
+		})
+		if _, _, err := clientOn(s, "oak", "archive").Head(s.t.Context(), "cat.jpg", ""); err != nil {
+			s.t.Errorf("an object from after the snapshot: %v", err)
+		}
+		checkRecovered(s)
 	},
 }
 
-// recoverGuide moves a cluster to new addresses, and then loses two of its three nodes.
+// recoverGuide resets one of three nodes, and then moves the cluster to new addresses.
 var recoverGuide = guide{
-	start: withReplica((*sandbox).startCluster),
+	start: (*sandbox).startCluster,
 	before: hooks{
+		"systemctl stop": func(s *sandbox) { loseNode(s, "gamma"); s.at = "gamma" },
+		"granary join": func(s *sandbox) {
+			s.at = "alpha"
+			s.startNode("gamma", "granary join TOKEN --zone lille")
+			s.awaitSettled()
+		},
 		"connect": moveCluster,
+	},
+	skip:  map[string]string{"granary join": "its hook runs it in the directory of the reset node"},
+	check: (*sandbox).awaitSettled,
+}
+
+// lastResortsGuide loses two of three nodes.
+var lastResortsGuide = guide{
+	start: withReplica((*sandbox).startCluster),
+	omit:  []string{"Preserve the disks", "Restore a metadata snapshot"}, // see snapshotsGuide
+	before: hooks{
 		"accept-loss": func(s *sandbox) {
 			s.awaitSettled()
 			loseNode(s, "beta")
 			loseNode(s, "gamma")
 			s.run("granary node accept-loss beta --yes")
-			s.define("NODE", "gamma")
+			s.define("accept-loss lille", "accept-loss gamma")
 		},
 		"layout plan": func(s *sandbox) {
 			awaitPause(s)

@@ -34,6 +34,8 @@ type Client struct {
 	Token    string
 	location string // "at URL" or "in DIR", for error messages
 	DataDir  string // empty unless the client uses the socket in that directory
+
+	hidesService bool // the default data directory exists, and was preferred to the installed service
 }
 
 // NewAdminClient returns a client for the URL in --admin or GRANARY_ADMIN_URL, or else for the admin socket
@@ -66,7 +68,9 @@ func (a *App) NewAdminClient() (*Client, error) {
 		}
 		folder = loaded.Config.Data.Dir
 	}
-	return NewSocketClient(folder), nil
+	client := NewSocketClient(folder)
+	client.hidesService = folder == config.DefaultDir && pathExists(config.SystemFile)
+	return client, nil
 }
 
 // NewSocketClient returns a client for the admin socket in a data directory.
@@ -98,6 +102,11 @@ func (c *Client) Send(r *http.Request) (*http.Response, error) {
 		return resp, nil
 	}
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
+		if c.hidesService {
+			return nil, fmt.Errorf("%w %s: start it with granary server.\nThe systemd service is a separate node, "+
+				"which commands reach from any other working directory. To give it this node's data, see "+
+				"\"Move a node into the service\" in docs/how-to/install.md", ErrNoServer, c.location)
+		}
 		return nil, fmt.Errorf("%w %s: start it with granary server, or with sudo systemctl start granary",
 			ErrNoServer, c.location)
 	}
