@@ -59,7 +59,7 @@ func TestFixtures(t *testing.T) {
 				// Its name depends on the time at which the file was unpacked.
 				c.Snapshot = c.matchOutput("snapshot list", `disk-\S+`)[0]
 			}
-			c.runCommand(0, "snapshot restore "+c.Snapshot, "")
+			c.runCommand(0, "snapshot restore --last-resort "+c.Snapshot, "")
 			nodes := c.startNodes()
 			// This half of the test runs at the newest feature level, and the other at that of the release.
 			c.await(func() error { // fails until the node has heard from all others

@@ -172,9 +172,18 @@ func (t *trial) runCommandLines(ctx context.Context, a advice) error {
 		}
 		lines = append(disasterCommand.FindAllStringSubmatch(a.text, -1), lines...)
 	}
+	startsAnew := t.cell.Scope == singleNode && strings.Contains(a.text, "give the node empty directories")
 	for _, line := range lines {
+		args := strings.Fields(line[1])
+		if startsAnew && args[0] != "salvage" {
+			return errors.Join(t.emptyDisks(m), t.initOrJoin(ctx, m))
+		}
+		if t.cell.Scope == singleNode && strings.HasPrefix(line[1], "node reset") {
+			t.violate(3, "a single node is advised to reset: %s", a.text)
+		}
+
 		var err error
-		switch args := strings.Fields(line[1]); args[0] {
+		switch args[0] {
 		case "init", "join":
 			return t.initOrJoin(ctx, m)
 		case "server":
@@ -192,6 +201,21 @@ func (t *trial) runCommandLines(ctx context.Context, a advice) error {
 		}
 	}
 	return m.start()
+}
+
+// emptyDisks stands for moving the files of a stopped node elsewhere. Only its configuration stays.
+func (t *trial) emptyDisks(m *machine) (err error) {
+	t.logf("%s gets empty directories", m.Name)
+	mounts := mountPoints(m.dir, t.settings)
+	for _, mount := range mounts {
+		paths, _ := filepath.Glob(mount + "/*")
+		for _, path := range paths {
+			if !slices.Contains(mounts, path) && filepath.Base(path) != "granary.toml" {
+				err = errors.Join(err, os.RemoveAll(path))
+			}
+		}
+	}
+	return err
 }
 
 func (t *trial) runSalvage(ctx context.Context, m *machine, args []string) error {

@@ -41,7 +41,9 @@ func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 	for name, snapshot := range snapshots {
 		f.nodes[name].signal(syscall.SIGKILL)
 		f.nodes[name].awaitExit()
-		f.run("GRANARY_DATA_DIR=" + name + " granary snapshot restore " + snapshot)
+		restore := "GRANARY_DATA_DIR=" + name + " granary snapshot restore " + snapshot
+		f.find("(?s)granary node reset.*--last-resort", "! "+restore)
+		f.run(restore + " --last-resort")
 	}
 
 	start("alpha")

@@ -77,15 +77,15 @@ func followAdvice(t *testing.T, opts NodeOptions, advice string) (salvaged strin
 				salvaged += filepath.Base(file)
 			}
 		case args[0] == "snapshot" && args[1] == "restore":
-			_, err = runRestore(t.Context(), opts.Config, args[2])
+			_, err = runRestoreWithoutFlag(t.Context(), opts.Config, args[2])
 		case args[0] == "disk" && args[1] == "adopt":
 			err = runAdopt(opts.Config, args[2])
 		case args[0] == "disk" && args[1] == "forget":
 			_, err = runOffline(t.Context(), Options{Config: opts.Config},
 				func(in *Inspection) (any, error) { return nil, in.ForgetDisk(args[2]) })
-		case m[1] == "node reset --yes":
-			_, err = runReset(t.Context(), opts.Config, true)
-		case m[1] != "server --dev":
+		case m[1] == "server --dev" && strings.Contains(advice, "give the node empty directories"):
+			err = os.Rename(opts.Config.Data.Dir, opts.Config.Data.Dir+".old")
+		default: // above all a reset, which must not be advised without a cluster to rejoin
 			err = errors.New("unexpected command")
 		}
 		if err != nil {
@@ -244,7 +244,8 @@ func TestDamagedDataDir(t *testing.T) {
 				t.Error("the node has another identity")
 			}
 			mustSucceed(t, d.watchStore())
-			expectStatusText(t, d, "granary snapshot release", tt.code != "" && tt.code != codeDiskUnrecognized)
+			isRestored := tt.code != "" && tt.code != codeDiskUnrecognized && tt.served != ""
+			expectStatusText(t, d, "granary snapshot release", isRestored)
 			mustSucceed(t, d.StopWithShortTimeout())
 			if faults := faultsOf(t, opts.Config); len(faults) > 0 {
 				t.Errorf("afterwards: %q", faults)
@@ -281,10 +282,13 @@ func TestAdviceForReplica(t *testing.T) {
 	mustSucceed(t, newTestSnapshotter(d).takeSnapshot(t.Context()))
 	mustSucceed(t, d.watchStore(), d.StopWithShortTimeout(), os.Remove(d.dir.filePath(metadataName)))
 	advice := expectRefusal(t, d.opts, codeMetadataLost)
-	if !strings.Contains(advice, "  granary node reset --yes\n  granary join TOKEN") ||
-		!regexp.MustCompile("If they are damaged too, .*granary snapshot restore").MatchString(advice) ||
+	restore := regexp.MustCompile(`If they are damaged too, .*restore (\S+) --last-resort`).FindStringSubmatch(advice)
+	if !strings.Contains(advice, "  granary node reset --yes\n  granary join TOKEN") || restore == nil ||
 		strings.Contains(advice, "No other node") || strings.Contains(advice, "granary init") {
-		t.Errorf("advice: %s", advice)
+		t.Fatalf("advice: %s", advice)
+	}
+	if _, err := runRestoreWithoutFlag(t.Context(), d.opts.Config, restore[1]); !errors.Is(err, ErrReplicated) {
+		t.Errorf("a restore without --last-resort: %v", err)
 	}
 	if _, err := runReset(t.Context(), d.opts.Config, false); !errors.Is(err, ErrNotConfirmed) {
 		t.Errorf("a reset without confirmation: %v", err)

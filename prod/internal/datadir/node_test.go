@@ -168,9 +168,16 @@ func runCheck(ctx context.Context, c config.Config, opts CheckOptions) (*CheckRe
 	})
 }
 
+// runRestore restores a snapshot, whether or not the node has replicas.
 func runRestore(ctx context.Context, c config.Config, name string) (RestoreResult, error) {
 	return runOffline(ctx, Options{Config: c}, func(in *Inspection) (RestoreResult, error) {
-		return in.RestoreSnapshot(ctx, name)
+		return in.RestoreSnapshot(ctx, name, RestoreOptions{LastResort: true})
+	})
+}
+
+func runRestoreWithoutFlag(ctx context.Context, c config.Config, name string) (RestoreResult, error) {
+	return runOffline(ctx, Options{Config: c}, func(in *Inspection) (RestoreResult, error) {
+		return in.RestoreSnapshot(ctx, name, RestoreOptions{})
 	})
 }
 

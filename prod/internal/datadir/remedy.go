@@ -245,9 +245,7 @@ type advisor struct {
 	snapshot        string // the newest one that can be restored, if any
 	snapshotPath    string
 	snapshotSummary *node.StoreSummary // nil without a snapshot
-
-	isSizeKnown, hasPeers bool
-	hasReplicas           bool // other nodes have received all of this node's data
+	redundancy
 }
 
 // newAdvisor collects what has survived. It verifies the snapshots, newest first, until one is intact.
@@ -267,13 +265,7 @@ func newAdvisor(ctx context.Context, opts Options) *advisor {
 		}
 	}
 
-	a.isSizeKnown, a.hasPeers = a.lastRun.isInCluster(), a.lastRun.hasPeers
-	a.hasReplicas = a.lastRun.hasReplicas && !a.lastRun.isOnlySource
-	for _, s := range []*node.StoreSummary{a.store, a.snapshotSummary} {
-		if s != nil && !a.isSizeKnown {
-			a.isSizeKnown, a.hasPeers, a.hasReplicas = true, s.HasPeers, s.HasReplicas && !s.IsOnlySource
-		}
-	}
+	a.redundancy = in.findRedundancy(a.store, a.snapshotSummary)
 	return a
 }
 
@@ -339,10 +331,17 @@ func (a *advisor) adviseOn(code refusal.Code) (steps []string) {
 			"read to a new folder on another disk, from which granary import can load any that are missing later:",
 			salvage)
 	}
-	if restore == "" {
-		return append(steps, a.adviseReset("No snapshot can bring this node back. Give")...)
+	switch {
+	case restore != "":
+		return append(steps, a.adviseRestore(restore)...)
+	case a.isSingleNode(), a.kind == formatfile.KindDev:
+		return append(steps, a.adviseNewCluster()...)
+	case a.isSizeKnown:
+		return append(steps, a.adviseReset("No snapshot can bring this node back. To rejoin its cluster, give")...)
 	}
-	return append(steps, a.adviseRestore(restore)...)
+	steps = append(steps, "No snapshot can bring this node back. If it was a single node, "+a.formatFreshStart()+
+		". Then create a new cluster with granary init: see docs/how-to/last-resorts.md.")
+	return append(steps, a.adviseReset("Only if it has a cluster to rejoin, give")...)
 }
 
 // adviseOnDisaster returns the exception to the rule that a replica is reset. Either argument may be empty.
@@ -352,12 +351,13 @@ func adviseOnDisaster(salvage, restore string) []string {
 		text += "first save the readable objects to another disk with `" + salvage + "`, then "
 	}
 	if restore != "" {
-		text += "run `granary snapshot restore " + restore + "` instead of the commands below, and start the node"
+		text += "run `granary snapshot restore " + restore + " --last-resort` instead of the commands below, " +
+			"and start the node"
 	} else {
 		text += "continue below all the same, because no snapshot can bring this node back"
 	}
 	return []string{"Check the other replicas, with granary status on another node.",
-		text + ": see docs/how-to/recover.md."}
+		text + ": see docs/how-to/last-resorts.md."}
 }
 
 func (a *advisor) isSnapshotNewer() bool {
@@ -405,28 +405,46 @@ func (a *advisor) adviseRestore(name string) []string {
 		"Then start the node. " + outcome}
 }
 
-// adviseReset returns the steps of a reset. opening is the start of the first sentence, up to its verb.
+// adviseReset returns the steps with which a node rejoins its cluster. opening is the start of the first sentence, up
+// to its verb.
 func (a *advisor) adviseReset(opening string) []string {
-	zone := ""
+	return []string{
+		opening + " this node an empty metadata store, " + sameFlags + ". Its blocks and the present files are kept:",
+		"granary node reset --yes",
+		"granary join TOKEN" + a.formatZoneFlag(),
+		"If the node is a service, start it before you join. Run granary node invite on another node for the token. " +
+			"If " + keyName + " is lost, this machine joins as a new node and must replace the old one: see " +
+			"docs/how-to/change-layout.md.",
+	}
+}
+
+// adviseNewCluster returns the steps for a single node that cannot be restored. It is never reset: no replica could
+// refill it, and its files may be newer than any backup, so they must stay out of the reach of the new cluster.
+func (a *advisor) adviseNewCluster() []string {
+	opening := "No snapshot can bring this node back. Its files may be newer than any backup, so " +
+		a.formatFreshStart() + ". Then start anew:"
+	if a.kind == formatfile.KindDev {
+		return []string{opening, "granary server --dev"}
+	}
+	return []string{opening, "granary init --replicas 1" + a.formatZoneFlag(),
+		"To restore a backup, add --from DEST. Otherwise the new cluster has no buckets or access keys. See " +
+			"docs/how-to/last-resorts.md."}
+}
+
+// formatFreshStart returns the advice to set the node's directories aside.
+func (a *advisor) formatFreshStart() string {
+	dirs := []string{a.path}
+	for _, root := range listBlockDirs(a.opts.Config.Data) {
+		if root != a.filePath(blocksName) {
+			dirs = append(dirs, root)
+		}
+	}
+	return "keep the contents of " + strings.Join(dirs, " and ") + " elsewhere, and give the node empty directories"
+}
+
+func (a *advisor) formatZoneFlag() string {
 	if a.opts.Config.Node.Zone == "" {
-		zone = " --zone ZONE"
+		return " --zone ZONE"
 	}
-
-	steps := []string{opening + " this node an empty metadata store, " + sameFlags +
-		". Its blocks and the present files are kept:", "granary node reset --yes"}
-	switch {
-	case a.kind == formatfile.KindDev:
-		return append(steps, "granary server --dev")
-	case a.isSizeKnown && !a.hasPeers:
-		return append(steps, "granary init --replicas 1"+zone,
-			"The new cluster has no buckets or access keys. To get them from a backup, add --from FILE.")
-	}
-
-	steps = append(steps, "granary join TOKEN"+zone, "Run granary node invite on another node for the token. If "+
-		keyName+" is lost, this machine joins as a new node and must replace the old one: see "+
-		"docs/how-to/change-layout.md.")
-	if !a.isSizeKnown {
-		steps = append(steps, "If there is no other node, create a new cluster with granary init instead of joining.")
-	}
-	return steps
+	return ""
 }

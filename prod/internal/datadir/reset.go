@@ -33,6 +33,10 @@ func (in *Inspection) ResetNode(ctx context.Context, confirmed bool) (result Res
 		return result, fmt.Errorf("%w: %s holds nothing to reset, and is ready for granary init or granary join",
 			ErrNotDataDir, in.path)
 	}
+	if !confirmed && in.findRedundancy(in.store, nil).isSingleNode() {
+		return result, fmt.Errorf("this is a single node, so it would forget all of its objects and could not get "+
+			"them back. To recover it, follow the advice of granary check instead; to start over, %w", ErrNotConfirmed)
+	}
 	if !confirmed {
 		return result, fmt.Errorf("this node would forget its cluster and all of its objects, and could get them back "+
 			"only from other nodes; its blocks, snapshots and present metadata would be kept: %w", ErrNotConfirmed)

@@ -41,6 +41,15 @@ var ErrSnapshotDamaged = errors.New("damaged snapshot")
 // ErrForeignSnapshot means that a snapshot was taken by a node with another key.
 var ErrForeignSnapshot = errors.New("the snapshot belongs to another node")
 
+// ErrReplicated means that a restore was refused because other nodes should have the data, so that a reset is safer.
+var ErrReplicated = errors.New("this node belongs to a replicated cluster")
+
+// RestoreOptions are the options of RestoreSnapshot.
+type RestoreOptions struct {
+	// LastResort allows a restore on a node whose data is replicated. It has no effect on other nodes.
+	LastResort bool
+}
+
 // RestoreResult describes a completed restore.
 type RestoreResult struct {
 	Snapshot      MetadataSnapshot
@@ -62,10 +71,11 @@ type RestoreResult struct {
 //
 // The name metadata.db stands for the present store, which is accepted although it has lost rows or its log.
 //
-// Errors: ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrSnapshotPredatesPeers, ErrDisksMissing;
+// Errors: ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrSnapshotPredatesPeers, ErrDisksMissing, ErrReplicated;
 // ErrSnapshotDamaged if granary check would reject the snapshot for more than its value files; context and file system
 // errors.
-func (in *Inspection) RestoreSnapshot(ctx context.Context, name string) (result RestoreResult, err error) {
+func (in *Inspection) RestoreSnapshot(ctx context.Context, name string, opts RestoreOptions) (result RestoreResult,
+	err error) {
 	defer func() {
 		if !errors.Is(err, ErrSnapshotDamaged) { // which says nothing about the present store
 			err = explainError(ctx, in.opts, err)
@@ -87,11 +97,12 @@ func (in *Inspection) RestoreSnapshot(ctx context.Context, name string) (result 
 	if err := in.rebuildFiles(); err != nil {
 		return result, err
 	}
-	return in.restoreSnapshot(ctx, name)
+	return in.restoreSnapshot(ctx, name, opts)
 }
 
 // restoreSnapshot implements RestoreSnapshot, once the small files of the data directory are in place.
-func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result RestoreResult, err error) {
+func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts RestoreOptions) (result RestoreResult,
+	err error) {
 	c := in.opts.Config.Data
 	result.IsCurrentStore = name == metadataName
 	result.Snapshot.Name = name
@@ -146,7 +157,16 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string) (result 
 	if in.wouldForgetPeers(summary) {
 		return result, fmt.Errorf("%w, so this node would serve old data on its own: nothing was changed; run granary "+
 			"node reset --yes and granary join TOKEN instead; if all other nodes are permanently lost, delete %s and "+
-			"repeat the restore", ErrSnapshotPredatesPeers, in.filePath(lastRunName))
+			"repeat the restore with --last-resort", ErrSnapshotPredatesPeers, in.filePath(lastRunName))
+	}
+
+	// This is the rule by which a refused start chooses its advice, so the advised command is never refused here.
+	if !opts.LastResort && in.findRedundancy(in.peekAtStore(in.filePath(metadataName)), summary).hasReplicas {
+		return result, fmt.Errorf("%w, so nothing was restored.\n"+
+			"If granary status on another node shows that the other replicas are intact, the usual way is a reset, "+
+			"which loses nothing: run granary node reset --yes, and then granary join TOKEN.\n"+
+			"If they are damaged too, read docs/how-to/last-resorts.md, and repeat this command with --last-resort",
+			ErrReplicated)
 	}
 	result.OnlyReplica = !summary.HasReplicas && !in.hadReplicas(summary)
 

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 
@@ -41,4 +42,25 @@ func (in *Inspection) wouldForgetPeers(restored *node.StoreSummary) bool {
 	return !slices.ContainsFunc(in.readMemberships(), func(m membership.StoreMembership) bool {
 		return m.HasPeers && bytes.Equal(m.Cluster, restored.Cluster)
 	})
+}
+
+// redundancy describes the other nodes of a stopped node's cluster.
+type redundancy struct {
+	isSizeKnown bool // if false, no record of the cluster has survived
+	hasPeers    bool
+	hasReplicas bool // other nodes have received all of this node's data
+}
+
+func (r redundancy) isSingleNode() bool { return r.isSizeKnown && !r.hasPeers }
+
+// findRedundancy uses the most recent record that has survived: that of the last run, the present store, or a snapshot.
+// Either argument may be nil.
+func (in *Inspection) findRedundancy(store, snapshot *node.StoreSummary) redundancy {
+	if run := in.lastRun; run.isInCluster() {
+		return redundancy{isSizeKnown: true, hasPeers: run.hasPeers, hasReplicas: run.hasReplicas && !run.isOnlySource}
+	}
+	if s := cmp.Or(store, snapshot); s != nil {
+		return redundancy{isSizeKnown: true, hasPeers: s.HasPeers, hasReplicas: s.HasReplicas && !s.IsOnlySource}
+	}
+	return redundancy{}
 }

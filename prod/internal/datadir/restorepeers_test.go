@@ -55,4 +55,6 @@ func TestAdviceDuringGrowthFromOneReplica(t *testing.T) {
 	if !strings.Contains(advice, "  granary snapshot restore "+name) || strings.Contains(advice, "node reset") {
 		t.Errorf("advice: %s", advice)
 	}
+	_, err = runRestoreWithoutFlag(ctx, first.opts.Config, name)
+	mustSucceed(t, err)
 }

@@ -36,7 +36,7 @@ func (r NodeReset) Run(a *app.App) error {
 		if done.NewIdentity {
 			a.Printf("Its key is lost, so it will be a new node.\n")
 		}
-		a.Printf("Now rejoin the cluster with granary join, or create a new one with granary init.\n")
+		a.Printf("Now rejoin the cluster with granary join. If the node is a service, start that first.\n")
 	})
 }
 

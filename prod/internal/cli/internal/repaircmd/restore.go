@@ -27,6 +27,8 @@ func (snapshotCreateCmd) Run(a *app.App) error {
 
 type snapshotRestoreCmd struct {
 	Snapshot string `arg:"" help:"Name from granary snapshot list; metadata.db accepts the present store."`
+
+	LastResort bool `help:"Restore a member of a replicated cluster, because the other replicas are damaged too."`
 }
 
 // snapshotJSON is the --json representation of a metadata snapshot.
@@ -47,7 +49,7 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 		return err
 	}
 	defer dir.Close()
-	done, err := dir.RestoreSnapshot(a.Ctx, c.Snapshot)
+	done, err := dir.RestoreSnapshot(a.Ctx, c.Snapshot, datadir.RestoreOptions{LastResort: c.LastResort})
 	if err != nil {
 		return err
 	}
