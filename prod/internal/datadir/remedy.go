@@ -422,7 +422,7 @@ func (a *advisor) adviseReset(opening string) []string {
 // refill it, and its files may be newer than any backup, so they must stay out of the reach of the new cluster.
 func (a *advisor) adviseNewCluster() []string {
 	opening := "No snapshot can bring this node back. Its files may be newer than any backup, so " +
-		a.formatFreshStart() + ". Then start anew:"
+		a.formatFreshStart() + ". Leave its configuration file in place, and start anew:"
 	if a.kind == formatfile.KindDev {
 		return []string{opening, "granary server --dev"}
 	}
