@@ -25,6 +25,8 @@ type MergeOptions struct {
 	// FormerPassword is a password or the recovery key from the time of the backup. It is used only if the account
 	// lacks the keys of the backup.
 	FormerPassword string
+	// IncludeDeleted adds the messages that had been deleted before the backup, but were still retained.
+	IncludeDeleted bool
 }
 
 // MergeResult counts the selected messages of a backup by their outcome.
@@ -32,6 +34,7 @@ type MergeResult struct {
 	Restored int
 	Present  int      // still in their mailbox
 	Moved    int      // now in another mailbox outside the trash, and therefore not restored
+	Deleted  int      // deleted before the backup, and therefore not restored
 	Problems []string // describes the messages and mailboxes that could not be restored
 }
 
@@ -49,7 +52,8 @@ func (a *Account) MergeBackup(ctx context.Context, archive Archive, o MergeOptio
 		return MergeResult{}, err
 	}
 	m := &backupMerge{account: a, saved: saved, groups: map[messageKey]*messageGroup{}}
-	if err := m.loadSavedMailboxes(NormalizeName(strings.TrimSuffix(o.Mailbox, Separator))); err != nil {
+	selection := NormalizeName(strings.TrimSuffix(o.Mailbox, Separator))
+	if err := m.loadSavedMailboxes(selection, o.IncludeDeleted); err != nil {
 		return m.result, err
 	}
 	if err := m.loadCurrentMailboxes(ctx); err != nil {
@@ -110,25 +114,36 @@ func isWithin(name, parent string) bool { return strings.HasPrefix(name+Separato
 
 // loadSavedMailboxes also loads the mailboxes outside the selection, so that a copy which a message already had
 // there is not mistaken for a move.
-func (m *backupMerge) loadSavedMailboxes(selection string) error {
+func (m *backupMerge) loadSavedMailboxes(selection string, includeDeleted bool) error {
 	boxes, err := m.saved.listMailboxes()
 	if err != nil {
 		return err
 	}
-	for _, info := range boxes {
-		isSelected := selection == "" || isWithin(info.Name, selection)
-		messages, err := m.saved.listMessages(info.ID)
-		if err != nil && isSelected {
-			m.result.Problems = append(m.result.Problems, fmt.Sprintf("%s: %v", info.Name, err))
+	for _, listing := range boxes {
+		isSelected := selection == "" || isWithin(listing.Name, selection)
+		isWanted := includeDeleted || !listing.isDeleted
+		if listing.err != nil && isSelected && isWanted {
+			m.result.Problems = append(m.result.Problems, fmt.Sprintf("%s: %v", listing.Name, listing.err))
+		}
+		if listing.isDeleted && len(listing.deleted) == 0 {
+			continue
 		}
 
-		box := savedMailbox{MailboxInfo: info}
+		messages := listing.messages
+		if includeDeleted {
+			messages = append(messages, listing.deleted...)
+			sortByUID(messages)
+		} else if isSelected {
+			m.result.Deleted += len(listing.deleted)
+		}
+
+		box := savedMailbox{MailboxInfo: listing.MailboxInfo}
 		for _, message := range messages {
 			key := messageKey{message.date, message.Size}
 			if m.groups[key] == nil {
 				m.groups[key] = &messageGroup{}
 			}
-			g, c := m.groups[key], &messageCopy{Message: message, mailbox: info.Name}
+			g, c := m.groups[key], &messageCopy{Message: message, mailbox: listing.Name}
 			g.saved = append(g.saved, c)
 			box.messages = append(box.messages, c)
 			if isSelected && !g.isSelected {

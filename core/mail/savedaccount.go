@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -37,6 +38,7 @@ type savedAccount struct {
 	created     int64                    // Unix seconds
 	partitions  map[string][]client.Item // by partition key
 	checkpoints map[string][]byte        // by object key
+	blobs       []string                 // the saved messages, sorted
 	ciphers     map[keyID]cipher.AEAD
 }
 
@@ -67,7 +69,7 @@ func (a *Account) openSavedAccount(ctx context.Context, archive Archive, formerP
 		return nil, err
 	}
 
-	s := &savedAccount{server: a.server, archive: archive, bucket: bucket, created: p.Created,
+	s := &savedAccount{server: a.server, archive: archive, bucket: bucket, created: p.Created, blobs: snapshot.messages,
 		partitions: map[string][]client.Item{}, checkpoints: map[string][]byte{}, ciphers: map[keyID]cipher.AEAD{}}
 	for _, e := range snapshot.items {
 		s.partitions[e.PK] = append(s.partitions[e.PK], client.Item{SortKey: e.SK, Values: e.Values})
@@ -139,11 +141,11 @@ func (s *savedAccount) findValue(pk, sk string) []byte {
 	return nil
 }
 
-// listMailboxes returns the mailboxes that existed at the time of the snapshot, sorted by name.
-func (s *savedAccount) listMailboxes() ([]MailboxInfo, error) {
+// loadTree returns the mailbox hierarchy at the time of the snapshot.
+func (s *savedAccount) loadTree() (*mailboxTree, error) {
 	value := s.findValue(accountPartition, treeKey)
 	if value == nil {
-		return initialTree(s.created).existingMailboxes(), nil
+		return initialTree(s.created), nil
 	}
 	stored, err := decodeUnencrypted[storedTree](value, kindTree)
 	if err != nil {
@@ -153,12 +155,67 @@ func (s *savedAccount) listMailboxes() ([]MailboxInfo, error) {
 	if err := s.decryptValue(treeKey, stored.Sealed, &t); err != nil {
 		return nil, err
 	}
-	return t.existingMailboxes(), nil
+	return &t, nil
 }
 
-// listMessages replays the saved log of a mailbox. It omits the repairs of Mailbox.updateView, which only change UIDs
+// savedListing is the content of a mailbox in a snapshot.
+type savedListing struct {
+	MailboxInfo
+	isDeleted bool
+	messages  []Message
+	// deleted has the messages that were in no mailbox any more, but whose content was still retained.
+	deleted []Message
+	err     error // why the mailbox cannot be read
+}
+
+// listMailboxes returns the mailboxes of the snapshot, followed by the deleted ones that were still retained.
+func (s *savedAccount) listMailboxes() (boxes []savedListing, err error) {
+	tree, err := s.loadTree()
+	if err != nil {
+		return nil, err
+	}
+	for _, info := range tree.existingMailboxes() {
+		boxes = append(boxes, savedListing{MailboxInfo: info})
+	}
+	for _, d := range tree.Deleted {
+		boxes = append(boxes, savedListing{MailboxInfo: d.Info, isDeleted: true})
+	}
+
+	// A move also expunges a message, so one blob can have several records. It belongs to its last mailbox.
+	isLive, lastChange := map[BlobID]bool{}, map[BlobID]uint64{}
+	for i := range boxes {
+		box := &boxes[i]
+		view, err := s.replayMailbox(box.ID)
+		if err != nil {
+			box.err = err
+			continue
+		}
+		box.deleted = view.expunged.Slice()
+		for _, m := range view.Messages.Slice() {
+			if box.isDeleted {
+				m.ModSeq = math.MaxUint64 // it has not moved on
+				box.deleted = append(box.deleted, m)
+			} else {
+				box.messages = append(box.messages, m)
+				isLive[m.Blob] = true
+			}
+		}
+		for _, m := range box.deleted {
+			lastChange[m.Blob] = max(lastChange[m.Blob], m.ModSeq)
+		}
+	}
+	for i := range boxes {
+		boxes[i].deleted = slices.DeleteFunc(boxes[i].deleted, func(m Message) bool {
+			_, hasContent := slices.BinarySearch(s.blobs, m.Blob.String()) // a purge leaves the records behind
+			return !hasContent || isLive[m.Blob] || m.ModSeq < lastChange[m.Blob]
+		})
+	}
+	return boxes, nil
+}
+
+// replayMailbox replays the saved log of a mailbox. It omits the repairs of Mailbox.updateView, which only change UIDs
 // and MODSEQs.
-func (s *savedAccount) listMessages(id MailboxID) ([]Message, error) {
+func (s *savedAccount) replayMailbox(id MailboxID) (*View, error) {
 	base, err := s.loadCheckpoint(id)
 	if err != nil {
 		return nil, err
@@ -177,7 +234,7 @@ func (s *savedAccount) listMessages(id MailboxID) ([]Message, error) {
 		}
 		rows[r.key] = r
 	}
-	return tailOf(base, rows).applyTo(base.view).Messages.Slice(), nil
+	return tailOf(base, rows).applyTo(base.view), nil
 }
 
 func (s *savedAccount) loadCheckpoint(id MailboxID) (*checkpoint, error) {

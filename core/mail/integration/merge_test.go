@@ -58,9 +58,9 @@ func TestMergeAddsOnlyMissingMessages(t *testing.T) {
 		s.want("the date", s.open(a, "Work/2020").View().Messages.At(1).Date().String(), date.String())
 		s.want("the subscription", second(a.OpenMailbox(s.ctx, "Work/2020")).Subscribed, true)
 
-		s.expectMerge(a, archive, "", mail.MergeResult{Restored: 3, Present: 4, Moved: 1})
+		s.expectMerge(a, archive, "", mail.MergeResult{Restored: 3, Present: 4, Moved: 1, Deleted: 1})
 		must(a.PurgeDeleted(s.ctx)) // the earlier deletions must not apply to the restored messages
-		s.expectMerge(a, archive, "", mail.MergeResult{Present: 7, Moved: 1})
+		s.expectMerge(a, archive, "", mail.MergeResult{Present: 7, Moved: 1, Deleted: 1})
 		s.want("the inbox", s.show(a, mail.Inbox), `1 kept \Flagged, 4 twin, 7 next, 8 junk, 9 twin`)
 		s.want("its UIDVALIDITY", second(a.OpenMailbox(s.ctx, mail.Inbox)), before)
 
@@ -136,5 +136,32 @@ func TestMergeResumes(t *testing.T) {
 		s.expectMerge(a, archive, "", mail.MergeResult{Restored: 3, Present: 100})
 		got, _ := s.readAllMail(a)
 		s.want("the mail", got, want)
+	})
+}
+
+// A backup notices a deletion only when the content disappears, and then keeps the run before. That run already lists
+// the messages as deleted, and must still return them.
+func TestMergeOfMessagesDeletedBeforeBackup(t *testing.T) {
+	play(t, func(s *scene) {
+		a := s.login(0)
+		must(a.CreateMailbox(s.ctx, "Work", ""))
+		s.add(a, mail.Inbox, "purged", "expunged", "archived", "filed")
+		inbox := s.open(a, mail.Inbox)
+		original := inbox.View().Messages.Slice()
+		must(inbox.Expunge(s.ctx, uids(1, 1)))
+		must(a.PurgeDeleted(s.ctx))
+		must(inbox.Expunge(s.ctx, uids(2, 2)))
+		second(a.Move(s.ctx, inbox, "Archive", original[2:3]))
+		second(a.Move(s.ctx, inbox, "Work", original[3:4]))
+		check(a.DeleteMailbox(s.ctx, "Work"))
+		archive, _ := s.saveMail()
+		must(a.PurgeDeleted(s.ctx))
+
+		s.expectMerge(a, archive, "", mail.MergeResult{Present: 1, Deleted: 2})
+		all := mail.MergeOptions{IncludeDeleted: true}
+		s.want("the merge", must(a.MergeBackup(s.ctx, archive, all)), mail.MergeResult{Restored: 2, Present: 1})
+		s.want("its repetition", must(a.MergeBackup(s.ctx, archive, all)), mail.MergeResult{Present: 3})
+		s.want("the inbox", s.show(a, mail.Inbox), "5 expunged")
+		s.want("the folder", s.show(a, "Work"), "1 filed")
 	})
 }

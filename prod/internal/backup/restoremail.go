@@ -40,6 +40,10 @@ func (r *Restore) RestoreMessages(ctx context.Context, account *mail.Account, o 
 	if result.Moved > 0 {
 		r.Result.Notes.Addf("messages that have moved to other folders were left there: %d", result.Moved)
 	}
+	if result.Deleted > 0 {
+		r.Result.Notes.Addf("messages that had been deleted before this run were left out: %d. To restore them, "+
+			"add --versions", result.Deleted)
+	}
 	for _, problem := range result.Problems {
 		r.Result.Failures.Addf("%s", problem)
 	}

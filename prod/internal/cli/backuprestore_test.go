@@ -66,13 +66,15 @@ func TestRestoreMailIntoRunningCluster(t *testing.T) {
 	c.run(0, "", "backup create DIR/backup --new")
 	c.run(0, "mail/"+backupMailUser, "backup list DIR/backup --files")
 	c.must(client.Delete("Taxes/2020").Wait())
+	c.run(0, "", "backup create DIR/backup")
 
 	const restore = "backup restore DIR/backup mail/" + backupMailUser
 	secret := c.s.secret + "\n" // the passphrase, and the first password
 	c.env = append(slices.Clone(c.env), "GRANARY_PASSPHRASE="+c.s.secret)
 	c.run(ExitUsage, "only adds", restore+" --replace")
 	c.run(ExitFailed, "has no mail/ben@", "backup restore DIR/backup mail/ben@example.org")
-	c.run(0, `Messages: 1 restored\.`, restore+"/Taxes")
+	c.run(0, `left out: 1\. .*--versions`, restore+"/Taxes")
+	c.run(0, `Messages: 1 restored\.`, restore+"/Taxes --versions")
 	if folder, err := client.Select("Taxes/2020", nil).Wait(); err != nil || folder.NumMessages != 1 {
 		t.Errorf("the session sees the folder as %+v, %v", folder, err)
 	}
@@ -83,5 +85,5 @@ func TestRestoreMailIntoRunningCluster(t *testing.T) {
 	c.run(ExitFailed, "no users.*--at", "mail backup restore DIR/empty")
 	c.in = "a new password\n" + secret
 	c.run(0, "", "mail user add "+backupMailUser)
-	c.run(0, `Messages: 2 restored\.`, restore)
+	c.run(0, `Messages: 2 restored\.`, restore+" --at 1")
 }

@@ -28,7 +28,7 @@ type restoreCmd struct {
 
 	At       string `placeholder:"TIME" help:"Use the last run up to a time, a duration ago (1d), or a run's number."`
 	To       string `xor:"to" placeholder:"DIR" help:"Write files to a directory, without a cluster."`
-	Versions bool   `help:"With --to, also write older versions and the trash."`
+	Versions bool   `help:"With --to, also write older versions and the trash. For mail, add deleted messages."`
 	Replace  bool   `help:"Replace existing objects, items or files."`
 	Mapping  string `xor:"to" placeholder:"FILE" help:"Append the old and new version IDs to a file."`
 	Yes      bool   `help:"Accept a rolled-back backup, and a new, public, expiring or locked bucket."`
@@ -38,8 +38,9 @@ type restoreCmd struct {
 
 // Run restores from one run into the running cluster or a directory.
 func (c restoreCmd) Run(a *app.App) error {
-	if c.Versions && c.To == "" {
-		return app.UsageError(errors.New("--versions needs --to"))
+	errVersions := app.UsageError(errors.New("--versions needs --to, or the path mail/ADDRESS"))
+	if c.Versions && c.To == "" && c.Path.Bucket != mail.DirectoryBucket {
+		return errVersions
 	}
 	if c.PasswordFile != "" && c.Path.Bucket != mail.DirectoryBucket {
 		return app.UsageError(errors.New("--password-file needs the path mail/ADDRESS"))
@@ -48,6 +49,9 @@ func (c restoreCmd) Run(a *app.App) error {
 		r, _, err := c.openSelectedRun(a, repo)
 		if err != nil {
 			return err
+		}
+		if c.Versions && c.To == "" && !r.SelectsMail(c.Path) { // an ordinary bucket can have that name
+			return errVersions
 		}
 		printExclusions(a, r.Report)
 		printRunNotes(a, r.Report)

@@ -64,7 +64,8 @@ func (c restoreCmd) restoreMessages(a *app.App, cluster adminCluster, r *backup.
 
 	merge := func(formerPassword string) error {
 		defer a.ShowProgress(func() string { return display.Size(r.Progress.Bytes.Load()) + " read from the backup" })()
-		return r.RestoreMessages(a.Ctx, account, mail.MergeOptions{Mailbox: folder, FormerPassword: formerPassword})
+		return r.RestoreMessages(a.Ctx, account,
+			mail.MergeOptions{Mailbox: folder, FormerPassword: formerPassword, IncludeDeleted: c.Versions})
 	}
 	err = merge(password)
 	if errors.Is(err, mail.ErrOtherKeys) {
