@@ -151,7 +151,7 @@ func FindShrinkages(runs []repository.Run) (open []Shrinkage) {
 func SelectMonthlyRuns(runs []repository.Run, months int) (selected []repository.RunID) {
 	seen := map[string]bool{}
 	for _, run := range slices.Backward(runs) {
-		if month := run.Start.UTC().Format("2006-01"); run.Complete && !seen[month] && len(selected) < months {
+		if month := run.Month(); run.Complete && !seen[month] && len(selected) < months {
 			seen[month], selected = true, append(selected, run.ID)
 		}
 	}

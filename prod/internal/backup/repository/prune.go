@@ -44,11 +44,13 @@ const (
 type PruneReport struct {
 	Removed, Remaining []Run
 	FreedBytes         int64
+	// Lost has the runs that should be retained, but that the index lacks. If there are any, nothing was pruned.
+	Lost []Run
 }
 
 // selectRuns splits the runs into those that Prune retains, and the others.
-func (c *catalog) selectRuns(keep int, alsoKeep []RunID) (retained, removed []storedRun) {
-	keepers := slices.AppendSeq(slices.Clone(alsoKeep), maps.Values(c.keptBy))
+func (c *catalog) selectRuns(keep int, monthly []RunID) (retained, removed []storedRun) {
+	keepers := slices.AppendSeq(slices.Clone(monthly), maps.Values(c.keptBy))
 	complete := 0
 	for i, run := range slices.Backward(c.runs) {
 		if run.Complete {
@@ -87,24 +89,24 @@ type pruner struct {
 
 // Prune removes all runs except the newest keep, the newest keep complete ones, and each kept run together with the
 // run that keeps it. Because of the safety margins, their space returns only in later calls, after a day or two.
-// The runs in alsoKeep are retained too.
+// The runs in monthly, each the last complete one of its month, are retained too.
 //
 // Errors: ErrNoRuns; ErrDamaged if it would remove a complete run, and retain only damaged ones.
-func (r *Repository) Prune(ctx context.Context, keep int, alsoKeep ...RunID) (PruneReport, error) {
+func (r *Repository) Prune(ctx context.Context, keep int, monthly ...RunID) (PruneReport, error) {
 	if keep < 1 {
 		return PruneReport{}, fmt.Errorf("cannot keep %d runs: the minimum is 1", keep)
 	}
 	var report PruneReport
 	err := r.retryIfFull(ctx, func(isFull bool) error {
 		p := &pruner{Repository: r, needed: map[content.ID]bool{}, isFull: isFull, report: &report}
-		return p.pruneRuns(ctx, keep, alsoKeep)
+		return p.pruneRuns(ctx, keep, monthly)
 	})
 	return report, err
 }
 
 // pruneRuns makes one attempt at Prune. If the destination is full, Prune deletes the reserve, a file of
 // filler, and makes a second one.
-func (p *pruner) pruneRuns(ctx context.Context, keep int, alsoKeep []RunID) (err error) {
+func (p *pruner) pruneRuns(ctx context.Context, keep int, monthly []RunID) (err error) {
 	// A backup without runs may have lost its index, and all of its content would then look like garbage.
 	if p.catalog, err = p.loadCatalog(ctx); err != nil {
 		return err
@@ -132,10 +134,24 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int, alsoKeep []RunID) (err
 		return err
 	}
 
+	// A run that only the index has lost can be recovered as long as its packs exist. The other runs stay too,
+	// because one of them may keep it, or be kept by it.
+	unindexed, err := p.listUnindexedRuns(ctx, p.catalog)
+	if err != nil {
+		return err
+	}
+	p.report.Lost = slices.DeleteFunc(unindexed, func(run Run) bool {
+		return !p.catalog.wouldRetain(run, keep, monthly)
+	})
+	if len(p.report.Lost) > 0 {
+		p.report.Remaining = describeRuns(p.catalog.runs)
+		return nil
+	}
+
 	// A restore holds a lease on the run that it reads, which is then retained too. The marking precedes the
 	// removal, because it reveals whether a usable run would remain. The damage that it finds is saved for the
 	// next run to repair.
-	retained, removed := p.catalog.selectRuns(keep, alsoKeep)
+	retained, removed := p.catalog.selectRuns(keep, monthly)
 	if retained, removed, err = p.applyLeases(ctx, retained, removed); err != nil {
 		return err
 	}
@@ -153,7 +169,7 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int, alsoKeep []RunID) (err
 		return err
 	}
 
-	// An unmarked chunk is garbage only if the marking has seen everything that is in use. In these three cases
+	// An unmarked chunk is garbage only if the marking has seen everything that is in use. In these two cases
 	// it may not have.
 	if p.hasUnknownReader {
 		p.warnf("a restore is reading an unfinished or removed run, so no space is freed until it ends")
@@ -161,13 +177,6 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int, alsoKeep []RunID) (err
 	}
 	if !allKnown {
 		p.warnf("a run has unreadable metadata, so no space is freed until that run is repaired or pruned")
-		return nil
-	}
-	if run, err := p.findUnindexedRun(ctx, keep); err != nil {
-		return err
-	} else if run != nil {
-		p.warnf(`the index lacks run %d, so no space is freed until %d later runs exist; `+
-			`"kopia index recover --commit" brings it back`, run.Number, keep)
 		return nil
 	}
 	return p.freeSpace(ctx)

@@ -305,3 +305,48 @@ func TestDestinationFilledByFailedRun(t *testing.T) {
 	}
 	check(t, verifyAll(m.open(), history, requiredRuns{1, 2}))
 }
+
+// The index loses run 2 of three. Its content must stay until it is released, if it is a kept or a monthly run.
+func TestPruneSparesOldUnindexedRun(t *testing.T) {
+	for name, tt := range map[string]struct {
+		isKept    bool
+		untilNext time.Duration
+		wantLost  []int
+	}{
+		"kept":              {true, day, []int{2}},
+		"last of its month": {false, 31 * day, []int{2}},
+		"neither":           {false, day, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMemory()
+			first := m.backUp(files{"b/a": "1"})
+			before := m.names(indexPrefix)
+			m.advance(31 * day)
+			second := m.backUp(files{"b/a": noise(100 << 10)})
+			for _, id := range m.names(indexPrefix) {
+				if !slices.Contains(before, id) {
+					delete(m.blobs, id)
+					delete(m.blobs, copyPrefix+id)
+				}
+			}
+			m.advance(tt.untilNext)
+			outcome := Outcome{Complete: true}
+			if tt.isKept {
+				outcome.Keep = []RunID{second.ID}
+			}
+			must(backUp(m.open(), files{"b/a": "3"}, outcome))
+
+			expectLost := func(want []int) {
+				t.Helper()
+				m.advance(day)
+				lost := numbers(must(m.open().Prune(ctx, 1, first.ID)).Lost)
+				if isSpared := m.totalSize("p") > 100<<10; !slices.Equal(lost, want) || isSpared != (want != nil) {
+					t.Fatalf("runs %v are reported as lost, want %v; content spared: %v", lost, want, isSpared)
+				}
+			}
+			expectLost(tt.wantLost)
+			must(m.open().ReleaseLost(ctx, []int{2}))
+			expectLost(nil)
+		})
+	}
+}

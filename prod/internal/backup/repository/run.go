@@ -29,6 +29,9 @@ type Run struct {
 	Summary  json.RawMessage `json:"summary,omitempty"` // defined by the caller
 }
 
+// Month returns the calendar month in which the run began, in UTC.
+func (r Run) Month() string { return r.Start.UTC().Format("2006-01") }
+
 // runState is the stored form of a run or checkpoint.
 type runState struct {
 	Run

@@ -21,9 +21,10 @@ func (r *Repository) listUnindexed(ctx context.Context, prefixes ...blob.ID) (ma
 	return blobs, err
 }
 
-// findUnindexedRun returns a committed run that the index has lost, and that would otherwise be retained, or nil.
-func (p *pruner) findUnindexedRun(ctx context.Context, keep int) (*storedRun, error) {
-	blobs, err := p.listUnindexed(ctx, content.PackBlobIDPrefixSpecial, content.BlobIDPrefixSession)
+// listUnindexedRuns returns the committed runs that only packs outside the index describe, oldest first. The index has
+// either lost them, or they were pruned and their packs are about to be removed.
+func (r *Repository) listUnindexedRuns(ctx context.Context, c *catalog) (unindexed []Run, err error) {
+	blobs, err := r.listUnindexed(ctx, content.PackBlobIDPrefixSpecial, content.BlobIDPrefixSession)
 	if err != nil {
 		return nil, err
 	}
@@ -33,34 +34,79 @@ func (p *pruner) findUnindexedRun(ctx context.Context, keep int) (*storedRun, er
 			uncommitted[content.SessionIDFromBlobID(id)] = true
 		}
 	}
+	isKnown := map[RunID]bool{"": true} // the snapshots of the kopia program have no ID
+	for _, run := range c.runs {
+		isKnown[run.ID] = true
+	}
+	for _, rec := range c.releases {
+		isKnown[RunID(rec.Labels["lost"])] = true
+	}
 	for id, m := range blobs {
 		if uncommitted[content.SessionIDFromBlobID(id)] {
 			continue
 		}
-		runs, err := p.readRunsInPack(ctx, m)
+		runs, err := r.readRunsInPack(ctx, m)
 		if isFault(err) { // after any other error, the pack has no run that could be recovered
 			return nil, err
 		}
 		for _, run := range runs {
-			if !p.catalog.supersedes(run, keep) {
-				return &run, nil
+			if !isKnown[run.ID] {
+				isKnown[run.ID] = true
+				unindexed = append(unindexed, run.Run)
 			}
 		}
 	}
-	return nil, ctx.Err()
+	slices.SortFunc(unindexed, func(a, b Run) int { return a.Number - b.Number })
+	return unindexed, ctx.Err()
 }
 
-// supersedes reports whether the catalog has a run, or enough later ones. Numbers repeat after a loss of the index.
-func (c *catalog) supersedes(run storedRun, keep int) bool {
+// wouldRetain reports whether Prune would retain a run that the catalog lacks.
+func (c *catalog) wouldRetain(run Run, keep int, monthly []RunID) bool {
+	isLastOfMonth, followsMonthly := run.Complete, false
 	for _, other := range c.runs {
-		if other.ID == run.ID {
+		if slices.Contains(other.Keep, run.ID) && !c.isReleased(run.ID, other.ID) {
 			return true
 		}
-		if (other.Number > run.Number || other.Start.After(run.Start)) && (other.Complete || !run.Complete) {
+		isLater := other.Number > run.Number || other.Start.After(run.Start) // numbers repeat after a loss
+		if isLater && (other.Complete || !run.Complete) {
 			keep--
+			isLastOfMonth = isLastOfMonth && other.Month() != run.Month()
+		}
+		// A run before the oldest monthly one may have been pruned while fewer months were kept.
+		if !isLater && slices.Contains(monthly, other.ID) {
+			followsMonthly = true
 		}
 	}
-	return keep <= 0
+	return keep > 0 || (isLastOfMonth && followsMonthly)
+}
+
+// ReleaseLost allows Prune to free the content of the runs in PruneReport.Lost that have the given numbers. It returns
+// the numbers that it has found.
+func (r *Repository) ReleaseLost(ctx context.Context, numbers []int) (found []int, err error) {
+	c, err := r.loadCatalog(ctx)
+	if err != nil {
+		return nil, err
+	} else if len(c.runs) == 0 {
+		return nil, ErrNoRuns
+	}
+	unindexed, err := r.listUnindexedRuns(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+
+	var releases []record
+	for _, run := range unindexed {
+		if slices.Contains(numbers, run.Number) {
+			// Like any release, the record is removed after the run in the label "by".
+			rec := r.newRecord(releaseType, []byte("{}"))
+			rec.Labels["lost"], rec.Labels["by"] = string(run.ID), string(c.runs[len(c.runs)-1].ID)
+			releases, found = append(releases, rec), append(found, run.Number)
+		}
+	}
+	if len(releases) == 0 {
+		return nil, nil
+	}
+	return found, r.retryIfFull(ctx, func(bool) error { return r.saveRecords(ctx, releases...) })
 }
 
 // readRunsInPack finds runs through a pack's own index.

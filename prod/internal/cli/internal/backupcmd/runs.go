@@ -254,6 +254,9 @@ func (c pruneCmd) pruneBackup(a *app.App, f *findings) error {
 		if err != nil {
 			return err
 		}
+		if len(report.Lost) > 0 {
+			return explainLostRuns(report.Lost)
+		}
 		result := pruneJSON{len(report.Removed), len(report.Remaining), report.FreedBytes}
 		return a.PrintResult(result, func() {
 			a.Printf("Removed %s, kept %d, and freed %s. The space of a run is freed by the prunes of later days.\n",
@@ -266,20 +269,47 @@ func (c pruneCmd) pruneBackup(a *app.App, f *findings) error {
 	})
 }
 
+func explainLostRuns(lost []repository.Run) error {
+	var numbers []int
+	for _, run := range lost {
+		numbers = append(numbers, run.Number)
+	}
+	return fmt.Errorf(`nothing was pruned, because the index has lost %s. Recover the index with "kopia index `+
+		`recover --commit", or accept the loss by pruning with --release %s`, display.Count(len(lost), "run"),
+		joinNumbers(numbers))
+}
+
 // releaseRuns applies --release. It fails if a later version has written a run, whose rules for pruning may differ.
 func (c pruneCmd) releaseRuns(a *app.App, repo *repository.Repository) error {
 	runs, err := repo.Runs(a.Ctx)
+	if err != nil {
+		return err
+	}
 	for _, run := range runs {
 		if _, err := backup.SummaryOf(run); err != nil {
 			return err
 		}
 	}
-	for _, run := range runs {
-		if err == nil && run.Kept && slices.Contains(c.Release, run.Number) {
-			err = repo.Release(a.Ctx, run.ID)
+	if len(c.Release) == 0 {
+		return nil
+	}
+
+	lost, err := repo.ReleaseLost(a.Ctx, c.Release)
+	if err != nil {
+		return err
+	}
+	for _, number := range c.Release {
+		if slices.Contains(lost, number) { // a kept run that has reused the number needs a release of its own
+			continue
+		}
+		i := slices.IndexFunc(runs, func(run repository.Run) bool { return run.Kept && run.Number == number })
+		if i < 0 {
+			printWarning(a, fmt.Sprintf("--release %d has no effect, because no such run is being kept", number))
+		} else if err := repo.Release(a.Ctx, runs[i].ID); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 type forgetCmd struct {
