@@ -84,6 +84,15 @@ func TestBackupProblemsReachStatus(t *testing.T) {
 	// Damage that a run can repair ends with that run. Other damage lasts until the affected run is pruned.
 	const damagePacks = `for f in disk/p/*/*; do echo rot | dd of="$f" bs=1 seek=999 conv=notrunc; done`
 	c.s.run(damagePacks)
+	c.run(ExitFailed, "has changed", "backup restore DIR/disk --to DIR/rescued")
+	c.expectBackupWarnings("damaged")
+
+	// If a check cannot note the damaged packs, a prune sees nothing wrong, but must not end the warning.
+	c.s.run("mkdir disk/granary.suspects.f")
+	c.run(ExitFailed, "cannot repair", "backup check DIR/disk")
+	c.s.run("rmdir disk/granary.suspects.f")
+	c.run(0, "", "backup prune DIR/disk --keep 1")
+	c.expectBackupWarnings("damaged")
 	c.run(ExitFailed, "has changed", "backup check DIR/disk")
 	c.expectBackupWarnings("damaged")
 	c.run(0, "Saved run 3", "backup create DIR/disk")

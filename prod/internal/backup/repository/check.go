@@ -17,6 +17,8 @@ type CheckReport struct {
 	Bytes    int64    // the size of the packs that were read
 	Problems []string // one for each missing or changed file of the destination
 	Damaged  []DamagedRun
+	// IsUnrecorded is set if damaged packs could not be noted at the destination, so the next run will not know them.
+	IsUnrecorded bool
 }
 
 // DamagedRun lists the files of a run that cannot be restored.
@@ -37,7 +39,9 @@ func (r *Repository) Check(ctx context.Context, progress func(doneBytes, totalBy
 	}
 	report := CheckReport{Problems: slices.Clone(r.badCopies)}
 	lost, err := r.checkPacks(ctx, &report, progress)
-	r.noteRepair(r.saveSuspects(ctx))
+	saveErr := r.saveSuspects(ctx)
+	r.noteRepair(saveErr)
+	report.IsUnrecorded = saveErr != nil
 	if err == nil {
 		err = r.checkRuns(ctx, &report, lost)
 	}

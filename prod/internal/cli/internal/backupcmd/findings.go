@@ -21,11 +21,18 @@ import (
 
 const needsUpgrade = "the status shows this problem only after granary upgrade finish"
 
+// unrecordedDamage is the finding of a command that could not note the damaged packs at the destination. Runs and
+// prunes take those packs for intact, so they recognize this text and leave it to a check to replace it.
+const unrecordedDamage = "a command without write access has found damage, so run a check before the next backup"
+
 // findings collects what a command finds out about a backup, for the cluster's status.
-type findings struct{ backupapi.FindingsReport }
+type findings struct {
+	backupapi.FindingsReport
+	hasUnrecordedDamage bool // set by a check
+}
 
 func newFindings(location string) *findings {
-	return &findings{backupapi.FindingsReport{Destination: recordName(location)}}
+	return &findings{FindingsReport: backupapi.FindingsReport{Destination: recordName(location)}}
 }
 
 // setProblem raises the warning about a topic, or ends it if the text is empty.
@@ -46,6 +53,10 @@ func (f *findings) setOutcome(topic string, err error) {
 
 // setCheckOutcome records the result of a check.
 func (f *findings) setCheckOutcome(err error) {
+	if f.hasUnrecordedDamage {
+		f.setProblem(backupapi.TopicDamage, unrecordedDamage)
+		return
+	}
 	if errors.Is(err, repository.ErrDamaged) {
 		f.setProblem(backupapi.TopicDamage, "a check has found missing or changed files")
 		return
@@ -60,7 +71,9 @@ func (f *findings) setCheckOutcome(err error) {
 // reviewDamage follows a run or a prune. If there has been any damage, it finds out whether some run still lacks
 // content. A command that has not finished may not have dealt with the damage, so it cannot end the warning.
 func (f *findings) reviewDamage(a *app.App, repo *repository.Repository, isFinished bool) {
-	if !repo.HasFoundDamage() && !(isFinished && f.isDamageRecorded(a)) {
+	known := f.listKnownDamage(a)
+	needsReview := repo.HasFoundDamage() || (isFinished && len(known) > 0)
+	if !needsReview || slices.Contains(known, unrecordedDamage) {
 		return
 	}
 	text := "some of its files are missing, changed or unreadable"
@@ -76,11 +89,28 @@ func (f *findings) reviewDamage(a *app.App, repo *repository.Repository, isFinis
 	f.setProblem(backupapi.TopicDamage, text)
 }
 
-func (f *findings) isDamageRecorded(a *app.App) bool {
-	isDamage := func(found statusapi.BackupFinding) bool { return found.Topic == backupapi.TopicDamage }
-	return slices.ContainsFunc(listDestinations(a), func(d statusapi.BackupDestination) bool {
-		return d.Destination == f.Destination && slices.ContainsFunc(d.Findings, isDamage)
-	})
+// listKnownDamage returns the texts of the cluster's findings about damage in this backup.
+func (f *findings) listKnownDamage(a *app.App) (texts []string) {
+	for _, d := range listDestinations(a) {
+		isThisDisk := d.Repository == f.Repository || d.Repository == ""
+		for _, found := range d.Findings {
+			isRelevant := isThisDisk || found.Text != unrecordedDamage
+			if d.Destination == f.Destination && found.Topic == backupapi.TopicDamage && isRelevant {
+				texts = append(texts, found.Text)
+			}
+		}
+	}
+	return texts
+}
+
+// reportReadDamage tells the cluster, if there is one, about the damage that a restore has met.
+func (d Destination) reportReadDamage(a *app.App, repo *repository.Repository) {
+	if repo.HasFoundDamage() {
+		f := newFindings(d.Location)
+		f.Repository = repo.ID()
+		f.setProblem(backupapi.TopicDamage, unrecordedDamage)
+		f.trySendReport(a)
+	}
 }
 
 // reviewShrinkages records and prints the buckets that have shrunk without the owner's agreement.

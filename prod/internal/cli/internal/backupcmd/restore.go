@@ -46,6 +46,7 @@ func (c restoreCmd) Run(a *app.App) error {
 		return app.UsageError(errors.New("--password-file needs the path mail/ADDRESS"))
 	}
 	return c.withRepository(a, readOnly, func(repo *repository.Repository) error {
+		defer c.reportReadDamage(a, repo)
 		r, _, err := c.openSelectedRun(a, repo)
 		if err != nil {
 			return err

@@ -131,6 +131,7 @@ func (c checkCmd) checkBackup(a *app.App, f *findings) error {
 			total.Store(totalBytes)
 		})
 		stop()
+		f.hasUnrecordedDamage = report.IsUnrecorded
 		runs, err := repo.Runs(a.Ctx)
 		isUnfinished := failure != nil && !errors.Is(failure, repository.ErrDamaged)
 		if err != nil || isUnfinished {
