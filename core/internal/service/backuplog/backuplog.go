@@ -238,13 +238,13 @@ func (h history) withRun(run Run) history {
 
 // isOverdue reports whether the last run is more than one and a half intervals old. The interval is at least a day. It
 // is the second longest of the recent ones, which allows for weekends but ignores a single outage, or a week until two
-// are known.
+// are known. A run that is as far in the future was dated by a wrong clock, and may have any age.
 func (h history) isOverdue(now time.Time) bool {
 	interval, intervals := 7*day, h.listIntervals()
 	if len(intervals) >= 2 {
 		interval = max(day, intervals[len(intervals)-2])
 	}
-	return len(h.Runs) > 0 && now.Sub(time.Unix(h.Runs[0].Ended, 0).UTC()) > interval*3/2
+	return len(h.Runs) > 0 && now.Sub(time.Unix(h.Runs[0].Ended, 0).UTC()).Abs() > interval*3/2
 }
 
 // listIntervals returns the times between the recent runs, shortest first.

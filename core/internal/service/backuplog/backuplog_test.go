@@ -43,3 +43,13 @@ func TestCheckStandsInForVerification(t *testing.T) {
 		t.Errorf("%+v does not become unverified at %v", c, due)
 	}
 }
+
+func TestRunInFutureIsOverdue(t *testing.T) {
+	now := time.Unix(1e9, 0).UTC()
+	for ahead, want := range map[time.Duration]bool{time.Hour: false, 365 * day: true} {
+		h := history{}.withRun(Run{Ended: now.Add(ahead).Unix()})
+		if got := h.isOverdue(now); got != want {
+			t.Errorf("a run that is %v ahead is overdue: %v, want %v", ahead, got, want)
+		}
+	}
+}
