@@ -63,6 +63,7 @@ func TestNestedBackupHidesNoOtherObject(t *testing.T) {
 		f.put(key, "ordinary")
 	}
 	f.put("s3/xw2026", "ordinary")
+	f.put("s3/reading-202612310800", "ordinary")
 	f.put("other/kopia.repository", `{"tool":"kopia"}`)
 	f.put("other/granary.repository", `{"tool":"granary"}`)
 	ordinary := f.fakeCluster.String()

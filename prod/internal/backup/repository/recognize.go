@@ -17,14 +17,16 @@ const (
 	KeysRole                  // either copy of the keys
 	PackRole                  // a pack
 	EpochRole                 // a marker of the index, whose name is short enough for an ordinary file to have it too
+	LeaseRole                 // the lease of a restore, whose name an ordinary file with a timestamp can have too
 	OtherRole                 // the index, or another marker; Kopia can rebuild these from the keys and the packs
 )
 
 // fileRoles has one group for each role, in their order.
 var fileRoles = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(?:((?:kopia|granary)\.repository)|([pq][0-9a-f]{32}-s[0-9a-f]+)|` +
-		`(c?x[ew][0-9]+)|(s[0-9a-f]{32}-s[0-9a-f]+|c?x[nrs][0-9_]+_[0-9a-f]{32}[-0-9a-fs]*|` +
-		leasePrefix + `[0-9a-f]{12}|granary\.(?:checking|clock|future|repacked|reserve|suspects)))$`)
+		`(c?x[ew][0-9]+)|(` + leasePrefix + `[0-9a-f]{12})|` +
+		`(s[0-9a-f]{32}-s[0-9a-f]+|c?x[nrs][0-9_]+_[0-9a-f]{32}[-0-9a-fs]*|` +
+		`granary\.(?:checking|clock|future|repacked|reserve|suspects)))$`)
 })
 
 // RecognizeName returns the role of the file at a slash-separated path, and the path of its repository's keys. It knows
@@ -52,8 +54,12 @@ func RecognizeName(path string) (role FileRole, keysPath string) {
 
 // RecognizeContent reports whether granary has written a file with KeysRole or PackRole. Other programs that use Kopia
 // give their files the same names. It reads only the beginning, and returns false after an error. For
-// EpochRole, it can tell only whether the file is one of Kopia's markers.
+// EpochRole, it can tell only whether the file is one of Kopia's markers, and for LeaseRole, whether it is empty.
 func RecognizeContent(role FileRole, file io.Reader) bool {
+	if role == LeaseRole {
+		_, err := io.ReadFull(file, make([]byte, 1))
+		return err == io.EOF
+	}
 	if role == EpochRole {
 		const markerBytesMax = 64
 		data, err := io.ReadAll(io.LimitReader(file, markerBytesMax))
