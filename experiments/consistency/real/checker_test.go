@@ -135,6 +135,17 @@ func TestHistoryWithoutPutsIsAnError(t *testing.T) {
 	}
 }
 
+func TestFailedReadsAreReported(t *testing.T) {
+	for _, read := range []check.Op{getOp(1), {Kind: check.Get, Outcome: check.Unknown}} {
+		r := checkSequence(t, 0, []check.Op{putOp(1, "", check.OK), read, getOp(1), getOp(1)})
+		r.scenario = noFaults
+		table := formatTable([]result{r})
+		if want := read.Outcome != check.OK; strings.Contains(table, "of 3 reads failed") != want {
+			t.Errorf("want a warning: %v, got:\n%s", want, table)
+		}
+	}
+}
+
 func TestOnlyGranaryAndControlsFailTheCommand(t *testing.T) {
 	forbidden := map[string][]column{
 		"read-after-write": {stale, twoWinners, nonlinearCAS, lost, invalid, unreadable},

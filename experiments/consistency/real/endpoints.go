@@ -43,7 +43,11 @@ func (o *options) checkEndpoints(ctx context.Context) (results []result, descrip
 	}
 	defer func() {
 		// The cleanup also follows an interruption.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.duration+time.Minute)
+		limit := o.duration + time.Minute
+		if ctx.Err() != nil {
+			fmt.Fprintf(os.Stderr, "Cleaning up, for at most %v\n", limit)
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 		defer cancel()
 		if failure := t.cleanUp(ctx, isNewBucket); failure != nil {
 			err = errors.Join(err, fmt.Errorf("the cleanup failed, so delete what remains under %s in bucket %s: %w",

@@ -51,7 +51,28 @@ func formatTable(results []result) string {
 		}
 	}
 	table.Flush()
-	return text.String() + "\n" + legend
+	return text.String() + "\n" + formatFailedReads(results) + legend
+}
+
+// formatFailedReads returns a warning for each run of no-faults in which reads failed. Failed requests violate nothing,
+// so a store that was down until the final reads would otherwise look like a consistent one.
+func formatFailedReads(results []result) (text string) {
+	for _, r := range results {
+		var sent, answered int
+		for _, key := range r.keys {
+			answered += key.reads
+			for _, op := range key.ops {
+				if op.Kind == check.Get {
+					sent++
+				}
+			}
+		}
+		if r.scenario == noFaults && answered < sent {
+			text += fmt.Sprintf("\nWarning: %d of %d reads failed in a run of %s on %s, and could not be checked.\n",
+				sent-answered, sent, r.scenario, r.store)
+		}
+	}
+	return text
 }
 
 // saveProofs returns a short proof for each cell of the table that has violations. For each, it writes porcupine's
