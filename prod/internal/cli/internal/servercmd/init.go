@@ -417,7 +417,10 @@ func awaitLayout(a *app.App, server *app.Client, s statusapi.Status) statusapi.S
 
 		tolerance := faultToleranceAfterJoin(s)
 		known := tolerance == nil || tolerance.Survives != ""
-		if (s.Ready && known) || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
+
+		// The status is not one snapshot. A node that became ready while it was collected still lacks its partitions.
+		hasLayout := slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Partitions > 0 })
+		if (s.Ready && known && hasLayout) || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
 			break
 		}
 
