@@ -123,9 +123,9 @@ func (d *Disk) Flush() error {
 	return os.NewSyscallError("syncfs", unix.Syncfs(int(root.Fd())))
 }
 
-// Unmount waits until the loop device is gone too. Until then, a new mount would get the same file system, with all
-// that it has cached. No process may have files open on the disk.
-func (d *Disk) Unmount(ctx context.Context) error {
+// Close unmounts a disk that will not be mounted again. The kernel frees the loop device once no mount namespace has a
+// copy of the mount, which can be much later. No process may have files open on the disk.
+func (d *Disk) Close(ctx context.Context) error {
 	if d.device == "" {
 		return nil
 	}
@@ -134,8 +134,19 @@ func (d *Disk) Unmount(ctx context.Context) error {
 	if err := cluster.Poll(ctx, pollInterval, func() error { return unix.Unmount(d.MountPoint, 0) }); err != nil {
 		return fmt.Errorf("unmount %s: %w", d.MountPoint, err)
 	}
-	device := d.device
 	d.device = ""
+	return nil
+}
+
+// Unmount is like Close, but waits until the loop device is gone too. Until then, a new mount would get the same file
+// system, with all that it has cached.
+func (d *Disk) Unmount(ctx context.Context) error {
+	device := d.device
+	if err := d.Close(ctx); err != nil || device == "" {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
 	return cluster.Poll(ctx, pollInterval, func() error {
 		if d.isBackingFileOf(device) {
 			return fmt.Errorf("%s is still attached to %s", d.Image, device)

@@ -135,7 +135,7 @@ func (b *testbed) close(ctx context.Context) (err error) {
 		err = b.cluster.Close()
 	}
 	for _, disk := range b.disks {
-		err = errors.Join(err, disk.Unmount(ctx))
+		err = errors.Join(err, disk.Close(ctx))
 	}
 	if b.network != nil {
 		err = errors.Join(err, b.network.Shutdown())
