@@ -42,7 +42,7 @@ func TestFailedAssertionFailsTheRequest(t *testing.T) {
 	w.mustRun(t, time.Minute)
 	for i := range w.Machines {
 		_, status := sendAdminRequest(t, w, i, "GET", "/v1/status", "", nil)
-		if strings.Count(status, "(failures: 1)") != 1 {
+		if strings.Count(status, `(failures: 1)"`) != 1 { // the end of a title
 			t.Errorf("node %d does not warn once: %s", i, status)
 		}
 	}

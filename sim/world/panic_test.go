@@ -15,7 +15,7 @@ func TestPanicIsReported(t *testing.T) {
 	env.Go("task", func() { _ = rt.Guard(env, "task", func() error { panic(rt.InjectedPanic("bug")) }) })
 	c.run(time.Minute)
 	for i := range nodes {
-		if status := c.call(i, "GET", "/v1/status", ""); strings.Count(status, "(panics: 1)") != 1 {
+		if status := c.call(i, "GET", "/v1/status", ""); strings.Count(status, `(panics: 1)"`) != 1 {
 			t.Errorf("node %d does not warn once: %s", i, status)
 		}
 	}
