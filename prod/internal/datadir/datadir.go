@@ -233,8 +233,10 @@ func checkOwner(path string) error {
 func (dd *dataDir) filePath(name string) string { return filepath.Join(dd.path, name) }
 
 // writeDurable atomically and durably writes a file that only its owner can read.
-func writeDurable(path, content string) error {
-	return durable.WriteFile(path, []byte(content),
+func writeDurable(path, content string) error { return writeDurableIn(durable.Dir{}, path, content) }
+
+func writeDurableIn(dir durable.Dir, path, content string) error {
+	return dir.WriteFile(path, []byte(content),
 		func(step string) error { return point.Pass("datadir/file-" + step) })
 }
 

@@ -16,6 +16,7 @@ import (
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/prod/internal/bolt"
+	"granary/prod/internal/durable"
 )
 
 // lastRun is the content of the file LASTRUN: a state that the metadata store has durably reached. It reveals an older
@@ -130,11 +131,24 @@ func (r *runRecorder) readState() (now lastRun, summary node.StoreSummary, err e
 }
 
 // saveIfChanged writes the file. A node without a cluster has nothing to lose, and writes nothing.
-func (r *runRecorder) saveIfChanged(now lastRun) error {
+// checkPresence is dataDir.checkPresence.
+func (r *runRecorder) saveIfChanged(now lastRun, checkPresence func() error) error {
 	if !now.isInCluster() || r.saved.encode() == now.encode() {
 		return nil
 	}
-	err := writeChecksummedFile(r.path, now.encode())
+
+	// The directory is opened before it is checked, so that an unmount after the check cannot redirect the write.
+	dir, err := durable.OpenDir(filepath.Dir(r.path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := checkPresence(); err != nil {
+		return err
+	}
+
+	text := now.encode()
+	err = writeDurableIn(dir, r.path, formatChecksum(text)+text)
 	if err == nil {
 		r.saved = now
 	}
@@ -183,5 +197,5 @@ func (st *Storage) watchStore() error {
 	if err := st.dir.checkPresence(); err != nil {
 		return err
 	}
-	return errors.Join(st.updateHold(summary), st.recorder.saveIfChanged(now))
+	return errors.Join(st.updateHold(summary), st.recorder.saveIfChanged(now, st.dir.checkPresence))
 }

@@ -19,11 +19,16 @@ import (
 // Errors: file system errors and errors from step. The previous file is then unchanged, unless the rename has
 // already happened.
 func WriteFile(path string, content []byte, step func(name string) error) error {
-	temp, err := CreateScratchFile(path + ".tmp")
+	return Dir{}.WriteFile(path, content, step)
+}
+
+// WriteFile is like the function WriteFile.
+func (d Dir) WriteFile(path string, content []byte, step func(name string) error) error {
+	temp, err := d.createScratchFile(path + ".tmp")
 	if err != nil {
 		return err
 	}
-	return replaceFile(path, temp, step, func(w io.Writer) error {
+	return d.replaceFile(path, temp, step, func(w io.Writer) error {
 		_, err := w.Write(content)
 		return err
 	})
@@ -33,8 +38,10 @@ func WriteFile(path string, content []byte, step func(name string) error) error 
 // mode 0600. A symbolic link at the path is replaced, and its target is not touched.
 //
 // Errors: file system errors.
-func CreateScratchFile(path string) (*os.File, error) {
-	dir := Dir{}.NoFollow()
+func CreateScratchFile(path string) (*os.File, error) { return Dir{}.createScratchFile(path) }
+
+func (d Dir) createScratchFile(path string) (*os.File, error) {
+	dir := d.NoFollow()
 	if dir.IsSymlink(path) {
 		if err := dir.Remove(path); err != nil {
 			return nil, err
@@ -50,11 +57,11 @@ func WriteStream(path string, write func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(path, temp, func(string) error { return nil }, write)
+	return Dir{}.replaceFile(path, temp, func(string) error { return nil }, write)
 }
 
 // replaceFile fills and closes the empty file temp, and renames it to path.
-func replaceFile(path string, temp *os.File, step func(name string) error, write func(io.Writer) error) error {
+func (d Dir) replaceFile(path string, temp *os.File, step func(name string) error, write func(io.Writer) error) error {
 	err := step("created")
 	if err == nil {
 		err = write(temp)
@@ -68,15 +75,15 @@ func replaceFile(path string, temp *os.File, step func(name string) error, write
 		err = step("synced")
 	}
 	if err == nil {
-		err = os.Rename(temp.Name(), path)
+		err = d.Rename(temp.Name(), path)
 	}
 	if err != nil {
-		return errors.Join(err, os.Remove(temp.Name()))
+		return errors.Join(err, d.Remove(temp.Name()))
 	}
 	if err := step("renamed"); err != nil {
 		return err
 	}
-	return SyncDir(filepath.Dir(path))
+	return d.SyncDir(filepath.Dir(path))
 }
 
 // MkdirAll durably creates a directory and its missing parents, with mode 0700. It does nothing if path exists.
