@@ -15,7 +15,7 @@ import (
 	"granary/sim/sched"
 )
 
-// objectAccess is what a principal may do with the objects of a bucket.
+// objectAccess holds a principal's permissions on the objects of a bucket.
 type objectAccess struct{ read, write bool }
 
 // checkPermissions compares the permissions of a principal on a bucket with the expected ones.
