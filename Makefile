@@ -85,7 +85,7 @@ schema: ## Record the stored and transmitted formats of an unreleased feature le
 schema-release: ## Freeze the formats of this build's feature level for good
 	$(GO) test -vet=off ./sim/tools/internal/lint -run TestSchema -release
 
-check: ## Run gofmt, vet, the determinism analyzer, staticcheck and the vulnerability scan
+check: ## Run gofmt, vet, the determinism analyzer, staticcheck and, unless NO_SCAN=1, the vulnerability scan
 	@! gofmt -l $(filter-out $(BIN)/,$(wildcard */)) | grep . || { echo "run gofmt -w on these"; exit 1; }
 	@! git grep -nE '^(<<<<<<<|>>>>>>>) ' || { echo "finish merging these"; exit 1; }
 	$(GO) vet ./...
@@ -93,7 +93,7 @@ check: ## Run gofmt, vet, the determinism analyzer, staticcheck and the vulnerab
 	$(GO) test -vet=off -run '^TestDeterminism$$' ./sim/tools/internal/lint
 	$(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
 	$(GO) run ./sim/tools/detlint -funcs
-	@$(MAKE) --no-print-directory vulnerabilities
+	$(if $(NO_SCAN),,@$(MAKE) --no-print-directory vulnerabilities)
 
 vulnerabilities: ## Scan the binary for known vulnerabilities (GOVULNDB selects the database)
 vulnerabilities: DB := $(addprefix -db ,$(GOVULNDB))
@@ -102,7 +102,7 @@ vulnerabilities:
 	@GOBIN=$(CURDIR)/$(BIN) $(GO) install golang.org/x/vuln/cmd/govulncheck@v1.11.0
 	@if $(BIN)/govulncheck $(DB) -version 2>/dev/null | grep -q '^DB updated'; then \
 		$(BIN)/govulncheck $(DB) -mode binary $(BIN)/granary; \
-	else echo "not checked for known vulnerabilities: the database is out of reach; GOVULNDB may name a copy"; fi
+	else echo "not checked: the database of vulnerabilities is out of reach; GOVULNDB may name a copy"; fi
 
 ##@ Simulation and fuzzing
 
@@ -162,6 +162,11 @@ e2e: next-level ## Test real processes with real clients while nodes are killed
 	$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next
+
+.PHONY: upgrades
+upgrades: next-level ## Upgrade a cluster from every recorded release to this build
+	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
+	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next -only upgrade -all-releases
 
 # The processor of a Raspberry Pi 5. QEMU 7 fails; see findings/qemu-user-large-shared-map.sh.
 QEMU ?= qemu-aarch64 -cpu cortex-a76
@@ -362,9 +367,17 @@ fixtures: ## Write the data directories of RELEASE=X.Y.Z that all later builds m
 		-granary '$(abspath $(BIN))/granary-fixtures'
 	$(GO) test -vet=off -count=1 -run . ./prod/compat
 
-record-release: RELEASE = $(shell sed -n 's/^const Release = "\(.*\)"/\1/p' prod/internal/cli/version.go)
+release-checks record-release: RELEASE = $(shell sed -n 's/^const Release = "\(.*\)"/\1/p' prod/internal/cli/version.go)
+CHECK_TABLE = bench/results/releases/$(RELEASE).md
+
+.PHONY: release-checks
+release-checks: ## Run or resume all checks of a release; ONLY selects some, and AGAIN discards results (needs root)
+	@$(GO) run ./bench release -table $(CHECK_TABLE) -only '$(ONLY)' -again '$(AGAIN)'
+
 record-release: build ## Record the last commit as the release that prod/internal/cli/version.go names
 	@[ -z "$$(git status --porcelain)" ] || { echo "commit your changes first"; exit 1; }
+	@[ -f $(CHECK_TABLE) ] && ! grep -E '[|] (pending|failed) [|]' $(CHECK_TABLE) || \
+		{ echo "run make release-checks first"; exit 1; }
 	@[ -d prod/compat/testdata/$(RELEASE) ] || { echo "run make fixtures RELEASE=$(RELEASE) first"; exit 1; }
 	@grep -qw "^$$($(BIN)/granary version | sed -n 's/^feature level: *//p')" sim/tools/internal/lint/schema/released.txt || \
 		{ echo "run make schema-release first"; exit 1; }

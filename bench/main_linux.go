@@ -8,6 +8,7 @@ import (
 	"granary/bench/internal/harness"
 	"granary/bench/internal/mail"
 	"granary/bench/internal/mail/compare"
+	"granary/bench/internal/release"
 	"granary/bench/internal/scale"
 	"granary/bench/internal/soak"
 )
@@ -23,6 +24,7 @@ func init() {
 		{Name: "mail", Main: mail.Main, Summary: "measure IMAP and LMTP, side by side with Dovecot"},
 		{Name: "mail-sort", Main: compare.SortMain, Summary: "compare SORT and THREAD with Dovecot's"},
 		{Name: "mail-compare", Main: compare.Main, Summary: "compare the MIME parsing of [FILE...] with Dovecot's"},
+		{Name: "release", Main: release.Main, Summary: "run all checks of a release, and record their results"},
 		{Name: "scale", Main: scale.Main, Summary: "measure requests, background jobs and idle nodes as a store grows"},
 		{Name: "soak", Main: soak.Main, Summary: "check that resource usage stays flat under churn and restarts"},
 	}...)

@@ -16,7 +16,7 @@ func TestPageHasRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range trialLabels() {
+	for _, name := range TrialLabels() {
 		if !strings.Contains(string(text), "\n| "+name+" |") {
 			t.Errorf("%s has no row for %s", resultsPage, name)
 		}

@@ -42,7 +42,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.StringVar(&s.cacheDir, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
 	h.Flags.IntVar(&s.fileCount, "files", 1000, "small files that each client stores; messages for mbsync")
 	only := h.Flags.String("only", "", "what to run, separated by commas; mail: all of mail; empty: all of "+
-		strings.Join(trialLabels(), ","))
+		strings.Join(TrialLabels(), ","))
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
@@ -127,7 +127,8 @@ func allTrials() (all []trial) {
 	return all
 }
 
-func trialLabels() (names []string) {
+// TrialLabels returns the names that -only accepts for single trials, in execution order.
+func TrialLabels() (names []string) {
 	for _, t := range allTrials() {
 		names = append(names, t.label())
 	}

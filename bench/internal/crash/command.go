@@ -61,7 +61,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 			continue
 		}
 		if err := part.run(ctx, o); errors.Is(err, errors.ErrUnsupported) && *only == "" {
-			o.Logf("skipping %s: %v", part.name, err)
+			fmt.Printf("not checked: %s: %v\n", part.name, err)
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", part.name, err)
 		}

@@ -34,12 +34,11 @@ const (
 // reserve used up. Writes must succeed again once the disk is enlarged, and once the
 // space of deleted objects has been reclaimed.
 //
-// It requires root; otherwise it prints a note and returns nil.
+// Errors: errors.ErrUnsupported without root.
 func CheckFullDisk(ctx context.Context, o Options) (err error) {
 	folder := filepath.Join(o.Folder, "full")
 	if os.Getuid() != 0 {
-		o.Logf("skipping the full-disk test: mounting a tmpfs requires root")
-		return nil
+		return fmt.Errorf("%w: mounting a tmpfs needs root", errors.ErrUnsupported)
 	}
 	if err := os.Mkdir(folder, 0o700); err != nil {
 		return err

@@ -52,7 +52,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	r := &runner{options: o, dir: h.Dir, builds: map[template]func() error{}}
 	err := r.runMatrix(ctx, h)
 	if errors.Is(err, errNoSandbox) && os.Getuid() != 0 {
-		fmt.Printf("skipped all cells, which need root or unprivileged user namespaces: %v\n", errNoSandbox)
+		fmt.Printf("not checked: all cells need root or unprivileged user namespaces: %v\n", errNoSandbox)
 		return nil
 	}
 	return err

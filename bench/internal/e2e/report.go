@@ -44,7 +44,7 @@ func (r *stepReport) runStep(name string, f func() error) bool {
 // skipStep prints and counts a step that cannot run on this machine.
 func (r *stepReport) skipStep(name, why string) {
 	r.skipped++
-	fmt.Fprintf(r.out, "SKIP              %s: %s\n", name, why)
+	fmt.Fprintf(r.out, "not checked:      %s: %s\n", name, why)
 }
 
 // printNote prints an informational line.

@@ -1,0 +1,91 @@
+//go:build linux
+
+package release
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"granary/bench/internal/clients"
+)
+
+// check is one row of the table: a command that must succeed before a release.
+type check struct {
+	// name has the form GROUP/PART if a long check is divided, so that an interruption loses only one part.
+	name    string
+	command []string
+	// requirements are the programs, and possibly rootRequirement, without which the command cannot start or would
+	// silently test less. A command that reports its own omissions with notCheckedPrefix need not list them.
+	requirements []string
+}
+
+const (
+	rootRequirement  = "root"
+	simulationShards = 4
+)
+
+// makeCheck returns a check that runs make with the given arguments, which are separated by spaces.
+func makeCheck(name, arguments string, requirements ...string) check {
+	return check{name, strings.Fields("make " + arguments), requirements}
+}
+
+// allChecks returns the checks of a release, roughly with the quickest first.
+func allChecks() []check {
+	all := []check{
+		makeCheck("check", "check NO_SCAN=1"),
+		makeCheck("vulnerabilities", "vulnerabilities"),
+		makeCheck("check-chart", "check-chart", "helm"),
+		makeCheck("consistency-real", "consistency-real", rootRequirement),
+		makeCheck("mutants", "mutants"),
+		makeCheck("e2e", "e2e"),
+		makeCheck("upgrades", "upgrades"),
+		makeCheck("reproducible", "reproducible"),
+		makeCheck("hostile", "hostile"),
+		makeCheck("check-arm64", "check-arm64", "qemu-aarch64"),
+		makeCheck("check-console", "check-console", "node", "npm", "chromium"),
+		makeCheck("check-package", "check-package", "npm"),
+		makeCheck("check-containers", "check-containers", "npm"),
+		makeCheck("race", "race", "gcc"),
+		makeCheck("crash", "crash", rootRequirement, "nft", "mkfs.xfs"),
+		makeCheck("test-long", "test-long",
+			rootRequirement, "python3", "zstd", "kopia", "caddy", "nginx", "nft", "dpkg-deb"),
+		makeCheck("damage", "damage"),
+		makeCheck("spec", "spec ALL=1", "spin", "gcc"),
+		makeCheck("soak", "soak TIME=1h"),
+	}
+	for i := 1; i <= simulationShards; i++ {
+		all = append(all, makeCheck(fmt.Sprint("sim/", i), fmt.Sprintf("sim SHARD=%d/%d", i, simulationShards)))
+	}
+	for _, label := range clients.TrialLabels() {
+		all = append(all, makeCheck("clients/"+label, "clients ONLY="+label, rootRequirement))
+	}
+	return all
+}
+
+// selectChecks returns the checks that a comma-separated list of names and groups selects, in the order of that list.
+func selectChecks(all []check, list string) (selected []check, err error) {
+	for _, name := range strings.FieldsFunc(list, func(r rune) bool { return r == ',' }) {
+		matches := slices.DeleteFunc(slices.Clone(all), func(c check) bool {
+			return c.name != name && !strings.HasPrefix(c.name, name+"/")
+		})
+		if len(matches) == 0 {
+			return nil, fmt.Errorf("there is no check named %q; the table lists them all", name)
+		}
+		selected = append(selected, matches...)
+	}
+	return selected, nil
+}
+
+// missingRequirements returns the requirements that this machine does not meet.
+func (c check) missingRequirements() []string {
+	return slices.DeleteFunc(slices.Clone(c.requirements), func(name string) bool {
+		if name == rootRequirement {
+			return os.Geteuid() == 0
+		}
+		_, err := exec.LookPath(name)
+		return err == nil
+	})
+}
