@@ -446,16 +446,15 @@ func TestUnacknowledgedWriteInChangeFeed(t *testing.T) {
 	}
 }
 
-// A write can be replaced on its coordinator's replica before that has stored it, and be acknowledged with its vote.
-// The change must then survive the loss of the only other replica that has voted for it.
-func TestReplacedWriteIsInChangeFeed(t *testing.T) {
-	c := newTestCluster(t, 1, 1<<20)
-	a, b, last := c.nodes[0], c.nodes[1], c.nodes[2]
+// overtakeSlowPut starts a write of "k" on the first node, and replaces it before that node's replica has stored it.
+// The write does not reach the last node. finish waits until it is acknowledged.
+func overtakeSlowPut(c *testCluster) (finish func()) {
+	a, last := c.nodes[0], c.nodes[2]
 	a.writes("warm-up", "1")
 	last.writes("warm-up", "1")
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
 	if err := c.Model.Degrade("b", "a", netsim.Degradation{Delay: time.Second}); err != nil {
-		t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	end := c.inject(requestFault{from: a, to: "c", method: writeMethod})
 
@@ -470,12 +469,40 @@ func TestReplacedWriteIsInChangeFeed(t *testing.T) {
 	})
 	c.Run(roundTrip)
 	last.writes("k", "22")
-	a.must(func(context.Context, *Store) error { return slow.Wait() })
+	return func() {
+		a.must(func(context.Context, *Store) error { return slow.Wait() })
+		end()
+	}
+}
+
+// A write can be replaced on its coordinator's replica before that has stored it, and be acknowledged with its vote.
+// The change must then survive the loss of the only other replica that has voted for it.
+func TestReplacedWriteIsInChangeFeed(t *testing.T) {
+	c := newTestCluster(t, 1, 1<<20)
+	a, b := c.nodes[0], c.nodes[1]
+	finish := overtakeSlowPut(c)
+	finish()
 	b.crash()
-	end()
 
 	if got, want := a.changes(bucket.Notifier), "put k 1 put k 2"; got != want {
 		t.Errorf("the feed has %q, want %q", got, want)
 	}
 	a.expectContent("k", []byte("22"))
+}
+
+// The coordinator's late entry for a replaced write does not repeat a change that the consumer has already taken.
+func TestReplacedWriteIsReportedOnce(t *testing.T) {
+	c := newTestCluster(t, 1, 1<<20)
+	finish := overtakeSlowPut(c)
+	if got, want := c.nodes[1].changes(bucket.Notifier), "put k 1 put k 2"; got != want {
+		t.Errorf("the feed has %q, want %q", got, want)
+	}
+	finish()
+	c.nodes[0].must(func(ctx context.Context, s *Store) error {
+		page, _, err := nodeOf(s).changeFeed.ListChanges(ctx, testBucket, bucket.Notifier, nil)
+		if len(page) > 0 {
+			t.Errorf("the feed repeats %+v", page)
+		}
+		return err
+	})
 }
