@@ -242,6 +242,28 @@ func TestEncryptedDisk(t *testing.T) {
 	}
 }
 
+// A reset without the master key must not put an unencrypted store beside encrypted disks. The node could then use
+// them neither with the key nor without it.
+func TestResetNeedsKeyOfEncryptedDisk(t *testing.T) {
+	opts := options(t.TempDir())
+	opts.Config.Data.BlockDir, opts.Config.Encryption.KeyFile = t.TempDir(), keyFile(t, encryption.GenerateMasterKey())
+	d := start(t, opts)
+	mustSucceed(t, d.disk.Write(t.Context(), [32]byte{255}, []byte("content")), d.StopWithShortTimeout())
+
+	opts.Config.Data.Dir = t.TempDir()
+	withoutKey := opts.Config
+	withoutKey.Encryption.KeyFile = ""
+	if _, err := runReset(t.Context(), withoutKey, true); !errors.Is(err, ErrWrongEncryptionKey) {
+		t.Errorf("a reset without the key: %v", err)
+	}
+
+	_, err := runReset(t.Context(), opts.Config, true)
+	mustSucceed(t, err)
+	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0"
+	_, err = start(t, opts).disk.Read(t.Context(), [32]byte{255}, nil)
+	mustSucceed(t, err)
+}
+
 // TestEncryptionOfCluster checks that encrypted and unencrypted nodes work together, and that clients may
 // request encryption once all nodes have it. The last node is encrypted by restarting it with an empty
 // directory and resyncing.

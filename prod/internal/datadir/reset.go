@@ -45,9 +45,8 @@ func (in *Inspection) ResetNode(ctx context.Context, confirmed bool) (result Res
 	if err := in.claim(ctx); err != nil {
 		return result, err
 	}
-	if in.key == nil && in.opts.Config.Encryption.KeyFile != "" {
-		return result, fmt.Errorf("%w: neither %s nor a block disk has a data key for encryption.key_file",
-			ErrWrongEncryptionKey, in.path)
+	if err := in.checkKeyForReset(); err != nil {
+		return result, err
 	}
 
 	result.NewIdentity = len(in.nodeKeys) == 0
@@ -72,6 +71,25 @@ func (in *Inspection) ResetNode(ctx context.Context, confirmed bool) (result Res
 	}
 	result.Replaced, err = in.replaceMetadataStore(fresh)
 	return result, err
+}
+
+// checkKeyForReset refuses to create an unencrypted store for a node that is meant to be encrypted. If the data
+// directory has lost its data key, only the configuration and the block disks can show that.
+func (in *Inspection) checkKeyForReset() error {
+	if in.key != nil {
+		return nil
+	}
+	if in.opts.Config.Encryption.KeyFile != "" {
+		return fmt.Errorf("%w: neither %s nor a block disk has a data key for encryption.key_file",
+			ErrWrongEncryptionKey, in.path)
+	}
+	for _, root := range slices.DeleteFunc(listBlockDirs(in.opts.Config.Data), isHungDir) {
+		if wrapped, _ := diskfs.ReadWrappedKey(root); wrapped != nil { // the next start reports an unreadable disk
+			return fmt.Errorf("%w: the block disk %s is encrypted: set encryption.key_file to its key file",
+				ErrWrongEncryptionKey, root)
+		}
+	}
+	return nil
 }
 
 // prepareReset completes the small files of the directory, and begins the hold.
