@@ -253,7 +253,7 @@ func TestRetirementOutlivesRemovedNodes(t *testing.T) {
 		w.boot(gateway)
 		w.run(2 * lossTimeout)
 		if gateway.c.Layouts().Migrating() {
-			t.Errorf("removed: %v: the gateway still waits for %+v", isRemoved, gateway.c.Routing().Progress())
+			t.Errorf("removed: %v: the gateway still waits for %+v", isRemoved, gateway.c.Status().Change)
 		}
 	}
 }

@@ -163,7 +163,7 @@ func (c *Cluster) Status() Status {
 		s.Before = doc.Before
 	}
 
-	s.Change, s.Copies, s.Undecided = cache.Progress(), cache.ReplicaHistogram(c.isReachable),
+	s.Change, s.Copies, s.Undecided = cache.Progress(c.isReachable), cache.ReplicaHistogram(c.isReachable),
 		c.describeMissingVoters(cache)
 	s.Deadlocked = cache.HasDeadlock()
 	s.Needs = cache.QuorumRequirements(c.isReachable,

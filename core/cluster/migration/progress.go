@@ -15,12 +15,12 @@ type Progress struct {
 	Partitions, Readable, Retired int
 	// Syncing lists the nodes that are not in sync with the new layout, Transferring the nodes that have not
 	// transferred their Paxos registers, and Fencing the nodes that have not read-fenced the old layout. All
-	// are sorted by ID.
+	// are sorted by ID. An unreachable node that is leaving the layout is omitted if the others can do without it.
 	Syncing, Transferring, Fencing []rt.NodeID
 }
 
 // Progress returns the progress of the running migration, or nil if there is none.
-func (s *RoutingState) Progress() *Progress {
+func (s *RoutingState) Progress(reachable func(rt.NodeID) bool) *Progress {
 	if !s.Migrating() {
 		return nil
 	}
@@ -43,7 +43,26 @@ func (s *RoutingState) Progress() *Progress {
 	p.Syncing = s.UnsyncedNodes()
 	p.Transferring = lacking(s.Before, func(n NodeProgress) bool { return n.RegistersTransferred >= j })
 	p.Fencing = lacking(s.Before, func(n NodeProgress) bool { return n.ReadFenced >= j })
+	if s.canRetireWith(reachable) {
+		isGone := func(id rt.NodeID) bool { return !reachable(id) && !s.Layout.IsStorageNode(id) }
+		p.Transferring, p.Fencing = slices.DeleteFunc(p.Transferring, isGone), slices.DeleteFunc(p.Fencing, isGone)
+	}
 	return p
+}
+
+// canRetireWith reports whether the reachable nodes include a write quorum of every live set of the previous version,
+// which is enough to transfer its registers and to retire it.
+func (s *RoutingState) canRetireWith(reachable func(rt.NodeID) bool) bool {
+	available := map[rt.NodeID]bool{}
+	for _, id := range s.outgoing {
+		available[id] = reachable(id) && !s.Node(id).Lost
+	}
+	for v := range s.allViews() {
+		if len(v.Live) > 1 && !v.Live[0].HasWriteQuorum(func(id rt.NodeID) bool { return available[id] }) {
+			return false
+		}
+	}
+	return true
 }
 
 // FirstInSyncReplica returns the first replica of a partition that is reachable and holds all acknowledged
