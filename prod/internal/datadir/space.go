@@ -16,11 +16,23 @@ import (
 func (st *Storage) watchSpaceLoop(ctx context.Context) error {
 	for st.env.Sleep(ctx, rt.UntilTick(st.env, freespace.BallastInterval)) == nil {
 		if st.ballast.NeedsRestore() && st.dir.checkPresence() == nil {
-			missing := st.ballast.Restore(st.kv.PauseWrites)
+			missing := st.restoreBallast(st.kv.PauseWrites)
 			st.snapshots.yieldToQuota(missing)
 		}
 	}
 	return nil
+}
+
+// restoreBallast is like Ballast.Restore, but checks that the data directory is still present just before it writes.
+// The ballast looks deleted as soon as the directory is unmounted, and pauseWrites can wait minutes for a checkpoint.
+func (st *Storage) restoreBallast(pauseWrites func(func())) (missing int64) {
+	return st.ballast.Restore(func(write func()) {
+		pauseWrites(func() {
+			if st.dir.checkPresence() == nil {
+				write()
+			}
+		})
+	})
 }
 
 // watchPressureLoop is separate from watchSpaceLoop, because slow block disks can delay it.

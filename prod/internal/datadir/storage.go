@@ -199,7 +199,7 @@ func (st *Storage) StartJobs() {
 	st.startSnapshots()
 	st.startCompaction()
 	st.startPackMaintenance()
-	st.ballast.Restore(st.kv.PauseWrites)
+	st.restoreBallast(st.kv.PauseWrites)
 	rt.NewGroup(st.env, st.env.Background()).Keep("free space", st.watchSpaceLoop)
 	if len(st.disk.slots) > 1 { // pressure sends blocks to another disk
 		rt.NewGroup(st.env, st.env.Background()).Keep("space pressure", st.watchPressureLoop)
