@@ -41,6 +41,9 @@ const (
 	// behind them, so it grows as far as needed to reach passBytesPerSecond.
 	windowBytesMin, windowBytesMax = 2 << 20, 16 << 20
 	passBytesPerSecond             = 50e6
+	// reportedPassMin is the duration of the shortest pass that is reported. An overloaded machine can delay enough
+	// probes to make a cached file seem cold, and the pass then ends at once.
+	reportedPassMin = 100 * time.Millisecond
 )
 
 // file is a file whose reads can be timed. Errors are not reported, since the file's real readers will meet them.
@@ -64,7 +67,7 @@ type Warmer struct {
 }
 
 // Start returns a Warmer for the file at path, which it probes at once in the background. The file may be replaced at
-// any time. onPass, unless nil, is called after the whole file has been read.
+// any time. onPass, unless nil, is called after the whole file has been read, if that took 100 ms or longer.
 func Start(path string, onPass func(bytes int64, took time.Duration)) *Warmer {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Warmer{path: path, onPass: onPass, wake: make(chan struct{}, 1), cancel: cancel}
@@ -148,7 +151,7 @@ func (w *Warmer) warmIfCold(ctx context.Context, f file, size int64, spareMemory
 	case <-w.wake:
 	default:
 	}
-	if w.onPass != nil {
+	if w.onPass != nil && took >= reportedPassMin {
 		w.onPass(size, took)
 	}
 }

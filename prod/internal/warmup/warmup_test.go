@@ -80,6 +80,18 @@ func TestOnlySlowFilesThatFitAreRead(t *testing.T) {
 	}
 }
 
+func TestOnlyLongPassesAreReported(t *testing.T) {
+	for size, want := range map[int64]bool{4e6: false, 300e6: true} {
+		isReported := false
+		w := Warmer{onPass: func(int64, time.Duration) { isReported = true }}
+		f := &fakeFile{t: t, stalls: slowProbesMin, onLoad: func() {}}
+		w.warmIfCold(t.Context(), f, size, func() int64 { return 1e9 })
+		if f.cached != size || isReported != want {
+			t.Errorf("read %d of %d bytes; reported: %t, want %t", f.cached, size, isReported, want)
+		}
+	}
+}
+
 func TestSmallColdFractionIsNoticed(t *testing.T) {
 	// The chance that a probe misses one page in ten is below one in a billion billion.
 	if !isCold(&fakeFile{cached: 900, seek: 8 * time.Millisecond}, 1000) {
