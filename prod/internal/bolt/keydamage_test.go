@@ -138,6 +138,30 @@ func TestOpenCorrectsFlippedKey(t *testing.T) {
 	}
 }
 
+// The marker outlasts an Open that ends between the verification and the recount, but not one that does both.
+func TestMarkerIsRemovedAfterRecount(t *testing.T) {
+	path := createNamedKeys(t)
+	marker, unreadableLog := path+markerSuffix, FilePaths(path)[1]
+	if err := errors.Join(os.WriteFile(marker, nil, 0o600), os.Mkdir(unreadableLog, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Open(sched.New(rt.NodeID{1}, sched.Options{}), path, lazy())
+	if err == nil || errors.Is(err, ErrDamaged) { // damage would create the marker again
+		t.Fatalf("with an unreadable log, Open returned %v", err)
+	}
+	if _, err := os.Stat(marker); err != nil {
+		t.Errorf("the marker after an interrupted Open: %v", err)
+	}
+
+	if err := os.Remove(unreadableLog); err != nil {
+		t.Fatal(err)
+	}
+	open(t, path, lazy())
+	if _, err := os.Stat(marker); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the marker remains after a complete Open: %v", err)
+	}
+}
+
 // Open rejects a file with corruption that it cannot correct.
 func TestOpenRefusesDamagedFile(t *testing.T) {
 	twoBits, branch := createNamedKeys(t), createNamedKeys(t)
