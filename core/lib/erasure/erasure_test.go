@@ -2,6 +2,7 @@ package erasure_test
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"math/bits"
@@ -38,6 +39,28 @@ func TestStoredFormat(t *testing.T) {
 		if got := hex.EncodeToString(stored[i]); got != want {
 			t.Errorf("fragment %d is %s, want %s", i, got, want)
 		}
+	}
+}
+
+// Longer fragments are computed by vector code, which the library chooses by the processor and the shape of the code.
+// The digest is that of reedsolomon 1.14.2, which granary 0.4.0 uses.
+func TestStoredFormatOfEveryCode(t *testing.T) {
+	content := make([]byte, 20_011)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(content)
+	digest := sha256.New()
+	for k := 2; k <= erasure.DataMax; k++ {
+		for n := k + 1; n <= 2*k; n++ {
+			stored, parsed := encode(t, content, k, n)
+			digest.Write(bytes.Join(stored, nil))
+			if got, err := erasure.Decode(nil, parsed[n-k:]); err != nil || !bytes.Equal(got, content) {
+				t.Errorf("the last %d of %d fragments: wrong content, error %v", k, n, err)
+			}
+		}
+	}
+
+	const want = "126b866580b18c6f90f41005eab313ebfe4fc7e1fdc0086a02070293551d12b2"
+	if got := hex.EncodeToString(digest.Sum(nil)); got != want {
+		t.Errorf("the digest of all fragments is %s, want %s", got, want)
 	}
 }
 
