@@ -187,7 +187,9 @@ func (p *pruner) freeSpace(ctx context.Context) error {
 	if err := p.assertAllRunsMarked(); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{p.expireTombstones, p.removeUnusedPacks, p.deleteUnusedChunks} {
+	steps := []func(context.Context) error{p.savePrunedPacks, p.expireTombstones, p.removeUnusedPacks,
+		p.deleteUnusedChunks}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}

@@ -350,3 +350,27 @@ func TestPruneSparesOldUnindexedRun(t *testing.T) {
 		})
 	}
 }
+
+// The owner prunes once with a lower number than the timer, as a full destination advises. The packs of the removed run
+// outlast their index entries if they are repacked or still young, and must not pass for those of a lost run.
+func TestPrunedRunIsNotLost(t *testing.T) {
+	for name, interval := range map[string]time.Duration{"repacked": day, "young": 13 * time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			m, history := newMemory(), []files{{"b/shared/a": "1"}, {"b/shared/a": "1"}}
+			for i := range 400 { // their metadata makes the pack sparse once they have gone
+				history[0][fmt.Sprint("b/old/", i)] = fmt.Sprint(i)
+			}
+			m.backUp(history[0])
+			m.backUp(history[1])
+			must(m.open().Prune(ctx, 1))
+
+			for range 5 {
+				m.advance(interval)
+				if lost := must(m.open().Prune(ctx, 30)).Lost; len(lost) > 0 {
+					t.Fatalf("runs %v are reported as lost", numbers(lost))
+				}
+			}
+			check(t, verifyAll(m.open(), history, requiredRuns{2}))
+		})
+	}
+}

@@ -2,11 +2,66 @@ package repository
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/kopia/kopia/repo/blob"
 	"github.com/kopia/kopia/repo/content"
+	"github.com/kopia/kopia/repo/content/index"
 )
+
+// prunedBlob lists the packs from which all records were removed, one on each line. Such a pack can outlast its index
+// entries, and would then look like that of a lost run. A missing line can only cause that false alarm.
+const prunedBlob = "granary.pruned"
+
+func (r *Repository) loadPrunedPacks(ctx context.Context) (map[blob.ID]bool, error) {
+	lines, err := r.storage.readBlob(ctx, prunedBlob)
+	packs := map[blob.ID]bool{}
+	for pack := range strings.FieldsSeq(string(lines)) {
+		packs[blob.ID(pack)] = true
+	}
+	return packs, ignoreNotFound(err)
+}
+
+// savePrunedPacks updates prunedBlob. It must precede the expiry of tombstones, which are its evidence.
+func (p *pruner) savePrunedPacks(ctx context.Context) error {
+	stored, err := p.loadPrunedPacks(ctx)
+	if err != nil {
+		return err
+	}
+	pruned, hasLiveRecord := maps.Clone(stored), map[blob.ID]bool{}
+	records := content.IterateOptions{Range: index.PrefixRange(recordPrefix), IncludeDeleted: true}
+	err = p.contents.IterateContents(ctx, records, func(info content.Info) error {
+		if info.Deleted {
+			pruned[info.PackBlobID] = true
+		} else {
+			hasLiveRecord[info.PackBlobID] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	listed, err := p.storage.listPrefixes(ctx, content.PackBlobIDPrefixSpecial)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(pruned, func(pack blob.ID, _ bool) bool {
+		_, exists := listed[pack]
+		return !exists || hasLiveRecord[pack]
+	})
+	if maps.Equal(pruned, stored) {
+		return nil
+	}
+
+	var lines []byte
+	for pack := range pruned {
+		lines = append(lines, pack+"\n"...)
+	}
+	return p.storage.writeBlob(ctx, prunedBlob, lines)
+}
 
 // listUnindexed returns the blobs with the given prefixes to which no index entry refers.
 func (r *Repository) listUnindexed(ctx context.Context, prefixes ...blob.ID) (map[blob.ID]blob.Metadata, error) {
@@ -22,9 +77,13 @@ func (r *Repository) listUnindexed(ctx context.Context, prefixes ...blob.ID) (ma
 }
 
 // listUnindexedRuns returns the committed runs that only packs outside the index describe, oldest first. The index has
-// either lost them, or they were pruned and their packs are about to be removed.
+// either lost them, or they were pruned by version 0.4, which does not write prunedBlob.
 func (r *Repository) listUnindexedRuns(ctx context.Context, c *catalog) (unindexed []Run, err error) {
 	blobs, err := r.listUnindexed(ctx, content.PackBlobIDPrefixSpecial, content.BlobIDPrefixSession)
+	if err != nil {
+		return nil, err
+	}
+	pruned, err := r.loadPrunedPacks(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +101,7 @@ func (r *Repository) listUnindexedRuns(ctx context.Context, c *catalog) (unindex
 		isKnown[RunID(rec.Labels["lost"])] = true
 	}
 	for id, m := range blobs {
-		if uncommitted[content.SessionIDFromBlobID(id)] {
+		if pruned[id] || uncommitted[content.SessionIDFromBlobID(id)] {
 			continue
 		}
 		runs, err := r.readRunsInPack(ctx, m)
