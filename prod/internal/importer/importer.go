@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -274,20 +275,30 @@ func IsPermanentError(err error) bool {
 		errors.Is(err, s3client.ErrUnexpectedDocument) || errors.As(err, new(*fs.PathError)) || isDataLost(err)
 }
 
+// isOutOfSpace reports whether the destination has refused a write because its disks are full.
+func isOutOfSpace(err error) bool {
+	if e, ok := errors.AsType[*k2v.Error](err); ok {
+		return e.Status == http.StatusInsufficientStorage
+	}
+	e, ok := errors.AsType[*s3client.Error](err)
+	return ok && e.Status == http.StatusInsufficientStorage
+}
+
 // partialProgressError wraps an error that occurred after some progress, which resets the retry backoff.
 type partialProgressError struct{ error }
 
 func (e partialProgressError) Unwrap() error { return e.error }
 
 // retry calls f with backoff until it succeeds, returns a permanent error, or has made no progress for
-// minutes.
+// minutes. It does not wait for a full destination, because the operator must first be told to make room.
 func retry(ctx context.Context, env rt.Env, f func() error) error {
 	for delay := retryBackoff.Min; ; delay = retryBackoff.Next(delay) {
 		err := f()
 		if errors.As(err, new(partialProgressError)) {
 			delay = retryBackoff.Min
 		}
-		if err == nil || IsPermanentError(err) || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
+		isFinal := err == nil || IsPermanentError(err) || isOutOfSpace(err)
+		if isFinal || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
 			return err
 		}
 	}

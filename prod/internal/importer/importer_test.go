@@ -253,3 +253,18 @@ func TestLargeFileHasMultipartETag(t *testing.T) {
 		t.Errorf("ETag %s and error %v, want %s", got, err, want)
 	}
 }
+
+// A full destination is reported at once, but as an error after which the import can be resumed.
+func TestFullDestinationIsNotRetried(t *testing.T) {
+	attempts := 0
+	err := retry(t.Context(), sched.New(rt.NodeID{}, sched.Options{}), func() error {
+		attempts++
+		if attempts > 1 {
+			return nil
+		}
+		return &s3client.Error{Status: http.StatusInsufficientStorage}
+	})
+	if err == nil || IsPermanentError(err) {
+		t.Errorf("got %v after %d attempts, want the first error", err, attempts)
+	}
+}
