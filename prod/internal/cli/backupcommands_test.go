@@ -165,6 +165,11 @@ func TestRestoreAsksAboutEncryptionAndMail(t *testing.T) {
 	lost.run(0, "", "backup restore --to DIR/files "+dest)
 	lost.run(0, "SNAPSHOT", "mail backup list DIR/files/_granary/mail")
 
+	// A recovery does not apply the former configuration, which has the mail server's addresses.
+	lost.s.startNode("recovered", "granary init --yes --zone z --from "+dest)
+	lost.s.nodes["recovered"].awaitOutput("does not serve or receive mail")
+	lost.s.stopNode("recovered")
+
 	c := startBackupCluster(t, 1, "granary init")
 	c.run(ExitFailed, "(?s)another cluster.*was encrypted at rest", "backup restore "+dest)
 	c.run(0, "mail is restored for one user", "backup restore --yes "+dest)

@@ -162,6 +162,12 @@ func (r *Recovery) Restore(a *app.App, server *app.Client, s statusapi.Status) e
 	a.PrintfUnlessJSON("Restored %v%s.\nReplication, expiry, webhooks and alerts are paused. Unless this is a "+
 		"rehearsal, resume them with: granary node confirm-recovery\n", countEntries(r.Config.Entries),
 		display.Choose(r.run == nil, ", without objects", ""))
+
+	hasMailUsers := r.run != nil && r.run.Report.Mail != nil && r.run.Report.Mail.Users > 0
+	if hasMailUsers && len(s.Mail) == 0 {
+		printWarning(a, "the mail is restored, but this node does not serve or receive mail. Add the section [mail] "+
+			"to its configuration, and restart it")
+	}
 	return nil
 }
 
