@@ -1,6 +1,9 @@
 package servercmd
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -75,5 +78,22 @@ func TestMinZonesThatRisksAQuorumNeedsConfirmation(t *testing.T) {
 func TestSingleNodeKeepsNoMinimumOfZones(t *testing.T) {
 	if zones, err := (Init{Replicas: 1, Zones: 1}).chooseMinZones(&app.App{}, false); zones != 0 || err != nil {
 		t.Errorf("got a minimum of %d zones, %v", zones, err)
+	}
+}
+
+// A status can say that the node is ready, and still lack the first layout.
+func TestInitAwaitsFirstLayout(t *testing.T) {
+	statusWith := func(partitions int) statusapi.Status {
+		return statusapi.Status{Ready: true, Cluster: &statusapi.ClusterStatus{Replicas: 1},
+			Nodes: []statusapi.Node{{Self: true, Connected: true, Capacity: 1, Partitions: partitions}}}
+	}
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		json.NewEncoder(w).Encode(statusWith(256))
+	}))
+	defer node.Close()
+
+	s := awaitLayout(&app.App{Ctx: t.Context()}, &app.Client{HTTP: node.Client(), Base: node.URL}, statusWith(0))
+	if s.Nodes[0].Partitions == 0 {
+		t.Error("the wait has ended before the layout appeared")
 	}
 }
