@@ -31,6 +31,9 @@ const (
 )
 
 // UnreadableQueue holds a node's unreadable rows until they are repaired. It is safe for concurrent use.
+//
+// The job's remaining work is the number of rows that wait for repair, about which the status warns. The two must
+// therefore change together, under the lock.
 type UnreadableQueue struct {
 	env  rt.Env
 	job  *job.Job
@@ -73,6 +76,11 @@ func (q *UnreadableQueue) add(key []byte) (loss replica.Loss, added bool) {
 	added = loss == replica.NoLoss && waiting < queueMax && q.indexOf(key) < 0
 	if added {
 		q.schedule(queuedRow{key: key}, repairDelay)
+		if waiting == 0 {
+			q.job.BeginPass(1)
+		} else {
+			q.job.AddToTotal(1)
+		}
 	}
 	q.lock.Unlock()
 	if !added {
@@ -84,11 +92,6 @@ func (q *UnreadableQueue) add(key []byte) (loss replica.Loss, added bool) {
 	}
 	q.env.Count("table_unreadable_rows_total", 1)
 	q.env.Sometimes("unreadable row found", true)
-	if waiting == 0 {
-		q.job.BeginPass(1)
-	} else {
-		q.job.AddToTotal(1)
-	}
 	q.job.Wake()
 	return loss, true
 }
@@ -143,6 +146,7 @@ func (q *UnreadableQueue) schedule(row queuedRow, delay time.Duration) {
 // is no longer unreadable. The result reports whether a scrub must look for the rows that were forgotten.
 func (q *UnreadableQueue) finishAttempt(key []byte, loss replica.Loss, err error) (rescan bool) {
 	q.lock.Lock()
+	defer q.lock.Unlock()
 	i := q.indexOf(key)
 	if i >= 0 {
 		q.rows = slices.Delete(q.rows, i, i+1)
@@ -159,7 +163,6 @@ func (q *UnreadableQueue) finishAttempt(key []byte, loss replica.Loss, err error
 	case len(q.rows)+len(q.lost.rows) == 0:
 		rescan, q.lost.forgotten = q.lost.forgotten, false
 	}
-	q.lock.Unlock()
 
 	// The job's progress counts only the rows that wait for repair.
 	if i >= 0 && !waits {
