@@ -176,6 +176,9 @@ func (r *Repairer) examineRow(ctx context.Context, key []byte, discard bool) (re
 	}
 	if !discard {
 		r.finishAttempt(key, loss, nil)
+
+		// Another task may have removed the row meanwhile. The job is then idle, but must check this verdict again.
+		r.unreadable.job.Wake()
 		return loss, nil
 	}
 	if err := r.replaceLostRow(ctx, key, remains); err != nil {

@@ -83,3 +83,23 @@ func TestDamagedRowWhileAReplicaIsReplaced(t *testing.T) {
 		})
 	}
 }
+
+// A request may reach its verdict on a row that another task has just discarded. The row must not count as lost
+// forever, although the job had nothing left to do.
+func TestLateVerdictOnDiscardedRowExpires(t *testing.T) {
+	c := newCluster(t, 1)
+	n, set := c.nodes[0], &c.View.Live[0]
+	set.Nodes, set.Read, set.Write = append(set.Nodes[:0:0], n.ID), 1, 1
+	n.Do(func(context.Context) { n.StartRowRepair() })
+	c.Run(time.Second)
+
+	n.Do(func(ctx context.Context) {
+		if loss, err := n.examineRow(ctx, keyOf(n.objects, "discarded"), false); loss != replica.Lost || err != nil {
+			t.Errorf("the verdict is %d, want that the row is lost: %v", loss, err)
+		}
+		n.Env.Sleep(ctx, 2*repairRetry)
+		if lost := n.CountLostRows(); lost != 0 {
+			t.Errorf("%d rows still count as lost", lost)
+		}
+	})
+}
