@@ -85,10 +85,13 @@ func (b *QueueBacklog) countPage(r kv.Reader, from []byte) {
 }
 
 func (b *QueueBacklog) growLocked(entries int64) {
+	// The length is negative if the callback of a removal has overtaken that of the addition. The job has then
+	// included the entry in its total already.
+	unreported := entries + min(b.length, 0)
 	if b.length == 0 {
 		b.job.BeginPass(entries)
-	} else {
-		b.job.AddToTotal(entries)
+	} else if unreported > 0 {
+		b.job.AddToTotal(unreported)
 	}
 	b.length += entries
 }
