@@ -249,3 +249,23 @@ func TestBriefAbsenceDuringScrubIsNoAdoption(t *testing.T) {
 		t.Errorf("adopting: %t, during the pass %+v", isAdopting, pass)
 	}
 }
+
+// The result of a drain is not stored. After a restart, it must not wait for the scrub of the other disks, which can
+// take weeks and be followed by the next one at once.
+func TestDrainIsReportedAfterRestartDuringScrub(t *testing.T) {
+	n, _ := newHalfScrubbedNode(t)
+	n.c.pastInitialLevel, n.drain = true, true
+	n.restartWithPausedScrub()
+	n.expectDrain("before the restart", repair.DrainFinished)
+
+	for range 2 { // the first start resumes the interrupted pass, and the second finds it running
+		n.Crash(func() {}) // a power cut would bring removed files back
+		n.boot()
+		n.Jobs.Find(repair.ScrubJob).SetSpeedLimit(2)
+		n.c.Run(3 * time.Minute)
+		if pass, _ := n.store.ScrubStatus(); pass.Ended != 0 || pass.Names {
+			t.Fatalf("no scrub is running: %+v", pass)
+		}
+		n.expectDrain("after a restart", repair.DrainFinished)
+	}
+}

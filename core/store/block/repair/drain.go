@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"granary/core/store/block/local"
@@ -14,7 +15,7 @@ type DrainState string
 // The values of DrainState.
 const (
 	DrainRunning    DrainState = "running"    // the blocks are being moved, or the result is being checked
-	DrainIncomplete DrainState = "incomplete" // the scrub has ended, but some blocks may still depend on the disk
+	DrainIncomplete DrainState = "incomplete" // the disk has been scrubbed, but some blocks may still depend on it
 	DrainFinished   DrainState = "finished"   // no block depends on the disk
 )
 
@@ -53,6 +54,24 @@ func (j *scrubJob) drainCheckOf(m local.MemberDisk) drainCheck {
 		return check
 	}
 	return drainCheck{result: DrainRunning}
+}
+
+// scrubsOnlyRemainingDisks reports whether the running pass has moved all that it can from the drained disks, and is
+// still verifying the content of another disk.
+func (j *scrubJob) scrubsOnlyRemainingDisks(members []local.MemberDisk) bool {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	if j.state.Current.Names || j.hasWaited { // after a wait, the next pass may have more blocks to move
+		return false
+	}
+
+	var unfinished []local.MemberDisk
+	for i, m := range members {
+		if m.Failed == nil && i < len(j.state.Cursors) && j.state.Cursors[i].hasMore() {
+			unfinished = append(unfinished, m)
+		}
+	}
+	return len(unfinished) > 0 && !slices.ContainsFunc(unfinished, isDrained)
 }
 
 // continueDrainChecks searches the next shard of a drained disk, and returns the pause that should follow. That is idle

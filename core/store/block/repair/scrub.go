@@ -236,8 +236,8 @@ func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	case !j.startup.done && (isRunning || !isRequested || isPaused):
 		return j.continueStartupSearch(ctx, isRunning)
 	case isInNamesPass || (isRunning && !isPaused):
-		// The result of a drain that is reported during a long pass must stay up to date.
-		if hasDrainResults {
+		// The result of a drain must not wait for the end of a long pass, and must stay up to date during it.
+		if hasDrainResults || j.scrubsOnlyRemainingDisks(members) {
 			if rest, err := j.continueDrainChecks(ctx, job.Idle); rest != job.Idle {
 				return 0, err
 			}
