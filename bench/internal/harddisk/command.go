@@ -43,6 +43,11 @@ var scenarios = []harness.Scenario[*trial]{{
 	Targets: []report.Target{report.AtLeast(putRate, 5).Times(report.Before), report.AtMost(failedPuts, 0),
 		report.AtMost(lateLatency, 1)},
 }, {
+	Name: "outgrown", Systems: report.AllSystems, Measure: (*trial).measureOutgrownStore,
+	Flags: []string{"objects", "cache", "cold-time", "slowdown"},
+	Description: "16 clients read and then write objects of 256 bytes with random keys, on one node whose store is " +
+		"several times as large as its page cache. Each system also gets as much memory for its heap as it takes.",
+}, {
 	Name: "sizes", Systems: report.AllSystems, Measure: (*trial).measureSizes, Flags: transferFlags,
 	Description: "One node has everything on the hard disk.",
 }, {
@@ -115,6 +120,7 @@ type benchmark struct {
 	blocks, turns, largeMiB, smallObjects int
 	objects, clients, slowdown, laggard   int
 	scalePercent, memoryMB, deletions     int
+	cacheMiB                              int
 	freeTime                              time.Duration
 	coldTime, phaseTime, putTime          time.Duration
 
@@ -150,6 +156,9 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	}
 	if min(b.scalePercent, b.memoryMB, b.deletions) < 1 || b.putTime <= 0 || b.deletions > deletionsMax {
 		return fmt.Errorf("-scale, -memory and -put-time must be positive, and -deletions from 1 to %d", deletionsMax)
+	}
+	if b.cacheMiB < 1 {
+		return errors.New("-cache must be positive")
 	}
 	if os.Geteuid() != 0 {
 		return errors.New("the emulated disk needs root")
@@ -187,7 +196,8 @@ func (b *benchmark) declareFlags(f *flag.FlagSet) {
 	f.IntVar(&b.turns, "turns", 3, "repetitions of each measurement on an aged disk")
 	f.IntVar(&b.largeMiB, "large", 512, "size of the large object on an aged disk, in `MiB`")
 	f.IntVar(&b.smallObjects, "small", 1000, "objects of 100 KiB in each turn on an aged disk")
-	f.IntVar(&b.objects, "objects", 200_000, "objects in the store of the scenario cold")
+	f.IntVar(&b.objects, "objects", 200_000, "objects in the store of the scenarios cold and outgrown")
+	f.IntVar(&b.cacheMiB, "cache", 48, "page cache of the node in outgrown, in `MiB`")
 	f.IntVar(&b.clients, "clients", 64, "concurrent requests in cold, random and replica")
 	f.IntVar(&b.slowdown, "slowdown", 1, "`factor` for all delays of the disk, except in replica")
 	f.IntVar(&b.laggard, "replica-slowdown", 20, "`factor` for the delays of the slow replica's disk")
@@ -197,7 +207,7 @@ func (b *benchmark) declareFlags(f *flag.FlagSet) {
 	f.DurationVar(&b.freeTime, "free-time", 12*time.Hour, "time after the first deletion at which terabytes stops "+
 		"waiting for blocks to be freed")
 	f.DurationVar(&b.putTime, "put-time", 5*time.Minute, "duration of the PUTs in random and photos")
-	f.DurationVar(&b.coldTime, "cold-time", 3*time.Minute, "duration of the PUTs in cold")
+	f.DurationVar(&b.coldTime, "cold-time", 3*time.Minute, "duration of the PUTs in cold and outgrown")
 	f.DurationVar(&b.phaseTime, "time", 20*time.Second, "duration of each kind of request in the other scenarios")
 }
 
