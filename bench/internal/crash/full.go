@@ -15,6 +15,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/content"
+	"granary/bench/internal/harness"
 )
 
 // The size of the disk under test, and its reserve for metadata and deletions.
@@ -25,6 +26,8 @@ const (
 	fillSize       = 1 << 20  // size of large objects
 	smallSize      = 20 << 10 // size of small objects, which are stored inline in the metadata
 	maxFillObjects = 400      // more objects than the disk holds
+	// spaceNoticeTime is the time allowed for noticing new space. A node reuses each measurement for 200 ms.
+	spaceNoticeTime = time.Second
 	// reclaimTimeout is the time allowed for freeing the space of deleted objects after granary gc.
 	reclaimTimeout = 10 * time.Minute
 )
@@ -121,7 +124,11 @@ func (o Options) exerciseFullDisk(ctx context.Context, c *cluster.Cluster, folde
 	}
 	for _, size := range []int64{fillSize, smallSize} {
 		what := content.Content{ID: maxFillObjects + 1, Size: size}
-		if err := put(ctx, client, "with more room", what); err != nil {
+		err := put(ctx, client, "with more room", what)
+		if isDiskFull(err) && harness.Sleep(ctx, spaceNoticeTime) == nil {
+			err = put(ctx, client, "with more room", what)
+		}
+		if err != nil {
 			return fmt.Errorf("after enlarging the disk: %w", err)
 		}
 	}
