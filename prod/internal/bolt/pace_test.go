@@ -1,8 +1,11 @@
 package bolt
 
 import (
+	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,4 +64,44 @@ func TestOnlySlowDisksArePaced(t *testing.T) {
 			}
 		})
 	}
+}
+
+// After two crashes during one checkpoint, the active layer has no room left. A start can commit nevertheless, but
+// further writes are paced.
+func TestStartDoesNotWaitForResumedCheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opts := outgrown()
+		opts.CheckpointBytes = 64 * startupBytes
+		m := newModel(t, 1, opts)
+		defer m.store.env.(*sched.Env).Stop(time.Minute)
+		(*commitEngine)(m.store).sealSegment() // its checkpoint never runs
+		value := strings.Repeat("v", startupBytes)
+		for i := range 13 {
+			m.must(put(m.store, fmt.Sprint(i), value))
+		}
+		path := m.crash()
+		m.store.commits.Fail(errors.New("abandoned"))
+		m.store.Close()
+
+		opts.CheckpointBytes = 8 * startupBytes
+		s, env := open(t, path, opts)
+		defer env.(*sched.Env).Stop(time.Minute)
+		defer s.Close()
+		m.must(s.checkpointTask.Wait())
+		s.pacer.begin() // as if it were still running
+
+		var commits atomic.Int32
+		go func() {
+			for _, v := range []string{"boot count", value, "more"} {
+				if put(s, "key", v) == nil {
+					commits.Add(1)
+				}
+			}
+		}()
+		synctest.Wait()
+		if n := commits.Load(); n != 2 {
+			t.Errorf("%d commits have completed during the checkpoint, want 2", n)
+		}
+		s.pacer.end()
+	})
 }
