@@ -51,7 +51,9 @@ func allChecks() []check {
 		makeCheck("race", "race", "gcc"),
 		makeCheck("crash", "crash", rootRequirement, "nft", "mkfs.xfs"),
 		makeCheck("test-long", "test-long",
-			rootRequirement, "python3", "zstd", "kopia", "caddy", "nginx", "nft", "dpkg-deb"),
+			rootRequirement, "python3", "zstd", "kopia", "nginx", "nft", "dpkg-deb", "aws", "curl", "rclone", "restic"),
+		// A missing proxy must show in the table, but must not keep the other tests from running.
+		makeCheck("proxy-recipes", "test-long TEST_PACKAGES=./prod/internal/daemon", "caddy", "nginx", "traefik"),
 		makeCheck("damage", "damage"),
 		makeCheck("spec", "spec ALL=1", "spin", "gcc"),
 		makeCheck("soak", "soak TIME=1h"),
