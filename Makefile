@@ -376,8 +376,7 @@ release-checks: ## Run or resume all checks of a release; ONLY selects some, and
 
 record-release: build ## Record the last commit as the release that prod/internal/cli/version.go names
 	@[ -z "$$(git status --porcelain)" ] || { echo "commit your changes first"; exit 1; }
-	@[ -f $(CHECK_TABLE) ] && ! grep -E '[|] (pending|failed) [|]' $(CHECK_TABLE) || \
-		{ echo "run make release-checks first"; exit 1; }
+	@$(GO) run ./bench release -table $(CHECK_TABLE) -verify
 	@[ -d prod/compat/testdata/$(RELEASE) ] || { echo "run make fixtures RELEASE=$(RELEASE) first"; exit 1; }
 	@grep -qw "^$$($(BIN)/granary version | sed -n 's/^feature level: *//p')" sim/tools/internal/lint/schema/released.txt || \
 		{ echo "run make schema-release first"; exit 1; }

@@ -41,11 +41,15 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.StringVar(&r.logDir, "logs", "bin/release-checks", "`directory` for the output of each check")
 	only := h.Flags.String("only", "", "the checks or groups to run, separated by commas; empty: all")
 	again := h.Flags.String("again", "", "the checks or groups whose results are discarded first")
+	verify := h.Flags.Bool("verify", false, "run nothing, but fail if a check is pending or has failed")
 	if err := h.ParseFlags(); err != nil {
 		return err
 	}
 	if r.table.path == "" || h.Flags.NArg() > 0 {
 		return errors.New("expected -table FILE, and no other arguments than flags")
+	}
+	if *verify {
+		return r.table.verify()
 	}
 	return r.run(ctx, *only, *again)
 }

@@ -24,6 +24,7 @@ func newRunner(t *testing.T, checks ...check) runner {
 	t.Chdir(t.TempDir())
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	const script = `git init -q && mkdir bin && echo /bin >.gitignore && touch main.go && git add . &&
+		git config maintenance.auto false && # it would run in the background while the directory is removed
 		git config user.name Test && git config user.email test@example.org && git commit -qm first`
 	if err := runCommand(t.Context(), []string{"sh", "-ec", script}, os.Stderr); err != nil {
 		t.Fatal(err)
@@ -84,6 +85,21 @@ func TestRunResumes(t *testing.T) {
 
 	r.table.checks[0] = shellCheck("a", "true with more seeds")
 	expectRun("", "", "a", true)
+}
+
+func TestEveryCheckNeedsResultOfItsCommand(t *testing.T) {
+	r := newRunner(t, shellCheck("changed", "true"), shellCheck("whole", "true"),
+		shellCheck("partial", "echo not checked: a part"))
+	_ = r.run(t.Context(), "", "")
+	if err := r.table.verify(); err != nil {
+		t.Fatal(err)
+	}
+
+	r.table.checks[0] = shellCheck("changed", "true with more seeds")
+	r.table.checks = append(r.table.checks, shellCheck("added", "true"))
+	if err := r.table.verify(); err == nil || !strings.Contains(err.Error(), ": changed, added;") {
+		t.Errorf("the verification returned %v", err)
+	}
 }
 
 func TestChangedSourcesGiveNoResult(t *testing.T) {

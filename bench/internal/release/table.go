@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// The outcomes of a check. "make record-release" searches the table for pending and failed.
+// The outcomes of a check.
 const (
 	pending    = "pending"
 	passed     = "passed"
@@ -58,6 +58,24 @@ func (t table) read() (map[string]result, error) {
 		results[c.name] = result{commit: cells[0], outcome: cells[1], duration: cells[2], reason: cells[3]}
 	}
 	return results, nil
+}
+
+// verify returns an error if a check is pending or has failed. A check without a row for its command is pending.
+func (t table) verify() error {
+	results, err := t.read()
+	if err != nil {
+		return err
+	}
+	var unfinished []string
+	for _, c := range t.checks {
+		if outcome := results[c.name].outcome; outcome != passed && outcome != notChecked {
+			unfinished = append(unfinished, c.name)
+		}
+	}
+	if len(unfinished) > 0 {
+		return fmt.Errorf("pending or failed: %s; run make release-checks first", strings.Join(unfinished, ", "))
+	}
+	return nil
 }
 
 func rowPrefix(c check) string {
