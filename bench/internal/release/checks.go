@@ -4,6 +4,7 @@ package release
 
 import (
 	"fmt"
+	"hash/crc32"
 	"os"
 	"os/exec"
 	"slices"
@@ -33,7 +34,7 @@ func makeCheck(name, arguments string, requirements ...string) check {
 }
 
 // allChecks returns the checks of a release, roughly with the quickest first.
-func allChecks() []check {
+func allChecks(version string) []check {
 	all := []check{
 		makeCheck("check", "check NO_SCAN=1"),
 		makeCheck("vulnerabilities", "vulnerabilities"),
@@ -58,8 +59,12 @@ func allChecks() []check {
 		makeCheck("spec", "spec ALL=1", "spin", "gcc"),
 		makeCheck("soak", "soak TIME=1h"),
 	}
+
+	// Each release gets new seeds, but a repetition gets the same ones, so that a failure cannot vanish by luck.
+	firstSeed := crc32.ChecksumIEEE([]byte(version)) % 1e9
 	for i := 1; i <= simulationShards; i++ {
-		all = append(all, makeCheck(fmt.Sprint("sim/", i), fmt.Sprintf("sim SHARD=%d/%d", i, simulationShards)))
+		arguments := fmt.Sprintf("sim FIRST=%d SHARD=%d/%d", firstSeed, i, simulationShards)
+		all = append(all, makeCheck(fmt.Sprint("sim/", i), arguments))
 	}
 	for _, label := range clients.TrialLabels() {
 		all = append(all, makeCheck("clients/"+label, "clients ONLY="+label, rootRequirement))

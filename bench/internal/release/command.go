@@ -36,7 +36,7 @@ var narrowingVariables = strings.Fields(`MAKEFLAGS MFLAGS MAKELEVEL MAKEOVERRIDE
 
 // Main runs the release subcommand, in the root of a checkout.
 func Main(ctx context.Context, h *harness.Harness) error {
-	r := runner{table: table{checks: allChecks()}, out: os.Stdout}
+	r := runner{out: os.Stdout}
 	h.Flags.StringVar(&r.table.path, "table", "", "the `file` of the results, such as bench/results/releases/0.5.0.md")
 	h.Flags.StringVar(&r.logDir, "logs", "bin/release-checks", "`directory` for the output of each check")
 	only := h.Flags.String("only", "", "the checks or groups to run, separated by commas; empty: all")
@@ -48,6 +48,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	if r.table.path == "" || h.Flags.NArg() > 0 {
 		return errors.New("expected -table FILE, and no other arguments than flags")
 	}
+	r.table.checks = allChecks(r.table.version())
 	if *verify {
 		return r.table.verify()
 	}

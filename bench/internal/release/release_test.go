@@ -136,7 +136,7 @@ func TestChecksAreDistinctMakeTargets(t *testing.T) {
 		t.Fatal(err)
 	}
 	seen := map[string]bool{}
-	for _, c := range allChecks() {
+	for _, c := range allChecks("1.0.0") {
 		if seen[c.name] {
 			t.Errorf("two checks are named %s", c.name)
 		}

@@ -38,6 +38,8 @@ type table struct {
 	checks []check
 }
 
+func (t table) version() string { return strings.TrimSuffix(filepath.Base(t.path), ".md") }
+
 // read returns the results by the name of their check. It omits those of a command that has changed since.
 func (t table) read() (map[string]result, error) {
 	text, err := os.ReadFile(t.path)
@@ -104,7 +106,7 @@ func (t table) set(r result, checks ...check) error {
 		results[c.name] = r
 	}
 
-	text := fmt.Appendf(nil, tableHeader, strings.TrimSuffix(filepath.Base(t.path), ".md"))
+	text := fmt.Appendf(nil, tableHeader, t.version())
 	for _, c := range t.checks {
 		r := results[c.name]
 		text = fmt.Appendf(text, "%s%s | %s | %s | %s |\n", rowPrefix(c), r.commit, cmp.Or(r.outcome, pending),
