@@ -50,6 +50,7 @@ func allChecks(version string) []check {
 		makeCheck("check-package", "check-package", "npm"),
 		makeCheck("check-containers", "check-containers", "npm"),
 		makeCheck("race", "race", "gcc"),
+		makeCheck("test-failpoints", "test-failpoints"),
 		makeCheck("crash", "crash", rootRequirement, "nft", "mkfs.xfs"),
 		makeCheck("test-long", "test-long",
 			rootRequirement, "python3", "zstd", "kopia", "nginx", "nft", "dpkg-deb", "aws", "curl", "rclone", "restic"),
