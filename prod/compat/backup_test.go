@@ -3,6 +3,7 @@ package compat
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -32,6 +33,7 @@ func TestBackups(t *testing.T) {
 			t.Parallel()
 			c := openFixture(t, strings.TrimSuffix(archive, archiveSuffix))
 			repository := filepath.Join(c.root, repositoryDir)
+			c.checkBackupRuns(repository)
 			c.startDaemons()
 			c.restoreBackup(repository)
 			c.manifest = c.mapVersionIDs(c.manifest)
@@ -41,6 +43,27 @@ func TestBackups(t *testing.T) {
 			c.runCommand(0, "backup create "+repository, backupPassphrase())
 			c.runCommand(0, "backup check "+repository, backupPassphrase())
 		})
+	}
+}
+
+// listBackupRuns returns the output of granary backup list as sorted lines of the form PATH=VALUE.
+func (c *cluster) listBackupRuns(repository string) (fields []string) {
+	var runs any
+	check(c.t, json.Unmarshal(c.runCommand(0, "backup list --json "+repository, backupPassphrase()), &runs))
+	flattenJSON(runs, "", func(path string, value any) { fields = append(fields, fmt.Sprint(path, "=", value)) })
+	slices.Sort(fields)
+	return fields
+}
+
+// checkBackupRuns compares the runs of a repository with those in the manifest, if it lists any.
+func (c *cluster) checkBackupRuns(repository string) {
+	if c.BackupRuns == nil {
+		return
+	}
+	got := c.listBackupRuns(repository)
+	missing := slices.DeleteFunc(slices.Clone(c.BackupRuns), func(f string) bool { return slices.Contains(got, f) })
+	if len(missing) > 0 {
+		c.t.Errorf("the backup's runs lack %q: %q", missing, got)
 	}
 }
 
@@ -86,20 +109,23 @@ func (g *generator) startBackup() {
 
 var (
 	// unsavedRequest matches the requests for data that the backup leaves out.
-	unsavedRequest = regexp.MustCompile(`sse-c|\?upload|/objects(\?list-type|/compressible|/multipart)`)
+	unsavedRequest = regexp.MustCompile(`sse-c|\?upload|/nested/|/objects(\?list-type|/compressible|/multipart)`)
 	// unsavedField matches the fields that a restore changes: causality tokens, the IDs of buckets and of removed
 	// versions, and the order of the values of the first K2V item, which has a conflict.
 	unsavedField = regexp.MustCompile(`/ct=|^/id=|/FormerVersionId=|^/0/items/0/v/\d`)
 )
 
-// finishBackup adds an incremental run, and saves the repository with the configuration of a node to restore it on.
+// finishBackup adds an incremental run and prunes the repository. It then saves it with the configuration of a node to
+// restore it on.
 func (g *generator) finishBackup(fixture string) {
 	repository := filepath.Join(g.backupRoot, repositoryDir)
 	g.runCommand(0, createBackup+repository, backupPassphrase())
+	runs := g.pruneBackup(repository)
 	check(g.t, os.Remove(filepath.Join(repository, "granary.reserve.f"))) // over 1 MiB of padding
 	writeFile(g.t, filepath.Join(g.backupRoot, filepath.Base(g.configFile(0))), readFile(g.t, g.configFile(0)))
 
 	m := g.manifest
+	m.BackupRuns = runs
 	m.Uploads, m.Warnings, m.Snapshot, m.SnapshotProbes, m.Probes = nil, nil, "", nil, nil
 	m.Objects = slices.DeleteFunc(slices.Clone(m.Objects),
 		func(o objectEntry) bool { return unsavedRequest.MatchString(o.readRequest("GET").Line) })

@@ -132,13 +132,32 @@ func jsonField(t *testing.T, document []byte, name string) string {
 // await polls a condition of which the nodes give no notice.
 func (c *cluster) await(condition func() error) {
 	c.t.Helper()
+	c.awaitWithin(testTimeout, condition)
+}
+
+func (c *cluster) awaitWithin(timeout time.Duration, condition func() error) {
+	c.t.Helper()
 	for start, tick := time.Now(), time.Tick(100*time.Millisecond); ; <-tick {
-		if err := condition(); err == nil || time.Since(start) > testTimeout {
+		if err := condition(); err == nil || time.Since(start) > timeout {
 			check(c.t, err)
 			return
 		}
 	}
 }
+
+// awaitWarning waits until the first node's status has a warning of the given kind.
+func (c *cluster) awaitWarning(kind string) {
+	c.t.Helper()
+	c.await(func() error {
+		status, _ := c.tryCommand(0, "status --json", "") // the exit code reflects the warnings
+		if !hasWarning(status, kind) {
+			return fmt.Errorf("the status lacks the warning %s: %s", kind, status)
+		}
+		return nil
+	})
+}
+
+func hasWarning(status []byte, kind string) bool { return bytes.Contains(status, []byte(`"`+kind+`"`)) }
 
 // awaitReady waits until all nodes serve requests in a stable layout.
 func (c *cluster) awaitReady() {

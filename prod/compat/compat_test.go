@@ -174,13 +174,12 @@ func (c *cluster) checkContent(withLog bool) {
 		c.callAdmin("", "/v1/login/passkey", assertion, &peopleapi.LoginSession{})
 	}
 	for _, kind := range c.Warnings {
-		c.await(func() error {
-			status, _ := c.tryCommand(0, "status --json", "") // the exit code reflects the warnings
-			if !bytes.Contains(status, []byte(`"`+kind+`"`)) {
-				return fmt.Errorf("the status lacks the warning %s: %s", kind, status)
-			}
-			return nil
-		})
+		c.awaitWarning(kind)
+	}
+	for _, kind := range c.AbsentWarnings {
+		if status := c.sendOK(request{API: "admin", Line: "GET /v1/status"}).body; hasWarning(status, kind) {
+			c.t.Errorf("the status has the warning %s: %s", kind, status)
+		}
 	}
 
 	if c.Mail != nil {

@@ -5,16 +5,26 @@
 //
 //   - plain is a single node without encryption. It alone has mail and, from 0.2.0, passwords, a passkey, a trash
 //     and a recovery hold. From 0.3.0, one of its packs has a hole, which the archive keeps as zeros. From 0.4.0, it
-//     has purged mail, and records of backups.
+//     has purged mail, and records of backups. From 0.5.0, those include findings and a failed scheduled job.
 //   - encrypted is a single node with encryption at rest and two block disks, of which one holds a snapshot. From
 //     0.3.0, it has a backlog of bucket replication, whose destination does not exist. From 0.4.0, it was
-//     created from a backup.
-//   - coded is three nodes with the erasure code 2+1. Encrypted fragments would make the archive too large.
-//   - backup, from 0.4.0, has no data directory. It is a backup repository with two runs of plain, which TestBackups
-//     restores.
+//     created from a backup. From 0.5.0, its backup reminder is disabled.
+//   - coded is three nodes with the erasure code 2+1. Encrypted fragments would make the archive too large. From
+//     0.5.0, each node has a saved job schedule, which granary check decodes. The generator waits two minutes for it.
+//   - backup, from 0.4.0, has no data directory. It is a backup repository with runs of plain, which TestBackups
+//     restores and continues. From 0.5.0, it has been pruned, keeps a run because a bucket has shrunk, leaves out a
+//     nested backup, and records the position of its verification and the use of --allow-local.
 //
 // The nodes were killed, so their last writes exist only in the write-ahead log. No node has lost data or a full disk,
-// so the records of those states are not covered.
+// so the records of those states are not covered. Neither are these additions of 0.5.0, most of which need a fault, an
+// interruption or much time:
+//
+//   - On nodes: the order of the block repair queue; the positions of an interrupted scrub, of the review after a
+//     layout change, and of a verification within an object; countdowns in the job schedule; the delivery of alerts to
+//     single recipients; and the bucket tags of imports.
+//   - In backups: granary.checking, granary.future, the leases of restores, and the releases of lost runs. The file
+//     granary.pruned is present, but only a prune reads it. Monthly runs have no format of their own, because a prune
+//     selects them by their dates.
 //
 // Fixtures never change, and SHA256SUMS pins them. If TestFixtures fails, users' disks would fail in the same way:
 // fix the program. "make fixtures RELEASE=X.Y.Z" adds those of a new release. The test takes its expectations from
@@ -27,6 +37,7 @@
 //   - The test confirms the date, as an operator must after a long downtime.
 //   - Retentions, credentials and open uploads last 99 years, and lifecycle rules match no object.
 //   - The files in a trash have legal holds, which keep them from expiring.
+//   - The test does not prune a backup, because the work of a prune depends on the age of the content.
 //   - Console sessions last at most 90 days, so the only one in a manifest is signed out. Once it has expired too, the
 //     test shows only that the row that records the sign-out is readable.
 //

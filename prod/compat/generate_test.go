@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"granary/core/lib/erasure"
+	"granary/core/lib/kv/keyspace"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/encryption"
 )
@@ -85,6 +86,9 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 	} else {
 		g.formCluster()
 	}
+	if g.coded {
+		g.awaitJobSchedule()
+	}
 	g.importMainKey()
 	g.writeBuckets()
 	if g.isPlain() {
@@ -96,7 +100,11 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 	g.Objects = append(g.Objects, restored...) // the first object must be that of the share link
 	if g.isPlain() {
 		g.startBackup()
+		g.writeBackupFindings()
 		g.writeFailedBackup()
+	}
+	if g.encrypted {
+		g.disableBackupReminder()
 	}
 
 	// A clean stop moves the log into the bbolt file and the value files.
@@ -261,6 +269,8 @@ func (g *generator) checkCoverage() {
 		count("*/packs/INDEX", isNotEmpty)+count("*/blocks/packs/INDEX", isNotEmpty) >= len(g.Nodes))
 	require("the cursor of the scan of null versions", count("*/metadata.db",
 		func(s string) bool { return strings.Contains(s, "object/null-version-scan") }) == len(g.Nodes))
+	require("the job schedule", !g.coded || count("*/metadata.db",
+		func(s string) bool { return strings.Contains(s, keyspace.JobSchedule) }) == len(g.Nodes))
 	if g.encrypted {
 		require("a block that was compressed before its encryption",
 			countBlocks("disk?", func(s string) bool { return len(s) < blockSize/2 }) > 0)

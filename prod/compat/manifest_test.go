@@ -33,6 +33,10 @@ type manifest struct {
 	PasskeyUser string `json:"passkey_user,omitempty"`
 	// Warnings are the kinds of warnings that the first node's status must have.
 	Warnings []string `json:"warnings,omitempty"`
+	// AbsentWarnings are the kinds that it must not have, because they have been switched off.
+	AbsentWarnings []string `json:"absent_warnings,omitempty"`
+	// BackupRuns are the fields that listBackupRuns must return for the backup fixture. Later versions may add others.
+	BackupRuns []string `json:"backup_runs,omitempty"`
 
 	// Probes always hold. SnapshotProbes describe logBucket in the snapshot, and LogProbes its final state.
 	Probes         []probe `json:"probes"`
