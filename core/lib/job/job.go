@@ -45,7 +45,8 @@ func NewRegistry(env rt.Env) *Registry {
 // NewJob registers a job. name must be unique; operators use it in commands. unit is a plural noun for the items
 // that the job counts.
 func (r *Registry) NewJob(name, unit string) *Job {
-	j := &Job{env: r.env, registry: r, lock: r.env.NewLock(), wakeup: r.env.NewWaiter(), name: name, unit: unit}
+	j := &Job{env: r.env, registry: r, lock: r.env.NewLock(), wakeup: r.env.NewWaiter(), retry: r.env.NewWaiter(),
+		name: name, unit: unit}
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	r.jobs = append(r.jobs, j)
@@ -84,6 +85,7 @@ type Job struct {
 	name     string
 	unit     string
 	wakeup   rt.Waiter // wakes the idle worker
+	retry    rt.Waiter // ends the backoff after a failed step
 
 	lock           rt.Locker
 	passes         int64

@@ -19,7 +19,7 @@ var errorBackoff = rt.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute}
 // immediately. Wake ends that sleep early.
 //
 // A step's error or panic is reported as the job's error until the next step ends. If a failed step returns
-// 0, the worker backs off exponentially, and Wake does not shorten that delay.
+// 0, the worker backs off exponentially, and only EndBackoff shortens that delay.
 func (j *Job) Start(g *rt.Group, step func(context.Context) (idle time.Duration, err error)) {
 	g.Go(j.name, func(ctx context.Context) error {
 		for backoff := errorBackoff.Min; ctx.Err() == nil && j.WaitWhilePaused(ctx) == nil; {
@@ -30,7 +30,7 @@ func (j *Job) Start(g *rt.Group, step func(context.Context) (idle time.Duration,
 			}
 			j.SetError(err)
 			if err != nil && idle == 0 {
-				_ = j.env.Sleep(ctx, backoff)
+				_ = j.retry.ParkFor(ctx, backoff)
 				backoff = errorBackoff.Next(backoff)
 				continue
 			}
@@ -55,3 +55,7 @@ func (j *Job) StartEvery(g *rt.Group, interval func() time.Duration, pass func(c
 
 // Wake signals an idle worker that there may be new work.
 func (j *Job) Wake() { j.wakeup.Unpark() }
+
+// EndBackoff signals that the cause of a failed step may be gone. It ends the worker's current backoff, or else its
+// next one.
+func (j *Job) EndBackoff() { j.retry.Unpark() }

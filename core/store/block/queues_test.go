@@ -63,6 +63,27 @@ func TestFullNodeWaitsWithoutWriting(t *testing.T) {
 	full.wantMissing(0)
 }
 
+// A full node uses the space that it frees at once, however long its resync has been failing.
+func TestFreedSpaceEndsBackoffOfResync(t *testing.T) {
+	c := newTestCluster(t, 2, sched.Options{Seed: 1})
+	full, blocks := c.nodes[1], some(2, 30)
+	old := block.HashOf(blocks[0])
+	full.storeLocally(blocks[:1], true, sameRef)
+	full.disk.Capacity = full.disk.UsedBytes()
+	c.nodes[0].storeLocally(blocks, true, sameRef)
+	c.Run(3 * resyncBackoffMax)
+	full.wantMissing(1)
+
+	if err := full.release(1, old); err != nil {
+		t.Fatal(err)
+	}
+	for waited := time.Duration(0); full.holds(old) && waited < time.Hour; waited += time.Second {
+		c.Run(time.Second)
+	}
+	c.Run(time.Second)
+	full.wantMissing(0)
+}
+
 // A copy that appears without any event is found wherever its entry is in the queue. After the return of a node, that
 // takes only one round.
 func TestProbeReachesEveryStalledBlock(t *testing.T) {

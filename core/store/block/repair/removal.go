@@ -123,6 +123,9 @@ func (j *removalJob) removeBatch(ctx context.Context, page []local.DeleteQueueEn
 	if err != nil {
 		return err
 	}
+	if freed.Load() > 0 && j.s.resync.outOfSpace.Load() {
+		j.s.resync.job.EndBackoff()
+	}
 
 	// Delete the queue entries last, so that the removals are repeated after a crash.
 	if err := j.queue.Dequeue(ctx, page); err != nil {
