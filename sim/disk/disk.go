@@ -8,6 +8,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 )
 
 // Concurrency limits of a Disk.
@@ -320,6 +321,8 @@ func (d *Disk) checkUsable() error {
 	switch {
 	case d.image.boots != d.boot:
 		return fmt.Errorf("%w: reopened by a later incarnation of the node", block.ErrDisk)
+	case d.image.Unmounted:
+		return local.ErrDiskAbsent
 	case d.image.Dead:
 		d.env.Sometimes("disk: dead", true)
 		return fmt.Errorf("%w: disk does not answer", block.ErrDisk)

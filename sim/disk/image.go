@@ -28,6 +28,8 @@ type Image struct {
 	Withheld func() int64
 	// Dead makes every call fail with ErrDisk.
 	Dead bool
+	// Unmounted makes every call for blocks fail with ErrDiskAbsent.
+	Unmounted bool
 	// Hung blocks every call, and Frozen every Write and Remove. The calls continue within HangInterval of the end.
 	Hung, Frozen bool
 	// ReadOnly makes Write and Remove fail with ErrDiskReadOnly, unless they have already changed the directory.

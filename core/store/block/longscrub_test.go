@@ -269,3 +269,20 @@ func TestDrainIsReportedAfterRestartDuringScrub(t *testing.T) {
 		n.expectDrain("after a restart", repair.DrainFinished)
 	}
 }
+
+// The daemon takes a second to notice that a disk was unmounted. The reads that fail until then show no damage.
+func TestUnmountedDiskIsNotCorrupt(t *testing.T) {
+	n, before := newHalfScrubbedNode(t)
+	n.more[0].Unmounted = true
+	n.Jobs.Find(repair.ScrubJob).Resume()
+	n.c.Run(5 * time.Second)
+	n.more[0].Unmounted = false
+	n.unplugSecondDisk()
+	n.mountSecondDisk()
+
+	_, last := n.store.ScrubStatus()
+	if last.Began != before.Began || last.Missing > 0 || last.Disks[1].Bad > 0 ||
+		last.Disks[0].Checked+last.Disks[1].Checked != halfScrubbedBlocks {
+		t.Errorf("the pass %+v has become %+v", before, last)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
 )
 
@@ -32,7 +33,7 @@ func (d *Disk) checkSameRoot(dir durable.Dir) error {
 }
 
 func (d *Disk) absenceError(cause error) error {
-	return wrapDiskError(fmt.Errorf("the disk is no longer present at %s: %w", d.opts.Root, cause))
+	return fmt.Errorf("%w at %s: %w", local.ErrDiskAbsent, d.opts.Root, cause)
 }
 
 // openRoot opens the disk's directory for one change, which then cannot reach any other directory, even if the disk is

@@ -32,6 +32,8 @@ var (
 	ErrDisk     = errors.New("disk error")
 	// ErrDiskReadOnly is the ErrDisk of a disk that can be read but not changed, possibly only for a while.
 	ErrDiskReadOnly = fmt.Errorf("%w: the disk is read-only", ErrDisk)
+	// ErrDiskAbsent is the ErrDisk of a disk that is no longer mounted. It says nothing about the disk's files.
+	ErrDiskAbsent = fmt.Errorf("%w: the disk is no longer present", ErrDisk)
 	// ErrNoDisk is the ErrDisk of a MultiDisk whose members are all offline.
 	ErrNoDisk = fmt.Errorf("%w: no disk can be used", ErrDisk)
 	// ErrUnsearched is the ErrNotFound of a disk that cannot search all of its files at present, and so may still have

@@ -129,7 +129,7 @@ func (s *Store) ReportUnreadable(h Hash, err error) {
 // readVerified reads a block from disk d and reports whether it is intact. An unreadable block is reported as
 // not intact.
 //
-// Errors: ErrNotFound; errors of the context and the memory limits.
+// Errors: ErrNotFound; ErrDiskUnavailable, also if the disk is absent; errors of the context and the memory limits.
 func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (stored []byte, intact bool, err error) {
 	stored, err = d.Read(ctx, h, buf.mem[:0])
 	if err == nil {
@@ -138,6 +138,8 @@ func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (
 	switch {
 	case err == nil:
 		return stored, true, nil
+	case errors.Is(err, ErrDiskAbsent):
+		return stored, false, fmt.Errorf("%w: %v", ErrDiskUnavailable, err)
 	case errors.Is(err, ErrCorrupt), errors.Is(err, ErrDisk):
 		return stored, false, nil
 	}

@@ -150,7 +150,8 @@ func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 	}
 	_, err = fs.s.disk.Read(ctx, h, buf.Data[:0])
 	buf.Release()
-	if !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrDisk) {
+	isUnreadable := errors.Is(err, ErrDisk) && !errors.Is(err, ErrDiskAbsent)
+	if !errors.Is(err, ErrNotFound) && !isUnreadable {
 		return err
 	}
 	fs.progress.AddMissing()
