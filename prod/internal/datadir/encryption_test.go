@@ -264,6 +264,25 @@ func TestResetNeedsKeyOfEncryptedDisk(t *testing.T) {
 	mustSucceed(t, err)
 }
 
+// The data key survives on the block disk if its file is lost. Commands without the master key must leave it there.
+func TestLostDataKeyFileWithoutMasterKey(t *testing.T) {
+	opts := options(t.TempDir())
+	opts.Config.Data.BlockDir, opts.Config.Encryption.KeyFile = t.TempDir(), keyFile(t, encryption.GenerateMasterKey())
+	mustSucceed(t, start(t, opts).StopWithShortTimeout())
+	dir, disk, withoutKey := opts.Config.Data.Dir, opts.Config.Data.BlockDir, opts.Config
+	withoutKey.Encryption.KeyFile = ""
+
+	mustSucceed(t, os.Remove(filepath.Join(dir, dataKeyName)))
+	if err := runAdopt(withoutKey, disk); !errors.Is(err, ErrWrongEncryptionKey) {
+		t.Errorf("an adoption without the key: %v", err)
+	}
+	mustSucceed(t, os.Remove(filepath.Join(dir, keyName)))
+	if err := runAdopt(withoutKey, disk); err == nil {
+		t.Error("an adoption without the key and without node.key has succeeded")
+	}
+	start(t, opts)
+}
+
 // TestEncryptionOfCluster checks that encrypted and unencrypted nodes work together, and that clients may
 // request encryption once all nodes have it. The last node is encrypted by restarting it with an empty
 // directory and resyncing.

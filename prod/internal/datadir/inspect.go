@@ -168,6 +168,9 @@ func inspectFiles(opts Options) (*Inspection, error) {
 		return nil, err
 	}
 	in.findNodeKeys()
+	if err := in.checkMasterKeyIsSet(); err != nil {
+		return nil, err
+	}
 	in.disks = in.planDisks()
 
 	info, err := os.Stat(in.filePath(metadataName))

@@ -45,6 +45,17 @@ func (in *Inspection) findNodeKeys() {
 	}
 }
 
+// checkMasterKeyIsSet recognizes an encrypted directory that has lost its data key by its node key. Without the master
+// key, its intact files would all look damaged, and the commands that repair them would do harm.
+func (in *Inspection) checkMasterKeyIsSet() error {
+	isEncrypted := len(in.nodeKeys) == 0 && errors.Is(in.keyErr, tcp.ErrKeyEncrypted)
+	if isEncrypted && in.opts.Config.Encryption.KeyFile == "" {
+		return fmt.Errorf("%w: the data directory %s is encrypted: set encryption.key_file to its key file",
+			ErrWrongEncryptionKey, in.path)
+	}
+	return nil
+}
+
 // matchNodeKey selects the copy of the node key to which the store belongs. A flipped bit can turn a key into another
 // valid key.
 func (in *Inspection) matchNodeKey() error {

@@ -44,7 +44,8 @@ func (d *Disk) adopt(expected ID) error {
 		// If the ID and the key check disagree, either of them still identifies a disk of this node.
 		err := d.verifyMarker(m)
 		needsNewMarker := err != nil && (m.id == expected || d.canDecrypt(m.keyCheck))
-		if !needsNewMarker {
+		wouldDropKey := d.key == nil && m.wrappedKey != nil // that may be the last copy of the data key
+		if !needsNewMarker || wouldDropKey {
 			d.id = m.id
 			return err
 		}

@@ -23,6 +23,9 @@ const (
 	encryptedKeyType = "GRANARY ENCRYPTED KEY"
 )
 
+// ErrKeyEncrypted means that the file of the node key is encrypted, but no data key was given.
+var ErrKeyEncrypted = errors.New("it is encrypted, but the data directory has no ENCRYPTION file")
+
 // LoadOrCreateNodeKey reads the node's key from path. If the file does not exist, it generates a key and stores
 // it durably. It rejects a file that other users can access. If dataKey is not nil, the file is encrypted
 // with it, and a plaintext key file supplied by the operator is rewritten in encrypted form.
@@ -83,8 +86,7 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 	plain = block.Type == keyType
 	if !plain {
 		if dataKey == nil {
-			return id, false, fmt.Errorf("tcp: node key %s is encrypted, but the data directory has no "+
-				"ENCRYPTION file: restore that file", path)
+			return id, false, fmt.Errorf("tcp: node key %s: %w", path, ErrKeyEncrypted)
 		}
 		if der, err = dataKey.DeriveSubkey(keyPurpose).Decrypt(nil, der, nil); err != nil {
 			return id, false, fmt.Errorf("tcp: node key %s: %w", path, err)
