@@ -274,6 +274,10 @@ func TestDrainIsReportedAfterRestartDuringScrub(t *testing.T) {
 func TestUnmountedDiskIsNotCorrupt(t *testing.T) {
 	n, before := newHalfScrubbedNode(t)
 	n.more[0].Unmounted = true
+	h := n.more[0].Files()[0]
+	if err := n.do(func(ctx context.Context, s *testStore) error { return s.Local.Reconcile(ctx, h) }); err == nil {
+		t.Error("a block was reconciled without its disk")
+	}
 	n.Jobs.Find(repair.ScrubJob).Resume()
 	n.c.Run(5 * time.Second)
 	n.more[0].Unmounted = false

@@ -19,6 +19,9 @@ type bestFile struct {
 	others []Disk // the disks that have another file, intact or not
 
 	corrupt []MemberDisk // the disks whose file is not intact
+	// skipErr is set if a disk has just been unmounted. A write can treat that disk as offline, but no record may be
+	// dropped because of it.
+	skipErr error
 }
 
 // findBestFile reads the file of a block on every disk in use. It prefers a copy, then the recorded fragment, and
@@ -34,6 +37,10 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 			continue
 		}
 		stored, intact, err := s.readVerified(ctx, member.Disk, h, buf)
+		if errors.Is(err, errUnverifiable) {
+			best.skipErr = err
+			continue
+		}
 		if errors.Is(err, ErrIncomplete) { // a power cut can cause this, so the disk is not blamed
 			best.others = append(best.others, member.Disk)
 		}
@@ -137,7 +144,7 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 		return ErrDiskUnavailable
 	}
 	best, err := s.findBestFile(ctx, h, buf)
-	if err != nil {
+	if err := errors.Join(err, best.skipErr); err != nil {
 		return err
 	}
 	for _, member := range best.corrupt {

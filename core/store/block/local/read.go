@@ -54,6 +54,9 @@ func isDamage(err error) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrDisk)
 }
 
+// isUnreadable reports whether a disk that is still present has failed to read a file.
+func isUnreadable(err error) bool { return errors.Is(err, ErrDisk) && !errors.Is(err, ErrDiskAbsent) }
+
 // searchDisks reports whether a disk in use has an intact file for the block, and asks the scrub to check a corrupt
 // one. It prefers a copy, and then the recorded fragment. The caller must hold the hash lock.
 //
@@ -121,15 +124,19 @@ func (s *Store) ReadStored(ctx context.Context, h Hash, dst []byte) ([]byte, err
 
 // ReportUnreadable queues a check of a block if err indicates corruption or a disk error.
 func (s *Store) ReportUnreadable(h Hash, err error) {
-	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrDisk) {
+	if errors.Is(err, ErrCorrupt) || isUnreadable(err) {
 		s.ReportCorruption(h)
 	}
 }
 
+// errUnverifiable replaces ErrDiskAbsent where an ErrDisk would be taken for damage. It occurs only in the moment
+// before the disk is taken offline.
+var errUnverifiable = fmt.Errorf("cannot verify a block: %w", ErrDiskUnavailable)
+
 // readVerified reads a block from disk d and reports whether it is intact. An unreadable block is reported as
 // not intact.
 //
-// Errors: ErrNotFound; ErrDiskUnavailable, also if the disk is absent; errors of the context and the memory limits.
+// Errors: ErrNotFound; errUnverifiable; ErrDiskUnavailable; errors of the context and the memory limits.
 func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (stored []byte, intact bool, err error) {
 	stored, err = d.Read(ctx, h, buf.mem[:0])
 	if err == nil {
@@ -139,7 +146,7 @@ func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (
 	case err == nil:
 		return stored, true, nil
 	case errors.Is(err, ErrDiskAbsent):
-		return stored, false, fmt.Errorf("%w: %v", ErrDiskUnavailable, err)
+		return stored, false, fmt.Errorf("%w: %v", errUnverifiable, err)
 	case errors.Is(err, ErrCorrupt), errors.Is(err, ErrDisk):
 		return stored, false, nil
 	}

@@ -49,7 +49,7 @@ func (fs *FileScrubber) CheckReported(ctx context.Context) (complete bool, err e
 	complete = !overflowed
 	for _, h := range reported {
 		switch failed := s.Reconcile(ctx, h); {
-		case errors.Is(failed, limit.ErrOverloaded):
+		case errors.Is(failed, limit.ErrOverloaded), errors.Is(failed, errUnverifiable):
 			s.queueReport(h)
 			err = failed
 		case failed != nil:

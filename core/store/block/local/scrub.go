@@ -150,8 +150,7 @@ func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 	}
 	_, err = fs.s.disk.Read(ctx, h, buf.Data[:0])
 	buf.Release()
-	isUnreadable := errors.Is(err, ErrDisk) && !errors.Is(err, ErrDiskAbsent)
-	if !errors.Is(err, ErrNotFound) && !isUnreadable {
+	if !errors.Is(err, ErrNotFound) && !isUnreadable(err) {
 		return err
 	}
 	fs.progress.AddMissing()
