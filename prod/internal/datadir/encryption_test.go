@@ -277,9 +277,15 @@ func TestLostDataKeyFileWithoutMasterKey(t *testing.T) {
 		t.Errorf("an adoption without the key: %v", err)
 	}
 	mustSucceed(t, os.Remove(filepath.Join(dir, keyName)))
-	if err := runAdopt(withoutKey, disk); err == nil {
-		t.Error("an adoption without the key and without node.key has succeeded")
+	if err := runAdopt(withoutKey, disk); !errors.Is(err, ErrWrongEncryptionKey) {
+		t.Errorf("an adoption without the key and without node.key: %v", err)
 	}
+	spare, aside := filepath.Join(dir, spareKeyName), filepath.Join(t.TempDir(), "spare")
+	mustSucceed(t, os.Rename(spare, aside))
+	if err := runAdopt(withoutKey, disk); err == nil || !strings.Contains(err.Error(), "set encryption.key_file") {
+		t.Errorf("an adoption without any key: %v", err)
+	}
+	mustSucceed(t, os.Rename(aside, spare))
 	start(t, opts)
 }
 

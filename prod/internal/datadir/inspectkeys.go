@@ -48,8 +48,11 @@ func (in *Inspection) findNodeKeys() {
 // checkMasterKeyIsSet recognizes an encrypted directory that has lost its data key by its node key. Without the master
 // key, its intact files would all look damaged, and the commands that repair them would do harm.
 func (in *Inspection) checkMasterKeyIsSet() error {
-	isEncrypted := len(in.nodeKeys) == 0 && errors.Is(in.keyErr, tcp.ErrKeyEncrypted)
-	if isEncrypted && in.opts.Config.Encryption.KeyFile == "" {
+	if len(in.nodeKeys) > 0 || in.opts.Config.Encryption.KeyFile != "" {
+		return nil
+	}
+	_, spareErr := tcp.LoadNodeKey(in.filePath(spareKeyName), nil)
+	if errors.Is(in.keyErr, tcp.ErrKeyEncrypted) || errors.Is(spareErr, tcp.ErrKeyEncrypted) {
 		return fmt.Errorf("%w: the data directory %s is encrypted: set encryption.key_file to its key file",
 			ErrWrongEncryptionKey, in.path)
 	}

@@ -150,8 +150,8 @@ func (d *Disk) verifyMarker(m diskMarker) error {
 		return fmt.Errorf("%w: the disk is not encrypted, but this node is: empty the disk", ErrWrongDisk)
 	}
 	if d.key == nil {
-		return fmt.Errorf("%w: the disk is encrypted, but this node is not: empty the disk, or restore its data "+
-			"directory", ErrWrongDisk)
+		return fmt.Errorf("%w: the disk is encrypted, but this node is not: set encryption.key_file, or restore "+
+			"its data directory; empty the disk only if you do not need its blocks", ErrWrongDisk)
 	}
 
 	if id, err := d.key.Decrypt(nil, m.keyCheck, nil); err != nil || string(id) != string(m.id[:]) {
