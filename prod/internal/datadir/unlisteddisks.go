@@ -71,8 +71,9 @@ func (in *Inspection) refuseUnlistedDisks(unlisted []unlistedDisk) error {
 		steps = append(steps, "A recovery hold keeps unreferenced blocks, even on a drained disk. Such a disk becomes "+
 			"empty with the first scrub after the hold has ended: see granary snapshot release.")
 	} else {
-		steps = append(steps, "If this version has shown the disk's drain as finished, you can forget the disk. Its "+
-			"remaining blocks are not needed, like those of an upload that a crash has interrupted.")
+		steps = append(steps, "If the disk's drain has just finished, these are probably the blocks of an upload that "+
+			"a crash has interrupted. You can then forget the disk, but keep it unchanged until a verification has "+
+			"passed without it: see docs/how-to/disks.md.")
 	}
 	return refusal.New(codeDiskUnlisted, fmt.Errorf("data.disks leaves out %s, which holds blocks of this node",
 		strings.Join(paths, " and ")), steps...)
