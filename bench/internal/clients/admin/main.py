@@ -105,6 +105,8 @@ def check_buckets():
     assert call("SearchBuckets", text="cold").buckets == []
     call("StartVerification", body=models.VerifyRequest(bucket="photos"))
     expect_error("no_trash", "ListTrash", "photos")
+    assert not call("ExportItems", bucket="photos").items
+    assert len(call("ExportVersions", bucket="photos").versions) == 1
     read_everything({"name": "photos", "id": key.id, "node": "node2"},
                     lambda path: not path.startswith("/v1/my/") and not path.endswith("/trash"))
 
