@@ -105,3 +105,53 @@ func TestStartDoesNotWaitForResumedCheckpoint(t *testing.T) {
 		s.pacer.end()
 	})
 }
+
+// No checkpoint competes with a start for the disk, whether it was interrupted or is due. Nothing waits for the end of
+// the grace period either.
+func TestNoCheckpointDuringStartupGrace(t *testing.T) {
+	large := strings.Repeat("v", startupBytes)
+	for name, end := range map[string]func(*Store) error{
+		"writes":   func(s *Store) error { return errors.Join(put(s, "key", large), put(s, "key", "more")) },
+		"snapshot": func(s *Store) error { return (*commitEngine)(s).checkpointAndWait() },
+		"close":    (*Store).Close,
+		"timeout":  func(s *Store) error { <-s.grace.Done(); return put(s, "key", "more") },
+	} {
+		for _, wasInterrupted := range []bool{true, false} {
+			synctest.Test(t, func(t *testing.T) {
+				opts := outgrown()
+				opts.CheckpointBytes = 64 * startupBytes
+				m := newModel(t, 1, opts)
+				defer m.store.env.(*sched.Env).Stop(time.Minute)
+				for i := range 9 {
+					m.must(put(m.store, fmt.Sprint(i), large))
+				}
+				if wasInterrupted {
+					(*commitEngine)(m.store).sealSegment()
+				}
+				m.must(put(m.store, "last", "value"))
+				path := m.crash()
+				m.store.commits.Fail(errors.New("abandoned"))
+				m.store.Close()
+
+				opts.CheckpointBytes, opts.StartupGrace = 8*startupBytes, time.Minute
+				s, env := open(t, path, opts)
+				defer env.(*sched.Env).Stop(time.Minute)
+				defer s.Close()
+				m.must(put(s, "key", "boot count"))
+				synctest.Wait()
+				if s.appliedSegment.Load() != 0 {
+					t.Fatalf("interrupted %t: a checkpoint has run during the start", wasInterrupted)
+				}
+
+				began := time.Now()
+				m.must(end(s))
+				synctest.Wait()
+				hasWaited := time.Since(began) > time.Second
+				if applied := s.appliedSegment.Load(); applied == 0 || hasWaited != (name == "timeout") {
+					t.Errorf("%s, interrupted %t: %d segments applied after %v", name, wasInterrupted, applied,
+						time.Since(began))
+				}
+			})
+		}
+	}
+}

@@ -135,13 +135,17 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 // take 30.
 const lastCheckpointTimeout = 5 * time.Second
 
+// startupGrace covers the rest of a start after the metadata store is open, which takes about ten seconds with ten
+// million blocks on a hard disk.
+const startupGrace = time.Minute
+
 func (st *Storage) openMetadataStore() error {
 	path, opts := st.dir.filePath(metadataName), st.dir.storeOptions()
 	opts.Fsync, opts.Failed = st.opts.Config.Metadata.Fsync, st.start.Failed
 	opts.SlowDisk = opts.Fsync && congestion.ProbeDisk(path+".probe")
 	opts.LogAdvanced, opts.MakeRoom = st.NoteChange, st.ballast.Quota.NoteError
 	opts.FreeSpace, opts.IsBookkeeping = st.space.MeasureFreeSpace, node.IsBookkeepingKey
-	opts.CloseTimeout = lastCheckpointTimeout
+	opts.CloseTimeout, opts.StartupGrace = lastCheckpointTimeout, startupGrace
 	store, err := bolt.Open(st.env, path, opts)
 	if err != nil {
 		return err
