@@ -32,7 +32,7 @@ const (
 	Level3 FeatureLevel = 3
 	// Level4 adds the formats and rules of every Feature whose value is 4.
 	Level4 FeatureLevel = 4
-	// Level5 adds the formats and rules of every Feature whose value is 5. It is not released yet.
+	// Level5 adds the formats and rules of every Feature whose value is 5.
 	Level5 FeatureLevel = 5
 )
 
