@@ -182,6 +182,38 @@ func TestBackgroundReadersStopForLateCommit(t *testing.T) {
 	}
 }
 
+// Many concurrent lookups must not keep a commit from the disk until its writes time out. A few never wait.
+func TestCrowdOfViewsPausesForLateCommit(t *testing.T) {
+	s := openScattered(t, 10, outgrown())
+	var now time.Duration
+	s.share.now, s.share.sleep = func() time.Duration { return now }, func(step time.Duration) { now += step }
+	s.share.commitBegan.Store(0)
+	var openViews func(n int) error
+	openViews = func(n int) error {
+		if n == 0 {
+			return nil
+		}
+		return s.View(func(kv.Reader) error { return openViews(n - 1) })
+	}
+
+	for _, tt := range []struct {
+		views     int
+		isReading bool
+		age, want time.Duration
+	}{
+		{crowdedViews, true, lateCommitTime, pauseMax},
+		{crowdedViews - 1, true, lateCommitTime, 0},
+		{crowdedViews, true, lateCommitTime / 2, 0},
+		{crowdedViews, false, lateCommitTime, 0},
+	} {
+		now = tt.age
+		s.commitReads.Store(tt.isReading)
+		if err := openViews(tt.views); err != nil || now-tt.age != tt.want {
+			t.Errorf("%+v: waited for %v: %v", tt, now-tt.age, err)
+		}
+	}
+}
+
 func TestOnlyLongViewsPause(t *testing.T) {
 	s := openScattered(t, 1000, outgrown())
 	err := s.viewTree(func(r *verifyingReader, _ pendingWrites) error {

@@ -15,6 +15,8 @@ const (
 	// A commit that has been reading for lateCommitTime gets the disk to itself, until lateCommitTimeMax. By then its
 	// writes have timed out, and the disk may hang.
 	lateCommitTime, lateCommitTimeMax = 750 * time.Millisecond, 10 * time.Second
+	// crowdedViews is the number of concurrent views from which they give way to a late commit too.
+	crowdedViews = 8
 )
 
 // diskShare divides a hard disk between requests and the background readers. A request reads one page after another,
@@ -25,6 +27,7 @@ type diskShare struct {
 	sleep       func(time.Duration)
 	demandUntil atomic.Int64
 	commitBegan atomic.Int64 // when the latest commit began to read
+	views       atomic.Int64 // running, or waiting in beginView
 
 	mu         sync.Mutex
 	pauseUntil time.Duration
@@ -54,14 +57,33 @@ func (d *diskShare) yield(busy time.Duration, isCommitting func() bool) {
 // awaitLateCommit waits while a late commit reads. The updates of one commit can need hundreds of pages, so with only
 // a share of the disk they would time out with an unknown outcome.
 func (d *diskShare) awaitLateCommit(isReading *atomic.Bool) {
-	for isReading.Load() {
-		age := d.now() - time.Duration(d.commitBegan.Load())
-		if age < lateCommitTime || age >= lateCommitTimeMax {
-			return
-		}
+	for d.isCommitLate(isReading) {
 		d.sleep(pauseStep)
 	}
 }
+
+func (d *diskShare) isCommitLate(isReading *atomic.Bool) bool {
+	if !isReading.Load() {
+		return false
+	}
+	age := d.now() - time.Duration(d.commitBegan.Load())
+	return age >= lateCommitTime && age < lateCommitTimeMax
+}
+
+// beginView delays a view for a late commit, if it is one of many. It must be followed by endView.
+//
+// The committer reads one page at a time, so beside a hundred concurrent lookups it would get a hundredth of the disk.
+// The delay is at most pauseMax, because the view has a timeout too, and may hold a lock that the commit needs.
+func (d *diskShare) beginView(isReading *atomic.Bool) {
+	if d.views.Add(1) < crowdedViews {
+		return
+	}
+	for deadline := d.now() + pauseMax; d.isCommitLate(isReading) && d.now() < deadline; {
+		d.sleep(pauseStep)
+	}
+}
+
+func (d *diskShare) endView() { d.views.Add(-1) }
 
 // YieldToRequests pauses a background reader that has kept the disk busy for the given time, if the store exceeds the
 // memory and is in use.
