@@ -84,6 +84,12 @@ func (c compaction) run() error {
 	}
 	c.runCleanups()
 
+	// An interrupted checkpoint comes first. Its value file looks like garbage until then, and the pacer would take the
+	// progress of a compaction for that of the checkpoint.
+	if isCheckpointHeldBack := c.grace.Err() == nil && !c.pacer.isIdle(); isCheckpointHeldBack {
+		return nil
+	}
+
 	err := c.compactValues()
 	if (err == nil || errors.Is(err, ErrNoRoom)) && c.isTreeSparse() {
 		err = cmp.Or(c.compactTree(), err)
