@@ -10,8 +10,15 @@ import (
 // assumed to have content. The bound is low because an idle node searches whenever alerts are evaluated.
 const contentSeeksMax = 6
 
+// largeMetadataBytes is the size of the metadata from which a node is assumed to have content until it has counted its
+// blocks. Right after a start, the search would delay the status by more than a second on a busy hard disk.
+const largeMetadataBytes = 256 << 20
+
 // hasContentRows reports whether this node has the row of any object or K2V item, even a recently deleted one.
 func (m *Monitor) hasContentRows() (found bool) {
+	if !m.counted.Load() && m.metadata.Load() >= largeMetadataBytes {
+		return true
+	}
 	err := m.KV.View(func(r kv.Reader) error {
 		found = mayHaveRows(r, replica.Object) || mayHaveRows(r, replica.K2VItem)
 		return nil
