@@ -290,3 +290,23 @@ func TestUnmountedDiskIsNotCorrupt(t *testing.T) {
 		t.Errorf("the pass %+v has become %+v", before, last)
 	}
 }
+
+// An upload of a block whose disk is unmounted must not raise the alert about corruption.
+func TestRepeatedUploadFindsNoCorruptionOnUnmountedDisk(t *testing.T) {
+	for _, isNoticed := range []bool{false, true} {
+		n, _ := newHalfScrubbedNode(t)
+		if isNoticed {
+			n.unplugSecondDisk()
+		} else {
+			n.more[0].Unmounted = true
+		}
+		for _, data := range some(halfScrubbedBlocks, 99) {
+			if err := n.put(data, 2); err != nil {
+				t.Fatalf("noticed: %t; %v", isNoticed, err)
+			}
+		}
+		if count := n.c.Sched.Counter("block_corrupt_total"); count != 0 {
+			t.Errorf("noticed: %t; %v blocks count as corrupt", isNoticed, count)
+		}
+	}
+}

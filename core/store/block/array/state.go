@@ -2,6 +2,7 @@ package array
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"time"
 
@@ -64,7 +65,7 @@ func (a *Array) MarkAbsent(id string, cause error, grace time.Duration) {
 
 	// A busy disk usually fails an operation, and so goes offline, before anybody has noticed its absence.
 	a.updateMember(id, func(m *local.MemberDisk) bool {
-		change := m.Failed != nil && m.AwaitedUntil == 0
+		change := m.Failed != nil && (m.AwaitedUntil == 0 || until < m.AwaitedUntil)
 		m.AwaitedUntil = until
 		return change
 	})
@@ -73,7 +74,12 @@ func (a *Array) MarkAbsent(id string, cause error, grace time.Duration) {
 // recordFailure takes a disk offline after a failed operation, unless it is the last disk in use or has been reopened
 // since the operation began. It reports whether another disk remains in use.
 func (a *Array) recordFailure(used local.MemberDisk, cause error) bool {
-	return a.takeOfflineIf(used.ID, cause, 0, func(now local.MemberDisk, othersInUse bool) bool {
+	// The grace period must not wait for MarkAbsent, since the search for missing blocks could begin before that.
+	var awaitedUntil time.Duration
+	if errors.Is(cause, local.ErrDiskAbsent) {
+		awaitedUntil = a.env.Now() + local.DiskGrace
+	}
+	return a.takeOfflineIf(used.ID, cause, awaitedUntil, func(now local.MemberDisk, othersInUse bool) bool {
 		return othersInUse && now.Disk == used.Disk
 	})
 }

@@ -211,8 +211,11 @@ func (s *Store) verifyHolding(ctx context.Context, h Hash) (held Holding, ok boo
 	}
 
 	// Damage is not an error for the caller, which may have the content to replace the file.
-	s.env.Warn("a stored block is corrupt and will be rewritten", "block", h, "err", err)
-	s.env.Count("block_corrupt_total", 1)
+	mayBeOnAbsentDisk := errors.Is(err, ErrDiskAbsent) || (errors.Is(err, ErrNotFound) && s.AwaitsDisk())
+	if !mayBeOnAbsentDisk {
+		s.env.Warn("a stored block is corrupt and will be rewritten", "block", h, "err", err)
+		s.env.Count("block_corrupt_total", 1)
+	}
 	s.ReportCorruption(h) // in case the write carries only a reference
 	s.env.Sometimes("stored block found damaged before a write", true)
 	return held, false, nil
