@@ -179,10 +179,14 @@ func (w *responseWriter) Header() http.Header {
 	return w.header
 }
 
-func (w *responseWriter) panicIfMisused() {
+func (w *responseWriter) panicIfHandlerDone() {
 	if w.handlerDone {
 		panic("wire: the ResponseWriter was used after ServeHTTP had returned")
 	}
+}
+
+func (w *responseWriter) panicIfMisused() {
+	w.panicIfHandlerDone()
 	if w.busy {
 		panic("wire: two tasks use one ResponseWriter")
 	}
@@ -291,16 +295,16 @@ func (w *responseWriter) Flush() {
 // SetReadDeadline makes reads of the request body time out at t, by the server's wall clock. It is called by
 // http.ResponseController.
 func (w *responseWriter) SetReadDeadline(t time.Time) error {
-	w.panicIfMisused()
+	w.panicIfHandlerDone()
 	w.x.up.readDeadline = w.virtualDeadline(t)
 	w.x.up.canRead.Unpark()
 	return nil
 }
 
 // SetWriteDeadline makes blocked writes of the response time out at t, by the server's wall clock. It is
-// called by http.ResponseController.
+// called by http.ResponseController. As in net/http, another task may set either deadline during a Write.
 func (w *responseWriter) SetWriteDeadline(t time.Time) error {
-	w.panicIfMisused()
+	w.panicIfHandlerDone()
 	w.x.down.writeDeadline = w.virtualDeadline(t)
 	w.x.down.canWrite.Unpark()
 	return nil

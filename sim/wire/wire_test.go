@@ -363,6 +363,26 @@ func TestDeadlines(t *testing.T) {
 	})
 }
 
+// A node aborts a download by setting a deadline from another task, while the handler is blocked in Write.
+func TestDeadlineInterruptsWrite(t *testing.T) {
+	w := newWorld(t, link)
+	w.must(func() {
+		var writeErr error
+		h := http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
+			w.server.Go("abort", func() { http.NewResponseController(rw).SetWriteDeadline(time.Unix(1, 0)) })
+			_, writeErr = rw.Write(make([]byte, 4<<20))
+		})
+		if resp, err := w.c.Do(w.server, h, get(), time.Minute); err == nil {
+			io.Copy(io.Discard, resp.Body)
+			resp.Close()
+		}
+		var timeout interface{ Timeout() bool }
+		if !errors.As(writeErr, &timeout) || !timeout.Timeout() {
+			t.Errorf("the write has ended with %v", writeErr)
+		}
+	})
+}
+
 // TestHeadRequest checks that a HEAD response has a Content-Length but no body.
 func TestHeadRequest(t *testing.T) {
 	w := newWorld(t, link)
