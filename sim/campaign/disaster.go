@@ -144,6 +144,9 @@ func (sim *simulation) checkDisaster() error {
 func (d *disasterRun) run(ctx context.Context) error {
 	ctx, cancel := d.w.Env.WithTimeout(ctx, phaseTimeout)
 	defer cancel()
+	if err := d.awaitStrayRowsDropped(ctx); err != nil {
+		return err
+	}
 	if err := d.storeData(ctx); err != nil {
 		return fmt.Errorf("store data: %w", err)
 	}
@@ -198,6 +201,18 @@ func (d *disasterRun) await(ctx context.Context, limit time.Duration, what strin
 func (d *disasterRun) awaitSurvivorsUp(ctx context.Context) error {
 	return d.await(ctx, time.Minute, "the survivors to start", func() bool {
 		return !slices.ContainsFunc(d.survivors, (*world.Machine).Down)
+	})
+}
+
+// awaitStrayRowsDropped waits until the earlier migrations have left no rows on the survivors. A write in flight
+// can reach a former replica after it has dropped the partition. That node removes the row at its next periodic search
+// or start, so the row must not count as data that survives the loss.
+func (d *disasterRun) awaitStrayRowsDropped(ctx context.Context) error {
+	return d.await(ctx, livenessLimit+time.Minute, "former replicas to drop their rows", func() bool {
+		return !slices.ContainsFunc(d.survivors, func(m *world.Machine) bool {
+			_, stray, err := m.CountRows()
+			return stray > 0 || err != nil
+		})
 	})
 }
 

@@ -6,12 +6,14 @@ import (
 	"slices"
 
 	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 	"granary/sim/check"
+	"granary/sim/inventory"
 	"granary/sim/net"
 )
 
@@ -47,6 +49,24 @@ func (w *World) RemoveMember(ctx context.Context, id rt.NodeID) error {
 	return w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error {
 		return c.RemoveEmptyMember(ctx, id)
 	})
+}
+
+// CountRows counts the rows of partitioned tables on a machine that is up. stray is the number of those that it has yet
+// to drop, because their partitions now belong to other nodes.
+func (m *Machine) CountRows() (all, stray int, err error) {
+	_, surplus, _ := m.Node.Cluster().DroppableRanges()
+	err = inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.RowSummary) {
+		if s.Global {
+			return
+		}
+		all++
+		if slices.ContainsFunc(surplus, func(r migration.PrefixRange) bool {
+			return r.First <= s.Prefix && s.Prefix <= r.Last
+		}) {
+			stray++
+		}
+	})
+	return all, stray, err
 }
 
 // SurvivingRows returns, by key, the object rows of a bucket on the given machines, which must be up. It reads their

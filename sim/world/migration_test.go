@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
-	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/service/rebalance"
 	"granary/core/store/block"
@@ -341,21 +340,10 @@ func TestMigrationProceedsByPartition(t *testing.T) {
 	}
 }
 
-// rows counts the rows of a machine in partitions of nodes, and those of them that now belong to others.
+// rows is CountRows for tests.
 func (m *Machine) rows(t *testing.T) (all, stray int) {
 	t.Helper()
-	_, surplus, _ := m.Node.Cluster().DroppableRanges()
-	err := inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.RowSummary) {
-		if s.Global {
-			return
-		}
-		all++
-		if slices.ContainsFunc(surplus, func(r migration.PrefixRange) bool {
-			return r.First <= s.Prefix && s.Prefix <= r.Last
-		}) {
-			stray++
-		}
-	})
+	all, stray, err := m.CountRows()
 	if err != nil {
 		t.Fatal(err)
 	}
