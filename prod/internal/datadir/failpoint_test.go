@@ -171,7 +171,7 @@ func TestInterruptedDiskSnapshot(t *testing.T) {
 var RunCLI func(ctx context.Context, env, args []string) string
 
 // Every command is stopped as its inspection returns, in directories that it would otherwise change. It must have come
-// that far, and have written nothing but the lock file (invariant 1).
+// that far, and have written nothing but the lock file and the probe of a disk (invariant 1).
 func TestNoCommandWritesBeforeInspection(t *testing.T) {
 	root := t.TempDir()
 	data, disk := filepath.Join(root, "data"), filepath.Join(root, "disk")
@@ -190,7 +190,8 @@ func TestNoCommandWritesBeforeInspection(t *testing.T) {
 	describeFiles := func() map[string]string {
 		files := map[string]string{}
 		mustSucceed(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
-			if err == nil && path != filepath.Join(data, lockName) {
+			// The probe for a hung disk changes the time of its directory. A file that it left there would be noticed.
+			if err == nil && path != filepath.Join(data, lockName) && path != filepath.Join(disk, "tmp") {
 				files[path] = fmt.Sprint(info.Mode(), info.Size(), info.ModTime())
 			}
 			return err
