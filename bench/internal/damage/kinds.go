@@ -159,6 +159,10 @@ func needsFileSystem(v *victim) string {
 }
 
 func needsOlderCopy(v *victim) string {
+	// One of two disks can get its first pack after the image by chance, on one node but not on the others.
+	if filepath.Base(v.path) == "DISK" && slices.Contains(v.disks, filepath.Dir(v.path)) {
+		return "it changes only when the disk gets its first pack"
+	}
 	if !exists(v.older) || haveSameContent(v.path, v.older) {
 		return "it has not changed since it was created"
 	}
