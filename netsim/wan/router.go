@@ -135,6 +135,12 @@ func enableRealTime() bool {
 	if err == nil {
 		return true
 	}
+
+	// In a process that has real-time priority as a whole, the thread must not rise above the others. The Go runtime
+	// sometimes spins until another thread has run, and with one such router on each CPU, no other thread ever would.
+	if current, err := unix.SchedGetAttr(0, 0); err == nil && current.Policy == unix.SCHED_RR {
+		return true
+	}
 	return unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_FIFO,
 		Priority: fifoPriority}, 0) == nil
 }
