@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -139,10 +140,24 @@ func enableRealTime() bool {
 	// In a process that has real-time priority as a whole, the thread must not rise above the others. The Go runtime
 	// sometimes spins until another thread has run, and with one such router on each CPU, no other thread ever would.
 	if current, err := unix.SchedGetAttr(0, 0); err == nil && current.Policy == unix.SCHED_RR {
-		return true
+		return raiseAllThreads()
 	}
 	return unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_FIFO,
 		Priority: fifoPriority}, 0) == nil
+}
+
+// raiseAllThreads gives the whole process the router's priority, which later threads inherit. It reports whether it
+// succeeded.
+func raiseAllThreads() bool {
+	attr := unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_RR, Priority: fifoPriority}
+	threads, err := os.ReadDir("/proc/self/task")
+	for _, thread := range threads {
+		id, _ := strconv.Atoi(thread.Name())
+		if err := unix.SchedSetAttr(id, &attr, 0); err != nil && err != unix.ESRCH {
+			return false
+		}
+	}
+	return err == nil
 }
 
 // waitForWork blocks until a device is readable or the earliest packet is due.
