@@ -64,6 +64,7 @@ func (a *Array) MarkAbsent(id string, cause error, grace time.Duration) {
 	a.takeOfflineIf(id, cause, until, func(local.MemberDisk, bool) bool { return true })
 
 	// A busy disk usually fails an operation, and so goes offline, before anybody has noticed its absence.
+	// It then has no grace period or the default one, which the given period may shorten.
 	a.updateMember(id, func(m *local.MemberDisk) bool {
 		change := m.Failed != nil && (m.AwaitedUntil == 0 || until < m.AwaitedUntil)
 		m.AwaitedUntil = until
