@@ -32,11 +32,11 @@ type interruptedJobs struct {
 	newDisk string
 }
 
-// runRollbackScenario rolls a cluster back to the newest release while long jobs are running.
+// runRollbackScenario rolls a cluster back to the newest release with other formats while long jobs are running.
 func runRollbackScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("A rollback during long jobs")
 	s.runStep("a scrub and a rebuild survive a rollback and another upgrade", func() error {
-		releases, err := releasesToUpgradeFrom(ctx, true)
+		releases, err := releasesToUpgradeFrom(ctx, false)
 		if err != nil {
 			return err
 		}
