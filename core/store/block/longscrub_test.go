@@ -2,12 +2,14 @@ package block_test
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"testing"
 	"time"
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/block/local"
@@ -309,4 +311,64 @@ func TestRepeatedUploadFindsNoCorruptionOnUnmountedDisk(t *testing.T) {
 			t.Errorf("noticed: %t; %v blocks count as corrupt", isNoticed, count)
 		}
 	}
+}
+
+// Uploads of blocks whose disk is absent must not overflow the reports of damage, since a scrub can take days.
+func TestRepeatedUploadsDuringAbsenceStartNoScrub(t *testing.T) {
+	n, before := newHalfScrubbedNode(t)
+	n.Jobs.Find(repair.ScrubJob).Resume()
+	n.c.Run(time.Minute)
+	blocks := some(700, 98)
+	preload(blocks, n)
+
+	n.unplugSecondDisk()
+	for _, data := range blocks {
+		if err := n.put(data, 2); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.mountSecondDisk()
+	n.c.Run(10 * time.Minute)
+	if _, last := n.store.ScrubStatus(); last.Began != before.Began {
+		t.Errorf("another scrub has run: %+v", last)
+	}
+}
+
+// A block keeps its record if its disk goes offline in the middle of a check.
+func TestDiskLeavesDuringCheckOfBlock(t *testing.T) {
+	n, _ := newHalfScrubbedNode(t)
+	n.disk.Hung = true // holds the check at the first disk
+	err := n.do(func(ctx context.Context, s *testStore) error {
+		check := rt.NewGroup(n.Env, ctx)
+		check.Go("check", func(ctx context.Context) error { return s.Local.Reconcile(ctx, n.more[0].Files()[0]) })
+		if err := n.Env.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
+		n.disk.Hung, n.more[0].Dead = false, true
+		s.disk.(*array.Array).MarkAbsent("disk 1", block.ErrDisk, local.DiskGrace)
+		return check.Wait()
+	})
+	if !errors.Is(err, local.ErrDiskUnavailable) {
+		t.Errorf("the check returned %v", err)
+	}
+	n.expectRecords("after the check", halfScrubbedBlocks, local.PresenceUnconfirmed)
+}
+
+// A disk that was unmounted long ago does not keep a verification from finding a loss on another disk.
+func TestVerificationFindsLossAfterDiskWasGivenUp(t *testing.T) {
+	n, _ := newHalfScrubbedNode(t)
+	n.more[0].Unmounted = true
+	n.must(func(_ context.Context, s *testStore) error {
+		s.disk.(*array.Array).MarkAbsent("disk 1", local.ErrDiskAbsent, local.DiskGrace)
+		return nil
+	})
+	n.c.Run(2 * local.DiskGrace)
+
+	h := n.disk.Files()[0]
+	n.must(func(ctx context.Context, s *testStore) error { return s.disk.Remove(ctx, h) })
+	err := n.do(func(ctx context.Context, s *testStore) error { return s.Local.VerifyLocalCopy(ctx, h) })
+	if err == nil || errors.Is(err, local.ErrDiskUnavailable) {
+		t.Errorf("the verification returned %v", err)
+	}
+	n.expectRecords("after the verification", len(n.disk.Files()), local.PresenceConfirmed)
 }

@@ -141,9 +141,12 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 		return nil
 	}
 	if s.AwaitsDisk() {
-		return ErrDiskUnavailable
+		return errUnverifiable
 	}
 	best, err := s.findBestFile(ctx, h, buf)
+	if s.AwaitsDisk() { // the disk went offline during the reads
+		return errUnverifiable
+	}
 	if err := errors.Join(err, best.skipErr); err != nil {
 		return err
 	}

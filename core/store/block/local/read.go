@@ -129,8 +129,14 @@ func (s *Store) ReportUnreadable(h Hash, err error) {
 	}
 }
 
-// errUnverifiable replaces ErrDiskAbsent where an ErrDisk would be taken for damage. It occurs only in the moment
-// before the disk is taken offline.
+// isFromAbsentDisk reports whether a read has reached a disk that is unmounted, but not yet offline. An ErrNotFound
+// does not count: it wraps the failure of any offline disk, however long ago that happened.
+func isFromAbsentDisk(err error) bool {
+	return errors.Is(err, ErrDiskAbsent) && !errors.Is(err, ErrNotFound)
+}
+
+// errUnverifiable means that a block must be checked again later, because it may be on a disk that has just been
+// unmounted or is still awaited. Unlike an ErrDisk, it is not taken for damage.
 var errUnverifiable = fmt.Errorf("cannot verify a block: %w", ErrDiskUnavailable)
 
 // readVerified reads a block from disk d and reports whether it is intact. An unreadable block is reported as
@@ -145,7 +151,7 @@ func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (
 	switch {
 	case err == nil:
 		return stored, true, nil
-	case errors.Is(err, ErrDiskAbsent):
+	case isFromAbsentDisk(err):
 		return stored, false, fmt.Errorf("%w: %v", errUnverifiable, err)
 	case errors.Is(err, ErrCorrupt), errors.Is(err, ErrDisk):
 		return stored, false, nil

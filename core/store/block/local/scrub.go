@@ -150,6 +150,9 @@ func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 	}
 	_, err = fs.s.disk.Read(ctx, h, buf.Data[:0])
 	buf.Release()
+	if fs.s.AwaitsDisk() { // the disk went offline during the read, or the wait for a buffer
+		return ErrDiskUnavailable
+	}
 	if !errors.Is(err, ErrNotFound) && !isUnreadable(err) {
 		return err
 	}

@@ -211,12 +211,12 @@ func (s *Store) verifyHolding(ctx context.Context, h Hash) (held Holding, ok boo
 	}
 
 	// Damage is not an error for the caller, which may have the content to replace the file.
-	mayBeOnAbsentDisk := errors.Is(err, ErrDiskAbsent) || (errors.Is(err, ErrNotFound) && s.AwaitsDisk())
+	mayBeOnAbsentDisk := isFromAbsentDisk(err) || (errors.Is(err, ErrNotFound) && s.AwaitsDisk())
 	if !mayBeOnAbsentDisk {
 		s.env.Warn("a stored block is corrupt and will be rewritten", "block", h, "err", err)
 		s.env.Count("block_corrupt_total", 1)
+		s.ReportCorruption(h) // in case the write carries only a reference
 	}
-	s.ReportCorruption(h) // in case the write carries only a reference
 	s.env.Sometimes("stored block found damaged before a write", true)
 	return held, false, nil
 }
