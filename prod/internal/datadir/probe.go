@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/store/block/local"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/refusal"
 )
@@ -65,11 +67,11 @@ func (dd *dataDir) checkPresence() error {
 // reopenAbsentDisks tries to open each disk that is or was absent. A disk that went offline because of I/O errors
 // stays offline, since opening it would succeed without proving anything.
 func (st *Storage) reopenAbsentDisks(ctx context.Context, tasks *rt.Group) {
-	for _, s := range st.disk.slots {
+	for i, s := range st.disk.slots {
 		if s.isReopening.Load() {
 			continue
 		}
-		cause := s.checkPresence(ctx)
+		cause := cmp.Or(s.checkPresence(ctx), absenceSeenByOperation(st.disk.MemberDisks()[i]))
 		if cause == nil {
 			continue
 		}
@@ -85,6 +87,15 @@ func (st *Storage) reopenAbsentDisks(ctx context.Context, tasks *rt.Group) {
 			return nil
 		})
 	}
+}
+
+// absenceSeenByOperation returns the error of an operation that has found the disk absent since it was opened, or nil.
+// Nothing else reveals a disk that has left and returned between two probes.
+func absenceSeenByOperation(m local.MemberDisk) error {
+	if err := cmp.Or(m.Failed, m.WriteError); errors.Is(err, local.ErrDiskAbsent) {
+		return err
+	}
+	return nil
 }
 
 // statusSamplers takes the measurements for the status that may wait for a disk, directly or through a lock.

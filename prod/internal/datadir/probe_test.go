@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -18,6 +19,7 @@ import (
 
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
+	"granary/core/store/block/local"
 	"granary/prod/internal/refusal"
 	"granary/sim/testtier"
 )
@@ -107,6 +109,34 @@ func TestOnlyDiskIsLateReadOnlyAndOutOfInodes(t *testing.T) {
 			expectState("", "")
 		})
 	})
+}
+
+// A disk is used again even if its absence was so short that only a write has noticed it.
+func TestDiskReturnsBetweenProbes(t *testing.T) {
+	testtier.SkipSlow(t)
+	for _, diskCount := range []int{1, 2} {
+		base := t.TempDir()
+		path := filepath.Join(base, "disk")
+		s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 100_000)}
+		s.opts.Config.Data.Disks = []string{path + "=100T", filepath.Join(base, "other") + "=1G"}[:diskCount]
+		rand.Read(s.data)
+		s.run(func(ctx context.Context, d *testNode, c *minio.Client) {
+			s.put(ctx, d, c)
+			disk := d.disk.MemberDisks()[0].Disk
+
+			mustSucceed(t, os.Rename(path, path+".away"))
+			err := disk.Write(ctx, [32]byte{1}, []byte("content"))
+			if hasProbeNoticed := d.disk.MemberDisks()[0].Failed != nil; !hasProbeNoticed &&
+				!errors.Is(err, local.ErrDiskAbsent) {
+				t.Errorf("a write to the absent disk returned %v", err)
+			}
+			_ = d.disk.Write(ctx, [32]byte{1}, []byte("content")) // succeeds only if there is another disk
+			mustSucceed(t, os.Rename(path+".away", path))
+
+			awaitDiskWarning(ctx, t, d, path, "")
+			s.want(ctx, d, c)
+		})
+	}
 }
 
 // A node without a cluster restarts when a data directory appears at its path, and changes none of its files.

@@ -3,6 +3,7 @@ package diskfs
 import (
 	"errors"
 	"fmt"
+	"os"
 
 	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
@@ -41,6 +42,9 @@ func (d *Disk) absenceError(cause error) error {
 // but would not follow the disk to a new mount at the same path.
 func (d *Disk) openRoot() (durable.Dir, error) {
 	dir, err := durable.OpenDir(d.opts.Root)
+	if errors.Is(err, os.ErrNotExist) { // a root below the mount point disappears with its disk
+		return dir, d.absenceError(err)
+	}
 	if err != nil {
 		return dir, d.noteRefusal(wrapDiskError(err), nil)
 	}
