@@ -38,11 +38,23 @@ func (b *benchmark) compareSystems(ctx context.Context, others []report.System, 
 		version, versionErr := exec.CommandContext(ctx, *b.binaries[other], s.versionArg).Output()
 		table := b.results.FormatOverview(report.Overview{Title: workloadTitle, Others: []report.System{other},
 			Columns: []string{cpuPerOperation, p50}})
-		text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench load -%s FILE -time %v`. %s.\n\n"+
+		text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench load -%s FILE %s`. %s.\n\n"+
 			"The other binary is %s.\n%s\nThey had turns in %d rounds; the numbers are medians of the rounds.\n"+
-			"Below a ratio of 1 this build is better.\n\n%s", s.title, name, b.duration, b.harness.MachineInfo,
+			"Below a ratio of 1 this build is better.\n\n%s", s.title, name, b.workloadFlags(), b.harness.MachineInfo,
 			strings.Join(strings.Fields(string(version)), " "), s.settings, rounds, table)
 		err = errors.Join(err, versionErr, b.harness.WriteReport(name+".md", text))
 	}
 	return err
+}
+
+// workloadFlags returns the flags that select the workloads of this run and their duration.
+func (b *benchmark) workloadFlags() string {
+	flags := fmt.Sprintf("-time %v", b.duration)
+	if len(b.concurrency) == 1 {
+		flags += fmt.Sprintf(" -clients %d", b.concurrency[0])
+	}
+	if b.only != "" {
+		flags += fmt.Sprintf(" -only '%s'", b.only)
+	}
+	return flags
 }
