@@ -21,7 +21,10 @@ const objectSize = 64 << 20
 
 // honestInterval is the interval at which a well-behaved client writes an object and reads it back. Without a
 // pause these clients would saturate the CPUs, and the benchmark would measure only CPU contention.
-const honestInterval = time.Second
+//
+// The interval is deliberately not a multiple of the hostile clients' tick. Otherwise either every request of a run
+// would coincide with one of their bursts, or none would, depending on the moment at which the run began.
+const honestInterval = 1010 * time.Millisecond
 
 // loadResult holds the latencies of the honest clients and the node's resource usage during one measurement.
 type loadResult struct {

@@ -64,7 +64,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.IntVar(&b.honest, "honest", 10, "number of honest clients")
 	h.Flags.IntVar(&b.connections, "connections", 0, "connections that the node accepts; 0: its default")
 	h.Flags.IntVar(&b.restarts, "restarts", 3, "how often a member restarts")
-	h.Flags.DurationVar(&b.duration, "span", time.Minute, "how long honest clients work")
+	h.Flags.DurationVar(&b.duration, "span", 2*time.Minute, "how long honest clients work")
 	h.Flags.DurationVar(&b.settle, "settle", 95*time.Second, "how long hostile clients arrive before that")
 	if err := h.Setup(ctx); err != nil {
 		return err
