@@ -33,10 +33,15 @@ func Adopt(env rt.Env, opts Options) (ID, error) {
 }
 
 func (d *Disk) adopt(expected ID) error {
-	if err := d.takeLock(); err != nil {
+	dir, err := d.claimRoot()
+	if err != nil {
 		return err
 	}
-	m, err := readMarker(d.opts.Root)
+	defer dir.Close()
+	if err := d.acquireLockFile(dir); err != nil {
+		return err
+	}
+	m, err := readMarker(dir, d.opts.Root)
 	if err != nil && !errors.Is(err, ErrWrongDisk) {
 		return err
 	}
@@ -52,8 +57,11 @@ func (d *Disk) adopt(expected ID) error {
 	}
 
 	used, err := HasBlocks(d.opts.Root)
+	if absence := d.checkSameRoot(byPath); absence != nil {
+		return absence // an empty mount point does not show that the disk has no blocks
+	}
 	if err == nil {
-		err = errors.Join(d.prepareDirs(), d.saveOldMarker())
+		err = errors.Join(d.prepareDirs(dir), d.saveOldMarker(dir))
 	}
 	if err != nil {
 		return wrapDiskError(err)
@@ -61,7 +69,7 @@ func (d *Disk) adopt(expected ID) error {
 	if used {
 		d.id = expected
 	}
-	return d.writeMarker()
+	return d.writeMarker(dir)
 }
 
 func (d *Disk) canDecrypt(keyCheck []byte) bool {
@@ -73,15 +81,15 @@ func (d *Disk) canDecrypt(keyCheck []byte) bool {
 }
 
 // saveOldMarker keeps a copy of a damaged DISK file, which may have the last copy of another node's data key.
-func (d *Disk) saveOldMarker() error {
+func (d *Disk) saveOldMarker(dir durable.Dir) error {
 	path := filepath.Join(d.opts.Root, markerName)
-	old, err := byPath.ReadFile(path)
+	old, err := dir.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	return durable.WriteFile(path+".replaced", old, func(string) error { return nil })
+	return dir.WriteFile(path+".replaced", old, func(string) error { return nil })
 }
 
 // samplesPerShard is the number of block files, and of records, that SampleHasFragments reads in each shard.

@@ -34,7 +34,8 @@
 //  7. A disk whose file system or permissions refuse a change serves reads, and rejects all changes until Usage
 //     finds every directory writable. If it is opened in that state, the syncs of rule 2 wait until then.
 //  8. If another directory takes the place of the root, even a copy of it, no block is written or removed there, and
-//     none is reported as missing. A change that is in progress is completed on the original disk.
+//     none is reported as missing. A change that is in progress is completed on the original disk. The same
+//     holds during Open, which fails unless the disk is at its path in the end.
 //  9. A record hides the block's file. So a block that has a record is replaced only by another record, and its file is
 //     removed durably before the record is.
 //  10. The DISK file has format 3, which version 0.2 refuses, before the first pack exists, and no earlier.

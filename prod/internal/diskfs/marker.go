@@ -92,7 +92,7 @@ func parseMarker(text string) (m diskMarker, err error) {
 //
 // Errors: ErrWrongDisk if the DISK file is missing or corrupt, or block.ErrDisk.
 func ReadWrappedKey(root string) ([]byte, error) {
-	m, err := readMarker(root)
+	m, err := readMarker(byPath, root)
 	switch {
 	case err != nil:
 		return nil, err
@@ -118,7 +118,7 @@ func ReadDataKey(root string, masters []*encryption.Key) (*encryption.Key, error
 
 // updateWrappedKey rewrites a verified DISK file unless it already has Options.WrappedKey. It ignores
 // Options.NoSync, because a torn DISK file would cost the whole disk.
-func (d *Disk) updateWrappedKey(m diskMarker) error {
+func (d *Disk) updateWrappedKey(dir durable.Dir, m diskMarker) error {
 	if d.opts.WrappedKey == nil || bytes.Equal(m.wrappedKey, d.opts.WrappedKey) {
 		return nil
 	}
@@ -127,7 +127,7 @@ func (d *Disk) updateWrappedKey(m diskMarker) error {
 		return nil
 	}
 	m.wrappedKey = d.opts.WrappedKey
-	err := durable.WriteFile(filepath.Join(d.opts.Root, markerName), []byte(m.encode()),
+	err := dir.WriteFile(filepath.Join(d.opts.Root, markerName), []byte(m.encode()),
 		func(step string) error { return point.Pass("diskfs/marker-" + step) })
 	if err != nil && !durable.IsOutOfSpace(err) && !isRefusal(err) {
 		return wrapDiskError(err)
@@ -143,13 +143,13 @@ func (d *Disk) WrappedKeyError() error { return d.wrappedKeyErr }
 //
 // Errors: ErrWrongDisk if the DISK file is corrupt, or block.ErrDisk.
 func ReadDiskID(root string) (ID, error) {
-	m, err := readMarker(root)
+	m, err := readMarker(byPath, root)
 	return m.id, err
 }
 
 // readMarker reads the DISK file in root. It returns the zero marker if the file does not exist.
-func readMarker(root string) (diskMarker, error) {
-	raw, err := byPath.ReadFile(filepath.Join(root, markerName))
+func readMarker(dir durable.Dir, root string) (diskMarker, error) {
+	raw, err := dir.ReadFile(filepath.Join(root, markerName))
 	if errors.Is(err, os.ErrNotExist) {
 		return diskMarker{}, nil
 	}

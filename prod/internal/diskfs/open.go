@@ -64,15 +64,7 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 			_ = closeFile(d.lock)
 		}
 	}()
-	err := d.open()
-	d.quota = opts.MetadataQuota
-	if !d.quota.Covers(opts.Root) {
-		d.quota = &Quota{Dir: filepath.Join(opts.Root, "tmp")}
-	}
-	if err == nil {
-		err = d.openPacks()
-	}
-	if err != nil {
+	if err := d.open(); err != nil {
 		return nil, fmt.Errorf("open disk %s: %w", opts.Root, err)
 	}
 	opened = true
@@ -82,16 +74,16 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 // Check returns the error with which Open would reject the directory in opts.Root as the wrong disk or as not empty.
 // It takes no lock and modifies nothing.
 func Check(opts Options) error {
-	if err := (&Disk{opts: opts}).checkRoot(); err != nil {
+	if err := (&Disk{opts: opts}).checkRoot(byPath); err != nil {
 		return fmt.Errorf("disk %s: %w", opts.Root, err)
 	}
 	return nil
 }
 
 // checkRoot derives the disk's key, and checks that the directory holds the expected disk or can become a new one.
-func (d *Disk) checkRoot() error {
+func (d *Disk) checkRoot(dir durable.Dir) error {
 	d.key = d.opts.Encryption.DeriveSubkey("blocks")
-	m, err := readMarker(d.opts.Root)
+	m, err := readMarker(dir, d.opts.Root)
 	switch {
 	case err != nil:
 		return err
@@ -107,17 +99,41 @@ func (d *Disk) checkRoot() error {
 }
 
 func (d *Disk) open() error {
-	if err := d.checkRoot(); err != nil {
+	if err := d.checkRoot(byPath); err != nil {
 		return err
 	}
-	lockErr := d.takeLock()
-	m, err := readMarker(d.opts.Root) // read again while holding the lock
+
+	// The disk can be unmounted at any step. Through its path, it would then look like a new disk, or like one without
+	// packs. So the directory is opened once, checked again, and used through its descriptor (rule 8).
+	dir, err := d.claimRoot()
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := d.checkRoot(dir); err != nil {
+		return err
+	}
+	if err := d.lockAndPrepare(dir); err != nil {
+		return err
+	}
+
+	d.quota = d.opts.MetadataQuota
+	if !d.quota.Covers(d.opts.Root) {
+		d.quota = &Quota{Dir: filepath.Join(d.opts.Root, "tmp")}
+	}
+	if err := d.openPacks(dir); err != nil {
+		return err
+	}
+	return d.checkSameRoot(byPath)
+}
+
+// lockAndPrepare locks the disk, prepares its directories, and verifies or writes its DISK file.
+func (d *Disk) lockAndPrepare(dir durable.Dir) error {
+	lockErr := d.acquireLockFile(dir)
+	m, err := readMarker(dir, d.opts.Root) // read again while holding the lock
 	d.id, d.hasPackFormat = m.id, m.hasPacks
 	if err = cmp.Or(d.fallBackToReadOnly(lockErr), err); err != nil {
 		return err
-	}
-	if d.root, err = d.identifyRoot(byPath); err != nil {
-		return wrapDiskError(err)
 	}
 	if d.opts.ReadOnly {
 		_ = d.markReadOnly(errors.New("it was opened for inspection"))
@@ -125,17 +141,17 @@ func (d *Disk) open() error {
 	}
 
 	if lockErr == nil {
-		if err := d.fallBackToReadOnly(d.prepareDirs()); err != nil {
+		if err := d.fallBackToReadOnly(d.prepareDirs(dir)); err != nil {
 			return wrapDiskError(err)
 		}
 	}
-	if d.id == (ID{}) {
-		return d.writeMarker()
+	if isNew := d.id == (ID{}) && d.opts.ID == (ID{}); isNew {
+		return d.writeMarker(dir)
 	}
 	if err := d.verifyMarker(m); err != nil {
 		return err
 	}
-	return d.updateWrappedKey(m)
+	return d.updateWrappedKey(dir, m)
 }
 
 func (d *Disk) verifyMarker(m diskMarker) error {
@@ -210,23 +226,13 @@ func (d *Disk) syncParent() error {
 	return err
 }
 
-// takeLock creates the disk's directory and acquires its lock file, which stays locked until Close or process
-// exit.
-func (d *Disk) takeLock() error {
-	if !d.opts.ReadOnly {
-		if err := durable.MkdirAll(d.opts.Root); err != nil {
-			return wrapDiskError(err)
-		}
-	}
-	return d.acquireLockFile()
-}
-
-// acquireLockFile sets d.lock. It prefers a descriptor without write access, which works on a read-only file system
-// and does not prevent remounting one as such. NFS, however, grants an exclusive lock only to writers.
-func (d *Disk) acquireLockFile() error {
-	f, err := lockFile(filepath.Join(d.opts.Root, lockName), os.O_RDONLY)
+// acquireLockFile sets d.lock, which stays locked until Close or process exit. It prefers a descriptor without write
+// access, which works on a read-only file system and does not prevent remounting one as such. NFS, however, grants an
+// exclusive lock only to writers.
+func (d *Disk) acquireLockFile(dir durable.Dir) error {
+	f, err := lockFile(dir, filepath.Join(d.opts.Root, lockName), os.O_RDONLY)
 	if errors.Is(err, syscall.EBADF) {
-		f, err = lockFile(filepath.Join(d.opts.Root, lockName), os.O_RDWR)
+		f, err = lockFile(dir, filepath.Join(d.opts.Root, lockName), os.O_RDWR)
 	}
 	switch {
 	case errors.Is(err, syscall.EWOULDBLOCK):
@@ -248,8 +254,8 @@ func IsInUse(root string) bool {
 	return errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK)
 }
 
-func lockFile(path string, access int) (*os.File, error) {
-	f, err := byPath.OpenFile(path, access|os.O_CREATE, 0o600)
+func lockFile(dir durable.Dir, path string, access int) (*os.File, error) {
+	f, err := dir.OpenFile(path, access|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -261,18 +267,18 @@ func lockFile(path string, access int) (*os.File, error) {
 
 // prepareDirs creates missing directories, checks that all are writable, removes the temporary files, and syncs all
 // directories.
-func (d *Disk) prepareDirs() error {
+func (d *Disk) prepareDirs(dir durable.Dir) error {
 	root := d.opts.Root
 	paths := []string{filepath.Join(root, "tmp"), filepath.Join(root, "blocks")}
 	for first := range blockDirs {
 		paths = append(paths, d.blockDir(block.Hash{byte(first)}))
 	}
-	if _, err := os.Stat(packDir(root)); err == nil {
+	if _, err := dir.Stat(packDir(root)); err == nil {
 		paths = append(paths, packDir(root))
 	}
 
 	for _, path := range paths {
-		if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		if err := dir.Mkdir(path); err != nil && !errors.Is(err, os.ErrExist) {
 			return err
 		}
 		if err := CheckWritable(path, filepath.Join(root, markerName)); err != nil {
@@ -283,20 +289,20 @@ func (d *Disk) prepareDirs() error {
 		return err
 	}
 
-	leftovers, err := os.ReadDir(paths[0])
+	leftovers, err := dir.ListNames(paths[0])
 	if err != nil {
 		return err
 	}
 
-	for _, e := range leftovers {
-		if !isTempName(e.Name()) {
+	for _, name := range leftovers {
+		if !isTempName(name) {
 			continue // it belongs to another program
 		}
-		if err := byPath.Remove(filepath.Join(paths[0], e.Name())); err != nil {
+		if err := dir.Remove(filepath.Join(paths[0], name)); err != nil {
 			return err
 		}
 	}
-	return d.syncDirs(append(paths, root))
+	return d.syncDirs(dir, append(paths, root))
 }
 
 // isTempName reports whether a Disk creates files with this name in tmp.
@@ -309,7 +315,7 @@ func isTempName(name string) bool {
 }
 
 // syncDirs syncs directories concurrently, so that the kernel can commit them together.
-func (d *Disk) syncDirs(paths []string) error {
+func (d *Disk) syncDirs(dir durable.Dir, paths []string) error {
 	if d.opts.NoSync {
 		return nil
 	}
@@ -320,7 +326,7 @@ func (d *Disk) syncDirs(paths []string) error {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			errs[i] = syncDir(byPath, path)
+			errs[i] = syncDir(dir, path)
 			if errs[i] == nil && d.opts.OnProgress != nil {
 				d.opts.OnProgress()
 			}
@@ -331,14 +337,13 @@ func (d *Disk) syncDirs(paths []string) error {
 }
 
 // writeMarker writes the DISK file, which is the last step of creating a disk. Unless the disk has an ID, it
-// draws one. Like updateWrappedKey, it ignores
-// Options.NoSync.
-func (d *Disk) writeMarker() error {
+// draws one. Like updateWrappedKey, it ignores Options.NoSync.
+func (d *Disk) writeMarker(dir durable.Dir) error {
 	if err := d.syncParent(); err != nil {
 		return wrapDiskError(err)
 	}
-	_, statErr := os.Lstat(packDir(d.opts.Root))
-	m := diskMarker{id: d.id, hasPacks: statErr == nil}
+	_, statErr := dir.Stat(packDir(d.opts.Root))
+	m := diskMarker{id: d.id, hasPacks: statErr == nil || dir.IsSymlink(packDir(d.opts.Root))}
 	if m.id == (ID{}) {
 		m.id = ID(d.env.Secret(len(ID{})))
 	}
@@ -347,13 +352,13 @@ func (d *Disk) writeMarker() error {
 	}
 
 	temp := filepath.Join(d.opts.Root, "tmp", markerName)
-	if err := d.writeTemp(byPath, temp, strings.NewReader(m.encode()), true); err != nil {
+	if err := d.writeTemp(dir, temp, strings.NewReader(m.encode()), true); err != nil {
 		return err
 	}
-	if err := renameFile(byPath, temp, filepath.Join(d.opts.Root, markerName)); err != nil {
+	if err := renameFile(dir, temp, filepath.Join(d.opts.Root, markerName)); err != nil {
 		return wrapDiskError(err)
 	}
-	if err := syncDir(byPath, d.opts.Root); err != nil {
+	if err := syncDir(dir, d.opts.Root); err != nil {
 		return wrapDiskError(err)
 	}
 

@@ -44,7 +44,7 @@ func (d *Disk) checkPacksWritable() error {
 }
 
 // openPacks loads the packs of a disk whose DISK file has been verified.
-func (d *Disk) openPacks() (err error) {
+func (d *Disk) openPacks(dir durable.Dir) (err error) {
 	d.suitsPacks = d.opts.packSizeMax > 0 || pack.IsSupported(d.opts.Root)
 	if point.Pass("diskfs/no-packs") != nil { // lets the crash tests cover block files on ext4 and XFS
 		d.suitsPacks = false
@@ -55,7 +55,7 @@ func (d *Disk) openPacks() (err error) {
 		// Most of these reads wait for their turn, and a small one must not have to wait for a slot as well.
 		d.reads = make(chan struct{}, 4*ReadsMax)
 	}
-	d.packs, err = pack.Open(byPath, pack.Options{
+	d.packs, err = pack.Open(dir, pack.Options{
 		Dir: packDir(d.opts.Root), NoSync: d.opts.NoSync, ReadOnly: d.opts.ReadOnly, HardDisk: isHardDisk,
 		SizeMax: d.opts.packSizeMax, IsHeld: d.opts.IsHeld, RunSync: d.runSync, Warn: d.env.Warn,
 		HasRoom: func(size int64) bool { return d.checkFreeSpace(size) == nil }, HolesKeepSpace: !d.suitsPacks,

@@ -93,12 +93,17 @@ func (d *Disk) resumeWrites() {
 	if d.readOnlyErr() == nil || !d.isPresent() {
 		return
 	}
-	var err error
+	dir, err := d.openRoot()
+	if err != nil {
+		return
+	}
+	defer dir.Close()
+
 	if d.lock == nil {
-		err = d.acquireLockFile()
+		err = d.acquireLockFile(dir)
 	}
 	if err == nil {
-		err = d.prepareDirs()
+		err = d.prepareDirs(dir)
 	}
 	switch {
 	case err == nil:

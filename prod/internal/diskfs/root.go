@@ -9,8 +9,8 @@ import (
 	"granary/prod/internal/durable"
 )
 
-// byPath looks up paths as package os does, except for links to files (rule 11). It serves the steps of Open, reads,
-// and checks that change nothing.
+// byPath looks up paths as package os does, except for links to files (rule 11). It serves reads, and checks that
+// change nothing.
 var byPath = durable.Dir{}.NoFollow()
 
 // dirIdentity distinguishes a directory from all others, including a copy that has the same DISK file.
@@ -19,6 +19,24 @@ type dirIdentity struct{ device, inode uint64 }
 func (d *Disk) identifyRoot(dir durable.Dir) (dirIdentity, error) {
 	stat, err := dir.Stat(d.opts.Root)
 	return dirIdentity{device: uint64(stat.Dev), inode: uint64(stat.Ino)}, err
+}
+
+// claimRoot opens the disk's directory and remembers its identity. It creates the directory only if no particular disk
+// is expected. The caller must close it.
+func (d *Disk) claimRoot() (durable.Dir, error) {
+	if mayBeNew := d.opts.ID == (ID{}) && !d.opts.ReadOnly; mayBeNew {
+		if err := durable.MkdirAll(d.opts.Root); err != nil {
+			return durable.Dir{}, wrapDiskError(err)
+		}
+	}
+	dir, err := durable.OpenDir(d.opts.Root)
+	if err != nil {
+		return dir, wrapDiskError(err)
+	}
+	if d.root, err = d.identifyRoot(dir); err != nil {
+		return dir, errors.Join(wrapDiskError(err), dir.Close())
+	}
+	return dir.NoFollow(), nil
 }
 
 // checkSameRoot returns an error unless the root, as seen through dir, is the directory that Open has locked.

@@ -51,7 +51,7 @@ func TestLinksToFilesAreNotFollowed(t *testing.T) {
 
 		lock := filepath.Join(m.opts.Root, lockName)
 		mustSucceed(t, os.Remove(lock), os.Symlink(filepath.Join(outside, "missing"), lock))
-		if _, err := lockFile(lock, os.O_RDONLY); !errors.Is(err, syscall.ELOOP) {
+		if _, err := lockFile(byPath, lock, os.O_RDONLY); !errors.Is(err, syscall.ELOOP) {
 			t.Errorf("locking a link: %v", err)
 		}
 	}
