@@ -3,9 +3,14 @@
 package damage
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 )
 
 // A renamed constant must fail here, and not only when somebody next runs the matrix.
@@ -32,6 +37,43 @@ func TestTargetOf(t *testing.T) {
 		if got := targetOf(c.path, c.isDir); got != c.want {
 			t.Errorf("%s is %s, want %s", c.path, got, c.want)
 		}
+	}
+}
+
+// A commit that falls between two checkpoints of one node must not add cells that are impossible on the others.
+func TestPlanIgnoresLogWrittenByChance(t *testing.T) {
+	plan := func(chanceContent string) map[string][]settings {
+		parent := t.TempDir()
+		templateFor := func(s settings) template { return newTemplate(parent, 1, s) }
+		for _, s := range allSettings() {
+			content := chanceContent
+			if s.value(dimDisks) == "inside" {
+				content = "records"
+			}
+			path := filepath.Join(templateFor(s).machineDir(s.value(dimStop), 0), targetOddLog)
+			err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(content), 0o600))
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		m, err := planMatrix(templateFor)
+		if err != nil {
+			t.Fatal(err)
+		}
+		candidates := map[string][]settings{}
+		for _, c := range m.cells {
+			candidates[c.name()] = c.candidates
+		}
+		return candidates
+	}
+
+	usual := plan("")
+	if diff := cmp.Diff(usual, plan("record")); diff != "" {
+		t.Errorf("the plan depends on chance (-usual +written):\n%s", diff)
+	}
+	if len(usual["all-three:"+targetOddLog+":flipped-bit"]) == 0 {
+		t.Error("no cell damages the content of the file")
 	}
 }
 

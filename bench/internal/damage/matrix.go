@@ -45,6 +45,7 @@ const (
 	targetMachine = "machine/"
 	targetDataDir = "data/"
 	targetConfig  = "data/granary.toml"
+	targetOddLog  = "data/metadata.db-log1"
 	targetDisk    = "disk/"
 	targetPack    = "disk/packs/NAME.pack"
 	targetIndex   = "disk/packs/INDEX"
@@ -138,7 +139,8 @@ func planMatrix(templateFor func(settings) template) (m matrix, err error) {
 			for _, s := range allSettings() {
 				t := templateFor(s)
 				dir := t.machineDir(s.value(dimStop), 0)
-				if len(found[dir][target]) == 0 {
+				isPossibleByChance := kind.obstacle != nil && isWrittenByChance(target, s)
+				if len(found[dir][target]) == 0 || isPossibleByChance {
 					continue
 				}
 				key := [2]string{dir, s.value(dimSnapshots)}
@@ -160,6 +162,16 @@ func planMatrix(templateFor func(settings) template) (m matrix, err error) {
 		}
 	}
 	return m, nil
+}
+
+// isWrittenByChance reports whether timing decides if a target has any content under some settings. The matrix is
+// planned from a single node, which then says nothing about the nodes of a cluster.
+//
+// The write-ahead log changes between its two files at each checkpoint. A node with a separate block disk makes two
+// checkpoints for each snapshot that a template requests, so it uses the second file only if a background job commits
+// between them. A node without such a disk makes one, and writes to both files.
+func isWrittenByChance(target string, s settings) bool {
+	return target == targetOddLog && s.value(dimDisks) != "inside"
 }
 
 // sampleCore selects the cells that are in every sample, because nodes have once mishandled them.
