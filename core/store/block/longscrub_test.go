@@ -372,3 +372,46 @@ func TestVerificationFindsLossAfterDiskWasGivenUp(t *testing.T) {
 	}
 	n.expectRecords("after the verification", len(n.disk.Files()), local.PresenceConfirmed)
 }
+
+// unlistedDisk lists no files, as if each had been moved there after the listing. It calls beforeRead for each read.
+type unlistedDisk struct {
+	block.Disk
+	beforeRead *func()
+}
+
+func (unlistedDisk) List(context.Context, byte) ([]block.Hash, error) { return nil, nil }
+
+func (d unlistedDisk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
+	(*d.beforeRead)()
+	return d.Disk.Read(ctx, h, dst)
+}
+
+// ignoredProgress is the progress of a scrub that only looks for missing files.
+type ignoredProgress struct{ local.ScrubProgress }
+
+func (ignoredProgress) AddMissing() {}
+
+// A block that a listing has missed keeps its record if its disk goes offline while the scrub looks for it again.
+func TestDiskLeavesWhileScrubConfirmsLoss(t *testing.T) {
+	n, _ := newHalfScrubbedNode(t)
+	beforeRead := func() {}
+	n.wrapMember = func(d block.Disk) block.Disk { return unlistedDisk{d, &beforeRead} }
+	n.restartWithPausedScrub()
+
+	err := n.do(func(ctx context.Context, s *testStore) error {
+		beforeRead = func() {
+			n.more[0].Dead = true
+			s.disk.(*array.Array).MarkAbsent("disk 1", block.ErrDisk, local.DiskGrace)
+		}
+		shard := n.more[0].Files()[2][0]
+		records, err := s.Local.NewFileScrubber(ignoredProgress{}).FindMissing(ctx, shard)
+		if records != 1 { // the check of a second block would notice the absence, and cancel that of the first
+			t.Errorf("the shard has %d blocks, want 1", records)
+		}
+		return err
+	})
+	if !errors.Is(err, local.ErrDiskUnavailable) {
+		t.Errorf("the search returned %v", err)
+	}
+	n.expectRecords("after the search", halfScrubbedBlocks, local.PresenceUnconfirmed)
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/prod/internal/sched"
 )
 
@@ -52,21 +54,42 @@ func TestDiskLeavesAndReturnsDuringOpen(t *testing.T) {
 	})
 }
 
+// A disk that leaves during Open, and stays away, does not go into use (rule 8).
+func TestDiskLeavesDuringOpen(t *testing.T) {
+	m := newMachine(t)
+	m.run(func(context.Context, rt.Env, block.Disk) {})
+	unmountOnce := sync.OnceValue(m.unmount)
+	m.opts.OnProgress = func() { _ = unmountOnce() }
+
+	env := sched.New(rt.NodeID{1}, sched.Options{})
+	defer env.Stop(time.Minute)
+	if _, err := Open(env, m.opts); !errors.Is(err, local.ErrDiskAbsent) {
+		t.Errorf("Open returned %v", err)
+	}
+	mustSucceed(t, unmountOnce(), m.remount())
+}
+
+// unmountDuringMarkerRead replaces the DISK file with a named pipe, whose first reader gets the given content but
+// cannot finish until the disk is gone. The channel receives the result.
+func (m *machine) unmountDuringMarkerRead(t *testing.T, content []byte) <-chan error {
+	path := filepath.Join(m.opts.Root, markerName)
+	mustSucceed(t, os.Remove(path), syscall.Mkfifo(path, 0o600))
+	unmounted := make(chan error, 1)
+	go func() {
+		pipe, openErr := os.OpenFile(path, os.O_WRONLY, 0)
+		_, writeErr := pipe.Write(content)
+		unmounted <- errors.Join(openErr, writeErr, os.Remove(path), m.unmount(), pipe.Close())
+	}()
+	return unmounted
+}
+
 // The mount point of a disk that leaves right after its identity was checked does not become a new disk.
 func TestDiskLeavesAfterCheckOfIdentity(t *testing.T) {
 	m := newMachine(t)
 	m.run(func(context.Context, rt.Env, block.Disk) {})
-
-	// A named pipe holds the first read of the DISK file until the disk is gone.
-	path := filepath.Join(m.opts.Root, markerName)
-	marker, err := os.ReadFile(path)
-	mustSucceed(t, err, os.Remove(path), syscall.Mkfifo(path, 0o600))
-	unmounted := make(chan error, 1)
-	go func() {
-		pipe, openErr := os.OpenFile(path, os.O_WRONLY, 0)
-		_, writeErr := pipe.Write(marker)
-		unmounted <- errors.Join(openErr, writeErr, m.unmount(), pipe.Close())
-	}()
+	marker, err := os.ReadFile(filepath.Join(m.opts.Root, markerName))
+	mustSucceed(t, err)
+	unmounted := m.unmountDuringMarkerRead(t, marker)
 
 	env := sched.New(rt.NodeID{1}, sched.Options{})
 	defer env.Stop(time.Minute)
@@ -74,4 +97,23 @@ func TestDiskLeavesAfterCheckOfIdentity(t *testing.T) {
 		t.Errorf("Open returned %v", err)
 	}
 	mustSucceed(t, <-unmounted, m.remount())
+}
+
+// A disk that leaves during Adopt is not taken for an empty one, which would get a new ID.
+func TestDiskLeavesDuringAdopt(t *testing.T) {
+	m := newMachine(t)
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
+		mustSucceed(t, d.Write(ctx, block.Hash{1}, []byte("content")))
+	})
+	unmounted := m.unmountDuringMarkerRead(t, []byte("damaged"))
+
+	env := sched.New(rt.NodeID{1}, sched.Options{})
+	defer env.Stop(time.Minute)
+	if _, err := Adopt(env, m.opts); !errors.Is(err, local.ErrDiskAbsent) {
+		t.Errorf("Adopt returned %v", err)
+	}
+	mustSucceed(t, <-unmounted, m.remount())
+	if id, err := Adopt(env, m.opts); err != nil || id != m.opts.ID {
+		t.Errorf("after the disk's return, Adopt returned %v, %v; want %v", id, err, m.opts.ID)
+	}
 }
