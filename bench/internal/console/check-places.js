@@ -6,6 +6,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { open, press } from "./browser.js";
 import { checkScreen, expectText, followLink, visitPage } from "./screens.js";
+import { timeout } from "./visitor.js";
 
 // createGroup creates a group with a member and a place in one dialog, although a bucket has the group's name.
 async function createGroup(operator, granary) {
@@ -101,6 +102,16 @@ async function checkApps(page, home) {
   await press(page, "Close");
 }
 
+// awaitFullTrash returns once the node refuses uploads to a place. The node decides that from a cached usage, which
+// lacks the latest deletions. "bucket info" shows and refreshes the same cache, whereas the page's meter bypasses it.
+function awaitFullTrash(granary, place) {
+  for (const deadline = Date.now() + timeout; ; ) {
+    const { usage, quota_bytes } = JSON.parse(granary("bucket", "info", place, "--json"));
+    if (usage.trash_bytes >= quota_bytes) return;
+    assert.ok(Date.now() < deadline, `the trash holds only ${usage.trash_bytes} of ${quota_bytes} bytes`);
+  }
+}
+
 // checkMoveToSharedPlace moves a folder under the same name, and then a file whose name is taken in the other place.
 async function checkMoveToSharedPlace(page, granary) {
   const move = async (name, folder) => {
@@ -117,6 +128,7 @@ async function checkMoveToSharedPlace(page, granary) {
   await page.getByLabel("Select Documents").waitFor({ state: "detached" });
 
   // The trash now holds b.txt twice, because rclone has also changed its date.
+  awaitFullTrash(granary, "own-files");
   await page.locator("[type=file]").setInputFiles({ name: "a.txt", mimeType: "", buffer: Buffer.from("second") });
   await expectText(page, "The trash of this place is full");
   await checkScreen(page, "full-trash");
