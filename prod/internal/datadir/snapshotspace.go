@@ -266,23 +266,36 @@ func (s *snapshotSpace) makeRoom(bytes int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	spare, newest, _ := s.listExpendable()
-	s.deleteUntilFree(spare, bytes)
 
-	// Closing the file makes its writer fail and remove it, but the caller needs the space now.
-	if s.partial != nil && s.lacks(bytes) {
-		if s.stopCheck != nil {
-			s.stopCheck()
+	// Concurrent writes take space at any moment, so each step and the result follow from a single measurement. With a
+	// second one, the newest snapshot could go before the spare ones, or a write be refused although some are left.
+	for s.lacks(bytes) {
+		switch mayDelete := !s.isAtQuota(); {
+		case mayDelete && len(spare) > 0:
+			s.deleteSnapshot(spare[0])
+			spare = spare[1:]
+		case s.partial != nil:
+			s.abandonPartial()
+		case mayDelete && len(newest) > 0:
+			s.deleteLastSnapshot(newest[0])
+			newest = nil
+		default:
+			return false
 		}
-		err := errors.Join(s.partial.Truncate(0), s.partial.Close())
-		s.env.Info("abandoned a metadata snapshot to free up space", "err", err)
-		s.partial = nil
-		s.starved.Store(true)
 	}
+	return true
+}
 
-	if len(newest) > 0 && s.lacks(bytes) && !s.isAtQuota() {
-		s.deleteLastSnapshot(newest[0])
+// abandonPartial frees the space of the snapshot that is being written. The caller must hold s.mu.
+func (s *snapshotSpace) abandonPartial() {
+	if s.stopCheck != nil {
+		s.stopCheck()
 	}
-	return !s.lacks(bytes)
+	// Closing the file makes its writer fail and remove it, but the caller needs the space now.
+	err := errors.Join(s.partial.Truncate(0), s.partial.Close())
+	s.env.Info("abandoned a metadata snapshot to free up space", "err", err)
+	s.partial = nil
+	s.starved.Store(true)
 }
 
 // deleteUntilFree deletes snapshots in the given order until enough bytes are free. The caller must hold s.mu.

@@ -75,6 +75,37 @@ func TestSnapshotEvictionOrder(t *testing.T) {
 	expect("a successor after a mass deletion", s.admitSnapshot(f, 1, false) == nil, "1", false)
 }
 
+// Another write may take the freed space at any moment. That neither causes a refusal nor costs the newest snapshot,
+// as long as there are older ones.
+func TestSnapshotEvictionWithConcurrentWrite(t *testing.T) {
+	const size, count = 1 << 20, 3
+	for writeAfter := range 8 { // the number of measurements of the free space that precede the other write
+		data := t.TempDir()
+		mustSucceed(t, createPrivateDir(filepath.Join(data, snapshotsName)))
+		for day := range count {
+			path := snapshotPath(data, time.Date(2020, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(snapshotTimeFormat))
+			mustSucceed(t, os.WriteFile(path, nil, 0o600), os.Truncate(path, size))
+		}
+		newest := listSnapshotNames(t, data)[count-1]
+
+		measurements := 0
+		s := &snapshotSpace{env: sched.New(rt.NodeID{1}, sched.Options{}), dataDir: data, hold: &recoveryHold{},
+			removedValueFiles: func() uint64 { return 0 }}
+		s.free = func() (int64, error) {
+			free := count*size - snapshotBytes(data)
+			if measurements++; measurements > writeAfter {
+				free -= size
+			}
+			return free, nil
+		}
+
+		madeRoom := s.makeRoom(size)
+		if left := listSnapshotNames(t, data); !madeRoom || !slices.Contains(left, newest) {
+			t.Errorf("write after %d measurements: made room: %t, and %v are left", writeAfter, madeRoom, left)
+		}
+	}
+}
+
 // At a quota, deletions do not show in the free space, so each probe may cost only one snapshot.
 func TestSnapshotEvictionAtQuota(t *testing.T) {
 	const size = 2 * diskfs.QuotaReserve
