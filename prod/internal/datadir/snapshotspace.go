@@ -330,7 +330,8 @@ func (s *snapshotSpace) wouldDisplaceNewest(bytes int64, required bool) bool {
 }
 
 // admitSnapshot makes room for writing a snapshot of the given size to f, which must then be closed with
-// closeSnapshot. It deletes nothing unless the snapshot then fits.
+// closeSnapshot. It deletes nothing unless the snapshot would then fit. Concurrent writes can still take the freed
+// space, and may then leave the node without a periodic snapshot, as they do through makeRoom.
 //
 // The newest snapshot is normally spared, since a failure would leave neither. It gives way to a snapshot without
 // which the node cannot start, and to a much smaller one: after a mass deletion, the values that it holds could
