@@ -34,10 +34,12 @@ const (
 	Level4 FeatureLevel = 4
 	// Level5 adds the formats and rules of every Feature whose value is 5.
 	Level5 FeatureLevel = 5
+	// Level6 adds the formats and rules of every Feature whose value is 6. It is not released yet.
+	Level6 FeatureLevel = 6
 )
 
 // LevelMax is the highest level that this build supports.
-const LevelMax = Level5
+const LevelMax = Level6
 
 // Feature names one behavior that must wait until no member runs an older program. Its value is the feature level
 // that enables it.
