@@ -47,3 +47,9 @@ func allocate(f *os.File, offset, size int64) error {
 		}
 	}
 }
+
+// systemReadErrors extends readErrors. Direct reads and XFS pass on the block layer's errors for a bad medium, link or
+// target and for a failed integrity check. EUCLEAN is an inconsistency in the file system's own structures.
+var systemReadErrors = []syscall.Errno{
+	syscall.ENODATA, syscall.ENOLINK, syscall.EREMOTEIO, syscall.EILSEQ, syscall.EUCLEAN,
+}

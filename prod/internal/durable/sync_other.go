@@ -17,3 +17,6 @@ func fdatasync(f *os.File) error { return f.Sync() }
 
 // allocate always returns errors.ErrUnsupported.
 func allocate(*os.File, int64, int64) error { return errors.ErrUnsupported }
+
+// systemReadErrors extends readErrors.
+var systemReadErrors []syscall.Errno
