@@ -171,7 +171,9 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 			s.opts.OnDamage = func(h block.Hash) { user.node.Blocks().Local.ReportCorruption(h) }
 		}
 		s.opts.Failed = func(cause error) { // Open itself calls this for a new disk, before there is an array
-			if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {
+			if b.Array != nil && errors.Is(cause, local.ErrDiskAbsent) {
+				b.MarkAbsent(s.opts.ID.String(), cause, in.tuning.AbsentDiskGrace)
+			} else if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {
 				failed(cause)
 			}
 		}

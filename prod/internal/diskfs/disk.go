@@ -61,7 +61,8 @@ type Options struct {
 	// so that the master key alone suffices to read the disk. See Disk.WrappedKeyError.
 	WrappedKey []byte
 	// Failed, if not nil, is called once with the cause when a failed sync makes the disk reject writes. It
-	// must not wait for operations on the disk. The node should then stop (rule 4).
+	// must not wait for operations on the disk. The disk must then be opened anew (rule 4). The cause is
+	// local.ErrDiskAbsent if the drive is gone.
 	Failed func(error)
 	// UsePacks, if not nil, reports whether blocks may be written to packs, which version 0.2 cannot read. It is
 	// called for each write, and has no effect on a file system that does not suit packs.
@@ -89,6 +90,7 @@ type Disk struct {
 	opts     Options
 	id       ID
 	root     dirIdentity
+	device   blockDevice
 	quota    *Quota
 	key      *encryption.Key // encrypts blocks; nil if encryption is disabled
 	lock     *os.File        // nil while a read-only disk has no usable lock file
@@ -172,7 +174,7 @@ func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 	defer func() { <-d.writes }()
 	if err := d.writeBlock(h, data); err != nil {
 		d.quota.NoteError(err)
-		return fmt.Errorf("write block %s: %w", h, err)
+		return fmt.Errorf("write block %s: %w", h, d.explainIOError(err))
 	}
 	d.written.Add(int64(len(data)))
 	d.env.Count("disk_bytes_total", float64(len(data)), "operation", "write")
@@ -288,7 +290,7 @@ func (d *Disk) markFailed(cause error) error {
 		d.env.Count("disk_failed_syncs_total", 1)
 		d.env.Error("disk sync failed", "root", d.opts.Root, "disk", d.id.String(), "cause", cause.Error())
 		if d.opts.Failed != nil {
-			d.opts.Failed(err)
+			d.opts.Failed(d.explainIOError(err))
 		}
 	})
 	return err
@@ -373,7 +375,7 @@ func (d *Disk) CheckReadPermission() error {
 // is still mounted.
 func (d *Disk) classifyReadError(err error) error {
 	if !errors.Is(err, os.ErrNotExist) {
-		return wrapDiskError(err)
+		return d.explainIOError(wrapDiskError(err))
 	}
 	if _, statErr := os.Lstat(filepath.Join(d.opts.Root, markerName)); statErr != nil {
 		return d.absenceError(statErr)

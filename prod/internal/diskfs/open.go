@@ -117,6 +117,7 @@ func (d *Disk) open() error {
 		return err
 	}
 
+	d.device = findBlockDevice(filepath.Join(d.opts.Root, markerName))
 	d.quota = d.opts.MetadataQuota
 	if !d.quota.Covers(d.opts.Root) {
 		d.quota = &Quota{Dir: filepath.Join(d.opts.Root, "tmp")}

@@ -70,7 +70,7 @@ func (d *Disk) openPacks(dir durable.Dir) (err error) {
 // isHardDisk reports whether the disk has a single arm. The kernel also calls most virtual disks rotational, so the
 // disk must confirm that by never completing a sync within 5 ms. A revolution takes 8 ms at 7,200 rpm.
 func (d *Disk) isHardDisk() bool {
-	if d.opts.NoSync || d.readOnlyErr() != nil || !findBlockDevice(d.opts.Root).isOneRotationalDrive() {
+	if d.opts.NoSync || d.readOnlyErr() != nil || !d.device.isOneRotationalDrive() {
 		return false
 	}
 	slow, _ := durable.IsSyncSlow(filepath.Join(d.opts.Root, "tmp", spoolPrefix+"0"), 16, 5*time.Millisecond)

@@ -3,11 +3,14 @@ package diskfs
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"syscall"
 
+	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
+	"granary/prod/internal/warmup"
 )
 
 // Probe detects the loss of a directory that is not being used. It only asks questions that the kernel answers
@@ -52,6 +55,36 @@ func (p *Probe) Check() error {
 
 // CheckDevice returns an error if the directory is still on its original device, and that device was detached.
 func (p *Probe) CheckDevice() error { return p.device.check(p.file) }
+
+// explainIOError turns an I/O error into local.ErrDiskAbsent if the whole drive is gone, so that no file is blamed for
+// it. Other errors are returned unchanged.
+func (d *Disk) explainIOError(err error) error {
+	if !durable.IsReadError(err) || errors.Is(err, local.ErrDiskAbsent) { // writes fail with the same numbers
+		return err
+	}
+	marker := filepath.Join(d.opts.Root, markerName)
+	if cause := d.device.check(marker); cause != nil {
+		return d.absenceError(fmt.Errorf("%w: %w", cause, err))
+	}
+
+	// If this read fails, the file stays out of the cache, so a Probe and Open fail too until the drive works again.
+	if cause := readFromDrive(marker); durable.IsReadError(cause) {
+		return d.absenceError(cause)
+	}
+	return err
+}
+
+// readFromDrive reads a small file after evicting it from the page cache, which is possible only on Linux.
+func readFromDrive(path string) error {
+	f, err := byPath.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	warmup.Evict(f, 0, 0)
+	_, err = io.Copy(io.Discard, f)
+	return err
+}
 
 // AwaitWrite returns once the disk in root has completed or refused a small write, or is not the expected disk.
 func AwaitWrite(root string, id ID) {
