@@ -10,6 +10,7 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/daemon"
 	"granary/prod/internal/datadir"
 )
 
@@ -64,6 +65,9 @@ func Main(ctx context.Context, w Invocation) (code int) {
 	a.PrintError(err)
 	if app.IsUsageError(err) {
 		return ExitUsage
+	}
+	if daemon.IsFatal(err) {
+		return daemon.ExitFatal
 	}
 	return ExitFailed
 }

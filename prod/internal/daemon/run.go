@@ -10,10 +10,24 @@ import (
 	"syscall"
 
 	"granary/prod/internal/daemon/internal/gctune"
+	"granary/prod/internal/datadir"
 )
 
 // ErrRestart means that the node stopped because an operator requested a restart.
 var ErrRestart = errors.New("the node was asked to restart")
+
+// fatalError marks the errors for which IsFatal holds, and keeps their text.
+type fatalError struct{ error }
+
+// Unwrap returns the cause.
+func (e fatalError) Unwrap() error { return e.error }
+
+// IsFatal reports whether a node has failed to start or to stop because of its disk. The process should then exit with
+// ExitFatal, so that its supervisor does not keep starting it on a failing drive.
+func IsFatal(err error) bool {
+	_, ok := errors.AsType[fatalError](err)
+	return ok
+}
 
 // restartFunc returns a function that makes Run return ErrRestart. It returns nil for a --dev store, which
 // has no supervisor to start it again.
@@ -37,7 +51,7 @@ func (d *Daemon) requestStop(cause error) {
 // the audit log for external rotation, except in a --dev store, where it means that the terminal was closed
 // and stops the node.
 //
-// Errors: ErrRestart, a listener's error, or the error of Stop if requests were aborted.
+// Errors: ErrRestart, a listener's error, or the error of Stop if requests were aborted or the disk has failed.
 func (d *Daemon) Run(ctx context.Context) error {
 	gctune.Start(d.env)
 	signals := cmp.Or(d.opts.Signals, make(chan os.Signal, 2))
@@ -69,6 +83,9 @@ func (d *Daemon) Run(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout)
 	defer cancel()
 	err := d.Stop(ctx)
+	if datadir.IsDiskFailure(err) { // a requested restart must not hide that
+		return fatalError{datadir.ExplainFailure(d.opts.Config, err)}
+	}
 	if cause == nil {
 		return err
 	}

@@ -26,7 +26,7 @@ func TestBallastAvoidsMountPointThatJustBecameBare(t *testing.T) {
 	data, unmounted := t.TempDir(), filepath.Join(t.TempDir(), "unmounted")
 	st := &Storage{dir: &Inspection{dataDir: &dataDir{path: data}}, ballast: freespace.NewBallast(data, nil)}
 	mustSucceed(t, st.dir.takeLock())
-	defer st.dir.lock.Close()
+	defer st.dir.lock.file.Close()
 
 	st.restoreBallast(func(write func()) {
 		mustSucceed(t, os.Rename(data, unmounted), os.Mkdir(data, 0o700))

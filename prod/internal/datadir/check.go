@@ -61,6 +61,10 @@ func (in *Inspection) checkIntegrity(ctx context.Context, depth CheckOptions, re
 	defer env.Stop(taskTimeout)
 	stopped := node.OfflineChecker{Env: env, Content: depth.Content, Leaks: depth.Leaks}
 
+	if depth.Content && in.opts.BypassCache {
+		in.diskEviction = diskfs.EvictAll
+	}
+
 	// The metadata is checked even if the disks cannot be opened, unless a running node has them.
 	disk, err := in.openDisksReadOnly(env)
 	switch {

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
@@ -63,7 +61,7 @@ const taskTimeout = 5 * time.Second
 type dataDir struct {
 	path   string
 	tuning Tuning          // with its defaults
-	lock   *os.File        // nil unless this process has locked the directory
+	lock   *dirLock        // nil unless this process has locked the directory
 	key    *encryption.Key // the data key; nil if the directory is not encrypted
 
 	wrappedKey []byte // key, encrypted with a master key
@@ -195,17 +193,15 @@ func (dd *dataDir) takeLock() error {
 
 	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
-		dd.lock = file
-		file.Truncate(0)
-		fmt.Fprintf(file, "%d\n", os.Getpid())
+		dd.lock = dd.newDirLock(file)
 		return nil
 	}
 
-	holder, _ := io.ReadAll(io.LimitReader(file, 20))
+	holder, _ := readLockFile(file)
 	file.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return fmt.Errorf("%w by process %s: stop that process first, or query it with granary status", ErrInUse,
-			strings.TrimSpace(string(holder)))
+			holder)
 	}
 	return fmt.Errorf("lock %s: %w", file.Name(), err)
 }

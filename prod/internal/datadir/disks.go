@@ -165,6 +165,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 	var wg sync.WaitGroup
 	for i, s := range slots {
 		s.opts.ReadOnly = readOnly
+		s.opts.Evict = in.diskEviction
 		if !readOnly {
 			s.opts.UsePacks, s.opts.IsHeld = user.mayWritePacks, user.hold.isActive
 			s.opts.MetadataQuota, s.opts.IsMemoryScarce = user.ballast.Quota, user.isMemoryScarce
@@ -180,6 +181,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		wg.Go(func() {
 			defer warnWhileOpening(env, s.opts.Root, in.tuning.DiskTimeout)()
 			parts[i], errs[i] = s.openAtStart(env, in.tuning.DiskTimeout)
+			s.opts.Evict = diskfs.EvictAllButBlockFiles // the disk is opened again only after a fault
 			if parts[i].Failed != nil {
 				parts[i].AwaitedUntil = env.Now() + in.tuning.AbsentDiskGrace
 			}

@@ -8,7 +8,7 @@
 // The data directory is accessible only to its owner and contains:
 //
 //	FORMAT         the directory's kind (dev or node), format number and feature level; see formatfile.File
-//	LOCK           locked by the running process; contains its process ID
+//	LOCK           locked by the running process; contains its process ID, and the evidence of a clean stop
 //	node.key       the node's Ed25519 key; node.key.spare is a copy
 //	metadata.db    the metadata store; its write-ahead log is metadata.db-log0 and metadata.db-log1
 //	               and its large values are in metadata.db-values/

@@ -18,7 +18,8 @@ import (
 	"granary/prod/internal/datadir/internal/formatfile"
 )
 
-// checksumFiles returns the checksum of each regular file below a directory.
+// checksumFiles returns the checksum of each regular file below a directory. It leaves out the content of lock
+// files, which every holder rewrites.
 func checksumFiles(t *testing.T, dir string) map[string][sha256.Size]byte {
 	t.Helper()
 	sums := map[string][sha256.Size]byte{}
@@ -27,6 +28,9 @@ func checksumFiles(t *testing.T, dir string) map[string][sha256.Size]byte {
 			return err
 		}
 		raw, err := os.ReadFile(path)
+		if e.Name() == lockName {
+			raw = nil
+		}
 		sums[path] = sha256.Sum256(raw)
 		return err
 	})

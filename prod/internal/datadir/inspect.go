@@ -63,12 +63,14 @@ type Inspection struct {
 	nodeKeys []nodeKeyCopy // the usable copies of the node key; the first is the one to use
 	keyErr   error         // why the file node.key is unusable
 
-	// This is known only if the directory is locked.
-	store *node.StoreSummary // nil if the store was not read, or is not in a cluster
+	// These are known only if the directory is locked.
+	store        *node.StoreSummary // nil if the store was not read, or is not in a cluster
+	diskEviction diskfs.Eviction    // applies when the block disks are opened
 }
 
 // Inspect examines a data directory and its block disks. It writes nothing but the file LOCK, and not even that in a
-// directory that has not been initialized, which may be a bare mount point.
+// directory that has not been initialized, which may be a bare mount point. Unless the node has stopped cleanly, a
+// complete inspection first evicts the directory's files from the page cache.
 //
 // Damage is no error here: it is part of the result, and each command decides what it means. The errors are those that
 // no command can get past, as refusals with their remedy: ErrInUse, ErrWrongOwner, ErrNotDataDir, ErrFormat,
@@ -101,7 +103,11 @@ func inspect(ctx context.Context, opts Options) (*Inspection, error) {
 // files are read again, because the last holder of the lock may have changed them.
 func (in *Inspection) lockAndInspect(ctx context.Context) error {
 	if in.lock == nil {
-		if err := in.takeLock(); err != nil {
+		err := in.takeLock()
+		if err == nil && in.mustEvictCache() {
+			err = in.evictCache()
+		}
+		if err != nil {
 			return fmt.Errorf("open data directory %s: %w", in.path, err)
 		}
 	}
@@ -111,6 +117,9 @@ func (in *Inspection) lockAndInspect(ctx context.Context) error {
 	}
 	again.lock = in.lock
 	*in = *again
+	if in.mustEvictCache() {
+		in.diskEviction = diskfs.EvictAllButBlockFiles
+	}
 	in.inspectStore(ctx)
 	return nil
 }
@@ -120,7 +129,7 @@ func (in *Inspection) Close() error {
 	if in.lock == nil {
 		return nil
 	}
-	return in.lock.Close()
+	return in.lock.file.Close()
 }
 
 // fileRepair rebuilds a small file of the data directory from information that has survived elsewhere.

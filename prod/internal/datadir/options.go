@@ -17,7 +17,9 @@ type Options struct {
 	// Version is the version of this program. The first start of another version takes a snapshot.
 	Version string
 	Depth   Depth
-	Tuning  Tuning
+	// BypassCache makes a complete inspection evict the files from the page cache even after a clean stop.
+	BypassCache bool
+	Tuning      Tuning
 }
 
 // Depth selects how much Inspect examines.

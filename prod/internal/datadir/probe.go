@@ -55,7 +55,7 @@ func (dd *dataDir) checkPresence() error {
 		return nil
 	}
 	now, err := os.Stat(dd.filePath(lockName))
-	held, heldErr := dd.lock.Stat()
+	held, heldErr := dd.lock.file.Stat()
 	if err == nil && heldErr == nil && !os.SameFile(held, now) {
 		err = fmt.Errorf("it has another %s file", lockName)
 	} else if !errors.Is(err, os.ErrNotExist) {

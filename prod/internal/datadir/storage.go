@@ -68,6 +68,10 @@ type Storage struct {
 	ignoredSecret     atomic.Pointer[provision.IgnoredSecret]
 	memoryCheck       memoryCheck
 
+	// isCacheInDoubt is set while the block disks have yet to be evicted, and while the stores are being opened,
+	// because bbolt then makes syncs that package durable does not see. It stays set if that fails.
+	isCacheInDoubt atomic.Bool
+
 	storeChanged chan struct{} // wakes watchStoreLoop
 	watchMu      sync.Mutex    // guards the next two fields
 	recorder     *runRecorder  // nil until the store is open
@@ -105,6 +109,7 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	}
 
 	// Either may take long, so they are opened concurrently.
+	st.isCacheInDoubt.Store(true)
 	var diskErr error
 	var wg sync.WaitGroup
 	wg.Go(func() { st.disk, diskErr = st.dir.openDisks(env, st.start.Failed, st) })
@@ -113,6 +118,7 @@ func (st *Storage) OpenStores(ctx context.Context, env *sched.Env) error {
 	if err := errors.Join(storeErr, diskErr); err != nil {
 		return err
 	}
+	st.isCacheInDoubt.Store(false)
 	st.memoryCheck.isEnabled.Store(true)
 	st.disk.shareSpaceWith(st.snapshots)
 	st.updatePressure(ctx)

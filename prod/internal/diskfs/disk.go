@@ -74,8 +74,10 @@ type Options struct {
 	IsMemoryScarce func() bool
 	// OnDamage, if not nil, is called for each block that Compact finds damaged. It must not block.
 	OnDamage func(block.Hash)
-	// OnProgress, if not nil, is called after each successful step of syncing the directories, and of loading or
-	// scanning packs. It must not block, and must be safe for concurrent use.
+	// Evict selects the files that Open removes from the page cache.
+	Evict Eviction
+	// OnProgress, if not nil, is called after each successful step of evicting files, of syncing the directories,
+	// and of loading or scanning packs. It must not block, and must be safe for concurrent use.
 	OnProgress func()
 	// MetadataQuota, if not nil, is the quota of the data directory. A disk on the same file system shares it, and
 	// leaves the probes to its owner.

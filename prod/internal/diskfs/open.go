@@ -113,6 +113,7 @@ func (d *Disk) open() error {
 	if err := d.checkRoot(dir); err != nil {
 		return err
 	}
+	d.evictCache(dir)
 	if err := d.lockAndPrepare(dir); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package durable
 import (
 	"errors"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -91,9 +92,52 @@ func Intercept(f Interceptor) (stop func()) {
 	return func() { interceptor.Store(nil) }
 }
 
-func run(op Op, perform func() error) error {
-	if f := interceptor.Load(); f != nil {
-		return (*f)(op, perform)
+// ErrSyncFailed matches the error of every failed sync or Commit, for use with errors.Is. The page cache may then hold
+// data that the disk lacks; see Dir.EvictTree.
+var ErrSyncFailed = errors.New("a sync has failed")
+
+// syncError marks an error as ErrSyncFailed, and keeps its text.
+type syncError struct{ error }
+
+// Unwrap returns the cause and ErrSyncFailed.
+func (e syncError) Unwrap() []error { return []error{e.error, ErrSyncFailed} }
+
+var (
+	// syncGate is held for reading during each operation, and for writing by PauseSyncs.
+	syncGate    sync.RWMutex
+	failedSyncs atomic.Uint64
+)
+
+// SyncWatch notices the failed syncs of this process, including those whose errors their callers tolerate.
+type SyncWatch struct{ failedBefore uint64 }
+
+// WatchSyncs returns a SyncWatch that begins now.
+func WatchSyncs() SyncWatch { return SyncWatch{failedSyncs.Load()} }
+
+// HasFailed reports whether a sync has failed since the watch began.
+func (w SyncWatch) HasFailed() bool { return failedSyncs.Load() != w.failedBefore }
+
+// PauseSyncs makes all later syncs of this process wait until resume is called. It does not block: if a sync is
+// running, whose outcome is unknown, it does nothing and ok is false.
+func PauseSyncs() (resume func(), ok bool) {
+	if !syncGate.TryLock() {
+		return nil, false
 	}
-	return perform()
+	return syncGate.Unlock, true
+}
+
+func run(op Op, perform func() error) (err error) {
+	syncGate.RLock()
+	defer syncGate.RUnlock()
+
+	if f := interceptor.Load(); f != nil {
+		err = (*f)(op, perform)
+	} else {
+		err = perform()
+	}
+	if err != nil {
+		failedSyncs.Add(1)
+		return syncError{err}
+	}
+	return nil
 }

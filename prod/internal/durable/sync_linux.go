@@ -53,3 +53,17 @@ func allocate(f *os.File, offset, size int64) error {
 var systemReadErrors = []syscall.Errno{
 	syscall.ENODATA, syscall.ENOLINK, syscall.EREMOTEIO, syscall.EILSEQ, syscall.EUCLEAN,
 }
+
+// evict writes the dirty pages of a file, and then drops all of its pages. Unlike a sync, it does not flush the drive's
+// cache, which would cost a hard disk milliseconds for each of thousands of files.
+func evict(f *os.File) error {
+	// An error here concerns data that was never synced. Its pages are now clean and get dropped, or are still dirty
+	// and are covered by the next sync.
+	_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
+
+	err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return &os.PathError{Op: "fadvise", Path: f.Name(), Err: err}
+	}
+	return nil
+}

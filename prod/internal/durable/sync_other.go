@@ -20,3 +20,6 @@ func allocate(*os.File, int64, int64) error { return errors.ErrUnsupported }
 
 // systemReadErrors extends readErrors.
 var systemReadErrors []syscall.Errno
+
+// evict does nothing on this system.
+func evict(*os.File) error { return nil }

@@ -38,7 +38,9 @@ func (c Check) Run(a *app.App) error {
 		return err
 	}
 
-	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	opts := a.DataDirOptions(loaded.Config)
+	opts.BypassCache = true
+	dir, err := datadir.Inspect(a.Ctx, opts)
 	if err != nil {
 		return err
 	}
