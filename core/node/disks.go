@@ -19,11 +19,15 @@ import (
 // hungStoreInterval is how often an update checks whether a hung metadata disk has returned.
 const hungStoreInterval = time.Second
 
-// ErrHungAtStart is the failure of a block disk that hangs and, unlike one with stall.ErrHung, has yet to be opened.
-var ErrHungAtStart = errors.New("the disk has not responded since the node started")
-
-func isUnresponsive(m local.MemberDisk) bool {
-	return m.IsHung() || errors.Is(m.Failed, ErrHungAtStart)
+// diskFaultKinds has the fault that is reported for each state other than local.DiskInUse. The bits in pings, the
+// reports to other nodes and the warnings all derive from these faults.
+var diskFaultKinds = [...]nodeinfo.DiskFaultKind{
+	local.DiskReadOnly:    nodeinfo.DiskReadOnly,
+	local.DiskWritesFail:  nodeinfo.DiskWritesFail,
+	local.DiskHung:        nodeinfo.DiskHung,
+	local.DiskHungAtStart: nodeinfo.DiskHung,
+	local.DiskAbsent:      nodeinfo.DiskAbsent,
+	local.DiskBroken:      nodeinfo.DiskBroken,
 }
 
 // watchedStore is a kv.Store that notices when its commits hang. Commits are sequential, and cannot be left behind
@@ -93,7 +97,8 @@ func (n *Node) checkDisksRespond() error {
 		return errors.New("the metadata disk does not respond: see granary status")
 	}
 	disks := n.blocks.Local.MemberDisks()
-	if !slices.ContainsFunc(disks, isUnresponsive) || len(local.OfflineDiskErrors(disks)) < len(disks) {
+	if !slices.ContainsFunc(disks, local.MemberDisk.IsUnresponsive) ||
+		slices.ContainsFunc(disks, local.MemberDisk.IsOnline) {
 		return nil
 	}
 	v := n.cluster.Layouts().Layout
@@ -114,7 +119,7 @@ func (n *Node) checkDisksRespond() error {
 	return nil
 }
 
-// DescribeDiskFaults adds the faults that the node has met in using its disks to those that the host's probes have
+// DescribeDiskFaults adds the states of the disks to the faults of the file systems that the host's probes have
 // found, and sets NoWritableDisk. dataDir is the path of the metadata. It does not access any disk.
 func (n *Node) DescribeDiskFaults(f *nodeinfo.Process, dataDir string) {
 	if n.IsMetadataHung() {
@@ -122,19 +127,10 @@ func (n *Node) DescribeDiskFaults(f *nodeinfo.Process, dataDir string) {
 	}
 	f.NoWritableDisk = true
 	for _, m := range n.blocks.Local.MemberDisks() {
-		isAbsent := func(d nodeinfo.DiskFault) bool { return d.Path == m.Name && d.Kind == nodeinfo.DiskAbsent }
-		switch {
-		case slices.ContainsFunc(f.DiskFaults, isAbsent):
-		case isUnresponsive(m):
-			f.AddDiskFault(m.Name, nodeinfo.DiskHung, m.Failed)
-		case m.Failed != nil:
-			f.AddDiskFault(m.Name, nodeinfo.DiskBroken, m.Failed)
-		case m.ReadOnly != nil:
-			f.AddDiskFault(m.Name, nodeinfo.DiskReadOnly, m.ReadOnly)
-		case m.WriteError != nil:
-			f.AddDiskFault(m.Name, nodeinfo.DiskWritesFail, m.WriteError)
-		default:
+		if m.State() == local.DiskInUse {
 			f.NoWritableDisk = false
+		} else {
+			f.AddDiskFault(m.Name, diskFaultKinds[m.State()], m.Cause())
 		}
 	}
 	n.health.SetFailedDisks(f.FailedDisks())

@@ -19,7 +19,7 @@ func (m *Machine) Disks() []*disk.Image { return append([]*disk.Image{m.Disk}, m
 // the node restarts.
 func (m *Machine) onlineDisks() (online []*disk.Image) {
 	for i, image := range m.Disks() {
-		if m.Down() || len(m.extraDisks) == 0 || m.Node.Blocks().Local.MemberDisks()[i].Failed == nil {
+		if m.Down() || len(m.extraDisks) == 0 || m.Node.Blocks().Local.MemberDisks()[i].IsOnline() {
 			online = append(online, image)
 		}
 	}
@@ -49,7 +49,7 @@ func (m *Machine) openDisks(env rt.Env, open func(*disk.Image) (block.Disk, erro
 			return nil, err
 		}
 		if err != nil {
-			member.Disk, member.Failed = nil, err
+			member.Disk, member.DiskHealth = nil, local.UnopenedDisk(err, 0)
 		}
 		members = append(members, member)
 	}
@@ -73,7 +73,7 @@ func (m *Machine) lastDisk() *disk.Image { return m.Disks()[len(m.extraDisks)] }
 
 // usesLastDisk reports whether the machine's node is up and has its last disk online.
 func (m *Machine) usesLastDisk() bool {
-	return !m.Down() && m.diskArray.MemberDisks()[len(m.extraDisks)].Failed == nil
+	return !m.Down() && m.diskArray.MemberDisks()[len(m.extraDisks)].IsOnline()
 }
 
 // disconnectLastDisk makes all I/O on the last of the machine's disks fail, until its Dead field is cleared. It does

@@ -182,9 +182,9 @@ func (tn *testNode) openDisks() (block.Disk, error) {
 	for i, image := range append([]*disk.Image{tn.disk}, tn.more...) {
 		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: 1 << 40}
 		if d, err := disk.Open(tn.Env, image); err != nil {
-			p.Failed = err
+			p.DiskHealth = local.UnopenedDisk(err, 0)
 			if tn.c.awaitsDisks {
-				p.AwaitedUntil = tn.Env.Now() + local.DiskGrace
+				p.DiskHealth = local.UnopenedDisk(err, tn.Env.Now()+local.DiskGrace)
 			}
 		} else if tn.wrapMember != nil {
 			p.Disk = tn.wrapMember(d)

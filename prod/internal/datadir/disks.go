@@ -8,10 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/lib/stall"
-	"granary/core/node"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/block/local"
@@ -43,14 +43,25 @@ func fileDisk(m local.MemberDisk) *diskfs.Disk {
 	return disk
 }
 
-// watchForHangs keeps a disk that hangs from blocking the callers of a running node.
-func (b *blockDisks) watchForHangs(env *sched.Env) {
+// attachProbes keeps a disk that hangs from blocking the callers of a running node, and prepares probeDisks. An absent
+// disk is awaited for the given grace period.
+func (b *blockDisks) attachProbes(env *sched.Env, grace time.Duration) {
 	b.WatchForHangs()
 	for _, s := range b.slots {
+		s.onAbsent = func(cause error) { b.MarkAbsent(s.opts.ID.String(), cause, grace) }
 		s.attachWatchdog(b.Watchdog(s.opts.ID.String()))
 	}
 	b.expendable = newSampler(env, func() int64 { return b.snapshots.expendableBytes() })
 	b.evictable = newSampler(env, func() int64 { return b.snapshotter.Load().evictableBytes() })
+}
+
+// probeDisks marks the disks that have disappeared as absent. It does not wait for a disk that is slow to respond.
+func (b *blockDisks) probeDisks(ctx context.Context) {
+	for i, m := range b.MemberDisks() {
+		if m.IsOnline() || m.State() == local.DiskBroken {
+			_, _ = b.slots[i].presence.Get(ctx) // the probe reports to the array
+		}
+	}
 }
 
 // shareSpaceWith lets blocks displace snapshots, if a disk that receives blocks is on their file system.
@@ -172,19 +183,14 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 			s.opts.OnDamage = func(h block.Hash) { user.node.Blocks().Local.ReportCorruption(h) }
 		}
 		s.opts.Failed = func(cause error) { // Open itself calls this for a new disk, before there is an array
-			if b.Array != nil && errors.Is(cause, local.ErrDiskAbsent) {
-				b.MarkAbsent(s.opts.ID.String(), cause, in.tuning.AbsentDiskGrace)
-			} else if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {
+			if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {
 				failed(cause)
 			}
 		}
 		wg.Go(func() {
 			defer warnWhileOpening(env, s.opts.Root, in.tuning.DiskTimeout)()
-			parts[i], errs[i] = s.openAtStart(env, in.tuning.DiskTimeout)
+			parts[i], errs[i] = s.openAtStart(env, in.tuning.DiskTimeout, in.tuning.AbsentDiskGrace)
 			s.opts.Evict = diskfs.EvictAllButBlockFiles // the disk is opened again only after a fault
-			if parts[i].Failed != nil {
-				parts[i].AwaitedUntil = env.Now() + in.tuning.AbsentDiskGrace
-			}
 		})
 	}
 	wg.Wait()
@@ -197,7 +203,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		b.Array, err = array.New(env, parts)
 	}
 	if err == nil && !readOnly {
-		b.watchForHangs(env)
+		b.attachProbes(env, in.tuning.AbsentDiskGrace)
 		err = in.recordOpenDisks(c, known, parts)
 	}
 	if err != nil {
@@ -225,7 +231,7 @@ func (in *Inspection) diskOptions(disk knownDisk) diskfs.Options {
 func checkAnyDiskUsable(parts []local.MemberDisk, mayBeLate bool) error {
 	errs := local.OfflineDiskErrors(parts)
 	isPresent := func(m local.MemberDisk) bool {
-		if errors.Is(m.Failed, node.ErrHungAtStart) {
+		if m.IsUnresponsive() {
 			return false
 		}
 		found, err := diskfs.HasBlocks(m.Name)
@@ -248,9 +254,9 @@ func (b *blockDisks) diskStatuses(ctx context.Context) (list []nodeinfo.Disk) {
 	}
 
 	for _, p := range parts {
-		d := nodeinfo.Disk{ID: p.ID, Path: p.Name, Share: p.Weight, ReadOnly: p.ReadOnly != nil}
-		err := p.Failed
-		if err == nil {
+		d := nodeinfo.Disk{ID: p.ID, Path: p.Name, Share: p.Weight, ReadOnly: p.IsReadOnly()}
+		err := p.Cause()
+		if p.IsOnline() {
 			var u local.DiskUsage
 			u, err = p.Disk.Usage(ctx)
 			d.Total, d.Free = u.Total, u.Free

@@ -8,37 +8,37 @@ import (
 	"time"
 
 	"granary/core/lib/stall"
-	"granary/core/node"
 	"granary/core/store/block/local"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
 )
 
-// diskSlot is a configured block directory, whose disk may appear and disappear while the node runs. Its methods are
-// safe for concurrent use, except that open and close must not overlap.
+// diskSlot is a configured block directory, whose disk may appear and disappear while the node runs. It holds the
+// handles, whereas the array has the disk's state. Its methods are safe for concurrent use, except that open and close
+// must not overlap.
 type diskSlot struct {
 	opts     diskfs.Options // the ID is zero until a new disk has been created
 	capacity int64          // the disk's weight; if negative, its size is used
 
 	// These are nil unless the disk belongs to a running node.
 	watchdog *stall.Watchdog
-	presence *stall.Sampler[struct{}] // updates absence
+	presence *stall.Sampler[struct{}] // runs probePresence
+	onAbsent func(cause error)
 	faults   *stall.Sampler[diskFaults]
 
 	isReopening atomic.Bool
 
 	// mu is never held during a system call, which may hang.
-	mu      sync.Mutex
-	disk    *diskfs.Disk  // nil unless it is open
-	probe   *diskfs.Probe // of the disk that was opened last; nil if there was none
-	absence error         // why the disk must be opened again, or nil
+	mu    sync.Mutex
+	disk  *diskfs.Disk  // nil unless it is open
+	probe *diskfs.Probe // of the disk that was opened last; nil if there was none
 }
 
 func (s *diskSlot) isNew() bool { return s.opts.ID == diskfs.ID{} }
 
 // openAtStart opens or creates the disk. If a previously used disk is missing or mismatched, the failure is recorded
 // in the result. Failing to create a disk is an error.
-func (s *diskSlot) openAtStart(env *sched.Env, timeout time.Duration) (local.MemberDisk, error) {
+func (s *diskSlot) openAtStart(env *sched.Env, timeout, grace time.Duration) (local.MemberDisk, error) {
 	disk, weight, err := s.openUnlessHung(env, timeout)
 	switch {
 	case err == nil:
@@ -48,7 +48,8 @@ func (s *diskSlot) openAtStart(env *sched.Env, timeout time.Duration) (local.Mem
 		return local.MemberDisk{}, err
 	}
 	env.Error("a disk is unusable; it will be used as soon as that changes", "at", s.opts.Root, "cause", err)
-	return local.MemberDisk{ID: s.opts.ID.String(), Name: s.opts.Root, Failed: err}, nil
+	health := local.UnopenedDisk(err, env.Now()+grace)
+	return local.MemberDisk{ID: s.opts.ID.String(), Name: s.opts.Root, DiskHealth: health}, nil
 }
 
 // openUnlessHung is like the first call of open, but gives up after a timeout without progress. The disk is then
@@ -73,18 +74,18 @@ func (s *diskSlot) openUnlessHung(env *sched.Env, timeout time.Duration) (*diskf
 		}
 	}
 	var weight int64
-	open := func() { _, weight, _ = attempt.open(env) } // the slot keeps the other results
+	var err error
+	open := func() { _, weight, err = attempt.open(env) }
 	isDone := runUnlessHung(s.opts.Root, timeout, progress, open, func() { _ = attempt.close() })
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !isDone {
 		isAbandoned.Store(true)
-		s.absence = node.ErrHungAtStart
-		return nil, 0, s.absence
+		return nil, 0, local.ErrHungAtStart
 	}
-	s.disk, s.probe, s.absence = attempt.disk, attempt.probe, attempt.absence
-	return s.disk, weight, s.absence
+	s.disk, s.probe = attempt.disk, attempt.probe
+	return s.disk, weight, err
 }
 
 // open opens the disk, closing it first if it is open, and returns its weight.
@@ -95,7 +96,7 @@ func (s *diskSlot) open(env *sched.Env) (disk *diskfs.Disk, weight int64, err er
 	if s.probe != nil {
 		err = s.probe.CheckDevice()
 	} else if isHungDir(s.opts.Root) {
-		err = node.ErrHungAtStart
+		err = local.ErrHungAtStart
 	}
 	weight = s.capacity
 	if err == nil {
@@ -114,12 +115,27 @@ func (s *diskSlot) open(env *sched.Env) (disk *diskfs.Disk, weight int64, err er
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.absence = err
 	if err != nil {
 		return nil, 0, err
 	}
 	s.disk, s.probe = disk, probe
 	return disk, weight, nil
+}
+
+// reopen is like open, for a disk that is offline in the given state. A broken disk must first pass a test, because
+// opening it would succeed without proving anything.
+func (s *diskSlot) reopen(env *sched.Env, state local.DiskState) (*diskfs.Disk, int64, error) {
+	if state == local.DiskBroken {
+		_ = s.close() // so that the operator can unmount and check it
+		if err := diskfs.CheckDrive(s.opts.Root, s.opts.ID); err != nil {
+			return nil, 0, err
+		}
+	}
+	disk, weight, err := s.open(env)
+	if err != nil {
+		return nil, 0, err
+	}
+	return disk, weight, disk.FailureCause() // the array ignores the failed syncs of an offline disk
 }
 
 func (s *diskSlot) close() error {
@@ -138,30 +154,20 @@ func (s *diskSlot) attachWatchdog(w *stall.Watchdog) {
 	s.presence = stall.NewSampler(w, func() (struct{}, error) { return struct{}{}, s.probePresence() })
 }
 
-// checkPresence is like probePresence, but does not wait for a disk that is slow to respond.
-func (s *diskSlot) checkPresence(ctx context.Context) error {
-	_, _ = s.presence.Get(ctx) // an old result may precede the last open
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.absence
-}
-
-// probePresence returns an error if the disk is not open, or has been missing at any time since it was opened.
+// probePresence returns an error if the disk, which must have been opened before, is missing. It passes that error to
+// onAbsent, unless the disk has been opened anew meanwhile.
 func (s *diskSlot) probePresence() error {
 	s.mu.Lock()
-	probe, err := s.probe, s.absence
+	probe := s.probe
 	s.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	err = probe.Check()
+	err := probe.Check()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.probe == probe && s.absence == nil {
-		s.absence = err
+	if err != nil && s.probe == probe {
+		s.onAbsent(err)
 	}
-	return s.absence
+	return err
 }
 
 // diskFaults holds the faults that leave a disk in use.
@@ -183,10 +189,10 @@ func (s *diskSlot) probeFaults() (f diskFaults, _ error) {
 
 // findFaults returns the faults that matter in the disk's state m. It does not wait for a disk that is slow to respond.
 func (s *diskSlot) findFaults(ctx context.Context, m local.MemberDisk) (f diskFaults) {
-	if s.faults != nil {
+	if s.faults != nil && m.IsOnline() {
 		f, _ = s.faults.Get(ctx) // a hang is reported separately
 	}
-	if m.Failed != nil || m.ReadOnly != nil || m.Weight == 0 {
+	if !m.IsWritable() || m.Weight == 0 {
 		f.inodes = nil
 	}
 	return f

@@ -112,7 +112,7 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 	for i, disk := range s.disk.MemberDisks() {
 		place := diskSnapshot(disk.Name)
 		watchdog := s.watchdogs[place]
-		if disk.Failed != nil || disk.ReadOnly != nil || watchdog.Run(s.disk.slots[i].probePresence) != nil {
+		if !disk.IsWritable() || watchdog.Run(s.disk.slots[i].probePresence) != nil {
 			isDiskAway = true
 			continue
 		}
@@ -316,7 +316,7 @@ func (s *diskSnapshotter) evict() bool {
 	}
 	s.attemptErr = errSnapshotEvicted
 	for _, disk := range s.disk.MemberDisks() {
-		if _, ours := s.due[diskSnapshot(disk.Name)]; ours && disk.Failed == nil {
+		if _, ours := s.due[diskSnapshot(disk.Name)]; ours && disk.IsOnline() {
 			err := diskSnapshot(disk.Name).removeContent(s.disk.Watchdog(disk.ID))
 			s.attemptErr = errors.Join(s.attemptErr, err)
 		}

@@ -59,7 +59,7 @@ func (st *Storage) reportKeyRotation() {
 		if disk := fileDisk(member); disk != nil {
 			cause = disk.WrappedKeyError()
 		} else if st.isRotating {
-			cause = member.Failed
+			cause = member.Cause()
 		}
 		if cause != nil {
 			st.log.Warn("key rotation is not finished; keep the older keys", "disk", member.Name, "cause", cause)

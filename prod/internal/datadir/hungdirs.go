@@ -71,8 +71,8 @@ func SkipHungDisks(opts Options) {
 	var wg sync.WaitGroup
 	for _, k := range in.recorded.listDisks(singleDiskPath(opts.Config.Data)) {
 		probe := func() {
-			diskfs.AwaitWrite(k.path, k.id)
-			_, _ = diskfs.HasBlocks(k.path) // Inspect repeats this read without a time limit
+			_ = diskfs.CheckDrive(k.path, k.id) // opening the disk reports the errors
+			_, _ = diskfs.HasBlocks(k.path)     // Inspect repeats this read without a time limit
 		}
 		wg.Go(func() { probeDir(k.path, in.tuning.DiskTimeout, probe) })
 	}

@@ -185,7 +185,7 @@ func (st *Storage) watchStore() error {
 	defer st.watchMu.Unlock()
 
 	// The setting may be wrong, so it replaces the recorded directory only once the disk has been found there.
-	if c := st.opts.Config.Data; len(c.Disks) == 0 && st.disk.MemberDisks()[0].Failed == nil {
+	if c := st.opts.Config.Data; len(c.Disks) == 0 && st.disk.MemberDisks()[0].IsOnline() {
 		st.recorder.blockDir = cmp.Or(c.BlockDir, blocksName)
 	}
 	now, summary, err := st.recorder.readState()

@@ -37,7 +37,7 @@ func (st *Storage) startPackMaintenance() {
 			var compactFrom time.Duration
 			for st.env.Sleep(ctx, rt.UntilTick(st.env, packMaintenanceInterval)) == nil {
 				member := st.disk.MemberDisks()[i]
-				if member.Failed != nil {
+				if !member.IsOnline() {
 					continue
 				}
 				disk, watchdog := fileDisk(member), st.disk.Watchdog(member.ID)
@@ -73,7 +73,7 @@ func (st *Storage) startPackMaintenance() {
 // packWarnings reports the disks that have an unreadable pack, or cannot free the space of removed blocks.
 func (st *Storage) packWarnings() (list health.Warnings) {
 	for _, m := range st.disk.MemberDisks() {
-		if m.Failed != nil {
+		if !m.IsOnline() {
 			continue
 		}
 

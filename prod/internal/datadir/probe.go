@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/lib/stall"
-	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/store/block/local"
@@ -31,7 +29,8 @@ func (st *Storage) watchDisksLoop(ctx context.Context) error {
 			st.stopWithoutDataDir(err)
 			return nil
 		}
-		st.reopenAbsentDisks(ctx, tasks)
+		st.disk.probeDisks(ctx)
+		st.reopenOfflineDisks(tasks)
 	}
 	return nil
 }
@@ -64,38 +63,30 @@ func (dd *dataDir) checkPresence() error {
 	return fmt.Errorf("the data directory %s has been unmounted, moved or emptied: %w", dd.path, err)
 }
 
-// reopenAbsentDisks tries to open each disk that is or was absent. A disk that went offline because of I/O errors
-// stays offline, since opening it would succeed without proving anything.
-func (st *Storage) reopenAbsentDisks(ctx context.Context, tasks *rt.Group) {
+// reopenOfflineDisks tries to open each offline disk for which an attempt is due.
+func (st *Storage) reopenOfflineDisks(tasks *rt.Group) {
 	for i, s := range st.disk.slots {
-		if s.isReopening.Load() {
+		if s.isReopening.Load() { // tested first, so that the state below includes the result of the last attempt
 			continue
 		}
-		cause := cmp.Or(s.checkPresence(ctx), absenceSeenByOperation(st.disk.MemberDisks()[i]))
-		if cause == nil {
+		m := st.disk.MemberDisks()[i]
+		isStillHung := m.State() == local.DiskHungAtStart && isHungDir(m.Name)
+		if !m.IsReopenDue(st.env.Now()) || isStillHung {
 			continue
 		}
-		st.disk.MarkAbsent(s.opts.ID.String(), cause, st.dir.tuning.AbsentDiskGrace)
 
 		// Closing and opening may hang, which must not end the watch over the other disks.
 		s.isReopening.Store(true)
 		tasks.Go("reopen disk", func(context.Context) error {
 			defer s.isReopening.Store(false)
-			if disk, weight, err := s.open(st.env); err == nil {
-				st.disk.BringOnline(s.opts.ID.String(), disk, weight)
+			if disk, weight, err := s.reopen(st.env, m.State()); err != nil {
+				st.disk.KeepOffline(m.ID, err, st.dir.tuning.AbsentDiskGrace)
+			} else {
+				st.disk.BringOnline(m.ID, disk, weight)
 			}
 			return nil
 		})
 	}
-}
-
-// absenceSeenByOperation returns the error of an operation that has found the disk absent since it was opened, or nil.
-// Nothing else reveals a disk that has left and returned between two probes.
-func absenceSeenByOperation(m local.MemberDisk) error {
-	if err := cmp.Or(m.Failed, m.WriteError); errors.Is(err, local.ErrDiskAbsent) {
-		return err
-	}
-	return nil
 }
 
 // statusSamplers takes the measurements for the status that may wait for a disk, directly or through a lock.
@@ -140,6 +131,7 @@ func (st *Storage) describeDisks(ctx context.Context, f *nodeinfo.Process) {
 	f.AddDiskFault(st.dir.path, nodeinfo.DataDirLost, dir.lost)
 	f.AddDiskFault(st.dir.path, nodeinfo.DataDirReadOnly, dir.readOnly)
 
+	st.disk.probeDisks(ctx)
 	usage, err := st.disk.Usage(ctx) // also notices read-only disks
 	f.DiskTotal, f.DiskFree = usage.Total, usage.Free
 	if err != nil {
@@ -147,15 +139,6 @@ func (st *Storage) describeDisks(ctx context.Context, f *nodeinfo.Process) {
 	}
 	f.Disks = st.disk.diskStatuses(ctx)
 	for i, m := range st.disk.MemberDisks() {
-		if absence := st.disk.slots[i].checkPresence(ctx); absence != nil {
-			if !errors.Is(absence, node.ErrHungAtStart) { // DescribeDiskFaults reports a hang
-				f.AddDiskFault(m.Name, nodeinfo.DiskAbsent, absence)
-			}
-			if f.Disks != nil {
-				f.Disks[i] = nodeinfo.Disk{ID: m.ID, Path: m.Name, Share: m.Weight, Error: absence.Error()}
-			}
-			continue
-		}
 		faults := st.disk.slots[i].findFaults(ctx, m)
 		f.AddDiskFault(m.Name, nodeinfo.DiskOutOfInodes, faults.inodes)
 		f.AddDiskFault(m.Name, nodeinfo.DiskFileUnreadable, faults.permission)

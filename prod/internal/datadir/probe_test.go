@@ -126,7 +126,7 @@ func TestDiskReturnsBetweenProbes(t *testing.T) {
 
 			mustSucceed(t, os.Rename(path, path+".away"))
 			err := disk.Write(ctx, [32]byte{1}, []byte("content"))
-			if hasProbeNoticed := d.disk.MemberDisks()[0].Failed != nil; !hasProbeNoticed &&
+			if hasProbeNoticed := !d.disk.MemberDisks()[0].IsOnline(); !hasProbeNoticed &&
 				!errors.Is(err, local.ErrDiskAbsent) {
 				t.Errorf("a write to the absent disk returned %v", err)
 			}
@@ -229,4 +229,30 @@ func TestDiskHangsAtStart(t *testing.T) {
 			s.want(ctx, d, c)
 		})
 	}
+}
+
+// A disk that went offline after errors returns without a restart, but only if it can be written.
+func TestBrokenDiskReturns(t *testing.T) {
+	testtier.SkipSlow(t)
+	base := t.TempDir()
+	path := filepath.Join(base, "disk")
+	s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 100_000)}
+	s.opts.Config.Data.Disks = []string{path + "=100T", filepath.Join(base, "other") + "=1G"}
+	rand.Read(s.data)
+	s.run(func(ctx context.Context, d *testNode, c *minio.Client) {
+		s.put(ctx, d, c)
+		obstacle := filepath.Join(path, "tmp", "spool.0") // the file of the test write
+		mustSucceed(t, os.MkdirAll(filepath.Join(obstacle, "entry"), 0o700))
+		d.disk.slots[0].opts.Failed(local.ErrDisk)
+		awaitDiskWarning(ctx, t, d, path, "disk-failed")
+
+		attempt := &diskSlot{opts: d.disk.slots[0].opts}
+		if _, _, err := attempt.reopen(d.env, local.DiskBroken); !strings.Contains(fmt.Sprint(err), "test write") {
+			t.Errorf("reopening a disk whose writes fail: %v", err)
+		}
+
+		mustSucceed(t, os.RemoveAll(obstacle))
+		awaitDiskWarning(ctx, t, d, path, "")
+		s.want(ctx, d, c)
+	})
 }

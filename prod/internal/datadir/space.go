@@ -52,10 +52,10 @@ func (st *Storage) updatePressure(ctx context.Context) {
 	var shared, others []local.MemberDisk
 	for _, m := range st.disk.MemberDisks() {
 		switch {
-		case m.Failed != nil:
+		case !m.IsOnline():
 		case fileDisk(m).Quota() == quota:
 			shared = append(shared, m)
-		case m.Weight > 0 && m.ReadOnly == nil:
+		case m.Weight > 0 && m.IsWritable():
 			others = append(others, m)
 		}
 	}
@@ -116,7 +116,7 @@ func (st *Storage) quotaWarnings() (list health.Warnings) {
 	}
 	add(st.ballast.Quota, st.dir.path)
 	for _, m := range st.disk.MemberDisks() {
-		if disk := fileDisk(m); m.Failed == nil && disk.Quota() != st.ballast.Quota {
+		if disk := fileDisk(m); m.IsOnline() && disk.Quota() != st.ballast.Quota {
 			add(disk.Quota(), m.Name)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"granary/core/node"
 	"granary/core/store/block/local"
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir/internal/formatfile"
@@ -130,12 +129,16 @@ func (in *Inspection) checkStart(mayBeLate bool) error {
 		if in.key == nil && in.opts.Config.Encryption.KeyFile != "" {
 			s.opts.Encryption = newDataKey() // like the one that the first start will create, it fits no existing disk
 		}
-		part := local.MemberDisk{Name: s.opts.Root, Failed: node.ErrHungAtStart}
+		cause := local.ErrHungAtStart
 		if !isHungDir(s.opts.Root) {
-			part.Failed = diskfs.Check(s.opts)
+			cause = diskfs.Check(s.opts)
 		}
 		if s.isNew() {
-			err = errors.Join(err, part.Failed, checkWritableDir(s.opts.Root))
+			err = errors.Join(err, cause, checkWritableDir(s.opts.Root))
+		}
+		part := local.MemberDisk{Name: s.opts.Root}
+		if cause != nil {
+			part.DiskHealth = local.UnopenedDisk(cause, 0)
 		}
 		parts = append(parts, part)
 	}

@@ -86,9 +86,20 @@ func readFromDrive(path string) error {
 	return err
 }
 
-// AwaitWrite returns once the disk in root has completed or refused a small write, or is not the expected disk.
-func AwaitWrite(root string, id ID) {
-	if found, _ := ReadDiskID(root); found == id {
-		_, _ = durable.IsSyncSlow(filepath.Join(root, "tmp", spoolPrefix+"0"), 1, 0) // Open reports the errors
+// CheckDrive writes and syncs a small file on the disk in root, which no cache can do in place of the drive. It writes
+// nothing unless root holds the disk with the given ID.
+//
+// Errors: ErrWrongDisk, or the error of the file system.
+func CheckDrive(root string, id ID) error {
+	found, err := ReadDiskID(root)
+	if err != nil {
+		return err
 	}
+	if found != id {
+		return fmt.Errorf("%w: %s does not hold disk %s", ErrWrongDisk, root, id)
+	}
+	if _, err := durable.IsSyncSlow(filepath.Join(root, "tmp", spoolPrefix+"0"), 1, 0); err != nil {
+		return fmt.Errorf("a test write has failed: %w", err)
+	}
+	return nil
 }

@@ -37,7 +37,7 @@ func TestLinksToFilesAreNotFollowed(t *testing.T) {
 		}
 		id, err := ReadDiskID(m.opts.Root)
 		mustSucceed(t, err)
-		AwaitWrite(m.opts.Root, id)
+		_ = CheckDrive(m.opts.Root, id)
 		m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
 			if _, err := d.Read(ctx, h, nil); err == nil {
 				t.Errorf("packs %v: a block was read through a link", usePacks)

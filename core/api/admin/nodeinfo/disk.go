@@ -23,7 +23,7 @@ type DiskFaultKind int
 const (
 	// DiskAbsent means that a data disk is missing or cannot be opened. The node uses it as soon as it can.
 	DiskAbsent DiskFaultKind = iota
-	// DiskBroken means that a data disk is offline because of I/O errors.
+	// DiskBroken means that a data disk is offline because of I/O errors, until it passes a test.
 	DiskBroken
 	// DiskReadOnly means that a data disk only serves reads.
 	DiskReadOnly

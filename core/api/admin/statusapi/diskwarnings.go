@@ -78,7 +78,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s is offline", d.Path),
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks+delay),
-				Remedy: fmt.Sprintf("Check its path and its permissions, and mount it. The node then uses it "+
+				Remedy: fmt.Sprintf("Check its cable, path and permissions, and mount it. The node then uses it "+
 					"without a restart.\nIf its DISK file is damaged, or to replace it with an empty disk, %s",
 					adoptionRemedy(c, d.Path)),
 			})
@@ -88,8 +88,9 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s is offline after errors", d.Path),
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks),
-				Remedy: fmt.Sprintf("Check the disk, and restart the node.\nTo replace it with an empty disk, %s",
-					adoptionRemedy(c, d.Path)),
+				Remedy: fmt.Sprintf("Check the disk and its cable. The node uses it again once it passes a test, "+
+					"but waits longer after each failure; to try it at once, restart the node.\nTo replace it "+
+					"with an empty disk, %s", adoptionRemedy(c, d.Path)),
 			})
 		case nodeinfo.DiskHung:
 			list.Add(health.Warning{

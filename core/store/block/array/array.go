@@ -34,15 +34,15 @@ type Array struct {
 var _ local.MultiDisk = (*Array)(nil)
 
 // New returns an array of the given disks. Each one needs a unique ID, a Name and a Weight, and either a
-// Disk or, in Failed, the reason why it could not be opened. Such a disk gets a grace period if AwaitedUntil is set.
+// Disk or the health that local.UnopenedDisk returns.
 func New(env rt.Env, members []local.MemberDisk) (*Array, error) {
 	a := &Array{env: env, lock: env.NewLock(), onChange: func() {}, onLateReadError: func(block.Hash) {}}
 	for _, p := range members {
 		if slices.Contains(a.ids, p.ID) {
 			return nil, fmt.Errorf("disk %s at %s is listed twice", p.ID, p.Name)
 		}
-		if p.Disk == nil && p.Failed == nil {
-			p.Failed = block.ErrDisk
+		if p.Disk == nil && p.IsOnline() {
+			p.DiskHealth = local.UnopenedDisk(block.ErrDisk, 0)
 		}
 		a.ids, a.members = append(a.ids, p.ID), append(a.members, p)
 	}
@@ -69,7 +69,7 @@ func (a *Array) rankOnlineDisks(h block.Hash) []local.MemberDisk {
 	}
 	ranked := make([]local.MemberDisk, 0, len(members))
 	for _, i := range rankDisks(a.ids, weights, h) {
-		if members[i].Failed == nil {
+		if members[i].IsOnline() {
 			ranked = append(ranked, members[i])
 		}
 	}
@@ -82,9 +82,9 @@ func (a *Array) preferredDisks(h block.Hash) []local.MemberDisk {
 	disks := a.rankOnlineDisks(h)
 	slices.SortStableFunc(disks, func(x, y local.MemberDisk) int {
 		switch {
-		case (x.ReadOnly == nil) == (y.ReadOnly == nil):
+		case x.IsReadOnly() == y.IsReadOnly():
 			return 0
-		case x.ReadOnly == nil:
+		case y.IsReadOnly():
 			return -1
 		}
 		return 1
@@ -100,8 +100,8 @@ func (a *Array) notFoundError() error {
 		return classifyHang(stall.ErrHung)
 	}
 	for _, m := range members {
-		if m.Failed != nil {
-			return fmt.Errorf("%w: it may be on disk %s, which is not in use: %w", block.ErrNotFound, m.Name, m.Failed)
+		if !m.IsOnline() {
+			return fmt.Errorf("%w: it may be on disk %s, which is not in use: %w", block.ErrNotFound, m.Name, m.Cause())
 		}
 	}
 	return block.ErrNotFound
@@ -117,8 +117,8 @@ func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 		err := m.Disk.Write(ctx, h, data)
 		switch {
 		case err == nil:
-			if m.WriteError != nil {
-				a.setWriteError(m, nil)
+			if m.State() == local.DiskWritesFail {
+				a.recordResult(m, local.EventWriteSucceeded, nil)
 			}
 			a.removeFromOtherDisks(ctx, h, m.ID)
 			return nil
@@ -127,10 +127,10 @@ func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 			a.env.Sometimes("a block went to another disk, its own being full", true)
 		case errors.Is(err, block.ErrDiskReadOnly):
 			readOnly = err
-			a.setReadOnly(m, err)
+			a.recordResult(m, local.EventReadOnly, err)
 		case errors.Is(err, local.ErrDiskUnavailable):
 			unavailable = err
-		case !errors.Is(err, block.ErrDisk) || !a.recordWriteFailure(m, err):
+		case !errors.Is(err, block.ErrDisk) || !a.recordResult(m, local.EventWriteFailed, err):
 			return err
 		}
 	}
@@ -143,7 +143,7 @@ func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 
 // writeRank orders disks by their pressure, followed by those that the operator drains and those that are read-only.
 func writeRank(m local.MemberDisk) local.SpacePressure {
-	if m.Weight == 0 || m.ReadOnly != nil {
+	if m.Weight == 0 || m.IsReadOnly() {
 		return local.Evacuate + 1
 	}
 	return m.Pressure
@@ -163,7 +163,7 @@ func (a *Array) removeFromOtherDisks(ctx context.Context, h block.Hash, keep str
 		}
 		switch err := m.Disk.Remove(ctx, h); {
 		case errors.Is(err, block.ErrDiskReadOnly):
-			a.setReadOnly(m, err)
+			a.recordResult(m, local.EventReadOnly, err)
 		case err != nil && ctx.Err() == nil:
 			a.env.Warn("failed to remove an old copy of a block from another disk", "block", h, "at", m.Name,
 				"err", err)
@@ -195,11 +195,13 @@ func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, err
 	return dst, fmt.Errorf("read block %v: %w", h, failure)
 }
 
-// recordReadFailure takes a disk offline if it cannot report its usage either. No number of failed reads suffices,
-// because they may all concern one pack, and the disk may have the only copies of its other blocks.
+// recordReadFailure takes a disk offline if it is absent, or cannot report its usage either. No number of failed reads
+// suffices, because they may all concern one pack, and the disk may have the only copies of its other blocks.
 func (a *Array) recordReadFailure(ctx context.Context, m local.MemberDisk, cause error) {
-	if _, err := m.Disk.Usage(ctx); errors.Is(err, block.ErrDisk) {
-		a.recordUnreadable(m, cause)
+	if errors.Is(cause, local.ErrDiskAbsent) {
+		a.recordResult(m, local.EventAbsent, cause)
+	} else if _, err := m.Disk.Usage(ctx); errors.Is(err, block.ErrDisk) {
+		a.recordResult(m, local.EventUnreadable, cause)
 	}
 }
 
@@ -214,7 +216,7 @@ func (a *Array) Remove(ctx context.Context, h block.Hash) error {
 			removed = true
 		case errors.Is(err, block.ErrDiskReadOnly):
 			readOnly = err
-			a.setReadOnly(m, err)
+			a.recordResult(m, local.EventReadOnly, err)
 		default:
 			failed = err
 		}
@@ -258,7 +260,7 @@ func (a *Array) Walk(ctx context.Context, after block.Position) ([]block.Positio
 }
 
 // Usage implements block.Disk. It sums the disks that receive blocks or, if there is none, the read-only disks. It
-// also updates MemberDisk.ReadOnly, so regular calls notice a change on an idle node.
+// also records which disks are read-only, so regular calls notice a change on an idle node.
 func (a *Array) Usage(ctx context.Context) (block.DiskUsage, error) {
 	var writable, readOnly block.DiskUsage
 	err := a.eachOnlineDisk(func(m local.MemberDisk) error {
@@ -266,11 +268,11 @@ func (a *Array) Usage(ctx context.Context) (block.DiskUsage, error) {
 		if err != nil {
 			return err
 		}
-		a.setReadOnly(m, u.ReadOnly)
-		sum := &writable
+		sum, event := &writable, local.EventWritable
 		if u.ReadOnly != nil {
-			sum = &readOnly
+			sum, event = &readOnly, local.EventReadOnly
 		}
+		a.recordResult(m, event, u.ReadOnly)
 		if m.Weight > 0 { // a weight of 0 means that the disk is being drained
 			*sum = block.DiskUsage{Total: sum.Total + u.Total, Free: sum.Free + u.Free, ReadOnly: u.ReadOnly}
 		}
@@ -288,11 +290,11 @@ func (a *Array) Usage(ctx context.Context) (block.DiskUsage, error) {
 func (a *Array) eachOnlineDisk(f func(local.MemberDisk) error) error {
 	served := false
 	for _, m := range a.currentMembers() {
-		if m.Failed != nil {
+		if !m.IsOnline() {
 			continue
 		}
 		err := f(m)
-		if err != nil && (!errors.Is(err, block.ErrDisk) || !a.recordUnreadable(m, err)) {
+		if err != nil && (!errors.Is(err, block.ErrDisk) || !a.recordResult(m, local.EventUnreadable, err)) {
 			return fmt.Errorf("disk %s: %w", m.Name, err)
 		}
 		served = served || err == nil

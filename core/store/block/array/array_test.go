@@ -38,10 +38,11 @@ func (r *rig) open(env rt.Env) (*array.Array, error) {
 	var members []local.MemberDisk
 	for i, image := range r.images {
 		d, err := disk.Open(env, image)
-		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: r.weights[i],
-			Failed: err}
+		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: r.weights[i]}
 		if err == nil {
 			p.Disk = d
+		} else {
+			p.DiskHealth = local.UnopenedDisk(err, 0)
 		}
 		members = append(members, p)
 	}
@@ -150,7 +151,7 @@ func TestFullAndFailedDisks(t *testing.T) {
 			t.Errorf("read again: %v, %d disks failed", err, failed)
 		}
 		members := a.MemberDisks()
-		if members[1].Failed == nil || members[0].Failed != nil || members[2].Failed != nil {
+		if members[1].IsOnline() || !members[0].IsOnline() || !members[2].IsOnline() {
 			t.Errorf("members %+v", members)
 		}
 		page, err := disktest.ListAll(ctx, d)
@@ -211,8 +212,8 @@ func TestNew(t *testing.T) {
 	}
 	gone := errors.New("is it mounted?")
 	if a, err := array.New(env, []local.MemberDisk{{ID: "a", Disk: d, Weight: 1},
-		{ID: "b", Failed: gone, Weight: 9}}); err != nil || a.HomeDisk(hash(1)) != 0 ||
-		!errors.Is(a.MemberDisks()[1].Failed, gone) {
+		{ID: "b", DiskHealth: local.UnopenedDisk(gone, 0), Weight: 9}}); err != nil || a.HomeDisk(hash(1)) != 0 ||
+		!errors.Is(a.MemberDisks()[1].Cause(), gone) {
 		t.Errorf("%v", err)
 	}
 	if _, err := array.New(env, []local.MemberDisk{{ID: "a", Disk: d}, {ID: "a", Disk: d}}); err == nil {
@@ -272,6 +273,21 @@ func TestLastDiskDisappearsAndReturns(t *testing.T) {
 		a.BringOnline("disk 0", reopened, 1)
 		if got, err := d.Read(ctx, h, nil); err != nil || string(got) != "content" || changes != 2 {
 			t.Errorf("%q, %v, %d changes", got, err, changes)
+		}
+	})
+}
+
+// The first read that finds a disk absent takes it offline with a grace period, even if it is the only one. A sync that
+// fails afterwards is no reason to stop the node.
+func TestReadNoticesAbsence(t *testing.T) {
+	m := newRig(t, 1)
+	m.run(-1, func(ctx context.Context, _ rt.Env, d block.Disk) {
+		a := d.(*array.Array)
+		m.images[0].Unmounted = true
+		_, err := a.Read(ctx, hash(1), nil)
+		canContinue := a.TakeOffline("disk 0", block.ErrDisk)
+		if got := a.MemberDisks()[0]; !canContinue || got.State() != local.DiskAbsent || got.AwaitedUntil() == 0 {
+			t.Errorf("after %v, the disk is %+v; the node can continue: %t", err, got.DiskHealth, canContinue)
 		}
 	})
 }

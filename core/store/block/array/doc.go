@@ -10,7 +10,7 @@
 //     file found.
 //  3. A disk goes offline if a write fails although the disk is neither full nor read-only, or if it cannot
 //     list its files or report its usage. Its blocks then count as absent, and the other disks continue. The last
-//     disk stays in use after such failures; the array returns its errors. A failed read costs only its block,
+//     disk stays in use unless it is absent; the array returns its errors. A failed read costs only its block,
 //     and a failed search ([Array.OmitStored]) only the files that cannot be read.
 //  4. A disk that could not be opened, because it is missing or is not the expected disk, is offline from the
 //     start. [Array.MarkAbsent] and [Array.BringOnline] follow a disk that disappears and appears. Without
@@ -21,6 +21,8 @@
 //     ended. Their callers continue on the other disks. Nothing can observe the disk meanwhile, so a late write
 //     or removal has the same effect as one just before the disk went offline. The error of a late read is
 //     returned by the next reads of its block, and reported to [Array.OnLateReadError].
+//
+// The array only reports what it observes. [local.DiskHealth.After] decides the resulting state of the disk.
 //
 // Reading a block that is on no disk in use returns [block.ErrNotFound], with the cause if a disk is offline.
 // Package block resyncs such blocks from other nodes, and its scrub moves misplaced blocks to their home

@@ -20,7 +20,7 @@ const spoolCallsMax = 64
 func (a *Array) CreateSpoolFile(create func(local.MemberDisk) (transfer.SpoolFile, error)) (transfer.SpoolFile, error) {
 	err := fmt.Errorf("%w: every disk is offline: see granary status", block.ErrDisk)
 	for i, m := range a.currentMembers() {
-		if m.Failed != nil {
+		if !m.IsOnline() {
 			continue
 		}
 		f := &watchedSpoolFile{array: a, watchdog: a.watchdogs[i], slots: a.spoolSlots[i], busy: rt.NewMutex(a.env)}

@@ -1,8 +1,6 @@
 package array
 
 import (
-	"cmp"
-	"errors"
 	"slices"
 	"time"
 
@@ -28,154 +26,119 @@ func (a *Array) OnDiskChange(f func()) {
 	a.onChange = f
 }
 
-// updateMember calls change under the lock with a copy of a disk's state. If change returns true, it stores the copy
-// and announces the change. It returns the result of change.
-func (a *Array) updateMember(id string, change func(*local.MemberDisk) bool) bool {
+// updateMember calls change under the lock with a copy of a disk, and stores the copy if change returns true. It
+// announces any difference that affects the use of the disk, and returns the disk before and after the update.
+func (a *Array) updateMember(id string, change func(*local.MemberDisk) bool) (before, after local.MemberDisk) {
 	i := slices.Index(a.ids, id)
 	if i < 0 {
 		rt.Break("array: no disk %q", id)
 	}
 	a.lock.Lock()
-	m, announce := a.members[i], a.onChange
-	changed := change(&m)
-	if changed {
-		if m.Failed != nil && a.members[i].Failed == nil {
-			m.Failures++
-		}
+	before, announce := a.members[i], a.onChange
+	if m := before; change(&m) {
 		a.members = slices.Clone(a.members)
 		a.members[i] = m
 	}
+	after = a.members[i]
 	a.lock.Unlock()
-	if changed {
+
+	if before.State() != after.State() || before.Failures() != after.Failures() ||
+		before.AwaitedUntil() != after.AwaitedUntil() || before.Pressure != after.Pressure {
 		announce()
 	}
-	return changed
+	if before.State() != after.State() {
+		a.logTransition(before, after)
+	}
+	return before, after
 }
 
-// TakeOffline takes a disk offline, even the last one. It reports whether another disk remains in use.
+func (a *Array) logTransition(before, m local.MemberDisk) {
+	fields := []any{"disk", m.ID, "at", m.Name}
+	if m.Cause() != nil {
+		fields = append(fields, "cause", m.Cause())
+	}
+	switch {
+	case m.IsHung():
+		a.env.Error("a disk does not respond, and is offline until it does", fields...)
+		a.env.Count("disk_failures_total", 1)
+	case !m.IsOnline() && (before.IsOnline() || before.IsHung()):
+		a.env.Error("a disk failed and is offline", fields...)
+		a.env.Count("disk_failures_total", 1)
+		a.env.Sometimes("disk of several failed", true)
+	case !m.IsOnline(): // the failure has been logged
+	case before.IsHung():
+		a.env.Info("a disk responds again and is in use", fields...)
+		a.env.Sometimes("a hung disk returned", true)
+	case !before.IsOnline():
+		a.env.Info("a disk has appeared and is in use", fields...)
+	case m.IsReadOnly():
+		a.env.Error("a disk is read-only and only serves reads", fields...)
+	case before.IsReadOnly() && m.State() == local.DiskInUse:
+		a.env.Info("a disk is writable again", fields...)
+	}
+}
+
+// applyEvent passes an event to a disk's health, and reports whether another disk is online. handle is the one on
+// which the event was observed, or nil. An event of a handle that has since been replaced is ignored.
+func (a *Array) applyEvent(id string, handle block.Disk, e local.DiskEvent) (_ local.MemberDisk, hasOthers bool) {
+	_, after := a.updateMember(id, func(m *local.MemberDisk) bool {
+		hasOthers = slices.ContainsFunc(a.members, func(o local.MemberDisk) bool { return o.ID != id && o.IsOnline() })
+		e.IsLastDisk = !hasOthers
+		m.DiskHealth = m.After(e, a.env.Now())
+		return handle == nil || handle == m.Disk
+	})
+	return after, hasOthers
+}
+
+// recordResult applies the result of an operation on a disk, and reports whether another disk is online.
+func (a *Array) recordResult(used local.MemberDisk, kind local.DiskEventKind, cause error) bool {
+	_, hasOthers := a.applyEvent(used.ID, used.Disk, local.DiskEvent{Kind: kind, Cause: cause})
+	return hasOthers
+}
+
+// TakeOffline takes a disk offline after a failed sync, even the last one. It reports whether the node can go on,
+// because another disk is online or this one is merely absent.
 func (a *Array) TakeOffline(id string, cause error) bool {
-	return a.takeOfflineIf(id, cause, 0, func(local.MemberDisk, bool) bool { return true })
+	m, hasOthers := a.applyEvent(id, nil, local.DiskEvent{Kind: local.EventSyncFailed, Cause: cause})
+	return hasOthers || m.State() == local.DiskAbsent
 }
 
 // MarkAbsent takes a disk offline that has been unmounted or unplugged. Its blocks are rebuilt only if it does not
-// return within grace, which must be positive. Further calls do not extend that period.
+// return within grace. Further calls do not extend that period.
 func (a *Array) MarkAbsent(id string, cause error, grace time.Duration) {
-	until := a.env.Now() + grace
-	a.takeOfflineIf(id, cause, until, func(local.MemberDisk, bool) bool { return true })
-
-	// A busy disk usually fails an operation, and so goes offline, before anybody has noticed its absence.
-	// It then has no grace period or the default one, which the given period may shorten.
-	a.updateMember(id, func(m *local.MemberDisk) bool {
-		change := m.Failed != nil && (m.AwaitedUntil == 0 || until < m.AwaitedUntil)
-		m.AwaitedUntil = until
-		return change
-	})
+	a.applyEvent(id, nil, local.DiskEvent{Kind: local.EventAbsent, Cause: cause, Grace: grace})
 }
 
-// recordFailure takes a disk offline after a failed operation, unless it is the last disk in use or has been reopened
-// since the operation began. It reports whether another disk remains in use.
-func (a *Array) recordFailure(used local.MemberDisk, cause error) bool {
-	// The grace period must not wait for MarkAbsent, since the search for missing blocks could begin before that.
-	var awaitedUntil time.Duration
-	if errors.Is(cause, local.ErrDiskAbsent) {
-		awaitedUntil = a.env.Now() + local.DiskGrace
-	}
-	return a.takeOfflineIf(used.ID, cause, awaitedUntil, func(now local.MemberDisk, othersInUse bool) bool {
-		return othersInUse && now.Disk == used.Disk
-	})
-}
-
-// recordUnreadable is like recordFailure, for a disk that cannot list its files or report its usage. The last disk
-// stays in use, but its failure is counted, so that the node claims no blocks until it has found them again.
-func (a *Array) recordUnreadable(used local.MemberDisk, cause error) bool {
-	othersInUse := a.recordFailure(used, cause)
-	if !othersInUse {
-		a.updateMember(used.ID, func(m *local.MemberDisk) bool {
-			m.Failures++
-			return m.Disk == used.Disk
-		})
-	}
-	return othersInUse
-}
-
-// recordWriteFailure is like recordFailure, but marks the last disk as unable to write.
-func (a *Array) recordWriteFailure(used local.MemberDisk, cause error) bool {
-	othersInUse := a.recordFailure(used, cause)
-	if !othersInUse {
-		a.setWriteError(used, cause)
-	}
-	return othersInUse
-}
-
-// setWriteError sets MemberDisk.WriteError, unless the disk has been reopened since the write began.
-func (a *Array) setWriteError(used local.MemberDisk, cause error) {
-	a.updateMember(used.ID, func(m *local.MemberDisk) bool {
-		change := m.Disk == used.Disk && (m.WriteError == nil) != (cause == nil)
-		m.WriteError = cause
-		return change
-	})
-}
-
-// takeOfflineIf gives the disk a grace period if awaitedUntil is not 0. One that has begun with a hang continues.
-func (a *Array) takeOfflineIf(id string, cause error, awaitedUntil time.Duration,
-	cond func(now local.MemberDisk, othersInUse bool) bool) bool {
-	name, othersInUse := "", false
-	if a.updateMember(id, func(m *local.MemberDisk) bool {
-		othersInUse = slices.ContainsFunc(a.members, func(o local.MemberDisk) bool {
-			return o.ID != id && o.Failed == nil
-		})
-		change := (m.Failed == nil || m.IsHung()) && cond(*m, othersInUse)
-		name, m.Failed, m.ReadOnly = m.Name, cause, nil
-		m.AwaitedUntil = min(awaitedUntil, cmp.Or(m.AwaitedUntil, awaitedUntil))
-		return change
-	}) {
-		a.env.Error("a disk failed and is offline", "disk", id, "at", name, "cause", cause)
-		a.env.Count("disk_failures_total", 1)
-		a.env.Sometimes("disk of several failed", true)
-	}
-	return othersInUse
+// KeepOffline records why an offline disk could not be opened anew. grace has the same meaning as for MarkAbsent.
+func (a *Array) KeepOffline(id string, cause error, grace time.Duration) {
+	a.applyEvent(id, nil, local.DiskEvent{Kind: local.EventReopenFailed, Cause: cause, Grace: grace})
 }
 
 // BringOnline puts an offline disk back in use, with a newly opened handle and the given weight. It does nothing if
-// the disk is in use.
+// the disk is online.
 func (a *Array) BringOnline(id string, d block.Disk, weight int64) {
-	name, d := "", a.watchDisk(id, d)
-	if a.updateMember(id, func(m *local.MemberDisk) bool {
-		wasOffline := m.Failed != nil
-		name, m.Disk, m.Weight, m.Failed, m.WriteError = m.Name, d, weight, nil, nil
-		m.AwaitedUntil = 0
-		if a.watchdogs != nil {
-			a.setHangError(m, a.Watchdog(id).Err())
+	d = a.watchDisk(id, d)
+	a.updateMember(id, func(m *local.MemberDisk) bool {
+		if m.IsOnline() {
+			return false
 		}
-		return wasOffline
-	}) {
-		a.env.Info("a disk has appeared and is in use", "disk", id, "at", name)
-	}
-}
-
-// setReadOnly records why a disk is read-only or, if cause is nil, that it is writable.
-func (a *Array) setReadOnly(used local.MemberDisk, cause error) {
-	changed := a.updateMember(used.ID, func(m *local.MemberDisk) bool {
-		change := m.Failed == nil && m.Disk == used.Disk && (m.ReadOnly == nil) != (cause == nil)
-		m.ReadOnly = cause
-		return change
+		m.Disk, m.Weight = d, weight
+		m.DiskHealth = m.After(local.DiskEvent{Kind: local.EventReopened}, a.env.Now())
+		if a.watchdogs != nil { // operations on the former handle may still hang
+			m.DiskHealth = m.After(a.watchdogEvent(id), a.env.Now())
+		}
+		return true
 	})
-	switch {
-	case changed && cause != nil:
-		a.env.Error("a disk is read-only and only serves reads", "disk", used.ID, "at", used.Name, "cause", cause)
-	case changed:
-		a.env.Info("a disk is writable again", "disk", used.ID, "at", used.Name)
-	}
 }
 
 // SetPressure sets MemberDisk.Pressure of a disk.
 func (a *Array) SetPressure(id string, pressure local.SpacePressure) {
-	changed := a.updateMember(id, func(m *local.MemberDisk) bool {
+	before, _ := a.updateMember(id, func(m *local.MemberDisk) bool {
 		change := m.Pressure != pressure
 		m.Pressure = pressure
 		return change
 	})
-	if changed && pressure == local.Evacuate {
+	if before.Pressure != pressure && pressure == local.Evacuate {
 		a.env.Info("moving blocks to other disks to make room for metadata", "disk", id)
 	}
 }

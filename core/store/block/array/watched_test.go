@@ -92,7 +92,7 @@ func TestLateWriteError(t *testing.T) {
 		err := d.Write(ctx, hash(1), nil)
 		m.images[0].Hung, m.images[0].Dead = false, true
 		_ = env.Sleep(ctx, time.Second)
-		if cause := d.(*array.Array).MemberDisks()[0].Failed; err != nil || !errors.Is(cause, block.ErrDisk) {
+		if cause := d.(*array.Array).MemberDisks()[0].Cause(); err != nil || !errors.Is(cause, block.ErrDisk) {
 			t.Errorf("the write returned %v, and the disk has the error %v", err, cause)
 		}
 	})

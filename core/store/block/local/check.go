@@ -79,7 +79,7 @@ func (c *OfflineChecker) Run(ctx context.Context) (CheckCounts, error) {
 	c.codecs = newBlockCodec(c.Env, false)
 	if multi, ok := c.Disk.(MultiDisk); ok {
 		for _, p := range multi.MemberDisks() {
-			c.partial = c.partial || p.Failed != nil
+			c.partial = c.partial || !p.IsOnline()
 		}
 	}
 	if err := c.checkFiles(ctx, &found); err != nil {

@@ -17,7 +17,7 @@ func (s *Store) DependsOnDrainedDisk(ctx context.Context, d Disk, shard byte) (b
 		return false, err
 	}
 	for _, other := range s.MemberDisks() {
-		if len(left) == 0 || other.Failed != nil || other.Weight == 0 {
+		if len(left) == 0 || !other.IsOnline() || other.Weight == 0 {
 			continue
 		}
 		if left, err = OmitStored(ctx, other.Disk, shard, left); err != nil {

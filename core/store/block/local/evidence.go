@@ -23,9 +23,8 @@ const (
 // another node or to an operator that rests on these records, or on an empty repair queue, must consult it. Call it
 // before reading the records, because a search that ends in between may have deleted them. It does not block.
 func (s *Store) PresenceTrust() PresenceTrust {
-	isOnline := func(m MemberDisk) bool { return m.Failed == nil }
 	switch {
-	case !slices.ContainsFunc(s.MemberDisks(), isOnline):
+	case !slices.ContainsFunc(s.MemberDisks(), MemberDisk.IsOnline):
 		return PresenceNoDisk
 	case s.AwaitsDisk() || DiskEpoch(s.searchedEpoch.Load()) != s.DiskEpoch():
 		return PresenceUnconfirmed
@@ -41,7 +40,7 @@ type DiskEpoch int64
 func (s *Store) DiskEpoch() DiskEpoch {
 	events := 1 + s.suspectedLosses.Load()
 	for _, m := range s.MemberDisks() {
-		events += m.Failures
+		events += m.Failures()
 	}
 	return DiskEpoch(events)
 }

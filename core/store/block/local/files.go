@@ -33,7 +33,7 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 	}
 
 	for _, member := range s.MemberDisks() {
-		if member.Failed != nil {
+		if !member.IsOnline() {
 			continue
 		}
 		stored, intact, err := s.readVerified(ctx, member.Disk, h, buf)

@@ -2,33 +2,17 @@ package local
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
-
-	"granary/core/lib/stall"
 )
-
-// DiskGrace is how long a disk may hang or be absent before its blocks are rebuilt on the others.
-const DiskGrace = 10 * time.Minute
 
 // MemberDisk describes one member disk of a MultiDisk.
 type MemberDisk struct {
 	ID   string // permanent identifier; empty only for an unknown disk
 	Name string // path of the disk, for messages
 	Disk Disk   // nil if it could not be opened
-	// Failed is the reason why the disk is offline, or nil if the disk is in use.
-	Failed error
-	// Failures counts how often the disk has gone offline, or has proved unreadable while it was the last one in use.
-	Failures int64
-	// AwaitedUntil is the end of the grace period of an offline disk that hangs or is absent, on the Env.Now clock. It
-	// is 0 for a disk that is in use, or that is offline because of errors.
-	AwaitedUntil time.Duration
-	// ReadOnly is the reason why a disk in use only serves reads, or nil if it was writable when it was last used.
-	ReadOnly error
-	// WriteError is the error of the latest write to a disk that stays in use because it is the last one, or nil.
-	WriteError error
+	DiskHealth
 	// Weight determines the disk's share of the blocks, in bytes. Zero drains the disk: its blocks move to
 	// the other disks.
 	Weight int64
@@ -48,12 +32,6 @@ const (
 
 // IsDraining reports whether the disk's blocks are to move to other disks.
 func (m MemberDisk) IsDraining() bool { return m.Weight == 0 || m.Pressure == Evacuate }
-
-// IsHung reports whether the disk is offline only until it responds again.
-func (m MemberDisk) IsHung() bool { return errors.Is(m.Failed, stall.ErrHung) }
-
-// IsLate reports whether the disk has been offline ever since the node started.
-func (m MemberDisk) IsLate() bool { return m.Failed != nil && m.Failures == 0 }
 
 // MultiDisk is a Disk that spans several physical disks. Read finds a block on any disk in use. Write stores
 // a block on its home disk and removes it from the others, except from those that are read-only.
@@ -95,15 +73,15 @@ func (fs *FileScrubber) RemainingDiskGrace() time.Duration { return remainingDis
 
 func remainingDiskGrace(s *Store) (remaining time.Duration) {
 	members := s.MemberDisks()
-	hasOnlineDisk := slices.ContainsFunc(members, func(m MemberDisk) bool { return m.Failed == nil })
+	hasOnlineDisk := slices.ContainsFunc(members, MemberDisk.IsOnline)
 	for _, m := range members {
 		switch {
-		case m.AwaitedUntil == 0:
+		case m.AwaitedUntil() == 0:
 		case !hasOnlineDisk:
 			return DiskGrace
 		case m.IsLate() && slices.Contains(s.abandonedDisks, m.ID):
 		default:
-			remaining = max(remaining, m.AwaitedUntil-s.env.Now())
+			remaining = max(remaining, m.AwaitedUntil()-s.env.Now())
 		}
 	}
 	return remaining
@@ -125,8 +103,8 @@ func (s *Store) homeDisk(h Hash) int {
 // cause.
 func OfflineDiskErrors(members []MemberDisk) (errs []error) {
 	for _, p := range members {
-		if p.Failed != nil {
-			errs = append(errs, fmt.Errorf("the disk at %s is not in use: %w", p.Name, p.Failed))
+		if !p.IsOnline() {
+			errs = append(errs, fmt.Errorf("the disk at %s is not in use: %w", p.Name, p.Cause()))
 		}
 	}
 	return errs

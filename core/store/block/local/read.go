@@ -70,7 +70,7 @@ func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact b
 
 	// A MultiDisk returns only the first file that it finds, which may be corrupt or a leftover fragment.
 	for _, member := range s.MemberDisks() {
-		if member.Failed != nil {
+		if !member.IsOnline() {
 			continue
 		}
 		stored, err := member.Disk.Read(ctx, h, buf.mem[:0])

@@ -338,7 +338,7 @@ func (s *Store) listMoveTargets(diskIndex int, h Hash) (targets []MemberDisk) {
 		return members[home : home+1]
 	}
 	for i := range members {
-		if m := members[(home+i)%len(members)]; m.Failed == nil && m.ReadOnly == nil && !m.IsDraining() {
+		if m := members[(home+i)%len(members)]; m.IsWritable() && !m.IsDraining() {
 			targets = append(targets, m)
 		}
 	}

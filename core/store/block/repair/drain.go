@@ -45,7 +45,7 @@ func (s *Service) Drains() (drains []Drain) {
 	return drains
 }
 
-func isDrained(m local.MemberDisk) bool { return m.Failed == nil && m.Weight == 0 }
+func isDrained(m local.MemberDisk) bool { return m.IsOnline() && m.Weight == 0 }
 
 func (j *scrubJob) drainCheckOf(m local.MemberDisk) drainCheck {
 	j.lock.Lock()
@@ -67,7 +67,7 @@ func (j *scrubJob) scrubsOnlyRemainingDisks(members []local.MemberDisk) bool {
 
 	var unfinished []local.MemberDisk
 	for i, m := range members {
-		if m.Failed == nil && i < len(j.state.Cursors) && j.state.Cursors[i].hasMore() {
+		if m.IsOnline() && i < len(j.state.Cursors) && j.state.Cursors[i].hasMore() {
 			unfinished = append(unfinished, m)
 		}
 	}

@@ -253,7 +253,7 @@ func (j *scrubJob) noteAwaitedDisk() error {
 
 	// A disk that is only mounted late has had no operation interrupted, so the next regular pass suffices for it.
 	members := j.local.MemberDisks()
-	if slices.ContainsFunc(members, func(m local.MemberDisk) bool { return m.Failed != nil && !m.IsLate() }) {
+	if slices.ContainsFunc(members, func(m local.MemberDisk) bool { return !m.IsOnline() && !m.IsLate() }) {
 		j.hasWaited = true
 	}
 
@@ -327,8 +327,8 @@ func (j *scrubJob) beginNextPass(ctx context.Context, members []local.MemberDisk
 // their positions, because the cursors of a pass would otherwise apply to the wrong disks after a reordering.
 func disksInUse(members []local.MemberDisk) (ids []string) {
 	for i, p := range members {
-		if p.Failed == nil {
-			ids = append(ids, fmt.Sprintf("%d %s %t", i, p.ID, !p.IsDraining() && p.ReadOnly == nil))
+		if p.IsOnline() {
+			ids = append(ids, fmt.Sprintf("%d %s %t", i, p.ID, !p.IsDraining() && p.IsWritable()))
 		}
 	}
 	return ids
@@ -343,8 +343,8 @@ func (s *scrubState) wasInUse(id string) bool {
 func newDiskResults(members []local.MemberDisk) (results []local.ScrubResult) {
 	for _, m := range members {
 		r := local.ScrubResult{Disk: m.ID, Name: m.Name}
-		if m.Failed != nil {
-			r.Failed = m.Failed.Error()
+		if !m.IsOnline() {
+			r.Failed = m.Cause().Error()
 		}
 		results = append(results, r)
 	}

@@ -114,7 +114,7 @@ func (j *scrubJob) checkDisk(ctx context.Context, disk int, deadline time.Durati
 	page := &j.pages[disk]
 	for more := true; more && j.cursorOf(disk).hasMore(); more = j.mayContinue(deadline) {
 		member := j.local.MemberDisks()[disk]
-		if member.Failed != nil || j.local.AwaitsDisk() {
+		if !member.IsOnline() || j.local.AwaitsDisk() {
 			return nil
 		}
 
@@ -163,7 +163,7 @@ func (j *scrubJob) checkPage(ctx context.Context, disk int, member local.MemberD
 
 	page := &j.pages[disk]
 	var running []*rt.Future[int64] // the checks of the first files of the page
-	for more := true; ; more = j.mayContinue(deadline) && j.local.MemberDisks()[disk].Failed == nil {
+	for more := true; ; more = j.mayContinue(deadline) && j.local.MemberDisks()[disk].IsOnline() {
 		for more && len(running) < min(member.ScrubChecksMax(), len(page.files)) {
 			running = append(running, j.startCheck(group, disk, member.Disk, page.files[len(running)].Hash))
 		}
