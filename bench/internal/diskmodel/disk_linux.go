@@ -16,15 +16,28 @@ import (
 	"granary/bench/cluster"
 )
 
-// Format creates a sparse image of the given size with an empty file system. The inode tables and the journal are
-// marked as zeroed, so that they take no space, and the kernel does not write them during a measurement. That needs
+// FileSystem is the kernel's name of a type of file system.
+type FileSystem string
+
+// The supported file systems.
+const (
+	Ext4 FileSystem = "ext4"
+	XFS  FileSystem = "xfs"
+)
+
+// Format creates a sparse image of the given size with an empty file system. The inode tables and the journal of ext4
+// are marked as zeroed, so that they take no space, and the kernel does not write them during a measurement. That needs
 // e2fsprogs 1.47 or later.
-func Format(image string, gibibytes int) error {
+func Format(image string, fileSystem FileSystem, gibibytes int) error {
 	if err := os.RemoveAll(image); err != nil {
 		return err
 	}
-	_, err := runTool("mkfs.ext4", "-q", "-F", "-E", "assume_storage_prezeroed=1", "-J", "size=128",
-		image, fmt.Sprintf("%dG", gibibytes))
+	size := fmt.Sprintf("%dG", gibibytes)
+	args := []string{"-q", "-F", "-E", "assume_storage_prezeroed=1", "-J", "size=128", image, size}
+	if fileSystem == XFS {
+		args = []string{"-q", "-d", "file,size=" + size, image}
+	}
+	_, err := runTool("mkfs."+string(fileSystem), args...)
 	return err
 }
 
@@ -46,16 +59,18 @@ func runTool(name string, args ...string) (string, error) {
 type Disk struct {
 	Dir string // the mount point
 
-	fuseDir string
-	server  *exec.Cmd // nil if the disk has no delays
-	loop    *os.File  // keeps the loop device attached
-	mounted bool
+	fileSystem FileSystem
+	fuseDir    string
+	server     *exec.Cmd // nil if the disk has no delays
+	loop       *os.File  // keeps the loop device attached
+	mounted    bool
 }
 
 // Mount mounts an image on the directory "mnt" below dir. server returns a command that calls Serve for the image and
-// the given directory. If it is nil, the disk has no delays and no counters, which fills an image quickly.
-func Mount(ctx context.Context, image, dir string, server func(fuseDir string) *exec.Cmd) (_ *Disk, err error) {
-	d := &Disk{Dir: filepath.Join(dir, "mnt"), fuseDir: filepath.Join(dir, "device")}
+// the given directory. If it is nil, the disk has no delays, counters or faults, which fills an image quickly.
+func Mount(ctx context.Context, image, dir string, fileSystem FileSystem,
+	server func(fuseDir string) *exec.Cmd) (_ *Disk, err error) {
+	d := &Disk{Dir: filepath.Join(dir, "mnt"), fileSystem: fileSystem, fuseDir: filepath.Join(dir, "device")}
 	if err := errors.Join(os.MkdirAll(d.Dir, 0o700), os.MkdirAll(d.fuseDir, 0o700)); err != nil {
 		return nil, err
 	}
@@ -101,7 +116,11 @@ func (d *Disk) attachLoopDevice(file string) error {
 // mountFileSystem needs Linux 5.13 or later. By default, ext4 reads all of its block bitmaps at a random time in the
 // seconds after a mount. That is about a hundred seeks, which would fall into some measurements and not into others.
 func (d *Disk) mountFileSystem() error {
-	if err := unix.Mount(d.loop.Name(), d.Dir, "ext4", 0, "no_prefetch_block_bitmaps"); err != nil {
+	options := ""
+	if d.fileSystem == Ext4 {
+		options = "no_prefetch_block_bitmaps"
+	}
+	if err := unix.Mount(d.loop.Name(), d.Dir, string(d.fileSystem), 0, options); err != nil {
 		return fmt.Errorf("mount %s: %w", d.loop.Name(), err)
 	}
 	d.mounted = true
@@ -126,7 +145,7 @@ func (d *Disk) unmountFileSystem() error {
 }
 
 // DropCache writes out and forgets all that the kernel has cached of this disk, and of no other. No process may have
-// files open on it.
+// files open on it. A Fault applies while the file system is unmounted, and ends before it is mounted again.
 func (d *Disk) DropCache() error {
 	if err := d.unmountFileSystem(); err != nil {
 		return err
@@ -134,7 +153,33 @@ func (d *Disk) DropCache() error {
 	if err := unix.IoctlSetInt(int(d.loop.Fd()), unix.BLKFLSBUF, 0); err != nil {
 		return fmt.Errorf("drop the buffers of %s: %w", d.loop.Name(), err)
 	}
+	if d.server != nil {
+		if err := d.SetFault(Fault{}); err != nil {
+			return err
+		}
+	}
 	return d.mountFileSystem()
+}
+
+// CheckFileSystem replays the journal, unmounts the disk, and runs the file system's own checker, which repairs
+// nothing. It returns the checker's report if that has found damage, and otherwise "". Only Close may follow.
+func (d *Disk) CheckFileSystem() (damage string, err error) {
+	mountErr := d.DropCache() // a damaged file system may refuse the mount
+	if err := d.unmountFileSystem(); err != nil {
+		return "", err
+	}
+	checker, exitDamaged := exec.Command("e2fsck", "-f", "-n", d.loop.Name()), 4
+	if d.fileSystem == XFS {
+		checker, exitDamaged = exec.Command("xfs_repair", "-n", d.loop.Name()), 1
+	}
+	report, err := checker.CombinedOutput()
+	if checker.ProcessState.ExitCode() == exitDamaged {
+		return string(report), nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", checker, err, report)
+	}
+	return "", mountErr
 }
 
 // ReadCounters returns the totals of a disk that has delays.
@@ -148,12 +193,21 @@ func (d *Disk) ReadCounters() (c Counters, err error) {
 
 // SetDelays switches the delays of a disk that has them. Without delays, the Counters still advance. They are then
 // realistic only for work whose requests do not depend on timers, or on each other's timing.
-func (d *Disk) SetDelays(on bool) error {
-	f, err := os.OpenFile(filepath.Join(d.fuseDir, delaysName), os.O_WRONLY, 0)
+func (d *Disk) SetDelays(on bool) error { return d.writeControlFile(delaysName, on) }
+
+// SetFault replaces the fault of a disk that has a server. The zero Fault makes the disk work again.
+func (d *Disk) SetFault(f Fault) error { return d.writeControlFile(faultName, f) }
+
+func (d *Disk) writeControlFile(name string, value any) error {
+	text, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprint(f, on)
+	f, err := os.OpenFile(filepath.Join(d.fuseDir, name), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text)
 	return errors.Join(err, f.Close())
 }
 

@@ -1,8 +1,10 @@
-// Package diskmodel emulates a 7,200 rpm desktop disk with a write cache, as a block device with ext4 on it. The
-// data goes to an image file at once, and only the answers are delayed.
+// Package diskmodel emulates a 7,200 rpm desktop disk with a write cache, as a block device with ext4 or XFS on it.
+// The data goes to an image file at once, and only the answers are delayed.
 //
 // The disk transfers 150 MB/s. Moving the head costs 8 ms for a read and 4 ms for a cached write, and a flush costs
 // another 4 ms. Unlike a real disk, it does not reorder waiting reads, so concurrent reads are somewhat too slow.
+//
+// A [Fault] makes reads or writes fail in chosen ranges, below the kernel's real file system and page cache.
 package diskmodel
 
 import (
@@ -34,12 +36,14 @@ type Counters struct {
 	// Busy is the time spent on seeks, transfers and flushes, without a slowdown. It depends only on the sequence of
 	// the requests, and not on when they arrive.
 	Busy time.Duration
+	// Errors is the number of requests that a Fault has failed.
+	Errors int64
 }
 
 // Since returns the increase over an earlier reading.
 func (c Counters) Since(o Counters) Counters {
 	return Counters{c.Seeks - o.Seeks, c.Flushes - o.Flushes, c.ReadBytes - o.ReadBytes,
-		c.WrittenBytes - o.WrittenBytes, c.Busy - o.Busy}
+		c.WrittenBytes - o.WrittenBytes, c.Busy - o.Busy, c.Errors - o.Errors}
 }
 
 // extent is a range of bytes on the disk, without its end.

@@ -15,11 +15,12 @@ import (
 )
 
 // Names of the files that Serve provides.
-const deviceName, countersName, delaysName = "disk", "counters", "delays"
+const deviceName, countersName, delaysName, faultName = "disk", "counters", "delays", "fault"
 
 // Serve mounts a FUSE file system on dir, and returns when that is unmounted. Its file "disk" has the content of
 // image and the timing of the model, and "counters" has the Counters as JSON. All delays are multiplied by slowdown.
-// Writing "false" or "true" to the file "delays" switches them off or on.
+// Writing "false" or "true" to the file "delays" switches them off or on. Writing a Fault as JSON to the file "fault"
+// replaces the previous one.
 //
 // It needs a process of its own. One that also used the disk could wait for itself, and could then not be killed.
 func Serve(image, dir string, slowdown int) error {
@@ -42,6 +43,7 @@ func Serve(image, dir string, slowdown int) error {
 			root.AddChild(deviceName, root.NewPersistentInode(ctx, device, fs.StableAttr{}), false)
 			root.AddChild(countersName, root.NewPersistentInode(ctx, &countersFile{of: device}, fs.StableAttr{}), false)
 			root.AddChild(delaysName, root.NewPersistentInode(ctx, &delaysFile{of: device}, fs.StableAttr{}), false)
+			root.AddChild(faultName, root.NewPersistentInode(ctx, &faultFile{of: device}, fs.StableAttr{}), false)
 		}})
 	if err != nil {
 		return err
@@ -69,6 +71,18 @@ type deviceFile struct {
 	mu          sync.Mutex
 	model       model
 	skipsDelays bool
+	fault       faultState
+}
+
+// applyFault calls faultState.apply, and counts the errors.
+func (d *deviceFile) applyFault(op Operations, request Range) (goodBytes int64, fails bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	goodBytes, fails = d.fault.apply(op, request)
+	if fails {
+		d.model.Errors++
+	}
+	return goodBytes, fails
 }
 
 // awaitModel passes a request to the model, and sleeps until its answer is due.
@@ -95,6 +109,10 @@ func (d *deviceFile) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrO
 func (d *deviceFile) Read(_ context.Context, _ fs.FileHandle, b []byte, at int64) (fuse.ReadResult, syscall.Errno) {
 	var err error
 	n := max(0, min(int64(len(b)), d.size-at))
+	if _, fails := d.applyFault(Reads, Range{at, at + n}); fails {
+		return nil, syscall.EIO
+	}
+
 	var reading sync.WaitGroup // the image's own latency must not add to the model's
 	reading.Go(func() { _, err = d.image.ReadAt(b[:n], at) })
 	d.awaitModel(func(now time.Duration) time.Duration { return d.model.read(now, extent{at, at + n}) })
@@ -104,7 +122,11 @@ func (d *deviceFile) Read(_ context.Context, _ fs.FileHandle, b []byte, at int64
 
 // Write implements fs.NodeWriter.
 func (d *deviceFile) Write(_ context.Context, _ fs.FileHandle, b []byte, at int64) (uint32, syscall.Errno) {
-	err := writeSparsely(d.image, b, at)
+	goodBytes, fails := d.applyFault(Writes, Range{at, at + int64(len(b))})
+	err := writeSparsely(d.image, b[:goodBytes], at)
+	if fails {
+		return 0, syscall.EIO
+	}
 	d.awaitModel(func(now time.Duration) time.Duration { return d.model.write(now, extent{at, at + int64(len(b))}) })
 	return uint32(len(b)), fs.ToErrno(err)
 }
@@ -132,6 +154,9 @@ var zeros [16 << 10]byte
 
 // Fsync implements fs.NodeFsyncer.
 func (d *deviceFile) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
+	if _, fails := d.applyFault(Flushes, WholeDisk); fails {
+		return syscall.EIO
+	}
 	d.awaitModel(d.model.flush)
 	return 0
 }
@@ -147,6 +172,24 @@ func (f *delaysFile) Write(_ context.Context, _ fs.FileHandle, b []byte, _ int64
 	f.of.mu.Lock()
 	defer f.of.mu.Unlock()
 	f.of.skipsDelays = string(b) == "false"
+	return uint32(len(b)), 0
+}
+
+// faultFile sets the fault of a device.
+type faultFile struct {
+	uncachedFile
+	of *deviceFile
+}
+
+// Write implements fs.NodeWriter. One write must hold the whole Fault.
+func (f *faultFile) Write(_ context.Context, _ fs.FileHandle, b []byte, _ int64) (uint32, syscall.Errno) {
+	var fault Fault
+	if err := json.Unmarshal(b, &fault); err != nil {
+		return 0, syscall.EINVAL
+	}
+	f.of.mu.Lock()
+	defer f.of.mu.Unlock()
+	f.of.fault = faultState{Fault: fault}
 	return uint32(len(b)), 0
 }
 

@@ -50,7 +50,7 @@ func (t *trial) imagePath() string { return filepath.Join(t.options.LogFolder, "
 
 // mountEmptyDisk formats and mounts the trial's image. For slowdown, see mountDisk.
 func (t *trial) mountEmptyDisk(ctx context.Context, slowdown int) error {
-	if err := diskmodel.Format(t.imagePath(), imageGiB+t.generatedGiB); err != nil {
+	if err := diskmodel.Format(t.imagePath(), diskmodel.Ext4, imageGiB+t.generatedGiB); err != nil {
 		return err
 	}
 	return t.mountDisk(ctx, slowdown)
@@ -69,7 +69,7 @@ func (t *trial) mountDisk(ctx context.Context, slowdown int) error {
 	if slowdown == 0 {
 		server = nil
 	}
-	if t.disk, err = diskmodel.Mount(ctx, t.imagePath(), t.options.LogFolder, server); err != nil {
+	if t.disk, err = diskmodel.Mount(ctx, t.imagePath(), t.options.LogFolder, diskmodel.Ext4, server); err != nil {
 		return err
 	}
 	t.options.Folder = t.disk.Dir
