@@ -214,11 +214,11 @@ clients: ## Run third-party clients and test suites (ONLY selects some)
 test-failpoints: ## Test crashes between the durable steps of the real stores
 	$(GO) test -tags failpoints -run . ./prod/internal/bolt ./prod/internal/diskfs ./prod/internal/tcp ./prod/internal/datadir
 
-crash: ## Kill real processes and cut their power N times, freeze one, fill a disk, drop packets, use NAT
+crash: ## Kill real processes, cut their power and fail their disks N times, freeze one, fill a disk, drop packets, use NAT
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -tags failpoints -o $(BIN)/granary-failpoints ./prod/cmd/granary
 	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) -cuts $(KILLS) \
-		$(if $(ONLY),-only $(ONLY))
+		-histories $(KILLS) $(if $(ONLY),-only $(ONLY)) $(FLAGS)
 
 .PHONY: damage damage-sample
 damage: ## Start real nodes after every kind of damage to every kind of file (ONLY selects cells by a regexp)

@@ -3,6 +3,7 @@ package main
 import (
 	"granary/bench/internal/backup"
 	"granary/bench/internal/clients"
+	"granary/bench/internal/crash"
 	"granary/bench/internal/damage"
 	"granary/bench/internal/harddisk"
 	"granary/bench/internal/harness"
@@ -18,6 +19,7 @@ func init() {
 	commands = append(commands, []harness.Command{
 		{Name: "backup", Main: backup.Main, Summary: "measure the time, requests and memory of backups, beside rclone"},
 		{Name: "clients", Main: clients.Main, Summary: "test popular S3 and mail clients, and third-party test suites"},
+		{Name: crash.HistoryCommand, Main: crash.HistoryMain, Summary: "run one history of disk errors for crash"},
 		{Name: "damage", Main: damage.Main, Summary: "start nodes on damaged directories, and follow their advice"},
 		{Name: "harddisk", Main: harddisk.Main, Summary: "measure S3 requests, the scrub and starts on a hard disk"},
 		{Name: harddisk.DeviceCommand, Main: harddisk.DeviceMain, Summary: "serve the emulated disk of harddisk"},

@@ -131,6 +131,9 @@ func (n *Node) StartProcess(args ...string) error {
 // Running reports whether the node's process is running.
 func (n *Node) Running() bool { return n.proc != nil && !n.proc.hasExited() }
 
+// PID returns the ID of the node's last process. The node must have been started.
+func (n *Node) PID() int { return n.proc.cmd.Process.Pid }
+
 // ExitCode returns the exit code of the node's last process, or -1 if that is running or was killed by a signal.
 func (n *Node) ExitCode() int {
 	if n.proc == nil || n.Running() {

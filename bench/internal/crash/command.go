@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -21,18 +22,21 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.WANFlag(&o.Wan)
 	h.Flags.IntVar(&o.Kills, "kills", 50, "number of kills")
 	h.Flags.IntVar(&o.PowerCuts, "cuts", 50, "number of power cuts")
+	h.Flags.IntVar(&o.Histories, "histories", 50, "number of histories of disk errors")
+	h.Flags.IntVar(&o.Parallel, "parallel", 3*runtime.GOMAXPROCS(0), "number of histories that run at once")
 	h.Flags.Uint64Var(&o.Seed, "seed", uint64(time.Now().UnixNano()),
 		"seed of the random choices; it does not determine the timing of the kills")
 	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "",
-		"run one part: kills, power, frozen, hang, full, alerts, network, nat, mtu, erasure, conversion or backup; "+
-			"or one that runs only on request: packs (power cuts during their compaction) or leaks (20 minutes)")
+		"run one part: kills, power, errors, frozen, hang, full, alerts, network, nat, mtu, erasure, "+
+			"conversion or backup; or one that runs only on request: "+
+			"packs (power cuts during their compaction) or leaks (20 minutes)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	names := []string{"kills", "power", "frozen", "hang", "full", "alerts", "network", "nat", "mtu", "erasure",
-		"conversion", "backup", "packs", "leaks"}
+	names := []string{"kills", "power", "errors", "frozen", "hang", "full", "alerts", "network", "nat", "mtu",
+		"erasure", "conversion", "backup", "packs", "leaks"}
 	if *only != "" && !slices.Contains(names, *only) {
 		return fmt.Errorf("-only %s: want one of %s", *only, strings.Join(names, ", "))
 	}
@@ -44,6 +48,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	}{
 		{"kills", runAndReportKills},
 		{"power", CheckPowerCuts},
+		{"errors", CheckDiskErrors},
 		{"frozen", CheckFrozenNodes},
 		{"hang", CheckHungDisk},
 		{"full", CheckFullDisk},

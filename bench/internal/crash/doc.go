@@ -9,6 +9,8 @@
 // Killing a process does not discard its unsynced writes. [CheckPowerCuts] does, by stopping the file system
 // too. A journal makes many missing syncs harmless even then, so prod/internal/powercut tests each in a model.
 //
+// [CheckDiskErrors] runs a single node on a drive that fails reads or writes for a while, and then works again.
+//
 // Other tests freeze a node or a disk, fill a disk, drop packets ([NetworkFaults]) and put nodes behind NAT
 // ([NATFaults]). [CheckErasureKills] and [CheckConversion] test erasure coding.
 package crash

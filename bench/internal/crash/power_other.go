@@ -21,5 +21,10 @@ func CheckHungDisk(context.Context, Options) error {
 // CheckPackCompaction is unsupported, like CheckPowerCuts.
 func CheckPackCompaction(ctx context.Context, o Options) error { return CheckPowerCuts(ctx, o) }
 
+// CheckDiskErrors needs the loop devices of Linux.
+func CheckDiskErrors(context.Context, Options) error {
+	return fmt.Errorf("%w: disk errors need Linux", errors.ErrUnsupported)
+}
+
 // CheckBackups needs the loop devices of Linux.
 func CheckBackups(ctx context.Context, o Options) error { return CheckPowerCuts(ctx, o) }

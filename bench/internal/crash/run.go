@@ -18,6 +18,8 @@ type Options struct {
 	Folder    string // an empty directory; Run removes the data of clusters that passed
 	Kills     int
 	PowerCuts int
+	Histories int           // number of histories that CheckDiskErrors must complete
+	Parallel  int           // how many of them run at once
 	TimeLimit time.Duration // no new cluster is started after this duration; 0 means no limit
 	Seed      uint64
 	Wan       string                           // path of netsim/cmd/wan, for NetworkFaults and NATFaults
