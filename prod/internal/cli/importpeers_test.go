@@ -166,7 +166,8 @@ func TestImportFromOtherStores(t *testing.T) {
 	dir := t.TempDir()
 	to, _ := startDevStore(t, dir, "")
 	for name, test := range map[string]func(importCase, *fakeSource){
-		"seaweedfs": testImportDisorder, "minio": testImportUnlisted, "served": testImportServedUnlisted,
+		"seaweedfs": testImportDisorder, "minio": testImportUnlisted,
+		"ignored-grant": testImportIgnoredGrant, "served": testImportServedUnlisted,
 		"overwritten": testImportOverwritten, "settings": testImportSettings, "locks": testImportLocks,
 		"lost": testImportLostProperties, "older": testImportOlderSource, "unversioned": testImportKeepsVersioningOff,
 		"deleted": testImportKeepsDeletions,
@@ -209,6 +210,15 @@ func testImportUnlisted(c importCase, f *fakeSource) {
 	c.expectImport(0, "no current object in the source: 1.*counted 2 keys .* 2 were found", "--keys", "keys")
 	c.expectImport(0, `minio +2 +3 B +all found, by checksum +0`)
 	c.expectVersions("docs:1@1 docs/a:2@2")
+}
+
+// MinIO applies a bucket policy only to anonymous requests, so a grant to a user must not come into force here.
+func testImportIgnoredGrant(c importCase, f *fakeSource) {
+	f.server = "MinIO"
+	f.settings = map[string]string{"policy": `{"Statement":[{"Effect":"Allow","Principal":{"AWS":["anna"]},` +
+		`"Action":["s3:ListBucket"],"Resource":["arn:aws:s3:::old"]}]}`}
+	c.expectImport(1, "named users, which MinIO ignores.*--skip policy", "--apply-rules")
+	c.expectSetting("policy", "")
 }
 
 func testImportServedUnlisted(c importCase, f *fakeSource) {

@@ -121,6 +121,10 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 		if err != nil {
 			return permanentError{err}
 		}
+		if m.isMinIO() && slices.ContainsFunc(p.AccessKeys(), p.NamesAccessKey) {
+			return refuse("it grants access to named users, which MinIO ignores but granary would not: review it, " +
+				"and set it with granary bucket policy")
+		}
 		if p.IsPublic() {
 			s.stage = afterConfirmation
 		}

@@ -39,7 +39,7 @@ type Omission struct {
 
 // export holds the files of an export. Each maps names to entries.
 type export struct {
-	policies map[string]struct{ Statement []map[string]json.RawMessage }
+	policies map[string]struct{ Statement []statement }
 	users    map[string]struct{ SecretKey, Status string }
 	groups   map[string]struct {
 		Status  string
@@ -140,15 +140,18 @@ func (e *export) convertIdentity(id identity.KeyID, name, policies, status strin
 		return k, err
 	}
 
-	var statements []map[string]json.RawMessage
+	var statements []statement
 	for name := range strings.SplitSeq(policies, ",") {
 		p, ok := e.policies[strings.TrimSpace(name)]
 		if !ok && name != "" {
 			return k, fmt.Errorf("its policy %q is missing from the export", name)
 		}
 		for _, s := range p.Statement {
-			delete(s, "Sid") // two policies may use the same
-			restrictVersions(s)
+			s = maps.Clone(s) // other identities may have the same policy
+			delete(s, "Sid")  // two policies may use the same
+			if _, err := convertStatement(s); err != nil {
+				return k, err
+			}
 			statements = append(statements, s)
 		}
 	}
@@ -175,7 +178,9 @@ func (a serviceAccount) convert(id string, now time.Time) (k identity.Key, err e
 		}
 	}
 	if a.Claims.PolicyKind != "inherited-policy" {
-		k.Limit = convertSessionPolicy(a.SessionPolicy)
+		if k.Limit, err = convertSessionPolicy(a.SessionPolicy); err != nil {
+			return k, err
+		}
 		_, err = policy.ParseIdentity(k.Limit)
 	}
 	return k, err

@@ -37,14 +37,16 @@ func TestConvert(t *testing.T) {
 	}
 }
 
-// newExport returns an export in which a user and their service account each have a policy of one statement.
-func newExport(t *testing.T, statement string) *zip.Reader {
+// newExport returns an export in which a group, a user and their service account each have these statements.
+func newExport(t *testing.T, statements string) *zip.Reader {
 	t.Helper()
-	document := `{"Version":"2012-10-17","Statement":[{` + statement + `,"Resource":["arn:aws:s3:::*"]}]}`
+	document := `{"Version":"2012-10-17","Statement":[` + statements + `]}`
 	files := map[string]string{
-		"policies":      `{"p":` + document + `}`,
-		"users":         `{"anna":{"secretKey":"secret","status":"enabled"}}`,
-		"user_mappings": `{"anna":{"policy":"p"}}`,
+		"policies":       `{"p":` + document + `}`,
+		"users":          `{"anna":{"secretKey":"secret","status":"enabled"}}`,
+		"user_mappings":  `{"anna":{"policy":"p"}}`,
+		"groups":         `{"family":{"status":"enabled"}}`,
+		"group_mappings": `{"family":{"policy":"p"}}`,
 		"svcaccts": `{"app":{"parent":"anna","secretKey":"secret","status":"on","sessionPolicy":` +
 			document + `}}`,
 	}
@@ -78,11 +80,11 @@ func TestRestrictionsCoverVersions(t *testing.T) {
 		`"Effect":"Allow","NotAction":["s3:GetObject"]`: `["s3:GetObject","s3:GetObjectVersion"]`,
 		`"Effect":"Allow","Action":["s3:GetObject"]`:    `["s3:GetObject"]`,
 	} {
-		plan, err := Convert(newExport(t, statement), time.Time{})
-		if err != nil || len(plan.Entries) != 3 {
+		plan, err := Convert(newExport(t, `{`+statement+`,"Resource":["arn:aws:s3:::*"]}`), time.Time{})
+		if err != nil || len(plan.Entries) != 4 {
 			t.Fatalf("%s: %+v, %v", statement, plan, err)
 		}
-		for _, got := range []string{plan.Entries[0].Policy, plan.Entries[2].Limit} {
+		for _, got := range []string{plan.Entries[0].Policy, plan.Entries[1].Policy, plan.Entries[3].Limit} {
 			if !strings.Contains(got, want) {
 				t.Errorf("%s: got %s, want the actions %s", statement, got, want)
 			}

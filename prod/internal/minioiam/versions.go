@@ -15,13 +15,13 @@ var versionedActions = []policy.Action{"s3:GetObject", "s3:GetObjectTagging", "s
 	"s3:DeleteObjectTagging"}
 
 // restrictVersions extends the actions that a statement denies, or excludes from what it allows, to requests with a
-// version ID. It reports whether it has changed the statement. A malformed one is left to the policy parser.
-func restrictVersions(statement map[string]json.RawMessage) (changed bool) {
+// version ID. It reports whether it has changed the statement.
+func restrictVersions(s statement) (changed bool) {
 	field := "NotAction"
-	if slices.Contains(decodeStrings(statement["Effect"]), "Deny") {
+	if s.isDeny() {
 		field = "Action"
 	}
-	patterns := decodeStrings(statement[field])
+	patterns := decodeStrings(s[field])
 	covers := func(action policy.Action) bool {
 		return slices.ContainsFunc(patterns, func(pattern string) bool {
 			matches, _ := path.Match(strings.ToLower(pattern), strings.ToLower(string(action)))
@@ -35,7 +35,7 @@ func restrictVersions(statement map[string]json.RawMessage) (changed bool) {
 		}
 	}
 	if changed {
-		statement[field], _ = json.Marshal(patterns) // strings can always be encoded
+		s[field], _ = json.Marshal(patterns) // strings can always be encoded
 	}
 	return changed
 }
@@ -51,24 +51,4 @@ func decodeStrings(raw json.RawMessage) []string {
 		return nil
 	}
 	return list
-}
-
-// convertSessionPolicy applies restrictVersions to the policy of a service account.
-func convertSessionPolicy(raw json.RawMessage) string {
-	var document struct {
-		Version   string `json:",omitempty"`
-		Statement []map[string]json.RawMessage
-	}
-	if json.Unmarshal(raw, &document) != nil {
-		return string(raw)
-	}
-
-	changed := false
-	for _, statement := range document.Statement {
-		changed = restrictVersions(statement) || changed
-	}
-	if changed {
-		raw, _ = json.Marshal(document) // it has just been decoded
-	}
-	return string(raw)
 }

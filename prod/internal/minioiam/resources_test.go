@@ -1,0 +1,73 @@
+package minioiam
+
+import (
+	"cmp"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/s3/policy"
+)
+
+// isAllowed reports whether a policy lets the user anna list BUCKET, or download BUCKET/KEY.
+func isAllowed(document, resource string) bool {
+	r := policy.Request{Key: "user/anna", Action: "s3:ListBucket"}
+	r.Bucket, r.Object, _ = strings.Cut(resource, "/")
+	if r.Object != "" {
+		r.Action = "s3:GetObject"
+	}
+	effect, _ := policy.ParseIdentityOrDenyAll(document).Evaluate(&r)
+	return effect == policy.Allow
+}
+
+// TestImportNeverWidensAccess compares the converted policies of groups, users and service accounts with the answers
+// of a real MinIO, which testdata/decisions.py has recorded.
+func TestImportNeverWidensAccess(t *testing.T) {
+	recorded, err := os.ReadFile("testdata/decisions.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	requests, decisions, _ := strings.Cut(string(recorded), "\n")
+	if decisions == "" {
+		t.Fatal("no decisions are recorded")
+	}
+
+	for line := range strings.Lines(decisions) {
+		answers, statements, _ := strings.Cut(strings.TrimSpace(line), " ")
+		plan, err := Convert(newExport(t, statements), time.Time{})
+		if err != nil || len(plan.Omitted) > 0 {
+			t.Fatalf("%s: %+v, %v", statements, plan, err)
+		}
+		original := `{"Version":"2012-10-17","Statement":[` + statements + `]}`
+
+		for _, entry := range plan.Entries {
+			converted := cmp.Or(entry.Policy, entry.Limit)
+			if converted == "" {
+				continue // the user's own key
+			}
+			for i, request := range strings.Fields(requests) {
+				inMinIO, here := answers[i] == '+', isAllowed(converted, request)
+				if here && !inMinIO {
+					t.Errorf("%s gains access to %s under %s", entry.ID, request, converted)
+				}
+
+				// Denying everything must not pass this test. The exception is the one that addBucketMatches describes.
+				isException := request == "private/old-logs" && strings.Contains(statements, "*-logs/*")
+				if !here && inMinIO && isAllowed(original, request) && !isException {
+					t.Errorf("the conversion takes %s from %s under %s", request, entry.ID, converted)
+				}
+			}
+		}
+	}
+}
+
+func TestVariablesThatMinIODoesNotExpandAreRefused(t *testing.T) {
+	for _, variable := range []string{"${AWS:UserName}", "${*}", "${?}", "${$}"} {
+		statement := `{"Effect":"Allow","Action":["s3:*"],"Resource":["arn:aws:s3:::home/` + variable + `"]}`
+		plan, err := Convert(newExport(t, statement), time.Time{})
+		if err != nil || len(plan.Entries) > 0 || !strings.Contains(plan.Omitted[0].Reason, variable) {
+			t.Errorf("%s: %+v, %v", variable, plan, err)
+		}
+	}
+}
