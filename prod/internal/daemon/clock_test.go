@@ -35,6 +35,7 @@ func TestDateAfterYearsOfDowntime(t *testing.T) {
 	}
 
 	expectWarning("writes and mail are refused", true)
+	expectWarning("requests are failing", true)
 	_, err := s3Client(t, d).PutObject(t.Context(), DevBucket, "key", strings.NewReader("x"), 1,
 		minio.PutObjectOptions{})
 	if err != nil {
@@ -44,6 +45,7 @@ func TestDateAfterYearsOfDowntime(t *testing.T) {
 		t.Errorf("confirming another date: status %d", status)
 	}
 	expectWarning("expiration is delayed", true)
+	expectWarning("requests are failing", false)
 
 	for range 2 { // in case midnight passes
 		confirm(time.Now().UTC().Format(time.DateOnly))

@@ -288,4 +288,5 @@ func TestStopCheckCountsALostDisk(t *testing.T) {
 	if cluster.Status().Needs.FailuresWithout(func(id rt.NodeID) bool { return id == ds[0].env.Self() }).IsZero() {
 		t.Error("another node may stop")
 	}
+	expectStatusText(t, lost, `"requests are failing"`, false)
 }

@@ -82,12 +82,14 @@ func TestOnlyDiskIsLateReadOnlyAndOutOfInodes(t *testing.T) {
 				}
 			}
 			expectState("disk-failed", "check that it is mounted")
+			expectStatusText(t, d, `"requests are failing"`, true)
 			if left, err := os.ReadDir(path); err != nil || len(left) > 0 {
 				t.Errorf("the bare mount point was written to: %v, %v", left, err)
 			}
 
 			attach("ro")
 			expectState("disk-read-only", "read-only file system")
+			expectStatusText(t, d, `"requests are failing"`, false)
 			s.want(ctx, d, c)
 			runCommand(t, "mount", "-o", "remount,bind,rw", path)
 			expectState("", "")

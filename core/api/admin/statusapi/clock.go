@@ -11,6 +11,9 @@ import (
 // stampLeadWarn is the lead of a node's timestamps from which it is not worth waiting for the others to catch up.
 const stampLeadWarn = 10 * time.Minute
 
+// plausibleYearMin precedes the first release. A machine whose clock has lost power starts in an earlier year.
+const plausibleYearMin = 2020
+
 // dateWarnings returns the warnings about a date that the node doubts, and about timestamps that a wrong date has left.
 func dateWarnings(c membership.Status) (list health.Warnings) {
 	d := c.Date
@@ -19,12 +22,17 @@ func dateWarnings(c membership.Status) (list health.Warnings) {
 		effect, from = "writes and mail are refused", d.Accepted
 	}
 	if d.NeedsConfirmation {
+		cause := "Either the cluster was switched off in between, or they are wrong."
+		remedy := fmt.Sprintf("Correct the clocks. If they are right, run `granary clock confirm %s`.", shown)
+		if d.Shown.Year() < plausibleYearMin {
+			cause = "They have probably not been set since the machine started."
+			remedy = "Correct the clocks, for example with NTP. No restart is needed."
+		}
 		list.Add(health.Warning{
-			Kind:  "date-unconfirmed",
-			Title: fmt.Sprintf("%s, because the date has jumped", effect),
-			Cause: fmt.Sprintf("The clocks went from %s to %s. Either the cluster was switched off in between, "+
-				"or they are wrong.", from.Format(time.DateOnly), shown),
-			Remedy: fmt.Sprintf("Correct the clocks. If they are right, run `granary clock confirm %s`.", shown),
+			Kind:   "date-unconfirmed",
+			Title:  fmt.Sprintf("%s, because the date has jumped", effect),
+			Cause:  fmt.Sprintf("The clocks went from %s to %s. %s", from.Format(time.DateOnly), shown, cause),
+			Remedy: remedy,
 		})
 	}
 	if d.StampLead > stampLeadWarn {

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"granary/core/api/admin/internal/phrase"
+	"granary/core/cluster/membership"
 	"granary/core/service/health"
 )
 
@@ -34,8 +34,19 @@ type Health struct {
 	Reasons []string `json:"reasons,omitempty"`
 }
 
+// healthFacts holds the inputs of the health that a Status has only as text for people.
+type healthFacts struct {
+	disks map[string]membership.DiskState // by Node.ID
+	// hasDateJumped is set if the node refuses requests until its clock is corrected or its date is confirmed.
+	hasDateJumped bool
+}
+
+func (f healthFacts) hasFailedDisk(n Node) bool { return f.disks[n.ID]&membership.DisksFailed != 0 }
+
+func (f healthFacts) isOnlyFull(n Node) bool { return f.disks[n.ID].Full() && !f.hasFailedDisk(n) }
+
 // summarizeHealth derives the health from the other fields of a status.
-func summarizeHealth(s Status) Health {
+func summarizeHealth(s Status, facts healthFacts) Health {
 	tolerance := cmp.Or(s.FaultTolerance, &FaultTolerance{Survives: "unknown"})
 	if tolerance.Survives == "" {
 		return Health{State: Starting, Verdict: Starting,
@@ -53,6 +64,7 @@ func summarizeHealth(s Status) Health {
 	onlyWritesFail := len(reasons) == 0 && tolerance.ReadsWork
 	add(onlyWritesFail, "writes are failing, but reads still work")
 	add(tolerance.Stopped && !onlyWritesFail, "requests are failing")
+	add(facts.hasDateJumped, "the date has jumped")
 	state := Degraded
 	if len(reasons) > 0 {
 		state = Offline
@@ -69,6 +81,7 @@ func summarizeHealth(s Status) Health {
 	add(warns("blocks-unavailable") && !isRechecking && !fetchesFail,
 		"some objects have blocks that are on no reachable node")
 	add(warns("objects-unreadable"), "some objects are unreadable")
+	add(warns("future-timestamps"), "the timestamps of this node are in the future")
 	add(warns("node-key-shared"), "several machines use the key of one node")
 	add(warns("rows-lost"), "some metadata is lost")
 	add(warns("metadata-damaged") || warns("rows-unreadable"), "the metadata of a node is damaged")
@@ -91,8 +104,8 @@ func summarizeHealth(s Status) Health {
 		func(n Node) bool { return n.TransfersFailing })
 	addNodes("is marked lost", "are marked lost", func(n Node) bool { return n.Partitions > 0 && n.Lost })
 	addNodes("has a failed disk", "have failed disks",
-		func(n Node) bool { return n.Connected && strings.Contains(n.Disks, "failed") })
-	addNodes("is full", "are full", func(n Node) bool { return n.Connected && n.Disks == "full" })
+		func(n Node) bool { return n.Connected && facts.hasFailedDisk(n) })
+	addNodes("is full", "are full", func(n Node) bool { return n.Connected && facts.isOnlyFull(n) })
 	if i := s.Integrity; i != nil {
 		add(i.Degraded > 0, "%d of %d partitions lack a replica", i.Degraded, i.Partitions)
 	}
@@ -101,15 +114,14 @@ func summarizeHealth(s Status) Health {
 		state = Healthy
 	}
 	verdict := state
-	if onlyWritesFail && lacksOnlySpace(s.Nodes) {
+	if onlyWritesFail && lacksOnlySpace(s.Nodes, facts) {
 		verdict = "full"
 	}
 	return Health{State: state, Verdict: verdict, Reasons: reasons}
 }
 
 // lacksOnlySpace reports whether a node is full, and no node with data is offline or has a failed disk.
-func lacksOnlySpace(nodes []Node) bool {
-	isFull := func(n Node) bool { return n.Disks == "full" }
-	isBroken := func(n Node) bool { return n.Partitions > 0 && (!n.Connected || strings.Contains(n.Disks, "failed")) }
-	return slices.ContainsFunc(nodes, isFull) && !slices.ContainsFunc(nodes, isBroken)
+func lacksOnlySpace(nodes []Node, facts healthFacts) bool {
+	isBroken := func(n Node) bool { return n.Partitions > 0 && (!n.Connected || facts.hasFailedDisk(n)) }
+	return slices.ContainsFunc(nodes, facts.isOnlyFull) && !slices.ContainsFunc(nodes, isBroken)
 }

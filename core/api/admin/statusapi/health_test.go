@@ -3,7 +3,9 @@ package statusapi
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/service/health"
 )
 
@@ -13,7 +15,9 @@ func TestSummarizeHealth(t *testing.T) {
 		return func(s *Status) { s.Warnings = health.Warnings{{Kind: kind}} }
 	}
 	writesFail := &FaultTolerance{Survives: "nothing", Stopped: true, ReadsWork: true}
+	const full, failed = membership.DisksFull, membership.DisksFailed
 	for _, c := range []struct {
+		disks  membership.DiskState // of node b
 		change func(*Status)
 		want   string
 	}{
@@ -25,15 +29,16 @@ func TestSummarizeHealth(t *testing.T) {
 			want: "degraded: nodes a and b are offline"},
 		{change: func(s *Status) { s.Nodes[0].Connected, s.Nodes[0].Lost = false, true },
 			want: "degraded: node a is marked lost"},
-		{change: func(s *Status) { s.Nodes[1].Disks = "failed" }, want: "degraded: node b has a failed disk"},
-		{change: func(s *Status) { s.Nodes[1].Disks = "full" }, want: "degraded: node b is full"},
-		{change: func(s *Status) { s.Nodes[1].Disks, s.FaultTolerance = "full", writesFail },
+		{change: func(*Status) {}, disks: failed, want: "degraded: node b has a failed disk"},
+		{change: func(*Status) {}, disks: full, want: "degraded: node b is full"},
+		{change: func(s *Status) { s.FaultTolerance = writesFail }, disks: full,
 			want: "full: writes are failing, but reads still work; node b is full"},
-		{change: func(s *Status) { s.Nodes[1].Disks, s.FaultTolerance = "full, failed", writesFail },
+		{change: func(s *Status) { s.FaultTolerance = writesFail }, disks: full | failed,
 			want: "offline: writes are failing, but reads still work; node b has a failed disk"},
 		{change: func(s *Status) { s.Integrity.Degraded = 3 }, want: "degraded: 3 of 256 partitions lack a replica"},
 		{change: warn("blocks-unavailable"), want: "degraded: some objects have blocks that are on no reachable node"},
 		{change: warn("objects-unreadable"), want: "degraded: some objects are unreadable"},
+		{change: warn("future-timestamps"), want: "degraded: the timestamps of this node are in the future"},
 		{change: warn("metadata-damaged"), want: "degraded: the metadata of a node is damaged"},
 		{change: warn("rows-unreadable"), want: "degraded: the metadata of a node is damaged"},
 		{change: func(s *Status) { s.FaultTolerance.Stopped = true }, want: "offline: requests are failing"},
@@ -43,14 +48,24 @@ func TestSummarizeHealth(t *testing.T) {
 	} {
 		s := Status{Ready: true, FaultTolerance: &FaultTolerance{Survives: "nothing"},
 			Integrity: &Integrity{Partitions: 256}, Nodes: []Node{{Name: "a", Partitions: 1, Connected: true},
-				{Name: "b", Partitions: 1, Connected: true}, {Name: "gateway", Connected: true}}}
+				{ID: "b", Name: "b", Partitions: 1, Connected: true}, {Name: "gateway", Connected: true}}}
 		c.change(&s)
-		h := summarizeHealth(s)
+		h := summarizeHealth(s, healthFacts{disks: map[string]membership.DiskState{"b": c.disks}})
 		if h.State != strings.Replace(h.Verdict, "full", Offline, 1) {
 			t.Errorf("the state does not match the verdict: %+v", h)
 		}
 		if h.Verdict+": "+strings.Join(h.Reasons, "; ") != c.want {
 			t.Errorf("%+v, want %s", h, c.want)
+		}
+	}
+}
+
+func TestUnsetClockIsNotOfferedForConfirmation(t *testing.T) {
+	for year, want := range map[int]bool{1970: false, 2000: false, 2030: true} {
+		shown := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
+		date := membership.DateStatus{Shown: shown, Leaped: true, NeedsConfirmation: true}
+		if w := dateWarnings(membership.Status{Date: date})[0]; strings.Contains(w.Remedy, "clock confirm") != want {
+			t.Errorf("the remedy in %d is %q", year, w.Remedy)
 		}
 	}
 }

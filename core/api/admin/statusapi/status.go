@@ -1,6 +1,7 @@
 package statusapi
 
 import (
+	"context"
 	"encoding/hex"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
+	"granary/core/layout"
 	"granary/core/rt"
 )
 
@@ -81,21 +83,74 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 		}
 	}
 
-	s.Health = summarizeHealth(s)
+	// The fault tolerance counts only quorums of nodes, but requests also need the right date and readable blocks.
+	facts := h.collectHealthFacts(f, c)
+	if s.FaultTolerance != nil && (facts.hasDateJumped || h.areBlockReadsFailing(r.Ctx, f, c)) {
+		s.FaultTolerance.Stopped, s.FaultTolerance.ReadsWork = true, false
+	}
+	s.Health = summarizeHealth(s, facts)
 	return s, nil
+}
+
+// currentDiskState returns the state of a node's disks. The one that this node has published is a few seconds old.
+func (h *Handler) currentDiskState(f nodeinfo.Process, n membership.NodeStatus) membership.DiskState {
+	if n.ID == h.Env.Self() {
+		return n.Disks&membership.AtCapacity | f.DiskState()
+	}
+	return n.Disks
+}
+
+func (h *Handler) collectHealthFacts(f nodeinfo.Process, c membership.Status) healthFacts {
+	facts := healthFacts{
+		disks:         map[string]membership.DiskState{},
+		hasDateJumped: c.Date.Leaped && c.Date.NeedsConfirmation,
+	}
+	for _, n := range c.Nodes {
+		facts.disks[n.ID.String()] = h.currentDiskState(f, n)
+	}
+	return facts
+}
+
+// areBlockReadsFailing reports whether offline disks have left a partition without a replica that can read blocks.
+// A node that can still write to one of its disks is merely degraded.
+func (h *Handler) areBlockReadsFailing(ctx context.Context, f nodeinfo.Process, c membership.Status) bool {
+	var diskless, offline []rt.NodeID
+	for _, n := range c.Nodes {
+		switch {
+		case n.ID == h.Env.Self():
+			if f.NoWritableDisk && f.HasDiskFault(nodeinfo.DiskAbsent, nodeinfo.DiskBroken, nodeinfo.DiskHung) {
+				diskless = append(diskless, n.ID)
+			}
+		case !n.Connected:
+			offline = append(offline, n.ID)
+		case n.Disks&membership.NoUsableDisk != 0:
+			// Pings do not tell an offline disk from a read-only one, but only the latter can confirm its blocks.
+			if survey, err := h.Health.Survey(ctx); err == nil && survey.HasUnconfirmedBlocks(n) {
+				diskless = append(diskless, n.ID)
+			}
+		}
+	}
+	if len(diskless) == 0 || c.Layout == nil {
+		return false
+	}
+
+	canRead := func(id rt.NodeID) bool { return !slices.Contains(diskless, id) && !slices.Contains(offline, id) }
+	for p := range c.Layout.Params.Partitions {
+		if !slices.ContainsFunc(c.Layout.Replicas(layout.Partition(p)), canRead) {
+			return true
+		}
+	}
+	return false
 }
 
 func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node {
 	var list []Node
 	failingLinks := linksBySuspect(c)
 	for _, n := range c.Nodes {
-		if n.ID == h.Env.Self() { // the state that this node has published is a few seconds old
-			n.Disks = n.Disks&membership.AtCapacity | f.DiskState()
-		}
 		list = append(list, Node{
 			ID: n.ID.String(), Name: n.Member.Name, Address: n.Member.Addr, Zone: string(n.Zone),
 			Capacity: n.Capacity, Partitions: n.Partitions, Self: n.ID == h.Env.Self(),
-			Connected: n.Connected, Disks: diskStateName(n.Disks), Starts: n.Starts,
+			Connected: n.Connected, Disks: diskStateName(h.currentDiskState(f, n)), Starts: n.Starts,
 			Connecting: !n.Connected && !n.Removed && f.Uptime < ConnectGracePeriod,
 			RTTMillis:  float64(n.RTT) / float64(time.Millisecond), Removed: n.Removed, Lost: n.Lost,
 			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,

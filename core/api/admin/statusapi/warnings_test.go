@@ -121,7 +121,7 @@ func TestFailingTransfersAreNotReportedAsLoss(t *testing.T) {
 	} {
 		c := membership.Status{FailingLinks: []membership.FailingLink{link}}
 		list := describeFaults("a", health.DataFaults{BlocksUnavailable: true}, false, hasFailingTransfers(c, reporter))
-		summary := summarizeHealth(Status{Ready: true, Warnings: list})
+		summary := summarizeHealth(Status{Ready: true, Warnings: list}, healthFacts{})
 		claimsLoss := strings.Contains(strings.Join(summary.Reasons, "; "), "no reachable node")
 		advisesDeletion := strings.Contains(list.String(), "delete")
 		if summary.State != Degraded || claimsLoss != wantLoss || advisesDeletion != wantLoss {
