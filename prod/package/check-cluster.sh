@@ -80,6 +80,7 @@ change_disks() {
 	on paris 'umount --lazy /mnt/disk1'
 	await_step paris 1 'the disk at /mnt/disk1/granary is offline'
 	follow paris 2
+	on paris 'refuse sudo -u granary granary disk adopt /mnt/disk1/granary --yes 2>&1 | grep "is mounted at /mnt/disk1"'
 	plug_in paris /mnt/disk1
 	follow paris '[34]'
 	await_step paris 5 'health   healthy'

@@ -159,6 +159,15 @@ func (t *trial) copyFileBack(ctx context.Context, a advice) error {
 func (t *trial) runCommand(ctx context.Context, m *machine, args ...string) (string, error) {
 	out, err := m.RunCommand(ctx, args...)
 	t.logf("%s$ granary %s\n%s%v", m.Name, strings.Join(args, " "), out, err)
+
+	// A block disk that has been deleted together with its file system needs a replacement before it can be adopted.
+	if err != nil && strings.Contains(err.Error(), "--allow-unmounted") && !exists(args[2]) {
+		t.logf("%s gets an empty disk at %s", m.Name, args[2])
+		if err := mountDisk(args[2]); err != nil {
+			return out, err
+		}
+		return t.runCommand(ctx, m, args...)
+	}
 	return out, err
 }
 

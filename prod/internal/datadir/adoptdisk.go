@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
@@ -15,12 +16,15 @@ import (
 // ErrUnsuitableCopy means that a new node cannot use the copy of another node's block disk.
 var ErrUnsuitableCopy = errors.New("this disk cannot fill a new node")
 
+// ErrNotMounted means that a block directory has lost its own file system, and is now on the one around it.
+var ErrNotMounted = errors.New("no file system is mounted")
+
 // AdoptDisk makes a configured block directory a disk of the stopped node, whatever the disk's DISK file and the data
 // directory's records of disks say. It suits an empty replacement too. No block is changed, and AdoptDisk can be
 // repeated after a crash. If the disk has blocks that may be another node's, it begins a recovery hold.
 //
-// Errors: path is not configured, ErrNotDataDir, or those of diskfs.Adopt.
-func (in *Inspection) AdoptDisk(path string) error {
+// Errors: path is not configured, ErrNotDataDir, ErrNotMounted unless allowUnmounted is set, or those of diskfs.Adopt.
+func (in *Inspection) AdoptDisk(path string, allowUnmounted bool) error {
 	if err := in.requireDataDir(); err != nil {
 		return err
 	}
@@ -28,7 +32,30 @@ func (in *Inspection) AdoptDisk(path string) error {
 	if err != nil {
 		return err
 	}
+	if !allowUnmounted {
+		if err := in.checkStillMounted(in.disks.configured[i].path); err != nil {
+			return err
+		}
+	}
 	return in.adoptConfiguredDisk(i)
+}
+
+// checkStillMounted returns ErrNotMounted if a block directory is now on a file system that encloses its recorded mount
+// point. That is usually the system disk, which the blocks would fill.
+func (in *Inspection) checkStillMounted(path string) error {
+	former, isRecorded := in.lastRun.mounts[absolutePath(path)]
+	if !isRecorded {
+		return nil
+	}
+	current, err := diskfs.FindMountPoint(path)
+	if err != nil {
+		return err
+	}
+	if current == former || !strings.HasPrefix(former, strings.TrimSuffix(current, "/")+"/") {
+		return nil
+	}
+	return fmt.Errorf("%w at %s any more, so the blocks in %s would fill the one at %s; nothing was changed: mount "+
+		"the disk or, to store the blocks there anyway, add --allow-unmounted", ErrNotMounted, former, path, current)
 }
 
 // AdoptCopiedDisks prepares a new node to join with its configured disks, which are copies of another node's. path is

@@ -95,6 +95,45 @@ func TestAdoptDisk(t *testing.T) {
 	}
 }
 
+// A directory that has lost its own file system is adopted only on request, even if the node has run without the disk.
+func TestAdoptRefusesBareMountPoint(t *testing.T) {
+	onSmallDisk(t, func(base string) {
+		mount := filepath.Join(base, "the disk")
+		path := filepath.Join(mount, "granary")
+		opts := options(t.TempDir())
+		opts.Config.Data.Disks = []string{path}
+		runNode := func() {
+			d := start(t, opts)
+			mustSucceed(t, d.watchStore(), d.StopWithShortTimeout())
+		}
+		mustSucceed(t, os.Mkdir(mount, 0o700))
+		runCommand(t, "mount", "-t", "tmpfs", "old", mount)
+		runNode()
+		runCommand(t, "umount", mount)
+		runNode()
+
+		for _, emptyDir := range []string{mount, path} {
+			mustSucceed(t, os.MkdirAll(emptyDir, 0o700))
+			err := runAdopt(opts.Config, path)
+			if left, _ := listDirPaths(emptyDir); !errors.Is(err, ErrNotMounted) || len(left) > 0 {
+				t.Fatalf("the adoption returned %v, and left %v", err, left)
+			}
+		}
+
+		runCommand(t, "mount", "-t", "tmpfs", "new", mount)
+		mustSucceed(t, runAdopt(opts.Config, path))
+		runCommand(t, "umount", mount)
+
+		// Once the node has used the directory as it is, it needs no further confirmation.
+		_, err := runOffline(t.Context(), Options{Config: opts.Config}, func(in *Inspection) (any, error) {
+			return nil, in.AdoptDisk(path, true)
+		})
+		mustSucceed(t, err)
+		runNode()
+		mustSucceed(t, runAdopt(opts.Config, path))
+	})
+}
+
 // A new node refuses the copy of a disk whose blocks it cannot use, or that has another node's secrets.
 func TestUnsuitableCopyIsRefused(t *testing.T) {
 	content := bytes.Repeat([]byte("content"), 100)

@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/rt"
@@ -35,14 +38,22 @@ type lastRun struct {
 	// blockDir is where a single block disk was last found, absolute or relative to the data directory. It is empty if
 	// the node used data.disks, or a version up to 0.2.0, which ignores this line.
 	blockDir string
+	// mounts maps the absolute path of each block directory to the mount point under which its disk was last online.
+	mounts map[string]string
 }
 
 const lastRunFormat = "cluster %x\nstore %x\nboot %d\nlog %d %d %d %d\npeers %t\nreplicas %t\n"
 
 const blockDirPrefix = "block-dir "
 
-// onlySourceLine ends the file if isOnlySource is set. Versions up to 0.3.0 ignore it.
+// onlySourceLine follows the block directory if isOnlySource is set. Versions up to 0.3.0 ignore it.
 const onlySourceLine = "only-source\n"
+
+// mountLineFormat is the format of an entry of lastRun.mounts. These lines end the file.
+const mountLineFormat = "mount %q %q\n"
+
+// featureMountPoints records lastRun.mounts.
+const featureMountPoints = membership.Feature(membership.Level6)
 
 func (r lastRun) isInCluster() bool { return len(r.cluster) > 0 }
 
@@ -51,6 +62,9 @@ func (r lastRun) encode() string {
 		r.log.Sizes[1], r.hasPeers, r.hasReplicas) + blockDirPrefix + r.blockDir + "\n"
 	if r.isOnlySource {
 		text += onlySourceLine
+	}
+	for _, path := range slices.Sorted(maps.Keys(r.mounts)) {
+		text += fmt.Sprintf(mountLineFormat, path, r.mounts[path])
 	}
 	return text
 }
@@ -65,6 +79,14 @@ func readLastRun(dir string) (r lastRun) {
 	_, rest, _ := strings.Cut(text, "\n"+blockDirPrefix)
 	r.blockDir, rest, _ = strings.Cut(rest, "\n")
 	r.isOnlySource = strings.HasPrefix(rest, onlySourceLine)
+
+	r.mounts = map[string]string{}
+	for line := range strings.Lines(rest) {
+		var path, mount string
+		if _, err := fmt.Sscanf(line, mountLineFormat, &path, &mount); err == nil {
+			r.mounts[path] = mount
+		}
+	}
 	return r
 }
 
@@ -173,6 +195,8 @@ func (st *Storage) watchStoreLoop(ctx context.Context) error {
 		failing = err != nil
 		select {
 		case <-ctx.Done():
+			// The commands for a stopped node should know of a cluster or a disk that was new in the last interval.
+			_ = st.watchStore() // the file may lag behind
 			return nil
 		case <-time.After(rt.UntilTick(st.env, st.dir.tuning.ReportInterval)):
 		case <-st.storeChanged:
@@ -192,10 +216,26 @@ func (st *Storage) watchStore() error {
 	if err != nil {
 		return err
 	}
+	now.mounts = st.listMountPoints()
 
 	// Reading the store can take long, and a file on a bare mount point would hide that the directory is unmounted.
 	if err := st.dir.checkPresence(); err != nil {
 		return err
 	}
 	return errors.Join(st.updateHold(summary), st.recorder.saveIfChanged(now, st.dir.checkPresence))
+}
+
+// listMountPoints returns the value of lastRun.mounts. A disk that has not been opened keeps its former entry.
+func (st *Storage) listMountPoints() map[string]string {
+	mounts := map[string]string{}
+	maps.Copy(mounts, st.dir.lastRun.mounts)
+	if st.node.Cluster().RequireFeature(featureMountPoints) != nil {
+		return mounts
+	}
+	for _, m := range st.disk.MemberDisks() {
+		if disk := fileDisk(m); disk != nil && disk.MountPoint() != "" {
+			mounts[absolutePath(m.Name)] = disk.MountPoint()
+		}
+	}
+	return mounts
 }

@@ -195,7 +195,7 @@ func runRelease(ctx context.Context, c config.Config, confirmed bool) (bool, err
 
 func runAdopt(c config.Config, path string) error {
 	_, err := runOffline(context.Background(), Options{Config: c}, func(in *Inspection) (any, error) {
-		return nil, in.AdoptDisk(path)
+		return nil, in.AdoptDisk(path, false)
 	})
 	return err
 }

@@ -93,6 +93,7 @@ type Disk struct {
 	id       ID
 	root     dirIdentity
 	device   blockDevice
+	mount    string
 	quota    *Quota
 	key      *encryption.Key // encrypts blocks; nil if encryption is disabled
 	lock     *os.File        // nil while a read-only disk has no usable lock file

@@ -1,8 +1,10 @@
 package diskfs
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 )
@@ -21,3 +23,34 @@ func IdentifyFileSystem(path string) (string, error) {
 	}
 	return fmt.Sprintf("%s/%d", machine, info.Sys().(*syscall.Stat_t).Dev), err
 }
+
+// FindMountPoint returns the topmost directory of the file system that holds a path, or would hold it if it were
+// created. The result is absolute and has no symbolic links. Bind mounts within one file system do not count, so a
+// service in a sandbox gets the same result as a command outside of it.
+func FindMountPoint(path string) (string, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
+	}
+	dir, err := filepath.EvalSymlinks(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return FindMountPoint(filepath.Dir(path))
+	}
+	if err != nil {
+		return "", err
+	}
+
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		var own, parent syscall.Stat_t
+		if err := errors.Join(syscall.Stat(dir, &own), syscall.Stat(filepath.Dir(dir), &parent)); err != nil {
+			return "", fmt.Errorf("find the mount point of %s: %w", path, err)
+		}
+		if own.Dev != parent.Dev {
+			break
+		}
+	}
+	return dir, nil
+}
+
+// MountPoint returns the result of FindMountPoint from the time of Open, or "" if that has failed. It needs no I/O.
+func (d *Disk) MountPoint() string { return d.mount }

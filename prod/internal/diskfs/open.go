@@ -118,6 +118,7 @@ func (d *Disk) open() error {
 		return err
 	}
 
+	d.mount, _ = FindMountPoint(d.opts.Root) // the disk works without it
 	d.device = findBlockDevice(filepath.Join(d.opts.Root, markerName))
 	d.quota = d.opts.MetadataQuota
 	if !d.quota.Covers(d.opts.Root) {

@@ -168,7 +168,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 
 // adoptionRemedy completes a sentence with the steps that make a node accept the disk at path.
 func adoptionRemedy(c membership.Status, path string) string {
-	remedy := fmt.Sprintf("stop the node, run `granary disk adopt %s --yes`, and start it again",
+	remedy := fmt.Sprintf("stop the node, mount the disk, run `granary disk adopt %s --yes`, and start it again",
 		phrase.QuoteForShell(path))
 	if !isReplicated(c) {
 		// The caveat ends the same sentence, so that a shortened alert cannot have the command without it.

@@ -11,7 +11,8 @@ type diskAdoptCmd struct {
 	Path string `arg:"" help:"Block directory, as configured in data.disks or data.block_dir."`
 	Yes  bool   `help:"Confirm that the right disk is mounted there, and that no other node needs its blocks."`
 
-	NewNode bool `help:"Prepare a new node to join with copies of another node's block disks."`
+	AllowUnmounted bool `help:"Use the directory even if its former file system is no longer mounted."`
+	NewNode        bool `help:"Prepare a new node to join with copies of another node's block disks."`
 }
 
 // Run makes a configured directory a block disk of the stopped node.
@@ -20,7 +21,7 @@ func (c diskAdoptCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
-	warning := fmt.Sprintf("this node will store blocks in %s, even if no disk is mounted there, and will delete "+
+	warning := fmt.Sprintf("this node will store blocks in %s, whichever disk is mounted there, and will delete "+
 		"the blocks in it that none of its objects needs", c.Path)
 	if !c.Yes && !a.AskToContinue(warning) {
 		return fmt.Errorf("%s; nothing was changed: confirm with --yes", warning)
@@ -37,7 +38,7 @@ func (c diskAdoptCmd) Run(a *app.App) error {
 		next = "Now run granary join; the node then fetches only the blocks that it lacks."
 		err = dir.AdoptCopiedDisks(a.Ctx, c.Path)
 	} else {
-		err = dir.AdoptDisk(c.Path)
+		err = dir.AdoptDisk(c.Path, c.AllowUnmounted)
 	}
 	if err != nil {
 		return err
