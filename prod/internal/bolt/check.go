@@ -196,11 +196,15 @@ func withReadOnlyDB(dir durable.Dir, path string, lockTimeout time.Duration, f f
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer recoverCheck(&err)
 
+	if err := checkMetaPagesReadable(dir, path); err != nil {
+		return err
+	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{OpenFile: dir.OpenFile, ReadOnly: true, Timeout: lockTimeout})
 	if err != nil {
 		return explainOpenError(err)
 	}
 	defer db.Close()
+	defer recoverCheck(&err)             // once more, because a fault can be explained only while the file is mapped
 	defer warmup.Start(path, nil).Stop() // most callers read all pages, in the order of their keys
 
 	if err := db.View(func(tx *bbolt.Tx) error { return checkRootPage(dir, tx) }); err != nil {

@@ -45,7 +45,7 @@ func (t *treeCopy) update(f func(*bbolt.Tx) error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if v := recover(); v != nil {
-			t.err = fmt.Errorf("the copy is damaged: %v", v)
+			t.err = fmt.Errorf("the copy is unusable: %v", newDamageError(v))
 		}
 	}()
 	if t.err == nil {

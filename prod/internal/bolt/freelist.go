@@ -77,7 +77,11 @@ func openPageFile(dir durable.Dir, tx *bbolt.Tx, flag int) (*pageFile, error) {
 	size := tx.DB().Info().PageSize
 	p := &pageFile{treeFile: newTreeFile(f, tx), meta: make([]byte, size)}
 	for id := range uint64(2) {
-		if p.readPage(p.meta, id) == nil && native.Uint64(p.meta[metaTxAt:]) == uint64(tx.ID()) &&
+		err := p.readPage(p.meta, id)
+		if durable.IsReadError(err) {
+			return nil, errors.Join(err, f.Close())
+		}
+		if err == nil && native.Uint64(p.meta[metaTxAt:]) == uint64(tx.ID()) &&
 			native.Uint64(p.meta[metaChecksumAt:]) == p.metaChecksum() {
 			return p, nil
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
 
 	"go.etcd.io/bbolt"
 
@@ -64,6 +65,38 @@ func readUnappliedWrites(db *bbolt.DB, dir durable.Dir, path string) (*overlay.L
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return writes, err
+}
+
+// LogRemains holds the intact records of a store's log that have not been applied to its bbolt file.
+type LogRemains struct {
+	wal.Remains
+	at logPosition
+}
+
+// ReadLogRemains reads the log of a store that is not open, even if it is damaged or partly unreadable.
+//
+// Errors: ErrDamaged if the bbolt file is, and file system errors.
+func ReadLogRemains(path string) (r LogRemains, err error) {
+	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
+		return r, newDamageError("it is empty")
+	}
+	err = withReadOnlyDB(byPath, path, 0, func(db *bbolt.DB) error {
+		return db.View(func(tx *bbolt.Tx) (err error) {
+			r.at, err = readPosition(tx)
+			return err
+		})
+	})
+	if err != nil {
+		return r, err
+	}
+	r.Remains, err = wal.ReadRemains(path, r.at.log, r.at.applied)
+	return r, err
+}
+
+// WriteLog gives a copy of the store's bbolt file a log with some of the records. They become durable when Open
+// applies them.
+func (r LogRemains) WriteLog(copyPath string, records [][]byte) error {
+	return wal.Rewrite(copyPath, r.at.log, r.at.applied, records)
 }
 
 // decodeRecord adds the writes of a log record to a layer.

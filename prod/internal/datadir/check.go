@@ -13,7 +13,9 @@ import (
 	"granary/core/store/table/merkle"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/sched"
+	"granary/prod/internal/wal"
 )
 
 // CheckResult is the result of checking a data directory.
@@ -72,6 +74,9 @@ func (in *Inspection) checkIntegrity(ctx context.Context, depth CheckOptions, re
 		return err
 	case err != nil:
 		result.NoDisk = true
+		if result.Refusal == nil && isReadFailure(err) { // the inspection has read the disk before its eviction
+			result.Refusal = err
+		}
 		result.AddFault("%w", err)
 	default:
 		defer disk.Close()
@@ -104,10 +109,14 @@ func (in *Inspection) checkIntegrity(ctx context.Context, depth CheckOptions, re
 		result.AddFault("%w", err)
 	}
 
+	if logErr := wal.CheckReadable(durable.Dir{}, in.filePath(metadataName)); logErr != nil && err == nil {
+		result.AddFault("%w; that part is unused, and the next start replaces the file", logErr)
+	}
+
 	// A start does not read all of a large store, so it may not have found this damage yet.
 	switch {
 	case result.Refusal != nil:
-	case isMetadataDamage(err) && !errors.Is(err, keysum.ErrDamaged):
+	case isReadFailure(err), isMetadataDamage(err) && !errors.Is(err, keysum.ErrDamaged):
 		result.Refusal = err
 	case result.LocalStateDamaged && result.Unsupported == 0:
 		result.Refusal = fmt.Errorf("%s: %w", in.filePath(metadataName), bolt.ErrDamaged)

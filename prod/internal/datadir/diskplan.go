@@ -70,6 +70,9 @@ func (dd *dataDir) readSingleDiskID() (id diskfs.ID, err error) {
 	if errors.Is(err, os.ErrNotExist) {
 		return id, nil
 	}
+	if isReadFailure(err) {
+		return id, err
+	}
 	if err == nil {
 		id, err = diskfs.ParseID(strings.TrimSpace(string(raw)))
 	}

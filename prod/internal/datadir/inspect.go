@@ -169,6 +169,9 @@ func inspectFiles(opts Options) (*Inspection, error) {
 		return in, nil
 	}
 
+	if err := checkEntriesReadable(in.path); err != nil {
+		return nil, fmt.Errorf("open data directory %s: %w", in.path, err)
+	}
 	in.findRemains()
 	if err := in.inspectFormat(); err != nil {
 		return nil, fmt.Errorf("open data directory %s: %w", in.path, err)
@@ -364,6 +367,8 @@ func (in *Inspection) inspectStore(ctx context.Context) {
 	})
 
 	switch {
+	case isReadFailure(err):
+		in.problem = err
 	case errors.Is(err, keysum.ErrDamaged): // bolt.Open corrects flipped bits in keys, or reports them
 	case errors.Is(err, bolt.ErrOutdated) && in.store == nil:
 		in.problem = fmt.Errorf("%w: %v", errMetadataLost, err) // nothing had reached the bbolt file yet

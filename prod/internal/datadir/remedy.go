@@ -39,6 +39,8 @@ const (
 	codeDiskMissing      refusal.Code = "disk-missing"
 	codeDiskUnlisted     refusal.Code = "disk-unlisted"
 	codeDiskUnrecognized refusal.Code = "disk-unrecognized"
+	codeDiskUnreadable   refusal.Code = "disk-unreadable"
+	codeDiskWriteFailed  refusal.Code = "disk-write-failed"
 	codeEncryptionKey    refusal.Code = "encryption-key"
 	codeFormat           refusal.Code = "format-unsupported"
 	codeInUse            refusal.Code = "in-use"
@@ -60,6 +62,9 @@ func isMetadataDamage(err error) bool {
 
 // classifyProblem returns the code for an error from using a data directory, or "" if it has none.
 func classifyProblem(err error) refusal.Code {
+	if isReadFailure(err) {
+		return codeDiskUnreadable
+	}
 	for _, c := range []struct {
 		cause error
 		code  refusal.Code
@@ -78,13 +83,21 @@ func classifyProblem(err error) refusal.Code {
 			return c.code
 		}
 	}
+	if IsDiskFailure(err) && !durable.IsOutOfSpace(err) {
+		return codeDiskWriteFailed
+	}
 	return ""
 }
 
 // ExplainStartError adds the remedy and the code to the error of a failed start, whose Storage must be closed again.
 // Errors that do not concern the data directory or the block disks are returned unchanged.
 func ExplainStartError(ctx context.Context, opts Options, err error) error {
-	err = fscheck.ExplainError(err, opts.Config.Data.Dir, listBlockDirs(opts.Config.Data))
+	// Some file systems answer EIO to what they do not implement, but a trial of their features proves nothing on a
+	// drive that fails ordinary reads or syncs.
+	isDriveFailing := isReadFailure(err) || (errors.Is(err, durable.ErrSyncFailed) && errors.Is(err, syscall.EIO))
+	if !isDriveFailing {
+		err = fscheck.ExplainError(err, opts.Config.Data.Dir, listBlockDirs(opts.Config.Data))
+	}
 	return explainError(ctx, opts, err)
 }
 
@@ -93,9 +106,11 @@ func ExplainFailure(c config.Config, err error) error {
 	if denied := explainPermissionError(c, err); denied != nil {
 		return denied
 	}
-	advice := "The disk failed to store data, so later reads from it cannot be trusted. Check the disk before " +
-		"restarting the node."
+	advice := writeFailureAdvice
 	switch {
+	case isReadFailure(err):
+		return refusal.New(codeDiskUnreadable, err, append(slices.Clone(readFailureAdvice),
+			"If neither helps, this names the way back, "+sameFlags+":", "granary check")...)
 	case isMetadataDamage(err):
 		return refusal.New(codeMetadataDamaged, err, "The metadata of this node is damaged, so check its disk. This "+
 			"names the way back, "+sameFlags+":", "granary check")
@@ -123,6 +138,10 @@ func explainError(ctx context.Context, opts Options, err error) error {
 		return err
 	case codeInUse, codePermission, codeNotDataDir, codeWrongKind, codeDiskMissing:
 		return refusal.New(code, err) // these errors name their own remedy
+	case codeDiskUnreadable:
+		return explainReadFailure(ctx, opts, err)
+	case codeDiskWriteFailed:
+		return refusal.New(code, err, writeFailureAdvice)
 	case codeDiskUnrecognized:
 		return refusal.New(code, err, adviseAdoption(opts.Config.Data)...)
 	case codeEncryptionKey:

@@ -57,8 +57,9 @@ type RestoreResult struct {
 	MissingBlocks int    // blocks recorded in the snapshot but no longer on disk
 	DamagedValues int64  // rows whose values are lost, and must be repaired from other nodes
 
-	IsCurrentStore bool // the present store was accepted in place of a snapshot
-	OnlyReplica    bool // no other node has the writes that the restored store lacks
+	LogGap         *LogGap // nil unless the present store was accepted with a gap in its log
+	IsCurrentStore bool    // the present store was accepted in place of a snapshot
+	OnlyReplica    bool    // no other node has the writes that the restored store lacks
 }
 
 // RestoreSnapshot replaces the metadata store of a stopped node with a snapshot, and preserves the previous store in
@@ -117,13 +118,18 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts Res
 	// All checks and changes apply to a copy. The current store stays in place until the last step.
 	fresh := in.filePath(restoredName)
 	defer removeRestoreLeftovers(in.path)
-	if err := copyMetadataStore(fresh, from); err != nil {
+	env := sched.New([32]byte{}, sched.Options{})
+	defer env.Stop(taskTimeout)
+	if result.IsCurrentStore {
+		result.LogGap, err = in.copyCurrentStore(ctx, env, fresh)
+	} else {
+		err = copyMetadataStore(fresh, from)
+	}
+	if err != nil {
 		return result, err
 	}
 
 	// The copy will be compared with the blocks on the disks, so all disks must be present.
-	env := sched.New([32]byte{}, sched.Options{})
-	defer env.Stop(taskTimeout)
 	disk, err := in.openDisksReadOnly(env)
 	if err != nil {
 		return result, err
@@ -235,16 +241,11 @@ func (dd *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path stri
 	return damagedValues, err
 }
 
-// verifyCurrentStore is like verifySnapshot, but accepts any fault in the rows, and drops a damaged log from the copy.
+// verifyCurrentStore is like verifySnapshot, but accepts any fault in the rows.
 // needsDigests is set if the digests may count rows that are gone for good.
 func (dd *dataDir) verifyCurrentStore(ctx context.Context, env *sched.Env, path string) (damagedValues int64,
 	needsDigests bool, _ error) {
 	report, damagedValues, err := dd.checkStoreCopy(ctx, env, path)
-	if errors.Is(err, wal.ErrDamaged) {
-		if err = wal.RemoveFiles(path); err == nil {
-			report, damagedValues, err = dd.checkStoreCopy(ctx, env, path)
-		}
-	}
 	if err != nil {
 		return 0, false, err
 	}
@@ -309,7 +310,7 @@ func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 		err = point.Pass("datadir/restore-values")
 	}
 
-	// This rename is the atomic switch. The previous store's log can stay, because a bbolt file replays only
+	// This rename is the atomic switch. The previous store's log is harmless, because a bbolt file replays only
 	// the log whose ID it has recorded.
 	if err == nil {
 		err = os.Rename(fresh, dd.filePath(metadataName))
@@ -332,19 +333,31 @@ func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 			err = errors.Join(err, os.Remove(file))
 		}
 	}
-	return kept, err
+
+	// The previous log has been preserved too. If it is unreadable, a start could not see that it is another store's.
+	return kept, errors.Join(err, wal.RemoveFiles(dd.filePath(metadataName)))
 }
 
 // copyMetadataStore copies the files of a metadata store. Unlike a snapshot, a replaced store may have log files.
 func copyMetadataStore(to, from string) error {
+	if err := copyStoreWithoutLog(to, from); err != nil {
+		return err
+	}
+	copies := wal.FilePaths(to)
+	for i, name := range wal.FilePaths(from) {
+		if err := copyAndSyncFile(copies[i], name); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+func copyStoreWithoutLog(to, from string) error {
 	if err := bolt.RemoveFiles(to); err != nil { // leftovers from a crash
 		return err
 	}
-	copies := bolt.FilePaths(to)
-	for i, name := range bolt.FilePaths(from) {
-		if err := copyAndSyncFile(copies[i], name); err != nil && (i == 0 || !errors.Is(err, os.ErrNotExist)) {
-			return err
-		}
+	if err := copyAndSyncFile(to, from); err != nil {
+		return err
 	}
 	return transferValueFiles(to, from, linkOrCopyFile)
 }

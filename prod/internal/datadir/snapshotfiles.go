@@ -1,8 +1,10 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -131,6 +133,10 @@ func copyAndSyncFile(to, from string) error {
 		return err
 	}
 	_, err = io.Copy(out, in)
+	if durable.IsReadError(err) { // the kernel copies in one call, whose error always names the destination
+		_, readErr := io.Copy(io.Discard, io.NewSectionReader(in, 0, math.MaxInt64))
+		err = cmp.Or(readErr, err)
+	}
 	if err == nil {
 		err = durable.SyncFile(out)
 	}

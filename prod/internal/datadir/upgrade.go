@@ -33,7 +33,8 @@ func (st *Storage) programInfo() membership.BuildInfo {
 func (st *Storage) snapshotBeforeUpgrade(ctx context.Context) error {
 	now := st.opts.versionText()
 	last, err := os.ReadFile(st.dir.filePath(versionName))
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	isUnknown := errors.Is(err, os.ErrNotExist) || isReadFailure(err) // that costs only a needless snapshot
+	if err != nil && !isUnknown {
 		return err
 	}
 	if string(last) == now {

@@ -67,3 +67,11 @@ func evict(f *os.File) error {
 	}
 	return nil
 }
+
+// ReadSinglePages prepares f for reading around a bad sector. Linux reads ahead, and caches a file in units of up to
+// several megabytes, all of which one bad sector makes unreadable. Afterwards, a small read requests only its own
+// pages.
+func ReadSinglePages(f *os.File) {
+	_ = evict(f) // after a failure, the reads merely recover less
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM)
+}

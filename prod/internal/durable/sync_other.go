@@ -23,3 +23,6 @@ var systemReadErrors []syscall.Errno
 
 // evict does nothing on this system.
 func evict(*os.File) error { return nil }
+
+// ReadSinglePages does nothing on this system.
+func ReadSinglePages(*os.File) {}

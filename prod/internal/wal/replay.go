@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"os"
 
 	"granary/prod/internal/durable"
 )
@@ -24,7 +23,7 @@ var ErrDamaged = errors.New("damaged log")
 // Replay calls f, in order, for each record of log id in the segments after applied. f may retain the slices.
 // If the files are missing or belong to another log, there are no records. Replay does not modify the files.
 //
-// Errors: ErrDamaged, errors from f, and file system errors.
+// Errors: ErrDamaged, ErrUnreadable, errors from f, and file system errors.
 func Replay(dir durable.Dir, path string, id, applied uint64, f func(record []byte) error) error {
 	_, err := replaySegments(dir, path, id, applied, func(_ uint64, record []byte) error { return f(record) })
 	return err
@@ -36,15 +35,12 @@ func replaySegments(dir durable.Dir, path string, id, applied uint64,
 	f func(segment uint64, record []byte) error) (contents [2][]byte, _ error) {
 	var end int64 // size of the previous segment, in bytes
 	for n := applied + 1; n <= applied+2; n++ {
-		// A clean stop removes the files, so a missing one counts as empty. If it did have a sealed segment,
-		// the comparison of sizes below reveals that.
-		b, err := dir.ReadFile(segmentPath(path, n))
-		if errors.Is(err, os.ErrNotExist) {
-			continue
-		}
+		// If a missing file did have a sealed segment, the comparison of sizes below reveals that.
+		file, err := readLogFile(dir, segmentPath(path, n))
 		if err != nil {
 			return contents, err
 		}
+		b := file.content
 
 		// The first record of a segment is not the caller's: it holds the size of the previous segment. That
 		// exposes a loss at the end of a sealed segment, which would otherwise pass for an interrupted append,
@@ -63,7 +59,10 @@ func replaySegments(dir durable.Dir, path string, id, applied uint64,
 				ErrDamaged, path, n-1, end, binary.LittleEndian.Uint64(first))
 		}
 
-		end, err = s.replayRecords(b, next, func(record []byte) error { return f(n, record) })
+		end, err = s.replayRecords(file, next, func(record []byte) error { return f(n, record) })
+		if errors.Is(err, ErrUnreadable) {
+			return contents, err // it names the file
+		}
 		if err != nil {
 			return contents, fmt.Errorf("%s: %w", segmentPath(path, n), err)
 		}
@@ -72,9 +71,10 @@ func replaySegments(dir durable.Dir, path string, id, applied uint64,
 	return contents, nil
 }
 
-// replayRecords calls f for each record in the segment's file content b, starting at offset, and returns the
+// replayRecords calls f for each record in the segment's file, starting at offset, and returns the
 // end offset. A valid record after an invalid one is ErrDamaged.
-func (s segmentID) replayRecords(b []byte, offset int64, f func(record []byte) error) (end int64, err error) {
+func (s segmentID) replayRecords(file logFile, offset int64, f func(record []byte) error) (end int64, err error) {
+	b := file.content
 	for {
 		payload, next := s.readRecord(b, offset)
 		if payload == nil {
@@ -85,6 +85,9 @@ func (s segmentID) replayRecords(b []byte, offset int64, f func(record []byte) e
 		}
 		offset = next
 	}
+	if err := s.checkEnd(file, offset); err != nil {
+		return offset, err
+	}
 	for later := offset + align; later < int64(len(b)); later += align {
 		if payload, _ := s.readRecord(b, later); payload != nil {
 			return offset, fmt.Errorf("%w: the record at offset %d is corrupt, but a later one at %d is intact",
@@ -92,6 +95,13 @@ func (s segmentID) replayRecords(b []byte, offset int64, f func(record []byte) e
 		}
 	}
 	return offset, nil
+}
+
+// checkEnd returns ErrUnreadable unless the bytes that were read show that there is no valid record at offset. Records
+// are contiguous, so the rest of the file is then unused, and need not be readable.
+func (s segmentID) checkEnd(file logFile, offset int64) error {
+	length, _ := s.readHeader(file.content, offset, 0)
+	return file.checkReadable(offset, offset+headerSize+length)
 }
 
 // readRecord returns the payload of the record at offset and the offset of the next record. payload is nil if
@@ -102,31 +112,52 @@ func (s segmentID) readRecord(b []byte, offset int64) (payload []byte, next int6
 
 // readCorrectedRecord is like readRecord, for a header whose checksum differs from that of segment s by correction.
 func (s segmentID) readCorrectedRecord(b []byte, offset int64, correction uint32) (payload []byte, next int64) {
-	if int64(len(b)) < offset+headerSize {
+	length, sum := s.readHeader(b, offset, correction)
+	if length == 0 {
 		return nil, 0
+	}
+	payload = b[offset+headerSize:][:length:length]
+	if crc32.Checksum(payload, castagnoli) != sum {
+		return nil, 0
+	}
+	return payload, (offset + headerSize + length + align - 1) &^ (align - 1)
+}
+
+// readHeader returns the length and the checksum of the payload of the record at offset. The length is 0 unless the
+// header is valid and the payload lies within b.
+func (s segmentID) readHeader(b []byte, offset int64, correction uint32) (int64, uint32) {
+	if int64(len(b)) < offset+headerSize {
+		return 0, 0
 	}
 	header, rest := b[offset:offset+headerSize], b[offset+headerSize:]
 	length, sum := binary.LittleEndian.Uint32(header), binary.LittleEndian.Uint32(header[4:])
 	if length == 0 || uint64(length) > uint64(len(rest)) ||
 		binary.LittleEndian.Uint32(header[8:]) != s.headerChecksum(offset, length, sum)^correction {
-		return nil, 0
+		return 0, 0
 	}
-	payload = rest[:length:length]
-	if crc32.Checksum(payload, castagnoli) != sum {
-		return nil, 0
+	return int64(length), sum
+}
+
+// scanRecords calls visit for every valid record in b, including those behind invalid ones. The other arguments are as
+// for readCorrectedRecord.
+func (s segmentID) scanRecords(b []byte, correction uint32, visit func(payload []byte, offset, next int64)) {
+	for offset := int64(0); offset < int64(len(b)); {
+		payload, next := s.readCorrectedRecord(b, offset, correction)
+		if payload != nil {
+			visit(payload, offset, next)
+		}
+		offset = max(next, offset+align)
 	}
-	return payload, (offset + headerSize + int64(length) + align - 1) &^ (align - 1)
 }
 
 // HasSegment reports whether the files at path hold the beginning of a segment of log id.
-func HasSegment(path string, id, number uint64) bool {
-	f, err := os.Open(segmentPath(path, number))
+//
+// Errors: ErrUnreadable, and file system errors.
+func HasSegment(path string, id, number uint64) (bool, error) {
+	file, err := readLogFile(durable.Dir{}, segmentPath(path, number))
 	if err != nil {
-		return false
+		return false, err
 	}
-	defer f.Close()
-	b := make([]byte, headerSize+8)
-	n, _ := f.ReadAt(b, 0)
-	first, _ := segmentID{id, number}.readRecord(b[:n], 0)
-	return first != nil
+	first, _ := segmentID{id, number}.readRecord(file.content, 0)
+	return first != nil, file.checkReadable(0, headerSize)
 }

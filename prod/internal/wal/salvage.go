@@ -3,20 +3,20 @@ package wal
 import (
 	"encoding/binary"
 	"errors"
-	"os"
+
+	"granary/prod/internal/durable"
 )
 
 // Salvage calls f for every intact record of a damaged log, including those behind the damage. The order of the
 // segments is unspecified. If the position is unknown, id must be 0. Salvage then reads the segment that each file
 // starts with, which may already have been applied.
 //
-// Errors: file system errors, after the readable records have been passed to f.
+// Errors: ErrUnreadable and file system errors, after the readable records have been passed to f.
 func Salvage(path string, id, applied uint64, f func(record []byte)) (failed error) {
 	for n := applied + 1; n <= applied+2; n++ {
-		b, err := os.ReadFile(segmentPath(path, n)) // after an I/O error, b holds the bytes before it
-		if !errors.Is(err, os.ErrNotExist) {
-			failed = errors.Join(failed, err)
-		}
+		file, err := readLogFile(durable.Dir{}, segmentPath(path, n))
+		b := file.content
+		failed = errors.Join(failed, err, file.checkReadable(0, int64(len(b))))
 		if len(b) < headerSize {
 			continue
 		}
@@ -28,13 +28,11 @@ func Salvage(path string, id, applied uint64, f func(record []byte)) (failed err
 		if id == 0 {
 			correction = le.Uint32(b[8:]) ^ s.headerChecksum(0, le.Uint32(b), le.Uint32(b[4:]))
 		}
-		for offset := int64(0); offset < int64(len(b)); {
-			payload, next := s.readCorrectedRecord(b, offset, correction)
-			if payload != nil && offset > 0 { // the first record belongs to the log itself
+		s.scanRecords(b, correction, func(payload []byte, offset, _ int64) {
+			if offset > 0 { // the first record belongs to the log itself
 				f(payload)
 			}
-			offset = max(next, offset+align)
-		}
+		})
 	}
 	return failed
 }

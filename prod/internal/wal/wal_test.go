@@ -296,7 +296,7 @@ func FuzzReplay(f *testing.F) {
 	f.Add(two)
 	f.Add(two[:len(two)-5])
 	f.Fuzz(func(t *testing.T, file []byte) {
-		end, err := s.replayRecords(file, 0, func(record []byte) error {
+		end, err := s.replayRecords(logFile{content: file}, 0, func(record []byte) error {
 			if len(record) == 0 || !bytes.Contains(file, record) {
 				t.Errorf("record %q", record)
 			}

@@ -56,6 +56,9 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 
 	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced,
 		"blocks_missing": done.MissingBlocks, "damaged_values": done.DamagedValues}
+	if done.LogGap != nil {
+		out["log_gap"] = done.LogGap
+	}
 	return a.PrintResult(out, func() {
 		if done.IsCurrentStore {
 			a.Printf("Accepted the metadata in %s as it is.\n", folder)
@@ -63,6 +66,7 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 			a.Printf("Restored the metadata in %s from the snapshot of %s.\n", folder,
 				done.Snapshot.Time.Format("2006-01-02 15:04:05 MST"))
 		}
+		printLogGap(a, done.LogGap)
 		printReplacedStore(a, done.Replaced)
 		outcome := "The node fetches them from other replicas."
 		if done.OnlyReplica {
@@ -84,6 +88,20 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 			a.Printf("%s", statuscmd.RollbackNotice)
 		}
 	})
+}
+
+// printLogGap describes the changes that an accepted store may lack, if its log had a gap.
+func printLogGap(a *app.App, gap *datadir.LogGap) {
+	if gap == nil {
+		return
+	}
+	a.Printf("A part of its write-ahead log is unreadable or damaged. Kept %s. The uploads, deletions and other "+
+		"changes in that part are missing; they are among the last that the node made before it stopped.\n",
+		display.Count(gap.KeptRecords, "readable record"))
+	if gap.OmittedRecords > 0 {
+		a.Printf("Left out %s, which would be inconsistent without that part. granary salvage can recover their "+
+			"objects from the previous metadata.\n", display.Count(gap.OmittedRecords, "later record"))
+	}
 }
 
 // printReplacedStore says where a restore or a reset has put the previous store, if there was one.
