@@ -102,6 +102,17 @@ var scenarios = []harness.Scenario[*trial]{{
 	Description: "Four clients write objects of 4 MiB. " + photoStore.String(),
 	Targets:     uncachedPutTargets,
 }, {
+	Name:    "restart",
+	Systems: report.AllSystems[:2],
+	Measure: (*trial).measureRestarts,
+	Flags:   []string{"scale", "turns"},
+	Description: "A node starts again after a clean stop, after a kill, and after a clean stop and a reboot. Only " +
+		"the reboot empties the page cache. " + terabyteStore.String(),
+	Targets: []report.Target{
+		report.AtMost(diskTime+afterStop, 1.1).Times(report.Before),
+		report.AtMost(diskTime+afterReboot, 1.1).Times(report.Before),
+	},
+}, {
 	Name: "terabytes", Systems: report.AllSystems[:1], Measure: (*trial).measureTerabytes,
 	Flags: []string{"scale", "memory", "deletions", "free-time"},
 	Description: "A node starts from a cold cache. It then takes a snapshot, and deletes and frees objects of all " +

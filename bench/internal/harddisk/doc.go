@@ -27,9 +27,10 @@
 //	snapshot   a snapshot of metadata that is nine times as large as the page cache
 //	random     small PUTs with random keys into the same store
 //	photos     PUTs of 4 MiB into a store of 4 TB, of whose metadata a quarter fits into the page cache
+//	restart    starts with 1 TB, after a clean stop, a kill and a reboot
 //	terabytes  10 TB with 2 GB of memory: starts, the status, and clients during a snapshot and a mass deletion
 //
-// The last four use stores from prod/internal/datadir/fillstore, and need the memory controller of Linux's control
+// The last five use stores from prod/internal/datadir/fillstore, and need the memory controller of Linux's control
 // groups. -scale changes their size. Most of their blocks have no content, so the scrub is paused, and reading an old
 // object costs its seeks but not its transfer. The file system of -folder must allow sparse files of 13 TB.
 //
@@ -38,7 +39,7 @@
 //
 // A trial replaces the earlier rows of its scenario and system in harddisk.csv, from which harddisk.md is generated.
 //
-// Restarts and GETs begin with an empty page cache. No request is retried.
+// GETs and, except in the scenario restart, starts begin with an empty page cache. No request is retried.
 //
 // Stores are filled and aged without the disk's delays. With -stores, their images are kept for later runs. Delete an
 // image when the build that filled it no longer matters, and an aged one after two weeks, when its scrub is due.

@@ -40,9 +40,10 @@ const (
 type generatedStore struct{ photos, readable, small, cacheMiB int }
 
 var (
-	mixedStore = generatedStore{photos: 62_000, small: 190_000, cacheMiB: 48}
-	photoStore = generatedStore{photos: 1_000_000, cacheMiB: 600}
-	fullStore  = generatedStore{photos: 2_500_000, readable: deletionsMax + 1000}
+	mixedStore    = generatedStore{photos: 62_000, small: 190_000, cacheMiB: 48}
+	photoStore    = generatedStore{photos: 1_000_000, cacheMiB: 600}
+	terabyteStore = generatedStore{photos: 250_000}
+	fullStore     = generatedStore{photos: 2_500_000, readable: deletionsMax + 1000}
 )
 
 // String describes the store for the report.

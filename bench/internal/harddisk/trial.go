@@ -113,6 +113,11 @@ func (t *trial) restartCold(ctx context.Context) (took time.Duration, err error)
 	if err := errors.Join(t.killNodes(), t.disk.DropCache()); err != nil {
 		return 0, err
 	}
+	return t.resumeNode(ctx)
+}
+
+// resumeNode starts a node that has run before, and returns the time until it lists its bucket.
+func (t *trial) resumeNode(ctx context.Context) (took time.Duration, err error) {
 	began := time.Now()
 	switch t.System {
 	case report.Garage:
