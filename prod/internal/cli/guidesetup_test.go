@@ -171,6 +171,7 @@ var guides = map[string]guide{
 	"disk-space": {setup: withBuckets("videos") + "mv files/2026 files/2019; granary import files videos",
 		before: hooks{"layout assign": defines("2T", "3G")}},
 	"erasure-coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
+	"disk-errors":    {before: hooks{"granary check": func(s *sandbox) { s.stopNode("oak") }}},
 	"disks": {
 		// make check-package runs these.
 		omit: []string{"Replace a failed disk", "Replace the disk of the data directory",

@@ -42,7 +42,8 @@ func Resume(dir durable.Dir, path string, id, applied uint64, sync bool,
 	}
 
 	// The last record may be in the page cache only, and must be durable before anything builds on it. If the previous
-	// process ended because its sync failed, the kernel even takes those pages for clean, so they are written again.
+	// process ended because its sync failed, the kernel even takes those pages for clean, so the caller has
+	// evicted them. They are also written again, for the systems on which an eviction has no effect.
 	file := l.files[l.number%2]
 	_, err = file.WriteAt(current, 0)
 	if err == nil && sync {
