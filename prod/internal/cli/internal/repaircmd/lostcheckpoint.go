@@ -5,15 +5,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"granary/core/service/loss"
 )
 
 // lostCheckpointHeader is the format of the first line of a checkpoint file, which names the node. Each further line is
-// a loss.Page in JSON. The last page is never saved, so that only the node can declare the list complete.
+// a loss.Page, as written by formatCheckpointLine. The last page is never saved, so that only the node can declare
+// the list complete.
 const lostCheckpointHeader = "granary lost list checkpoint 1 of node %s\n"
 
 // lostPageFunc returns the page of the lost data at a cursor.
@@ -59,16 +62,18 @@ func openLostCheckpoint(path, nodeID string, fetch lostPageFunc) (*lostCheckpoin
 // nextPage returns the saved pages in their order, and then fetches and saves further ones.
 func (c *lostCheckpoint) nextPage(cursor string) (page loss.Page, err error) {
 	if c.saved != nil {
-		line, err := c.saved.ReadBytes('\n')
+		line, err := c.saved.ReadString('\n')
 		if err != nil && !errors.Is(err, io.EOF) {
 			return page, err
 		}
-		if err == nil && json.Unmarshal(line, &page) == nil && page.Next != "" {
+		_, text, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
+		isIntact := line == formatCheckpointLine([]byte(text))
+		if isIntact && json.Unmarshal([]byte(text), &page) == nil && page.Next != "" {
 			c.size += int64(len(line))
 			return page, nil
 		}
 
-		// The interruption may have left a partial line.
+		// The listing continues before a line that is incomplete or damaged.
 		c.saved = nil
 		if err := c.file.Truncate(c.size); err != nil {
 			return page, err
@@ -82,5 +87,16 @@ func (c *lostCheckpoint) nextPage(cursor string) (page loss.Page, err error) {
 	if page.Next == "" {
 		return page, nil
 	}
-	return page, json.NewEncoder(c.file).Encode(page)
+	text, err := json.Marshal(page)
+	if err != nil {
+		return page, err
+	}
+	_, err = c.file.WriteString(formatCheckpointLine(text))
+	return page, err
+}
+
+// formatCheckpointLine prefixes the JSON text of a page with its checksum. A damaged cursor could otherwise make the
+// listing skip lost objects.
+func formatCheckpointLine(text []byte) string {
+	return fmt.Sprintf("%08x %s\n", crc32.ChecksumIEEE(text), text)
 }

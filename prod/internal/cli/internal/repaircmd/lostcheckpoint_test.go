@@ -48,6 +48,17 @@ func TestLostListResumes(t *testing.T) {
 		t.Errorf("the checkpoint of a finished listing remains: %v", err)
 	}
 
+	// One flipped bit in a saved cursor must not skip a page.
+	_, _ = listUntil("b")
+	saved, err := os.ReadFile(command.Checkpoint)
+	damaged := strings.Replace(string(saved), `"b"`, `"c"`, 1)
+	if err := errors.Join(err, os.WriteFile(command.Checkpoint, []byte(damaged), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := listUntil("never"); err != nil || strings.Count(out, "key-") != 3 {
+		t.Errorf("after damage to the checkpoint, the error is %v, and the list:\n%s", err, out)
+	}
+
 	if err := os.WriteFile(command.Checkpoint, []byte("notes"), 0o600); err != nil {
 		t.Fatal(err)
 	}
