@@ -204,6 +204,9 @@ func (t *trial) runCommandLines(ctx context.Context, a advice) error {
 			err = t.runSalvage(ctx, m, args)
 		default:
 			_, err = t.runCommand(ctx, m, args...)
+			if err != nil && strings.Contains(err.Error(), "repeat with --yes to restore") {
+				_, err = t.runCommand(ctx, m, append(args, "--yes")...) // there is no other copy of the value files
+			}
 		}
 		if err != nil {
 			return err

@@ -44,10 +44,16 @@ var ErrForeignSnapshot = errors.New("the snapshot belongs to another node")
 // ErrReplicated means that a restore was refused because other nodes should have the data, so that a reset is safer.
 var ErrReplicated = errors.New("this node belongs to a replicated cluster")
 
+// ErrSnapshotIncomplete means that a snapshot lacks some of its values, and that their loss was not confirmed.
+var ErrSnapshotIncomplete = errors.New("incomplete snapshot")
+
 // RestoreOptions are the options of RestoreSnapshot.
 type RestoreOptions struct {
 	// LastResort allows a restore on a node whose data is replicated. It has no effect on other nodes.
 	LastResort bool
+	// ConfirmIncomplete reports whether to restore a snapshot whose value files are missing or damaged, given a
+	// description of the loss. It is called before the store is replaced. If it is nil, such a snapshot is refused.
+	ConfirmIncomplete func(warning string) bool
 }
 
 // RestoreResult describes a completed restore.
@@ -73,8 +79,8 @@ type RestoreResult struct {
 // The name metadata.db stands for the present store, which is accepted although it has lost rows or its log.
 //
 // Errors: ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrSnapshotPredatesPeers, ErrDisksMissing, ErrReplicated;
-// ErrSnapshotDamaged if granary check would reject the snapshot for more than its value files; context and file system
-// errors.
+// ErrSnapshotDamaged if granary check would reject the snapshot for more than its value files, and otherwise
+// ErrSnapshotIncomplete; context and file system errors.
 func (in *Inspection) RestoreSnapshot(ctx context.Context, name string, opts RestoreOptions) (result RestoreResult,
 	err error) {
 	defer func() {
@@ -176,6 +182,13 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts Res
 	}
 	result.OnlyReplica = !summary.HasReplicas && !in.hadReplicas(summary)
 
+	// Accepting the present store loses no value that the node still has.
+	if result.DamagedValues > 0 && !result.IsCurrentStore {
+		if err := opts.confirmLostValues(from, result.DamagedValues); err != nil {
+			return result, err
+		}
+	}
+
 	// The copy is prepared before it is installed, so that no crash lets the node start with its old identity,
 	// for which the peers assume that it has every acknowledged write. Replicas find their differences by
 	// comparing digests, so those must not count rows that are gone.
@@ -209,6 +222,18 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts Res
 	}
 	result.Replaced, err = in.replaceMetadataStore(fresh)
 	return result, err
+}
+
+// confirmLostValues returns ErrSnapshotIncomplete unless the operator accepts that the snapshot at path lacks values.
+func (o RestoreOptions) confirmLostValues(path string, count int64) error {
+	warning := fmt.Sprintf("the snapshot lacks the content of %d of its rows, such as small objects, because files in "+
+		"%s are missing or damaged", count, path+bolt.ValueDirSuffix)
+	if o.ConfirmIncomplete != nil && o.ConfirmIncomplete(warning) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s.\nNothing was restored. If you copied the snapshot here, copy that directory too. "+
+		"Otherwise choose another snapshot, or repeat with --yes to restore this one without that content",
+		ErrSnapshotIncomplete, warning)
 }
 
 // findSnapshot looks up a snapshot by name.

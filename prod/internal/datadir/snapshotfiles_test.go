@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -133,10 +134,25 @@ func TestLostValueFile(t *testing.T) {
 	mustSucceed(t, err, readInline(t, d, "kept"))
 	expectStatusText(t, d, "snapshot failed", false)
 
-	// A snapshot that loses a value file later can still be restored.
+	// A snapshot that loses a value file later can still be restored, but only after a confirmation.
 	d.StopWithShortTimeout()
 	mustSucceed(t, os.RemoveAll(snapshotPath(d.dir.path, name)+bolt.ValueDirSuffix))
-	if done, err := runRestore(t.Context(), opts.Config, name); err != nil || done.DamagedValues != 1 {
+	restore := func(isConfirmed bool) (RestoreResult, error) {
+		return runOffline(t.Context(), Options{Config: opts.Config}, func(in *Inspection) (RestoreResult, error) {
+			confirm := func(string) bool { return isConfirmed }
+			return in.RestoreSnapshot(t.Context(), name, RestoreOptions{ConfirmIncomplete: confirm})
+		})
+	}
+	before := checksumFiles(t, d.dir.path)
+	if _, err := restore(false); !errors.Is(err, ErrSnapshotIncomplete) {
+		t.Errorf("without a confirmation: %v", err)
+	}
+	after := checksumFiles(t, d.dir.path)
+	after[d.dir.filePath(lockName)] = before[d.dir.filePath(lockName)] // it describes its latest holder
+	if !maps.Equal(before, after) {
+		t.Error("the refused restore has changed the data directory")
+	}
+	if done, err := restore(true); err != nil || done.DamagedValues != 1 {
 		t.Errorf("%+v, %v", done, err)
 	}
 }

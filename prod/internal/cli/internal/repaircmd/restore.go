@@ -29,6 +29,7 @@ type snapshotRestoreCmd struct {
 	Snapshot string `arg:"" help:"Name from granary snapshot list; metadata.db accepts the present store."`
 
 	LastResort bool `help:"Restore a member of a replicated cluster, because the other replicas are damaged too."`
+	Yes        bool `help:"Restore without asking, even if value files of the snapshot are missing or damaged."`
 }
 
 // snapshotJSON is the --json representation of a metadata snapshot.
@@ -49,7 +50,10 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 		return err
 	}
 	defer dir.Close()
-	done, err := dir.RestoreSnapshot(a.Ctx, c.Snapshot, datadir.RestoreOptions{LastResort: c.LastResort})
+	done, err := dir.RestoreSnapshot(a.Ctx, c.Snapshot, datadir.RestoreOptions{
+		LastResort:        c.LastResort,
+		ConfirmIncomplete: func(warning string) bool { return c.Yes || a.AskToContinue(warning) },
+	})
 	if err != nil {
 		return err
 	}
