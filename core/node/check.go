@@ -1,35 +1,18 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 
 	"granary/core/cluster/membership"
-	"granary/core/cluster/migration"
-	"granary/core/internal/cluster/paxos"
-	"granary/core/internal/service/expiration"
-	"granary/core/internal/store/object/reclaim"
 	"granary/core/lib/codec"
-	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/rt"
-	"granary/core/service/alert"
-	"granary/core/service/health"
-	"granary/core/service/loss"
-	"granary/core/service/replication"
-	"granary/core/service/verify"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
-	blockrepair "granary/core/store/block/repair"
-	"granary/core/store/bucket"
-	"granary/core/store/k2v"
-	"granary/core/store/object"
 	"granary/core/store/object/model"
-	"granary/core/store/table"
 	"granary/core/store/table/merkle"
-	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
@@ -61,7 +44,10 @@ type CheckReport struct {
 	Unsupported int64 `json:"-"`
 	// RowsMissing is set if rows have been lost, so that reads would wrongly report them as absent.
 	RowsMissing bool `json:"-"`
-	// LocalStateDamaged is set if a record other than a row is faulty. Other nodes cannot repair it.
+	// DisposableFaults describes up to FaultsMax damaged records that a node can do without, such as the position of a
+	// job. They leave the store usable, so Faults and Faulty do not include them.
+	DisposableFaults []string `json:"-"`
+	// LocalStateDamaged is set if a vital record other than a row is faulty. Other nodes cannot repair it.
 	LocalStateDamaged bool `json:"-"`
 	// Inconsistent is set if the store has faults although every row passes its checksum, as when a digest or an index
 	// is damaged. No repair of rows removes such faults.
@@ -177,9 +163,13 @@ func (c OfflineChecker) checkRecords(report *CheckReport, visit func(key, value 
 	kv.ScanUnordered(c.KV, func(key, value []byte) {
 		report.Records++
 		if key[0] < rowkey.First {
-			if err := checkLocalRecord(key, value); err != nil {
+			switch class, err := checkLocalRecord(key, value); {
+			case err == nil:
+			case class == vital:
 				report.AddFault("record %.160q: %w", key, err)
 				report.LocalStateDamaged = true
+			case len(report.DisposableFaults) < FaultsMax:
+				report.DisposableFaults = append(report.DisposableFaults, fmt.Sprintf("record %.160q: %v", key, err))
 			}
 		}
 		visit(key, value)
@@ -189,46 +179,4 @@ func (c OfflineChecker) checkRecords(report *CheckReport, visit func(key, value 
 		report.AddFault("the store has no identity")
 		report.LocalStateDamaged = true
 	}
-}
-
-// checkLocalRecord validates a record that is not a row, using each package's record checker.
-func checkLocalRecord(key, value []byte) error {
-	for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
-		migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
-		repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
-		table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, reclaim.CheckRecord,
-		bucket.CheckRecord, object.CheckRecord, loss.CheckRecord} {
-		if known, err := check(key, value); known || err != nil {
-			return err
-		}
-	}
-	return errors.New("not recognized by this version of granary")
-}
-
-// checkRecord validates a record of this package. known is false if the key belongs to another package.
-func checkRecord(key, value []byte) (known bool, err error) {
-	switch {
-	case bytes.Equal(key, keyClockCeiling):
-		if len(value) != 8 {
-			err = fmt.Errorf("%d bytes, want 8", len(value))
-		}
-		return true, err
-	case bytes.Equal(key, keyStoreIdentity):
-		id, err := codec.Load[storeIdentity](value, kindStoreIdentity)
-		if err == nil && (len(id.ID) != 16 || (id.Boot == 0 && !id.NeedsBlockCheck)) {
-			err = errors.New("the store ID is missing, or the store was never started")
-		}
-		return true, err
-	case bytes.Equal(key, keyStoreFormat):
-		_, err = codec.Load[StoreFormat](value, kindStoreFormat)
-		return true, err
-	case bytes.Equal(key, keyJobSchedule):
-		return true, job.CheckSchedule(value)
-	case bytes.Equal(key, keyCommits):
-		if len(value) != 8 {
-			err = fmt.Errorf("%d bytes, want 8", len(value))
-		}
-		return true, err
-	}
-	return false, nil
 }

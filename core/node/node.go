@@ -151,6 +151,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err := n.incrementBootCount(ctx); err != nil {
 		return nil, err
 	}
+	if err := n.deleteDamagedRecords(ctx); err != nil {
+		return nil, fmt.Errorf("check the saved state of the background jobs: %w", err)
+	}
 
 	// The clock resumes from its persisted ceiling, so that it never repeats a timestamp from before the
 	// restart.

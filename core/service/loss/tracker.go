@@ -48,6 +48,7 @@ type evidence struct {
 	// Suspects are not confirmed yet. Only the tracker's task removes elements.
 	Suspects []object.SuspectedLoss `cbor:"5,keyasint,omitempty"`
 	// NeedsVerification is set if a suspect from the row scrub did not fit. The scrub reports each row only once.
+	// It is also set if the stored evidence was damaged.
 	NeedsVerification bool `cbor:"6,keyasint,omitempty"`
 }
 
@@ -92,7 +93,9 @@ func (t *Tracker) Start(g *rt.Group) {
 		t.evidence, err = codec.Load[evidence](t.saved, kindEvidence)
 	}
 	if err != nil {
-		t.Env.Error("cannot read the record of lost data: run granary verify --full", "err", err)
+		t.Env.Warn("cannot read the record of lost data, so all rows and objects are checked again", "err", err)
+		t.evidence.NeedsVerification = true
+		t.Tables.Repairer.StartScrub()
 	}
 	g.Keep("loss tracker", t.runReviews)
 }
@@ -262,7 +265,7 @@ func (t *Tracker) verifyIfNeeded(ctx context.Context) error {
 	}
 	_, err := t.Verifier.BeginVerification(ctx, "", true)
 	if err == nil {
-		t.Env.Warn("many rows have lost their content on this node, so all objects are being verified")
+		t.Env.Warn("this node could not keep track of all suspected losses, so all objects are being verified")
 		t.updateEvidence(func(e *evidence) { e.NeedsVerification = false })
 	}
 	return err

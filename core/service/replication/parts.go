@@ -40,6 +40,13 @@ func uploadRecordKey(b bucket.BucketID, k object.Key) []byte {
 	return append(append(bytes.Clone(prefixUpload), b[:]...), k...)
 }
 
+// decodeUploadRecord returns the zero record if raw is damaged. That matches no destination, so the record is deleted
+// and the upload starts over.
+func decodeUploadRecord(raw []byte) uploadRecord {
+	record, _ := codec.Load[uploadRecord](raw, kindUpload)
+	return record
+}
+
 // uploadMultipart uploads an object with the same part boundaries as the source, so that both have the same ETag.
 func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destination, o *object.Object,
 	h http.Header) error {
@@ -133,9 +140,8 @@ func (br *bucketReplicator) resumeUpload(ctx context.Context, dest *destination,
 		if raw == nil {
 			return nil
 		}
-		now, err := codec.Load[uploadRecord](raw, kindUpload)
-		up = &now
-		return err
+		up = new(decodeUploadRecord(raw))
+		return nil
 	})
 	if err != nil || up == nil {
 		return nil, nil, err
@@ -181,14 +187,13 @@ func (br *bucketReplicator) abortAllUploads(ctx context.Context, dest *destinati
 	prefix := uploadRecordKey(br.id, "")
 	var keys [][]byte
 	var uploads []uploadRecord
-	err := br.w.KV.View(func(r kv.Reader) (err error) {
+	err := br.w.KV.View(func(r kv.Reader) error {
 		r.Ascend(prefix, kv.PrefixEnd(prefix), func(key, value []byte) bool {
-			var up uploadRecord
-			up, err = codec.Load[uploadRecord](value, kindUpload)
-			keys, uploads = append(keys, bytes.Clone(key)), append(uploads, up)
-			return err == nil
+			keys = append(keys, bytes.Clone(key))
+			uploads = append(uploads, decodeUploadRecord(value))
+			return true
 		})
-		return err
+		return nil
 	})
 
 	for i := range uploads {

@@ -39,6 +39,9 @@ type verificationRunner struct {
 	current  atomic.Pointer[verification] // nil if no verification is running
 	saved    time.Duration                // on the Env.Now clock
 	resumeAt time.Duration
+
+	// mustStartOver is set from the discovery of damage to the saved progress until another verification begins.
+	mustStartOver atomic.Bool
 }
 
 func newRunner(v *Verifier, name string) *verificationRunner {
@@ -78,6 +81,7 @@ func (r *verificationRunner) setCurrentVerification(w *verification) {
 	r.job.ResumePass(w.Report.Objects, w.Total)
 	r.latest.Store(w.Report.clone())
 	r.current.Store(w)
+	r.mustStartOver.Store(false)
 	r.job.Wake()
 }
 
@@ -105,11 +109,16 @@ func (r *verificationRunner) endVerification(ctx context.Context, w *verificatio
 // runStep advances the current verification by one step. It is the job's step function.
 func (r *verificationRunner) runStep(ctx context.Context) (rest time.Duration, err error) {
 	w := r.current.Load()
-	if w == nil {
+	if w == nil && !r.mustStartOver.Load() {
 		return job.Idle, nil
 	}
 	if wait := r.resumeAt - r.Env.Now(); wait > 0 {
 		return wait, nil
+	}
+	if w == nil {
+		// The name of the bucket, if there was one, has been lost with the progress.
+		_, err := r.BeginVerification(ctx, "", true)
+		return 0, err
 	}
 
 	objects, bytes := w.Report.Objects, w.Report.Bytes-w.resumedBytes
@@ -174,12 +183,19 @@ func (r *verificationRunner) saveProgress(ctx context.Context, w *verification) 
 // resumeSaved resumes the verification persisted by saveProgress, if there is one.
 func (r *verificationRunner) resumeSaved() error {
 	w := &verification{Verifier: r.Verifier}
-	err := r.KV.View(func(tx kv.Reader) (err error) {
+	var damage error
+	err := r.KV.View(func(tx kv.Reader) error {
 		if raw := tx.Get(keyProgress); raw != nil {
-			w.savedProgress, err = decodeProgress(raw)
+			w.savedProgress, damage = decodeProgress(raw)
 		}
-		return err
+		return nil
 	})
+	if damage != nil {
+		r.Env.Warn("the progress of the verification is damaged, so it starts over for all buckets", "err", damage)
+		r.resumeAt = r.Env.Now() + resumeDelay
+		r.mustStartOver.Store(true)
+		return err
+	}
 	if err != nil || w.Report == nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
+	"granary/core/store/table/rowkey"
 	"granary/prod/internal/encryption"
 )
 
@@ -95,7 +96,10 @@ func (r *decodingReader) decodeValue(key, stored []byte) (value []byte) {
 			value = make([]byte, ref.length)
 		}
 	} else {
-		r.onError(fmt.Errorf("%w: record %.80x is neither inline nor a valid reference", errValueDamaged, key))
+		// Only rows have values in value files. The layers above decide what the damage of another record means.
+		if key[0] >= rowkey.First {
+			r.onError(fmt.Errorf("%w: record %.80x is neither inline nor a valid reference", errValueDamaged, key))
+		}
 		return make([]byte, valueRefSize) // the true length is unknown
 	}
 

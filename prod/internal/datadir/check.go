@@ -53,6 +53,9 @@ func (in *Inspection) Check(ctx context.Context, opts CheckOptions) (*CheckResul
 	if result.Refusal != nil && result.Faulty == 0 {
 		result.AddFault("%w", result.Refusal)
 	}
+	for _, fault := range result.DisposableFaults {
+		result.AddFault("%s; no data is affected, and its job starts over when the node starts", fault)
+	}
 	result.Refusal = explainError(ctx, in.opts, result.Refusal)
 	return result, nil
 }

@@ -47,6 +47,8 @@ var edits = []struct{ files, pattern, replacement string }{
 	{"core/store/bucket/index.go", `tx\.Records\(\)`, "newIndexWriter($0)"},
 	{"core/store/bucket/index.go", `CheckIndex\(store kv\.Reader.* {`, "$0 store = checkIndexLayout(store, fault);"},
 	{"core/store/bucket/index.go", `func CheckRecord\(key.* {`, "$0 if isNextLevelKey(key) { return true, nil };"},
+	{"core/node/localrecords.go", `var localRecords = .*{`,
+		`$0 {"\x01next-level/", vital, changesWithWork, bucket.CheckRecord},`},
 }
 
 func main() {

@@ -2,7 +2,7 @@
 // package that owns a record documents the rest of its key, and its value.
 //
 // No constant may be a prefix of another, and a released one never changes. TestSchema in sim/tools/internal/lint
-// checks both rules.
+// checks both rules. Each local record must also be declared vital or disposable, in core/node/localrecords.go.
 //
 // This package is not public API, and may change at any time.
 package keyspace

@@ -162,14 +162,22 @@ func (j *scrubJob) countHealed() {
 	j.env.Sometimes("a damaged or lost block was healed", true)
 }
 
-// loadState reads the scrub state saved before the last restart.
+// loadState reads the scrub state saved before the last restart. If that is damaged, the scrub starts over.
 func (j *scrubJob) loadState() error {
-	err := j.kv.View(func(r kv.Reader) (err error) {
+	var damage error
+	err := j.kv.View(func(r kv.Reader) error {
 		if raw := r.Get(keyScrub); raw != nil {
-			j.state, err = codec.Load[scrubState](raw, kindScrub)
+			j.state, damage = codec.Load[scrubState](raw, kindScrub)
 		}
-		return err
+		return nil
 	})
+	if damage != nil {
+		// The findings are lost, so a full pass is due. The list of the disks in use is lost too, so there is no
+		// evidence that any disk was given up, and one that is mounted late gets its grace period.
+		j.env.Warn("the saved state of the block scrub is damaged, so the scrub starts over", "err", damage)
+		j.requested = true
+		return err
+	}
 
 	var abandoned []string
 	for _, m := range j.local.MemberDisks() {
@@ -431,10 +439,10 @@ func (j *scrubJob) AddMissing() {
 	j.foundMissing.Store(true)
 }
 
-// CheckRecord is like [local.CheckRecord], but also recognizes the state of the scrub.
+// CheckRecord validates the stored scrub state. known is false for any other key.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if !bytes.Equal(key, keyScrub) {
-		return local.CheckRecord(key, value)
+		return false, nil
 	}
 	_, err = codec.Load[scrubState](value, kindScrub)
 	return true, err

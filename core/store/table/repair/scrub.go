@@ -86,14 +86,14 @@ func (r *Repairer) StartScrub() {
 // CorruptRows returns the number of unreadable rows that the latest scrub or a later request has found, even if they
 // have been repaired. A row that both have found may be counted twice.
 func (r *Repairer) CorruptRows() (int64, error) {
-	state, err := r.scrub.loadState()
+	state, _, err := r.scrub.loadState()
 	return max(state.Corrupt+r.unreadable.uncounted.Load(), state.CorruptBefore), err
 }
 
 // EnsureScrub starts a scrub pass unless a pass is already in progress, so that frequent restarts do not keep
 // the scrub from reaching the last rows.
 func (r *Repairer) EnsureScrub() error {
-	state, err := r.scrub.loadState()
+	state, _, err := r.scrub.loadState()
 	if err == nil && len(state.Next) == 0 {
 		r.StartScrub()
 	}
@@ -102,9 +102,14 @@ func (r *Repairer) EnsureScrub() error {
 
 // runStep scrubs the next page, starts a pass that is due, or returns how long the job should sleep.
 func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err error) {
-	state, err := rs.loadState()
+	state, damage, err := rs.loadState()
 	if err != nil {
 		return 0, err
+	}
+	if damage != nil {
+		rs.r.env.Warn("the saved state of the row scrub is damaged, so the scrub starts over", "err", damage)
+		rs.progressShown = false
+		return 0, rs.saveState(ctx, state)
 	}
 	if !rs.started && len(state.Resume) > 0 {
 		state.Next = state.Resume
@@ -307,14 +312,19 @@ func prefixesBefore(key []byte) int64 {
 	return int64(at[0])<<8 | int64(at[1])
 }
 
-func (rs *rowScrubber) loadState() (state scrubState, err error) {
-	err = rs.r.store.View(func(snap kv.Reader) (err error) {
+// loadState returns the stored state. A damaged record yields the beginning of a new pass, because its findings are
+// lost, and the error in damage.
+func (rs *rowScrubber) loadState() (state scrubState, damage, err error) {
+	err = rs.r.store.View(func(snap kv.Reader) error {
 		if raw := snap.Get(keyScrub); raw != nil {
-			state, err = codec.Load[scrubState](raw, kindScrub)
+			state, damage = codec.Load[scrubState](raw, kindScrub)
 		}
-		return err
+		return nil
 	})
-	return state, err
+	if damage != nil {
+		state = scrubState{Began: rs.r.env.Wall().UnixMilli(), Next: []byte{rowkey.First}}
+	}
+	return state, damage, err
 }
 
 func (rs *rowScrubber) saveState(ctx context.Context, state scrubState) error {

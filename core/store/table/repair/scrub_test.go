@@ -65,7 +65,7 @@ func TestScrubPasses(t *testing.T) {
 		if state := s.job.State(); state.Done != prefixCount {
 			t.Errorf("job %+v after a pass that was due", state)
 		}
-		if state, err := s.loadState(); err != nil || len(state.Next) != 0 {
+		if state, _, err := s.loadState(); err != nil || len(state.Next) != 0 {
 			t.Errorf("state %+v, %v", state, err)
 		}
 	})
@@ -119,7 +119,7 @@ func TestScrubResumes(t *testing.T) {
 		if n := pass(); n != 0 {
 			t.Errorf("%d rows to be repaired after the repair", n)
 		}
-		if state, err := s.loadState(); err != nil || len(state.Resume) != 0 {
+		if state, _, err := s.loadState(); err != nil || len(state.Resume) != 0 {
 			t.Errorf("state %+v, %v", state, err)
 		}
 	})
