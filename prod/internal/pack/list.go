@@ -29,6 +29,30 @@ func (s *Store) List(dir durable.Dir, shard byte) (hashes []block.Hash) {
 	return s.listRecords(dir, s.selectLive(shard), shard)
 }
 
+// CheckListing returns a read error that may have kept a block out of listed, the result of List for a shard.
+func (s *Store) CheckListing(dir durable.Dir, shard byte, listed []block.Hash) error {
+	if err := s.ScanError(dir); durable.IsReadError(err) {
+		return err
+	}
+
+	// List omits a record if it can read neither its index entry nor its header.
+	isListed := make(map[key]bool, len(listed))
+	for _, h := range listed {
+		isListed[s.table.keyOf(h)] = true
+	}
+	for _, r := range s.selectLive(shard) {
+		if isListed[r.key] {
+			continue
+		}
+		if f, err := s.openRecord(dir, r, os.O_RDONLY); err == nil {
+			f.Close()
+		} else if durable.IsReadError(err) {
+			return err
+		}
+	}
+	return nil
+}
+
 func (s *Store) selectLive(shard byte) []record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +85,7 @@ func (s *Store) OmitStored(dir durable.Dir, shard byte, hashes []block.Hash) (re
 func (s *Store) isWithinFile(dir durable.Dir, r record) bool {
 	s.mu.Lock()
 	p := s.packs[r.slot]
-	search, expected, isScanned := s.search, p.size, p.scanErr == nil
+	search, expected, isScanned := s.search, p.size, p.scanErr == nil || p.unread != nil
 	isComplete := p.lacking == 0 && p.completeIn == search
 	s.mu.Unlock()
 	if !isScanned || isComplete {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"hash/maphash"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -83,6 +84,9 @@ func (o Options) withDefaults() Options {
 	o.unsyncedPacksMax = cmp.Or(o.unsyncedPacksMax, unsyncedPacksMax)
 	o.rewriteStepSize = cmp.Or(o.rewriteStepSize, rewriteStepSize)
 	o.rewriteAtCloseMax = cmp.Or(o.rewriteAtCloseMax, rewriteAtCloseMax)
+	if o.newScanReader == nil {
+		o.newScanReader = func(f *os.File) io.ReaderAt { return f }
+	}
 	if o.IsHeld == nil {
 		o.IsHeld = func() bool { return false }
 	}
@@ -127,12 +131,18 @@ func listPacks(dir durable.Dir, path string) (packs []*pack, err error) {
 // rank orders packs by age, and is the same in every process. Numbers repeat only if two copies of a disk were merged.
 func (p *pack) rank() uint64 { return p.number<<24 | p.id>>40 }
 
-// rescanBackoff is the delay between attempts to open a pack with a bad inode.
+// rescanBackoff is the delay between attempts to scan a pack with a bad inode or unread pages.
 var rescanBackoff = rt.Backoff{Min: 2 * time.Second, Max: 10 * time.Minute}
 
 // hasBadInode reports whether damage has prevented the scan of a pack. Each access to such a file may keep the drive
 // in error recovery for seconds. The caller must hold Store.mu.
-func (p *pack) hasBadInode() bool { return isUnverifiable(p.scanErr) && !p.isGone }
+func (p *pack) hasBadInode() bool { return isUnverifiable(p.scanErr) && p.unread == nil && !p.isGone }
+
+// postponeRescan backs off after an attempt to scan a pack. The caller must hold Store.mu.
+func (p *pack) postponeRescan() {
+	p.rescanDelay = rescanBackoff.Next(p.rescanDelay)
+	p.rescanAt = time.Now().Add(p.rescanDelay)
+}
 
 // recentInodeError returns the error of a pack with a bad inode, until the next attempt to open it is due.
 func (s *Store) recentInodeError(p *pack) error {
@@ -144,11 +154,19 @@ func (s *Store) recentInodeError(p *pack) error {
 	return nil
 }
 
-// RetryScans reconciles the packs that could not be opened before, and now can. That may take as long as Open.
+// RetryScans reconciles the packs that could not be opened or read before, and now can. That may take as long as Open.
 func (s *Store) RetryScans(dir durable.Dir) error {
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
-	packs := s.selectPacks(func(p *pack) bool { return p.scanErr != nil && !time.Now().Before(p.rescanAt) })
+	isDue := func(p *pack) bool { return p.scanErr != nil && !time.Now().Before(p.rescanAt) }
+	hasNewRecords := false
+	for _, p := range s.selectPacks(func(p *pack) bool { return isDue(p) && p.unread != nil }) {
+		if s.rescanUnreadPages(dir, p) {
+			hasNewRecords = true
+		}
+	}
+
+	packs := s.selectPacks(func(p *pack) bool { return isDue(p) && p.unread == nil })
 	packs = slices.DeleteFunc(packs, func(p *pack) bool {
 		f, err := dir.Open(p.path)
 		if err == nil {
@@ -158,12 +176,11 @@ func (s *Store) RetryScans(dir durable.Dir) error {
 		defer s.mu.Unlock()
 		p.isGone = errors.Is(err, fs.ErrNotExist)
 		if err != nil && p.hasBadInode() {
-			p.rescanDelay = rescanBackoff.Next(p.rescanDelay)
-			p.rescanAt = time.Now().Add(p.rescanDelay)
+			p.postponeRescan()
 		}
 		return err != nil
 	})
-	if len(packs) == 0 {
+	if len(packs) == 0 && !hasNewRecords {
 		return nil
 	}
 	err := s.reconcilePacks(dir, packs)
@@ -215,7 +232,10 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	p.stamp = 0
 	p.isChanged = true
 	s.mu.Unlock()
-	defer s.setScanError(p, hideSecret(err)) // an earlier error holds until the records are in the table
+
+	// An earlier error holds until the records are in the table.
+	scan := scanResult{readErr: hideSecret(err)}
+	defer func() { s.setScanError(p, scan.readErr, scan.unread) }()
 
 	// One unreadable pack must not keep the disk from serving the others. Its live records stay in the table,
 	// since nothing shows that they are gone, and RetryScans tries again.
@@ -252,20 +272,20 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	s.opts.OnProgress()
 	spans := listDataSpans(f, stat.Size)
 	known = s.dropUnconfirmed(known, spans, stat.Size)
-	found, zeros, debris := scanPack(f, spans, known, s.opts.OnProgress)
-	s.addFound(p, f, stat.Size, found)
+	scan = scanPack(s.opts.newScanReader(f), p.name, spans, known, s.opts.OnProgress)
+	s.addFound(p, f, stat.Size, scan.found)
 
 	// A copy of a pack may have zeros in place of its holes, and punching them frees that space again. A file
 	// without any authentic record may be a renamed pack, whose headers depend on its old name. It is left
 	// alone.
-	if !s.opts.ReadOnly && len(known)+len(found) > 0 {
-		punchZeros(dir, p.path, stat, zeros, s.opts.OnProgress)
+	if !s.opts.ReadOnly && len(known)+len(scan.found) > 0 {
+		punchZeros(dir, p.path, stat, scan.zeros, s.opts.OnProgress)
 	}
 
-	// Pages outside all records may be the content of a block whose header is damaged.
-	if debris > 0 || stat.Size > offsetOf(pagesMax) {
+	// Pages outside all records may be the content of a block whose header is damaged or unreadable.
+	if scan.debris > 0 || scan.readErr != nil || stat.Size > offsetOf(pagesMax) {
 		s.opts.Warn("a pack has pages that belong to no record, and will be kept", "pack", maskSecret(p.path),
-			"pages", debris)
+			"pages", scan.debris, "read_error", scan.readErr)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		p.isSuspect = true
@@ -273,10 +293,11 @@ func (s *Store) reconcilePack(dir durable.Dir, p *pack, known []record) error {
 	return nil
 }
 
-func (s *Store) setScanError(p *pack, err error) {
+func (s *Store) setScanError(p *pack, err error, unread []span) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.scanErr = err
+	p.unread = unread
 }
 
 // ScanError returns an error while a pack that still exists has not been scanned. A block that Read does not find may

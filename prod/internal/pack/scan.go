@@ -4,8 +4,8 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"os"
-	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
@@ -36,12 +36,29 @@ type foundRecord struct {
 	page uint32
 }
 
-// scanPack returns the records that begin in spans, except for the known ones, which are sorted. It reads only their
-// headers. debris counts the pages outside all records that are unreadable or not zero, and zeros has the others.
-func scanPack(f *os.File, spans []span, known []record, onProgress func()) (
-	found []foundRecord, zeros []span, debris int,
-) {
-	name, raw := filepath.Base(f.Name()), make([]byte, PageSize)
+// scanResult holds the records that a scan has found, and classifies the pages outside all records.
+type scanResult struct {
+	found  []foundRecord
+	zeros  []span
+	debris int // the number of pages that are not zero
+
+	unread  []span // the pages that could not be read, any of which may begin a record
+	readErr error  // the error for one of them
+}
+
+// appendPage adds a page to sorted spans that end at or before it.
+func appendPage(spans []span, page uint32) []span {
+	if last := len(spans) - 1; last >= 0 && spans[last].to == page {
+		spans[last].to++
+		return spans
+	}
+	return append(spans, span{page, page + 1})
+}
+
+// scanPack finds the records that begin in spans, except for the known ones, which are sorted. It reads only their
+// headers. name is that of the pack.
+func scanPack(f io.ReaderAt, name string, spans []span, known []record, onProgress func()) (result scanResult) {
+	raw := make([]byte, PageSize)
 	page := uint32(0)
 	for _, data := range spans {
 		for page = max(page, data.from); page < data.to; {
@@ -54,23 +71,59 @@ func scanPack(f *os.File, spans []span, known []record, onProgress func()) (
 				onProgress()
 			}
 			if head, ok := parseHeader(raw[:n], name, page); ok {
-				found = append(found, foundRecord{head, page})
+				result.found = append(result.found, foundRecord{head, page})
 				page += head.pages()
 				continue
 			}
-			isUnreadable := err != nil && err != io.EOF
-			switch last := len(zeros) - 1; {
-			case isUnreadable || !isZero(raw[:n]):
-				debris++
-			case last >= 0 && zeros[last].to == page:
-				zeros[last].to++
+			switch {
+			case err != nil && err != io.EOF:
+				result.unread = appendPage(result.unread, page)
+				result.readErr = hideSecret(err)
+			case isZero(raw[:n]):
+				result.zeros = appendPage(result.zeros, page)
 			default:
-				zeros = append(zeros, span{page, page + 1})
+				result.debris++
 			}
 			page++
 		}
 	}
-	return found, zeros, debris
+	return result
+}
+
+// rescanUnreadPages scans the pages of a pack that an earlier scan could not read, and reports whether it has found
+// records. It leaves the known records alone, since they are in use.
+func (s *Store) rescanUnreadPages(dir durable.Dir, p *pack) (hasFound bool) {
+	s.mu.Lock()
+	unread := p.unread
+	p.postponeRescan()
+	s.mu.Unlock()
+
+	f, err := dir.Open(p.path)
+	s.mu.Lock()
+	p.isGone = errors.Is(err, fs.ErrNotExist)
+	s.mu.Unlock()
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	stat, err := statFile(f)
+	if err != nil {
+		return false
+	}
+
+	// Each failed read can take seconds, so one page decides whether the others are worth a try. It is a random one,
+	// because some of them may never recover.
+	reader := s.opts.newScanReader(f)
+	sample := unread[rand.N(len(unread))]
+	page := sample.from + rand.N(sample.to-sample.from)
+	if _, err := reader.ReadAt(make([]byte, PageSize), offsetOf(page)); err != nil && err != io.EOF {
+		return false
+	}
+
+	result := scanPack(reader, p.name, unread, nil, s.opts.OnProgress)
+	s.addFound(p, f, stat.Size, result.found)
+	s.setScanError(p, result.readErr, result.unread)
+	return len(result.found) > 0
 }
 
 // punchZeros restores the holes that a copy has filled. The content stays the same, so a failure only costs space.
@@ -159,7 +212,7 @@ func Locate(path string) (all []Location, err error) {
 			return nil, err
 		}
 		stat, err := statFile(f)
-		found, _, _ := scanPack(f, listDataSpans(f, stat.Size), nil, func() {})
+		found := scanPack(f, p.name, listDataSpans(f, stat.Size), nil, func() {}).found
 		if err := errors.Join(err, f.Close()); err != nil {
 			return nil, err
 		}

@@ -3,6 +3,7 @@ package pack
 import (
 	"bytes"
 	"hash/crc32"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -163,4 +164,49 @@ func TestScanReportsProgress(t *testing.T) {
 	if err != nil || steps < 20 {
 		t.Errorf("%d steps for 20 records: %v", steps, err)
 	}
+}
+
+// failingReader fails the reads of the pages for which isFailing holds.
+type failingReader struct {
+	io.ReaderAt
+	isFailing func(offset int64) bool
+}
+
+func (r failingReader) ReadAt(b []byte, offset int64) (int, error) {
+	if r.isFailing(offset) {
+		return 0, syscall.EIO
+	}
+	return r.ReaderAt.ReadAt(b, offset)
+}
+
+// A record whose header a scan cannot read does not count as absent, and appears without a restart once the drive
+// works. The other records of its pack are served meanwhile.
+func TestScanOutlastsReadErrors(t *testing.T) {
+	badOffset := int64(-1)
+	f := newFixture(t, Options{newScanReader: func(file *os.File) io.ReaderAt {
+		return failingReader{file, func(offset int64) bool { return offset == badOffset }}
+	}})
+	blocks := f.fill(3)
+	hidden, served := testHash(1), testHash(2)
+	badOffset = f.locate(hidden).Offset - HeaderSize
+	f.must(os.RemoveAll(f.indexPath()))
+	f.crash()
+
+	for range 2 {
+		f.must(f.RetryScans(byPath))
+		f.maintain()
+		if f.ScanError(byPath) == nil || f.CheckListing(byPath, hidden[0], f.List(byPath, hidden[0])) == nil {
+			t.Error("the block with the unreadable header counts as absent")
+		}
+		if f.read(served) == nil || len(f.OmitStored(byPath, served[0], []block.Hash{served})) > 0 {
+			t.Error("another block of the pack is missing")
+		}
+		f.restart()
+	}
+
+	badOffset = -1
+	f.must(f.RetryScans(byPath), f.ScanError(byPath))
+	f.expect(blocks)
+	f.restart()
+	f.expect(blocks)
 }
