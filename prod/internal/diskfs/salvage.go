@@ -1,8 +1,11 @@
 package diskfs
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"io"
+	"io/fs"
 	"iter"
 	"sync"
 
@@ -45,7 +48,11 @@ func NewBlockReader(root string, dataKey *encryption.Key) *BlockReader {
 func (r *BlockReader) Read(h block.Hash) ([]byte, error) {
 	packErr := r.openPacks()
 	if packErr == nil {
-		return r.disk.readBlock(context.Background(), h, nil)
+		data, err := r.disk.readBlock(context.Background(), h, nil)
+		if errors.Is(err, fs.ErrNotExist) {
+			err = cmp.Or(r.disk.PackScanError(), err) // the block may be in that pack
+		}
+		return data, err
 	}
 	if data, err := r.disk.readBlockFile(h, nil); err == nil {
 		return data, nil

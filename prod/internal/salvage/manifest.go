@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/core/store/object/model"
+	"granary/prod/internal/durable"
 )
 
 // ManifestName is the file in the destination that has one Entry per line, in JSON.
@@ -41,6 +42,8 @@ type Entry struct {
 	From   string `json:"from,omitempty"`
 	To     string `json:"to,omitempty"`
 	Reason string `json:"reason,omitempty"`
+	// ReadError is set if a disk has failed to read missing content, which a later attempt may therefore recover.
+	ReadError bool `json:"read_error,omitempty"`
 }
 
 // newEntry returns the entry of a version, on the assumption that its content can be read.
@@ -62,6 +65,7 @@ func newEntry(bucket string, v model.SalvagedVersion) Entry {
 
 // addMissing records an unreadable extent. The first one determines the reason.
 func (e *Entry) addMissing(x model.SalvagedExtent) {
+	e.ReadError = e.ReadError || durable.IsReadError(x.Err)
 	switch n := len(e.Missing); {
 	case n > 0 && e.Missing[n-1][1] == x.Offset:
 		e.Missing[n-1][1] += x.Size
@@ -89,6 +93,9 @@ func (d *destination) record(e Entry) error {
 		s.Encrypted++
 	case Gap:
 		s.Gaps++
+	}
+	if e.ReadError {
+		d.summary.ReadErrors++
 	}
 	encoder := json.NewEncoder(d.manifest)
 	encoder.SetEscapeHTML(false)

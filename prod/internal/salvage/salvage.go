@@ -32,6 +32,7 @@ import (
 	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 )
 
@@ -79,6 +80,8 @@ type Summary struct {
 	Lost      int64 `json:"lost"`
 	Encrypted int64 `json:"encrypted"`
 	Gaps      int64 `json:"gaps"`
+	// ReadErrors is the number of partial and lost objects that a disk has failed to read, and that may be intact.
+	ReadErrors int64 `json:"read_errors,omitempty"`
 	// Bytes is the size of the complete files.
 	Bytes int64 `json:"bytes"`
 	// K2VItems is the number of K2V items, which are not exported. It includes recently deleted ones.
@@ -178,6 +181,7 @@ func writeBucket(ctx context.Context, out *destination, name string, objects *mo
 			entry.Result, entry.Reason = Encrypted, err.Error()
 		case err != nil:
 			entry.Result, entry.Reason = Lost, err.Error()
+			entry.ReadError = durable.IsReadError(err)
 		default:
 			if err := out.writeObject(ctx, &entry, extents); err != nil {
 				return fmt.Errorf("write %q in bucket %s: %w", v.Key, name, err)
