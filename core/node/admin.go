@@ -11,7 +11,9 @@ import (
 	"granary/core/service/loss"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
+	"granary/core/store/block/repair"
 	"granary/core/store/object"
+	"slices"
 )
 
 // createAdminComponents creates the components behind the admin API: the alert worker, the health monitor, the
@@ -41,13 +43,18 @@ func (n *Node) reportSuspectedLoss(l object.SuspectedLoss) { n.losses.ReportSusp
 // listDataFaults returns this node's evidence of unreadable data. metadataFaults may be nil.
 func (n *Node) listDataFaults(metadataFaults func() int64) (health.DataFaults, error) {
 	unavailable, err := n.repair.CountUnavailableUpTo(1)
+	rowReadErrors, _ := n.tables.Repairer.CountReadErrors() // the node's own status reports the error
+	hasReadErrors := func(d repair.CorruptDisk) bool { return d.ReadErrors > 0 }
+	rowsAwaitDisk := n.tables.Repairer.CountRowsAwaitingDisk() > 0
 	return health.DataFaults{
 		BlocksUnavailable: unavailable > 0,
 		ObjectsLost:       n.losses.HasLostObjects(),
 		RowsLost:          n.tables.Repairer.CountLostRows() > 0,
-		RowsUnreadable:    n.tables.Repairer.HasRowsAwaitingRepair(),
+		RowsUnreadable:    n.tables.Repairer.HasRowsAwaitingRepair() || rowsAwaitDisk,
 		RowsUnsupported:   n.tables.Store.UnsupportedRowError() != nil,
 		MetadataDamaged:   metadataFaults != nil && metadataFaults() > 0,
+		DiskReadErrors:    rowReadErrors > 0 || slices.ContainsFunc(n.repair.CorruptDisks(), hasReadErrors),
+		RowsAwaitDisk:     rowsAwaitDisk,
 	}, err
 }
 

@@ -42,6 +42,9 @@ type CheckReport struct {
 	Faulty  int64    // total number of faults
 	// Unsupported counts the faults that are not damage, but intact records with an unknown format.
 	Unsupported int64 `json:"-"`
+	// ReadErrors counts the faults that are not damage, but failures of the disk to read a row. Further faults, such as
+	// a digest that does not match, may be mere consequences of them.
+	ReadErrors int64 `json:"-"`
 	// RowsMissing is set if rows have been lost, so that reads would wrongly report them as absent.
 	RowsMissing bool `json:"-"`
 	// DisposableFaults describes up to FaultsMax damaged records that a node can do without, such as the position of a
@@ -67,6 +70,9 @@ func (r *CheckReport) AddFault(format string, args ...any) {
 	if errors.Is(err, replica.ErrUnsupportedRow) || errors.Is(err, codec.ErrUnsupported) ||
 		errors.Is(err, codec.ErrVersion) {
 		r.Unsupported++
+	}
+	if errors.Is(err, codec.ErrReadFailed) {
+		r.ReadErrors++
 	}
 	r.Faulty++
 	if r.Faulty <= FaultsMax {

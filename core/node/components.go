@@ -65,6 +65,7 @@ func (n *Node) createComponents(c Config) error {
 		MayRecordSaving: func() bool { return n.cluster.RequireFeature(membership.FeatureCompressionSaving) == nil },
 		CodedSizeMin:    c.CodedSizeMin, TrimDelay: c.TrimDelay,
 		HandsOverBlocks:      func() bool { return n.cluster.RequireFeature(membership.FeatureFullNodes) == nil },
+		MayRecordReadErrors:  func() bool { return n.cluster.RequireFeature(membership.FeatureReadErrors) == nil },
 		MayRecordRepairState: func() bool { return n.cluster.RequireFeature(membership.FeatureRepairState) == nil },
 		KeepUnreferenced: func() bool {
 			isHeld := c.KeepUnreferenced != nil && c.KeepUnreferenced()

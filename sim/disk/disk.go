@@ -158,9 +158,9 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 	if err := d.simulateIO(len(data)); err != nil {
 		return dst, fmt.Errorf("read %s: %w", h, err)
 	}
-	if n.badSector {
+	if n.badSector || d.image.FailsReads {
 		d.env.Sometimes("disk: unreadable sector", true)
-		return dst, fmt.Errorf("read %s: %w: unreadable sector", h, block.ErrDisk)
+		return dst, fmt.Errorf("read %s: %w: unreadable sector", h, block.ErrReadFailed)
 	}
 	d.env.Count("disk_bytes_total", float64(len(data)), "operation", "read")
 	return append(dst, data...), nil

@@ -69,7 +69,7 @@ func (i *Image) FlipBit(h block.Hash, bit uint64) bool {
 	return true
 }
 
-// BreakSector makes every Read of the file under h fail with ErrDisk until the file is written again. It
+// BreakSector makes every Read of the file under h fail with ErrReadFailed until the file is written again. It
 // reports false if there is no file.
 func (i *Image) BreakSector(h block.Hash) bool {
 	n := i.lookupInode(h)

@@ -30,6 +30,8 @@ type Image struct {
 	Dead bool
 	// Unmounted makes every call for blocks fail with ErrDiskAbsent.
 	Unmounted bool
+	// FailsReads makes the Read of every file fail with ErrReadFailed, as a loose cable does. It damages nothing.
+	FailsReads bool
 	// Hung blocks every call, and Frozen every Write and Remove. The calls continue within HangInterval of the end.
 	Hung, Frozen bool
 	// ReadOnly makes Write and Remove fail with ErrDiskReadOnly, unless they have already changed the directory.

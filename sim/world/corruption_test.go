@@ -101,7 +101,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 
 // The status warns of rows that fail their checksum until they are repaired.
 func TestStatusWarnsOfUnreadableRows(t *testing.T) {
-	const warning = "fail their checksum"
+	const warning = "are unreadable"
 	w, c := newBucket(t, 1)
 	a := w.Machines[0]
 	c.expect(200, "PUT", "/photos/k", []byte("meow"))

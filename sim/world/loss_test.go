@@ -120,6 +120,7 @@ func (c *client) discardLost() (sum loss.DiscardResult) {
 	for cursor := ""; ; {
 		step := answerOf[loss.DiscardResult](c, "POST", "/v1/lost/discard", `{"yes":true,"cursor":"`+cursor+`"}`)
 		sum.Discarded, sum.Kept = sum.Discarded+step.Discarded, sum.Kept+step.Kept
+		sum.ReadErrors += step.ReadErrors
 		if cursor = step.Next; cursor == "" {
 			return sum
 		}

@@ -85,6 +85,9 @@ func (c *client) expectReport(r *verify.Report, want ...string) {
 	for _, n := range r.Nodes {
 		got = append(got, fmt.Sprintf("%.2s: %d damaged, %d missing, %d unanswered", n.Node, n.Damaged,
 			n.Missing, n.Unanswered))
+		if n.ReadErrors > 0 {
+			got[len(got)-1] += fmt.Sprintf(", %d with read errors", n.ReadErrors)
+		}
 	}
 	for _, o := range r.Worst {
 		got = append(got, fmt.Sprintf("%s: %d", o.Key, o.Copies))
@@ -120,7 +123,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 	}
 	c.expectReport(c.verify(`{"full":true}`),
 		"unreadable, 1 with 3 in 3, 2 with 2 in 2, 1 with 1 in 1, 1 with 0 in 0",
-		"a1: 2 damaged, 0 missing, 0 unanswered", "b1: 3 damaged, 0 missing, 0 unanswered",
+		"a1: 1 damaged, 0 missing, 0 unanswered, 1 with read errors", "b1: 3 damaged, 0 missing, 0 unanswered",
 		"c1: 2 damaged, 0 missing, 0 unanswered", "thrice: 0", "twice: 1", "a-small: 2", "once: 2")
 	s := answerOf[statusapi.Status](c.from(2), "GET", "/v1/status", "")
 	if s.Integrity.Degraded != 3 || !strings.Contains(fmt.Sprint(s.Warnings), "1 of the objects had") {

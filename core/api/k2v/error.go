@@ -30,6 +30,7 @@ var statusByCode = map[string]int{
 	"MarkerExpired": 410, "QuotaExceeded": 403,
 	"MethodNotAllowed": 405, "NoSuchBucket": 404, "NoSuchKey": 404, "NotAcceptable": 406, "NotModified": 304,
 	"OutcomeUnknown": 503, "ServiceUnavailable": 503, "SlowDown": 503, "InsufficientStorage": 507,
+	"DiskReadError": 503,
 }
 
 // errorKinds maps errors from lower layers to K2V error codes. The first match wins.
@@ -54,6 +55,7 @@ var errorKinds = []struct {
 	{limit.ErrRateExceeded, "SlowDown"},
 	{intake.ErrFull, "SlowDown"},
 	{rpc.ErrOverloaded, "SlowDown"},
+	{replica.ErrReadFailed, "DiskReadError"},
 	{quorum.ErrUnavailable, "ServiceUnavailable"},
 	{hlc.ErrDate, "ServiceUnavailable"},
 	{bucket.ErrRevoked, "AccessDenied"},

@@ -86,6 +86,9 @@ const FeatureJobSchedule Feature = 5
 // FeatureUsageBreakdown counts old versions apart from current objects, which gives a trash its own allowance.
 const FeatureUsageBreakdown Feature = 3
 
+// FeatureReadErrors lets nodes store their counts of read errors, and report them to each other.
+const FeatureReadErrors Feature = 6
+
 // FeatureRepairState indexes the block repair queue by object, and saves the position of the review of a node's blocks
 // after a layout change.
 const FeatureRepairState Feature = 5

@@ -10,6 +10,9 @@ var (
 	// ErrCorrupt means that the checksum or length of a stored value is wrong. The value must be treated as
 	// unreadable rather than absent, and be repaired from other replicas.
 	ErrCorrupt = errors.New("corrupt")
+	// ErrReadFailed means that the disk has returned an error instead of a stored value. Unlike ErrCorrupt, it is no
+	// evidence about the value, which may be intact and readable later.
+	ErrReadFailed = errors.New("disk read error")
 	// ErrVersion means that the value was written by a newer release of granary.
 	ErrVersion = errors.New("unknown version")
 	// ErrUnsupported means that the value has a key or an enum value that this release does not know.

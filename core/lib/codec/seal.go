@@ -83,7 +83,7 @@ func AppendSeal(dst []byte, kind Kind, version uint8, v any) ([]byte, error) {
 // Open verifies the checksum, kind and version of a value produced by Seal, and returns its version and its
 // undecoded CBOR payload. The payload aliases data.
 //
-// Errors, in the order checked: ErrLimit, ErrCorrupt, ErrKind, ErrVersion.
+// Errors, in the order checked: ErrLimit, ErrCorrupt or ErrReadFailed, ErrKind, ErrVersion.
 func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
 	openError := func(is error, format string, args ...any) (uint8, []byte, error) {
 		cause := fmt.Errorf(format, args...)
@@ -99,6 +99,9 @@ func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
 
 	body, want := data[:len(data)-checksumSize], binary.BigEndian.Uint32(data[len(data)-checksumSize:])
 	if have := crc32.Checksum(body, castagnoli); have != want {
+		if IsReadErrorPlaceholder(data) {
+			return 0, nil, &Error{Op: "open", Subject: kind.String(), Kind: ErrReadFailed}
+		}
 		return openError(ErrCorrupt, "checksum of %d bytes is %08x, stored checksum is %08x", len(body), have, want)
 	}
 	if got := Kind(body[0]); got != kind {

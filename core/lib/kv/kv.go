@@ -68,6 +68,9 @@ type Store interface {
 
 // Reader reads from a snapshot. Callers must not modify the returned slices or retain them after the
 // transaction.
+//
+// If the disk fails to read the value of a table row, an engine may return codec.NewReadErrorPlaceholder in its place
+// instead of failing. The next read of that key may succeed, even in the same transaction.
 type Reader interface {
 	// Get returns the value of key, or nil if the key is absent. An empty value is returned as a non-nil
 	// slice.

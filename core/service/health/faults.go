@@ -8,6 +8,10 @@ import (
 // featureDataFaults lets a node report its DataFaults to other nodes.
 const featureDataFaults membership.Feature = 4
 
+// ReadErrorRemedy is the beginning of all advice about read errors.
+const ReadErrorRemedy = "Check the disk's cable and power supply. If the errors continue, stop the node, copy the " +
+	"disk with ddrescue, and continue with the copy."
+
 // DataFaults is a node's evidence of unreadable data. Each field corresponds to a warning in its own status.
 type DataFaults struct {
 	BlocksUnavailable bool `cbor:"1,keyasint,omitempty"`
@@ -16,6 +20,11 @@ type DataFaults struct {
 	RowsUnreadable    bool `cbor:"4,keyasint,omitempty"`
 	RowsUnsupported   bool `cbor:"5,keyasint,omitempty"`
 	MetadataDamaged   bool `cbor:"6,keyasint,omitempty"`
+	// DiskReadErrors is set if a disk has failed to read rows or blocks since its last scrub without such an error.
+	DiskReadErrors bool `cbor:"7,keyasint,omitempty"`
+	// RowsAwaitDisk is set if rows can be neither read nor repaired because of read errors. RowsUnreadable is then set
+	// too, because this field and the previous one are sent only from feature level 6.
+	RowsAwaitDisk bool `cbor:"8,keyasint,omitempty"`
 }
 
 // DataFaults returns the faults that a node has reported.

@@ -226,6 +226,10 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 			return nil, err
 		}
 	}
+	if m.Cluster.RequireFeature(membership.FeatureReadErrors) != nil {
+		r.Faults.DiskReadErrors = false
+		r.Faults.RowsAwaitDisk = false
+	}
 
 	r.Paths, r.SharedKeys = m.indirectPaths(), m.listSharedKeys()
 	if m.Cluster.RequireFeature(featureLinkFailures) == nil {

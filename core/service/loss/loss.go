@@ -42,6 +42,8 @@ const (
 	Uncertain = "uncertain"
 	// Unavailable means that the data is waiting for its repair, or for an absent node or disk.
 	Unavailable = "unavailable"
+	// ReadError means that a disk fails to read a copy, which may be intact.
+	ReadError = "read-error"
 )
 
 // searchTasks is the number of blocks for which the members search their disks at the same time.
@@ -50,7 +52,7 @@ const searchTasks = 16
 // Entry identifies something that cannot be read.
 type Entry struct {
 	Kind  string `json:"kind"`  // object, item, upload, record or bucket
-	State string `json:"state"` // lost, uncertain or unavailable
+	State string `json:"state"` // lost, uncertain, unavailable or read-error
 	// Bucket is the name of the bucket, or its ID if the name is unknown. It is absent for a record.
 	Bucket string `json:"bucket,omitempty"`
 	// PartitionKey is set only for a K2V item, and Key is then its sort key.
@@ -97,7 +99,7 @@ func (inv *Inventory) List(ctx context.Context, text string) (Page, error) {
 		return inv.listObjects(ctx, *at.objects)
 	}
 
-	rows, next, err := inv.Tables.Repairer.ScanUnreadable(ctx, at.row, false)
+	rows, next, err := inv.Tables.Repairer.ScanUnreadable(ctx, at.row, repair.DiscardNothing)
 	if err != nil {
 		return Page{}, err
 	}
@@ -123,28 +125,34 @@ func (inv *Inventory) List(ctx context.Context, text string) (Page, error) {
 type DiscardResult struct {
 	// Discarded counts the rows that were removed, or replaced with an uncertain copy.
 	Discarded int `json:"discarded"`
-	// Kept counts the unreadable rows that are waiting for their repair, or for an absent node.
+	// Kept counts the unreadable rows that are waiting for their repair, an absent node or a disk with read errors.
 	Kept int `json:"kept"`
+	// ReadErrors is the part of Kept that a disk fails to read, and that no replica can repair.
+	ReadErrors int `json:"read_errors,omitempty"`
 	// Next is the cursor of the next step. It is absent after the last step.
 	Next string `json:"next,omitempty"`
 }
 
-// Discard discards this node's rows that are beyond repair, from a cursor on, for a few seconds. It ignores the object
+// Discard discards this node's rows that mode covers, from a cursor on, for a few seconds. It ignores the object
 // locks that they may hold. The last step also ends the warning about the lost objects that this node has found.
 //
 // Errors: as List. Some rows may have been discarded, and the call can be repeated.
-func (inv *Inventory) Discard(ctx context.Context, text string) (result DiscardResult, err error) {
+func (inv *Inventory) Discard(ctx context.Context, text string, mode repair.DiscardMode) (result DiscardResult,
+	err error) {
 	at, err := parseCursor(text)
 	if err != nil || at.objects != nil {
 		return result, ErrBadCursor
 	}
 
-	rows, next, err := inv.Tables.Repairer.ScanUnreadable(ctx, at.row, true)
+	rows, next, err := inv.Tables.Repairer.ScanUnreadable(ctx, at.row, mode)
 	for _, row := range rows {
-		if row.Loss == replica.NoLoss {
-			result.Kept++
-		} else {
+		if mode.Covers(row.Loss) {
 			result.Discarded++
+			continue
+		}
+		result.Kept++
+		if row.Loss == replica.ReadFailed {
+			result.ReadErrors++
 		}
 	}
 
@@ -170,7 +178,7 @@ func (inv *Inventory) describeRow(row repair.UnreadableRow) (e Entry, ok bool, e
 	if err != nil {
 		return e, false, err
 	}
-	e.State = [...]string{replica.NoLoss: Unavailable, replica.Uncertain: Uncertain, replica.Lost: Lost}[row.Loss]
+	e.State = stateOfRow(row)
 	id, name, _ := s.Describe()
 	if id == replica.K2VItem {
 		key, err := inv.Items.KeyOfRow(at)
@@ -192,6 +200,19 @@ func (inv *Inventory) describeRow(row repair.UnreadableRow) (e Entry, ok bool, e
 	}
 	e.Bucket, e.Key, e.Version = inv.nameOf(subject.Bucket), string(subject.Key), subject.Version
 	return e, true, nil
+}
+
+// stateOfRow returns the Entry.State of an unreadable row.
+func stateOfRow(row repair.UnreadableRow) string {
+	switch {
+	case row.HasReadError():
+		return ReadError
+	case row.Loss == replica.Uncertain:
+		return Uncertain
+	case row.Loss == replica.Lost:
+		return Lost
+	}
+	return Unavailable
 }
 
 // printableKey returns a sort key as it is if it is a name, and otherwise in hexadecimal.
@@ -226,15 +247,17 @@ func (inv *Inventory) listObjects(ctx context.Context, from verify.ScanPosition)
 	lost := make([]bool, len(found.Objects))
 	err = rt.Each(ctx, inv.Env, "search for block", searchTasks, len(lost), func(ctx context.Context, i int) error {
 		o := found.Objects[i]
-		lost[i] = !o.Unanswered && (o.Block == nil || inv.IsBlockLost(ctx, *o.Block))
+		lost[i] = !o.Unanswered && !o.ReadFailed && (o.Block == nil || inv.IsBlockLost(ctx, *o.Block))
 		return nil
 	})
 	for i, o := range found.Objects {
 		e := Entry{Kind: KindObject, State: Unavailable, Bucket: o.Bucket, Key: o.Key, Version: o.Version}
 		if lost[i] {
 			e.State = Lost
+		} else if o.ReadFailed {
+			e.State = ReadError
 		}
-		if !o.CorruptHere {
+		if !o.UnreadableHere {
 			page.Entries = append(page.Entries, e)
 		}
 	}

@@ -42,12 +42,19 @@ type inspectItemsResponse struct {
 // methodInspectItems asks a replica to read its copies of K2V items and report which writes they hold.
 var methodInspectItems = rpc.NewMethod[inspectItemsRequest, inspectItemsResponse]("verify.inspect_items", rpc.Bulk)
 
-func (v *Verifier) handleInspectItems(_ context.Context, _ rt.NodeID,
+func (v *Verifier) handleInspectItems(_ context.Context, from rt.NodeID,
 	req *inspectItemsRequest) (*inspectItemsResponse, error) {
 	if len(req.Ranges) > roundObjectsMax {
 		return nil, fmt.Errorf("%d ranges, at most %d: %w", len(req.Ranges), roundObjectsMax, rpc.ErrMalformed)
 	}
 	pages, err := v.Items.Inspect(req.Bucket, req.Ranges)
+	if !v.mayReportReadErrors(from) {
+		for _, page := range pages {
+			for i := range page.Copies {
+				page.Copies[i].ReadFailed = false
+			}
+		}
+	}
 	return &inspectItemsResponse{pages}, err
 }
 
@@ -226,6 +233,9 @@ func (item *inspectedItem) copyStates(v k2v.LiveValue) []copyResult {
 		switch c, answered := item.copies[node]; {
 		case !answered:
 			states[i].State = copyUnanswered
+		case c.ReadFailed:
+			states[i].State = copyUnanswered
+			states[i].ReadFailed = true
 		case c.Corrupt:
 			states[i].State = copyCorrupt
 		case c.SK != "" && c.Covers(v):
@@ -250,7 +260,8 @@ func (vf *verification) tallyItem(item *inspectedItem) {
 	}
 
 	worst := item.copyStates(k2v.LiveValue{}) // every readable copy covers the zero value
-	if len(item.values) == 0 && (count(worst, copyIntact) > 0 || count(worst, copyCorrupt) == 0) {
+	hasUnreadableCopy := count(worst, copyCorrupt) > 0 || hasReadError(worst)
+	if len(item.values) == 0 && (count(worst, copyIntact) > 0 || !hasUnreadableCopy) {
 		return
 	}
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/internal/store/object/inspect"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
@@ -69,14 +71,21 @@ type copyResult struct {
 	Position int `cbor:"4,keyasint,omitempty"`
 	// Outdated is set for an intact null version that may have displaced a later write.
 	Outdated bool `cbor:"5,keyasint,omitempty"`
+	// ReadFailed is set if the disk has returned a read error. State is then copyUnanswered, since nothing is known
+	// about the copy.
+	ReadFailed bool `cbor:"6,keyasint,omitempty"`
 
 	node rt.NodeID
+}
+
+func hasReadError(copies []copyResult) bool {
+	return slices.ContainsFunc(copies, func(c copyResult) bool { return c.ReadFailed })
 }
 
 // methodInspect asks a replica to read its copies of rows and blocks and report which are intact.
 var methodInspect = rpc.NewMethod[inspectRequest, inspectResponse]("verify.inspect", rpc.Bulk)
 
-func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectRequest) (*inspectResponse, error) {
+func (v *Verifier) handleInspect(ctx context.Context, from rt.NodeID, req *inspectRequest) (*inspectResponse, error) {
 	if len(req.Objects) > roundObjectsMax || len(req.Blocks) > roundBlocksMax {
 		return nil, fmt.Errorf("%d objects and %d blocks, at most %d and %d: %w", len(req.Objects),
 			len(req.Blocks), roundObjectsMax, roundBlocksMax, rpc.ErrMalformed)
@@ -86,6 +95,7 @@ func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectR
 		q.Max = min(q.Max, roundBlocksMax)
 		content, err := v.Inspector.InspectVersion(req.Bucket, q)
 		result := copyResult{State: copyStateFromError(err), Content: content}
+		result.ReadFailed = errors.Is(err, codec.ErrReadFailed)
 		if err == nil && q.Version == object.NullVersion {
 			result.Outdated = v.Inspector.MayHaveLostNullVersion(req.Bucket, q.Key)
 		}
@@ -94,13 +104,24 @@ func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectR
 	for _, h := range req.Blocks {
 		resp.Copies = append(resp.Copies, v.inspectBlock(ctx, h))
 	}
+	if !v.mayReportReadErrors(from) {
+		for i := range resp.Copies {
+			resp.Copies[i].ReadFailed = false
+		}
+	}
 	return resp, ctx.Err()
+}
+
+// mayReportReadErrors reports whether a node understands the ReadFailed fields of a response.
+func (v *Verifier) mayReportReadErrors(to rt.NodeID) bool {
+	return to == v.Env.Self() || v.Cluster.RequireFeature(membership.FeatureReadErrors) == nil
 }
 
 // inspectBlock reads this node's copy or fragment of a block.
 func (v *Verifier) inspectBlock(ctx context.Context, h block.Hash) copyResult {
 	if err := v.Blocks.Local.VerifyLocalCopy(ctx, h); err != nil {
-		return copyResult{State: copyStateFromError(err)}
+		state := copyStateFromError(err)
+		return copyResult{State: state, ReadFailed: state == copyUnanswered && errors.Is(err, block.ErrReadFailed)}
 	}
 	held, present, err := v.Blocks.Local.Index.Holding(h)
 	if err == nil && !present {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/internal/store/object/inspect"
 	"granary/core/layout"
 	"granary/core/lib/rpc"
@@ -190,7 +191,7 @@ func (vf *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 	o.redundancy = o.redundancy.limitedBy(Redundancy{Copies: distinct, Zones: len(zones), Needed: needed})
 	for _, c := range copies {
 		// during a migration, the extra replicas need not have a copy
-		if c.State == copyIntact || (c.State != copyCorrupt && n >= vf.Report.Replicas) {
+		if c.State == copyIntact || (c.State != copyCorrupt && !c.ReadFailed && n >= vf.Report.Replicas) {
 			continue
 		}
 		switch faults := vf.Report.faultsEntryFor(vf.Cluster.Describe(c.node)); c.State {
@@ -199,7 +200,11 @@ func (vf *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 		case copyMissing, copyReplaced:
 			faults.Missing++
 		default:
-			faults.Unanswered++
+			if c.ReadFailed && vf.Cluster.RequireFeature(membership.FeatureReadErrors) == nil {
+				faults.ReadErrors++
+			} else {
+				faults.Unanswered++
+			}
 		}
 	}
 }

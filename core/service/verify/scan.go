@@ -21,11 +21,13 @@ const (
 // UnreadableObject is a version of which some part has no intact copy on the nodes that responded.
 type UnreadableObject struct {
 	Bucket, Key, Version string
-	// Block is the first such block, or nil if the version's rows are affected. Only in that case are the other
+	// ReadFailed is set if a disk has returned a read error for a copy of that part.
+	ReadFailed bool
+	// Block is the first such block, or nil if the version's rows are affected. Only in that case are the next
 	// fields set.
 	Block *block.Hash
-	// Unanswered is set if a replica did not respond, and CorruptHere if this node has a corrupt copy.
-	Unanswered, CorruptHere bool
+	// Unanswered is set if a replica did not respond, and UnreadableHere if this node has an unreadable copy.
+	Unanswered, UnreadableHere bool
 }
 
 // UnlistedBucket is a bucket whose objects could not all be examined.
@@ -121,12 +123,13 @@ func (vf *verification) noteLoss(o *pendingObject, h *block.Hash, copies []copyR
 		return
 	}
 	o.firstLoss = &UnreadableObject{Bucket: vf.At.Name, Key: string(o.Key), Version: o.Version, Block: h}
+	o.firstLoss.ReadFailed = hasReadError(copies)
 	if h == nil {
 		o.firstLoss.Unanswered = slices.ContainsFunc(copies, func(c copyResult) bool {
 			return c.State == copyUnanswered
 		})
-		o.firstLoss.CorruptHere = slices.ContainsFunc(copies, func(c copyResult) bool {
-			return c.State == copyCorrupt && c.node == vf.Env.Self()
+		o.firstLoss.UnreadableHere = slices.ContainsFunc(copies, func(c copyResult) bool {
+			return (c.State == copyCorrupt || c.ReadFailed) && c.node == vf.Env.Self()
 		})
 	}
 }

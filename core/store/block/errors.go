@@ -15,6 +15,9 @@ var (
 	ErrNotFound = rpc.RegisterError("block.not_found", local.ErrNotFound)
 	// ErrDiskFull means that a node has no space for a block. It shares the code of full tables.
 	ErrDiskFull = local.ErrDiskFull
+	// ErrReadFailed means that a disk has returned an error instead of a block, which may be intact. It also matches
+	// ErrDisk.
+	ErrReadFailed = rpc.RegisterError("block.read_failed", local.ErrReadFailed)
 	// ErrDisk means that a disk operation failed.
 	ErrDisk = rpc.RegisterError("block.disk", local.ErrDisk)
 	// ErrDiskReadOnly means that a disk can be read but not changed. It shares the code of ErrDisk.

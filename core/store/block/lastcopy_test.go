@@ -45,7 +45,7 @@ func TestLastCopySurvives(t *testing.T) {
 	testtier.SkipSlow(t)
 	files := []string{"none", "intact", "corrupt"}
 	for n := range len(files) * len(files) {
-		for _, fault := range []string{"none", "offline", "unsearched"} {
+		for _, fault := range []string{"none", "offline", "unsearched", "read errors"} {
 			for _, event := range []string{"mark lost", "refused write", "check"} {
 				for _, isRecorded := range []bool{false, true} {
 					tc := lastCopyCase{[2]string{files[n/len(files)], files[n%len(files)]}, fault, isRecorded, event}
@@ -78,6 +78,7 @@ func (tc lastCopyCase) run(t *testing.T) {
 		return err
 	})
 	a.more[0].Dead = tc.fault == "offline"
+	a.more[0].FailsReads = tc.fault == "read errors"
 	if tc.fault == "unsearched" {
 		a.replaceSecondDisk(unsearchedDisk{a.store.Local.MemberDisks()[1].Disk})
 	}
@@ -86,7 +87,8 @@ func (tc lastCopyCase) run(t *testing.T) {
 	switch tc.event {
 	case "mark lost":
 		// A presence record prevents the first attempt, even if it is wrong.
-		mayHaveCopy := hasCopy || tc.fault != "none"
+		hidesNothing := tc.fault == "none" || (tc.fault == "read errors" && tc.files[1] == "none")
+		mayHaveCopy := hasCopy || !hidesNothing
 		if err := a.markLost(h); (err == nil && mayHaveCopy) || (err != nil && !mayHaveCopy && !tc.isRecorded) {
 			t.Errorf("marking the block lost returned %v", err)
 		}
@@ -126,4 +128,34 @@ func TestRepairAdoptsUnrecordedLastCopy(t *testing.T) {
 		c.Run(10 * time.Minute)
 		c.wantFiles("after the repair", "copy copy copy")
 	}, "block: repair ignores unrecorded files")
+}
+
+// A copy with a read error gives way neither to the fragment of an upload, nor to one on another disk.
+func TestFragmentSparesCopyWithReadError(t *testing.T) {
+	runCodedStory(t, 3, func(c *codedCluster) {
+		a := c.nodes[0]
+		a.crash()
+		a.more = []*disk.Image{disk.NewImage()}
+		a.boot()
+		c.Run(time.Second)
+		c.pause(repair.ScrubJob)
+		c.pause(repair.ResyncJob)
+		c.place(0, c.fullCopy(), refOf(1))
+		failing, other := a.disk, 1
+		if failing.Peek(c.hash) == nil {
+			failing, other = a.more[0], 0
+		}
+		failing.FailsReads = true
+
+		fragment := c.fragment(2, 0)
+		a.must(func(ctx context.Context, s *testStore) error {
+			return errors.Join(s.Local.MemberDisks()[other].Disk.Write(ctx, c.hash, fragment),
+				s.Local.Reconcile(ctx, c.hash), s.Local.MemberDisks()[other].Disk.Remove(ctx, c.hash))
+		})
+		err := a.do(func(ctx context.Context, s *testStore) error {
+			return s.putLocal(ctx, c.hash, fragment, codedRef(2), c.View.Plan())
+		})
+		c.check(errors.Is(err, block.ErrReadFailed), "the upload of a fragment returned %v", err)
+		c.check(bytes.Equal(failing.Peek(c.hash), c.fullCopy()), "the last copy is gone")
+	})
 }

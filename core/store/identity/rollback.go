@@ -2,6 +2,7 @@ package identity
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -31,6 +32,12 @@ func (s *Store) EndSessionsAfterRollback(ctx context.Context) error {
 	var users []namedRow
 	start, end := KindUser.keyRange()
 	err := s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		// After a read error, however, the row may return with all its sessions.
+		for _, id := range s.rows.keys.SortKeys(r, start, end) {
+			if _, _, err := s.rows.keys.GetRow(r, id); errors.Is(err, replica.ErrReadFailed) {
+				return err
+			}
+		}
 		return s.rows.keys.ScanReadable(r, start, end, func(id []byte, row keyRow) bool {
 			if row.State.Value.Live {
 				users = append(users, namedRow{KeyID(id), row})

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"granary/core/layout"
+	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
@@ -36,10 +37,12 @@ type InspectPage struct {
 // ItemCopy describes a replica's copy of an item, without the content of its values.
 type ItemCopy struct {
 	SK string `cbor:"1,keyasint"`
-	// Corrupt is set if the row fails its checksum. Seen and Live are then empty.
+	// Corrupt is set if the row is unreadable. Seen and Live are then empty.
 	Corrupt bool         `cbor:"2,keyasint,omitempty"`
 	Seen    crdt.Context `cbor:"3,keyasint,omitempty"` // the writes that the copy holds or has superseded
 	Live    []LiveValue  `cbor:"4,keyasint,omitempty"`
+	// ReadFailed is set in addition to Corrupt if the cause is a read error, so that the row may be intact.
+	ReadFailed bool `cbor:"5,keyasint,omitempty"`
 }
 
 // LiveValue identifies a value other than a deletion.
@@ -142,7 +145,7 @@ func (s *Store) inspectItem(pk []byte, sk string) (c ItemCopy, ok bool, err erro
 		return err
 	})
 	if errors.Is(err, replica.ErrUnreadable) {
-		return ItemCopy{SK: sk, Corrupt: true}, true, nil
+		return ItemCopy{SK: sk, Corrupt: true, ReadFailed: errors.Is(err, codec.ErrReadFailed)}, true, nil
 	}
 	return c, ok, err
 }

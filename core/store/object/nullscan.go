@@ -99,7 +99,7 @@ func (n *nullVersionScan) scanPage(t replica.Table[model.ObjectRow], from []byte
 	})
 
 	// The scan waits for the repair of a corrupt row, unless that has failed.
-	if key, loss := replica.UnreadableRow(err); loss != replica.NoLoss {
+	if key, loss := replica.UnreadableRow(err); loss.IsBeyondRepair() {
 		next, err = append(bytes.Clone(key), 0), nil
 	}
 	if err != nil {

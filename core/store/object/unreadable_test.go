@@ -14,6 +14,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
+	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
@@ -344,7 +345,7 @@ func (c *testCluster) corruptFirstReference() {
 func (c *testCluster) discardLostRows() {
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, _ *Store) error {
-			_, _, err := n.tables.Repairer.ScanUnreadable(ctx, nil, true)
+			_, _, err := n.tables.Repairer.ScanUnreadable(ctx, nil, repair.DiscardLost)
 			return err
 		})
 	}

@@ -143,7 +143,8 @@ func New(c Config) *Tables {
 		IsAnyCongested:    throttle.isAnyCongested})
 	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
 		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group,
-		IsConfirmedBy: c.IsConfirmedBy})
+		IsConfirmedBy:       c.IsConfirmedBy,
+		MayRecordReadErrors: func() bool { return c.HasFeature(membership.FeatureReadErrors) }})
 	t := &Tables{Store: rows, Repairer: repairer, env: c.Env, store: rows.KV(), clock: c.Clock,
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, jobs: c.Jobs,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),

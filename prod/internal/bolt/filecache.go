@@ -39,7 +39,7 @@ func newValueFileCache(storeDir durable.Dir, storePath string) *valueFileCache {
 
 // readValue reads and verifies the value of key. buf must have the size of the entry.
 //
-// Errors: errValueDamaged. Any other error is no evidence of damage, and must not start a repair.
+// Errors: errValueDamaged. Any other error, including a read error, is no evidence of damage.
 func (c *valueFileCache) readValue(buf, key []byte, ref valueRef) ([]byte, error) {
 	const pause = 10 * time.Millisecond
 	for waited := time.Duration(0); ; {
@@ -63,6 +63,9 @@ func (c *valueFileCache) readValue(buf, key []byte, ref valueRef) ([]byte, error
 			c.closeAll()
 			time.Sleep(pause)
 			continue
+		case durable.IsReadError(err):
+			c.closeFile(ref.file) // a stale descriptor would keep failing after the drive has recovered
+			return nil, err
 		case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.ENOMEM):
 			return nil, err
 		}
@@ -104,6 +107,12 @@ func (c *valueFileCache) closeLocked(id fileID) {
 	}
 }
 
+func (c *valueFileCache) closeFile(id fileID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closeLocked(id)
+}
+
 func (c *valueFileCache) closeAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,8 +137,6 @@ func (c *valueFileCache) closeVanishedFiles() (found bool) {
 
 // removeFile deletes a value file that no reader needs. It ignores a missing file.
 func (c *valueFileCache) removeFile(id fileID) error {
-	c.mu.Lock()
-	c.closeLocked(id)
-	c.mu.Unlock()
+	c.closeFile(id)
 	return c.storeDir.RemoveAll(id.pathIn(c.dir))
 }

@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keysum"
 	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/durable"
 )
 
 // scanTree calls f for every record of the tree, in file order and with its value in the stored form. It verifies the
@@ -91,7 +92,13 @@ func newCheckReader(t treeFile, pending pendingWrites, files *valueFileCache, op
 	// Some checks skip through the whole store with short scans, which profit from readahead like one long scan.
 	tree := &verifyingReader{bucket: t.tx.Bucket(bucketName), readahead: r.readahead, seekWeight: sampleRecords / 4}
 	r.decodingReader = decodingReader{base: pending.overlayOn(interruptibleReader{tree, t.interrupt}),
-		key: opts.valueKey(), files: files, onError: func(error) {}}
+		key: opts.valueKey(), files: files}
+	r.onError = func(err error) {
+		// A check of the value files has no verdict without them, and must not declare an intact snapshot damaged.
+		if durable.IsReadError(err) && !r.skipReferences {
+			panic(interruption{err})
+		}
+	}
 	return r
 }
 
@@ -235,6 +242,9 @@ func (s *Store) verifyValueFiles(ctx context.Context, last lastReferences, opts 
 			err = s.verifyValueFile(content, last[id], opts.CheckValue)
 		}
 		if err != nil && s.isReferenced(id) { // otherwise it has been removed meanwhile
+			if durable.IsReadError(err) {
+				return err
+			}
 			return fmt.Errorf("%w: value file %016x: %w", ErrRecordsLost, id, err)
 		}
 		if opts.Pace != nil {

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"sync"
 
+	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
 	"granary/core/store/table/rowkey"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 )
 
@@ -45,7 +47,8 @@ const chunkSize = 128 << 10
 var chunkPool = sync.Pool{New: func() any { return new([chunkSize]byte) }}
 
 // decodingReader is a kv.Reader that follows the references and decrypts the values of an underlying reader. A
-// corrupt or missing value reads as zeros, which the row's own checksum detects.
+// corrupt or missing value reads as zeros, which the row's own checksum detects. After a read error, it
+// returns the placeholder of package codec instead.
 type decodingReader struct {
 	base    kv.Reader
 	key     *encryption.Key // nil if encryption is disabled
@@ -93,6 +96,9 @@ func (r *decodingReader) decodeValue(key, stored []byte) (value []byte) {
 		var err error
 		if value, err = r.files.readValue(r.allocBuffer(int(ref.entrySize(key))), key, ref); err != nil {
 			r.onError(err)
+			if durable.IsReadError(err) {
+				return codec.NewReadErrorPlaceholder(int(ref.length))
+			}
 			value = make([]byte, ref.length)
 		}
 	} else {

@@ -85,7 +85,7 @@ func (st *Storage) packWarnings() (list health.Warnings) {
 				Title:   fmt.Sprintf("a pack on the disk at %s is unreadable", m.Name),
 				Cause: fmt.Sprintf("A pack is a file that holds many blocks. They are fetched from other "+
 					"replicas, if there are any, and older packs are not compacted. The error was: %v.", err),
-				Remedy: "Either stop the node and repair the file system, or replace the disk.",
+				Remedy: health.ReadErrorRemedy + " If the disk is sound, stop the node and repair the file system.",
 			})
 		}
 

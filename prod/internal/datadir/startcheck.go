@@ -43,7 +43,7 @@ func (st *Storage) checkMetadataAtStart(ctx context.Context) error {
 	}
 
 	st.log.Error("the metadata store has faults: see granary status", "damaged", st.metadataFaults.Load(),
-		"unsupported", report.Unsupported)
+		"unsupported", report.Unsupported, "read_errors", report.ReadErrors)
 	st.node.Tables().Repairer.StartScrub()
 	tasks.Go("metadata check", func(ctx context.Context) error {
 		for st.metadataFaults.Load() > 0 && st.env.Sleep(ctx, st.dir.tuning.RecheckInterval) == nil {
@@ -58,9 +58,17 @@ func (st *Storage) checkMetadataAtStart(ctx context.Context) error {
 
 // checkMetadata checks a snapshot of the metadata store and records the number of faults for the status.
 func (st *Storage) checkMetadata(ctx context.Context) (report *node.CheckReport, err error) {
+	earlierReadErrors, _ := st.node.Tables().Repairer.CountReadErrors() // the view fails in the same way
 	err = st.kv.View(func(r kv.Reader) (err error) {
 		if report, err = (node.OfflineChecker{Env: st.env, KV: r}).Check(ctx); err != nil {
 			return fmt.Errorf("check the metadata store: %w", err)
+		}
+
+		// Digests and indexes cannot be judged until the rows are readable again, and have been scrubbed. The scrub
+		// also reports any rows that really are corrupt.
+		hasReadErrors := report.ReadErrors > 0 || earlierReadErrors > 0
+		if hasReadErrors && !report.LocalStateDamaged {
+			return nil
 		}
 		st.metadataFaults.Store(report.Faulty - report.Unsupported)
 		return nil

@@ -377,6 +377,10 @@ func (d *Disk) CheckReadPermission() error {
 // classifyReadError classifies an error from reading a block. A missing file means block.ErrNotFound only if the disk
 // is still mounted.
 func (d *Disk) classifyReadError(err error) error {
+	if durable.IsReadError(err) {
+		d.env.Count("disk_read_errors_total", 1, "data", "blocks")
+		return d.explainIOError(fmt.Errorf("%w: %w", block.ErrReadFailed, err))
+	}
 	if !errors.Is(err, os.ErrNotExist) {
 		return d.explainIOError(wrapDiskError(err))
 	}
@@ -423,6 +427,9 @@ func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	}
 	defer func() { <-d.reads }()
 	records := d.packs.List(byPath, shard)
+	if err := d.packs.CheckListing(byPath, shard, records); err != nil {
+		return nil, fmt.Errorf("list blocks: %w: %w", local.ErrUnsearched, err)
+	}
 	files, err := d.listFiles(shard)
 	if err != nil {
 		return nil, err

@@ -304,5 +304,5 @@ func LocateBlocks(root string) (all []pack.Location, err error) {
 // TakeLoss reports whether a pack has been found deleted or truncated since the last call. It needs no I/O.
 func (d *Disk) TakeLoss() bool { return d.packs.TakeLoss() }
 
-// PackScanError returns an error that names a pack which could not be opened for a scan, or nil if there is none.
+// PackScanError returns an error that names a pack which could not be scanned completely, or nil if there is none.
 func (d *Disk) PackScanError() error { return d.packs.ScanError(byPath) }

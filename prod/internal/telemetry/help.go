@@ -40,6 +40,7 @@ var helpTexts = map[string]string{
 
 	"disk_bytes_total":        "Bytes read from and written to the block disks.",
 	"disk_failed_syncs_total": "Number of failed fsync calls on the block disks.",
+	"disk_read_errors_total":  "Number of reads of blocks or metadata for which a disk returned an error.",
 	"disk_failures_total":     "Number of block disks taken out of service.",
 	"disk_sync_seconds":       "Duration of fsync calls on the block disks.",
 

@@ -66,6 +66,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found corrupt data and is repairing it from other nodes: check the disk."
+      - alert: GranaryDiskReadErrors
+        expr: granary_disk_read_errors_total > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk on {{ $labels.instance }} has failed reads: check its cable, and copy it if that recurs."
       - alert: GranaryClockOffset
         expr: abs(granary_clock_offset_seconds) > 1
         for: 5m

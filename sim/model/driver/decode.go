@@ -53,7 +53,8 @@ func (d *Driver) exchange(id, node int, m Message) (reply Reply, outcome checker
 // it adds the message to the code.
 func classify(status int, code, message string) (checker.Outcome, string) {
 	switch code {
-	case "ServiceUnavailable", "SlowDown", "OperationAborted", "RequestTimeTooSkewed", "RequestTimeout", model.Conflict:
+	case "ServiceUnavailable", "SlowDown", "OperationAborted", "RequestTimeTooSkewed", "RequestTimeout", model.Conflict,
+		"DiskReadError":
 		return checker.Refused, code + ": " + message
 	}
 	if status >= 500 || code == "OutcomeUnknown" || code == "InternalError" {

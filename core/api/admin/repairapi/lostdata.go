@@ -6,6 +6,7 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/service/loss"
+	"granary/core/store/table/repair"
 )
 
 // LostDataQuery selects a page of the lost data.
@@ -18,6 +19,8 @@ type DiscardLostRequest struct {
 	Cursor string `json:"cursor,omitempty"` // value of next in the previous response
 	// Yes confirms that the rows are given up, together with any object locks that they hold.
 	Yes bool `json:"yes"`
+	// DespiteReadErrors also gives up the rows that a disk fails to read, although they may be intact.
+	DespiteReadErrors bool `json:"despite_read_errors,omitempty"`
 }
 
 // ListLostData serves GET /v1/lost.
@@ -41,7 +44,12 @@ func (h *Handler) DiscardLostRows(r route.Request, in DiscardLostRequest) (resul
 		e.Hint = "granary lost list shows what is lost; first copy back any damaged file that a snapshot has"
 		return result, e
 	}
-	result, err = h.Losses.Discard(r.Ctx, in.Cursor)
+
+	mode := repair.DiscardLost
+	if in.DespiteReadErrors {
+		mode = repair.DiscardDespiteReadErrors
+	}
+	result, err = h.Losses.Discard(r.Ctx, in.Cursor, mode)
 	return result, explainBadCursor(err)
 }
 

@@ -48,6 +48,8 @@ type ScrubDisk struct {
 	Adopted int64  `json:"adopted"` // unknown files that were needed, and recorded as present
 	Moved   int64  `json:"moved"`   // blocks moved to another disk
 	Failed  string `json:"failed,omitempty"`
+	// ReadErrors counts the blocks that the disk has failed to read. Below feature level 6, they count as corrupt.
+	ReadErrors int64 `json:"read_errors,omitempty"`
 }
 
 // GetScrubStatus serves GET /v1/scrub.
@@ -81,8 +83,10 @@ func scrubPassOf(p repair.ScrubPass) *ScrubPass {
 		out.Ended = &ended
 	}
 	for _, d := range p.Disks {
-		out.Disks = append(out.Disks, ScrubDisk{Name: d.Name, Checked: d.Checked, Bytes: d.Bytes, Corrupt: d.Bad,
-			Unknown: d.Unknown, Removed: d.Removed, Adopted: d.Adopted, Moved: d.Moved, Failed: d.Failed})
+		out.Disks = append(out.Disks, ScrubDisk{Name: d.Name, Checked: d.Checked, Bytes: d.Bytes,
+			Corrupt:    d.Bad - d.ReadErrors,
+			ReadErrors: d.ReadErrors,
+			Unknown:    d.Unknown, Removed: d.Removed, Adopted: d.Adopted, Moved: d.Moved, Failed: d.Failed})
 	}
 	return out
 }

@@ -26,6 +26,7 @@ import (
 	"granary/core/service/alert"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
+	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/table"
@@ -169,6 +170,8 @@ var errorKinds = []struct {
 	{membership.ErrOtherDate, http.StatusConflict, "date_mismatch", "give today's date in UTC, or correct the clocks"},
 	{membership.ErrNotReady, http.StatusServiceUnavailable, "not_ready", "see granary status"},
 	{membership.ErrNoLayout, http.StatusServiceUnavailable, "not_ready", "see granary status"},
+	{replica.ErrReadFailed, http.StatusServiceUnavailable, "disk_read_error", "see granary status"},
+	{block.ErrReadFailed, http.StatusServiceUnavailable, "disk_read_error", "see granary status"},
 	{quorum.ErrUnavailable, http.StatusServiceUnavailable, "unavailable",
 		"see granary status for offline nodes"},
 	// The errors of a single peer come after those of a quorum, which wrap them.

@@ -15,12 +15,13 @@ var (
 	// criticalKinds lists the warnings that are always critical. Disks precede lost data, because the operator should
 	// try to bring a disk back before giving anything up.
 	criticalKinds = slices.Concat(diskFaultKinds, []string{"disk-unlisted", "disk-out-of-inodes", "disk-full",
+		"rows-read-errors",
 		"pack-unreadable", "metadata-damaged", "rows-lost", "blocks-unavailable", "objects-unreadable",
 		"replicas-deadlocked", "replicas-merging", "restore-unfinished", "partitions-unavailable", "no-quorum",
 		"node-key-shared", "future-timestamps", "rows-unsupported", "document-unsupported"})
 
 	// rankedKinds orders the warnings of one severity. Any other kind, such as a risky setting, follows these.
-	rankedKinds = slices.Concat([]string{"node-offline"}, criticalKinds, []string{"request-delayed",
+	rankedKinds = slices.Concat([]string{"node-offline", "disk-read-errors"}, criticalKinds, []string{"request-delayed",
 		"date-unconfirmed", "transfers-failing", "anti-entropy-failing", "partitions-at-risk", "rows-unreadable",
 		"disk-corruption", "metadata-corruption", "node-nearly-full", "disk-nearly-full", "backup-bucket-shrunk",
 		"backup-damaged", "backup-failed", "backup-job-failed", "backup-overdue", "backup-missing"})
@@ -67,6 +68,12 @@ var symptomRules = []symptomRule{
 	{[]string{"node-offline"}, partitionKinds, nil, copyTitle},
 	{[]string{"node-offline"}, []string{"no-quorum", "gc-stalled", "store-unconfirmed"}, nil, copyTitle | copyCause},
 	{partitionKinds, []string{"partitions-at-risk", "node-syncing"}, nil, copyTitle},
+
+	// Read errors, whose advice must come before any advice to replace or delete objects.
+	{[]string{"rows-read-errors", "disk-read-errors"}, []string{"rows-unreadable"}, haveSameNode, copyTitle},
+	{[]string{"rows-read-errors"}, []string{"disk-read-errors"}, haveSameNode, copyTitle},
+	{[]string{"rows-read-errors", "disk-read-errors"}, []string{"blocks-unavailable", "objects-unreadable"}, nil,
+		copyTitle | copyRemedy},
 
 	// Damaged data.
 	{[]string{"blocks-unavailable", "objects-unreadable"}, []string{"objects-unreadable"}, nil,

@@ -31,9 +31,9 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 		if s := j.State(); s.Total > s.Done {
 			list.Add(health.Warning{
 				Kind:  "rows-unreadable",
-				Title: fmt.Sprintf("%d metadata rows of this node fail their checksum", s.Total-s.Done),
-				Cause: "The disk has returned damaged data. The rows will be repaired if an intact replica " +
-					"exists.",
+				Title: fmt.Sprintf("%d metadata rows of this node are unreadable", s.Total-s.Done),
+				Cause: "The disk has returned damaged data or read errors. The rows will be repaired if an " +
+					"intact replica exists.",
 				Remedy: "Check the disk and its cable.",
 			})
 		}
@@ -94,11 +94,12 @@ const corruptionCause = "The data did not match its checksum, so the disk may be
 func (h *Handler) scrubWarnings() (list health.Warnings) {
 	const remedy = "Check the disk and its cable, and replace the disk if this recurs. To clear this warning, " +
 		"run `granary scrub start` on this node."
+	list = h.readErrorWarnings()
 	for _, d := range h.Blocks.CorruptDisks() {
-		disk := "the data disk of this node"
-		if d.Name != "" {
-			disk = "the disk at " + d.Name
+		if d.Blocks == 0 {
+			continue
 		}
+		disk := describeBlockDisk(d.Name)
 		list.Add(health.Warning{
 			Kind:    "disk-corruption",
 			Subject: d.Name,

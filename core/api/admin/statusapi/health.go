@@ -84,7 +84,10 @@ func summarizeHealth(s Status, facts healthFacts) Health {
 	add(warns("future-timestamps"), "the timestamps of this node are in the future")
 	add(warns("node-key-shared"), "several machines use the key of one node")
 	add(warns("rows-lost"), "some metadata is lost")
-	add(warns("metadata-damaged") || warns("rows-unreadable"), "the metadata of a node is damaged")
+	awaitsRepairAfterReadError := warns("rows-unreadable") && warns("disk-read-errors")
+	add(warns("rows-read-errors") || awaitsRepairAfterReadError, "a disk fails to read some metadata")
+	add(warns("metadata-damaged") || (warns("rows-unreadable") && !awaitsRepairAfterReadError),
+		"the metadata of a node is damaged")
 	add(warns("rows-unsupported") || warns("document-unsupported"), "some metadata has an unsupported format")
 
 	addNodes := func(one, many string, match func(Node) bool) {

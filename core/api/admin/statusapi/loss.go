@@ -124,11 +124,26 @@ func describeFaults(node string, f health.DataFaults, isRechecking, transfersFai
 			Remedy: askNodeRemedy,
 		})
 	}
-	if f.RowsUnreadable {
+	if f.DiskReadErrors {
+		list.Add(health.Warning{
+			Kind:   "disk-read-errors",
+			Title:  fmt.Sprintf("a disk of node %s has failed to read data", node),
+			Cause:  readErrorCause,
+			Remedy: askNodeRemedy,
+		})
+	}
+	if f.RowsAwaitDisk {
+		list.Add(health.Warning{
+			Kind:   "rows-read-errors",
+			Title:  fmt.Sprintf("some metadata of node %s is unavailable because of read errors", node),
+			Cause:  readErrorCause,
+			Remedy: askNodeRemedy,
+		})
+	} else if f.RowsUnreadable {
 		list.Add(health.Warning{
 			Kind:   "rows-unreadable",
-			Title:  fmt.Sprintf("metadata rows of node %s fail their checksum", node),
-			Cause:  "Its disk has returned damaged data.",
+			Title:  fmt.Sprintf("metadata rows of node %s are unreadable", node),
+			Cause:  "Its disk has returned damaged data or read errors.",
 			Remedy: askNodeRemedy,
 		})
 	}

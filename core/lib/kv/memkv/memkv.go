@@ -58,6 +58,8 @@ type DiskImage struct {
 	owner        *Store
 	// flippedKeys maps records to their corrupted keys; see FlipKeyBitFrom.
 	flippedKeys map[*record][]byte
+	// failingReads has the records whose values cannot be read; see FailReads.
+	failingReads map[*record]bool
 }
 
 // NewDiskImage returns an empty image.
@@ -94,6 +96,20 @@ func (i *DiskImage) FlipValueBitFrom(from []byte, draw func() uint64) bool {
 	}
 	return true
 }
+
+// FailReads simulates read errors. Stores on the image get a placeholder for the present value of key, until it is
+// overwritten or RestoreReads is called. The value stays intact, and Reader and Copy still see it.
+func (i *DiskImage) FailReads(key []byte) {
+	if i.failingReads == nil {
+		i.failingReads = map[*record]bool{}
+	}
+	if p, found := i.durable.tree.Get(&record{key: key}); found {
+		i.failingReads[p] = true
+	}
+}
+
+// RestoreReads ends the effect of all calls of FailReads.
+func (i *DiskImage) RestoreReads() { i.failingReads = nil }
 
 // randomRecord returns a random record with a key >= from, or nil if there is none.
 func (i *DiskImage) randomRecord(from []byte, draw func() uint64) *record {
@@ -222,7 +238,7 @@ func (e *engine) runView(f func(kv.Reader) error) error {
 	scribble := e.env.Buggify("kv: scribble over what a transaction read", 0.1)
 	e.tx.Lock()
 	defer e.tx.Unlock()
-	r := &snapshotReader{tree: e.visible.tree, scribble: scribble}
+	r := &snapshotReader{tree: e.visible.tree, scribble: scribble, failingReads: e.image.failingReads}
 	defer r.invalidate()
 	if flipped := e.image.flippedKeys; flipped != nil {
 		return viewVerified(r, flipped, f)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 
+	"granary/core/lib/codec"
 	"granary/core/rt"
 )
 
@@ -14,6 +15,8 @@ type snapshotReader struct {
 	scribble  bool
 	copies    [][]byte // returned slices, which invalidate overwrites
 	searchKey record   // reused by Get
+
+	failingReads map[*record]bool // see DiskImage.FailReads
 }
 
 // Get implements kv.Reader.
@@ -24,7 +27,7 @@ func (r *snapshotReader) Get(key []byte) []byte {
 	if !found {
 		return nil
 	}
-	return r.copyIfScribbling(p.value)
+	return r.readValue(p)
 }
 
 // Ascend implements kv.Reader.
@@ -32,7 +35,7 @@ func (r *snapshotReader) Ascend(start, end []byte, f func(key, value []byte) boo
 	r.checkOpen()
 	r.tree.Ascend(&record{key: start}, func(p *record) bool {
 		return (end == nil || bytes.Compare(p.key, end) < 0) && f(r.copyIfScribbling(p.key),
-			r.copyIfScribbling(p.value))
+			r.readValue(p))
 	})
 }
 
@@ -45,7 +48,7 @@ func (r *snapshotReader) AscendKeys(start, end []byte, f func(key []byte) bool) 
 func (r *snapshotReader) Descend(start, end []byte, f func(key, value []byte) bool) {
 	r.checkOpen()
 	visit := func(p *record) bool {
-		return bytes.Compare(p.key, start) >= 0 && f(r.copyIfScribbling(p.key), r.copyIfScribbling(p.value))
+		return bytes.Compare(p.key, start) >= 0 && f(r.copyIfScribbling(p.key), r.readValue(p))
 	}
 	if end == nil {
 		r.tree.Reverse(visit)
@@ -54,6 +57,13 @@ func (r *snapshotReader) Descend(start, end []byte, f func(key, value []byte) bo
 	r.tree.Descend(&record{key: end}, func(p *record) bool {
 		return bytes.Equal(p.key, end) || visit(p)
 	})
+}
+
+func (r *snapshotReader) readValue(p *record) []byte {
+	if r.failingReads[p] {
+		return codec.NewReadErrorPlaceholder(len(p.value))
+	}
+	return r.copyIfScribbling(p.value)
 }
 
 func (r *snapshotReader) checkOpen() {

@@ -34,6 +34,9 @@ var (
 	ErrDiskReadOnly = fmt.Errorf("%w: the disk is read-only", ErrDisk)
 	// ErrDiskAbsent is the ErrDisk of a disk that is no longer mounted. It says nothing about the disk's files.
 	ErrDiskAbsent = fmt.Errorf("%w: the disk is no longer present", ErrDisk)
+	// ErrReadFailed is the ErrDisk of a Read for which the drive or the file system has reported an error. It says
+	// nothing about the file, which may be intact and readable later.
+	ErrReadFailed = fmt.Errorf("%w", ErrDisk)
 	// ErrNoDisk is the ErrDisk of a MultiDisk whose members are all offline.
 	ErrNoDisk = fmt.Errorf("%w: no disk can be used", ErrDisk)
 	// ErrUnsearched is the ErrNotFound of a disk that cannot search all of its files at present, and so may still have
@@ -80,6 +83,8 @@ type Disk interface {
 	Remove(ctx context.Context, h Hash) error
 	// List returns the hashes of all files in a shard, in ascending order. Files written or removed concurrently
 	// may or may not be included.
+	//
+	// Errors: ErrDisk; ErrUnsearched if read errors may have hidden some files.
 	List(ctx context.Context, shard byte) ([]Hash, error)
 	// Walk returns the next page of files in the order in which the disk reads them fastest. A walk starts at the zero
 	// Position, and is complete when next is zero again. It continues after next or after any element of a page, even

@@ -16,12 +16,19 @@ import (
 type bestFile struct {
 	presence
 	disk   Disk   // nil if there is no intact file
-	others []Disk // the disks that have another file, intact or not
+	others []Disk // the disks that have another file, intact or corrupt
 
-	corrupt []MemberDisk // the disks whose file is not intact
+	corrupt    []MemberDisk // the disks whose file is corrupt
+	readFailed []MemberDisk // the disks that have returned a read error
 	// skipErr is set if a disk has just been unmounted. A write can treat that disk as offline, but no record may be
 	// dropped because of it.
 	skipErr error
+}
+
+// mayHideBetterFile reports whether a file with a read error may hold more than the best intact one.
+func (b bestFile) mayHideBetterFile() bool {
+	hasIntactCopy := b.disk != nil && b.IsCopy()
+	return len(b.readFailed) > 0 && !hasIntactCopy
 }
 
 // findBestFile reads the file of a block on every disk in use. It prefers a copy, then the recorded fragment, and
@@ -36,7 +43,7 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 		if !member.IsOnline() {
 			continue
 		}
-		stored, intact, err := s.readVerified(ctx, member.Disk, h, buf)
+		stored, state, err := s.readVerified(ctx, member.Disk, h, buf)
 		if errors.Is(err, errUnverifiable) {
 			best.skipErr = err
 			continue
@@ -50,6 +57,12 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 			return best, err
 		}
 
+		if state == fileReadFailed {
+			best.readFailed = append(best.readFailed, member)
+			continue
+		}
+
+		intact := state == fileIntact
 		p, loser := s.Index.presenceOf(stored), member.Disk
 		beatsFragment := !best.IsCopy() && p.Covers(recorded)
 		if intact && (best.disk == nil || beatsFragment) {
@@ -67,7 +80,10 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 
 // writeFile makes a copy or a fragment of a block durable, and returns the record for the file that the node now
 // has. A fragment never replaces an intact file, since another write may have counted on that.
-func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte) (presence, error) {
+//
+// A file with a read error may be the last full copy, and an upload can end before it has stored enough fragments. A
+// fragment therefore replaces such a file only if isRestored is set, which means that other nodes have supplied it.
+func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte, isRestored bool) (presence, error) {
 	if !HoldingOf(stored).IsCopy() {
 		buf, err := s.checking.Acquire(ctx)
 		if err != nil {
@@ -75,6 +91,9 @@ func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte) (presence,
 		}
 
 		best, err := s.findBestFile(ctx, h, buf)
+		if err == nil && best.mayHideBetterFile() && !isRestored {
+			err = fmt.Errorf("block %v: a fragment must not replace a file with a read error: %w", h, ErrReadFailed)
+		}
 		if err == nil && best.disk != nil {
 			defer buf.Release()
 			s.env.Sometimes("a fragment did not replace an intact file", true)
@@ -155,8 +174,16 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 			return err
 		}
 	}
+	for _, member := range best.readFailed {
+		if err := s.onReadError(ctx, member); err != nil {
+			return err
+		}
+		if !best.mayHideBetterFile() {
+			best.others = append(best.others, member.Disk)
+		}
+	}
 	if best.disk == nil {
-		return s.Index.recordMissing(ctx, h)
+		return dropRecord(ctx, s, h, len(best.readFailed) > 0)
 	}
 
 	// Correct the record first, so that a crash cannot leave it describing a file that was removed.
@@ -175,6 +202,21 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 	return err
 }
 
+// dropRecord is Index.recordMissing, except that a former replica keeps the record of a file with a read error. It has
+// no reference, so no repair would record the file again, and the new replicas could not find it once the disk works.
+func dropRecord(ctx context.Context, s *Store, h Hash, isReadError bool) error {
+	if isReadError && s.mustHandOver(h) {
+		refs, err := s.Index.LiveRefs(h)
+		if err != nil {
+			return err
+		}
+		if len(refs) == 0 {
+			return nil
+		}
+	}
+	return s.Index.recordMissing(ctx, h, isReadError)
+}
+
 // ignoreReadOnly returns nil for ErrDiskReadOnly, and otherwise err. It suits cleanups that a later scrub repeats, so
 // that one read-only disk does not hold up the work on all others.
 func ignoreReadOnly(err error) error {
@@ -182,4 +224,12 @@ func ignoreReadOnly(err error) error {
 		return nil
 	}
 	return err
+}
+
+// OnReadError is like Store.OnCorruptFile, for the files that a disk fails to read.
+func (fs *FileScrubber) OnReadError(f func(context.Context, MemberDisk) error) { fs.s.onReadError = f }
+
+// MayRecordReadErrors returns the result of Config.MayRecordReadErrors.
+func (fs *FileScrubber) MayRecordReadErrors() bool {
+	return fs.s.mayRecordReadErrors != nil && fs.s.mayRecordReadErrors()
 }

@@ -237,9 +237,16 @@ func (ix *Index) unqueueIfUnneeded(ctx context.Context, h Hash) error {
 
 // recordMissing deletes the presence record of a corrupt or missing block, and queues its repair if it has a
 // live reference. The caller must hold the hash lock.
-func (ix *Index) recordMissing(ctx context.Context, h Hash) error {
-	ix.env.Warn("a block is corrupt or missing, and will be repaired if another copy exists", "block", h)
-	ix.env.Count("block_corrupt_total", 1)
+//
+// It also serves a block with a read error, on which other nodes must not count either. Its file stays, reads still try
+// it, and the repair records it again if the disk recovers first.
+func (ix *Index) recordMissing(ctx context.Context, h Hash, isReadError bool) error {
+	if isReadError {
+		ix.env.Warn("the disk cannot read a block, which will be fetched if another copy exists", "block", h)
+	} else {
+		ix.env.Warn("a block is corrupt or missing, and will be repaired if another copy exists", "block", h)
+		ix.env.Count("block_corrupt_total", 1)
+	}
 	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		live, err := ix.rows.hasLiveRef(&tx.Reader)

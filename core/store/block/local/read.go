@@ -15,19 +15,21 @@ var ErrLost = errors.New("the block is lost: no node has it")
 // VerifyLocalCopy reads this node's copy or fragment of a block from disk and verifies it. It returns nil if the
 // file is intact and has a live reference. A corrupt or missing file is queued for repair.
 //
-// Errors: ErrNotFound; ErrCorrupt, also for an unreadable file; errors of the context and the metadata store.
+// Errors: ErrNotFound; ErrCorrupt; ErrReadFailed; errors of the context and the metadata store.
 func (s *Store) VerifyLocalCopy(ctx context.Context, h Hash) error {
 	return s.withHashLock(ctx, h, func() error {
-		kept := false
+		var kept, wasDropped bool
 		err := s.tables.ViewLocal(h[:], func(r *replica.Reader) error {
 			live, err := s.rows.hasLiveRef(r)
 			kept = live && r.Records().Get(presenceKey(h)) != nil
+			why, _ := repairReason(r.Records(), h)
+			wasDropped = live && why == reasonLost
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if !kept {
+		if !kept && !wasDropped {
 			return ErrNotFound
 		}
 
@@ -37,13 +39,24 @@ func (s *Store) VerifyLocalCopy(ctx context.Context, h Hash) error {
 		}
 		defer buf.Release()
 
+		// A read error costs a block its record, so that it is repaired, but does not make it missing.
+		if !kept {
+			if _, state, _ := s.readVerified(ctx, s.disk, h, buf); state == fileReadFailed {
+				return ErrReadFailed
+			}
+			return ErrNotFound
+		}
+
 		recorded, _, failed := s.Index.Holding(h)
-		stored, intact, err := s.readVerified(ctx, s.disk, h, buf)
+		stored, state, err := s.readVerified(ctx, s.disk, h, buf)
 		if err = cmp.Or(failed, err); err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		}
-		if intact && HoldingOf(stored).Covers(recorded) {
+		if state == fileIntact && HoldingOf(stored).Covers(recorded) {
 			return nil
+		}
+		if state == fileReadFailed {
+			err = ErrReadFailed
 		}
 		return cmp.Or(s.reconcileFiles(ctx, h, buf), err, ErrCorrupt)
 	})
@@ -56,6 +69,12 @@ func isDamage(err error) bool {
 
 // isUnreadable reports whether a disk that is still present has failed to read a file.
 func isUnreadable(err error) bool { return errors.Is(err, ErrDisk) && !errors.Is(err, ErrDiskAbsent) }
+
+// isReadError reports whether err is the ErrReadFailed of this read. An ErrNotFound may wrap that of an earlier one,
+// which has taken a disk offline.
+func isReadError(err error) bool {
+	return errors.Is(err, ErrReadFailed) && !errors.Is(err, ErrNotFound)
+}
 
 // searchDisks reports whether a disk in use has an intact file for the block, and asks the scrub to check a corrupt
 // one. It prefers a copy, and then the recorded fragment. The caller must hold the hash lock.
@@ -139,24 +158,34 @@ func isFromAbsentDisk(err error) bool {
 // unmounted or is still awaited. Unlike an ErrDisk, it is not taken for damage.
 var errUnverifiable = fmt.Errorf("cannot verify a block: %w", ErrDiskUnavailable)
 
-// readVerified reads a block from disk d and reports whether it is intact. An unreadable block is reported as
-// not intact.
+// fileState is the result of reading and verifying a block's file.
+type fileState uint8
+
+const (
+	fileUnusable   fileState = iota // corrupt, unless it comes with an error
+	fileReadFailed                  // the disk has returned ErrReadFailed, so the file may be intact
+	fileIntact
+)
+
+// readVerified reads a block from disk d and verifies it.
 //
 // Errors: ErrNotFound; errUnverifiable; ErrDiskUnavailable; errors of the context and the memory limits.
-func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (stored []byte, intact bool, err error) {
-	stored, err = d.Read(ctx, h, buf.mem[:0])
+func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) ([]byte, fileState, error) {
+	stored, err := d.Read(ctx, h, buf.mem[:0])
 	if err == nil {
 		err = s.Codec.VerifyStored(ctx, stored, h)
 	}
 	switch {
 	case err == nil:
-		return stored, true, nil
+		return stored, fileIntact, nil
 	case isFromAbsentDisk(err):
-		return stored, false, fmt.Errorf("%w: %v", errUnverifiable, err)
+		return stored, fileUnusable, fmt.Errorf("%w: %v", errUnverifiable, err)
+	case isReadError(err):
+		return stored, fileReadFailed, nil
 	case errors.Is(err, ErrCorrupt), errors.Is(err, ErrDisk):
-		return stored, false, nil
+		return stored, fileUnusable, nil
 	}
-	return stored, false, err
+	return stored, fileUnusable, err
 }
 
 // ReadFile appends a block's file to dst without verifying it, with the contract of Disk.Read.

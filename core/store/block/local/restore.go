@@ -40,7 +40,7 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, onWrite, hea
 		var written presence
 		err = s.runBackgroundWrite(ctx, func() (err error) {
 			onWrite()
-			written, err = s.writeFile(ctx, h, stored)
+			written, err = s.writeFile(ctx, h, stored, true)
 			return err
 		})
 		if err != nil {
@@ -104,8 +104,9 @@ func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func(
 		var stored []byte
 		usable := false
 		err = s.runBackgroundWrite(ctx, func() error {
-			stored, usable, _ = s.readVerified(ctx, s.disk, h, buf)
-			usable = usable && s.ensureDurable(ctx, s.disk, h, stored) == nil
+			var state fileState
+			stored, state, _ = s.readVerified(ctx, s.disk, h, buf)
+			usable = state == fileIntact && s.ensureDurable(ctx, s.disk, h, stored) == nil
 			return ctx.Err()
 		})
 		if err != nil {

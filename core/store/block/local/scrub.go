@@ -50,13 +50,15 @@ type ScrubResult struct {
 	Name    string `cbor:"2,keyasint"` // MemberDisk.Name
 	Checked int64  `cbor:"3,keyasint"` // blocks whose content was verified
 	Bytes   int64  `cbor:"4,keyasint"` // bytes read to verify them
-	Bad     int64  `cbor:"5,keyasint"` // corrupt blocks found and queued for repair
+	Bad     int64  `cbor:"5,keyasint"` // corrupt or unreadable blocks found and queued for repair
 	Unknown int64  `cbor:"6,keyasint"` // files without a presence record
 	Removed int64  `cbor:"7,keyasint"` // unknown files removed after a grace period of one day
 	Adopted int64  `cbor:"8,keyasint"` // unknown files that were intact and referenced, and are now recorded as present
 	Moved   int64  `cbor:"9,keyasint"` // blocks moved to their home disk
 	// Failed is the error that prevented the disk from being checked completely, if any.
 	Failed string `cbor:"10,keyasint,omitempty"`
+	// ReadErrors is the part of Bad that the disk has failed to read. It is 0 below feature level 6.
+	ReadErrors int64 `cbor:"11,keyasint,omitempty"`
 }
 
 // ScrubProgress is the state of the scrub pass for which a FileScrubber works. Its methods are called under the hash
@@ -157,7 +159,7 @@ func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 		return err
 	}
 	fs.progress.AddMissing()
-	return fs.s.Index.recordMissing(ctx, h)
+	return dropRecord(ctx, fs.s, h, isReadError(err))
 }
 
 // FindUnreferenced queues the removal of the recorded blocks of a shard that have no live reference, in case their
@@ -249,23 +251,23 @@ func (fs *FileScrubber) checkFileOnce(ctx context.Context, diskIndex int, d Disk
 		}
 		defer buf.Release()
 
-		stored, intact, err := fs.s.readVerified(ctx, d, h, buf)
+		stored, state, err := fs.s.readVerified(ctx, d, h, buf)
 		read = int64(len(stored))
 
 		// Correct a record that does not describe the file, even if both are copies: one may be compressed and the
 		// other not. Before a fragment is moved, make sure that it does not overwrite a better file.
 		found := fs.s.Index.presenceOf(stored)
 		isFragmentToMove := func() bool { return !found.IsCopy() && fs.s.homeDisk(h) != diskIndex }
-		if here && intact && (found != recorded || isFragmentToMove()) {
+		if here && state == fileIntact && (found != recorded || isFragmentToMove()) {
 			// Reconciling keeps the best of the block's files on all disks, and records that one. It reuses buf
 			// and may remove this file, so both the file and the record must be read again.
 			if err = fs.s.reconcileFiles(ctx, h, buf); err == nil {
-				stored, intact, err = fs.s.readVerified(ctx, d, h, buf)
+				stored, state, err = fs.s.readVerified(ctx, d, h, buf)
 			}
 			if err == nil {
 				recorded, _, err = fs.s.Index.lookUpPresence(h)
 			}
-			if err == nil && intact && fs.s.Index.presenceOf(stored) != recorded {
+			if err == nil && state == fileIntact && fs.s.Index.presenceOf(stored) != recorded {
 				return nil // a worse file that could not be removed from a read-only disk
 			}
 		}
@@ -274,7 +276,7 @@ func (fs *FileScrubber) checkFileOnce(ctx context.Context, diskIndex int, d Disk
 		// first.
 		switch {
 		case errors.Is(err, ErrIncomplete) && !here:
-			return fs.handleUnrecordedFile(ctx, diskIndex, d, h, nil, false)
+			return fs.handleUnrecordedFile(ctx, diskIndex, d, h, nil, fileUnusable)
 		case errors.Is(err, ErrIncomplete):
 			mayBeMissing = true
 			isIncomplete = true
@@ -284,12 +286,12 @@ func (fs *FileScrubber) checkFileOnce(ctx context.Context, diskIndex int, d Disk
 			return nil
 		case err != nil:
 			return err
-		case here && intact:
+		case here && state == fileIntact:
 			return fs.handleIntactFile(ctx, diskIndex, d, h, stored)
 		case here:
-			return fs.repairDamaged(ctx, diskIndex, h, buf)
+			return fs.repairDamaged(ctx, diskIndex, h, buf, state)
 		}
-		return fs.handleUnrecordedFile(ctx, diskIndex, d, h, stored, intact)
+		return fs.handleUnrecordedFile(ctx, diskIndex, d, h, stored, state)
 	})
 
 	// This disk lacks the file of a recorded block, but another disk may have it, so confirmMissing tries all
@@ -318,9 +320,19 @@ func (fs *FileScrubber) handleIntactFile(ctx context.Context, diskIndex int, d D
 
 // repairDamaged handles a corrupt file of a present block. If another disk has an intact file, the corrupt
 // one is removed; otherwise the block is queued for repair. The caller must hold the hash lock.
-func (fs *FileScrubber) repairDamaged(ctx context.Context, diskIndex int, h Hash, buf *Buffer) error {
-	fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) { r.Bad++ })
+func (fs *FileScrubber) repairDamaged(ctx context.Context, diskIndex int, h Hash, buf *Buffer, state fileState) error {
+	fs.countBadFile(diskIndex, state)
 	return fs.s.reconcileFiles(ctx, h, buf)
+}
+
+func (fs *FileScrubber) countBadFile(diskIndex int, state fileState) {
+	countsAsReadError := state == fileReadFailed && fs.MayRecordReadErrors()
+	fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) {
+		r.Bad++
+		if countsAsReadError {
+			r.ReadErrors++
+		}
+	})
 }
 
 // listMoveTargets returns the disks to which a block on the given disk should move, best first. That is its home disk,
@@ -375,14 +387,16 @@ func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, diskIndex int, d Dis
 // An intact file of another node's block is recorded too, and left to the removal job. It may be on a disk that was
 // offline during a migration, and the new replicas may still need it.
 func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, diskIndex int, d Disk, h Hash,
-	stored []byte, intact bool) error {
+	stored []byte, state fileState) error {
 	s := fs.s
+	intact := state == fileIntact
+	mayBeIntact := intact || state == fileReadFailed
 	now := wallMillis(s.env, 0)
 	keep := s.Index.Deletions.isSuspended() // as after a restore, when references may be missing
 
 	// A record promises that the file survives a power cut, but a failed write may have left it unsynced. It is
 	// therefore made durable before the transaction. handsOver means that the block belongs to other nodes.
-	handsOver := intact && s.mustHandOver(h)
+	handsOver := mayBeIntact && s.mustHandOver(h)
 	adoptable := intact && s.prepareAdoption(ctx, d, h, stored, handsOver)
 
 	// The references are read in the transaction that acts on them, because the hash lock does not protect
@@ -420,7 +434,7 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, diskIndex int,
 			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
 		} else {
 			mayBeNeeded := handsOver
-			if !mayBeNeeded && intact && s.HandsOverBlocks() {
+			if !mayBeNeeded && mayBeIntact && s.HandsOverBlocks() {
 				// A node that is still copying its rows may not have received the reference yet.
 				mayBeNeeded = !migration.InSync(s.env, w)
 			}
@@ -435,12 +449,12 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, diskIndex int,
 		return err
 	}
 
+	if awaitsRepair {
+		fs.countBadFile(diskIndex, state)
+		return nil
+	}
 	fs.progress.UpdateDiskResult(diskIndex, func(r *ScrubResult) {
-		if awaitsRepair {
-			r.Bad++
-		} else {
-			r.Unknown++
-		}
+		r.Unknown++
 		if adopted {
 			r.Adopted++
 		}

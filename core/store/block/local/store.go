@@ -39,6 +39,9 @@ type Config struct {
 	// MayRecordRepairState reports whether the cluster's feature level allows the order index of the repair queue and
 	// the saved position of a review, which version 0.4 would not maintain. It must not block. Nil means false.
 	MayRecordRepairState func() bool
+	// MayRecordReadErrors reports whether the cluster's feature level lets the scrub store its counts of read errors,
+	// which version 0.5 would reject. It must not block. Nil means false.
+	MayRecordReadErrors func() bool
 	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
 	// block. If nil, only the disk's capacity applies.
 	CheckSpace func() error
@@ -74,6 +77,9 @@ type Store struct {
 
 	onCorruptFile  func(context.Context, MemberDisk) error
 	abandonedDisks []string // see SetAbandonedDisks
+
+	onReadError         func(context.Context, MemberDisk) error
+	mayRecordReadErrors func() bool // may be nil
 
 	suspectedLosses atomic.Int64 // the number of calls of SuspectMissingFiles
 	searchedEpoch   atomic.Int64 // the argument of the latest ConfirmPresence, or 0
@@ -126,6 +132,8 @@ func New(c Config) *Store {
 		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
 		failedWrites:  map[Hash]bool{},
 		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
+	s.onReadError = func(context.Context, MemberDisk) error { return nil }
+	s.mayRecordReadErrors = c.MayRecordReadErrors
 	scrubBuffers := 0
 	for _, m := range s.MemberDisks() {
 		scrubBuffers += m.ScrubChecksMax()

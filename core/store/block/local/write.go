@@ -62,7 +62,7 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 		if err := s.checkSpace(); err != nil {
 			return err
 		}
-		written, err := s.writeFile(ctx, h, stored)
+		written, err := s.writeFile(ctx, h, stored, false)
 		if err != nil {
 			return err
 		}
@@ -212,7 +212,9 @@ func (s *Store) verifyHolding(ctx context.Context, h Hash) (held Holding, ok boo
 
 	// Damage is not an error for the caller, which may have the content to replace the file.
 	mayBeOnAbsentDisk := isFromAbsentDisk(err) || (errors.Is(err, ErrNotFound) && s.AwaitsDisk())
-	if !mayBeOnAbsentDisk {
+	if isReadError(err) {
+		s.ReportCorruption(h) // the check counts the read error
+	} else if !mayBeOnAbsentDisk {
 		s.env.Warn("a stored block is corrupt and will be rewritten", "block", h, "err", err)
 		s.env.Count("block_corrupt_total", 1)
 		s.ReportCorruption(h) // in case the write carries only a reference

@@ -12,12 +12,15 @@ import (
 type CorruptDisk struct {
 	Disk   string `cbor:"1,keyasint"` // MemberDisk.ID
 	Name   string `cbor:"2,keyasint"` // MemberDisk.Name; empty if the node has only one disk
-	Blocks int64  `cbor:"3,keyasint"` // may be too low after a restart
+	Blocks int64  `cbor:"3,keyasint"` // corrupt ones; may be too low after a restart
 	// Recent is set if a block was found since the latest scrub began.
 	Recent bool `cbor:"4,keyasint,omitempty"`
+	// ReadErrors counts the blocks that the disk has failed to read. Below feature level 6, a restart resets it.
+	ReadErrors int64 `cbor:"5,keyasint,omitempty"`
 }
 
-// CorruptDisks returns the node's disks on which a scrub, a read or a verification has found corruption.
+// CorruptDisks returns the node's disks on which a scrub, a read or a verification has found corruption or read
+// errors.
 func (s *Service) CorruptDisks() []CorruptDisk {
 	members := s.local.MemberDisks()
 	s.scrub.lock.Lock()
@@ -29,6 +32,17 @@ func (s *Service) CorruptDisks() []CorruptDisk {
 
 // recordCorruption counts a corrupt file on a disk. It must be called before the repair removes the evidence.
 func (j *scrubJob) recordCorruption(ctx context.Context, member local.MemberDisk) error {
+	return j.recordBadFile(ctx, member, func(d *CorruptDisk) *int64 { return &d.Blocks })
+}
+
+// recordReadError is like recordCorruption, for a file that the disk has failed to read.
+func (j *scrubJob) recordReadError(ctx context.Context, member local.MemberDisk) error {
+	return j.recordBadFile(ctx, member, func(d *CorruptDisk) *int64 { return &d.ReadErrors })
+}
+
+// recordBadFile increments the counter that counterOf selects in the record of a disk.
+func (j *scrubJob) recordBadFile(ctx context.Context, member local.MemberDisk,
+	counterOf func(*CorruptDisk) *int64) error {
 	j.lock.Lock()
 	i := slices.IndexFunc(j.state.Corrupt, func(d CorruptDisk) bool { return d.Disk == member.ID })
 	if i < 0 {
@@ -38,14 +52,27 @@ func (j *scrubJob) recordCorruption(ctx context.Context, member local.MemberDisk
 	if member.ID != local.SoleDisk {
 		d.Name = member.Name
 	}
-	known := d.Recent
-	d.Blocks, d.Recent = d.Blocks+1, true
+	counter := counterOf(d)
+	known := d.Recent && *counter > 0
+	*counter++
+	d.Recent = true
 	j.lock.Unlock()
 
 	if known { // a failing disk must not cost one more commit per block
 		return nil
 	}
 	return j.saveState(ctx)
+}
+
+// omitReadErrors returns the records in the form that version 0.5 can read.
+func omitReadErrors(disks []CorruptDisk) (corrupt []CorruptDisk) {
+	for _, d := range disks {
+		if d.Blocks > 0 {
+			d.ReadErrors = 0
+			corrupt = append(corrupt, d)
+		}
+	}
+	return corrupt
 }
 
 // ageCorruption is called when a pass that verifies content begins.

@@ -95,7 +95,8 @@ func (j *scrubJob) continueDrainChecks(ctx context.Context, idle time.Duration) 
 		isNeeded, err := j.local.DependsOnDrainedDisk(ctx, m.Disk, byte(check.shard))
 		check.shard, check.repeatAt = check.shard+1, j.env.Now()+scrubPollInterval
 		switch {
-		case isNeeded || errors.Is(err, local.ErrDisk): // an unreadable directory may hold anything
+		case isNeeded, errors.Is(err, local.ErrDisk), errors.Is(err, local.ErrUnsearched):
+			// An unreadable directory or pack may hold anything.
 			check.shard, check.result = local.Shards, DrainIncomplete
 		case err != nil:
 			return 0, err

@@ -192,10 +192,14 @@ func (j *scrubJob) loadState() error {
 // saveState persists the scrub state.
 func (j *scrubJob) saveState(ctx context.Context) error {
 	mayStoreInterrupted := j.mayStoreInterrupted()
+	mayStoreReadErrors := j.files.MayRecordReadErrors()
 	j.lock.Lock()
 	state := j.state
 	if !mayStoreInterrupted {
 		state.Interrupted = nil
+	}
+	if !mayStoreReadErrors {
+		state.Corrupt = omitReadErrors(state.Corrupt)
 	}
 	raw, err := codec.Seal(kindScrub, 1, state)
 	j.lock.Unlock()

@@ -92,6 +92,7 @@ func New(c Config) *Service {
 		drains: map[string]drainCheck{}, startedAt: c.Env.Now(), mayStoreInterrupted: c.MayStoreInterruptedScrub}
 	r.scrub.files = store.NewFileScrubber(r.scrub)
 	store.OnCorruptFile(r.scrub.recordCorruption)
+	r.scrub.files.OnReadError(r.scrub.recordReadError)
 	rpc.Handle(c.Endpoint, methodSearchDisks, r.handleSearchDisks)
 	rpc.Handle(c.Endpoint, methodHandover, r.handleHandover)
 	rpc.Handle(c.Endpoint, methodMarkLost, r.handleMarkLost)

@@ -24,13 +24,36 @@ const (
 	scanTasks = 64
 )
 
+// DiscardMode selects the unreadable rows that are given up.
+type DiscardMode uint8
+
+const (
+	// DiscardNothing keeps all rows.
+	DiscardNothing DiscardMode = iota
+	// DiscardLost gives up the rows that are beyond repair.
+	DiscardLost
+	// DiscardDespiteReadErrors also gives up those with the verdict replica.ReadFailed, which may be intact. It needs
+	// the operator's explicit confirmation.
+	DiscardDespiteReadErrors
+)
+
+// Covers reports whether the mode gives up a row with the given verdict.
+func (m DiscardMode) Covers(loss replica.Loss) bool {
+	if loss == replica.ReadFailed {
+		return m == DiscardDespiteReadErrors
+	}
+	return m != DiscardNothing && loss.IsBeyondRepair()
+}
+
 // CountLostRows returns the number of this node's rows that are known to be beyond repair. The node remembers only a
 // few thousand of them.
-func (r *Repairer) CountLostRows() int { return r.unreadable.lostCount() }
+func (r *Repairer) CountLostRows() int {
+	return r.unreadable.countVerdicts(replica.Loss.IsBeyondRepair)
+}
 
 // DamageObserver receives the local keys of damaged rows. Its methods must not block.
 type DamageObserver interface {
-	// ReportLostRow is called each time that a row is found to be beyond repair.
+	// ReportLostRow is called each time that a row is found to be beyond repair, or to await a disk.
 	ReportLostRow(key []byte)
 	// ReportIncompleteRow is called when the scrub finds that a row has lost a dependent, which other replicas may
 	// have.
@@ -46,23 +69,25 @@ func (r *Repairer) HasRowsAwaitingRepair() bool {
 	return waiting.key != nil
 }
 
-// QueueIfUnreadable reports whether the local row at a key fails its checksum, and if so ensures that it is queued.
+// QueueIfUnreadable reports whether the local row at a key is unreadable, and if so ensures that it is queued.
 func (r *Repairer) QueueIfUnreadable(key []byte) (unreadable bool, err error) {
-	unreadable, err = r.isStillUnreadable(key)
-	if unreadable {
-		r.unreadable.add(key)
+	cause, err := r.rereadRow(key)
+	if cause != nil {
+		r.unreadable.add(key, cause)
 	}
-	return unreadable, err
+	return cause != nil, err
 }
 
-// isStillUnreadable reports whether a local row exists and fails its checksum. It does not queue the row.
-func (r *Repairer) isStillUnreadable(key []byte) (unreadable bool, err error) {
+// rereadRow returns the reason why a local row is unreadable, which matches codec.ErrCorrupt or codec.ErrReadFailed, or
+// nil if the row is readable or absent. err is an error of the store. It does not queue the row.
+func (r *Repairer) rereadRow(key []byte) (cause, err error) {
 	err = r.store.View(func(snap kv.Reader) error {
-		stored := snap.Get(key)
-		unreadable = stored != nil && r.scrub.isUnreadable(key, stored)
+		if stored := snap.Get(key); stored != nil {
+			cause = r.scrub.checkReadable(key, stored)
+		}
 		return nil
 	})
-	return unreadable, err
+	return cause, err
 }
 
 // isOnlyReplica reports whether no other node stores the row at a local key.
@@ -72,14 +97,15 @@ func (r *Repairer) isOnlyReplica(key []byte) bool {
 }
 
 // assessLoss asks all other replicas for an unreadable row. It returns NoLoss if repairRow would succeed with their
-// answers, or if any of them is absent. After Uncertain, remains is the join of their copies.
-func (r *Repairer) assessLoss(ctx context.Context, key []byte) (loss replica.Loss, remains []byte) {
+// answers, or if any of them is absent. Otherwise remains is the join of their readable copies. cause is the error of
+// the local read.
+func (r *Repairer) assessLoss(ctx context.Context, key []byte, cause error) (loss replica.Loss, remains []byte) {
 	s, _, view, err := r.locateRow(key)
 	isAbsent := func(n rt.NodeID) bool { return n != r.env.Self() && !r.endpoint.Connected(n) }
 	if err != nil || slices.ContainsFunc(view.Targets(), isAbsent) {
 		return replica.NoLoss, nil
 	}
-	theirs, noQuorum := r.readRowFromPeers(ctx, s, view, key)
+	theirs, noQuorum := r.readReplacement(ctx, s, view, key, cause)
 	if noQuorum == nil || !theirs.complete {
 		return replica.NoLoss, nil
 	}
@@ -96,10 +122,12 @@ func (r *Repairer) assessLoss(ctx context.Context, key []byte) (loss replica.Los
 	}
 
 	// A replica that is not in sync cannot be waited for, because this very row may keep it from finishing its copy.
-	remains, err = r.joinUnsyncedCopies(ctx, s, view, key, theirs)
+	remains, err = r.joinUnsyncedCopies(ctx, s, view, key, &theirs)
 	switch {
 	case err != nil:
 		return replica.NoLoss, nil
+	case errors.Is(cause, codec.ErrReadFailed), theirs.hasReadError:
+		return replica.ReadFailed, remains
 	case remains == nil:
 		return replica.Lost, nil
 	}
@@ -121,7 +149,7 @@ func (r *Repairer) isUnneeded(key []byte) (unneeded bool) {
 // nil. It does nothing if the row has become readable.
 //
 // Errors: replica.ErrUnreadable if the row is a dependent whose owner is unreadable too; errors of the store.
-func (r *Repairer) replaceLostRow(ctx context.Context, key, remains []byte) error {
+func (r *Repairer) replaceLostRow(ctx context.Context, key, remains []byte, mode DiscardMode) error {
 	s, at, err := r.rows.Registry().ParseKey(key)
 	if err != nil {
 		return err
@@ -129,8 +157,11 @@ func (r *Repairer) replaceLostRow(ctx context.Context, key, remains []byte) erro
 	return r.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
 		stored := tx.Records().Get(key)
-		if _, err := s.Unseal(stored); stored == nil || !errors.Is(err, codec.ErrCorrupt) {
+		if _, err := s.Unseal(stored); stored == nil || !codec.IsUnreadable(err) {
 			return nil
+		}
+		if codec.IsReadErrorPlaceholder(stored) && !mode.Covers(replica.ReadFailed) {
+			return errChangedDuringRepair
 		}
 		r.env.Count("table_discarded_rows_total", 1)
 		if remains != nil {
@@ -167,21 +198,21 @@ func (r *Repairer) markIncomplete(tx *replica.Tx, keys [][]byte) error {
 	return nil
 }
 
-// examineRow asks the other replicas for an unreadable row, and records a loss in the queue. If discard is set, it
-// replaces or removes a row that is beyond repair.
-func (r *Repairer) examineRow(ctx context.Context, key []byte, discard bool) (replica.Loss, error) {
-	loss, remains := r.assessLoss(ctx, key)
+// examineRow asks the other replicas for an unreadable row, and records a loss in the queue. It replaces or removes
+// the row if mode covers the verdict. cause is the error of the local read.
+func (r *Repairer) examineRow(ctx context.Context, key []byte, cause error, mode DiscardMode) (replica.Loss, error) {
+	loss, remains := r.assessLoss(ctx, key, cause)
 	if loss == replica.NoLoss {
 		return loss, nil
 	}
-	if !discard {
+	if !mode.Covers(loss) {
 		r.finishAttempt(key, loss, nil)
 
 		// Another task may have removed the row meanwhile. The job is then idle, but must check this verdict again.
 		r.unreadable.job.Wake()
 		return loss, nil
 	}
-	if err := r.replaceLostRow(ctx, key, remains); err != nil {
+	if err := r.replaceLostRow(ctx, key, remains, mode); err != nil {
 		return loss, err
 	}
 	r.finishAttempt(key, replica.NoLoss, nil)
@@ -199,9 +230,9 @@ func (r *Repairer) isReplaceable(key []byte) (replaceable bool) {
 
 // DiscardIfReplaceable discards the local row at a key if it is beyond repair and its table lets clients replace it.
 func (r *Repairer) DiscardIfReplaceable(ctx context.Context, key []byte) error {
-	unreadable, err := r.isStillUnreadable(key)
-	if unreadable && r.isReplaceable(key) {
-		_, err = r.examineRow(ctx, key, true)
+	cause, err := r.rereadRow(key)
+	if cause != nil && r.isReplaceable(key) {
+		_, err = r.examineRow(ctx, key, cause, DiscardLost)
 	}
 	return err
 }
@@ -231,11 +262,14 @@ func (r *Repairer) RunDespiteLoss(ctx context.Context, overwrites func(replica.T
 		}
 
 		table, _, _ := s.Describe()
-		discard := overwrites != nil && overwrites(table, at) && r.isReplaceable(key)
-		if known != replica.NoLoss && !discard {
+		mode := DiscardNothing
+		if overwrites != nil && overwrites(table, at) && r.isReplaceable(key) {
+			mode = DiscardLost
+		}
+		if known != replica.NoLoss && !mode.Covers(known) {
 			return err
 		}
-		if loss, failed := r.examineRow(ctx, key, discard); loss == replica.NoLoss || failed != nil {
+		if loss, failed := r.examineRow(ctx, key, err, mode); loss == replica.NoLoss || failed != nil {
 			return errors.Join(err, failed)
 		}
 
@@ -246,47 +280,50 @@ func (r *Repairer) RunDespiteLoss(ctx context.Context, overwrites func(replica.T
 	}
 }
 
-// UnreadableRow is a local row that fails its checksum.
+// UnreadableRow is a local row that fails its checksum, or that the disk fails to read.
 type UnreadableRow struct {
 	Key  []byte // local key
 	Loss replica.Loss
+
+	cause error // of the local read
+}
+
+// HasReadError reports whether a disk has failed to read a copy of the row that may still be needed.
+func (u UnreadableRow) HasReadError() bool {
+	return u.Loss == replica.ReadFailed || errors.Is(u.cause, codec.ErrReadFailed)
 }
 
 // ScanUnreadable returns a page of this node's unreadable rows, from a local key on, or from the first row if from is
-// nil. next is nil after the last page. Any other page may be empty. If discard is set, the rows that are beyond repair
+// nil. next is nil after the last page. Any other page may be empty. The rows whose verdict mode covers
 // are replaced with the copy that remains, or removed, whatever they held.
 //
 // Errors: errors of the store and of ctx. Some rows may have been discarded, and the call can be repeated.
-func (r *Repairer) ScanUnreadable(ctx context.Context, from []byte, discard bool) (rows []UnreadableRow, next []byte,
-	err error) {
+func (r *Repairer) ScanUnreadable(ctx context.Context, from []byte, mode DiscardMode) (rows []UnreadableRow,
+	next []byte, err error) {
 	next = from
 	if bytes.Compare(next, []byte{rowkey.First}) < 0 {
 		next = []byte{rowkey.First}
 	}
 	for end := r.env.Now() + scanTimeMax; next != nil && len(rows) == 0 && r.env.Now() < end; {
-		var keys [][]byte
-		if next, _, keys, err = r.scrub.findCorruptRows(next); err != nil {
+		if next, _, rows, err = r.scrub.findUnreadableRows(next); err != nil {
 			return nil, nil, err
 		}
-		if limit := r.env.BatchLimit("unreadable rows per page", scanRowsMax); len(keys) > limit {
-			keys, next = keys[:limit], keys[limit]
-		}
-		for _, key := range keys {
-			rows = append(rows, UnreadableRow{Key: key})
+		if limit := r.env.BatchLimit("unreadable rows per page", scanRowsMax); len(rows) > limit {
+			rows, next = rows[:limit], rows[limit].Key
 		}
 	}
 
 	err = rt.Each(ctx, r.env, "examine row", scanTasks, len(rows), func(ctx context.Context, i int) (err error) {
 		row := &rows[i]
-		r.unreadable.Add(row.Key)
-		row.Loss, err = r.examineRow(ctx, row.Key, discard)
+		r.unreadable.Add(row.Key, row.cause)
+		row.Loss, err = r.examineRow(ctx, row.Key, row.cause, mode)
 
 		// A dependent can be removed only once the rows that may own it are readable or gone.
 		for owner, _ := replica.UnreadableRow(err); owner != nil; owner, _ = replica.UnreadableRow(err) {
-			if row.Loss, err = r.examineRow(ctx, owner, discard); row.Loss == replica.NoLoss || err != nil {
+			if row.Loss, err = r.examineRow(ctx, owner, err, mode); !mode.Covers(row.Loss) || err != nil {
 				break
 			}
-			row.Loss, err = r.examineRow(ctx, row.Key, discard)
+			row.Loss, err = r.examineRow(ctx, row.Key, row.cause, mode)
 		}
 		return err
 	})

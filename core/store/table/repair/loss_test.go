@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/cluster/migration"
+	"granary/core/lib/codec"
 	"granary/core/store/table/replica"
 )
 
@@ -66,7 +67,7 @@ func TestDamagedRowWhileAReplicaIsReplaced(t *testing.T) {
 				}
 			}
 			damaged.Do(func(ctx context.Context) {
-				rows, _, err := damaged.ScanUnreadable(ctx, nil, true)
+				rows, _, err := damaged.ScanUnreadable(ctx, nil, DiscardLost)
 				if err != nil || len(rows) != 1 || rows[0].Loss != test.loss {
 					t.Errorf("discard: %v, %v; want one row with loss %d", rows, err, test.loss)
 				}
@@ -94,7 +95,8 @@ func TestLateVerdictOnDiscardedRowExpires(t *testing.T) {
 	c.Run(time.Second)
 
 	n.Do(func(ctx context.Context) {
-		if loss, err := n.examineRow(ctx, keyOf(n.objects, "discarded"), false); loss != replica.Lost || err != nil {
+		loss, err := n.examineRow(ctx, keyOf(n.objects, "discarded"), codec.ErrCorrupt, DiscardNothing)
+		if loss != replica.Lost || err != nil {
 			t.Errorf("the verdict is %d, want that the row is lost: %v", loss, err)
 		}
 		n.Env.Sleep(ctx, 2*repairRetry)

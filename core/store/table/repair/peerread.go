@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
+	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -34,6 +35,8 @@ type peerRows struct {
 	// awaitsRecovery is set if a conditional write of the row is pending on one of the readers, and they are enough to
 	// recover it.
 	awaitsRecovery bool
+	// hasReadError is set if the disk of one of the replicas has failed to read its copy.
+	hasReadError bool
 }
 
 // findLostRow returns the copy that equals an unreadable local row before its damage, or nil if no copy is known
@@ -46,6 +49,22 @@ func (p peerRows) findLostRow(recorded merkle.Fingerprint) []byte {
 		}
 	}
 	return nil
+}
+
+// readReplacement is readRowFromPeers for a local row that is unreadable for the given cause.
+//
+// A corrupt row is worthless, so the best that the peers have may replace it. After a read error, the row may be intact
+// and better than theirs: they may all have lost it, or their quorum may have been reduced by a loss of nodes. Their
+// answers then do not count as a quorum.
+func (r *Repairer) readReplacement(ctx context.Context, s replica.Schema, view migration.View, key []byte,
+	cause error) (rows peerRows, noQuorum error) {
+	rows, noQuorum = r.readRowFromPeers(ctx, s, view, key)
+	set := view.ReadSet()
+	mayBeLastCopy := rows.joined == nil || set.Reduced || set.Emergency
+	if noQuorum == nil && mayBeLastCopy && errors.Is(cause, codec.ErrReadFailed) {
+		noQuorum = errMayBeLastCopy
+	}
+	return rows, noQuorum
 }
 
 // readRowFromPeers reads a row from R replicas other than this node. A full read quorum is needed because a peer
@@ -84,6 +103,8 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
 				Value: reply.Value.Value}))
 		}
+
+		rows.hasReadError = rows.hasReadError || errors.Is(reply.Err, replica.ErrReadFailed)
 
 		// A peer whose own copy is unreadable has answered, although it does not count towards the quorum.
 		if reply.Err == nil || errors.Is(reply.Err, replica.ErrUnreadable) {
@@ -133,12 +154,12 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 }
 
 // joinUnsyncedCopies returns the join of the copies in theirs, and of those on the replicas that are not in sync, or
-// nil if there are none. It fails if one of those replicas does not answer.
+// nil if there are none. It fails if one of those replicas does not answer. It updates theirs.hasReadError.
 //
 // It is the last search before a row is given up. Waiting for those replicas to get in sync could take forever,
 // because a source with a damaged row does not count toward their copy.
 func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, view migration.View, key []byte,
-	theirs peerRows) (joined []byte, err error) {
+	theirs *peerRows) (joined []byte, err error) {
 	joined = theirs.joined
 	if len(theirs.unsynced) == 0 {
 		return joined, nil
@@ -175,6 +196,7 @@ func (r *Repairer) joinUnsyncedCopies(ctx context.Context, s replica.Schema, vie
 		resp, err := methodGetRow.Call(ctx, r.endpoint, peer, req)
 		switch {
 		case errors.Is(err, replica.ErrUnreadable):
+			theirs.hasReadError = theirs.hasReadError || errors.Is(err, replica.ErrReadFailed)
 			continue
 		case err != nil:
 			return nil, err

@@ -3,11 +3,13 @@ package repair
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -42,7 +44,9 @@ type UnreadableQueue struct {
 	lost lostRows
 	// uncounted is the number of rows that transactions have found, and that the scrub's state does not include yet.
 	uncounted atomic.Int64
-	onFound   func() // called after uncounted has grown
+	onFound   func() // called when the scrub has findings to store
+
+	readErrors readErrorHistory
 }
 
 // queuedRow is an unreadable row that is waiting for repair.
@@ -54,15 +58,22 @@ type queuedRow struct {
 
 // NewUnreadableQueue returns an empty queue.
 func NewUnreadableQueue(env rt.Env, jobs *job.Registry) *UnreadableQueue {
-	return &UnreadableQueue{env: env, job: jobs.NewJob(RowRepairJob, "unreadable rows"), lock: env.NewLock(),
-		lost: lostRows{states: map[string]replica.Loss{}}, onFound: func() {}}
+	return &UnreadableQueue{
+		env:        env,
+		job:        jobs.NewJob(RowRepairJob, "unreadable rows"),
+		lock:       env.NewLock(),
+		lost:       lostRows{states: map[string]replica.Loss{}},
+		onFound:    func() {},
+		readErrors: readErrorHistory{lock: env.NewLock()},
+	}
 }
 
 // Add queues the unreadable row at a local key for repair, unless it is already queued or the queue is full. It
-// returns the latest answer of the row's other replicas.
-func (q *UnreadableQueue) Add(key []byte) replica.Loss {
-	loss, added := q.add(key)
-	if added {
+// returns the latest answer of the row's other replicas. The row counts as corrupt unless cause matches
+// codec.ErrReadFailed.
+func (q *UnreadableQueue) Add(key []byte, cause error) replica.Loss {
+	loss, added := q.add(key, cause)
+	if added && !errors.Is(cause, codec.ErrReadFailed) {
 		q.uncounted.Add(1)
 		q.onFound()
 	}
@@ -70,7 +81,7 @@ func (q *UnreadableQueue) Add(key []byte) replica.Loss {
 }
 
 // add is Add for the scrub, which counts its own findings.
-func (q *UnreadableQueue) add(key []byte) (loss replica.Loss, added bool) {
+func (q *UnreadableQueue) add(key []byte, cause error) (loss replica.Loss, added bool) {
 	q.lock.Lock()
 	loss, waiting := q.lost.states[string(key)], len(q.rows)
 	added = loss == replica.NoLoss && waiting < queueMax && q.indexOf(key) < 0
@@ -83,6 +94,11 @@ func (q *UnreadableQueue) add(key []byte) (loss replica.Loss, added bool) {
 		}
 	}
 	q.lock.Unlock()
+
+	isReadError := errors.Is(cause, codec.ErrReadFailed)
+	if isReadError && q.readErrors.recordError(added) {
+		q.onFound()
+	}
 	if !added {
 		return loss, false
 	}
@@ -90,7 +106,9 @@ func (q *UnreadableQueue) add(key []byte) (loss replica.Loss, added bool) {
 	if waiting < loggedRowsMax && q.lostCount() < loggedRowsMax {
 		q.env.Error("a row is unreadable: check the disk, and see granary status", "key", fmt.Sprintf("%.80x", key))
 	}
-	q.env.Count("table_unreadable_rows_total", 1)
+	if !isReadError {
+		q.env.Count("table_unreadable_rows_total", 1)
+	}
 	q.env.Sometimes("unreadable row found", true)
 	q.job.Wake()
 	return loss, true
@@ -128,11 +146,23 @@ func (q *UnreadableQueue) peek() (waiting, lost queuedRow) {
 	return waiting, lost
 }
 
-// lostCount returns the number of rows that are known to be beyond repair, at most queueMax.
+// lostCount returns the number of rows that no replica can repair, at most queueMax.
 func (q *UnreadableQueue) lostCount() int {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	return len(q.lost.rows)
+}
+
+// countVerdicts is like lostCount, but counts only the rows whose verdict satisfies matches.
+func (q *UnreadableQueue) countVerdicts(matches func(replica.Loss) bool) (n int) {
+	q.lock.Lock()
+	defer q.lock.Unlock()
+	for _, row := range q.lost.rows {
+		if matches(q.lost.states[string(row.key)]) {
+			n++
+		}
+	}
+	return n
 }
 
 // schedule queues a row for repair after a delay. The caller must hold q.lock.
@@ -173,8 +203,8 @@ func (q *UnreadableQueue) finishAttempt(key []byte, loss replica.Loss, err error
 	return rescan
 }
 
-// lostRows remembers the queueMax rows that were most recently found to be beyond repair. They are kept apart from
-// the rows that wait for repair, which any number of lost rows must not hold up.
+// lostRows remembers the queueMax rows that were most recently found to be beyond repair, or to await a disk. They are
+// kept apart from the rows that wait for repair, which any number of lost rows must not hold up.
 type lostRows struct {
 	rows      []queuedRow // sorted by due time
 	states    map[string]replica.Loss

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"granary/core/lib/codec"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
@@ -26,13 +27,13 @@ func TestProgressMatchesQueueDespiteConcurrentChange(t *testing.T) {
 		want      int64
 	}{
 		{"the row is found lost", func(q *UnreadableQueue) { q.finishAttempt(first, replica.Lost, nil) }, 0},
-		{"another row is added", func(q *UnreadableQueue) { q.Add(second) }, 2},
+		{"another row is added", func(q *UnreadableQueue) { q.Add(second, codec.ErrCorrupt) }, 2},
 	} {
 		n := newCluster(t, 1).nodes[0]
 		n.Do(func(context.Context) {
 			q := n.unreadable
 			q.env = interruptingEnv{n.Env, func() { test.interrupt(q) }}
-			q.Add(first)
+			q.Add(first, codec.ErrCorrupt)
 			if s := q.job.State(); s.Total-s.Done != test.want {
 				t.Errorf("%s: the job has %d rows left, want %d", test.name, s.Total-s.Done, test.want)
 			}

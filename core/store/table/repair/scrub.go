@@ -56,6 +56,8 @@ type scrubState struct {
 	// the result of earlier passes, which stands until this one is complete.
 	Corrupt       int64 `cbor:"4,keyasint,omitempty"`
 	CorruptBefore int64 `cbor:"5,keyasint,omitempty"`
+	// ReadErrors is set by saveState, from feature level 6. These rows are not included in Corrupt.
+	ReadErrors readErrorState `cbor:"6,keyasint,omitzero"`
 }
 
 // rowScrubber periodically verifies the checksums of all local rows, one page at a time.
@@ -64,6 +66,9 @@ type rowScrubber struct {
 	job       *job.Job
 	lock      rt.Locker
 	requested bool // a pass was requested outside the schedule
+
+	mayRecordReadErrors func() bool // may be nil
+
 	// The remaining fields are used only by the scrub's worker task.
 	started       bool // the stored state has been loaded since the process started
 	progressShown bool // the job's progress has been initialized for this pass
@@ -83,7 +88,7 @@ func (r *Repairer) StartScrub() {
 	r.scrub.job.Wake()
 }
 
-// CorruptRows returns the number of unreadable rows that the latest scrub or a later request has found, even if they
+// CorruptRows returns the number of corrupt rows that the latest scrub or a later request has found, even if they
 // have been repaired. A row that both have found may be counted twice.
 func (r *Repairer) CorruptRows() (int64, error) {
 	state, _, err := r.scrub.loadState()
@@ -114,17 +119,29 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 	if !rs.started && len(state.Resume) > 0 {
 		state.Next = state.Resume
 	}
+	readErrors := &rs.r.unreadable.readErrors
+	if !rs.started {
+		readErrors.restore(state.ReadErrors)
+	}
 
 	rs.started = true
 	if err := rs.recordFindings(ctx, &state); err != nil {
 		return 0, err
 	}
 
+	if rs.storableReadErrors().Recent && !state.ReadErrors.Recent {
+		return 0, rs.saveState(ctx, state)
+	}
+
 	now := rs.r.env.Wall().UnixMilli()
 	due := job.UntilDue(state.Began, now, scrubInterval)
+	if _, needsPass := readErrors.current(); needsPass {
+		due = 0
+	}
 	switch asked := rs.takeRequest(); {
 	case asked || (state.Began != 0 && len(state.Next) == 0 && due <= 0):
 		rs.progressShown = false
+		readErrors.beginPass()
 		return 0, rs.saveState(ctx, scrubState{Began: now, Next: []byte{rowkey.First},
 			CorruptBefore: max(state.Corrupt, state.CorruptBefore)})
 	case state.Began == 0: // first start of the node: there are no rows to scrub yet
@@ -179,7 +196,7 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 	if rs.r.unreadable.isFull() {
 		return scrubRetry, nil
 	}
-	next, size, bad, err := rs.findCorruptRows(state.Next)
+	next, size, bad, err := rs.findUnreadableRows(state.Next)
 	if err != nil {
 		return 0, err
 	}
@@ -187,10 +204,16 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 		return 0, err
 	}
 
-	for _, key := range bad {
+	if err := rs.correctDigests(ctx, state.Next, next); err != nil {
+		return 0, err
+	}
+
+	for _, row := range bad {
 		rs.r.env.Sometimes("scrub found an unreadable row", true)
-		rs.r.unreadable.add(key)
-		state.Corrupt++
+		rs.r.unreadable.add(row.Key, row.cause)
+		if errors.Is(row.cause, codec.ErrCorrupt) {
+			state.Corrupt++
+		}
 	}
 
 	switch {
@@ -208,15 +231,35 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 	if next == nil {
 		rs.job.AddDone(prefixCount - before)
 		state.CorruptBefore = 0
+		rs.r.unreadable.readErrors.endPass()
 	} else {
 		rs.job.AddDone(prefixesBefore(next) - before)
 	}
 	return 0, rs.saveState(ctx, state)
 }
 
-// findCorruptRows reads a page of rows and returns in bad the keys of rows that fail their checksum. next is nil
-// after the last page.
-func (rs *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, bad [][]byte, err error) {
+// correctDigests corrects the Merkle digests of a page if there have been read errors. next is the end of the page, or
+// nil for the last one.
+func (rs *rowScrubber) correctDigests(ctx context.Context, from, next []byte) error {
+	if state, _ := rs.r.unreadable.readErrors.current(); state.Rows == 0 {
+		return nil
+	}
+	if next == nil {
+		next = []byte{rowkey.First + 1}
+	}
+	return rs.r.rows.CorrectDigests(ctx, from, next)
+}
+
+// storableReadErrors returns the value that scrubState.ReadErrors should have.
+func (rs *rowScrubber) storableReadErrors() (state readErrorState) {
+	if rs.mayRecordReadErrors != nil && rs.mayRecordReadErrors() {
+		state, _ = rs.r.unreadable.readErrors.current()
+	}
+	return state
+}
+
+// findUnreadableRows reads a page of rows and returns the unreadable ones in bad. next is nil after the last page.
+func (rs *rowScrubber) findUnreadableRows(from []byte) (next []byte, size int64, bad []UnreadableRow, err error) {
 	pageBytes := int64(rs.r.env.BatchLimit("row scrub: bytes per page", scrubPageBytes))
 	err = rs.r.store.View(func(snap kv.Reader) error {
 		snap.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
@@ -225,8 +268,8 @@ func (rs *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, ba
 				return false
 			}
 			size += int64(len(key) + len(stored))
-			if rs.isUnreadable(key, stored) {
-				bad = append(bad, bytes.Clone(key))
+			if cause := rs.checkReadable(key, stored); cause != nil {
+				bad = append(bad, UnreadableRow{Key: bytes.Clone(key), cause: cause})
 			}
 			return true
 		})
@@ -293,8 +336,8 @@ func (rs *rowScrubber) hasDependentMismatch(snap kv.Reader, key, stored []byte) 
 	return !s.Derived() || rs.r.inSync(snap, rowkey.Prefix(key))
 }
 
-// isUnreadable reports whether a row fails its checksum. It reports an unsupported row to the operator.
-func (rs *rowScrubber) isUnreadable(key, stored []byte) bool {
+// checkReadable returns codec.ErrCorrupt, codec.ErrReadFailed or nil. It reports an unsupported row to the operator.
+func (rs *rowScrubber) checkReadable(key, stored []byte) error {
 	s, _, err := rs.r.rows.Registry().ParseKey(key)
 	if err == nil {
 		_, err = s.Unseal(stored)
@@ -302,7 +345,10 @@ func (rs *rowScrubber) isUnreadable(key, stored []byte) bool {
 	if errors.Is(err, replica.ErrUnsupportedRow) {
 		rs.r.rows.ReportRowError(replica.WrapUnreadable(key, err))
 	}
-	return errors.Is(err, codec.ErrCorrupt)
+	if codec.IsUnreadable(err) {
+		return err
+	}
+	return nil
 }
 
 // prefixesBefore returns the number of hash prefixes before a local key.
@@ -328,6 +374,7 @@ func (rs *rowScrubber) loadState() (state scrubState, damage, err error) {
 }
 
 func (rs *rowScrubber) saveState(ctx context.Context, state scrubState) error {
+	state.ReadErrors = rs.storableReadErrors()
 	raw, err := codec.Seal(kindScrub, 1, state)
 	if err != nil {
 		return err

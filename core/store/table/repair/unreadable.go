@@ -16,9 +16,9 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// A row is unreadable if it fails its checksum. Its replacement must include every write that this replica has
-// acknowledged, which the join (the merged state) of a read quorum of the other replicas does. A dependent is a
-// row that holds the content of other rows, such as the block list of an object.
+// A row is unreadable if it fails its checksum, or the disk fails to read it. Its replacement must include every write
+// that this replica has acknowledged, which the join (the merged state) of a read quorum of the other replicas does. A
+// dependent is a row that holds the content of other rows, such as the block list of an object.
 
 // repairNextRow repairs the first row in the repair queue, if it is due. Otherwise it tries a row that was beyond
 // repair again, since the row may have been deleted, or an operator may have restored a file.
@@ -38,13 +38,22 @@ func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err e
 		return wait, cmp.Or(next.err, err)
 	}
 
-	err = r.repairRow(ctx, next.key)
+	cause, err := r.rereadRow(next.key)
+	if cause != nil {
+		err = r.repairRow(ctx, next.key, cause)
+	} else if r.unreadable.readErrors.recordRecovery() {
+		r.scrub.job.Wake()
+	}
 	loss := replica.NoLoss
-	if err != nil {
-		loss, _ = r.assessLoss(ctx, next.key)
+	if cause != nil && err != nil {
+		loss, _ = r.assessLoss(ctx, next.key, cause)
 	}
 	if loss == replica.Lost && r.isUnneeded(next.key) {
-		loss, err = replica.NoLoss, r.replaceLostRow(ctx, next.key, nil)
+		loss, err = replica.NoLoss, r.replaceLostRow(ctx, next.key, nil, DiscardLost)
+	}
+	if loss == replica.ReadFailed && r.isUnneeded(next.key) {
+		// Its owner may yet arrive, so the row is left to garbage collection. It needs no warning meanwhile.
+		loss, err = replica.NoLoss, nil
 	}
 	if ctx.Err() == nil {
 		r.finishAttempt(next.key, loss, err)
@@ -79,18 +88,15 @@ func (r *Repairer) locateRow(key []byte) (s replica.Schema, at replica.Address, 
 //
 // If the row is a dependent that no other replica has, then the rows that need it either reached too few replicas
 // or have been superseded there. They are replaced in the same way, because they would otherwise be served
-// without their dependent.
-func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
-	if unreadable, err := r.isStillUnreadable(key); !unreadable {
-		return err
-	}
+// without their dependent. cause is the result of rereadRow.
+func (r *Repairer) repairRow(ctx context.Context, key []byte, cause error) error {
 	s, at, view, err := r.locateRow(key)
 	if err != nil {
 		return err
 	}
 
 	_, name, _ := s.Describe()
-	theirs, noQuorum := r.readRowFromPeers(ctx, s, view, key)
+	theirs, noQuorum := r.readReplacement(ctx, s, view, key, cause)
 
 	// If no peer has returned the row, the repair removes it. Only a quorum proves that it is absent. The rows
 	// that need it are fetched now, because the transaction cannot wait for the network.
@@ -112,8 +118,11 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		if stored == nil {
 			return nil
 		}
-		if _, err := s.Unseal(stored); !errors.Is(err, codec.ErrCorrupt) {
+		if _, err := s.Unseal(stored); !codec.IsUnreadable(err) {
 			return nil
+		}
+		if codec.IsReadErrorPlaceholder(stored) && !errors.Is(cause, codec.ErrReadFailed) {
+			return errChangedDuringRepair
 		}
 
 		// Without a quorum, the join may lack an acknowledged write. It is safe only if a copy provably equals

@@ -66,7 +66,46 @@ func (t *typedTable[T]) merkleTree(tx *Tx) merkle.Tree {
 	} else {
 		tx.AfterCommit(func() { changes.Add(1) })
 	}
-	return merkle.Tree{Writer: tx.w, Hash: t.digestOf}
+	return merkle.Tree{Writer: tx.w, Hash: func(key, stored []byte) merkle.Digest {
+		// The digest of a placeholder is wrong once the row is readable again, so the scrub must learn of it.
+		if codec.IsReadErrorPlaceholder(stored) {
+			tx.store.ReportRowError(WrapUnreadable(key, codec.ErrReadFailed))
+		}
+		return t.digestOf(key, stored)
+	}}
+}
+
+// CorrectDigests recounts the Merkle ranges that overlap the local keys in [from, end), in case a transaction has
+// counted one of their rows during a read error. It skips the ranges that still have an unreadable row.
+//
+// Errors: errors of the kv store. Cost: a scan of the ranges, and a transaction for each wrong one.
+func (s *Store) CorrectDigests(ctx context.Context, from, end []byte) error {
+	hashIfReadable := func(key, stored []byte) merkle.Digest {
+		if CheckChecksum(s.registry, key, stored) != nil {
+			return merkle.Digest{}
+		}
+		return s.registry.rowDigest(key, stored)
+	}
+
+	var keys [][]byte
+	err := s.kv.View(func(r kv.Reader) error {
+		keys = merkle.FindMiscountedRanges(r, hashIfReadable, from, end)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, key := range keys {
+		err := s.kv.Update(ctx, func(w kv.Writer) error {
+			merkle.Tree{Writer: w, Hash: hashIfReadable}.CorrectRange(key)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		s.digestChanges.Add(1)
+	}
+	return nil
 }
 
 const (

@@ -92,7 +92,7 @@ type Schema interface {
 	// dependent.
 	HasDependentMismatch(s *Store, r *Reader, at Address, stored []byte) (bool, error)
 	// Unseal verifies the checksum and the format of a stored record, and returns the encoded row, which aliases
-	// stored. Errors: codec.ErrCorrupt, ErrUnsupportedRow.
+	// stored. Errors: codec.ErrCorrupt, codec.ErrReadFailed, ErrUnsupportedRow.
 	Unseal(stored []byte) ([]byte, error)
 	// CheckFormat returns ErrUnsupportedRow if a row from another node has an unknown format.
 	CheckFormat(row []byte) error

@@ -34,7 +34,8 @@ type StoreConfig struct {
 	ComplianceClock func() time.Duration
 	// OnUnreadable is called with the local key of each unreadable row that a transaction encounters. It returns
 	// what is known about the row's other replicas, and must not block.
-	OnUnreadable func(key []byte) Loss
+	// cause matches codec.ErrCorrupt or codec.ErrReadFailed.
+	OnUnreadable func(key []byte, cause error) Loss
 	// DigestsDependents reports whether the cluster's feature level lets the digest of an incomplete row cover the
 	// dependents that it has. It must not block. Nil means no.
 	DigestsDependents func() bool
@@ -62,7 +63,7 @@ type Store struct {
 	isAnyCongested func() bool
 	sliceTurn      *rt.Mutex // see updateInTurn
 
-	onUnreadable      func(key []byte) Loss
+	onUnreadable      func(key []byte, cause error) Loss
 	digestsDependents func() bool
 	firstUnsupported  atomic.Pointer[error]
 	hasBreakdown      atomic.Bool // ExtendBreakdown has reached the end of the store

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"slices"
 	"time"
 
@@ -137,7 +136,7 @@ func (t *typedTable[T]) ConvertedFrom(key []byte) []byte {
 func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool, held []Head) (left bool,
 	err error) {
 	v, err := t.decodeStored(tx.w.Get(key))
-	if errors.Is(err, codec.ErrCorrupt) {
+	if codec.IsUnreadable(err) {
 		// A merge must finish before the row can be repaired. The repair removes it if it was deleted.
 		tx.store.ReportRowError(WrapUnreadable(key, err))
 		return true, nil

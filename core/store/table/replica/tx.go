@@ -154,7 +154,7 @@ func (t *typedTable[T]) ScanReadable(r *Reader, start, end []byte, f func(sort [
 	var failed error
 	r.kv.Ascend(lo, hi, func(k, stored []byte) bool {
 		v, err := t.decodeStored(stored)
-		if errors.Is(err, codec.ErrCorrupt) {
+		if codec.IsUnreadable(err) {
 			return true
 		}
 		failed = WrapUnreadable(k, err)

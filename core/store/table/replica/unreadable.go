@@ -16,10 +16,14 @@ var errUnreadable = errors.New("unreadable row")
 
 // An error travels under the first registered code that it matches, so the more specific one comes first.
 var (
+	// ErrReadFailed means that a replica's disk has returned an error instead of a row, which may be intact. It also
+	// matches ErrUnreadable. Version 0.5 does not know its code, and so takes that replica for one that has not
+	// answered, which keeps it from giving the row up too.
+	ErrReadFailed = errcode.Register("table.read_failed", fmt.Errorf("%w that may be intact", errUnreadable))
 	// ErrLost means that every replica has been asked for a row, and none can read it. It also matches ErrUnreadable.
 	ErrLost = errcode.Register("table.lost", fmt.Errorf("%w without an intact replica", errUnreadable))
-	// ErrUnreadable means that a stored row fails its checksum. The row exists, but its content is unknown. The
-	// replica neither returns the row nor votes on it until it has been repaired from other replicas.
+	// ErrUnreadable means that a stored row fails its checksum, or that the disk cannot read it. The row exists, but
+	// its content is unknown. The replica neither returns the row nor votes on it until it is readable or repaired.
 	ErrUnreadable = errcode.Register("table.unreadable", errUnreadable)
 )
 
@@ -33,7 +37,13 @@ const (
 	Uncertain
 	// Lost means that no replica has a readable copy.
 	Lost
+	// ReadFailed means that the row cannot be repaired at present, but that a copy which a disk fails to read, on this
+	// replica or another, may be intact.
+	ReadFailed
 )
+
+// IsBeyondRepair reports whether the row's content is known to be gone, so that waiting for it is pointless.
+func (l Loss) IsBeyondRepair() bool { return l == Uncertain || l == Lost }
 
 // unreadableError is an ErrUnreadable that carries the row's local key.
 type unreadableError struct {
@@ -43,6 +53,9 @@ type unreadableError struct {
 }
 
 func (u *unreadableError) kind() error {
+	if u.loss == ReadFailed || errors.Is(u.err, codec.ErrReadFailed) {
+		return ErrReadFailed
+	}
 	if u.loss == Lost {
 		return ErrLost
 	}
@@ -52,7 +65,7 @@ func (u *unreadableError) kind() error {
 // Error implements error.
 func (u *unreadableError) Error() string { return fmt.Sprintf("%v: %v", u.kind(), u.err) }
 
-// Unwrap returns ErrUnreadable or ErrLost, and the underlying error.
+// Unwrap returns ErrUnreadable, ErrReadFailed or ErrLost, and the underlying error.
 func (u *unreadableError) Unwrap() []error { return []error{u.kind(), u.err} }
 
 // UnreadableRow returns the local key of the row that caused an ErrUnreadable on this node, or nil for any other
@@ -64,13 +77,14 @@ func UnreadableRow(err error) (key []byte, loss Loss) {
 	return nil, NoLoss
 }
 
-// WrapUnreadable converts codec.ErrCorrupt into an ErrUnreadable that carries the row's local key, so that
-// the row is queued for repair. It adds the key to an ErrUnsupportedRow, and returns other errors unchanged.
+// WrapUnreadable converts codec.ErrCorrupt and codec.ErrReadFailed into an ErrUnreadable that carries the row's local
+// key, so that the row is queued for repair. It adds the key to an ErrUnsupportedRow, and returns other errors
+// unchanged.
 func WrapUnreadable(key []byte, err error) error {
 	if errors.Is(err, ErrUnsupportedRow) {
 		return fmt.Errorf("row %.80x: %w", bytes.Clone(key), err)
 	}
-	if !errors.Is(err, codec.ErrCorrupt) {
+	if !codec.IsUnreadable(err) {
 		return err
 	}
 	return &unreadableError{key: bytes.Clone(key), err: err}

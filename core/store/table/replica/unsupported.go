@@ -18,12 +18,12 @@ var ErrUnsupportedRow = errcode.Register("table.unsupported_row", errors.New("un
 const largeRecordBytes = 4 << 10
 
 // wrapDecodeError adds the table's name to an error of package codec, and ErrUnsupportedRow unless it reports
-// damage.
+// damage or a read error.
 func (t *typedTable[T]) wrapDecodeError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, codec.ErrCorrupt):
+	case codec.IsUnreadable(err):
 		return fmt.Errorf("table %s: %w", t.def.Name, err)
 	}
 	return fmt.Errorf("table %s: %w: %w", t.def.Name, ErrUnsupportedRow, err)
@@ -80,7 +80,7 @@ func (s *Store) ReportRowError(err error) bool {
 		return false
 	}
 	if u, ok := errors.AsType[*unreadableError](err); ok {
-		u.loss = s.onUnreadable(u.key)
+		u.loss = s.onUnreadable(u.key, u.err)
 		return true
 	}
 	if !errors.Is(err, ErrUnsupportedRow) {
@@ -97,7 +97,7 @@ func (s *Store) ReportRowError(err error) bool {
 // to repair. It queues any other unreadable row for repair, and may be called in a transaction.
 func (s *Store) IsBeyondRepair(err error) bool {
 	u, ok := errors.AsType[*unreadableError](err)
-	return ok && s.onUnreadable(u.key) != NoLoss
+	return ok && s.onUnreadable(u.key, u.err).IsBeyondRepair()
 }
 
 // UnsupportedRowError returns the first ErrUnsupportedRow that was reported since the node started, or nil.

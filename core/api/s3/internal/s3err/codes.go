@@ -33,6 +33,9 @@ var codes = []Code{
 	{Name: "DataLost", Status: 500,
 		Message: "Data that the request needs is lost, so a retry will not help. Upload the object again, or " +
 			"delete it; granary lost list shows all lost data."},
+	{Name: "DiskReadError", Status: 503,
+		Message: "A disk has failed to read data that the request needs. The data may be intact: retry later, and " +
+			"see granary status."},
 	{Name: "EntityTooLarge", Status: 400, Message: "The request body or object exceeds the maximum allowed size."},
 	{Name: "EntityTooSmall", Status: 400, Message: "A part other than the last is smaller than 5 MiB."},
 	{Name: "ExpiredToken", Status: 400, Message: "The session token has expired."},

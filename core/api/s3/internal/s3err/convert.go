@@ -66,6 +66,8 @@ var errorKinds = []struct {
 	{kind: intake.ErrFull, code: "SlowDown", exposed: true},
 	{kind: rpc.ErrOverloaded, code: "SlowDown", exposed: true},
 	{kind: block.ErrLost, code: "BlockLost", exposed: true},
+	{kind: replica.ErrReadFailed, code: "DiskReadError", exposed: true},
+	{kind: block.ErrReadFailed, code: "DiskReadError", exposed: true},
 	{kind: quorum.ErrUnavailable, code: "ServiceUnavailable", exposed: true},
 	{kind: hlc.ErrDate, code: "ServiceUnavailable", exposed: true},
 	{kind: object.ErrNoSuchKey, code: "NoSuchKey"},

@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/health"
 	"granary/core/service/loss"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -55,6 +56,7 @@ func (c lostListCmd) list(a *app.App, nodeID string, fetch lostPageFunc) error {
 // printLostPages prints each page as it arrives, since the whole list may have millions of entries.
 func printLostPages(a *app.App, nextPage lostPageFunc) error {
 	printed := 0
+	hasReadErrors := false
 	for cursor := ""; ; {
 		page, err := nextPage(cursor)
 		if err != nil {
@@ -65,6 +67,7 @@ func printLostPages(a *app.App, nextPage lostPageFunc) error {
 				return err
 			}
 			printed++
+			hasReadErrors = hasReadErrors || e.State == loss.ReadError
 		}
 		cursor = page.Next
 		if cursor == "" {
@@ -80,6 +83,10 @@ func printLostPages(a *app.App, nextPage lostPageFunc) error {
 		_, err = fmt.Fprintln(a.Out, "\n]")
 	case printed == 0:
 		_, err = fmt.Fprintln(a.Out, "no lost data")
+	}
+	if hasReadErrors {
+		fmt.Fprintf(a.Err, "The data in the state %s is not lost: a disk has returned I/O errors for it.\n%s\n",
+			loss.ReadError, health.ReadErrorRemedy)
 	}
 	return err
 }
@@ -119,18 +126,20 @@ func printLostEntry(a *app.App, e loss.Entry, first bool) error {
 }
 
 type lostDiscardCmd struct {
-	Yes bool `help:"Confirm that the rows are given up, with any object locks in them."`
+	Yes               bool `help:"Confirm that the rows are given up, with any object locks in them."`
+	DespiteReadErrors bool `help:"Also give up the rows that a disk fails to read, although they may be intact."`
 }
 
 // Run discards the rows of the node that no replica can read.
 func (c lostDiscardCmd) Run(a *app.App) error {
 	var total loss.DiscardResult
-	for in := (repairapi.DiscardLostRequest{Yes: c.Yes}); ; {
+	for in := (repairapi.DiscardLostRequest{Yes: c.Yes, DespiteReadErrors: c.DespiteReadErrors}); ; {
 		var step loss.DiscardResult
 		if err := app.Call(a, admin.DiscardLostRows, in, &step); err != nil {
 			return err
 		}
 		total.Discarded, total.Kept = total.Discarded+step.Discarded, total.Kept+step.Kept
+		total.ReadErrors += step.ReadErrors
 		in.Cursor = step.Next
 		if in.Cursor == "" {
 			break
@@ -144,6 +153,11 @@ func (c lostDiscardCmd) Run(a *app.App) error {
 				"lost list shows\nThen clear the warnings with granary scrub start and granary verify --full\n")
 		}
 	})
+	if err == nil && total.ReadErrors > 0 {
+		err = fmt.Errorf("kept %s with read errors, which may be intact\n%s\nOnly if the disk cannot be copied, "+
+			"give the data up by adding --despite-read-errors", display.Count(total.ReadErrors, "row"),
+			health.ReadErrorRemedy)
+	}
 	if err == nil && total.Kept > 0 {
 		err = fmt.Errorf("kept %s that may still be repaired: see granary status",
 			display.Count(total.Kept, "unreadable row"))

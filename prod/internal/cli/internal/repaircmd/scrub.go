@@ -55,6 +55,8 @@ func printScrubPass(a *app.App, title string, p *repairapi.ScrubPass) {
 		state := "ok"
 		if d.Failed != "" {
 			state = d.Failed
+		} else if d.ReadErrors > 0 {
+			state = display.Count(int(d.ReadErrors), "read error")
 		}
 		t.AddRow(d.Name, d.Checked, display.Size(d.Bytes), d.Corrupt, d.Unknown, d.Removed, d.Adopted, d.Moved, state)
 	}

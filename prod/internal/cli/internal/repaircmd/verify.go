@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/service/health"
 	"granary/core/service/verify"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
@@ -208,6 +209,12 @@ func printMissingReplicas(a *app.App, r *verify.Report) {
 			t.AddRow(n.Node, n.Damaged, n.Missing, n.Unanswered)
 		}
 		t.Flush("")
+	}
+	for _, n := range r.Nodes {
+		if n.ReadErrors > 0 {
+			a.Printf("\nNode %s had %s, so that data may be intact.\n%s\n", n.Node,
+				display.Count(int(n.ReadErrors), "read error"), health.ReadErrorRemedy)
+		}
 	}
 
 	if len(r.Worst) > 0 {
