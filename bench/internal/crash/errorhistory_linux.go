@@ -59,7 +59,7 @@ func runErrorHistory(ctx context.Context, o Options) (result historyResult, err 
 
 	damage, err := h.disk.CheckFileSystem()
 	if damage != "" {
-		return historyResult{Damage: damage}, nil
+		return historyResult{Damage: fmt.Sprintf("the result of the history: %s\n%s", describeOutcome(failure), damage)}, nil
 	}
 	return historyResult{Counts: h.counts}, errors.Join(failure, err)
 }
@@ -183,7 +183,7 @@ func (h *errorHistory) runFaults(ctx context.Context) error {
 	}
 	report, checkErr := h.node.RunCommand(ctx, "check", "--blocks")
 	if err := h.checkService(ctx, h.forkRand()); err != nil {
-		return fmt.Errorf("data is lost after the final remount: %w", err)
+		return fmt.Errorf("objects are lost or unavailable after the final remount: %w", err)
 	}
 	if checkErr != nil {
 		return fmt.Errorf("every object is readable, but: %w\n%s", checkErr, report)
@@ -254,7 +254,7 @@ func (h *errorHistory) checkRecovery(ctx context.Context) error {
 		return err
 	}
 	if err := h.checkService(ctx, r); err != nil {
-		return fmt.Errorf("data is lost, although the drive works and has been remounted: %w", err)
+		return fmt.Errorf("objects are lost or unavailable, although the drive works and has been remounted: %w", err)
 	}
 	if failure != nil && !needsRemount {
 		return fmt.Errorf("no data is lost, but the node did not recover without a remount: %w", failure)

@@ -14,9 +14,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"granary/bench/content"
 	"granary/bench/internal/diskmodel"
 	"granary/bench/internal/harness"
 	"granary/bench/parallel"
+	"granary/sim/check"
 )
 
 const (
@@ -24,6 +26,8 @@ const (
 	historyKeys = 80
 	// writesPerStep is the number of uploads and deletions in one step.
 	writesPerStep = 12
+	// Objects of these sizes in bytes are stored in the tree, in a value file and in a block.
+	treeObjectSize, valueObjectSize, blockObjectSize = 1400, 8000, 50_000
 	// stepTimeout is how long a step waits for the node, which need not answer while its drive fails.
 	stepTimeout = 15 * time.Second
 	// driveErrorsCount is a key of historyResult.Counts.
@@ -60,6 +64,8 @@ var (
 	remountStep  = historyStep{name: "stop and remount", act: (*errorHistory).stopNode, ending: endWithRemount}
 	powerCutStep = historyStep{name: "power cut", act: (*errorHistory).interruptNode, ending: endWithPowerCut}
 	evictStep    = historyStep{name: "evict the page cache", act: (*errorHistory).evictCache}
+	snapshotStep = newCommandStep("snapshot create")
+	discardStep  = newCommandStep("lost discard --yes")
 
 	// endingSteps leave the node stopped.
 	endingSteps = []historyStep{stopStep, stopStep, killStep, killStep, checkStep, remountStep, powerCutStep}
@@ -82,14 +88,13 @@ func drawFaultSteps(r *rand.Rand, failing diskmodel.Operations) (steps []history
 		steps = append(steps, pickOne(r, evictStep, readStep))
 	}
 	if failing != diskmodel.Reads {
-		steps = append(steps, writeStep)
+		steps = append(steps, pickOne(r, writeStep, writeStep, snapshotStep, waitStep))
 	}
 
-	discardStep := newCommandStep("lost discard --yes")
 	activities := [][]historyStep{
 		{writeStep},
 		{waitStep},
-		{newCommandStep("snapshot create")},
+		{snapshotStep},
 		{readStep, waitStep, discardStep},
 		{newCommandStep("scrub start"), waitStep, discardStep},
 		{newCommandStep("verify --full --wait"), discardStep},
@@ -115,14 +120,16 @@ func drawFaultSteps(r *rand.Rand, failing diskmodel.Operations) (steps []history
 
 // runSteps runs and logs steps. It returns only errors of the test's machinery.
 func (h *errorHistory) runSteps(ctx context.Context, r *rand.Rand, steps ...historyStep) error {
+	restartsLeft := 3
 	for _, step := range steps {
-		if step.needsNode && !h.node.Running() {
+		if step.needsNode && !h.node.Running() && restartsLeft > 0 {
+			restartsLeft--
 			if err := h.runStep(ctx, r, startStep); err != nil {
 				return err
 			}
-			if !h.node.Running() {
-				continue
-			}
+		}
+		if step.needsNode && !h.node.Running() {
+			continue
 		}
 		if err := h.runStep(ctx, r, step); err != nil {
 			return err
@@ -240,15 +247,47 @@ func (h *errorHistory) writeSomeObjects(ctx context.Context, r *rand.Rand) error
 	return h.writeObjects(ctx, r, writesPerStep)
 }
 
-// writeObjects uploads or deletes n objects. Their sizes put them into the tree, a value file or a block.
+// writeObjects uploads or deletes n objects.
 func (h *errorHistory) writeObjects(ctx context.Context, r *rand.Rand, n int) error {
 	keys := r.Perm(historyKeys)
+	sizes := make([]int64, n)
+	for i := range sizes {
+		sizes[i] = pickOne[int64](r, treeObjectSize, valueObjectSize, valueObjectSize, blockObjectSize, blockObjectSize)
+	}
+	repeated := h.drawRepeatedContents(r)
+
 	return h.sendRequests(n, 3, func(w *worker, i int) error {
-		if i%7 == 6 {
-			return w.remove(ctx, 0, keyName(keys[i]))
+		switch key := keyName(keys[i]); {
+		case i >= n-len(repeated):
+			return w.putContent(ctx, 0, key, repeated[n-1-i])
+		case i%6 == 5:
+			return w.remove(ctx, 0, key)
+		default:
+			return w.put(ctx, 0, key, sizes[i])
 		}
-		return w.put(ctx, 0, keyName(keys[i]), []int64{1400, 8000, 50_000, 8000, 70_000}[i%5])
 	})
+}
+
+// drawRepeatedContents returns some blocks to upload again: the first ones that have not been acknowledged, as a client
+// would retry them, and a random one. The node must not rely on a copy that its drive has failed to store, nor lose the
+// copy that it has while it writes another.
+func (h *errorHistory) drawRepeatedContents(r *rand.Rand) []content.Content {
+	var acknowledged, pending []content.Content
+	for _, op := range h.load.recorder.Snapshot().Ops {
+		c := content.Content{ID: uint64(op.Value), Size: op.Size}
+		switch {
+		case op.Kind != check.Put || op.Size != blockObjectSize:
+		case op.Outcome == check.OK:
+			acknowledged = append(acknowledged, c)
+			pending = slices.DeleteFunc(pending, func(other content.Content) bool { return other == c })
+		default:
+			pending = append(pending, c)
+		}
+	}
+	if len(acknowledged) == 0 {
+		return nil
+	}
+	return append(pending[:min(len(pending), 3)], pickOne(r, acknowledged...))
 }
 
 func (h *errorHistory) readObjects(ctx context.Context) error {

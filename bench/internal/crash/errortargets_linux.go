@@ -22,7 +22,9 @@ type faultTarget struct {
 	name string
 	// operations lists the choices for Fault.Operations.
 	operations []diskmodel.Operations
-	locate     targetLocator
+	// skipMax is the largest Fault.Skip. It is small for targets that get few requests.
+	skipMax int
+	locate  targetLocator
 }
 
 // targetLocator returns the ranges of a fault, or none if the drive does not have the target at present.
@@ -45,29 +47,29 @@ var (
 )
 
 var faultTargets = []faultTarget{
-	{"bbolt's meta pages", mostlyWrites, newFileLocator(treePattern, locateMetaPages)},
-	{"the tree", mostlyWrites, newFileLocator(treePattern, locateTreePages)},
-	{"the log", readsOrWrites, newFileLocator(logPattern, locateLogRecords)},
-	{"the log's unused end", readsOrWrites, newFileLocator(logPattern, locateLogEnd)},
-	{"value files", onlyReads, newFileLocator(`/node1/metadata\.db-values/`, locateWholeFile)},
-	{"packs and block files", onlyReads, newFileLocator(`\.pack$|/blocks/[0-9a-f]{2}/`, locateWholeFile)},
-	{"the index of the packs", readsOrWrites, newFileLocator(`/packs/INDEX$`, locateWholeFile)},
-	{"markers", readsOrWrites, newFileLocator(markerPattern, locateFirstPage)},
-	{"snapshots", onlyReads, newFileLocator(`/snapshots?/`, locateWholeFile)},
-	{"the free space", mostlyWrites, (*errorHistory).locateFreeSpace},
-	{"all files and the free space", mostlyWrites, (*errorHistory).locateDataArea},
-	{"the whole drive", anyOperations, (*errorHistory).locateWholeDrive},
+	{"bbolt's meta pages", mostlyWrites, 4, newFileLocator(treePattern, locateMetaPages)},
+	{"the tree", mostlyWrites, 6, newFileLocator(treePattern, locateTreePages)},
+	{"the log", readsOrWrites, 2, newFileLocator(logPattern, locateLogRecords)},
+	{"the log's unused end", readsOrWrites, 2, newFileLocator(logPattern, locateLogEnd)},
+	{"value files", onlyReads, 3, newFileLocator(`/node1/metadata\.db-values/`, locateWholeFile)},
+	{"packs and block files", onlyReads, 3, newFileLocator(`\.pack$|/blocks/[0-9a-f]{2}/`, locateWholeFile)},
+	{"the index of the packs", readsOrWrites, 1, newFileLocator(`/packs/INDEX$`, locateWholeFile)},
+	{"markers", readsOrWrites, 2, newFileLocator(markerPattern, locateFirstPage)},
+	{"snapshots", onlyReads, 1, newFileLocator(`/snapshots?/`, locateWholeFile)},
+	{"the free space", mostlyWrites, 20, (*errorHistory).locateFreeSpace},
+	{"all files and the free space", mostlyWrites, 30, (*errorHistory).locateDataArea},
+	{"the whole drive", anyOperations, 30, (*errorHistory).locateWholeDrive},
 }
 
 // drawFault returns a fault in one of the targets that the drive has, and that target's name.
 func (h *errorHistory) drawFault(r *rand.Rand) (name string, fault diskmodel.Fault, err error) {
-	// A fault that begins late or ends early hits the middle of an operation, and lets its other steps succeed.
-	fault.Skip = pickOne(r, 0, 0, 0, r.IntN(4), r.IntN(20))
-	fault.Limit = pickOne(r, 0, 0, 1+r.IntN(4))
 	for len(fault.Ranges) == 0 && err == nil {
 		target := pickOne(r, faultTargets...)
 		name = target.name
 		fault.Operations = pickOne(r, target.operations...)
+		// A fault that begins late or ends early hits the middle of an operation, and lets its other steps succeed.
+		fault.Skip = pickOne(r, 0, r.IntN(target.skipMax+1))
+		fault.Limit = pickOne(r, 0, 0, 1+r.IntN(4))
 		fault.Ranges, err = target.locate(h, r)
 	}
 	return name, fault, err

@@ -105,13 +105,16 @@ func classifyOutcome(err error) check.Outcome {
 }
 
 func (w *worker) put(ctx context.Context, node int, key string, size int64) error {
-	c := content.Content{ID: w.recorder.NewContentID(), Size: size}
+	return w.putContent(ctx, node, key, content.Content{ID: w.recorder.NewContentID(), Size: size})
+}
+
+func (w *worker) putContent(ctx context.Context, node int, key string, c content.Content) error {
 	body := c.Bytes()
 	sum := md5.Sum(body)
 	i := w.recorder.BeginOp(check.Op{Client: w.id, Kind: check.Put, Key: key,
-		Value: check.ValueID(c.ID), Size: size, ETag: hex.EncodeToString(sum[:]),
+		Value: check.ValueID(c.ID), Size: c.Size, ETag: hex.EncodeToString(sum[:]),
 		Note: w.cluster.Nodes[node].Name})
-	info, err := w.clients[node].PutObject(ctx, loadBucket, key, c.Reader(), size, "", "", minio.PutObjectOptions{})
+	info, err := w.clients[node].PutObject(ctx, loadBucket, key, c.Reader(), c.Size, "", "", minio.PutObjectOptions{})
 	if err == nil && info.ETag != hex.EncodeToString(sum[:]) {
 		err = fmt.Errorf("PUT %s: ETag %q, want %x", key, info.ETag, sum)
 	}
