@@ -72,10 +72,12 @@ const writeFailureAdvice = "The disk has failed to store data. Check its cable a
 	"sudo dmesg, and if it is a thin volume, make sure that its pool has free space. Then start the node again: see " +
 	"docs/how-to/disk-errors.md."
 
-// readFailureAdvice has the steps that lose nothing.
+// readFailureAdvice has the steps that lose nothing. A remount is among them because, after a failed write to a new part
+// of a file, ext4 can fail all reads of that part until then, without asking the drive.
 var readFailureAdvice = []string{
 	"The drive has returned a read error, so the data may well be intact. Check its cable and power supply, look for " +
-		"errors in sudo dmesg, and start the node again.",
+		"errors in sudo dmesg, and start the node again. If the error repeats, mount the file system anew or reboot, " +
+		"because the kernel can remember a fault that has passed.",
 	"If the error stays, copy the disk with ddrescue before you change anything on it, and continue with the copy: " +
 		"see docs/how-to/disk-errors.md.",
 }
@@ -91,7 +93,7 @@ func explainReadFailure(ctx context.Context, opts Options, err error) error {
 			consequence = codeMetadataOutdated
 		}
 		steps = append(steps,
-			"Follow the remaining steps only if neither helps, because they give up the unreadable part.")
+			"Follow the remaining steps only if none of this helps, because they give up the unreadable part.")
 		steps = append(steps, newAdvisor(ctx, opts).adviseOn(consequence)...)
 	}
 	return refusal.New(codeDiskUnreadable, err, steps...)

@@ -73,6 +73,9 @@ func TestBadSectorInLog(t *testing.T) {
 		if !strings.Contains(harmless, "cable") || !strings.Contains(harmless, "ddrescue") {
 			t.Errorf("the advice does not begin with the cable and a copy: %s", advice)
 		}
+		if beforeCopy, _, _ := strings.Cut(harmless, "ddrescue"); !strings.Contains(beforeCopy, "reboot") {
+			t.Errorf("the advice does not rule out an error that only the kernel remembers: %s", advice)
+		}
 		if salvaged := followAdvice(t, opts, advice); !strings.Contains(salvaged, "firstlast") {
 			t.Errorf("salvaged %q", salvaged)
 		}
