@@ -82,6 +82,12 @@ var readFailureAdvice = []string{
 		"see docs/how-to/disk-errors.md.",
 }
 
+// ExplainConfigReadError returns the refusal for a configuration file that its drive has failed to read. That file is
+// often in the data directory, and is then the first to meet a fault.
+func ExplainConfigReadError(err error) error {
+	return refusal.New(codeDiskUnreadable, err, readFailureAdvice...)
+}
+
 // explainReadFailure returns the refusal for an error for which isReadFailure holds.
 func explainReadFailure(ctx context.Context, opts Options, err error) error {
 	steps := slices.Clone(readFailureAdvice)

@@ -122,10 +122,11 @@ func (a *App) ConfigFile() string {
 	return ""
 }
 
-// pathExists reports whether a file or directory exists at path.
+// pathExists reports whether a file or directory exists at path. One that the drive fails to look up counts as
+// existing, because a node would otherwise start without its configuration.
 func pathExists(path string) bool {
 	_, err := os.Stat(path)
-	return err == nil
+	return err == nil || datadir.IsDiskFailure(err)
 }
 
 // LoadConfig loads the configuration. The flags in s override the environment and the configuration file.
@@ -135,6 +136,9 @@ func (a *App) LoadConfig(s ConfigFlags) (*config.Loaded, error) {
 		return nil, UsageError(err)
 	}
 	loaded, err := config.Load(a.ConfigSources(flags))
+	if datadir.IsDiskFailure(err) {
+		err = datadir.ExplainConfigReadError(err)
+	}
 	if err != nil {
 		return nil, UsageError(err)
 	}

@@ -28,7 +28,7 @@ type Server struct {
 func (server Server) Run(a *app.App) error {
 	a.Dev = server.Dev
 	loaded, err := a.LoadConfig(server.ConfigFlags)
-	if err != nil && a.ConfigFile() != "" {
+	if err != nil && a.ConfigFile() != "" && refusal.CodeOf(err) == "" {
 		return refusal.New("config-invalid", err, "Correct the configuration. If "+a.ConfigFile()+" is damaged or "+
 			"unreadable, repair it or copy it back from a backup.")
 	}
