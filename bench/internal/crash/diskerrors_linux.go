@@ -39,9 +39,9 @@ type historyResult struct {
 // its file system is remounted or loses power. The binary needs no failpoints, but compacts more often with them.
 //
 // Whenever the drive works again, every acknowledged object must be readable after at most a restart, and a remount if
-// the file system has stopped. That must also hold after a final remount, and granary check must then pass. No read
-// may ever return a wrong answer. A history after which e2fsck or xfs_repair finds damage is reported, and replaced
-// with another.
+// the file system itself keeps failing. That must also hold after a final remount, and granary check must then pass. No
+// read may ever return a wrong answer. A history after which e2fsck or xfs_repair finds damage is reported, and
+// replaced with another.
 //
 // A seed determines the random choices, but neither the timing nor the positions of files, so a failure may take
 // several attempts to repeat.

@@ -1,6 +1,7 @@
 package crash
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 
 	"granary/bench/cluster"
 	"granary/bench/internal/diskmodel"
@@ -241,38 +243,52 @@ func (h *errorHistory) checkRecovery(ctx context.Context) error {
 	}
 
 	var failure error
-	if h.isFileSystemWritable() {
+	fileSystemErr := h.probeWrite()
+	if fileSystemErr == nil {
 		failure = h.checkService(ctx, r)
 		if failure == nil {
 			return nil
 		}
+		// A file system can also stop some time after the error that makes it do so.
+		fileSystemErr = cmp.Or(h.probeWrite(), h.probeReads())
 	}
 
-	// A file system can also stop some time after the error that makes it do so.
-	needsRemount := !h.isFileSystemWritable()
+	if fileSystemErr != nil {
+		h.Logf("  the file system has not recovered: %v", fileSystemErr)
+		h.counts["remounts that the file system needed"]++
+	}
 	if err := h.runStep(ctx, r, remountStep); err != nil {
 		return err
 	}
 	if err := h.checkService(ctx, r); err != nil {
 		return fmt.Errorf("objects are lost or unavailable, although the drive works and has been remounted: %w", err)
 	}
-	if failure != nil && !needsRemount {
+	if fileSystemErr == nil {
 		return fmt.Errorf("no data is lost, but the node did not recover without a remount: %w", failure)
 	}
 	return nil
 }
 
-// isFileSystemWritable reports false if the file system has shut down or become read-only.
-func (h *errorHistory) isFileSystemWritable() bool {
+// probeWrite fails if the file system has shut down or become read-only.
+func (h *errorHistory) probeWrite() error {
 	f, err := os.CreateTemp(h.disk.Dir, "probe")
-	if err == nil {
-		_, err = f.WriteString("probe")
-		err = errors.Join(err, f.Sync(), f.Close(), os.Remove(f.Name()))
-	}
 	if err != nil {
-		h.Logf("  the file system has stopped: %v", err)
+		return err
 	}
-	return err == nil
+	_, err = f.WriteString("probe")
+	return errors.Join(err, f.Sync(), f.Close(), os.Remove(f.Name()))
+}
+
+// probeReads fails if the kernel still returns an I/O error for some file. If the first write to a part of a file has
+// failed, ext4 of Linux 7.3 can do so until a remount, without asking the drive.
+func (h *errorHistory) probeReads() error {
+	files, _ := h.listFiles()
+	for _, path := range files {
+		if _, err := os.ReadFile(path); errors.Is(err, syscall.EIO) {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkService starts the node if necessary, reads every key, checks all operations so far, and writes more objects.
