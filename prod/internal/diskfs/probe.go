@@ -22,6 +22,8 @@ type Probe struct {
 	content string
 	device  blockDevice
 	err     error // why content is unknown
+
+	root dirIdentity // zero unless the directory is that of a Disk
 }
 
 // NewProbe returns a probe of the directory that contains file, which must be small and must never change, except
@@ -33,8 +35,13 @@ func newProbe(dir durable.Dir, file string) *Probe {
 	return &Probe{dir: dir, file: file, content: string(content), device: findBlockDevice(file), err: err}
 }
 
-// Probe returns a probe of the disk's directory.
-func (d *Disk) Probe() *Probe { return newProbe(byPath, filepath.Join(d.opts.Root, markerName)) }
+// Probe returns a probe of the disk's directory. It also fails if the same disk has been mounted from another
+// device, as after a USB disk has dropped out, because the Disk then has to be opened again.
+func (d *Disk) Probe() *Probe {
+	p := newProbe(byPath, filepath.Join(d.opts.Root, markerName))
+	p.root = d.root
+	return p
+}
 
 // Check returns an error if the directory was removed, unmounted or replaced, if its file system was shut down,
 // or, on Linux, if its device was detached. It is safe for concurrent use.
@@ -49,6 +56,12 @@ func (p *Probe) Check() error {
 		return err
 	case p.err == nil && withoutPacksHeader(string(content)) != withoutPacksHeader(p.content):
 		return fmt.Errorf("%s has changed, so it is damaged or another disk was mounted in its place", p.file)
+	}
+	if p.root != (dirIdentity{}) {
+		path := filepath.Dir(p.file)
+		if found, err := identifyDir(p.dir, path); err == nil && found != p.root {
+			return fmt.Errorf("%s was mounted from another device, or replaced by a copy", path)
+		}
 	}
 	return p.CheckDevice()
 }

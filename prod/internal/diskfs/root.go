@@ -16,8 +16,8 @@ var byPath = durable.Dir{}.NoFollow()
 // dirIdentity distinguishes a directory from all others, including a copy that has the same DISK file.
 type dirIdentity struct{ device, inode uint64 }
 
-func (d *Disk) identifyRoot(dir durable.Dir) (dirIdentity, error) {
-	stat, err := dir.Stat(d.opts.Root)
+func identifyDir(dir durable.Dir, path string) (dirIdentity, error) {
+	stat, err := dir.Stat(path)
 	return dirIdentity{device: uint64(stat.Dev), inode: uint64(stat.Ino)}, err
 }
 
@@ -33,7 +33,7 @@ func (d *Disk) claimRoot() (durable.Dir, error) {
 	if err != nil {
 		return dir, wrapDiskError(err)
 	}
-	if d.root, err = d.identifyRoot(dir); err != nil {
+	if d.root, err = identifyDir(dir, d.opts.Root); err != nil {
 		return dir, errors.Join(wrapDiskError(err), dir.Close())
 	}
 	return dir.NoFollow(), nil
@@ -41,7 +41,7 @@ func (d *Disk) claimRoot() (durable.Dir, error) {
 
 // checkSameRoot returns an error unless the root, as seen through dir, is the directory that Open has locked.
 func (d *Disk) checkSameRoot(dir durable.Dir) error {
-	found, err := d.identifyRoot(dir)
+	found, err := identifyDir(dir, d.opts.Root)
 	if err == nil && found != d.root {
 		err = errors.New("another directory has taken its place")
 	}

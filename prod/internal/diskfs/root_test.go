@@ -117,3 +117,19 @@ func TestDiskLeavesDuringAdopt(t *testing.T) {
 		t.Errorf("after the disk's return, Adopt returned %v, %v; want %v", id, err, m.opts.ID)
 	}
 }
+
+// A disk that returns as another device has the same files, like a copy. The Disk refuses to use them, so its
+// probe must fail although it has never seen the disk absent. An idle node would otherwise not open the disk
+// again.
+func TestProbeNoticesDiskOnAnotherDevice(t *testing.T) {
+	m := newMachine(t)
+	_, d, stop := m.open()
+	defer stop()
+	probe := d.Probe()
+	mustSucceed(t, probe.Check(), m.unmount(), os.CopyFS(m.opts.Root, os.DirFS(m.opts.Root+".away")))
+	if probe.Check() == nil {
+		t.Error("the probe accepts a directory that the disk has not locked")
+	}
+
+	mustSucceed(t, os.RemoveAll(m.opts.Root), os.Rename(m.opts.Root+".away", m.opts.Root), probe.Check())
+}
