@@ -19,8 +19,8 @@ var (
 	commandsIn = regexp.MustCompile("(?m)\\bgranary ([a-z0-9][a-z0-9-]*(?: [^`#|>&);\\\\\n]*)?)")
 	// incomplete are errors of commands that a page names without their arguments.
 	incomplete = regexp.MustCompile(`^expected |^missing flags|must be one of|got "EOL"`)
-	// formatConstants are the strings of the on-disk format and of the output that resemble commands.
-	formatConstants = regexp.MustCompile(
+	// formatConstants are the strings of the on-disk format, of the output and of fstab that resemble commands.
+	formatConstants = regexp.MustCompile(`/granary ext4|` +
 		`granary (data folder|disk [23]|is ready:)|"granary (values|data|data key 1|public test constant/SSE-C)"`)
 )
 

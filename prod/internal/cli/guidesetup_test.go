@@ -173,9 +173,9 @@ var guides = map[string]guide{
 	"erasure-coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
 	"disk-errors":    {before: hooks{"granary check": func(s *sandbox) { s.stopNode("oak") }}},
 	"disks": {
-		// make check-package runs these.
+		// make check-kernel runs the last of these, and make check-package the others.
 		omit: []string{"Replace a failed disk", "Replace the disk of the data directory",
-			"Add a disk", "Drain a disk"},
+			"Add a disk", "Drain a disk", "USB disks"},
 		setup: withBuckets("photos") + "head -c 99999 /dev/urandom > files/large\n" + withObjects,
 		before: hooks{
 			"systemctl stop":  func(s *sandbox) { s.stopNode("oak") },
