@@ -220,6 +220,10 @@ crash: ## Kill real processes, cut their power and fail their disks N times, fre
 	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) -cuts $(KILLS) \
 		-histories $(KILLS) $(if $(ONLY),-only $(ONLY)) $(FLAGS)
 
+.PHONY: check-kernel
+check-kernel: build ## Suspend a node, pull its USB disks and fill its thin volume, in QEMU (ONLY is a regexp; needs root)
+	$(GO) run ./bench kernel -granary $(BIN)/granary $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)
+
 .PHONY: damage damage-sample
 damage: ## Start real nodes after every kind of damage to every kind of file (ONLY selects cells by a regexp)
 	$(GO) run ./bench damage $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)

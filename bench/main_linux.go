@@ -7,6 +7,7 @@ import (
 	"granary/bench/internal/damage"
 	"granary/bench/internal/harddisk"
 	"granary/bench/internal/harness"
+	"granary/bench/internal/kernel"
 	"granary/bench/internal/mail"
 	"granary/bench/internal/mail/compare"
 	"granary/bench/internal/release"
@@ -23,6 +24,7 @@ func init() {
 		{Name: "damage", Main: damage.Main, Summary: "start nodes on damaged directories, and follow their advice"},
 		{Name: "harddisk", Main: harddisk.Main, Summary: "measure S3 requests, the scrub and starts on a hard disk"},
 		{Name: harddisk.DeviceCommand, Main: harddisk.DeviceMain, Summary: "serve the emulated disk of harddisk"},
+		{Name: "kernel", Main: kernel.Main, Summary: "test sleep, unplugged disks and a full thin volume in QEMU"},
 		{Name: "mail", Main: mail.Main, Summary: "measure IMAP and LMTP, side by side with Dovecot"},
 		{Name: "mail-sort", Main: compare.SortMain, Summary: "compare SORT and THREAD with Dovecot's"},
 		{Name: "mail-compare", Main: compare.Main, Summary: "compare the MIME parsing of [FILE...] with Dovecot's"},
