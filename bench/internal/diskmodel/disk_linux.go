@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -168,12 +169,14 @@ func (d *Disk) CheckFileSystem() (damage string, err error) {
 	if err := d.unmountFileSystem(); err != nil {
 		return "", err
 	}
-	checker, exitDamaged := exec.Command("e2fsck", "-f", "-n", d.loop.Name()), 4
+
+	// e2fsck adds 8 to its exit code if the damage keeps it from finishing.
+	checker, damageCodes := exec.Command("e2fsck", "-f", "-n", d.loop.Name()), []int{4, 12}
 	if d.fileSystem == XFS {
-		checker, exitDamaged = exec.Command("xfs_repair", "-n", d.loop.Name()), 1
+		checker, damageCodes = exec.Command("xfs_repair", "-n", d.loop.Name()), []int{1}
 	}
 	report, err := checker.CombinedOutput()
-	if checker.ProcessState.ExitCode() == exitDamaged {
+	if slices.Contains(damageCodes, checker.ProcessState.ExitCode()) {
 		return string(report), nil
 	}
 	if err != nil {
