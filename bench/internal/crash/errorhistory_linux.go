@@ -61,7 +61,8 @@ func runErrorHistory(ctx context.Context, o Options) (result historyResult, err 
 
 	damage, err := h.disk.CheckFileSystem()
 	if damage != "" {
-		return historyResult{Damage: fmt.Sprintf("the result of the history: %s\n%s", describeOutcome(failure), damage)}, nil
+		result.Damage = fmt.Sprintf("the result of the history: %s\n%s", describeOutcome(failure), damage)
+		return result, nil
 	}
 	return historyResult{Counts: h.counts}, errors.Join(failure, err)
 }

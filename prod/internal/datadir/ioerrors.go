@@ -72,8 +72,8 @@ const writeFailureAdvice = "The disk has failed to store data. Check its cable a
 	"sudo dmesg, and if it is a thin volume, make sure that its pool has free space. Then start the node again: see " +
 	"docs/how-to/disk-errors.md."
 
-// readFailureAdvice has the steps that lose nothing. A remount is among them because, after a failed write to a new part
-// of a file, ext4 can fail all reads of that part until then, without asking the drive.
+// readFailureAdvice has the steps that lose nothing. A remount is among them because, after a failed write to a new
+// part of a file, ext4 can fail all reads of that part until then, without asking the drive.
 var readFailureAdvice = []string{
 	"The drive has returned a read error, so the data may well be intact. Check its cable and power supply, look for " +
 		"errors in sudo dmesg, and start the node again. If the error repeats, mount the file system anew or reboot, " +
