@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"granary/core/store/block/local"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/durable"
 )
@@ -107,6 +108,16 @@ func (st *Storage) RecordCleanStop() {
 	if !lock.isCacheSound || lock.syncs.HasFailed() || st.isCacheInDoubt.Load() {
 		return
 	}
+
+	// A block disk is evicted when it is opened. If that has never succeeded, the duty passes to the next start. An
+	// attempt that hangs may also be in the middle of a sync.
+	needsEviction := func(m local.MemberDisk) bool {
+		return m.IsLate() && (st.dir.mustEvictCache() || m.IsUnresponsive())
+	}
+	if st.disk != nil && slices.ContainsFunc(st.disk.MemberDisks(), needsEviction) {
+		return
+	}
+
 	if line, ok := st.dir.formatCleanStop(); ok {
 		_, _ = lock.file.WriteAt([]byte(formatLockHolder()+line), 0) // a failure only makes the next start slower
 	}

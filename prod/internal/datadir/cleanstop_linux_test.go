@@ -78,6 +78,14 @@ func TestOnlyCleanStopKeepsPageCache(t *testing.T) {
 			mustSucceed(t, err)
 			mustSucceed(t, in.Close())
 		}},
+		"clean stop without the block disk after a failed sync": {end: func(t *testing.T, d *testNode) {
+			_ = durable.SyncWith(d.dir.path, func() error { return syscall.EIO })
+			stop(t, d)
+			disk := d.dir.filePath(blocksName)
+			mustSucceed(t, os.Rename(disk, disk+".away"))
+			stop(t, start(t, d.opts))
+			mustSucceed(t, os.Rename(disk+".away", disk))
+		}},
 		"older version": {end: func(t *testing.T, d *testNode) {
 			stop(t, d)
 			mustSucceed(t, os.WriteFile(d.dir.filePath(lockName), fmt.Appendln(nil, os.Getpid()), 0o600))
