@@ -36,10 +36,14 @@ import (
 // withReplicas returns a world with the bucket photos, in which each of n nodes has a replica of everything.
 func withReplicas(t *testing.T, n int, mutants ...string) (*World, *client) {
 	t.Helper()
+	return withBucket(t, optionsWithReplicas(n), mutants...)
+}
+
+func optionsWithReplicas(n int) Options {
 	o := DefaultOptions(1, netsim.UniformTopology("near", n, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
 	o.Replicas, o.ExtraDisks, o.PingInterval = n, 1, 1500*time.Millisecond
 	o.GC = table.GCForRequestMax(table.RequestMax)
-	return withBucket(t, o, mutants...)
+	return o
 }
 
 func forOneAndThreeReplicas(t *testing.T, test func(*testing.T, *World, *client)) {

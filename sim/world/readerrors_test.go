@@ -174,8 +174,13 @@ func TestDiscardDespiteReadErrors(t *testing.T) {
 // Writes that split a Merkle range hash the rows around them. The digests are corrected when those rows return, even
 // if the node is stopped at that time.
 func TestDigestsRecoverFromReadErrors(t *testing.T) {
-	for _, restarts := range []bool{false, true} {
-		w, c := withReplicas(t, 1)
+	for _, tt := range []struct {
+		level    membership.FeatureLevel
+		restarts bool
+	}{{membership.LevelMax, false}, {membership.LevelMax, true}, {membership.Level5, true}} {
+		o := optionsWithReplicas(1)
+		o.FeatureLevel = tt.level
+		w, c := withBucket(t, o)
 		m := w.Machines[0]
 		c.insertItems("p/", "unread")
 		c.failRowReads(w.Machines, replica.K2VItem, "unread")
@@ -198,7 +203,7 @@ func TestDigestsRecoverFromReadErrors(t *testing.T) {
 		if err == nil {
 			t.Fatal("no write has split the range")
 		}
-		if restarts {
+		if tt.restarts {
 			c.crashAndBoot(m)
 		}
 		c.expectRecovery()

@@ -1,10 +1,14 @@
 package repair
 
 import (
+	"bytes"
 	"errors"
 
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 )
 
 // This file keeps track of the rows that the disk has failed to read. DESIGN.md, "Read errors", has the rules.
@@ -79,6 +83,43 @@ func (h *readErrorHistory) endPass() {
 	}
 }
 
+func (rs *rowScrubber) mayStoreCount() bool {
+	return rs.mayRecordReadErrors != nil && rs.mayRecordReadErrors()
+}
+
+// mustResumeAtFirstRow reports whether there have been read errors whose count cannot be stored yet. The stored state
+// then asks for a scan of all rows after a restart, which version 0.5 understands too.
+func (rs *rowScrubber) mustResumeAtFirstRow() bool {
+	current, _ := rs.r.unreadable.readErrors.current()
+	return current.Rows > 0 && !rs.mayStoreCount()
+}
+
+// withReadErrors returns state with as much of the read errors as the feature level allows.
+func (rs *rowScrubber) withReadErrors(state scrubState) scrubState {
+	if rs.mustResumeAtFirstRow() {
+		state.Resume = []byte{rowkey.First}
+	} else if rs.mayStoreCount() {
+		state.ReadErrors, _ = rs.r.unreadable.readErrors.current()
+	}
+	return state
+}
+
+// inferReadErrors is the inverse of withReadErrors. If rows were unreadable but none was corrupt, the cause must have
+// been a read error.
+func (s scrubState) inferReadErrors() readErrorState {
+	if s.ReadErrors.Rows == 0 && s.Corrupt == 0 && bytes.Equal(s.Resume, []byte{rowkey.First}) {
+		return readErrorState{Rows: 1, Recent: true}
+	}
+	return s.ReadErrors
+}
+
+// HasRecordedReadErrors reports whether a store has had read errors since its last scrub pass without any. Its digests
+// may then be wrong until a node has scrubbed it.
+func HasRecordedReadErrors(r kv.Reader) bool {
+	state, err := codec.Load[scrubState](r.Get(keyScrub), kindScrub)
+	return err == nil && state.inferReadErrors().Rows > 0
+}
+
 // CountReadErrors estimates the number of rows that this node's disk has failed to read since the last scrub pass
 // without such an error, even if they have been repaired.
 //
@@ -86,7 +127,7 @@ func (h *readErrorHistory) endPass() {
 func (r *Repairer) CountReadErrors() (int64, error) {
 	stored, _, err := r.scrub.loadState()
 	state, _ := r.unreadable.readErrors.current()
-	return max(state.Rows, stored.ReadErrors.Rows), err
+	return max(state.Rows, stored.inferReadErrors().Rows), err
 }
 
 // CountRowsAwaitingDisk returns the number of this node's rows that can be neither read nor repaired until a disk

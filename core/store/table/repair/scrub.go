@@ -121,7 +121,7 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 	}
 	readErrors := &rs.r.unreadable.readErrors
 	if !rs.started {
-		readErrors.restore(state.ReadErrors)
+		readErrors.restore(state.inferReadErrors())
 	}
 
 	rs.started = true
@@ -129,7 +129,8 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 		return 0, err
 	}
 
-	if rs.storableReadErrors().Recent && !state.ReadErrors.Recent {
+	wanted := rs.withReadErrors(state)
+	if (wanted.ReadErrors.Recent && !state.ReadErrors.Recent) || !bytes.Equal(wanted.Resume, state.Resume) {
 		return 0, rs.saveState(ctx, state)
 	}
 
@@ -146,7 +147,7 @@ func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err err
 			CorruptBefore: max(state.Corrupt, state.CorruptBefore)})
 	case state.Began == 0: // first start of the node: there are no rows to scrub yet
 		return 0, rs.saveState(ctx, scrubState{Began: now})
-	case len(state.Next) == 0 && len(state.Resume) > 0 && rs.r.unreadable.isEmpty():
+	case len(state.Next) == 0 && len(state.Resume) > 0 && rs.r.unreadable.isEmpty() && !rs.mustResumeAtFirstRow():
 		state.Resume = nil
 		return 0, rs.saveState(ctx, state)
 	case len(state.Next) == 0:
@@ -248,14 +249,6 @@ func (rs *rowScrubber) correctDigests(ctx context.Context, from, next []byte) er
 		next = []byte{rowkey.First + 1}
 	}
 	return rs.r.rows.CorrectDigests(ctx, from, next)
-}
-
-// storableReadErrors returns the value that scrubState.ReadErrors should have.
-func (rs *rowScrubber) storableReadErrors() (state readErrorState) {
-	if rs.mayRecordReadErrors != nil && rs.mayRecordReadErrors() {
-		state, _ = rs.r.unreadable.readErrors.current()
-	}
-	return state
 }
 
 // findUnreadableRows reads a page of rows and returns the unreadable ones in bad. next is nil after the last page.
@@ -374,8 +367,7 @@ func (rs *rowScrubber) loadState() (state scrubState, damage, err error) {
 }
 
 func (rs *rowScrubber) saveState(ctx context.Context, state scrubState) error {
-	state.ReadErrors = rs.storableReadErrors()
-	raw, err := codec.Seal(kindScrub, 1, state)
+	raw, err := codec.Seal(kindScrub, 1, rs.withReadErrors(state))
 	if err != nil {
 		return err
 	}
