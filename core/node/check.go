@@ -13,6 +13,7 @@ import (
 	"granary/core/store/block/local"
 	"granary/core/store/object/model"
 	"granary/core/store/table/merkle"
+	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
@@ -52,6 +53,9 @@ type CheckReport struct {
 	DisposableFaults []string `json:"-"`
 	// LocalStateDamaged is set if a vital record other than a row is faulty. Other nodes cannot repair it.
 	LocalStateDamaged bool `json:"-"`
+	// AwaitsScrub is set in addition to Inconsistent if the faults may be mere consequences of earlier read errors,
+	// which a node corrects after its start.
+	AwaitsScrub bool `json:"-"`
 	// Inconsistent is set if the store has faults although every row passes its checksum, as when a digest or an index
 	// is damaged. No repair of rows removes such faults.
 	Inconsistent bool `json:"-"`
@@ -114,6 +118,8 @@ func (c OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 	rows.buckets.CheckIndex(c.KV, report.AddFault)
 	rows.items.Check(c.KV, report.AddFault)
 	report.Inconsistent = report.Faulty > 0 && report.Unsupported == 0 && !hasFaultyRow
+	hasLostRecords := report.RowsMissing || report.LocalStateDamaged
+	report.AwaitsScrub = report.Inconsistent && !hasLostRecords && repair.HasRecordedReadErrors(c.KV)
 	if c.Disk == nil {
 		return report, ctx.Err()
 	}

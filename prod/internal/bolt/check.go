@@ -118,7 +118,8 @@ func (c fullCheck) run(report *CheckReport, visit func(kv.Reader) error) error {
 		return err
 	}
 	r.key, r.observe = c.opts.valueKey(), nil
-	return visit(r)
+	err = visit(r)
+	return errors.Join(inaccessible, err) // a read can fail although it has succeeded in the first pass
 }
 
 // interruptibleReader implements Options.Interrupt. A kv.Reader cannot return an error, and a scan that merely ended

@@ -12,6 +12,7 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/durable"
 	"granary/prod/internal/warmup"
 )
 
@@ -39,7 +40,7 @@ func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []
 // CheckFile would, until ctx is done, and tolerates no damaged value. It reads only the store's own files, because
 // a mapped copy would freeze or crash the process if its disk failed.
 //
-// Errors: ErrCheckFailed, which wraps those of visit; the context's error; those of WriteSnapshot.
+// Errors: ErrCheckFailed, which wraps those of visit; the context's error; read errors; those of WriteSnapshot.
 func (s *Store) WriteCheckedSnapshot(ctx context.Context, w io.Writer, begin func(int64, []string) error,
 	visit func(kv.Reader) error,
 ) error {
@@ -84,7 +85,7 @@ func (s *Store) WriteCheckedSnapshot(ctx context.Context, w io.Writer, begin fun
 		p.yield = s.YieldToRequests
 		p.interrupt = func() error { return cmp.Or(ctx.Err(), out.checkSpace()) }
 		err = s.checkSnapshotSource(p, visit)
-		if err != nil && ctx.Err() == nil && !errors.Is(err, ErrAbandoned) {
+		if err != nil && ctx.Err() == nil && !errors.Is(err, ErrAbandoned) && !durable.IsReadError(err) {
 			s.DisableKeyFilter()
 			return fmt.Errorf("%w: %w", ErrCheckFailed, err)
 		}

@@ -125,6 +125,9 @@ func (in *Inspection) checkIntegrity(ctx context.Context, depth CheckOptions, re
 		result.Refusal = fmt.Errorf("%s: %w", in.filePath(metadataName), bolt.ErrDamaged)
 	case result.RowsMissing:
 		result.Refusal = fmt.Errorf("%s: %w", in.filePath(metadataName), merkle.ErrRowsMissing)
+	case result.AwaitsScrub:
+		result.AddFault("all rows are intact, but earlier read errors may have left wrong digests: start the node, " +
+			"run granary scrub start, and check again once the warning disk-read-errors has gone")
 	case result.Inconsistent:
 		result.Refusal = fmt.Errorf("%s: %w", in.filePath(metadataName), bolt.ErrDamaged)
 	}

@@ -221,7 +221,7 @@ func (w *diskSnapshotWriter) copyAndReadBack(from string) error {
 
 func (w *diskSnapshotWriter) checkRows(r kv.Reader) error {
 	report, err := node.OfflineChecker{Env: w.env, KV: r}.Check(w.ctx)
-	if err == nil && report.Faulty > 0 {
+	if err == nil && report.Faulty > 0 && !report.AwaitsScrub {
 		err = fmt.Errorf("%d faults, the first: %s", report.Faulty, report.Faults[0])
 	}
 	return err

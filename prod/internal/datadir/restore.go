@@ -260,7 +260,7 @@ func findSnapshot(c config.Data, name string) (MetadataSnapshot, error) {
 // Such a snapshot is accepted if its faults are confined to rows, which the node can repair.
 func (dd *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path string) (damagedValues int64, _ error) {
 	report, damagedValues, err := dd.checkStoreCopy(ctx, env, path)
-	if err == nil && report.Faulty > 0 && (damagedValues == 0 || report.RowsMissing) {
+	if err == nil && report.Faulty > 0 && !report.AwaitsScrub && (damagedValues == 0 || report.RowsMissing) {
 		err = errSnapshotFaults(report)
 	}
 	return damagedValues, err
@@ -294,6 +294,8 @@ func (dd *dataDir) checkStoreCopy(ctx context.Context, env *sched.Env, path stri
 	switch {
 	case failed != nil:
 		return nil, 0, failed
+	case isReadFailure(err):
+		return nil, 0, err
 	case err != nil:
 		return nil, 0, fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
 	case report.Unsupported > 0:

@@ -159,13 +159,7 @@ func TestCheckAdvisesOnDamagedDigest(t *testing.T) {
 	d := start(t, opts)
 	putKeys(t, d, "a")
 	_, err := d.takeSnapshot(t.Context())
-	mustSucceed(t, err, d.kv.Update(t.Context(), func(w kv.Writer) error {
-		keys := kv.Keys(w, []byte{keyspace.MerkleNode}, []byte{keyspace.MerkleNode + 1})
-		digest := bytes.Clone(w.Get(keys[len(keys)-1]))
-		digest[len(digest)/2] ^= 1
-		w.Put(keys[len(keys)-1], digest)
-		return nil
-	}), d.StopWithShortTimeout())
+	mustSucceed(t, err, d.kv.Update(t.Context(), damageLastDigest), d.StopWithShortTimeout())
 
 	found, err := runCheck(t.Context(), opts.Config, CheckOptions{})
 	mustSucceed(t, err)
@@ -176,4 +170,12 @@ func TestCheckAdvisesOnDamagedDigest(t *testing.T) {
 	if faults := faultsOf(t, opts.Config); len(faults) > 0 {
 		t.Errorf("afterwards: %q", faults)
 	}
+}
+
+func damageLastDigest(w kv.Writer) error {
+	keys := kv.Keys(w, []byte{keyspace.MerkleNode}, []byte{keyspace.MerkleNode + 1})
+	digest := bytes.Clone(w.Get(keys[len(keys)-1]))
+	digest[len(digest)/2] ^= 1
+	w.Put(keys[len(keys)-1], digest)
+	return nil
 }
