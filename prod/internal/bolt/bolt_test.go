@@ -299,7 +299,7 @@ func TestDamageFailsTheStore(t *testing.T) {
 				told := 0
 				opts := lazy()
 				opts.Failed = func(error) { told++ }
-				s, _ := open(t, damage(t, f), opts)
+				s, env := open(t, damage(t, f), opts)
 				for range 2 {
 					if err := use(s); !errors.Is(err, kv.ErrFailed) {
 						t.Errorf("answered %v", err)
@@ -307,6 +307,9 @@ func TestDamageFailsTheStore(t *testing.T) {
 				}
 				if told != 1 {
 					t.Errorf("told %d times", told)
+				}
+				if n := env.PanicCount(); n > 0 {
+					t.Errorf("a fault of the disk was reported as %d panics", n)
 				}
 			})
 		}

@@ -117,10 +117,24 @@ func (c *Committer) applyUpdate(u *pendingUpdate) {
 		return // abandoned by its caller
 	}
 	c.writes.Savepoint()
-	u.err = rt.Guard(c.env, "kv update", func() error { return u.f(c.writes) })
+	u.err = c.callUpdate(u)
 	if u.err != nil {
 		c.writes.Rollback()
 	}
+}
+
+// callUpdate calls the function of an update, and converts its panic into an error.
+func (c *Committer) callUpdate(u *pendingUpdate) (err error) {
+	defer func() {
+		switch v := recover().(type) {
+		case nil:
+		case ReadAbort:
+			err = v.Cause
+		default:
+			err = rt.ReportPanic(c.env, "kv update", v)
+		}
+	}()
+	return u.f(c.writes)
 }
 
 // wakeCaller wakes the caller of Update, which may reuse u immediately.

@@ -38,6 +38,16 @@ type Engine interface {
 	Commit(ctx context.Context, writes *overlay.Overlay) error
 }
 
+// ReadAbort is the panic value with which an Engine's reader ends an update whose read has failed, since kv.Reader
+// returns no errors. Engine.View must then return an error. Unlike other panics, it is not reported as a bug.
+type ReadAbort struct{ Cause error }
+
+// Error returns the text of the cause.
+func (a ReadAbort) Error() string { return a.Cause.Error() }
+
+// Unwrap returns the cause.
+func (a ReadAbort) Unwrap() error { return a.Cause }
+
 // Gatherer is implemented by an Engine whose commits can be so slow that it pays to wait for further updates. Updates
 // often arrive in a burst, such as those of blocks that have shared a sync. The first would take a commit of its own.
 type Gatherer interface {
