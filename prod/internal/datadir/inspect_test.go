@@ -222,7 +222,7 @@ func TestDamagedDataDir(t *testing.T) {
 		{name: "no log", damage: []damage{remove(log)}, code: codeMetadataOutdated, salvaged: "ab", served: "ab"},
 		{name: "cut log", damage: []damage{truncate(log, 512)}, code: codeMetadataOutdated,
 			salvaged: "ab", served: "ab"},
-		{name: "flipped log", damage: []damage{flip(log, 40)}, code: codeMetadataOutdated, salvaged: all, served: all},
+		{name: "flipped log", damage: []damage{flip(log, 40)}, code: codeMetadataOutdated, salvaged: all, served: "ab"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			opts := opts

@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"testing"
 
-	"granary/core/lib/kv"
 	"granary/prod/internal/refusal"
 	"granary/prod/internal/wal"
 )
@@ -82,18 +81,13 @@ func TestBadSectorInLog(t *testing.T) {
 		if faults := faultsOf(t, opts.Config); len(faults) > 0 {
 			t.Errorf("afterwards: %q", faults)
 		}
-		expectBothObjects(t, opts)
 	})
 }
 
-// If the records behind a gap would leave the store with faults, only those before it are kept.
-func TestInconsistentRecordsBehindGapAreLeftOut(t *testing.T) {
+// The records behind a gap may depend on missing ones, such as the references of their blocks.
+func TestRecordsBehindGapAreLeftOut(t *testing.T) {
 	d := restartWithEmptyLog(t)
 	putKeysAcrossPages(t, d)
-	mustSucceed(t, d.kv.Update(t.Context(), func(w kv.Writer) error {
-		w.Put([]byte("\x00no such record"), []byte{1})
-		return nil
-	}))
 	opts, _ := killWithBadSector(t, d, 4*os.Getpagesize())
 
 	result, err := runRestore(t.Context(), opts.Config, metadataName)

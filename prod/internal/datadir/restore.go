@@ -127,7 +127,7 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts Res
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	if result.IsCurrentStore {
-		result.LogGap, err = in.copyCurrentStore(ctx, env, fresh)
+		result.LogGap, err = in.copyCurrentStore(fresh)
 	} else {
 		err = copyMetadataStore(fresh, from)
 	}

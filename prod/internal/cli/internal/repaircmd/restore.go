@@ -101,10 +101,10 @@ func printLogGap(a *app.App, gap *datadir.LogGap) {
 	}
 	a.Printf("A part of its write-ahead log is unreadable or damaged. Kept %s. The uploads, deletions and other "+
 		"changes in that part are missing; they are among the last that the node made before it stopped.\n",
-		display.Count(gap.KeptRecords, "readable record"))
+		display.Count(gap.KeptRecords, "earlier record"))
 	if gap.OmittedRecords > 0 {
-		a.Printf("Left out %s, which would be inconsistent without that part. granary salvage can recover their "+
-			"objects from the previous metadata.\n", display.Count(gap.OmittedRecords, "later record"))
+		a.Printf("Left out %s, which may depend on that part. Recover their objects with granary salvage and "+
+			"granary import.\n", display.Count(gap.OmittedRecords, "later record"))
 	}
 }
 
