@@ -30,13 +30,14 @@ type CheckReport struct {
 	ValueBytes int64
 	FileBytes  int64 // of the bbolt file and the value files
 	// DamagedValues counts the values that are corrupt or missing in their value files. They read as zeros.
+	// With Options.TolerateUnreadableValues, it includes those with read errors.
 	DamagedValues int64
 }
 
 // CheckFile verifies a store that is not open, including any log left by a crash. The pages must form one tree
 // with ordered keys, and each page must be either used or free exactly once. If so, visit (unless nil) is
 // called with the content and may return an error. Check modifies nothing, and uses only the Encryption,
-// LockTimeout, ValueDir and Interrupt options.
+// LockTimeout, ValueDir, TolerateUnreadableValues and Interrupt options.
 //
 // Errors: ErrDamaged; errors of visit and the file system.
 func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckReport, error) {
@@ -97,7 +98,8 @@ func (c fullCheck) run(report *CheckReport, visit func(kv.Reader) error) error {
 	var damaged int64
 	r.onError = func(err error) {
 		damaged++
-		if !errors.Is(err, errValueDamaged) {
+		isTolerated := c.opts.TolerateUnreadableValues && durable.IsReadError(err)
+		if !errors.Is(err, errValueDamaged) && !isTolerated {
 			inaccessible = err
 		}
 	}

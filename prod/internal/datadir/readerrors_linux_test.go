@@ -84,9 +84,8 @@ func TestReadErrorsDoNotCondemnSnapshots(t *testing.T) {
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	path := d.dir.filePath(metadataName)
-	_, err = d.dir.verifySnapshot(t.Context(), env, path)
-	if !isReadFailure(err) || errors.Is(err, ErrSnapshotDamaged) {
-		t.Errorf("a restore during the errors: %v", err)
+	if lacking, err := d.dir.verifySnapshot(t.Context(), env, path); err != nil || lacking == 0 {
+		t.Errorf("a restore during the errors lacks %d values: %v", lacking, err)
 	}
 
 	restoreReads()

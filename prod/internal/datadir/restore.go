@@ -227,7 +227,7 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts Res
 // confirmLostValues returns ErrSnapshotIncomplete unless the operator accepts that the snapshot at path lacks values.
 func (o RestoreOptions) confirmLostValues(path string, count int64) error {
 	warning := fmt.Sprintf("the snapshot lacks the content of %d of its rows, such as small objects, because files in "+
-		"%s are missing or damaged", count, path+bolt.ValueDirSuffix)
+		"%s are missing or damaged, or the drive cannot read them", count, path+bolt.ValueDirSuffix)
 	if o.ConfirmIncomplete != nil && o.ConfirmIncomplete(warning) {
 		return nil
 	}
@@ -286,7 +286,8 @@ func errSnapshotFaults(report *node.CheckReport) error {
 func (dd *dataDir) checkStoreCopy(ctx context.Context, env *sched.Env, path string) (report *node.CheckReport,
 	damagedValues int64, _ error) {
 	var failed error
-	files, err := bolt.CheckFile(path, bolt.Options{Encryption: dd.key}, func(r kv.Reader) error {
+	opts := bolt.Options{Encryption: dd.key, TolerateUnreadableValues: true} // a restore keeps their files
+	files, err := bolt.CheckFile(path, opts, func(r kv.Reader) error {
 		report, failed = node.OfflineChecker{Env: env, KV: r}.Check(ctx)
 		return nil
 	})

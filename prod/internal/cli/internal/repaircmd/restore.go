@@ -81,7 +81,7 @@ func (c snapshotRestoreCmd) Run(a *app.App) error {
 				"back, or block the replication destinations.\n")
 		}
 		if done.DamagedValues > 0 {
-			a.Printf("The value files of the snapshot are damaged or missing for %s. %s\n",
+			a.Printf("The value files of the snapshot are unreadable, damaged or missing for %s. %s\n",
 				display.Count(int(done.DamagedValues), "row"), outcome)
 		}
 		if done.MissingBlocks > 0 {
