@@ -227,11 +227,11 @@ func (in *Inspection) diskOptions(disk knownDisk) diskfs.Options {
 }
 
 // checkAnyDiskUsable returns an error if all disks have failed. If mayBeLate is set, it accepts that all are merely
-// absent, since they may yet be mounted. A directory that has blocks needs the operator instead.
+// absent or unreadable, since they may yet come back. A directory that has blocks needs the operator instead.
 func checkAnyDiskUsable(parts []local.MemberDisk, mayBeLate bool) error {
 	errs := local.OfflineDiskErrors(parts)
 	isPresent := func(m local.MemberDisk) bool {
-		if m.IsUnresponsive() {
+		if m.IsUnresponsive() || isReadFailure(m.Cause()) {
 			return false
 		}
 		found, err := diskfs.HasBlocks(m.Name)

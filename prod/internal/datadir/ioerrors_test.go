@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"granary/core/store/block/local"
 	"granary/prod/internal/refusal"
 	"granary/prod/internal/wal"
 )
@@ -112,4 +113,14 @@ func TestReadErrorIsNeitherDamageNorLoss(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A node waits for its only block disk if that fails reads, as it does for one that is not mounted.
+func TestStartAwaitsUnreadableBlockDisk(t *testing.T) {
+	root := t.TempDir()
+	block := filepath.Join(root, blocksName, "00", strings.Repeat("0", 64))
+	mustSucceed(t, os.MkdirAll(filepath.Dir(block), 0o700), os.WriteFile(block, []byte{0}, 0o600))
+
+	health := local.UnopenedDisk(&fs.PathError{Op: "read", Path: diskName, Err: syscall.EIO}, 0)
+	mustSucceed(t, checkAnyDiskUsable([]local.MemberDisk{{Name: root, DiskHealth: health}}, true))
 }
