@@ -51,6 +51,8 @@ type CreateOptions struct {
 	VerifyTime time.Duration
 	// LifecycleDay is the length of a day in the cluster's lifecycle rules.
 	LifecycleDay lifecycle.DayLength
+	// Job has the settings that a scheduled job stores in the backup. If it is nil, the retention remains unchanged.
+	Job *JobSettings
 
 	Now      func() time.Time
 	Progress *Progress
@@ -153,6 +155,11 @@ func (c *creation) beginRun(ctx context.Context) error {
 	}
 
 	c.Started()
+	c.report.Job = c.Job
+	if err := c.storeJobRetention(ctx, runs); err != nil {
+		return err
+	}
+
 	if err := c.verifySavedPacks(ctx); err != nil {
 		return err
 	}

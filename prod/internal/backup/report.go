@@ -25,6 +25,8 @@ type Summary struct {
 	Shrunk []Shrinkage `json:"shrunk,omitempty"`
 	// AllowLocal is set if this run or an earlier one had CreateOptions.AllowLocal.
 	AllowLocal bool `json:"allow_local,omitempty"`
+	// Job has the settings of the scheduled job that has made the run. It is nil for other runs.
+	Job *JobSettings `json:"job,omitempty"`
 }
 
 // SummaryOf decodes the summary of a run. Errors: ErrFormat.

@@ -160,6 +160,9 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow(f.awaitAdvice("backup-failed")...)
 	f.run("granary backup report nightly --exit-status 1")
 	f.follow(f.awaitAdvice("backup-job-failed")...)
+	// TestBackupJobKeepsHistory runs these.
+	f.followed = append(f.followed, "granary backup run DEST",
+		"granary backup retention DEST --keep 1 --keep-monthly 0")
 	// TestBackupProblemsReachStatus runs these.
 	f.followed = append(f.followed, "granary backup check DEST", "granary backup prune DEST --release RUN")
 	f.run("granary group create family; granary place create group/family")

@@ -42,7 +42,7 @@ func (c backupCluster) runBackupUnit(flags string, wantCode int) {
 	c.t.Helper()
 	unit, err := os.ReadFile("../../package/debian/granary-backup.service")
 	c.must(err)
-	text := strings.NewReplacer("\\\n", " ", "$$", "$").Replace(string(unit))
+	text := strings.ReplaceAll(string(unit), "\\\n", " ")
 	code, output := c.s.start(regexp.MustCompile(`(?m)^ExecStart=(.*)`).FindStringSubmatch(text)[1],
 		"GRANARY_BACKUP_DESTINATION="+filepath.Join(c.dir, "disk"), "GRANARY_BACKUP_KEEP=1",
 		"GRANARY_BACKUP_FLAGS="+flags, "GRANARY_PASSPHRASE="+c.s.secret).awaitExit()
@@ -64,7 +64,7 @@ func TestBackupProblemsReachStatus(t *testing.T) {
 	c.run(ExitFailed, "holds the node's data.*--allow-local", "backup create DIR/disk --new")
 	c.run(ExitFailed, "bucket of this cluster", "backup create --new "+c.s3Client("").Endpoint+"/photos/backup")
 	c.s.run("test ! -e disk")
-	c.runBackupUnit("--mistake", ExitFailed)
+	c.runBackupUnit("--mistake", ExitUsage)
 	c.expectBackupWarnings("job-failed", "missing")
 	c.run(0, "It is complete", "backup create DIR/disk --new --allow-local --reread 0")
 	c.expectBackupWarnings("job-failed", "unverified")

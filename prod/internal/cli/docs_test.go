@@ -16,7 +16,7 @@ import (
 
 var (
 	codeOf     = regexp.MustCompile("(?ms)^ *```.*?```|^    [^\n]*|`[^`\n]+`")
-	commandsIn = regexp.MustCompile("(?m)\\bgranary ([a-z0-9][a-z0-9-]*(?: [^`#|>&);\\\\\n]*)?)")
+	commandsIn = regexp.MustCompile("(?m)\\bgranary ([a-z0-9][a-z0-9-]*(?: [^`#|<>&);\\\\\n]*)?)")
 	// incomplete are errors of commands that a page names without their arguments.
 	incomplete = regexp.MustCompile(`^expected |^missing flags|must be one of|got "EOL"`)
 	// formatConstants are the strings of the on-disk format, of the output and of fstab that resemble commands.

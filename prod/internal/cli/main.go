@@ -10,6 +10,7 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/backupcmd"
 	"granary/prod/internal/daemon"
 	"granary/prod/internal/datadir"
 )
@@ -54,6 +55,7 @@ func Main(ctx context.Context, w Invocation) (code int) {
 	command, err := g.newParser(w).Parse(expandHelpAndVersionArgs(w.Args))
 	if err != nil {
 		fmt.Fprintf(w.Err, "granary: %v\nSee granary --help.\n", err)
+		backupcmd.ReportUnparsedJob(&app.App{Invocation: app.Invocation(w), Version: Version(), Ctx: ctx})
 		return ExitUsage
 	}
 

@@ -247,7 +247,7 @@ var backupGuide = guide{
 	start: withReplica(startOak),
 	omit:  []string{"Get a mail folder back"}, // the mail guide has the same commands
 	before: hooks{
-		"backup create": defines("/mnt/backup/granary", "./backup", "--replace", "--replace --yes",
+		"backup run": defines("/mnt/backup/granary", "./backup", "--replace", "--replace --yes",
 			"photos/2026/cat.jpg", "photos/edited"),
 		"init --from": func(s *sandbox) {
 			s.stopNode("oak")

@@ -60,6 +60,11 @@ type BackupFinding struct {
 	Text string `json:"text"`
 }
 
+// RetentionPrefix begins the text of a finding of the topic prune if no prune has failed, but the owner has to confirm
+// or state a retention. Unlike a topic of its own, this can be recorded before an upgrade from version 0.5 is finished,
+// and that version both shows and clears it after a rollback.
+const RetentionPrefix = "unconfirmed retention: "
+
 func describeRestore(o membership.Origin) *Restore {
 	if !o.IsRestoring() {
 		return nil
@@ -134,7 +139,7 @@ func (h *Handler) missingBackupWarnings(f nodeinfo.Process, c membership.Status,
 			Kind:  "backup-missing",
 			Title: "the cluster has data but no complete backup",
 			Cause: "Only a backup protects against mistakes, attacks and the loss of all nodes.",
-			Remedy: "Schedule `granary backup create DEST`, as docs/how-to/backup.md describes. If the data is " +
+			Remedy: "Schedule `granary backup run DEST`, as docs/how-to/backup.md describes. If the data is " +
 				"protected in another way, run `granary backup reminder --disable`.",
 		})
 	}
@@ -219,6 +224,18 @@ func findingWarnings(d backuplog.Destination) (list health.Warnings) {
 				Remedy:  fmt.Sprintf("Correct that, and run `granary backup check %s`.", quoted),
 			})
 		case backuplog.TopicPrune:
+			if cause, ok := strings.CutPrefix(f.Text, RetentionPrefix); ok {
+				list.Add(health.Warning{
+					Kind:    "backup-retention",
+					Subject: d.Name,
+					Title:   fmt.Sprintf("the retention of the backup at %s needs a confirmation", where),
+					Cause:   health.Sentence(cause),
+					Remedy: fmt.Sprintf("State how many runs and months to keep with "+
+						"`granary backup retention %s --keep RUNS --keep-monthly MONTHS`, or correct the "+
+						"job's settings.", quoted),
+				})
+				continue
+			}
 			list.Add(health.Warning{
 				Kind:    "backup-prune-failed",
 				Subject: d.Name,

@@ -28,6 +28,7 @@ const (
 	maintenanceType = "maintenance"
 	checkpointType  = "granary-checkpoint"
 	releaseType     = "granary-release"
+	retentionType   = "granary-retention"
 )
 
 // record is a Kopia manifest. Of several with the same ID, the latest applies. Kopia's own manifest manager is

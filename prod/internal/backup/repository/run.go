@@ -38,6 +38,8 @@ type runState struct {
 	Files object.ID `json:"files"` // a fileList
 	Keep  []RunID   `json:"keep,omitempty"`
 
+	Retention retentionState `json:"retention,omitzero"` // a copy of the one that applied when the run began
+
 	Attempt  string    `json:"attempt"`  // identifies the Writer
 	Sequence int       `json:"sequence"` // orders the checkpoints with the same Number
 	Began    time.Time `json:"began"`    // the Writer's index entries are no older

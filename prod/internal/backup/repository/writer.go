@@ -73,6 +73,9 @@ func (r *Repository) Begin(ctx context.Context, cluster string, start time.Time)
 	if len(c.checkpoints) > 0 {
 		state.Sequence = c.checkpoints[0].Sequence
 	}
+	if state.Retention, err = r.loadRetention(ctx); err != nil {
+		return nil, err
+	}
 	return &Writer{r: r, state: state, files: map[string]*namedFile{}, trees: map[string]*Tree{}}, nil
 }
 

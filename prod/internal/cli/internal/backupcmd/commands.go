@@ -20,6 +20,7 @@ import (
 
 // Backup groups the backup commands.
 type Backup struct {
+	Job     runCmd     `cmd:"" name:"run" help:"Do the whole nightly job: save, verify, prune and report."`
 	Create  createCmd  `cmd:"" help:"Add a run with everything in the cluster to a backup."`
 	List    listCmd    `cmd:"" help:"List the runs of a backup, their files, or the runs that hold a file."`
 	Check   checkCmd   `cmd:"" help:"Read a whole backup, and report any damage."`
@@ -27,6 +28,7 @@ type Backup struct {
 	Prune   pruneCmd   `cmd:"" help:"Delete old runs from a backup."`
 	Forget  forgetCmd  `cmd:"" help:"Stop warning about a destination that is no longer used."`
 
+	Retention    retentionCmd  `cmd:"" help:"Show or change how many runs a backup keeps."`
 	Reminder     reminderCmd   `cmd:"" help:"Set whether the status warns about a cluster without a backup."`
 	Report       reportCmd     `cmd:"" help:"Tell the status whether a scheduled backup job has succeeded."`
 	SaveSettings configFileCmd `cmd:"" help:"Write only keys and settings to a file, without any objects."`
@@ -38,7 +40,12 @@ type Destination struct {
 	Key      string `placeholder:"KEY" help:"Access key of an S3 destination (default: GRANARY_BACKUP_KEY)."`
 	Region   string `placeholder:"REGION" help:"Its region (default: GRANARY_BACKUP_REGION, or us-east-1)."`
 	Rate     string `placeholder:"SIZE" help:"Bytes per second to or from the destination, such as 20M."`
+
+	secrets *secrets // nil unless the command opens the backup more than once
 }
+
+// secrets holds the secrets that have opened a backup, because standard input cannot be read twice.
+type secrets struct{ secretKey, passphrase string }
 
 // access is the way in which a command opens a backup.
 type access int
@@ -76,13 +83,21 @@ func (d Destination) openRepository(a *app.App, mode access) (repo *repository.R
 		}
 		o.RateLimit = int64(rate)
 	}
+	if d.secrets != nil && d.secrets.passphrase != "" {
+		o.Secret, o.Passphrase = d.secrets.secretKey, d.secrets.passphrase
+	}
 	if o.IsS3() && o.Secret == "" {
 		if o.Secret, err = a.ReadTrimmedSecret("secret"); err != nil {
 			return nil, err
 		}
 	}
-	if o.Passphrase, err = a.ReadPassphrase(mode == createNew); err != nil {
-		return nil, err
+	if o.Passphrase == "" {
+		if o.Passphrase, err = a.ReadPassphrase(mode == createNew); err != nil {
+			return nil, err
+		}
+	}
+	if d.secrets != nil {
+		*d.secrets = secrets{secretKey: o.Secret, passphrase: o.Passphrase}
 	}
 	open := repository.Open
 	if mode == createNew {

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/signal"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"granary/core/api/admin"
@@ -40,6 +38,8 @@ type createCmd struct {
 
 	source   backupapi.BackupSource
 	findings *findings
+	signals  *signalTrap
+	job      *backup.JobSettings // set by granary backup run
 }
 
 // Help explains the secrets, which have no flags.
@@ -51,16 +51,25 @@ func (createCmd) Help() string {
 
 // Run adds a run to a backup, and tells the cluster its outcome.
 func (c createCmd) Run(a *app.App) error {
+	c.signals = new(signalTrap)
+	defer c.signals.release()
+	_, err := c.createRun(a)
+	return err
+}
+
+// createRun implements Run, and returns its last report to the cluster, also after an error. That report names the
+// repository only if the cluster was admitted to it as its writer.
+func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 	server, err := a.NewAdminClient()
 	if err != nil {
-		return err
+		return backupapi.RunReport{}, err
 	}
 	cluster, mode := newAdminCluster(a, server), readWrite
 	if c.New {
 		mode = createNew
 	}
 
-	record := backupapi.RunReport{Destination: recordName(c.Location), Event: backupapi.RunStarted}
+	record := backupapi.RunReport{Destination: recordName(c.Location)}
 	c.findings = newFindings(c.Location)
 	c.AllowLocal = c.AllowLocal || a.Getenv("GRANARY_BACKUP_ALLOW_LOCAL") == "1"
 	if err = cluster.CheckReady(a.Ctx); err == nil {
@@ -68,9 +77,9 @@ func (c createCmd) Run(a *app.App) error {
 	}
 	if err == nil && c.New && !c.AllowLocal {
 		if reason := explainLocal(a.Ctx, c.Location, c.source); reason != "" {
-			return fmt.Errorf("a backup at %s would be lost together with the data, because %s. Mount the backup "+
-				"disk or choose another destination; to use this one anyway, add --allow-local", record.Destination,
-				reason)
+			return record, fmt.Errorf("a backup at %s would be lost together with the data, because %s. Mount the "+
+				"backup disk or choose another destination; to use this one anyway, add --allow-local",
+				record.Destination, reason)
 		}
 	}
 	if err == nil {
@@ -89,9 +98,9 @@ func (c createCmd) Run(a *app.App) error {
 	}
 	switch {
 	case errors.Is(err, repository.ErrLocked) && isRunning(a, record.Destination):
-		return err // a failure would hide the state of the run that holds the lock
+		return record, err // a failure would hide the state of the run that holds the lock
 	case errors.Is(err, repository.ErrExists):
-		return fmt.Errorf("%w: omit --new to add a run", err)
+		return record, fmt.Errorf("%w: omit --new to add a run", err)
 	case errors.Is(err, repository.ErrNoRepository) && !c.New:
 		err = c.explainNoBackup(a, err)
 	}
@@ -103,7 +112,7 @@ func (c createCmd) Run(a *app.App) error {
 	} else if err == nil && !receipt.Recorded {
 		printWarning(a, "the status shows backups only after granary upgrade finish")
 	}
-	return err
+	return record, err
 }
 
 func describeSource(a *app.App) (source backupapi.BackupSource, err error) {
@@ -146,10 +155,7 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 		return err
 	}
 
-	// The first signal leads to a checkpoint, and a second one ends the process.
-	ctx, stop := signal.NotifyContext(a.Ctx, syscall.SIGINT, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop)
-	var heartbeats sync.WaitGroup
+	c.signals.install(a)
 	o := backup.CreateOptions{Exclude: backup.Exclusions{Paths: c.Exclude, SSEC: c.ExcludeSSEC},
 		IncludeBackups: c.IncludeBackup, AllowShrink: c.AllowShrink, AllowLocal: c.AllowLocal,
 		RereadRuns: defaultRereadRuns, VerifyTime: defaultVerifyTime, Now: time.Now, Progress: new(backup.Progress),
@@ -157,15 +163,16 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	if c.Reread != nil {
 		o.RereadRuns, o.VerifyTime = int(*c.Reread), 0
 	}
+	o.Job = c.job
+	stopHeartbeats := func() {}
 	o.Started = func() {
 		record.Repository = repo.ID()
-		heartbeats.Go(func() { sendHeartbeats(ctx, cluster.server, *record) })
+		stopHeartbeats = startHeartbeats(a, cluster.server, record.Destination)
 	}
 	stopProgress := showProgress(a, o.Progress)
-	run, report, err := backup.Create(ctx, repo, cluster, o)
+	run, report, err := backup.Create(a.Ctx, repo, cluster, o)
 	stopProgress()
-	stop()
-	heartbeats.Wait()
+	stopHeartbeats()
 	c.findings.Repository = repo.ID()
 	c.findings.reviewDamage(a, repo, err == nil)
 	if repository.IsFull(err) {
@@ -224,14 +231,19 @@ func (c createCmd) explainNoSpace(a *app.App, repo *repository.Repository) error
 		return errors.New("the destination has no space left for the first run: add space and repeat the command, or " +
 			"start again in an empty destination with --new and --exclude")
 	}
+	shortening, pruneFlags := "lower --keep or --keep-monthly", anyRetention+" "
+	if stored, err := repo.Retention(a.Ctx); err == nil && !stored.IsZero() {
+		shortening, pruneFlags = "granary backup retention", ""
+	}
 	// The status shows only the first 300 characters, so the location comes last.
 	return fmt.Errorf("no space left: add space, exclude new data, or release %s. Prune daily until that frees "+
-		"space: granary backup prune --keep N --keep-monthly M %s", describeReleasable(runs),
+		"space: granary backup prune %s%s", describeReleasable(runs, shortening), pruneFlags,
 		display.ShellQuoteIfNeeded(c.Location))
 }
 
-// describeReleasable lists what a prune could remove, with the flags that make it do so.
-func describeReleasable(runs []repository.Run) string {
+// describeReleasable lists what a prune could remove, with the flags that make it do so. The argument shortening
+// says how to shorten the retention.
+func describeReleasable(runs []repository.Run, shortening string) string {
 	var kept []int
 	var older []repository.Run
 	newestComplete := backup.SelectMonthlyRuns(runs, 1)
@@ -248,8 +260,8 @@ func describeReleasable(runs []repository.Run) string {
 		text += fmt.Sprintf(", kept runs (--release %s)", joinNumbers(kept))
 	}
 	if len(older) > 0 {
-		text += fmt.Sprintf(", %s since %s (lower --keep or --keep-monthly)", display.Count(len(older), "older run"),
-			older[0].Start.UTC().Format(time.DateOnly))
+		text += fmt.Sprintf(", %s since %s (%s)", display.Count(len(older), "older run"),
+			older[0].Start.UTC().Format(time.DateOnly), shortening)
 	}
 	return text
 }
@@ -274,16 +286,25 @@ func checkNoRunIsLost(a *app.App, repo *repository.Repository) error {
 	return nil
 }
 
-// sendHeartbeats tells the cluster that a run is in progress, until ctx ends. It never abandons a request, which could
-// then overtake the run's outcome.
-func sendHeartbeats(ctx context.Context, server *app.Client, record backupapi.RunReport) {
-	for tick := time.Tick(backupapi.HeartbeatInterval); ; {
-		_ = admin.RecordBackupRun.Call(context.WithoutCancel(ctx), server, record, nil) // the run matters more
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick:
+// startHeartbeats tells the cluster that a command is working on a destination, until stop is called. It never abandons
+// a request, which could then overtake the run's outcome.
+func startHeartbeats(a *app.App, server *app.Client, destination string) (stop func()) {
+	record := backupapi.RunReport{Destination: destination, Event: backupapi.RunStarted}
+	ctx, cancel := context.WithCancel(a.Ctx)
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		for tick := time.Tick(backupapi.HeartbeatInterval); ; {
+			_ = admin.RecordBackupRun.Call(context.WithoutCancel(ctx), server, record, nil) // the run matters more
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick:
+			}
 		}
+	})
+	return func() {
+		cancel()
+		sender.Wait()
 	}
 }
 

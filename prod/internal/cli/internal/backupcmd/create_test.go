@@ -14,7 +14,7 @@ func TestDescribeReleasable(t *testing.T) {
 		{ID: "b", Number: 2, Complete: true, Start: time.Date(2026, 6, 1, 3, 0, 0, 0, time.UTC)},
 		{ID: "c", Number: 3, Complete: true},
 		{ID: "d", Number: 4},
-	})
+	}, "lower --keep or --keep-monthly")
 	const want = "unfinished runs (--discard-unfinished), kept runs (--release 1), 1 older run since 2026-06-01 " +
 		"(lower --keep or --keep-monthly)"
 	if got != want {

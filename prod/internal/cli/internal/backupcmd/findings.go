@@ -169,6 +169,15 @@ func (f *findings) trySendReport(a *app.App) {
 	}
 }
 
+// callDespiteSignal is like app.Call, but also works while the command is stopping.
+func callDespiteSignal[In, Out any](a *app.App, op route.Operation[In, Out], in In, out *Out) error {
+	server, err := a.NewAdminClient()
+	if err != nil {
+		return err
+	}
+	return op.Call(context.WithoutCancel(a.Ctx), server, in, out)
+}
+
 // isOlderNode reports whether a call has failed because the node does not have the operation yet.
 func isOlderNode(err error) bool {
 	e, ok := errors.AsType[*route.Error](err)
@@ -191,13 +200,9 @@ type reportCmd struct {
 
 // Run records the outcome of a scheduled job.
 func (c reportCmd) Run(a *app.App) error {
-	var receipt backupapi.RunReceipt
-	report := backupapi.JobReport{Name: c.Job, Failed: c.ExitStatus != 0}
-	if err := app.Call(a, admin.RecordBackupJob, report, &receipt); err != nil && !isOlderNode(err) {
+	receipt, err := reportJob(a, c.Job, c.ExitStatus != 0)
+	if err != nil {
 		return err
-	}
-	if report.Failed && !receipt.Recorded {
-		printWarning(a, needsUpgrade)
 	}
 	return a.PrintResult(receipt, func() {})
 }

@@ -78,6 +78,11 @@ func OpenRecovery(a *app.App, location string, flags RecoveryFlags) (r *Recovery
 	a.PrintfUnlessJSON("Using %s (%s).\n", describeRun(r.run.Run), describeState(r.run.Run))
 	printExclusions(a, r.run.Report)
 	printRunNotes(a, r.run.Report)
+	if settings, err := loadStoredSettings(a, r.repo); err != nil {
+		printWarning(a, "the settings of the backup's job could not be read: "+err.Error())
+	} else {
+		d.printStoredSettings(a, settings)
+	}
 	return r, nil
 }
 

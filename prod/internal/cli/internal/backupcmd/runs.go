@@ -167,7 +167,7 @@ func (c checkCmd) checkBackup(a *app.App, f *findings) error {
 // listDestinations returns the cluster's records of runs, or none if it cannot be asked.
 func listDestinations(a *app.App) []statusapi.BackupDestination {
 	var recorded backupapi.Destinations
-	err := app.Call(a, admin.ListBackupDestinations, nil, &recorded)
+	err := callDespiteSignal(a, admin.ListBackupDestinations, nil, &recorded)
 	if err != nil && !errors.Is(err, app.ErrNoServer) {
 		printWarning(a, "the cluster could not be asked for its last run: "+err.Error())
 	}
@@ -196,22 +196,23 @@ func checkLastRun(records []statusapi.BackupDestination, name, id string, runs [
 
 type pruneCmd struct {
 	Destination
-	Keep        *int   `placeholder:"N" help:"Number of complete runs to keep. Required, except with --release alone."`
-	KeepMonthly uint16 `placeholder:"N" help:"Also keep the last complete run of each of this many months."`
-	Release     []int  `placeholder:"RUN" help:"Stop keeping a run for data that was since removed or excluded."`
+	RetentionFlags
+	Release []int `placeholder:"RUN" help:"Stop keeping a run for data that was since removed or excluded."`
 
 	DiscardUnfinished bool `help:"Also delete the data of failed runs, which the next run would reuse."`
 }
 
 // Run deletes old runs, and tells the cluster the result if there is one.
 func (c pruneCmd) Run(a *app.App) error {
-	onlyReleases := c.Keep == nil && len(c.Release) > 0 && c.KeepMonthly == 0 && !c.DiscardUnfinished
-	if !onlyReleases && (c.Keep == nil || *c.Keep < 1) {
-		return app.UsageError(errors.New("--keep is required, and must be at least 1"))
+	if err := c.checkRange(); err != nil {
+		return err
 	}
 	f := newFindings(c.Location)
-	err := c.pruneBackup(a, f)
-	if !onlyReleases {
+	err := c.withRepository(a, readWrite, func(repo *repository.Repository) error {
+		f.Repository = repo.ID()
+		return c.pruneRepository(a, repo, f)
+	})
+	if !c.onlyReleases() {
 		f.setOutcome(backupapi.TopicPrune, err)
 	}
 	f.trySendReport(a)
@@ -225,48 +226,53 @@ type pruneJSON struct {
 	FreedBytes int64 `json:"freed_bytes"`
 }
 
-func (c pruneCmd) pruneBackup(a *app.App, f *findings) error {
-	return c.withRepository(a, readWrite, func(repo *repository.Repository) error {
-		f.Repository = repo.ID()
-		if err := c.releaseRuns(a, repo); err != nil {
-			return err
-		}
-		runs, err := repo.Runs(a.Ctx)
-		if err != nil {
-			return err
-		}
-		if len(c.Release) > 0 {
-			f.reviewShrinkages(a, runs)
-		}
-		if c.Keep == nil {
-			return a.PrintResult(pruneJSON{Remaining: len(runs)}, func() {
-				a.Printf("Nothing was removed. Later prunes treat a released run like any other.\n")
-				c.printKeptRuns(a, runs)
-			})
-		}
+func (c pruneCmd) onlyReleases() bool {
+	return len(c.Release) > 0 && c.RetentionFlags == RetentionFlags{} && !c.DiscardUnfinished
+}
 
-		if c.DiscardUnfinished {
-			if err := repo.DiscardCheckpoints(a.Ctx); err != nil {
-				return err
-			}
-		}
-		report, err := repo.Prune(a.Ctx, *c.Keep, backup.SelectMonthlyRuns(runs, int(c.KeepMonthly))...)
-		f.reviewDamage(a, repo, err == nil)
-		if err != nil {
+func (c pruneCmd) pruneRepository(a *app.App, repo *repository.Repository, f *findings) error {
+	if err := c.releaseRuns(a, repo); err != nil {
+		return err
+	}
+	runs, err := repo.Runs(a.Ctx)
+	if err != nil {
+		return err
+	}
+	if len(c.Release) > 0 {
+		f.reviewShrinkages(a, runs)
+	}
+	if c.onlyReleases() {
+		return a.PrintResult(pruneJSON{Remaining: len(runs)}, func() {
+			a.Printf("Nothing was removed. Later prunes treat a released run like any other.\n")
+			c.printKeptRuns(a, runs)
+		})
+	}
+
+	retention, err := c.chooseRetention(a, repo)
+	if err != nil {
+		return err
+	}
+	if c.DiscardUnfinished {
+		if err := repo.DiscardCheckpoints(a.Ctx); err != nil {
 			return err
 		}
-		if len(report.Lost) > 0 {
-			return explainLostRuns(report.Lost)
+	}
+	report, err := repo.Prune(a.Ctx, retention.Keep, backup.SelectMonthlyRuns(runs, retention.KeepMonthly)...)
+	f.reviewDamage(a, repo, err == nil)
+	if err != nil {
+		return err
+	}
+	if len(report.Lost) > 0 {
+		return explainLostRuns(report.Lost)
+	}
+	result := pruneJSON{len(report.Removed), len(report.Remaining), report.FreedBytes}
+	return a.PrintResult(result, func() {
+		a.Printf("Removed %s, kept %d, and freed %s. The space of a run is freed by the prunes of later days.\n",
+			display.Count(result.Removed, "run"), result.Remaining, display.Size(result.FreedBytes))
+		if (repository.Destination{Location: c.Location}).IsS3() {
+			a.Printf("A versioned bucket frees space only if a lifecycle rule expires its noncurrent versions.\n")
 		}
-		result := pruneJSON{len(report.Removed), len(report.Remaining), report.FreedBytes}
-		return a.PrintResult(result, func() {
-			a.Printf("Removed %s, kept %d, and freed %s. The space of a run is freed by the prunes of later days.\n",
-				display.Count(result.Removed, "run"), result.Remaining, display.Size(result.FreedBytes))
-			if (repository.Destination{Location: c.Location}).IsS3() {
-				a.Printf("A versioned bucket frees space only if a lifecycle rule expires its noncurrent versions.\n")
-			}
-			c.printKeptRuns(a, report.Remaining)
-		})
+		c.printKeptRuns(a, report.Remaining)
 	})
 }
 
