@@ -348,7 +348,7 @@ $(BIN)/granary-%.deb:
 		install -D -m 644 $$source/bin/release/*.deb $@
 
 check-package: $(if $(filter backup cluster mail,$(ONLY)),,next-package) $(if $(ONLY),,$(BIN)/browser/node_modules)
-check-package: $(if $(filter cluster upgrade mail,$(ONLY)),,$(BIN)/granary-0.4.0.deb)
+check-package: $(if $(filter cluster upgrade mail,$(ONLY)),,$(BIN)/granary-0.4.0.deb $(BIN)/granary-0.5.0.deb)
 check-package: ## Run the guides to installation, clusters, disks, backups and upgrades on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh

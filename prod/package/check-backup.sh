@@ -15,16 +15,35 @@ backup_tools='
 		mkdir files; head -c 300000 /dev/urandom >files/cat.jpg
 		granary import files photos --skip dates
 	}
-	new_disk() { mkdir -p /disk /mnt/backup; mount -t tmpfs -o mode=755 none /disk; mkdir -m 700 /disk/lost+found; attach; }
+	new_disk() { mkdir -p /mnt/backup; mkdir -m 700 /disk/lost+found; attach; }
 	attach() { mount --bind /disk /mnt/backup; }
 	run_backup() { systemctl reset-failed; systemctl start granary-backup; refuse warns backup-; }
+	switch_to() { apt-get install -qq --allow-downgrades "$1"; systemctl restart granary; run_backup; }
+	has_retention() { unlock granary backup retention /mnt/backup/granary | grep -F "is --keep $1 --keep-monthly $2."; }
+	has_runs() { [ "$(unlock granary backup list /mnt/backup/granary | grep -o "^[0-9]*" | xargs)" = "$*" ]; }
+	has_saved() { journalctl --no-pager -u granary-backup | grep "Saved run $1 "; }
+	is_idle() { [ "$(systemctl is-active granary-backup)" = inactive ]; }
+	# run_timer RUN makes the timer elapse now, and waits until its job has made that run.
+	run_timer() {
+		local folder=/run/systemd/system/granary-backup.timer.d
+		systemctl is-enabled granary-backup.timer
+		systemctl reset-failed
+		mkdir $folder
+		printf "%s\n" [Timer] OnActiveSec=1 AccuracySec=1 RandomizedDelaySec=0 >$folder/soon.conf
+		systemctl stop granary-backup.timer; systemctl daemon-reload; systemctl start granary-backup.timer
+		await has_saved "$1"; await is_idle
+		rm -r $folder; systemctl daemon-reload
+		refuse warns backup-
+	}
 	as_node() { setpriv --reuid granary --regid granary --init-groups "$@"; }
 
 	# node_reads_passphrase looks for it in the settings and in a job, which waits for as long as the node is stopped.
 	node_reads_passphrase() {
 		local found=false
 		job_has_passphrase() {
-			"$@" grep -qsaF "$passphrase" "/proc/$(systemctl show --value -p ControlPID granary-backup)/environ"
+			local pid # up to version 0.5, the process that waits is not the main one
+			pid=$(systemctl show --value -p MainPID -p ControlPID granary-backup | sort -n | tail -1)
+			"$@" grep -qsaF "$passphrase" "/proc/$pid/environ"
 		}
 		systemctl reset-failed
 		systemctl stop granary
@@ -58,13 +77,7 @@ backup_to_disk() {
 
 		echo "-- the timer adds a run after one by root"
 		unlock granary backup create /mnt/backup/granary
-		mkdir /run/systemd/system/granary-backup.timer.d
-		printf "%s\n" [Timer] OnActiveSec=1 AccuracySec=1 RandomizedDelaySec=0 \
-			>/run/systemd/system/granary-backup.timer.d/soon.conf
-		systemctl daemon-reload; systemctl restart granary-backup.timer
-		has_saved() { journalctl --no-pager -u granary-backup | grep "Saved run $1"; }
-		await has_saved 4
-		systemctl stop granary-backup.timer; run_backup
+		run_timer 4; has_retention 30 12
 		unlock granary backup restore /mnt/backup/granary --to rescued; diff -r files rescued/photos
 
 		echo "-- the disk is not mounted"
@@ -77,6 +90,13 @@ backup_to_disk() {
 		refuse granary-backup-setup --new
 		[ -z "$(find /mnt/backup -type f)" ]
 		attach; run_backup
+
+		echo "-- a full disk is still pruned"
+		unlock granary backup retention /mnt/backup/granary --keep 2
+		mount -o remount,size=$(df --output=used /disk | tail -1 | tr -d " ")k /disk
+		refuse systemctl start granary-backup
+		warns backup-failed; has_runs 4 5
+		mount -o remount,size=1G /disk; run_backup
 
 		echo "-- the unit cannot start"
 		mv /etc/granary/backup.env .
@@ -128,13 +148,13 @@ backup_of_old_installation() {
 	cp bin/granary-0.4.0.deb "$work/cellar/root/root/old.deb"
 	on cellar "$(steps how-to/install 'One machine' | sed 's/granary_\*.deb/old.deb/')"
 	on cellar "$backup_tools"'
-		switch_to() { apt-get install -qq --allow-downgrades "$1"; systemctl restart granary; run_backup; }
 		add_photo; new_disk; chown granary /mnt/backup
 		configure /mnt/backup/granary; editor /etc/granary/backup.env
 		unlock as_node env -C / granary backup create /mnt/backup/granary --new
 		systemctl enable --now granary-backup.timer
 
 		switch_to ./granary_*.deb
+		has_retention 30 0
 		node_reads_passphrase
 		switch_to ./old.deb
 		switch_to ./granary_*.deb
@@ -152,7 +172,58 @@ backup_of_old_installation() {
 		unlock granary backup check /mnt/backup/granary'
 }
 
+# backup_across_upgrade upgrades a machine with the timer of 0.5.0, shuts it down during a run, and rolls it back.
+backup_across_upgrade() {
+	boot porch 10.9.0.11
+	cp bin/granary-0.5.0.deb "$work/porch/root/root/old.deb"
+	on porch "$(steps how-to/install 'One machine' | sed 's/granary_\*.deb/old.deb/')"
+	on porch "$backup_tools add_photo; new_disk; configure /mnt/backup/granary GRANARY_BACKUP_KEEP=4"
+	on porch "$backup_tools$(steps how-to/backup 'Back up every night')"
+	on porch "$backup_tools"'
+		run_timer 2
+
+		echo "-- the upgraded job stores the retention, even before the node is restarted"
+		apt-get install -qq ./granary_*.deb
+		run_timer 3; has_retention 4 12
+		check_separation
+
+		echo "-- a shorter retention waits for its confirmation"
+		sed -i s/KEEP=4/KEEP=3/ /etc/granary/backup.env
+		systemctl start granary-backup
+		warns backup-retention; has_runs 2 3 4 5
+		unlock granary backup retention /mnt/backup/granary --keep 3
+
+		echo "-- the machine is shut down during a run"
+		for i in {1..40}; do head -c 2M /dev/urandom >files/$i.jpg; done
+		granary import files photos --skip dates
+		echo "GRANARY_BACKUP_FLAGS=--rate 2M" >>/etc/granary/backup.env
+		systemctl start --no-block granary-backup
+		has_large_pack() { find /mnt/backup/granary/p -name "*.f" -size +10M | grep .; }
+		await has_large_pack'
+	shut_down porch
+	power_on porch 10.9.0.11
+	on porch "$backup_tools"'
+		attach; systemctl start granary
+		warns backup-failed; warns backup-job-failed # only the job itself can have reported these so soon
+		has_runs 2 3 4 5
+		unlock granary backup list /mnt/backup/granary | grep -i unfinished
+		sed -i /--rate/d /etc/granary/backup.env
+		run_timer 6; has_runs 4 5 6
+		check_separation
+
+		echo "-- version 0.5.0 continues the backup, and leaves its retention alone"
+		switch_to ./old.deb
+		run_timer 9
+		check_separation; has_runs 8 9 10
+		unlock granary backup check /mnt/backup/granary
+		unlock granary backup restore /mnt/backup/granary --to rescued; diff -r files rescued/photos
+		sed -i /KEEP=/d /etc/granary/backup.env
+		switch_to ./granary_*.deb; has_retention 3 12; has_runs 9 10 11'
+}
+
 backup() {
+	echo "== Backup across an upgrade from 0.5.0, a shutdown and a rollback"
+	backup_across_upgrade
 	echo "== Backup to a disk"
 	backup_to_disk
 	echo "== Backup to S3"

@@ -27,9 +27,9 @@ work=$(mktemp -d)
 mount -t tmpfs none "$work"
 ip link add lan type bridge
 ip link set lan up
-declare -A pid
+declare -A pid parent
 
-# boot NAME ADDRESS starts a machine.
+# boot NAME ADDRESS creates a machine and starts it.
 boot() {
 	local root=$work/$1/root
 	mkdir -p "$work/$1"/{root,upper,work}
@@ -38,9 +38,17 @@ boot() {
 	printf '%s\n' '127.0.0.1 localhost' '10.9.0.1 paris.example.org' '10.9.0.2 lyon.example.org' \
 		'10.9.0.3 lille.example.org' >"$root/etc/hosts"
 	echo "$1" >"$root/etc/hostname"
-	mkdir "$cgroup/$1" # in a shared one, stopping a service would wait for that of every other machine
 	mkfifo "$root/booted"
 	printf '%s\n' '[Service]' 'Type=oneshot' "ExecStart=sh -c 'echo >/booted'" >"$root/etc/systemd/system/booted.service"
+	mkdir -p "$root/disk" # a second disk, which outlasts a shutdown
+	mount -t tmpfs -o mode=755 none "$root/disk"
+	power_on "$@"
+}
+
+# power_on NAME ADDRESS starts an existing machine.
+power_on() {
+	local root=$work/$1/root
+	mkdir "$cgroup/$1" # in a shared one, stopping a service would wait for that of every other machine
 	unshare --mount --net --pid --uts --ipc --fork --kill-child 9<>"$root/booted" bash -euc '
 		echo $$ >'$cgroup'/$1/cgroup.procs
 		exec unshare --cgroup bash -euc "
@@ -65,10 +73,19 @@ boot() {
 			exec env -i container=check PATH=$PATH chroot . /lib/systemd/systemd --unit=booted.service --show-status=false"
 	' "$root" "$1" &
 	read -r <"$root/booted"
+	parent[$1]=$!
 	pid[$1]=$(pgrep -P $!)
 	ip link add "$1" type veth peer name eth0 netns "${pid[$1]}"
 	ip link set "$1" master lan up
 	on "$1" "ip address add $2/24 dev eth0; ip link set eth0 up"
+}
+
+# shut_down NAME stops all units of a machine in their order, and waits until it is off.
+shut_down() {
+	ip link delete "$1"
+	on "$1" 'systemctl start --no-block --job-mode=replace-irreversibly exit.target'
+	wait "${parent[$1]}" || true
+	find "$cgroup/$1" -depth -type d -exec rmdir {} +
 }
 
 # on NAME COMMANDS runs commands on a machine, as root.
