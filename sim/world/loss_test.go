@@ -343,14 +343,16 @@ func TestLocksOutlastLoss(t *testing.T) {
 		c.ok(w.Do(time.Minute, func(ctx context.Context) error {
 			return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
 				_, secret, err := n.Identities().CreateToken(ctx, identity.AdminToken{Name: "admin", Scope: "admin"})
-				req := httptest.NewRequestWithContext(ctx, "POST", "/v1/lost/discard",
-					strings.NewReader(`{"yes":true}`))
-				req.Header.Set("Authorization", "Bearer "+secret)
-				rec := httptest.NewRecorder()
 				api := n.Admin(admin.Config{ProcessInfo: w.processInfoOf(m), Ready: n.Ready})
-				api.WithTokenAuth().ServeHTTP(rec, req)
-				if rec.Code != http.StatusConflict {
-					t.Errorf("discard with a token: %d %s", rec.Code, rec.Body)
+				for _, request := range []string{`/v1/lost/discard {"yes":true}`, "/v1/lost/discard-version {}"} {
+					path, body, _ := strings.Cut(request, " ")
+					req := httptest.NewRequestWithContext(ctx, "POST", path, strings.NewReader(body))
+					req.Header.Set("Authorization", "Bearer "+secret)
+					rec := httptest.NewRecorder()
+					api.WithTokenAuth().ServeHTTP(rec, req)
+					if rec.Code != http.StatusConflict {
+						t.Errorf("%s with a token: %d %s", path, rec.Code, rec.Body)
+					}
 				}
 				return errors.Join(err, n.Tables().Repairer.DiscardIfReplaceable(ctx, m.rowsOf(replica.Version)[0]))
 			})

@@ -31,6 +31,6 @@ func init() {
 		// The use of an existing credential.
 		StartLogin, LoginWithPassword, StartPasskeyLogin, FinishPasskeyLogin,
 		// Objects and items.
-		RestoreVersion, RestoreItems,
+		RestoreVersion, RepairVersion, RestoreItems,
 		ProxyMailS3, ProxyMailK2V, RestoreFromTrash, EmptyTrash, RestoreFromMyTrash, EmptyMyTrash)
 }

@@ -377,6 +377,9 @@ var (
 	ListLostData = route.JSON(route.ScopeRead, "GET /v1/lost", (*repairapi.Handler).ListLostData)
 	// DiscardLostRows discards some of the responding node's lost rows. It is served only on the node's socket.
 	DiscardLostRows = route.JSON(route.ScopeAdmin, "POST /v1/lost/discard", (*repairapi.Handler).DiscardLostRows)
+	// DiscardLostVersion deletes a version whose content is on no node. It is served only on the node's socket.
+	DiscardLostVersion = route.JSON(route.ScopeAdmin, "POST /v1/lost/discard-version",
+		(*repairapi.Handler).DiscardLostVersion)
 	// ExpediteGC reclaims the space of overwritten and deleted data within minutes.
 	ExpediteGC = route.JSON(route.ScopeAdmin, "POST /v1/gc", (*repairapi.Handler).ExpediteGC)
 	// CreateSnapshot takes a snapshot of the responding node's metadata.
@@ -585,6 +588,11 @@ var (
 	// The body has the form of a response of ExportVersion.
 	RestoreVersion = route.Raw[contentapi.RestoredVersion](route.ScopeAdmin, "POST /v1/contents/version",
 		route.MediaJSON, (*contentapi.Handler).RestoreVersion)
+	// RepairVersion puts lost content back into an existing version.
+	//
+	// The body is the whole content. Only bytes that match the version's own hashes are stored.
+	RepairVersion = route.Raw[contentapi.RepairedVersion](route.ScopeAdmin, "POST /v1/contents/repair",
+		route.MediaJSON, (*contentapi.Handler).RepairVersion)
 	// ExportItems reads one page of a bucket's K2V items.
 	ExportItems = route.JSON(route.ScopeAdmin, "GET /v1/contents/items", (*contentapi.Handler).ExportItems)
 	// RestoreItems writes exported K2V items.

@@ -85,8 +85,17 @@ func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.
 	}
 
 	s.repair = &repairapi.Handler{
-		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Blocks: n.Blocks, Tables: n.Tables, Verifier: n.Verifier,
-		Losses: n.Losses, TakeSnapshot: c.TakeSnapshot, Peers: peers, Delays: s.lock,
+		Env:          n.Env,
+		Cluster:      n.Cluster,
+		Buckets:      n.Buckets,
+		Objects:      n.Objects,
+		Blocks:       n.Blocks,
+		Tables:       n.Tables,
+		Verifier:     n.Verifier,
+		Losses:       n.Losses,
+		TakeSnapshot: c.TakeSnapshot,
+		Peers:        peers,
+		Delays:       s.lock,
 	}
 
 	s.monitor = &monitorapi.Handler{

@@ -61,6 +61,11 @@ type Entry struct {
 	// Version is the version ID. It is absent or "null" if the bucket has no versioning, and absent for the
 	// row that names the current version of a key.
 	Version string `json:"version,omitempty"`
+	// WriteID distinguishes a version with lost content from other writes that have the version ID "null". It is
+	// present only if the version can be discarded, and not for an unreadable row of the responding node.
+	WriteID string `json:"write_id,omitempty"`
+	// Block is the hash of the first lost block of such a version, if it has one.
+	Block string `json:"block,omitempty"`
 	// Detail is the table of a record, or the reason why a bucket cannot be listed.
 	Detail string `json:"detail,omitempty"`
 }
@@ -254,6 +259,10 @@ func (inv *Inventory) listObjects(ctx context.Context, from verify.ScanPosition)
 		e := Entry{Kind: KindObject, State: Unavailable, Bucket: o.Bucket, Key: o.Key, Version: o.Version}
 		if lost[i] {
 			e.State = Lost
+			e.WriteID = hex.EncodeToString(o.ID[:])
+			if o.Block != nil {
+				e.Block = o.Block.String()
+			}
 		} else if o.ReadFailed {
 			e.State = ReadError
 		}

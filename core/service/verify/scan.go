@@ -21,6 +21,7 @@ const (
 // UnreadableObject is a version of which some part has no intact copy on the nodes that responded.
 type UnreadableObject struct {
 	Bucket, Key, Version string
+	ID                   object.VersionID
 	// ReadFailed is set if a disk has returned a read error for a copy of that part.
 	ReadFailed bool
 	// Block is the first such block, or nil if the version's rows are affected. Only in that case are the next
@@ -122,7 +123,7 @@ func (vf *verification) noteLoss(o *pendingObject, h *block.Hash, copies []copyR
 	if o.redundancy.Copies > 0 || o.firstLoss != nil {
 		return
 	}
-	o.firstLoss = &UnreadableObject{Bucket: vf.At.Name, Key: string(o.Key), Version: o.Version, Block: h}
+	o.firstLoss = &UnreadableObject{Bucket: vf.At.Name, Key: string(o.Key), Version: o.Version, ID: o.ID, Block: h}
 	o.firstLoss.ReadFailed = hasReadError(copies)
 	if h == nil {
 		o.firstLoss.Unanswered = slices.ContainsFunc(copies, func(c copyResult) bool {

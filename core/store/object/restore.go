@@ -250,7 +250,7 @@ func (r Restorer) compareWithCurrent(ctx context.Context, p *RestorePlan, curren
 	// overwritten anyway, its blocks do not matter, but a lost content row still affects how it must be
 	// written.
 	overwrites := replace && !same
-	err := r.checkReadable(ctx, p.write.bucket, v.Key, !overwrites)
+	err := r.checkReadable(ctx, p.write.bucket, v.Key, "", !overwrites)
 
 	// RestoreMissing needs proof of a loss. The other modes also rewrite a block that an absent node may
 	// still have, and RestoreRepair takes the caller's word that readable content is wrong.
@@ -294,9 +294,10 @@ func comparableHeaders(headers []Header) []Header {
 		func(h Header) bool { return h.Name == HeaderACL || h.Name == HeaderClass })
 }
 
-// checkReadable reads the first content row of a current object, and all of its blocks if withBlocks is set.
-func (r Restorer) checkReadable(ctx context.Context, b bucket.BucketID, k Key, withBlocks bool) error {
-	o, err := r.s.get(ctx, b, k, GetOptions{}, withBlocks)
+// checkReadable reads the first content row of the version called name, or of the current one if name is empty, and
+// all of its blocks if withBlocks is set.
+func (r Restorer) checkReadable(ctx context.Context, b bucket.BucketID, k Key, name string, withBlocks bool) error {
+	o, err := r.s.get(ctx, b, k, GetOptions{Version: name}, withBlocks)
 	if err != nil {
 		return err
 	}

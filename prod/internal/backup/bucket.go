@@ -356,9 +356,9 @@ func (b *bucketBackup) compareWithBase(old, now *record) {
 	b.keep[old.run] = true
 }
 
-// reportFailedReread reports saved content that the cluster has not returned. A restore can only put a new version on
-// top of a lost one, which a lock may then keep for years. A known loss therefore fails a run only while the version is
-// current.
+// reportFailedReread reports saved content that the cluster has not returned. A version whose block list is lost
+// cannot be repaired, and a lock may keep it for years beneath its restored copy. A known loss therefore fails a run
+// only while the version is current.
 func (b *bucketBackup) reportFailedReread(s *step) {
 	path := b.name + "/" + s.listed.Key
 	if s.isMail {

@@ -38,6 +38,8 @@ type Bucket interface {
 	Read(context.Context, contents.Entry) (contents.Version, io.ReadCloser, error)
 	ReadCurrent(ctx context.Context, key string) (contents.Version, io.ReadCloser, error)
 	Restore(context.Context, contents.Version, contents.Mode, func() (io.ReadCloser, error)) (contents.Result, error)
+	IsReadable(context.Context, contents.Entry) (bool, error)
+	Repair(context.Context, contents.Entry, func() (io.ReadCloser, error)) error
 	Items(context.Context) iter.Seq2[contents.Item, error]
 	RestoreItems(context.Context, iter.Seq2[contents.Item, error], contents.Mode) (map[contents.Outcome]int, error)
 }

@@ -33,6 +33,8 @@ type Restore struct {
 	mu   sync.Mutex // guards Result.Versions and MapVersion
 
 	inFlight inFlightLimit
+	// unreadableBatchSize is unreadableBatchMax, except in tests.
+	unreadableBatchSize int
 	// checkpoints has, for each bucket of an unfinished run, the attempts that have reached it, newest first.
 	checkpoints map[string][]repository.Run
 }
@@ -62,6 +64,10 @@ type Outcomes struct {
 	Replaced  int `json:"replaced"`
 	Unchanged int `json:"unchanged"`
 	Kept      int `json:"kept"`
+	// Repaired counts the versions of a running cluster that have got their content back, and Unreadable those that
+	// the run cannot repair.
+	Repaired   int `json:"repaired,omitempty"`
+	Unreadable int `json:"unreadable,omitempty"`
 }
 
 func (o *Outcomes) add(outcome contents.Outcome, n int) {
@@ -82,7 +88,7 @@ func OpenRun(ctx context.Context, repo *repository.Repository, run repository.Ru
 	if _, err := SummaryOf(run); err != nil {
 		return nil, err
 	}
-	r = &Restore{Run: run, repo: repo, Result: RestoreResult{Run: run.Number}}
+	r = &Restore{Run: run, repo: repo, Result: RestoreResult{Run: run.Number}, unreadableBatchSize: unreadableBatchMax}
 	if r.Config, err = readValue[backupapi.Backup](ctx, repo, run, configFile); err != nil {
 		return nil, err
 	}
@@ -184,27 +190,21 @@ func (r *Restore) openContent(ctx context.Context, id repository.ContentID) (io.
 }
 
 // RestoreCurrent restores the current objects under a prefix into the bucket with the given ID of a running cluster,
-// and without a prefix the K2V items too. The mode is contents.Missing or contents.Replace.
+// and without a prefix the K2V items too. It also repairs the unreadable versions that the bucket lists under that
+// prefix. The mode is contents.Missing or contents.Replace.
 func (r *Restore) RestoreCurrent(ctx context.Context, cluster Cluster, b *BucketReport, id, prefix string,
 	mode contents.Mode) error {
 	r.reportIfPartial(b.Name)
 	target := cluster.OpenBucket(b.Name, id)
-	err := forEach(ctx, r.readRecords(ctx, Selector{b.Name, prefix}), func(ctx context.Context, v *record) error {
-		if !v.isCurrentObject() {
-			return nil
-		} else if v.Unsaved != "" {
-			r.reportUnsaved(b.Name, v)
-			return nil
-		}
-		result, err := r.restoreVersion(ctx, target, v, mode)
-		if errors.Is(err, contents.ErrNoSuchBucket) {
-			return err
-		} else if err != nil {
-			return r.skipFailure(ctx, cluster, fmt.Errorf("%s: %w", describeVersion(b.Name, v.Entry), err))
-		}
-		return r.mapVersion(VersionMapping{b.Name, v.Key, v.ID, result.ID})
-	})
-	if err = r.tolerateDamage(b.Name, err); err != nil {
+	objects := &bucketRestore{
+		Restore:  r,
+		cluster:  cluster,
+		target:   target,
+		bucket:   b,
+		selector: Selector{b.Name, prefix},
+		mode:     mode,
+	}
+	if err := objects.restoreObjects(ctx); err != nil {
 		return err
 	}
 	if prefix != "" {

@@ -41,6 +41,8 @@ const (
 	CodeGone      = "version_gone"      // the version was deleted or overwritten
 	CodeEncrypted = "version_encrypted" // the version uses SSE-C
 	CodeLost      = "data_lost"
+
+	CodeNotRepairable = "not_repairable" // the content does not match the version's hashes, or those are lost
 )
 
 // findBucket looks up a bucket, which must have the given ID unless that is empty.
@@ -82,6 +84,8 @@ func convertError(err error) error {
 	case isQuorum: // it also matches the errors of single replicas
 	case isAny(err, object.ErrNoSuchKey, object.ErrNoSuchVersion):
 		return &route.Error{Status: http.StatusNotFound, Code: CodeGone, Message: err.Error()}
+	case errors.Is(err, object.ErrNotRepairable):
+		return &route.Error{Status: http.StatusConflict, Code: CodeNotRepairable, Message: err.Error()}
 	case errors.Is(err, object.ErrEncrypted):
 		return &route.Error{Status: http.StatusConflict, Code: CodeEncrypted,
 			Message: "the object is encrypted with SSE-C, and cannot be backed up"}

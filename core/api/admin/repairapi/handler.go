@@ -11,6 +11,7 @@ import (
 	"granary/core/service/verify"
 	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
+	"granary/core/store/object"
 	"granary/core/store/table"
 )
 
@@ -20,6 +21,7 @@ type Handler struct {
 	Env      rt.Env
 	Cluster  *membership.Cluster
 	Buckets  *bucket.Store
+	Objects  *object.Store
 	Blocks   *repair.Service
 	Tables   *table.Tables
 	Verifier *verify.Verifier

@@ -37,6 +37,8 @@ type cluster struct {
 	t       *testing.T
 	clients *world.Clients
 	owner   driver.Credentials
+
+	damageRounds uint64 // makes each call of damageBlocks flip another bit
 }
 
 func newCluster(t *testing.T, nodes int, configure ...func(*world.Options)) *cluster {

@@ -65,10 +65,17 @@ var (
 	ErrEncrypted    = errors.New("the object is encrypted with SSE-C")
 	ErrLost         = errors.New("the cluster has lost the data")
 	ErrNoSuchBucket = errors.New("no such bucket")
+
+	ErrNotRepairable = errors.New("the version cannot be repaired with this content")
 )
 
-var errorsByCode = map[string]error{contentapi.CodeGone: ErrGone, contentapi.CodeEncrypted: ErrEncrypted,
-	contentapi.CodeLost: ErrLost, "no_such_bucket": ErrNoSuchBucket}
+var errorsByCode = map[string]error{
+	contentapi.CodeGone:          ErrGone,
+	contentapi.CodeEncrypted:     ErrEncrypted,
+	contentapi.CodeLost:          ErrLost,
+	contentapi.CodeNotRepairable: ErrNotRepairable,
+	"no_such_bucket":             ErrNoSuchBucket,
+}
 
 // finalError is a failure that is not retried. It also matches kind, unless that is nil.
 type finalError struct {

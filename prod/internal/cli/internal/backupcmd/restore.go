@@ -285,9 +285,10 @@ func printRestoreResult(a *app.App, noun string, r *backup.RestoreResult) {
 	printMessages(a, "not restored", &r.Failures)
 	printOutcomes := func(noun string, o backup.Outcomes) {
 		a.Printf("%s: %d restored", noun, o.Restored)
-		for i, n := range []int{o.Replaced, o.Unchanged, o.Kept} {
+		labels := []string{"repaired", "replaced", "already there", "skipped because the name is taken"}
+		for i, n := range []int{o.Repaired, o.Replaced, o.Unchanged, o.Kept} {
 			if n > 0 {
-				a.Printf(", %d %s", n, []string{"replaced", "already there", "skipped because the name is taken"}[i])
+				a.Printf(", %d %s", n, labels[i])
 			}
 		}
 		a.Printf(".%s\n", display.Choose(o.Kept > 0, " To overwrite, add --replace.", ""))
@@ -297,6 +298,10 @@ func printRestoreResult(a *app.App, noun string, r *backup.RestoreResult) {
 		return
 	}
 	printOutcomes(noun, r.Versions)
+	if n := r.Versions.Unreadable; n > 0 {
+		a.Printf("Still unreadable: %s. If there is no other copy, run: granary lost discard --versions\n",
+			display.Count(n, "version"))
+	}
 	if r.Items != (backup.Outcomes{}) {
 		printOutcomes("K2V items", r.Items)
 	}

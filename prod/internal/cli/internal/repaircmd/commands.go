@@ -23,7 +23,7 @@ type Disk struct {
 // Lost holds the subcommands of granary lost.
 type Lost struct {
 	List    lostListCmd    `cmd:"" help:"List all objects, K2V items and records that cannot be read."`
-	Discard lostDiscardCmd `cmd:"" help:"Give up the rows of this node that no replica can read."`
+	Discard lostDiscardCmd `cmd:"" help:"Give up this node's lost rows, or the versions whose content is lost."`
 }
 
 // Block holds the subcommands of granary block.

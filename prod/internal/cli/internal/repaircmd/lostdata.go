@@ -2,6 +2,7 @@ package repaircmd
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -128,10 +129,23 @@ func printLostEntry(a *app.App, e loss.Entry, first bool) error {
 type lostDiscardCmd struct {
 	Yes               bool `help:"Confirm that the rows are given up, with any object locks in them."`
 	DespiteReadErrors bool `help:"Also give up the rows that a disk fails to read, although they may be intact."`
+
+	Versions bool   `help:"List the object versions whose content is lost, and delete those instead of rows."`
+	Confirm  string `placeholder:"CODE" help:"With --versions: confirm the list for which this code was printed."`
 }
 
-// Run discards the rows of the node that no replica can read.
+// Run discards the rows of the node that no replica can read, or the versions whose content is lost.
 func (c lostDiscardCmd) Run(a *app.App) error {
+	switch {
+	case c.Versions && (c.Yes || c.DespiteReadErrors):
+		return app.UsageError(errors.New("--yes and --despite-read-errors apply only to rows: --versions shows a " +
+			"list, and asks you to confirm it"))
+	case c.Versions:
+		return c.discardVersions(a)
+	case c.Confirm != "":
+		return app.UsageError(errors.New("--confirm needs --versions"))
+	}
+
 	var total loss.DiscardResult
 	for in := (repairapi.DiscardLostRequest{Yes: c.Yes, DespiteReadErrors: c.DespiteReadErrors}); ; {
 		var step loss.DiscardResult
@@ -148,9 +162,10 @@ func (c lostDiscardCmd) Run(a *app.App) error {
 
 	err := a.PrintResult(total, func() {
 		a.Printf("discarded %s\n", display.Count(total.Discarded, "lost row"))
+		a.Printf("Objects that have lost only their content still exist: restore or upload them, or run granary " +
+			"lost discard --versions\n")
 		if total.Discarded > 0 {
-			a.Printf("Objects that have lost only their content still exist: upload or delete those that granary " +
-				"lost list shows\nThen clear the warnings with granary scrub start and granary verify --full\n")
+			a.Printf("Then clear the warnings with granary scrub start and granary verify --full\n")
 		}
 	})
 	if err == nil && total.ReadErrors > 0 {

@@ -1,0 +1,42 @@
+package cli
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestRepairAfterLostDisk follows the guide for a single node with a trash that has lost its only block disk.
+func TestRepairAfterLostDisk(t *testing.T) {
+	t.Parallel()
+	c := startBackupCluster(t, 1, "granary init")
+	c.s.runLines("granary key create main\ngranary user create anna\ngranary place create user/anna\n" +
+		"granary bucket allow anna --key main --read --write")
+	c.connect()
+	put := func(key string) { c.send("PUT", "/anna/"+key, strings.Repeat(key, 20_000)) }
+	put("saved")
+	put("trashed")
+	c.send("DELETE", "/anna/trashed", "")
+	c.run(0, "It is complete", "backup create DIR/disk --new")
+	trash := c.run(0, "trashed", "place trash list anna")
+	put("newer")
+
+	c.s.stopNode(c.s.at)
+	c.s.run("rm -r granary-data/blocks; mkdir granary-data/blocks; granary disk adopt granary-data/blocks --yes")
+	c.s.startNode(c.s.at, "granary server")
+
+	// A confirmation holds only for the list that was shown.
+	confirmation := regexp.MustCompile(` --confirm \w+`)
+	const discard = "lost discard --versions"
+	outdated := confirmation.FindString(c.run(ExitFailed, "3 lost versions", discard))
+	c.run(0, `0 restored, 2 repaired\.\nStill unreadable: 1 version`, "backup restore DIR/disk")
+	c.run(ExitUsage, "only to rows", discard+" --yes")
+	current := confirmation.FindString(c.run(ExitFailed, `(?s)"newer".*Nothing was discarded`, discard+outdated))
+	c.run(0, "discarded 1 lost version", discard+current)
+
+	c.run(0, "intact", "verify --full --wait")
+	c.run(0, "It is complete", "backup create DIR/disk --reread 1")
+	if after := c.run(0, "", "place trash list anna"); after != trash {
+		t.Errorf("the trash has changed from\n%s\nto\n%s", trash, after)
+	}
+}
