@@ -31,7 +31,7 @@ func TestRestoreObjects(t *testing.T) {
 	}
 	writeFiles(t, dir, map[string]string{"pages/index.html": "one"})
 	granary(0, "1 uploaded", "website", "publish", "pages", "blog")
-	granary(1, "versioning is not enabled", "object", "restore", "blog", "index.html", "--at", "1h")
+	granary(1, "granary backup restore", "object", "restore", "blog", "index.html", "--at", "1h")
 	b, ctx := devStoreClient(t, dir, "blog"), t.Context()
 	if err := b.EnableVersioning(ctx); err != nil {
 		t.Fatal(err)

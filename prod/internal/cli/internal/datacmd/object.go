@@ -129,9 +129,15 @@ func openVersionedBucket(a *app.App, bucket string) (*s3client.Bucket, error) {
 		return nil, err
 	}
 	status, err := b.VersioningStatus(a.Ctx)
-	if err == nil && status != s3client.VersioningEnabled {
-		err = fmt.Errorf("versioning is not enabled on bucket %s, so this command could destroy objects: "+
-			"enable it first with granary bucket versioning %[1]s --enable", bucket)
+	switch {
+	case err != nil, status == s3client.VersioningEnabled:
+	case status == "":
+		err = fmt.Errorf("bucket %s has never had versioning, so it keeps no deleted or older versions. If you have a "+
+			"backup, find the files with granary backup list, and get them back with granary backup restore", bucket)
+	default:
+		err = fmt.Errorf("versioning is suspended on bucket %s, so this command could destroy objects: enable it "+
+			"first with granary bucket versioning %[1]s --enable. Files that were written during the suspension have "+
+			"no older versions, and need granary backup restore", bucket)
 	}
 	return b, err
 }
