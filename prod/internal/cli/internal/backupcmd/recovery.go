@@ -152,6 +152,9 @@ func (r *Recovery) Restore(a *app.App, server *app.Client, s statusapi.Status) e
 
 	var failure error
 	if r.run != nil {
+		if warning := describeLackOfSpace(r.run.Report.Bytes, s); warning != "" {
+			printWarning(a, warning)
+		}
 		failure = errors.Join(r.restoreEntries(a, server, true), r.restoreContents(a, server, s.Storage.Encrypted))
 	}
 	// The settings are restored even after a failure, because the owner may open the cluster as it is.
@@ -174,6 +177,22 @@ func (r *Recovery) Restore(a *app.App, server *app.Client, s statusapi.Status) e
 			"to its configuration, and restart it")
 	}
 	return nil
+}
+
+// describeLackOfSpace returns a warning if a run of the given size may not fit into the cluster, or else "". It is no
+// error, because the size is that before compression, deduplication and erasure coding.
+func describeLackOfSpace(runBytes int64, s statusapi.Status) string {
+	remaining := runBytes
+	if s.Stored != nil && s.Stored.Usage != nil { // the work of earlier attempts
+		remaining -= s.Stored.Bytes + s.Stored.ItemBytes
+	}
+	if s.Space == nil || remaining <= s.Space.Free {
+		return ""
+	}
+	return fmt.Sprintf("the backup may not fit: %s remain to be restored, but the cluster has %s of free space, "+
+		"limited by node %s. Unless compression, deduplication or erasure coding saves the difference, the restore "+
+		"will stop when that node is full. You can interrupt it, add a disk or raise the node's capacity, and repeat "+
+		"this command to resume", display.Size(remaining), display.Size(s.Space.Free), s.Space.LimitedBy)
 }
 
 func (r *Recovery) isComplete() bool { return r.run != nil && r.run.Run.Complete }
