@@ -94,6 +94,17 @@ func ParsePastTime(text string, now time.Time) (time.Time, error) {
 	return now.Add(-ago), nil
 }
 
+// ParseUpperTimeLimit is ParsePastTime for selecting the last backup up to a time. A day without a time stands for its
+// end in UTC, so that it includes the backups that are listed with that date.
+func ParseUpperTimeLimit(text string, now time.Time) (time.Time, error) {
+	at, err := ParsePastTime(text, now)
+	isDate := strings.TrimSuffix(text, " UTC") == at.Format(time.DateOnly)
+	if isDate || text == "today" || text == "yesterday" {
+		at = at.Add(oneDay - time.Nanosecond)
+	}
+	return at, err
+}
+
 // DurationMapper makes kong parse flags of type time.Duration with parseDuration.
 var DurationMapper = kong.TypeMapper(reflect.TypeFor[time.Duration](),
 	kong.MapperFunc(func(ctx *kong.DecodeContext, target reflect.Value) error {

@@ -33,6 +33,23 @@ func TestParsePastTime(t *testing.T) {
 	}
 }
 
+func TestUpperTimeLimitIncludesTheDay(t *testing.T) {
+	now := time.Date(2026, 12, 27, 0, 0, 0, 0, time.UTC)
+	for text, want := range map[string]string{
+		"2026-12-24":       "2026-12-24 23:59:59",
+		"2026-12-24 UTC":   "2026-12-24 23:59:59",
+		"today":            "2026-12-27 23:59:59",
+		"yesterday":        "2026-12-26 23:59:59",
+		"2026-12-24 00:00": "2026-12-24 00:00:00",
+		"1d":               "2026-12-26 00:00:00",
+	} {
+		at, err := ParseUpperTimeLimit(text, now)
+		if got := at.Format(time.DateTime); err != nil || got != want {
+			t.Errorf("%q: %s, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
 // FuzzParseDuration checks that a duration is never negative, and that it agrees with the standard library
 // wherever both accept it.
 //

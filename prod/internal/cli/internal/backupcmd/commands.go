@@ -132,7 +132,7 @@ func chooseRun(runs []repository.Run, at string, now time.Time) (repository.Run,
 	if number, err := strconv.Atoi(at); err == nil {
 		matches = func(run repository.Run) bool { return run.Number == number }
 	} else if at != "" {
-		limit, err := app.ParsePastTime(at, now)
+		limit, err := app.ParseUpperTimeLimit(at, now)
 		if err != nil {
 			return repository.Run{}, app.UsageError(fmt.Errorf("--at: %w", err))
 		}

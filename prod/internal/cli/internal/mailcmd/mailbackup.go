@@ -180,7 +180,7 @@ func (c mailBackupRestoreCmd) Run(a *app.App) (err error) {
 		return app.UsageError(errors.New("--user and --bucket cannot be combined"))
 	}
 	if c.At != "" {
-		if o.At, err = app.ParsePastTime(c.At, time.Now()); err != nil {
+		if o.At, err = app.ParseUpperTimeLimit(c.At, time.Now()); err != nil {
 			return app.UsageError(err)
 		}
 	}
