@@ -11,13 +11,13 @@ import (
 	"golang.org/x/term"
 )
 
-// passphraseEnv is the environment variable that supplies the backup passphrase to scripts.
-const passphraseEnv = "GRANARY_PASSPHRASE"
+// PassphraseEnv is the environment variable that supplies the backup passphrase to scripts.
+const PassphraseEnv = "GRANARY_PASSPHRASE"
 
 // ReadPassphrase returns the backup passphrase from the environment or standard input. On a terminal, a new
 // passphrase must be typed twice.
 func (a *App) ReadPassphrase(isNew bool) (string, error) {
-	if word := a.Getenv(passphraseEnv); word != "" {
+	if word := a.Getenv(PassphraseEnv); word != "" {
 		return word, nil
 	}
 	if isNew {

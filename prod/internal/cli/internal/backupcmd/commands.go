@@ -36,7 +36,7 @@ type Backup struct {
 
 // Destination holds the arguments that identify a backup.
 type Destination struct {
-	Location string `arg:"" name:"dest" help:"Directory, or https://HOST/BUCKET[/PREFIX] on an S3 endpoint."`
+	Location string `arg:"" optional:"" name:"dest" help:"Directory or https://HOST/BUCKET (default: the job's)."`
 	Key      string `placeholder:"KEY" help:"Access key of an S3 destination (default: GRANARY_BACKUP_KEY)."`
 	Region   string `placeholder:"REGION" help:"Its region (default: GRANARY_BACKUP_REGION, or us-east-1)."`
 	Rate     string `placeholder:"SIZE" help:"Bytes per second to or from the destination, such as 20M."`
@@ -69,9 +69,11 @@ func recordName(location string) string {
 func (d Destination) openRepository(a *app.App, mode access) (repo *repository.Repository, err error) {
 	o := repository.Options{Destination: repository.Destination{Location: d.Location, Key: d.Key, Region: d.Region},
 		ReadOnly: mode == readOnly, Warn: func(text string) { printWarning(a, text) }}
+	o.Passphrase = d.lookUpSetting(a, app.PassphraseEnv)
+	hasJobPassphrase := o.Passphrase != a.Getenv(app.PassphraseEnv)
 	if o.IsS3() {
-		o.Key, o.Secret = cmp.Or(d.Key, a.Getenv("GRANARY_BACKUP_KEY")), a.Getenv("GRANARY_BACKUP_SECRET")
-		o.Region = cmp.Or(d.Region, a.Getenv("GRANARY_BACKUP_REGION"))
+		o.Key, o.Secret = d.lookUpCredentials(a)
+		o.Region = cmp.Or(d.Region, d.lookUpSetting(a, "GRANARY_BACKUP_REGION"))
 	}
 	if err := o.Destination.Validate(); err != nil {
 		return nil, app.UsageError(err)
@@ -106,7 +108,11 @@ func (d Destination) openRepository(a *app.App, mode access) (repo *repository.R
 			return nil, app.UsageError(fmt.Errorf("the passphrase needs at least %d bytes", encryption.PassphraseMin))
 		}
 	}
-	if repo, err = open(a.Ctx, o); err != nil {
+	repo, err = open(a.Ctx, o)
+	if hasJobPassphrase && errors.Is(err, repository.ErrPassphrase) {
+		err = fmt.Errorf("%w in %s: correct it, or override it with %s", err, jobEnvFile, app.PassphraseEnv)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.Location, err)
 	}
 	return repo, nil

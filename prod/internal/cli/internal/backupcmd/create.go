@@ -51,6 +51,9 @@ func (createCmd) Help() string {
 
 // Run adds a run to a backup, and tells the cluster its outcome.
 func (c createCmd) Run(a *app.App) error {
+	if err := c.resolveLocationForRun(a); err != nil {
+		return err
+	}
 	c.signals = new(signalTrap)
 	defer c.signals.release()
 	_, err := c.createRun(a)
@@ -71,7 +74,7 @@ func (c createCmd) createRun(a *app.App) (backupapi.RunReport, error) {
 
 	record := backupapi.RunReport{Destination: recordName(c.Location)}
 	c.findings = newFindings(c.Location)
-	c.AllowLocal = c.AllowLocal || a.Getenv("GRANARY_BACKUP_ALLOW_LOCAL") == "1"
+	c.AllowLocal = c.AllowLocal || c.lookUpSetting(a, "GRANARY_BACKUP_ALLOW_LOCAL") == "1"
 	if err = cluster.CheckReady(a.Ctx); err == nil {
 		c.source, err = describeSource(a)
 	}

@@ -46,6 +46,12 @@ type jobJSON struct {
 
 // Run does all the work of a scheduled backup, and tells the cluster the outcome.
 func (c runCmd) Run(a *app.App) error {
+	if err := c.Create.resolveLocationForRun(a); err != nil {
+		if !app.IsTerminal(a.In) { // a command that was typed has shown its error, and is no scheduled job
+			tryReportJob(a, c.Job, true)
+		}
+		return err
+	}
 	c.Create.signals = new(signalTrap)
 	defer c.Create.signals.release()
 	err := c.saveAndPrune(a)
@@ -80,7 +86,7 @@ func (c runCmd) saveAndPrune(a *app.App) error {
 		c.Create.signals.install(a)
 	}
 	awaitReady(a, newAdminCluster(a, server), c.Wait)
-	if err := c.readEnvironment(a); err != nil {
+	if err := c.readEnvironment(a, c.Create.Destination); err != nil {
 		return err
 	}
 	if err := c.checkRange(); err != nil {

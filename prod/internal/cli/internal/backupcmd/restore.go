@@ -34,10 +34,16 @@ type restoreCmd struct {
 	Yes      bool   `help:"Accept a rolled-back backup, and a new, public, expiring or locked bucket."`
 
 	PasswordFile string `xor:"to" placeholder:"FILE" help:"File with the mail user's password (default: prompt)."`
+
+	hasNoArguments bool // the user may only have wanted to see the usage
 }
 
 // Run restores from one run into the running cluster or a directory.
 func (c restoreCmd) Run(a *app.App) error {
+	c.hasNoArguments = c.Location == ""
+	if err := c.resolveLocationAndPath(a, &c.Path); err != nil {
+		return err
+	}
 	errVersions := app.UsageError(errors.New("--versions needs --to, or the path mail/ADDRESS"))
 	if c.Versions && c.To == "" && c.Path.Bucket != mail.DirectoryBucket {
 		return errVersions
@@ -149,6 +155,9 @@ func (c restoreCmd) restoreIntoCluster(a *app.App, repo *repository.Repository, 
 	targets, risks, err := c.inspectTargets(a, cluster, r)
 	if err != nil {
 		return err
+	}
+	if c.hasNoArguments {
+		risks = append(risks, "without a path, this restores all buckets, including files that were deleted on purpose")
 	}
 	rollback, err := c.inspectRollback(a, server, repo)
 	if err != nil {

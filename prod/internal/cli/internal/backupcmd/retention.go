@@ -36,9 +36,9 @@ func (r RetentionFlags) checkRange() error {
 }
 
 // readEnvironment takes the omitted flags from the variables in the job's settings.
-func (r *RetentionFlags) readEnvironment(a *app.App) error {
+func (r *RetentionFlags) readEnvironment(a *app.App, d Destination) error {
 	read := func(flag **int, variable string) error {
-		text := a.Getenv(variable)
+		text := d.lookUpSetting(a, variable)
 		if *flag != nil || text == "" {
 			return nil
 		}
@@ -76,6 +76,11 @@ func (c pruneCmd) chooseRetention(a *app.App, repo *repository.Repository) (repo
 	}
 	if stored.IsZero() && c.Keep == nil {
 		return stored, app.UsageError(errors.New("--keep is required, because the backup has no stored retention"))
+	}
+	if !stored.IsZero() { // the job may not have stored a longer retention from its settings yet
+		if err := c.readEnvironment(a, c.Destination); err != nil {
+			return stored, err
+		}
 	}
 	request := c.toRequest()
 	if request.Shortens(stored) {
@@ -138,6 +143,9 @@ func (retentionCmd) Help() string {
 
 // Run shows or changes the stored retention. It also works without a cluster.
 func (c retentionCmd) Run(a *app.App) error {
+	if err := c.resolveLocation(a); err != nil {
+		return err
+	}
 	if err := c.checkRange(); err != nil {
 		return err
 	}

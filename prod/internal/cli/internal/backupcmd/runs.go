@@ -55,6 +55,9 @@ type listCmd struct {
 
 // Run lists the runs of a backup, or the files of a run. It does not contact the cluster.
 func (c listCmd) Run(a *app.App) error {
+	if err := c.resolveLocationAndPath(a, &c.Path); err != nil {
+		return err
+	}
 	listsFiles, hasPath := c.Files || c.At != "", c.Path.Bucket != ""
 	if c.Versions && !listsFiles && !hasPath {
 		return app.UsageError(errors.New("--versions needs --files or a path"))
@@ -108,6 +111,9 @@ type checkJSON struct {
 
 // Run checks a backup, and tells the cluster the result.
 func (c checkCmd) Run(a *app.App) error {
+	if err := c.resolveLocation(a); err != nil {
+		return err
+	}
 	f := newFindings(c.Location)
 	err := c.checkBackup(a, f)
 	f.setCheckOutcome(err)
@@ -204,6 +210,9 @@ type pruneCmd struct {
 
 // Run deletes old runs, and tells the cluster the result if there is one.
 func (c pruneCmd) Run(a *app.App) error {
+	if err := c.resolveLocation(a); err != nil {
+		return err
+	}
 	if err := c.checkRange(); err != nil {
 		return err
 	}

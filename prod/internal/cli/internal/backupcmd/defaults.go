@@ -1,0 +1,146 @@
+package backupcmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"granary/prod/internal/backup"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+)
+
+// jobEnvFile holds the settings of the Debian package's nightly job. Only tests change it.
+var jobEnvFile = "/etc/granary/backup.env"
+
+const destinationVariable = "GRANARY_BACKUP_DESTINATION"
+
+// readJobEnv returns the variables in jobEnvFile. It fails for most callers other than root.
+func readJobEnv() (map[string]string, error) {
+	text, err := os.ReadFile(jobEnvFile)
+	if err != nil {
+		return nil, err
+	}
+	return parseEnvironmentFile(string(text)), nil
+}
+
+// findJobEnv returns the job's variables if d is the job's destination and the caller may read them, and otherwise nil.
+// It is the only source of the job's secrets, which must not be sent to, or encrypt a backup at, any other destination.
+func (d Destination) findJobEnv() map[string]string {
+	env, err := readJobEnv()
+	if err != nil {
+		return nil // the command asks for what it needs
+	}
+
+	// The job does not run in the caller's directory, so a relative path in its settings matches nothing.
+	configured := env[destinationVariable]
+	isSame := recordName(d.Location) == filepath.Clean(configured)
+	if (repository.Destination{Location: d.Location}).IsS3() {
+		isSame = strings.TrimRight(d.Location, "/") == strings.TrimRight(configured, "/")
+	}
+	if !isSame {
+		return nil
+	}
+	return env
+}
+
+// lookUpSetting returns a variable from the environment, or else from the job's settings if they apply to d.
+func (d Destination) lookUpSetting(a *app.App, name string) string {
+	return cmp.Or(a.Getenv(name), d.findJobEnv()[name])
+}
+
+// lookUpCredentials returns the access key of an S3 destination, and its secret if that is known.
+func (d Destination) lookUpCredentials(a *app.App) (key, secret string) {
+	const keyVariable, secretVariable = "GRANARY_BACKUP_KEY", "GRANARY_BACKUP_SECRET"
+	job := d.findJobEnv()
+	key = cmp.Or(d.Key, a.Getenv(keyVariable), job[keyVariable])
+	secret = a.Getenv(secretVariable)
+	if secret == "" && key == job[keyVariable] {
+		secret = job[secretVariable]
+	}
+	return key, secret
+}
+
+// findDefaultLocation returns the destination of a command that names none, or a usage error.
+func findDefaultLocation(a *app.App) (string, error) {
+	env, err := readJobEnv()
+	if location := cmp.Or(a.Getenv(destinationVariable), env[destinationVariable]); location != "" {
+		return location, nil
+	}
+
+	const missing = "the destination is missing: pass a directory or a URL"
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		err = fmt.Errorf("%s, or use sudo for the one in %s", missing, jobEnvFile)
+	case err == nil, errors.Is(err, fs.ErrNotExist):
+		err = fmt.Errorf("%s, or set %s", missing, destinationVariable)
+	default:
+		err = fmt.Errorf("%s (%w)", missing, err)
+	}
+	return "", app.UsageError(err)
+}
+
+// resolveLocation fills in the default destination if the command line has none.
+func (d *Destination) resolveLocation(a *app.App) (err error) {
+	if d.Location != "" {
+		return nil
+	}
+	if slices.Contains(a.Args, "") { // probably an unset variable in a script that means another backup
+		return app.UsageError(errors.New("the destination is empty: pass a directory or a URL"))
+	}
+	if d.Location, err = findDefaultLocation(a); err != nil {
+		return err
+	}
+	fmt.Fprintf(a.Err, "Using the backup in %s.\n", app.EscapeTerminalLine(recordName(d.Location)))
+	return nil
+}
+
+// resolveLocationAndPath is resolveLocation for the arguments [DEST] [PATH]. The parser takes a single argument for the
+// destination. It becomes the path if there is a default destination, and it does not look like one itself.
+func (d *Destination) resolveLocationAndPath(a *app.App, path *backup.Selector) error {
+	_, err := findDefaultLocation(a)
+	hasOneArgument := d.Location != "" && path.Bucket == ""
+	if err == nil && hasOneArgument && !looksLikeDestination(d.Location) {
+		if err := path.UnmarshalText([]byte(d.Location)); err != nil {
+			return app.UsageError(err)
+		}
+		d.Location = ""
+	}
+	return d.resolveLocation(a)
+}
+
+// looksLikeDestination reports whether an argument cannot begin with a bucket's name, or is the directory of a backup.
+func looksLikeDestination(argument string) bool {
+	for _, prefix := range []string{"/", ".", "http://", "https://"} {
+		if strings.HasPrefix(argument, prefix) {
+			return true
+		}
+	}
+	return slices.ContainsFunc([]string{"kopia.repository.f", "kopia.repository"}, func(name string) bool {
+		_, err := os.Stat(filepath.Join(argument, name))
+		return err == nil
+	})
+}
+
+// resolveLocationForRun is resolveLocation for the commands that add a run. It refuses the default if the job has flags
+// of its own, because the run would otherwise copy data that the owner has excluded from that destination.
+func (d *Destination) resolveLocationForRun(a *app.App) error {
+	if d.Location != "" {
+		return nil
+	}
+	if err := d.resolveLocation(a); err != nil {
+		return err
+	}
+	if flags := d.findJobEnv()["GRANARY_BACKUP_FLAGS"]; flags != "" {
+		return app.UsageError(fmt.Errorf("the nightly job has flags that this command would not apply. Run sudo "+
+			"systemctl start granary-backup, or add these arguments: %s %s",
+			display.ShellQuoteIfNeeded(recordName(d.Location)), flags))
+	}
+	return nil
+}

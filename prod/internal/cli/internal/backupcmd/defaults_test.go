@@ -1,0 +1,153 @@
+package backupcmd
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"granary/prod/internal/backup"
+	"granary/prod/internal/backup/repository"
+	"granary/prod/internal/cli/internal/app"
+	"granary/sim/testtier"
+)
+
+// useJobEnv gives the nightly job a destination and secrets, and returns a command that has none of its own.
+func useJobEnv(t *testing.T, destination string, lines ...string) *app.App {
+	original := jobEnvFile
+	t.Cleanup(func() { jobEnvFile = original })
+	jobEnvFile = filepath.Join(t.TempDir(), "backup.env")
+	lines = append(lines, destinationVariable+"="+destination, "GRANARY_PASSPHRASE='that of the job'",
+		"GRANARY_BACKUP_KEY=job", "GRANARY_BACKUP_SECRET=secret")
+	if err := os.WriteFile(jobEnvFile, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return &app.App{Ctx: t.Context(), Invocation: app.Invocation{In: strings.NewReader(""), Err: io.Discard}}
+}
+
+func TestJobSecretsServeOnlyItsDestination(t *testing.T) {
+	const url = "https://s3.example.org/bucket"
+	for _, test := range []struct {
+		configured, given string
+		want              bool
+	}{
+		{"/mnt/backup/", "/mnt//backup", true},
+		{"/mnt/backup", "/mnt/backup2", false},
+		{"/mnt/backup", "/mnt/backup/inner", false},
+		{"backup", "backup", false},
+		{"", ".", false},
+		{url, url + "/", true},
+		{url, url + "/prefix", false},
+		{url, "http://s3.example.org/bucket", false},
+		{url, "https://s3.example.org.example.com/bucket", false},
+	} {
+		a := useJobEnv(t, test.configured)
+		a.Env = []string{destinationVariable + "=" + test.given}
+		d := Destination{Location: test.given}
+		key, secret := d.lookUpCredentials(a)
+		for _, got := range []string{key, secret, d.lookUpSetting(a, app.PassphraseEnv)} {
+			if (got != "") != test.want {
+				t.Errorf("%+v: got %q", test, got)
+			}
+		}
+		d.Key = "other"
+		if _, secret := d.lookUpCredentials(a); secret != "" {
+			t.Errorf("%+v: another key got the job's secret", test)
+		}
+	}
+}
+
+func TestSingleArgumentIsDestinationOrPath(t *testing.T) {
+	a := useJobEnv(t, "/job")
+	t.Chdir(t.TempDir())
+	for _, name := range []string{"disk/kopia.repository.f", "photos/2026"} {
+		if err := os.MkdirAll(name, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for argument, want := range map[string]string{
+		"":                    "/job ",
+		"photos/2026":         "/job photos/2026",
+		"s3://photos":         "/job photos",
+		"disk":                "disk ",
+		"./unmounted":         "./unmounted ",
+		"/unmounted":          "/unmounted ",
+		"https://host/bucket": "https://host/bucket ",
+	} {
+		d := Destination{Location: argument}
+		var path backup.Selector
+		err := d.resolveLocationAndPath(a, &path)
+		if got := d.Location + " " + path.String(); err != nil || got != want {
+			t.Errorf("%q: got %q and %v, want %q", argument, got, err, want)
+		}
+	}
+}
+
+func TestRiskyDefaultsAreRefused(t *testing.T) {
+	a := useJobEnv(t, "/job", "GRANARY_BACKUP_FLAGS=--exclude private")
+	if err := new(Destination).resolveLocationForRun(a); !app.IsUsageError(err) {
+		t.Errorf("a run without the job's exclusions: %v", err)
+	}
+	a.Args = []string{"backup", "prune", ""}
+	if err := new(Destination).resolveLocation(a); !app.IsUsageError(err) {
+		t.Errorf("an empty argument: %v", err)
+	}
+}
+
+func TestCommandsUseJobSettings(t *testing.T) {
+	testtier.SkipSlow(t)
+	d := Destination{Location: t.TempDir()}
+	a := useJobEnv(t, d.Location, "GRANARY_BACKUP_KEEP=365")
+	a.Out = io.Discard
+	a.Data = t.TempDir()
+	err := d.withRepository(a, createNew, func(repo *repository.Repository) error {
+		if err := repo.SetRetention(a.Ctx, repository.Retention{Keep: 1}); err != nil {
+			return err
+		}
+		got, err := pruneCmd{Destination: d}.chooseRetention(a, repo)
+		if got.Keep != 365 {
+			t.Errorf("a prune would use %v instead of the job's retention", got)
+		}
+		return err
+	})
+	if err := errors.Join(err, retentionCmd{}.Run(a)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+var environmentFileCases = map[string]string{
+	"A=1\n A = two words \r\n":    "two words",
+	"A=1\n#A='2\n ;A=3\nA":        "1",
+	`A=it's $HOME # "really"`:     `it's $HOME # "really"`,
+	`A=' a\b "c" '`:               ` a\b "c" `,
+	`A="\"\$\\\n" 'b'c`:           `"$\\nbc`,
+	"A=one\\\ntwo\\ \\\\":         `onetwo \`,
+	"A='one\nA=two'\nB=\"\nA=3\"": "one\nA=two",
+	"A=\nB=1":                     "",
+}
+
+func TestParseEnvironmentFile(t *testing.T) {
+	for text, want := range environmentFileCases {
+		if got := parseEnvironmentFile(text)["A"]; got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+// FuzzParseEnvironmentFile checks that the parser accepts any text, and that any value survives double quotes.
+//
+//fuzz:others
+func FuzzParseEnvironmentFile(f *testing.F) {
+	for text := range environmentFileCases {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		parseEnvironmentFile(text)
+		escaped := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(text)
+		if got := parseEnvironmentFile(`A="` + escaped + `"`)["A"]; got != text {
+			t.Errorf("got %q, want %q", got, text)
+		}
+	})
+}
