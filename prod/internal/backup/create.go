@@ -182,6 +182,7 @@ func (c *creation) verifySavedPacks(ctx context.Context) (err error) {
 	}
 	share := repository.Share{Parts: c.RereadRuns, TimeLimit: c.VerifyTime}
 	for _, run := range c.earlier {
+		share.PreviousRun = cmp.Or(share.PreviousRun, run.ID)
 		share.After = cmp.Or(share.After, run.summary.Verified.Last)
 	}
 	*c.verified, err = c.repo.VerifyShare(ctx, share)

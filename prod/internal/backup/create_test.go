@@ -283,6 +283,26 @@ func TestRereading(t *testing.T) {
 	f.createCompleteRun()
 }
 
+func TestResumedRunContinuesRereading(t *testing.T) {
+	f := newFixture(t)
+	f.options.RereadRuns = 1
+	f.put("a", "1")
+	f.put("b", "2")
+	f.createCompleteRun()
+
+	// The cluster goes down after it has listed the first object.
+	f.listErr = errors.New("connection refused")
+	f.downErr = f.listErr
+	if _, _, err := f.tryCreate(); err == nil {
+		t.Fatal("the attempt has succeeded")
+	}
+	f.expectEqual("reread by the first attempt", f.reads, "[a]")
+
+	f.listErr, f.downErr = nil, nil
+	f.createCompleteRun()
+	f.expectEqual("reread by the second attempt", f.reads, "[b]")
+}
+
 func TestRestoreOnTopOfLostVersionEndsFailures(t *testing.T) {
 	f := newFixture(t)
 	f.options.RereadRuns = 1

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"iter"
+	"slices"
 
 	"granary/prod/internal/backup/contents"
 	"granary/prod/internal/backup/repository"
@@ -52,6 +53,12 @@ func (b *bucketBackup) isLoss(s *step, err error) bool {
 // planStep completes a step that needs no request, and sets the done channel of any other. candidates are the
 // earlier records of its version, or nil.
 func (b *bucketBackup) planStep(ctx context.Context, s *step, candidates []*record) error {
+	// If each attempt began the rereading anew, short attempts would never get past it.
+	wasReread := b.verified.IsResumed && slices.ContainsFunc(candidates, func(r *record) bool {
+		isFromCheckpoint := r != nil && r != s.old
+		return isFromCheckpoint && r.isUpToDate(s.listed)
+	})
+
 	for _, r := range candidates {
 		if r == nil || r.Content == "" {
 			continue
@@ -74,7 +81,7 @@ func (b *bucketBackup) planStep(ctx context.Context, s *step, candidates []*reco
 	case s.isMail && (b.report.Mail == nil || !b.isDueForReread(e)):
 	case s.old != nil && s.old.Unsaved == unsavedSSEC && s.old.isUpToDate(e):
 		s.saved = &record{Version: s.old.Version, Unsaved: unsavedSSEC}
-	case s.known != nil && s.known.isUpToDate(e) && !s.known.Suspect && !b.isDueForReread(e):
+	case s.known != nil && s.known.isUpToDate(e) && !s.known.Suspect && (wasReread || !b.isDueForReread(e)):
 		s.saved = &record{Version: s.known.Version, Content: s.known.Content}
 		s.saved.Entry = *e
 	default:

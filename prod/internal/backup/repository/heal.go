@@ -106,6 +106,15 @@ func (r *Repository) moveChunks(ctx context.Context, pack blob.ID, chunks []pack
 	return nil
 }
 
+// loadSuspects adds the suspects that earlier commands have saved, and reports whether there are any.
+func (r *Repository) loadSuspects(ctx context.Context) (found bool, err error) {
+	lines, err := r.storage.readBlob(ctx, suspectsBlob)
+	for pack := range strings.FieldsSeq(string(lines)) {
+		r.suspects[blob.ID(pack)] = true
+	}
+	return len(lines) > 0, ignoreNotFound(err)
+}
+
 // saveSuspects leaves the packs in which this process has found damage to the next healIndex.
 func (r *Repository) saveSuspects(ctx context.Context) error {
 	var lines []byte
@@ -133,12 +142,9 @@ func (r *Repository) healIndex(ctx context.Context) error {
 	// Reading every pack would take too long. The suspects are those that earlier commands have noted, and
 	// those that are too short for their chunks according to a listing, in which a missing pack has the length
 	// 0.
-	hints, err := r.storage.readBlob(ctx, suspectsBlob)
-	if ignoreNotFound(err) != nil {
+	hasHints, err := r.loadSuspects(ctx)
+	if err != nil {
 		return err
-	}
-	for pack := range strings.FieldsSeq(string(hints)) {
-		r.suspects[blob.ID(pack)] = true
 	}
 	listed, err := r.storage.listPrefixes(ctx, content.PackBlobIDPrefixes...)
 	if err != nil {
@@ -184,7 +190,7 @@ func (r *Repository) healIndex(ctx context.Context) error {
 	if err := r.contents.Flush(ctx); err != nil {
 		return err
 	}
-	if len(hints) == 0 {
+	if !hasHints {
 		return nil
 	}
 	return r.storage.writeBlob(ctx, suspectsBlob, nil)

@@ -32,6 +32,7 @@ func TestSharesCoverAllPacks(t *testing.T) {
 				}
 				return nil
 			}
+			tt.share.PreviousRun = RunID(fmt.Sprint(run))
 			v := must(r.VerifyShare(ctx, tt.share))
 			if len(read) > tt.packsMax || v.RoundRuns < tt.roundMin || r.HasFoundDamage() {
 				t.Fatalf("%+v: read %d packs of data, with the result %+v", tt.share, len(read), v)

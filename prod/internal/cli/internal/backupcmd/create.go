@@ -334,7 +334,10 @@ func printReport(a *app.App, run repository.Run, r *backup.Report) {
 	printMessages(a, "not saved", &r.Unsaved)
 	printMessages(a, "lost by the cluster", &r.Losses)
 	a.Printf("\nSaved %s, with all identities, keys and settings. It is %s.\n", describeRun(run), describeState(run))
-	if v := r.Verified; v.Bytes > 0 {
+	if v := r.Verified; v.IsResumed {
+		a.Printf("An earlier attempt at this run verified %s of the saved data. The next run continues from there.\n",
+			display.Size(v.Bytes))
+	} else if v.Bytes > 0 {
 		a.Printf("Verified %s of the data saved earlier. A whole round takes %s.\n", display.Size(v.Bytes),
 			display.Count(v.RoundRuns, "run"))
 	}
