@@ -26,13 +26,13 @@ func TestAssertionsStopPrune(t *testing.T) {
 		"removes the newest complete run": removeRun(2),
 		"removes the newest run":          removeRun(3),
 		"does not mark a remaining run": func(p *pruner) error {
-			if _, _, err := p.markChunks(ctx, p.catalog.runs[1:]); err != nil {
+			if err := p.markChunks(ctx, p.catalog.runs[1:]); err != nil {
 				return err
 			}
 			return p.freeSpace(ctx)
 		},
 		"takes all packs for unused": func(p *pruner) error {
-			if _, _, err := p.markChunks(ctx, p.catalog.runs); err != nil {
+			if err := p.markChunks(ctx, p.catalog.runs); err != nil {
 				return err
 			}
 			return p.assertPacksUnneeded(ctx, must(p.storage.listPrefixes(ctx, content.PackBlobIDPrefixRegular)))

@@ -30,7 +30,7 @@ var entriesPerShard = 200_000
 // compactIndex runs Kopia's maintenance of the index, which has its own safety margins, but replaces its merging of
 // epochs. That keeps every tombstone and every merged blob forever.
 func (p *pruner) compactIndex(ctx context.Context) error {
-	p.needed = nil // compaction needs the memory
+	p.needed, p.walker = nil, nil // compaction needs the memory
 	epochs, _, err := p.contents.EpochManager(ctx)
 	if err != nil {
 		return err

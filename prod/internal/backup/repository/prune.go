@@ -75,6 +75,8 @@ type pruner struct {
 	catalog *catalog
 	now     time.Time           // the earlier of this machine's and the destination's time
 	needed  map[content.ID]bool // the chunks that are in use; false for those that are lost
+	walker  *treeWalker         // of markChunks; nil before its first call
+	damaged []DamagedRun        // among the marked runs
 	anyLost bool
 	isFull  bool // the reserve has been released
 	report  *PruneReport
@@ -89,7 +91,8 @@ type pruner struct {
 
 // Prune removes all runs except the newest keep, the newest keep complete ones, and each kept run together with the
 // run that keeps it. Because of the safety margins, their space returns only in later calls, after a day or two.
-// The runs in monthly, each the last complete one of its month, are retained too.
+// The runs in monthly, each the last complete one of its month, are retained too. If a kept or monthly run is
+// known to be damaged, so are the runs before it, back to the nearest intact, complete one.
 //
 // Errors: ErrNoRuns; ErrDamaged if it would remove a complete run, and retain only damaged ones.
 func (r *Repository) Prune(ctx context.Context, keep int, monthly ...RunID) (PruneReport, error) {
@@ -155,11 +158,14 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int, monthly []RunID) (err 
 	if retained, removed, err = p.applyLeases(ctx, retained, removed); err != nil {
 		return err
 	}
-	anyIntact, allKnown, err := p.markChunks(ctx, retained)
-	if err != nil {
+	if err := p.markChunks(ctx, slices.Concat(retained, p.catalog.foreign, p.catalog.checkpoints)); err != nil {
+		return err
+	}
+	if retained, removed, err = p.retainSubstitutes(ctx, removed, monthly); err != nil {
 		return err
 	}
 	p.noteRepair(p.saveSuspects(ctx))
+	anyIntact := slices.ContainsFunc(retained, func(run storedRun) bool { return run.Complete && !p.isDamaged(run) })
 	if !anyIntact && slices.ContainsFunc(removed, func(run storedRun) bool { return run.Complete }) {
 		return fmt.Errorf("%w: no intact, complete run would remain; create a new run first", ErrDamaged)
 	}
@@ -175,7 +181,7 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int, monthly []RunID) (err 
 		p.warnf("a restore is reading an unfinished or removed run, so no space is freed until it ends")
 		return nil
 	}
-	if !allKnown {
+	if p.walker.anyUnknown {
 		p.warnf("a run has unreadable metadata, so no space is freed until that run is repaired or pruned")
 		return nil
 	}
@@ -208,38 +214,85 @@ func (p *pruner) freeSpace(ctx context.Context) error {
 	return err
 }
 
-// markChunks fills needed, and revives needed chunks that were deleted. It reports whether any complete run is intact,
-// and whether all needed chunks are known.
-func (p *pruner) markChunks(ctx context.Context, retained []storedRun) (anyIntact, allKnown bool, err error) {
-	missingPacks := map[blob.ID]bool{}
-	walker := treeWalker{r: p.Repository, visit: func(id content.ID) error {
-		if present, seen := p.needed[id]; present {
-			return nil
-		} else if seen {
-			return ErrDamaged
+// markChunks adds the chunks of some runs to needed, revives those that were deleted, and notes the damaged runs.
+func (p *pruner) markChunks(ctx context.Context, runs []storedRun) error {
+	if p.walker == nil {
+		missingPacks := map[blob.ID]bool{}
+		p.walker = &treeWalker{
+			r:     p.Repository,
+			visit: func(id content.ID) error { return p.markChunk(ctx, id, missingPacks) },
 		}
-		deleted, err := p.probeChunk(ctx, id, missingPacks)
-		if err == nil && deleted {
-			err = p.countChange(ctx, p.contents.UndeleteContent(ctx, id))
-		}
-		p.needed[id] = err == nil
+		p.marked = map[string]bool{}
+	}
+	for _, run := range runs {
+		damage, err := p.walker.walkRun(ctx, run)
 		if err != nil {
-			p.anyLost = true
+			return err
 		}
-		return err
-	}}
-	p.marked = map[string]bool{}
-	for _, run := range slices.Concat(retained, p.catalog.foreign, p.catalog.checkpoints) {
-		damage, err := walker.walkRun(ctx, run)
-		if err != nil {
-			return false, false, err
-		}
-		p.marked[run.recordID] = !walker.anyUnknown
-		if run.Complete && damage.Count == 0 {
-			anyIntact = true
+		p.marked[run.recordID] = !p.walker.anyUnknown
+		isThisRun := func(other storedRun) bool { return other.ID == run.ID }
+		if damage.Count > 0 && slices.ContainsFunc(p.catalog.runs, isThisRun) { // and not, say, a checkpoint
+			p.damaged = append(p.damaged, damage)
 		}
 	}
-	return anyIntact, !walker.anyUnknown, p.contents.Flush(ctx)
+	return p.contents.Flush(ctx)
+}
+
+// markChunk returns ErrDamaged if the chunk is lost.
+func (p *pruner) markChunk(ctx context.Context, id content.ID, missingPacks map[blob.ID]bool) error {
+	if present, seen := p.needed[id]; present {
+		return nil
+	} else if seen {
+		return ErrDamaged
+	}
+	deleted, err := p.probeChunk(ctx, id, missingPacks)
+	if err == nil && deleted {
+		err = p.countChange(ctx, p.contents.UndeleteContent(ctx, id))
+	}
+	p.needed[id] = err == nil
+	if err != nil {
+		p.anyLost = true
+	}
+	return err
+}
+
+// isDamaged reports whether a marked run lacks any content.
+func (p *pruner) isDamaged(run storedRun) bool {
+	return slices.ContainsFunc(p.damaged, func(d DamagedRun) bool { return d.Run.ID == run.ID })
+}
+
+// retainSubstitutes spares and marks the expired runs that stand in for a damaged kept or monthly run, whose data no
+// later run may have. All other runs must be marked. It returns the final division of the runs, oldest first.
+//
+// The substitutes reach back to the nearest intact, complete run. They include the damaged ones on the way, because a
+// run that lacks a single file can be the last copy of all the others.
+func (p *pruner) retainSubstitutes(ctx context.Context, expired []storedRun,
+	monthly []RunID) (retained, removed []storedRun, err error) {
+	damagedNumber := 0 // of the later run that still needs a substitute, or 0
+	for _, run := range slices.Backward(p.catalog.runs) {
+		isExpired := slices.ContainsFunc(expired, func(other storedRun) bool { return other.ID == run.ID })
+		if isExpired && damagedNumber == 0 {
+			removed = append(removed, run)
+			continue
+		}
+		if isExpired {
+			p.warnf("run %d stays for now, because run %d is damaged", run.Number, damagedNumber)
+			if err := p.markChunks(ctx, []storedRun{run}); err != nil {
+				return nil, nil, err
+			}
+		}
+		retained = append(retained, run)
+
+		isIrreplaceable := run.Kept || slices.Contains(monthly, run.ID)
+		if isIrreplaceable && p.isDamaged(run) {
+			damagedNumber = run.Number
+		} else if run.Complete && !p.isDamaged(run) {
+			damagedNumber = 0
+		}
+	}
+	slices.Reverse(retained)
+	slices.Reverse(removed)
+	return retained, removed, nil
 }
 
 func (p *pruner) removeRuns(ctx context.Context, retained, removed []storedRun) error {
