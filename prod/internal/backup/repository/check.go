@@ -48,6 +48,7 @@ func (r *Repository) Check(ctx context.Context, progress func(doneBytes, totalBy
 	if err != nil {
 		return report, err
 	}
+	r.noteRepair(r.revokeOutdatedReceipt(ctx, report.Damaged))
 	r.noteRepair(r.ensureRecordCopies(ctx))
 	if report.Runs == 0 {
 		err = ErrNoRuns

@@ -138,6 +138,9 @@ func (r *Repository) readChunk(ctx context.Context, id content.ID) ([]byte, erro
 	if !info.Deleted {
 		r.suspects[info.PackBlobID] = true
 		if r.writing.Load() {
+			if err := r.revokeReceipt(ctx); err != nil {
+				return nil, err
+			}
 			if err := r.contents.DeleteContent(ctx, id); err != nil {
 				return nil, err
 			}

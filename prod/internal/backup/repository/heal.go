@@ -94,6 +94,12 @@ func (r *Repository) moveChunks(ctx context.Context, pack blob.ID, chunks []pack
 		r.warnf("%s %s; runs store its content again if the source still has it", r.storage.backend.path(pack),
 			d.problem)
 	}
+	if len(d.lost) > 0 {
+		// Once the index has dropped the chunks, no verification will come across this pack again.
+		if err := r.revokeReceipt(ctx); err != nil {
+			return err
+		}
+	}
 	for _, c := range chunks {
 		change := r.contents.RewriteContent
 		if d.lost[c.id] {

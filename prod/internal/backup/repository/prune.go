@@ -165,6 +165,9 @@ func (p *pruner) pruneRuns(ctx context.Context, keep int, monthly []RunID) (err 
 		return err
 	}
 	p.noteRepair(p.saveSuspects(ctx))
+	if err := p.revokeOutdatedReceipt(ctx, p.damaged); err != nil {
+		return err
+	}
 	anyIntact := slices.ContainsFunc(retained, func(run storedRun) bool { return run.Complete && !p.isDamaged(run) })
 	if !anyIntact && slices.ContainsFunc(removed, func(run storedRun) bool { return run.Complete }) {
 		return fmt.Errorf("%w: no intact, complete run would remain; create a new run first", ErrDamaged)

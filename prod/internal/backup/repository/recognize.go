@@ -26,7 +26,7 @@ var fileRoles = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(?:((?:kopia|granary)\.repository)|([pq][0-9a-f]{32}-s[0-9a-f]+)|` +
 		`(c?x[ew][0-9]+)|(` + leasePrefix + `[0-9a-f]{12})|` +
 		`(s[0-9a-f]{32}-s[0-9a-f]+|c?x[nrs][0-9_]+_[0-9a-f]{32}[-0-9a-fs]*|` +
-		`granary\.(?:checking|clock|future|pruned|repacked|reserve|suspects|verifying)))$`)
+		`granary\.(?:checking|clock|future|pruned|repacked|reported|reserve|suspects|verifying)))$`)
 })
 
 // RecognizeName returns the role of the file at a slash-separated path, and the path of its repository's keys. It knows

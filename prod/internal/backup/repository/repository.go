@@ -63,6 +63,8 @@ type Repository struct {
 	repairErr error        // a failure to rewrite a redundant file, or to read a record
 	close     func() error
 
+	isReceiptRevoked atomic.Bool // saves repeated requests
+
 	warnMu sync.Mutex
 	warn   func(string)
 

@@ -125,7 +125,7 @@ func (r *Repository) readShare(ctx context.Context, s Share) (Verification, erro
 			return v, err
 		}
 		if pack == plan.lastOfRound {
-			if err := r.repairIndex(ctx, true); err != nil {
+			if err := r.finishRound(ctx); err != nil {
 				return v, err
 			}
 		}
@@ -134,6 +134,15 @@ func (r *Repository) readShare(ctx context.Context, s Share) (Verification, erro
 		v.RoundRuns = max(s.Parts, int((plan.totalBytes+v.Bytes-1)/v.Bytes))
 	}
 	return v, r.saveShareProgress(ctx, s, v)
+}
+
+// finishRound looks after the damage that no pack reveals. If a part of the index is lost together with its copy, only
+// a walk through the runs shows that, which is left to the review that follows the run.
+func (r *Repository) finishRound(ctx context.Context) error {
+	if err := r.repairIndex(ctx, true); err != nil {
+		return err
+	}
+	return r.requestReview(ctx)
 }
 
 func (r *Repository) saveShareProgress(ctx context.Context, s Share, v Verification) error {
@@ -171,5 +180,6 @@ func (r *Repository) HasFoundDamage() bool {
 func (r *Repository) FindDamagedRuns(ctx context.Context) ([]DamagedRun, error) {
 	var report CheckReport
 	err := r.checkRuns(ctx, &report, map[content.ID]bool{})
+	r.noteRepair(r.saveSuspects(ctx))
 	return report.Damaged, err
 }

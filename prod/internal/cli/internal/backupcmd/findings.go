@@ -68,41 +68,6 @@ func (f *findings) setCheckOutcome(err error) {
 	}
 }
 
-// reviewDamage follows a run or a prune. If there has been any damage, it finds out whether some run still lacks
-// content. A command that has not finished may not have dealt with the damage, so it cannot end the warning.
-func (f *findings) reviewDamage(a *app.App, repo *repository.Repository, isFinished bool) {
-	known := f.listKnownDamage(a)
-	needsReview := repo.HasFoundDamage() || (isFinished && len(known) > 0)
-	if !needsReview || slices.Contains(known, unrecordedDamage) {
-		return
-	}
-	text := "some of its files are missing, changed or unreadable"
-	if isFinished {
-		if damaged, err := repo.FindDamagedRuns(a.Ctx); err == nil && len(damaged) == 0 {
-			text = ""
-		} else if err == nil {
-			text = fmt.Sprintf("%s cannot be restored in full, most recently run %d",
-				display.Count(len(damaged), "run"), damaged[len(damaged)-1].Run.Number)
-			printWarning(a, text)
-		}
-	}
-	f.setProblem(backupapi.TopicDamage, text)
-}
-
-// listKnownDamage returns the texts of the cluster's findings about damage in this backup.
-func (f *findings) listKnownDamage(a *app.App) (texts []string) {
-	for _, d := range listDestinations(a) {
-		isThisDisk := d.Repository == f.Repository || d.Repository == ""
-		for _, found := range d.Findings {
-			isRelevant := isThisDisk || found.Text != unrecordedDamage
-			if d.Destination == f.Destination && found.Topic == backupapi.TopicDamage && isRelevant {
-				texts = append(texts, found.Text)
-			}
-		}
-	}
-	return texts
-}
-
 // reportReadDamage tells the cluster, if there is one, about the damage that a restore has met.
 func (d Destination) reportReadDamage(a *app.App, repo *repository.Repository) {
 	if repo.HasFoundDamage() {
