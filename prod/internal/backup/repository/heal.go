@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kopia/kopia/repo/blob"
 	"github.com/kopia/kopia/repo/content"
@@ -19,6 +20,9 @@ import (
 // suspectsBlob lists the packs in which a command found damage, one on each line. It is only a hint: healIndex reads
 // them again.
 const suspectsBlob = "granary.suspects"
+
+// healFlushInterval bounds the repair work that an interruption wastes.
+const healFlushInterval = 5 * time.Minute
 
 // packedChunk is the part of an index entry that is needed to go through a pack.
 type packedChunk struct {
@@ -177,7 +181,16 @@ func (r *Repository) healIndex(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	flushedAt := r.storage.now()
 	for _, pack := range slices.Sorted(maps.Keys(packs)) {
+		// A repaired pack has no live chunks, so that a command which follows an interrupted one passes over it.
+		if r.storage.now().Sub(flushedAt) >= healFlushInterval {
+			if err := r.contents.Flush(ctx); err != nil {
+				return err
+			}
+			flushedAt = r.storage.now()
+		}
+
 		d, err := r.confirmDamage(ctx, pack, packs[pack])
 		if err != nil && r.isReachable(ctx) {
 			return explainUnreadable(err)

@@ -45,6 +45,36 @@ func TestSharesCoverAllPacks(t *testing.T) {
 	}
 }
 
+func TestShortAttemptsFinishRepair(t *testing.T) {
+	const packs = 3
+	m := newMemory()
+	for i := range packs {
+		m.backUp(files{fmt.Sprint("b/", i): noise(10_000)})
+	}
+	for _, id := range m.names("p") {
+		m.flip(id, 5000)
+	}
+	wantError(t, errorOf(m.open().Check(ctx, nil)), ErrDamaged)
+
+	// Each attempt lasts for the two reads that confirm the damage of one pack.
+	var err error
+	for range packs {
+		reads := 0
+		m.hook = func(op string, id blob.ID) error {
+			if op == "read" && id[0] == 'p' {
+				reads++
+				m.advance(10 * time.Minute)
+			}
+			if reads > 2 {
+				return errInjected
+			}
+			return nil
+		}
+		_, err = backUp(m.open(), files{"b/new": "1"}, Outcome{Complete: true})
+	}
+	check(t, err)
+}
+
 func TestRecognizeName(t *testing.T) {
 	m := newMemory()
 	m.backUp(files{"b/a": "1"})
