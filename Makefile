@@ -76,6 +76,12 @@ test: ## Run the quick tests of core and prod, and the consistency checks; ALL=1
 test-long: ## Run all Go tests with more seeds and random cases
 	LONG_TESTS=1 $(GO_TEST) -count=1 -run . $(TEST_PACKAGES)
 
+.PHONY: backup-histories
+backup-histories: export GOGC ?= 400
+backup-histories: ## Run N random histories of backups, kills and damage (default 1000), starting at SEED
+	$(GO) test -vet=off -count=1 -timeout 0 -v -run TestRandomHistories ./prod/internal/cli/internal/backupcmd \
+		-histories $(or $(N),1000) -seed $(or $(SEED),1) $(if $(COMMANDS),-commands)
+
 .PHONY: schema schema-release
 schema: ## Record the stored and transmitted formats of an unreleased feature level
 	$(GO) test -vet=off $$(git grep -l --untracked 'golden[.]CheckEncodings(' -- '*_test.go' | sed 's,^,./,; s,/[^/]*$$,,') \

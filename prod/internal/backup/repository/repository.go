@@ -86,7 +86,8 @@ func Create(ctx context.Context, o Options) (*Repository, error) { return connec
 // Errors: ErrNoRepository, ErrPassphrase, ErrLocked, ErrDamaged.
 func Open(ctx context.Context, o Options) (*Repository, error) { return connect(ctx, o, false) }
 
-func connect(ctx context.Context, o Options, create bool) (*Repository, error) {
+// connect is a variable so that tests can use a SimulatedDestination.
+var connect = func(ctx context.Context, o Options, create bool) (*Repository, error) {
 	b, err := openBackend(o, create)
 	if err != nil {
 		return nil, err
@@ -171,6 +172,9 @@ func (r *Repository) Close() error { return r.close() }
 
 // ID returns the random identifier that the repository got at its creation.
 func (r *Repository) ID() string { return hex.EncodeToString(r.keys.UniqueID()[:16]) }
+
+// Now returns the time by the clock that dates everything in the repository.
+func (r *Repository) Now() time.Time { return r.storage.now() }
 
 func (r *Repository) warnf(format string, args ...any) {
 	r.warnMu.Lock()

@@ -18,3 +18,12 @@ func UseCheapKeysForTest() {
 		return cached.(func() (*format.Manager, error))()
 	}
 }
+
+// UseDestinationForTest makes Create and Open use d, whatever the location, until undo is called.
+func UseDestinationForTest(d SimulatedDestination) (undo func()) {
+	previous := connect
+	connect = func(ctx context.Context, o Options, create bool) (*Repository, error) {
+		return openRepository(ctx, simulatedBackend{d}, o, create, d.Now)
+	}
+	return func() { connect = previous }
+}

@@ -1,6 +1,7 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -26,12 +27,12 @@ type adminCluster struct {
 }
 
 func newAdminCluster(a *app.App, server *app.Client) adminCluster {
-	transport, ok := server.HTTP.Transport.(*http.Transport)
-	if !ok {
-		transport = http.DefaultTransport.(*http.Transport)
+	transport := cmp.Or(server.HTTP.Transport, http.DefaultTransport)
+	if shared, ok := transport.(*http.Transport); ok {
+		own := shared.Clone()
+		own.MaxIdleConnsPerHost, own.DisableCompression = idleConnections, true
+		transport = own
 	}
-	transport = transport.Clone()
-	transport.MaxIdleConnsPerHost, transport.DisableCompression = idleConnections, true
 	transfers := *server
 	transfers.HTTP = &http.Client{Transport: transport}
 	return adminCluster{a, server, &transfers}

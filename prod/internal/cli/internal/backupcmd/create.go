@@ -161,7 +161,7 @@ func (c createCmd) addRun(a *app.App, cluster adminCluster, repo *repository.Rep
 	c.signals.install(a)
 	o := backup.CreateOptions{Exclude: backup.Exclusions{Paths: c.Exclude, SSEC: c.ExcludeSSEC},
 		IncludeBackups: c.IncludeBackup, AllowShrink: c.AllowShrink, AllowLocal: c.AllowLocal,
-		RereadRuns: defaultRereadRuns, VerifyTime: defaultVerifyTime, Now: time.Now, Progress: new(backup.Progress),
+		RereadRuns: defaultRereadRuns, VerifyTime: defaultVerifyTime, Now: repo.Now, Progress: new(backup.Progress),
 		LifecycleDay: lifecycle.DayLength(time.Duration(c.source.LifecycleDaySeconds) * time.Second)}
 	if c.Reread != nil {
 		o.RereadRuns, o.VerifyTime = int(*c.Reread), 0
