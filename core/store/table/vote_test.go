@@ -8,11 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 	"granary/netsim"
+	"granary/sim/sched"
 )
 
 // put is a write of one voted mark.
@@ -189,4 +191,34 @@ func TestPanicInAWrite(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	})
+}
+
+// A replica that is catching up may get an acknowledged write, and report that it is in sync, between its early vote
+// and the merge. It must not then vote Newest for an older write.
+func TestUnsyncedReplicaDoesNotVoteEarly(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("table: an unsynced store votes early") {
+		c := newTestCluster(t, 1, false, mutant)
+		n, older := c.nodes[0], futureMark(c, 0)
+		row, err := n.marks.EncodeRow([]byte("k"), older)
+		if err != nil {
+			t.Fatal(err)
+		}
+		batch := replica.Batch{
+			PK:       markPK,
+			Items:    [][]replica.Row{{row}},
+			Plan:     migration.Plan{Newest: 1, Anchor: 1},
+			StampMax: hlc.StampMax,
+		}
+
+		c.replaceStore(n)
+		c.do(n, func(context.Context) { batch.WasNewest = n.tables.Store.PreviewVotes(batch, hlc.Stamp(older.Stamp)) })
+		c.mergeRows(n, n.marks, markPK, marks{"k": futureMark(c, time.Second)})
+		c.setGuard(n, inSync)
+		c.do(n, func(ctx context.Context) {
+			answers, err := n.tables.Store.Merge(ctx, batch)
+			if err != nil || (answers[0].Vote == quorum.Newest) != (mutant != "") {
+				t.Errorf("mutant %q: got %+v, %v", mutant, answers, err)
+			}
+		})
+	}
 }
