@@ -41,13 +41,21 @@
 #define COPY_QUORUM 1
 #endif
 
-/* rule NOT_ITS_OWN_SOURCE: A node that has lost a store does not count itself as a source in a set with which it is
- * not in sync.
+/* rule NOT_ITS_OWN_SOURCE: A replacement store does not count itself as a source.
  * function: core/cluster/migration.PendingWork.SyncTargetFor
  * mutant: migration: a replacement is its own source
  */
 #ifndef NOT_ITS_OWN_SOURCE
 #define NOT_ITS_OWN_SOURCE 1
+#endif
+
+/* rule LOSS_BOUND: Even after its first report, it counts itself in a set with which it is not in sync only if that
+ * version is newer than all that it knew at the time of the report.
+ * function: core/cluster/migration.PendingWork.mayHaveLostWrites
+ * mutant: migration: a rebuilt store is its own source in any layout
+ */
+#ifndef LOSS_BOUND
+#define LOSS_BOUND 1
 #endif
 
 /* rule OLD_VERSION_FROM_OLD_SET: A replacement store that has no read fence syncs with the old version only from the
@@ -71,8 +79,10 @@
 #define COPIED(n, version) ((copied[n] >> 4 * ((version) % 2)) & 15)
 #define LACKS(n, version) (IN(n, REPLICAS(version)) && inSync[n] < BIT(version))
 
+#define MAY_HAVE_LOST_WRITES(n, version) (IN(n, replaced) && \
+    (lostUpTo[n] == 0 -> NOT_ITS_OWN_SOURCE : version <= lostUpTo[n] && LOSS_BOUND))
 #define COUNTS_ITSELF(target) (IN(copier, REPLICAS(copyVersion)) && \
-    (copyVersion >= target -> !IN(copier, replaced) || !NOT_ITS_OWN_SOURCE : inSync[copier] >= BIT(copyVersion)))
+    (copyVersion >= target -> !MAY_HAVE_LOST_WRITES(copier, copyVersion) : inSync[copier] >= BIT(copyVersion)))
 #define HAS_ENOUGH_SOURCES(target) (LACKS(copier, target) && \
     (HAS_TWO(COPIED(copier, copyVersion) | COUNTS_ITSELF(target) << copier) || !COPY_QUORUM))
 #define NEEDS_OLD_SET(n) (IS_REPLACEMENT(n) && readFence[n] < newest[n] && OLD_VERSION_FROM_OLD_SET)
@@ -86,8 +96,23 @@ inline markSynced(version) {
     latestView = latestView + (latestView == FIRST_VIEW(version) && IS_READABLE(version))
 }
 
+/* The steps that accompany the first report of a replacement store. */
+inline finishReplacement(n) {
+    if
+    :: newest[n] < chosenAtLoss && LEARN_CHOSEN_LAYOUT ->
+        view[n] = FIRST_VIEW(chosenAtLoss);
+        updateGuard(n)
+    :: else
+    fi;
+    lostUpTo[n] = newest[n];
+    heardOfFence = heardOfFence & ~BIT(n);
+    chosenAtLoss = 0
+}
+
 /* Finished copies are of no further use, and forgetting them early saves states. */
 #define FORGETS_AT_ONCE (FORGET_COPIES || newest[copier] == LAYOUTS)
+
+hidden byte reporter;
 
 /* Other partitions may still read the old version, so a node syncs with that first whichever set it copies. */
 inline reportIfInSync() {
@@ -106,13 +131,11 @@ inline reportIfInSync() {
     fi;
     updateServing(copier);
     if
-    :: !IS_REPLACEMENT(copier) && IN(copier, replaced) && newest[copier] < chosenAtLoss && LEARN_CHOSEN_LAYOUT ->
-        view[copier] = FIRST_VIEW(newest[copier] + 1);
-        updateGuard(copier)
+    :: !IS_REPLACEMENT(copier) && IN(copier, replaced) && lostUpTo[copier] == 0 ->
+        reporter = copier;   /* a new layout ends the copy, which resets copier */
+        finishReplacement(reporter)
     :: else
-    fi;
-    heardOfFence = heardOfFence & ~(!IS_REPLACEMENT(copier) << copier);
-    chosenAtLoss = (IN(copier, replaced) && !IS_REPLACEMENT(copier) -> 0 : chosenAtLoss)
+    fi
 }
 
 /* rule SKIP_AFTER_NEW_REPLICAS: A full replica that stays in the set skips its copy only when every other replica has
@@ -296,4 +319,15 @@ inline beginCopy(n, source, version) {
     copyRow();
     finishCopy()
 #endif
+}
+
+/* ---- The second partition ---- */
+
+/* It may migrate in a later step than the key's partition, so the key's fences do not keep its sources from serving. */
+#define CAN_COPY_OTHER_PARTITION(n) (IS_REPLACEMENT(n) && !IN(n, REPLICAS(OLDEST(view[n]))) && !MUST_WAIT(n))
+
+inline copyOtherPartition(n) {
+    printf("node %d copies the other partition, and is in sync with layout %d\n", n, OLDEST(view[n]));
+    inSync[n] = BIT(OLDEST(view[n]));
+    finishReplacement(n)
 }

@@ -94,6 +94,30 @@ func (w *World) Rejoin(ctx context.Context, m *Machine) error {
 	}
 }
 
+// ResetAndJoin cuts a machine's power, erases its store and disks, and makes one attempt to join it through via. It
+// must be called from a task outside the cluster.
+func (w *World) ResetAndJoin(ctx context.Context, m, via *Machine) error {
+	w.Crash(m)
+	if err := w.Env.Sleep(ctx, 5*time.Second); err != nil {
+		return err
+	}
+	w.LoseStore(m)
+	w.BootIfDown(m)
+	for m.Down() {
+		if err := w.Env.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	return w.joinVia(ctx, m, via, w.initialRole(m))
+}
+
+// AllKnownInSync is like LayoutSettled, but also requires that every node has learned that all others are in sync.
+func (w *World) AllKnownInSync() bool {
+	return w.LayoutSettled() && !slices.ContainsFunc(w.Machines, func(m *Machine) bool {
+		return !m.Down() && len(m.Node.Cluster().Routing().UnsyncedNodes()) > 0
+	})
+}
+
 // Inviters returns the machines through which m can join the cluster: all others that it can dial.
 func (w *World) Inviters(m *Machine) []*Machine {
 	return slices.DeleteFunc(slices.Clone(w.Machines), func(o *Machine) bool {

@@ -346,6 +346,7 @@ func (c *Cluster) mergeDocument(ctx context.Context, from rt.NodeID, theirs docu
 	if theirs.NewerThan(doc.Layouts) {
 		c.recomputeAndCompareLayout(theirs.Layout, doc.Layout)
 	}
+	doc = c.withoutAbandonedStore(doc, from, theirs.progressOf(from))
 	merged := doc.withoutUnsignedFences(theirs).Join(theirs)
 	return c.commitDocument(c.withRestoredFence(merged, claimedStable))
 }
@@ -370,7 +371,7 @@ func (c *Cluster) recomputeAndCompareLayout(theirs, ours *layout.Version) {
 // could still commit and leave the guard ahead of the in-memory document.
 func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 	before, cache := c.snapshot()
-	after = c.signOwnProgress(before, after)
+	after = c.signOwnProgress(before, c.withLossBound(after))
 	form := encodeDocument(after)
 	if form.digest == cache.digest {
 		return false, nil

@@ -21,7 +21,7 @@ func drawProgress(t *rapid.T) migration.NodeProgress {
 	return migration.NodeProgress{Generation: n("generation"),
 		Store: rapid.SampledFrom([][]byte{nil, []byte("a"), []byte("b")}).Draw(t, "store"),
 		Since: n("since"), Synced: n("synced"), RegistersTransferred: n("transferred"),
-		ReadFenced: n("fenced"), Lost: rapid.Bool().Draw(t, "lost")}
+		ReadFenced: n("fenced"), LostUpTo: n("lost up to"), Lost: rapid.Bool().Draw(t, "lost")}
 }
 
 func drawDocument(t *rapid.T) document {

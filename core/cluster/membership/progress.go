@@ -12,6 +12,10 @@ import (
 	"granary/core/rt"
 )
 
+// FeatureLossBound records migration.NodeProgress.LostUpTo. An older node would drop that field, and then reject the
+// signature of the progress.
+const FeatureLossBound Feature = 6
+
 // updateMigrationProgress records in the cluster document that this node has a new store, and that it rejects
 // requests based on the previous layout version once no node needs that version.
 func (c *Cluster) updateMigrationProgress(ctx context.Context) {
@@ -75,6 +79,23 @@ func (c *Cluster) mergeOwnProgress(ctx context.Context, s migration.NodeProgress
 	})
 }
 
+// withLossBound returns doc with this node's migration.NodeProgress.LostUpTo recorded, if that is due. Every commit
+// applies it, so the bound becomes durable together with the store's first report or with the feature level, whichever
+// comes last. A later update could find a newer layout, and would have to exclude that too.
+func (c *Cluster) withLossBound(doc document) document {
+	self := c.env.Self()
+	if doc.Level < FeatureLevel(FeatureLossBound) || !doc.listsStore(self, c.storeID) {
+		return doc
+	}
+
+	own := doc.progressOf(self)
+	bounded := own.WithLossBound(doc.NewestNumber())
+	if bounded.LostUpTo == own.LostUpTo {
+		return doc
+	}
+	return doc.Join(progressDelta(self, bounded))
+}
+
 // withRestoredFence returns doc with this node's read fence raised, if the node has lost a store and a peer claims that
 // the running migration has ended. The peer may have derived that from the lost store's fence. Without a new one,
 // neither this node nor any other that missed the end could derive it.
@@ -115,6 +136,30 @@ func (d document) withoutUnsignedFences(theirs document) document {
 		return m, true
 	})
 	return d
+}
+
+// withoutAbandonedStore returns doc without its record of a peer's store, if that record is left over from an
+// interrupted join and would hide the progress that the peer has signed. claimed is the peer's progress in its own
+// document, after filterGossip.
+//
+// An inviter records the store of a joining node without a signature, so the node's next store does not accept the
+// record, and cannot know that it has to outrank it. Only the node itself can refute the record. Any other member may
+// simply not have heard of the join yet.
+func (c *Cluster) withoutAbandonedStore(doc document, peer rt.NodeID, claimed migration.NodeProgress) document {
+	listed := doc.progressOf(peer)
+	isUnconfirmed := listed.Proof == nil && listed.Synced == 0
+	if !isUnconfirmed || claimed.Proof == nil || bytes.Equal(listed.Join(claimed).Store, claimed.Store) {
+		return doc
+	}
+
+	c.env.Sometimes("the store of an interrupted join was forgotten", true)
+	doc.Members = doc.Members.FilterMap(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
+		if id == peer {
+			m.Progress = migration.NodeProgress{Lost: m.Progress.Lost}
+		}
+		return m, true
+	})
+	return doc
 }
 
 // UnheardMembers returns the other members, except lost ones, whose documents this node has not fetched since it

@@ -30,6 +30,9 @@ type NodeProgress struct {
 	// ReadFencing records the steps of the migration to a newer version for which the node already rejects
 	// requests anchored in an older one.
 	ReadFencing StepsDone `cbor:"9,keyasint,omitzero"`
+	// LostUpTo is an upper bound on the versions in whose replica sets an earlier store of the node can have
+	// acknowledged a write. It is 0 for a node's first store, and until WithLossBound has recorded it.
+	LostUpTo uint64 `cbor:"11,keyasint,omitempty"`
 	// Lost is true if an operator has marked the node as lost. Quorums do not wait for a lost node.
 	Lost bool `cbor:"6,keyasint,omitempty"`
 	// Proof is the node's signature over the result of SignedFields.
@@ -77,6 +80,7 @@ func (p NodeProgress) Join(o NodeProgress) NodeProgress {
 		}
 		j.RegistersTransferred = max(p.RegistersTransferred, o.RegistersTransferred)
 		j.ReadFenced = max(p.ReadFenced, o.ReadFenced)
+		j.LostUpTo = max(p.LostUpTo, o.LostUpTo)
 	}
 
 	j.Lost, j.Proof = p.Lost || o.Lost, nil
@@ -95,6 +99,18 @@ func (p NodeProgress) WithSynced(version uint64) NodeProgress {
 		since = version
 	}
 	return NodeProgress{Generation: p.Generation, Store: p.Store, Synced: version, Since: since}
+}
+
+// WithLossBound returns p with LostUpTo recorded, if the store has replaced another and has been in sync since. newest
+// is the newest version that the store knows. A recorded bound never changes.
+//
+// Before its first report, a replacement store learns every version that was chosen in the lifetime of the lost one.
+// The version with which it is in sync is no bound, because the successor may already have been receiving writes.
+func (p NodeProgress) WithLossBound(newest uint64) NodeProgress {
+	if p.Generation > 1 && p.Synced > 0 && p.LostUpTo == 0 {
+		p.LostUpTo = newest
+	}
+	return p
 }
 
 // holdsData reports whether the store holds all acknowledged data of a version for the partitions in a

@@ -18,6 +18,8 @@ type PendingWork struct {
 	Sync           bool
 	Synced         uint64
 	Lost, Replaced bool
+	// LostUpTo is the store's NodeProgress.LostUpTo.
+	LostUpTo uint64
 	// Generation is the generation under which the store is listed in the document, or is about to be.
 	Generation uint64
 	// Uncorrectable is true if the store replaces a lost one, and no store that is in sync is left to give it the
@@ -43,6 +45,9 @@ func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte, isAway func(r
 	p = PendingWork{Newest: s.NewestNumber(), Synced: guard.Synced, Lost: guard.Replacement,
 		Replaced: guard.Replacement || progress.Generation > 1, Step: guard.SyncedStep, FencedStep: guard.ReadFenceStep}
 	p.Generation = max(progress.Generation, progress.WithStore(store).Generation)
+	if !p.Lost { // otherwise the document may still list the lost store, whose bound does not cover its own writes
+		p.LostUpTo = progress.LostUpTo
+	}
 	if guard.ReadFence >= p.Newest {
 		p.FencedStep = layout.LastStep
 	}

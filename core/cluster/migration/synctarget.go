@@ -25,7 +25,7 @@ type SyncTarget struct {
 // counts itself as a source if its own data is complete enough:
 //
 //   - In the replica set of w.Version or a later version, each member has stored everything that it
-//     acknowledged since that version was chosen, unless its store was replaced.
+//     acknowledged since that version was chosen, unless it has lost a store since then.
 //   - Data acknowledged earlier is complete on each member that is in sync.
 //
 // A replacement store that is going to serve the old set copies from that set, even if reads have moved on. Those
@@ -39,12 +39,17 @@ func (w PendingWork) SyncTargetFor(self rt.NodeID, v View) (s SyncTarget, ok boo
 	held := w.Version == w.Newest && StepsDone{w.Newest, w.Step}.coversStep(v.Layout, v.Step)
 	s = SyncTarget{Set: set, self: self, complete: held}
 	member := slices.Contains(set.Nodes, self)
-	s.needsOtherSource = set.Version >= w.Version && !w.Replaced
+	s.needsOtherSource = set.Version >= w.Version && !w.mayHaveLostWrites(set.Version)
 	isInSyncWithOlderSet := set.Version < w.Version && w.Synced >= set.Version && member
 	s.selfCounts = s.needsOtherSource || isInSyncWithOlderSet
 	return s, slices.ContainsFunc(v.Live, func(live layout.QuorumSet) bool {
 		return live.Version == w.Version && slices.Contains(live.Nodes, self)
 	})
+}
+
+// mayHaveLostWrites reports whether an earlier store of the node can have acknowledged writes as a replica of version.
+func (w PendingWork) mayHaveLostWrites(version uint64) bool {
+	return w.Replaced && (w.LostUpTo == 0 || version <= w.LostUpTo)
 }
 
 // HasEnoughSources reports whether the node has copied from enough sources; copied reports whether it has finished
