@@ -78,6 +78,7 @@ var mutants = []mutant{
 	sessionsMutant("session: a sign-out ends all", check.ValidCredentialRefused),
 	rollbackMutant("merge: one source is enough", check.Undone),
 	rollbackMutant("merge: no approval is needed", check.MergedUnsafely),
+	rollbackMutant("migration: a rebuilt store is never trusted", check.MergedUnsafely),
 	rollbackMutant("merge: no snapshots", check.MergedUnsafely),
 	rollbackMutant("gc: a rolled-back store joins", check.Undone),
 	ledgerMutant("pause: a restore pauses nothing", check.LastCopyLost),

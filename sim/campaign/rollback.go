@@ -35,7 +35,8 @@ const (
 // rollbackRareStates lists the rare states that the fixed seeds of the rollback topic must reach.
 var rollbackRareStates = []string{"deadlocked replicas were merged", "a rollback needed no merge",
 	"rows were salvaged from before a GC round", "a row went that is gone elsewhere", "a node crashed during a merge",
-	"a merge began during a migration"}
+	"a merge began during a migration", "a store was lost while a rebuilt one was a straggler",
+	"the store of an interrupted join was forgotten"}
 
 // Rollback describes a plan of the rollback topic. A client makes rounds of changes, and the machines are then
 // restored from images of different rounds, or emptied. An operator follows the advice of the status.
@@ -45,14 +46,23 @@ type Rollback struct {
 	Restores []Restore `json:"restores"`
 	// Crashes are the machines that crash, one after the other, once the merge has been approved.
 	Crashes []string `json:"crashes,omitempty"`
+	// Tolerated is set if the quorums tolerate the restores, so that no change may be lost and no merge be needed.
+	Tolerated bool `json:"tolerated,omitempty"`
 }
 
 func (r *Rollback) isEnabled() bool { return len(r.Rounds) > 0 }
 
 // Round is one batch of changes before a Rollback.
 type Round struct {
+	// Reset is a machine that is emptied and rebuilt before the changes. It joins through each of the Inviters in turn,
+	// each time with a new store.
+	Reset    string   `json:"reset,omitempty"`
+	Inviters []string `json:"inviters,omitempty"`
+
 	Absent string        `json:"absent,omitempty"` // the machine that misses the changes, and cannot catch up
 	Pause  time.Duration `json:"pause"`            // after the changes
+	// StaysAway keeps the absent machine switched off until the next round.
+	StaysAway bool `json:"stays_away,omitempty"`
 	// Resized gets the given Capacity, in bytes, after the pause. The round's images are taken Delay later.
 	Resized  string        `json:"resized,omitempty"`
 	Capacity uint64        `json:"capacity,omitempty"`
@@ -80,6 +90,12 @@ func (p *Plan) drawRollback(stream func(uint64) *rand.Rand) {
 	c.drawSimulatorSettings(stream(2))
 	c.drawTiming(r)
 	c.NoSync, c.PauseAntiEntropy, c.GCAge = false, false, time.Duration(5+r.IntN(5))*time.Second
+
+	if r := stream(secondLossStream); r.IntN(4) == 0 && c.Replicas == 0 {
+		c.Gateways = nil // a gateway has nothing to rebuild, so it would still count as a lost store
+		c.Rollback = drawSecondLoss(r, c.Nodes)
+		return
+	}
 
 	b := &c.Rollback
 	for i := range 3 + r.IntN(3) {
@@ -132,6 +148,9 @@ func (sim *simulation) runRollback() error {
 	if err := sim.w.Do(phaseTimeout, b.runRounds); err != nil {
 		return fmt.Errorf("before the rollback: %w", err)
 	}
+	if b.Tolerated {
+		b.expectNoLoss()
+	}
 	if err := sim.w.Do(phaseTimeout, b.recoverCluster); err != nil {
 		return fmt.Errorf("after the rollback:%s\n%w", sim.w.DescribeMigration(), err)
 	}
@@ -162,6 +181,12 @@ func (rr *rollbackRun) restoreOf(m *world.Machine) Restore {
 // runRounds makes the changes of all rounds, and takes the images.
 func (rr *rollbackRun) runRounds(ctx context.Context) error {
 	for i, round := range rr.Rounds {
+		if m := rr.machineNamed(round.Reset); m != nil {
+			if err := rr.resetMachine(ctx, m, round.Inviters); err != nil {
+				return fmt.Errorf("round %d: %w", i, err)
+			}
+		}
+
 		absent := rr.machineNamed(round.Absent)
 		if absent != nil {
 			rr.w.Kill(absent)
@@ -182,7 +207,7 @@ func (rr *rollbackRun) runRounds(ctx context.Context) error {
 				rr.recordSurvivors(m)
 			}
 		}
-		if absent != nil && i < len(rr.Rounds)-1 {
+		if absent != nil && !round.StaysAway && i < len(rr.Rounds)-1 {
 			rr.w.BootIfDown(absent)
 			_ = rr.w.Env.Sleep(ctx, 6*time.Second) // until it is connected, so that it receives the next round
 		}
@@ -270,6 +295,9 @@ func (rr *rollbackRun) followAdvice(ctx context.Context) (approved bool, err err
 		m := pick(rr.random, rr.w.Machines)
 		if !strings.Contains(rr.warningOn(ctx, m, "replicas-deadlocked"), "granary node merge-replicas --yes") {
 			continue
+		}
+		if rr.Tolerated {
+			rr.report(check.MergedUnsafely, "%s advises a merge after the loss of a single store", m.Name)
 		}
 		if !hesitated {
 			hesitated, _ = true, rr.w.Env.Sleep(ctx, hesitationTime)

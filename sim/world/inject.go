@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/rt"
 	"granary/sim/fault"
 	"granary/sim/machine"
 )
@@ -20,8 +22,9 @@ type Faults struct {
 	*fault.Injector
 	w *World
 	// the machine that most recently lost or rolled back its store; it may still be catching up
-	recovering    *Machine
-	operatorTasks int // number of simulated operator tasks in progress
+	recovering     *Machine
+	lostGeneration uint64 // the generation of the store that it lost
+	operatorTasks  int    // number of simulated operator tasks in progress
 	// snapshots holds the snapshot of each restore step that has begun.
 	snapshots map[fault.Event]metadataSnapshot
 	plan      []fault.Event
@@ -63,7 +66,7 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 			}
 		}
 	case fault.LostStore:
-		f.recovering = m
+		f.recordLostStore(m)
 	case fault.LayoutChange:
 		f.runOperatorCommand(e, "stage", func(ctx context.Context, c *membership.Cluster) error {
 			return c.StageRole(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
@@ -91,7 +94,7 @@ func (f *Faults) End(e fault.Event, host *machine.Machine) {
 			}
 		})
 	case fault.Rollback:
-		f.recovering = m
+		f.recordLostStore(m)
 	case fault.LayoutChange:
 		f.runOperatorCommand(e, "apply", func(ctx context.Context, c *membership.Cluster) error {
 			before := c.LayoutNumber()
@@ -127,39 +130,75 @@ func (f *Faults) ToleratesLoss(host *machine.Machine, image *machine.Backup) boo
 
 // canLoseStore reports whether m may lose its store now. This requires that the machine that last lost or
 // rolled back its store has caught up, and that all other storage nodes are in sync with the layout version
-// used for reads. Otherwise two of three replicas could lack an acknowledged write, which only the plans of
-// the rollback topic allow for. To rejoin, m also needs another machine that it can dial.
+// used for reads, except for a toleratedStraggler. Otherwise two of three replicas could lack an acknowledged
+// write, which only the plans of the rollback topic allow for. To rejoin, m also needs another machine that it
+// can dial.
 func (f *Faults) canLoseStore(m *Machine) bool {
 	if len(f.w.Inviters(m)) == 0 {
 		return false
 	}
-	if f.recovering != nil && f.recovering != m && !(f.recovering.RollbackChecked() && f.recovering.InSync()) {
-		return false
-	}
 	var newest membership.Status
+	var routing *migration.RoutingState
 	for _, other := range f.w.Machines {
 		if other.Down() {
 			continue
 		}
 		if s := other.Node.Cluster().Status(); s.Layout != nil && (newest.Layout == nil ||
 			s.Layout.Number > newest.Layout.Number) {
-			newest = s
+			newest, routing = s, other.Node.Cluster().Routing()
 		}
 	}
 	if newest.Layout == nil {
 		return false
 	}
+
+	straggler := toleratedStraggler(routing)
+	if last := f.recovering; last != nil && last != m {
+		isRebuiltStraggler := last.ID == straggler && routing.Node(last.ID).Generation > f.lostGeneration
+		if !isRebuiltStraggler && !(last.RollbackChecked() && last.InSync()) {
+			return false
+		}
+	}
+
 	read := newest.Layout
 	if newest.Before != nil {
 		read = newest.Before
 	}
 	for _, n := range newest.Nodes {
 		role, ok := read.Role(n.ID)
-		if ok && role.IsStorageNode() && n.ID != m.ID && (n.Since > read.Number || read.Number > n.Synced) {
+		isBehind := n.Since > read.Number || read.Number > n.Synced
+		if ok && role.IsStorageNode() && isBehind && n.ID != m.ID && n.ID != straggler {
 			return false
 		}
 	}
 	return true
+}
+
+// toleratedStraggler returns the only node that has missed a finished migration, if three full replicas tolerate a lost
+// store before that node has caught up. Otherwise it returns the zero ID.
+func toleratedStraggler(routing *migration.RoutingState) rt.NodeID {
+	behind, params := routing.UnsyncedNodes(), routing.Layout.Params
+	if routing.Migrating() || len(behind) != 1 || params.Replicas != 3 || params.Data > 1 {
+		return rt.NodeID{}
+	}
+	progress := routing.Node(behind[0])
+	wasRebuiltEarlier := 0 < progress.LostUpTo && progress.LostUpTo < routing.NewestNumber()
+	if progress.Generation > 1 && !wasRebuiltEarlier {
+		return rt.NodeID{}
+	}
+	return behind[0]
+}
+
+// recordLostStore records that a machine has just lost or rolled back its store.
+func (f *Faults) recordLostStore(m *Machine) {
+	f.recovering, f.lostGeneration = m, 0
+	for _, other := range f.w.Machines {
+		generation, _, err := membership.ReadLastHeard(other.KV.Reader(), m.ID)
+		if err != nil {
+			f.w.Sched.Fail(fmt.Errorf("read the cluster document of %s: %w", other.Name, err))
+		}
+		f.lostGeneration = max(f.lostGeneration, generation)
+	}
 }
 
 // runOperatorCommand simulates an operator's command on a random running machine. The command may fail, for

@@ -108,7 +108,8 @@ func (f *Faults) restoreMetadata(m *Machine, s metadataSnapshot) {
 	f.w.Kill(m)
 	m.noteReplacedStore()
 	f.w.RollBackMetadata(m, s.kv)
-	f.recovering, m.restoredSnapshot = m, m.KV
+	m.restoredSnapshot = m.KV
+	f.recordLostStore(m)
 	m.RecoveryHold, m.awaitsRelease = true, isOnlyReplica
 	f.startOperatorTask(func(ctx context.Context) { f.waitUntil(ctx, m.releaseHold) })
 }
