@@ -356,7 +356,7 @@ func (c *Cluster) WaitLayoutStable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stableTimeout)
 	defer cancel()
 	for _, n := range c.Nodes {
-		if err := Poll(ctx, time.Second, func() error { return n.checkLayoutStable(ctx) }); err != nil {
+		if err := Poll(ctx, time.Second, func() error { return n.CheckLayoutStable(ctx) }); err != nil {
 			return err
 		}
 	}

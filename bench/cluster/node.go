@@ -237,8 +237,8 @@ func (n *Node) checkConnected(ctx context.Context) error {
 	return nil
 }
 
-// checkLayoutStable returns nil if the node reports no layout migration in progress.
-func (n *Node) checkLayoutStable(ctx context.Context) error {
+// CheckLayoutStable returns nil if the node reports no layout migration in progress.
+func (n *Node) CheckLayoutStable(ctx context.Context) error {
 	var status statusapi.Status
 	err := admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), statusapi.StatusQuery{}, &status)
 	if err == nil && status.Cluster != nil && status.Cluster.Migration != nil {

@@ -87,6 +87,7 @@ var scenarios = []struct {
 	name string
 	run  func(context.Context, *testEnv)
 }{
+	{"secondloss", runSecondLossScenario}, // first, because it mostly waits
 	{"dev", runDevScenario},
 	{"kill", runKillScenario},
 	{"expiry", runExpiryScenario},
