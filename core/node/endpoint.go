@@ -20,7 +20,8 @@ func (n *Node) createEndpoint(c Config) error {
 		return err
 	}
 
-	n.transport = nat.New(nat.Config{Env: c.Env, Transport: c.Transport, Members: n.cluster, Group: n.group})
+	direct := n.cluster.WrapTransport(c.Transport)
+	n.transport = nat.New(nat.Config{Env: c.Env, Transport: direct, Members: n.cluster, Group: n.group})
 	n.transport.Admit(n.cluster.AllowsConnection)
 	n.endpoint = rpc.New(c.Env, n.transport, cfg)
 	n.transport.Attach(n.endpoint)

@@ -19,6 +19,15 @@ var idEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadd
 // String returns the ID as 52 lower-case base32 characters.
 func (n NodeID) String() string { return idEncoding.EncodeToString(n[:]) }
 
+// ParseNodeID is the inverse of NodeID.String. ok is false for any other text, including a prefix of an ID.
+func ParseNodeID(text string) (id NodeID, ok bool) {
+	raw, err := idEncoding.DecodeString(text)
+	if err != nil || len(raw) != len(id) {
+		return NodeID{}, false
+	}
+	return NodeID(raw), NodeID(raw).String() == text
+}
+
 // Short returns the first 8 characters of String, which are enough to distinguish nodes in a log.
 func (n NodeID) Short() string { return n.String()[:8] }
 

@@ -317,14 +317,10 @@ func (d *disasterRun) awaitDeclarations(ctx context.Context) error {
 }
 
 func (d *disasterRun) joinNewMachines(ctx context.Context) error {
-	var names []string
-	for _, m := range d.survivors {
-		names = append(names, m.Name)
-	}
-	if d.plan.Config.allBehindNAT(names) { // a machine can join only through an open port
-		return errRecoveryEnds
-	}
 	for _, m := range d.lost {
+		if len(d.w.Inviters(m)) == 0 { // all survivors are behind NAT, at a feature level without reversed joins
+			return errRecoveryEnds
+		}
 		if err := d.w.JoinNewMachine(ctx, m); err != nil {
 			return fmt.Errorf("join %s: %w", m.Name, err)
 		}

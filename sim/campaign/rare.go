@@ -41,6 +41,7 @@ var RareStates = []string{
 	"block read hedged",
 	"block sent in pieces",
 	"cluster document merged",
+	"the only node with an open port was replaced",
 	"tombstones went",
 	"disk: dead",
 	"disk: failed sync",

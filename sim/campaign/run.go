@@ -300,6 +300,9 @@ func (sim *simulation) runPhases() error {
 	if err := sim.checkAddressChange(); err != nil {
 		return fmt.Errorf("after all addresses have changed: %w", err)
 	}
+	if err := sim.checkRelayReplacement(); err != nil {
+		return fmt.Errorf("replace the only node with an open port: %w", err)
+	}
 	return sim.checkDisaster()
 }
 

@@ -104,7 +104,7 @@ func (d *dialAttempt) handleRequest(round int) {
 	case p.refuses, p.closed || (p != d.peer && round > 0):
 		refusal = d.dialError(rpc.ErrUnreachable, "connection refused")
 	case round < n.opts.TLSRounds:
-	case p.self != d.target.Peer:
+	case p.self != d.target.Peer && !d.target.AnyPeer:
 		refusal = d.dialError(rpc.ErrIdentity, "the node there is "+p.self.Short())
 	case p.admit == nil || !p.admit(d.key):
 		refusal = d.dialError(rpc.ErrIdentity, "it does not admit "+d.key.Short())

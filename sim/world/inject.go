@@ -131,8 +131,7 @@ func (f *Faults) ToleratesLoss(host *machine.Machine, image *machine.Backup) boo
 // canLoseStore reports whether m may lose its store now. This requires that the machine that last lost or
 // rolled back its store has caught up, and that all other storage nodes are in sync with the layout version
 // used for reads, except for a toleratedStraggler. Otherwise two of three replicas could lack an acknowledged
-// write, which only the plans of the rollback topic allow for. To rejoin, m also needs another machine that it
-// can dial.
+// write, which only the plans of the rollback topic allow for. To rejoin, m also needs an inviter.
 func (f *Faults) canLoseStore(m *Machine) bool {
 	if len(f.w.Inviters(m)) == 0 {
 		return false

@@ -105,10 +105,10 @@ func TestStopCheckSeesACutBetweenOtherNodes(t *testing.T) {
 }
 
 // A join reports whether the new node's port is open. A node behind NAT has its invitations issued by a member
-// with an open port; if there is none, the join fails with an error that says so.
+// with an open port; if there is none, the join fails with an error that says so, unless the inviter dials.
 func TestJoinBehindNAT(t *testing.T) {
 	testtier.SkipSlow(t)
-	w, err := New(natOptions("onnon"))
+	w, err := New(natOptions("onnono"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,6 +128,10 @@ func TestJoinBehindNAT(t *testing.T) {
 	if !errors.Is(err, membership.ErrInviterUnreachable) {
 		t.Errorf("joining a founder behind NAT: %v", err)
 	}
+	last := w.Machines[5]
+	w.runAsClient(t, func(ctx context.Context) error {
+		return w.joinVia(ctx, last, w.Machines[4], w.initialRole(last))
+	})
 
 	answerOf[statusapi.Status](c, "POST", "/v1/init", "{"+role(0)+"}")
 	for i, want := range []string{"closed", "closed", "open"} {
@@ -136,5 +140,39 @@ func TestJoinBehindNAT(t *testing.T) {
 		if got == nil || got.Result != want || got.By != w.Machines[0].Name {
 			t.Fatalf("machine %d: %+v, want %s", i+1, got, want)
 		}
+	}
+}
+
+// The only machine with an open port is destroyed, which cuts the others off from each other. Its replacement can dial
+// none of them. Later it loses its store, and rejoins in the same way.
+func TestOnlyOpenNodeIsReplaced(t *testing.T) {
+	for _, zones := range []string{"onn", "gnnn"} {
+		w, c := withBucket(t, natOptions(zones))
+		open := w.Machines[0]
+		c.expect(200, "PUT", "/photos/old", make([]byte, 100<<10))
+		w.mustRun(t, 10*time.Second)
+		w.Destroy(open)
+		w.mustRun(t, 3*time.Minute)
+		c.from(1).expect(503, "GET", "/photos/old", nil)
+
+		checkAllServe := func() {
+			t.Helper()
+			w.mustRun(t, time.Minute)
+			for i, m := range w.Machines {
+				c.from(i).expect(200, "GET", "/photos/old", nil)
+				c.from(i).expect(200, "PUT", "/photos/new", make([]byte, 100<<10))
+				if !m.InSync() {
+					t.Errorf("%s: %s is not in sync", zones, m.Name)
+				}
+			}
+		}
+		c.ok(w.Do(10*time.Minute, func(ctx context.Context) error { return w.ReplaceInPlace(ctx, open) }))
+		checkAllServe()
+
+		w.Crash(open)
+		w.LoseStore(open)
+		w.Boot(open)
+		c.ok(w.Do(time.Minute, func(ctx context.Context) error { return w.Rejoin(ctx, open) }))
+		checkAllServe()
 	}
 }

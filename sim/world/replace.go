@@ -83,6 +83,53 @@ func (w *World) Replace(ctx context.Context, lost, spare *Machine, how LossProce
 	return nil
 }
 
+// ReplaceInPlace replaces a destroyed machine that has an open port by a new one at its address. It follows the guide
+// for the loss of the only such machine, and declares no node lost. It must be called from a task outside the cluster,
+// and returns when the old node has been removed or ctx is done.
+func (w *World) ReplaceInPlace(ctx context.Context, m *Machine) error {
+	oldID := m.ID
+	if err := w.JoinNewMachine(ctx, m); err != nil {
+		return fmt.Errorf("join: %w", err)
+	}
+	for _, survivor := range w.Machines {
+		if survivor == m {
+			continue
+		}
+		if err := w.introduceMember(ctx, survivor, m); err != nil {
+			return fmt.Errorf("connect %s: %w", survivor.Name, err)
+		}
+	}
+
+	err := w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error {
+		if err := c.StageRoleRemoval(ctx, oldID); err != nil {
+			return err
+		}
+		return w.addSpare(ctx, c, m)
+	})
+	if err != nil {
+		return fmt.Errorf("apply the layout: %w", err)
+	}
+	for !w.LayoutSettled() {
+		if err := w.Env.Sleep(ctx, time.Second); err != nil {
+			return fmt.Errorf("wait for the migration: %w", err)
+		}
+	}
+	return w.RemoveMember(ctx, oldID)
+}
+
+// introduceMember runs "granary node connect" on a survivor, once a second until it succeeds or ctx is done.
+func (w *World) introduceMember(ctx context.Context, survivor, member *Machine) error {
+	for {
+		err := w.WithCluster(ctx, survivor, func(ctx context.Context, c *membership.Cluster) error {
+			_, err := c.ConnectToNewMember(ctx, member.ID, w.Net.Addr(member.Name))
+			return err
+		})
+		if err == nil || w.Env.Sleep(ctx, time.Second) != nil {
+			return err
+		}
+	}
+}
+
 // addSpare applies a layout in which spare stores data. If that leaves too few storage nodes, because faults have
 // turned some into gateways, all machines store data.
 func (w *World) addSpare(ctx context.Context, c *membership.Cluster, spare *Machine) error {

@@ -326,11 +326,15 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	return node.Open(env.Background(), config)
 }
 
-// joinVia joins m to the cluster with a join token issued by via.
+// joinVia joins m to the cluster with a join token issued by via, which dials m if m cannot dial it.
 func (w *World) joinVia(ctx context.Context, m, via *Machine, role layout.Role) error {
 	var token membership.JoinToken
 	err := w.RunOn(ctx, via, func(ctx context.Context, n *node.Node) (err error) {
-		token, err = n.Cluster().NewJoinToken(ctx)
+		if w.opts.Topology.CanDial(m.Name, via.Name) {
+			token, err = n.Cluster().NewJoinToken(ctx)
+		} else {
+			token, err = n.Cluster().NewJoinTokenAt(ctx, w.Net.Addr(m.Name))
+		}
 		return err
 	})
 	if err != nil {

@@ -83,6 +83,7 @@ var (
 	AcceptNodeLoss = route.Resource(route.ScopeAdmin, "POST /v1/nodes/{node}/accept-loss",
 		(*clusterapi.Handler).AcceptNodeLoss)
 	// ConnectNode gives the responding node the new address of a member, for when all addresses have changed.
+	// Over the local socket, it also accepts the full ID of a member that joined while this node was cut off.
 	ConnectNode = route.Resource(route.ScopeAdmin, "POST /v1/nodes/{node}/connect", (*clusterapi.Handler).ConnectNode)
 	// MergeReplicas merges the replicas of a cluster in which too many nodes were rolled back or emptied for any of
 	// them to catch up.

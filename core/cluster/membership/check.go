@@ -41,7 +41,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	if !ok {
 		return false, nil
 	}
-	if len(peer) != len(rt.NodeID{}) || len(value) < 8 || len(value) > 8+storeIDMax+len(rt.NodeID{}) {
+	if len(peer) != len(rt.NodeID{}) || len(value) < 8 || len(value) > issuedTokenBytesMax {
 		return true, fmt.Errorf("token key of %d bytes, expiry and store of %d bytes", len(peer), len(value))
 	}
 	return true, nil

@@ -95,6 +95,7 @@ type Cluster struct {
 	program     BuildInfo
 	storedBytes func() (uint64, error)
 	endpoint    *rpc.Endpoint
+	transport   rpc.Transport // see WrapTransport
 	agreement   Consensus
 	recordLevel func(FeatureLevel) error
 	timekeeper  *timekeeping.Keeper
@@ -102,6 +103,8 @@ type Cluster struct {
 	level       atomic.Uint32 // copy of doc.Level
 	// routing is a copy of cache.RoutingState, for callers that take no lock.
 	routing atomic.Pointer[migration.RoutingState]
+	// awaitedInviter is nil unless this node is in the middle of a reversed join.
+	awaitedInviter atomic.Pointer[awaitedInviter]
 
 	joinMu      *rt.Mutex     // held by Bootstrap, JoinWith and ConnectAt
 	applyMu     *rt.Mutex     // held by applyVersion
@@ -219,13 +222,17 @@ func (c *Cluster) Start(endpoint *rpc.Endpoint, agree Consensus) {
 	rpc.Handle(endpoint, methodInvite, c.handleInvite)
 	rpc.Handle(endpoint, methodConsent, c.handleRemovalConsent)
 	rpc.Handle(endpoint, methodRemovalRequestLog, c.handleRemovalRequestLog)
+	c.resumeReversedJoins()
 	c.group.Keep("cluster gossip", c.runGossip)
 	c.group.Keep("cluster marks", c.runPersistPeerStoreRecords)
 }
 
 // AllowsConnection reports whether a peer may connect, which requires the key of a member or of an unexpired join
-// token.
+// token. During a reversed join, the new node also admits its inviter's carriers.
 func (c *Cluster) AllowsConnection(peer rt.NodeID) bool {
+	if inviter := c.awaitedInviter.Load(); inviter != nil && peer == inviter.carrierKey {
+		return true
+	}
 	return c.permitCall(peer, methodJoin.Name(), 0)
 }
 

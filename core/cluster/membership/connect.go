@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -21,6 +22,42 @@ func (c *Cluster) ConnectAt(ctx context.Context, member rt.NodeID, addr string) 
 	if member == c.env.Self() || !c.currentDocument().isMember(member) {
 		return "", fmt.Errorf("node %s: %w other than this one", member.Short(), ErrNotMember)
 	}
+	return c.gossipAt(ctx, member, addr)
+}
+
+// ConnectToNewMember is like ConnectAt, but the member may have joined while this node was cut off from all others.
+// This node believes the holder of the key as it would believe a member, so the call is as sensitive as an invitation.
+//
+// Errors: ErrNoCluster, ErrRemoved, and those of ConnectAt.
+func (c *Cluster) ConnectToNewMember(ctx context.Context, member rt.NodeID, addr string) (string, error) {
+	switch doc := c.currentDocument(); {
+	case len(doc.ID) == 0:
+		return "", ErrNoCluster
+	case doc.isRemoved(member):
+		return "", fmt.Errorf("node %s: %w", member.Short(), ErrRemoved)
+	case doc.isMember(member):
+		return c.ConnectAt(ctx, member, addr)
+	}
+
+	advertised, err := c.gossipAt(ctx, member, addr)
+	if !c.currentDocument().isMember(member) {
+		c.endpoint.Disconnect(member)
+		return "", cmp.Or(err, fmt.Errorf("node %s: %w; check the clocks of both nodes", member.Short(), ErrNotMember))
+	}
+	return advertised, err
+}
+
+// isGossipPeer reports whether this node exchanges documents with a peer: a member, or the target of a running
+// ConnectToNewMember.
+func (c *Cluster) isGossipPeer(peer rt.NodeID) bool {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	route, isOverridden := c.routeOverrides[peer]
+	return c.doc.isMember(peer) || (isOverridden && route.As == nil)
+}
+
+// gossipAt exchanges documents with the holder of a key at addr, and returns the address that it advertises.
+func (c *Cluster) gossipAt(ctx context.Context, member rt.NodeID, addr string) (advertised string, err error) {
 	if addr == "" || len(addr) > AddrMax {
 		return "", fmt.Errorf("%w: address %.80q: want 1 to %d bytes", ErrBadMember, addr, AddrMax)
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -52,11 +53,17 @@ func joinProofMessage(token, node rt.NodeID) []byte {
 
 // issuedToken is the issuer's record of a join token. The zero value is an expired token. It is stored as
 //
-//	expiry in Unix ms, 8 bytes | ID of the issuer's store | requester, 32 bytes, unless it is zero
+//	expiry in Unix ms, 8 bytes | ID of the issuer's store | requester, 32 bytes | joinerAddr
+//
+// The record ends after the store ID if the other two fields are zero.
 type issuedToken struct {
-	until     time.Time
-	requester rt.NodeID // the member that asked for the token, or zero if this node did
+	until      time.Time
+	requester  rt.NodeID // the member that asked for the token, or zero if this node did
+	joinerAddr string    // see JoinToken.JoinerAddr
 }
+
+// issuedTokenBytesMax is the maximum size of a stored issuedToken.
+const issuedTokenBytesMax = 8 + storeIDMax + len(rt.NodeID{}) + AddrMax
 
 // isValid reports whether the token admits a node. It ends with its requester's membership, because a stolen
 // node could otherwise collect tokens, and return under a new key after its removal.
@@ -75,9 +82,10 @@ func (c *Cluster) loadTokens(r kv.Reader) {
 	r.Ascend(keyTokens, end, func(k, v []byte) bool {
 		if raw := k[len(keyTokens):]; len(raw) == len(rt.NodeID{}) && len(v) >= 8 {
 			var t issuedToken
-			if rest, ok := bytes.CutPrefix(v[8:], c.storeID); ok && (len(rest) == 0 || len(rest) == len(t.requester)) {
+			if rest, ok := bytes.CutPrefix(v[8:], c.storeID); ok && (len(rest) == 0 || len(rest) >= len(t.requester)) {
 				t.until = time.UnixMilli(int64(binary.BigEndian.Uint64(v))).UTC()
-				copy(t.requester[:], rest)
+				n := copy(t.requester[:], rest)
+				t.joinerAddr = string(rest[n:])
 			}
 			c.tokens[rt.NodeID(raw)] = t
 		}
@@ -105,40 +113,46 @@ func (c *Cluster) NewJoinToken(ctx context.Context) (JoinToken, error) {
 			return *t, t.validate()
 		}
 	}
-	return c.issueJoinToken(ctx, rt.NodeID{})
+	return c.issueJoinToken(ctx, issuedToken{})
 }
 
 func (c *Cluster) handleInvite(ctx context.Context, from rt.NodeID, _ *struct{}) (*JoinToken, error) {
-	t, err := c.issueJoinToken(ctx, from)
+	t, err := c.issueJoinToken(ctx, issuedToken{requester: from})
 	if err == nil {
 		c.env.Info("issued a join token for a node without an open port", "node", c.Describe(from))
 	}
 	return &t, err
 }
 
-// issueJoinToken issues a token for joining through this node. requester is zero unless a member asked for it.
-func (c *Cluster) issueJoinToken(ctx context.Context, requester rt.NodeID) (JoinToken, error) {
+// issueJoinToken issues a token for joining through this node, and stores record with its expiry.
+func (c *Cluster) issueJoinToken(ctx context.Context, record issuedToken) (JoinToken, error) {
 	doc, _ := c.snapshot()
 	if len(doc.ID) == 0 {
 		return JoinToken{}, ErrNoCluster
 	}
 
 	c.expireTokens(ctx)
-	t := JoinToken{Addr: c.self.Addr, Node: c.env.Self(), Secret: c.env.Secret(ed25519.SeedSize)}
-	key, until := nodeIDFromSeed(t.Secret), c.env.Wall().Add(TokenTTL)
+	t := JoinToken{
+		Addr:       c.self.Addr,
+		Node:       c.env.Self(),
+		Secret:     c.env.Secret(ed25519.SeedSize),
+		JoinerAddr: record.joinerAddr,
+	}
+	key := nodeIDFromSeed(t.Secret)
+	record.until = c.env.Wall().Add(TokenTTL)
 	c.lock.Lock()
 	full := len(c.tokens) >= tokensMax
 	if !full {
-		c.tokens[key] = issuedToken{until, requester}
+		c.tokens[key] = record
 	}
 	c.lock.Unlock()
 
 	if full {
 		return JoinToken{}, fmt.Errorf("%w, at most %d: use some, or wait until they expire", ErrManyTokens, tokensMax)
 	}
-	stored := append(binary.BigEndian.AppendUint64(nil, uint64(until.UnixMilli())), c.storeID...)
-	if !requester.IsZero() {
-		stored = append(stored, requester[:]...)
+	stored := append(binary.BigEndian.AppendUint64(nil, uint64(record.until.UnixMilli())), c.storeID...)
+	if !record.requester.IsZero() || record.joinerAddr != "" {
+		stored = slices.Concat(stored, record.requester[:], []byte(record.joinerAddr))
 	}
 
 	err := c.store.Update(ctx, func(w kv.Writer) error { w.Put(tokenKey(key), stored); return nil })
@@ -239,8 +253,11 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if err := req.validate(from); err != nil {
 		return nil, err
 	}
-	if err := c.learnEarlierStores(ctx, req.Node); err != nil {
-		return nil, err
+
+	// A reversed join cannot insist on a quorum, because the voters may need the new node to reach each other.
+	unconfirmed := c.learnEarlierStores(ctx, req.Node)
+	if unconfirmed != nil && c.joinerAddrOf(from) == "" {
+		return nil, unconfirmed
 	}
 
 	refused := fmt.Errorf("node %s: %w, or declared lost: start it with an empty data directory, which gives it a "+
@@ -259,6 +276,11 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	}
 	if err := c.consumeJoinToken(ctx, from); err != nil {
 		return nil, err
+	}
+	if unconfirmed != nil {
+		if err := c.assumeEarlierStore(ctx, req); err != nil {
+			return nil, err
+		}
 	}
 
 	err := c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
@@ -284,8 +306,8 @@ const voterRetryDelay = time.Second
 // learnEarlierStores asks the voters about a joining node that this member does not know. The node may have joined
 // and lost a store while this member was offline. Its new store would then pass for its first, and vote at once.
 //
-// It returns ErrNotReady if the node is still unknown and too few voters respond. That blocks no recovery, because the
-// layout that gives a new node its role needs the same quorum, and voters that were declared lost do not count.
+// It returns ErrNotReady if the node is still unknown and too few voters respond. Voters that were declared lost do
+// not count.
 func (c *Cluster) learnEarlierStores(ctx context.Context, id rt.NodeID) error {
 	isKnown := func() bool { return c.currentDocument().progressOf(id).Generation > 0 }
 	if isKnown() {
@@ -306,7 +328,17 @@ func (c *Cluster) learnEarlierStores(ctx context.Context, id rt.NodeID) error {
 
 	c.env.Warn("too few voters confirmed that a joining node is new", "node", id.Short(), "err", err)
 	return fmt.Errorf("%w: the inviting node reaches too few members to admit a new one: run granary status there, "+
-		"bring the offline nodes back or accept their loss, and repeat the join", ErrNotReady)
+		"bring the offline nodes back or accept their loss, and repeat the join; if they are running, and need this "+
+		"machine's open port to reach each other, use a token from granary node invite --at ADDRESS", ErrNotReady)
+}
+
+// assumeEarlierStore adds a joining node with a first store that has no ID, so that its real store counts as a
+// replacement, and does not vote before it is in sync. Any store that the node really had outranks this record.
+func (c *Cluster) assumeEarlierStore(ctx context.Context, req *joinRequest) error {
+	return c.updateDocument(ctx, func(_ document, stamp hlc.Stamp) (document, error) {
+		assumed := migration.NodeProgress{Generation: 1}
+		return document{Members: memberDelta(req.Node, stamp, req.Member, assumed)}, nil
+	})
 }
 
 // roleOnJoin returns the role to stage for a joining node. A member that rejoins after losing its store keeps
@@ -326,8 +358,8 @@ func (d document) roleOnJoin(offer layout.Role) layout.Role {
 // lost, the token may have been consumed; in that case, retry with a new token.
 //
 // Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved, ErrKeyInUse,
-// ErrNotReady, ErrInviterUnreachable and RPC errors. rpc.ErrIdentity means that the node at the token's address has a
-// different key or does not recognize the token.
+// ErrNotReady, ErrInviterUnreachable, ErrInviterAbsent and RPC errors. rpc.ErrIdentity means that the node at the
+// token's address has a different key or does not recognize the token.
 func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) error {
 	if err := t.validate(); err != nil {
 		return err
@@ -340,7 +372,11 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 	if doc, _ := c.snapshot(); len(doc.ID) > 0 {
 		return ErrInCluster
 	}
-	ctx, cancel := c.env.WithTimeout(ctx, joinTimeout)
+	timeout := joinTimeout
+	if t.JoinerAddr != "" {
+		timeout += carrierWait
+	}
+	ctx, cancel := c.env.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	self := c.env.Self()
@@ -356,9 +392,7 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 			t.Addr, err)
 	}
 
-	unanswered := errors.Is(err, rpc.ErrUnreachable) || errors.Is(err, context.DeadlineExceeded)
-	incompatible := errors.Is(err, rpc.ErrVersion) || errors.Is(err, ErrOldVersion) // these fail the handshake
-	if errors.Is(err, rpc.ErrUnsent) && unanswered && !incompatible {
+	if errors.Is(err, rpc.ErrUnsent) && isUnanswered(err) {
 		return fmt.Errorf("%w (join through %s: %w)", ErrInviterUnreachable, t.Addr, err)
 	}
 	if err != nil {
@@ -377,6 +411,16 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 // callJoin calls cluster.join with the token's identity, over a separate connection.
 func (c *Cluster) callJoin(ctx context.Context, t JoinToken, req *joinRequest) (*joinResponse, error) {
 	restoreRoute := c.overrideRoute(t.Node, rpc.Route{Addr: t.Addr, As: &rpc.Identity{Seed: [32]byte(t.Secret)}})
+	defer c.endpoint.Disconnect(t.Node)
+	defer restoreRoute()
+	if t.JoinerAddr != "" {
+		stop := c.admitCarriers(t)
+		defer stop()
+		if err := c.awaitInviter(ctx, t); err != nil {
+			return nil, err
+		}
+	}
+
 	resp, err := methodJoin.Call(ctx, c.endpoint, t.Node, req)
 	if errors.Is(err, rpc.ErrLookupPending) {
 		// The request was not sent. A process whose join fails exits, so its next attempt would fare no better.
@@ -387,7 +431,5 @@ func (c *Cluster) callJoin(ctx context.Context, t JoinToken, req *joinRequest) (
 			err = fmt.Errorf("%w: %w", rpc.ErrUnsent, err)
 		}
 	}
-	restoreRoute()
-	c.endpoint.Disconnect(t.Node)
 	return resp, err
 }

@@ -33,6 +33,8 @@ type testCluster struct {
 	stay bool
 	// commit is how long a commit of a store takes.
 	commit time.Duration
+	// level is the feature level of the program that machines boot.
+	level FeatureLevel
 	// rolledBack is called if a store is found to be rolled back.
 	rolledBack func(error)
 }
@@ -133,6 +135,7 @@ func (tc *testCluster) boot(m *machine) {
 			memkv.Options{Latency: func(int, int64) time.Duration { return tc.commit }})
 		c, err := Open(Config{Env: env, Store: store, Clock: clock,
 			Group: rt.NewGroup(env, env.Background()), Identity: m.id, StoreID: m.store,
+			Program:     BuildInfo{Level: tc.level},
 			Self:        MemberInfo{Addr: tr.Addr(), Name: m.label},
 			Incarnation: func() StoreIncarnation { return StoreIncarnation{Store: m.store, Boot: 1, Nonce: 1, Seq: 5} },
 			OnRollback:  func(why error) { tc.rolledBack(why) }})
@@ -142,7 +145,8 @@ func (tc *testCluster) boot(m *machine) {
 		}
 		cfg := rpc.DefaultConfig()
 		cfg.Clock = heard{clock}
-		m.c, m.ep = c, rpc.New(env, tr, cfg)
+		cfg.Feature = max(cfg.Feature, uint32(tc.level))
+		m.c, m.ep = c, rpc.New(env, c.WrapTransport(tr), cfg)
 		m.ep.SetHooks(c.RPCHooks())
 		tr.Admit(c.AllowsConnection)
 		wake := env.NewWaiter()

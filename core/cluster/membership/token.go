@@ -28,6 +28,9 @@ type JoinToken struct {
 	Addr   string    `cbor:"1,keyasint"`
 	Node   rt.NodeID `cbor:"2,keyasint"`
 	Secret []byte    `cbor:"3,keyasint"` // Ed25519 seed
+	// JoinerAddr, if not empty, is the address at which the issuing node dials the new node, which then does not
+	// dial Addr.
+	JoinerAddr string `cbor:"4,keyasint,omitempty"`
 }
 
 // Sentinel errors for use with errors.Is.
@@ -37,7 +40,10 @@ var (
 	// ErrInviterUnreachable indicates that no connection to the token's address could be opened. The token
 	// remains valid.
 	ErrInviterUnreachable = errors.New("the inviting node cannot be reached")
-	ErrTokenRefused       = rpc.RegisterError("cluster.token_refused",
+	// ErrInviterAbsent indicates that the issuer of a token with a JoinerAddr did not connect. The attempt has not used
+	// the token, but an earlier one may have.
+	ErrInviterAbsent = errors.New("the inviting node has not connected to this machine")
+	ErrTokenRefused  = rpc.RegisterError("cluster.token_refused",
 		errors.New("join token refused: it was used already, or has expired"))
 )
 
@@ -66,7 +72,8 @@ func ParseToken(s string) (JoinToken, error) {
 
 // validate returns an error if the token is incomplete.
 func (t JoinToken) validate() error {
-	if len(t.Secret) != ed25519.SeedSize || t.Addr == "" || len(t.Addr) > AddrMax || t.Node.IsZero() {
+	isTooLong := len(t.Addr) > AddrMax || len(t.JoinerAddr) > AddrMax
+	if len(t.Secret) != ed25519.SeedSize || t.Addr == "" || isTooLong || t.Node.IsZero() {
 		return fmt.Errorf("%w: incomplete; copy the whole token", ErrBadToken)
 	}
 	return nil

@@ -175,8 +175,8 @@ func (c *Cluster) adoptPeerLevel(from rt.NodeID, announced uint16) error {
 	level := FeatureLevel(announced)
 	err := level.CheckSupport(c.program.Level)
 
-	// Only the messages of a join are exchanged with a non-member, and the response carries the level itself.
-	if err == nil && c.currentDocument().isMember(from) {
+	// Only the messages of a join are exchanged with any other peer, and the response carries the level itself.
+	if err == nil && c.isGossipPeer(from) {
 		err = c.updateDocument(c.env.Background(), func(doc document, _ hlc.Stamp) (document, error) {
 			// One member's word must not lock out the nodes that are still serving with an older program. An
 			// unreachable node does not count, because it may have been upgraded since this node heard from it.

@@ -30,6 +30,9 @@ type Target struct {
 	Peer  rt.NodeID // the key with which the other end must authenticate
 	Class Class
 	As    *Identity // a join token's identity, or nil for the transport's own
+	// AnyPeer makes Dial ignore Peer and accept any key. The other end is then unauthenticated, so the connection is
+	// only fit to be a carrier; see Transport.AcceptOver.
+	AnyPeer bool
 	// Parallel hints that the connection will carry short bursts between idle periods, and that each burst
 	// should be sent without delay.
 	Parallel bool

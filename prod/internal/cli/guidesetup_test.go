@@ -168,6 +168,7 @@ var guides = map[string]guide{
 		"layout remove lyon":   (*sandbox).awaitSettled,
 		"node remove lyon":     (*sandbox).awaitSettled,
 	}},
+	"replace-open-node": replaceOpenNodeGuide,
 	"disk-space": {setup: withBuckets("videos") + "mv files/2026 files/2019; granary import files videos",
 		before: hooks{"layout assign": defines("2T", "3G")}},
 	"erasure-coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},

@@ -3,7 +3,8 @@
 // A node is identified by its Ed25519 key. Each side presents a self-signed certificate, of which only the
 // public key is used; the validity dates are ignored because node clocks may be wrong. Both sides check the
 // key during the handshake: the client expects the key of its target, and the server calls the admission
-// function. An unknown node is disconnected at that point and leaves no state behind.
+// function. An unknown node is disconnected at that point and leaves no state behind. Only a client that sets
+// rpc.Target.AnyPeer accepts any key.
 //
 // ALPN negotiates the connection's class, "granary-meta/1", "granary-bulk/1" or "granary-tunnel/1". Session
 // tickets are disabled. In TLS 1.3, the client finishes its handshake before the server has checked the

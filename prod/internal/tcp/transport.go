@@ -156,6 +156,7 @@ func (t *Transport) handshakeAsServer(raw net.Conn) (*peerConn, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.recordAuthenticated(raw)
 	if _, err := c.tls.Write([]byte{admissionByte}); err != nil {
 		c.Close()
 		return nil, err
@@ -182,11 +183,14 @@ func (t *Transport) handshake(
 		raw.Close()
 		return nil, err
 	}
+	return c, nil
+}
 
+// recordAuthenticated gives the address of an authenticated peer the handshake limit of members.
+func (t *Transport) recordAuthenticated(raw net.Conn) {
 	if _, carried := raw.(carrierConn); !carried {
 		t.handshakes.recordMemberAddress(raw.RemoteAddr())
 	}
-	return c, nil
 }
 
 // Accept returns the next incoming connection that has completed its handshake and been admitted.
@@ -266,7 +270,8 @@ func (t *Transport) handshakeAsClient(ctx context.Context, raw net.Conn, to rpc.
 
 	cfg := baseTLSConfig(cert, func(s tls.ConnectionState) error {
 		peer, class, err := peerIdentity(s)
-		if err == nil && (peer != to.Peer || class != to.Class) {
+		isExpected := peer == to.Peer || to.AnyPeer
+		if err == nil && (!isExpected || class != to.Class) {
 			err = fmt.Errorf("%w: %s identified itself as %s", rpc.ErrIdentity, to.Addr, peer.Short())
 		}
 		return err
@@ -276,6 +281,9 @@ func (t *Transport) handshakeAsClient(ctx context.Context, raw net.Conn, to rpc.
 	c, err := t.handshake(ctx, raw, cfg, tls.Client)
 	if err != nil {
 		return nil, err
+	}
+	if !to.AnyPeer {
+		t.recordAuthenticated(raw)
 	}
 	if err := c.awaitAdmission(ctx); err != nil {
 		c.Close()

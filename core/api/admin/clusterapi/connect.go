@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
+	"granary/core/rt"
 )
 
 // ConnectRequest gives the responding node the new address of another member.
@@ -25,14 +26,33 @@ type ConnectResult struct {
 // ConnectNode serves POST /v1/nodes/{node}/connect.
 func (h *Handler) ConnectNode(r route.Request, in ConnectRequest) (ConnectResult, error) {
 	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
+	connect := h.Cluster.ConnectAt
 	if err != nil {
-		return ConnectResult{}, err
+		id, isFullID := rt.ParseNodeID(r.HTTP.PathValue("node"))
+		if !isFullID {
+			return ConnectResult{}, err
+		}
+
+		// This admits a machine. A node that needs it is cut off, and so can check neither for a revocation of the
+		// caller's credential nor for object lock.
+		if route.TokenOf(r.HTTP).Name != "" {
+			return ConnectResult{}, &route.Error{
+				Status:  http.StatusConflict,
+				Code:    "not_local",
+				Message: "node " + id.Short() + " is unknown here, and cannot be introduced over the network",
+				Hint:    "run the command on this node's own machine, without --admin",
+			}
+		}
+		n.ID = id
+		connect = h.Cluster.ConnectToNewMember
 	}
-	advertised, err := h.Cluster.ConnectAt(r.Ctx, n.ID, in.Address)
+	advertised, err := connect(r.Ctx, n.ID, in.Address)
 
 	switch {
 	case err == nil || errors.Is(err, membership.ErrNotMember) || errors.Is(err, membership.ErrBadMember):
 		return ConnectResult{advertised}, err
+	case errors.Is(err, membership.ErrNoCluster):
+		return ConnectResult{}, err
 	case errors.Is(err, rpc.ErrIdentity):
 		return ConnectResult{}, &route.Error{Status: http.StatusBadGateway, Code: "wrong_node",
 			Message: "the node at " + in.Address + " is not " + members.DisplayName(n) + ": " + err.Error(),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -17,14 +18,29 @@ import (
 	"granary/core/rt"
 )
 
+// hostAndPort matches a host name, an IPv4 address or an IPv6 address in brackets, followed by a port.
+var hostAndPort = regexp.MustCompile(`^([\w.-]+|\[[\w:.%-]+\]):\d{1,5}$`)
+
 // InviteNode serves POST /v1/nodes.
-func (h *Handler) InviteNode(r route.Request, _ route.NoBody) (JoinToken, error) {
+func (h *Handler) InviteNode(r route.Request, in InviteNodeRequest) (JoinToken, error) {
 	if h.ProcessInfo(r.Ctx).Dev {
 		return JoinToken{}, route.ErrDevStore()
 	}
+	op := lockapi.Operation{Text: "invite a machine"}
+	if in.At != "" {
+		if len(in.At) > membership.AddrMax || !hostAndPort.MatchString(in.At) {
+			return JoinToken{}, route.BadRequest("invalid address %.80q: want HOST:PORT", in.At)
+		}
+		op.Text += " at " + in.At
+	}
+
 	var t membership.JoinToken
-	err := h.Delays.RunProtected(r, lockapi.Operation{Text: "invite a machine"}, func() (err error) {
-		t, err = h.Cluster.NewJoinToken(r.Ctx)
+	err := h.Delays.RunProtected(r, op, func() (err error) {
+		if in.At != "" {
+			t, err = h.Cluster.NewJoinTokenAt(r.Ctx, in.At)
+		} else {
+			t, err = h.Cluster.NewJoinToken(r.Ctx)
+		}
 		return err
 	})
 	if err != nil {
@@ -127,8 +143,19 @@ func (h *Handler) finishJoin(r route.Request) (statusapi.Status, error) {
 	return h.Status.GetStatus(r, statusapi.StatusQuery{})
 }
 
+// ErrDevStoreCannotJoin returns the error for a join on a --dev store. Its hint differs from the usual one, which is to
+// create a cluster, because the operator already has one.
+func ErrDevStoreCannotJoin() error {
+	e := route.ErrDevStore()
+	e.Hint = "join with an empty data directory, which you can choose with --data"
+	return e
+}
+
 // JoinCluster serves POST /v1/join.
 func (h *Handler) JoinCluster(r route.Request, in JoinRequest) (statusapi.Status, error) {
+	if h.ProcessInfo(r.Ctx).Dev {
+		return statusapi.Status{}, ErrDevStoreCannotJoin()
+	}
 	role, err := h.initialRole(r, in.InitialRole)
 	if err != nil {
 		return statusapi.Status{}, err
@@ -142,7 +169,7 @@ func (h *Handler) JoinCluster(r route.Request, in JoinRequest) (statusapi.Status
 	}
 	h.Env.Info("joined a cluster", "through", token.Addr, "zone", role.Zone)
 	s, err := h.finishJoin(r)
-	if err == nil {
+	if err == nil && token.JoinerAddr == "" { // otherwise the inviter has just dialled this node
 		s.PortCheck = h.checkOwnPort(r, token.Node)
 	}
 	return s, err
@@ -161,11 +188,21 @@ func (h *Handler) checkOwnPort(r route.Request, by rt.NodeID) *statusapi.PortChe
 	return out
 }
 
+// InviteNodeRequest is a request for a join token.
+type InviteNodeRequest struct {
+	// At is the new node's host and port. If it is set, the responding node connects to the new one, which then need
+	// not be able to reach any member. That requires feature level 6.
+	At string `json:"at,omitempty"`
+}
+
+// BodyIsOptional implements route.OptionalBody.
+func (InviteNodeRequest) BodyIsOptional() {}
+
 // JoinToken is a single-use token that lets a new node join the cluster.
 type JoinToken struct {
 	Token   string    `json:"token"`
 	Expires time.Time `json:"expires"`
-	Address string    `json:"address"` // address that the new node must be able to reach
+	Address string    `json:"address"` // address that the new node must be able to reach, unless it is dialled
 }
 
 // InitRequest is a request to create a new cluster on the responding node.

@@ -155,13 +155,16 @@ var errorKinds = []struct {
 	{membership.ErrUnsuitable, http.StatusBadRequest, "unsuitable_layout", ""},
 	{layout.ErrParams, http.StatusBadRequest, "unsuitable_layout", ""},
 	{membership.ErrBadToken, http.StatusBadRequest, "invalid_join_token",
-		"copy the entire token printed by granary init or granary node invite"},
+		"copy the entire token, or run granary node invite on a cluster member to get a new one"},
 	{membership.ErrTokenRefused, http.StatusForbidden, "join_token_refused",
 		"run granary node invite on a cluster member to get a new token"},
 	{membership.ErrInviterUnreachable, http.StatusBadGateway, "peer_unreachable",
 		"the token was not used; the inviting node must be running and have an open port at that address (see " +
-			"peers.advertise); if it is behind NAT, forward the port, or run granary init on a machine with an " +
-			"open port and join from the others"},
+			"peers.advertise); if only this machine has an open port, run granary node invite --at ADDRESS on a " +
+			"member, with this machine's address, and join with that token; otherwise connect them with a VPN"},
+	{membership.ErrInviterAbsent, http.StatusBadGateway, "peer_unreachable",
+		"check that the inviting node is running and that this machine's port is open at that address, and repeat " +
+			"the join; if the token was used or is an hour old, get a new one with granary node invite --at ADDRESS"},
 	{replica.ErrLost, http.StatusInternalServerError, "data_lost", "see granary lost list"},
 	// A quorum error also matches the errors of its replicas, which must not hide an unknown outcome.
 	{quorum.ErrUnknown, http.StatusServiceUnavailable, "outcome_unknown",

@@ -336,13 +336,15 @@ func stalledSyncRemedy(c membership.Status) string {
 		phrase.JoinNames(offline)) + lossCaveat
 }
 
-// newAddressRemedy returns the advice for an offline node that may only have moved. A node with a quorum needs none,
-// because it learns of new addresses from the others.
+// newAddressRemedy returns the advice for an offline node that may only have moved, or have lost its relay. A node with
+// a quorum needs none, because it learns of new addresses from the others.
 func newAddressRemedy(c membership.Status, n membership.NodeStatus) string {
 	if c.Undecided == "" {
 		return ""
 	}
-	return fmt.Sprintf("If it is running but no longer at %s, run `granary node connect %s ADDRESS`.\n",
+	return fmt.Sprintf("If it is running but no longer at %s, run `granary node connect %s ADDRESS`.\n"+
+		"If the only node with an open port is gone, the others may only be cut off from each other: see "+
+		"docs/how-to/replace-open-node.md before you accept any loss.\n",
 		n.Member.Addr, n.ID.Short())
 }
 

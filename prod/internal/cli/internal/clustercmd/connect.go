@@ -8,7 +8,7 @@ import (
 )
 
 type nodeConnectCmd struct {
-	Node    string `arg:"" help:"Node name, ID or ID prefix."`
+	Node    string `arg:"" help:"Node name, ID or ID prefix; the full ID if this node does not know it yet."`
 	Address string `arg:"" help:"Its new address, as HOST or HOST:PORT."`
 }
 

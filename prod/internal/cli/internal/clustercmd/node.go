@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"fmt"
 	"strings"
 
 	"granary/core/api/admin"
@@ -8,16 +9,30 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/servercmd"
 	"granary/prod/internal/cli/internal/statuscmd"
+	"granary/prod/internal/config"
 )
 
-type nodeInviteCmd struct{}
+type nodeInviteCmd struct {
+	At string `placeholder:"HOST[:PORT]" help:"Connect to the new node at this address, if it can reach no member."`
+}
 
 // Run issues a single-use token with which a new node can join the cluster, and prints the join command.
-func (nodeInviteCmd) Run(a *app.App) error {
-	return app.CallAndPrint(a, admin.InviteNode, nil, func(t clusterapi.JoinToken) {
-		servercmd.WarnIfLoopback(a, t.Address)
-		a.Printf("The token can be used once, until %s. The new machine must be able to reach %s. On it, run:\n\n"+
-			"  granary join %s --zone ZONE\n", t.Expires.Format("15:04 MST"), t.Address, t.Token)
+func (c nodeInviteCmd) Run(a *app.App) (err error) {
+	var request clusterapi.InviteNodeRequest
+	if c.At != "" {
+		if request.At, err = config.ParsePeerAddr(c.At); err != nil {
+			return app.UsageError(fmt.Errorf("--at: %w", err))
+		}
+	}
+
+	return app.CallAndPrint(a, admin.InviteNode, request, func(t clusterapi.JoinToken) {
+		route := "This node will connect to the new machine at " + request.At
+		if request.At == "" {
+			servercmd.WarnIfLoopback(a, t.Address)
+			route = "The new machine must be able to reach " + t.Address
+		}
+		a.Printf("The token can be used once, until %s. %s. On it, run:\n\n  granary join %s --zone ZONE\n",
+			t.Expires.Format("15:04 MST"), route, t.Token)
 	})
 }
 

@@ -158,7 +158,7 @@ func printJoinCommands(a *app.App, server *app.Client, s statusapi.Status, missi
 		"Each token can be used once, within an hour:\n\n", display.Count(missing, "more machine"))
 	for range missing {
 		var t clusterapi.JoinToken
-		if err := admin.InviteNode.Call(a.Ctx, server, nil, &t); err != nil {
+		if err := admin.InviteNode.Call(a.Ctx, server, clusterapi.InviteNodeRequest{}, &t); err != nil {
 			return err
 		}
 		a.Printf("  granary join %s --zone ZONE\n", t.Token)
@@ -212,7 +212,7 @@ func (j Join) Run(a *app.App) error {
 		if err = admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
 			return s, err
 		}
-		own, local := s.Node.PeersAddress, config.IsLoopback(token.Addr)
+		own, local := s.Node.PeersAddress, config.IsLoopback(cmp.Or(token.JoinerAddr, token.Addr))
 		if s.Cluster == nil && config.IsLoopback(own) && !local {
 			return s, fmt.Errorf("other nodes cannot reach this node at its address %s:\n%s.\n"+
 				"Then join again; the token was not used", own, advertiseHint)
@@ -220,7 +220,7 @@ func (j Join) Run(a *app.App) error {
 
 		o.Gateway, o.Confirm = j.Gateway, j.Confirm
 		err = admin.JoinCluster.Call(a.Ctx, server, clusterapi.JoinRequest{Token: word, InitialRole: o}, &s)
-		if err != nil && local && s.Cluster == nil {
+		if err != nil && local && s.Cluster == nil && token.JoinerAddr == "" {
 			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
 				"on that machine\n%s", err, token.Addr, advertiseHint)
 		}
@@ -233,6 +233,9 @@ func (j Join) Run(a *app.App) error {
 			display.Count(len(s.Nodes), "node"))
 		s.PortCheck = check
 		printPortCheck(a, check)
+		if token.JoinerAddr != "" {
+			printConnectCommand(a, s, token.JoinerAddr)
+		}
 		return s, nil
 	})
 }
@@ -248,6 +251,9 @@ func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToke
 	}
 	if s.Zone != nil && *s.Zone == "ZONE" {
 		return app.UsageError(errors.New("--zone ZONE: replace ZONE with the name of this machine's zone"))
+	}
+	if token != nil && datadir.IsDevDataDir(loaded.Config.Data.Dir) {
+		return clusterapi.ErrDevStoreCannotJoin()
 	}
 	warnIfUnreachableInContainer(a, loaded.Config)
 
@@ -277,7 +283,7 @@ func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToke
 			"home or rack"))
 	}
 	if token != nil && loaded.Config.Peers == (config.Peers{}) {
-		s.Advertise = detectAdvertiseAddr(a, token.Addr)
+		s.Advertise = chooseAdvertiseAddr(a, *token)
 		if s.Advertise != nil {
 			if loaded, err = a.LoadConfig(s); err != nil {
 				return err
@@ -314,6 +320,14 @@ func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToke
 			a.ProgramName(), a.FormatDataDirFlag())
 	}
 	return next.runDaemon(d)
+}
+
+// chooseAdvertiseAddr returns the address of a joining node that has none configured, or nil if it is unknown.
+func chooseAdvertiseAddr(a *app.App, token membership.JoinToken) *string {
+	if token.JoinerAddr != "" {
+		return &token.JoinerAddr
+	}
+	return detectAdvertiseAddr(a, token.Addr)
 }
 
 // detectAdvertiseAddr returns this machine's address on the route to peer, with the default peer port. It
@@ -475,6 +489,9 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 			return
 		case s.Ready:
 			a.Printf("The cluster is complete: S3 is available at %s. Next: granary key create NAME\n", endpoint)
+			return
+		case unassigned && slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Partitions > 0 }):
+			a.Printf("This node serves no requests yet: %s. Next: granary status\n", s.NotReadyReason)
 			return
 		}
 		a.Printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.NotReadyReason)
