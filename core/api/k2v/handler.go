@@ -74,7 +74,7 @@ type Buckets interface {
 	// CORS returns a bucket's CORS rules for a request that has not been authenticated.
 	CORS(ctx context.Context, name string) (cors.Rules, error)
 	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrWriteLocked. It returns nil if
-	// the name still refers to the same bucket.
+	// any bucket has that name, even a new one.
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error
 	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.
 	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error

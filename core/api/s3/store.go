@@ -25,7 +25,7 @@ type Buckets interface {
 	ingest.Store
 	objects.Store
 	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrWriteLocked. It returns nil if
-	// the name still refers to the same bucket.
+	// any bucket has that name, even a new one.
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error
 }
 

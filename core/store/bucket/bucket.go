@@ -52,6 +52,7 @@ package bucket
 import (
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"time"
 
 	"granary/core/s3/cors"
@@ -165,3 +166,8 @@ var (
 	ErrInvalidReplication = errors.New("invalid replication target")
 	ErrPublicBlocked      = errors.New("the public access block (BlockPublicPolicy) refuses a public policy")
 )
+
+// ErrRecreated is the kind of ErrNoSuchBucket in which another bucket has taken the name. A caller that works on one
+// particular bucket can treat both alike. A client that has only named the bucket must be asked to retry, because this
+// node may have resolved the name from an outdated row.
+var ErrRecreated = fmt.Errorf("it has just been deleted and created again: %w", ErrNoSuchBucket)

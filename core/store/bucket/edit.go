@@ -82,11 +82,11 @@ func (s *Store) editRow(ctx context.Context, name string, edit rowEdit) (updated
 	return updated, err
 }
 
-// editSameRow is like editRow, but returns ErrNoSuchBucket if the name now belongs to a different bucket than b.
+// editSameRow is like editRow, but returns ErrRecreated if the name now belongs to a different bucket than b.
 func (s *Store) editSameRow(ctx context.Context, b Bucket, edit rowEdit) error {
 	_, err := s.editRow(ctx, b.Name, func(row bucketRow, delta *bucketRow, stamp hlc.Stamp) error {
 		if !bytes.Equal(row.Incarnation.Value.ID, b.ID[:]) {
-			return fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
+			return fmt.Errorf("bucket %q: %w", b.Name, ErrRecreated)
 		}
 		return edit(row, delta, stamp)
 	})

@@ -265,7 +265,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	// This change of the name's register is the deletion.
 	_, err = s.changeNameRecord(ctx, b.Name, func(now nameRecord) (nameRecord, error) {
 		switch {
-		case !now.isBucket(b.ID):
+		case !now.isBucket(b.ID): // deleted during this request, so a retry must not be invited to delete its successor
 			return now, fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
 		case !now.Locked || now.WriteLock != count:
 			// The lock may have been released since the check, so the bucket is no longer known to be empty.
@@ -393,12 +393,12 @@ func (s *Store) SetPublicAccessBlock(ctx context.Context, b Bucket, block *polic
 	return blockSetting.set(ctx, s, b, block)
 }
 
-// readSameBucketForChange is like readBucketForChange, but returns ErrNoSuchBucket if the name now belongs to a
+// readSameBucketForChange is like readBucketForChange, but returns ErrRecreated if the name now belongs to a
 // different bucket than b.
 func (s *Store) readSameBucketForChange(ctx context.Context, b Bucket) (bucketRow, hlc.Stamp, error) {
 	row, stamp, err := s.readBucketForChange(ctx, b.Name)
 	if err == nil && !bytes.Equal(row.Incarnation.Value.ID, b.ID[:]) {
-		err = fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
+		err = fmt.Errorf("bucket %q: %w", b.Name, ErrRecreated)
 	}
 	return row, stamp, err
 }

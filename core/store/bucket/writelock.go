@@ -145,8 +145,11 @@ func (s *Store) changeWriteRules(ctx context.Context, name string, id BucketID,
 			return nil, err
 		}
 		now = now.orNewer(published)
-		if !now.isBucket(id) {
+		if !now.Incarnation.Live {
 			return nil, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
+		}
+		if !now.isBucket(id) {
+			return nil, fmt.Errorf("bucket %q: %w", name, ErrRecreated)
 		}
 		if err = f(&now); err != nil {
 			return nil, err
@@ -269,13 +272,14 @@ func (s *Store) recordDeletion(ctx context.Context, name string, id BucketID, co
 	return s.global.WriteEncoded(ctx, "write lock of bucket "+name, row)
 }
 
-// ConfirmExists checks with a quorum that a bucket's name still refers to b. Call it after a write was refused
-// with ErrWriteLocked.
+// ConfirmExists checks with a quorum that some bucket has the name of b, and updates this node's copy. Call it after a
+// write was refused with ErrWriteLocked. If the bucket has been recreated, it succeeds, and so will a retry of the
+// client's request.
 //
-// Errors: ErrNoSuchBucket if the name no longer belongs to the bucket; *quorum.Error.
+// Errors: ErrNoSuchBucket if no bucket has the name; *quorum.Error.
 func (s *Store) ConfirmExists(ctx context.Context, b Bucket) error {
 	n, err := s.readNameRecord(ctx, b.Name)
-	if err == nil && !n.isBucket(b.ID) {
+	if err == nil && !n.Incarnation.Live {
 		err = fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
 	}
 	return err

@@ -40,6 +40,7 @@ var errorKinds = []struct {
 	code   string
 	hint   string
 }{
+	{bucket.ErrRecreated, http.StatusServiceUnavailable, "unavailable", "try again"},
 	{bucket.ErrNoSuchBucket, http.StatusNotFound, "no_such_bucket", "see granary bucket list"},
 	{bucket.ErrBucketExists, http.StatusConflict, "bucket_exists", "choose another name"},
 	{bucket.ErrBucketOwned, http.StatusConflict, "bucket_exists", ""},

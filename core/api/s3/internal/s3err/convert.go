@@ -93,6 +93,7 @@ var errorKinds = []struct {
 	{kind: object.ErrUploadKey, code: "InvalidRequest", exposed: true},
 	{kind: object.ErrBadKey, code: "InvalidURI", exposed: true},
 	{kind: object.ErrBadToken, code: "InvalidArgument", exposed: true},
+	{kind: bucket.ErrRecreated, code: "ServiceUnavailable"},
 	{kind: bucket.ErrNoSuchBucket, code: "NoSuchBucket"},
 	{kind: bucket.ErrBucketExists, code: "BucketAlreadyExists"},
 	{kind: bucket.ErrBucketOwned, code: "BucketAlreadyOwnedByYou"},
