@@ -23,8 +23,9 @@ var (
 	// rankedKinds orders the warnings of one severity. Any other kind, such as a risky setting, follows these.
 	rankedKinds = slices.Concat([]string{"node-offline", "disk-read-errors"}, criticalKinds, []string{"request-delayed",
 		"date-unconfirmed", "transfers-failing", "anti-entropy-failing", "partitions-at-risk", "rows-unreadable",
-		"disk-corruption", "metadata-corruption", "node-nearly-full", "disk-nearly-full", "backup-bucket-shrunk",
-		"backup-damaged", "backup-failed", "backup-job-failed", "backup-overdue", "backup-missing"})
+		"disk-corruption", "metadata-corruption", "gateway-offline", "node-nearly-full", "disk-nearly-full",
+		"backup-bucket-shrunk", "backup-damaged", "backup-failed", "backup-job-failed", "backup-overdue",
+		"backup-missing"})
 
 	severities = []string{health.SeverityCritical, health.SeverityWarning, health.SeverityNote}
 )

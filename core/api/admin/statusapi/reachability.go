@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/layout"
 	"granary/core/layout/outage"
 	"granary/core/rt"
 	"granary/core/service/health"
@@ -44,6 +45,35 @@ func offlineReason(n membership.NodeStatus) string {
 		return fmt.Sprintf("The last connection error was %q.", text)
 	}
 	return "This node has no connection to it."
+}
+
+// offlineGatewayWarnings returns a warning for each offline member that has a role but no partitions. It has a kind of
+// its own, because unlike node-offline it is never the cause of missing replicas. Staged roles count, since a gateway
+// serves clients as soon as it has joined.
+func offlineGatewayWarnings(c membership.Status) (list health.Warnings) {
+	for _, n := range c.Nodes {
+		if n.Connected || n.Partitions > 0 || n.Lost || n.Removed {
+			continue
+		}
+		isOwnRole := func(r layout.Role) bool { return r.Node == n.ID }
+		if !slices.ContainsFunc(c.Roles, isOwnRole) && !slices.ContainsFunc(c.Layout.Roles, isOwnRole) {
+			continue
+		}
+		noun := "gateway"
+		if n.Capacity > 0 {
+			noun = "node"
+		}
+		list.Add(health.Warning{
+			Kind:    "gateway-offline",
+			Subject: n.ID.String(),
+			Title:   fmt.Sprintf("%s %s (zone %s) is offline", noun, members.DisplayName(n), n.Zone),
+			Cause: offlineReason(n) + " It has no partitions, but its clients are not served, and rolling restarts " +
+				"and upgrades wait for it.",
+			Remedy: fmt.Sprintf("Bring it back online.\nIf it is no longer needed, run `granary layout remove %[1]s`, "+
+				"`granary layout apply` and, once that has finished, `granary node remove %[1]s`.", n.ID.Short()),
+		})
+	}
+	return list
 }
 
 // connectionWarnings returns warnings about relays that are single points of failure, and about pairs of

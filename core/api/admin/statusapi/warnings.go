@@ -178,7 +178,8 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 		}
 	}
 	if !starting {
-		list = slices.Concat(list, connectionWarnings(f, c), failingLinkWarnings(c), underReplicationWarnings(c))
+		list = slices.Concat(list, connectionWarnings(f, c), failingLinkWarnings(c), underReplicationWarnings(c),
+			offlineGatewayWarnings(c))
 		if c.Undecided != "" {
 			list.Add(health.Warning{
 				Kind:   "no-quorum",
