@@ -21,12 +21,19 @@ import (
 func (n *Node) createAdminComponents(c Config) {
 	env := n.Env()
 	n.createAlertWorker(c)
+	isServing := func() bool {
+		isStopping := c.IsStopping != nil && c.IsStopping()
+		return !isStopping && n.checkOwnReadiness() == nil
+	}
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks, Repair: n.repair,
 		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured, Jobs: n.jobs,
-		ListCatchingUp:    n.tables.Repairer.NodesCatchingUp,
-		SyncFailure:       n.tables.Repairer.SyncFailure,
-		ListDataFaults:    func() (health.DataFaults, error) { return n.listDataFaults(c.MetadataFaults) },
-		CheckRepairLimits: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace)})
+		MeasureMetadataDisk: c.MeasureMetadataDisk,
+		MerkleView:          n.tables.Store.MerkleView,
+		IsServing:           isServing,
+		ListCatchingUp:      n.tables.Repairer.NodesCatchingUp,
+		SyncFailure:         n.tables.Repairer.SyncFailure,
+		ListDataFaults:      func() (health.DataFaults, error) { return n.listDataFaults(c.MetadataFaults) },
+		CheckRepairLimits:   n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace)})
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
 		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
 		Inspector: n.inspector, Jobs: n.jobs, OnSuspectedLoss: n.reportSuspectedLoss})

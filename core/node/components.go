@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -19,6 +20,7 @@ import (
 	"granary/core/internal/store/object/expiry"
 	"granary/core/internal/store/object/inspect"
 	"granary/core/internal/store/object/reclaim"
+	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/lib/passkey"
 	"granary/core/mail"
@@ -210,6 +212,19 @@ func (n *Node) listBucketIDs(ctx context.Context) (ids []bucket.BucketID, err er
 		ids = append(ids, b.ID)
 	}
 	return ids, err
+}
+
+// checkDataFits implements membership.Config.CheckDataFits.
+func (n *Node) checkDataFits(ctx context.Context, next *layout.Version) error {
+	stored, err := n.storedBytes()
+	if err != nil {
+		return err
+	}
+	if stored > next.UsableCapacity() {
+		return fmt.Errorf("%d bytes are stored, but the usable capacity with three replicas is %d",
+			stored, next.UsableCapacity())
+	}
+	return n.health.CheckRowsFit(ctx, next)
 }
 
 // storedBytes returns the total size of the objects and multipart uploads that this node holds.

@@ -19,6 +19,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/alert"
+	"granary/core/service/health"
 	"granary/core/store/block"
 	"granary/core/store/block/transfer"
 	"granary/core/store/table"
@@ -46,6 +47,8 @@ type Config struct {
 	CheckFreeSpace func() error   // fails if the metadata disk is full; may be nil
 	// CheckRepairSpace is like CheckFreeSpace for rows of other replicas, which may use a part of the reserve.
 	CheckRepairSpace func() error
+	// MeasureMetadataDisk, if not nil, measures the space that those two checks go by; see health.Config.
+	MeasureMetadataDisk func(context.Context) health.MetadataDisk
 	// IsCongested, if not nil, reports whether the metadata disk cannot keep up with the writes. It must not block.
 	IsCongested func() bool
 	// LastKVProgress, if not nil, returns when the metadata disk last completed an operation that a commit was waiting
@@ -100,6 +103,8 @@ type Config struct {
 	// store has a new identity and the node no longer serves requests. The caller must stop the node and open
 	// it again. If nil, the node stays in that state.
 	OnRollback func(error)
+	// IsStopping, if not nil, reports whether the process has stopped accepting requests. It must not block.
+	IsStopping func() bool
 	// Restart restarts the node's process; see restart.Config.
 	Restart func()
 	// CheckRestart fails if the node would not start again after Restart; see restart.Config.Check.

@@ -167,7 +167,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		Group: n.group, Identity: c.Identity,
 		Self:    membership.MemberInfo{Addr: addr, Name: c.Name, Encrypted: c.Encrypted},
 		StoreID: n.storeID.ID, Incarnation: n.currentIncarnation, BaseSeq: n.storeID.Base, UncountedStore: c.KV,
-		OnRollback: n.handleRollback, Program: c.Program, StoredBytes: n.storedBytes, RecordLevel: n.raiseStoreLevel})
+		OnRollback: n.handleRollback, Program: c.Program, RecordLevel: n.raiseStoreLevel,
+		CheckDataFits: n.checkDataFits})
 	if err != nil {
 		return nil, err
 	}
@@ -240,10 +241,20 @@ func (n *Node) ReadyForClients() error {
 	return n.cluster.CheckRestored()
 }
 
-// CheckServing returns nil if the node is ready, has synchronized its buckets and access keys with a quorum of the
-// storage nodes within the last few seconds, has passed its rollback check, and needs no disk that hangs. Otherwise it
-// returns an error with the reason.
+// CheckServing returns nil if a load balancer should send requests to this node, and otherwise an error with the
+// reason. Apart from the node's own state, that can be health.ErrPeerHasMoreQuorums.
 func (n *Node) CheckServing() error {
+	if err := n.checkOwnReadiness(); err != nil {
+		return err
+	}
+
+	// The lease implies a quorum for the data only if every storage node has every partition.
+	return n.health.CheckQuorums()
+}
+
+// checkOwnReadiness returns nil if the node is ready, has synchronized its buckets and access keys with a quorum of the
+// storage nodes within the last few seconds, has passed its rollback check, and needs no disk that hangs.
+func (n *Node) checkOwnReadiness() error {
 	if err := n.checkDisksRespond(); err != nil {
 		return err
 	}

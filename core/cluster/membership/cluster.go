@@ -64,9 +64,9 @@ type Config struct {
 	// RecordLevel, if not nil, durably locks out the programs that do not support a level. It is called before the
 	// node stores or sends anything of that level. Calls are not concurrent, and may be repeated.
 	RecordLevel func(FeatureLevel) error
-	// StoredBytes returns the total size of the objects on this node. If it is nil, the node is assumed to
-	// hold none.
-	StoredBytes func() (uint64, error)
+	// CheckDataFits returns an error if the layout to which a single node would grow automatically has no room for its
+	// data. If it is nil, the node is assumed to be empty.
+	CheckDataFits func(context.Context, *layout.Version) error
 	// StoreID identifies Store. A node whose store is replaced must use a new ID.
 	StoreID []byte
 	// Incarnation returns the store's durable identity, start count and commit count. If it is nil, the node
@@ -93,7 +93,7 @@ type Cluster struct {
 	self        MemberInfo
 	storeID     []byte
 	program     BuildInfo
-	storedBytes func() (uint64, error)
+	checkGrowth func(context.Context, *layout.Version) error
 	endpoint    *rpc.Endpoint
 	transport   rpc.Transport // see WrapTransport
 	agreement   Consensus
@@ -148,7 +148,7 @@ type Cluster struct {
 // Errors: store errors; codec.ErrCorrupt if the document is damaged; ErrOldVersion.
 func Open(c Config) (*Cluster, error) {
 	cl := &Cluster{env: c.Env, store: c.Store, clock: c.Clock, group: c.Group, identity: c.Identity,
-		self: c.Self, storeID: c.StoreID, program: c.Program, storedBytes: c.StoredBytes,
+		self: c.Self, storeID: c.StoreID, program: c.Program, checkGrowth: c.CheckDataFits,
 		versions: map[rt.NodeID]string{}, recordLevel: c.RecordLevel,
 		joinMu: rt.NewMutex(c.Env), applyMu: rt.NewMutex(c.Env), writeMu: rt.NewMutex(c.Env),
 		broadcasts: rt.NewSemaphore(c.Env, broadcastsMax), gossipWaker: c.Env.NewWaiter(),

@@ -65,14 +65,9 @@ func (c *Cluster) maybeGrowToThreeReplicas(doc document) {
 
 // applyIfDataFits applies a version with more replicas, provided that it has capacity for the stored data.
 func (c *Cluster) applyIfDataFits(ctx context.Context, v *layout.Version) error {
-	if c.storedBytes != nil {
-		stored, err := c.storedBytes()
-		if err != nil {
-			return err
-		}
-		if stored > v.UsableCapacity() {
-			return fmt.Errorf("%w: %d bytes are stored, but the usable capacity with three replicas is %d",
-				ErrUnsuitable, stored, v.UsableCapacity())
+	if c.checkGrowth != nil {
+		if err := c.checkGrowth(ctx, v); err != nil {
+			return fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
 	}
 

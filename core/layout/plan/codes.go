@@ -196,7 +196,7 @@ func (rb *reportBuilder) warnCodeChange() {
 
 	var tight []string
 	for _, c := range rb.nodeTable.members {
-		staying := c.bytesAfter - c.bytesIncoming
+		staying := (c.bytesAfter - c.rowsAfter) - (c.bytesIncoming - c.rowsIncoming) // rows are never coded
 		growth := layout.SaturatingMul(staying, uint64(prev.Params.Data-1))
 		if used := c.bytesBefore + c.bytesIncoming; growth > c.newRole.Capacity-min(used, c.newRole.Capacity) {
 			tight = append(tight, rb.in.nodeName(c.id))

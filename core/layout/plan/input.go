@@ -18,8 +18,17 @@ type ReportInput struct {
 	Next *layout.Version
 	// Names gives the display names of nodes. A node without a name is shown by its abbreviated ID.
 	Names map[rt.NodeID]string
-	// PartitionBytes is the measured size of one replica of each partition of Previous, or empty if unknown.
+	// PartitionBytes is the measured size of one replica of each partition of Previous, or empty if unknown. It does
+	// not include RowBytes.
 	PartitionBytes []uint64
+	// RowBytes is the size of one replica of the metadata and small objects in each partition, or empty if unknown. It
+	// goes by the partitions of the new layout, because splitting a partition does not split a bucket. It requires
+	// PartitionBytes.
+	RowBytes []uint64
+	// MetadataRoom is the space for further rows on each node. Nodes whose space is unknown are not listed.
+	MetadataRoom map[rt.NodeID]MetadataRoom
+	// Unmeasured lists the nodes that are online, but have contributed neither to RowBytes nor to MetadataRoom.
+	Unmeasured []rt.NodeID
 	// Bandwidth is the measured send and receive rate of each node, in bytes per second.
 	Bandwidth map[rt.NodeID]uint64
 	// AnyBandwidth applies to nodes missing from Bandwidth. Zero means unknown. The migration time is not

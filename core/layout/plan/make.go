@@ -56,6 +56,9 @@ func BuildReport(in ReportInput) (*Report, error) {
 		return m.Report, nil
 	}
 
+	if rows := len(in.RowBytes); rows > 0 && (measured == 0 || rows != next.Params.Partitions) {
+		return nil, fmt.Errorf("plan: row sizes of %d partitions do not match the other input", rows)
+	}
 	m.Next, m.Number = next, next.Number
 	m.nodeTable.loadRows(&m.in, next)
 	if m.bound, err = layout.NewCapacityBound(in.Roles, in.Params); err != nil {
@@ -109,7 +112,7 @@ func (rb *reportBuilder) fillSettings() {
 		rb.Settings.PartitionsBefore = prev.Params.Partitions
 		rb.Usable.Before, rb.Usable.CodedBefore = prev.UsableCapacity(), prev.CodedCapacity()
 	}
-	for _, bytes := range rb.in.PartitionBytes {
+	for _, bytes := range slices.Concat(rb.in.PartitionBytes, rb.in.RowBytes) {
 		rb.Usable.Stored += bytes
 	}
 }

@@ -23,7 +23,11 @@ func (rb *reportBuilder) fillMigration() {
 	}
 
 	g.Measured = len(rb.in.PartitionBytes) > 0
-	for _, bytes := range rb.in.PartitionBytes {
+	sizes := slices.Clone(rb.in.PartitionBytes)
+	for p, bytes := range rb.in.RowBytes {
+		sizes[p*len(sizes)/len(rb.in.RowBytes)] += bytes
+	}
+	for _, bytes := range sizes {
 		g.PartitionMax = max(g.PartitionMax, bytes)
 	}
 

@@ -18,6 +18,8 @@ type nodeChange struct {
 	bytesBefore      uint64 // size of its partitions before the change
 	bytesAfter       uint64 // size of its partitions after the change
 	bytesIncoming    uint64 // size of the partitions it gains
+	rowsAfter        uint64 // the part of bytesAfter that is metadata and small objects
+	rowsIncoming     uint64 // the same part of bytesIncoming
 }
 
 // effectiveRole returns the node's new role, or its old role if it is being removed.
@@ -98,6 +100,7 @@ func (t *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 		for _, n := range after {
 			t.members[n].newLoad++
 			t.members[n].bytesAfter += bytes
+			t.members[n].rowsAfter += in.rowBytes(p)
 		}
 
 		if prev == nil {
@@ -109,6 +112,7 @@ func (t *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 		for _, n := range after {
 			if !slices.Contains(before, n) {
 				t.members[n].bytesIncoming += bytes
+				t.members[n].rowsIncoming += in.rowBytes(p)
 			}
 		}
 
@@ -132,9 +136,9 @@ func (in *ReportInput) partitionBytes(p layout.Partition, partitions int) uint64
 	from, to := in.Previous.PartitionOf(first), in.Previous.PartitionOf(last)
 	if from == to {
 		parts := max(1, partitions/len(in.PartitionBytes))
-		return in.PartitionBytes[from] / uint64(parts)
+		return in.PartitionBytes[from]/uint64(parts) + in.rowBytes(p)
 	}
-	sum := uint64(0)
+	sum := in.rowBytes(p)
 	for _, bytes := range in.PartitionBytes[from : to+1] {
 		sum += bytes
 	}

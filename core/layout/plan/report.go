@@ -77,7 +77,8 @@ const (
 	TooLittleCapacity NoticeCode = "too_little_capacity"
 	// InvalidParameter means that a role or parameter is out of range.
 	InvalidParameter NoticeCode = "invalid_parameter"
-	// InsufficientSpace means that the data currently in a node's partitions would exceed its capacity.
+	// InsufficientSpace means that the data currently in a node's partitions would exceed its capacity, or that
+	// the migration could not finish because nodes lack the room for metadata.
 	InsufficientSpace NoticeCode = "insufficient_space"
 )
 
@@ -112,6 +113,11 @@ const (
 	// LowMigrationSpace means that a node lacks the space to hold its old and new partitions at the same time. It
 	// requires confirmation.
 	LowMigrationSpace NoticeCode = "low_migration_space"
+	// LowMetadataSpace means that a node lacks the room for the metadata and small objects that it gains. It requires
+	// confirmation.
+	LowMetadataSpace NoticeCode = "low_metadata_space"
+	// MetadataUnmeasured means that a node whose partitions change has not reported its metadata.
+	MetadataUnmeasured NoticeCode = "metadata_unmeasured"
 	// TargetOffline means that an offline node is assigned new partitions. It requires confirmation.
 	TargetOffline NoticeCode = "target_offline"
 	// SourcesOffline means that every node holding a partition that must be copied is offline. It requires

@@ -102,6 +102,8 @@ func (rb *reportBuilder) fillWarnings() {
 	rb.warnUnusedCapacity()
 	rb.warnCoarsePartitions()
 	rb.warnFreeSpace()
+	rb.checkMetadataRoom()
+	rb.warnUnmeasuredMetadata()
 	rb.warnOfflineNodes()
 }
 
@@ -203,7 +205,10 @@ func (rb *reportBuilder) warnFreeSpace() {
 		}
 	}
 
-	if g := rb.Migration; g.PartitionMax > unevenThreshold*g.PartitionMean {
+	// In an almost empty cluster, the partition of any bucket is far above the mean.
+	g := rb.Migration
+	isSignificant := g.PartitionMax > rb.Next.Size/unevenThreshold
+	if isSignificant && g.PartitionMax > unevenThreshold*g.PartitionMean {
 		rb.addWarning(UnevenPartitions, "", "the largest partition holds %s, the mean is %s: nodes fill unevenly",
 			formatBytes(g.PartitionMax), formatBytes(g.PartitionMean))
 	}

@@ -1,5 +1,5 @@
 // Package health monitors the free space of nodes and the redundancy of partitions, and enforces each node's
-// capacity.
+// capacity. It also compares the quorums that nodes reach, for their readiness. DESIGN.md has the arguments.
 //
 // Each node measures its own usage. Other nodes request its report only when an operator, the metrics or the
 // alerts need it, so an idle cluster without alerts sends no monitoring traffic.
@@ -26,6 +26,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 )
 
@@ -42,7 +43,7 @@ const (
 	reportTasks   = 128
 )
 
-// Config holds the dependencies of a Monitor. All fields are required.
+// Config holds the dependencies of a Monitor. All fields except MeasureMetadataDisk are required.
 type Config struct {
 	Env      rt.Env
 	KV       kv.Store
@@ -54,12 +55,18 @@ type Config struct {
 	Endpoint *rpc.Endpoint
 	// CheckRepairLimits fails if the capacity or the disk has no room for the rows of other replicas.
 	CheckRepairLimits func() error
+	// MeasureMetadataDisk returns the zero value if it fails, or if the context ends first.
+	MeasureMetadataDisk func(context.Context) MetadataDisk
+	// MerkleView is replica.Store.MerkleView.
+	MerkleView func(kv.Reader) merkle.View
 	// ListDataFaults supplies that part of this node's report.
 	ListDataFaults func() (DataFaults, error)
 	// ListCatchingUp returns the nodes that anti-entropy has yet to bring up to date after an outage.
 	ListCatchingUp func() []rt.NodeID
 	// SyncFailure returns an error if anti-entropy with a connected peer keeps failing. It must not block.
 	SyncFailure func(peer rt.NodeID) error
+	// IsServing reports whether the node is ready for clients, apart from CheckQuorums. It must not block.
+	IsServing func() bool
 	// OnMeasure is called after each periodic measurement, and must not block.
 	OnMeasure func()
 }
@@ -82,6 +89,9 @@ type Monitor struct {
 	transfersMu rt.Locker
 	transfers   map[rt.NodeID]transferState // only the peers that have been tested
 
+	comparisonMu rt.Locker
+	comparison   quorumComparison
+
 	scarceMu rt.Locker
 	scarce   map[rt.NodeID]int64 // free bytes of the nodes that have less than ampleSpace
 
@@ -96,11 +106,20 @@ var methodReport = rpc.NewMethod[struct{}, nodeReport]("health.report", rpc.Meta
 
 // New returns a node's Monitor and registers its RPC handler with the endpoint.
 func New(c Config) *Monitor {
-	m := &Monitor{Config: c, surveyMu: rt.NewMutex(c.Env), scarceMu: c.Env.NewLock(),
-		scarce: map[rt.NodeID]int64{}, transfersMu: c.Env.NewLock(), transfers: map[rt.NodeID]transferState{}}
+	m := &Monitor{
+		Config:       c,
+		surveyMu:     rt.NewMutex(c.Env),
+		scarceMu:     c.Env.NewLock(),
+		scarce:       map[rt.NodeID]int64{},
+		transfersMu:  c.Env.NewLock(),
+		transfers:    map[rt.NodeID]transferState{},
+		comparisonMu: c.Env.NewLock(),
+	}
 	m.contacts.Store(&map[rt.NodeID]time.Time{})
 	rpc.Handle(c.Endpoint, methodReport, m.handleReport)
+	rpc.Handle(c.Endpoint, methodRowSizes, m.handleRowSizes)
 	rpc.HandleBody(c.Endpoint, methodTestTransfer, handleTestTransfer)
+	rpc.Handle(c.Endpoint, methodQuorums, m.handleQuorums)
 	return m
 }
 
@@ -138,7 +157,8 @@ func (m *Monitor) isMigrating() bool {
 
 // runCapacityUpdater keeps the enforced capacity in step with the layout. No limit applies during a migration,
 // because the node then holds both its old and new partitions, and no new layout could raise the capacity
-// until the migration ends. The same task logs the peers that go offline or return, and starts transfer tests in g.
+// until the migration ends. The same task logs the peers that go offline or return, and starts transfer tests and
+// quorum queries in g.
 func (m *Monitor) runCapacityUpdater(ctx context.Context, g *rt.Group) error {
 	limiter := capacityLimiter{m: m}
 	var peers map[rt.NodeID]peerState
@@ -150,6 +170,7 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context, g *rt.Group) error {
 		m.measureFreeSpace(ctx)
 		peers = m.logPeerChanges(peers)
 		m.startTransferTests(g)
+		m.startQuorumQueries(g)
 		m.OnMeasure()
 		m.recordContacts(layouts.Layout)
 		if m.Env.Sleep(ctx, rt.UntilTick(m.Env, measureInterval)) != nil {
@@ -200,15 +221,26 @@ func (m *Monitor) LocalSpace(ctx context.Context) SpaceUsage {
 func (m *Monitor) localReport(ctx context.Context) nodeReport {
 	disk, err := m.Disk.Usage(ctx) // the node's status reports this error separately
 	index := m.Blocks.Local.Index
-	return nodeReport{Blocks: index.UsedBytes(), Saved: index.SavedBytes(), Metadata: m.metadata.Load(),
-		DiskFree: disk.Free, DiskTotal: disk.Total, Growth: m.growth.Load(), Counted: m.counted.Load() && err == nil}
+	return nodeReport{
+		Blocks:       index.UsedBytes(),
+		Saved:        index.SavedBytes(),
+		Metadata:     m.metadata.Load(),
+		DiskFree:     disk.Free,
+		DiskTotal:    disk.Total,
+		Growth:       m.growth.Load(),
+		Counted:      m.counted.Load() && err == nil,
+		MetadataDisk: m.measureMetadataDisk(ctx),
+	}
 }
 
 // featureAssertionReports lets a node report its failed assertions to other nodes.
 const featureAssertionReports membership.Feature = 4
 
-func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
+func (m *Monitor) handleReport(ctx context.Context, from rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
 	r := m.localReport(ctx)
+	if !m.mayReportMetadataTo(from) {
+		r.MetadataDisk = MetadataDisk{}
+	}
 	r.HasContentRows = r.Blocks == 0 && m.hasContentRows()
 	r.Panics = m.Env.PanicCount()
 	if m.Cluster.RequireFeature(featureAssertionReports) == nil {

@@ -49,21 +49,28 @@ type ClusterSpace struct {
 type SpaceUsage struct {
 	Capacity int64 `json:"capacity_bytes"`
 	Used     int64 `json:"used_bytes"` // blocks and metadata
-	// Free is the remaining capacity, or the free disk space if that is less.
+	// Free is the remaining capacity, or the free disk space if that is less. If the metadata disk is filling up
+	// first, it is the amount that fits until then, given the present share of metadata.
 	Free int64 `json:"free_bytes"`
 	// Other is the part of the capacity taken by unrelated files and by the disks' reserve.
-	Other   int64 `json:"other_bytes,omitempty"`
-	Percent int   `json:"percent"` // Used + Other as a percentage of Used + Other + Free
+	Other int64 `json:"other_bytes,omitempty"`
+	// Percent is Used + Other as a percentage of Used + Other + Free. For a node with a MetadataDisk, it is the
+	// higher of that disk's percentage and the one that the node would have without it.
+	Percent int `json:"percent"`
 	// DaysLeft is the number of days until the space is full at last week's growth rate, rounded up. It is 0
 	// if the space is already full, is not growing, or has too little history.
 	DaysLeft int `json:"days_left,omitempty"`
 	// Unknown is set if a node did not report its usage. Only Capacity is then valid.
 	Unknown bool `json:"unknown,omitempty"`
+	// MetadataDisk is present for a node that keeps some or all of its blocks on other disks than its metadata.
+	MetadataDisk *MetadataSpace `json:"metadata_disk,omitempty"`
 
 	// These are set only for nodes, and determine the advice.
 	Metadata     int64 `json:"-"` // the part of Used that rows take
 	DiskFree     int64 `json:"-"` // free space for blocks, regardless of the capacity
 	Unreferenced int64 `json:"-"` // number of blocks that await their removal
+	// IsLimitedByMetadata is set if MetadataDisk is nearly full, or will be full before the space for blocks is.
+	IsLimitedByMetadata bool `json:"-"`
 
 	growth int64 // bytes per day
 }
@@ -99,6 +106,8 @@ type nodeReport struct {
 	HasContentRows bool `cbor:"70,keyasint,omitempty"`
 	// DiskTotal is the total size of the disks in bytes.
 	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
+	// MetadataDisk is zero if it could not be measured, and before featureMetadataReports.
+	MetadataDisk MetadataDisk `cbor:"9,keyasint,omitzero"`
 	// Paths lists the members to which the node has no direct connection.
 	Paths []peerPath `cbor:"20,keyasint,omitempty"`
 	// PeerFailures lists the members to which the node's transfers or anti-entropy keep failing.
@@ -145,9 +154,18 @@ func (r nodeReport) spaceUsage(capacity int64) SpaceUsage {
 	used := r.Blocks + r.Metadata
 	free := max(0, min(capacity-used, r.DiskFree))
 	other := max(0, min(capacity, r.DiskTotal)-used-free)
-	return SpaceUsage{Capacity: capacity, Used: used, Free: free, Other: other, Metadata: r.Metadata,
-		DiskFree: r.DiskFree, Unreferenced: r.Unreferenced, growth: r.Growth,
-		Unknown: !r.Counted}.withPercentAndForecast()
+	usage := SpaceUsage{
+		Capacity:     capacity,
+		Used:         used,
+		Free:         free,
+		Other:        other,
+		Unknown:      !r.Counted,
+		Metadata:     r.Metadata,
+		DiskFree:     r.DiskFree,
+		Unreferenced: r.Unreferenced,
+		growth:       r.Growth,
+	}
+	return usage.withPercentAndForecast().withMetadataDisk(r.MetadataDisk)
 }
 
 func (u SpaceUsage) plus(o SpaceUsage) SpaceUsage {
@@ -161,6 +179,11 @@ func (u SpaceUsage) withPercentAndForecast() SpaceUsage {
 		return SpaceUsage{Capacity: u.Capacity, Unknown: true}
 	}
 	u.Percent = int(mulDiv(u.Used+u.Other, 100, max(1, u.Used+u.Other+u.Free)))
+	return u.withForecast()
+}
+
+// withForecast returns u with DaysLeft computed from Free and the growth.
+func (u SpaceUsage) withForecast() SpaceUsage {
 	if u.growth > 0 && u.Free/u.growth < forecastDaysMax {
 		u.DaysLeft = int((u.Free + u.growth - 1) / u.growth)
 	}
@@ -248,7 +271,11 @@ func (s ClusterSurvey) freeAfterMigration(n membership.NodeStatus, now SpaceUsag
 	case now.Unknown:
 		return max(0, now.Capacity-share), true
 	case !s.isFullySynced(n):
-		return max(0, min(now.Capacity, now.Used+r.DiskFree)-r.Metadata-share), true
+		free = max(0, min(now.Capacity, now.Used+r.DiskFree)-r.Metadata-share)
+		if now.IsLimitedByMetadata {
+			free = min(free, now.Free)
+		}
+		return free, true
 	}
 	return now.Free, false
 }

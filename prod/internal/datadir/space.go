@@ -45,20 +45,48 @@ func (st *Storage) watchPressureLoop(ctx context.Context) error {
 	return nil
 }
 
-// updatePressure sets the pressure of the block disks on the file system of the data directory. Otherwise
-// they could fill it, and small objects would be refused, while other disks have room.
-func (st *Storage) updatePressure(ctx context.Context) {
-	quota := st.ballast.Quota
-	var shared, others []local.MemberDisk
+// listBlockDisks returns the block disks on the file system of the data directory, and the others that accept blocks.
+func (st *Storage) listBlockDisks() (shared, others []local.MemberDisk) {
 	for _, m := range st.disk.MemberDisks() {
 		switch {
 		case !m.IsOnline():
-		case fileDisk(m).Quota() == quota:
+		case fileDisk(m).Quota() == st.ballast.Quota:
 			shared = append(shared, m)
 		case m.Weight > 0 && m.IsWritable():
 			others = append(others, m)
 		}
 	}
+	return shared, others
+}
+
+// measureMetadataDisk measures the room for metadata. That includes the space of expendable snapshots, and of the
+// blocks that updatePressure would move to other disks.
+func (st *Storage) measureMetadataDisk() health.MetadataDisk {
+	shared, others := st.listBlockDisks()
+	disk := st.space.MeasureDisk(func(space diskfs.Space) int64 {
+		snapshots := st.snapshots.expendableBytes()
+		if len(shared) == 0 || st.hold.isActive() {
+			return snapshots
+		}
+		var freeElsewhere int64
+		for _, m := range others {
+			usage, _ := m.Disk.Usage(st.env.Background()) // zero after an error
+			freeElsewhere += usage.Free
+		}
+
+		// Blocks are not counted by disk, so the files of other programs can be mistaken for them.
+		unexplained := space.Total - space.Free - st.kv.Stats().SizeBytes - snapshots
+		return snapshots + max(0, min(unexplained, st.node.Blocks().Local.Index.UsedBytes(), freeElsewhere))
+	})
+	disk.HoldsAllBlocks = len(shared) > 0 && len(others) == 0
+	return disk
+}
+
+// updatePressure sets the pressure of the block disks on the file system of the data directory. Otherwise
+// they could fill it, and small objects would be refused, while other disks have room.
+func (st *Storage) updatePressure(ctx context.Context) {
+	quota := st.ballast.Quota
+	shared, others := st.listBlockDisks()
 	space, err := quota.MeasureSpace(st.dir.path, int64(st.opts.Config.Data.Reserve))
 	if err != nil {
 		return

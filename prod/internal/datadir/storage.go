@@ -170,6 +170,8 @@ func (st *Storage) FillNodeConfig(c *node.Config) {
 	c.KV, c.IsCongested, c.LastKVProgress = st.kv, st.kv.IsCongested, st.kv.LastProgress
 	c.Disk, c.Spool = st.disk, st.disk.Spool
 	c.CheckFreeSpace, c.CheckRepairSpace = st.space.Check, st.space.CheckRepair
+	metadataDisk := newSampler(st.env, st.measureMetadataDisk)
+	c.MeasureMetadataDisk = func(ctx context.Context) health.MetadataDisk { return sampleOf(ctx, metadataDisk) }
 	c.DataDirWatchdog = st.samplers.dataDirWatchdog
 	c.KeepUnreferenced = st.hold.isActive
 	c.MetadataFaults = st.metadataFaults.Load

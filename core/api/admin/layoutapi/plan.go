@@ -82,10 +82,41 @@ func plannerInput(self rt.NodeID, c membership.Status) plan.ReportInput {
 // rejects a layout that is too small to hold the data, and the sizes of the nodes' disks.
 func (h *Handler) plannerInputWithDataSize(r route.Request, c membership.Status) plan.ReportInput {
 	in := h.plannerInputWithDiskSizes(r, c)
-	if s, err := h.Health.Survey(r.Ctx); err == nil && c.Layout != nil && s.EstimatePartitionBytes() > 0 {
-		in.PartitionBytes = slices.Repeat([]uint64{uint64(s.EstimatePartitionBytes())}, c.Layout.Params.Partitions)
-	}
+	h.addDataSize(r, c, &in)
 	return in
+}
+
+// addDataSize adds the sizes of the blocks and the rows, and each node's room for rows, to the planner's input. It
+// leaves the sizes unknown if the cluster is empty.
+func (h *Handler) addDataSize(r route.Request, c membership.Status, in *plan.ReportInput) {
+	survey, err := h.Health.Survey(r.Ctx)
+	if err != nil || c.Layout == nil {
+		return
+	}
+	blockBytes := uint64(survey.EstimatePartitionBytes())
+	if blockBytes == 0 && !survey.HasContent() {
+		return
+	}
+	in.PartitionBytes = slices.Repeat([]uint64{blockBytes}, c.Layout.Params.Partitions)
+
+	rows := h.Health.SurveyRows(r.Ctx, in.Params.Partitions)
+	in.RowBytes = rows.Bytes
+	in.Unmeasured = rows.Unmeasured
+	in.MetadataRoom = map[rt.NodeID]plan.MetadataRoom{}
+	for _, n := range c.Nodes {
+		disk, isKnown := rows.Disks[n.ID]
+		if !isKnown {
+			continue
+		}
+		room := plan.MetadataRoom{
+			Free:    uint64(disk.Free),
+			Reserve: uint64(disk.RepairReserve),
+		}
+		if disk.HoldsAllBlocks { // a node that blocks have filled migrates as usual, with its rows in the reserve
+			room = plan.MetadataRoom{Free: room.Free + room.Reserve}
+		}
+		in.MetadataRoom[n.ID] = room
+	}
 }
 
 // uniqueNodeNames returns a unique display name for each named node. Duplicate names and the names of removed

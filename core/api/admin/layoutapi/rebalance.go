@@ -38,6 +38,8 @@ func (h *Handler) RebalanceLayout(r route.Request, in RebalanceRequest) (Rebalan
 
 	input := plannerInput(h.Env.Self(), c)
 	input.Next = next
+	input.Params = next.Params
+	h.addDataSize(r, c, &input)
 	report, err := makePlan(r, input)
 	if err != nil {
 		return RebalanceResult{}, err

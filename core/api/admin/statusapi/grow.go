@@ -39,7 +39,8 @@ func singleReplicaWarnings(c membership.Status) (list health.Warnings) {
 		w.Remedy = "Once one more node has joined, " + automatic
 	default:
 		w.Remedy = "Keep the new nodes connected. The cluster then switches to three replicas, if they have " +
-			"space for all data. To check that, run `granary layout simulate --replicas 3`."
+			"space for all data. To check that, run `granary layout params --replicas 3`, and then " +
+			"`granary layout plan`."
 	}
 
 	// Running a single node is a choice, not a fault. If it lacks a recent backup, another warning reports that.

@@ -52,20 +52,30 @@ func (n fullNode) buildWarning() health.Warning {
 	// The free space omits the disks that are out of service, so it says nothing about what the node can hold.
 	hasSpareCapacity := n.Used < n.Capacity/100*health.WarnPercent
 	lacksDisk := n.disks&membership.DisksFailed != 0 && n.Used+n.Free < n.Capacity
-	if lacksDisk && hasSpareCapacity && !n.hasFullMetadataDisk() {
+	if lacksDisk && hasSpareCapacity && !n.needsRoomForMetadata() {
 		w.Cause = missingDiskCause
 		w.Remedy = "First mount, repair or replace that disk. " + askNodeRemedy + n.caveats()
 		return w
 	}
 
 	w.Cause = "A node rejects uploads once it has filled its disks or reached its capacity in the layout."
+	if n.needsRoomForMetadata() {
+		w.Cause = "The disk of its data directory holds the metadata, objects of up to 32 KiB, K2V items and mail. " +
+			"Once it is full, the node rejects those, however much space it has for blocks."
+	}
 	w.Remedy = "Make room in one of these ways:\n- " + strings.Join(n.remedies(), "; or\n- ") + "." + n.caveats()
 	return w
 }
 
-// hasFullMetadataDisk reports whether the node refuses data although it has room for blocks.
+// hasFullMetadataDisk reports whether the node refuses data although it has room for blocks. Unlike a
+// measurement, this also covers a lack of inodes, and peers before feature level 6.
 func (n fullNode) hasFullMetadataDisk() bool {
 	return n.disks&membership.DisksFull != 0 && n.DiskFree > min(block.SizeMax, n.Used/10)
+}
+
+// needsRoomForMetadata reports whether more space for blocks would not relieve the node.
+func (n fullNode) needsRoomForMetadata() bool {
+	return n.IsLimitedByMetadata || n.hasFullMetadataDisk()
 }
 
 // anyLacksRows reports whether some replica cannot catch up on rows. That can hold up garbage collection in their
@@ -78,9 +88,13 @@ func (n fullNode) anyLacksRows() bool {
 
 func (n fullNode) describe() string {
 	text := fmt.Sprintf("node %s is %d %% full", n.Name, n.Percent)
-	switch {
-	case n.hasFullMetadataDisk():
+	if n.hasFullMetadataDisk() {
 		return text + ", and has no room for metadata"
+	}
+	if n.IsLimitedByMetadata && n.MetadataDisk.Percent == n.Percent {
+		text = "the metadata disk of " + text
+	}
+	switch {
 	case n.Free == 0 || n.disks.Full():
 		return text + " and accepts no more data"
 	case n.DaysLeft == 1:
@@ -94,22 +108,26 @@ func (n fullNode) describe() string {
 // remedies returns the alternative ways to make room.
 func (n fullNode) remedies() []string {
 	list := []string{"delete data"}
-	if n.anyLacksRows() || n.hasFullMetadataDisk() {
+	if n.anyLacksRows() || n.needsRoomForMetadata() {
 		list[0] += ", beginning with objects of up to 32 KiB, K2V items and mail, and run `granary gc --now --yes`"
 	}
 
-	if n.Unreferenced*block.SizeMax > n.Used/20 {
+	if n.Unreferenced*block.SizeMax > n.Used/20 && !n.IsLimitedByMetadata {
 		list[0] = fmt.Sprintf("it is about to free up to %s, so look again in ten minutes; if it is still full, %s",
 			phrase.Count(n.Unreferenced, "block"), list[0])
 	}
-	if n.Other > n.Used/4 { // this includes the reserve
+	hasOtherFiles := n.Other > n.Used/4 // this includes the reserve
+	if disk := n.MetadataDisk; n.IsLimitedByMetadata {
+		hasOtherFiles = disk.Total-disk.Free-disk.Used > disk.Used/4
+	}
+	if hasOtherFiles {
 		list = append(list, "remove the files of other programs from its disks, if there are any")
 	}
 
 	// A further disk takes only blocks.
 	isLimitedByDisks := n.DiskFree < n.Free+n.Capacity/10
 	switch {
-	case n.hasFullMetadataDisk():
+	case n.needsRoomForMetadata():
 		list = append(list, "stop it and move its data directory to a larger disk")
 	case isLimitedByDisks && n.Metadata > n.Used-n.Used/10:
 		list = append(list, "stop it, move its data directory and blocks to a larger disk, and assign it a higher "+
@@ -121,7 +139,7 @@ func (n fullNode) remedies() []string {
 	if n.cluster.Change != nil && n.anyLacksRows() { // the migration may be unable to end
 		return list
 	}
-	if !isLimitedByDisks && !n.hasFullMetadataDisk() {
+	if !isLimitedByDisks && !n.needsRoomForMetadata() {
 		list = append(list, fmt.Sprintf("raise its capacity with `granary layout assign %.8s --capacity SIZE` and "+
 			"`granary layout apply`", n.ID))
 	}
@@ -131,7 +149,7 @@ func (n fullNode) remedies() []string {
 // newNodeRemedy returns the way to make room with further machines.
 func (n fullNode) newNodeRemedy() string {
 	// The rows of a bucket stay together, so a further node may take none of them.
-	if n.Metadata > n.Used/2 || n.hasFullMetadataDisk() || n.disks&membership.NoRoomForRows != 0 {
+	if n.Metadata > n.Used/2 || n.needsRoomForMetadata() || n.disks&membership.NoRoomForRows != 0 {
 		return fmt.Sprintf("replace it with a larger node in zone %s (`granary node invite`), then run `granary "+
 			"layout remove %.8s` and `granary layout apply`", n.Zone, n.ID)
 	}

@@ -79,6 +79,7 @@ const usageBar = (name, f) =>
         "small",
         `${formatSize(f.used_bytes)} used, ${formatSize(f.free_bytes)} free`,
         f.other_bytes && `, ${formatSize(f.other_bytes)} of other files`,
+        f.metadata_disk && `, ${formatSize(f.metadata_disk.free_bytes)} free for metadata and small objects`,
         f.days_left && `, full in ${pluralize(f.days_left, "day")}`,
       ),
   );

@@ -87,6 +87,18 @@ func (v View) eachGroup(at rowkey.Range, f func(groupSpan, Digest) bool) {
 	})
 }
 
+// AscendGroups calls f for each group in order, with the common prefix of its row keys, which f may keep.
+//
+// Cost: one record for every group.
+func (v View) AscendGroups(f func(start []byte, d Digest)) {
+	v.eachGroup(rowkey.Range{Lo: []byte{rowkey.First}, Hi: []byte{rowkey.First + 1}}, func(g groupSpan, d Digest) bool {
+		if len(g.Lo) == rowkey.GroupLen { // Check reports a record with a damaged key
+			f(g.Lo, d)
+		}
+		return true
+	})
+}
+
 // sumWithinGroup returns the digest of the rows in [lo, hi) of the group that ends at end. It uses stored
 // digests of the given level and below.
 func (v View) sumWithinGroup(level int, lo, hi, end []byte) (all Digest) {

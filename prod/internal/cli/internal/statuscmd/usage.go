@@ -3,6 +3,7 @@ package statuscmd
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
@@ -30,6 +31,7 @@ func (u Usage) Run(a *app.App) error {
 			}
 		}
 		t.Flush("")
+		printMetadataDisks(a, f.Nodes)
 		u.printUsageTable(a, "BUCKET", f.Buckets)
 		u.printUsageTable(a, "OWNER", f.Keys)
 		PrintWarnings(a, f.Warnings)
@@ -75,6 +77,21 @@ func addUsageRow(t *app.Table, zone, node string, f health.SpaceUsage) {
 	}
 	t.AddRow(zone, node, display.Size(f.Capacity), display.Size(f.Used), display.Size(f.Other), display.Size(f.Free),
 		fmt.Sprintf("%d %%", f.Percent), days)
+}
+
+// printMetadataDisks prints a table of the nodes that have a separate metadata disk, if there are any.
+func printMetadataDisks(a *app.App, nodes []health.NodeSpace) {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n health.NodeSpace) bool { return n.MetadataDisk == nil })
+	if len(nodes) == 0 {
+		return
+	}
+	t := a.NewTable("\nMETADATA DISK", "SIZE", "USED", "FREE", "FULL")
+	for _, n := range nodes {
+		d := n.MetadataDisk
+		t.AddRow(n.Name, display.Size(d.Total), display.Size(d.Used), display.Size(d.Free),
+			fmt.Sprintf("%d %%", d.Percent))
+	}
+	t.Flush("")
 }
 
 // printUsageTable prints the space usage of buckets or access keys. Without --all it prints only the largest.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"granary/core/service/health"
 	"granary/core/store/table/replica"
 	"granary/prod/internal/diskfs"
 )
@@ -79,6 +80,24 @@ func (c *MetadataChecker) CheckRepair() error {
 func (c *MetadataChecker) hasHalfOfReserve() bool {
 	space, err := c.Quota.MeasureSpace(c.Path, c.Reserve)
 	return err == nil && replica.HasRoomForRepair(space.Free, space.Reserve) && diskfs.CheckInodes(c.Path, -1) == nil
+}
+
+// MeasureDisk returns how far the metadata is from failing Check and CheckRepair, or the zero value if that is unknown.
+// reclaimable returns the bytes that the node would free on the file system before then.
+func (c *MetadataChecker) MeasureDisk(reclaimable func(diskfs.Space) int64) health.MetadataDisk {
+	space, err := c.Quota.MeasureSpace(c.Path, c.Reserve)
+	if err != nil {
+		return health.MetadataDisk{}
+	}
+	disk := health.MetadataDisk{
+		Total: space.Total,
+		Free:  max(0, space.Spare()) + reclaimable(space),
+	}
+	if replica.HasRoomForRepair(space.Free, space.Reserve) {
+		disk.Free += max(0, c.FreePageBytes()-deletionReserve)
+		disk.RepairReserve = max(0, min(space.Free, space.Reserve)-space.Reserve/2)
+	}
+	return disk
 }
 
 // MeasureFreeSpace implements bolt.Options.FreeSpace. Compaction may borrow three quarters of the reserve, so that
