@@ -139,6 +139,11 @@ func maxReplicasPerZone(v *layout.Version) (most int) {
 	return most
 }
 
+// keepsDataWithoutAnyZone reports whether every block still has a copy, or enough fragments, after the loss of a zone.
+func keepsDataWithoutAnyZone(v *layout.Version) bool {
+	return v.Params.Replicas-maxReplicasPerZone(v) >= max(1, v.Params.Data)
+}
+
 // CheckDurability returns the warning that an operator must confirm before using the erasure code of p, given that
 // a zone may hold up to perZone fragments of a block. It returns nil if p has no code, or if a fragment is still to
 // spare after the loss of a zone.
@@ -159,7 +164,8 @@ func CheckDurability(p layout.Params, perZone int) []Notice {
 }
 
 // warnAboutCode adds the warnings about the planned erasure code. A risk that the live layout has with the same
-// code has been accepted before, and needs no second confirmation.
+// code has been accepted before, and needs no second confirmation. A new code that gives up the survival of a zone is
+// refused. Keeping a code never is, because a cluster that has lost a zone must be able to rebuild in the others.
 func (rb *reportBuilder) warnAboutCode() {
 	prev, p := rb.in.Previous, rb.Next.Params
 	rb.warnCodeChange()
@@ -168,7 +174,14 @@ func (rb *reportBuilder) warnAboutCode() {
 	}
 
 	perZone := maxReplicasPerZone(rb.Next)
-	if prev == nil || prev.Params.CodeName() != p.CodeName() || perZone > maxReplicasPerZone(prev) {
+	isNewCode := prev != nil && prev.Params.CodeName() != p.CodeName()
+	switch {
+	case isNewCode && keepsDataWithoutAnyZone(prev) && !keepsDataWithoutAnyZone(rb.Next):
+		refusal := CheckDurability(p, perZone)[0]
+		refusal.Confirm = false
+		refusal.Remedy += ", or choose a code with no more fragments than there are zones"
+		rb.Refusals = append(rb.Refusals, refusal)
+	case prev == nil || isNewCode || perZone > maxReplicasPerZone(prev):
 		rb.Warnings = append(rb.Warnings, CheckDurability(p, perZone)...)
 	}
 

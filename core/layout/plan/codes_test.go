@@ -45,6 +45,24 @@ func TestRebuildWaitsForSlowestNeededZone(t *testing.T) {
 	}
 }
 
+// A new code is refused only if it gives up the survival of a zone. TestCodeWarnings has a code that is kept.
+func TestNewCodeMustSurviveZone(t *testing.T) {
+	for zones, want := range map[string]string{"abcd": "", "aabc": "zone_loss_destroys_data", "aaaa": ""} {
+		var roles []layout.Role
+		for i, zone := range zones {
+			roles = append(roles, role(i, string(zone), terabyte))
+		}
+		previous, err := layout.Assign(roles, withCode(t, "none"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		report := make1(t, ReportInput{Previous: previous, Roles: roles, Params: withCode(t, "3+1")})
+		if got := strings.TrimSpace(codes(report.Refusals)); got != want {
+			t.Errorf("zones %s: refusals %q, want %q", zones, got, want)
+		}
+	}
+}
+
 func TestCodeWarnings(t *testing.T) {
 	three, four := equal(3, 8*terabyte), equal(4, 8*terabyte)
 	twoZones := append(slices.Clone(three[:2]), role(3, "za", 8*terabyte))

@@ -132,7 +132,7 @@ const (
 	// confirmation.
 	NoSpareFragment NoticeCode = "no_spare_fragment"
 	// ZoneLossDestroysData means that a zone holds more fragments of a block than the erasure code can lose. It
-	// requires confirmation.
+	// requires confirmation, and is a refusal if the code is new and all data survives the loss of a zone now.
 	ZoneLossDestroysData NoticeCode = "zone_loss_destroys_data"
 	// SlowRebuild means that rebuilding a full node from fragments takes more than 30 days.
 	SlowRebuild NoticeCode = "slow_rebuild"
