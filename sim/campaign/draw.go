@@ -43,6 +43,7 @@ func DrawPlan(seed uint64, o Options) *Plan {
 	p.Config.drawTinyLimits(rand.New(rand.NewPCG(seed, tinyLimitsStream)), o)
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
 	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))
+	p.Config.drawBrokenLinks(rand.New(rand.NewPCG(seed, brokenLinksStream)))
 	p.Config.WatchDisks = rand.New(rand.NewPCG(seed, watchDisksStream)).IntN(4) == 0
 	p.Config.SharedTick = o.Swarm && rand.New(rand.NewPCG(seed, sharedTickStream)).IntN(2) == 0
 	return p

@@ -135,6 +135,8 @@ type Config struct {
 	Erasure Erasure `json:"erasure,omitzero"`
 	// AddressChange, if not empty, gives all nodes other addresses at once, after the main phases.
 	AddressChange AddressChange `json:"addresschange,omitempty"`
+	// BrokenLinks ends the plan with a broken link and a stopped node; see simulation.checkBrokenLinks.
+	BrokenLinks bool `json:"brokenlinks,omitempty"`
 	// Disaster is the zero value unless the plan ends with the loss of an arbitrary subset of the nodes.
 	Disaster Disaster `json:"disaster,omitzero"`
 	// SmallDisks is the zero value unless the nodes run out of space.

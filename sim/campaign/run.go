@@ -303,6 +303,9 @@ func (sim *simulation) runPhases() error {
 	if err := sim.checkRelayReplacement(); err != nil {
 		return fmt.Errorf("replace the only node with an open port: %w", err)
 	}
+	if err := sim.checkBrokenLinks(); err != nil {
+		return fmt.Errorf("with a broken link: %w", err)
+	}
 	return sim.checkDisaster()
 }
 

@@ -131,6 +131,7 @@ func simplifyConfig(s *shrinker) {
 		func(c *Config) { c.Erasure.Replacement = Replacement{} },
 		func(c *Config) { c.Disaster = Disaster{} }, func(c *Config) { c.Disaster.Resized = "" },
 		func(c *Config) { c.AddressChange = "" }, func(c *Config) { c.TinyLimits = false },
+		func(c *Config) { c.BrokenLinks = false },
 		func(c *Config) { c.SharedTick = false },
 		func(c *Config) { c.Disaster.Wiped, c.Disaster.Offline = "", "" },
 		func(c *Config) { c.Rollback.Crashes = nil }, func(c *Config) { c.SlowNode, c.SlowCommit = "", 0 },

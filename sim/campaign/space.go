@@ -49,7 +49,8 @@ var spaceRareStates = []string{"a full node migrated without its blocks", "a ful
 	"a full replica skipped its copy", "the source of a copy was full", "a former replica kept a block",
 	"only a former replica had a block", "a block was read from a former replica", "a quota refused an upload",
 	"the owner chose to " + remedyDelete, "the owner chose to " + remedyAddDisk, "the owner chose to " + remedyAddNode,
-	"the owner chose to " + remedyReplace, "the owner chose to " + remedyRaise, "the owner replaced a dead node"}
+	"the owner chose to " + remedyReplace, "the owner chose to " + remedyRaise, "the owner replaced a dead node",
+	"a metadata disk was nearly full"}
 
 // SpaceStep is something that happens to a cluster of the space topic before its owner looks at the status. A step that
 // does not apply to the current state does nothing.
@@ -166,6 +167,8 @@ type spaceRun struct {
 	extendedZones []string // the zones in which the owner has joined a machine since the last layout
 	// behind is a node that fetches no missed blocks before the next uploads have ended, as if they were many.
 	behind *world.Machine
+	// warnedAbout lists the nodes that checkMetadataWarnings has checked.
+	warnedAbout []*world.Machine
 }
 
 // spaceObject is an uploaded object. It has an ETag only while it must exist.
@@ -203,7 +206,7 @@ func (sim *simulation) runSpace() (err error) {
 	if sim.Violations, err = sim.w.AwaitReplicas(sr.heldVersions); err != nil {
 		return err
 	}
-	return sr.readBack(1, true)
+	return errors.Join(sr.readBack(1, true), sr.checkPlanCountsSmallObjects())
 }
 
 func (sr *spaceRun) heldVersions() (held []world.HeldVersion) {
@@ -378,7 +381,7 @@ func (sr *spaceRun) uploadUntilRefused(total int64, inlinePercent int) error {
 			size = inlineObjectSize
 		}
 		ok, err := sr.upload(pick(sr.random, spaceBuckets), size)
-		if err = errors.Join(err, sr.w.Sched.Run(100*time.Millisecond)); err != nil {
+		if err = errors.Join(err, sr.w.Sched.Run(100*time.Millisecond), sr.checkMetadataWarnings()); err != nil {
 			return err
 		}
 		if total -= size; ok {

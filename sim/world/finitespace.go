@@ -10,6 +10,7 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/lib/kv"
 	"granary/core/node"
+	"granary/core/service/health"
 	"granary/core/store/block"
 	"granary/core/store/table/replica"
 	"granary/sim/disk"
@@ -58,6 +59,29 @@ func (s *finiteSpace) limitDisks() {
 func (s *finiteSpace) attach(c *node.Config) {
 	s.store, s.blocks = &growingStore{Store: c.KV, afterUpdate: s.checkReserveLasts}, c.Disk
 	c.KV, c.CheckFreeSpace, c.CheckRepairSpace = s.store, s.checkFreeSpace, s.checkRepairSpace
+	c.MeasureMetadataDisk = s.measureMetadataDisk
+}
+
+// measureMetadataDisk counts the blocks beside the metadata as free space if another disk can take them.
+func (s *finiteSpace) measureMetadataDisk(context.Context) health.MetadataDisk {
+	free, isShared := s.freeForRows(), s.Metadata == 0
+	hasOtherDisk := false
+	var freeElsewhere int64
+	for _, image := range s.m.extraDisks {
+		if image != s.m.draining {
+			hasOtherDisk = true
+			freeElsewhere += max(0, image.Capacity-image.UsedBytes()-s.Reserve)
+		}
+	}
+	if isShared {
+		free += min(s.m.Disk.UsedBytes(), freeElsewhere)
+	}
+	return health.MetadataDisk{
+		Total:          cmp.Or(s.Metadata, s.Blocks),
+		Free:           max(0, free-s.Reserve),
+		RepairReserve:  max(0, min(free, s.Reserve)-s.Reserve/2),
+		HoldsAllBlocks: isShared && !hasOtherDisk,
+	}
 }
 
 // freeForRows returns the free space on the disk with the metadata, including the reserve.
@@ -137,6 +161,15 @@ func (w *growingWriter) Put(key, value []byte) {
 	w.added += growth
 	w.store.uncommitted += growth
 	w.Writer.Put(key, value)
+}
+
+// MetadataDiskPercent returns how full the separate metadata disk of a running machine is, or 0 if it has none. The
+// reserve counts as used, so the machine refuses small objects from 100 on.
+func (m *Machine) MetadataDiskPercent() int {
+	if m.space == nil || m.space.Metadata == 0 {
+		return 0
+	}
+	return int(100 * (m.space.store.usedBytes() + m.space.Reserve) / m.space.Metadata)
 }
 
 // AddDisk restarts a running machine with a further block disk of the given size in bytes.
