@@ -154,9 +154,10 @@ func (p *poll) retryChanges(ctx context.Context) error {
 func (p *poll) advanceScan(ctx context.Context, s *feedScan) (complete bool, err error) {
 	end := p.Env.Now() + scanTimeMax
 	for range p.Env.BatchLimit("notification: pages per poll", pagesPerPoll) {
-		if p.Env.Now() < s.resumeAt {
+		if now := p.Env.Now(); now < s.resumeAt || now >= end {
 			break
 		}
+		readBegan := p.Env.Now()
 		page, more, err := p.readPage(ctx, s)
 		if err != nil {
 			return false, err
@@ -165,6 +166,10 @@ func (p *poll) advanceScan(ctx context.Context, s *feedScan) (complete bool, err
 			return false, nil
 		}
 
+		// The next poll has to read the undelivered part of the page again. Delivery therefore gets at least as much
+		// time as the read took. Otherwise a slow read would use up the share, and be repeated for every batch.
+		readTime := p.Env.Now() - readBegan
+		pageEnd := max(end, p.Env.Now()+readTime)
 		for len(page) > 0 {
 			if s.err == nil {
 				s.oldest = page[0].At
@@ -172,7 +177,7 @@ func (p *poll) advanceScan(ctx context.Context, s *feedScan) (complete bool, err
 			if page, err = p.deliverBatch(ctx, s, page); err != nil {
 				return false, err
 			}
-			if now := p.Env.Now(); (more || len(page) > 0) && (now < s.resumeAt || now >= end) {
+			if now := p.Env.Now(); len(page) > 0 && (now < s.resumeAt || now >= pageEnd) {
 				return false, nil
 			}
 		}

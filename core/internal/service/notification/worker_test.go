@@ -43,6 +43,8 @@ type testCluster struct {
 	many    int64 // more changes that wait than feed has
 	hooks   map[string]*receiver
 	marked  []object.Key // of the provisional changes that were marked as published
+
+	readTime time.Duration // of each page of a feed
 }
 
 // receiver is a webhook.
@@ -161,8 +163,11 @@ func (tc *testCluster) Epoch() (assignment.Epoch, error) {
 	return assignment.Epoch{Topology: uint64(1 + slices.Index(tc.down, false))}, nil
 }
 
-func (tc *testCluster) ListChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
+func (tc *testCluster) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
 	page []changefeed.Change, next []byte, err error) {
+	if tc.readTime > 0 {
+		tc.nodes[0].Sleep(ctx, tc.readTime)
+	}
 	for _, one := range tc.feed[b] {
 		if one.Kind == 0 || string(one.Position) <= string(from) {
 			continue
@@ -573,4 +578,15 @@ func TestSerialReceiver(t *testing.T) {
 	if n, _ := w.ChangeBacklog(t.Context(), photos, bucket.Notifier); n != 0 || messages > 115 {
 		t.Errorf("%d changes wait after %d messages", n, messages)
 	}
+}
+
+// TestSlowFeed: a page that takes longer to read than a scan's share of the poll is not read again for each batch.
+// Found by -seed 9400005 -collect -versions -background -tiny-limits.
+func TestSlowFeed(t *testing.T) {
+	w := newTestCluster(t)
+	w.pageMax = 1000
+	w.readTime = 2 * scanTimeMax
+	want := w.createObjects("k", 5*batchChangesMax)
+	w.run(2 * w.readTime)
+	w.expect("photos", want...)
 }
