@@ -53,6 +53,15 @@ type appendRequest struct {
 	isCopy  bool                 // the blobs were stored before the request
 }
 
+// claimPurpose is the kind of messages for which a server claims UIDs.
+type claimPurpose int
+
+const (
+	forUploads     claimPurpose = iota + 1 // only new messages, which a full store refuses
+	forCopies                              // at least one message that is stored already
+	forRenumbering                         // late messages of the same mailbox
+)
+
 // claimError is a failure to claim UIDs. Unlike a later failure, it proves that no entry was sent to the log.
 type claimError struct{ error }
 
@@ -253,8 +262,11 @@ func (a *appender) nextBatch() (batch []*appendRequest, n int) {
 
 // commitBatch claims n UIDs and writes the entries of the requests whose blobs are stored within blobWait.
 func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n int) error {
-	forUploads := !slices.ContainsFunc(batch, func(req *appendRequest) bool { return req.isCopy })
-	r, prev, err := a.claimUIDs(ctx, n, forUploads)
+	purpose := forUploads
+	if slices.ContainsFunc(batch, func(req *appendRequest) bool { return req.isCopy }) {
+		purpose = forCopies
+	}
+	r, prev, err := a.claimUIDs(ctx, n, purpose)
 	if err != nil {
 		return claimError{err}
 	}
@@ -316,12 +328,12 @@ func (a *appender) finishClaim(ctx context.Context, r *logRow, prev uint64) erro
 //
 // Errors: ErrLimit. Cost: two round trips, or three if another server has claimed UIDs since this server's
 // last claim.
-func (a *appender) claimUIDs(ctx context.Context, n int, forUploads bool) (r *logRow, prev uint64, err error) {
+func (a *appender) claimUIDs(ctx context.Context, n int, purpose claimPurpose) (r *logRow, prev uint64, err error) {
 	err = a.retryOnConflict(ctx, func(attempt int) error {
 		// After two conflicts, skip a random number of UIDs. Otherwise a busy server could starve this one.
 		skip := a.env.Rand("mail").Uint64N(1 << max(0, 2*min(attempt-1, 5)))
-		if r, prev, err = a.tryClaim(ctx, n, skip, forUploads); errors.Is(err, errStaleHighestUID) {
-			r, prev, err = a.tryClaim(ctx, n, skip, forUploads)
+		if r, prev, err = a.tryClaim(ctx, n, skip, purpose); errors.Is(err, errStaleHighestUID) {
+			r, prev, err = a.tryClaim(ctx, n, skip, purpose)
 		}
 		return err
 	})
@@ -336,7 +348,7 @@ var errStaleHighestUID = fmt.Errorf("%w: the cached highest UID was stale", errC
 // expired, it also reads concurrently with the write to detect a conflict sooner.
 //
 // Errors: errConflict, errStaleHighestUID, ErrLimit.
-func (a *appender) tryClaim(ctx context.Context, n int, skip uint64, forUploads bool) (r *logRow, prev uint64,
+func (a *appender) tryClaim(ctx context.Context, n int, skip uint64, purpose claimPurpose) (r *logRow, prev uint64,
 	err error) {
 	a.lock.Lock()
 	first, fresh := uint64(a.highestUID)+1+skip, a.env.Now() < a.highestUIDExpiry
@@ -347,7 +359,12 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64, forUploads 
 		return nil, 0, fmt.Errorf("%w: the mailbox has run out of UIDs; move its messages to a new mailbox", ErrLimit)
 	}
 	r = &logRow{First: UID(first), last: UID(first) + UID(n) - 1, Since: max(a.env.Wall().Unix(), 1)}
-	r.key, r.forUploads = claimKey(r.last, a.randomSuffix()), forUploads
+	r.purpose = purpose
+	r.key = claimKey(r.last, a.randomSuffix())
+	if purpose == forRenumbering {
+		r.key += renumberingSuffix
+	}
+
 	waitEarlyCheck := func() error { return nil }
 	if !fresh {
 		waitEarlyCheck = a.runAsync(ctx, func(ctx context.Context) error {

@@ -179,6 +179,21 @@ func (b *bucketClient) compareAndSwap(ctx context.Context, pk, sk string, token 
 	return token, err
 }
 
+// replaceIfUnchanged is like compareAndSwap, but never creates the item, or writes it again after its deletion.
+//
+// Errors: errConflict, also for the empty token that a write returns if it has met a concurrent one.
+func (b *bucketClient) replaceIfUnchanged(ctx context.Context, pk, sk string, token client.CausalityToken,
+	v []byte) (client.CausalityToken, error) {
+	if token == "" {
+		return "", errConflict
+	}
+	token, err := b.compareAndSwap(ctx, pk, sk, token, v)
+	if errors.Is(err, client.ErrNoSuchItem) {
+		return "", errConflict
+	}
+	return token, err
+}
+
 // retryOnConflict calls f, with backoff, until it returns something other than errConflict or the attempts
 // are exhausted.
 func (s *server) retryOnConflict(ctx context.Context, f func(attempt int) error) error {

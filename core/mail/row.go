@@ -20,6 +20,10 @@ const (
 	conditionalPrefix = "u" // followed by the previous conditional change's timestamp
 )
 
+// renumberingSuffix ends the sort key of a renumbering's claim. Servers up to version 0.5 take it for a part of the
+// random suffix, which is hexadecimal.
+const renumberingSuffix = "r"
+
 func mailboxPartition(id MailboxID) string { return fmt.Sprintf("box/%d", id) }
 
 // parseMailboxPartition is the inverse of mailboxPartition. It reports false for any other partition key.
@@ -35,7 +39,7 @@ func claimKey(last UID, random string) string {
 
 // logRow is one K2V item in a mailbox's operation log. Each row has a single writer. A change is written
 // once. A UID claim is written twice: first as pending, and then as either committed with entries or
-// abandoned.
+// abandoned. The only exception is the claim of a renumbering, which any server may abandon.
 type logRow struct {
 	// First is the first UID of a claim. The last UID is part of the sort key.
 	First UID `cbor:"1,keyasint,omitempty"`
@@ -49,8 +53,10 @@ type logRow struct {
 	Bytes  int64  `cbor:"5,keyasint,omitempty"` // total size of the entries, for the quota
 	Sealed []byte `cbor:"6,keyasint,omitempty"` // the encrypted logRecord
 
-	// forUploads is set in a claim that this server makes only for messages that it uploads.
-	forUploads bool
+	// purpose is set in the claims that this server makes.
+	purpose claimPurpose
+	// ifUnchanged makes the write of the row conditional on its token.
+	ifUnchanged bool
 
 	key    string
 	token  client.CausalityToken
@@ -115,6 +121,8 @@ type checkpointPointer struct {
 func (r *logRow) isClaim() bool   { return strings.HasPrefix(r.key, claimPrefix) }
 func (r *logRow) isPending() bool { return r.Since != 0 }
 
+func (r *logRow) isRenumbering() bool { return strings.HasSuffix(r.key, renumberingSuffix) }
+
 // associatedData returns the associated data for the row's encrypted record. It authenticates the row's key,
 // first UID and timestamps.
 func (r *logRow) associatedData(id MailboxID) string {
@@ -156,7 +164,7 @@ func (s *server) randomSuffix() string { return hex.EncodeToString(s.env.Secret(
 // writeRow encrypts and stores a log row, superseding the values covered by its causality token. A
 // conditional change is written only if its key is unused.
 //
-// Errors: errConflict, for a conditional change.
+// Errors: errConflict, for a conditional change or if ifUnchanged is set.
 func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error) {
 	if _, err := u.recentProfile(ctx); err != nil { // checks the format
 		return err
@@ -176,7 +184,9 @@ func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error
 	insert := u.bucket.insertItem
 	if strings.HasPrefix(r.key, conditionalPrefix) {
 		insert = u.bucket.compareAndSwap
-	} else if r.forUploads && r.isPending() {
+	} else if r.ifUnchanged {
+		insert = u.bucket.replaceIfUnchanged
+	} else if r.purpose == forUploads && r.isPending() {
 		insert = u.bucket.withoutReserve().insertItem
 	}
 

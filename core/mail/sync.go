@@ -199,6 +199,11 @@ func (m *Mailbox) readUntilConsistent(ctx context.Context) error {
 // updateView publishes a view of the cached rows, after writing any repair rows that other servers need in
 // order to agree with that view.
 func (m *Mailbox) updateView(ctx context.Context) error {
+	return m.retryOnConflict(ctx, func(int) error { return m.tryUpdateView(ctx) })
+}
+
+// tryUpdateView is one attempt of updateView. It returns errConflict if a renumbering has met a competing one.
+func (m *Mailbox) tryUpdateView(ctx context.Context) error {
 	for range 100 {
 		if err := m.readUntilConsistent(ctx); err != nil {
 			return err
@@ -234,7 +239,7 @@ func (m *Mailbox) repairOrPublish(ctx context.Context, t logTail) error {
 
 	if late := t.lateMessages(m.base, v); len(late) > 0 {
 		m.env.Sometimes("mail late message filed again", true)
-		return m.renumberLateMessages(ctx, min(len(late), claimBatchLimit(m.env)))
+		return m.renumberLateMessages(ctx, m.countRenumberable(late))
 	}
 
 	m.lastReplay = replayResult{m.base, t, v}
@@ -305,32 +310,4 @@ func (m *Mailbox) logChangeAt(ctx context.Context, key string, rec logRecord) er
 	}
 	m.rows[r.key], m.published = r, false
 	return nil
-}
-
-// renumberLateMessages assigns new UIDs to up to n messages that appeared after clients may have seen a
-// higher UID, and expunges their old UIDs in the same log row. Another server may be doing the same, so it
-// claims the UIDs first and then waits for all lower claims before it decides which messages are still late.
-func (m *Mailbox) renumberLateMessages(ctx context.Context, n int) error {
-	a := m.appenderFor(m.id)
-	r, _, err := a.claimUIDs(ctx, n, false)
-	if err != nil {
-		return err
-	}
-
-	m.consistent = false
-	for err = m.readUntilConsistent(ctx); err == nil && m.hasPendingClaim(UIDSet{{First: 1, Last: r.First - 1}}); {
-		if err = m.pollLogOnce(ctx, time.Second); err == nil {
-			err = m.readUntilConsistent(ctx)
-		}
-	}
-
-	var prev uint64
-	if err == nil {
-		t := tailOf(m.base, m.rows)
-		late := t.lateMessages(m.base, m.replayTail(t))
-		late = late[:min(n, len(late))]
-		r.record, prev = logRecord{Entries: entriesOf(late), Expunged: uidsOf(late)}, t.highestStamp(m.base)
-	}
-	m.consistent = false
-	return errors.Join(err, a.finishClaim(ctx, r, prev))
 }

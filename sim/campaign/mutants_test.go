@@ -100,6 +100,8 @@ var mutants = []mutant{
 		[]check.ViolationKind{check.MailGhost, check.MailFlags}, ""},
 	{"mail: a late change is not written again", 40, Options{Mail: true}, []check.ViolationKind{check.MailStale}, ""},
 	{"mail: a gap is not written down", 200, Options{Mail: true}, []check.ViolationKind{check.MailBelowUIDNext}, ""},
+	{"mail: a slow renumbering is not aborted", 100, Options{Mail: true},
+		[]check.ViolationKind{check.MailDuplicated}, ""},
 	{"mail: absence counts as evidence", 3, Options{Mail: true}, []check.ViolationKind{check.MailCollected}, ""},
 	{"mail: only a checkpointed expunge expires", 10, Options{Mail: true},
 		[]check.ViolationKind{check.MailLeaked}, ""},

@@ -98,6 +98,7 @@ var MailRareStates = []string{
 	"mail late change repeated",
 	"mail late message filed again",
 	"mail marker expired",
+	"mail renumbering aborted",
 }
 
 // requiredStates returns the rare states that the campaign must reach.

@@ -89,7 +89,7 @@ func TestMail(t *testing.T) {
 		{want: "", story: "add A 1=7; view A 1=7 final"},
 		{want: MailLost, story: "add A 1=7; view A final"},
 		{want: "", story: "add A 0=7 ?; view A final"},
-		{want: "", story: "add A 0=7 ?; view A; view A 1=7 2=7 final"},
+		{want: "", story: "add A 0=7 ?; view A; view A 2=7 final"},
 		{want: MailLost, story: "add A 1=7; view A; view A 1=7 final"},
 		{want: "", story: "add A 1=7; view A stale; view A 1=7 final"},
 		{want: "", story: "add A 1=7; view A overlaps; view A 1=7 final"},
@@ -123,6 +123,8 @@ func TestMail(t *testing.T) {
 		{want: "", story: "add A 1=7; add A 2=7; expunge A 1=7; expunge A 1=7; view A 2=7 final"},
 		{want: MailDuplicated, story: "add A 1=7; restore -; expunge A 1=7; view A 2=7 final"},
 		{want: MailDuplicated, story: "add A 1=7; expunge A 1=7; restore -; view A 2=7 3=7 final"},
+		{want: MailDuplicated, story: "add A 1=7 slow; view A 2=7 3=7 final"},
+		{want: MailDuplicated, story: "add A 0=7 ?; view A 2=7 3=7 final"},
 		{want: "", story: "add A 1=7 slow; expunge A 1=7; view A 2=7 final"},                 // late
 		{want: "", story: "add A 1=7; view A next/3 stale; expunge A 1=7; view A 3=7 final"}, // late
 

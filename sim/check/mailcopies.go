@@ -29,10 +29,14 @@ func (c *mailChecker) checkCopies(i int) {
 			continue // reported as MailGhost
 		}
 		got, removed := view.countCopies(m.Text), countRemovals(changes, view, m.Text)
+		if got <= added-removed {
+			continue
+		}
 
-		// Renumbering a late message is not atomic, and can duplicate it or undo its expunge. See "Known limits" in
-		// core/mail/DESIGN.md.
-		if got > added-removed && !delayed && !c.wasSkipped(view.Box, m.Text) {
+		// The removal of a late message is lost if it races with the renumbering; see "Known limits" in
+		// core/mail/DESIGN.md. That never explains more copies than were added.
+		mayBeLate := delayed || c.wasSkipped(view.Box, m.Text)
+		if got > added || !mayBeLate {
 			c.addViolation(MailDuplicated, i, "%s shows text %d %d times, after %d additions and %d removals",
 				view.Who, m.Text, got, added, removed)
 		}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"granary/core/rt"
@@ -59,6 +60,12 @@ func (l faultyLink) drawFault(r *http.Request) (requestFault, time.Duration) {
 	random, rate := l.from.env.Rand("mail link"), l.run.Faults
 	if r.Method == http.MethodPut {
 		rate *= 4
+	}
+	// Renumberings are rare, so half of their commits and aborts get a fault.
+	endsRenumbering := r.Header.Get("If-Match") != "" && strings.HasPrefix(r.URL.Query().Get("sort_key"), "m") &&
+		strings.Contains(r.URL.Path, "/box/")
+	if endsRenumbering && rate > 0 {
+		rate = 500
 	}
 	switch poll := r.URL.Query().Has("poll_range"); {
 	case l.run.healed || rate == 0:
