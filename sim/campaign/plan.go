@@ -82,6 +82,8 @@ type Config struct {
 	Rollback Rollback `json:"rollback,omitzero"`
 	// Ledger is the zero value outside the ledger topic.
 	Ledger Ledger `json:"ledger,omitzero"`
+	// ItemUpdates is 0 outside the retries topic; see items.Config.Updates.
+	ItemUpdates int `json:"itemupdates,omitempty"`
 	// Span is the time after which temporary faults heal even if clients are still waiting; 0 means that they
 	// heal when all clients have finished.
 	Span time.Duration `json:"span,omitempty"`

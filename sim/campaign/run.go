@@ -413,7 +413,8 @@ func (sim *simulation) runWorkload(context.Context) error {
 		Nodes: len(sim.w.Machines), Bucket: bucketName, Region: world.Region, Key: auth.KeyID(sim.key.ID),
 		Secret: auth.Secret(sim.key.Secret), Link: wire.Link{Delay: time.Millisecond}, Seed: sim.plan.Seed,
 		Steps: sim.plan.Items, Until: sim.workloadDeadline(), History: sim.Items}
-	if !sim.plan.Config.Focused || len(sim.plan.Items) > 0 {
+	itemsConfig.Updates = sim.plan.Config.ItemUpdates
+	if !sim.plan.Config.Focused || len(sim.plan.Items) > 0 || itemsConfig.Updates > 0 {
 		sim.items = items.Start(itemsConfig)
 	}
 	g.Go("objects", func(context.Context) error {

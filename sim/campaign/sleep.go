@@ -19,9 +19,9 @@ const (
 	sleepMax = 3 * table.LeaseDuration
 )
 
-// sleeplessTopics are the topics in which no machine sleeps. Their plans are scripts for an owner, whose steps depend
+// scriptedTopics are the topics without sleeps and congestion. Their plans are scripts, whose steps depend
 // on the time at which each node is available.
-var sleeplessTopics = []string{"rollback", ledgerTopic, spaceTopic, hangTopic}
+var scriptedTopics = []string{"rollback", ledgerTopic, spaceTopic, hangTopic, retriesTopic}
 
 // drawSleeps adds suspensions and pauses of virtual machines to some of the plans that have other faults.
 func (p *Plan) drawSleeps(r *rand.Rand, o Options) {
@@ -29,7 +29,7 @@ func (p *Plan) drawSleeps(r *rand.Rand, o Options) {
 	if len(kinds) == 0 && r.IntN(sleepInterval) == 0 {
 		kinds = []fault.Kind{fault.Suspend, fault.VMPause}
 	}
-	if len(kinds) == 0 || len(p.Faults) == 0 || slices.Contains(sleeplessTopics, p.Config.Topic) {
+	if len(kinds) == 0 || len(p.Faults) == 0 || slices.Contains(scriptedTopics, p.Config.Topic) {
 		return
 	}
 

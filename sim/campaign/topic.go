@@ -26,6 +26,7 @@ var topics = []topic{
 	{ledgerTopic, (*Plan).drawLedger, ledgerRareStates},
 	{spaceTopic, (*Plan).drawSpace, spaceRareStates},
 	{hangTopic, (*Plan).drawHangs, hangRareStates},
+	{retriesTopic, (*Plan).drawRetries, retriesRareStates},
 }
 
 // Topics returns the valid values of Options.Focus.

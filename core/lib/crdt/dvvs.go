@@ -90,7 +90,12 @@ type DVVSValue struct {
 	ID      WriteID `cbor:"2,keyasint"`
 	Deleted bool    `cbor:"3,keyasint,omitempty"`
 	Bytes   []byte  `cbor:"4,keyasint,omitempty"` // nil if Deleted or empty
+	// Retried is set if another node may have stored a copy of this write. See SupersededMax.
+	Retried bool `cbor:"5,keyasint,omitempty"`
 }
+
+// asSuperseded returns a list with only the record that remains of v once it is superseded.
+func (v DVVSValue) asSuperseded() []SupersededID { return []SupersededID{{v.ID, v.Time, v.Retried}} }
 
 // DVVSEntry holds the writes of one node: the values with Time above Discard that have not been superseded,
 // sorted by time.
@@ -105,11 +110,15 @@ type DVVSEntry struct {
 type SupersededID struct {
 	ID   WriteID `cbor:"1,keyasint"`
 	Time uint64  `cbor:"2,keyasint"`
+	// Retried is set if it was set in any of these values.
+	Retried bool `cbor:"3,keyasint,omitempty"`
 }
 
-// SupersededMax is the number of superseded write IDs that a DVVS retains, newest first. Join obeys the
-// lattice laws as long as this limit is not exceeded. Beyond it, a retry's old copy of a superseded value may
-// reappear as an additional concurrent value, but no value is lost.
+// SupersededMax bounds the superseded write IDs that a DVVS retains. It keeps this many of the newest IDs, and
+// also this many of the newest IDs of retried writes, so that neither kind can displace the other.
+//
+// Join obeys the lattice laws unless it has dropped the ID of a write that was retried. Replicas converge even
+// then. An old copy of that write may reappear as an additional concurrent value, but no value is lost.
 const SupersededMax = 256
 
 // DVVS is a dotted version vector set: a set of concurrent values. A writer passes the Context that it has
@@ -194,6 +203,21 @@ func (d DVVS) HasWrite(id WriteID) bool {
 	return false
 }
 
+// MarkRetried returns d with Retried set for the write with the given ID, whether it is superseded or not.
+func (d DVVS) MarkRetried(id WriteID) DVVS {
+	var marked DVVS
+	if i, ok := findSuperseded(d.Superseded, id); ok {
+		marked.Superseded = []SupersededID{{ID: id, Time: d.Superseded[i].Time, Retried: true}}
+	}
+	for node, v := range d.AllValues {
+		if v.ID == id {
+			v.Retried = true
+			marked.Entries = []DVVSEntry{{Node: node, Values: []DVVSValue{v}}} // marking one copy is enough
+		}
+	}
+	return d.Join(marked)
+}
+
 // Join merges two replicas of the set. The result keeps each value of d and o that neither side has
 // superseded.
 func (d DVVS) Join(o DVVS) DVVS {
@@ -226,7 +250,9 @@ func joinEntries(a, b DVVSEntry) DVVSEntry {
 		case len(x) == 0 || y[0].Time < x[0].Time:
 			e.Values, y = append(e.Values, y[0]), y[1:]
 		default:
-			e.Values, x, y = append(e.Values, x[0]), x[1:], y[1:]
+			v := x[0]
+			v.Retried = v.Retried || y[0].Retried
+			e.Values, x, y = append(e.Values, v), x[1:], y[1:]
 		}
 	}
 	return e
@@ -247,7 +273,7 @@ func normalizeDVVS(entries []DVVSEntry, superseded []SupersededID) DVVS {
 		e.Discard = max(e.Discard, floor)
 		for _, v := range e.Values {
 			if v.Time <= e.Discard {
-				superseded = joinSuperseded(superseded, []SupersededID{{v.ID, v.Time}})
+				superseded = joinSuperseded(superseded, v.asSuperseded())
 			}
 		}
 	}
@@ -259,7 +285,7 @@ func normalizeDVVS(entries []DVVSEntry, superseded []SupersededID) DVVS {
 			_, isSuperseded := findSuperseded(superseded, v.ID)
 			switch {
 			case isSuperseded:
-				superseded = joinSuperseded(superseded, []SupersededID{{v.ID, v.Time}})
+				superseded = joinSuperseded(superseded, v.asSuperseded())
 			case v.Time > e.Discard:
 				live = append(live, v)
 			}
@@ -319,14 +345,14 @@ func joinSuperseded(a, b []SupersededID) []SupersededID {
 		case order > 0:
 			out, b = append(out, b[0]), b[1:]
 		default:
-			out = append(out, SupersededID{a[0].ID, max(a[0].Time, b[0].Time)})
+			out = append(out, SupersededID{a[0].ID, max(a[0].Time, b[0].Time), a[0].Retried || b[0].Retried})
 			a, b = a[1:], b[1:]
 		}
 	}
 	return append(append(out, a...), b...)
 }
 
-// newestSuperseded truncates the list to its newest SupersededMax IDs.
+// newestSuperseded returns the IDs of the list that a DVVS retains; see SupersededMax.
 func newestSuperseded(superseded []SupersededID) []SupersededID {
 	if len(superseded) <= SupersededMax {
 		return superseded
@@ -335,9 +361,19 @@ func newestSuperseded(superseded []SupersededID) []SupersededID {
 	slices.SortFunc(byTime, func(a, b SupersededID) int {
 		return cmp.Or(cmp.Compare(b.Time, a.Time), bytes.Compare(a.ID[:], b.ID[:]))
 	})
-	byTime = byTime[:SupersededMax]
-	slices.SortFunc(byTime, func(a, b SupersededID) int { return bytes.Compare(a.ID[:], b.ID[:]) })
-	return byTime
+
+	kept := byTime[:0]
+	newerRetries := 0
+	for newer, s := range byTime {
+		if newer < SupersededMax || (s.Retried && newerRetries < SupersededMax) {
+			kept = append(kept, s)
+		}
+		if s.Retried {
+			newerRetries++
+		}
+	}
+	slices.SortFunc(kept, func(a, b SupersededID) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	return kept
 }
 
 // Write returns d after node has written v, superseding the values covered by seen. It also returns the time

@@ -1,7 +1,7 @@
 package crdt_test
 
 import (
-	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -32,7 +32,11 @@ func drawHistory(t *rapid.T) *history {
 		v := crdt.DVVSValue{ID: crdt.WriteID{byte(step + 1)}, Bytes: []byte{byte(step)}}
 		if len(h.writes) > 0 && rapid.IntRange(0, 3).Draw(t, "retry") == 0 {
 			v = rapid.SampledFrom(h.writes).Draw(t, "again")
+			v.Retried = rapid.Bool().Draw(t, "marked") // depends on the feature level
 			if h.replicas[n].HasWrite(v.ID) {
+				if v.Retried {
+					h.replicas[n] = h.replicas[n].MarkRetried(v.ID)
+				}
 				continue
 			}
 		}
@@ -111,20 +115,67 @@ func TestRetriedWriteIsNotResurrected(t *testing.T) {
 	}
 }
 
+// supersedeMany returns d after node 4 has written n values, and then one that supersedes everything.
+func supersedeMany(d crdt.DVVS, n int, retried bool) crdt.DVVS {
+	var history crdt.DVVS
+	now := d.MaxTime()
+	for range n {
+		now++
+		history.Superseded = append(history.Superseded, crdt.SupersededID{ID: idAt(now), Time: now, Retried: retried})
+	}
+	d, _ = d.Join(history).Write(4, now, d.Context(), crdt.DVVSValue{ID: idAt(now + 1)})
+	return d
+}
+
+// idAt returns the ID of the write that supersedeMany makes at a time. These IDs ascend with the time.
+func idAt(time uint64) crdt.WriteID { return crdt.WriteID{byte(time >> 8), byte(time), 1} }
+
 func TestSupersededIDsAreBounded(t *testing.T) {
-	var d crdt.DVVS
-	now := uint64(0)
-	for i := range 3 * crdt.SupersededMax {
-		v := crdt.DVVSValue{ID: crdt.WriteID{byte(i), byte(i >> 8), 1}, Bytes: []byte(fmt.Sprint(i))}
-		d, now = d.Write(1, now, d.Context(), v)
+	const n = 2 * crdt.SupersededMax
+	d := supersedeMany(supersedeMany(crdt.DVVS{}, n, true), n, false)
+	last := d.MaxTime()
+	for time := uint64(1); time < last; time++ {
+		isNewRetry := time > n-crdt.SupersededMax && time <= n
+		if want := isNewRetry || time >= last-crdt.SupersededMax; d.HasWrite(idAt(time)) != want {
+			t.Fatalf("the ID of write %d of %d is retained: %v, want %v", time, last, !want, want)
+		}
 	}
-	if len(d.Superseded) != crdt.SupersededMax || len(d.DistinctValues()) != 1 {
-		t.Errorf("%d ids, %d values", len(d.Superseded), len(d.DistinctValues()))
+}
+
+// The ID of a retried write outlasts any number of other writes, whichever state the retry has found at its replica.
+func TestRetriedIDOutlastsOtherWrites(t *testing.T) {
+	id := crdt.WriteID{7}
+	offline, _ := crdt.DVVS{}.Write(1, 10, nil, crdt.DVVSValue{ID: id, Bytes: []byte("w")})
+	marked, _ := crdt.DVVS{}.Write(2, 20, nil, crdt.DVVSValue{ID: id, Bytes: []byte("w"), Retried: true})
+	unmarked, _ := crdt.DVVS{}.Write(2, 20, nil, crdt.DVVSValue{ID: id, Bytes: []byte("w")})
+
+	for found, d := range map[string]crdt.DVVS{
+		"no copy":           marked,
+		"a live copy":       unmarked.MarkRetried(id),
+		"a superseded copy": supersedeMany(unmarked, 0, false).MarkRetried(id),
+	} {
+		updated := supersedeMany(d, 2*crdt.SupersededMax, false)
+		if values := updated.Join(offline).DistinctValues(); len(values) != 1 || values[0].ID == id {
+			t.Errorf("the retry found %s, and the item has the values %+v", found, values)
+		}
+		crdttest.CheckLawsOn(t, offline, d, updated)
 	}
-	newest := 3*crdt.SupersededMax - 2
-	if !d.HasWrite(crdt.WriteID{byte(newest), byte(newest >> 8), 1}) {
-		t.Error("the newest id was dropped")
-	}
+}
+
+// Replicas converge even if some of them have dropped the IDs of retried writes.
+func TestDVVSConvergesBeyondLimit(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		replicas := drawHistory(t).replicas
+		n := crdt.SupersededMax - rapid.IntRange(0, 4).Draw(t, "IDs left")
+		replicas[0] = supersedeMany(replicas[0], n, rapid.Bool().Draw(t, "retried"))
+		for i := range 3 * len(replicas) {
+			a, b := &replicas[i%3], &replicas[(i+1)%3]
+			*a, *b = a.Join(*b), b.Join(*a)
+		}
+		if !reflect.DeepEqual(replicas[0], replicas[1]) || !reflect.DeepEqual(replicas[0], replicas[2]) {
+			t.Fatalf("the replicas differ: %+v", replicas)
+		}
+	})
 }
 
 //fuzz:others

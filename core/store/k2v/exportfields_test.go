@@ -10,7 +10,8 @@ import (
 
 func TestEveryFieldIsExportedOrLeftOut(t *testing.T) {
 	exported := []string{"itemRow.PK", "itemRow.State", "DVVSValue.Deleted", "DVVSValue.Bytes"}
-	leftOut := []string{"itemRow.Last", "itemRow.Decided", "DVVSValue.ID", "DVVSValue.Time"} // they only order writes
+	// These only order and identify writes.
+	leftOut := []string{"itemRow.Last", "itemRow.Decided", "DVVSValue.ID", "DVVSValue.Time", "DVVSValue.Retried"}
 	for _, typ := range []reflect.Type{reflect.TypeFor[itemRow](), reflect.TypeFor[crdt.DVVSValue]()} {
 		for field := range typ.Fields() {
 			name := typ.Name() + "." + field.Name

@@ -228,6 +228,10 @@ func (s *Store) maxTokenTime() uint64 {
 func (l *localWriter) writeOne(item *itemWrite, w *wireWrite) (out writeResult, err error) {
 	if item.state.HasWrite(w.ID) {
 		l.env.Sometimes("k2v write was there already", true)
+		if w.Retried { // another attempt may have made a second copy, which this replica has not seen
+			item.state = item.state.MarkRetried(w.ID)
+			item.changed = true
+		}
 	} else if item.state, err = l.addValue(item, w); err != nil {
 		return out, err
 	} else {
@@ -280,9 +284,14 @@ func (l *localWriter) addValue(item *itemWrite, w *wireWrite) (crdt.DVVS, error)
 	if err := checkToken(w.Seen, state.Context(), l.tokenLimit); err != nil {
 		return state, err
 	}
-	next, t := state.Write(l.actor, l.now, w.Seen, crdt.DVVSValue{ID: w.ID, Deleted: w.Deleted,
-		Bytes: w.Bytes})
+	next, t := state.Write(l.actor, l.now, w.Seen, crdt.DVVSValue{
+		ID:      w.ID,
+		Deleted: w.Deleted,
+		Bytes:   w.Bytes,
+		Retried: w.Retried,
+	})
 	l.now = t
+	l.env.Sometimes("an item kept the old ID of a retried write", len(next.Superseded) > crdt.SupersededMax)
 	values, length := next.UsageByNode(l.actor)
 	if size := length + values*valueOverhead; !w.FromBackup && (values > ValuesMax || size > item.share) {
 		return state, fmt.Errorf("%w: %v would hold %d concurrent values of %d bytes of one "+

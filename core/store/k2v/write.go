@@ -38,6 +38,9 @@ const featureFromBackup membership.Feature = 4
 // featureUseReserve lets a coordinator pass Write.UseReserve on to the replicas.
 const featureUseReserve membership.Feature = 4
 
+// featureRetried lets a coordinator mark the writes that it repeats. The replicas store that mark in the items.
+const featureRetried membership.Feature = 6
+
 // writeItemsRequest asks a replica to write a set of values that all have the same replicas.
 type writeItemsRequest struct {
 	Writes []wireWrite `cbor:"1,keyasint"`
@@ -55,6 +58,8 @@ type wireWrite struct {
 	UseReserve bool `cbor:"8,keyasint,omitempty"`
 	// FromBackup needs featureFromBackup.
 	FromBackup bool `cbor:"9,keyasint,omitempty"`
+	// Retried is set if an earlier attempt may have stored the value. It needs featureRetried.
+	Retried bool `cbor:"10,keyasint,omitempty"`
 }
 
 func (w *wireWrite) key() Key { return Key{w.Bucket, w.PK, w.SK} }
@@ -193,6 +198,18 @@ type writeGroup struct {
 	size  int
 }
 
+// buildRequest returns the request for one attempt. Every replica gets the same write IDs. If one stores a value
+// and its response is lost, the next one's copy is therefore recognized as the same write.
+func (g *writeGroup) buildRequest(retried bool) *writeItemsRequest {
+	req := &writeItemsRequest{}
+	for _, i := range g.index {
+		w := g.writes[i]
+		w.Retried = retried
+		req.Writes = append(req.Writes, w)
+	}
+	return req
+}
+
 // dispatchWrites groups the writes at the given indexes by replica set and sends the groups in parallel.
 // maybeWritten is true if an earlier attempt may have applied them.
 func (s *Store) dispatchWrites(ctx context.Context, b *writeBatch, index []int, maybeWritten bool) error {
@@ -286,18 +303,19 @@ func replicaSetKey(v migration.View) string {
 // That replica stores the values, and responds once a write quorum has them. maybeWritten is set if an earlier
 // attempt may have stored them. The error then never claims that the writes had no effect.
 func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten bool) error {
-	// Every replica gets the same write IDs. If one stores a value and its response is lost, the next one's
-	// copy is therefore recognized as the same write.
-	req := &writeItemsRequest{}
-	for _, i := range g.index {
-		req.Writes = append(req.Writes, g.writes[i])
-	}
+	req := g.buildRequest(false)
 
 	// Only replicas that hold all data of the partition may write. The causality token that a replica returns
 	// covers its own earlier writes, so it has to have them.
 	missed := &quorum.Error{Op: "write", Subject: req.subject(), Unknown: maybeWritten}
 	nodes := s.topology.Nearest(s.eligibleWriters(g.view))
 	for i, node := range nodes {
+		// An earlier replica may return with its copy long after the value was superseded. The mark makes the
+		// item keep the write's ID for that case.
+		if missed.Unknown && s.hasFeature(featureRetried) {
+			req = g.buildRequest(true)
+		}
+
 		// Every replica but the last gets half of the remaining time, so that a silent one leaves time for
 		// the next.
 		limit, _ := s.env.Remaining(ctx)

@@ -23,7 +23,7 @@ import (
 	"granary/sim/wire"
 )
 
-// Config connects the clients with the store. All fields must be set.
+// Config connects the clients with the store. All fields except Updates must be set.
 type Config struct {
 	Sched *sched.Sched
 	Env   *sched.Env // the environment of the clients
@@ -40,6 +40,8 @@ type Config struct {
 	Steps   []Step
 	Until   time.Duration // time after which no client begins another operation
 	History *check.ItemHistory
+	// Updates is the number of writes of a further client, which updates one item through the last node.
+	Updates int
 }
 
 // requestTimeout is a client's deadline for a request that is not a poll.
@@ -178,8 +180,27 @@ func (wl *Workload) RunClients() {
 			return nil
 		})
 	}
+	if r.Updates > 0 {
+		g.Go("item updater", func(context.Context) error { r.updateOneItem(); return nil })
+	}
 	if err := g.Wait(); err != nil {
 		rt.Break("item workload: %v", err)
+	}
+}
+
+// updateOneItem makes the writes of Config.Updates. Each supersedes the previous one. In half of the runs, it
+// then deletes the item.
+func (r *runner) updateOneItem() {
+	node := r.Nodes - 1
+	var seen check.CausalContext
+	for i := 0; i < r.Updates && r.Sched.Now() <= r.Until; i++ {
+		if seen.Token == "" {
+			seen = r.readItem(node, 0, 0, -1)
+		}
+		seen = r.sendWrite(node, 0, 0, seen, fmt.Sprint("u", i), false)
+	}
+	if r.Updates%2 == 0 {
+		r.sendWrite(node, 0, 0, seen, "", false)
 	}
 }
 
