@@ -66,7 +66,7 @@ func (s *Summary) Add(r *Result) {
 // String returns the summary on one line.
 func (s *Summary) String() string {
 	var faults []string
-	for _, f := range slices.Concat(fault.Kinds(), fault.Sleeps(), fault.Hangs(), fault.OperatorSteps()) {
+	for _, f := range slices.Concat(fault.Kinds(), fault.Extras(), fault.Hangs(), fault.OperatorSteps()) {
 		if n := s.Faults[f.Kind]; n > 0 {
 			faults = append(faults, fmt.Sprintf("%d %s", n, f.Kind))
 		}

@@ -55,8 +55,14 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 // runMail runs the mail clients of a plan one simulated day at a time, and then checks the final state of the
 // mailboxes. The plan's faults occur on the first day.
 func (sim *simulation) runMail() error {
-	clients, err := messages.Start(messages.Config{World: sim.w, Steps: sim.plan.Mail,
-		Faults: sim.plan.Config.MailFaults, Repeats: sim.plan.Config.MailRepeats, History: sim.Mail})
+	clients, err := messages.Start(messages.Config{
+		World:       sim.w,
+		Steps:       sim.plan.Mail,
+		Faults:      sim.plan.Config.MailFaults,
+		Repeats:     sim.plan.Config.MailRepeats,
+		History:     sim.Mail,
+		SlowCommits: sim.plan.Config.MailSlowCommits,
+	})
 	if err != nil {
 		return fmt.Errorf("add the user: %w", err)
 	}

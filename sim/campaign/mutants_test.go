@@ -101,7 +101,7 @@ var mutants = []mutant{
 		[]check.ViolationKind{check.MailGhost, check.MailFlags}, ""},
 	{"mail: a late change is not written again", 40, Options{Mail: true}, []check.ViolationKind{check.MailStale}, ""},
 	{"mail: a gap is not written down", 200, Options{Mail: true}, []check.ViolationKind{check.MailBelowUIDNext}, ""},
-	{"mail: a slow renumbering is not aborted", 100, Options{Mail: true},
+	{"mail: a slow renumbering is not aborted", 40, Options{Mail: true, Always: []fault.Kind{fault.Congestion}},
 		[]check.ViolationKind{check.MailDuplicated}, ""},
 	{"mail: absence counts as evidence", 3, Options{Mail: true}, []check.ViolationKind{check.MailCollected}, ""},
 	{"mail: only a checkpointed expunge expires", 10, Options{Mail: true},
@@ -129,7 +129,8 @@ func ledgerMutant(name string, by check.ViolationKind) mutant {
 // campaignOptions returns the options of a mutant's campaign.
 func (m mutant) campaignOptions() Options {
 	o := m.o
-	o.NoHomes = true // slow links and calm runs leave fewer chances to notice a mutant
+	o.NoHomes = true      // slow links and calm runs leave fewer chances to notice a mutant
+	o.NoCongestion = true // and so do throttled writes
 	if o.Mutants = []string{m.name}; !o.Mail {
 		o.Ops, o.Span = 120, max(o.Span, quickOptions().Span)
 	}

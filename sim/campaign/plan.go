@@ -149,6 +149,8 @@ type Config struct {
 	MailFaults int `json:"mailfaults,omitempty"`
 	// MailRepeats is the rate at which a proxy repeats the requests of mail servers; see messages.Config.
 	MailRepeats int `json:"mailrepeats,omitempty"`
+	// MailSlowCommits is set in mail plans with congestion; see messages.Config.SlowCommits.
+	MailSlowCommits bool `json:"mailslowcommits,omitempty"`
 	// Victims are the nodes that may lose data or fail permanently. While they are still down, the late
 	// operations and a first verification are sent to the other nodes.
 	Victims []string `json:"victims,omitempty"`

@@ -12,6 +12,7 @@ import (
 // RareStates lists the env.Sometimes states that the seeds in sim/seeds must reach. It reveals a change that
 // disables a fault or makes a protocol step unreachable.
 var RareStates = []string{
+	"a batch was divided for congested replicas",
 	"a block's lanes failed it",
 	"a cluster reconnected at new addresses",
 	"a cluster was rebuilt from one node",
@@ -131,7 +132,7 @@ func faultGoalName(k fault.Kind) string { return "fault " + string(k) }
 // UnreachedGoals lists the states in RareStates that no seed reached and the fault kinds that never occurred. For a
 // campaign with mail or a topic, it lists only the unreached states of that campaign's own list.
 func (s *Summary) UnreachedGoals() (names []string) {
-	for _, f := range append(fault.Kinds(), fault.Sleeps()...) {
+	for _, f := range append(fault.Kinds(), fault.Extras()...) {
 		if s.Faults[f.Kind] == 0 && !s.Mail && s.Topic == "" {
 			names = append(names, faultGoalName(f.Kind))
 		}

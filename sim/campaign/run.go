@@ -99,6 +99,8 @@ type Options struct {
 	SmallDisks bool
 	// Replication replicates every bucket to an external store. No seed does so by default.
 	Replication bool
+	// NoCongestion omits the fault.Congestion that some seeds have by default.
+	NoCongestion bool
 	// Homes makes the zones homes in every seed, and NoHomes in none. Neither applies to Mail.
 	Homes, NoHomes bool
 	Log            func(sched.LogLine)

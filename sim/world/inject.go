@@ -76,6 +76,9 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 		f.applyHangs(m)
 	case fault.VMPause:
 		f.beginVMPause(e, m)
+	case fault.Congestion:
+		m.Congested = true
+		m.WriteDelay += time.Duration(e.Amount)
 	default:
 		f.beginOperatorStep(e, m, r)
 	}
@@ -106,6 +109,9 @@ func (f *Faults) End(e fault.Event, host *machine.Machine) {
 		f.applyHangs(m)
 	case fault.VMPause:
 		f.endVMPause(e, m)
+	case fault.Congestion:
+		m.Congested = f.IsActive(fault.Congestion, m.Name)
+		m.WriteDelay -= time.Duration(e.Amount)
 	default:
 		f.endOperatorStep(e, m)
 	}

@@ -142,7 +142,7 @@ func main() {
 		err = errors.New("-replicas cannot be combined with -swarm, -focus, -clocks or -small-disks")
 	case (f.swarm || f.focus != "" || f.replicas != 0) && ((f.calm && f.focus != "model") || f.items ||
 		f.resting || f.collect || f.versions || f.locks || f.mail || f.background || f.replication || f.homes ||
-		slices.ContainsFunc(f.campaignOptions().Always, func(k fault.Kind) bool { return !k.IsSleep() })):
+		slices.ContainsFunc(f.campaignOptions().Always, func(k fault.Kind) bool { return !k.IsExtra() })):
 		err = errors.New("-swarm, -focus and -replicas draw the features of each seed, so they cannot " +
 			"be combined with flags that select them")
 	case f.plan != "":

@@ -51,14 +51,16 @@ func (p Pacer) Batches(n int) iter.Seq2[int, int] {
 			yield(0, n)
 			return
 		}
-		for from, size := 0, pacedItemsMin; ; {
+		sizeMin := p.Env.BatchLimit("table: least items per paced batch", pacedItemsMin)
+		p.Env.Sometimes("a batch was divided for congested replicas", n > sizeMin)
+		for from, size := 0, sizeMin; ; {
 			began, to := p.Env.Now(), min(from+size, n)
 			if !yield(from, to) || to == n {
 				return
 			}
 			took := max(p.Env.Now()-began, pacedBatchTime/pacedGrowthMax)
 			fitting := int(time.Duration(size) * pacedBatchTime / took)
-			from, size = to, min(max(fitting, pacedItemsMin), pacedItemsMax)
+			from, size = to, min(max(fitting, sizeMin), pacedItemsMax)
 		}
 	}
 }

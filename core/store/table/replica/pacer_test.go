@@ -23,6 +23,9 @@ type manualClock struct {
 func (c *manualClock) Now() time.Duration { return c.now }
 
 func TestBatchSizesFollowTheDisk(t *testing.T) {
+	s := sched.New(sched.Options{})
+	defer s.Stop()
+	env := s.NewEnv(rt.NodeID{1}, "node")
 	for _, tt := range []struct {
 		name      string
 		congested bool
@@ -35,7 +38,7 @@ func TestBatchSizesFollowTheDisk(t *testing.T) {
 		{"three seeks", true, 30 * time.Millisecond, 120, []int{8, 32, 50, 30}},
 		{"overloaded disk", true, time.Second, 32, []int{8, 8, 8, 8}},
 	} {
-		clock := &manualClock{}
+		clock := &manualClock{Env: env}
 		var sizes []int
 		for from, to := range (Pacer{Env: clock, Congested: tt.congested}).Batches(tt.items) {
 			sizes = append(sizes, to-from)

@@ -27,7 +27,8 @@ type faultyLink struct {
 // errLink is the error of a request that a faultyLink has failed.
 var errLink = errors.New("the request failed on purpose")
 
-// delayMax bounds the injected delay of a request. It exceeds the time that servers wait for each other.
+// delayMax bounds the injected delay of a request, and is the mean delay of a slow commit. It exceeds the time that
+// servers wait for each other.
 const delayMax = 8 * time.Second
 
 // repeatDelayLimits are the bounds of the time after which a proxy repeats a request. The copy races with the
@@ -62,11 +63,17 @@ func (l faultyLink) drawFault(r *http.Request) (requestFault, time.Duration) {
 		rate *= 4
 	}
 	// Renumberings are rare, so half of their commits and aborts get a fault.
-	endsRenumbering := r.Header.Get("If-Match") != "" && strings.HasPrefix(r.URL.Query().Get("sort_key"), "m") &&
-		strings.Contains(r.URL.Path, "/box/")
+	isClaim := strings.Contains(r.URL.Path, "/box/") && strings.HasPrefix(r.URL.Query().Get("sort_key"), "m")
+	endsRenumbering := isClaim && r.Header.Get("If-Match") != ""
 	if endsRenumbering && rate > 0 {
 		rate = 500
 	}
+
+	endsClaim := endsRenumbering || (isClaim && r.Header.Get("X-Garage-Causality-Token") != "")
+	if endsClaim && l.run.SlowCommits && !l.run.healed && random.IntN(3) == 0 {
+		return delayRequest, delayMax/2 + time.Duration(random.Int64N(int64(delayMax)))
+	}
+
 	switch poll := r.URL.Query().Has("poll_range"); {
 	case l.run.healed || rate == 0:
 	case random.IntN(1000) < rate:

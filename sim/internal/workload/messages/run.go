@@ -24,6 +24,8 @@ type Config struct {
 	Faults  int // per mille of the servers' reads that are delayed, lost or crash the server; higher for writes
 	Repeats int // per mille of the servers' requests that a proxy sends a second time
 	History *check.MailHistory
+	// SlowCommits delays a third of the writes that end a UID claim, so that many messages are late.
+	SlowCommits bool
 }
 
 // Workload is a running mail workload. Call RunDay for each of its Days, and Verify once all faults are
