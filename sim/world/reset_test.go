@@ -23,7 +23,6 @@ func TestResetTwice(t *testing.T) {
 		stuck := 0
 		for seed := range uint64(4) {
 			o, losesResponse := threeSites(seed), false
-			o.Sched.Mutants = []string{mutant}
 			o.Intercept = func(ctx context.Context, _ rt.NodeID, _ *Machine, method string,
 				handle func(context.Context) error) error {
 				err := handle(ctx)
@@ -32,7 +31,7 @@ func TestResetTwice(t *testing.T) {
 				}
 				return err
 			}
-			w, c := withBucket(t, o)
+			w, c := withBucket(t, o, mutant)
 			first, second, m := w.Machines[0], w.Machines[1], w.Machines[2]
 
 			losesResponse = true
@@ -74,8 +73,7 @@ func TestSecondLoss(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			o := threeSites(1)
 			o.FeatureLevel = test.level
-			o.Sched.Mutants = []string{test.mutant}
-			w, c := withBucket(t, o)
+			w, c := withBucket(t, o, test.mutant)
 			intact, failing, straggler := w.Machines[0], w.Machines[1], w.Machines[2]
 			c.store("old", 100)
 			if test.resetBefore {
