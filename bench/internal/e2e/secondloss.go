@@ -52,7 +52,7 @@ func changeCapacity(ctx context.Context, n *cluster.Node) error {
 	if _, err := n.RunCommand(ctx, "layout", "assign", n.Name, "--capacity", "1G"); err != nil {
 		return err
 	}
-	if _, err := n.RunCommand(ctx, "layout", "apply"); err != nil {
+	if _, err := n.RunCommand(ctx, "layout", "apply", "--confirm", "usable_capacity_reduced"); err != nil {
 		return err
 	}
 	return cluster.Poll(ctx, 2*time.Second, func() error { return n.CheckLayoutStable(ctx) })
