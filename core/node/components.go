@@ -93,6 +93,7 @@ func (n *Node) createComponents(c Config) error {
 		ValueMax: c.ValueMax, ThrottleScrub: n.jobs.Find(rowrepair.ScrubJob).Throttle,
 		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
 		CheckContentFits: func(pk []byte) error { return n.health.CheckContentFits(pk) }})
+	n.tables.Repairer.OnReadsRecovered(n.items.StartCountComparison)
 
 	env := n.Env()
 	n.passwords = password.NewHasher(env, c.PasswordKDF)

@@ -210,6 +210,20 @@ func TestDigestsRecoverFromReadErrors(t *testing.T) {
 	}
 }
 
+// The repair of one K2V item recounts its partition key without the values of an item that cannot be read. That count
+// is corrected when the item returns.
+func TestItemCountsRecoverFromReadErrors(t *testing.T) {
+	w, c := withReplicas(t, 3)
+	c.insertItems("p/", "repaired", "unread")
+	c.failRowReads(w.Machines, replica.K2VItem, "unread")
+	c.failRowReads(w.Machines[:1], replica.K2VItem, "repaired")
+	answerOf[any](c, "POST", "/v1/scrub", "")
+	w.mustRun(t, time.Minute)
+
+	w.restoreReads()
+	c.expectRecovery()
+}
+
 // A former replica keeps the blocks that it has not handed over yet, however long it cannot read them. If it still has
 // their records, the handover then continues without a scrub.
 func TestHandoverOutlastsReadErrors(t *testing.T) {

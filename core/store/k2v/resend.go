@@ -33,6 +33,17 @@ func (s *Store) ResendCounts(ctx context.Context) error {
 	return err
 }
 
+// StartCountComparison compares the local counts with the items in the background, and corrects them, as the second
+// part of ResendCounts does.
+func (s *Store) StartCountComparison() {
+	s.group.Go("k2v counts", func(ctx context.Context) error {
+		if err := s.compareCounts(ctx); err != nil {
+			s.env.Warn("failed to check the K2V counts; run granary scrub start", "err", err)
+		}
+		return nil
+	})
+}
+
 // compareCounts corrects all local counts. It cancels the previous comparison, which may have passed items that have
 // been copied back since, and returns nil if it is cancelled itself.
 func (s *Store) compareCounts(ctx context.Context) error {

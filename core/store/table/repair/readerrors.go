@@ -75,13 +75,20 @@ func (h *readErrorHistory) beginPass() {
 	h.needsPass = false
 }
 
-func (h *readErrorHistory) endPass() {
+// endPass reports whether the pass was the first without read errors after some with them.
+func (h *readErrorHistory) endPass() (hasRecovered bool) {
 	h.lock.Lock()
 	defer h.lock.Unlock()
-	if !h.state.Recent {
+	hasRecovered = h.state.Rows > 0 && !h.state.Recent
+	if hasRecovered {
 		h.state.Rows = 0
 	}
+	return hasRecovered
 }
+
+// OnReadsRecovered sets a function that the scrub calls when all rows are readable again after read errors. It corrects
+// what was derived from the rows meanwhile, and must not block. Call OnReadsRecovered before the node starts.
+func (r *Repairer) OnReadsRecovered(f func()) { r.onReadsRecovered = f }
 
 func (rs *rowScrubber) mayStoreCount() bool {
 	return rs.mayRecordReadErrors != nil && rs.mayRecordReadErrors()

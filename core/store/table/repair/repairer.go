@@ -64,6 +64,7 @@ type Repairer struct {
 	unreadable       *UnreadableQueue
 	scrub            *rowScrubber
 	observer         DamageObserver // may be nil
+	onReadsRecovered func()         // may be nil
 	lastClockWarning atomic.Int64   // Env.Now reading at the last warning from ReportFutureStamp
 }
 

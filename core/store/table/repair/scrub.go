@@ -232,7 +232,9 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 	if next == nil {
 		rs.job.AddDone(prefixCount - before)
 		state.CorruptBefore = 0
-		rs.r.unreadable.readErrors.endPass()
+		if rs.r.unreadable.readErrors.endPass() && rs.r.onReadsRecovered != nil {
+			rs.r.onReadsRecovered()
+		}
 	} else {
 		rs.job.AddDone(prefixesBefore(next) - before)
 	}
