@@ -42,12 +42,19 @@ func (st *Storage) checkMetadataAtStart(ctx context.Context) error {
 		return fmt.Errorf("%s: %w", st.dir.filePath(metadataName), merkle.ErrRowsMissing)
 	}
 
-	st.log.Error("the metadata store has faults: see granary status", "damaged", st.metadataFaults.Load(),
-		"unsupported", report.Unsupported, "read_errors", report.ReadErrors)
+	if report.ReadErrors > 0 {
+		st.log.Error("the disk fails to read parts of the metadata store: see granary status",
+			"read_errors", report.ReadErrors)
+	} else {
+		st.log.Error("the metadata store has faults: see granary status", "damaged", st.metadataFaults.Load(),
+			"unsupported", report.Unsupported)
+	}
 	st.node.Tables().Repairer.StartScrub()
-	tasks.Go("metadata check", func(ctx context.Context) error {
-		for st.metadataFaults.Load() > 0 && st.env.Sleep(ctx, st.dir.tuning.RecheckInterval) == nil {
-			if _, err := st.checkMetadata(ctx); err != nil {
+
+	// The loop goes by the report and not by metadataFaults, which omits the faults that read errors may explain.
+	tasks.Go("metadata check", func(ctx context.Context) (err error) {
+		for report.Faulty > report.Unsupported && st.env.Sleep(ctx, st.dir.tuning.RecheckInterval) == nil {
+			if report, err = st.checkMetadata(ctx); err != nil {
 				return err
 			}
 		}
