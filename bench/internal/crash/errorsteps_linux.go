@@ -41,7 +41,7 @@ type historyStep struct {
 	needsNode bool
 	// act returns the node's own errors. They are only logged, since anything may fail while the drive does.
 	act func(h *errorHistory, ctx context.Context, r *rand.Rand) error
-	// ending, unless zero, is what happens to the node and its machine afterwards.
+	// ending is the event, such as a kill or a power cut, that follows the step. The zero value means none.
 	ending stepEnding
 }
 
