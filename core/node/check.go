@@ -6,7 +6,9 @@ import (
 	"fmt"
 
 	"granary/core/cluster/membership"
+	"granary/core/internal/store/object/reclaim"
 	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/block"
@@ -167,6 +169,42 @@ func NewRowChecker() func(key, stored []byte) error {
 // because it may lack rows that it has acknowledged.
 func RebuildDigests(ctx context.Context, store kv.Store) error {
 	return replica.RebuildDigests(ctx, store, &registerTables().registry)
+}
+
+// AcceptRemainingRows makes the store of a stopped node consistent after it has lost rows. It rebuilds the digests,
+// and the block references that no other replica can supply. The node would otherwise delete blocks of readable
+// objects as unreferenced. The store must also get a new identity.
+//
+// Errors: those of the context and the store, after which the store must not be used.
+// Cost: two scans of the rows, a lookup for each block, and memory for the lost references.
+func AcceptRemainingRows(ctx context.Context, env rt.Env, store kv.Store, member membership.StoreMembership) error {
+	if !member.HasReplicas {
+		if err := insertLostReferences(ctx, env, store, !member.HasPeers); err != nil {
+			return fmt.Errorf("restore the block references: %w", err)
+		}
+	}
+	return RebuildDigests(ctx, store)
+}
+
+// insertLostReferences derives the missing block references of a stopped node from its own block lists.
+func insertLostReferences(ctx context.Context, env rt.Env, store kv.Store, storesAllBlocks bool) error {
+	rows := registerTables()
+	var lost []local.BlockRef
+	err := store.View(func(r kv.Reader) error {
+		rows.objects.Contents.Each(r, func(at replica.Address, content model.ContentRow) bool {
+			for _, ref := range reclaim.ReferencesOf(model.BucketOf(at.PK), at.Sort, content) {
+				if rows.blocks.IsLost(r, ref, storesAllBlocks) {
+					lost = append(lost, ref)
+				}
+			}
+			return ctx.Err() == nil
+		})
+		return ctx.Err()
+	})
+	if err != nil {
+		return err
+	}
+	return rows.blocks.InsertLost(ctx, store, lost, hlc.At(env.Wall()))
 }
 
 // checkRecords validates all records other than table rows. It also passes every record to visit, in no particular

@@ -195,8 +195,8 @@ func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
 }
 
 // RestoreReferences starts a search for block references that this node has lost although other nodes still have their
-// objects. No block is removed until the search has finished or the node restarts. A single node loses both together,
-// and needs no search.
+// objects. No block is removed until the search has finished or the node restarts. A single node needs no search: a
+// restore loses both together, and AcceptRemainingRows makes up for damage.
 func (n *Node) RestoreReferences() {
 	if len(n.cluster.DataHolders()) > 1 {
 		n.reclaimer.RestoreReferences()

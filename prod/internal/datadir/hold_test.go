@@ -7,6 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"granary/core/lib/kv"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/refusal"
 )
@@ -51,6 +54,29 @@ func TestLostRowsKeepGoodSnapshot(t *testing.T) {
 			t.Errorf("released: %v, kept: %v, %v", confirmed, kept, err)
 		}
 		expectStatusText(t, d, "granary snapshot release", !confirmed)
+	}
+}
+
+// If a damaged page has held only block references, their objects are still readable. Accepting the store must bring
+// the references back at once, because the hold may be released even before the next start.
+func TestAcceptedStoreRegainsBlockReferences(t *testing.T) {
+	opts := newPopulatedStore(t)
+	d := start(t, opts)
+	mustSucceed(t, d.kv.Update(t.Context(), func(w kv.Writer) error {
+		for _, key := range kv.Keys(w, []byte{rowkey.First}, nil) {
+			if replica.TableID(rowkey.Table(key)) == replica.BlockRef {
+				w.Delete(key)
+			}
+		}
+		return nil
+	}))
+	mustSucceed(t, d.StopWithShortTimeout())
+	followAdvice(t, opts, expectRefusal(t, opts, codeRowsMissing))
+
+	found, err := runCheck(t.Context(), opts.Config, CheckOptions{Content: true, Leaks: true})
+	mustSucceed(t, err)
+	if found.Faulty > 0 || found.Blocks.Blocks == 0 || found.Blocks.Unreferenced > 0 {
+		t.Errorf("blocks: %+v, faults: %q", found.Blocks, found.Faults)
 	}
 }
 

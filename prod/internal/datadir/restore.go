@@ -197,7 +197,7 @@ func (in *Inspection) restoreSnapshot(ctx context.Context, name string, opts Res
 		return result, err
 	}
 	if err = in.admitStore(store); err == nil && needsDigests {
-		err = node.RebuildDigests(ctx, store)
+		err = node.AcceptRemainingRows(ctx, env, store, summary.StoreMembership)
 	}
 	if err == nil {
 		result.MissingBlocks, err = node.RenewStoreIdentity(ctx, env, store, disk, in.readMemberships()...)

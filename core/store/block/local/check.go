@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -238,6 +239,40 @@ func QueueMissingForRepair(ctx context.Context, store kv.Store, disk Disk) (gone
 		}
 	}
 	return gone, nil
+}
+
+// IsLost reports whether the store of a stopped node should have a reference, but has not even a deleted or unreadable
+// one. Unless the node stores all blocks of its cluster, that is known only for a block that is recorded as present.
+func (r *RefTable) IsLost(store kv.Reader, ref BlockRef, storesAllBlocks bool) bool {
+	if _, exists, err := r.refs.GetKV(store, ref.Hash[:], ref.Ref.Owner[:]); exists || err != nil {
+		return false
+	}
+	return storesAllBlocks || store.Get(presenceKey(ref.Hash)) != nil
+}
+
+// InsertLost adds the references for which IsLost was true to the store of a stopped node, with the given timestamp.
+// It queues the repair of their blocks where necessary. replica.RebuildDigests must follow.
+//
+// Errors: those of the context and the store.
+func (r *RefTable) InsertLost(ctx context.Context, store kv.Store, lost []BlockRef, created hlc.Stamp) error {
+	for page := range slices.Chunk(lost, requeueMax) {
+		err := store.Update(ctx, func(w kv.Writer) error {
+			for _, l := range page {
+				row := refRow{Bucket: l.Ref.Bucket, Key: []byte(l.Ref.Key), Created: created}
+				if err := r.refs.InsertKV(w, l.Hash[:], l.Ref.Owner[:], row); err != nil {
+					return err
+				}
+				if old := readRepairRecord(w, l.Hash); !old.isQueued && !hasCopy(w, l.Hash) {
+					writeRepairRecord(w, l.Hash, old, repairRecord{isQueued: true, cause: reasonLost})
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkQueueRecord validates a queue record. known is false for any other record.

@@ -168,6 +168,23 @@ func (t *typedTable[T]) GetKV(r kv.Reader, pk, sort []byte) (v T, ok bool, err e
 	return t.Get(NewReader(r, pk), sort)
 }
 
+// InsertKV implements Table.
+func (t *typedTable[T]) InsertKV(w kv.Writer, pk, sort []byte, v T) error {
+	row, err := codec.Marshal(v)
+	if err != nil {
+		return err
+	}
+	sealed, err := codec.Seal(t.def.Kind, t.def.Version, storedRow{Row: row})
+	if err != nil {
+		return err
+	}
+
+	key := NewReader(w, pk).KeyOf(t.def.ID, sort)
+	w.Put(key, sealed)
+	updateIndexes(w, nil, t.indexKeys(key, v))
+	return nil
+}
+
 // nextCandidateKey returns the lowest key after key at which this table can have rows, or nil if there is no
 // such key. key must not be a row of this table.
 func (t *typedTable[T]) nextCandidateKey(key []byte) []byte {

@@ -96,4 +96,8 @@ type Table[T any] interface {
 
 	// GetKV is like Get, but reads from a kv transaction that the caller supplies.
 	GetKV(r kv.Reader, pk, sort []byte) (v T, ok bool, err error)
+
+	// InsertKV adds an absent row to a kv store that is not in use by a node. It runs no hooks, and leaves the Merkle
+	// tree as it is, so RebuildDigests must follow.
+	InsertKV(w kv.Writer, pk, sort []byte, v T) error
 }

@@ -127,20 +127,29 @@ func (rr *referenceRestorer) restoreBucket(ctx context.Context, j *job.Job, b bu
 func (rr *referenceRestorer) selectLocalRefs(b bucket.BucketID,
 	rows []table.ListItem[model.ContentRow]) (refs []local.BlockRef, err error) {
 	for _, row := range rows {
-		owner, ok := model.OwnerOfSortKey(row.Sort)
-		if !ok || len(row.Value.Hashes)%model.HashLen != 0 {
-			continue
-		}
-		ref := block.Ref{Owner: owner, Bucket: b, Key: string(model.ObjectKeyOf(row.Sort))}
-		for hash := range slices.Chunk(row.Value.Hashes, model.HashLen) {
-			view, err := rr.config.Topology.View(layout.PrefixOf(hash))
+		for _, ref := range ReferencesOf(b, row.Sort, row.Value) {
+			view, err := rr.config.Topology.View(layout.PrefixOf(ref.Hash[:]))
 			if err != nil {
 				return nil, err
 			}
 			if slices.Contains(view.Targets(), rr.config.Env.Self()) {
-				refs = append(refs, local.BlockRef{Hash: block.Hash(hash), Ref: ref})
+				refs = append(refs, ref)
 			}
 		}
 	}
 	return refs, nil
+}
+
+// ReferencesOf returns the block references that a bucket's content row implies, given its sort key. An inline payload
+// and a malformed row imply none.
+func ReferencesOf(b bucket.BucketID, sort []byte, row model.ContentRow) (refs []local.BlockRef) {
+	owner, ok := model.OwnerOfSortKey(sort)
+	if !ok || len(row.Hashes)%model.HashLen != 0 {
+		return nil
+	}
+	ref := block.Ref{Owner: owner, Bucket: b, Key: string(model.ObjectKeyOf(sort))}
+	for hash := range slices.Chunk(row.Hashes, model.HashLen) {
+		refs = append(refs, local.BlockRef{Hash: block.Hash(hash), Ref: ref})
+	}
+	return refs
 }
