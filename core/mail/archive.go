@@ -179,6 +179,42 @@ func readArchiveFile(ctx context.Context, archive Archive, name string) (*archiv
 	return decodeArchiveFile(name, data)
 }
 
+// ReadArchivedObject returns the archive's copy of an object in a user's bucket, exactly as the bucket stored it. It
+// needs no user's key. It returns nil if there is no intact copy, as for the search index, which is never archived.
+//
+// Errors: those of the archive.
+func ReadArchivedObject(ctx context.Context, archive Archive, bucket, key string) ([]byte, error) {
+	var name string
+	switch blob, isMessage := strings.CutPrefix(key, rawPrefix); {
+	case isMessage && isBlobName(blob):
+		name = messageFile(bucket, blob)
+	case strings.HasPrefix(key, statePrefix):
+		times, err := ListSnapshots(ctx, archive, bucket)
+		if err != nil {
+			return nil, err
+		}
+		if len(times) == 0 {
+			return nil, nil
+		}
+		name = snapshotFile(bucket, times[len(times)-1])
+	default:
+		return nil, nil
+	}
+
+	f, err := readArchiveFile(ctx, archive, name)
+	if isDamaged(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	for _, o := range f.objects {
+		if o.key == key {
+			return o.content, nil
+		}
+	}
+	return nil, nil
+}
+
 // isBlobName reports whether name is a BlobID in hexadecimal, and therefore safe as a file name.
 func isBlobName(name string) bool {
 	return len(name) == 2*len(BlobID{}) && strings.Trim(name, "0123456789abcdef") == ""

@@ -106,7 +106,7 @@ func (b *bucketRestore) pairVersions(ctx context.Context) iter.Seq2[versionPair,
 	}
 }
 
-// listSelected streams the selected versions and delete markers of the cluster. Mail has a restore of its own.
+// listSelected streams the selected versions and delete markers of the cluster. Mail is left to RepairMail.
 func (b *bucketRestore) listSelected(ctx context.Context) iter.Seq2[*contents.Entry, error] {
 	return func(yield func(*contents.Entry, error) bool) {
 		for e, err := range b.target.List(ctx, b.selector.Prefix) {
@@ -267,9 +267,13 @@ func (b *bucketRestore) repairFromAny(ctx context.Context, e contents.Entry, can
 			return err
 		}
 	}
+	b.noteUnreadable(e)
+	return nil
+}
+
+func (b *bucketRestore) noteUnreadable(e contents.Entry) {
 	b.countVersion(&b.Result.Versions.Unreadable)
 	b.Result.Notes.Addf("%s is unreadable, and this run cannot repair it", describeVersion(b.bucket.Name, e))
-	return nil
 }
 
 func (b *bucketRestore) repairVersion(ctx context.Context, e contents.Entry, content repository.ContentID) error {

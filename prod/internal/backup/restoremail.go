@@ -1,10 +1,15 @@
 package backup
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"io"
+	"slices"
 	"strings"
 
 	"granary/core/mail"
+	"granary/prod/internal/backup/contents"
 )
 
 // SplitMailPath returns the parts of a selector of the form mail[/ADDRESS[/FOLDER]]. Missing parts are empty.
@@ -48,4 +53,82 @@ func (r *Restore) RestoreMessages(ctx context.Context, account *mail.Account, o 
 		r.Result.Failures.Addf("%s", problem)
 	}
 	return err
+}
+
+// RepairMail puts the saved content back into the unreadable messages and mailbox checkpoints that a running cluster
+// lists. It needs no user's password, and brings back nothing that was deleted. The outcomes count as Result.Versions.
+//
+// Errors: those of the cluster and the backup, except failures of single objects, which are added to Result.
+func (r *Restore) RepairMail(ctx context.Context, cluster Cluster) error {
+	archive, err := r.openMailArchive(ctx)
+	if err != nil {
+		return r.tolerateDamage("mail", err)
+	}
+	buckets, err := cluster.ListBuckets(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, current := range buckets {
+		i := slices.IndexFunc(r.Report.Buckets, func(b *BucketReport) bool { return b.Mail && b.Name == current.Name })
+		if i < 0 {
+			continue
+		}
+		b := &bucketRestore{
+			Restore: r,
+			cluster: cluster,
+			target:  cluster.OpenBucket(current.Name, current.ID),
+			bucket:  r.Report.Buckets[i],
+		}
+		err := forEach(ctx, b.target.List(ctx, ""), func(ctx context.Context, e contents.Entry) error {
+			if e.Marker || !mail.OwnsObject(e.Key) || b.isNodeTooOld.Load() {
+				return nil
+			}
+			return b.skipFailureOf(ctx, e, b.repairMailObject(ctx, archive, e))
+		})
+		if err != nil {
+			r.Result.Failures.Addf("the mail in %s was not checked completely: %v", current.Name, err)
+		}
+		if b.isNodeTooOld.Load() {
+			r.Result.Notes.Addf("mail was not checked or repaired, because the node runs an earlier version of granary")
+			break
+		}
+	}
+	return ctx.Err()
+}
+
+// repairMailObject repairs one object of a mail account if it is unreadable, or notes that it stays so.
+func (b *bucketRestore) repairMailObject(ctx context.Context, archive mail.Archive, e contents.Entry) error {
+	isReadable, err := b.target.IsReadable(ctx, e)
+	b.Progress.Entries.Add(1)
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		b.isNodeTooOld.Store(true)
+		return nil
+	case isReadable, errors.Is(err, contents.ErrGone):
+		return nil
+	case err != nil:
+		return err
+	}
+
+	defer b.inFlight.acquire(e.Size)()
+	saved, err := mail.ReadArchivedObject(ctx, archive, b.bucket.Name, e.Key)
+	if err != nil {
+		return err
+	}
+	if int64(len(saved)) != e.Size {
+		b.noteUnreadable(e)
+		return nil
+	}
+
+	err = b.target.Repair(ctx, e, func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(saved)), nil })
+	switch {
+	case isBeyondRepair(err):
+		b.noteUnreadable(e)
+	case err != nil:
+		return err
+	default:
+		b.countVersion(&b.Result.Versions.Repaired)
+	}
+	return nil
 }

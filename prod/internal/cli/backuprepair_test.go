@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"crypto/rand"
+	"io"
 	"regexp"
 	"strings"
 	"testing"
@@ -17,6 +19,8 @@ func TestRepairAfterLostDisk(t *testing.T) {
 	put("saved")
 	put("trashed")
 	c.send("DELETE", "/anna/trashed", "")
+	c.run(0, "", "mail user add "+backupMailUser)
+	c.appendLargeMessage()
 	c.run(0, "It is complete", "backup create DIR/disk --new")
 	trash := c.run(0, "trashed", "place trash list anna")
 	put("newer")
@@ -28,8 +32,8 @@ func TestRepairAfterLostDisk(t *testing.T) {
 	// A confirmation holds only for the list that was shown.
 	confirmation := regexp.MustCompile(` --confirm \w+`)
 	const discard = "lost discard --versions"
-	outdated := confirmation.FindString(c.run(ExitFailed, "3 lost versions", discard))
-	c.run(0, `0 restored, 2 repaired\.\nStill unreadable: 1 version`, "backup restore DIR/disk")
+	outdated := confirmation.FindString(c.run(ExitFailed, "4 lost versions", discard))
+	c.run(0, `0 restored, 3 repaired\.\nStill unreadable: 1 version`, "backup restore DIR/disk")
 	c.run(ExitUsage, "only to rows", discard+" --yes")
 	current := confirmation.FindString(c.run(ExitFailed, `(?s)"newer".*Nothing was discarded`, discard+outdated))
 	c.run(0, "discarded 1 lost version", discard+current)
@@ -39,4 +43,21 @@ func TestRepairAfterLostDisk(t *testing.T) {
 	if after := c.run(0, "", "place trash list anna"); after != trash {
 		t.Errorf("the trash has changed from\n%s\nto\n%s", trash, after)
 	}
+}
+
+// appendLargeMessage adds a message to the inbox that is stored as a block, even after compression.
+func (c backupCluster) appendLargeMessage() {
+	var text strings.Builder
+	text.WriteString("Subject: large\r\n\r\n")
+	for range 5000 {
+		text.WriteString(rand.Text() + "\r\n")
+	}
+
+	client := c.openInbox()
+	defer client.Close()
+	message := client.Append("INBOX", int64(text.Len()), nil)
+	io.WriteString(message, text.String())
+	message.Close()
+	_, err := message.Wait()
+	c.must(err)
 }

@@ -188,7 +188,8 @@ func (c restoreCmd) restoreIntoCluster(a *app.App, repo *repository.Repository, 
 		}
 	}
 	if c.Path.Bucket == "" && r.Report.Mail != nil {
-		r.Result.Notes.Addf("%s", c.explainMail(r))
+		r.Result.Notes.Addf("deleted %s", c.explainMail(r))
+		return r.RepairMail(a.Ctx, cluster)
 	}
 	return nil
 }
