@@ -103,14 +103,20 @@ func TestCommandsUseJobSettings(t *testing.T) {
 	a.Out = io.Discard
 	a.Data = t.TempDir()
 	err := d.withRepository(a, createNew, func(repo *repository.Repository) error {
+		shorter := pruneCmd{Destination: d, RetentionFlags: RetentionFlags{Keep: new(1)}}
+		if got, err := shorter.chooseRetention(a, repo); got.Keep != 365 {
+			t.Errorf("without a stored retention, a prune would use %v instead of the job's: %v", got, err)
+		}
+
 		if err := repo.SetRetention(a.Ctx, repository.Retention{Keep: 1}); err != nil {
 			return err
 		}
 		got, err := pruneCmd{Destination: d}.chooseRetention(a, repo)
-		if got.Keep != 365 {
-			t.Errorf("a prune would use %v instead of the job's retention", got)
+		stored, readErr := repo.Retention(a.Ctx)
+		if got.Keep != 365 || stored != got {
+			t.Errorf("a prune would use %v, and has stored %v, instead of the job's retention", got, stored)
 		}
-		return err
+		return errors.Join(err, readErr)
 	})
 	if err := errors.Join(err, retentionCmd{}.Run(a)); err != nil {
 		t.Fatal(err)

@@ -200,7 +200,12 @@ func (h *history) prune(stated retention, f fault) error {
 	if len(h.runs) == 0 {
 		return nil
 	}
-	return h.checkCommand(h.runCommand(h.owner, f, "prune", formatRetention(stated)), longerOf(stated, h.promised))
+	retained := longerOf(stated, h.promised)
+	p := h.runCommand(h.owner, f, "prune", formatRetention(stated))
+	if p.err == nil && !h.promised.IsZero() {
+		h.promised = retained
+	}
+	return h.checkCommand(p, retained)
 }
 
 func (h *history) confirmRetention(stated retention, f fault) error {

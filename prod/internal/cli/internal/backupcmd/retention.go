@@ -68,26 +68,54 @@ func (d Destination) formatRetentionCommand(flags string) string {
 	return "granary backup retention " + display.ShellQuoteIfNeeded(d.Location) + " " + flags
 }
 
-// chooseRetention returns the retention of a prune, which is never shorter than the stored one.
+// chooseRetention returns the retention of a prune, which is never shorter than the stored one. It stores a longer one,
+// since a later job would otherwise remove the runs that this prune keeps.
 func (c pruneCmd) chooseRetention(a *app.App, repo *repository.Repository) (repository.Retention, error) {
 	stored, err := repo.Retention(a.Ctx)
 	if err != nil {
 		return stored, err
 	}
-	if stored.IsZero() && c.Keep == nil {
-		return stored, app.UsageError(errors.New("--keep is required, because the backup has no stored retention"))
+	if stored.IsZero() {
+		return c.chooseUnstoredRetention(a)
 	}
-	if !stored.IsZero() { // the job may not have stored a longer retention from its settings yet
-		if err := c.readEnvironment(a, c.Destination); err != nil {
-			return stored, err
-		}
+
+	// The job may not have stored a longer retention from its settings yet.
+	if err := c.readEnvironment(a, c.Destination); err != nil {
+		return stored, err
 	}
 	request := c.toRequest()
 	if request.Shortens(stored) {
 		printWarning(a, describeRetentionProblem(request, stored)+". To shorten it, run: "+
 			c.formatRetentionCommand(request.Override(stored).String()))
 	}
-	return request.Extend(stored), nil
+
+	chosen := request.Extend(stored)
+	if chosen != stored {
+		if err := repo.SetRetention(a.Ctx, chosen); err != nil {
+			return stored, err
+		}
+		a.PrintfUnlessJSON("The backup's retention is now %v.\n", chosen)
+	}
+	return chosen, nil
+}
+
+// chooseUnstoredRetention is chooseRetention for a backup that has none. The job's settings then take its place.
+func (c pruneCmd) chooseUnstoredRetention(a *app.App) (none repository.Retention, err error) {
+	if c.Keep == nil {
+		return none, app.UsageError(errors.New("--keep is required, because the backup has no stored retention"))
+	}
+	var job RetentionFlags
+	if err := job.readEnvironment(a, c.Destination); err != nil {
+		return none, err
+	}
+
+	configured := job.toRequest().Override(none)
+	request := c.toRequest()
+	if request.Shortens(configured) {
+		printWarning(a, "the longer retention in the job's settings still applies. To shorten it, run: "+
+			c.formatRetentionCommand(request.Override(configured).String()))
+	}
+	return request.Extend(configured), nil
 }
 
 // storedSettings is what a backup knows about its job. It is the --json output of granary backup retention.
