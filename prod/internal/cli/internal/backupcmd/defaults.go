@@ -40,7 +40,7 @@ func (d Destination) findJobEnv() map[string]string {
 
 	// The job does not run in the caller's directory, so a relative path in its settings matches nothing.
 	configured := env[destinationVariable]
-	isSame := recordName(d.Location) == filepath.Clean(configured)
+	isSame := recordName(d.Location) == filepath.Clean(configured) && !mayLeadElsewhere(d.Location, configured)
 	if (repository.Destination{Location: d.Location}).IsS3() {
 		isSame = strings.TrimRight(d.Location, "/") == strings.TrimRight(configured, "/")
 	}
@@ -48,6 +48,17 @@ func (d Destination) findJobEnv() map[string]string {
 		return nil
 	}
 	return env
+}
+
+// mayLeadElsewhere reports whether a path may differ from configured although their cleaned forms are equal. That takes
+// ".." after a symbolic link.
+func mayLeadElsewhere(path, configured string) bool {
+	if !slices.Contains(strings.Split(path, "/"), "..") {
+		return false
+	}
+	given, givenErr := os.Stat(path)
+	wanted, wantedErr := os.Stat(configured)
+	return givenErr != nil || wantedErr != nil || !os.SameFile(given, wanted)
 }
 
 // lookUpSetting returns a variable from the environment, or else from the job's settings if they apply to d.
@@ -129,18 +140,21 @@ func looksLikeDestination(argument string) bool {
 }
 
 // resolveLocationForRun is resolveLocation for the commands that add a run. It refuses the default if the job has flags
-// of its own, because the run would otherwise copy data that the owner has excluded from that destination.
-func (d *Destination) resolveLocationForRun(a *app.App) error {
-	if d.Location != "" {
-		return nil
-	}
-	if err := d.resolveLocation(a); err != nil {
+// of its own, because the run would otherwise copy data that the owner has excluded from that destination. For the same
+// reason, a command that names that destination but has none of its exclusions needs a passphrase of its own.
+func (c *createCmd) resolveLocationForRun(a *app.App) error {
+	isDefault := c.Location == ""
+	if err := c.resolveLocation(a); err != nil {
 		return err
 	}
-	if flags := d.findJobEnv()["GRANARY_BACKUP_FLAGS"]; flags != "" {
+
+	flags := c.findJobEnv()["GRANARY_BACKUP_FLAGS"]
+	lacksExclusions := strings.Contains(flags, "--exclude") && len(c.Exclude) == 0 && !c.ExcludeSSEC
+	usesJobPassphrase := a.Getenv(app.PassphraseEnv) == ""
+	if (isDefault && flags != "") || (lacksExclusions && usesJobPassphrase) {
 		return app.UsageError(fmt.Errorf("the nightly job has flags that this command would not apply. Run sudo "+
-			"systemctl start granary-backup, or add these arguments: %s %s",
-			display.ShellQuoteIfNeeded(recordName(d.Location)), flags))
+			"systemctl start granary-backup, or use these arguments: %s %s",
+			display.ShellQuoteIfNeeded(recordName(c.Location)), flags))
 	}
 	return nil
 }

@@ -36,6 +36,7 @@ func TestJobSecretsServeOnlyItsDestination(t *testing.T) {
 		{"/mnt/backup/", "/mnt//backup", true},
 		{"/mnt/backup", "/mnt/backup2", false},
 		{"/mnt/backup", "/mnt/backup/inner", false},
+		{"/mnt/backup", "/mnt/link/../backup", false},
 		{"backup", "backup", false},
 		{"", ".", false},
 		{url, url + "/", true},
@@ -87,8 +88,11 @@ func TestSingleArgumentIsDestinationOrPath(t *testing.T) {
 
 func TestRiskyDefaultsAreRefused(t *testing.T) {
 	a := useJobEnv(t, "/job", "GRANARY_BACKUP_FLAGS=--exclude private")
-	if err := new(Destination).resolveLocationForRun(a); !app.IsUsageError(err) {
-		t.Errorf("a run without the job's exclusions: %v", err)
+	for location, wantsRefusal := range map[string]bool{"": true, "/job": true, "/other": false} {
+		c := createCmd{Destination: Destination{Location: location}}
+		if err := c.resolveLocationForRun(a); app.IsUsageError(err) != wantsRefusal {
+			t.Errorf("a run at %q without the job's exclusions: %v", location, err)
+		}
 	}
 	a.Args = []string{"backup", "prune", ""}
 	if err := new(Destination).resolveLocation(a); !app.IsUsageError(err) {
