@@ -47,9 +47,7 @@ type jobJSON struct {
 // Run does all the work of a scheduled backup, and tells the cluster the outcome.
 func (c runCmd) Run(a *app.App) error {
 	if err := c.Create.resolveLocationForRun(a); err != nil {
-		if !app.IsTerminal(a.In) { // a command that was typed has shown its error, and is no scheduled job
-			tryReportJob(a, c.Job, true)
-		}
+		tryReportJob(a, c.Job, true)
 		return err
 	}
 	c.Create.signals = new(signalTrap)
@@ -135,6 +133,9 @@ func (c runCmd) pruneAfterRun(a *app.App, server *app.Client, record backupapi.R
 	f := newFindings(c.Create.Location)
 	var problem string
 
+	// Heartbeats let the status notice a job that is killed before its prune has ended. Repeating the record ends them.
+	stopHeartbeats := startHeartbeats(a, server, record.Destination)
+
 	// A failed run leaves unwritten content in memory, which must not take the space that the prune needs. The backup
 	// is therefore opened anew.
 	err := c.Create.withRepository(a, readWrite, func(repo *repository.Repository) (err error) {
@@ -142,16 +143,14 @@ func (c runCmd) pruneAfterRun(a *app.App, server *app.Client, record backupapi.R
 			return errors.New("nothing was pruned, because another backup has appeared at the destination")
 		}
 		f.Repository = repo.ID()
-
-		// Heartbeats let the status notice a job that is killed while it prunes. Repeating the record ends them.
-		stopHeartbeats := startHeartbeats(a, server, record.Destination)
 		problem, err = c.pruneByStoredRetention(a, repo, f)
-		stopHeartbeats()
-		if err := admin.RecordBackupRun.Call(context.WithoutCancel(a.Ctx), server, record, nil); err != nil {
-			printWarning(a, "the status will not show that the job has ended: "+err.Error())
-		}
 		return err
 	})
+
+	stopHeartbeats()
+	if err := admin.RecordBackupRun.Call(context.WithoutCancel(a.Ctx), server, record, nil); err != nil {
+		printWarning(a, "the status will not show that the job has ended: "+err.Error())
+	}
 
 	if err == nil && problem != "" {
 		f.setProblem(backupapi.TopicPrune, statusapi.RetentionPrefix+problem)
@@ -223,6 +222,10 @@ func reportJob(a *app.App, name string, hasFailed bool) (receipt backupapi.RunRe
 }
 
 func tryReportJob(a *app.App, name string, hasFailed bool) {
+	// A command that was typed has shown its error, and there may be no job of the default name to clear a warning.
+	if hasFailed && name == defaultJobName && app.IsTerminal(a.In) {
+		return
+	}
 	if _, err := reportJob(a, name, hasFailed); err != nil {
 		printWarning(a, fmt.Sprintf("the status will not show the outcome of the job %s: %v", name, err))
 	}
