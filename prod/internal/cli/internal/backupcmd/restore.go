@@ -301,7 +301,10 @@ func printRestoreResult(a *app.App, noun string, r *backup.RestoreResult) {
 				a.Printf(", %d %s", n, labels[i])
 			}
 		}
-		a.Printf(".%s\n", display.Choose(o.Kept > 0, " To overwrite, add --replace.", ""))
+
+		// After a loss, the skipped names are mostly unreadable files. --replace would revert the readable ones too.
+		suggestsReplace := o.Kept > 0 && o.Unreadable == 0
+		a.Printf(".%s\n", display.Choose(suggestsReplace, " To overwrite, add --replace.", ""))
 	}
 	if noun == messagesNoun {
 		printOutcomes(noun, r.Messages)
@@ -309,8 +312,8 @@ func printRestoreResult(a *app.App, noun string, r *backup.RestoreResult) {
 	}
 	printOutcomes(noun, r.Versions)
 	if n := r.Versions.Unreadable; n > 0 {
-		a.Printf("Still unreadable: %s. If there is no other copy, run: granary lost discard --versions\n",
-			display.Count(n, "version"))
+		a.Printf("Still unreadable: %s. Attach any missing disk, and try earlier runs with --at.\n"+
+			"If there is no other copy, run: granary lost discard --versions\n", display.Count(n, "version"))
 	}
 	if r.Items != (backup.Outcomes{}) {
 		printOutcomes("K2V items", r.Items)

@@ -33,7 +33,7 @@ func (c lostDiscardCmd) discardVersions(a *app.App) error {
 	}
 	result := discardedVersions{Versions: versions}
 	if len(versions) == 0 {
-		return a.PrintResult(result, func() { a.Printf("no lost versions\n") })
+		return a.PrintResult(result, func() { a.Printf("no lost versions that can be discarded\n") })
 	}
 
 	result.Confirm = computeConfirmationCode(versions)
@@ -68,6 +68,7 @@ func (c lostDiscardCmd) discardVersions(a *app.App) error {
 			a.Printf("kept: %s\n", reason)
 		}
 		a.Printf("discarded %s\n", display.Count(result.Discarded, "lost version"))
+		a.Printf("In buckets without versioning, granary backup restore can now bring back their saved predecessors.\n")
 		a.Printf("Next: granary verify --full --wait updates the status\n")
 	})
 	if err == nil && len(result.Kept) > 0 {
