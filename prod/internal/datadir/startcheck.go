@@ -51,9 +51,10 @@ func (st *Storage) checkMetadataAtStart(ctx context.Context) error {
 	}
 	st.node.Tables().Repairer.StartScrub()
 
-	// The loop goes by the report and not by metadataFaults, which omits the faults that read errors may explain.
+	// metadataFaults is not updated while there are read errors, so it can be too low as well as too high.
+	needsCheck := func() bool { return report.Faulty > report.Unsupported || st.metadataFaults.Load() > 0 }
 	tasks.Go("metadata check", func(ctx context.Context) (err error) {
-		for report.Faulty > report.Unsupported && st.env.Sleep(ctx, st.dir.tuning.RecheckInterval) == nil {
+		for needsCheck() && st.env.Sleep(ctx, st.dir.tuning.RecheckInterval) == nil {
 			if report, err = st.checkMetadata(ctx); err != nil {
 				return err
 			}
