@@ -224,7 +224,9 @@ func (c *Cluster) consumeJoinToken(ctx context.Context, key rt.NodeID) error {
 	if !valid {
 		return ErrTokenRefused
 	}
-	return c.store.Update(ctx, func(w kv.Writer) error { w.Delete(tokenKey(key)); return nil })
+
+	// The caller cannot cancel this, or a restart would bring back a token that looks used.
+	return c.store.Update(c.env.Background(), func(w kv.Writer) error { w.Delete(tokenKey(key)); return nil })
 }
 
 // validate checks every part of a join request except the token.
@@ -258,6 +260,9 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	unconfirmed := c.learnEarlierStores(ctx, req.Node)
 	if unconfirmed != nil && c.joinerAddrOf(from) == "" {
 		return nil, unconfirmed
+	}
+	if err := ctx.Err(); err != nil { // the joining node has given up meanwhile, and may try its token again
+		return nil, err
 	}
 
 	refused := fmt.Errorf("node %s: %w, or declared lost: start it with an empty data directory, which gives it a "+

@@ -83,6 +83,26 @@ func TestReversedJoinUsesItsTokenOnce(t *testing.T) {
 	w.expectError(ErrInviterAbsent, joiner, joinWith(unused, joiner))
 }
 
+// An inviter without a quorum waits for its voters first. A join that is cancelled meanwhile keeps its token.
+func TestCancelledReversedJoinKeepsItsToken(t *testing.T) {
+	w := newInvitingCluster(t)
+	inviter, joiner := w.machines[0], w.machines[3]
+	token := w.tokenAt(inviter, joiner)
+	w.machines[1].env.Kill()
+	w.machines[2].env.Kill()
+
+	w.expectError(context.Canceled, joiner, func(ctx context.Context, c *Cluster) error {
+		ctx, cancel := c.env.WithCancel(ctx)
+		joiner.env.Go("interrupt", func() {
+			_ = c.env.Sleep(ctx, carrierInterval+voterRetryDelay/2)
+			cancel()
+		})
+		return c.JoinWith(ctx, token, joiner.role())
+	})
+	w.run(time.Minute)
+	w.must(joiner, joinWith(token, joiner))
+}
+
 func TestTokenWithLongestAddressPassesCheck(t *testing.T) {
 	w := newInvitingCluster(t)
 	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error {
