@@ -26,8 +26,8 @@ func printPortCheck(a *app.App, c *statusapi.PortCheck) {
 func printConnectCommand(a *app.App, s statusapi.Status, dialledAddr string) {
 	if s.Node.PeersAddress != dialledAddr {
 		a.PrintfUnlessJSON("Warning: this node was invited at %s, but from now on the members dial it at %s.\n"+
-			"If they cannot reach it there, change peers.advertise, restart it, and run the command below.\n",
-			dialledAddr, s.Node.PeersAddress)
+			"If they cannot reach it there, change peers.advertise, restart it, and run the command below "+
+			"on every member, including the inviting one.\n", dialledAddr, s.Node.PeersAddress)
 	}
 	a.PrintfUnlessJSON("Members that cannot reach the inviting node do not know this node yet. On each of them, "+
 		"run:\n\n  granary node connect %s %s\n", s.Node.ID, dialledAddr)
