@@ -191,9 +191,13 @@ func (rb *reportBuilder) warnFreeSpace() {
 	for i := range rb.nodeTable.members {
 		c := &rb.nodeTable.members[i]
 		name, capacity := rb.in.nodeName(c.id), formatBytes(c.newRole.Capacity)
+
+		// Rows are only estimated, and those of a full node exceed its capacity a little. Such a node must still be
+		// replaceable by one of the same size, because no deletion frees space while it is dead.
+		tolerated := min(c.rowsAfter, c.newRole.Capacity/10)
+		getsFuller := c.bytesAfter > c.bytesBefore || c.newRole.Capacity < c.oldRole.Capacity
 		switch {
-		case c.bytesAfter > c.newRole.Capacity && (c.bytesAfter > c.bytesBefore ||
-			c.newRole.Capacity < c.oldRole.Capacity):
+		case c.bytesAfter-tolerated > c.newRole.Capacity && getsFuller:
 			rb.Refusals = append(rb.Refusals, Notice{Code: InsufficientSpace,
 				Remedy: "add capacity, or delete data first",
 				Text: fmt.Sprintf("%s would hold %s at current partition sizes, %s more than its %s", name,
