@@ -92,6 +92,7 @@ func TestOfflineGatewayIsReported(t *testing.T) {
 		c.post("/v1/layout/remove", map[string]string{"node": gateway.ID.Short()}, "")
 		c.post("/v1/layout/apply", struct{}{}, "")
 		w.mustRun(t, 20*time.Second)
+		c.expectWarningKind("gateway-offline", mutant == "") // it is still a member, although it has no role
 		c.expectRemoval(200, gateway)
 		c.expectWarningKind("gateway-offline", false)
 	}

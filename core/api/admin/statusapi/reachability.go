@@ -47,17 +47,24 @@ func offlineReason(n membership.NodeStatus) string {
 	return "This node has no connection to it."
 }
 
-// offlineGatewayWarnings returns a warning for each offline member that has a role but no partitions. It has a kind of
-// its own, because unlike node-offline it is never the cause of missing replicas. Staged roles count, since a gateway
-// serves clients as soon as it has joined.
+// offlineGatewayWarnings returns a warning for each offline member without partitions, except a storage node that has
+// been taken out of the layout. It has a kind of its own, because unlike node-offline it is never the cause of missing
+// replicas. A gateway needs no role, since it serves clients as soon as it has joined.
 func offlineGatewayWarnings(c membership.Status) (list health.Warnings) {
 	for _, n := range c.Nodes {
 		if n.Connected || n.Partitions > 0 || n.Lost || n.Removed {
 			continue
 		}
 		isOwnRole := func(r layout.Role) bool { return r.Node == n.ID }
-		if !slices.ContainsFunc(c.Roles, isOwnRole) && !slices.ContainsFunc(c.Layout.Roles, isOwnRole) {
+		hasRole := slices.ContainsFunc(c.Roles, isOwnRole) || slices.ContainsFunc(c.Layout.Roles, isOwnRole)
+		if isRetired := !hasRole && n.Synced > 0; isRetired {
 			continue
+		}
+
+		removal := fmt.Sprintf("`granary node remove %s`", n.ID.Short())
+		if hasRole {
+			removal = fmt.Sprintf("`granary layout remove %s`, `granary layout apply` and, once that has finished, %s",
+				n.ID.Short(), removal)
 		}
 		noun := "gateway"
 		if n.Capacity > 0 {
@@ -69,8 +76,7 @@ func offlineGatewayWarnings(c membership.Status) (list health.Warnings) {
 			Title:   fmt.Sprintf("%s %s (zone %s) is offline", noun, members.DisplayName(n), n.Zone),
 			Cause: offlineReason(n) + " It has no partitions, but its clients are not served, and rolling restarts " +
 				"and upgrades wait for it.",
-			Remedy: fmt.Sprintf("Bring it back online.\nIf it is no longer needed, run `granary layout remove %[1]s`, "+
-				"`granary layout apply` and, once that has finished, `granary node remove %[1]s`.", n.ID.Short()),
+			Remedy: "Bring it back online.\nIf it is no longer needed, run " + removal + ".",
 		})
 	}
 	return list
