@@ -2,6 +2,7 @@ package world
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -120,5 +121,27 @@ func TestMonotonicListing(t *testing.T) {
 			t.Error("a monotonic listing went back")
 		}
 		t.Logf("%v: listed again: %v", level, seen)
+	}
+}
+
+// A monotonic read fails if it has to write a version back to a full replica. A read at the default level succeeds.
+func TestMonotonicReadFailsOnFullReplica(t *testing.T) {
+	o := threeSites(1)
+	o.DiskSizes = map[string]DiskSize{"a1": {Blocks: 1 << 40, Metadata: 2 << 20, Reserve: 1 << 20}}
+	w, c := withBucket(t, o)
+	c.setConsistency("photos", table.Monotonic)
+	c = c.from(1)
+
+	var newest string
+	for i := range 100 {
+		newest = fmt.Sprintf("/photos/%03d", i)
+		c.expect(200, "PUT", newest, uniqueContent(newest, 32_000))
+	}
+	w.Crash(w.Machines[2])
+	w.mustRun(t, 30*time.Second)
+
+	c.expect(507, "GET", newest, nil)
+	if a := c.do("GET", newest, nil, "X-Granary-Consistency", "read-after-write"); a.Code != 200 {
+		t.Errorf("at the default level: status %d: %s", a.Code, a.Body)
 	}
 }
