@@ -117,7 +117,8 @@ func (n fullNode) remedies() []string {
 			phrase.Count(n.Unreferenced, "block"), list[0])
 	}
 	hasOtherFiles := n.Other > n.Used/4 // this includes the reserve
-	if disk := n.MetadataDisk; n.IsLimitedByMetadata {
+	if n.IsLimitedByMetadata {
+		disk := n.MetadataDisk
 		hasOtherFiles = disk.Total-disk.Free-disk.Used > disk.Used/4
 	}
 	if hasOtherFiles {
