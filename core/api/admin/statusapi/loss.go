@@ -17,7 +17,7 @@ const unavailableCountMax = 10_000
 const (
 	lostObjectsCause  = "The objects are still listed, but reading them fails."
 	lostObjectsRemedy = "Run `granary lost list` to see their names, and restore them from a backup or delete " +
-		"them with `granary lost discard --versions`. If this warning then persists, run `granary verify --full`."
+		"them. If this warning then persists, run `granary verify --full`."
 )
 
 // The title of the warning blocks-unavailable ends with one of these texts. Its kind stays the same during a check, so
@@ -44,8 +44,7 @@ func unavailableBlocksWarning(prefix string, isRechecking, transfersFail bool) h
 		w.Title = prefix + " " + unavailableBlocksText
 		w.Cause = "The objects that contain these blocks cannot be read."
 		w.Remedy = "Bring any offline node or disk back online. If the blocks are gone for good, restore, " +
-			"upload or delete the objects that `granary lost list` shows as lost. To delete them from a trash " +
-			"too, run `granary lost discard --versions`."
+			"upload or delete the objects that `granary lost list` shows as lost."
 	}
 	return w
 }
