@@ -42,7 +42,9 @@ func suggestedCommands(text string) (commands []string) {
 			continue
 		}
 		for _, argument := range node.Positional {
-			if argument.Required {
+			// Advice must name its backup, because that need not be the default destination.
+			isDestination := node.Parent.Name == "backup" && argument.Position == 0
+			if argument.Required || isDestination {
 				n++
 			}
 		}
