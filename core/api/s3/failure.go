@@ -43,6 +43,7 @@ func (exc *exchange) sendError(err error) error {
 	exc.setDeleteMarkerHeaders(err)
 	if f.RetryAfter > 0 {
 		exc.w.SetHeader("Retry-After", strconv.Itoa(f.RetryAfter))
+		exc.w.SetHeader("X-Amz-Retry-After", strconv.Itoa(1000*f.RetryAfter)) // milliseconds; boto3 reads only this
 	}
 
 	if exc.r.Signer.Key.Share != nil {

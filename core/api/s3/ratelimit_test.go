@@ -59,6 +59,9 @@ func TestRateLimitRejects(t *testing.T) {
 	if wait := resp.Header.Get("Retry-After"); wait != "1" || errorCode(body) != "SlowDown" {
 		t.Errorf("Retry-After is %q: %s", wait, body)
 	}
+	if wait := resp.Header.Get("X-Amz-Retry-After"); wait != "1000" {
+		t.Errorf("X-Amz-Retry-After is %q, want 1000", wait)
+	}
 }
 
 // TestRevocationDuringRateDelay checks that a request does not run if its key was disabled while it waited.
