@@ -89,5 +89,28 @@ func TestPartIsReturnedWithItsChecksum(t *testing.T) {
 		if got, want := resp.Header.Get(auth.CRC32C.HeaderName()), checksum(auth.CRC32C, parts[1]); got != want {
 			t.Errorf("%s: the checksum of part 2 is %q, want %q", typ, got, want)
 		}
+
+		w.upload("single", auth.CRC32C, []int{1}, parts[1:], "X-Amz-Checksum-Algorithm: CRC32C",
+			"X-Amz-Checksum-Type: "+typ)
+		first, second := checksum(auth.CRC32C, parts[0]), checksum(auth.CRC32C, parts[1])
+		for _, c := range []struct{ method, key, span, mode, want string }{
+			{"HEAD", "big", "0-5242879", "ENABLED", first},
+			{"GET", "big", "5242880-", "ENABLED", second},
+			{"GET", "big", "5242880-9999999", "ENABLED", second},
+			{"GET", "big", "-6", "ENABLED", second},
+			{"GET", "single", "0-5", "ENABLED", second},
+			{"HEAD", "big", "-6", "", ""},
+			{"HEAD", "big", "1-5242880", "ENABLED", ""},
+			{"GET", "big", "5242880-5242884", "ENABLED", ""},
+		} {
+			headers := []string{"Range: bytes=" + c.span, "X-Amz-Checksum-Mode: " + c.mode}
+			resp, _ := w.must(206, ask{method: c.method, target: "/bucket/" + c.key, headers: headers})
+			if got := resp.Header.Get(auth.CRC32C.HeaderName()); got != c.want {
+				t.Errorf("%s, %+v: the checksum is %q", typ, c, got)
+			}
+			if c.key == "big" && resp.Header.Get("X-Amz-Checksum-Type") == request.FullObject {
+				t.Errorf("%s, %+v: a part's checksum is presented as the object's", typ, c)
+			}
+		}
 	}
 }

@@ -3,6 +3,7 @@ package objects
 import (
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -93,7 +94,7 @@ func headObject(w *response.Writer, r *request.Request, a *access.Authorization)
 
 	var info object.Info
 	var o backend.Object
-	if s.Part > 0 || r.SSEC != nil {
+	if s.Part > 0 || (s.Ranged && requestsChecksums(r)) || r.SSEC != nil {
 		if o, err = a.Objects.Get(r.Context, a.Bucket.ID, r.Key, metadataOnlyOptions(r)); err != nil {
 			return err
 		}
@@ -114,7 +115,7 @@ func headObject(w *response.Writer, r *request.Request, a *access.Authorization)
 }
 
 // checkConditionsAndResolveRange checks the preconditions of a read and returns the byte range to send. o may
-// be nil unless s selects a part.
+// be nil unless s selects a part, or the request asks for the checksums of a range.
 func checkConditionsAndResolveRange(w *response.Writer, r *request.Request, a *access.Authorization, o backend.Object,
 	info *object.Info, s request.Range) (request.ByteRange, error) {
 	if err := a.RecheckIfTagsChanged(&a.Bucket, access.ActionForVersion(r.Op.Action, r.Version), info,
@@ -139,7 +140,36 @@ func checkConditionsAndResolveRange(w *response.Writer, r *request.Request, a *a
 		f.AddDetail("RangeRequested", s3err.Sanitize(strings.Join(r.Headers["Range"], ",")))
 		w.SetHeader("Content-Range", "bytes */"+strconv.FormatInt(info.Size, 10))
 	}
+	if err == nil && s.Ranged && info.Parts > 0 && requestsChecksums(r) {
+		e.Sums = findPartChecksums(o.Parts(), e)
+	}
 	return e, err
+}
+
+// requestsChecksums reports whether a read asks for checksums in its response.
+func requestsChecksums(r *request.Request) bool {
+	return strings.EqualFold(r.Headers.Get("X-Amz-Checksum-Mode"), "ENABLED")
+}
+
+// findPartChecksums returns the checksums of the part that is exactly the range e, or nil if there is no such part.
+//
+// Source: "Checking object integrity for data uploads" in the S3 user guide.
+func findPartChecksums(parts []object.PartInfo, e request.ByteRange) []object.Checksum {
+	var off int64
+	for _, p := range parts {
+		if off == e.Off && p.Size == e.Length {
+			sums := slices.Clone(p.Checksums)
+			for i := range sums {
+				// A client that did not ask for a part could take this type to mean the checksum of the object.
+				if sums[i].Type == request.FullObject {
+					sums[i].Type = ""
+				}
+			}
+			return sums
+		}
+		off += p.Size
+	}
+	return nil
 }
 
 // sendObjectResponseHeader sends the status and headers of a GetObject or HeadObject response.
@@ -150,13 +180,14 @@ func sendObjectResponseHeader(w *response.Writer, r *request.Request, a *access.
 		w.SetHeader("X-Amz-Mp-Parts-Count", strconv.Itoa(info.Parts))
 	}
 
-	// A part has its own checksum. A range that covers the object has the object's, unless it was requested as
-	// the only part of an object whose checksum is composite.
+	// A part has its own checksum. A range that covers the object has the object's, unless it is the only
+	// part of an object whose checksum is composite.
 	composite := len(info.Checksums) > 0 && info.Checksums[0].Type != request.FullObject
-	if e.Length == info.Size && (s.Part == 0 || !composite) {
+	isPart := s.Part > 0 || len(e.Sums) > 0
+	if e.Length == info.Size && (!isPart || !composite) {
 		e.Sums = info.Checksums
 	}
-	if mode := r.Headers["X-Amz-Checksum-Mode"]; len(mode) > 0 && strings.EqualFold(mode[0], "ENABLED") {
+	if requestsChecksums(r) {
 		w.SetChecksumHeaders(e.Sums)
 	}
 	w.WriteHeader(setContentRange(w, e, info.Size), e.Length)

@@ -34,7 +34,7 @@ var HeaderRules = []Rule{
 	{Name: "x-amz-sdk-checksum-algorithm", Ops: withContent.Or(withDocument), Handling: Used,
 		Note: "must match the checksum that is sent"},
 	{Name: "x-amz-checksum-mode", Ops: ObjectReads, Handling: Used,
-		Note: "ENABLED returns the checksums of whole objects"},
+		Note: "ENABLED returns the checksum of a whole object, or of a range that is exactly one part"},
 	{Name: "x-amz-checksum-algorithm", Ops: Of(CreateMultipartUpload, CopyObject, PutObject, PostObject),
 		Handling: Used, Note: "algorithm of the stored checksum; CRC64NVME by default"},
 	{Name: "x-amz-checksum-algorithm", Ops: Of(UploadPart).Or(withDocument), Handling: Ignored,

@@ -21,7 +21,7 @@ type Range struct {
 type ByteRange struct {
 	Off, Length int64
 	Partial     bool
-	Sums        []object.Checksum // checksums of the part, if a part was requested
+	Sums        []object.Checksum // checksums of the part, if the bytes are exactly one part
 }
 
 // ParseRange parses a Range header. A malformed range, an unknown unit or multiple ranges select the whole
