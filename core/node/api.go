@@ -25,6 +25,7 @@ func (n *Node) createAPIHandlers(c Config) {
 		Documents: documents, Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax,
 		Quotas: n.quotas, Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets,
 		Tracer: n.tracer, OnClientTime: n.clock.ObserveClient,
+		AnyRegion:   c.AnyRegion,
 		WebIdentity: &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc}}
 	s3Handler := s3.New(n.s3Config)
 
@@ -39,6 +40,7 @@ func (n *Node) createAPIHandlers(c Config) {
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Keys: n.identities, Region: c.Region,
 		Ready: n.ReadyForClients, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas,
 		Tracer:       n.tracer,
+		AnyRegion:    c.AnyRegion,
 		NewRequestID: s3Handler.NewRequestID, OnClientTime: n.clock.ObserveClient, ReserveKey: mailReservation.Owner}
 	n.k2v = k2vapi.New(n.k2vConfig)
 }

@@ -36,6 +36,7 @@ type Config struct {
 	Name           string         // human-readable name
 	Addr           string         // address advertised to peers; defaults to Transport.Addr
 	Region         string         // region of the S3 endpoint
+	AnyRegion      bool           // S3 and K2V accept requests for every region
 	Domains        []string       // base domains for virtual-hosted-style requests
 	SigV2          auth.SigV2Mode // S3 requests that may use Signature Version 2
 	WebsiteDomains []string       // see web.Config.Domains

@@ -48,7 +48,10 @@ func (es *externalSuite) run(ctx context.Context, s *testEnv) (cells []string, e
 	defer cancel()
 	folder := filepath.Join(s.runDir, es.name)
 	store, _, err := cluster.StartDev(ctx, cluster.Options{Binary: s.binary, Folder: folder,
-		Env: []string{"GRANARY_S3_SIGNATURE_V2=all"}}) // some tests use Signature Version 2
+		Env: []string{
+			"GRANARY_S3_SIGNATURE_V2=all", // some tests use Signature Version 2
+			"GRANARY_S3_REGION=us-east-1", // the suites were written for services that distinguish regions
+		}})
 	if err != nil {
 		return nil, err
 	}

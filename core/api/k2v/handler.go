@@ -86,7 +86,9 @@ type Config struct {
 	Items   ItemStore
 	Buckets Buckets
 	Keys    signer.CallerStore
-	Region  string // the only region accepted in signatures
+	Region  string // the region accepted in signatures
+	// AnyRegion also accepts signatures for all other regions.
+	AnyRegion bool
 	// Ready returns an error while requests cannot be served. If nil, the handler is always ready.
 	Ready func() error
 	// OnClientTime, if not nil, receives the signing time of each authentic request that was not presigned.
@@ -126,8 +128,13 @@ func New(c Config) *Handler {
 	if c.Documents == nil {
 		c.Documents = intake.NewMemoryBudget(c.Env)
 	}
-	return &Handler{Config: c, verifier: auth.Verifier{Region: c.Region, Service: SigningService, PathTwice: true,
-		Lock: c.Env.NewLock()}}
+	return &Handler{Config: c, verifier: auth.Verifier{
+		Region:    c.Region,
+		AnyRegion: c.AnyRegion,
+		Service:   SigningService,
+		PathTwice: true,
+		Lock:      c.Env.NewLock(),
+	}}
 }
 
 // request holds the state of one K2V request while it is served. It is owned by the task that serves it.

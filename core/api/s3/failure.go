@@ -41,6 +41,7 @@ func (exc *exchange) sendError(err error) error {
 	}
 
 	exc.setDeleteMarkerHeaders(err)
+	exc.setRegionHeader(err)
 	if f.RetryAfter > 0 {
 		exc.w.SetHeader("Retry-After", strconv.Itoa(f.RetryAfter))
 		exc.w.SetHeader("X-Amz-Retry-After", strconv.Itoa(1000*f.RetryAfter)) // milliseconds; boto3 reads only this
@@ -133,6 +134,17 @@ func redactedErrorText(err error) string {
 		return a.Error()
 	}
 	return err.Error()
+}
+
+// setRegionHeader names the region in the error responses from which SDKs learn it: that to a signature for another
+// region, and that to a HeadBucket which is denied, because they may send it without credentials.
+func (exc *exchange) setRegionHeader(err error) {
+	a, isAuthError := errors.AsType[*auth.Error](err)
+	isWrongRegion := isAuthError && a.Region != ""
+	isDeniedHead := exc.r.Op == operation.HeadBucket && exc.w.ErrorCode == "AccessDenied"
+	if isWrongRegion || isDeniedHead {
+		exc.w.SetHeader("X-Amz-Bucket-Region", exc.h.config.Region)
+	}
 }
 
 // setDeleteMarkerHeaders sets the delete marker response headers if err reports a delete marker.

@@ -38,8 +38,9 @@ type Config struct {
 	Objects backend.Objects
 	Buckets Buckets
 	Keys    Keys
-	// Region is the region accepted in signatures, besides "auto".
-	Region string
+	// Region is the region that the endpoint reports. Requests must name it or "auto", unless AnyRegion is set.
+	Region    string
+	AnyRegion bool
 	// SigV2 selects the requests that may use Signature Version 2 instead of Version 4.
 	SigV2 auth.SigV2Mode
 	// Domain lists the base domains, without ports, for virtual-hosted-style requests: with "s3.example.org",
@@ -124,11 +125,18 @@ func New(c Config) *Handler {
 		zipMemory: zipdownload.NewMemory(c.Env),
 	}
 
+	verifier := &auth.Verifier{
+		Region:    c.Region,
+		AnyRegion: c.AnyRegion,
+		Service:   "s3",
+		V2:        c.SigV2,
+		Lock:      c.Env.NewLock(),
+	}
 	h.gate = access.NewGate(access.Config{
 		Buckets:      c.Buckets,
 		Keys:         c.Keys,
 		Objects:      c.Objects,
-		Verifier:     &auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
+		Verifier:     verifier,
 		Rates:        c.Rates,
 		OnClientTime: c.OnClientTime,
 		Routes:       h.collectRoutes(),
@@ -142,8 +150,15 @@ func (h *Handler) collectRoutes() []access.Route {
 	c := &h.config
 	ingester := &ingest.Ingester{Buckets: c.Buckets, Quotas: c.Quotas, Imports: h.imports}
 	return slices.Concat(
-		(&buckets.Handlers{Buckets: c.Buckets, Region: c.Region, WebsiteURL: c.WebsiteURL, Encrypted: c.Encrypted,
-			BucketsMax: c.BucketsMax, Creating: h.creating}).Routes(),
+		(&buckets.Handlers{
+			Buckets:    c.Buckets,
+			Region:     c.Region,
+			AnyRegion:  c.AnyRegion,
+			WebsiteURL: c.WebsiteURL,
+			Encrypted:  c.Encrypted,
+			BucketsMax: c.BucketsMax,
+			Creating:   h.creating,
+		}).Routes(),
 		(&objects.Handlers{Region: c.Region, Ingester: ingester, Imports: h.imports, Audit: c.Audit}).Routes(),
 		(&multipart.Handlers{Ingester: ingester}).Routes(),
 		(&acl.Handlers{Buckets: c.Buckets}).Routes(),

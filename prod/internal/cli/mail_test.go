@@ -126,8 +126,9 @@ func TestMail(t *testing.T) {
 	}
 
 	// The store loses the log of the INBOX.
-	items := k2v.Client{HTTP: http.DefaultClient, Endpoint: at[2], Region: config.Default().S3.Region, Bucket: bucket,
-		Key: auth.KeyID(key[1]), Secret: auth.Secret(key[2]), Now: time.Now}
+	items := k2v.Client{HTTP: http.DefaultClient, Endpoint: at[2], Region: config.Default().S3.RegionName(),
+		Bucket: bucket,
+		Key:    auth.KeyID(key[1]), Secret: auth.Secret(key[2]), Now: time.Now}
 	_, err = items.DeleteBatch(t.Context(), []k2v.DeleteRange{{PK: "box/1"}})
 	check(err)
 	want(0, "second", "mail check "+alice, "Checked 0 messages.*Found 1 unreferenced message.*STORED")

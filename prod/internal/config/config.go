@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -64,7 +65,7 @@ type Peers struct {
 // S3 configures the S3 endpoint and its client limits.
 type S3 struct {
 	Listen         string
-	Region         string
+	Region         string // empty accepts every region; see RegionName
 	Domains        []string
 	SignatureV2    string
 	TLSCert        string
@@ -81,6 +82,9 @@ type S3 struct {
 	ByteRate    Size
 	MaxBuckets  int // per access key; 0: unlimited
 }
+
+// RegionName returns the region that the node reports to clients, which is us-east-1 if none is configured.
+func (s S3) RegionName() string { return cmp.Or(s.Region, "us-east-1") }
 
 // TLS reports whether the S3 endpoint uses TLS.
 func (s S3) TLS() bool { return s.TLSCert != "" }
@@ -239,7 +243,7 @@ func Default() Config {
 		Data:  Data{Dir: DefaultDir, Fsync: true, Compress: true},
 		Peers: Peers{},
 		S3: S3{
-			Listen: "127.0.0.1:3900", Region: "us-east-1", SignatureV2: "links", MaxHeaderSize: 32 << 10,
+			Listen: "127.0.0.1:3900", SignatureV2: "links", MaxHeaderSize: 32 << 10,
 			HeaderTimeout: 10 * time.Second, StallTimeout: 30 * time.Second,
 			IdleTimeout: 2 * time.Minute, MaxConnections: 4096, MaxBuckets: 100,
 		},

@@ -100,7 +100,8 @@ func (c *Config) keySpecs() []keySpec {
 		{"s3.listen", &c.S3.Listen,
 			"Listen address for S3 clients."},
 		{"s3.region", &c.S3.Region,
-			"The region name that clients use to sign requests."},
+			"The region for which clients must sign requests. Empty: every region is accepted,\nand the node " +
+				"reports us-east-1."},
 		{"s3.domains", &c.S3.Domains,
 			"Domains for virtual-hosted-style requests: with [\"s3.example.org\"], the " +
 				"host\nphotos.s3.example.org addresses the bucket photos. Path style always works."},

@@ -128,8 +128,8 @@ func (l *loader) validateMetadata(m Metadata) {
 func (l *loader) validateS3(s S3) {
 	l.recordKeyError("s3.listen", checkListenAddr(s.Listen, false))
 	switch {
-	case s.Region == "" || len(s.Region) > nameMax:
-		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must have 1 to %d characters", s.Region, nameMax)
+	case len(s.Region) > nameMax:
+		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must have at most %d characters", s.Region, nameMax)
 	case strings.Trim(s.Region, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
 		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must contain only lowercase letters, digits and "+
 			"hyphens", s.Region)

@@ -84,7 +84,7 @@ type mailService struct {
 func (d *Daemon) openMail() (err error) {
 	c, env := d.opts.Config.Mail, d.node.Env()
 	g := &mail.Gateway{Env: env, Keys: d.node.Identities(), Locks: d.node.Buckets().Cluster(), Ready: d.node.Ready,
-		Region: d.opts.Config.S3.Region}
+		Region: d.opts.Config.S3.RegionName()}
 	g.S3, g.K2V = d.node.InternalEndpoints()
 	m := &mailService{Gateway: g, demoLock: rt.NewMutex(env), config: mail.Config{Env: env,
 		Host: d.mailHost(), Version: d.opts.Version, Audit: d.recordAudit}}

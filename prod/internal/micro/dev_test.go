@@ -44,7 +44,7 @@ func startDev(b *testing.B) *devStore {
 	key := d.DevCredentials()
 	return &devStore{d: d, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
 		base: d.S3URL(), signer: auth.Signer{Key: auth.KeyID(key.KeyID), Secret: auth.Secret(key.Secret),
-			Region: c.S3.Region, Service: "s3"}}
+			Region: c.S3.RegionName(), Service: "s3"}}
 }
 
 func (s *devStore) do(b *testing.B, method, path string, body []byte) {

@@ -99,7 +99,7 @@ func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	r.store = coremail.New(env, coremail.Config{MessageMax: messageMax,
 		Vault: fastVault{mail.NewVault(env), r.noteClient},
 		S3:    s3client.Bucket{Env: env, HTTP: r, Endpoint: d.S3URL(), Key: key.KeyID, Secret: key.Secret},
-		K2V: client.Client{HTTP: r, Endpoint: d.K2VURL(), Region: c.S3.Region, Key: auth.KeyID(key.KeyID),
+		K2V: client.Client{HTTP: r, Endpoint: d.K2VURL(), Region: c.S3.RegionName(), Key: auth.KeyID(key.KeyID),
 			Secret: auth.Secret(key.Secret), Now: time.Now}})
 	must(r.store.AddUser(t.Context(), alice, password, 0))
 	must(r.store.AddUser(t.Context(), bob, password, 0))

@@ -91,12 +91,22 @@ func (g *Gate) Authenticate(r *request.Request) (*identity.Caller, error) {
 	return g.keysFor(r).ResolveCaller(r.Context, r.Signer, string(v.Secret))
 }
 
+// verifierFor returns the verifier for an operation. Clients learn the region from GetBucketLocation and ListBuckets,
+// so they cannot be expected to sign those for the right one.
+func (g *Gate) verifierFor(op *operation.Operation) *auth.Verifier {
+	v := g.config.Verifier
+	if op == operation.GetBucketLocation || op == operation.ListBuckets {
+		return &auth.Verifier{AnyRegion: true, Service: v.Service, V2: v.V2}
+	}
+	return v
+}
+
 // verifySignature verifies the signature of the request or, for PostObject, of the form in its body.
 func (g *Gate) verifySignature(r *request.Request) (auth.Verified, error) {
 	lookup := signer.SecretLookup(r.Context, g.keysFor(r), &r.Signer)
 	if r.Op != operation.PostObject {
 		parts := r.SignedParts()
-		return g.config.Verifier.Verify(&parts, r.Env.Wall(), lookup)
+		return g.verifierFor(r.Op).Verify(&parts, r.Env.Wall(), lookup)
 	}
 
 	if err := r.ReadForm(); err != nil {

@@ -163,7 +163,7 @@ func (h *Handlers) createBucket(w *response.Writer, r *request.Request, a *acces
 
 // acceptsRegion reports whether a region in a request is absent, or stands for that of this endpoint.
 func (h *Handlers) acceptsRegion(region string) bool {
-	return region == "" || region == h.Region || region == auth.RegionAuto
+	return h.AnyRegion || region == "" || region == h.Region || region == auth.RegionAuto
 }
 
 // parseInitialSettings parses and validates the headers and the optional body of a CreateBucket request.

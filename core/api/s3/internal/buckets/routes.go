@@ -61,6 +61,8 @@ type Store interface {
 type Handlers struct {
 	Buckets Store
 	Region  string
+	// AnyRegion lets every region in a request stand for Region.
+	AnyRegion bool
 	// WebsiteURL is the URL of a bucket's static website, with BUCKET in place of its name, or empty.
 	WebsiteURL string
 	// Encrypted reports whether all storage nodes encrypt data at rest.

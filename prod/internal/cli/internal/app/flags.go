@@ -37,7 +37,7 @@ type ConfigFlags struct {
 	S3Listen    *string  `name:"s3-listen" placeholder:"ADDR" help:"S3 address (default: 127.0.0.1:3900)."`
 	AllowHTTP   bool     `name:"allow-http" help:"Allow remote clients to connect without TLS."`
 	AdminListen *string  `placeholder:"ADDR" help:"Console and admin API address (default: auto, on loopback)."`
-	Region      *string  `placeholder:"REGION" help:"S3 region for request signatures (default: us-east-1)."`
+	Region      *string  `placeholder:"REGION" help:"S3 region for request signatures (default: any)."`
 	LogLevel    *string  `placeholder:"LEVEL" help:"Log level: debug, info, warn or error (default: info)."`
 	Set         []string `sep:"none" placeholder:"KEY=VALUE" help:"Override any configuration key."`
 }

@@ -46,7 +46,7 @@ func (f mailBucketFlags) openBucketStore(a *app.App, env rt.Env, keepDeleted tim
 	httpClient.Transport.(*http.Transport).MaxConnsPerHost = 0 // each open mailbox holds a connection for its long poll
 	s3 := s3client.Bucket{Env: env, HTTP: httpClient, Endpoint: cmp.Or(f.Endpoint, a.Getenv("AWS_ENDPOINT_URL")),
 		Key: a.Getenv("AWS_ACCESS_KEY_ID"), Secret: a.Getenv("AWS_SECRET_ACCESS_KEY"),
-		Region: cmp.Or(a.Getenv("AWS_REGION"), a.Getenv("AWS_DEFAULT_REGION"), config.Default().S3.Region)}
+		Region: cmp.Or(a.Getenv("AWS_REGION"), a.Getenv("AWS_DEFAULT_REGION"), config.Default().S3.RegionName())}
 	items := k2v.Client{HTTP: httpClient, Endpoint: cmp.Or(f.K2VEndpoint, a.Getenv("K2V_ENDPOINT")),
 		Region: s3.Region, Key: auth.KeyID(s3.Key), Secret: auth.Secret(s3.Secret), Now: time.Now}
 	if f.Bucket == "" || s3.Endpoint == "" || items.Endpoint == "" || s3.Key == "" || s3.Secret == "" {

@@ -164,7 +164,7 @@ To configure the AWS CLI and SDKs, including the secret key, run in another shel
   eval "$(%s)"
 
 Press Ctrl-C to stop the server. The data is kept.
-`, c.Data.Dir, d.S3URL(), d.DevCredentials().KeyID, c.S3.Region, daemon.DevBucket, d.K2VURL(), d.WebURL(),
+`, c.Data.Dir, d.S3URL(), d.DevCredentials().KeyID, c.S3.RegionName(), daemon.DevBucket, d.K2VURL(), d.WebURL(),
 		devMailBanner(d), a.ProgramName()+" console"+data, a.ProgramName()+" env"+data)
 }
 
