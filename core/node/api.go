@@ -10,6 +10,7 @@ import (
 	"granary/core/api/sts"
 	"granary/core/api/tracing"
 	"granary/core/api/web"
+	"granary/core/s3/cors"
 	"granary/core/store/table"
 )
 
@@ -19,6 +20,7 @@ func (n *Node) createAPIHandlers(c Config) {
 	n.tracer = tracing.New(tracing.Config{Env: c.Env, Cluster: n.cluster, Endpoint: n.endpoint, Name: c.Name,
 		Instruments: c.Instruments, SlowThreshold: c.SlowRequest})
 	documents := intake.NewMemoryBudget(c.Env)
+	defaultCORS := cors.AllowOrigins(c.CORSOrigins)
 
 	n.s3Config = s3.Config{Env: env, Objects: s3.AdaptObjectStore(n.objects), Buckets: n.buckets, Keys: n.identities,
 		Region: c.Region, SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.ReadyForClients,
@@ -26,6 +28,7 @@ func (n *Node) createAPIHandlers(c Config) {
 		Quotas: n.quotas, Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets,
 		Tracer: n.tracer, OnClientTime: n.clock.ObserveClient,
 		AnyRegion:   c.AnyRegion,
+		DefaultCORS: defaultCORS,
 		WebIdentity: &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc}}
 	s3Handler := s3.New(n.s3Config)
 
@@ -34,13 +37,15 @@ func (n *Node) createAPIHandlers(c Config) {
 	n.s3 = s3Router{s3: s3Handler, links: links}
 
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, S3: s3Handler, CheckRestored: n.cluster.CheckRestored,
-		Objects: func(o table.ReadOptions) web.Objects { return n.objects.WithOptions(o) },
-		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
+		Objects:     func(o table.ReadOptions) web.Objects { return n.objects.WithOptions(o) },
+		DefaultCORS: defaultCORS,
+		Domains:     c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
 
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Keys: n.identities, Region: c.Region,
 		Ready: n.ReadyForClients, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas,
 		Tracer:       n.tracer,
 		AnyRegion:    c.AnyRegion,
+		DefaultCORS:  defaultCORS,
 		NewRequestID: s3Handler.NewRequestID, OnClientTime: n.clock.ObserveClient, ReserveKey: mailReservation.Owner}
 	n.k2v = k2vapi.New(n.k2vConfig)
 }

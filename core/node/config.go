@@ -69,6 +69,8 @@ type Config struct {
 	Rates     *limit.ClientRateLimiter // per-client rate limits; nil means no limit
 	// UploadLimit and DownloadLimit limit the traffic to and from other zones; see rpc.Config.
 	UploadLimit, DownloadLimit pace.Timetable
+	// CORSOrigins lists the origins whose pages may use the buckets that have no CORS rules.
+	CORSOrigins []string
 	// SlowRequest is the threshold of the slow-request log. 0 disables the log.
 	SlowRequest time.Duration
 	// Instruments times client requests. If nil, Env is used.

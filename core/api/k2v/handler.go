@@ -89,6 +89,8 @@ type Config struct {
 	Region  string // the region accepted in signatures
 	// AnyRegion also accepts signatures for all other regions.
 	AnyRegion bool
+	// DefaultCORS applies to buckets that have no CORS rules.
+	DefaultCORS cors.Rules
 	// Ready returns an error while requests cannot be served. If nil, the handler is always ready.
 	Ready func() error
 	// OnClientTime, if not nil, receives the signing time of each authentic request that was not presigned.

@@ -10,32 +10,43 @@ import (
 	"granary/core/store/bucket"
 )
 
+// findCORSRules returns the rules that apply to the request. To avoid revealing bucket names, it treats a missing
+// bucket like one without rules.
+func (exc *exchange) findCORSRules() (rules cors.Rules, err error) {
+	if exc.r.BucketName != "" {
+		rules, err = exc.h.gate.CORS(exc.r)
+	}
+	if err != nil && !errors.Is(err, bucket.ErrNoSuchBucket) {
+		return nil, err
+	}
+	return rules.Or(exc.h.config.DefaultCORS), nil
+}
+
 // setCORSHeaders sets the CORS response headers if the bucket's rules allow the request's origin. It runs
 // before authentication so that a web page can read the error of a denied request.
 func (exc *exchange) setCORSHeaders() {
-	if exc.r.BucketName == "" || !cors.HasOrigin(exc.r.HTTP.Header) {
+	// Otherwise a browser would reuse its cached response to an <img> element for a script, which may not read it.
+	if len(exc.h.config.DefaultCORS) > 0 {
+		exc.w.SetHeader("Vary", "Origin")
+	}
+	if !cors.HasOrigin(exc.r.HTTP.Header) {
 		return
 	}
-	rules, err := exc.h.gate.CORS(exc.r)
+	rules, err := exc.findCORSRules()
 	if err == nil { // a later step reports any error
 		method := cmp.Or(exc.r.HTTP.Header.Get("Access-Control-Request-Method"), exc.r.HTTP.Method) // as in S3
 		rules.SetResponseHeaders(exc.w.HTTP.Header(), exc.r.HTTP.Header, method)
 	}
 }
 
-// handlePreflight responds to a CORS preflight request, which is unsigned. To avoid revealing bucket names, a
-// missing bucket gets the same response as a bucket without rules.
+// handlePreflight responds to a CORS preflight request, which is unsigned.
 func (exc *exchange) handlePreflight() error {
 	exc.r.OpName = "Preflight"
-	var rules cors.Rules
-	if exc.r.BucketName != "" {
-		var err error
-		if rules, err = exc.h.gate.CORS(exc.r); err != nil &&
-			!errors.Is(err, bucket.ErrNoSuchBucket) {
-			f := s3err.From(err, false)
-			f.Message = "" // do not reveal the cause to an unauthenticated client
-			return f
-		}
+	rules, err := exc.findCORSRules()
+	if err != nil {
+		f := s3err.From(err, false)
+		f.Message = "" // do not reveal the cause to an unauthenticated client
+		return f
 	}
 
 	switch err := rules.SetPreflightHeaders(exc.w.HTTP.Header(), exc.r.HTTP.Header); {

@@ -28,6 +28,7 @@ import (
 	"granary/core/rt"
 	"granary/core/rt/outbound"
 	"granary/core/s3/auth"
+	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
 )
@@ -46,6 +47,8 @@ type Config struct {
 	// Domain lists the base domains, without ports, for virtual-hosted-style requests: with "s3.example.org",
 	// a request to b.s3.example.org addresses bucket b. If empty, only path-style requests are served.
 	Domain []string
+	// DefaultCORS applies to buckets that have no CORS rules.
+	DefaultCORS cors.Rules
 	// WebsiteURL is the URL of a bucket's static website, with BUCKET in place of the bucket name. It is
 	// empty if website hosting is disabled.
 	WebsiteURL string

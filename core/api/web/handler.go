@@ -53,6 +53,8 @@ type Config struct {
 	// themselves. "*.example.org" reserves all names below example.org, except those under an equal or longer
 	// entry in Domains.
 	Reserved []string
+	// DefaultCORS applies to buckets that have no CORS rules.
+	DefaultCORS cors.Rules
 	// Rates is the rate limiter shared with S3. A page request counts once, however many S3 requests it
 	// causes.
 	Rates *limit.ClientRateLimiter
@@ -230,7 +232,7 @@ func (p *pageRequest) resolveWebsite() pageError {
 	}
 	p.bucket, p.site = b, b.Website
 	if p.http.Method != http.MethodOptions { // the S3 endpoint answers preflight requests
-		b.CORS.SetResponseHeaders(p.w.Header(), p.http.Header, p.http.Method)
+		b.CORS.Or(p.h.DefaultCORS).SetResponseHeaders(p.w.Header(), p.http.Header, p.http.Method)
 	}
 	return pageError{}
 }

@@ -43,6 +43,31 @@ type Rule struct {
 // request is allowed.
 type Rules []Rule
 
+// AllowOrigins returns rules that let pages from the origins send every request and read every response header. It
+// returns no rules if there are no origins. The result is a default for [Rules.Or], and cannot be stored in a bucket.
+func AllowOrigins(origins []string) Rules {
+	if len(origins) == 0 {
+		return nil
+	}
+	return Rules{{
+		Origins: origins,
+		Methods: Methods,
+		Headers: []string{"*"},
+		// Browsers ignore the wildcard in requests with credentials, so the headers that transfers need are named.
+		Expose: []string{"ETag", "Accept-Ranges", "Content-Range", "Content-Disposition", "Content-Encoding",
+			"Location", "*"},
+	}}
+}
+
+// Or returns the rules that apply to a bucket whose own rules are rs. The defaults never add to those, so that a
+// bucket can be stricter.
+func (rs Rules) Or(defaults Rules) Rules {
+	if len(rs) == 0 {
+		return defaults
+	}
+	return rs
+}
+
 // ErrInvalid is wrapped by every error from Rules.Check.
 var ErrInvalid = errors.New("invalid CORS rules")
 

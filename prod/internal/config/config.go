@@ -67,6 +67,7 @@ type S3 struct {
 	Listen         string
 	Region         string // empty accepts every region; see RegionName
 	Domains        []string
+	CORSOrigins    []string // allowed for buckets without CORS rules
 	SignatureV2    string
 	TLSCert        string
 	TLSKey         string

@@ -105,6 +105,9 @@ func (c *Config) keySpecs() []keySpec {
 		{"s3.domains", &c.S3.Domains,
 			"Domains for virtual-hosted-style requests: with [\"s3.example.org\"], the " +
 				"host\nphotos.s3.example.org addresses the bucket photos. Path style always works."},
+		{"s3.cors_origins", &c.S3.CORSOrigins,
+			"Origins whose web pages may use the buckets that have no CORS rules of their own,\nsuch as " +
+				"[\"https://app.example.org\"], or [\"*\"] for all. Requests still need permission."},
 		{"s3.signature_v2", &c.S3.SignatureV2,
 			"Where the legacy Signature Version 2 is accepted. links: presigned URLs and POST\nforms, which " +
 				"boto3 signs this way by default. all: every request. none: nowhere."},

@@ -138,6 +138,9 @@ func (l *loader) validateS3(s S3) {
 	_, err := auth.ParseSigV2(s.SignatureV2)
 	l.recordKeyError("s3.signature_v2", err)
 	l.checkDomains("s3.domains", s.Domains)
+	for _, origin := range s.CORSOrigins {
+		l.recordKeyError("s3.cors_origins", checkCORSOrigin(origin))
+	}
 	l.checkTLSPair("s3", s.TLSCert, s.TLSKey)
 	_, err = s.ParseTrustedProxies()
 	l.recordKeyError("s3.trusted_proxies", err)
@@ -159,6 +162,18 @@ func (l *loader) validateS3(s S3) {
 	if n := s.MaxBuckets; n < 0 || n > bucketsMax {
 		l.addError(l.originOf("s3.max_buckets"), "s3.max_buckets: %d: must be between 0 and %d", n, bucketsMax)
 	}
+}
+
+// corsOriginPattern matches an origin as browsers send it, in which * may stand for a part of the host or port.
+var corsOriginPattern = regexp.MustCompile(`^(\*|[a-z][a-z0-9+.-]*://[a-z0-9_.:*\[\]-]+)$`)
+
+// checkCORSOrigin rejects an origin that could never match, such as one with a trailing slash.
+func checkCORSOrigin(origin string) error {
+	if !corsOriginPattern.MatchString(origin) || strings.Count(origin, "*") > 1 {
+		return fmt.Errorf("%.60q: expected * or an origin such as https://app.example.org, in lower case, "+
+			"without a path and with at most one *", origin)
+	}
+	return nil
 }
 
 func (l *loader) checkDomains(name string, domains []string) {

@@ -34,3 +34,19 @@ func TestConsoleSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestCORSOrigins(t *testing.T) {
+	for origin, valid := range map[string]bool{
+		"*":                     true,
+		"https://*.example.org": true,
+		"http://[::1]:3000":     true,
+		"example.org":           false,
+		"https://example.org/":  false,
+		"https://Example.org":   false,
+		"https://*.example.*":   false,
+	} {
+		if _, err := Load(Sources{Env: []string{"GRANARY_S3_CORS_ORIGINS=" + origin}}); (err == nil) != valid {
+			t.Errorf("%s: got error %v, want valid = %v", origin, err, valid)
+		}
+	}
+}
