@@ -21,15 +21,19 @@ func (n *Node) createAPIHandlers(c Config) {
 		Instruments: c.Instruments, SlowThreshold: c.SlowRequest})
 	documents := intake.NewMemoryBudget(c.Env)
 	defaultCORS := cors.AllowOrigins(c.CORSOrigins)
+	if c.CheckReady == nil {
+		c.CheckReady = n.CheckServing
+	}
 
 	n.s3Config = s3.Config{Env: env, Objects: s3.AdaptObjectStore(n.objects), Buckets: n.buckets, Keys: n.identities,
 		Region: c.Region, SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.ReadyForClients,
 		Documents: documents, Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax,
 		Quotas: n.quotas, Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets,
 		Tracer: n.tracer, OnClientTime: n.clock.ObserveClient,
-		AnyRegion:   c.AnyRegion,
-		DefaultCORS: defaultCORS,
-		WebIdentity: &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc}}
+		AnyRegion:    c.AnyRegion,
+		DefaultCORS:  defaultCORS,
+		CheckServing: c.CheckReady,
+		WebIdentity:  &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc}}
 	s3Handler := s3.New(n.s3Config)
 
 	links := share.New(share.Config{Env: env, Buckets: n.buckets, Keys: n.identities, Region: c.Region,

@@ -69,6 +69,9 @@ type Config struct {
 	Rates     *limit.ClientRateLimiter // per-client rate limits; nil means no limit
 	// UploadLimit and DownloadLimit limit the traffic to and from other zones; see rpc.Config.
 	UploadLimit, DownloadLimit pace.Timetable
+	// CheckReady answers the health checks at the S3 address, and must be the same as admin.Config.Ready. If nil,
+	// Node.CheckServing is used.
+	CheckReady func() error
 	// CORSOrigins lists the origins whose pages may use the buckets that have no CORS rules.
 	CORSOrigins []string
 	// SlowRequest is the threshold of the slow-request log. 0 disables the log.

@@ -15,7 +15,8 @@
 //  1. Every request passes through the same steps in the same order: request ID, readiness, routing, header
 //     and parameter validation, authentication, bucket lookup, authorization, and finally the operation. The
 //     body is read only in the last step, except for the fields of a POST form, which carry its signature. A
-//     CORS preflight request ends after routing, with a response from the bucket's rules.
+//     CORS preflight request ends after routing, with a response from the bucket's rules. MinIO's health checks
+//     and admin requests are recognized before these steps; see minio.go.
 //  2. Headers, parameters and XML elements that affect stored data, access to it or its deletion are either
 //     implemented or explicitly rejected. All others are ignored, because clients add new telemetry, version
 //     and hint headers all the time. The tables in package operation list them, and the compatibility page is

@@ -29,6 +29,7 @@ type exchange struct {
 	authenticated bool                  // the request has a valid signature
 	running       bool                  // all checks have passed and the operation has started
 	wrapsErrors   bool                  // errors have the ErrorResponse form of STS and S3 Control
+	isProbe       bool                  // a health check was answered, which metrics and logs omit
 	stsResponse   *sts.Response         // nil unless the request is for STS
 }
 

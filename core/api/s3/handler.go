@@ -55,6 +55,9 @@ type Config struct {
 	// Ready returns an error while requests cannot be served. Clients receive its text with status 503. If
 	// nil, the handler is always ready.
 	Ready func() error
+	// CheckServing returns an error while load balancers should avoid the node, although Ready may succeed. Together
+	// they answer MinIO's health checks. If nil, those paths have no special meaning.
+	CheckServing func() error
 	// OnClientTime, if not nil, receives the signing time of each authentic request that was not presigned.
 	OnClientTime func(time.Time)
 	// Encrypted reports whether all storage nodes encrypt data at rest. If nil, they are assumed not to.
@@ -174,13 +177,20 @@ func (h *Handler) collectRoutes() []access.Route {
 }
 
 // ServeHTTP handles one S3 request. It panics with http.ErrAbortHandler if it cannot complete a response.
-func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.ServeSubrequest(w, r, nil) }
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h.serve(w, r, (*exchange).serveClient)
+}
 
 // ServeSubrequest is like ServeHTTP for a request that another endpoint makes on behalf of its client. If offline is
 // not nil, that client's request was admitted as an offline read, and so is r.
 func (h *Handler) ServeSubrequest(w http.ResponseWriter, r *http.Request, offline *bucket.OfflineRead) {
+	h.serve(w, r, func(x *exchange) error { return x.serve(offline) })
+}
+
+// serve calls run with a new exchange, sends any error that it returns, and records the request.
+func (h *Handler) serve(w http.ResponseWriter, r *http.Request, run func(*exchange) error) {
 	x := h.newExchange(w, r)
-	err := rt.Guard(h.config.Env, "s3 request", func() error { return x.serve(offline) })
+	err := rt.Guard(h.config.Env, "s3 request", func() error { return run(x) })
 
 	// Writes are locked while a bucket is being deleted. If the deletion has finished, the client is told so. The
 	// failure of that lookup must not be reported instead, because other replicas may have stored the write.
@@ -197,7 +207,9 @@ func (h *Handler) ServeSubrequest(w http.ResponseWriter, r *http.Request, offlin
 		intake.AllowSlowDrain(w)
 	}
 
-	x.recordRequest()
+	if !x.isProbe {
+		x.recordRequest()
+	}
 	x.r.Release()
 	if errors.Is(err, response.ErrAborted) {
 		panic(http.ErrAbortHandler)
