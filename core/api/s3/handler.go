@@ -24,6 +24,7 @@ import (
 	"granary/core/api/s3/internal/zipdownload"
 	"granary/core/api/sts"
 	"granary/core/api/tracing"
+	"granary/core/cluster/membership"
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
@@ -62,6 +63,8 @@ type Config struct {
 	OnClientTime func(time.Time)
 	// Encrypted reports whether all storage nodes encrypt data at rest. If nil, they are assumed not to.
 	Encrypted func() bool
+	// RequireFeature is membership.Cluster.RequireFeature. If nil, all features are enabled.
+	RequireFeature func(membership.Feature) error
 	// UnsignedMax limits concurrent anonymous requests; 0 means 1024. Further anonymous requests get
 	// SlowDown, which reserves capacity for signed requests.
 	UnsignedMax int64
@@ -115,6 +118,9 @@ func New(c Config) *Handler {
 	if c.Ready == nil {
 		c.Ready = func() error { return nil }
 	}
+	if c.RequireFeature == nil {
+		c.RequireFeature = func(membership.Feature) error { return nil }
+	}
 	if c.Encrypted == nil {
 		c.Encrypted = func() bool { return false }
 	}
@@ -157,13 +163,14 @@ func (h *Handler) collectRoutes() []access.Route {
 	ingester := &ingest.Ingester{Buckets: c.Buckets, Quotas: c.Quotas, Imports: h.imports}
 	return slices.Concat(
 		(&buckets.Handlers{
-			Buckets:    c.Buckets,
-			Region:     c.Region,
-			AnyRegion:  c.AnyRegion,
-			WebsiteURL: c.WebsiteURL,
-			Encrypted:  c.Encrypted,
-			BucketsMax: c.BucketsMax,
-			Creating:   h.creating,
+			Buckets:        c.Buckets,
+			Region:         c.Region,
+			AnyRegion:      c.AnyRegion,
+			WebsiteURL:     c.WebsiteURL,
+			Encrypted:      c.Encrypted,
+			BucketsMax:     c.BucketsMax,
+			Creating:       h.creating,
+			RequireFeature: c.RequireFeature,
 		}).Routes(),
 		(&objects.Handlers{Region: c.Region, Ingester: ingester, Imports: h.imports, Audit: c.Audit}).Routes(),
 		(&multipart.Handlers{Ingester: ingester}).Routes(),

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"granary/core/api/s3/internal/s3xml"
+	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 )
 
@@ -25,6 +26,7 @@ func keyFilter(namesAndValues ...string) string {
 
 const (
 	hookARN   = "arn:aws:sqs:eu-west-3:123456789012:hook"
+	minioARN  = "arn:minio:sqs::hook:webhook"
 	topicRule = "<TopicConfiguration><Id>t</Id><Topic>arn:aws:sns:::hook2</Topic>" +
 		"<Event>s3:LifecycleExpiration:*</Event><Event>s3:ObjectRestore:*</Event></TopicConfiguration>"
 	functionRule = "<CloudFunctionConfiguration><Id>f</Id><CloudFunction>arn:aws:lambda:::function:hook" +
@@ -43,6 +45,9 @@ func TestNotificationConfiguration(t *testing.T) {
 		})
 	}
 	filtered := queueRule(hookARN, keyFilter("Prefix", "in/", "Suffix", " .jpg"))
+	const removed, accessed = "<Event>s3:ObjectRemoved:*</Event>", "<Event>s3:ObjectAccessed:*</Event>"
+	fromMC, withoutReads := queueRule(minioARN, removed+accessed), queueRule(minioARN, removed)
+	sameWithID := strings.Replace(withoutReads, ">q<", ">r<", 1)
 	stored := ""
 	for _, c := range []struct {
 		rules  string
@@ -51,6 +56,10 @@ func TestNotificationConfiguration(t *testing.T) {
 	}{
 		{rules: topicRule + filtered + functionRule, status: 200, want: topicRule + filtered + functionRule},
 		{rules: queueRule(hookARN, keyFilter("prefix", "in/", "SUFFIX", " .jpg")), status: 200, want: filtered},
+		{rules: fromMC, status: 200, want: withoutReads},
+		{rules: withoutReads + strings.Replace(fromMC, "<Id>q</Id>", "", 1), status: 200, want: withoutReads},
+		{rules: withoutReads + sameWithID, status: 200, want: withoutReads + sameWithID},
+		{rules: queueRule("arn:minio:sqs::absent:webhook", ""), status: 400, want: "does not exist"},
 		{rules: queueRule("hook", ""), status: 400, want: "<ArgumentName>Queue</ArgumentName><ArgumentValue>hook<"},
 		{rules: queueRule("arn:aws:sns:::hook", ""), status: 400, want: "could not be parsed"},
 		{rules: queueRule("arn:minio:sqs::a:hook", ""), status: 400, want: "could not be parsed"},
@@ -78,5 +87,16 @@ func TestNotificationConfiguration(t *testing.T) {
 		if !strings.HasSuffix(got, s3xml.Namespace+`">`+stored+"</NotificationConfiguration>") {
 			t.Errorf("after %s: got %s, want %s", c.rules, got, stored)
 		}
+	}
+}
+
+func TestMinIOARNWaitsForUpgrade(t *testing.T) {
+	w := newWorld(t)
+	w.config.RequireFeature = func(membership.Feature) error { return membership.ErrUpgradeUnfinished }
+	w.restart()
+	document := "<NotificationConfiguration>" + queueRule(minioARN, "") + "</NotificationConfiguration>"
+	_, body := w.must(400, ask{method: "PUT", target: "/bucket?notification", body: document})
+	if !strings.Contains(body, "upgrade finish") {
+		t.Errorf("the error does not name the remedy: %s", body)
 	}
 }

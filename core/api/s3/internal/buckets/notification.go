@@ -12,6 +12,7 @@ import (
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
+	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 )
 
@@ -26,14 +27,30 @@ type destinationKind struct {
 var destinationKinds = [...]destinationKind{
 	{"Topic", "sns", ""}, {"Queue", "sqs", ""}, {"CloudFunction", "lambda", "function:"}}
 
+// minioARNPrefix begins MinIO's name for a webhook, arn:minio:sqs:REGION:NAME:webhook.
+const minioARNPrefix = "arn:minio:"
+
+// featureMinIOARNs allows rules with such ARNs. Earlier versions omit them from the configuration that they return, so
+// a client that edits it would delete them.
+const featureMinIOARNs membership.Feature = 6
+
+// mcDefaultEvents are the events that "mc event add" selects if it is given none. The last one stands for reads, for
+// which granary has no events. It is left out of such a rule, but refused wherever a client has chosen it.
+var mcDefaultEvents = []string{"s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectAccessed:*"}
+
 // webhookName returns the name of the shared webhook that an ARN of this kind denotes. The region and account are
-// ignored, so that a configuration that was written for AWS works unchanged.
+// ignored, so that a configuration that was written for AWS or MinIO works unchanged.
 func (k destinationKind) webhookName(arn string) (name string, ok bool) {
 	fields := strings.SplitN(arn, ":", 6) // arn:partition:service:region:account:resource
-	if len(fields) < 6 || fields[0] != "arn" || !strings.HasPrefix(fields[1], "aws") || fields[2] != k.service {
+	if len(fields) < 6 || fields[0] != "arn" || fields[2] != k.service {
 		return "", false
 	}
-	name, ok = strings.CutPrefix(fields[5], k.prefix)
+	switch {
+	case strings.HasPrefix(fields[1], "aws"):
+		name, ok = strings.CutPrefix(fields[5], k.prefix)
+	case strings.HasPrefix(arn, minioARNPrefix):
+		name, ok = fields[4], k.service == "sqs" && fields[5] == "webhook"
+	}
 	return name, ok && bucket.CheckWebhookName(name) == nil
 }
 
@@ -66,6 +83,10 @@ func (h *Handlers) putNotification(w *response.Writer, r *request.Request, a *ac
 func (h *Handlers) checkDestinations(r *request.Request, rules []bucket.NotificationRule) error {
 	var checked, missing []string
 	for _, n := range rules {
+		if strings.HasPrefix(n.ARN, minioARNPrefix) && h.RequireFeature(featureMinIOARNs) != nil {
+			return s3err.InvalidArgument("Queue", s3err.Sanitize(n.ARN), "MinIO's ARNs are not available until an "+
+				"operator runs granary upgrade finish: use arn:aws:sqs:::"+n.Webhook+" instead.")
+		}
 		if slices.Contains(checked, n.Webhook) {
 			continue
 		}
@@ -132,10 +153,20 @@ func parseNotification(b []byte) (rules []bucket.NotificationRule, err error) {
 			if err != nil {
 				return nil, err
 			}
-			rules = append(rules, rule)
+			if !repeatsRule(rules, rule) {
+				rules = append(rules, rule)
+			}
 		}
 	}
 	return rules, nil
+}
+
+// repeatsRule reports whether n has no ID, and otherwise equals one of the rules. "mc event add" appends such a rule
+// each time that a setup script runs, and relies on the server to prevent duplicate events.
+func repeatsRule(rules []bucket.NotificationRule, n bucket.NotificationRule) bool {
+	return n.ID == "" && slices.ContainsFunc(rules, func(o bucket.NotificationRule) bool {
+		return o.ARN == n.ARN && o.Prefix == n.Prefix && o.Suffix == n.Suffix && slices.Equal(o.Events, n.Events)
+	})
 }
 
 // toRule validates the element's ARN, events and filters, and converts it.
@@ -147,7 +178,11 @@ func (e notificationRuleElement) toRule(kind destinationKind, arn string) (n buc
 	}
 
 	n = bucket.NotificationRule{ID: e.ID, ARN: arn, Webhook: name}
-	for _, event := range trimAll(e.Event) {
+	events := trimAll(e.Event)
+	if slices.Equal(events, mcDefaultEvents) {
+		events = events[:len(events)-1]
+	}
+	for _, event := range events {
 		pattern, ok := strings.CutPrefix(event, "s3:")
 		if !ok || bucket.CheckEventPattern(pattern) != nil {
 			return n, s3err.InvalidArgument("Event", s3err.Sanitize(event), "The event "+s3err.Sanitize(event)+
