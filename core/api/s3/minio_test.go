@@ -73,3 +73,34 @@ func TestMinIOAdminIsRefused(t *testing.T) {
 	w.must(404, ask{method: "GET", target: target})
 	w.must(200, ask{method: "PUT", target: target})
 }
+
+// An extension of MinIO that would change what is stored or deleted is refused, and has no effect.
+func TestMinIOExtensionsAreRefused(t *testing.T) {
+	w := newWorld(t)
+	w.put("a", "precious")
+	const force = "X-Minio-Force-Delete: true"
+	for _, c := range []struct{ method, target, header string }{
+		{"PUT", "/bucket/a", "X-Amz-Meta-Snowball-Auto-Extract: true"},
+		{"PUT", "/bucket/a?x-amz-meta-snowball-auto-extract=true", "Accept: */*"},
+		{"PUT", "/bucket/a", "X-Minio-Source-Mtime: 2020-01-01T00:00:00Z"},
+		{"PUT", "/bucket/a", "X-Minio-Meta-Color: red"},
+		{"PUT", "/bucket/a", "X-Minio-Replication-Encrypted-Multipart: true"},
+		{"PUT", "/bucket/a", "X-Minio-Internal-Encrypted-Multipart: true"},
+		{"POST", "/bucket/a?uploads", "X-Minio-Source-Etag: 0"},
+		{"POST", "/bucket", "X-Minio-Fanout-List: {}"},
+		{"DELETE", "/bucket/a", "X-Minio-Source-DeleteMarker: true"},
+		{"DELETE", "/bucket/a", force},
+		{"POST", "/bucket?delete", force},
+		{"DELETE", "/bucket", force},
+		{"GET", "/bucket?list-type=2&prefix=a/", "X-Minio-Extract: true"},
+	} {
+		w.refused(501, "NotImplemented", ask{method: c.method, target: c.target, headers: []string{c.header}})
+	}
+
+	read := ask{method: "GET", target: "/bucket/a", headers: []string{"X-Minio-Source-Proxy-Request: false"}}
+	if _, body := w.must(200, read); body != "precious" {
+		t.Errorf("the object is now %q", body)
+	}
+	w.must(204, ask{method: "DELETE", target: "/bucket/a", headers: []string{"X-Minio-Force-Delete: false"}})
+	w.must(204, ask{method: "DELETE", target: "/bucket", headers: []string{force}})
+}

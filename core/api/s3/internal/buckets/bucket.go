@@ -255,7 +255,15 @@ func (h *Handlers) headBucket(w *response.Writer, _ *request.Request, _ *access.
 
 // deleteBucket handles the S3 DeleteBucket operation.
 func (h *Handlers) deleteBucket(w *response.Writer, r *request.Request, a *access.Authorization) error {
-	if err := h.Buckets.Delete(r.Context, a.Bucket); err != nil {
+	err := h.Buckets.Delete(r.Context, a.Bucket)
+
+	// MinIO's header makes no difference for an empty bucket, so clients that always send it can still delete one.
+	isForced := strings.EqualFold(r.Headers.Get("X-Minio-Force-Delete"), "true")
+	if isForced && errors.Is(err, bucket.ErrBucketNotEmpty) {
+		return s3err.New("NotImplemented", "The bucket is not empty, and MinIO's forced deletion is not supported: "+
+			"delete its objects and versions first.").AddDetail("Header", "x-minio-force-delete")
+	}
+	if err != nil {
 		return err
 	}
 	return w.SendEmpty(http.StatusNoContent)

@@ -4,8 +4,9 @@ import "granary/core/s3/lifecycle"
 
 // Notes that several rules share.
 const (
-	noteEventHolds  = "event holds are not supported; use a legal hold, and set a retention before releasing it"
-	noteNoNewObject = "only the request that starts an upload or a copy sets its lock"
+	noteEventHolds   = "event holds are not supported; use a legal hold, and set a retention before releasing it"
+	noteMinIOReplica = "MinIO's replication protocol is not supported; use granary import or mc mirror"
+	noteNoNewObject  = "only the request that starts an upload or a copy sets its lock"
 )
 
 // HeaderRules specifies the handling of request headers. Unlisted headers are ignored, because clients add
@@ -179,4 +180,69 @@ var HeaderRules = []Rule{
 	{Name: "x-amz-part-number-marker", Ops: Of(GetObjectAttributes), Handling: Used},
 
 	{Name: "Origin", Ops: All, Handling: Used, Note: "the bucket's CORS rules determine the CORS response headers"},
+
+	// Extensions of MinIO.
+	{
+		Name:     "x-amz-meta-snowball-auto-extract",
+		Ops:      Of(PutObject),
+		Handling: Fixed,
+		Values:   []string{"false"},
+		Note:     "archives are not extracted as in MinIO; upload each object",
+	},
+	{
+		Name:     "x-minio-fanout-list",
+		Ops:      Of(PostObject),
+		Handling: Rejected,
+		Note:     "a form cannot create several objects as in MinIO; upload or copy each",
+	},
+	{
+		Name:     "x-minio-force-delete",
+		Ops:      deletions,
+		Handling: Fixed,
+		Values:   []string{"false"},
+		Note:     "a prefix or all versions cannot be deleted at once as in MinIO; list and delete them",
+	},
+	{
+		Name:     "x-minio-force-delete",
+		Ops:      Of(DeleteBucket),
+		Handling: Used,
+		Note:     "deletes an empty bucket, and is rejected for any other",
+	},
+	{
+		Name:     "x-minio-force-create",
+		Ops:      Of(CreateBucket),
+		Handling: Ignored,
+		Note:     "an existing bucket is never reset",
+	},
+	{
+		Name:     "x-minio-meta-*",
+		Ops:      storingHeaders,
+		Handling: Rejected,
+		Note:     "only x-amz-meta-* is stored as metadata",
+	},
+	{
+		Name:     "x-minio-source-*",
+		Ops:      Writes,
+		Handling: Rejected,
+		Note:     noteMinIOReplica,
+	},
+	{
+		Name:     "x-minio-replication-*",
+		Ops:      Writes,
+		Handling: Rejected,
+		Note:     noteMinIOReplica,
+	},
+	{
+		Name:     "x-minio-internal-*",
+		Ops:      Writes,
+		Handling: Rejected,
+		Note:     noteMinIOReplica,
+	},
+	{
+		Name:     "x-minio-extract",
+		Ops:      ObjectReads.Or(listings),
+		Handling: Fixed,
+		Values:   []string{"false"},
+		Note:     "the files in a ZIP archive cannot be read as in MinIO; download the archive",
+	},
 }
