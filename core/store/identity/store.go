@@ -103,6 +103,8 @@ type Store struct {
 
 	isUncorrectable        func() bool
 	signedOutAfterRollback atomic.Bool
+
+	shortSecrets atomic.Pointer[shortSecretScan] // nil before the first scan
 }
 
 // New returns the node's identity store.

@@ -49,7 +49,7 @@ func (h *Handler) ChooseOwner(ctx context.Context, bucketName, key string) (iden
 const (
 	keyIDMin   = 3
 	keyIDMax   = 128
-	secretMin  = 16
+	secretMin  = 8 // as in MinIO; the status warns below identity.RecommendedSecretLength
 	secretMax  = 128
 	keyNameMax = 128
 )

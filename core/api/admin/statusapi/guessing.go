@@ -3,8 +3,10 @@ package statusapi
 import (
 	"fmt"
 
+	"granary/core/api/admin/internal/phrase"
 	"granary/core/internal/lib/password"
 	"granary/core/service/health"
+	"granary/core/store/identity"
 )
 
 // guessingThreshold is the number of failed passwords in a day that causes a warning. It is well above the typing
@@ -22,5 +24,37 @@ func guessingWarnings(f password.Failures) (list health.Warnings) {
 			Remedy: "Look for the addresses in the audit log, and block them.",
 		})
 	}
+	return list
+}
+
+// shortSecretWarnings returns a single warning for all access keys with short secrets, because an import can bring
+// thousands of them.
+func (h *Handler) shortSecretWarnings() (list health.Warnings) {
+	ids, err := h.Keys.KeysWithShortSecrets()
+	if err != nil {
+		list.Add(health.Warning{
+			Kind:   "short-secret",
+			Title:  "the secrets of the access keys cannot be checked",
+			Cause:  health.Sentence(err.Error()),
+			Remedy: health.UnreadableRemedy,
+		})
+	}
+	if len(ids) == 0 {
+		return list
+	}
+
+	title := fmt.Sprintf("the access key %s has a short secret", ids[0])
+	if len(ids) > 1 {
+		title = fmt.Sprintf("%d access keys have short secrets, including %s and %s", len(ids), ids[0], ids[1])
+	}
+	list.Add(health.Warning{
+		Kind:  "short-secret",
+		Title: title,
+		Cause: fmt.Sprintf("Anybody who sees one presigned link or signed request can test guesses of its secret "+
+			"offline, and may find one of fewer than %d characters.", identity.RecommendedSecretLength),
+		Remedy: fmt.Sprintf("Unless this store is only for tests, run `granary key rotate %s --overlap 24h`, and give "+
+			"the new secret to the key's applications. The old secret counts as short until the overlap ends.",
+			phrase.QuoteForShell(string(ids[0]))),
+	})
 	return list
 }

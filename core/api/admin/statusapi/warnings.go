@@ -28,7 +28,8 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 	noBackup := h.missingBackupWarnings(f, c, getSurvey) // first, while the survey of the status is still cached
 	list := slices.Concat(local, h.rollbackWarnings(ctx, c), layoutWarnings(f, c), h.peerWarnings(c, getSurvey),
 		DuplicateNameWarnings(s.Nodes), h.Delays.DelayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
-		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.conditionWarnings(), h.Alerts.Warnings())
+		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.conditionWarnings(), h.shortSecretWarnings(),
+		h.Alerts.Warnings())
 	if s.Space != nil {
 		list = slices.Concat(list, spaceWarnings(c, s.Space.Nodes), h.handoverWarnings(ctx, c),
 			incompleteReplicaWarnings(c, getSurvey), s.Integrity.unreadableWarnings())

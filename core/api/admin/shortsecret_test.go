@@ -1,0 +1,40 @@
+package admin_test
+
+import (
+	"testing"
+	"time"
+)
+
+// A supplied secret may have eight characters, and raises a warning for as long as it is accepted.
+func TestShortSecrets(t *testing.T) {
+	w := startNodes(t, options(1, "here@paris")).form()
+	expectWarning := func(want string) {
+		t.Helper()
+		got := ""
+		for _, warning := range w.status().Warnings {
+			if warning.Kind == "short-secret" {
+				got += warning.Title
+			}
+		}
+		if got != want {
+			t.Errorf("the warning is %q, want %q", got, want)
+		}
+	}
+
+	if code, text := w.do("POST", "/v1/keys/import", `{"id":"seven","secret":"1234567"}`, nil); code != 400 {
+		t.Errorf("a secret of seven characters: %d %s", code, text)
+	}
+	w.must("POST", "/v1/keys/import", `{"id":"sixteen","secret":"1234567890123456"}`, nil)
+	w.must("POST", "/v1/keys/import", `{"id":"disabled","secret":"12345678","disabled":true}`, nil)
+	expectWarning("")
+
+	w.must("POST", "/v1/keys/import", `{"id":"eight","secret":"12345678"}`, nil)
+	w.must("POST", "/v1/keys/import", `{"id":"fifteen","secret":"123456789012345"}`, nil)
+	expectWarning("2 access keys have short secrets, including eight and fifteen")
+
+	w.must("DELETE", "/v1/keys/fifteen", "", nil)
+	w.must("POST", "/v1/keys/eight/rotate", `{"overlap_seconds":60}`, nil)
+	expectWarning("the access key eight has a short secret")
+	w.wait(time.Minute + time.Second)
+	expectWarning("")
+}
