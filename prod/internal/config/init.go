@@ -1,7 +1,9 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 )
 
@@ -17,8 +19,11 @@ const InitSingleNode = "single-node"
 // It comes from environment variables only. As configuration keys, these would be saved and shown with the other
 // settings, although they include a secret and have no effect on an existing store.
 type Init struct {
-	Requested             bool
-	KeyID, Secret, Bucket InitValue
+	Requested        bool
+	KeyID, Secret    InitValue
+	Bucket           InitValue // a list, separated by commas or white space
+	EnableObjectLock bool      // the key may enable object lock
+	ApplyFile        string    // path of a file for granary apply, or empty
 }
 
 // InitValue is a value that is given either in an environment variable, or in the file that the variable with the
@@ -53,7 +58,10 @@ func (v InitValue) Read() (string, error) {
 
 // initEnv lists the variables of Init.
 var initEnv = []string{InitVariable, "GRANARY_INIT_KEY_ID", "GRANARY_INIT_KEY_ID_FILE", "GRANARY_INIT_SECRET",
-	"GRANARY_INIT_SECRET_FILE", "GRANARY_INIT_BUCKET", "GRANARY_INIT_BUCKET_FILE"}
+	"GRANARY_INIT_SECRET_FILE", "GRANARY_INIT_BUCKET", "GRANARY_INIT_BUCKET_FILE", "GRANARY_INIT_APPLY_FILE",
+	initObjectLockVariable}
+
+const initObjectLockVariable = "GRANARY_INIT_ENABLE_OBJECT_LOCK"
 
 // loadInit reads the variables of Init. It opens no files, because an existing store must start without them.
 func (l *loader) loadInit(env []string) {
@@ -69,8 +77,18 @@ func (l *loader) loadInit(env []string) {
 	switch mode := vars[InitVariable]; mode {
 	case "":
 	case InitSingleNode:
-		l.out.Init = Init{Requested: true, KeyID: valueOf("GRANARY_INIT_KEY_ID"),
-			Secret: valueOf("GRANARY_INIT_SECRET"), Bucket: valueOf("GRANARY_INIT_BUCKET")}
+		enableObjectLock, err := strconv.ParseBool(cmp.Or(vars[initObjectLockVariable], "false"))
+		if err != nil {
+			l.addError(initObjectLockVariable, "%.40q: must be true or false", vars[initObjectLockVariable])
+		}
+		l.out.Init = Init{
+			Requested:        true,
+			KeyID:            valueOf("GRANARY_INIT_KEY_ID"),
+			Secret:           valueOf("GRANARY_INIT_SECRET"),
+			Bucket:           valueOf("GRANARY_INIT_BUCKET"),
+			EnableObjectLock: enableObjectLock,
+			ApplyFile:        vars["GRANARY_INIT_APPLY_FILE"],
+		}
 	default:
 		l.addError(InitVariable, "%.40q: must be %s or empty; create a cluster of several nodes with granary init "+
 			"and granary join", mode, InitSingleNode)

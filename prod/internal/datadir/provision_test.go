@@ -143,7 +143,7 @@ func TestInterruptedCreationWithOtherVariables(t *testing.T) {
 
 	changed := opts
 	changed.Init.Secret.Text = otherSecret
-	expectInitRefused(t, changed, "another key or bucket")
+	expectInitRefused(t, changed, "an initial key with another")
 
 	// A start without the request ends the creation for good, because the store may be in use from then on.
 	opts.Init = noInit
@@ -183,7 +183,7 @@ func TestUnattendedCreationDoesNotBegin(t *testing.T) {
 		"a short secret": {want: "invalid secret",
 			prepare: func(_ *testing.T, _ string, opts *NodeOptions) { opts.Init.Secret.Text = "SECRET" }},
 		"an invalid bucket": {want: "My_Files",
-			prepare: func(_ *testing.T, _ string, opts *NodeOptions) { opts.Init.Bucket.Text = "My_Files" }},
+			prepare: func(_ *testing.T, _ string, opts *NodeOptions) { opts.Init.Bucket.Text = "files,My_Files" }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()

@@ -23,9 +23,10 @@ import (
 type StartOptions struct {
 	// Dev is set if the directory is that of a --dev store.
 	Dev bool
-	// Init describes the store to create if the directory is new.
-	Init config.Init
-	Log  *telemetry.Log
+	// Init and InitManifest describe the store to create if the directory is new.
+	Init         config.Init
+	InitManifest provision.Manifest
+	Log          *telemetry.Log
 
 	// Failed must terminate the process. It is called after a failed sync, or a read of damaged metadata.
 	Failed func(error)
@@ -84,6 +85,10 @@ func (o StartOptions) kind() string {
 	return formatfile.KindNode
 }
 
+func (o StartOptions) creationRequest(c config.Config) provision.Request {
+	return provision.Request{Init: o.Init, Manifest: o.InitManifest, Config: c}
+}
+
 // checkStartWith returns the reason why this particular start must be refused, if there is one.
 func (in *Inspection) checkStartWith(opts StartOptions) error {
 	if in.kind != "" {
@@ -97,7 +102,7 @@ func (in *Inspection) checkStartWith(opts StartOptions) error {
 	if in.kind != "" || !opts.Init.Requested {
 		return nil
 	}
-	return provision.Request{Init: opts.Init, Config: in.opts.Config}.CheckCanBegin(listBlockDirs(in.opts.Config.Data))
+	return opts.creationRequest(in.opts.Config).CheckCanBegin(listBlockDirs(in.opts.Config.Data))
 }
 
 // CheckNextStart returns the refusal with which the next start would fail, as far as it is known without the content of

@@ -3,6 +3,7 @@ package datadir
 import (
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -197,11 +198,18 @@ func (st *Storage) Attach(ctx context.Context, n *node.Node) error {
 
 // FinishCreation completes the store that StartOptions.Init describes, or abandons one that is no longer requested. It
 // must precede StartJobs, because the snapshot on a block disk includes the FORMAT file.
-func (st *Storage) FinishCreation(ctx context.Context, process func(context.Context) nodeinfo.Process) error {
+func (st *Storage) FinishCreation(ctx context.Context, process func(context.Context) nodeinfo.Process,
+	newAdminAPI func() http.Handler) error {
 	defer st.NoteChange()
-	return provision.Request{Init: st.start.Init, Config: st.opts.Config}.Finish(ctx, provision.Node{Env: st.env,
-		Cluster: st.node.Cluster(), Identities: st.node.Identities(), Buckets: st.node.Buckets(),
-		Process: process, IsRecovering: st.hold.isActive()})
+	return st.start.creationRequest(st.opts.Config).Finish(ctx, provision.Node{
+		Env:          st.env,
+		Cluster:      st.node.Cluster(),
+		Identities:   st.node.Identities(),
+		Buckets:      st.node.Buckets(),
+		Process:      process,
+		NewAdminAPI:  newAdminAPI,
+		IsRecovering: st.hold.isActive(),
+	})
 }
 
 // StartJobs starts the snapshots, the compaction, and the maintenance of and watch over the disks. They end with

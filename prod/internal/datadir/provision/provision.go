@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/layoutapi"
@@ -34,29 +36,52 @@ const defaultZone = "home"
 const adviceManual = "start without " + config.InitVariable + ", and run granary init or granary join if the node " +
 	"is not in a cluster."
 
+// adviceStartOver is the way out of an unfinished creation that cannot be continued.
+const adviceStartOver = "The unfinished store has served no requests, so you can also start over with an empty volume."
+
 func refuse(fact error, steps ...string) error {
 	return refusal.New(CodeRefused, fmt.Errorf("%s cannot create a store: %w", config.InitVariable, fact), steps...)
 }
 
+// refuseFile reports a problem of the file for granary apply. It does not wrap the cause, so that a file that cannot be
+// read is not mistaken for a problem of the data directory.
+func refuseFile(cause error, steps ...string) error {
+	const advice = "Correct the file that GRANARY_INIT_APPLY_FILE names, and start again: see " +
+		"docs/reference/bucket-settings.md."
+	return refuse(errors.New(cause.Error()), append([]string{advice}, steps...)...)
+}
+
 // Request asks for a store. The zero value of Init asks for none.
 type Request struct {
-	Init   config.Init
-	Config config.Config
+	Init     config.Init
+	Manifest Manifest // may be nil if Init names no file
+	Config   config.Config
 }
 
-// content describes the zone, the access key and the bucket of a new store.
-type content struct {
-	zone   layout.ZoneName
-	key    identity.Key
-	bucket string // empty for none
+// Manifest stands for the file that config.Init.ApplyFile names, or for an empty one. The command line implements it
+// with the code of granary apply. The handler is the admin API of the node, and needs no token.
+type Manifest interface {
+	// Check returns the mistakes in the file that can be found without a node.
+	Check(Content) error
+	// ListUndeclared describes the parts of the store that neither the Content nor the file declares.
+	ListUndeclared(context.Context, http.Handler, Content) ([]string, error)
+	// Apply makes the store match the file, which must exist. It can be repeated after an interruption.
+	Apply(context.Context, http.Handler) error
 }
 
-// readContent reads and validates the variables, and reports all of their problems at once.
-func (r Request) readContent() (content, error) {
+// Content describes the part of a new store that the variables declare.
+type Content struct {
+	Key     identity.Key
+	Buckets []string // owned by Key
+	zone    layout.ZoneName
+}
+
+// readContent reads and validates the variables, and reports all of their problems at once. It then checks the file.
+func (r Request) readContent() (Content, error) {
 	// A node that others are meant to reach may be a member whose volume is missing, or one of several copies of a
 	// container. As a store of its own, it would accept writes that its cluster never sees.
 	if addr := r.Config.PeerListenAddr(); !config.IsLoopback(addr) {
-		return content{}, refuse(fmt.Errorf("it is only for a single node, but this one expects others at %s", addr),
+		return Content{}, refuse(fmt.Errorf("it is only for a single node, but this one expects others at %s", addr),
 			"If the node has had data, check that its volume is mounted. For a single node, remove peers.advertise "+
 				"and peers.listen until the store exists. Otherwise "+adviceManual)
 	}
@@ -64,20 +89,36 @@ func (r Request) readContent() (content, error) {
 	zone := cmp.Or(r.Config.Node.Zone, defaultZone)
 	id, idErr := readRequired(r.Init.KeyID)
 	secret, secretErr := readRequired(r.Init.Secret)
-	name, nameErr := r.Init.Bucket.Read()
+	list, nameErr := r.Init.Bucket.Read()
 	var keyErr error
 	if idErr == nil && secretErr == nil {
 		keyErr = accessapi.ValidateNewKey(accessapi.CreateKeyRequest{ID: id, Secret: secret})
 	}
-	if name != "" {
-		nameErr = bucket.CheckName(name)
+	names := strings.Fields(strings.ReplaceAll(list, ",", " "))
+	for _, name := range names {
+		nameErr = errors.Join(nameErr, bucket.CheckName(name))
 	}
 	if err := errors.Join(idErr, secretErr, keyErr, nameErr, layoutapi.CheckZone(zone)); err != nil {
-		return content{}, refuse(err, "Correct the variables: see docs/how-to/containers.md.")
+		return Content{}, refuse(err, "Correct the variables: see docs/how-to/containers.md.")
 	}
 
-	return content{zone: layout.NormalizeZoneName(zone), bucket: name,
-		key: identity.Key{ID: identity.KeyID(id), Secret: secret, Name: "initial", CreateBuckets: true}}, nil
+	want := Content{
+		Key: identity.Key{
+			ID:               identity.KeyID(id),
+			Secret:           secret,
+			Name:             "initial",
+			CreateBuckets:    true,
+			EnableObjectLock: r.Init.EnableObjectLock,
+		},
+		Buckets: names,
+		zone:    layout.NormalizeZoneName(zone),
+	}
+	if r.Init.ApplyFile != "" {
+		if err := r.Manifest.Check(want); err != nil {
+			return Content{}, refuseFile(err)
+		}
+	}
+	return want, nil
 }
 
 func readRequired(v config.InitValue) (string, error) {
@@ -137,11 +178,12 @@ func findTrace(dataDir string, blockDirs []string) (string, error) {
 
 // Node holds the parts of a started node that does not serve requests yet.
 type Node struct {
-	Env        rt.Env
-	Cluster    *membership.Cluster
-	Identities *identity.Store
-	Buckets    *bucket.Store
-	Process    func(context.Context) nodeinfo.Process // supplies the capacity and the size of the disks
+	Env         rt.Env
+	Cluster     *membership.Cluster
+	Identities  *identity.Store
+	Buckets     *bucket.Store
+	Process     func(context.Context) nodeinfo.Process // supplies the capacity and the size of the disks
+	NewAdminAPI func() http.Handler                    // is called only while a store is created
 	// IsRecovering is set if the node has a recovery hold, for example after a reset or a restore.
 	IsRecovering bool
 }
@@ -163,7 +205,7 @@ func (r Request) Finish(ctx context.Context, n Node) error {
 	case !requested:
 		n.Env.Warn("abandoning an unfinished creation of the store, because " + config.InitVariable + " is not set")
 	case !file.Creating && len(n.Cluster.Status().ID) > 0:
-		n.Env.Info("the store exists, so " + config.InitVariable + " and its key and bucket have no effect")
+		n.Env.Info("the store exists, so " + config.InitVariable + " and its key, buckets and file have no effect")
 		return nil
 	case !file.Creating || n.IsRecovering:
 		return refuse(fmt.Errorf("%s was used before, and may belong to a node that must rejoin its cluster", dir),
@@ -176,23 +218,11 @@ func (r Request) Finish(ctx context.Context, n Node) error {
 	return formatfile.Update(dir, func(f *formatfile.File) { f.Creating = false })
 }
 
-// createContent creates whatever is still missing of the cluster, the key and the bucket.
+// createContent creates whatever is still missing of the cluster, the key and the buckets, and applies the file.
 func (r Request) createContent(ctx context.Context, n Node) error {
 	want, err := r.readContent()
 	if err != nil {
 		return err
-	}
-
-	keys, keysErr := n.Identities.Keys()
-	buckets, bucketsErr := n.Buckets.LocalBuckets()
-	if err := errors.Join(keysErr, bucketsErr); err != nil {
-		return err
-	}
-	isOtherKey := func(k identity.Key) bool { return k.ID != want.key.ID || k.Secret != want.key.Secret }
-	isOtherBucket := func(b bucket.Bucket) bool { return b.Name != want.bucket }
-	if slices.ContainsFunc(keys, isOtherKey) || slices.ContainsFunc(buckets, isOtherBucket) {
-		return refuse(errors.New("an interrupted attempt with other variables has created another key or bucket"),
-			"Set the variables as they were. To keep the store as it is instead, "+adviceManual)
 	}
 
 	process := n.Process(ctx)
@@ -205,19 +235,55 @@ func (r Request) createContent(ctx context.Context, n Node) error {
 	if err := CreateCluster(ctx, n.Cluster, role); err != nil {
 		return err
 	}
+
+	// The key is created first, so an earlier attempt that has left no key has left nothing else either.
+	keys, err := n.Identities.Keys()
+	if err != nil {
+		return err
+	}
 	if len(keys) == 0 {
-		if _, err := n.Identities.PutKey(ctx, want.key); err != nil {
-			return fmt.Errorf("create the access key %s: %w", want.key.ID, err)
+		if _, err := n.Identities.PutKey(ctx, want.Key); err != nil {
+			return fmt.Errorf("create the access key %s: %w", want.Key.ID, err)
 		}
+	} else if err := r.checkEarlierAttempt(ctx, n, want, keys); err != nil {
+		return err
 	}
-	if want.bucket != "" {
-		_, err := n.Buckets.Create(ctx, want.bucket, want.key.ID)
+
+	for _, name := range want.Buckets {
+		_, err := n.Buckets.Create(ctx, name, want.Key.ID)
 		if err != nil && !errors.Is(err, bucket.ErrBucketOwned) {
-			return fmt.Errorf("create the bucket %s: %w", want.bucket, err)
+			return fmt.Errorf("create the bucket %s: %w", name, err)
 		}
 	}
-	n.Env.Info("created a new, empty store", "key", string(want.key.ID), "bucket", want.bucket)
+	if r.Init.ApplyFile != "" {
+		if err := r.Manifest.Apply(ctx, n.NewAdminAPI()); err != nil {
+			return cmp.Or(ctx.Err(), refuseFile(err, adviceStartOver)) // a signal is no mistake in the file
+		}
+	}
+	n.Env.Info("created a new, empty store", "key", string(want.Key.ID), "bucket", strings.Join(want.Buckets, ","),
+		"file", r.Init.ApplyFile)
 	return nil
+}
+
+// checkEarlierAttempt returns a refusal if an unfinished store has content that is no longer requested.
+func (r Request) checkEarlierAttempt(ctx context.Context, n Node, want Content, keys []identity.Key) (err error) {
+	isInitialKey := func(k identity.Key) bool {
+		return k.ID == want.Key.ID && k.Secret == want.Key.Secret && k.EnableObjectLock == want.Key.EnableObjectLock
+	}
+	var undeclared []string
+	if !slices.ContainsFunc(keys, isInitialKey) {
+		undeclared = []string{"an initial key with another ID, secret or permission"}
+	} else if r.Manifest != nil {
+		if undeclared, err = r.Manifest.ListUndeclared(ctx, n.NewAdminAPI(), want); err != nil {
+			return err
+		}
+	}
+	if len(undeclared) == 0 {
+		return nil
+	}
+	return refuse(fmt.Errorf("an earlier attempt has left content that is no longer requested: %s",
+		strings.Join(undeclared, ", ")), "Declare it again in the variables or the file.", adviceStartOver,
+		"To keep the store as it is instead, "+adviceManual)
 }
 
 // CreateCluster makes a node the only member of a cluster with one replica, and applies the first layout. It skips the

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -44,6 +45,10 @@ type App struct {
 	Ctx     context.Context
 	FromDev bool // init is converting a --dev store into a cluster node
 	Dev     bool // the command starts a --dev store, so the system service's configuration is ignored
+
+	// AdminHandler, if not nil, is the admin API of a node in this process. It receives all admin requests, regardless
+	// of flags and variables.
+	AdminHandler http.Handler
 
 	Signals chan os.Signal // receives SIGINT and SIGTERM; set by TrapSignals
 	// ConfigSaved is set once saveConfig has written this process's flags to the file that the next one reads.

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"strings"
@@ -41,6 +42,14 @@ type Client struct {
 // NewAdminClient returns a client for the URL in --admin or GRANARY_ADMIN_URL, or else for the admin socket
 // in the data directory.
 func (a *App) NewAdminClient() (*Client, error) {
+	if a.AdminHandler != nil {
+		return &Client{
+			HTTP:     &http.Client{Transport: handlerTransport{a.AdminHandler}},
+			Base:     "http://granary",
+			location: "in this process",
+		}, nil
+	}
+
 	url := a.Admin
 	if url == "" {
 		url = a.Getenv("GRANARY_ADMIN_URL")
@@ -71,6 +80,19 @@ func (a *App) NewAdminClient() (*Client, error) {
 	client := NewSocketClient(folder)
 	client.hidesService = folder == config.DefaultDir && pathExists(config.SystemFile)
 	return client, nil
+}
+
+// handlerTransport passes requests to a handler without a connection, and buffers each response.
+type handlerTransport struct{ handler http.Handler }
+
+// RoundTrip implements http.RoundTripper.
+func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	response := httptest.NewRecorder()
+	t.handler.ServeHTTP(response, r.Clone(r.Context()))
+	return response.Result(), nil
 }
 
 // NewSocketClient returns a client for the admin socket in a data directory.

@@ -1,6 +1,7 @@
 package applycmd
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -16,6 +17,8 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/peopleapi"
+	"granary/core/api/admin/route"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/prod/internal/cli/internal/app"
@@ -28,17 +31,15 @@ type Apply struct {
 	Yes  bool   `help:"Apply the changes instead of only listing them."`
 }
 
-// applyManifest is the TOML file of granary apply. It declares access keys, buckets, their settings and the keys'
-// permissions on them. Keys and buckets that it does not mention are left unchanged.
+// applyManifest is the TOML file of granary apply. It declares access keys, identities, shared webhooks, buckets, their
+// settings and the permissions on them. Those that it does not mention are left unchanged.
 type applyManifest struct {
-	Keys map[string]struct {
-		CreateBuckets    bool `toml:"create_buckets"`
-		EnableObjectLock bool `toml:"enable_object_lock"`
-	} `toml:"keys"`
-	Users   map[string]identityManifest `toml:"users"`
-	Groups  map[string]identityManifest `toml:"groups"`
-	Roles   map[string]identityManifest `toml:"roles"`
-	Buckets map[string]bucketManifest   `toml:"buckets"`
+	Keys     map[string]keyManifest      `toml:"keys"`
+	Webhooks map[string]webhookManifest  `toml:"webhooks"`
+	Users    map[string]identityManifest `toml:"users"`
+	Groups   map[string]identityManifest `toml:"groups"`
+	Roles    map[string]identityManifest `toml:"roles"`
+	Buckets  map[string]bucketManifest   `toml:"buckets"`
 }
 
 // maxManifestSize is the maximum size of a manifest file in bytes.
@@ -46,44 +47,96 @@ const maxManifestSize = 1 << 20
 
 // Run lists the changes needed to match the manifest, and applies them if --yes is set.
 func (apply Apply) Run(a *app.App) error {
-	d, err := readManifest(apply.File)
+	p, err := planFile(a, apply.File)
 	if err != nil {
-		return app.UsageError(fmt.Errorf("file %s: %w", apply.File, err))
-	}
-
-	var keys []accessapi.Key
-	if err := app.Call(a, admin.ListKeys.AfterCatchUp(), nil, &keys); err != nil {
 		return err
-	}
-	var buckets []bucketapi.Bucket
-	if err := app.Call(a, admin.ListBuckets.AfterCatchUp(), nil, &buckets); err != nil {
-		return err
-	}
-
-	p := &applyPlan{a: a, dir: filepath.Dir(apply.File), ids: map[string]string{}, names: map[string]string{}}
-	for _, k := range keys {
-		p.indexKey(k)
-	}
-
-	p.planKeys(d, keys)
-	if err := p.planIdentities(d); err != nil {
-		return err
-	}
-
-	p.planBuckets(d, buckets)
-	if len(p.problems) > 0 {
-		return app.UsageError(fmt.Errorf("file %s: %s", apply.File, strings.Join(slices.Compact(p.problems), "\n")))
 	}
 	return p.executeAndPrint(apply)
 }
 
-func readManifest(path string) (d applyManifest, err error) {
+// planFile reads a manifest and the cluster's state, and returns a plan that has no problems.
+func planFile(a *app.App, file string) (*applyPlan, error) {
+	d, err := readManifest(file)
+	if err != nil {
+		return nil, app.UsageError(err)
+	}
+	state, err := readState(a, stateQuery{identities: d.mentionsIdentities(), webhooks: len(d.Webhooks) > 0})
+	if err != nil {
+		return nil, err
+	}
+	p := newPlan(a, file, d, state)
+	if err := p.joinProblems(); err != nil {
+		return nil, app.UsageError(err)
+	}
+	return p, nil
+}
+
+// clusterState holds the parts of a cluster that a manifest can declare.
+type clusterState struct {
+	keys       []accessapi.Key
+	buckets    []bucketapi.Bucket
+	identities []peopleapi.Identity
+	webhooks   []bucketapi.Webhook
+}
+
+// stateQuery selects the optional parts of a clusterState.
+type stateQuery struct{ identities, webhooks bool }
+
+func readState(a *app.App, q stateQuery) (s clusterState, err error) {
+	err = app.Call(a, admin.ListKeys.AfterCatchUp(), nil, &s.keys)
+	if err == nil {
+		err = app.Call(a, admin.ListBuckets.AfterCatchUp(), nil, &s.buckets)
+	}
+	if err == nil && q.identities {
+		err = app.Call(a, admin.ListIdentities.AfterCatchUp(), peopleapi.IdentityQuery{}, &s.identities)
+	}
+	if err == nil && q.webhooks {
+		err = app.Call(a, admin.ListWebhooks.AfterCatchUp(), nil, &s.webhooks)
+	}
+	return s, err
+}
+
+// newPlan plans the changes from a state to a manifest. The caller must check joinProblems.
+func newPlan(a *app.App, file string, d applyManifest, state clusterState) *applyPlan {
+	p := &applyPlan{
+		a:            a,
+		file:         file,
+		ids:          map[string]string{},
+		names:        map[string]string{},
+		suppliedKeys: map[string]string{},
+	}
+	for _, k := range state.keys {
+		p.indexKey(k)
+	}
+
+	// Each part can refer to the earlier ones: a role trusts a key, and another key acts as a user.
+	p.planKeys(d, state.keys, false)
+	p.planIdentities(d, state.identities)
+	p.planKeys(d, state.keys, true)
+	p.planWebhooks(d, state.webhooks)
+	p.planBuckets(d, state.buckets)
+	return p
+}
+
+// readSmallFile reads a file of at most maxManifestSize bytes.
+func readSmallFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return d, err
+		return nil, err
 	}
 	defer f.Close()
-	err = toml.NewDecoder(io.LimitReader(f, maxManifestSize)).DisallowUnknownFields().Decode(&d)
+	raw, err := io.ReadAll(io.LimitReader(f, maxManifestSize+1))
+	if len(raw) > maxManifestSize {
+		return nil, fmt.Errorf("it is larger than %d bytes", maxManifestSize)
+	}
+	return raw, err
+}
+
+func readManifest(path string) (d applyManifest, err error) {
+	raw, err := readSmallFile(path)
+	if err == nil {
+		err = toml.NewDecoder(bytes.NewReader(raw)).DisallowUnknownFields().Decode(&d)
+	}
 	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
 		line, _ := unknown.Errors[0].Position()
 		err = fmt.Errorf("line %d: unknown setting %s", line, strings.Join(unknown.Errors[0].Key(), "."))
@@ -91,19 +144,23 @@ func readManifest(path string) (d applyManifest, err error) {
 		line, _ := invalid.Position()
 		err = fmt.Errorf("line %d: %w", line, err)
 	}
-	return d, err
+	if err != nil {
+		return d, fmt.Errorf("file %s: %w", path, err)
+	}
+	return d, nil
 }
 
 // applyPlan collects the steps that bring a cluster in line with a manifest.
 type applyPlan struct {
-	a   *app.App
-	dir string // directory of the manifest
-	// ids maps the name and the ID of each access key to its ID. A key that has yet to be created maps to its
+	a    *app.App
+	file string // path of the manifest
+	// ids maps the name and the ID of each access key to its ID. A key that has yet to be generated maps to its
 	// name.
-	ids      map[string]string
-	names    map[string]string // access key names by ID
-	steps    []applyStep
-	problems []string
+	ids          map[string]string
+	names        map[string]string // access key names by ID
+	suppliedKeys map[string]string // names of the declared keys with supplied secrets, by ID
+	steps        []applyStep
+	problems     []string
 }
 
 type applyStep struct {
@@ -121,6 +178,22 @@ func (p *applyPlan) addProblem(format string, args ...any) {
 	p.problems = append(p.problems, fmt.Sprintf(format, args...))
 }
 
+// joinProblems returns all problems of the manifest as one error, or nil.
+func (p *applyPlan) joinProblems() error {
+	if len(p.problems) == 0 {
+		return nil
+	}
+	return fmt.Errorf("file %s: %s", p.file, strings.Join(slices.Compact(p.problems), "\n"))
+}
+
+// resolvePath returns the path of a file that the manifest names, or "" for an empty name.
+func (p *applyPlan) resolvePath(name string) string {
+	if name == "" || filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(filepath.Dir(p.file), name)
+}
+
 // ambiguousID is the value in applyPlan.ids for a name that several access keys share.
 const ambiguousID = ""
 
@@ -136,35 +209,6 @@ func (p *applyPlan) indexKey(k accessapi.Key) {
 	p.ids[k.ID], p.names[k.ID] = k.ID, k.Name
 }
 
-// planKeys plans the creation of declared access keys that do not exist yet.
-func (p *applyPlan) planKeys(d applyManifest, existing []accessapi.Key) {
-	for _, name := range slices.Sorted(maps.Keys(d.Keys)) {
-		want := d.Keys[name]
-		id, exists := p.ids[name]
-		if !exists {
-			p.ids[name] = name
-			p.addStep(func() error {
-				var k accessapi.Key
-				in := accessapi.CreateKeyRequest{Name: name, CreateBuckets: want.CreateBuckets,
-					EnableObjectLock: want.EnableObjectLock}
-				err := app.Call(p.a, admin.CreateKey, in, &k)
-				p.ids[name] = k.ID
-				return err
-			}, "create key %s", name)
-			continue
-		}
-
-		for _, k := range existing {
-			if k.ID == id && k.CreateBuckets != want.CreateBuckets {
-				p.addProblem("keys.%s: create_buckets is %v and cannot be changed", name, k.CreateBuckets)
-			}
-			if k.ID == id && k.EnableObjectLock != want.EnableObjectLock {
-				p.addProblem("keys.%s: enable_object_lock is %v and cannot be changed", name, k.EnableObjectLock)
-			}
-		}
-	}
-}
-
 // planBuckets plans the creation of missing buckets, and the grants and settings of every declared
 // bucket.
 func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
@@ -177,7 +221,10 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
 		want := map[string]bucketapi.Grant{}
 		grant := func(key string, more bucketapi.Grant) {
 			id, ok := p.ids[key]
+			user := d.Keys[p.suppliedKeys[id]].User
 			switch {
+			case user != "":
+				p.addProblem("buckets.%s: the key %q acts as a user: write \"user/%s\" instead", name, key, user)
 			case !ok:
 				p.addProblem("buckets.%s: unknown key %q: declare it as [keys.%s]", name, key, key)
 			case id == ambiguousID:
@@ -206,14 +253,30 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
 			}
 		} else {
 			current[p.ids[b.Owner]] = want[p.ids[b.Owner]]
-			p.addStep(func() error {
-				return app.Call(p.a, admin.CreateBucket, bucketapi.CreateBucketRequest{Name: name,
-					Owner: p.ids[b.Owner]}, nil)
-			}, "create bucket %s, owned by %s", name, b.Owner)
+			p.addStep(func() error { return p.createBucket(name, p.ids[b.Owner]) },
+				"create bucket %s, owned by %s", name, b.Owner)
 		}
 		p.planGrants(name, current, want)
 		(&settingsPlan{p, found, b}).planAll()
 	}
+}
+
+// createBucket creates a bucket, or completes its interrupted creation. Such a bucket is missing from the listing
+// although its name is taken, and appears once another attempt has been refused.
+func (p *applyPlan) createBucket(name, owner string) error {
+	err := app.Call(p.a, admin.CreateBucket, bucketapi.CreateBucketRequest{Name: name, Owner: owner}, nil)
+	if refusal, ok := errors.AsType[*route.Error](err); !ok || refusal.Code != "bucket_exists" {
+		return err
+	}
+
+	var existing bucketapi.Bucket
+	if err := app.Call(p.a, admin.GetBucket.For(name), nil, &existing); err != nil {
+		return err
+	}
+	if existing.Owner != owner {
+		return err
+	}
+	return nil
 }
 
 // planGrants plans the changes from a bucket's current grants to the wanted ones. Both maps are keyed by

@@ -54,3 +54,22 @@ func TestApplyRepeatsEnablingOfVersioning(t *testing.T) {
 		t.Errorf("the steps are %+v, want one repetition", p.steps)
 	}
 }
+
+func TestApplyChangesOnlyWebhooksThatDiffer(t *testing.T) {
+	const url = "https://example.org/"
+	var p applyPlan
+	p.planWebhooks(applyManifest{Webhooks: map[string]webhookManifest{
+		"moved":    {URL: url + "new"},
+		"narrowed": {URL: url, Buckets: []string{"app-*"}},
+		"same":     {URL: url},
+	}}, []bucketapi.Webhook{{Name: "moved", URL: url}, {Name: "narrowed", URL: url}, {Name: "same", URL: url}})
+	var steps string
+	for _, s := range p.steps {
+		steps += s.description + "\n"
+	}
+	const want = "change webhook moved: https://example.org/new for all buckets, with a new signing secret\n" +
+		"change webhook narrowed: https://example.org/ for app-*\n"
+	if steps != want {
+		t.Errorf("the steps are\n%s", steps)
+	}
+}

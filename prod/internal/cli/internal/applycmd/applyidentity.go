@@ -2,7 +2,6 @@ package applycmd
 
 import (
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -31,27 +30,36 @@ func (m applyManifest) mentionsIdentities() bool {
 			return true
 		}
 	}
+	for _, k := range m.Keys {
+		if k.User != "" {
+			return true
+		}
+	}
 	return len(m.Users)+len(m.Groups)+len(m.Roles) > 0
+}
+
+// identitiesOf returns the declared groups, users or roles by name.
+func (m applyManifest) identitiesOf(kind identity.Kind) map[string]identityManifest {
+	switch kind {
+	case identity.KindGroup:
+		return m.Groups
+	case identity.KindUser:
+		return m.Users
+	default:
+		return m.Roles
+	}
 }
 
 // planIdentities plans the creation and the changes of the declared groups, users and roles, in that
 // order because each can refer to the former.
-func (p *applyPlan) planIdentities(d applyManifest) error {
-	if !d.mentionsIdentities() {
-		return nil
-	}
-	var existing []peopleapi.Identity
-	if err := app.Call(p.a, admin.ListIdentities.AfterCatchUp(), peopleapi.IdentityQuery{}, &existing); err != nil {
-		return err
-	}
-
+func (p *applyPlan) planIdentities(d applyManifest, existing []peopleapi.Identity) {
 	current := map[string]peopleapi.Identity{}
 	for _, i := range existing {
 		current[i.ID], p.ids[i.ID] = i, i.ID
 	}
 
-	for at, declared := range [...]map[string]identityManifest{d.Groups, d.Users, d.Roles} {
-		kind := [...]identity.Kind{identity.KindGroup, identity.KindUser, identity.KindRole}[at]
+	for _, kind := range []identity.Kind{identity.KindGroup, identity.KindUser, identity.KindRole} {
+		declared := d.identitiesOf(kind)
 		for _, name := range slices.Sorted(maps.Keys(declared)) {
 			id := string(kind.ID(name))
 			if err := identity.CheckIdentityName(name); err != nil {
@@ -71,7 +79,6 @@ func (p *applyPlan) planIdentities(d applyManifest) error {
 			}
 		}
 	}
-	return nil
 }
 
 // subtractList returns the elements of list whose text differs from that of every element of other.
@@ -84,10 +91,7 @@ func subtractList[T any](list, other []T, text func(T) string) []T {
 // diffIdentity returns the change from have to want, and the names of the settings that it affects.
 func (p *applyPlan) diffIdentity(section string, have peopleapi.Identity, want identityManifest) (
 	in peopleapi.IdentityChange, changed []string) {
-	if want.Policy != "" && !filepath.IsAbs(want.Policy) {
-		want.Policy = filepath.Join(p.dir, want.Policy)
-	}
-	document, err := peoplecmd.ReadIdentityPolicy(want.Policy)
+	document, err := peoplecmd.ReadIdentityPolicy(p.resolvePath(want.Policy))
 	if err != nil {
 		p.addProblem("%s: policy: %v", section, err)
 	}

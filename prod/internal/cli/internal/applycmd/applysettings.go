@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -326,9 +325,7 @@ func (p *settingsPlan) planPublicPrefixes(want []bucketapi.PublicPrefix, block p
 }
 
 func (p *settingsPlan) planPolicyFile(file string) {
-	if file != "" && !filepath.IsAbs(file) {
-		file = filepath.Join(p.dir, file)
-	}
+	file = p.resolvePath(file)
 	document, err := bucketcmd.ReadPolicy(p.now.Name, file)
 	if !p.isValid("policy_file", err) {
 		return

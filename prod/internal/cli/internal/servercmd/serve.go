@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/applycmd"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/mailcmd"
 	"granary/prod/internal/cli/internal/wakeup"
@@ -122,6 +123,7 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 		Init: loaded.Init, FromDev: a.FromDev, Signals: a.Signals, Tuning: a.Tuning, ConfigText: configText(loaded),
 		Joined: func() error { return saveConfig(a, loaded) }, CheckRestart: next.checkRestart,
 		ReplaceProcess: next.replaceAfterSleep, PauseLimitResetsAt: wakeup.PauseLimitResetsAt(a)}
+	opts.InitManifest = applycmd.InitialManifest{File: loaded.Init.ApplyFile, Env: a.Env}
 	return wakeup.AwaitNetwork(a, isAddressMissing, func() (*daemon.Daemon, error) { return daemon.Start(a.Ctx, opts) })
 }
 
