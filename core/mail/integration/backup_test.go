@@ -483,3 +483,30 @@ func TestRemovedUserStaysRestorable(t *testing.T) {
 		s.want("INBOX", s.show(must(s.newServer().Login(s.ctx, bob, "secret")), mail.Inbox), "1 saved")
 	})
 }
+
+// TestArchiveHasExactObjects checks the premise of repairs in place: the archive yields every message and current
+// checkpoint byte for byte, and nothing at all if its copy is damaged.
+func TestArchiveHasExactObjects(t *testing.T) {
+	play(t, func(s *scene) {
+		s.addAndCheckpoint(s.login(0), mail.Inbox, "one", "two")
+		archive, bucket := s.saveMail()
+		stored := s.bucket().S3
+
+		damaged := memoryArchive{}
+		for name, content := range archive {
+			damaged[name] = content[:len(content)-1]
+		}
+
+		for _, prefix := range []string{"raw/", "state/"} {
+			objects := must(stored.List(s.ctx, prefix, "")).Versions
+			require(len(objects) > 0, "the bucket has nothing under %s", prefix)
+			for _, o := range objects {
+				saved := must(mail.ReadArchivedObject(s.ctx, archive, bucket, o.Key))
+				s.want("the copy of "+o.Key, saved, must(stored.Get(s.ctx, o.Key, 1<<20)))
+
+				saved = must(mail.ReadArchivedObject(s.ctx, damaged, bucket, o.Key))
+				s.want("the size of the damaged copy of "+o.Key, len(saved), 0)
+			}
+		}
+	})
+}

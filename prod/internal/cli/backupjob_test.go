@@ -3,6 +3,7 @@ package cli
 import (
 	"crypto/rand"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -35,6 +36,11 @@ func TestBackupJobKeepsHistory(t *testing.T) {
 	c.run(0, "Removed 2 runs, kept 2", job)
 	c.expectBackupWarnings()
 
+	// A mistake at a terminal is no failure of the scheduled job. On Linux, /dev/ptmx is a terminal.
+	if runtime.GOOS == "linux" {
+		c.s.find("unknown flag", "granary "+job+" --mistake </dev/ptmx 2>&1 || true")
+		c.expectBackupWarnings()
+	}
 	c.run(ExitUsage, "unknown flag", job+" --mistake --job=weekly")
 	c.s.find("backup job weekly failed", "granary status || true")
 }

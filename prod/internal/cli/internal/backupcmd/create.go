@@ -244,8 +244,8 @@ func (c createCmd) explainNoSpace(a *app.App, repo *repository.Repository) error
 		display.ShellQuoteIfNeeded(c.Location))
 }
 
-// describeReleasable lists what a prune could remove, with the flags that make it do so. The argument shortening
-// says how to shorten the retention.
+// describeReleasable lists the runs that a prune could remove, with the flags that make it do so. The argument
+// shortening says how to shorten the retention.
 func describeReleasable(runs []repository.Run, shortening string) string {
 	var kept []int
 	var older []repository.Run

@@ -118,7 +118,8 @@ func (c pruneCmd) chooseUnstoredRetention(a *app.App) (none repository.Retention
 	return request.Extend(configured), nil
 }
 
-// storedSettings is what a backup knows about its job. It is the --json output of granary backup retention.
+// storedSettings holds the retention and the job's flags that a backup has stored. It is the --json output of
+// granary backup retention.
 type storedSettings struct {
 	Retention repository.Retention `json:"retention,omitzero"`
 	Job       *backup.JobSettings  `json:"job,omitempty"`
