@@ -123,7 +123,8 @@ func drawLossOfOnlyCopy(r *rand.Rand) []step {
 }
 
 func drawRetention(r *rand.Rand) retention {
-	return retention{Keep: pick(r, 1, 1, 2, 3, 5), KeepMonthly: pick(r, 0, 2, 3)}
+	// A retention of 40 runs exceeds the default, so that the rules notice if the default replaces it.
+	return retention{Keep: pick(r, 1, 1, 2, 3, 40), KeepMonthly: pick(r, 0, 2, 3)}
 }
 
 func drawSettings(r *rand.Rand) step {
@@ -180,6 +181,7 @@ func drawEvent(r *rand.Rand) step {
 		newStep((*history).forget, "backup forget"),
 		newStep(func(h *history) error { return h.runOtherCluster(kept) }, "another cluster's job has %s", flags),
 		newStep(func(h *history) error { return h.recoverCluster(kept) }, "recover, and give the job %s", flags),
+		newStep(func(h *history) error { return h.recoverCluster(retention{}) }, "recover, and give the job no flags"),
 		newStep(func(h *history) error { return h.makeShortAttempts(ending) }, "short attempts, each %s", ending),
 	)
 }

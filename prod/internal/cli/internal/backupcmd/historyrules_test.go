@@ -27,6 +27,7 @@ const (
 	ruleRetention    rule = "a prune removes nothing that the retention keeps"
 	ruleSubstitute   rule = "a prune keeps the nearest intact run before a damaged kept or monthly one"
 	ruleProgress     rule = "short attempts finish a run, and advance the verification"
+	ruleRecovery     rule = "a damaged backup gets an intact run again, at the latest after backup forget"
 	ruleNoFalseAlarm rule = "nothing fails or warns of damage without a cause"
 )
 
@@ -120,7 +121,13 @@ func (h *history) checkCommand(p *process, retained retention) error {
 	if p.err != nil && p.active == "" && h.damageCount == 0 {
 		return ruleNoFalseAlarm.brokenf("the command has failed: %v", p.err)
 	}
-	return h.checkRuns(retained)
+	if err := h.checkRuns(retained); err != nil {
+		return err
+	}
+	if stored := h.readStoredRetention(); len(h.runs) > 0 && longerOf(stored, h.promised) != stored {
+		return ruleRetention.brokenf("the stored retention has fallen from %+v to %+v", h.promised, stored)
+	}
+	return nil
 }
 
 // checkRuns compares the runs with those before a command that may prune by retained, or not at all if that is zero.

@@ -356,22 +356,44 @@ func (h *history) damageFile(d damage) error {
 	return h.assessDamage()
 }
 
-// settle ends a history with a whole round of verification. If the status then warns of damage, backup forget must end
-// that warning for good.
-func (h *history) settle() error {
+// runWholeRound runs the job without a fault, and reports whether it has verified everything.
+func (h *history) runWholeRound() (isVerified bool, err error) {
 	for range 2 { // the first may only finish an interrupted run
-		if err := h.backUp("run", 1, fault{}); err != nil {
-			return err
+		p, err := h.attemptRun("run", 1, fault{})
+		if err != nil {
+			return false, err
 		}
-		if h.unverified == nil {
-			break
+		if p.err == nil && h.unverified == nil {
+			return true, nil
 		}
 	}
+	return false, nil
+}
+
+// settle ends a history with a whole round of verification, which must leave an intact run. If the status then warns
+// of damage, backup forget must end that warning for good.
+func (h *history) settle() error {
+	isVerified, err := h.runWholeRound()
+	if err == nil && !isVerified {
+		if err = h.forget(); err == nil {
+			isVerified, err = h.runWholeRound()
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if !isVerified {
+		return ruleRecovery.brokenf("the job keeps failing: %v", h.runCommand(h.owner, fault{}, "run", "").err)
+	}
+	if newest := h.runs[len(h.runs)-1]; newest.restoreErr != nil {
+		return ruleRecovery.brokenf("run %d cannot be restored: %v", newest.Number, newest.restoreErr)
+	}
+
 	warnings, err := h.listWarnings()
 	if err != nil {
 		return err
 	}
-	if !warnings["backup-damaged"] || h.unverified != nil {
+	if !warnings["backup-damaged"] {
 		return nil
 	}
 
