@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -141,7 +142,7 @@ func looksLikeDestination(argument string) bool {
 
 // resolveLocationForRun is resolveLocation for the commands that add a run. It refuses the default if the job has flags
 // of its own, because the run would otherwise copy data that the owner has excluded from that destination. For the same
-// reason, a command that names that destination but has none of its exclusions needs a passphrase of its own.
+// reason, a command that names that destination but lacks any of its exclusions needs a passphrase of its own.
 func (c *createCmd) resolveLocationForRun(a *app.App) error {
 	isDefault := c.Location == ""
 	if err := c.resolveLocation(a); err != nil {
@@ -149,12 +150,26 @@ func (c *createCmd) resolveLocationForRun(a *app.App) error {
 	}
 
 	flags := c.findJobEnv()["GRANARY_BACKUP_FLAGS"]
-	lacksExclusions := strings.Contains(flags, "--exclude") && len(c.Exclude) == 0 && !c.ExcludeSSEC
 	usesJobPassphrase := a.Getenv(app.PassphraseEnv) == ""
-	if (isDefault && flags != "") || (lacksExclusions && usesJobPassphrase) {
+	if (isDefault && flags != "") || (usesJobPassphrase && !c.hasExclusionsOf(flags)) {
 		return app.UsageError(fmt.Errorf("the nightly job has flags that this command would not apply. Run sudo "+
 			"systemctl start granary-backup, or use these arguments: %s %s",
 			display.ShellQuoteIfNeeded(recordName(c.Location)), flags))
 	}
 	return nil
+}
+
+// excludeFlag matches --exclude and its value, which may be quoted.
+var excludeFlag = regexp.MustCompile(`--exclude[\s=]+("[^"]*"|'[^']*'|\S+)`)
+
+// hasExclusionsOf reports whether the command repeats every exclusion in the job's flags.
+func (c *createCmd) hasExclusionsOf(jobFlags string) bool {
+	for _, match := range excludeFlag.FindAllStringSubmatch(jobFlags, -1) {
+		var excluded backup.Selector
+		err := excluded.UnmarshalText([]byte(strings.Trim(match[1], `"'`)))
+		if err != nil || !slices.Contains(c.Exclude, excluded) {
+			return false
+		}
+	}
+	return c.ExcludeSSEC || !strings.Contains(jobFlags, "--exclude-sse-c")
 }

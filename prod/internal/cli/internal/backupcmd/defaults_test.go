@@ -100,6 +100,21 @@ func TestRiskyDefaultsAreRefused(t *testing.T) {
 	}
 }
 
+func TestRunMustRepeatEveryExclusion(t *testing.T) {
+	a := useJobEnv(t, "/job", "GRANARY_BACKUP_FLAGS=--exclude=private --rate 1M --exclude 'home/my files'")
+	all := []backup.Selector{{Bucket: "tmp"}, {Bucket: "private"}, {Bucket: "home", Prefix: "my files"}}
+	for n := range len(all) + 1 {
+		c := createCmd{
+			Destination: Destination{Location: "/job"},
+			Exclude:     all[:n],
+			ExcludeSSEC: true,
+		}
+		if err := c.resolveLocationForRun(a); (err == nil) != (n == len(all)) {
+			t.Errorf("a run that excludes %v: %v", c.Exclude, err)
+		}
+	}
+}
+
 func TestCommandsUseJobSettings(t *testing.T) {
 	testtier.SkipSlow(t)
 	d := Destination{Location: t.TempDir()}
@@ -115,7 +130,7 @@ func TestCommandsUseJobSettings(t *testing.T) {
 		if err := repo.SetRetention(a.Ctx, repository.Retention{Keep: 1}); err != nil {
 			return err
 		}
-		got, err := pruneCmd{Destination: d}.chooseRetention(a, repo)
+		got, err := shorter.chooseRetention(a, repo)
 		stored, readErr := repo.Retention(a.Ctx)
 		if got.Keep != 365 || stored != got {
 			t.Errorf("a prune would use %v, and has stored %v, instead of the job's retention", got, stored)

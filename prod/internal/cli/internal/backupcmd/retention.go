@@ -68,54 +68,43 @@ func (d Destination) formatRetentionCommand(flags string) string {
 	return "granary backup retention " + display.ShellQuoteIfNeeded(d.Location) + " " + flags
 }
 
-// chooseRetention returns the retention of a prune, which is never shorter than the stored one. It stores a longer one,
-// since a later job would otherwise remove the runs that this prune keeps.
+// chooseRetention returns the retention of a prune, which is never shorter than the stored one or than that in the
+// job's settings. It lengthens a stored one, since a later job would otherwise remove the runs that this prune keeps.
 func (c pruneCmd) chooseRetention(a *app.App, repo *repository.Repository) (repository.Retention, error) {
 	stored, err := repo.Retention(a.Ctx)
 	if err != nil {
 		return stored, err
 	}
-	if stored.IsZero() {
-		return c.chooseUnstoredRetention(a)
+	if stored.IsZero() && c.Keep == nil {
+		return stored, app.UsageError(errors.New("--keep is required, because the backup has no stored retention"))
 	}
 
-	// The job may not have stored a longer retention from its settings yet.
-	if err := c.readEnvironment(a, c.Destination); err != nil {
+	// The job may not have stored the retention from its settings yet.
+	var job RetentionFlags
+	if err := job.readEnvironment(a, c.Destination); err != nil {
 		return stored, err
 	}
+	least := job.toRequest().Extend(stored)
+
 	request := c.toRequest()
-	if request.Shortens(stored) {
+	switch {
+	case request.Shortens(stored):
 		printWarning(a, describeRetentionProblem(request, stored)+". To shorten it, run: "+
 			c.formatRetentionCommand(request.Override(stored).String()))
+	case request.Shortens(least):
+		printWarning(a, "the longer retention in the job's settings still applies. To shorten it, lower "+
+			"GRANARY_BACKUP_KEEP and GRANARY_BACKUP_KEEP_MONTHLY there, and run: "+
+			c.formatRetentionCommand(request.Override(least).String()))
 	}
 
-	chosen := request.Extend(stored)
-	if chosen != stored {
+	chosen := request.Extend(least)
+	if !stored.IsZero() && chosen != stored {
 		if err := repo.SetRetention(a.Ctx, chosen); err != nil {
 			return stored, err
 		}
 		a.PrintfUnlessJSON("The backup's retention is now %v.\n", chosen)
 	}
 	return chosen, nil
-}
-
-// chooseUnstoredRetention is chooseRetention for a backup that has none. The job's settings then take its place.
-func (c pruneCmd) chooseUnstoredRetention(a *app.App) (none repository.Retention, err error) {
-	if c.Keep == nil {
-		return none, app.UsageError(errors.New("--keep is required, because the backup has no stored retention"))
-	}
-	var job RetentionFlags
-	if err := job.readEnvironment(a, c.Destination); err != nil {
-		return none, err
-	}
-
-	configured := job.toRequest().Override(none)
-	request := c.toRequest()
-	if request.Shortens(configured) {
-		printWarning(a, "the longer retention in the job's settings still applies. To shorten it, run: "+
-			c.formatRetentionCommand(request.Override(configured).String()))
-	}
-	return request.Extend(configured), nil
 }
 
 // storedSettings holds the retention and the job's flags that a backup has stored. It is the --json output of
