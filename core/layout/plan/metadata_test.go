@@ -32,3 +32,25 @@ func TestFullNodeCanBeReplaced(t *testing.T) {
 		}
 	}
 }
+
+// The tolerance for a replacement does not let a node's capacity fall below the data that it already has.
+func TestCapacityCannotFallBelowRows(t *testing.T) {
+	params := withCode(t, "none")
+	previous, err := layout.Assign(equal(3, 2*terabyte), params, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	rows := make([]uint64, params.Partitions)
+	rows[0] = terabyte / 100 * 101
+	report := make1(t, ReportInput{
+		Previous:       previous,
+		Roles:          equal(3, terabyte),
+		Params:         params,
+		PartitionBytes: make([]uint64, params.Partitions),
+		RowBytes:       rows,
+	})
+	if got := codes(report.Refusals); !strings.Contains(got, "insufficient_space") {
+		t.Errorf("refusals %q, want insufficient_space", got)
+	}
+}

@@ -194,7 +194,10 @@ func (rb *reportBuilder) warnFreeSpace() {
 
 		// Rows are only estimated, and those of a full node exceed its capacity a little. Such a node must still be
 		// replaceable by one of the same size, because no deletion frees space while it is dead.
-		tolerated := min(c.rowsAfter, c.newRole.Capacity/10)
+		var tolerated uint64
+		if c.bytesIncoming > 0 { // the second case then asks for a confirmation
+			tolerated = min(c.rowsAfter, c.newRole.Capacity/10)
+		}
 		getsFuller := c.bytesAfter > c.bytesBefore || c.newRole.Capacity < c.oldRole.Capacity
 		switch {
 		case c.bytesAfter-tolerated > c.newRole.Capacity && getsFuller:
