@@ -69,10 +69,14 @@ func (exc *exchange) serveHealthCheck() error {
 	if err == nil || exc.w.HasBegun() {
 		return err
 	}
-	if status := s3err.From(err, false).Status; status == http.StatusForbidden || status == http.StatusNotFound {
-		return exc.sendHealth(http.StatusOK)
+
+	// The bucket's owner can provoke most errors, and must not be able to take all nodes out of a load balancer. These
+	// are the exceptions, because they answer headers that no health check sends.
+	switch s3err.From(err, false).Status {
+	case http.StatusNotModified, http.StatusPreconditionFailed, http.StatusRequestedRangeNotSatisfiable:
+		return err
 	}
-	return err
+	return exc.sendHealth(http.StatusOK)
 }
 
 // sendHealth sends the empty response to a health check.

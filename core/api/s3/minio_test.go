@@ -53,6 +53,10 @@ func TestMinIOHealthChecks(t *testing.T) {
 	w.must(204, ask{method: "PUT", target: "/minio?policy", body: `{"Statement":[` + public + `]}`})
 	expectObject(ask{method: "GET", target: live, key: "-"})
 	w.must(200, ask{method: "GET", target: "/minio/health/ready", key: "-"})
+
+	// An object that cannot be served does not fail the check.
+	w.must(200, ask{method: "PUT", target: live, body: "x", headers: customer(ssecPrefix, alice), tamper: byTLS})
+	expect(200)
 	serving = errors.New("stopping")
 	expect(503)
 }
