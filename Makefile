@@ -169,6 +169,14 @@ e2e: next-level ## Test real processes with real clients while nodes are killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next
 
+.PHONY: check-recipes
+check-recipes: ## Run the guide's recipes with Debian's S3 clients (CLIENTS=debian) or the latest (CLIENTS=newest)
+	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
+	bench/internal/e2e/with-clients.sh '$(CLIENTS)' $(BIN)/clients sh -ec '\
+		$(GO) run ./bench e2e -granary $(BIN)/granary -only dev; \
+		$(GO) run ./bench e2e -granary $(BIN)/granary -only household; \
+		$(GO_TEST) -count=1 -run TestGuides ./prod/internal/cli'
+
 .PHONY: upgrades
 upgrades: next-level ## Upgrade a cluster from every recorded release to this build
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

@@ -19,6 +19,7 @@ import (
 // These are the commands of docs/how-to/household.md. TestHouseholdGuide keeps the two equal.
 const (
 	mountCommand  = "rclone mount granary:anna Place --vfs-cache-mode writes --dir-cache-time 30s"
+	mkdirCommand  = "rclone mkdir granary:anna/Documents"
 	bisyncCommand = "rclone bisync Documents granary:anna/Documents"
 	resyncCommand = bisyncCommand + " --resync"
 )
@@ -121,7 +122,7 @@ func (m member) checkBisync(ctx context.Context) error {
 	}
 	later := fileDate.Add(time.Hour)
 	err := errors.Join(
-		m.runCommands(ctx, resyncCommand),
+		m.runCommands(ctx, mkdirCommand, resyncCommand),
 		os.Remove(m.path("Documents/deleted-here")),
 		m.writeFile("Documents/added-here", "here", later),
 		m.writeFile("Documents/both", "mine", later),

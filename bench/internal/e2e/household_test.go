@@ -14,7 +14,7 @@ func TestHouseholdGuide(t *testing.T) {
 		t.Fatal(err)
 	}
 	shown := regexp.MustCompile(`(?m)^rclone( [^ #\n]+)+`).FindAllString(string(guide), -1)
-	if want := []string{mountCommand, resyncCommand, bisyncCommand}; !slices.Equal(shown, want) {
+	if want := []string{mountCommand, mkdirCommand, resyncCommand, bisyncCommand}; !slices.Equal(shown, want) {
 		t.Errorf("the guide shows %q, want %q", shown, want)
 	}
 }

@@ -60,8 +60,10 @@ func allChecks(version string) []check {
 		makeCheck("spec", "spec ALL=1", "spin", "gcc"),
 		makeCheck("soak", "soak TIME=1h"),
 	}
-	if version != "0.5.0" { // its recorded table is older than this check, and must remain complete
+	if version != "0.5.0" { // its recorded table is older than these checks, and must remain complete
 		all = append(all, makeCheck("check-kernel", "check-kernel", rootRequirement, "apt-get", "qemu-system-x86_64"))
+		all = append(all, makeCheck("recipes/debian", "check-recipes CLIENTS=debian", rootRequirement, "apt-get"))
+		all = append(all, makeCheck("recipes/newest", "check-recipes CLIENTS=newest", "micromamba", "python3"))
 	}
 
 	// Each release gets new seeds, but a repetition gets the same ones, so that a failure cannot vanish by luck.
