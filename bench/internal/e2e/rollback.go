@@ -32,21 +32,27 @@ type interruptedJobs struct {
 	newDisk string
 }
 
-// runRollbackScenario rolls a cluster back to the newest release with other formats while long jobs are running.
+// runRollbackScenario rolls clusters back to the newest release with other formats: one with granary node restart, and
+// one while long jobs are running.
 func runRollbackScenario(ctx context.Context, s *testEnv) {
-	s.printHeading("A rollback during long jobs")
-	s.runStep("a scrub and a rebuild survive a rollback and another upgrade", func() error {
+	s.printHeading("Restarts and rollbacks")
+	opts := cluster.Options{Folder: filepath.Join(s.folder, "rollback")}
+	var previous release
+	if !s.runStep("the previous release is built", func() error {
 		releases, err := releasesToUpgradeFrom(ctx, false)
 		if err != nil {
 			return err
 		}
-		opts := cluster.Options{Folder: filepath.Join(s.folder, "rollback")}
-		opts.Binary, err = buildCommit(ctx, releases[len(releases)-1].commit, opts.Folder+"-release")
-		if err != nil {
-			return err
-		}
-		return rollBackDuringJobs(ctx, opts, s.binary)
-	})
+		previous = releases[len(releases)-1]
+		opts.Binary, err = buildCommit(ctx, previous.commit, opts.Folder+"-release")
+		return err
+	}) {
+		return
+	}
+
+	runRestartSteps(ctx, s, previous, opts.Binary)
+	s.runStep("a scrub and a rebuild survive a rollback and another upgrade",
+		func() error { return rollBackDuringJobs(ctx, opts, s.binary) })
 }
 
 // rollBackDuringJobs starts a cluster on the release in opts. It upgrades the cluster to binary, starts the

@@ -27,11 +27,20 @@ type buildDescription struct {
 	ProtocolMin  int    `json:"protocol_min"`
 	ProtocolMax  int    `json:"protocol_max"`
 	FeatureLevel int    `json:"feature_level"` // the highest that this build supports
+	// SocketHandover tells a node that restarts into this build that it may leave its listening sockets open.
+	SocketHandover bool `json:"socket_handover"`
 }
 
 func currentBuild() buildDescription {
-	b := buildDescription{Version: version, Commit: commit, DataFormat: datadir.DataFormat,
-		ProtocolMin: rpc.VersionLowest, ProtocolMax: rpc.VersionHighest, FeatureLevel: int(membership.LevelMax)}
+	b := buildDescription{
+		Version:        version,
+		Commit:         commit,
+		DataFormat:     datadir.DataFormat,
+		ProtocolMin:    rpc.VersionLowest,
+		ProtocolMax:    rpc.VersionHighest,
+		FeatureLevel:   int(membership.LevelMax),
+		SocketHandover: true,
+	}
 	if b.Version != "" {
 		return b
 	}

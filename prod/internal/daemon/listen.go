@@ -24,6 +24,7 @@ import (
 	"granary/prod/internal/daemon/internal/edge"
 	"granary/prod/internal/datadir/adminsock"
 	"granary/prod/internal/fdlimit"
+	"granary/prod/internal/handover"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/telemetry"
 )
@@ -47,6 +48,10 @@ type listeners struct {
 	members net.Listener            // nil if disabled
 	mail    map[string]net.Listener // by protocol
 
+	allHTTP   []*inbound.Listener          // all of the above except those of mail, below their TLS layer
+	bySetting map[string]*inbound.Listener // those of allHTTP that use TCP, by the setting of their address
+	inherited map[string]net.Listener      // the sockets taken over from the previous process, by the same setting
+
 	// The node's alerts read these two fields while the daemon is still starting.
 	acmeManager  atomic.Pointer[acme.CertManager]
 	certificates sync.Map // the *certfile.Loader of each certificate file, by its path
@@ -65,14 +70,23 @@ func (l *listeners) close() {
 	for _, listener := range l.mail {
 		listener.Close()
 	}
+	for _, listener := range l.inherited {
+		listener.Close()
+	}
 	if l.cleanup != nil {
 		l.cleanup()
 	}
 }
 
-// openListeners binds all configured listeners but does not start serving.
-func openListeners(c config.Config, log *telemetry.Log, meter *telemetry.Meter) (l *listeners, err error) {
-	l = &listeners{log: log, meter: meter}
+// openListeners binds all configured listeners, or takes them from sockets, but does not start serving.
+func openListeners(c config.Config, sockets *handover.Sockets, log *telemetry.Log,
+	meter *telemetry.Meter) (l *listeners, err error) {
+	l = &listeners{
+		log:       log,
+		meter:     meter,
+		bySetting: map[string]*inbound.Listener{},
+		inherited: sockets.Claim(handoverAddresses(c)),
+	}
 	defer func() {
 		if err != nil {
 			l.close()
@@ -116,7 +130,9 @@ func openListeners(c config.Config, log *telemetry.Log, meter *telemetry.Meter) 
 		return l, err
 	}
 
-	l.socket = &inbound.Listener{Listener: socket, Limiter: l.newConnLimiter("socket", adminConnectionsMax)}
+	limited := &inbound.Listener{Listener: socket, Limiter: l.newConnLimiter("socket", adminConnectionsMax)}
+	l.socket = limited
+	l.allHTTP = append(l.allHTTP, limited)
 	l.cleanup = func() { os.Remove(socketPath) }
 	l.reserveDescriptors(fdlimit.Current(), max(1, len(c.Data.Disks)))
 	return l, nil
@@ -148,15 +164,20 @@ func (l *listeners) listenTCP(service, key, addr, cert, keyFile string, protocol
 	if err != nil {
 		return nil, err
 	}
-	tcp, err := bindTCP(service, key, addr)
-	if err != nil {
-		return nil, err
+	tcp := l.inherited[key]
+	if tcp == nil {
+		if tcp, err = bindTCP(service, key, addr); err != nil {
+			return nil, err
+		}
 	}
-	tcp = &inbound.Listener{Listener: tcp, Limiter: limiter, Proxies: l.proxies}
+
+	limited := &inbound.Listener{Listener: tcp, Limiter: limiter, Proxies: l.proxies}
+	l.allHTTP = append(l.allHTTP, limited)
+	l.bySetting[key] = limited
 	if conf != nil {
-		tcp = tls.NewListener(tcp, conf)
+		return tls.NewListener(limited, conf), nil
 	}
-	return tcp, nil
+	return limited, nil
 }
 
 // tlsConfig returns the TLS configuration of a listener, or nil if it has no certificate.
@@ -248,8 +269,13 @@ func (d *Daemon) newHTTPServer(name string, h http.Handler, s config.S3) *http.S
 
 		DisableGeneralOptionsHandler: true, // "OPTIONS *" would bypass edge.Handler
 	}
-	guard := &edge.Handler{Env: d.env, Next: h, StallTimeout: s.StallTimeout, Proxies: d.listeners.proxies,
-		AllowPlainHTTP: s.AllowHTTP}
+	guard := &edge.Handler{
+		Env:            d.env,
+		Next:           d.withRestartNotice(h),
+		StallTimeout:   s.StallTimeout,
+		Proxies:        d.listeners.proxies,
+		AllowPlainHTTP: s.AllowHTTP,
+	}
 	guard.Install(server)
 	return server
 }

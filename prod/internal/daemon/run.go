@@ -82,7 +82,11 @@ func (d *Daemon) Run(ctx context.Context) error {
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout)
 	defer cancel()
-	err := d.Stop(ctx)
+	stop := d.Stop
+	if errors.Is(cause, ErrRestart) && d.node.Cluster().IsInCluster() { // otherwise the node has no clients
+		stop = d.stopForRestart
+	}
+	err := stop(ctx)
 	if datadir.IsDiskFailure(err) { // a requested restart must not hide that
 		return fatalError{datadir.ExplainFailure(d.opts.Config, err)}
 	}

@@ -36,6 +36,7 @@ type ConnLimiter struct {
 
 	mu          sync.Mutex
 	open        int
+	slots       map[*ConnSlot]struct{}
 	addrs       map[netip.Prefix]*addressConns
 	byCount     addrHeap // the addresses that have idle connections
 	lastWarning time.Time
@@ -55,11 +56,14 @@ type ConnSlot struct {
 	conn    net.Conn
 	owner   *addressConns // nil once the slot is released
 	idle    *list.Element // nil while the connection serves a request
+	// busySince is the start of the current request, or the time of admission before the first request. It is zero
+	// between requests.
+	busySince time.Time
 }
 
 // NewConnLimiter returns a limiter with all slots free.
 func NewConnLimiter(o LimiterOptions) *ConnLimiter {
-	return &ConnLimiter{opts: o, addrs: map[netip.Prefix]*addressConns{}}
+	return &ConnLimiter{opts: o, slots: map[*ConnSlot]struct{}{}, addrs: map[netip.Prefix]*addressConns{}}
 }
 
 // FitLimits lowers the limits of listeners in proportion, so that their sum is about total at most. The first one may
@@ -82,7 +86,7 @@ func FitLimits(limiters []*ConnLimiter, total int) (wanted int) {
 // Acquire returns a slot for conn, or nil if none is available, in which case the caller must close conn.
 // Acquire may evict an idle connection, and later calls may evict conn.
 func (l *ConnLimiter) Acquire(conn net.Conn) *ConnSlot {
-	slot := &ConnSlot{limiter: l, conn: conn}
+	slot := &ConnSlot{limiter: l, conn: conn, busySince: time.Now()}
 	l.mu.Lock()
 	evicted, ok := l.admitSlot(slot, ClientNetwork(conn.RemoteAddr()))
 	l.mu.Unlock()
@@ -128,9 +132,11 @@ func (cs *ConnSlot) SetIdle(idle bool) {
 	}
 	if idle {
 		cs.idle = h.idle.PushBack(cs)
+		cs.busySince = time.Time{}
 	} else {
 		h.idle.Remove(cs.idle)
 		cs.idle = nil
+		cs.busySince = time.Now()
 	}
 	cs.limiter.fixHeap(h)
 }
@@ -180,6 +186,7 @@ func (l *ConnLimiter) addSlot(slot *ConnSlot, network netip.Prefix) {
 		l.addrs[network] = h
 	}
 	slot.owner, slot.idle = h, h.idle.PushBack(slot)
+	l.slots[slot] = struct{}{}
 	l.adjustCount(h, 1)
 }
 
@@ -189,6 +196,7 @@ func (l *ConnLimiter) removeSlot(slot *ConnSlot) {
 		h.idle.Remove(slot.idle)
 	}
 	slot.owner, slot.idle = nil, nil
+	delete(l.slots, slot)
 	l.adjustCount(h, -1)
 	if h.open == 0 {
 		delete(l.addrs, h.network)

@@ -12,7 +12,8 @@
 // The kernel's buffers for a connection are kept small while either side is slow, so that backpressure reaches
 // the other side.
 //
-// [RunHTTPServer] runs an HTTP server on a limited [Listener].
+// [RunHTTPServer] runs an HTTP server on a limited [Listener]. [Drain] finds a moment at which such servers can be
+// stopped without failing a request.
 //
 // [TrustedProxies] are trusted to report the client's address, in forwarding headers or with the PROXY protocol.
 package inbound

@@ -3,6 +3,8 @@ package inbound
 import (
 	"errors"
 	"net"
+	"os"
+	"sync"
 	"time"
 
 	"github.com/pires/go-proxyproto"
@@ -16,6 +18,9 @@ type Listener struct {
 	net.Listener
 	Limiter *ConnLimiter
 	Proxies TrustedProxies
+
+	pausing   sync.Mutex   // held from the start of Pause to the end of the pause
+	accepting sync.RWMutex // read-locked by acceptWithSlot, and locked during a pause
 }
 
 // errTooManyConns closes a proxied connection whose client is over its connection limit.
@@ -24,12 +29,13 @@ var errTooManyConns = errors.New("too many connections from this address")
 // Accept implements net.Listener.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
-		raw, err := l.Listener.Accept()
+		raw, slot, err := l.acceptWithSlot()
+		if errors.Is(err, os.ErrDeadlineExceeded) { // interrupted by Pause
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
-
-		slot := l.Limiter.Acquire(raw)
 		if slot == nil {
 			raw.Close()
 			continue
@@ -49,6 +55,17 @@ func (l *Listener) Accept() (net.Conn, error) {
 				return nil
 			})), nil
 	}
+}
+
+// acceptWithSlot accepts a connection outside of a pause. The slot is nil if the limiter does not admit it.
+func (l *Listener) acceptWithSlot() (net.Conn, *ConnSlot, error) {
+	l.accepting.RLock()
+	defer l.accepting.RUnlock()
+	raw, err := l.Listener.Accept()
+	if err != nil {
+		return nil, nil, err
+	}
+	return raw, l.Limiter.Acquire(raw), nil
 }
 
 // slotConn is a connection that holds a ConnSlot until it is closed.

@@ -3,6 +3,7 @@ package servercmd
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -17,9 +18,10 @@ import (
 	"granary/prod/internal/cli/internal/wakeup"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
+	"granary/prod/internal/handover"
 )
 
-// restartCheckTimeout limits the check of the configuration by the installed program.
+// restartCheckTimeout limits each command that the installed program runs before a restart.
 const restartCheckTimeout = 15 * time.Second
 
 // relauncher replaces a node's process with the currently installed binary when an operator requests a restart, or
@@ -35,11 +37,14 @@ type relauncher struct {
 	fileAtStart map[string]string
 	// running is set once the command has done its own work, and only runs the node.
 	running atomic.Bool
+	// sockets holds the listening sockets from the previous process, and later those for the next one.
+	sockets *handover.Sockets
 }
 
 func newRelauncher(a *app.App, flags app.ConfigFlags, initial bool) *relauncher {
 	r := &relauncher{a: a, flags: flags, initial: initial, fileAtStart: config.ReadFileSettings(a.ConfigFile())}
 	r.program, r.programErr = os.Executable()
+	r.sockets, a.Env = handover.Inherit(a.Env)
 	return r
 }
 
@@ -125,14 +130,50 @@ func (r *relauncher) runDaemon(d *daemon.Daemon) error {
 	if err := d.Run(r.a.Ctx); !errors.Is(err, daemon.ErrRestart) {
 		return err
 	}
+
+	env := r.a.Env
+	if err := r.checkSocketHandover(); err != nil {
+		fmt.Fprintf(r.a.Err, "warning: connections are refused until the node has started again: %s\n", err)
+		r.sockets.Close()
+	} else {
+		env = r.sockets.Export(env)
+	}
+
 	if r.a.UntrapSignals() {
 		return nil // a signal has asked the process to stop while it was preparing to restart
 	}
 	args, err := r.commandLine("server")
 	if err == nil {
-		err = syscall.Exec(r.program, args, r.a.Env)
+		err = syscall.Exec(r.program, args, env)
 	}
 	return fmt.Errorf("the node stopped, but %s could not be started: %w", r.program, err)
+}
+
+// checkSocketHandover returns nil if the installed binary takes over listening sockets. Versions up to 0.5.0 do not,
+// and would fail to bind their addresses. It is called at the last moment, because the binary may be replaced while
+// the node waits for its requests.
+func (r *relauncher) checkSocketHandover() error {
+	ctx, cancel := context.WithTimeout(r.a.Ctx, restartCheckTimeout)
+	defer cancel()
+	command := exec.CommandContext(ctx, r.program, "version", "--json")
+	command.Env = r.a.Env
+	command.WaitDelay = time.Second
+	out, err := command.Output()
+	if err != nil {
+		return fmt.Errorf("run %s version: %w", r.program, err)
+	}
+
+	var build struct {
+		Version        string `json:"version"`
+		SocketHandover bool   `json:"socket_handover"`
+	}
+	if err := json.Unmarshal(out, &build); err != nil {
+		return fmt.Errorf("read the version of %s: %w", r.program, err)
+	}
+	if !build.SocketHandover {
+		return fmt.Errorf("version %s cannot take over listening sockets", build.Version)
+	}
+	return nil
 }
 
 // replaceAfterSleep implements daemon.Options.ReplaceProcess.

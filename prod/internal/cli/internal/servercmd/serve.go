@@ -124,6 +124,7 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 		Joined: func() error { return saveConfig(a, loaded) }, CheckRestart: next.checkRestart,
 		ReplaceProcess: next.replaceAfterSleep, PauseLimitResetsAt: wakeup.PauseLimitResetsAt(a)}
 	opts.InitManifest = applycmd.InitialManifest{File: loaded.Init.ApplyFile, Env: a.Env}
+	opts.Sockets = next.sockets
 	return wakeup.AwaitNetwork(a, isAddressMissing, func() (*daemon.Daemon, error) { return daemon.Start(a.Ctx, opts) })
 }
 
