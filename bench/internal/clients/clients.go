@@ -19,7 +19,7 @@ const endpointEnvSetting = "`AWS_ENDPOINT_URL`"
 var s3Clients = []s3Client{
 	shellClient("aws", "tools", endpointEnvSetting),
 	shellClient("aws-sts", "tools", endpointEnvSetting+", AssumeRole"),
-	pythonClient("boto3-sts", endpointEnvSetting+", AssumeRole with a policy"),
+	boto3Client("boto3-sts", endpointEnvSetting+", AssumeRole with a policy"),
 	goClient("sdk-go", endpointEnvSetting+", `UsePathStyle`, AssumeRole with a policy"),
 	goClient("minio-go", "the address, AssumeRole with a policy"),
 	shellClient("s3cmd", "tools", "`host_base` and `host_bucket`, both the address"),
@@ -43,7 +43,7 @@ var s3Clients = []s3Client{
 
 // concurrencyTrials lists the libraries that are tested with several competing writers.
 var concurrencyTrials = []concurrencyTrial{
-	pythonConcurrencyTrial("boto3", endpointEnvSetting),
+	withRaceSuffix(boto3Client("boto3", endpointEnvSetting)),
 	pythonConcurrencyTrial("deltalake", endpointEnvSetting+", `AWS_ALLOW_HTTP=true`"),
 	pythonConcurrencyTrial("pylance", endpointEnvSetting+", `AWS_ALLOW_HTTP=true`"),
 	pythonConcurrencyTrial("pyiceberg", "`s3.endpoint`"),
@@ -55,7 +55,7 @@ var concurrencyTrials = []concurrencyTrial{
 var objectLockTrials = []objectLockTrial{
 	{s3Client: withVaultSuffix(shellClient("restic", "go", "`s3:http://ADDRESS/BUCKET`"))},
 	{s3Client: withVaultSuffix(shellClient("rclone", "go", "`provider = Other`, `endpoint`"))},
-	{s3Client: withVaultSuffix(pythonClient("veeam", endpointEnvSetting)), setsRetention: true},
+	{s3Client: withVaultSuffix(boto3Client("veeam", endpointEnvSetting)), setsRetention: true},
 }
 
 // mailClients lists the IMAP clients that are compared on granary and Dovecot.
@@ -92,12 +92,21 @@ func pythonClient(name, setting string) s3Client {
 	return s3Client{name, "python", command, setting}
 }
 
+// boto3Client is like pythonClient, but uses an environment without s3fs, whose dependencies hold boto3 back.
+func boto3Client(name, setting string) s3Client {
+	command := []string{"$CACHE/boto3/bin/python", "-B", "$SOURCE/python/main.py", name}
+	return s3Client{name, "boto3", command, setting}
+}
+
 func goClient(library, setting string) s3Client {
 	return s3Client{library + "-sts", "golang", []string{"$CACHE/bin/golang", library}, setting}
 }
 
 func pythonConcurrencyTrial(library, setting string) concurrencyTrial {
-	c := pythonClient(library, setting)
+	return withRaceSuffix(pythonClient(library, setting))
+}
+
+func withRaceSuffix(c s3Client) concurrencyTrial {
 	c.name += "-race"
 	return concurrencyTrial{c}
 }
