@@ -376,11 +376,19 @@ func (s *server) transferEach(ctx context.Context, n int, f func(ctx context.Con
 	})
 }
 
+// isTransient reports whether a step of a backup or a restore may succeed if it is repeated.
+func isTransient(err error) bool {
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		return s3client.ClassifyResponse(e.Status, e.Code) == s3client.Transient
+	}
+	return !isDamaged(err) && s3client.Classify(err) == s3client.Transient
+}
+
 // retryTransfer repeats the idempotent function f after errors that may be temporary.
 func (s *server) retryTransfer(ctx context.Context, f func() error) error {
 	for attempt := 0; ; attempt++ {
 		err := f()
-		if err == nil || attempt+1 == transferAttempts || s3client.IsPermanentError(err) || isDamaged(err) ||
+		if err == nil || attempt+1 == transferAttempts || !isTransient(err) ||
 			s.env.Sleep(ctx, transferBackoff.Delay(attempt)) != nil {
 			return err
 		}

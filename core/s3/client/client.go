@@ -2,8 +2,8 @@
 //
 // A [Bucket] makes path-style requests signed with Signature Version 4. It streams request bodies, and
 // verifies each upload against the MD5 or CRC-64/NVME in the response. It never retries, because only the
-// caller knows which requests are safe to repeat, and when. A request may take any time, but fails with
-// [outbound.ErrStalled] if it stops making progress.
+// caller knows which requests are safe to repeat, and when. [Classify] decides which errors are worth a retry.
+// A request may take any time, but fails with [outbound.ErrStalled] if it stops making progress.
 //
 // Some stores ignore a sub-resource that they lack, and apply the request to the object or bucket itself. Every
 // response must therefore be the document that was requested (see [ErrUnexpectedDocument]), and the tags or
@@ -111,26 +111,6 @@ func (e *Error) Error() string {
 func IsNotFound(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Status == http.StatusNotFound
-}
-
-// IsPermanentError reports whether err is a permanent client error, so that repeating the request would fail again:
-// any 4xx status except 408 and 429.
-func IsPermanentError(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Status/100 == 4 && e.Status != http.StatusRequestTimeout &&
-		e.Status != http.StatusTooManyRequests
-}
-
-// IsUnsupported reports whether err indicates that the remote endpoint does not implement the operation or
-// one of its headers: it said so, or it ignored the sub-resource of the request.
-func IsUnsupported(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	if !ok {
-		return errors.Is(err, errIgnoredSubresource)
-	}
-	// A request for the tags of a delete marker gets status 405 too, which concerns only that key.
-	notAllowed := e.Status == http.StatusMethodNotAllowed && e.Header.Get("X-Amz-Delete-Marker") != "true"
-	return notAllowed || e.Status == http.StatusNotImplemented || e.Code == "NotImplemented"
 }
 
 // request describes an S3 request on the bucket or, if key is not empty, on an object.

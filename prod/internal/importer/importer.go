@@ -17,7 +17,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -259,29 +258,27 @@ type permanentError struct{ error }
 
 func (p permanentError) Unwrap() error { return p.error }
 
-// IsPermanentError reports whether repeating an import, or one of its requests, would produce the same error.
-func IsPermanentError(err error) bool {
-	if errors.As(err, new(permanentError)) {
-		return true
+// classifyError extends s3client.Classify to the errors of the admin API, of K2V, and of the importer itself.
+func classifyError(err error) s3client.ErrorClass {
+	// An unreadable file or a malformed response belongs in the receipt, and must not hold up the other keys.
+	isMalformed := errors.Is(err, s3client.ErrNoMarker) || errors.Is(err, s3client.ErrUnexpectedDocument)
+	if isMalformed || errors.As(err, new(permanentError)) || errors.As(err, new(*fs.PathError)) {
+		return s3client.Refused
 	}
-
-	// The admin API and K2V use the statuses of S3.
 	if e, ok := errors.AsType[*route.Error](err); ok {
-		err = &s3client.Error{Status: e.Status}
-	} else if e, ok := errors.AsType[*k2v.Error](err); ok {
-		err = &s3client.Error{Status: e.Status, Code: e.Code}
+		return s3client.ClassifyResponse(e.Status, e.Code)
 	}
-	return s3client.IsPermanentError(err) || s3client.IsUnsupported(err) || errors.Is(err, s3client.ErrNoMarker) ||
-		errors.Is(err, s3client.ErrUnexpectedDocument) || errors.As(err, new(*fs.PathError)) || isDataLost(err)
+	if e, ok := errors.AsType[*k2v.Error](err); ok {
+		return s3client.ClassifyResponse(e.Status, e.Code)
+	}
+	return s3client.Classify(err)
 }
 
-// isOutOfSpace reports whether the destination has refused a write because its disks are full.
-func isOutOfSpace(err error) bool {
-	if e, ok := errors.AsType[*k2v.Error](err); ok {
-		return e.Status == http.StatusInsufficientStorage
-	}
-	e, ok := errors.AsType[*s3client.Error](err)
-	return ok && e.Status == http.StatusInsufficientStorage
+// IsPermanentError reports whether repeating an import, or one of its requests, would produce the same error. A full
+// destination and a redirect do not count: they concern the whole store, so they are no reason to pass over a version.
+func IsPermanentError(err error) bool {
+	class := classifyError(err)
+	return class == s3client.Refused || class == s3client.Unsupported || class == s3client.Lost
 }
 
 // partialProgressError wraps an error that occurred after some progress, which resets the retry backoff.
@@ -289,7 +286,7 @@ type partialProgressError struct{ error }
 
 func (e partialProgressError) Unwrap() error { return e.error }
 
-// retry calls f with backoff until it succeeds, returns a permanent error, or has made no progress for
+// retry calls f with backoff until it succeeds, returns an error that is not transient, or has made no progress for
 // minutes. It does not wait for a full destination, because the operator must first be told to make room.
 func retry(ctx context.Context, env rt.Env, f func() error) error {
 	for delay := retryBackoff.Min; ; delay = retryBackoff.Next(delay) {
@@ -297,7 +294,7 @@ func retry(ctx context.Context, env rt.Env, f func() error) error {
 		if errors.As(err, new(partialProgressError)) {
 			delay = retryBackoff.Min
 		}
-		isFinal := err == nil || IsPermanentError(err) || isOutOfSpace(err)
+		isFinal := err == nil || classifyError(err) != s3client.Transient
 		if isFinal || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
 			return err
 		}

@@ -254,17 +254,24 @@ func TestLargeFileHasMultipartETag(t *testing.T) {
 	}
 }
 
-// A full destination is reported at once, but as an error after which the import can be resumed.
-func TestFullDestinationIsNotRetried(t *testing.T) {
-	attempts := 0
-	err := retry(t.Context(), sched.New(rt.NodeID{}, sched.Options{}), func() error {
-		attempts++
-		if attempts > 1 {
-			return nil
+// A full destination and a redirect are reported at once, whereas an upload that has timed out is repeated. The import
+// can be resumed after each of them.
+func TestRetriedErrors(t *testing.T) {
+	for failure, want := range map[*s3client.Error]int{
+		{Status: http.StatusInsufficientStorage}:                1,
+		{Status: http.StatusMovedPermanently}:                   1,
+		{Status: http.StatusBadRequest, Code: "RequestTimeout"}: 2,
+	} {
+		attempts := 0
+		err := retry(t.Context(), sched.New(rt.NodeID{}, sched.Options{}), func() error {
+			attempts++
+			if attempts > 1 {
+				return nil
+			}
+			return failure
+		})
+		if attempts != want || (err == nil) != (want > 1) || IsPermanentError(failure) {
+			t.Errorf("%v: got %v after %d attempts, want %d attempts", failure, err, attempts, want)
 		}
-		return &s3client.Error{Status: http.StatusInsufficientStorage}
-	})
-	if err == nil || IsPermanentError(err) {
-		t.Errorf("got %v after %d attempts, want the first error", err, attempts)
 	}
 }

@@ -14,12 +14,8 @@ import (
 // responseBufferMax bounds the bytes that a server may have read but not sent when it aborts a response.
 const responseBufferMax = 64 << 10
 
-// isDataLost reports whether err is granary's answer for content of which no node has a copy. While a node or a
-// disk is merely absent, it answers 503 instead.
-func isDataLost(err error) bool {
-	e, ok := errors.AsType[*s3client.Error](err)
-	return ok && (e.Code == "BlockLost" || e.Code == "DataLost")
-}
+// isDataLost reports whether err is granary's answer for content of which no node has a copy.
+func isDataLost(err error) bool { return s3client.Classify(err) == s3client.Lost }
 
 // GetRange implements Source. A store that meets a lost block after it has sent the status can only close the
 // connection, so GetRange then asks for the following bytes, to tell a loss from a network failure.

@@ -8,12 +8,12 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"net/http"
 	"time"
 
 	"granary/core/api/admin/contentapi"
 	"granary/core/api/admin/route"
 	"granary/core/rt"
+	s3client "granary/core/s3/client"
 	"granary/core/store/object"
 )
 
@@ -122,10 +122,7 @@ func (b Bucket) retry(ctx context.Context, attempt func() error) error {
 }
 
 func isTransient(e *route.Error) bool {
-	if e.Code == contentapi.CodeLost || e.Status == http.StatusInsufficientStorage {
-		return false
-	}
-	return e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests
+	return e.Code != contentapi.CodeLost && s3client.ClassifyResponse(e.Status, e.Code) == s3client.Transient
 }
 
 func (b Bucket) sleep(ctx context.Context, d time.Duration) error {

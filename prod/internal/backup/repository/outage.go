@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/kopia/kopia/repo/blob"
@@ -57,7 +56,7 @@ func (b *bucket) retryWhile(ctx context.Context, request func() error, shouldRet
 			return nil
 		case s3client.IsAbsent(err), errors.Is(err, blob.ErrBlobNotFound):
 			return blob.ErrBlobNotFound
-		case !isTransient(err), !b.reached.Load(), !shouldRetry():
+		case s3client.Classify(err) != s3client.Transient, !b.reached.Load(), !shouldRetry():
 			return err
 		case retries == 0:
 			firstFailure = time.Now()
@@ -75,14 +74,4 @@ func (b *bucket) retryWhile(ctx context.Context, request func() error, shouldRet
 		}
 	}
 	return ErrOutage
-}
-
-func isTransient(err error) bool {
-	e, ok := errors.AsType[*s3client.Error](err)
-	if !ok || e.Code == "RequestTimeout" {
-		return true
-	}
-	isRefused := e.Status/100 == 3 || e.Status == http.StatusNotImplemented ||
-		e.Status == http.StatusInsufficientStorage
-	return !isRefused && !s3client.IsPermanentError(err)
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
-	"net/http"
 	"strings"
 	"time"
 
@@ -25,7 +24,7 @@ const (
 // IsFull reports whether an error means that the destination has no space left, or has reached its quota.
 func IsFull(err error) bool {
 	if e, ok := errors.AsType[*s3client.Error](err); ok && isFault(err) {
-		return e.Status == http.StatusInsufficientStorage ||
+		return s3client.Classify(e) == s3client.Full ||
 			strings.Contains(strings.ToLower(e.Code+e.Message), "quota")
 	}
 	return durable.IsOutOfSpace(err)
