@@ -282,11 +282,14 @@ func TestImportDirectory(t *testing.T) {
 		}
 	}
 	granary(0, `files +4 +9 B +all found, by checksum +0`, "import", "f", "files")
-	writeFiles(t, dir, map[string]string{"f/a.txt": "changed", "f/b": ""})
+	writeFiles(t, dir, map[string]string{"f/a.txt": "changed", "f/b.json.gz": ""})
 	granary(0, `files +5 +14 B +all found, by checksum +0`, "import", "f", "files")
 	if h, size, err := b.Head(t.Context(), "a/x.html", ""); err != nil || size != 3 ||
 		!strings.HasPrefix(h.Get("Content-Type"), "text/html") {
 		t.Errorf("%v, %d bytes, %v", h, size, err)
+	}
+	if h, _, err := b.Head(t.Context(), "b.json.gz", ""); err != nil || h.Get("Content-Encoding") != "" {
+		t.Errorf("clients would decompress an archive: %v, %v", h, err)
 	}
 	granary(2, "one destination bucket", "import", "f")
 	granary(2, "at least 1Mi", "import", "f", "files", "--rate", "1M")

@@ -181,7 +181,7 @@ func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.
 			return nil, app.UsageError(fmt.Errorf("specify exactly one destination bucket for the files in %s",
 				imp.Source))
 		}
-		return []importer.BucketTask{{From: &importer.DirectorySource{Root: imp.Source, Headers: contentHeaders},
+		return []importer.BucketTask{{From: &importer.DirectorySource{Root: imp.Source, Headers: fileHeaders},
 			To: bucket(*to, imp.Buckets[0])}}, nil
 	}
 

@@ -241,7 +241,7 @@ func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err = p.bucket.Put(ctx, key, contentHeaders(key, head[:n]), f, size); err == nil {
+	if _, err = p.bucket.Put(ctx, key, websiteHeaders(key, head[:n]), f, size); err == nil {
 		p.incrementCounter(&p.result.Uploaded)
 	}
 	return err
@@ -269,22 +269,21 @@ var extraContentTypes = map[string]string{".ico": "image/x-icon", ".map": "appli
 // contentEncodings maps the extensions of compressed files to their Content-Encoding.
 var contentEncodings = map[string]string{".br": "br", ".gz": "gzip", ".zst": "zstd"}
 
-// contentHeaders returns the Content-Type and Content-Encoding headers for a file, given its key and first
-// bytes. A precompressed file gets the type of its uncompressed content.
-func contentHeaders(key string, head []byte) http.Header {
-	h := http.Header{}
-	if coding := contentEncodings[path.Ext(key)]; coding != "" {
-		original := strings.TrimSuffix(key, path.Ext(key))
-		if kind := contentTypeOf(original); kind != "" {
-			return http.Header{"Content-Type": {kind}, "Content-Encoding": {coding}}
-		}
+// websiteHeaders is like fileHeaders, but gives a precompressed file a Content-Encoding and the type of its
+// uncompressed content, so that browsers decompress it. A tar archive is a download, and must arrive unchanged.
+func websiteHeaders(key string, head []byte) http.Header {
+	coding := contentEncodings[path.Ext(key)]
+	original := strings.TrimSuffix(key, path.Ext(key))
+	kind := contentTypeOf(original)
+	if coding == "" || kind == "" || strings.EqualFold(path.Ext(original), ".tar") {
+		return fileHeaders(key, head)
 	}
-	kind := contentTypeOf(key)
-	if kind == "" {
-		kind = http.DetectContentType(head)
-	}
-	h["Content-Type"] = []string{kind}
-	return h
+	return http.Header{"Content-Type": {kind}, "Content-Encoding": {coding}}
+}
+
+// fileHeaders returns the Content-Type header for a file, given its key and first bytes.
+func fileHeaders(key string, head []byte) http.Header {
+	return http.Header{"Content-Type": {cmp.Or(contentTypeOf(key), http.DetectContentType(head))}}
 }
 
 func contentTypeOf(key string) string {

@@ -2,6 +2,7 @@ package datacmd
 
 import (
 	"errors"
+	"mime"
 	"os"
 	"path/filepath"
 	"testing"
@@ -28,6 +29,17 @@ func TestPublishRejectsEscapingSymlinks(t *testing.T) {
 			etags: map[string]string{"link": emptyMD5}}
 		if err := p.uploadFile(t.Context(), "link"); (err == nil) != allowed {
 			t.Errorf("a link to %s: upload: %v", target, err)
+		}
+	}
+}
+
+func TestPublishedArchivesHaveNoContentEncoding(t *testing.T) {
+	if err := mime.AddExtensionType(".tar", "application/x-tar"); err != nil { // as most systems do
+		t.Fatal(err)
+	}
+	for key, want := range map[string]string{"app.js.gz": "gzip", "release.tar.gz": "", "export.gz": ""} {
+		if got := websiteHeaders(key, nil).Get("Content-Encoding"); got != want {
+			t.Errorf("%s has the encoding %q, want %q", key, got, want)
 		}
 	}
 }
