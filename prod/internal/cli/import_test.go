@@ -294,4 +294,8 @@ func TestImportDirectory(t *testing.T) {
 	granary(2, "one destination bucket", "import", "f")
 	granary(2, "at least 1Mi", "import", "f", "files", "--rate", "1M")
 	granary(1, "no such file", "import", filepath.Join("f", "none"), "files")
+
+	writeFiles(t, dir, map[string]string{"f/cat.jpg/xl.meta": "XL2 "})
+	granary(1, "xl.meta belongs to MinIO", "import", "f", "files")
+	granary(0, `(?s)files +6 .*skipped on request: store-check`, "import", "f", "files", "--skip", "store-check")
 }

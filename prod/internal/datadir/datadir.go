@@ -17,6 +17,7 @@ import (
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
+	"granary/prod/internal/otherstore"
 	"granary/prod/internal/point"
 )
 
@@ -127,6 +128,10 @@ func (in *Inspection) rebuildFiles() error {
 // checkNoUnrelatedFiles rejects a directory without a FORMAT file if it contains files other than those that may exist
 // before the first start.
 func checkNoUnrelatedFiles(path string) error {
+	if err := otherstore.CheckDir(path); err != nil {
+		return fmt.Errorf("%w: %w\nChoose an empty directory for granary", ErrNotDataDir, err)
+	}
+
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

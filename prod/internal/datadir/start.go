@@ -16,6 +16,8 @@ import (
 	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/datadir/provision"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/otherstore"
+	"granary/prod/internal/refusal"
 	"granary/prod/internal/telemetry"
 )
 
@@ -53,6 +55,9 @@ func (in *Inspection) Open(ctx context.Context, opts StartOptions) (*Storage, er
 	}
 	if err := in.checkStartWith(opts); err != nil {
 		return nil, err
+	}
+	if err := in.checkEnclosingVolume(); err != nil {
+		opts.Log.Warn("creating an empty store beside the files of another one", "cause", err)
 	}
 
 	if err := in.claim(ctx); err != nil {
@@ -96,6 +101,12 @@ func (in *Inspection) checkStartWith(opts StartOptions) error {
 			return fmt.Errorf("open data directory %s: %w", in.path, err)
 		}
 	}
+
+	// This precedes the check of permissions, whose remedy would only lead further into the other store's volume.
+	if err := in.checkEnclosingVolume(); err != nil && opts.Init.Requested {
+		return refusal.New(provision.CodeRefused, fmt.Errorf("%s cannot create a store: %w", config.InitVariable, err),
+			"Give granary a new, empty volume. It has changed nothing in this one.")
+	}
 	if err := in.checkStart(true); err != nil {
 		return err
 	}
@@ -103,6 +114,15 @@ func (in *Inspection) checkStartWith(opts StartOptions) error {
 		return nil
 	}
 	return opts.creationRequest(in.opts.Config).CheckCanBegin(listBlockDirs(in.opts.Config.Data))
+}
+
+// checkEnclosingVolume returns an error if a new store would be created directly inside the directory of another
+// product. The image keeps its data in /data/granary, so that happens if a container keeps MinIO's volume at /data.
+func (in *Inspection) checkEnclosingVolume() error {
+	if in.kind != "" || in.remains.exist() {
+		return nil
+	}
+	return otherstore.CheckDir(filepath.Join(in.path, ".."))
 }
 
 // CheckNextStart returns the refusal with which the next start would fail, as far as it is known without the content of

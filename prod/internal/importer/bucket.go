@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	s3client "granary/core/s3/client"
+	"granary/prod/internal/otherstore"
 )
 
 // ErrVersionedSource means that a source's old versions cannot be imported while clients use the destination
@@ -54,6 +55,12 @@ func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
 
 // prepareBucket creates the destination bucket if it is missing, and configures it for the copies.
 func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
+	if dir, ok := m.From.(*DirectorySource); ok && !i.skips(propertyStoreCheck) {
+		if err := otherstore.CheckTree(ctx, dir.Root); err != nil {
+			return permanentError{fmt.Errorf("%w\nTo copy these internal files as they are, add --skip %s", err,
+				propertyStoreCheck)}
+		}
+	}
 	if err := i.inspectSource(ctx, m); err != nil {
 		return err
 	}

@@ -15,6 +15,8 @@ const (
 	propertyCount = "count"
 	// propertyReadback is the check that the copies of earlier runs are still readable.
 	propertyReadback = "readback"
+	// propertyStoreCheck is the check that a directory does not hold the internal files of another store.
+	propertyStoreCheck = "store-check"
 	// propertySettings stands for versioning and all other bucket settings.
 	propertySettings   = "settings"
 	propertyVersioning = "versioning"
@@ -32,7 +34,8 @@ const (
 // Properties returns the valid elements of Importer.Skip.
 func Properties() []string {
 	names := []string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount, propertyReadback,
-		propertyItems, propertyKeys, propertyBuckets, propertySettings, propertyVersioning, propertyQuota}
+		propertyStoreCheck, propertyItems, propertyKeys, propertyBuckets, propertySettings, propertyVersioning,
+		propertyQuota}
 	for _, s := range settings {
 		names = append(names, s.name)
 	}
