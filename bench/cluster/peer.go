@@ -41,6 +41,17 @@ func StartSeaweedFS(ctx context.Context, o Options) (*Cluster, error) {
 	})
 }
 
+// StartVersitygw starts versitygw with its POSIX backend and versioning, and waits until it stores objects. o.Binary is
+// the path of its binary, and o.Folder must support extended attributes. The cluster's key is the root user.
+func StartVersitygw(ctx context.Context, o Options) (*Cluster, error) {
+	return startPeer(ctx, o, "versitygw", func(n *Node, key AccessKey) ([]string, error) {
+		n.env = append(n.env, "ROOT_ACCESS_KEY="+key.ID, "ROOT_SECRET_KEY="+key.Secret)
+		versions := n.DataDir + "-versions"
+		args := []string{"--quiet", "--port", n.S3, "posix", "--versioning-dir", versions, n.DataDir}
+		return args, os.MkdirAll(versions, 0o700)
+	})
+}
+
 // startPeer starts another S3 store as a cluster of one node. configure sets the node's environment and
 // returns its command line.
 func startPeer(ctx context.Context, o Options, name string,

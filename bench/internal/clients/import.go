@@ -4,6 +4,7 @@ package clients
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,6 +39,7 @@ var (
 	importObjects  = importStep{"objects", (*importSession).checkObjects}
 	importSettings = importStep{"settings", (*importSession).checkSettings}
 	importVersions = importStep{"versions", (*importSession).checkVersions}
+	importNull     = importStep{"null-versions", (*importSession).checkNullVersions}
 	importLocks    = importStep{"locks", (*importSession).checkLocks}
 	importUnlisted = importStep{"unlisted", (*importSession).checkUnlisted}
 )
@@ -47,6 +49,7 @@ var importTrials = []importTrial{
 		importLocks}},
 	{seaweedfsPeer, []importStep{importObjects, importSettings, importVersions, importLocks}},
 	{garagePeer, []importStep{importObjects, importSettings}},
+	{versitygwPeer, []importStep{importObjects, importVersions, importNull, importLocks}},
 }
 
 // withFastScanner makes MinIO count its objects within seconds.
@@ -150,10 +153,17 @@ func (s *importSession) describeObject(ctx context.Context, c *minio.Client, key
 		return "", err
 	}
 	defer body.Close()
+	if s.peer == versitygwPeer.name { // which shows locks only in a response to HEAD
+		head, err := c.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
+		if err != nil {
+			return "", err
+		}
+		h = head.Metadata
+	}
 	content, err := io.ReadAll(body)
 	until, _ := time.Parse(time.RFC3339, h.Get("X-Amz-Object-Lock-Retain-Until-Date"))
 	return fmt.Sprintln(info.ETag, info.LastModified, info.ContentType, info.UserMetadata, info.UserTagCount,
-		h.Get("X-Amz-Storage-Class"), h.Get("X-Amz-Object-Lock-Mode"), until.Unix(),
+		cmp.Or(h.Get("X-Amz-Storage-Class"), "STANDARD"), h.Get("X-Amz-Object-Lock-Mode"), until.Unix(),
 		h.Get("X-Amz-Object-Lock-Legal-Hold") == "ON", string(content)), err
 }
 
@@ -224,6 +234,54 @@ func (s *importSession) checkVersions(ctx context.Context) error {
 		return nil
 	}
 	return errors.Join(check(), s.from.RemoveObject(ctx, s.bucket, "k", deleted), check())
+}
+
+// checkNullVersions imports objects from before versioning. One of them has been overwritten, and ends the first page
+// of the listing of versions. It is followed by keys with every kind of history.
+func (s *importSession) checkNullVersions(ctx context.Context) error {
+	keys := []string{"a-folder/", "boundary", "deleted-old", "overwritten"}
+	for n := range 995 {
+		keys = append(keys, fmt.Sprintf("a/%03d", n))
+	}
+	_, taggedErr := s.put(ctx, "a-tagged", "1", minio.PutObjectOptions{
+		ContentType:  "text/x",
+		UserMetadata: map[string]string{"Color": "red"},
+		UserTags:     map[string]string{"kind": "old"},
+	})
+	_, largeErr := s.put(ctx, "a-large", strings.Repeat("0123456789", 600_000),
+		minio.PutObjectOptions{PartSize: 5 << 20})
+	_, folderErr := s.put(ctx, keys[0], "", minio.PutObjectOptions{})
+	remove := func(key string) error { return s.from.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{}) }
+	err := errors.Join(taggedErr, largeErr, folderErr, s.putEach(ctx, keys[1:]...),
+		s.from.EnableVersioning(ctx, s.bucket),
+		s.putEach(ctx, "boundary", "deleted-new", "new", "overwritten", "revived"),
+		remove("deleted-new"), remove("deleted-old"), remove("revived"),
+		s.putEach(ctx, "revived", "revived"))
+	if err != nil {
+		return err
+	}
+	if err := s.runImport(ctx, ""); err != nil {
+		return err
+	}
+
+	// Each history is written newest first, with v for a version and x for a delete marker.
+	got := map[string]string{}
+	for v := range s.to.ListObjects(ctx, s.bucket, minio.ListObjectsOptions{WithVersions: true, Recursive: true}) {
+		got[v.Key] += map[bool]string{false: "v", true: "x"}[v.IsDeleteMarker]
+	}
+	for key, want := range map[string]string{
+		"a-folder/":   "v",
+		"boundary":    "vv",
+		"deleted-new": "xv",
+		"deleted-old": "xv",
+		"overwritten": "vv",
+		"revived":     "vvxv",
+	} {
+		if got[key] != want {
+			return fmt.Errorf("%q has the history %q, want %q", key, got[key], want)
+		}
+	}
+	return s.compareObjects(ctx, append(keys[3:], "a-tagged", "a-large", "boundary", "new", "revived")...)
 }
 
 // checkLocks imports a retention and a legal hold, and then an extension of the retention.

@@ -23,6 +23,7 @@ type fakeVersion struct {
 	key, id, content string
 	day              int  // of January 2001
 	latest, unlisted bool // unlisted versions can only be read
+	omitted          bool // the listing of versions has it only if its key is the prefix
 	class, tags      string
 	retention, hold  string // content of the Retention and LegalHold documents
 }
@@ -64,6 +65,9 @@ func (f *fakeSource) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		root := map[bool]string{true: "ListVersionsResult", false: "ListBucketResult"}[q.Has("versions")]
 		io.WriteString(w, "<"+root+">")
 		for _, v := range f.versions {
+			if v.omitted && q.Has("versions") && q.Get("prefix") != v.key {
+				continue
+			}
 			if !v.unlisted && (v.latest || q.Has("versions")) && v.key > q.Get("start-after") {
 				fmt.Fprintf(w, "<Version><Key>%s</Key><VersionId>%s</VersionId><IsLatest>%v</IsLatest><Size>%d</Size>"+
 					"<ETag>%x</ETag><LastModified>%s</LastModified><StorageClass>%s</StorageClass></Version>",
@@ -171,6 +175,7 @@ func TestImportFromOtherStores(t *testing.T) {
 		"overwritten": testImportOverwritten, "settings": testImportSettings, "locks": testImportLocks,
 		"lost": testImportLostProperties, "older": testImportOlderSource, "unversioned": testImportKeepsVersioningOff,
 		"deleted": testImportKeepsDeletions,
+		"omitted": testImportOmittedVersions,
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeSource{}
@@ -196,6 +201,22 @@ func testImportDisorder(c importCase, f *fakeSource) {
 	f.update(func() { f.versions = slices.Delete(f.versions, 3, 4) })
 	c.expectImport(0, "kept 1 version that the source does not have")
 	c.expectVersions("p.zip:4@3 p.zip:3@3 p.zip:2@2 p.zip:1@1 p/a:2@1 p/a:1@1")
+}
+
+// The listing of versions omits one key altogether, and the current version of another.
+func testImportOmittedVersions(c importCase, f *fakeSource) {
+	f.settings = map[string]string{"versioning": versioningEnabled}
+	f.versions = []fakeVersion{
+		{key: "a", id: "2", content: "22", day: 2, latest: true, omitted: true},
+		{key: "a", id: "1", content: "1", day: 1, omitted: true},
+		{key: "b", id: "2", content: "22", day: 2, latest: true, omitted: true},
+		{key: "b", id: "null", content: "1", day: 1},
+	}
+	c.expectImport(0, "omitted +4 .*all found.*omits from its listings.*looked up individually: 2")
+	c.expectVersions("a:2@2 a:1@1 b:2@2 b:1@1")
+
+	f.update(func() { f.versions[2].unlisted = true })
+	c.expectImport(1, "omitted/b: the source's listing does not identify the current version")
 }
 
 var hiddenObjects = []fakeVersion{{key: "docs", content: "1", day: 1, latest: true},

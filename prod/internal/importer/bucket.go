@@ -29,6 +29,7 @@ func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
 	}
 
 	m.server = h.Get("Server")
+	m.remote.isVersitygw = m.server == versitygwServer
 	m.versioning, err = m.remote.VersioningStatus(ctx)
 	switch {
 	case err == nil && m.versioning == "":

@@ -323,6 +323,7 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	switch {
 	case err != nil:
 		reason = err.Error()
+	case len(p.from) == 0 && len(p.to) == 0: // the source has deleted the key since it was listed
 	case len(p.from) == 0:
 		r.OnlyInDestination++
 	case m.mayBeDeleted(p):
@@ -376,6 +377,9 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 	t.keys++
 	if p.unlisted {
 		t.unlistedKeys++
+	}
+	if p.relisted {
+		t.relistedKeys++
 	}
 	if m.versions {
 		r.ExtraVersions += int64(len(p.to))

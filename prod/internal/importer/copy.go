@@ -149,7 +149,7 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersion
 		err = i.addAttributes(ctx, m, v, h)
 	}
 	if err != nil {
-		return err
+		return blameSource(err)
 	}
 
 	var etag string
@@ -169,10 +169,27 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersion
 	return nil
 }
 
+// blameSource names the store in an error, which the receipt shows after words such as "missing in the destination".
+func blameSource(err error) error { return fmt.Errorf("read from the source: %w", err) }
+
+// readSourceRange is like Source.GetRange, but names the source in an error that precedes the upload.
+func (t *BucketTask) readSourceRange(ctx context.Context, v *s3client.Version, off, n int64,
+	upload func(io.Reader) error) error {
+	hasBegun := false
+	err := t.From.GetRange(ctx, v, off, n, func(body io.Reader) error {
+		hasBegun = true
+		return upload(body)
+	})
+	if err != nil && !hasBegun {
+		return blameSource(err)
+	}
+	return err
+}
+
 // copyWhole copies an object in one request, and returns the copy's ETag.
 func (i *Importer) copyWhole(ctx context.Context, m *BucketTask, v *s3client.Version, h http.Header) (string, error) {
 	var stored s3client.PutResult
-	err := m.From.GetRange(ctx, v, 0, v.Size, func(body io.Reader) (err error) {
+	err := m.readSourceRange(ctx, v, 0, v.Size, func(body io.Reader) (err error) {
 		stored, err = m.To.Put(ctx, v.Key, h, transfer.Throttle(ctx, i.job, body), v.Size)
 		return err
 	})
@@ -209,7 +226,7 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 	for n, off := 1, int64(0); off < v.Size || off == 0; n, off = n+1, off+size {
 		want := min(size, v.Size-off)
 		err := up.AddPart(n, want, func() (part s3client.Part, err error) {
-			err = m.From.GetRange(ctx, v, off, want, func(body io.Reader) (err error) {
+			err = m.readSourceRange(ctx, v, off, want, func(body io.Reader) (err error) {
 				part, err = m.To.PutPart(ctx, v.Key, up.ID, n, nil, transfer.Throttle(ctx, i.job, body), want)
 				return err
 			})

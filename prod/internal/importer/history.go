@@ -32,7 +32,7 @@ func orderHistory(ctx context.Context, from Source, listed []s3client.Version) (
 		all[n], all[n+1] = all[n+1], all[n]
 	}
 
-	if len(all) == 1 {
+	if len(all) <= 1 {
 		return all, nil
 	}
 	isCurrent := func(v s3client.Version) bool { return v.IsLatest }
@@ -64,8 +64,8 @@ func (i *Importer) resolveKey(ctx context.Context, m *BucketTask, p *keyVersions
 	listed := p.from
 	err := retry(ctx, i.env, func() (err error) {
 		switch {
-		case len(listed) > 1 && m.versions:
-			p.from, err = orderHistory(ctx, m.From, listed)
+		case len(listed) > 0 && m.versions:
+			err = m.resolveHistory(ctx, p, listed)
 		case len(listed) > 1: // SeaweedFS also lists the object that a key had before versioning was enabled
 			p.from, err = m.lookUpSource(ctx, p.key)
 		case len(listed) == 0 && m.mayBeUnlisted(p.key):

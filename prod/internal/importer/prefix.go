@@ -38,13 +38,21 @@ func (b *Bucket) FirstPartSize(ctx context.Context, key, id string) (int64, erro
 }
 
 // Tags returns the tags of a version.
-func (b *Bucket) Tags(ctx context.Context, key, id string) (tagging.Set, error) {
-	return b.Bucket.Tags(ctx, b.Prefix+key, id)
+func (b *Bucket) Tags(ctx context.Context, key, id string) (tags tagging.Set, err error) {
+	err = b.readSubresource(ctx, key, id, func(key, id string) (err error) {
+		tags, err = b.Bucket.Tags(ctx, key, id)
+		return err
+	})
+	return tags, err
 }
 
 // ReadLock returns the retention and the legal hold of a version.
-func (b *Bucket) ReadLock(ctx context.Context, key, id string) (s3client.VersionLock, error) {
-	return b.Bucket.ReadLock(ctx, b.Prefix+key, id)
+func (b *Bucket) ReadLock(ctx context.Context, key, id string) (lock s3client.VersionLock, err error) {
+	err = b.readSubresource(ctx, key, id, func(key, id string) (err error) {
+		lock, err = b.Bucket.ReadLock(ctx, key, id)
+		return err
+	})
+	return lock, err
 }
 
 // withPrefix returns a copy of a version that has its full key.

@@ -18,7 +18,7 @@ func (t *BucketTask) restoreOriginalDates(ctx context.Context, p keyVersions) er
 		if v.IsDeleteMarker() {
 			continue
 		}
-		h, _, err := t.remote.Head(ctx, v.Key, v.VersionId)
+		h, _, err := t.remote.headVersion(ctx, v)
 		if err != nil && !IsPermanentError(err) { // the copy or the comparison reports a permanent error
 			return err
 		}

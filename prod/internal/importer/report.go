@@ -131,6 +131,7 @@ func (i *Importer) objectsMatch(r *Report) bool {
 type tally struct {
 	keys         int64 // found in the source
 	unlistedKeys int64 // found in the source, but not in its listing
+	relistedKeys int64 // missing or outdated in the listing of all versions
 	absentKeys   int64 // returned by BucketTask.ExtraKeys, but not found in the source
 	stored       int64 // versions in the source, without delete markers
 	copied       int64 // versions copied by this run, without delete markers
@@ -189,6 +190,15 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	} else if m.remote != nil {
 		r.addUnverified("object ACLs, additional checksums, version IDs, irregular parts, rename records, " +
 			"incomplete uploads, K2V items, and settings outside the S3 API such as quotas, which are not imported")
+	}
+	if m.remote != nil {
+		r.addUnverified("objects and old versions that the source omits from its listings. Check the data with your " +
+			"application before you delete the source")
+	}
+	if t.relistedKeys > 0 {
+		r.addUnverified("old versions of deleted keys. The source is still being written to, or its listing of "+
+			"versions is faulty. Keys that were missing or outdated there, and were looked up individually: %d",
+			t.relistedKeys)
 	}
 	if t.unlistedKeys > 0 && m.versions {
 		r.addUnverified("old versions of the keys that the source does not list: %d", t.unlistedKeys)

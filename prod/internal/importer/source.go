@@ -46,7 +46,8 @@ type Bucket struct {
 	// Prefix selects the keys of a source that start with it, and is removed from them. A destination has none.
 	Prefix string
 
-	lacksTags atomic.Bool // the store does not implement object tags
+	lacksTags   atomic.Bool // the store does not implement object tags
+	isVersitygw bool        // set before the first listing
 }
 
 // ListObjects implements Source.
@@ -57,6 +58,7 @@ func (b *Bucket) ListObjects(ctx context.Context, versions bool) iter.Seq2[s3cli
 // list lists the objects or versions whose keys have the given prefix.
 func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Seq2[s3client.Version, error] {
 	return func(yield func(s3client.Version, error) bool) {
+		seenMarkers := map[[2]string]bool{}
 		for key, id := "", ""; ; {
 			var page s3client.ListPage
 			if err := retry(ctx, b.Env, func() (err error) {
@@ -65,7 +67,7 @@ func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Se
 				} else {
 					page, err = b.List(ctx, b.Prefix+prefix, key)
 				}
-				if err == nil && key != "" && page.NextKey == key && page.NextVersion == id {
+				if err == nil && seenMarkers[[2]string{page.NextKey, page.NextVersion}] {
 					return permanentError{errors.New("the listing repeats a page without advancing")}
 				}
 				return err
@@ -85,7 +87,8 @@ func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Se
 				}
 			}
 
-			key, id = page.NextKey, page.NextVersion
+			seenMarkers[[2]string{page.NextKey, page.NextVersion}] = true
+			key, id = page.NextKey, b.nextVersionMarker(page)
 			if key == "" {
 				return
 			}
@@ -159,7 +162,7 @@ func (b *Bucket) headForCopy(ctx context.Context, v *s3client.Version, multipart
 			return h, size, err
 		}
 	}
-	h, size, err = b.Head(ctx, v.Key, v.VersionId)
+	h, size, err = b.headVersion(ctx, v)
 	return h, size, b.explainHeadError(ctx, v, err)
 }
 

@@ -18,6 +18,7 @@ type keyVersions struct {
 	key      string
 	from, to []s3client.Version
 	unlisted bool   // the source has the key, but does not list it
+	relisted bool   // the listing of all versions lacked its current state, so it was listed by itself
 	err      error  // the reason why the state in the source is unknown, or nil
 	ownETag  string // of the copy that this run has written, if any
 	// readBack holds the IDs of the destination versions that have been read. It is nil in a pass that reads none.
@@ -39,7 +40,7 @@ func (i *Importer) forEachKey(ctx context.Context, tasks []BucketTask, visit key
 	return i.visitKeys(ctx, func(yield func(keyWork, error) bool) {
 		for n := range tasks {
 			m := &tasks[n]
-			for p, err := range mergeListings(groupByKey(sortListing(m.From.ListObjects(ctx, m.versions), sortRunMax)),
+			for p, err := range mergeListings(groupByKey(sortListing(m.listSource(ctx), sortRunMax)),
 				groupByKey(m.To.ListObjects(ctx, m.versions))) {
 				if !yield(keyWork{m, p}, err) {
 					return

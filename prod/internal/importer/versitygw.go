@@ -1,0 +1,96 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"granary/core/rt/outbound"
+	s3client "granary/core/s3/client"
+)
+
+// This file handles the ways in which the versioning of versitygw 1.8 differs from that of S3.
+// findings/versitygw-null-versions.sh reproduces them.
+
+// versitygwServer is the Server header of versitygw.
+const versitygwServer = "VERSITYGW"
+
+// nextVersionMarker returns the version ID with which a listing continues after a page. If that is an overwritten null
+// version, versitygw never finds it, and omits the following keys. Without an ID, it lists the last key again instead.
+// The plain listing is no substitute for this, because it lacks the deleted keys.
+func (b *Bucket) nextVersionMarker(page s3client.ListPage) string {
+	if b.isVersitygw && page.NextVersion == nullVersion {
+		return ""
+	}
+	return page.NextVersion
+}
+
+// orderVersions is orderHistory for the task's source. versitygw lists all delete markers of a page before its other
+// versions, but its version IDs are ULIDs, which sort by time.
+func (t *BucketTask) orderVersions(ctx context.Context, listed []s3client.Version) ([]s3client.Version, error) {
+	if t.remote.isVersitygw {
+		// The null version comes first, from where orderHistory moves it to the place of its date.
+		sortKey := func(v s3client.Version) string { return strings.TrimPrefix(v.VersionId, nullVersion) }
+		listed = slices.SortedStableFunc(slices.Values(listed), func(a, b s3client.Version) int {
+			return strings.Compare(sortKey(a), sortKey(b))
+		})
+	}
+	return orderHistory(ctx, t.From, listed)
+}
+
+// headVersion returns the headers and the size of a listed version. While the null version of a key is current,
+// versitygw answers HEAD for any of its version IDs with 404, so the headers then come from a GET of the first byte.
+func (b *Bucket) headVersion(ctx context.Context, v *s3client.Version) (http.Header, int64, error) {
+	h, size, err := b.Head(ctx, v.Key, v.VersionId)
+	if v.VersionId == "" || !s3client.IsNotFound(err) {
+		return h, size, err
+	}
+
+	recorder := &headerRecorder{Client: b.HTTP}
+	recorded := Bucket{Bucket: b.Bucket, Prefix: b.Prefix}
+	recorded.HTTP = recorder
+	if err := recorded.readByte(ctx, v, 0); err != nil {
+		return nil, 0, err
+	}
+	return recorder.header, v.Size, nil
+}
+
+// headerRecorder is an HTTP client that keeps the headers of its last response.
+type headerRecorder struct {
+	outbound.Client
+	header http.Header
+}
+
+// Do implements outbound.Client.
+func (r *headerRecorder) Do(request *http.Request) (*http.Response, error) {
+	response, err := r.Client.Do(request)
+	if err == nil {
+		r.header = response.Header
+	}
+	return response, err
+}
+
+// readSubresource calls read with the full key and the ID of a version. versitygw does not find the tags or the lock of
+// a current null version by its ID, so these are then read without one.
+func (b *Bucket) readSubresource(ctx context.Context, key, id string, read func(key, id string) error) error {
+	key = b.Prefix + key
+	errWithID := read(key, id)
+	if id != nullVersion || !s3client.IsNotFound(errWithID) {
+		return errWithID
+	}
+	if err := read(key, ""); err != nil {
+		return err
+	}
+
+	// The null version may really be gone, and the result then describes another one.
+	h, _, err := b.Bucket.Head(ctx, key, "")
+	if err != nil {
+		return err
+	}
+	if cmp.Or(h.Get("X-Amz-Version-Id"), nullVersion) != nullVersion {
+		return errWithID
+	}
+	return nil
+}
