@@ -38,6 +38,7 @@ type fakeSource struct {
 	versions []fakeVersion
 	settings map[string]string // by sub-resource
 	counted  int               // reported by MinIO's admin API; 0 denies the request
+	phantom  string            // a key that only the plain listing has
 	afterGet func()            // called once, after content was read
 }
 
@@ -74,6 +75,9 @@ func (f *fakeSource) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 					v.key, v.id, v.latest, len(v.content), md5.Sum([]byte(v.content)),
 					v.date().Format(time.RFC3339), v.class)
 			}
+		}
+		if f.phantom != "" && !q.Has("versions") {
+			fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", f.phantom)
 		}
 		io.WriteString(w, "</"+root+">")
 	case f.settings[name] == "denied":
@@ -212,8 +216,12 @@ func testImportOmittedVersions(c importCase, f *fakeSource) {
 		{key: "b", id: "2", content: "22", day: 2, latest: true, omitted: true},
 		{key: "b", id: "null", content: "1", day: 1},
 	}
-	c.expectImport(0, "omitted +4 .*all found.*omits from its listings.*looked up individually: 2")
+	c.expectImport(1, "omitted +4 .*looked up individually: 2.*omits from its listings.*--skip listing")
 	c.expectVersions("a:2@2 a:1@1 b:2@2 b:1@1")
+
+	f.update(func() { f.phantom = "c" })
+	c.expectImport(0, "all found, by checksum +0.*not verified: keys that the source lists wrongly.*comparison: 1",
+		"--skip", "listing")
 
 	f.update(func() { f.versions[2].unlisted = true })
 	c.expectImport(1, "omitted/b: the source's listing does not identify the current version")
@@ -224,7 +232,7 @@ var hiddenObjects = []fakeVersion{{key: "docs", content: "1", day: 1, latest: tr
 
 func testImportUnlisted(c importCase, f *fakeSource) {
 	f.server, f.versions = "MinIO", hiddenObjects
-	c.expectImport(0, "not verified: whether the source has objects that it does not list.*admin:DataUsageInfo")
+	c.expectImport(0, "not verified: whether the source has objects that it does not list.*marker.*admin:DataUsageInfo")
 	f.update(func() { f.counted = 2 })
 	c.expectImport(1, "MinIO counted 2 keys .* only 1 were found.*--skip count")
 	writeFiles(c.T, c.dir, map[string]string{"keys": "docs\ndocs/a\nnone\n"})

@@ -368,6 +368,9 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 	if _, named := m.extraKeys[p.key]; named {
 		m.compared[p.key] = true
 	}
+	if p.mislisted {
+		m.tallyMislistedKey(p)
+	}
 	if len(p.from) == 0 {
 		return
 	}
@@ -377,9 +380,6 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 	t.keys++
 	if p.unlisted {
 		t.unlistedKeys++
-	}
-	if p.relisted {
-		t.relistedKeys++
 	}
 	if m.versions {
 		r.ExtraVersions += int64(len(p.to))

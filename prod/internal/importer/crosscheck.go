@@ -79,6 +79,7 @@ func (t *BucketTask) resolveHistory(ctx context.Context, p *keyVersions, listed 
 	}
 	if endsWithCurrent(history, current) {
 		p.from = history
+		p.mislisted = len(history) == 0 // only the plain listing has the key, which cannot be read
 		return nil
 	}
 
@@ -88,7 +89,7 @@ func (t *BucketTask) resolveHistory(ctx context.Context, p *keyVersions, listed 
 		return err
 	case endsWithCurrent(history, current):
 		p.from = history
-		p.relisted = true
+		p.mislisted = true
 	case len(history) == 0 && len(versions) == 0:
 		p.from = []s3client.Version{*current}
 		p.unlisted = true
@@ -96,6 +97,16 @@ func (t *BucketTask) resolveHistory(ctx context.Context, p *keyVersions, listed 
 		return errNoCurrentVersion
 	}
 	return nil
+}
+
+// tallyMislistedKey counts a key that a listing has got wrong. If its current version is older than this run, no
+// concurrent upload explains that. The caller holds Importer.mu.
+func (t *BucketTask) tallyMislistedKey(p keyVersions) {
+	if len(p.from) > 0 && p.from[len(p.from)-1].LastModified.Unix() < t.objectWatermark.began.Unix() {
+		t.tally.omittedKeys++
+	} else {
+		t.tally.unstableKeys++
+	}
 }
 
 // matchesPlainListing reports whether the end of a history is the state that the plain listing shows for its key.

@@ -13,6 +13,8 @@ const (
 	propertyTags  = "tags"
 	// propertyCount is the comparison with the source's own count of keys.
 	propertyCount = "count"
+	// propertyListing stands for the old versions that a faulty listing of the source may have omitted.
+	propertyListing = "listing"
 	// propertyReadback is the check that the copies of earlier runs are still readable.
 	propertyReadback = "readback"
 	// propertyStoreCheck is the check that a directory does not hold the internal files of another store.
@@ -35,7 +37,7 @@ const (
 func Properties() []string {
 	names := []string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount, propertyReadback,
 		propertyStoreCheck, propertyItems, propertyKeys, propertyBuckets, propertySettings, propertyVersioning,
-		propertyQuota}
+		propertyQuota, propertyListing}
 	for _, s := range settings {
 		names = append(names, s.name)
 	}
@@ -123,7 +125,7 @@ func (i *Importer) objectsMatch(r *Report) bool {
 	}
 	return !slices.ContainsFunc(r.NotImported, func(o Omission) bool {
 		return slices.Contains([]string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount,
-			propertyItems}, o.Property)
+			propertyItems, propertyListing}, o.Property)
 	})
 }
 
@@ -131,7 +133,8 @@ func (i *Importer) objectsMatch(r *Report) bool {
 type tally struct {
 	keys         int64 // found in the source
 	unlistedKeys int64 // found in the source, but not in its listing
-	relistedKeys int64 // missing or outdated in the listing of all versions
+	omittedKeys  int64 // older than this run, but missing or outdated in the listing of all versions
+	unstableKeys int64 // listed wrongly, perhaps only because they have changed during this run
 	absentKeys   int64 // returned by BucketTask.ExtraKeys, but not found in the source
 	stored       int64 // versions in the source, without delete markers
 	copied       int64 // versions copied by this run, without delete markers
@@ -195,10 +198,14 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 		r.addUnverified("objects and old versions that the source omits from its listings. Check the data with your " +
 			"application before you delete the source")
 	}
-	if t.relistedKeys > 0 {
-		r.addUnverified("old versions of deleted keys. The source is still being written to, or its listing of "+
-			"versions is faulty. Keys that were missing or outdated there, and were looked up individually: %d",
-			t.relistedKeys)
+	if t.omittedKeys > 0 && !i.skips(propertyListing) {
+		r.addOmission(propertyListing, "the source's listing of versions is faulty, so old versions, especially of "+
+			"deleted keys, may be missing here. Keys that it omits, and that were looked up individually: %d",
+			t.omittedKeys)
+	}
+	if t.unstableKeys > 0 {
+		r.addUnverified("keys that the source lists wrongly, or has changed or deleted during the comparison: %d. "+
+			"Repeat the import while nobody writes to the source", t.unstableKeys)
 	}
 	if t.unlistedKeys > 0 && m.versions {
 		r.addUnverified("old versions of the keys that the source does not list: %d", t.unlistedKeys)

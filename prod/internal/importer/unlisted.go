@@ -81,7 +81,8 @@ func (i *Importer) checkKeyCount(ctx context.Context, m *BucketTask) error {
 	if !m.isMinIO() {
 		return nil
 	}
-	const hidden = "whether the source has objects that it does not list: MinIO omits docs/a if docs exists, and "
+	const hidden = "whether the source has objects that it does not list: MinIO omits docs/a if docs exists, " +
+		"even as an old version or a delete marker, and "
 	r := &m.report
 	if m.remote.Prefix != "" {
 		r.addUnverified(hidden + "it counts only whole buckets")
@@ -96,7 +97,7 @@ func (i *Importer) checkKeyCount(ctx context.Context, m *BucketTask) error {
 		r.addUnverified(hidden+"its own count, which needs the permission admin:DataUsageInfo, is unavailable: %v", err)
 		return nil
 	case at.IsZero():
-		r.addUnverified(hidden + "it has not counted this bucket yet")
+		r.addUnverified(hidden + "it has not counted this bucket yet. Repeat the import later")
 		return nil
 	}
 

@@ -15,12 +15,12 @@ const versionsMax = 100_000
 
 // keyVersions holds the versions of one key in the source and in the destination, oldest first.
 type keyVersions struct {
-	key      string
-	from, to []s3client.Version
-	unlisted bool   // the source has the key, but does not list it
-	relisted bool   // the listing of all versions lacked its current state, so it was listed by itself
-	err      error  // the reason why the state in the source is unknown, or nil
-	ownETag  string // of the copy that this run has written, if any
+	key       string
+	from, to  []s3client.Version
+	unlisted  bool   // the source has the key, but does not list it
+	mislisted bool   // a listing of the source has contradicted its current state
+	err       error  // the reason why the state in the source is unknown, or nil
+	ownETag   string // of the copy that this run has written, if any
 	// readBack holds the IDs of the destination versions that have been read. It is nil in a pass that reads none.
 	readBack map[string]bool
 }
