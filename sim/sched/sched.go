@@ -148,6 +148,18 @@ func (s *Sched) RunUntil(limit time.Duration, done func() bool) error {
 	return s.failure
 }
 
+// NextEventAt returns the virtual time at which the next task or timer is due, so that a caller can keep the simulation
+// in step with another clock. ok is false if every task waits and no timer is set.
+func (s *Sched) NextEventAt() (at time.Duration, ok bool) {
+	switch {
+	case s.ready.len() > 0:
+		return s.now, true
+	case len(s.timers) > 0:
+		return s.timers[0].at, true
+	}
+	return 0, false
+}
+
 // step runs one runnable task or fires one timer that is due by end. It returns false if it did neither.
 func (s *Sched) step(end time.Duration) bool {
 	if s.failure != nil || s.stopped {

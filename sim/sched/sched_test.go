@@ -402,3 +402,18 @@ func TestRestartDelayResets(t *testing.T) {
 		t.Errorf("%v; %d panics with the delays %v, want %v", err, env.PanicCount(), delays, want)
 	}
 }
+
+func TestNextEventAt(t *testing.T) {
+	s := New(Options{})
+	defer s.Stop()
+	env := s.NewEnv(rt.NodeID{1}, "n1")
+	env.Go("sleeper", func() { env.Sleep(env.Background(), 3*time.Second) })
+	for _, want := range []string{"0s true", "3s true", "0s false"} {
+		if got := fmt.Sprint(s.NextEventAt()); got != want {
+			t.Errorf("at %v: got %s, want %s", s.Now(), got, want)
+		}
+		if err := s.Run(2 * time.Second); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
