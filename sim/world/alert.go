@@ -13,7 +13,7 @@ import (
 func (w *World) processInfoOf(m *Machine) func(context.Context) nodeinfo.Process {
 	return func(ctx context.Context) nodeinfo.Process {
 		info := nodeinfo.Process{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
-			S3Region: Region, MetadataFsync: true, BlocksFsync: true, DiskFaults: w.LostDisks[m.Name]}
+			S3Region: w.opts.Region, MetadataFsync: true, BlocksFsync: true, DiskFaults: w.LostDisks[m.Name]}
 		if m.space != nil {
 			m.space.describe(ctx, &info)
 		}

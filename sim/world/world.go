@@ -25,6 +25,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/node"
 	"granary/core/rt"
+	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/alert"
 	"granary/core/store/block"
@@ -67,7 +68,7 @@ type Options struct {
 	Scan table.ScanLimits
 	// StartTimeMax bounds the random delay between process start and opening the node.
 	StartTimeMax time.Duration
-	// LifecycleDay is the length of a day for lifecycle rules; zero means a calendar day.
+	// LifecycleDay is the length of a day for lifecycle rules, in whole seconds; zero means a calendar day.
 	LifecycleDay lifecycle.DayLength
 	// UploadLimit and DownloadLimit are the bandwidth limits of every node; see node.Config.
 	UploadLimit, DownloadLimit pace.Timetable
@@ -102,6 +103,13 @@ type Options struct {
 		handle func(context.Context) error) error
 	// Audit, if not nil, receives the audit log of all nodes.
 	Audit audit.Sink
+	// Region, if not empty, replaces the constant Region. The clients of this package still sign for that constant.
+	Region string
+	// Domains and SigV2 are passed to node.Config.
+	Domains []string
+	SigV2   auth.SigV2Mode
+	// CheckFreeSpace, if not nil, is the node.Config.CheckFreeSpace of the machines that are not in DiskSizes.
+	CheckFreeSpace func(*Machine) error
 
 	wrapStore func(*sched.Env, kv.Store) kv.Store // lets a test intercept a node's metadata store
 }
@@ -160,7 +168,7 @@ type Machine struct {
 	vmPauses           []*vmPause
 }
 
-// Region is the region of the S3 endpoints of every world.
+// Region is the region of the S3 endpoints, unless Options.Region is set.
 const Region = "sim"
 
 // World is a simulated cluster: its machines, their network and the scheduler that runs them in virtual time.
@@ -182,11 +190,15 @@ type World struct {
 
 // New creates the machines and boots their nodes, without forming a cluster. The caller must close the world.
 func New(o Options) (*World, error) {
+	if day := o.LifecycleDay.Duration(); day < time.Second || day%time.Second != 0 {
+		return nil, fmt.Errorf("LifecycleDay is %v, but must be a whole number of seconds, and at least one", day)
+	}
 	c, err := machine.NewCluster(machine.Options{Sched: o.Sched, Net: o.Net, Topology: o.Topology, Disk: o.Disk,
 		NoSync: o.NoSync})
 	if err != nil {
 		return nil, err
 	}
+	o.Region = cmp.Or(o.Region, Region)
 	w := &World{Cluster: c, opts: o, Outside: outside.Servers{}}
 	for _, host := range c.Machines {
 		m := &Machine{Machine: host, watchesDisks: o.WatchDisks}
@@ -309,7 +321,9 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		Spool: spool, BucketsMax: w.opts.BucketsMax, IsCongested: func() bool { return m.Congested },
 		LastKVProgress: func() time.Duration { return m.storeProgressAt },
 		Identity:       m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.recordLevel,
-		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
+		Name: m.Name, Region: w.opts.Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
+		Domains:      w.opts.Domains,
+		SigV2:        w.opts.SigV2,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: min(10*time.Minute, w.opts.GC.Interval),
 		Outbound: w.Outside.Client(env), KeepUnreferenced: func() bool { return m.RecoveryHold },
@@ -320,6 +334,9 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		RestartAfterPause:  func(resetsAt time.Time) { w.restartAfterPause(m, env, resetsAt) },
 		PauseLimitResetsAt: m.pauseLimitResetsAt,
 		OnRollback:         func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }}
+	if check := w.opts.CheckFreeSpace; check != nil {
+		config.CheckFreeSpace = func() error { return check(m) }
+	}
 	if m.space != nil {
 		m.space.attach(&config)
 	}
