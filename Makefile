@@ -238,6 +238,10 @@ crash: ## Kill real processes, cut their power and fail their disks N times, fre
 check-kernel: build ## Suspend a node, pull its USB disks and fill its thin volume, in QEMU (ONLY is a regexp; needs root)
 	$(GO) run ./bench kernel -granary $(BIN)/granary $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)
 
+.PHONY: check-s3test
+check-s3test: ## Check sim/s3test from another module, against MinIO and with real programs (ONLY selects some)
+	sim/s3test/check.sh $(ONLY)
+
 .PHONY: damage damage-sample
 damage: ## Start real nodes after every kind of damage to every kind of file (ONLY selects cells by a regexp)
 	$(GO) run ./bench damage $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)

@@ -28,9 +28,10 @@ var Analyzer = &analysis.Analyzer{
 // The parts of the tree that must be deterministic, and the exceptions within them.
 var (
 	checkedParts = []string{"core", "netsim", "sim"}
-	exemptParts  = []string{"netsim/wan", "netsim/loopback", "netsim/cmd", "sim/cmd", "sim/tools", "core/lib/golden"}
-	exemptFiles  = []string{"sim/sched/coro.go", "sim/explore/seeds.go"} // switch coroutines; run seeds in parallel
-	spawners     = []string{"core/rt", "sim/sched"}
+	exemptParts  = []string{"netsim/wan", "netsim/loopback", "netsim/cmd", "sim/cmd", "sim/tools", "core/lib/golden",
+		"sim/s3test"} // connects the simulator to the goroutines and the clock of an application
+	exemptFiles = []string{"sim/sched/coro.go", "sim/explore/seeds.go"} // switch coroutines; run seeds in parallel
+	spawners    = []string{"core/rt", "sim/sched"}
 )
 
 // MustBeDeterministic reports whether the analyzer applies to the package with the given import path.

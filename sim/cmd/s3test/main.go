@@ -1,0 +1,229 @@
+// Command s3test runs a program against a simulated S3 cluster with random faults, and returns its exit code.
+//
+//	s3test -seed 1 -- pytest
+//
+// The cluster listens only on loopback, and runs in real time, so a seed does not replay a run. "s3test -h" lists the
+// flags and the program's environment, and docs/tutorial/test-under-faults.md has examples.
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"granary/sim/s3test"
+)
+
+// The exit codes of the command itself, which are those of env and timeout.
+const (
+	exitFailure   = 125
+	exitCannotRun = 126
+	exitNotFound  = 127
+)
+
+const usage = `Usage: s3test [flags] -- PROGRAM [ARGUMENT...]
+
+Runs a program against a simulated S3 cluster with random faults. The cluster listens only on
+loopback, and keeps its data in memory until the program exits. It runs in real time, so a seed
+does not replay a run.
+
+The program gets AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION,
+AWS_DEFAULT_REGION and AWS_ALLOW_HTTP, and the name of an empty bucket in S3TEST_BUCKET.
+Variables that select other endpoints or credentials, such as AWS_PROFILE, are removed.
+
+The exit code is that of the program, or 128 plus the signal that ended it. It is 125 if s3test
+itself fails, 126 if the program cannot be run, and 127 if it is not found.
+
+Flags:
+`
+
+func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
+
+// run returns the exit code.
+func run(args []string, stdout, stderr io.Writer) int {
+	options := s3test.Options{Faults: s3test.DefaultFaults()}
+	flags := newFlagSet(&options, stderr)
+	historyPath := flags.String("history", "", "write all requests and faults to this `file` when the program exits")
+	switch err := flags.Parse(args); {
+	case errors.Is(err, flag.ErrHelp):
+		return 0
+	case err != nil:
+		return exitFailure
+	case flags.NArg() == 0:
+		flags.Usage()
+		return exitFailure
+	}
+
+	program := exec.Command(flags.Arg(0), flags.Args()[1:]...)
+	program.Stdin, program.Stdout, program.Stderr = os.Stdin, stdout, stderr
+	code, err := runWithCluster(program, options, *historyPath)
+	if err != nil {
+		fmt.Fprintln(stderr, err)
+	}
+	return code
+}
+
+func newFlagSet(o *s3test.Options, output io.Writer) *flag.FlagSet {
+	flags := flag.NewFlagSet("s3test", flag.ContinueOnError)
+	flags.SetOutput(output)
+	flags.Usage = func() {
+		fmt.Fprint(output, usage)
+		flags.PrintDefaults()
+	}
+	flags.Uint64Var(&o.Seed, "seed", 1, "the seed from which the faults are drawn")
+	flags.IntVar(&o.Nodes, "nodes", 3, "the number of nodes")
+	flags.DurationVar(&o.Delay, "delay", time.Millisecond, "the one-way latency between nodes")
+	flags.StringVar(&o.Consistency, "consistency", "monotonic", "the `level`: monotonic, read-after-write or eventual")
+	flags.BoolVar(&o.IgnoreInvocationID, "ignore-invocation-id", false,
+		"treat an AWS SDK's retry of a conditional write as a new request")
+	flags.DurationVar(&o.LifecycleDay, "lifecycle-day", 24*time.Hour, "the length of a day in lifecycle rules")
+	flags.Func("faults", "none, or a `list` of kinds with optional probabilities per request, such as "+
+		"crash,slow-down=0.1\n(default "+formatFaults(o.Faults)+")", func(list string) (err error) {
+		o.Faults, err = parseFaults(list)
+		return err
+	})
+	return flags
+}
+
+// probabilitiesByName returns the fields of f by their names in -faults.
+func probabilitiesByName(f *s3test.Faults) map[string]*float64 {
+	return map[string]*float64{
+		"crash":           &f.Crash,
+		"partition":       &f.Partition,
+		"slow-disk":       &f.SlowDisk,
+		"full-disk":       &f.FullDisk,
+		"lost-response":   &f.LostResponse,
+		"broken-download": &f.BrokenDownload,
+		"slow-down":       &f.SlowDown,
+	}
+}
+
+func formatFaults(f s3test.Faults) string {
+	var items []string
+	for name, probability := range probabilitiesByName(&f) {
+		items = append(items, fmt.Sprint(name, "=", *probability))
+	}
+	slices.Sort(items)
+	return strings.Join(items, ",")
+}
+
+func parseFaults(list string) (f s3test.Faults, err error) {
+	if list == "none" {
+		return f, nil
+	}
+	defaults := s3test.DefaultFaults()
+	for item := range strings.SplitSeq(list, ",") {
+		name, value, hasValue := strings.Cut(item, "=")
+		switch probability := probabilitiesByName(&f)[name]; {
+		case probability == nil:
+			return f, fmt.Errorf("%q is not a kind of fault", name)
+		case !hasValue:
+			*probability = *probabilitiesByName(&defaults)[name]
+		default:
+			if *probability, err = strconv.ParseFloat(value, 64); err != nil {
+				return f, fmt.Errorf("the probability of %s is %q, but must be a number", name, value)
+			}
+		}
+	}
+	return f, nil
+}
+
+func runWithCluster(program *exec.Cmd, o s3test.Options, historyPath string) (exitCode int, err error) {
+	c, err := s3test.Start(o)
+	if err != nil {
+		return exitFailure, err
+	}
+	defer c.Close()
+	if err := writeHistory(c, historyPath); err != nil { // reports a bad path before a long run
+		return exitFailure, err
+	}
+
+	program.Env = programEnvironment(c)
+	if exitCode, err = runProgram(program); err != nil {
+		return exitCode, fmt.Errorf("s3test: %w", err)
+	}
+	if err := errors.Join(c.Close(), writeHistory(c, historyPath)); err != nil {
+		return exitFailure, err
+	}
+
+	history := c.History()
+	fmt.Fprintf(program.Stderr, "s3test: seed %d, %d requests, %d faults\n", o.Seed,
+		strings.Count(history, " -> "), strings.Count(history, " FAULT: "))
+	if exitCode != 0 && historyPath == "" {
+		fmt.Fprintln(program.Stderr, "s3test: to see the requests and faults of a run, add -history FILE")
+	}
+	return exitCode, nil
+}
+
+func writeHistory(c *s3test.Cluster, path string) error {
+	if path == "" {
+		return nil
+	}
+	if err := os.WriteFile(path, []byte(c.History()), 0o666); err != nil {
+		return fmt.Errorf("s3test: write the history: %w", err)
+	}
+	return nil
+}
+
+// conflictingVariables could take precedence over those of the cluster, and send the program to a real account.
+var conflictingVariables = []string{"AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN",
+	"AWS_CREDENTIAL_EXPIRATION", "AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ENDPOINT", "AWS_S3_ENDPOINT",
+	"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL_STS"}
+
+func programEnvironment(c *s3test.Cluster) []string {
+	inherited := slices.DeleteFunc(os.Environ(), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return slices.Contains(conflictingVariables, name)
+	})
+	return append(inherited,
+		"AWS_ENDPOINT_URL="+c.URL(s3test.AnyNode),
+		"AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=false",
+		"AWS_ACCESS_KEY_ID="+c.AccessKey,
+		"AWS_SECRET_ACCESS_KEY="+c.SecretKey,
+		"AWS_REGION="+s3test.Region,
+		"AWS_DEFAULT_REGION="+s3test.Region,
+		"AWS_ALLOW_HTTP=true",
+		"S3TEST_BUCKET="+s3test.Bucket,
+	)
+}
+
+// runProgram outlives the signals that end the program, which may need the cluster while it shuts down.
+func runProgram(program *exec.Cmd) (exitCode int, err error) {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	defer close(signals)
+	defer signal.Stop(signals)
+
+	switch err := program.Start(); {
+	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
+		return exitNotFound, err
+	case err != nil:
+		return exitCannotRun, err
+	}
+	go func() {
+		for s := range signals {
+			// A terminal sends its interrupt to the program too, and a second one would abort the program's cleanup.
+			if s != os.Interrupt {
+				program.Process.Signal(s)
+			}
+		}
+	}()
+
+	if err := program.Wait(); program.ProcessState == nil {
+		return exitFailure, err
+	}
+	if status, ok := program.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return 128 + int(status.Signal()), nil
+	}
+	return program.ProcessState.ExitCode(), nil
+}

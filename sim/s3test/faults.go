@@ -1,0 +1,278 @@
+package s3test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"time"
+
+	"granary/sim/world"
+)
+
+// Crash cuts the power of a node, which loses the data that it has not synced. Its open requests fail with a connection
+// reset, and it refuses connections until [Cluster.Restart] or [Cluster.Heal] is called.
+func (c *Cluster) Crash(node int) {
+	c.checkNode(node)
+	c.script(fmt.Sprint("crash ", node), func() { c.sim.crashNode(node) })
+}
+
+// Restart starts a node again, and crashes it first if it is running. It does not wait until the node is ready.
+func (c *Cluster) Restart(node int) {
+	c.checkNode(node)
+	c.script(fmt.Sprint("restart ", node), func() {
+		c.sim.crashNode(node)
+		c.sim.bootNode(node)
+	})
+}
+
+// Partition cuts the network between the given nodes and all others, until [Cluster.Heal] is called. Clients still
+// reach every node.
+func (c *Cluster) Partition(node int, others ...int) {
+	nodes := append([]int{node}, others...)
+	for _, node := range nodes {
+		c.checkNode(node)
+	}
+	c.script(fmt.Sprint("partition ", nodes), func() { c.sim.partitionNodes(nodes...) })
+}
+
+// SlowDisk adds a delay to each sync of a node's disk, until [Cluster.Heal] is called. It panics unless the delay is
+// positive.
+func (c *Cluster) SlowDisk(node int, delay time.Duration) {
+	c.checkNode(node)
+	if delay <= 0 {
+		panic(fmt.Sprintf("s3test: the delay of SlowDisk is %v, but must be positive", delay))
+	}
+	c.script(fmt.Sprint("slow disk ", node, delay), func() { c.sim.slowDisk(node, delay) })
+}
+
+// FillDisk makes a node refuse new data, until [Cluster.Heal] is called. Uploads fail with status 507 if too few
+// replicas have free space, such as one of three.
+func (c *Cluster) FillDisk(node int) {
+	c.checkNode(node)
+	c.script(fmt.Sprint("fill disk ", node), func() { c.sim.fillDisk(node) })
+}
+
+// Heal ends all crashes, partitions and disk faults, and waits until the nodes have recovered. Later requests can cause
+// new random faults; [Cluster.SetFaults] prevents that.
+func (c *Cluster) Heal() {
+	c.script("heal", func() {
+		c.sim.endNodeFaults()
+		c.sim.awaitRecovery()
+	})
+}
+
+// SetFaults replaces [Options.Faults], so that a test can prepare or verify its data undisturbed. A fault that has
+// already begun continues. It panics if a probability is invalid.
+func (c *Cluster) SetFaults(f Faults) {
+	if err := f.validate(); err != nil {
+		panic(err)
+	}
+	c.control(fmt.Sprint("set faults ", f), func() { c.sim.probabilities = f })
+}
+
+// LoseNextResponse resets the connection of the next successful PUT, POST or DELETE request for which match returns
+// true. The write takes effect, but the client does not learn that.
+//
+// A nil match accepts any request. Otherwise, match gets a copy of the request without its body, in another goroutine,
+// and must neither block nor use the cluster. Each call causes one fault. [Cluster.Close] fails if it has not occurred.
+func (c *Cluster) LoseNextResponse(match func(*http.Request) bool) { c.arm(lostResponse, match) }
+
+// BreakNextDownload ends the body of the next successful GET request halfway, with [io.ErrUnexpectedEOF]. Listings
+// count too, but empty bodies do not. [Cluster.LoseNextResponse] describes match.
+func (c *Cluster) BreakNextDownload(match func(*http.Request) bool) { c.arm(brokenDownload, match) }
+
+// ThrottleNextRequest answers the next request with 503 SlowDown instead of executing it. [Cluster.LoseNextResponse]
+// describes match.
+func (c *Cluster) ThrottleNextRequest(match func(*http.Request) bool) { c.arm(slowDown, match) }
+
+// control runs f in the simulation. That fails only if the cluster has stopped, for which Close gives the reason.
+func (c *Cluster) control(sortKey string, f func()) { c.driver.do(context.Background(), sortKey, f) }
+
+// script changes the faults of the nodes. It first ends any random fault, whose end would otherwise undo the change.
+func (c *Cluster) script(sortKey string, change func()) {
+	c.control(sortKey, func() {
+		c.sim.endRandomFault()
+		change()
+	})
+}
+
+// requestFault is a kind of fault that affects one request. Its value is the name of the method that scripts it.
+type requestFault string
+
+const (
+	lostResponse   requestFault = "LoseNextResponse"
+	brokenDownload requestFault = "BreakNextDownload"
+	slowDown       requestFault = "ThrottleNextRequest"
+)
+
+// armedFault is a scripted fault that waits for its request.
+type armedFault struct {
+	kind  requestFault
+	match func(*http.Request) bool
+}
+
+func (c *Cluster) arm(kind requestFault, match func(*http.Request) bool) {
+	c.control(string(kind), func() { c.sim.armed = append(c.sim.armed, armedFault{kind, match}) })
+}
+
+// takeFault reports whether r suffers a fault of the given kind, either by script or with the given probability.
+func (s *simulation) takeFault(kind requestFault, probability float64, r *request) bool {
+	for i, fault := range s.armed {
+		if fault.kind == kind && (fault.match == nil || fault.match(r.Request)) {
+			s.armed = slices.Delete(s.armed, i, i+1)
+			return true
+		}
+	}
+	return s.random.Float64() < probability
+}
+
+// nodeFaults holds the present faults of a node. The zero value is a healthy node.
+type nodeFaults struct {
+	isCrashed bool
+	isCutOff  bool
+	isSlow    bool
+	isFull    bool
+}
+
+func (s *simulation) hasNodeFault() bool {
+	return slices.ContainsFunc(s.nodes, func(f nodeFaults) bool { return f != nodeFaults{} })
+}
+
+func (s *simulation) crashNode(node int) {
+	if !s.nodes[node].isCrashed {
+		s.record("FAULT: node %d crashes", node)
+		s.nodes[node].isCrashed = true
+		s.Crash(s.Machines[node])
+		s.Machines[node].SetPaused(true) // or a boot could still finish in this instant, and mark the node as running
+	}
+}
+
+func (s *simulation) bootNode(node int) {
+	s.record("node %d restarts", node)
+	s.nodes[node].isCrashed = false
+	s.BootIfDown(s.Machines[node])
+}
+
+func (s *simulation) partitionNodes(nodes ...int) {
+	s.record("FAULT: a partition separates nodes %v from the others", nodes)
+	for _, node := range nodes {
+		s.nodes[node].isCutOff = true
+		for other, m := range s.Machines {
+			if !slices.Contains(nodes, other) {
+				s.Sched.Fail(s.Net.Model().Cut(s.Machines[node].Name, m.Name))
+			}
+		}
+	}
+}
+
+func (s *simulation) slowDisk(node int, delay time.Duration) {
+	s.record("FAULT: the disk of node %d takes %v for each sync", node, delay)
+	s.nodes[node].isSlow = true
+	s.Machines[node].SyncDelay = delay
+	s.Machines[node].Disk.Timing.Sync = func(*rand.Rand) time.Duration { return delay }
+}
+
+func (s *simulation) fillDisk(node int) {
+	s.record("FAULT: the disk of node %d is full", node)
+	s.nodes[node].isFull = true
+	s.Machines[node].Disk.Capacity = max(s.Machines[node].Disk.UsedBytes(), 1)
+}
+
+func (s *simulation) endNodeFaults() {
+	s.Net.Model().HealAllCuts()
+	for node, m := range s.Machines {
+		faults := s.nodes[node]
+		s.nodes[node] = nodeFaults{}
+		if faults.isCutOff {
+			s.record("the partition of node %d ends", node)
+		}
+		if faults.isSlow || faults.isFull {
+			s.record("the disk of node %d is healthy again", node)
+			m.SyncDelay = 0
+			m.Disk.Timing.Sync = nil
+			m.Disk.Capacity = 0
+		}
+		if faults.isCrashed {
+			s.bootNode(node)
+		}
+	}
+}
+
+// awaitRecovery waits until all nodes are ready, or until another fault begins.
+func (s *simulation) awaitRecovery() {
+	deadline := s.Sched.Now() + time.Hour
+	for !s.allNodesReady() && !s.hasNodeFault() {
+		if s.Sched.Now() > deadline {
+			s.Sched.Fail(errors.New("the nodes have not recovered an hour after the last fault"))
+		}
+		s.sleep(50 * time.Millisecond)
+	}
+}
+
+// allNodesReady reports whether all nodes accept requests, and are connected to each other.
+func (s *simulation) allNodesReady() bool {
+	for _, m := range s.Machines {
+		isDisconnected := func(peer *world.Machine) bool { return peer != m && !m.Node.IsConnectedTo(peer.ID) }
+		if !m.HoldsLease() || !m.RollbackChecked() || slices.ContainsFunc(s.Machines, isDisconnected) {
+			return false
+		}
+	}
+	return true
+}
+
+// drawNodeFault may schedule a fault, for a request that is on its way to the given node. Tying faults to requests
+// makes them hit the application whatever its pace, and leaves idle periods free to be skipped.
+func (s *simulation) drawNodeFault(node int) {
+	if s.randomFault != nil || s.hasNodeFault() {
+		return
+	}
+
+	// The node that serves the request is the most interesting victim.
+	if s.random.IntN(2) == 0 {
+		node = s.random.IntN(len(s.nodes))
+	}
+	var begin func()
+	switch p := s.probabilities; {
+	case s.random.Float64() < p.Crash:
+		begin = func() { s.crashNode(node) }
+	case s.random.Float64() < p.Partition && len(s.nodes) > 1:
+		begin = func() { s.partitionNodes(node) }
+	case s.random.Float64() < p.SlowDisk:
+		begin = func() { s.slowDisk(node, time.Duration(50+s.random.IntN(451))*time.Millisecond) }
+	case s.random.Float64() < p.FullDisk:
+		begin = func() { s.fillDisk(node) }
+	default:
+		return
+	}
+
+	// A write takes one or two round trips. Half of the faults are short enough for an SDK's retries to outlast them.
+	delay := s.drawDuration(0, 4*s.options.Delay)
+	length := s.drawDuration(100*time.Millisecond, time.Second)
+	if s.random.IntN(2) == 0 {
+		length *= 10
+	}
+	s.randomFault = s.Sched.After(delay, func() {
+		begin()
+		s.randomFault = s.Sched.After(length, s.endRandomFault)
+	})
+}
+
+// endRandomFault cancels or ends the random fault, if there is one. No scripted fault exists at the same time.
+func (s *simulation) endRandomFault() {
+	if s.randomFault != nil {
+		s.randomFault.Stop()
+		s.randomFault = nil
+		s.endNodeFaults()
+	}
+}
+
+func (s *simulation) drawDuration(least, most time.Duration) time.Duration {
+	return least + time.Duration(s.random.Int64N(int64(most-least)))
+}
+
+func (s *simulation) sleep(d time.Duration) {
+	s.Env.Sleep(s.Env.Background(), d) // this context never ends
+}

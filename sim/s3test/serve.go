@@ -1,0 +1,221 @@
+package s3test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	"granary/core/store/table"
+	"granary/sim/wire"
+)
+
+// These imitate the errors of real connections, because SDKs decide by their type and text whether to retry.
+var (
+	errRefused = &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+	errReset   = &net.OpError{Op: "read", Net: "tcp", Err: os.NewSyscallError("read", syscall.ECONNRESET)}
+)
+
+// request is the simulation's copy of a client's request.
+type request struct {
+	*http.Request // without its body
+	body          []byte
+}
+
+// response is a node's response, as far as it reaches the client.
+type response struct {
+	status      int
+	header      http.Header // with the names as the node has spelled them
+	length      int64       // the announced length of the body; -1 if unknown
+	body        []byte
+	isTruncated bool
+}
+
+// serve executes a request in a task of the simulation, injects its faults, and records it in the history.
+func (s *simulation) serve(from *client, r *request) (*response, error) {
+	node := from.node
+	if node == AnyNode {
+		node = s.pickNode()
+	}
+	e := s.record("client %d, node %d: %s", from.id, node, r.describe())
+	s.history.setOutcome(e, "no response yet")
+	s.drawNodeFault(node)
+
+	fault := ""
+	isThrottled := !s.Machines[node].Down() && s.takeFault(slowDown, s.probabilities.SlowDown, r)
+	resp, err := s.exchange(node, r, isThrottled)
+	elapsed := (s.Sched.Now() - e.at).Round(time.Millisecond)
+	if err != nil {
+		s.history.setOutcome(e, fmt.Sprintf("%v (%v)", err, elapsed))
+		return nil, err
+	}
+	outcome := resp.describe()
+
+	succeeded := resp.status < http.StatusMultipleChoices
+	isWrite := r.Method == http.MethodPut || r.Method == http.MethodPost || r.Method == http.MethodDelete
+	isDownload := r.Method == http.MethodGet && len(resp.body) > 0
+	switch {
+	case isThrottled:
+		fault = ", FAULT: throttled"
+	case succeeded && isWrite && s.takeFault(lostResponse, s.probabilities.LostResponse, r):
+		fault = ", FAULT: response lost"
+		resp, err = nil, errReset
+	case succeeded && isDownload && s.takeFault(brokenDownload, s.probabilities.BrokenDownload, r):
+		resp.body = resp.body[:len(resp.body)/2]
+		resp.isTruncated = true
+		fault = fmt.Sprintf(", FAULT: download broken after %d bytes", len(resp.body))
+	}
+	s.history.setOutcome(e, fmt.Sprintf("%s (%v)%s", outcome, elapsed, fault))
+	return resp, err
+}
+
+// pickNode returns a random node that is ready, or any node if none is.
+func (s *simulation) pickNode() int {
+	order := s.random.Perm(len(s.Machines))
+	for _, node := range order {
+		if s.Machines[node].HoldsLease() {
+			return node
+		}
+	}
+	return order[0]
+}
+
+// exchange sends a request to a node, and reads the whole response.
+func (s *simulation) exchange(node int, r *request, isThrottled bool) (*response, error) {
+	link := wire.Link{Delay: s.drawDuration(100*time.Microsecond, 200*time.Microsecond), Window: 1 << 20}
+	env, handler, isUp := s.ServeS3(node)
+	switch {
+	case !isUp:
+		s.sleep(2 * link.Delay)
+		return nil, errRefused
+	case isThrottled:
+		handler = http.HandlerFunc(sendSlowDown)
+	case isK2V(r.Request):
+		_, handler, _ = s.ServeK2V(node)
+	}
+
+	var sentHeader http.Header
+	keepHeader := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		sentHeader = w.Header()
+		handler.ServeHTTP(w, r)
+	})
+	connection := wire.Client{Sched: s.Sched, Env: s.Env, Link: link}
+	received, err := connection.Do(env, keepHeader, s.newWireRequest(r), table.RequestMax)
+	if err != nil {
+		return nil, errReset
+	}
+	defer received.Close()
+
+	// Package wire canonicalizes the names, but boto3 shows those of metadata to the application as they were sent.
+	header := received.Header
+	for name := range sentHeader {
+		if canonical := http.CanonicalHeaderKey(name); canonical != name && header[canonical] != nil {
+			header[name] = header[canonical]
+			delete(header, canonical)
+		}
+	}
+	header.Set("Date", s.Env.Wall().Format(http.TimeFormat))
+
+	body, err := io.ReadAll(received.Body)
+	return &response{
+		status:      received.Status,
+		header:      header,
+		length:      received.Length,
+		body:        body,
+		isTruncated: err != nil,
+	}, nil
+}
+
+// newWireRequest returns the request that the node receives, to which it applies the cluster's options.
+func (s *simulation) newWireRequest(r *request) wire.Request {
+	const consistencyHeader, invocationHeader = "X-Granary-Consistency", "Amz-Sdk-Invocation-Id"
+	header := r.Header.Clone()
+
+	// Unlike a bucket's setting, the header also covers the buckets that the application creates.
+	if header.Get(consistencyHeader) == "" {
+		header.Set(consistencyHeader, s.options.Consistency)
+	}
+
+	// Most SDKs sign the invocation ID, so it can be neither removed nor replaced. However, a signature ignores
+	// trailing whitespace, whereas a node compares IDs byte for byte. Random whitespace makes each attempt unique.
+	if id := header.Get(invocationHeader); id != "" && s.options.IgnoreInvocationID {
+		padding := strings.NewReplacer("0", " ", "1", "\t").Replace(fmt.Sprintf("%b", s.random.Uint64()))
+		header.Set(invocationHeader, id+padding)
+	}
+
+	sent := wire.Request{
+		Method: r.Method,
+		Target: r.URL.RequestURI(),
+		Host:   r.Host,
+		Header: header,
+		Length: r.ContentLength,
+	}
+	if len(r.body) > 0 || r.Method == http.MethodPut || r.Method == http.MethodPost {
+		sent.Body = bytes.NewReader(r.body)
+	}
+	return sent
+}
+
+func isK2V(r *http.Request) bool {
+	const scope = "/k2v/aws4_request"
+	return strings.Contains(r.Header.Get("Authorization"), scope) ||
+		strings.HasSuffix(r.URL.Query().Get("X-Amz-Credential"), scope)
+}
+
+func sendSlowDown(w http.ResponseWriter, r *http.Request) {
+	contentType, format := "application/xml", "<Error><Code>%s</Code><Message>%s</Message></Error>"
+	if isK2V(r) {
+		contentType, format = "application/json", `{"code":%q,"message":%q}`
+	}
+	w.Header().Set("Content-Type", contentType)
+	w.WriteHeader(http.StatusServiceUnavailable)
+	fmt.Fprintf(w, format, "SlowDown", "Please reduce your request rate.")
+}
+
+// describe returns the parts of a request that appear in the history.
+func (r *request) describe() string {
+	text := r.Method + " "
+	if bucket, ok := strings.CutSuffix(r.Host, "."+Host); ok {
+		text += "/" + bucket
+	}
+	text += r.URL.RequestURI()
+	for _, name := range []string{"If-Match", "If-None-Match"} {
+		if etag := r.Header.Get(name); etag != "" {
+			text += " " + name + " " + shortenETag(etag)
+		}
+	}
+	for _, name := range []string{"Range", "X-Amz-Copy-Source"} {
+		if value := r.Header.Get(name); value != "" {
+			text += " " + name + " " + value
+		}
+	}
+	return text
+}
+
+// errorCode finds the code in an error response of S3 or K2V.
+var errorCode = regexp.MustCompile(`(?:<Code>|"code": ?")(\w+)`)
+
+// describe returns the parts of a response that appear in the history.
+func (r *response) describe() string {
+	text := fmt.Sprint(r.status)
+	if r.status >= http.StatusBadRequest {
+		if match := errorCode.FindSubmatch(r.body); match != nil {
+			text += " " + string(match[1])
+		}
+	}
+	if etag := normalizeHeader(r.header).Get("ETag"); etag != "" {
+		text += " ETag " + shortenETag(etag)
+	}
+	if r.isTruncated {
+		text += fmt.Sprintf(", connection closed after %d bytes", len(r.body))
+	}
+	return text
+}
+
+func shortenETag(etag string) string { return fmt.Sprintf("%.6s", strings.Trim(etag, `"`)) }
