@@ -109,7 +109,7 @@ type Config struct {
 	// store has a new identity and the node no longer serves requests. The caller must stop the node and open
 	// it again. If nil, the node stays in that state.
 	OnRollback func(error)
-	// IsStopping, if not nil, reports whether the process has stopped accepting requests. It must not block.
+	// IsStopping, if not nil, reports whether the process has begun to stop or restart. It must not block.
 	IsStopping func() bool
 	// Restart restarts the node's process; see restart.Config.
 	Restart func()

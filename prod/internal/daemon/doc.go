@@ -8,7 +8,7 @@
 //  2. A client that neither sends nor receives data is disconnected after the stall timeout, regardless of
 //     how long its request may take in total. Connections, headers and handshakes are bounded.
 //  3. Stop closes the stores only after requests and background writes have finished or its deadline has
-//     passed. Meanwhile, the node accepts no new requests and /readyz returns 503.
+//     passed. Meanwhile, /readyz returns 503, and the node accepts new requests only if it is restarting.
 //  4. An invariant violation or a failed sync terminates the process immediately with ExitFatal. The data on
 //     disk is then intact, but the state in memory cannot be trusted.
 package daemon

@@ -27,8 +27,9 @@ const (
 	restartGrace = 5 * time.Second
 	// flushTimeout is the time that the servers get to close their idle connections in an orderly way.
 	flushTimeout = 100 * time.Millisecond
-	// handoverTimeout is how long connections stay queued while the node closes its storage. A disk that takes
-	// longer probably hangs, and a refusal serves clients better, because it sends them to another node.
+	// handoverTimeout is how long connections stay queued while the node closes its storage, and again while it
+	// opens it. A disk that takes longer probably hangs, and a refusal serves clients better, because it sends
+	// them to another node.
 	handoverTimeout = 20 * time.Second
 	// readinessPollInterval is the interval at which a restarted node checks whether it can serve queued connections.
 	readinessPollInterval = 20 * time.Millisecond

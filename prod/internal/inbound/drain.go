@@ -109,6 +109,7 @@ func Pause(listeners []*Listener) (resume func()) {
 	}
 	return func() {
 		for _, l := range listeners {
+			l.resumedAt = time.Now()
 			l.accepting.Unlock()
 			l.pausing.Unlock()
 		}

@@ -21,6 +21,7 @@ type Listener struct {
 
 	pausing   sync.Mutex   // held from the start of Pause to the end of the pause
 	accepting sync.RWMutex // read-locked by acceptWithSlot, and locked during a pause
+	resumedAt time.Time    // the end of the latest pause; guarded by accepting
 }
 
 // errTooManyConns closes a proxied connection whose client is over its connection limit.
@@ -57,13 +58,24 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// acceptWithSlot accepts a connection outside of a pause. The slot is nil if the limiter does not admit it.
+// backlogTime is a generous bound on the time that it takes to accept the connections that were queued during a pause.
+const backlogTime = 5 * time.Second
+
+// acceptWithSlot accepts a connection outside of a pause. The slot is nil if the limiter does not admit it, or if
+// its client has given up during a pause.
 func (l *Listener) acceptWithSlot() (net.Conn, *ConnSlot, error) {
 	l.accepting.RLock()
 	defer l.accepting.RUnlock()
 	raw, err := l.Listener.Accept()
 	if err != nil {
 		return nil, nil, err
+	}
+
+	// Such a client may have sent its write to another node, and newer ones since. The queued request would undo those.
+	// At other times the check would only reject clients that close their sending side and await the response.
+	mayHaveBeenQueued := time.Since(l.resumedAt) < backlogTime
+	if mayHaveBeenQueued && hasPeerClosed(raw) {
+		return raw, nil, nil
 	}
 	return raw, l.Limiter.Acquire(raw), nil
 }
