@@ -64,6 +64,16 @@ func TestRevokingFromUnknownKeyFails(t *testing.T) {
 	}
 }
 
+// Imports and "granary apply" look up many names that do not exist yet.
+func TestLookupsOfOperatorsAreNotThrottled(t *testing.T) {
+	w := newCluster(t)
+	for i := range 100 {
+		if code, _ := w.do("GET", "/v1/keys/unknown", "", nil); code != 404 {
+			t.Fatalf("lookup %d: status %d, want 404", i, code)
+		}
+	}
+}
+
 func TestKeyNameIsNotReused(t *testing.T) {
 	w := newCluster(t)
 	w.must("POST", "/v1/keys", `{"name":"twice"}`, nil)

@@ -52,3 +52,14 @@ func ClientFrom(ctx context.Context) Client {
 	c, _ := ctx.Value(clientKey{}).(Client)
 	return c
 }
+
+type trustedKey struct{}
+
+// WithTrust returns a context that is exempt from the limits for unauthenticated clients. The caller must have
+// authorized the request.
+func WithTrust(ctx context.Context) context.Context {
+	return context.WithValue(ctx, trustedKey{}, true)
+}
+
+// IsTrusted reports whether ctx derives from a result of WithTrust.
+func IsTrusted(ctx context.Context) bool { return ctx != nil && ctx.Value(trustedKey{}) != nil }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"granary/core/lib/hlc"
+	"granary/core/lib/limit"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
 )
@@ -50,6 +51,9 @@ func (s *Store) checkPolicy(ctx context.Context, b *Bucket, p *policy.Policy) er
 	if err := s.identities.CheckPolicyLevel(p); err != nil {
 		return err
 	}
+
+	// The name of each user first misses as the ID of an access key. An unknown name ends the loop.
+	ctx = limit.WithTrust(ctx)
 	known := b.Policy.AccessKeys()
 	for _, id := range p.AccessKeys() {
 		if slices.Contains(known, id) {

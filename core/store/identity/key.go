@@ -268,7 +268,7 @@ func (s *Store) Key(ctx context.Context, id KeyID) (Key, error) {
 }
 
 // findKeyRow returns a live row. The quorum confirmation of an unknown ID is rate limited, because the request
-// is not authenticated yet.
+// may not be authenticated yet; see limit.WithTrust.
 func (s *Store) findKeyRow(ctx context.Context, id KeyID) (keyRow, error) {
 	return s.lookUpKeyRow(ctx, id, false)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"granary/core/api/audit"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 )
 
@@ -39,6 +40,9 @@ func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*De
 			if e := router.refuseDuringRestore(d, r.Method); e != nil {
 				router.denyRequest(w, r, e)
 				return
+			}
+			if isForOperators := d.Scope >= ScopeRead && d.Scope <= ScopeAdmin; isForOperators {
+				r = r.WithContext(limit.WithTrust(r.Context()))
 			}
 			d.serve(router, handlers[i], w, r)
 		})

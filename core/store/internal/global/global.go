@@ -88,8 +88,11 @@ func ReadForChange[T TimestampedRow](ctx context.Context, c *Client, t replica.T
 }
 
 // AdmitLookupMiss limits how often unauthenticated requests for unknown names may trigger a quorum read.
-// It returns quorum.ErrUnavailable if the limit is exceeded.
+// A context from limit.WithTrust is exempt. If the limit is exceeded, the error matches quorum.ErrUnavailable.
 func (c *Client) AdmitLookupMiss(ctx context.Context, kind, name string) error {
+	if limit.IsTrusted(ctx) {
+		return nil
+	}
 	_, ok := c.limiter.Reserve(kind+" for "+limit.ClientFrom(ctx).Address, 2, 0)
 	if ok {
 		_, ok = c.limiter.Reserve(kind, 1, 0)
@@ -98,9 +101,19 @@ func (c *Client) AdmitLookupMiss(ctx context.Context, kind, name string) error {
 		return nil
 	}
 	c.env.Count("lookups_throttled_total", 1)
-	return fmt.Errorf("%s %.40q: %w: too many requests for unknown names, try again in a second", kind, name,
-		quorum.ErrUnavailable)
+	return fmt.Errorf("%s %.40q: %w", kind, name, throttledError{})
 }
+
+// throttledError is handled like a missing quorum, but its message does not suggest that nodes are offline.
+type throttledError struct{}
+
+// Error returns the message.
+func (throttledError) Error() string {
+	return "too many requests for unknown names, try again in a second"
+}
+
+// Unwrap returns quorum.ErrUnavailable.
+func (throttledError) Unwrap() error { return quorum.ErrUnavailable }
 
 // Write merges v into a row of a global table, at a write quorum of the voters and at this node.
 func Write[T any](ctx context.Context, c *Client, t replica.Table[T], sort string, v T) error {
