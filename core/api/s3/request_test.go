@@ -59,7 +59,15 @@ func TestCreateExistingBucket(t *testing.T) {
 	w.restart()
 	w.must(200, ask{method: "PUT", target: "/bucket"})
 	w.updateKey(guestKey, func(k *identity.Key) { k.CreateBuckets = true })
-	w.refused(409, "BucketAlreadyExists", ask{method: "PUT", target: "/bucket", key: guestKey})
+	asGuest := ask{method: "PUT", target: "/bucket", key: guestKey}
+	w.refused(409, "BucketAlreadyExists", asGuest)
+
+	// The bucket counts as the guest's own if an operator has given it access, but not if only the owner has.
+	const allow = `{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::bucket/*"`
+	w.must(204, ask{method: "PUT", target: "/bucket?policy", body: allow + `,"Principal":{"AWS":"` + guestKey + `"}}}`})
+	w.refused(409, "BucketAlreadyExists", asGuest)
+	w.updateKey(guestKey, func(k *identity.Key) { k.Policy = allow + "}}" })
+	w.refused(409, "BucketAlreadyOwnedByYou", asGuest)
 }
 
 // TestVirtualHostedStyle checks that the bucket name is taken from the host name.

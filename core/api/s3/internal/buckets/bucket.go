@@ -90,7 +90,7 @@ func (h *Handlers) checkBucketLimit(r *request.Request, a *access.Authorization,
 	if err != nil {
 		return err
 	}
-	if len(same) > 0 && same[0].Name == r.BucketName && same[0].Owner == a.Caller.ID() {
+	if len(same) > 0 && same[0].Name == r.BucketName {
 		return nil // the bucket exists, and Create reports that
 	}
 	if own >= h.BucketsMax {
@@ -152,6 +152,10 @@ func (h *Handlers) createBucket(w *response.Writer, r *request.Request, a *acces
 		err = h.configureNewBucket(r, created, &settings)
 	}
 
+	if errors.Is(err, bucket.ErrBucketExists) {
+		return explainTakenName(r, a, err)
+	}
+
 	// An existing bucket may lack the requested settings, so success would be misleading.
 	if err != nil && (!settings.isDefault() || h.Region != legacyRegion || !errors.Is(err, bucket.ErrBucketOwned)) {
 		return err
@@ -203,6 +207,27 @@ func (h *Handlers) parseInitialSettings(r *request.Request, a *access.Authorizat
 		return s, err
 	}
 	return s, s3xml.CheckTags(s.tags, tagging.BucketMax)
+}
+
+// explainTakenName returns the error of CreateBucket for a bucket that has another owner. A caller who may use the
+// bucket gets BucketAlreadyOwnedByYou, like the users of one AWS account or one MinIO, because clients that create
+// their bucket at every start tolerate only that code. Other callers get errTaken.
+func explainTakenName(r *request.Request, a *access.Authorization, errTaken error) error {
+	b, err := a.FindOtherBucket(r.BucketName)
+	if errors.Is(err, bucket.ErrNoSuchBucket) {
+		return errTaken
+	}
+	if err != nil {
+		return err
+	}
+
+	// Whoever takes a name first can write its policy or share it as a place. Neither may make another client
+	// believe that the bucket is its own.
+	b.Policy, b.PolicyBindings = nil, nil
+	if b.Place || !b.IsVisibleTo(a.Caller) {
+		return errTaken
+	}
+	return s3err.New("BucketAlreadyOwnedByYou", "The bucket already exists, and you have access to it.")
 }
 
 // authorizeInitialSettings checks that the caller, as the owner of the new bucket, could also make the settings
