@@ -260,6 +260,8 @@ var (
 	CreateIdentity = route.JSON(route.ScopeKeys, "POST /v1/identities", (*peopleapi.Handler).CreateIdentity)
 	// GetIdentity returns a user, group, role or access key. The slash in an ID must be escaped as %2F.
 	GetIdentity = route.Resource(route.ScopeRead, "GET /v1/identities/{id}", (*peopleapi.Handler).GetIdentity)
+	// GetNameReuse reports whether an ID was used before, and what its next holder would inherit.
+	GetNameReuse = route.Resource(route.ScopeRead, "GET /v1/identities/{id}/reuse", (*accessapi.Handler).GetNameReuse)
 	// UpdateIdentity changes the policy, groups, trust rules or status of a user, group, role or access key.
 	UpdateIdentity = route.Resource(route.ScopeKeys, "POST /v1/identities/{id}", (*peopleapi.Handler).UpdateIdentity)
 	// DeleteIdentity deletes a user, group or role, with its access keys, share links and grants.

@@ -19,17 +19,11 @@ const listedPoliciesMax = 10
 //
 // Errors: a *route.Error with route.CodeConfirmationRequired; store errors.
 func (h *Handler) CheckReusedName(k identity.Key) error {
-	isReused, err := h.Keys.IsDeletedName(k.ID)
+	reuse, err := h.findNameReuse(k)
 	if err != nil {
 		return err
 	}
-	if !isReused {
-		return nil
-	}
-	holders, err := h.findPoliciesFavoring(k)
-	if err != nil {
-		return err
-	}
+	holders := reuse.Policies
 	if len(holders) == 0 {
 		return nil
 	}
@@ -42,6 +36,27 @@ func (h *Handler) CheckReusedName(k identity.Key) error {
 			"NotPrincipal, aws:username or aws:userid in the policy of: %s", k.ID.Name(), strings.Join(holders, ", ")),
 		Hint: "choose another name, or review those policies and the files under that name, and then run " +
 			reuseCommand(k.ID)}
+}
+
+// NameReuse describes what a new user, group, role or access key would inherit from a deleted holder of its name.
+type NameReuse struct {
+	// Deleted is set if the name is free, but was used before.
+	Deleted bool `json:"deleted"`
+	// Policies names the buckets and groups whose policies would pass access on to the new holder.
+	Policies []string `json:"policies,omitempty"`
+}
+
+// GetNameReuse serves GET /v1/identities/{id}/reuse.
+func (h *Handler) GetNameReuse(r route.Request, _ route.NoBody) (NameReuse, error) {
+	return h.findNameReuse(identity.Key{ID: identity.KeyID(r.HTTP.PathValue("id"))})
+}
+
+func (h *Handler) findNameReuse(k identity.Key) (reuse NameReuse, err error) {
+	reuse.Deleted, err = h.Keys.IsDeletedName(k.ID)
+	if err == nil && reuse.Deleted {
+		reuse.Policies, err = h.findPoliciesFavoring(k)
+	}
+	return reuse, err
 }
 
 // findPoliciesFavoring returns the buckets and identities whose policies favor the name of k. All groups count, because
