@@ -40,6 +40,19 @@ func selectActions(keep func(actionInfo) bool) (list []Action) {
 	return list
 }
 
+// DataActions returns the S3 actions that apply to a bucket or an object, including CreateBucket.
+func DataActions() []Action {
+	return selectActions(func(a actionInfo) bool {
+		return a.kind != onIdentity && !a.name.IsK2V() && a.name != ListAllMyBuckets
+	})
+}
+
+// LacksConditionKey reports whether name is a supported condition key that the action's requests never have.
+func (a Action) LacksConditionKey(name string) bool {
+	key := findConditionKey(name)
+	return key != nil && !slices.Contains(key.actions, a)
+}
+
 // CheckConditionKeys refuses a statement with a condition key that none of its actions has, because such a condition
 // does not depend on the request: a Deny with it usually never applies.
 //

@@ -246,7 +246,7 @@ func testImportIgnoredGrant(c importCase, f *fakeSource) {
 	f.server = "MinIO"
 	f.settings = map[string]string{"policy": `{"Statement":[{"Effect":"Allow","Principal":{"AWS":["anna"]},` +
 		`"Action":["s3:ListBucket"],"Resource":["arn:aws:s3:::old"]}]}`}
-	c.expectImport(1, "named users, which MinIO ignores.*--skip policy", "--apply-rules")
+	c.expectImport(0, "needs CORS rules.*named users are left out", "--apply-rules")
 	c.expectSetting("policy", "")
 }
 

@@ -1,10 +1,17 @@
 package cli
 
 import (
+	"archive/zip"
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
+	"granary/core/store/identity"
 	"granary/sim/testtier"
 )
 
@@ -24,7 +31,7 @@ func TestUserImport(t *testing.T) {
 		}
 	}
 	granary("dora", "user", "create", "dora", "--create-buckets")
-	granary("would import user/anna.*Nothing was changed", "user", "import", export)
+	granary("would import user/anna.*tags: [^\n]*\n +keys: anna, .*Nothing was changed", "user", "import", export)
 	granary("no groups", "group", "list")
 	for range 2 {
 		granary("imported anna-phone.*left out user/dora: it exists.*left out dora: it belongs to user/dora",
@@ -43,4 +50,40 @@ func TestUserImport(t *testing.T) {
 	// An entry that MinIO has disabled must not count as imported while it works here.
 	granary("", "user", "enable", "ben")
 	granary("left out user/ben: it exists", "user", "import", export, "--yes")
+
+	// A preview leaves out what the import leaves out: a name with a home folder that was used before, a secret that
+	// is too short, and a group too many.
+	granary("", "user", "delete", "anna")
+	var groups []string
+	for i := range identity.MembershipsMax + 1 {
+		groups = append(groups, fmt.Sprintf(`"g%d":{"status":"enabled","members":["busy"]}`, i))
+	}
+	writeExport(t, filepath.Join(dir, "limits.zip"), map[string]string{
+		"users":  `"busy":{"secretKey":"example-secret-busy"},"short":{"secretKey":"1234567"}`,
+		"groups": strings.Join(groups, ","),
+	})
+	for _, flag := range []string{"--yes=false", "--yes"} {
+		granary("left out user/anna: its name was used before", "user", "import", export, flag)
+		granary("left out user/busy: .* 32 groups.*left out short: invalid secret.* 34, left out 3",
+			"user", "import", "limits.zip", flag)
+	}
+	granary("imported anna-phone", "user", "import", export, "--yes", "--reuse-names")
+}
+
+// writeExport writes an export of MinIO, given the members of the JSON object in each file.
+func writeExport(t *testing.T, path string, files map[string]string) {
+	t.Helper()
+	var raw bytes.Buffer
+	archive := zip.NewWriter(&raw)
+	const names = "policies users user_mappings svcaccts groups group_mappings stsuser_mappings"
+	for name := range strings.FieldsSeq(names) {
+		f, err := archive.Create("iam-assets/" + name + ".json")
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintf(f, "{%s}", files[name])
+	}
+	if err := errors.Join(archive.Close(), os.WriteFile(path, raw.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
 }

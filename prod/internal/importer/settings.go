@@ -12,6 +12,7 @@ import (
 
 	s3client "granary/core/s3/client"
 	"granary/core/s3/policy"
+	"granary/prod/internal/minioiam"
 )
 
 // settingStage is the point of an import at which a bucket setting is applied.
@@ -69,14 +70,22 @@ func (i *Importer) importSettings(ctx context.Context, m *BucketTask, stages ...
 		}
 
 		var want settingDocument
+		var notes []string
 		err := retry(ctx, i.env, func() (err error) {
 			if want, err = m.readSourceSetting(ctx, &s); err != nil {
 				return fmt.Errorf("could not be read: %w", err)
-			} else if want.canonical == "" {
+			}
+			if m.isMinIO() {
+				if want, notes, err = convertMinIOSetting(m.remote.Name, &s, want); err != nil {
+					return err
+				}
+			}
+			if want.canonical == "" {
 				return nil
 			}
 			return i.applySetting(ctx, m, s, want)
 		})
+		m.report.Notes = append(m.report.Notes, notes...)
 		if err == nil && want.canonical == "" {
 			continue
 		}
@@ -93,6 +102,36 @@ func (t *BucketTask) readSourceSetting(ctx context.Context, s *bucketSetting) (s
 		return t.garage.readSetting(ctx, t.remote, s)
 	}
 	return readSetting(ctx, t.remote, s)
+}
+
+// convertMinIOSetting returns the document that has the effect here that a setting has in MinIO, and notes for the
+// receipt about the remaining differences. Either document may be absent. Its errors are permanent.
+func convertMinIOSetting(bucket string, s *bucketSetting, source settingDocument) (settingDocument, []string, error) {
+	isAbsent := source.canonical == ""
+	if s.name == settingCORS && isAbsent {
+		return source, []string{"MinIO allows browsers of every origin by default: if web pages use this bucket, " +
+			"it needs CORS rules here, or the setting s3.cors_origins"}, nil
+	}
+	if s.name != settingPolicy || isAbsent {
+		return source, nil, nil
+	}
+
+	converted, err := minioiam.ConvertBucketPolicy(bucket, source.raw)
+	if err != nil {
+		return source, nil, permanentError{err}
+	}
+	var notes []string
+	if converted.Ignored > 0 {
+		notes = append(notes, "the policy's statements for named users are left out, because MinIO ignores them")
+	}
+	for _, loss := range converted.Losses {
+		notes = append(notes, fmt.Sprintf("the policy may allow less (%s): %s", loss.Kind, loss.Description))
+	}
+	if converted.Document == "" {
+		return settingDocument{}, notes, nil
+	}
+	document, err := parseSetting(s, []byte(converted.Document))
+	return document, notes, err
 }
 
 // recordSetting records the result of importing a setting, or returns the error if it is transient.
@@ -120,10 +159,6 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 		p, err := policy.Parse(m.To.Name, string(raw))
 		if err != nil {
 			return permanentError{err}
-		}
-		if m.isMinIO() && slices.ContainsFunc(p.AccessKeys(), p.NamesAccessKey) {
-			return refuse("it grants access to named users, which MinIO ignores but granary would not: review it, " +
-				"and set it with granary bucket policy")
 		}
 		if p.IsPublic() {
 			s.stage = afterConfirmation

@@ -3,6 +3,14 @@
 //
 // It never widens access. A group that cannot be converted is left out together with its members, because its
 // policy may deny them something, and a user that is left out takes their service accounts along.
+//
+// The same text means different things in the two stores, so policies are translated: for each statement and each of
+// granary's actions, the package works out the resources and conditions under which MinIO applies the statement to
+// such a request. Where granary cannot express the result, it permits less, and reports a [Loss].
+// [ConvertBucketPolicy] does the same for bucket policies.
+//
+// Source: the answers of MinIO RELEASE.2025-01-20T14-49-07Z, which "make clients ONLY=import-minio-access" compares
+// with granary's for random policies.
 package minioiam
 
 import (
@@ -29,6 +37,8 @@ type Plan struct {
 	// Entries holds the groups, then the users, and then the access keys. Each depends only on earlier ones.
 	Entries []identity.Key
 	Omitted []Omission
+	// Losses describes, for each access key, what it may no longer be able to do.
+	Losses map[identity.KeyID][]Loss
 }
 
 // Omission is an entry of the export that is left out.
@@ -39,7 +49,7 @@ type Omission struct {
 
 // export holds the files of an export. Each maps names to entries.
 type export struct {
-	policies map[string]struct{ Statement []statement }
+	policies map[string]json.RawMessage
 	users    map[string]struct{ SecretKey, Status string }
 	groups   map[string]struct {
 		Status  string
@@ -68,8 +78,10 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 		return nil, err
 	}
 
-	p := &Plan{}
+	p := &Plan{Losses: map[identity.KeyID][]Loss{}}
+	statementsOf := map[string][]statement{} // by user, including those of their groups
 	memberships := map[string][]identity.KeyID{}
+	isLockedOut := map[string]bool{}
 	imported := map[identity.KeyID]bool{}
 	add := func(k identity.Key, err error) {
 		if err = cmp.Or(CheckDependencies(k, imported), err); err != nil {
@@ -81,28 +93,49 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 
 	for _, name := range sortedNames(e.groups) {
 		g := e.groups[name]
-		k, err := e.convertIdentity(identity.GroupID(name), name, e.groupPolicies[name].Policy, g.Status)
-		if k.Disabled { // it has no effect in MinIO, so its members do not depend on it
-			add(k, errors.New("it is disabled"))
+		k := identity.Key{ID: identity.GroupID(name)}
+		if g.Status != "enabled" {
+			// MinIO refuses all requests of its members, even those that their own policies allow.
+			for _, member := range g.Members {
+				isLockedOut[member] = true
+			}
+			add(k, errors.New("it is disabled, which locks its members out of MinIO, so they are disabled here"))
 			continue
 		}
-		add(k, err)
-		for _, member := range g.Members {
+		statements, err := e.readPolicies(e.groupPolicies[name].Policy)
+		if err == nil {
+			k.Policy, err = convertIdentityPolicy(statements, selectIdentityBuckets)
+		}
+		add(k, cmp.Or(identity.CheckIdentityName(name), err))
+		for _, member := range union(g.Members) {
 			memberships[member] = append(memberships[member], k.ID)
+			statementsOf[member] = append(statementsOf[member], statements...)
 		}
 	}
 
 	for _, name := range sortedNames(e.users) {
-		k, err := e.convertIdentity(identity.UserID(name), name, e.userPolicies[name].Policy, e.users[name].Status)
-		k.Groups = memberships[name]
-		add(k, err)
+		k := identity.Key{
+			ID:       identity.UserID(name),
+			Groups:   memberships[name],
+			Disabled: e.users[name].Status != "enabled" || isLockedOut[name],
+		}
+		statements, err := e.readPolicies(e.userPolicies[name].Policy)
+		statementsOf[name] = append(statementsOf[name], statements...)
+		if err == nil {
+			k.Policy, err = convertUserPolicy(statements, permissions{statementsOf[name]})
+		}
+		add(k, cmp.Or(identity.CheckIdentityName(name), err))
 	}
 
 	for _, name := range sortedNames(e.users) {
 		add(identity.Key{ID: identity.KeyID(name), Secret: e.users[name].SecretKey, Parent: identity.UserID(name)}, nil)
+		p.Losses[identity.KeyID(name)] = permissions{statementsOf[name]}.findLosses(keyLosses)
 	}
 	for _, id := range sortedNames(e.accounts) {
-		add(e.accounts[id].convert(id, now))
+		account := e.accounts[id]
+		k, losses, err := account.convert(id, statementsOf[account.Parent], now)
+		add(k, err)
+		p.Losses[k.ID] = losses
 	}
 	p.Omitted = append(p.Omitted, e.externalIdentities()...)
 	return p, nil
@@ -133,57 +166,81 @@ func readFile(archive *zip.Reader, name string, into any) error {
 	return nil
 }
 
-// convertIdentity converts a user or a group, given the comma-separated names of its policies.
-func (e *export) convertIdentity(id identity.KeyID, name, policies, status string) (k identity.Key, err error) {
-	k = identity.Key{ID: id, Disabled: status != "enabled"}
-	if err := identity.CheckIdentityName(name); err != nil {
-		return k, err
-	}
-
-	var statements []statement
-	for name := range strings.SplitSeq(policies, ",") {
-		p, ok := e.policies[strings.TrimSpace(name)]
-		if !ok && name != "" {
-			return k, fmt.Errorf("its policy %q is missing from the export", name)
+// readPolicies returns the statements of the policies in a comma-separated list of names.
+func (e *export) readPolicies(names string) (all []statement, err error) {
+	for _, name := range union(strings.Split(names, ",")) {
+		if name == "" {
+			continue
 		}
-		for _, s := range p.Statement {
-			s = maps.Clone(s) // other identities may have the same policy
-			delete(s, "Sid")  // two policies may use the same
-			if _, err := convertStatement(s); err != nil {
-				return k, err
-			}
-			statements = append(statements, s)
+		document, ok := e.policies[strings.TrimSpace(name)]
+		if !ok {
+			return nil, fmt.Errorf("its policy %q is missing from the export", name)
 		}
+		statements, err := parsePolicy(document)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, statements...)
 	}
-
-	if len(statements) == 0 {
-		return k, nil
-	}
-	document, err := json.Marshal(map[string]any{"Version": "2012-10-17", "Statement": statements})
-	k.Policy = string(document)
-	if err == nil {
-		_, err = policy.ParseIdentity(k.Policy)
-	}
-	return k, err
+	return all, nil
 }
 
-// convert returns the access key that replaces a service account.
-func (a serviceAccount) convert(id string, now time.Time) (k identity.Key, err error) {
-	k = identity.Key{ID: identity.KeyID(id), Secret: a.SecretKey, Parent: identity.UserID(a.Parent),
-		Name: a.Name, Disabled: a.Status != "on"}
+// convertIdentityPolicy returns a valid document with the converted statements, followed by the extra ones as they
+// are. It returns "" if there are none.
+func convertIdentityPolicy(statements []statement, selectBuckets bucketSelector, extra ...statement) (string, error) {
+	converted, err := convertStatements(statements, selectBuckets)
+	if err != nil {
+		return "", err
+	}
+	document := encodePolicy(append(converted, extra...))
+	if document == "" {
+		return "", nil
+	}
+	p, err := policy.ParseIdentity(document)
+	if err != nil {
+		return "", err
+	}
+	return document, cmp.Or(p.CheckOwnActions(), p.CheckConditionKeys(nil))
+}
+
+// convertUserPolicy converts a user's own statements. all also has those of their groups.
+func convertUserPolicy(own []statement, all permissions) (string, error) {
+	if listing := all.bucketListStatement(); listing.isDeny() {
+		return convertIdentityPolicy(own, selectIdentityBuckets, listing)
+	}
+	return convertIdentityPolicy(own, selectIdentityBuckets) // users need no Allow to list their buckets
+}
+
+// convert returns the access key that replaces a service account, given the statements of its user.
+func (a serviceAccount) convert(id string, inherited []statement, now time.Time) (identity.Key, []Loss, error) {
+	k := identity.Key{
+		ID:       identity.KeyID(id),
+		Secret:   a.SecretKey,
+		Parent:   identity.UserID(a.Parent),
+		Name:     a.Name,
+		Disabled: a.Status != "on",
+	}
 	if a.Expiration.Unix() > 0 {
 		k.Expires = a.Expiration
 		if !now.Before(k.Expires) {
-			return k, errors.New("it has expired")
+			return k, nil, errors.New("it has expired")
 		}
 	}
-	if a.Claims.PolicyKind != "inherited-policy" {
-		if k.Limit, err = convertSessionPolicy(a.SessionPolicy); err != nil {
-			return k, err
-		}
-		_, err = policy.ParseIdentity(k.Limit)
+	if a.Claims.PolicyKind == "inherited-policy" {
+		return k, permissions{inherited}.findLosses(keyLosses), nil
 	}
-	return k, err
+
+	own, err := parsePolicy(a.SessionPolicy)
+	if err != nil {
+		return k, nil, err
+	}
+	if len(own) == 0 {
+		return k, nil, errors.New("its policy has no statements")
+	}
+	// The extra statement also ensures that the limit is not empty, which would mean that there is none.
+	all := permissions{inherited, own}
+	k.Limit, err = convertIdentityPolicy(own, selectLimitBuckets, all.bucketListStatement())
+	return k, all.findLosses(keyLosses), err
 }
 
 // externalIdentities lists the users and groups that have policies in MinIO, but are defined by LDAP or OpenID.

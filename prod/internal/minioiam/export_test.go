@@ -70,24 +70,3 @@ func newExport(t *testing.T, statements string) *zip.Reader {
 	}
 	return archive
 }
-
-// A version ID must not get around a restriction that holds in MinIO.
-func TestRestrictionsCoverVersions(t *testing.T) {
-	for statement, want := range map[string]string{
-		`"Effect":"Deny","Action":["s3:DeleteObject"]`:  `["s3:DeleteObject","s3:DeleteObjectVersion"]`,
-		`"Effect":"Deny","Action":"s3:Get*Object"`:      `["s3:Get*Object","s3:GetObjectVersion"]`,
-		`"Effect":"Deny","Action":["s3:Delete*"]`:       `["s3:Delete*"]`,
-		`"Effect":"Allow","NotAction":["s3:GetObject"]`: `["s3:GetObject","s3:GetObjectVersion"]`,
-		`"Effect":"Allow","Action":["s3:GetObject"]`:    `["s3:GetObject"]`,
-	} {
-		plan, err := Convert(newExport(t, `{`+statement+`,"Resource":["arn:aws:s3:::*"]}`), time.Time{})
-		if err != nil || len(plan.Entries) != 4 {
-			t.Fatalf("%s: %+v, %v", statement, plan, err)
-		}
-		for _, got := range []string{plan.Entries[0].Policy, plan.Entries[1].Policy, plan.Entries[3].Limit} {
-			if !strings.Contains(got, want) {
-				t.Errorf("%s: got %s, want the actions %s", statement, got, want)
-			}
-		}
-	}
-}

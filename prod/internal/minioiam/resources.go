@@ -1,92 +1,110 @@
 package minioiam
 
 import (
-	"encoding/json"
 	"slices"
 	"strings"
 
 	"granary/core/s3/policy"
 )
 
-// restrictBuckets rewrites the resources of a statement so that it permits no request for a bucket, such as a listing
-// or a change of its policy, that it does not permit in MinIO. It reports whether it has changed the statement.
+const arnPrefix = "arn:aws:s3:::"
+
+// resourceSet is a Resource element or, if negated, a NotResource element. Its patterns lack arnPrefix.
+type resourceSet struct {
+	patterns stringSet
+	negated  bool
+}
+
+func (s statement) resources() resourceSet {
+	r := resourceSet{patterns: union(s.Resource, s.NotResource), negated: len(s.NotResource) > 0}
+	return r.rewrite(func(arn string) []string { return []string{strings.TrimPrefix(arn, arnPrefix)} })
+}
+
+// rewrite replaces each pattern with any number of others.
+func (r resourceSet) rewrite(replace func(pattern string) []string) resourceSet {
+	var patterns []string
+	for _, pattern := range r.patterns {
+		patterns = append(patterns, replace(pattern)...)
+	}
+	if r.negated && len(patterns) == 0 {
+		return resourceSet{patterns: stringSet{"*"}}
+	}
+	return resourceSet{patterns: union(patterns), negated: r.negated}
+}
+
+func hasWildcard(pattern string) bool { return strings.ContainsAny(pattern, "*?") }
+
+// matchedBuckets returns the patterns for the buckets that a pattern of an identity policy matches in MinIO.
 //
-// Amazon S3 and granary match such a request as "BUCKET". In an identity policy, MinIO matches it as "BUCKET/", and
-// also accepts a pattern that equals the bucket's name. So "private/*" covers a bucket only in MinIO, and "*-public"
-// only here. MinIO's bucket policies match as Amazon's do, and need no such conversion.
-//
-// Source: the answers of MinIO in testdata/decisions.txt.
-func restrictBuckets(s statement) (changed bool) {
-	if s.hasOnlyObjectActions() {
-		return false
+// Amazon S3 and granary match a request for a bucket as "BUCKET". MinIO matches it as "BUCKET/", and also accepts a
+// pattern that equals the bucket's name. So "private/*" covers a bucket only in MinIO, and "*-logs" only here.
+func matchedBuckets(pattern string) (buckets []string) {
+	if !strings.Contains(pattern, "/") && (!hasWildcard(pattern) || strings.HasSuffix(pattern, "*")) {
+		buckets = append(buckets, pattern)
 	}
-
-	for _, field := range []string{"Resource", "NotResource"} {
-		convert := removeBucketMatches
-		if matchRestricts := s.isDeny() == (field == "Resource"); matchRestricts {
-			convert = addBucketMatches
-		}
-
-		patterns := decodeStrings(s[field])
-		if converted := convert(patterns); !slices.Equal(converted, patterns) {
-			s[field], _ = json.Marshal(converted) // strings can always be encoded
-			changed = true
+	stem := strings.TrimRight(pattern, "*")
+	if canEndWithSlash := strings.HasSuffix(stem, "/") || strings.HasSuffix(stem, "?"); canEndWithSlash {
+		if name := stem[:len(stem)-1]; name != "" && !strings.Contains(name, "/") {
+			buckets = append(buckets, name)
 		}
 	}
-	return changed
+	return buckets
 }
 
-// hasOnlyObjectActions reports whether the statement certainly applies to no request for a bucket.
-func (s statement) hasOnlyObjectActions() bool {
-	actions := decodeStrings(s["Action"])
-	mayApplyToBucket := func(action string) bool { return !policy.Action(action).IsObjectAction() }
-	return len(actions) > 0 && !slices.ContainsFunc(actions, mayApplyToBucket)
+// matchedObjects returns the patterns for the objects that a pattern matches in MinIO, where the exact name of an
+// object also covers the folder marker of that name.
+func matchedObjects(pattern string) []string {
+	switch {
+	case hasWildcard(pattern) || strings.HasSuffix(pattern, "/"):
+		return []string{pattern}
+	case strings.Contains(pattern, "/"):
+		return []string{pattern, pattern + "/"}
+	}
+	return nil
 }
 
-// addBucketMatches extends patterns to the buckets that they match only in MinIO. An added pattern with wildcards can
-// match further objects too, which errs on the safe side.
-func addBucketMatches(patterns []string) []string {
-	extended := slices.Clone(patterns)
-	for _, pattern := range patterns {
-		if bucket, ok := cutBucketSlash(pattern); ok && !slices.Contains(extended, bucket) {
-			extended = append(extended, bucket)
+// contents returns the objects in a set of buckets. There is no exact pattern for the contents of "*-logs", because a
+// wildcard also matches slashes. The result is then too large for a Deny, and too small for an Allow.
+func (r resourceSet) contents(isDeny bool) resourceSet {
+	return r.rewrite(func(bucket string) []string {
+		isExact := !hasWildcard(strings.TrimRight(bucket, "*"))
+		matchRestricts := isDeny != r.negated
+		switch {
+		case !isExact && !matchRestricts:
+			return nil
+		case strings.HasSuffix(bucket, "*"):
+			return []string{bucket}
 		}
-	}
-	return extended
+		return []string{bucket + "/*"}
+	})
 }
 
-// cutBucketSlash returns the part of a pattern before the "/" or "?" that matches the slash of "BUCKET/". ok is false
-// if there is no such character.
-func cutBucketSlash(pattern string) (bucket string, ok bool) {
-	pattern = strings.TrimRight(pattern, "*")
-	if !strings.HasSuffix(pattern, "/") && !strings.HasSuffix(pattern, "?") {
-		return "", false
+// canMatch reports whether granary can match a pattern with the resource of an action.
+func canMatch(pattern string, action policy.Action) bool {
+	if action.IsObjectAction() {
+		return strings.ContainsAny(pattern, "/*?")
 	}
-	bucket = pattern[:len(pattern)-1]
-	return bucket, !strings.Contains(bucket, "/")
+	return !strings.Contains(pattern, "/")
 }
 
-// removeBucketMatches replaces each pattern that may match a bucket only in granary with patterns that match the same
-// objects, but no bucket.
-func removeBucketMatches(patterns []string) (reduced []string) {
-	for _, pattern := range patterns {
-		matchesOtherBuckets := strings.ContainsAny(pattern, "*?") && !strings.Contains(pattern, "/") &&
-			!strings.HasSuffix(pattern, "*")
-		// In the usual pair of "*-logs" and "*-logs/*", the second pattern gives MinIO the buckets of the first.
-		if !matchesOtherBuckets || slices.Contains(patterns, pattern+"/*") {
-			reduced = append(reduced, pattern)
-			continue
-		}
+func (r resourceSet) canApplyTo(action policy.Action) bool {
+	return r.negated || slices.ContainsFunc(r.patterns, func(pattern string) bool { return canMatch(pattern, action) })
+}
 
-		// The resource of an object contains a slash, which one of the wildcards has to match.
-		for i, c := range pattern {
-			switch c {
-			case '*':
-				reduced = append(reduced, pattern[:i]+"*/*"+pattern[i+1:])
-			case '?':
-				reduced = append(reduced, pattern[:i]+"/"+pattern[i+1:])
-			}
-		}
+// subsumes reports whether one of the patterns certainly matches everything that other matches.
+func subsumes(patterns []string, other string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		prefix, isOpen := strings.CutSuffix(pattern, "*")
+		return pattern == other || (isOpen && strings.HasPrefix(other, prefix))
+	})
+}
+
+// mayOverlap reports whether the set may contain a name that a pattern matches.
+func (r resourceSet) mayOverlap(pattern string) bool {
+	if r.negated {
+		return !subsumes(r.patterns, pattern)
 	}
-	return reduced
+	return slices.ContainsFunc(r.patterns, func(own string) bool {
+		return own == pattern || strings.ContainsAny(own+pattern, "*?$")
+	})
 }

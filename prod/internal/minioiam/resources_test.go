@@ -21,9 +21,9 @@ func isAllowed(document, resource string) bool {
 	return effect == policy.Allow
 }
 
-// TestImportNeverWidensAccess compares the converted policies of groups, users and service accounts with the answers
+// TestResourcesKeepTheirMeaning compares the converted policies of groups, users and service accounts with the answers
 // of a real MinIO, which testdata/decisions.py has recorded.
-func TestImportNeverWidensAccess(t *testing.T) {
+func TestResourcesKeepTheirMeaning(t *testing.T) {
 	recorded, err := os.ReadFile("testdata/decisions.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -39,23 +39,15 @@ func TestImportNeverWidensAccess(t *testing.T) {
 		if err != nil || len(plan.Omitted) > 0 {
 			t.Fatalf("%s: %+v, %v", statements, plan, err)
 		}
-		original := `{"Version":"2012-10-17","Statement":[` + statements + `]}`
 
 		for _, entry := range plan.Entries {
 			converted := cmp.Or(entry.Policy, entry.Limit)
-			if converted == "" {
-				continue // the user's own key
+			if entry.ID == "anna" {
+				continue // the user's own key has no policy
 			}
 			for i, request := range strings.Fields(requests) {
-				inMinIO, here := answers[i] == '+', isAllowed(converted, request)
-				if here && !inMinIO {
-					t.Errorf("%s gains access to %s under %s", entry.ID, request, converted)
-				}
-
-				// Denying everything must not pass this test. The exception is the one that addBucketMatches describes.
-				isException := request == "private/old-logs" && strings.Contains(statements, "*-logs/*")
-				if !here && inMinIO && isAllowed(original, request) && !isException {
-					t.Errorf("the conversion takes %s from %s under %s", request, entry.ID, converted)
+				if inMinIO, here := answers[i] == '+', isAllowed(converted, request); here != inMinIO {
+					t.Errorf("%s has access to %s: %t, unlike in MinIO, under %s", entry.ID, request, here, converted)
 				}
 			}
 		}

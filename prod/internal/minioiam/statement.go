@@ -1,6 +1,7 @@
 package minioiam
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -8,69 +9,90 @@ import (
 	"strings"
 )
 
-// statement is a statement of an identity policy, by element name.
-type statement map[string]json.RawMessage
+// statement is a policy statement of either store.
+type statement struct {
+	Sid         string `json:",omitempty"`
+	Effect      string
+	Principal   json.RawMessage `json:",omitempty"`
+	Action      stringSet       `json:",omitempty"`
+	NotAction   stringSet       `json:",omitempty"`
+	Resource    stringSet       `json:",omitempty"`
+	NotResource stringSet       `json:",omitempty"`
+	Condition   conditions      `json:",omitempty"`
 
-func (s statement) isDeny() bool { return slices.Contains(decodeStrings(s["Effect"]), "Deny") }
+	// isPublic marks an Allow of a bucket policy, which gains no actions for versions in the conversion. Tools such as
+	// "mc anonymous set none" would leave those behind, in a bucket that is then believed to be private.
+	isPublic bool
+}
 
-// convertStatement rewrites a statement in place, so that it permits no more in granary than it does in MinIO. It
-// reports whether it has changed the statement. A malformed one is left to the policy parser.
-func convertStatement(s statement) (changed bool, err error) {
-	changed, err = convertVariables(s)
-	if err != nil {
-		return false, err
+func (s statement) isDeny() bool { return s.Effect == "Deny" }
+
+// stringSet is a sorted list without duplicates. MinIO writes its lists in random order, whereas a repeated import
+// recognizes a policy by its text.
+type stringSet []string
+
+func union(lists ...[]string) stringSet {
+	all := slices.Concat(lists...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// UnmarshalJSON accepts one value or a list. Numbers and Booleans become strings.
+func (s *stringSet) UnmarshalJSON(raw []byte) error {
+	var values []json.RawMessage
+	if json.Unmarshal(raw, &values) != nil {
+		values = []json.RawMessage{raw}
 	}
-	changed = restrictVersions(s) || changed
-	changed = restrictBuckets(s) || changed
-	return changed, nil
+	texts := make([]string, len(values))
+	for i, value := range values {
+		if value[0] == '{' || value[0] == '[' {
+			return fmt.Errorf("%.40s is not a string", value)
+		}
+		if json.Unmarshal(value, &texts[i]) != nil {
+			texts[i] = string(value)
+		}
+	}
+	*s = union(texts)
+	return nil
 }
 
 var (
 	variablePattern = regexp.MustCompile(`\$\{[^}"]*\}`)
-	userIDReplacer  = strings.NewReplacer("${aws:userid}", "${aws:username}", `"aws:userid":`, `"aws:username":`)
+	// aws:userid is the user's name in MinIO, but "user/NAME" here.
+	userIDReplacer = strings.NewReplacer("${aws:userid}", "${aws:username}")
 )
 
-// convertVariables replaces aws:userid, which is the user's name in MinIO but "user/NAME" here. It refuses all other
-// variables except ${aws:username}, because at most one of the two stores expands them.
-func convertVariables(s statement) (changed bool, err error) {
-	for _, field := range []string{"Resource", "NotResource", "Condition"} {
-		text := userIDReplacer.Replace(string(s[field]))
-		for _, variable := range variablePattern.FindAllString(text, -1) {
-			if variable != "${aws:username}" {
-				return false, fmt.Errorf("its policy uses %.80q, but the only variables that can be imported are "+
-					"${aws:username} and ${aws:userid}", variable)
-			}
-		}
-		if text != string(s[field]) {
-			s[field] = json.RawMessage(text)
-			changed = true
+// parsePolicy reads a policy of MinIO. It refuses unknown elements of a statement, which might restrict it, and the
+// variables that at most one of the two stores expands.
+func parsePolicy(raw []byte) ([]statement, error) {
+	text := userIDReplacer.Replace(string(raw))
+	for _, variable := range variablePattern.FindAllString(text, -1) {
+		if variable != "${aws:username}" {
+			return nil, fmt.Errorf("its policy uses %.80q, but the only variables that can be imported are "+
+				"${aws:username} and ${aws:userid}", variable)
 		}
 	}
-	return changed, nil
+
+	var document struct{ Statement []json.RawMessage }
+	if err := json.Unmarshal([]byte(text), &document); err != nil {
+		return nil, fmt.Errorf("its policy cannot be read: %w", err)
+	}
+	statements := make([]statement, len(document.Statement))
+	for i, raw := range document.Statement {
+		decoder := json.NewDecoder(bytes.NewReader(raw))
+		decoder.DisallowUnknownFields()
+		if err := decoder.Decode(&statements[i]); err != nil {
+			return nil, fmt.Errorf("its policy cannot be read: %w", err)
+		}
+	}
+	return statements, nil
 }
 
-// convertSessionPolicy applies convertStatement to the policy of a service account. A policy that needs no change keeps
-// its text, by which a repeated import recognizes it.
-func convertSessionPolicy(raw json.RawMessage) (string, error) {
-	var document struct {
-		Version   string `json:",omitempty"`
-		Statement []statement
+// encodePolicy returns the document with these statements, or "" if there are none.
+func encodePolicy(statements []statement) string {
+	if len(statements) == 0 {
+		return ""
 	}
-	if err := json.Unmarshal(raw, &document); err != nil {
-		return "", fmt.Errorf("its policy cannot be read: %w", err)
-	}
-
-	anyChanged := false
-	for _, s := range document.Statement {
-		changed, err := convertStatement(s)
-		if err != nil {
-			return "", err
-		}
-		anyChanged = anyChanged || changed
-	}
-	if !anyChanged {
-		return string(raw), nil
-	}
-	converted, err := json.Marshal(document)
-	return string(converted), err
+	document, _ := json.Marshal(map[string]any{"Version": "2012-10-17", "Statement": statements}) // cannot fail
+	return string(document)
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Records which requests MinIO allows under a range of identity policies, for TestImportNeverWidensAccess.
+"""Records which requests MinIO allows under a range of identity policies, for TestResourcesKeepTheirMeaning.
 
 Usage, with boto3 and mc installed, and an empty MinIO running:
 

@@ -2,24 +2,28 @@ package peoplecmd
 
 import (
 	"archive/zip"
+	"bytes"
 	"errors"
 	"fmt"
-	"net/http"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/route"
+	"granary/core/s3/policy"
 	"granary/core/store/identity"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/minioiam"
 )
 
 type userImportCmd struct {
-	File string `arg:"" help:"ZIP file written by mc admin cluster iam export."`
-	Yes  bool   `help:"Import. Without this, only show what would be imported."`
+	File       string `arg:"" help:"ZIP file written by mc admin cluster iam export."`
+	Yes        bool   `help:"Import. Without this, only show what would be imported."`
+	ReuseNames bool   `help:"Let imported users inherit the access of deleted ones with the same name."`
 }
 
 // userImportResult is the --json output of granary user import.
@@ -27,39 +31,72 @@ type userImportResult struct {
 	DryRun   bool                `json:"dry_run"`
 	Imported []string            `json:"imported"`
 	Omitted  []minioiam.Omission `json:"omitted"`
+	Losses   []accessLoss        `json:"losses"`
+}
+
+// accessLoss lists the imported access keys that a loss of access may affect.
+type accessLoss struct {
+	minioiam.Loss
+	Keys []string `json:"keys"`
+}
+
+func (r *userImportResult) addImported(id identity.KeyID, losses []minioiam.Loss) {
+	r.Imported = append(r.Imported, string(id))
+	for _, loss := range losses {
+		if i := slices.IndexFunc(r.Losses, func(l accessLoss) bool { return l.Loss == loss }); i >= 0 {
+			r.Losses[i].Keys = append(r.Losses[i].Keys, string(id))
+		} else {
+			r.Losses = append(r.Losses, accessLoss{loss, []string{string(id)}})
+		}
+	}
 }
 
 // Run imports the groups, users and service accounts of MinIO. It changes nothing that exists, and can be repeated.
 func (c userImportCmd) Run(a *app.App) error {
-	archive, err := zip.OpenReader(c.File)
-	if err != nil {
-		return app.UsageError(fmt.Errorf("read %s: %w", c.File, err))
-	}
-	defer archive.Close()
-
-	plan, err := minioiam.Convert(&archive.Reader, time.Now())
+	plan, err := readExport(c.File)
 	if err != nil {
 		return app.UsageError(fmt.Errorf("read %s: %w", c.File, err))
 	}
 
-	result := userImportResult{DryRun: !c.Yes, Imported: []string{},
-		Omitted: append([]minioiam.Omission{}, plan.Omitted...)}
-	imported := map[identity.KeyID]bool{}
+	destination, err := readImportDestination(a, c.ReuseNames)
+	if err != nil {
+		return err
+	}
+	result := userImportResult{
+		DryRun:   !c.Yes,
+		Imported: []string{},
+		Omitted:  append([]minioiam.Omission{}, plan.Omitted...),
+		Losses:   []accessLoss{},
+	}
 	for _, k := range plan.Entries {
-		refusal := minioiam.CheckDependencies(k, imported)
-		if refusal == nil {
-			if refusal, err = c.importEntry(a, k); err != nil {
-				return fmt.Errorf("import %s: %w; repeat the command to continue", k.ID, err)
-			}
+		// Only admitEntry leaves entries out, so that a preview and an import agree.
+		isNew, err := destination.admitEntry(k)
+		if reason, ok := errors.AsType[refusal](err); ok {
+			result.Omitted = append(result.Omitted, minioiam.Omission{Name: string(k.ID), Reason: reason.Error()})
+			continue
 		}
-		imported[k.ID] = refusal == nil
-		if refusal == nil {
-			result.Imported = append(result.Imported, string(k.ID))
-		} else {
-			result.Omitted = append(result.Omitted, minioiam.Omission{Name: string(k.ID), Reason: refusal.Error()})
+		if err == nil && isNew && c.Yes {
+			err = c.createEntry(a, k)
 		}
+		if err != nil {
+			return fmt.Errorf("import %s: %w; repeat the command to continue", k.ID, err)
+		}
+		result.addImported(k.ID, plan.Losses[k.ID])
 	}
 	return a.PrintResult(result, func() { printUserImport(a, result) })
+}
+
+// readExport converts the export in a file, which may be a pipe.
+func readExport(path string) (*minioiam.Plan, error) {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	archive, err := zip.NewReader(bytes.NewReader(raw), int64(len(raw)))
+	if err != nil {
+		return nil, err
+	}
+	return minioiam.Convert(archive, time.Now())
 }
 
 func printUserImport(a *app.App, r userImportResult) {
@@ -70,58 +107,199 @@ func printUserImport(a *app.App, r userImportResult) {
 	for _, o := range r.Omitted {
 		a.Printf("left out %s: %s\n", o.Name, o.Reason)
 	}
+	if len(r.Losses) > 0 {
+		a.Printf("\nSome keys may be allowed less than in MinIO:\n")
+	}
+	for _, loss := range r.Losses {
+		a.Printf("  %s: %s\n    keys: %s\n", loss.Kind, loss.Description, strings.Join(loss.Keys, ", "))
+	}
 	a.Printf("\n%s %d, left out %d\n", verb, len(r.Imported), len(r.Omitted))
 	if r.DryRun {
 		a.Printf("Nothing was changed. To import, add --yes.\n")
 	}
 }
 
-// errExistsDifferently protects an existing user, whose permissions MinIO's keys of the same name would inherit.
-var errExistsDifferently = errors.New("it exists here with other settings")
+// refusal is the reason for leaving an entry out. Any other error ends the import.
+type refusal struct{ error }
 
-// importEntry creates a group, a user or an access key, unless an equal one exists. refusal is the reason for leaving
-// the entry out, and err a failure that ends the import.
-func (c userImportCmd) importEntry(a *app.App, k identity.Key) (refusal, err error) {
-	var groups []string
-	for _, id := range k.Groups {
-		groups = append(groups, id.Name())
+// importDestination tracks the identities that the cluster has, or would have by now if a preview were an import.
+type importDestination struct {
+	app        *app.App
+	reuseNames bool
+	existing   map[identity.KeyID]bool
+	admitted   map[identity.KeyID]bool
+	kindCounts map[identity.Kind]int
+	keyCounts  map[identity.KeyID]int // the access keys and share links of each admitted user
+	newGroups  []identity.Key
+}
+
+func readImportDestination(a *app.App, reuseNames bool) (*importDestination, error) {
+	var identities []peopleapi.Identity
+	if err := app.Call(a, admin.ListIdentities.AfterCatchUp(), peopleapi.IdentityQuery{}, &identities); err != nil {
+		return nil, err
+	}
+	var keys []accessapi.Key
+	if err := app.Call(a, admin.ListKeys.AfterCatchUp(), nil, &keys); err != nil {
+		return nil, err
 	}
 
+	d := &importDestination{
+		app:        a,
+		reuseNames: reuseNames,
+		existing:   map[identity.KeyID]bool{},
+		admitted:   map[identity.KeyID]bool{},
+		kindCounts: map[identity.Kind]int{},
+		keyCounts:  map[identity.KeyID]int{},
+	}
+	for _, i := range identities {
+		d.existing[identity.KeyID(i.ID)] = true
+		d.kindCounts[identity.KeyID(i.ID).Kind()]++
+	}
+	for _, k := range keys {
+		d.existing[identity.KeyID(k.ID)] = true
+	}
+	return d, nil
+}
+
+// admitEntry decides whether a group, a user or an access key is imported, without changing the cluster. isNew is
+// false if an equal one exists. The error is a refusal if the entry must be left out.
+func (d *importDestination) admitEntry(k identity.Key) (isNew bool, err error) {
+	if err := minioiam.CheckDependencies(k, d.admitted); err != nil {
+		return false, refusal{err}
+	}
+	if d.existing[k.ID] {
+		err := d.compareExisting(k)
+		d.admitted[k.ID] = err == nil
+		return false, err
+	}
+
+	if err := d.checkLimits(k); err != nil {
+		return false, refusal{err}
+	}
+	if err := d.checkNameReuse(k); err != nil {
+		return false, err
+	}
+	d.admitted[k.ID] = true
+	d.kindCounts[k.Kind()]++
+	d.keyCounts[k.Parent]++
+	if k.Kind() == identity.KindGroup {
+		d.newGroups = append(d.newGroups, k)
+	}
+	return true, nil
+}
+
+// compareExisting refuses an entry that exists with other settings. That protects an existing user, whose permissions
+// MinIO's keys of the same name would inherit.
+func (d *importDestination) compareExisting(k identity.Key) (err error) {
 	var same bool
 	if k.Parent == "" {
 		var old peopleapi.Identity
-		err = app.Call(a, admin.GetIdentity.For(string(k.ID)), nil, &old)
-		same = old.Policy == k.Policy && slices.Equal(old.Groups, groups) && len(old.Trust) == 0 &&
+		err = app.Call(d.app, admin.GetIdentity.For(string(k.ID)), nil, &old)
+		same = old.Policy == k.Policy && slices.Equal(old.Groups, groupNamesOf(k)) && len(old.Trust) == 0 &&
 			old.Scope == "" && !old.CreateBuckets && !old.EnableObjectLock && (old.Disabled || !k.Disabled)
+		d.keyCounts[k.ID] = len(old.Keys)
 	} else {
 		var old accessapi.Key
-		err = app.Call(a, admin.GetKeySecret.For(string(k.ID)), nil, &old)
+		err = app.Call(d.app, admin.GetKeySecret.For(string(k.ID)), nil, &old)
 		same = old.Secret == k.Secret && old.User == k.Parent.Name() && old.Limit == k.Limit &&
 			(old.Disabled || !k.Disabled)
 	}
+	if err == nil && !same {
+		return refusal{errors.New("it exists here with other settings")}
+	}
+	return err
+}
 
-	switch e, _ := errors.AsType[*route.Error](err); {
-	case err == nil && !same:
-		return errExistsDifferently, nil
-	case e == nil || e.Status != http.StatusNotFound:
-		return nil, err
-	case !c.Yes:
-		return nil, nil
-	case k.Parent == "":
-		err = app.Call(a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: string(k.ID),
-			QuotaBytes:     new(int64), // imported users are not new, and may already have more than the default quota
-			IdentityChange: peopleapi.IdentityChange{Policy: &k.Policy, AddGroups: groups, Disabled: &k.Disabled}}, nil)
-	default:
-		in := accessapi.CreateKeyRequest{ID: string(k.ID), Secret: k.Secret, Name: k.Name, User: k.Parent.Name(),
-			Limit: k.Limit, Disabled: k.Disabled}
-		if !k.Expires.IsZero() {
-			in.ValidSeconds = max(1, int64(time.Until(k.Expires).Seconds()))
+// checkLimits applies the cluster's limits to a new entry. Its policy and a user's or group's name are already valid.
+func (d *importDestination) checkLimits(k identity.Key) error {
+	if k.Parent != "" {
+		if d.keyCounts[k.Parent] >= identity.ChildrenMax {
+			return fmt.Errorf("a user can have at most %d access keys and share links", identity.ChildrenMax)
 		}
-		err = app.Call(a, admin.ImportKey, in, nil)
+		if err := accessapi.ValidateNewKey(newKeyRequest(k)); err != nil {
+			return errors.New(route.ToError(err).Message)
+		}
+		return nil
 	}
-	if e, _ := errors.AsType[*route.Error](err); e != nil &&
-		(e.Status == http.StatusBadRequest || e.Code == "limit_reached" || e.Code == "key_exists") {
-		return errors.New(e.Message), nil
+
+	switch kind := k.Kind(); {
+	case kind == identity.KindUser && d.kindCounts[kind] >= identity.UsersMax:
+		return fmt.Errorf("a cluster can have at most %d users", identity.UsersMax)
+	case kind == identity.KindGroup && d.kindCounts[kind] >= identity.GroupsMax:
+		return fmt.Errorf("a cluster can have at most %d groups", identity.GroupsMax)
+	case len(k.Groups) > identity.MembershipsMax:
+		return fmt.Errorf("a user can belong to at most %d groups", identity.MembershipsMax)
 	}
-	return nil, err
+	return nil
+}
+
+// checkNameReuse refuses a new entry that would inherit access from a deleted holder of its name, unless the operator
+// has confirmed that.
+func (d *importDestination) checkNameReuse(k identity.Key) error {
+	if d.reuseNames {
+		return nil
+	}
+	var reuse accessapi.NameReuse
+	err := app.Call(d.app, admin.GetNameReuse.For(string(k.ID)), nil, &reuse)
+	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == "no_such_path" {
+		return nil // a node of version 0.5 or earlier checks this only when it creates the entry
+	}
+	if err != nil {
+		return err
+	}
+	if !reuse.Deleted {
+		return nil
+	}
+
+	favorsName := func(holder identity.Key) bool {
+		return policy.ParseIdentityOrDenyAll(holder.Policy).FavorsName(string(k.ID))
+	}
+	if len(reuse.Policies) > 0 || favorsName(k) || slices.ContainsFunc(d.newGroups, favorsName) {
+		return refusal{errors.New("its name was used before, and a policy would give it the access of the former " +
+			"holder: if that is intended, add --reuse-names")}
+	}
+	return nil
+}
+
+func groupNamesOf(k identity.Key) (names []string) {
+	for _, id := range k.Groups {
+		names = append(names, id.Name())
+	}
+	return names
+}
+
+// importedValidityMax is within the longest validity of a key. MinIO also accepts dates such as the year 9999.
+const importedValidityMax = 100 * 365 * 24 * time.Hour
+
+func newKeyRequest(k identity.Key) accessapi.CreateKeyRequest {
+	in := accessapi.CreateKeyRequest{
+		ID:       string(k.ID),
+		Secret:   k.Secret,
+		Name:     k.Name,
+		User:     k.Parent.Name(),
+		Limit:    k.Limit,
+		Disabled: k.Disabled,
+	}
+	if !k.Expires.IsZero() {
+		in.ValidSeconds = max(1, int64(min(time.Until(k.Expires), importedValidityMax).Seconds()))
+	}
+	return in
+}
+
+func (c userImportCmd) createEntry(a *app.App, k identity.Key) error {
+	if k.Parent != "" {
+		in := newKeyRequest(k)
+		in.ReuseName = c.ReuseNames
+		return app.Call(a, admin.ImportKey, in, nil)
+	}
+	return app.Call(a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{
+		ID:         string(k.ID),
+		QuotaBytes: new(int64), // imported users are not new, and may already have more than the default quota
+		ReuseName:  c.ReuseNames,
+		IdentityChange: peopleapi.IdentityChange{
+			Policy:    &k.Policy,
+			AddGroups: groupNamesOf(k),
+			Disabled:  &k.Disabled,
+		},
+	}, nil)
 }
