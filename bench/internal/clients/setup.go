@@ -22,6 +22,7 @@ type testEnv struct {
 	cacheDir  string // directory of installed programs, kept between runs
 	runDir    string // directory for this run's data, logs and files
 	fileCount int    // number of small test files
+	seed      uint64 // of the random policies and requests; 0 draws one
 	hashes    map[string]fileHash
 	nodeEnv   []string // added to the environment of the nodes that runOnCluster starts, as KEY=value
 }
