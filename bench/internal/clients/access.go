@@ -135,7 +135,7 @@ func (s *accessSession) setRandomPolicy(ctx context.Context, bucket string) erro
 	}
 }
 
-var lossNote = regexp.MustCompile(`may allow less \((.*?)\)`)
+var lossNote = regexp.MustCompile(`access may differ \((.*?)\)`)
 
 // importBuckets imports all buckets. The command fails if it leaves a policy out.
 func (s *accessSession) importBuckets(ctx context.Context) error {

@@ -38,7 +38,7 @@ var (
 		key       string
 		operators []string
 		values    []string
-		actions   string // those besides * with which MinIO accepts the key, or "" for all
+		actions   string // those with which the key is used, or "" for all
 	}{
 		{"aws:SourceIp", []string{"IpAddress", "NotIpAddress"}, []string{"127.0.0.0/8", "192.0.2.0/24"}, ""},
 		{"aws:SecureTransport", []string{"Bool"}, []string{"true", "false"}, ""},
@@ -49,13 +49,17 @@ var (
 		{"aws:userid", stringOperators, []string{"user1*", "${aws:username}"}, ""},
 		{"s3:authType", stringOperators, []string{"REST-HEADER", "*"}, ""},
 		{"s3:signatureversion", stringOperators, []string{"AWS4-HMAC-SHA256", "AWS"}, ""},
-		{"s3:prefix", stringOperators, []string{"", "pub/", "pub/*"}, "ListBucket ListBucketVersions"},
-		{"s3:prefix", stringOperators, []string{"*", "home/${aws:username}/"}, "ListBucket"},
-		{"s3:max-keys", numericOperators, []string{"1", "10"}, "ListBucket"},
-		{"s3:x-amz-storage-class", stringOperators, []string{"STANDARD"}, "PutObject"},
-		{"s3:ExistingObjectTag/color", stringOperators, []string{"red", "blue"}, "GetObject GetObjectTagging"},
-		{"s3:RequestObjectTag/color", stringOperators, []string{"red", "blue"}, "PutObject PutObjectTagging"},
-		{"s3:RequestObjectTagKeys", stringOperators, []string{"color", "size"}, "PutObject PutObjectTagging"},
+		{"s3:prefix", stringOperators, []string{"", "pub/", "pub/*"}, "* ListBucket ListBucketVersions"},
+		{"s3:prefix", stringOperators, []string{"*", "home/${aws:username}/"}, "* ListBucket"},
+		{"s3:delimiter", stringOperators, []string{"/"}, "* ListBucket"},
+		{"s3:x-amz-copy-source", []string{"StringLike", "StringNotLike", "Null"}, []string{"/data/*"}, "PutObject"},
+		{"s3:x-amz-server-side-encryption", []string{"StringNotEquals", "Null"}, []string{"AES256"}, "* PutObject"},
+		{"s3:object-lock-mode", stringOperators, []string{"GOVERNANCE"}, "* PutObject"},
+		{"s3:max-keys", numericOperators, []string{"1", "10"}, "* ListBucket"},
+		{"s3:x-amz-storage-class", stringOperators, []string{"STANDARD"}, "* PutObject"},
+		{"s3:ExistingObjectTag/color", stringOperators, []string{"red", "blue"}, "* GetObject GetObjectTagging"},
+		{"s3:RequestObjectTag/color", stringOperators, []string{"red", "blue"}, "* PutObject PutObjectTagging"},
+		{"s3:RequestObjectTagKeys", stringOperators, []string{"color", "size"}, "* PutObject PutObjectTagging"},
 	}
 )
 
@@ -90,21 +94,30 @@ func randomPolicy(r *rand.Rand, resources []string, principals ...string) json.R
 		if i == 0 && r.IntN(3) == 0 { // gives the later denials something to take away
 			actions = []string{"*"}
 		} else if r.IntN(3) == 0 {
-			c := pick(r, policyConditions)
-			operator, value := pick(r, c.operators), pick(r, c.values)
-			if operator == "Null" {
-				value = pick(r, []string{"true", "false"})
-			}
-			s["Condition"] = jsonObject{operator: jsonObject{c.key: value}}
-			if c.actions != "" {
-				actions = strings.Fields("* " + c.actions)
-			}
+			s["Condition"], actions = randomConditions(r)
 		}
 		s["Action"] = pickSome(r, "s3:", actions)
 		statements = append(statements, s)
 	}
 	document, _ := json.Marshal(jsonObject{"Version": "2012-10-17", "Statement": statements}) // cannot fail
 	return document
+}
+
+// randomConditions returns a Condition element with one or two operators, and the actions that it suits.
+func randomConditions(r *rand.Rand) (element jsonObject, actions []string) {
+	element = jsonObject{}
+	for _, i := range r.Perm(len(policyConditions))[:1+r.IntN(2)] {
+		c := policyConditions[i]
+		operator, value := pick(r, c.operators), pick(r, c.values)
+		if operator == "Null" {
+			value = pick(r, []string{"true", "false"})
+		}
+		element[operator] = jsonObject{c.key: value}
+		if c.actions != "" {
+			return element, strings.Fields(c.actions)
+		}
+	}
+	return element, policyActions
 }
 
 // accessSubject is a sender of requests.

@@ -248,6 +248,25 @@ func testImportIgnoredGrant(c importCase, f *fakeSource) {
 		`"Action":["s3:ListBucket"],"Resource":["arn:aws:s3:::old"]}]}`}
 	c.expectImport(0, "needs CORS rules.*named users are left out", "--apply-rules")
 	c.expectSetting("policy", "")
+	ineffective := f.settings
+	f.update(func() { f.server = "nginx" })
+	c.expectImport(1, "MinIO behind a proxy.*--apply-rules")
+
+	// A policy for the local network would admit all clients of a local proxy.
+	f.update(func() {
+		f.server = "MinIO"
+		f.settings = map[string]string{"policy": `{"Statement":[{"Effect":"Allow","Principal":"*","Action":` +
+			`"s3:ListBucket","Resource":"arn:aws:s3:::old","Condition":{"IpAddress":{"aws:SourceIp":"10.0.0.0/8"}}}]}`}
+	})
+	c.expectImport(1, "trusted_proxies: review it")
+	c.expectSetting("policy", "")
+	c.expectImport(0, "source-ip", "--apply-rules")
+
+	// That policy must not outlive its source unnoticed.
+	f.update(func() { f.settings = ineffective })
+	c.expectImport(1, "has a policy here", "--apply-rules", "--replace")
+	f.update(func() { f.settings = nil })
+	c.expectImport(0, "has a policy here")
 }
 
 func testImportServedUnlisted(c importCase, f *fakeSource) {

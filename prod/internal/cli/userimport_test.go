@@ -49,7 +49,7 @@ func TestUserImport(t *testing.T) {
 
 	// An entry that MinIO has disabled must not count as imported while it works here.
 	granary("", "user", "enable", "ben")
-	granary("left out user/ben: it exists", "user", "import", export, "--yes")
+	granary("left out user/ben: it exists[^\n]* keeps its access", "user", "import", export, "--yes")
 
 	// A preview leaves out what the import leaves out: a name with a home folder that was used before, a secret that
 	// is too short, and a group too many.
@@ -68,6 +68,16 @@ func TestUserImport(t *testing.T) {
 			"user", "import", "limits.zip", flag)
 	}
 	granary("imported anna-phone", "user", "import", export, "--yes", "--reuse-names")
+
+	// A key that has received an expiry in MinIO must not count as imported while it has none here.
+	for _, c := range [][2]string{{"1970", "imported job"}, {"2099", "left out job: it exists"}} {
+		writeExport(t, filepath.Join(dir, "job.zip"), map[string]string{
+			"users": `"fay":{"secretKey":"example-secret-fay"}`,
+			"svcaccts": `"job":{"parent":"fay","secretKey":"example-secret-job",` +
+				`"claims":{"sa-policy":"inherited-policy"},"expiration":"` + c[0] + `-01-01T00:00:00Z"}`,
+		})
+		granary(c[1], "user", "import", "job.zip", "--yes")
+	}
 }
 
 // writeExport writes an export of MinIO, given the members of the JSON object in each file.

@@ -75,10 +75,14 @@ func (i *Importer) importSettings(ctx context.Context, m *BucketTask, stages ...
 			if want, err = m.readSourceSetting(ctx, &s); err != nil {
 				return fmt.Errorf("could not be read: %w", err)
 			}
+			isInSource := want.canonical != ""
 			if m.isMinIO() {
 				if want, notes, err = convertMinIOSetting(m.remote.Name, &s, want); err != nil {
 					return err
 				}
+			}
+			if want.canonical == "" && s.name == settingPolicy && m.isMinIO() {
+				return m.reportRemainingPolicy(ctx, &s, isInSource)
 			}
 			if want.canonical == "" {
 				return nil
@@ -125,13 +129,43 @@ func convertMinIOSetting(bucket string, s *bucketSetting, source settingDocument
 		notes = append(notes, "the policy's statements for named users are left out, because MinIO ignores them")
 	}
 	for _, loss := range converted.Losses {
-		notes = append(notes, fmt.Sprintf("the policy may allow less (%s): %s", loss.Kind, loss.Description))
+		notes = append(notes, fmt.Sprintf("access may differ (%s): %s", loss.Kind, loss.Description))
 	}
 	if converted.Document == "" {
 		return settingDocument{}, notes, nil
 	}
 	document, err := parseSetting(s, []byte(converted.Document))
 	return document, notes, err
+}
+
+// reportRemainingPolicy reports a policy of the destination, given that the source has none that takes effect. If
+// the source has an ineffective one, an earlier version may have copied it, so the result is then a permanent error.
+func (t *BucketTask) reportRemainingPolicy(ctx context.Context, s *bucketSetting, isInSource bool) error {
+	have, err := readSetting(ctx, t.To, s)
+	const text = "the bucket has a policy here, but none that takes effect in MinIO: review or delete it with " +
+		"granary bucket policy"
+	switch {
+	case err != nil:
+		return err
+	case have.canonical != "" && isInSource:
+		return refuse(text)
+	case have.canonical != "":
+		t.report.addNote(text)
+	}
+	return nil
+}
+
+// describePolicyRisk returns the reason why a policy may allow more here than in the source, or "".
+func (t *BucketTask) describePolicyRisk(p *policy.Policy) string {
+	isKnownServer := slices.ContainsFunc([]string{"AmazonS3", "MinIO", "SeaweedFS", "granary"},
+		func(name string) bool { return strings.HasPrefix(t.server, name) })
+	switch {
+	case !isKnownServer && slices.ContainsFunc(p.AccessKeys(), p.NamesAccessKey):
+		return "it grants access to named users, which has had no effect if the source is a MinIO behind a proxy"
+	case (t.isMinIO() || !isKnownServer) && strings.Contains(p.Document(), `"aws:SourceIp"`):
+		return "it tests aws:SourceIp, which behind a proxy is the proxy's address unless that is in trusted_proxies"
+	}
+	return ""
 }
 
 // recordSetting records the result of importing a setting, or returns the error if it is transient.
@@ -154,12 +188,14 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 		return refuse("it refers to accounts or services of the source: configure it here by hand")
 	}
 
+	var risk string
 	if s.name == settingPolicy {
 		raw := renamePolicyBucket(want.raw, m.remote.Name, m.To.Name)
 		p, err := policy.Parse(m.To.Name, string(raw))
 		if err != nil {
 			return permanentError{err}
 		}
+		risk = m.describePolicyRisk(p)
 		if p.IsPublic() {
 			s.stage = afterConfirmation
 		}
@@ -177,6 +213,9 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 	}
 	if err := i.checkSettingMayChange(m, s.stage, have.canonical != ""); err != nil {
 		return err
+	}
+	if risk != "" && !i.ApplyRules {
+		return refuse(risk + ": review it, and confirm with --apply-rules")
 	}
 	if s.name == settingTags {
 		return replaceBucketTags(ctx, m.To, want.raw)

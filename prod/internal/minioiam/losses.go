@@ -7,7 +7,8 @@ import (
 	"granary/core/s3/policy"
 )
 
-// Loss is a kind of request that MinIO may allow, but that granary refuses after an import.
+// Loss is a kind of request that MinIO may allow, but that granary refuses after an import. The kind
+// source-ip can work in both directions, until the operator has configured the proxies.
 type Loss struct {
 	// Kind is the name under which docs/how-to/import.md describes the loss.
 	Kind        string `json:"kind"`
@@ -57,8 +58,18 @@ var commonLosses = []lossCheck{
 		},
 	},
 	{
+		kind:        "source-ip",
+		description: "behind a proxy, conditions on aws:SourceIp can allow more or less until it is in trusted_proxies",
+		applies:     func(p permissions) bool { return p.testsKey("aws:SourceIp") },
+	},
+	{
+		kind:        "tag-keys",
+		description: "a statement that tests s3:RequestObjectTagKeys never allows a read, and always denies it",
+		applies:     func(p permissions) bool { return p.testsKey(tagKeysKey) },
+	},
+	{
 		kind:        "conditions",
-		description: "conditions on tags and headers can refuse more copies, multipart uploads and reads",
+		description: "conditions on tags and headers can refuse more copies, uploads of parts and reads of attributes",
 		applies: func(p permissions) bool {
 			isAboutObject := func(key string) bool { return policy.Action("s3:ListBucket").LacksConditionKey(key) }
 			return p.hasStatement(func(s statement) bool { return s.Condition.hasKey(isAboutObject) })
@@ -134,6 +145,11 @@ func (p permissions) findLosses(checks []lossCheck) (losses []Loss) {
 
 func (p permissions) hasStatement(match func(statement) bool) bool {
 	return slices.ContainsFunc(p, func(all []statement) bool { return slices.ContainsFunc(all, match) })
+}
+
+func (p permissions) testsKey(key string) bool {
+	isKey := func(other string) bool { return other == key }
+	return p.hasStatement(func(s statement) bool { return s.Condition.hasKey(isKey) })
 }
 
 // mayAllow reports whether each of the policies has an Allow for one of MinIO's actions.

@@ -83,6 +83,16 @@ func (c userImportCmd) Run(a *app.App) error {
 		}
 		result.addImported(k.ID, plan.Losses[k.ID])
 	}
+	for i, o := range result.Omitted {
+		if id := identity.KeyID(o.Name); destination.existing[id] {
+			noun := "key"
+			if id.Kind() != identity.KindAccessKey {
+				noun = id.Kind().String()
+			}
+			result.Omitted[i].Reason += fmt.Sprintf("; the existing one keeps its access, which may be more than in "+
+				"MinIO: review it with granary %s info", noun)
+		}
+	}
 	return a.PrintResult(result, func() { printUserImport(a, result) })
 }
 
@@ -108,7 +118,7 @@ func printUserImport(a *app.App, r userImportResult) {
 		a.Printf("left out %s: %s\n", o.Name, o.Reason)
 	}
 	if len(r.Losses) > 0 {
-		a.Printf("\nSome keys may be allowed less than in MinIO:\n")
+		a.Printf("\nThe access of some keys may differ from that in MinIO:\n")
 	}
 	for _, loss := range r.Losses {
 		a.Printf("  %s: %s\n    keys: %s\n", loss.Kind, loss.Description, strings.Join(loss.Keys, ", "))
@@ -201,7 +211,9 @@ func (d *importDestination) compareExisting(k identity.Key) (err error) {
 	} else {
 		var old accessapi.Key
 		err = app.Call(d.app, admin.GetKeySecret.For(string(k.ID)), nil, &old)
-		same = old.Secret == k.Secret && old.User == k.Parent.Name() && old.Limit == k.Limit &&
+		// The expiry was sent as a duration, so it has shifted by the difference between the clocks.
+		expiresInTime := k.Expires.IsZero() || (!old.Expires.IsZero() && old.Expires.Sub(k.Expires) < 15*time.Minute)
+		same = expiresInTime && old.Secret == k.Secret && old.User == k.Parent.Name() && old.Limit == k.Limit &&
 			(old.Disabled || !k.Disabled)
 	}
 	if err == nil && !same {
