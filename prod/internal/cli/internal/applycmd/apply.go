@@ -65,6 +65,9 @@ func planFile(a *app.App, file string) (*applyPlan, error) {
 		return nil, err
 	}
 	p := newPlan(a, file, d, state)
+	if err := p.refuseDeletedKeys(state.keys); err != nil {
+		return nil, err
+	}
 	if err := p.joinProblems(); err != nil {
 		return nil, app.UsageError(err)
 	}

@@ -137,6 +137,25 @@ func (p *applyPlan) planSuppliedKey(name string, want keyManifest, existing []ac
 	return accessapi.ValidateNewKey(in)
 }
 
+// refuseDeletedKeys adds a problem for each supplied key that has been deleted. Creating it again would make a revoked
+// secret valid, and give it the manifest's grants.
+func (p *applyPlan) refuseDeletedKeys(existing []accessapi.Key) error {
+	for _, id := range slices.Sorted(maps.Keys(p.suppliedKeys)) {
+		if _, exists := findKey(existing, id); exists {
+			continue
+		}
+		var reuse accessapi.NameReuse
+		if err := app.Call(p.a, admin.GetNameReuse.For(id), nil, &reuse); err != nil {
+			return fmt.Errorf("check whether the key %s has been deleted: %w", id, err)
+		}
+		if reuse.Deleted {
+			p.addProblem("keys.%s: a key or user %s has been deleted, so its secret may be revoked: remove the key "+
+				"from the file, or give it a new id and a new secret", p.suppliedKeys[id], id)
+		}
+	}
+	return nil
+}
+
 func findKey(keys []accessapi.Key, id string) (accessapi.Key, bool) {
 	if i := slices.IndexFunc(keys, func(k accessapi.Key) bool { return k.ID == id }); i >= 0 {
 		return keys[i], true
@@ -182,8 +201,8 @@ func (p *applyPlan) compareSecret(k accessapi.Key, secret string) error {
 		}
 	}
 	if k.Secret != secret {
-		return fmt.Errorf("the key %s exists with another secret, which stays valid: supply that secret, or delete "+
-			"the key first", k.ID)
+		return fmt.Errorf("the key %s exists with another secret, which stays valid: supply the one that "+
+			"granary key info --show-secret prints, after granary key rotate if it must change", k.ID)
 	}
 	return nil
 }

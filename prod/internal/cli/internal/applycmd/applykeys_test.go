@@ -1,0 +1,42 @@
+package applycmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"granary/core/api/admin"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/config"
+	"granary/prod/internal/daemon"
+)
+
+func TestApplyDoesNotReviveDeletedKey(t *testing.T) {
+	c := config.Default()
+	c.Data.Dir, c.S3.Listen = t.TempDir(), "127.0.0.1:0"
+	d, err := daemon.Start(t.Context(), daemon.Options{Config: c, Dev: true, Log: io.Discard})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.StopWithShortTimeout()
+
+	a := &app.App{Ctx: t.Context()}
+	a.Data, a.Out = c.Data.Dir, io.Discard
+	apply := Apply{File: filepath.Join(t.TempDir(), "f.toml"), Yes: true}
+	err = errors.Join(os.WriteFile(apply.File, []byte("keys.worker.secret = 'a-secret-that-has-leaked'"), 0o600),
+		apply.Run(a), app.Call(a, admin.DeleteKey.For("worker"), nil, nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if err := apply.Run(a); !strings.Contains(fmt.Sprint(err), "its secret may be revoked") {
+		t.Errorf("apply after the deletion: %v", err)
+	}
+	if app.Call(a, admin.GetKey.For("worker"), nil, nil) == nil {
+		t.Error("the key exists again")
+	}
+}
