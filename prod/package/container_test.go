@@ -6,10 +6,12 @@ import (
 	"io"
 	"net"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
 	"go.yaml.in/yaml/v3"
 
 	"granary/prod/internal/config"
@@ -75,6 +77,38 @@ func TestComposeCluster(t *testing.T) {
 			t.Errorf("%s is reached at %s, in zone %s", name, c.Peers.Advertise, c.Node.Zone)
 		}
 	}
+}
+
+// The image from a checkout differs from that of a release only in the origin of its binary.
+func TestDockerfilesAgree(t *testing.T) {
+	const fromSource, forRelease = "../../Dockerfile", "container/Dockerfile"
+	ignored := regexp.MustCompile(`(?m)^(#.*|ARG TARGETARCH|COPY .* /usr/bin/granary)\n`)
+	lastStages := func(path string) string {
+		return ignored.ReplaceAllString(findInFile(t, path, `(?s)(FROM scratch.*)`), "")
+	}
+	if diff := cmp.Diff(lastStages(forRelease), lastStages(fromSource)); diff != "" {
+		t.Errorf("the images differ (-release +source):\n%s", diff)
+	}
+
+	// No check pulls the public builder image, so none would notice that it has become too old.
+	got := findInFile(t, fromSource, `BUILDER_IMAGE=golang:(.*)`)
+	if want := findInFile(t, "../../go.mod", `\ngo (\d+\.\d+)`); got != want {
+		t.Errorf("the builder image has Go %s, but go.mod needs %s", got, want)
+	}
+}
+
+// findInFile returns the first group of a pattern's first match in a file.
+func findInFile(t *testing.T, path, pattern string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	match := regexp.MustCompile(pattern).FindSubmatch(text)
+	if match == nil {
+		t.Fatalf("%s does not match %s", path, pattern)
+	}
+	return string(match[1])
 }
 
 // documents calls read for each document of a file, until it returns io.EOF.
