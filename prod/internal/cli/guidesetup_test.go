@@ -210,6 +210,7 @@ var guides = map[string]guide{
 			"GARAGE_ADMIN_TOKEN": startGuideGarage},
 		skip: map[string]string{"user import": "it needs MinIO"},
 	},
+	"replace-minio": {skip: map[string]string{"rm old-iam": "make check-containers runs it"}},
 	"containers": {skip: map[string]string{"cd prod": "make check-containers runs it",
 		"curl": "make check-containers runs it", "COMPOSE_FILE": "make check-containers runs it"}},
 	"install":      {start: noNodes, omit: []string{"Move a node into the service"}},

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Follows docs/how-to/containers.md with a real Docker engine and a real kubelet, without an image registry. Run it with
-# make check-containers, which builds bin/release first. ONLY=NAME selects scenarios of scenarios.sh, separated by commas.
+# Follows containers.md and replace-minio.md of docs/how-to with a real Docker engine and a real kubelet, without an image
+# registry. Run it with make check-containers, which builds bin/release first. ONLY=NAME selects some of the scenarios
+# below, separated by commas. source_build takes the longest, because it compiles everything.
 #
 # It needs root, Debian 12 on amd64 with cgroup v1, micromamba and Chromium. The engine and Kubernetes are unpacked in
 # bin/containers, and run in namespaces that end with this script, so nothing is installed or left running.
@@ -9,6 +10,13 @@ here=$(dirname "$(realpath "$0")")
 repo=$(realpath "$here/../../../..")
 cache=$repo/bin/containers
 source "$here/sandbox.sh"
+
+scenarios=(one_node https secret_file volume_owners upgrade three_nodes source_build
+	minio_{uploads,logs,warehouse,events,ci,move} kubernetes)
+[ -z "${ONLY:-}" ] || IFS=, read -ra scenarios <<<"$ONLY"
+
+# is_selected PATTERN reports whether a scenario with a matching name will run.
+is_selected() { [[ " ${scenarios[*]} " == *\ $1\ * ]]; }
 
 # fetch_tools unpacks the engine, Kubernetes and their helpers.
 fetch_tools() {
@@ -25,6 +33,11 @@ fetch_tools() {
 	touch "$cache/complete"
 }
 
+fetch_minio() {
+	[ -e "$cache/minio/bin/mc" ] || micromamba create -qy -p "$cache/minio" -c conda-forge \
+		minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41
+}
+
 # build_first_release prepares the build context of the 0.1.0 image, from that release's commit.
 build_first_release() {
 	[ ! -e "$cache/0.1.0/granary-amd64" ] || return 0
@@ -35,8 +48,10 @@ build_first_release() {
 }
 
 if [ "${1:-}" != inside ]; then
-	for tool in unshare ip curl openssl apt-get micromamba node chromium; do
-		command -v $tool >/dev/null || { echo "not checked: $tool is missing"; exit 0; }
+	tools=(unshare ip curl openssl apt-get micromamba)
+	if is_selected '@(one_node|three_nodes|kubernetes)'; then tools+=(node chromium); fi
+	for tool in "${tools[@]}"; do
+		command -v "$tool" >/dev/null || { echo "not checked: $tool is missing"; exit 0; }
 	done
 	[ "$(id -u)" = 0 ] || { echo "not checked: this needs root"; exit 0; }
 	[ -d /sys/fs/cgroup/memory ] || { echo "not checked: this needs cgroup v1"; exit 0; }
@@ -44,22 +59,31 @@ if [ "${1:-}" != inside ]; then
 	work=$(mktemp -d)
 	trap 'remove_cgroups; rm -rf "$work"' EXIT
 	fetch_tools
-	build_first_release
-	go build -C "$repo" -o "$cache/pebble" github.com/letsencrypt/pebble/v2/cmd/pebble # Let's Encrypt's test authority
+	if is_selected 'minio_*'; then fetch_minio; fi
+	if is_selected upgrade; then build_first_release; fi
+	if is_selected https; then
+		go build -C "$repo" -o "$cache/pebble" github.com/letsencrypt/pebble/v2/cmd/pebble # Let's Encrypt's test authority
+	fi
+
+	# The namespaces have another home directory, so Go would not find these there.
+	GOROOT=$(go env -C "$repo" GOROOT)
+	GOMODCACHE=$(go env GOMODCACHE)
+	export GOROOT GOMODCACHE
 	run_in_namespaces "$here/run.sh" inside "$work"
 	exit
 fi
 
 work=$2
+source "$here/images.sh"
 source "$here/scenarios.sh"
+source "$here/minio.sh"
 trap '[ $? = 0 ] || show_logs' EXIT
 isolate_machine
 start_containerd
 start_docker
 build_images
 
-only=${ONLY:-one_node,https,secret_file,volume_owners,upgrade,three_nodes,kubernetes}
-for scenario in ${only//,/ }; do
+for scenario in "${scenarios[@]}"; do
 	echo "== $scenario"
 	"scenario_$scenario"
 done

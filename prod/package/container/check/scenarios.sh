@@ -10,10 +10,12 @@ fail() {
 	exit 1
 }
 
-# block SECTION [LANGUAGE] prints the first code block of a language in a section of the guide.
+# block SECTION [LANGUAGE [NUMBER]] prints a code block of a language in a section of the guide, by default the first.
 block() {
-	awk -v section="## $1" -v start="\`\`\`${2:-sh}" '/^## / { here = $0 == section }
-		on && /^```$/ { exit } on; here && $0 == start { on = 1 }' "$guide" | grep .
+	awk -v section="## $1" -v start="\`\`\`${2:-sh}" -v number="${3:-1}" '/^## / { here = $0 == section }
+		column && $1 == "```" { exit }
+		column { print substr($0, column) }
+		here && $1 == start && ++count == number { column = index($0, start) }' "$guide" | grep .
 }
 
 # follow SECTION [SED_SCRIPT] runs the commands of a section, after editing them. It replaces SECRET, and replaces TOKEN1
@@ -76,8 +78,17 @@ use_console() {
 build_images() {
 	cd "$repo"
 	DOCKER_BUILDKIT=0 docker build --quiet -t granary:legacy-builder -f prod/package/container/Dockerfile bin/release
-	docker build --quiet -t granary:first-release "$cache/0.1.0"
-	follow 'Build the image' '/^make /d; s/docker build/& --quiet/'
+	eval "$(block 'Build the image' sh 2 | sed '/^make /d; s/docker build/& --quiet/')"
+	docker tag "$image" granary:local
+	if is_selected 'minio_*'; then build_minio_images; fi
+}
+
+# scenario_source_build compiles granary in a container, without any cache. The scenarios about MinIO then use that image.
+scenario_source_build() {
+	cd "$repo"
+	build_go_image go:local
+	follow 'Build the image' "s/-t $image/--quiet --build-arg BUILDER_IMAGE=go:local -t granary:local/"
+	expect "granary ${image#*:}+dev" docker run --rm granary:local version
 }
 
 scenario_one_node() {
@@ -195,6 +206,7 @@ run_version() {
 scenario_upgrade() {
 	local node=(docker compose exec -T granary) s3=127.0.0.1:3900 volume=$work/docker/volumes/upgrade_data/_data
 	local first_release=(granary:first-release 'GRANARY_ADMIN_LISTEN: auto')
+	docker build --quiet -t granary:first-release "$cache/0.1.0"
 	enter_project upgrade
 	run_version "${first_release[@]}"
 	await "${node[@]}" granary status
