@@ -7,6 +7,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -39,7 +40,10 @@ does not replay a run.
 
 The program gets AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION,
 AWS_DEFAULT_REGION and AWS_ALLOW_HTTP, and the name of an empty bucket in S3TEST_BUCKET.
-Variables that select other endpoints or credentials, such as AWS_PROFILE, are removed.
+Variables that select other endpoints or credentials, such as AWS_PROFILE, are removed, and
+127.0.0.1 is added to no_proxy and NO_PROXY.
+
+SIGTERM and SIGHUP are passed on to the program. SIGINT is not, because Ctrl-C already reaches it.
 
 The exit code is that of the program, or 128 plus the signal that ended it. It is 125 if s3test
 itself fails, 126 if the program cannot be run, and 127 if it is not found.
@@ -61,6 +65,10 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitFailure
 	case flags.NArg() == 0:
 		flags.Usage()
+		return exitFailure
+	case options.Nodes == 0 || options.Delay == 0 || options.LifecycleDay == 0:
+		// The package would silently replace a zero with its own default.
+		fmt.Fprintln(stderr, "s3test: -nodes, -delay and -lifecycle-day must be greater than 0")
 		return exitFailure
 	}
 
@@ -87,8 +95,13 @@ func newFlagSet(o *s3test.Options, output io.Writer) *flag.FlagSet {
 	flags.BoolVar(&o.IgnoreInvocationID, "ignore-invocation-id", false,
 		"treat an AWS SDK's retry of a conditional write as a new request")
 	flags.DurationVar(&o.LifecycleDay, "lifecycle-day", 24*time.Hour, "the length of a day in lifecycle rules")
+	hasFaults := false
 	flags.Func("faults", "none, or a `list` of kinds with optional probabilities per request, such as "+
 		"crash,slow-down=0.1\n(default "+formatFaults(o.Faults)+")", func(list string) (err error) {
+		if hasFaults {
+			return errors.New("give this flag only once, and separate the kinds with commas")
+		}
+		hasFaults = true
 		o.Faults, err = parseFaults(list)
 		return err
 	})
@@ -194,13 +207,27 @@ func programEnvironment(c *s3test.Cluster) []string {
 		"AWS_DEFAULT_REGION="+s3test.Region,
 		"AWS_ALLOW_HTTP=true",
 		"S3TEST_BUCKET="+s3test.Bucket,
+		// Programs differ in which spelling they prefer, so a new variable must not hide the hosts of the other.
+		"no_proxy="+withLoopback(cmp.Or(os.Getenv("no_proxy"), os.Getenv("NO_PROXY"))),
+		"NO_PROXY="+withLoopback(cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))),
 	)
+}
+
+// withLoopback adds the cluster's address to a list of hosts that are reached without a proxy.
+func withLoopback(hosts string) string {
+	if hosts == "*" { // curl and Python accept the wildcard only on its own
+		return hosts
+	}
+	return strings.TrimPrefix(hosts+",127.0.0.1", ",")
 }
 
 // runProgram outlives the signals that end the program, which may need the cluster while it shuts down.
 func runProgram(program *exec.Cmd) (exitCode int, err error) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // under nohup, the program must ignore it too
+		signal.Notify(signals, syscall.SIGHUP)
+	}
 	defer close(signals)
 	defer signal.Stop(signals)
 

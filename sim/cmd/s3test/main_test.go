@@ -2,8 +2,10 @@ package main
 
 import (
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/minio/minio-go/v7"
@@ -26,6 +28,9 @@ func TestExitCodes(t *testing.T) {
 		{nil, exitFailure, "Usage:"},
 		{[]string{"-h"}, 0, "crash=0.02"},
 		{[]string{"-nodes", "20", "true"}, exitFailure, "Nodes is 20"},
+		{[]string{"-nodes", "0", "true"}, exitFailure, "greater than 0"},
+		{[]string{"-delay", "0", "true"}, exitFailure, "greater than 0"},
+		{[]string{"-faults", "crash", "-faults", "partition", "true"}, exitFailure, "only once"},
 		{[]string{"-faults", "fire", "true"}, exitFailure, `"fire" is not a kind of fault`},
 		{[]string{"-faults", "crash=often", "true"}, exitFailure, "must be a number"},
 		{[]string{"-faults", "crash=2", "true"}, exitFailure, "between 0 and 1"},
@@ -35,6 +40,32 @@ func TestExitCodes(t *testing.T) {
 		code := run(test.args, &output, &output)
 		if code != test.code || !strings.Contains(output.String(), test.text) {
 			t.Errorf("%q: want code %d and %q, got %d and:\n%s", test.args, test.code, test.text, code, &output)
+		}
+	}
+}
+
+func TestHangupReachesProgram(t *testing.T) {
+	if signal.Ignored(syscall.SIGHUP) {
+		t.Skip("the tests run under nohup")
+	}
+	var output strings.Builder
+	if code := run([]string{"sh", "-c", "kill -HUP $PPID; exec sleep 60"}, &output, &output); code != 129 {
+		t.Errorf("exit code %d:\n%s", code, &output)
+	}
+}
+
+func TestProgramBypassesProxy(t *testing.T) {
+	for _, test := range []struct{ lower, upper, want string }{
+		{"", "", "127.0.0.1 127.0.0.1\n"},
+		{"", "a,b", "a,b,127.0.0.1 a,b,127.0.0.1\n"},
+		{"*", "a", "* a,127.0.0.1\n"},
+	} {
+		t.Setenv("no_proxy", test.lower)
+		t.Setenv("NO_PROXY", test.upper)
+		var stdout, stderr strings.Builder
+		run([]string{"sh", "-c", `echo "$no_proxy $NO_PROXY"`}, &stdout, &stderr)
+		if stdout.String() != test.want {
+			t.Errorf("%q: got %q\n%s", test, &stdout, &stderr)
 		}
 	}
 }
