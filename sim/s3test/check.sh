@@ -33,10 +33,17 @@ check_tutorial() {
 	grep -q 'is booked twice' failure || fail "the test has failed for another reason"
 	grep -qF '[rent rent]' failure || fail "the scripted fault has not found the bug"
 
-	local pattern
+	local command pattern
 	pattern=$(sed -n "s/.*go test -run '\(.TestLedger.*\)'.*/\1/p" failure)
 	[ -n "$pattern" ] || fail "the failure has no command that repeats it"
 	sed -n '/is booked twice/,/to repeat/p' failure >history
+
+	command=$(sed -n 's/.*to repeat this seed, run: //p' history)
+	! GOFLAGS="$(go env GOFLAGS) -vet=off" sh -c "$command" >repeated || fail "this has passed: $command"
+	sed -n '/is booked twice/,/to repeat/p' repeated | diff history - || fail "this has another history: $command"
+	echo "the printed command has repeated the history: $command"
+
+	# The other repetitions use the binary, so that it is not linked each time.
 	for i in $(seq 20); do
 		! GOMAXPROCS=$((1 << i % 4)) ./ledger.test -test.run "$pattern" >repeated || fail "process $i has passed"
 		sed -n '/is booked twice/,/to repeat/p' repeated | diff history - || fail "process $i has another history"
