@@ -52,17 +52,21 @@ type Cluster struct {
 }
 
 // simulation is the state of a cluster. Once the driver has started, only its calls may use the fields, apart from
-// options, which never change, and history.
+// options, which never change, history and isMatching.
 type simulation struct {
 	*world.World
 	options Options
 	history *history
 	random  *rand.Rand
 
-	probabilities Faults
-	nodes         []nodeFaults
-	randomFault   *sched.Timer // begins or ends the random fault of a node; nil if there is none
-	armed         []armedFault // oldest first
+	probabilities      Faults
+	nodes              []nodeFaults
+	randomFault        *sched.Timer  // begins or ends the random fault of a node; nil if there is none
+	earliestRecoveryAt time.Duration // until then, a past fault may affect nodes that look ready
+
+	armed      []armedFault // oldest first
+	isMatching atomic.Bool  // the simulation is waiting for the match function of an armed fault
+	matchErr   error        // the first panic of such a function
 }
 
 // New starts a cluster, and closes it when the test ends. If the test has failed by then, it logs the cluster's
@@ -173,8 +177,9 @@ func (c *Cluster) form(until time.Duration) error {
 
 // Close stops the cluster and its listeners. Open and later requests fail, and later faults have no effect.
 //
-// Errors: a node has panicked or violated an assertion, which is a bug in granary; or a scripted fault has matched no
-// request, so that the test did not test what it was meant to. Only the first call reports them.
+// Errors: a node has panicked or violated an assertion, which is a bug in granary; a match function has panicked; or a
+// scripted fault has matched no request, so that the test did not test what it was meant to. Only the first call
+// reports them.
 func (c *Cluster) Close() error {
 	c.mu.Lock()
 	wasClosed := c.isClosed
@@ -192,7 +197,7 @@ func (c *Cluster) Close() error {
 	for _, fault := range c.sim.armed {
 		err = errors.Join(err, fmt.Errorf("s3test: %s was called, but no request has matched it", fault.kind))
 	}
-	return err
+	return errors.Join(c.sim.matchErr, err)
 }
 
 func (c *Cluster) checkNode(node int) {

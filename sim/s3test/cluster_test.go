@@ -166,6 +166,13 @@ func TestK2V(t *testing.T) {
 		c.ThrottleNextRequest(nil)
 		_, err = items.Read(t.Context(), "p", "s")
 		wantText(t, err, "SlowDown")
+
+		// A search uses POST, but is not a write.
+		c.LoseNextResponse(nil)
+		_, err = items.ReadBatch(t.Context(), []k2v.Search{{PK: "p"}})
+		must(t, err)
+		_, err = items.Insert(t.Context(), "p", "other", "", k2v.Value("x"))
+		wantText(t, err, "connection reset")
 	})
 }
 

@@ -37,7 +37,6 @@ type driver struct {
 	// These let a watchdog observe the driver from outside its bubble.
 	rounds    atomic.Int64 // iterations of the driver's loop
 	isWorking atomic.Bool  // the driver is running the simulation
-	callers   atomic.Int64 // goroutines that wait for a call
 
 	mu    sync.Mutex // is never held while blocking, which would stop a bubble's clock
 	queue []*call
@@ -96,8 +95,6 @@ func (d *driver) do(ctx context.Context, sortKey string, f func()) error {
 	if c.at < 0 { // a bubble's clock starts in the year 2000
 		panic("s3test: the cluster was started outside this synctest bubble; start it inside")
 	}
-	d.callers.Add(1)
-	defer d.callers.Add(-1)
 
 	d.mu.Lock()
 	d.queue = append(d.queue, c)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -29,21 +30,27 @@ func (c *Cluster) Restart(node int) {
 }
 
 // Partition cuts the network between the given nodes and all others, until [Cluster.Heal] is called. Clients still
-// reach every node.
+// reach every node. It panics if there are no other nodes.
 func (c *Cluster) Partition(node int, others ...int) {
 	nodes := append([]int{node}, others...)
 	for _, node := range nodes {
 		c.checkNode(node)
 	}
+	slices.Sort(nodes)
+	nodes = slices.Compact(nodes)
+	if len(nodes) == c.sim.options.Nodes {
+		panic(fmt.Sprintf("s3test: Partition was given all nodes, %v, but must leave one on the other side", nodes))
+	}
 	c.script(fmt.Sprint("partition ", nodes), func() { c.sim.partitionNodes(nodes...) })
 }
 
 // SlowDisk adds a delay to each sync of a node's disk, until [Cluster.Heal] is called. It panics unless the delay is
-// positive.
+// positive and at most a minute.
 func (c *Cluster) SlowDisk(node int, delay time.Duration) {
 	c.checkNode(node)
-	if delay <= 0 {
-		panic(fmt.Sprintf("s3test: the delay of SlowDisk is %v, but must be positive", delay))
+	if delay <= 0 || delay > syncDelayMax {
+		panic(fmt.Sprintf("s3test: the delay of SlowDisk is %v, but must be positive and at most %v", delay,
+			syncDelayMax))
 	}
 	c.script(fmt.Sprint("slow disk ", node, delay), func() { c.sim.slowDisk(node, delay) })
 }
@@ -55,8 +62,9 @@ func (c *Cluster) FillDisk(node int) {
 	c.script(fmt.Sprint("fill disk ", node), func() { c.sim.fillDisk(node) })
 }
 
-// Heal ends all crashes, partitions and disk faults, and waits until the nodes have recovered. Later requests can cause
-// new random faults; [Cluster.SetFaults] prevents that.
+// Heal ends all crashes, partitions and disk faults, and waits until the nodes have recovered and any slow sync has
+// finished. After a crash or a partition, that takes at least three seconds. Later requests can cause new random
+// faults; [Cluster.SetFaults] prevents that.
 func (c *Cluster) Heal() {
 	c.script("heal", func() {
 		c.sim.endNodeFaults()
@@ -70,14 +78,20 @@ func (c *Cluster) SetFaults(f Faults) {
 	if err := f.validate(); err != nil {
 		panic(err)
 	}
-	c.control(fmt.Sprint("set faults ", f), func() { c.sim.probabilities = f })
+	c.control(fmt.Sprint("set faults ", f), func() {
+		c.sim.probabilities = f
+		if !c.sim.hasNodeFault() {
+			c.sim.endRandomFault() // one may have been drawn that has not begun yet
+		}
+	})
 }
 
 // LoseNextResponse resets the connection of the next successful PUT, POST or DELETE request for which match returns
-// true. The write takes effect, but the client does not learn that.
+// true. The write takes effect, but the client does not learn that. The reads of K2V that use POST do not count.
 //
 // A nil match accepts any request. Otherwise, match gets a copy of the request without its body, in another goroutine,
-// and must neither block nor use the cluster. Each call causes one fault. [Cluster.Close] fails if it has not occurred.
+// and must neither block nor use the cluster. Each call causes one fault. [Cluster.Close] fails if it has not occurred,
+// or if match has panicked.
 func (c *Cluster) LoseNextResponse(match func(*http.Request) bool) { c.arm(lostResponse, match) }
 
 // BreakNextDownload ends the body of the next successful GET request halfway, with [io.ErrUnexpectedEOF]. Listings
@@ -121,12 +135,33 @@ func (c *Cluster) arm(kind requestFault, match func(*http.Request) bool) {
 // takeFault reports whether r suffers a fault of the given kind, either by script or with the given probability.
 func (s *simulation) takeFault(kind requestFault, probability float64, r *request) bool {
 	for i, fault := range s.armed {
-		if fault.kind == kind && (fault.match == nil || fault.match(r.Request)) {
+		if fault.kind == kind && (fault.match == nil || s.callMatch(fault, r)) {
 			s.armed = slices.Delete(s.armed, i, i+1)
 			return true
 		}
 	}
 	return s.random.Float64() < probability
+}
+
+// callMatch runs the application's match function in a goroutine of its own. A panic or t.Fatal then cannot unwind the
+// simulation, and the watchdog attributes the goroutine to the application if it blocks.
+func (s *simulation) callMatch(fault armedFault, r *request) (matches bool) {
+	s.isMatching.Store(true)
+	defer s.isMatching.Store(false)
+
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() {
+			if v := recover(); v != nil && s.matchErr == nil {
+				s.matchErr = fmt.Errorf("s3test: the function passed to %s has panicked: %v\n%s", fault.kind, v,
+					debug.Stack())
+			}
+		}()
+		matches = fault.match(r.Clone(context.Background()))
+	}()
+	<-done
+	return matches
 }
 
 // nodeFaults holds the present faults of a node. The zero value is a healthy node.
@@ -154,6 +189,7 @@ func (s *simulation) bootNode(node int) {
 	s.record("node %d restarts", node)
 	s.nodes[node].isCrashed = false
 	s.BootIfDown(s.Machines[node])
+	s.postponeRecovery(reconnectTime)
 }
 
 func (s *simulation) partitionNodes(nodes ...int) {
@@ -171,8 +207,14 @@ func (s *simulation) partitionNodes(nodes ...int) {
 func (s *simulation) slowDisk(node int, delay time.Duration) {
 	s.record("FAULT: the disk of node %d takes %v for each sync", node, delay)
 	s.nodes[node].isSlow = true
-	s.Machines[node].SyncDelay = delay
-	s.Machines[node].Disk.Timing.Sync = func(*rand.Rand) time.Duration { return delay }
+	s.setSyncDelay(s.Machines[node], delay)
+}
+
+// setSyncDelay affects only future syncs, so it notes how long those that have already begun can take.
+func (s *simulation) setSyncDelay(m *world.Machine, delay time.Duration) {
+	s.postponeRecovery(m.SyncDelay)
+	m.SyncDelay = delay
+	m.Disk.Timing.Sync = func(*rand.Rand) time.Duration { return delay }
 }
 
 func (s *simulation) fillDisk(node int) {
@@ -188,11 +230,11 @@ func (s *simulation) endNodeFaults() {
 		s.nodes[node] = nodeFaults{}
 		if faults.isCutOff {
 			s.record("the partition of node %d ends", node)
+			s.postponeRecovery(reconnectTime)
 		}
 		if faults.isSlow || faults.isFull {
 			s.record("the disk of node %d is healthy again", node)
-			m.SyncDelay = 0
-			m.Disk.Timing.Sync = nil
+			s.setSyncDelay(m, 0)
 			m.Disk.Capacity = 0
 		}
 		if faults.isCrashed {
@@ -201,15 +243,28 @@ func (s *simulation) endNodeFaults() {
 	}
 }
 
-// awaitRecovery waits until all nodes are ready, or until another fault begins.
+// awaitRecovery waits until the nodes have recovered, or until another fault begins.
 func (s *simulation) awaitRecovery() {
 	deadline := s.Sched.Now() + time.Hour
-	for !s.allNodesReady() && !s.hasNodeFault() {
+	for !s.hasRecovered() && !s.hasNodeFault() {
 		if s.Sched.Now() > deadline {
 			s.Sched.Fail(errors.New("the nodes have not recovered an hour after the last fault"))
 		}
 		s.sleep(50 * time.Millisecond)
 	}
+}
+
+// reconnectTime is how long a connection may still look open after a restart or a partition, although it is dead or
+// stalled. A node finds out only when it sends a ping or retransmits.
+const reconnectTime = 3 * time.Second
+
+func (s *simulation) postponeRecovery(d time.Duration) {
+	s.earliestRecoveryAt = max(s.earliestRecoveryAt, s.Sched.Now()+d)
+}
+
+// hasRecovered reports whether the faults that have ended no longer affect the nodes.
+func (s *simulation) hasRecovered() bool {
+	return s.Sched.Now() >= s.earliestRecoveryAt && s.allNodesReady()
 }
 
 // allNodesReady reports whether all nodes accept requests, and are connected to each other.
@@ -226,7 +281,7 @@ func (s *simulation) allNodesReady() bool {
 // drawNodeFault may schedule a fault, for a request that is on its way to the given node. Tying faults to requests
 // makes them hit the application whatever its pace, and leaves idle periods free to be skipped.
 func (s *simulation) drawNodeFault(node int) {
-	if s.randomFault != nil || s.hasNodeFault() {
+	if s.randomFault != nil || s.hasNodeFault() || !s.hasRecovered() {
 		return
 	}
 
@@ -248,8 +303,14 @@ func (s *simulation) drawNodeFault(node int) {
 		return
 	}
 
-	// A write takes one or two round trips. Half of the faults are short enough for an SDK's retries to outlast them.
-	delay := s.drawDuration(0, 4*s.options.Delay)
+	// A write takes the client's round trip, and one or two between the nodes if there are several.
+	requestTime := 2 * clientDelayMin
+	if len(s.nodes) > 1 {
+		requestTime = max(requestTime, 4*s.options.Delay)
+	}
+	delay := s.drawDuration(0, requestTime)
+
+	// Half of the faults are short enough for an SDK's retries to outlast them.
 	length := s.drawDuration(100*time.Millisecond, time.Second)
 	if s.random.IntN(2) == 0 {
 		length *= 10

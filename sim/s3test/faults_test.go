@@ -63,12 +63,22 @@ func TestDiskFaults(t *testing.T) {
 			c.SlowDisk(2, time.Second)
 			slow := put("c", "status 200")
 			c.Heal()
-			time.Sleep(5 * time.Second) // for the syncs that have already begun
 			if healthy := put("d", "status 200"); slow < time.Second || healthy >= time.Second {
 				t.Errorf("a write took %v with slow disks, and %v afterwards", slow, healthy)
 			}
 		})
 	}
+}
+
+func TestHealWaitsForSlowSyncs(t *testing.T) {
+	Run(t, Options{Nodes: 1}, 1, func(t *testing.T, c *Cluster) {
+		client := connect(c, 0)
+		c.SlowDisk(0, syncDelayMax)
+		wantText(t, client.send("PUT", "a", "x"), "status 503")
+		c.SlowDisk(0, time.Millisecond)
+		c.Heal()
+		wantText(t, client.send("PUT", "b", "x"), "status 200")
+	})
 }
 
 func TestRequestFaults(t *testing.T) {
@@ -108,6 +118,40 @@ func TestRandomFaultsLeaveScriptedOnesAlone(t *testing.T) {
 		for range 2 {
 			time.Sleep(time.Minute)
 			wantText(t, client.send("GET", "k", ""), "connection refused")
+		}
+	})
+}
+
+func TestRandomFaultOfSingleNodeBeginsDuringRequest(t *testing.T) {
+	Run(t, Options{Nodes: 1, Faults: Faults{Crash: 1}}, 5, func(t *testing.T, c *Cluster) {
+		connect(c, 0).send("PUT", "k", "x")
+		wantText(t, c.History(), "node 0 crashes")
+	})
+}
+
+func TestRandomCrashesLeaveQuorum(t *testing.T) {
+	Run(t, Options{Faults: Faults{Crash: 1}}, 1, func(t *testing.T, c *Cluster) {
+		client := connect(c, AnyNode)
+		for i := range 200 {
+			if result := client.send("PUT", fmt.Sprint(i), "x"); strings.HasPrefix(result, "status 503") {
+				t.Fatal(result)
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
+		if crashes := strings.Count(c.History(), "crashes"); crashes < 5 {
+			t.Errorf("there were only %d crashes", crashes)
+		}
+	})
+}
+
+func TestNoFaultBeginsAfterSetFaults(t *testing.T) {
+	Run(t, Options{Faults: Faults{Crash: 1}}, 1, func(t *testing.T, c *Cluster) {
+		time.AfterFunc(time.Microsecond, func() { c.SetFaults(Faults{}) })
+		for range 3 {
+			connect(c, 0).send("PUT", "k", "x")
+		}
+		if strings.Contains(c.History(), "FAULT") {
+			t.Error("the fault that the first request had drawn was not canceled")
 		}
 	})
 }

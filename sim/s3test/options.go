@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	nodesMax = 9
-	delayMax = 200 * time.Millisecond
-	day      = 24 * time.Hour
+	nodesMax     = 9
+	delayMax     = 200 * time.Millisecond
+	syncDelayMax = time.Minute // Heal has to wait this long
+	day          = 24 * time.Hour
 )
 
 // Options configure a cluster. The zero value selects three nodes without faults.
@@ -41,10 +42,10 @@ type Options struct {
 // Faults holds the probability, from 0 to 1, with which each request causes each kind of fault.
 //
 // The first four affect a node. They begin during the request or just after it, and end by themselves after 0.1 to 10
-// seconds. None of them begins while any node has a fault, whether random or scripted.
+// seconds. None of them begins while any node has a fault, whether random or scripted, or is recovering from one.
 type Faults struct {
 	Crash     float64 // see [Cluster.Crash]
-	Partition float64 // of one node; see [Cluster.Partition]
+	Partition float64 // of one node, unless it is the only one; see [Cluster.Partition]
 	SlowDisk  float64 // by 50 to 500 ms; see [Cluster.SlowDisk]
 	FullDisk  float64 // see [Cluster.FillDisk]
 

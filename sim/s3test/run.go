@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
+	"time"
 )
 
 // Run calls f with the given number of consecutive seeds, from o.Seed on. Each seed has a subtest named "seed=N", a
@@ -15,8 +16,11 @@ import (
 // command that repeats it. It must not be called in a bubble.
 //
 // As in any bubble, f must wait for the goroutines that it starts, and cannot call t.Run or t.Parallel. A seed fails
-// with an explanation if its goroutines deadlock, or if one of them blocks the bubble's clock for ten real seconds.
-// Go cannot stop those goroutines, so they remain until the process exits.
+// with an explanation if its goroutines deadlock, if one of them stops the bubble's clock by waiting for ten real
+// seconds or by computing for two minutes, or if the -timeout of go test is about to expire. Go cannot stop those
+// goroutines. If they continue and report an error after the seed has ended, package testing panics.
+//
+// A panic in a goroutine that f has started ends the process without a history. go test -v shows the seed.
 //
 // Run also seeds [crypto/rand], from which the AWS SDK draws the delays of its retries. That is impossible in a
 // parallel test, which therefore may not replay.
@@ -54,7 +58,7 @@ func runSeed(t *testing.T, o Options, f func(*testing.T, *Cluster)) {
 			f(t, c)
 		})
 	}()
-	if explanation := watchdog.await(ended); explanation != "" {
+	if explanation := watchdog.await(ended, beforeTimeout(t)); explanation != "" {
 		fmt.Fprintln(t.Output(), explanation)
 		t.Fail()
 	}
@@ -66,6 +70,17 @@ func runSeed(t *testing.T, o Options, f func(*testing.T, *Cluster)) {
 			fmt.Fprintln(t.Output(), "s3test: crypto/rand is not seeded in a parallel test, so the run may differ")
 		}
 	}
+}
+
+// beforeTimeout returns a channel that fires while there is still time to print a history before go test ends the
+// process, or nil if there is no timeout. Only tests replace it.
+var beforeTimeout = func(t *testing.T) <-chan time.Time {
+	deadline, ok := t.Deadline()
+	if !ok {
+		return nil
+	}
+	remaining := time.Until(deadline)
+	return time.After(remaining - min(remaining/10, 5*time.Second))
 }
 
 // failOnPanic must be deferred. A panic in a bubble would end the process without printing the test's name or its log.

@@ -3,6 +3,7 @@ package s3test
 import (
 	"crypto/rand"
 	"errors"
+	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
@@ -17,6 +18,17 @@ import (
 // withCluster returns a test that runs f with three seeds.
 func withCluster(f func(*testing.T, *Cluster)) func(*testing.T) {
 	return func(t *testing.T) { Run(t, Options{Nodes: 1}, 3, f) }
+}
+
+// withMatch returns a test in which the match function of a scripted fault calls f.
+func withMatch(f func(*testing.T, *Cluster)) func(*testing.T) {
+	return withCluster(func(t *testing.T, c *Cluster) {
+		c.ThrottleNextRequest(func(*http.Request) bool {
+			f(t, c)
+			return true
+		})
+		connect(c, 0).send("GET", "k", "")
+	})
 }
 
 // failures lists tests that must fail, with parts of their output.
@@ -54,6 +66,34 @@ var failures = []struct {
 		}
 	}), []string{"cannot advance", "run_test.go"}},
 
+	{"spin", withCluster(func(*testing.T, *Cluster) {
+		for began := time.Now(); time.Since(began) < time.Second; {
+		}
+	}), []string{"cannot advance", "run_test.go", "to repeat"}},
+
+	{"timeout", func(t *testing.T) {
+		timeout := make(chan time.Time, 1)
+		beforeTimeout = func(*testing.T) <-chan time.Time { return timeout }
+		Run(t, Options{Nodes: 1}, 3, func(_ *testing.T, c *Cluster) {
+			connect(c, 0).send("GET", "k", "")
+			timeout <- time.Time{}
+			for range time.Tick(time.Millisecond) {
+			}
+		})
+	}, []string{"about to expire", "run_test.go", "404 NoSuchKey", "to repeat"}},
+
+	{"match-blocks", withMatch(func(*testing.T, *Cluster) {
+		var mu sync.Mutex
+		mu.Lock()
+		mu.Lock()
+	}), []string{"cannot advance", "sync.(*Mutex).Lock", "no response yet"}},
+	{"match-uses-cluster", withMatch(func(_ *testing.T, c *Cluster) { c.Crash(0) }),
+		[]string{"must not use the cluster", "(*Cluster).Crash"}},
+	{"match-panics", withMatch(func(*testing.T, *Cluster) { panic("wrong") }),
+		[]string{"passed to ThrottleNextRequest has panicked: wrong", "run_test.go"}},
+	{"match-fails", withMatch(func(t *testing.T, _ *Cluster) { t.Fatal("wrong") }),
+		[]string{"wrong", "404 NoSuchKey"}},
+
 	{"deadlock", withCluster(func(t *testing.T, c *Cluster) {
 		connect(c, 0).send("GET", "k", "")
 		select {}
@@ -63,6 +103,10 @@ var failures = []struct {
 		[]string{"must stop the goroutines", "time.Sleep"}},
 	{"node", withCluster(func(_ *testing.T, c *Cluster) { c.Crash(1) }),
 		[]string{"there is no node 1", "to repeat"}},
+	{"partition", withCluster(func(_ *testing.T, c *Cluster) { c.Partition(0, 0) }),
+		[]string{"Partition was given all nodes"}},
+	{"delay", withCluster(func(_ *testing.T, c *Cluster) { c.SlowDisk(0, time.Hour) }),
+		[]string{"at most 1m0s"}},
 	{"url", withCluster(func(_ *testing.T, c *Cluster) { c.URL(0) }),
 		[]string{"URL cannot be used in a synctest bubble"}},
 	{"nested", withCluster(func(t *testing.T, _ *Cluster) { Run(t, Options{}, 1, nil) }),

@@ -16,6 +16,9 @@ import (
 	"granary/sim/wire"
 )
 
+// clientDelayMin is the least one-way latency between a client and a node.
+const clientDelayMin = 100 * time.Microsecond
+
 // These imitate the errors of real connections, because SDKs decide by their type and text whether to retry.
 var (
 	errRefused = &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
@@ -58,12 +61,11 @@ func (s *simulation) serve(from *client, r *request) (*response, error) {
 	outcome := resp.describe()
 
 	succeeded := resp.status < http.StatusMultipleChoices
-	isWrite := r.Method == http.MethodPut || r.Method == http.MethodPost || r.Method == http.MethodDelete
 	isDownload := r.Method == http.MethodGet && len(resp.body) > 0
 	switch {
 	case isThrottled:
 		fault = ", FAULT: throttled"
-	case succeeded && isWrite && s.takeFault(lostResponse, s.probabilities.LostResponse, r):
+	case succeeded && r.isWrite() && s.takeFault(lostResponse, s.probabilities.LostResponse, r):
 		fault = ", FAULT: response lost"
 		resp, err = nil, errReset
 	case succeeded && isDownload && s.takeFault(brokenDownload, s.probabilities.BrokenDownload, r):
@@ -88,7 +90,7 @@ func (s *simulation) pickNode() int {
 
 // exchange sends a request to a node, and reads the whole response.
 func (s *simulation) exchange(node int, r *request, isThrottled bool) (*response, error) {
-	link := wire.Link{Delay: s.drawDuration(100*time.Microsecond, 200*time.Microsecond), Window: 1 << 20}
+	link := wire.Link{Delay: s.drawDuration(clientDelayMin, 2*clientDelayMin), Window: 1 << 20}
 	env, handler, isUp := s.ServeS3(node)
 	switch {
 	case !isUp:
@@ -162,6 +164,15 @@ func (s *simulation) newWireRequest(r *request) wire.Request {
 	return sent
 }
 
+func (r *request) isWrite() bool {
+	if r.Method == http.MethodPost {
+		query := r.URL.Query()
+		isK2VRead := isK2V(r.Request) && (query.Has("search") || query.Has("poll_range"))
+		return !isK2VRead
+	}
+	return r.Method == http.MethodPut || r.Method == http.MethodDelete
+}
+
 func isK2V(r *http.Request) bool {
 	const scope = "/k2v/aws4_request"
 	return strings.Contains(r.Header.Get("Authorization"), scope) ||
@@ -181,7 +192,8 @@ func sendSlowDown(w http.ResponseWriter, r *http.Request) {
 // describe returns the parts of a request that appear in the history.
 func (r *request) describe() string {
 	text := r.Method + " "
-	if bucket, ok := strings.CutSuffix(r.Host, "."+Host); ok {
+	host, _, _ := strings.Cut(r.Host, ":")
+	if bucket, ok := strings.CutSuffix(host, "."+Host); ok {
 		text += "/" + bucket
 	}
 	text += r.URL.RequestURI()

@@ -15,7 +15,7 @@ var sampleInterval = time.Second
 const (
 	// blockedSamplesMax is the number of samples after which a bubble is stuck, if none of its goroutines can run.
 	blockedSamplesMax = 10
-	// busySamplesMax applies instead if one of them keeps running while a request waits. It may just be slow.
+	// busySamplesMax applies instead if one of them keeps running while the cluster does nothing. It may just be slow.
 	busySamplesMax = 120
 )
 
@@ -23,10 +23,15 @@ const stuckClockAdvice = `s3test: the clock of the synctest bubble cannot advanc
 It stands still while any goroutine runs, or waits for a sync.Mutex, a real socket, another process, or a channel from
 outside the bubble. A common cause is a mutex that is held during a request, while another goroutine waits for it.
 Replace that mutex with a channel, or test in real time by calling s3test.New outside a bubble.
+A loop that waits for something must sleep, and the match function of a scripted fault must not block.
 These goroutines stop the clock:`
 
 const deadlockAdvice = `No request or timer can wake these goroutines. The test must stop the goroutines that it has
-started, and wait for them, before it returns.`
+started, and wait for them, before it returns. The match function of a scripted fault must not use the cluster.`
+
+const timeoutAdvice = `s3test: the -timeout of go test is about to expire, and this seed has not finished.
+Look for endless retries, or for a goroutine that waits forever while a ticker keeps the clock moving. If the tests
+just need more time, raise -timeout. These are the goroutines of the seed:`
 
 // watchdog observes a bubble from outside, and explains why it cannot finish. The runtime reveals the state of a bubble
 // only in stack traces.
@@ -42,9 +47,9 @@ func (w *watchdog) attach(c *Cluster) {
 	w.cluster.Store(c)
 }
 
-// await waits until the bubble is stuck, or until ended receives nil or the panic of synctest.Test. It returns an
-// explanation, or "" if the bubble has ended normally.
-func (w *watchdog) await(ended <-chan any) string {
+// await waits until the bubble is stuck, timeout fires, or ended receives nil or the panic of synctest.Test. It returns
+// an explanation, or "" if the bubble has ended normally.
+func (w *watchdog) await(ended <-chan any, timeout <-chan time.Time) string {
 	ticker := time.NewTicker(sampleInterval)
 	defer ticker.Stop()
 	var previous bubbleSample
@@ -56,6 +61,9 @@ func (w *watchdog) await(ended <-chan any) string {
 				return ""
 			}
 			return fmt.Sprintf("s3test: %v.\n%s%s", deadlock, deadlockAdvice, w.takeSample().idleStacks)
+		case <-timeout:
+			sample := w.takeSample()
+			return timeoutAdvice + sample.activeStacks + sample.idleStacks
 		case <-ticker.C:
 		}
 
@@ -72,7 +80,7 @@ func (w *watchdog) await(ended <-chan any) string {
 			blockedSamples = 0
 		}
 		busySamples++
-		if !stopsClock || !sample.hasCallers {
+		if !stopsClock {
 			busySamples = 0
 		}
 		if blockedSamples >= blockedSamplesMax || busySamples >= busySamplesMax {
@@ -90,12 +98,12 @@ func (w *watchdog) hasClusterAdvanced() bool {
 	}
 	previous := w.rounds
 	w.rounds = c.driver.rounds.Load()
-	return w.rounds != previous || c.driver.isWorking.Load()
+	isSimulating := c.driver.isWorking.Load() && !c.sim.isMatching.Load()
+	return w.rounds != previous || isSimulating
 }
 
 // bubbleSample is the state of a bubble at one moment.
 type bubbleSample struct {
-	hasCallers   bool   // a goroutine waits for the cluster
 	isRunning    bool   // a goroutine is not blocked at all
 	activeStacks string // of the application's goroutines that stop the clock
 	idleStacks   string // of those that are durably blocked, as package synctest calls it
@@ -113,7 +121,6 @@ func (w *watchdog) takeSample() (sample bubbleSample) {
 	if c == nil {
 		return sample
 	}
-	sample.hasCallers = c.driver.callers.Load() > 0
 	for stack := range strings.SplitSeq(allStacks(), "\n\n") {
 		header := goroutineHeader.FindStringSubmatch(stack)
 		if header == nil || header[2] != w.bubble {
