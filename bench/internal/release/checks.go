@@ -64,6 +64,14 @@ func allChecks(version string) []check {
 		all = append(all, makeCheck("check-kernel", "check-kernel", rootRequirement, "apt-get", "qemu-system-x86_64"))
 		all = append(all, makeCheck("recipes/debian", "check-recipes CLIENTS=debian", rootRequirement, "apt-get"))
 		all = append(all, makeCheck("recipes/newest", "check-recipes CLIENTS=newest", "micromamba", "python3"))
+		all = append(all,
+			makeCheck("s3test/minio-go", "check-s3test ONLY=minio-go"),
+			makeCheck("s3test/aws", "check-s3test ONLY=aws"),
+			makeCheck("s3test/benchmark", "check-s3test ONLY=benchmark", "minio", "unshare", "ip"),
+			makeCheck("s3test/restic", "check-s3test ONLY=restic", "restic"),
+			makeCheck("s3test/delta", "check-s3test ONLY=delta", "python3"),
+			makeCheck("s3test/race", "check-s3test ONLY=race", "gcc"),
+		)
 	}
 
 	// Each release gets new seeds, but a repetition gets the same ones, so that a failure cannot vanish by luck.
