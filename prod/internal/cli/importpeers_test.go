@@ -308,7 +308,7 @@ func testImportSettings(c importCase, f *fakeSource) {
 			"<MaxAgeSeconds>0</MaxAgeSeconds></CORSRule></CORSConfiguration>",
 		"policy": `{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",
 			"Resource":"arn:aws:s3:::old/*"}]}`}
-	c.expectImport(1, "imported settings: cors\n.*--apply-rules.*--skip lifecycle,notification,policy,website")
+	c.expectImport(1, "imported settings: cors\n.*--skip notification,website\n.*--apply-rules.*lifecycle, policy")
 	put := func(text string) {
 		if _, err := c.to.Put(c.Context(), "k", nil, strings.NewReader(text), int64(len(text))); err != nil {
 			c.Fatal(err)

@@ -97,10 +97,12 @@ type Difference struct {
 type Omission struct {
 	Property string `json:"property"` // one of Properties
 	Reason   string `json:"reason"`
+	// Pending is set for a setting that only waits for matching objects, or for a confirmation.
+	Pending bool `json:"pending,omitempty"`
 }
 
 func (r *Report) addOmission(property, format string, args ...any) {
-	r.NotImported = append(r.NotImported, Omission{property, fmt.Sprintf(format, args...)})
+	r.NotImported = append(r.NotImported, Omission{Property: property, Reason: fmt.Sprintf(format, args...)})
 }
 
 func (r *Report) addDifference(d Difference) {

@@ -174,7 +174,11 @@ func (r *Report) recordSetting(name string, err error) error {
 	case err == nil:
 		r.Settings = append(r.Settings, name)
 	case IsPermanentError(err):
-		r.addOmission(name, "%v", err)
+		r.NotImported = append(r.NotImported, Omission{
+			Property: name,
+			Reason:   err.Error(),
+			Pending:  errors.As(err, new(pendingError)),
+		})
 	default:
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -215,7 +219,7 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 		return err
 	}
 	if risk != "" && !i.ApplyRules {
-		return refuse(risk + ": review it, and confirm with --apply-rules")
+		return postpone(risk + ": review it, and confirm with --apply-rules")
 	}
 	if s.name == settingTags {
 		return replaceBucketTags(ctx, m.To, want.raw)
@@ -226,6 +230,11 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 
 func refuse(reason string) error { return permanentError{errors.New(reason)} }
 
+// pendingError is the reason why a setting has to wait for a later import.
+type pendingError struct{ error }
+
+func postpone(reason string) error { return permanentError{pendingError{errors.New(reason)}} }
+
 // checkSettingMayChange returns a permanent error with the reason why a setting of the given stage must not be
 // applied now. exists is set if the destination has another value for it.
 func (i *Importer) checkSettingMayChange(m *BucketTask, stage settingStage, exists bool) error {
@@ -233,9 +242,9 @@ func (i *Importer) checkSettingMayChange(m *BucketTask, stage settingStage, exis
 	case exists && !i.Replace:
 		return refuse("the destination has a different one, which --replace overwrites")
 	case stage != beforeCopy && !i.objectsMatch(&m.report):
-		return refuse("it is applied only when all objects match")
+		return postpone("it is applied only when all objects match")
 	case stage == afterConfirmation && !i.ApplyRules:
-		return refuse("it deletes or publishes objects: review it in the source, and confirm with --apply-rules")
+		return postpone("it deletes or publishes objects: review it in the source, and confirm with --apply-rules")
 	}
 	return nil
 }

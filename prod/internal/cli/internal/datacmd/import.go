@@ -116,14 +116,18 @@ func (imp Import) Run(a *app.App) error {
 // checkReceipts returns an error that summarizes the incomplete buckets, or nil if there are none.
 func (imp Import) checkReceipts(receipts []importer.Report) error {
 	var different int64
-	var omitted, problems []string
+	var omitted, pending, problems []string
 	for _, r := range receipts {
 		different += r.Different
 		if imp.ReadThrough { // client writes during the import are expected
 			different -= r.Newer
 		}
 		for _, o := range r.NotImported {
-			omitted = append(omitted, o.Property)
+			if o.Pending {
+				pending = append(pending, o.Property)
+			} else {
+				omitted = append(omitted, o.Property)
+			}
 		}
 	}
 
@@ -134,6 +138,13 @@ func (imp Import) checkReceipts(receipts []importer.Report) error {
 	if len(omitted) > 0 {
 		problems = append(problems, "the import is incomplete: resolve what the receipt lists as not imported, or "+
 			"accept it with --skip "+strings.Join(slices.Compact(omitted), ","))
+	}
+
+	// Skipping these would give exit code 0 too, but leave a public bucket private, for example.
+	slices.Sort(pending)
+	if len(pending) > 0 {
+		problems = append(problems, "these settings wait for an import with --apply-rules in which all objects "+
+			"match: "+strings.Join(slices.Compact(pending), ", "))
 	}
 	if len(problems) == 0 {
 		return nil
