@@ -108,7 +108,10 @@ func summarizeHealth(s Status, facts healthFacts) Health {
 	addNodes("is marked lost", "are marked lost", func(n Node) bool { return n.Partitions > 0 && n.Lost })
 	addNodes("has a failed disk", "have failed disks",
 		func(n Node) bool { return n.Connected && facts.hasFailedDisk(n) })
-	addNodes("is full", "are full", func(n Node) bool { return n.Connected && facts.isOnlyFull(n) })
+	addNodes("is full", "are full", func(n Node) bool {
+		mayReceiveData := n.Partitions > 0 || (s.Cluster != nil && s.Cluster.Migration != nil)
+		return mayReceiveData && n.Connected && facts.isOnlyFull(n)
+	})
 	if i := s.Integrity; i != nil {
 		add(i.Degraded > 0, "%d of %d partitions lack a replica", i.Degraded, i.Partitions)
 	}

@@ -31,6 +31,7 @@ func TestSummarizeHealth(t *testing.T) {
 			want: "degraded: node a is marked lost"},
 		{change: func(*Status) {}, disks: failed, want: "degraded: node b has a failed disk"},
 		{change: func(*Status) {}, disks: full, want: "degraded: node b is full"},
+		{change: func(s *Status) { s.Nodes[1].Partitions = 0 }, disks: full, want: "healthy: "},
 		{change: func(s *Status) { s.FaultTolerance = writesFail }, disks: full,
 			want: "full: writes are failing, but reads still work; node b is full"},
 		{change: func(s *Status) { s.FaultTolerance = writesFail }, disks: full | failed,
