@@ -244,8 +244,15 @@ func (sr *spaceRun) runStep(step SpaceStep) error {
 		return nil
 	case m.Down():
 		return nil
+	case slices.Contains([]string{"join", "move", "move-and-hang"}, step.Kind) && sr.lacksVoters():
+		return nil // no new node would be admitted
 	}
 	return sr.runStepOn(m, step)
+}
+
+// lacksVoters reports whether a plan's absent node leaves too few for a majority, which happens if there are only two.
+func (sr *spaceRun) lacksVoters() bool {
+	return len(sr.w.Machines) == 2 && slices.ContainsFunc(sr.w.Machines, (*world.Machine).Down)
 }
 
 // runStepOn runs a step that concerns a running machine.
