@@ -84,8 +84,8 @@ func (w *World) Replace(ctx context.Context, lost, spare *Machine, how LossProce
 }
 
 // ReplaceInPlace replaces a destroyed machine that has an open port by a new one at its address. It follows the guide
-// for the loss of the only such machine, and declares no node lost. It must be called from a task outside the cluster,
-// and returns when the old node has been removed or ctx is done.
+// for the loss of the only such machine, which declares it lost only with two replicas. It must be called from a
+// task outside the cluster, and returns when the old node has been removed or ctx is done.
 func (w *World) ReplaceInPlace(ctx context.Context, m *Machine) error {
 	oldID := m.ID
 	if err := w.JoinNewMachine(ctx, m); err != nil {
@@ -108,6 +108,14 @@ func (w *World) ReplaceInPlace(ctx context.Context, m *Machine) error {
 	})
 	if err != nil {
 		return fmt.Errorf("apply the layout: %w", err)
+	}
+
+	// One of two replicas is a read quorum, so the old layout stays live for as long as the dead node might return.
+	if w.opts.Replicas == 2 {
+		markLost := func(ctx context.Context, c *membership.Cluster) error { return c.MarkNodeLost(ctx, oldID) }
+		if err := w.retryCommand(ctx, markLost); err != nil {
+			return fmt.Errorf("accept the loss: %w", err)
+		}
 	}
 	for !w.LayoutSettled() {
 		if err := w.Env.Sleep(ctx, time.Second); err != nil {
