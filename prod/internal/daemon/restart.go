@@ -20,6 +20,8 @@ const (
 	// probed within probeMemory. With its default settings, HAProxy needs six seconds to react.
 	balancerNotice = 10 * time.Second
 	probeMemory    = time.Minute
+	// clientNotice applies otherwise. It lets busy clients learn from a response that their connection is closing.
+	clientNotice = time.Second
 	// slowRequestAge is inbound.DrainOptions.SlowAfter.
 	slowRequestAge = time.Second
 	// restartGrace limits two waits during which new connections are queued: for the last requests, and then for
@@ -80,9 +82,11 @@ func (d *Daemon) stopForRestart(ctx context.Context) error {
 	return d.stopWith(func() error {
 		began := time.Now()
 		err := d.mail.stop(ctx)
+		notice := clientNotice
 		if probed := d.lastProbe.Load(); probed != nil && began.Sub(*probed) < probeMemory {
-			time.Sleep(balancerNotice - time.Since(began))
+			notice = balancerNotice
 		}
+		time.Sleep(notice - time.Since(began))
 
 		resume, unfinished := inbound.Drain(ctx, d.listeners.allHTTP, inbound.DrainOptions{
 			Began:     began,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 
 	"granary/prod/internal/daemon/internal/gctune"
@@ -69,16 +70,9 @@ func (d *Daemon) Run(ctx context.Context) error {
 	cause := d.waitForStop(ctx, signals, hangups)
 	stopped := make(chan struct{})
 	defer close(stopped)
-	go func() {
-		select {
-		case s := <-signals:
-			number, _ := s.(syscall.Signal)
-			fmt.Fprintln(d.opts.Log, "second signal received, stopping immediately; all acknowledged data is on "+
-				"disk")
-			d.opts.Exit(128 + int(number))
-		case <-stopped:
-		}
-	}()
+	var isRestarting atomic.Bool
+	isRestarting.Store(errors.Is(cause, ErrRestart))
+	go d.watchSignalsDuringStop(signals, &isRestarting, stopped)
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout)
 	defer cancel()
@@ -90,10 +84,31 @@ func (d *Daemon) Run(ctx context.Context) error {
 	if datadir.IsDiskFailure(err) { // a requested restart must not hide that
 		return fatalError{datadir.ExplainFailure(d.opts.Config, err)}
 	}
-	if cause == nil {
+	isRestartCancelled := errors.Is(cause, ErrRestart) && !isRestarting.Load()
+	if cause == nil || isRestartCancelled {
 		return err
 	}
 	return cause
+}
+
+// watchSignalsDuringStop ends the process if a signal arrives before stopped is closed. During a restart, that
+// signal is the first one, so it only turns the restart into a stop.
+func (d *Daemon) watchSignalsDuringStop(signals <-chan os.Signal, isRestarting *atomic.Bool, stopped <-chan struct{}) {
+	for {
+		select {
+		case s := <-signals:
+			if isRestarting.Swap(false) {
+				d.log.Info("a signal has cancelled the restart, so the node will only stop")
+				continue
+			}
+			number, _ := s.(syscall.Signal)
+			fmt.Fprintln(d.opts.Log, "second signal received, stopping immediately; all acknowledged data is on disk")
+			d.opts.Exit(128 + int(number))
+			return
+		case <-stopped:
+			return
+		}
+	}
 }
 
 // waitForStop blocks until the node should stop. It returns the cause if the node can no longer serve.
