@@ -113,32 +113,68 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 		}
 	}
 
+	spellings := e.countSpellings()
+	userIDs := map[string]identity.KeyID{} // by the name in MinIO
 	for _, name := range sortedNames(e.users) {
+		statements, err := e.readPolicies(e.userPolicies[name].Policy)
+		statementsOf[name] = append(statementsOf[name], statements...)
+
+		// A name in MinIO is also an access key ID, and often has capitals. Here, only the key can keep them.
+		newName := strings.ToLower(name)
+		if newName != name && (spellings[newName] > 1 || e.dependsOnName(name, statementsOf[name])) {
+			newName = name
+		}
+		userIDs[name] = identity.UserID(newName)
+
 		k := identity.Key{
-			ID:       identity.UserID(name),
+			ID:       userIDs[name],
 			Groups:   memberships[name],
 			Disabled: e.users[name].Status != "enabled" || isLockedOut[name],
 		}
-		statements, err := e.readPolicies(e.userPolicies[name].Policy)
-		statementsOf[name] = append(statementsOf[name], statements...)
 		if err == nil {
 			k.Policy, err = convertUserPolicy(statements, permissions{statementsOf[name]})
 		}
-		add(k, cmp.Or(identity.CheckIdentityName(name), err))
+		add(k, cmp.Or(identity.CheckIdentityName(newName), err))
 	}
 
 	for _, name := range sortedNames(e.users) {
-		add(identity.Key{ID: identity.KeyID(name), Secret: e.users[name].SecretKey, Parent: identity.UserID(name)}, nil)
+		add(identity.Key{ID: identity.KeyID(name), Secret: e.users[name].SecretKey, Parent: userIDs[name]}, nil)
 		p.Losses[identity.KeyID(name)] = permissions{statementsOf[name]}.findLosses(keyLosses)
 	}
 	for _, id := range sortedNames(e.accounts) {
 		account := e.accounts[id]
 		k, losses, err := account.convert(id, statementsOf[account.Parent], now)
+		k.Parent = cmp.Or(userIDs[account.Parent], k.Parent)
 		add(k, err)
 		p.Losses[k.ID] = losses
 	}
 	p.Omitted = append(p.Omitted, e.externalIdentities()...)
 	return p, nil
+}
+
+// countSpellings returns the number of users with each name in lower case. It includes the root user and external users
+// if they have service accounts, since those must not pass to another user.
+func (e *export) countSpellings() map[string]int {
+	names := sortedNames(e.users)
+	for _, account := range e.accounts {
+		names = append(names, account.Parent)
+	}
+	counts := map[string]int{}
+	for _, name := range union(names) {
+		counts[strings.ToLower(name)]++
+	}
+	return counts
+}
+
+// dependsOnName reports whether a user's statements, or those of their service accounts, may use the user's name.
+func (e *export) dependsOnName(user string, statements []statement) bool {
+	text := encodePolicy(statements)
+	for _, account := range e.accounts {
+		if account.Parent == user {
+			text += string(account.SessionPolicy)
+		}
+	}
+	return strings.Contains(text, "aws:username") || strings.Contains(text, "aws:userid")
 }
 
 // CheckDependencies returns an error unless the groups and the user that an entry depends on are imported.

@@ -50,7 +50,12 @@ func newExport(t *testing.T, statements string) *zip.Reader {
 		"svcaccts": `{"app":{"parent":"anna","secretKey":"secret","status":"on","sessionPolicy":` +
 			document + `}}`,
 	}
+	return zipExport(t, files)
+}
 
+// zipExport returns an export with the given files, by their base names. The others are empty.
+func zipExport(t *testing.T, files map[string]string) *zip.Reader {
+	t.Helper()
 	var raw bytes.Buffer
 	w := zip.NewWriter(&raw)
 	const names = "policies users user_mappings svcaccts groups group_mappings stsuser_mappings"
@@ -69,4 +74,38 @@ func newExport(t *testing.T, statements string) *zip.Reader {
 		t.Fatal(err)
 	}
 	return archive
+}
+
+// A user with capitals keeps their keys, unless the name in lower case could give anybody other access.
+func TestUserWithCapitals(t *testing.T) {
+	const user = `{"secretKey":"secret","status":"enabled"}`
+	const home = `{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::b/${aws:username}/*"}]}`
+	account := func(parent, policy string) string {
+		return fmt.Sprintf(`{"app":{"parent":%q,"status":"on","sessionPolicy":%s}}`, parent, policy)
+	}
+	plain := strings.Replace(home, "${aws:username}", "all", 1)
+
+	for _, c := range []struct{ name, file, content, wantKeys string }{
+		{"an ordinary service account", "svcaccts", account("EVE", plain), "EVE app"},
+		{"a namesake", "users", `{"EVE":` + user + `,"eve":` + user + `}`, "eve"},
+		{"an external namesake", "svcaccts", account("eve", plain), ""},
+		{"a policy with the name", "user_mappings", `{"EVE":{"policy":"home"}}`, ""},
+		{"a service account with the name", "svcaccts", account("EVE", home), ""},
+	} {
+		files := map[string]string{"users": `{"EVE":` + user + `}`, "policies": `{"home":` + home + `}`}
+		files[c.file] = c.content
+		plan, err := Convert(zipExport(t, files), time.Time{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var keys []string
+		for _, k := range plan.Entries {
+			if k.Parent == "user/eve" {
+				keys = append(keys, string(k.ID))
+			}
+		}
+		if got := strings.Join(keys, " "); got != c.wantKeys {
+			t.Errorf("with %s, user/eve has the keys %q, want %q", c.name, got, c.wantKeys)
+		}
+	}
 }
