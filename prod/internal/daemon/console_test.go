@@ -20,6 +20,7 @@ import (
 	"granary/core/s3/cors"
 	"granary/core/store/bucket"
 	"granary/prod/internal/config"
+	"granary/prod/internal/inbound"
 )
 
 // startConsole starts a --dev store with a console. get reads from its admin API.
@@ -133,7 +134,7 @@ func TestAutomaticAdminAddress(t *testing.T) {
 		defer taken.Close()
 	}
 	d := start(t, options(t.TempDir()))
-	l := &listeners{log: d.listeners.log, meter: d.listeners.meter}
+	l := &listeners{log: d.listeners.log, meter: d.listeners.meter, bySetting: map[string]*inbound.Listener{}}
 	if err := l.listenAdmin(c); err != nil {
 		t.Fatal(err)
 	}
