@@ -207,13 +207,14 @@ check-arm64: ## Run an emulated arm64 build in a mixed cluster, on old data and 
 #   its load instead.
 # - TestGuides and TestStatusAdvice check documentation, and would start hundreds of instrumented processes.
 # - TestPages and TestGolden only parse commands and format their output.
+# - The tests named *KeepTheirMeaning only convert policies.
 # - The others repeat one start or one checkpoint for each possible crash or damage, or for thousands of pages. The
 #   remaining tests run the same goroutines.
 NO_RACE := Questions|K2VStory|Guides|StatusAdvice|Pages|Golden|PowerCuts.*|DamagedDataDir|InterruptedFirstStart
 NO_RACE := $(NO_RACE)|DamageFailsTheStore|MassDeletionFromTree|CheckpointBatchesAreBounded
 NO_RACE := $(NO_RACE)|EveryBlobDamaged|Interrupted(Run|Prune)|ManyNights|NamesNeverCollide|KopiaProgram
 NO_RACE := $(NO_RACE)|YearsOf.*|PruneAfterWrongClock|InterruptedRewriteOfIndex
-NO_RACE := $(NO_RACE)|BackupOfWholeCluster|RoundTripOfGeneratedStates
+NO_RACE := $(NO_RACE)|BackupOfWholeCluster|RoundTripOfGeneratedStates|RandomHistories|.*KeepTheirMeaning
 
 race: ## Run the race detector on the tests of prod and on three nodes under load
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
