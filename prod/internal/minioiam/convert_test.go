@@ -132,3 +132,19 @@ func TestBucketPolicyAppliesOnlyToAnonymousClients(t *testing.T) {
 		}
 	}
 }
+
+func TestBucketPolicyReportsDenyOfVersionDeletions(t *testing.T) {
+	const everyone = `"Principal":{"AWS":["*"]}`
+	for denied, want := range map[string]bool{"DeleteObjectVersion": true, "DeleteObject*": false} {
+		converted, err := ConvertBucketPolicy("data", []byte(`{"Statement":[`+
+			newStatement("Allow", "*", "data/*", everyone)+","+
+			newStatement("Deny", denied, "data/*", everyone)+"]}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := slices.ContainsFunc(converted.Losses, func(l Loss) bool { return l.Kind == "public-versions" })
+		if got != want {
+			t.Errorf("Deny of %s: reported = %t, want %t", denied, got, want)
+		}
+	}
+}

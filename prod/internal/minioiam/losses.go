@@ -116,6 +116,11 @@ var anonymousLosses = append(slices.Clip(commonLosses), lossCheck{
 	description: "anonymous requests for versions need actions of their own, such as s3:GetObjectVersion",
 	applies: func(p permissions) bool {
 		return p.hasStatement(func(s statement) bool {
+			if s.isDeny() {
+				// MinIO ignores this Deny in a bucket policy. The import keeps it, because it protects data.
+				return s.matches("s3:DeleteObjectVersion") && !s.matches("s3:DeleteObject")
+			}
+
 			exact := s
 			exact.isPublic = false
 			isWithheld := func(a policy.Action) bool { return exact.governs(a) && !s.governs(a) }
