@@ -112,8 +112,9 @@ var keyLosses = append(slices.Clip(commonLosses), []lossCheck{
 }...)
 
 var anonymousLosses = append(slices.Clip(commonLosses), lossCheck{
-	kind:        "public-versions",
-	description: "anonymous requests for versions need actions of their own, such as s3:GetObjectVersion",
+	kind: "public-versions",
+	description: "anonymous requests for versions need actions of their own, such as s3:GetObjectVersion, " +
+		"and a Deny of s3:DeleteObjectVersion applies to them",
 	applies: func(p permissions) bool {
 		return p.hasStatement(func(s statement) bool {
 			if s.isDeny() {
