@@ -182,7 +182,7 @@ func TestTooFewFragments(t *testing.T) {
 	}
 }
 
-// lostKeys returns the keys that granary block lost lists, and checks that status agrees.
+// lostKeys returns the keys that granary lost blocks lists, and checks that status agrees.
 func (c *client) lostKeys() (keys []string) {
 	c.t.Helper()
 	for _, b := range answerOf[repairapi.LostBlocks](c, "GET", "/v1/blocks/lost", "").Blocks {

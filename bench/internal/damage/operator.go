@@ -406,7 +406,7 @@ func (t *trial) cleanUpLoss(ctx context.Context, a advice) error {
 			return fmt.Errorf("delete the lost object %s: %w", lost.Key, err)
 		}
 	}
-	for _, name := range []string{"lost discard --yes", "block mark-lost"} {
+	for _, name := range []string{"lost discard --yes", "lost mark"} {
 		if args := findCommand(a.text, name); args != nil {
 			if _, err := t.runCommand(ctx, m, args...); err != nil {
 				return err

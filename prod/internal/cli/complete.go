@@ -17,7 +17,9 @@ type shellCompleteCmd struct {
 
 // Run prints one completion per line: the word, a tab, and its help text.
 func (c shellCompleteCmd) Run(a *app.App) error {
-	for _, v := range listCompletions(new(commandGrammar).newParser(Invocation(a.Invocation)).Model.Node, c.Words) {
+	root := new(commandGrammar).newParser(Invocation(a.Invocation)).Model.Node
+	addSynonyms(root)
+	for _, v := range listCompletions(root, c.Words) {
 		a.Printf("%s\t%s\n", v[0], v[1])
 	}
 	return nil
@@ -34,14 +36,14 @@ func listCompletions(node *kong.Node, words []string) (list [][2]string) {
 	arguments := 0
 	typed, last := words[:len(words)-1], words[len(words)-1]
 	for _, w := range typed {
-		next := slices.IndexFunc(node.Children, func(n *kong.Node) bool { return n.Name == w })
+		next := findSubcommand(node, w)
 		switch {
 		case value != nil:
 			value = nil
 		case strings.HasPrefix(w, "-"):
 			value = findValueFlag(node, w)
-		case next >= 0:
-			node = node.Children[next]
+		case next != nil:
+			node = next
 		default:
 			arguments++
 		}

@@ -17,6 +17,7 @@ func TestComplete(t *testing.T) {
 		"--data=x -d y --json lay":      "layout",
 		"bucket create --ow":            "--owner",
 		"bucket create photos --j":      "--json",
+		"bucket add --ow":               "--owner",
 		"bucket create ":                "",
 		"server --dev --data ":          "",
 		"bucket consistency photos mon": "monotonic",

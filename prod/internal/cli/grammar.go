@@ -17,7 +17,8 @@ import (
 	"granary/prod/internal/cli/internal/statuscmd"
 )
 
-// commandGrammar defines the commands and flags for kong. A topic tag starts a new section of granary --help.
+// commandGrammar defines the commands and flags for kong. A topic tag starts a new section of granary help --all.
+// The first page of the help is defined by firstPage.
 type commandGrammar struct {
 	app.GlobalFlags
 
@@ -27,6 +28,7 @@ type commandGrammar struct {
 	Join    servercmd.Join    `cmd:"" help:"Add this machine to an existing cluster."`
 	Console accesscmd.Console `cmd:"" help:"Print a one-time sign-in link for the web console."`
 	Backup  backupcmd.Backup  `cmd:"" help:"Back up the whole cluster, and restore files."`
+	Restore restoreCmd        `cmd:"" help:"Explain how to get back a deleted or overwritten file."`
 
 	Bucket bucketcmd.Bucket `cmd:"" topic:"Buckets and data" help:"Manage buckets, their permissions and settings."`
 
@@ -67,17 +69,19 @@ type commandGrammar struct {
 	DeniedRequests monitorcmd.DeniedRequests `cmd:"" help:"List the latest requests that this node denied."`
 	Job            monitorcmd.Job            `cmd:"" help:"List, pause and throttle background jobs."`
 
-	Verify   repaircmd.Verify   `cmd:"" topic:"Integrity and recovery" help:"Read objects and compare their replicas."`
-	Scrub    repaircmd.Scrub    `cmd:"" help:"Find and repair corrupt data on this node."`
-	Check    repaircmd.Check    `cmd:"" help:"Check a stopped node's data directory for corruption."`
-	Block    repaircmd.Block    `cmd:"" help:"List lost blocks and mark them as lost."`
-	Disk     repaircmd.Disk     `cmd:"" help:"Replace a block disk, or repair its identity."`
+	Verify repaircmd.Verify `cmd:"" topic:"Integrity" help:"Read objects and compare their replicas, across the cluster."`
+
+	Scrub repaircmd.Scrub `cmd:"" help:"Reread one running node's disks, and repair corrupt data."`
+	Check repaircmd.Check `cmd:"" help:"Inspect one stopped node's files, without changing them."`
+
+	Disk     repaircmd.Disk     `cmd:"" topic:"Recovery" help:"Replace a block disk, or repair its identity."`
 	Lost     repaircmd.Lost     `cmd:"" help:"List data that is lost for good, and clean up after it."`
 	GC       repaircmd.GC       `cmd:"" help:"Free the space of overwritten and deleted data early."`
 	Snapshot repaircmd.Snapshot `cmd:"" help:"Take, list and restore snapshots of a node's metadata."`
 	Salvage  repaircmd.Salvage  `cmd:"" help:"Write the objects on stopped nodes' disks as ordinary files."`
+	Block    repaircmd.Block    `cmd:"" hidden:"" help:"An earlier spelling of two commands of granary lost."`
 
-	Help     helpCmd          `cmd:"" topic:"Other" help:"Show help for a command."`
+	Help     helpCmd          `cmd:"" topic:"Other" help:"Show help for a command, or list all commands with --all."`
 	Version  versionCmd       `cmd:"" help:"Print the version (also: granary --version)."`
 	OpenAPI  openAPICmd       `cmd:"" name:"openapi" help:"Print the OpenAPI document of the admin API."`
 	Complete shellCompleteCmd `cmd:"" hidden:"" help:"List shell completions."`

@@ -52,9 +52,10 @@ func Main(ctx context.Context, w Invocation) (code int) {
 	}()
 
 	var g commandGrammar
-	command, err := g.newParser(w).Parse(expandHelpAndVersionArgs(w.Args))
+	command, err := g.parseWithSynonyms(w, expandHelpAndVersionArgs(w.Args))
 	if err != nil {
-		fmt.Fprintf(w.Err, "granary: %v\nSee granary --help.\n", err)
+		fmt.Fprintf(w.Err, "granary: %v\n", err)
+		printUsage(w.Err, findFailedCommand(err, nil))
 		backupcmd.ReportUnparsedJob(&app.App{Invocation: app.Invocation(w), Version: Version(), Ctx: ctx})
 		return ExitUsage
 	}
@@ -65,6 +66,9 @@ func Main(ctx context.Context, w Invocation) (code int) {
 	}
 
 	a.PrintError(err)
+	if app.IsCommandLineError(err) && !a.JSON {
+		printUsage(w.Err, findFailedCommand(err, command.Selected()))
+	}
 	if app.IsUsageError(err) {
 		return ExitUsage
 	}

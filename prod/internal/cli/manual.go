@@ -32,6 +32,9 @@ Commands locate the node by its data directory: ./granary-data if it exists, oth
 		fmt.Fprintf(&b, ".SS \"%s\"\n%s\n", escapeRoff("granary "+strings.TrimSuffix(n.Summary(), " [flags]")),
 			escapeRoff(n.Help))
 		writeManPageFlags(&b, n)
+		for _, e := range listExamples(n) {
+			fmt.Fprintf(&b, ".PP\n%s:\n.br\n.B %s\n", escapeRoff(e.purpose), escapeRoff("granary "+e.args))
+		}
 	}
 
 	b.WriteString(`.SH FILES

@@ -288,7 +288,7 @@ func (j *resyncJob) startSurveys(ctx context.Context) (wake func(), stop func() 
 // resyncStalledError returns the error that the resync job reports while the remaining blocks cannot be fetched.
 func resyncStalledError(lost, noSpace, markedLost int64) error {
 	if lost > 0 {
-		return fmt.Errorf("%d blocks are on no reachable replica; granary block lost lists them", lost)
+		return fmt.Errorf("%d blocks are on no reachable replica; granary lost blocks lists them", lost)
 	}
 	if noSpace > 0 {
 		return fmt.Errorf("%d blocks exceed the node's capacity or free space: see granary usage", noSpace)

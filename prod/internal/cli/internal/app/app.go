@@ -58,15 +58,28 @@ type App struct {
 }
 
 // usageError marks an error in the command line or the configuration. It has its own exit code.
-type usageError struct{ error }
+type usageError struct {
+	error
+	isInFile bool // the command line is correct
+}
 
 // Unwrap returns the underlying error.
 func (u usageError) Unwrap() error { return u.error }
 
-// UsageError marks err as an error in the command line or the configuration.
-func UsageError(err error) error { return usageError{err} }
+// UsageError marks err as an error in the command line. The command's usage is printed after it.
+func UsageError(err error) error { return usageError{error: err} }
 
-// IsUsageError reports whether err, or an error that it wraps, was marked by UsageError.
+// ConfigError marks err as an error in the configuration, or in a file that the command line names. It has the exit
+// code of a UsageError, but the command's usage would not help with it.
+func ConfigError(err error) error { return usageError{error: err, isInFile: true} }
+
+// IsCommandLineError reports whether err, or an error that it wraps, was marked by UsageError.
+func IsCommandLineError(err error) bool {
+	usage, ok := errors.AsType[usageError](err)
+	return ok && !usage.isInFile
+}
+
+// IsUsageError reports whether err, or an error that it wraps, was marked by UsageError or ConfigError.
 func IsUsageError(err error) bool {
 	_, ok := errors.AsType[usageError](err)
 	return ok
@@ -145,7 +158,7 @@ func (a *App) LoadConfig(s ConfigFlags) (*config.Loaded, error) {
 		err = datadir.ExplainConfigReadError(err)
 	}
 	if err != nil {
-		return nil, UsageError(err)
+		return nil, ConfigError(err)
 	}
 	for _, f := range loaded.Ignored {
 		fmt.Fprintf(a.Err, "warning: %v (ignored)\n", f)

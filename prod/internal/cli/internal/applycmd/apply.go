@@ -58,7 +58,7 @@ func (apply Apply) Run(a *app.App) error {
 func planFile(a *app.App, file string) (*applyPlan, error) {
 	d, err := readManifest(file)
 	if err != nil {
-		return nil, app.UsageError(err)
+		return nil, app.ConfigError(err)
 	}
 	state, err := readState(a, stateQuery{identities: d.mentionsIdentities(), webhooks: len(d.Webhooks) > 0})
 	if err != nil {
@@ -69,7 +69,7 @@ func planFile(a *app.App, file string) (*applyPlan, error) {
 		return nil, err
 	}
 	if err := p.joinProblems(); err != nil {
-		return nil, app.UsageError(err)
+		return nil, app.ConfigError(err)
 	}
 	return p, nil
 }

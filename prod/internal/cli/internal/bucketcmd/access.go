@@ -97,7 +97,7 @@ func ReadPolicy(bucket, file string) (json.RawMessage, error) {
 		_, err = policy.Parse(bucket, string(text))
 	}
 	if err != nil {
-		return nil, app.UsageError(fmt.Errorf("file %s: %w", file, err))
+		return nil, app.ConfigError(fmt.Errorf("file %s: %w", file, err))
 	}
 	return text, nil
 }

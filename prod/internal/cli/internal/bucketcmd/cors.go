@@ -64,7 +64,7 @@ func (c bucketCORSCmd) Run(a *app.App) error {
 	case c.Set != "":
 		var rules bucketapi.CORS
 		if rules, err = readCORSFile(c.Set); err != nil {
-			return app.UsageError(err)
+			return app.ConfigError(err)
 		}
 		err = app.Call(a, admin.SetCORS.For(c.Name), rules, &b)
 	case c.Delete:

@@ -213,21 +213,21 @@ func cutLast(s, sep string) (before, after string, found bool) {
 func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s layoutapi.LayoutSimulation, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return s, app.UsageError(err)
+		return s, app.ConfigError(err)
 	}
 
 	f, err := roles.Parse(path, raw)
 	if err != nil {
-		return s, app.UsageError(err)
+		return s, app.ConfigError(err)
 	}
 
 	input := plan.ReportInput{AnyBandwidth: in.Bandwidth, Names: map[rt.NodeID]string{}}
 	if previous != "" {
 		if raw, err = os.ReadFile(previous); err != nil {
-			return s, app.UsageError(err)
+			return s, app.ConfigError(err)
 		}
 		if input.Previous, input.Names, err = roles.ParsePreviousLayout(previous, raw, f); err != nil {
-			return s, app.UsageError(err)
+			return s, app.ConfigError(err)
 		}
 	}
 

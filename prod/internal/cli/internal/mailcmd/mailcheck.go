@@ -70,7 +70,7 @@ func checkAccount(a *app.App, account *mail.Account) error {
 
 	err = a.PrintResult(r, func() { printMailCheck(a, r) })
 	if err == nil && len(faults) > 0 {
-		err = errors.New("some mail is missing or corrupt: see granary block lost")
+		err = errors.New("some mail is missing or corrupt: see granary lost blocks")
 	}
 	if listErr != nil {
 		return fmt.Errorf("list unreferenced messages: %w", listErr)

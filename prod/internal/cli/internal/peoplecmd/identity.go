@@ -100,7 +100,7 @@ func ReadIdentityPolicy(file string) (string, error) {
 		_, err = policy.ParseIdentity(string(text))
 	}
 	if err != nil {
-		return "", app.UsageError(fmt.Errorf("file %s: %w", file, err))
+		return "", app.ConfigError(fmt.Errorf("file %s: %w", file, err))
 	}
 	return string(text), nil
 }

@@ -55,7 +55,7 @@ func (r *userImportResult) addImported(id identity.KeyID, losses []minioiam.Loss
 func (c userImportCmd) Run(a *app.App) error {
 	plan, err := readExport(c.File)
 	if err != nil {
-		return app.UsageError(fmt.Errorf("read %s: %w", c.File, err))
+		return app.ConfigError(fmt.Errorf("read %s: %w", c.File, err))
 	}
 
 	destination, err := readImportDestination(a, c.ReuseNames)

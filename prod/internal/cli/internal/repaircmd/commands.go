@@ -24,10 +24,14 @@ type Disk struct {
 type Lost struct {
 	List    lostListCmd    `cmd:"" help:"List all objects, K2V items and records that cannot be read."`
 	Discard lostDiscardCmd `cmd:"" help:"Give up this node's lost rows, or the versions whose content is lost."`
+
+	Blocks listLostBlocksCmd `cmd:"" help:"List the blocks with no reachable replica, and their objects."`
+	Mark   blockMarkLostCmd  `cmd:"" help:"Stop waiting for blocks that no node holds, and mark them as lost."`
 }
 
-// Block holds the subcommands of granary block.
+// Block holds the spellings that granary lost blocks and granary lost mark had up to version 0.5.0. The help hides
+// them.
 type Block struct {
-	Lost     listLostBlocksCmd `cmd:"" help:"List blocks with no reachable replica, and their objects."`
-	MarkLost blockMarkLostCmd  `cmd:"" help:"Mark blocks that no node holds as lost."`
+	Lost     listLostBlocksCmd `cmd:"" help:"The same as: granary lost blocks."`
+	MarkLost blockMarkLostCmd  `cmd:"" help:"The same as: granary lost mark."`
 }

@@ -64,8 +64,8 @@ func listLostBlocks(a *app.App) ([]repairapi.LostBlock, error) {
 }
 
 type blockMarkLostCmd struct {
-	Blocks []string `arg:"" optional:"" help:"Block hashes, as shown by granary block lost."`
-	All    bool     `help:"Mark all blocks that granary block lost lists."`
+	Blocks []string `arg:"" optional:"" help:"Block hashes, as shown by granary lost blocks."`
+	All    bool     `help:"Mark all blocks that granary lost blocks lists."`
 	Yes    bool     `help:"Confirm that the affected objects become unreadable."`
 }
 

@@ -39,7 +39,7 @@ func (c configCheckCmd) Run(a *app.App) error {
 	}
 	filesErr := daemon.CheckConfigFiles(a.Ctx, a.DataDirOptions(loaded.Config))
 	if err := errors.Join(sandboxErr, checkReadable(loaded.File), filesErr); err != nil {
-		return app.UsageError(err)
+		return app.ConfigError(err)
 	}
 	return a.PrintResult(map[string]any{"ok": true, "file": loaded.File}, func() {
 		if loaded.File == "" {
