@@ -1,13 +1,16 @@
 """Steps of the test of boto3, with its defaults: boto3.py STEP. The bucket is python3-bucket."""
 
 import json
+import os
 import sys
 import urllib.request
 
 import boto3
 
 NAME = {"Bucket": "python3-bucket"}
-s3 = boto3.client("s3")
+# Versions before 1.28, such as that of Debian 12, do not read this variable themselves.
+ENDPOINT = {"endpoint_url": os.environ["AWS_ENDPOINT_URL"]}
+s3 = boto3.client("s3", **ENDPOINT)
 
 
 def make():
@@ -38,11 +41,12 @@ def links():
 
 def temporary():
     allowed = {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::python3-bucket/job/*"}
-    sts = boto3.client("sts", endpoint_url=s3.meta.endpoint_url)
+    sts = boto3.client("sts", **ENDPOINT)
     found = sts.assume_role(
         RoleArn="arn:aws:iam::000000000000:role/self", RoleSessionName="job", Policy=json.dumps({"Statement": allowed})
     )["Credentials"]
-    job = boto3.Session(found["AccessKeyId"], found["SecretAccessKey"], found["SessionToken"]).client("s3")
+    session = boto3.Session(found["AccessKeyId"], found["SecretAccessKey"], found["SessionToken"])
+    job = session.client("s3", **ENDPOINT)
     job.put_object(**NAME, Key="job/a", Body=b"temporary")
     with urllib.request.urlopen(job.generate_presigned_url("get_object", NAME | {"Key": "job/a"})) as answer:
         assert answer.read() == b"temporary"
@@ -52,7 +56,7 @@ def temporary():
 
 
 def empty():
-    bucket = boto3.resource("s3").Bucket(NAME["Bucket"])
+    bucket = boto3.resource("s3", **ENDPOINT).Bucket(NAME["Bucket"])
     assert len(list(bucket.objects.filter(Prefix="list/"))) == 1500
     bucket.objects.delete()
     bucket.delete()

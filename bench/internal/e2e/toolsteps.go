@@ -15,6 +15,8 @@ func newGetRequest(ctx context.Context, url string) (*http.Request, error) {
 
 var awsSteps = []toolStep{
 	{"make a bucket", func(ctx context.Context, w *toolSession) error {
+		// Debian 12's version ignores AWS_ENDPOINT_URL. "make clients" tests that variable with a current version.
+		w.commonArgs = []string{"--endpoint-url", "http://" + w.endpoint}
 		_, err := w.runTool(ctx, "s3", "mb", "s3://"+w.bucket)
 		return err
 	}},

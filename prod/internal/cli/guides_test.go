@@ -165,6 +165,9 @@ func (g guide) reasonToSkip(command string) string {
 	if outsideCommand.MatchString(command) {
 		return "it needs root or other software"
 	}
+	if strings.HasPrefix(command, "aws --profile") && findOldAWSCLI() != "" {
+		return "this version of aws would ask Amazon for the role"
+	}
 	if client := optionalClient.FindString(command); client != "" {
 		if _, err := exec.LookPath(client); err != nil {
 			return client + " is not installed"

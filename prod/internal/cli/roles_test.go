@@ -10,7 +10,10 @@ import (
 func checkRoles(s *sandbox) {
 	if _, err := exec.LookPath("aws"); err == nil {
 		const failing = `eval "$(granary env --key laptop)"; ! aws `
-		s.find(`(trust rule of role/archivist)`, failing+"--profile archivist s3 ls s3://photos") // a cached session
+		if findOldAWSCLI() == "" {
+			// The guide has left a cached session.
+			s.find(`(trust rule of role/archivist)`, failing+"--profile archivist s3 ls s3://photos")
+		}
 		s.find(`(granary user)`, failing+"iam list-users")
 	}
 

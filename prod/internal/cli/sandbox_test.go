@@ -51,6 +51,7 @@ func newSandbox(t *testing.T) *sandbox {
 	s.env = []string{"PATH=" + s.dir + ":" + os.Getenv("PATH"), "HOME=" + s.dir, runAsGranaryEnv + "=1",
 		allowLocalBackups,
 		"RESTIC_PASSWORD=" + s.secret, "GOGC=400"} // short commands spend much of their time collecting garbage
+	s.aliasOldAWSCLI()
 	return s
 }
 
