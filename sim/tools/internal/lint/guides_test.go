@@ -1,0 +1,33 @@
+package lint
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+)
+
+// versionNote matches prose that names a feature level or a release of granary.
+var versionNote = regexp.MustCompile(`(?i)\bfeature\s+level\s+\d|\b(versions?|upgrade\s+from)\s+0\.\d`)
+
+// TestGuidesDescribeTheCurrentVersion keeps notes on earlier versions in one place, where new users need not read them.
+func TestGuidesDescribeTheCurrentVersion(t *testing.T) {
+	guides, err := filepath.Glob(filepath.Join(rootOf(t), "docs/how-to/*.md"))
+	if err != nil || len(guides) == 0 {
+		t.Fatalf("%d guides, %v", len(guides), err)
+	}
+	for _, guide := range guides {
+		if filepath.Base(guide) == "upgrade.md" {
+			continue
+		}
+		text, err := os.ReadFile(guide)
+		if err != nil {
+			t.Fatal(err)
+		}
+		prose := inlineCode.ReplaceAllString(fencedCode.ReplaceAllString(string(text), ""), "")
+		for _, note := range versionNote.FindAllString(prose, -1) {
+			t.Errorf("%s mentions %q: move the note to docs/how-to/upgrade.md#notes-on-earlier-versions",
+				filepath.Base(guide), note)
+		}
+	}
+}
