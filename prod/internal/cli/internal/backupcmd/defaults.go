@@ -118,7 +118,12 @@ func (d *Destination) resolveLocation(a *app.App) (err error) {
 func (d *Destination) resolveLocationAndPath(a *app.App, path *backup.Selector) error {
 	_, err := findDefaultLocation(a)
 	hasOneArgument := d.Location != "" && path.Bucket == ""
-	if err == nil && hasOneArgument && !looksLikeDestination(d.Location) {
+	mayBePath := hasOneArgument && !looksLikeDestination(d.Location)
+	if _, statErr := os.Stat(d.Location); err != nil && mayBePath && errors.Is(statErr, fs.ErrNotExist) {
+		// The user has probably named a file, and forgotten the destination or sudo.
+		return fmt.Errorf("%s is not a backup, and if it is a path in one, %w", d.Location, err)
+	}
+	if err == nil && mayBePath {
 		if err := path.UnmarshalText([]byte(d.Location)); err != nil {
 			return app.UsageError(err)
 		}

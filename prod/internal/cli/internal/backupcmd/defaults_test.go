@@ -86,6 +86,14 @@ func TestSingleArgumentIsDestinationOrPath(t *testing.T) {
 	}
 }
 
+func TestPathWithoutAnyDestination(t *testing.T) {
+	d := Destination{Location: "photos/2026/cat.jpg"}
+	err := d.resolveLocationAndPath(useJobEnv(t, ""), new(backup.Selector))
+	if !app.IsUsageError(err) || !strings.Contains(err.Error(), "the destination is missing") {
+		t.Errorf("got %v, want advice to name the destination", err)
+	}
+}
+
 func TestRiskyDefaultsAreRefused(t *testing.T) {
 	a := useJobEnv(t, "/job", "GRANARY_BACKUP_FLAGS=--exclude private")
 	for location, wantsRefusal := range map[string]bool{"": true, "/job": true, "/other": false} {
