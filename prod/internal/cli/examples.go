@@ -66,7 +66,7 @@ var examples = map[string][]example{
 		{"Put back the deleted files of a folder", "backup restore photos/2026 --at 41"},
 	},
 	"object history":  {{"List the versions of a file", "object history photos 2026/cat.jpg"}},
-	"object undelete": {{"Bring back a deleted file (add --prefix for a folder)", "object undelete photos 2026/cat.jpg"}},
+	"object undelete": {{"Undelete a file (add --prefix for a folder)", "object undelete photos 2026/cat.jpg"}},
 	"object restore":  {{"Return a file to its state of 24 hours ago", "object restore photos 2026/cat.jpg --at 1d"}},
 	"mail restore":    {{"Bring back the mail deleted in two days", "mail restore anna@example.org --since 2d"}},
 	"verify": {

@@ -69,7 +69,7 @@ type commandGrammar struct {
 	DeniedRequests monitorcmd.DeniedRequests `cmd:"" help:"List the latest requests that this node denied."`
 	Job            monitorcmd.Job            `cmd:"" help:"List, pause and throttle background jobs."`
 
-	Verify repaircmd.Verify `cmd:"" topic:"Integrity" help:"Read objects and compare their replicas, across the cluster."`
+	Verify repaircmd.Verify `cmd:"" topic:"Integrity" help:"Read objects, and compare their replicas on all nodes."`
 
 	Scrub repaircmd.Scrub `cmd:"" help:"Reread one running node's disks, and repair corrupt data."`
 	Check repaircmd.Check `cmd:"" help:"Inspect one stopped node's files, without changing them."`

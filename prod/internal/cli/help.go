@@ -49,7 +49,8 @@ func (c helpCmd) Run(a *app.App, ctx *kong.Context) error {
 		_, err := io.WriteString(a.Out, formatAllCommands(ctx.Model.Node))
 		return err
 	}
-	if _, err := new(commandGrammar).parseWithSynonyms(Invocation(a.Invocation), append(c.Command, "--help")); err != nil {
+	args := append(c.Command, "--help")
+	if _, err := new(commandGrammar).parseWithSynonyms(Invocation(a.Invocation), args); err != nil {
 		return app.UsageError(err)
 	}
 	return nil
@@ -66,8 +67,8 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 		return err
 	}
 	if commandPath(command) == "restore" {
-		_, err := io.WriteString(ctx.Stdout, "To get back a file, choose a command by where the earlier copy is kept.\n"+
-			formatRestoreGuide())
+		const summary = "To get back a file, choose a command by where the earlier copy is kept.\n"
+		_, err := io.WriteString(ctx.Stdout, summary+formatRestoreGuide())
 		return err
 	}
 

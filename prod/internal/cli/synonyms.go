@@ -26,8 +26,8 @@ var commandSynonyms = map[string][]string{
 	"provider add": {"set"},
 }
 
-// parseWithSynonyms parses a command line that may contain synonyms. The help, the manual and the documentation use only
-// one name for each command, so the parser of newParser does not know the others.
+// parseWithSynonyms parses a command line that may contain synonyms. The help, the manual and the documentation use
+// only one name for each command, so the parser of newParser does not know the others.
 func (g *commandGrammar) parseWithSynonyms(w Invocation, args []string) (*kong.Context, error) {
 	parser := g.newParser(w)
 	addSynonyms(parser.Model.Node)
