@@ -272,6 +272,25 @@ check-journey: $(BIN)/browser/node_modules ## Follow a new user and a guest in C
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary
 	node bench/internal/console/journey.js $(ONLY)
 
+##@ Documentation
+
+MDBOOK_VERSION := 0.5.4
+MDBOOK ?= $(BIN)/mdbook-$(MDBOOK_VERSION)/bin/mdbook
+
+$(BIN)/mdbook-$(MDBOOK_VERSION)/bin/mdbook:
+	@command -v cargo >/dev/null || { echo "install Rust, or name a binary of mdBook $(MDBOOK_VERSION) with MDBOOK=FILE"; exit 1; }
+	cargo install --locked --no-default-features --features search --root $(BIN)/mdbook-$(MDBOOK_VERSION) mdbook@$(MDBOOK_VERSION)
+
+.PHONY: docs check-docs
+docs: $(MDBOOK) ## Build the documentation as a site, in bin/docs; the first run needs cargo, or MDBOOK=FILE
+	rm -rf $(BIN)/_book
+	$(GO) run ./sim/tools/docsite $(BIN)/_book
+	$(MDBOOK) build $(BIN)/_book --dest-dir $(abspath $(BIN))/docs
+	@echo "Open $(BIN)/docs/index.html in a browser."
+
+check-docs: docs $(BIN)/browser/node_modules ## Check the links, layout and search of that site in Chromium, with screenshots
+	node bench/internal/console/docs-site.js
+
 ##@ Benchmarks
 
 bench: ## Measure throughput, CPU and memory of real processes and the simulator

@@ -62,6 +62,7 @@ func allChecks(version string) []check {
 	}
 	if version != "0.5.0" { // its recorded table is older than these checks, and must remain complete
 		all = append(all, makeCheck("check-kernel", "check-kernel", rootRequirement, "apt-get", "qemu-system-x86_64"))
+		all = append(all, makeCheck("check-docs", "check-docs", "cargo", "node", "npm", "chromium"))
 		all = append(all, makeCheck("recipes/debian", "check-recipes CLIENTS=debian", rootRequirement, "apt-get"))
 		all = append(all, makeCheck("recipes/newest", "check-recipes CLIENTS=newest", "micromamba", "python3"))
 		all = append(all,
