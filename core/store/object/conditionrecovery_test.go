@@ -12,6 +12,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
@@ -26,7 +27,7 @@ func TestConditionalRecovery(t *testing.T) {
 		name, mutant string
 		play         func(*versionCluster) error
 	}{
-		{name: "payload", mutant: dropsContent, play: playRecoveryWithoutPayload},
+		{name: "payload", mutant: "conditional: a read recovers a row without its content", play: playRecoveryByHead},
 		{name: "block lists", mutant: dropsContent, play: playRecoveryWithoutBlockLists},
 		{name: "repeated completion", mutant: "conditional: an ID identifies its proposal",
 			play: playOvertakenCompletion},
@@ -82,13 +83,58 @@ func (c *versionCluster) recoverAndLoseCoordinator(write, reveal func(context.Co
 	c.isolate(c.a)
 }
 
-// A HEAD request reads no content, so its recovery spreads the object row alone.
-func playRecoveryWithoutPayload(c *versionCluster) error {
-	c.recoverAndLoseCoordinator(func(ctx context.Context, s *Store) error {
-		_, err := putWith(ctx, s, plainBucket, "k", []byte("first"), WriteOptions{Condition: Condition{Absent: true}})
+// A HEAD request needs no content, but its recovery spreads a plain write that has reached only a. That write then
+// replaces the acknowledged object on the other replicas, and must be readable without a.
+func playRecoveryByHead(c *versionCluster) error {
+	c.a.writes("k", "acknowledged")
+	c.Run(time.Second)
+
+	// A fast proposal stays pending on b and c. Only a could tell a reader that it was not decided.
+	c.inject(requestFault{from: c.c, to: "a", method: paxosMethod})
+	c.inject(requestFault{from: c.c, to: "bc", method: paxosMethod, first: 2})
+	c.c.mustEndUnknown(func(ctx context.Context, s *Store) error {
+		_, err := putWith(ctx, s, plainBucket, "k", []byte("pending"), WriteOptions{Condition: Condition{ETag: "*"}})
 		return err
-	}, revealByRead)
-	return c.b.expectVersion("", "first")
+	})
+	plain := model.Version{ID: VersionID{9}, Stamp: c.a.now(), State: model.StateComplete, Size: 5, Inline: true}
+	c.a.merge("k", plain, []byte("plain"))
+
+	reconnect := c.inject(requestFault{from: c.b, to: "a", method: fetchMethod})
+	c.inject(requestFault{from: c.b, to: "c", method: paxosMethod, first: 1, last: 1})
+	c.b.must(revealByRead)
+	reconnect()
+	c.Run(time.Second)
+	c.isolate(c.a)
+	return c.b.reads("k", []byte("plain"))
+}
+
+// A read beyond the end of an object needs no block list, but must not write the row back without one.
+func TestWriteBackOfUnsatisfiableRangeHasContent(t *testing.T) {
+	c := newTestCluster(t, 67, 0)
+	a, b, data := c.nodes[0], c.nodes[1], content(1, InlineMax+1)
+	c.inject(requestFault{from: a, to: "b", method: writeMethod})
+	a.writes("k", string(data))
+	c.Run(time.Minute)
+	if _, ok := b.rows().objects["k"]; ok {
+		t.Fatal("b has not missed the write")
+	}
+
+	c.isolate(c.nodes[2])
+	b.must(func(ctx context.Context, s *Store) error {
+		o, err := s.atLevel(table.Monotonic).Get(ctx, testBucket, "k", GetOptions{Offset: int64(len(data))})
+		if err == nil {
+			o.Close()
+		}
+		return err
+	})
+	c.isolate(a)
+	b.must(func(ctx context.Context, s *Store) error {
+		o, err := s.atLevel(table.Eventual).Get(ctx, testBucket, "k", GetOptions{})
+		if err == nil {
+			o.Close()
+		}
+		return err
+	})
 }
 
 // The proposal of a copy has a block list for each part. No read returns more than one of them.

@@ -205,9 +205,6 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 		}
 	}
 
-	// A monotonic read may have to write the row back to more replicas, and a row is never sent without its
-	// content.
-	args.WithContent = args.WithContent || s.options.Consistency == table.Monotonic
 	query, err := model.RowQuery(b, k, name, args)
 	if err != nil {
 		return model.Version{}, nil, err

@@ -96,7 +96,7 @@ func (t *Tables) makeReadMonotonic(ctx context.Context, f *FetchResult, again fu
 		if err != nil {
 			return nil, err
 		}
-		t.env.Sometimes("monotonic read met a newer write", true)
+		t.env.Sometimes("monotonic read met a newer write", !f.isRowOnly)
 		if f, err = again(); err != nil {
 			return nil, err
 		}
@@ -104,8 +104,8 @@ func (t *Tables) makeReadMonotonic(ctx context.Context, f *FetchResult, again fu
 }
 
 // writeBack sends the joined rows to the replicas that may lack them, and reports whether a write quorum now
-// holds them. It returns false without an error if the read must be repeated because a replica has a newer
-// row or layout.
+// holds them. It returns false without an error if the read must be repeated, because a replica has a newer
+// row or layout, or because the read has left out the dependents.
 func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	t := f.tables
 	if f.decided {
@@ -128,6 +128,13 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	repairable := f.prunedCopy()
 	if len(repairable.rows) == 0 {
 		return true, nil
+	}
+	if f.isRowOnly {
+		// The replies that are still on their way may complete a write quorum, which is faster than another read.
+		if f.AwaitExpectedReply(ctx) {
+			return f.writeBack(ctx)
+		}
+		return false, nil
 	}
 
 	t.env.Sometimes("monotonic read wrote back", true)

@@ -16,6 +16,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/internal/conditional"
 	"granary/core/store/table/replica"
 )
 
@@ -144,6 +145,8 @@ type FetchResult struct {
 	decided bool // the rows reflect a decided conditional write, which no later read can miss
 	// stampsChecked is set if the replies have been checked for timestamps from the future before they are joined.
 	stampsChecked bool
+	// isRowOnly is set if the replicas were asked to leave out the dependents, so the rows must not be written back.
+	isRowOnly bool
 	// skipRepair is set by SkipReadRepair.
 	skipRepair bool
 	// hedgeDelay is the delay before the read is hedged to another replica. It is 0 if all replicas were
@@ -170,7 +173,10 @@ func (t *Tables) Fetch(ctx context.Context, name string, pk, args []byte, subjec
 // FetchRow is like Fetch, but for a row that supports conditional writes. It never returns an undecided
 // conditional write, and never misses a decided one.
 //
-// Cost: the same as Fetch, or up to three round trips while a conditional write of the row is pending.
+// With row.RowOnlyArgs, the result may lack the row's dependents.
+//
+// Cost: the same as Fetch, or up to three round trips while a conditional write of the row is pending. With
+// row.RowOnlyArgs, a Monotonic read takes one more round trip before a write-back.
 func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject string,
 	opts ReadOptions) (*FetchResult, error) {
 	if err := opts.check(subject); err != nil {
@@ -183,10 +189,19 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	if level == Eventual {
 		row.Table, row.Sort = 0, nil
 	}
-	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args, Table: row.Table, Sort: row.Sort}
+	isRowOnly := row.RowOnlyArgs != nil
 	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
-	read := t.withDecidedWrites(ctx, row, subject, opts,
-		func() (*FetchResult, error) { return t.fetch(ctx, view, opts, req, subject) })
+	read := t.withDecidedWrites(ctx, row, subject, opts, func() (*FetchResult, error) {
+		req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args, Table: row.Table, Sort: row.Sort}
+		if isRowOnly {
+			req.Args = row.RowOnlyArgs
+		}
+		f, err := t.fetch(ctx, view, opts, req, subject)
+		if err == nil {
+			f.isRowOnly = isRowOnly
+		}
+		return f, err
+	})
 
 	// The newest row in a read quorum may be on a single replica, where the next read could miss it. Only the
 	// monotonic level pays for ruling that out.
@@ -197,6 +212,7 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	if level != Monotonic {
 		return f, nil
 	}
+	isRowOnly = false // a repeated read is likely to end in a write-back
 	return t.makeReadMonotonic(ctx, f, read)
 }
 
@@ -367,6 +383,16 @@ func (f *FetchResult) AwaitReply(ctx context.Context) bool {
 	one := f.view.ReadSet()
 	one.Write, one.Zones = 1, nil
 	return !f.closed && f.gatherReplies(ctx, quorum.NewReadTally(one))
+}
+
+// AwaitExpectedReply is like AwaitReply, but gives up once the remaining replicas are overdue.
+func (f *FetchResult) AwaitExpectedReply(ctx context.Context) bool {
+	hasReplied := func(node rt.NodeID) bool {
+		return slices.ContainsFunc(f.replies, func(r conditional.Reply) bool { return r.Node == node })
+	}
+	ctx, cancel := f.tables.env.WithTimeout(ctx, f.tables.expectedDelay(f.view.ReadSet().Nodes, hasReplied))
+	defer cancel()
+	return f.AwaitReply(ctx)
 }
 
 // holderWait is how long FindUnderreplicated waits for replies that the read did not need.

@@ -39,7 +39,8 @@ type FetchObjectArgs struct {
 	Sort        []byte `cbor:"5,keyasint,omitempty"` // sort key of the version row; only for QueryVersion
 }
 
-// RowQuery builds the query for an object row, or for a version row if version is not empty.
+// RowQuery builds the query for an object row, or for a version row if version is not empty. Without args.WithContent,
+// a read still fetches the content if it has to send the row to other replicas; see replica.RowQuery.
 //
 // Errors: ErrBadVersion.
 func RowQuery(b bucket.BucketID, k Key, version string, args FetchObjectArgs) (row replica.RowQuery, err error) {
@@ -53,6 +54,12 @@ func RowQuery(b bucket.BucketID, k Key, version string, args FetchObjectArgs) (r
 		args.Sort = row.Sort
 	}
 	args.Key = []byte(k)
+	if !args.WithContent {
+		if row.RowOnlyArgs, err = codec.Marshal(args); err != nil {
+			return row, err
+		}
+		args.WithContent = true
+	}
 	row.Query.Args, err = codec.Marshal(args)
 	return row, err
 }
@@ -118,8 +125,14 @@ func (s QueryServer) FetchVersion(r *replica.Reader, raw []byte) ([]replica.Row,
 // appendFirstContentRow returns row followed by the content row of version v at which the read starts.
 func (s QueryServer) appendFirstContentRow(r *replica.Reader, row replica.Row, v Version,
 	args FetchObjectArgs) ([]replica.Row, error) {
+	sort, ok := s.rows.FirstContentSortKey(v, args.Key, args.Offset, args.Part)
+	if !ok {
+		// A read beyond the end needs no content, but it may have to send the row to other replicas.
+		sort, ok = s.rows.FirstContentSortKey(v, args.Key, 0, 0)
+	}
+
 	rows := []replica.Row{row}
-	if sort, ok := s.rows.FirstContentSortKey(v, args.Key, args.Offset, args.Part); ok {
+	if ok {
 		withContent, err := appendRow(rows, s.rows.Contents, r, sort)
 		if !s.store.IsBeyondRepair(err) { // a version must remain deletable without its content
 			return withContent, err

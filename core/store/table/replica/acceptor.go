@@ -91,7 +91,13 @@ type RowQuery struct {
 	Table TableID `cbor:"1,keyasint"`
 	PK    []byte  `cbor:"2,keyasint,omitempty"`
 	Sort  []byte  `cbor:"3,keyasint"`
-	Query Query   `cbor:"4,keyasint"`
+	// Query must return the row with its dependents, even if the caller does not need those. A recovery or a write-back
+	// sends its result to replicas that may have neither.
+	Query Query `cbor:"4,keyasint"`
+
+	// RowOnlyArgs, if not nil, are arguments with which the query returns the row alone. A read uses them
+	// while it has nothing to write. They are not sent as part of a RowQuery.
+	RowOnlyArgs []byte `cbor:"-"`
 }
 
 // EachPending calls f for each row in a key range that has a pending conditional write, until f returns

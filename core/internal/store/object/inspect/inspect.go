@@ -66,7 +66,7 @@ func (in *Inspector) InspectVersion(b bucket.BucketID, q Request) (out Result, e
 		if err != nil {
 			return err
 		}
-		rows, err := model.NewQueryServer(in.rows, in.store).FetchVersion(r, query.Query.Args)
+		rows, err := model.NewQueryServer(in.rows, in.store).FetchVersion(r, query.RowOnlyArgs)
 		if err != nil || len(rows) == 0 {
 			return cmp.Or(err, model.ErrNoSuchVersion)
 		}

@@ -50,8 +50,8 @@ type Read interface {
 	AddReply(Reply)
 	// AddRows joins rows that no replica has returned.
 	AddRows([]replica.Row) error
-	// AwaitReply joins one more reply. It returns false if none arrives.
-	AwaitReply(context.Context) bool
+	// AwaitExpectedReply joins one more reply. It returns false if the remaining replicas are overdue.
+	AwaitExpectedReply(context.Context) bool
 
 	// Close ends the read, and starts read repair.
 	Close()

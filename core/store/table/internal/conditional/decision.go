@@ -108,7 +108,7 @@ func (c *client) awaitHolders(ctx context.Context, read Read) error {
 		if err != nil {
 			return err
 		}
-		if quorate || !c.awaitExpectedReply(ctx, read) {
+		if quorate || !read.AwaitExpectedReply(ctx) {
 			return nil
 		}
 	}

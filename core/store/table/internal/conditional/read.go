@@ -2,7 +2,6 @@ package conditional
 
 import (
 	"context"
-	"slices"
 
 	"granary/core/layout"
 	"granary/core/rt"
@@ -58,7 +57,7 @@ func (r Reader) Read(ctx context.Context, fetch func() (Read, error)) (read Read
 // completeRead ensures that a read reflects every decided write. If the replies are inconclusive, it waits for more
 // replies, and as a last resort runs Paxos on the row and returns a different Read.
 func (c *client) completeRead(ctx context.Context, read Read, writeBack WriteBack) (_ Read, settled bool, _ error) {
-	for more := true; more; more = c.awaitExpectedReply(ctx, read) {
+	for more := true; more; more = read.AwaitExpectedReply(ctx) {
 		p, sure, err := c.findDecidedProposal(read, replica.Head{})
 		switch {
 		case err != nil:
@@ -110,16 +109,6 @@ func (c *client) settleRead(ctx context.Context, read Read, decided *replica.Pro
 		return false, c.awaitHolders(ctx, read)
 	}
 	return true, nil
-}
-
-// awaitExpectedReply joins one more reply into a read. It returns false if the remaining replicas are overdue.
-func (c *client) awaitExpectedReply(ctx context.Context, read Read) bool {
-	hasReplied := func(node rt.NodeID) bool {
-		return slices.ContainsFunc(read.Replies(), func(r Reply) bool { return r.Node == node })
-	}
-	ctx, cancel := c.Env.WithTimeout(ctx, c.ExpectedDelay(read.View().ReadSet().Nodes, hasReplied))
-	defer cancel()
-	return read.AwaitReply(ctx)
 }
 
 // findDecidedProposal examines the pending proposals in the replies, ignoring the proposal with head abandoned.
