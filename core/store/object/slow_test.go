@@ -46,7 +46,9 @@ func (l *slowLine) Write(p []byte) (int, error) {
 // and all transfer the correct bytes. On a node whose disk is too full to spool, downloads continue in memory
 // and uploads take turns.
 func TestSlowClients(t *testing.T) {
-	const size, usedMax = 48 * kib, 32
+	// Uploads and downloads may each hold 16 buffers. Depending on the order of the tasks, a few downloads also find
+	// enough free memory to read ahead.
+	const size, usedMax = 48 * kib, 2*16 + 4
 	data := content(3, size)
 	for _, full := range []bool{false, true} {
 		c := newTestCluster(t, 5, 16*kib)

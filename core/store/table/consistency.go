@@ -69,6 +69,8 @@ type ReadOptions struct {
 
 	// forWrite marks the monotonic read of a conditional write; see conditional.WriteBackAll.
 	forWrite bool
+	// withDependents marks a read whose replies can be large enough to make a digest read worthwhile.
+	withDependents bool
 }
 
 // check refuses a guarantee that an offline read cannot give.

@@ -42,6 +42,9 @@ type fetchRequest struct {
 	// no proposal is needed.
 	Table replica.TableID `cbor:"5,keyasint,omitempty"`
 	Sort  []byte          `cbor:"6,keyasint,omitempty"`
+	// KnownDigest, if not nil, is the digest of rows that the coordinator has already; see digestRows. It is
+	// set only with FeatureDigestReads.
+	KnownDigest []byte `cbor:"7,keyasint,omitempty"`
 }
 
 // methodFetch asks a replica for the rows of one partition key that a named query selects.
@@ -76,7 +79,11 @@ func (t *Tables) noteRequest(ctx context.Context) {
 
 func (t *Tables) handleFetch(ctx context.Context, _ rt.NodeID, req *fetchRequest) (*replica.FetchResponse, error) {
 	t.noteRequest(ctx)
-	return answerDespiteLoss(ctx, t, func() (*replica.FetchResponse, error) { return t.fetchLocal(req, false) })
+	resp, err := answerDespiteLoss(ctx, t, func() (*replica.FetchResponse, error) { return t.fetchLocal(req, false) })
+	if err == nil && req.KnownDigest != nil {
+		err = omitKnownRows(resp, req.KnownDigest)
+	}
+	return resp, err
 }
 
 // fetchLocal answers a query from this node's copy. offline is ReadOptions.Offline.
@@ -196,6 +203,7 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 		if isRowOnly {
 			req.Args = row.RowOnlyArgs
 		}
+		opts.withDependents = row.Table != 0 && !isRowOnly
 		f, err := t.fetch(ctx, view, opts, req, subject)
 		if err == nil {
 			f.isRowOnly = isRowOnly
@@ -231,7 +239,7 @@ func (t *Tables) fetch(ctx context.Context, view func() (migration.View, error),
 		if opts.Consistency == Eventual && !wants.Emergency { // the nearest node of an emergency set may have no rows
 			wants.Write, wants.Zones = 1, nil
 		}
-		f, fails, err = t.fetchFromSet(ctx, v, wants, &asked, subject, opts.Offline)
+		f, fails, err = t.fetchFromSet(ctx, v, wants, &asked, subject, opts)
 		return fails, err
 	})
 	return f, err
@@ -246,11 +254,11 @@ func (t *Tables) withLayoutRetry(ctx context.Context, view func() (migration.Vie
 
 // fetchFromSet joins replies until they form a write quorum of wants. It normally queries all replicas at
 // once. If a single reply suffices, it queries the nearest replica, and the next one after a failure or the
-// hedge delay.
+// hedge delay. A digest read queries this node just before the others.
 func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants layout.QuorumSet, req *fetchRequest,
-	subject string, offline bool) (*FetchResult, []quorum.ReplicaFailure, error) {
+	subject string, opts ReadOptions) (*FetchResult, []quorum.ReplicaFailure, error) {
 	f := t.newFetched(view, req.PK, req.Name, subject)
-	if offline {
+	if opts.Offline {
 		wants = t.onlySelf(wants)
 	}
 	nodes, first := t.topology.Nearest(wants.Nodes), 0
@@ -258,22 +266,22 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 		first = wants.Write
 		f.hedgeDelay = t.topology.HedgeDelay(nodes)
 	}
+	asksSelfAndPeers := first == 0 && len(nodes) > 1 && nodes[0] == t.env.Self()
+	isDigestRead := opts.withDependents && asksSelfAndPeers && t.hasFeature(FeatureDigestReads)
+	if isDigestRead {
+		first = 1
+	}
 
 	rctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
-	priority := rpc.PriorityOf(ctx)
-	f.round = quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
-		func(ctx context.Context, to rt.NodeID) (*replica.FetchResponse, error) {
-			if offline {
-				// The waiver of the rollback check is not part of the request, so that no peer can ask for
-				// it.
-				return t.fetchLocal(req, true)
-			}
-			return t.checkReplyStamps(methodFetch.Call(rpc.WithPriority(ctx, priority), t.endpoint, to, req))
-		})
+	caller := &fetchCaller{tables: t, req: req, priority: rpc.PriorityOf(ctx), offline: opts.Offline}
+	f.round = quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout, caller.call)
+	tally := quorum.NewReadTally(wants)
+	if isDigestRead {
+		caller.callPeersWithDigest(rctx, f, tally)
+	}
 
 	// On success the round stays open, because AwaitReply and read repair use the remaining replies.
-	tally := quorum.NewReadTally(wants)
 	if !f.gatherReplies(rctx, tally) {
 		f.round.Close()
 		return nil, tally.Failures(), t.readQuorumError("read", subject, tally, f.round.Err())
@@ -298,10 +306,15 @@ func (t *Tables) newFetched(view migration.View, pk []byte, query, subject strin
 // gatherReplies joins replies until the tally reaches a verdict, and reports whether the quorum was reached.
 func (f *FetchResult) gatherReplies(ctx context.Context, tally *quorum.Tally) bool {
 	for reply := range f.round.Gather(ctx, f.hedgeDelay, tally) {
-		reply.Err = f.addReply(reply)
-		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
+		f.tallyReply(tally, reply)
 	}
 	return tally.Verdict(false) == quorum.Acked
+}
+
+// tallyReply joins a reply into the result, and counts it as a failure if that is not possible.
+func (f *FetchResult) tallyReply(tally *quorum.Tally, reply quorum.Reply[*replica.FetchResponse]) {
+	reply.Err = f.addReply(reply)
+	tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 }
 
 // addReply joins the rows of a reply into the result.

@@ -20,4 +20,8 @@ type FetchResponse struct {
 
 	// MissingDependents replaces all other fields if the replica lacks some of PaxosRequest.Dependents.
 	MissingDependents []DependentRef `cbor:"7,keyasint,omitempty"`
+
+	// MatchesDigest is set in the response to a read if Rows was left out, because the rows have the digest that the
+	// request named. The other fields are complete.
+	MatchesDigest bool `cbor:"8,keyasint,omitempty"`
 }
