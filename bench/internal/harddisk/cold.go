@@ -10,15 +10,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"syscall"
 
 	"granary/bench/internal/diskmodel"
 )
 
 const (
 	tinyObjectBytes = 256
-	outgrownClients = 16
 	// keyFile is the file on a filled image that holds the store's access key.
 	keyFile = "key.json"
 )
@@ -39,60 +36,6 @@ func (t *trial) mountStoreOfTinyObjects(ctx context.Context) error {
 			count: t.objects, duration: unlimited})
 		return errors.Join(err, t.cluster.Stop(ctx))
 	})
-}
-
-// measureOutgrownStore measures requests with random keys to a store that is several times as large as its page cache.
-// Unlike the generated stores, this one can be built for every system.
-func (t *trial) measureOutgrownStore(ctx context.Context) (err error) {
-	if err := t.mountStoreOfTinyObjects(ctx); err != nil {
-		return err
-	}
-	var volume syscall.Statfs_t
-	if err := syscall.Statfs(t.disk.Dir, &volume); err != nil {
-		return err
-	}
-	t.Record("size on the disk, MB", float64(volume.Blocks-volume.Bfree)*float64(volume.Bsize)/1e6)
-
-	if t.memory, err = newMemoryGroup(ctx); err != nil {
-		return err
-	}
-	t.options.Cgroup = t.memory.dir
-	if err := t.memory.limitCache(int64(t.cacheMiB) << 20); err != nil {
-		return err
-	}
-	if _, err := t.restartCold(ctx); err != nil {
-		return err
-	}
-
-	// The first GETs fill the cache, and let the work that follows a start pass.
-	gets := load{method: "GET", size: tinyObjectBytes, clients: outgrownClients, count: t.objects, shuffled: true,
-		duration: t.coldTime / 3}
-	var o outcomes
-	for range 2 {
-		if o, err = t.runLoad(ctx, gets); err != nil {
-			return err
-		}
-	}
-	failed, _ := o.countFailures("")
-	t.Record("GETs a second", o.successRate())
-	t.Record("GETs that failed", float64(failed))
-
-	o, err = t.runLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: outgrownClients, first: t.objects,
-		count: unlimited, duration: t.coldTime})
-	if err != nil {
-		return err
-	}
-	if n := t.cluster.Nodes[0]; !n.Running() {
-		return fmt.Errorf("the node has exited:\n%s", n.LogTail(10))
-	}
-	t.recordPuts(o)
-
-	// A store can absorb the first PUTs in its log and its memory, at a rate that it cannot sustain.
-	late := outcomes{elapsed: o.elapsed - t.coldTime/3,
-		list: slices.DeleteFunc(o.list, func(r outcome) bool { return r.ended < t.coldTime/3 })}
-	t.Record("PUTs a second after the first third of the time", late.successRate())
-	t.Record("peak anonymous memory, MB", float64(t.memory.peakAnonymous.Load())/1e6)
-	return nil
 }
 
 // measureColdStore measures PUTs into a large store after a restart, and then the start after a crash.

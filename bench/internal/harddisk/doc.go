@@ -6,7 +6,7 @@
 //
 //	disk     the disk itself: random reads, synced appends and a sequential read
 //	cold     one node with many objects of 256 bytes: further PUTs after a restart, and the start after a crash
-//	outgrown the same store, with a page cache of a fraction of its size: GETs and PUTs with random keys
+//	outgrown the same store, with a page cache of a fraction of its size: GETs with random keys, a listing and PUTs
 //	sizes    one node: PUT and GET of small, medium and large objects, the scrub, and the start after a crash
 //	split    the same, with the metadata on the disk of -folder and only the blocks on the hard disk
 //	replica  three nodes: small PUTs through a fast node, with and without one replica on a very slow disk

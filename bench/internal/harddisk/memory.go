@@ -33,6 +33,7 @@ type memoryGroup struct {
 var (
 	version1Pattern  = regexp.MustCompile(`:memory:(.*)`)
 	anonymousPattern = regexp.MustCompile(`(?m)^(?:rss|anon) (\d+)`)
+	cachePattern     = regexp.MustCompile(`(?m)^(?:cache|file) (\d+)`)
 )
 
 // newMemoryGroup creates a group without a limit.
@@ -60,13 +61,21 @@ func newMemoryGroup(ctx context.Context) (*memoryGroup, error) {
 	return g, nil
 }
 
-func (g *memoryGroup) followAnonymousMemory() error {
+// readStatistic returns the bytes that a pattern captures in the group's statistics.
+func (g *memoryGroup) readStatistic(pattern *regexp.Regexp) (int64, error) {
 	stat, err := os.ReadFile(filepath.Join(g.dir, "memory.stat"))
-	match := anonymousPattern.FindSubmatch(stat)
+	match := pattern.FindSubmatch(stat)
 	if match == nil {
-		return errors.Join(fmt.Errorf("%s has no memory controller", g.dir), err)
+		return 0, errors.Join(fmt.Errorf("%s has no memory controller", g.dir), err)
 	}
-	anonymous, _ := strconv.ParseInt(string(match[1]), 10, 64)
+	return strconv.ParseInt(string(match[1]), 10, 64)
+}
+
+func (g *memoryGroup) followAnonymousMemory() error {
+	anonymous, err := g.readStatistic(anonymousPattern)
+	if err != nil {
+		return err
+	}
 	g.peakAnonymous.Store(max(g.peakAnonymous.Load(), anonymous))
 	if cache := g.cacheBytes.Load(); cache > 0 {
 		return g.limitTotal(anonymous + cache)
