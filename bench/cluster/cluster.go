@@ -38,6 +38,9 @@ type Options struct {
 	GarageConsistency string
 	// MinIOOwnDrives means that each node's directory is a mount point, so a MinIO cluster needs no test mode.
 	MinIOOwnDrives bool
+	// MinIOTLS makes MinIO use TLS. It has one port, so that applies to its clients as well as between its nodes. An
+	// Emulator does not support it.
+	MinIOTLS bool
 }
 
 // AccessKey is an access key that may create buckets.
@@ -49,10 +52,10 @@ type Cluster struct {
 	Key      AccessKey
 	SourceIP net.IP // local address for new clients; nil means any
 
-	dial dialFunc // nil if all nodes share this process's network
+	dial dialFunc // nil for plain TCP in this process's network
 }
 
-// dialFunc connects to an address from a node's network namespace.
+// dialFunc connects to an address of a node, for example from that node's network namespace.
 type dialFunc func(node int, address string) (net.Conn, error)
 
 // StartDev starts a single node with --dev, waits until it is ready, and returns the startup time.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // SumCounters returns the sum of the given Prometheus counters of the node, each named with its labels. A
@@ -24,6 +25,21 @@ func (n *Node) SumCounters(ctx context.Context, counters ...string) (sum int64, 
 		sum += int64(value)
 	}
 	return sum, err
+}
+
+// TrafficDelay is the time after which Cluster.BytesSent includes everything that the nodes have sent.
+const TrafficDelay = 2 * time.Second
+
+// BytesSent returns the bytes that granary's nodes have sent to each other, without the headers of TLS and TCP.
+func (c *Cluster) BytesSent(ctx context.Context) (total int64, err error) {
+	for _, n := range c.Nodes {
+		sent, err := n.SumCounters(ctx, "granary_rpc_sent_bytes_total")
+		if err != nil {
+			return 0, err
+		}
+		total += sent
+	}
+	return total, nil
 }
 
 // BlocksResynced counts the missing blocks that the node has fetched since its start.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -15,18 +16,19 @@ import (
 // StartMinIO starts a MinIO server with one drive, and waits until it serves requests. o.Binary is the path
 // of the minio binary. The cluster's key is the root user.
 func StartMinIO(ctx context.Context, o Options) (*Cluster, error) {
-	return startPeer(ctx, o, "minio", func(n *Node, key AccessKey) ([]string, error) {
-		n.env = append(n.env, "MINIO_ROOT_USER="+key.ID, "MINIO_ROOT_PASSWORD="+key.Secret, "MINIO_BROWSER=off",
+	return startPeer(ctx, o, "minio", func(c *Cluster, n *Node) ([]string, error) {
+		n.env = append(n.env, "MINIO_ROOT_USER="+c.Key.ID, "MINIO_ROOT_PASSWORD="+c.Key.Secret, "MINIO_BROWSER=off",
 			"MINIO_UPDATE=off")
-		return []string{"server", "--quiet", "--address", n.S3, n.DataDir}, nil
+		_, tlsArgs, err := c.configureMinIOTLS(o)
+		return slices.Concat([]string{"server", "--quiet", "--address", n.S3}, tlsArgs, []string{n.DataDir}), err
 	})
 }
 
 // StartSeaweedFS starts all services of SeaweedFS in one process, and waits until it stores objects. o.Binary
 // is the path of the weed binary. The cluster's key is an administrator.
 func StartSeaweedFS(ctx context.Context, o Options) (*Cluster, error) {
-	return startPeer(ctx, o, "seaweedfs", func(n *Node, key AccessKey) ([]string, error) {
-		n.env = append(n.env, "AWS_ACCESS_KEY_ID="+key.ID, "AWS_SECRET_ACCESS_KEY="+key.Secret)
+	return startPeer(ctx, o, "seaweedfs", func(c *Cluster, n *Node) ([]string, error) {
+		n.env = append(n.env, "AWS_ACCESS_KEY_ID="+c.Key.ID, "AWS_SECRET_ACCESS_KEY="+c.Key.Secret)
 		port := func(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
 		args := []string{"server", "-dir", n.DataDir, "-ip", "127.0.0.1", "-ip.bind", "127.0.0.1", "-s3",
 			"-s3.port", port(n.S3), "-s3.port.iceberg", "0", "-volume.max", "200", "-master.volumeSizeLimitMB", "64",
@@ -44,8 +46,8 @@ func StartSeaweedFS(ctx context.Context, o Options) (*Cluster, error) {
 // StartVersitygw starts versitygw with its POSIX backend and versioning, and waits until it stores objects. o.Binary is
 // the path of its binary, and o.Folder must support extended attributes. The cluster's key is the root user.
 func StartVersitygw(ctx context.Context, o Options) (*Cluster, error) {
-	return startPeer(ctx, o, "versitygw", func(n *Node, key AccessKey) ([]string, error) {
-		n.env = append(n.env, "ROOT_ACCESS_KEY="+key.ID, "ROOT_SECRET_KEY="+key.Secret)
+	return startPeer(ctx, o, "versitygw", func(c *Cluster, n *Node) ([]string, error) {
+		n.env = append(n.env, "ROOT_ACCESS_KEY="+c.Key.ID, "ROOT_SECRET_KEY="+c.Key.Secret)
 		versions := n.DataDir + "-versions"
 		args := []string{"--quiet", "--port", n.S3, "posix", "--versioning-dir", versions, n.DataDir}
 		return args, os.MkdirAll(versions, 0o700)
@@ -55,7 +57,7 @@ func StartVersitygw(ctx context.Context, o Options) (*Cluster, error) {
 // startPeer starts another S3 store as a cluster of one node. configure sets the node's environment and
 // returns its command line.
 func startPeer(ctx context.Context, o Options, name string,
-	configure func(*Node, AccessKey) ([]string, error)) (*Cluster, error) {
+	configure func(*Cluster, *Node) ([]string, error)) (*Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 	defer cancel()
 	n, err := newNode(o, name, name)
@@ -63,7 +65,7 @@ func startPeer(ctx context.Context, o Options, name string,
 		return nil, err
 	}
 	c := &Cluster{Nodes: []*Node{n}, Key: AccessKey{ID: randomHex(10), Secret: randomHex(20)}}
-	args, err := configure(n, c.Key)
+	args, err := configure(c, n)
 	if err = errors.Join(err, os.MkdirAll(n.DataDir, 0o700)); err != nil {
 		return nil, err
 	}
@@ -101,7 +103,7 @@ func probeWrite(ctx context.Context, client *minio.Core) error {
 }
 
 // StartMinIOCluster starts three MinIO servers with one drive each and the code 2+1, and waits until they serve
-// requests. The servers talk to each other without TLS. o.Binary is the path of the minio binary.
+// requests. The servers use TLS only with o.MinIOTLS. o.Binary is the path of the minio binary.
 func StartMinIOCluster(ctx context.Context, o Options) (*Cluster, error) {
 	c := &Cluster{}
 	var addresses []string
@@ -128,6 +130,10 @@ func (c *Cluster) startMinIONodes(ctx context.Context, o Options, addresses []st
 	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 	defer cancel()
 	c.Key = AccessKey{ID: randomHex(10), Secret: randomHex(20)}
+	scheme, tlsArgs, err := c.configureMinIOTLS(o)
+	if err != nil {
+		return nil, err
+	}
 	parity := len(c.Nodes) / 2 // MinIO's default for up to nine drives
 	var drives []string
 	for i, n := range c.Nodes {
@@ -136,10 +142,10 @@ func (c *Cluster) startMinIONodes(ctx context.Context, o Options, addresses []st
 		}
 		n.env = append(n.env, "MINIO_ROOT_USER="+c.Key.ID, "MINIO_ROOT_PASSWORD="+c.Key.Secret, "MINIO_BROWSER=off",
 			"MINIO_UPDATE=off", fmt.Sprint("MINIO_STORAGE_CLASS_STANDARD=EC:", parity))
-		drives = append(drives, "http://"+addresses[i]+n.DataDir)
+		drives = append(drives, scheme+"://"+addresses[i]+n.DataDir)
 	}
 	for _, n := range c.Nodes {
-		args := append([]string{"server", "--quiet", "--address", listenAddress(n)}, drives...)
+		args := slices.Concat([]string{"server", "--quiet", "--address", listenAddress(n)}, tlsArgs, drives)
 		if err := errors.Join(os.MkdirAll(n.DataDir, 0o700), n.StartProcess(args...)); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}

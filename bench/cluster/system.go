@@ -16,6 +16,10 @@ import (
 
 // StartSystem starts one or three nodes of a system, with an access key.
 func StartSystem(ctx context.Context, system report.System, o Options, nodes int) (*Cluster, error) {
+	if system == report.MinIOWithTLS {
+		system = report.MinIO
+		o.MinIOTLS = true
+	}
 	switch {
 	case system == report.Garage:
 		g, err := StartGarage(ctx, o, nodes)

@@ -24,9 +24,13 @@ const (
 	Before  System = "before" // an earlier build of granary
 	Garage  System = "Garage"
 	MinIO   System = "MinIO"
+
+	// MinIOWithTLS is the binary of MinIO in another configuration. Only comparisons of CPU time include it, because
+	// granary's nodes always talk to each other over TLS.
+	MinIOWithTLS System = "MinIO with TLS"
 )
 
-// AllSystems lists the systems in the order of their columns.
+// AllSystems lists the systems that have a binary of their own, in the order of their columns.
 var AllSystems = []System{Current, Before, Garage, MinIO}
 
 // Trial identifies the run of one scenario on one system, and records its results.

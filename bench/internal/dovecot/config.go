@@ -1,20 +1,14 @@
 package dovecot
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/user"
 	"path/filepath"
 	"strings"
-	"time"
+
+	"granary/bench/cluster"
 )
 
 // configTemplate keeps Dovecot's defaults except for privileges, connection limits, COMPRESS and an fsync on
@@ -91,24 +85,5 @@ func (s *Server) writeConfig(o Options, owner *user.User) error {
 		users = fmt.Appendf(users, "%s:{PLAIN}%s\n", address, password)
 	}
 	return errors.Join(os.WriteFile(filepath.Join(s.Folder, "dovecot.conf"), []byte(text), 0o600),
-		os.WriteFile(filepath.Join(s.Folder, "users"), users, 0o600), writeCertificate(s.Cert, s.Key))
-}
-
-// writeCertificate makes a self-signed certificate for loopback.
-func writeCertificate(certFile, keyFile string) error {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return err
-	}
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: "localhost"},
-		DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
-		IsCA: true, BasicConstraintsValid: true}
-	cert, errCert := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	secret, errKey := x509.MarshalPKCS8PrivateKey(key)
-	write := func(file, kind string, der []byte) error {
-		return os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
-	}
-	return errors.Join(errCert, errKey, write(certFile, "CERTIFICATE", cert),
-		write(keyFile, "PRIVATE KEY", secret))
+		os.WriteFile(filepath.Join(s.Folder, "users"), users, 0o600), cluster.WriteCertificate(s.Cert, s.Key))
 }

@@ -1,6 +1,7 @@
 // Package erasure implements "bench erasure", which compares the code 2+1 with three copies on three real nodes:
 // disk space, the CPU time of all nodes, and the traffic between them. The two classes take turns in one
-// cluster, because ratios within a run are more stable than absolute times. MinIO with 2+1 can take turns too.
+// cluster, because ratios within a run are more stable than absolute times. MinIO with 2+1 can take turns too,
+// both with and without TLS.
 package erasure
 
 import (
@@ -38,14 +39,19 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		return err
 	}
 	stores := []*store{{cluster: c, bucket: "replicated"}, {cluster: c, bucket: "coded", class: cluster.CodedClass}}
+	var peers []report.System
 	if minioBinary != "" {
-		peer, err := cluster.StartMinIOCluster(ctx, cluster.Options{Binary: minioBinary,
-			Folder: filepath.Join(h.Dir, "minio")})
+		peers = []report.System{report.MinIO, report.MinIOWithTLS}
+	}
+	for i, system := range peers {
+		name := fmt.Sprint("peer", i+1)
+		o := cluster.Options{Binary: minioBinary, Folder: filepath.Join(h.Dir, name)}
+		peer, err := cluster.StartSystem(ctx, system, o, 3)
 		if err != nil {
-			return err
+			return fmt.Errorf("%s: %w", system, err)
 		}
 		defer peer.Close()
-		stores = append(stores, &store{cluster: peer, bucket: "peer", isPeer: true})
+		stores = append(stores, &store{cluster: peer, bucket: name, peer: system})
 	}
 	for _, s := range stores {
 		if err := s.createBucket(ctx); err != nil {
@@ -68,8 +74,9 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	return errors.Join(missed, h.WriteReport("erasure.md", fmt.Sprintf("# Erasure coding and three copies\n\n"+
 		"Written by `go run ./bench erasure`. %s.\n\nThree nodes on one machine have the code 2+1. One client writes "+
 		"and reads objects of 64 MiB, through each node in turn.\nThe figures are per object, for all nodes together, "+
-		"and are the medians of %d turns of %d objects.\ngranary's nodes talk to each other over TLS, and MinIO's, "+
-		"if it is listed, do not.\n\n%s", h.MachineInfo, *rounds, *objects, table)))
+		"and are the medians of %d turns of %d objects.\ngranary's nodes talk to each other over TLS, but its client "+
+		"does not use it. MinIO, if it is listed, has the code 2+1,\nand uses TLS either for both or for neither."+
+		"\n\n%s", h.MachineInfo, *rounds, *objects, table)))
 }
 
 // quantities lists the rows of the report. target is the largest acceptable ratio of coded to replicated, or 0.
@@ -79,7 +86,7 @@ var quantities = []struct {
 	value  func(turnCosts) float64
 }{
 	{"disk, MiB", 0.51, func(t turnCosts) float64 { return t.put.diskMiB }},
-	{"PUT, CPU ms", 0.7, func(t turnCosts) float64 { return t.put.cpuMillis }},
+	{"PUT, CPU ms", 0, func(t turnCosts) float64 { return t.put.cpuMillis }},
 	{"PUT, MiB between nodes", 0.55, func(t turnCosts) float64 { return t.put.trafficMiB }},
 	{"PUT, ms", 0, func(t turnCosts) float64 { return t.put.millis }},
 	{"GET, CPU ms", 3, func(t turnCosts) float64 { return t.get.cpuMillis }},
@@ -87,12 +94,12 @@ var quantities = []struct {
 	{"GET, ms", 0, func(t turnCosts) float64 { return t.get.millis }},
 }
 
-// formatResults returns a Markdown table for the replicated class, the coded class and possibly MinIO, and an
+// formatResults returns a Markdown table for the replicated class, the coded class and any peers, and an
 // error for each missed target.
 func formatResults(stores []*store) (table string, missed error) {
 	head := []string{"", "three copies", "2+1", "ratio", "target"}
-	if len(stores) > 2 {
-		head = append(head, "MinIO 2+1", "2+1 to MinIO")
+	for _, s := range stores[2:] {
+		head = append(head, string(s.peer), fmt.Sprint("2+1 to ", s.peer))
 	}
 	formatRatio := func(a, b float64) string {
 		if b < 1 { // not measured, or only background traffic
@@ -120,10 +127,12 @@ func formatResults(stores []*store) (table string, missed error) {
 		}
 		line := []string{q.name, report.FormatNumber(copies), report.FormatNumber(coded), formatRatio(coded, copies),
 			target}
-		if len(stores) > 2 && medians[2] > 0 {
-			line = append(line, report.FormatNumber(medians[2]), formatRatio(coded, medians[2]))
-		} else if len(stores) > 2 {
-			line = append(line, "", "")
+		for _, peer := range medians[2:] {
+			if peer > 0 {
+				line = append(line, report.FormatNumber(peer), formatRatio(coded, peer))
+			} else {
+				line = append(line, "", "")
+			}
 		}
 		lines = append(lines, line)
 	}

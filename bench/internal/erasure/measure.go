@@ -21,8 +21,6 @@ const (
 	objectSize = 64 << 20
 	// settleTime lets the writes beyond the quorum finish.
 	settleTime = 500 * time.Millisecond
-	// metricsDelay is the time after which a node's traffic counters include everything that it has sent.
-	metricsDelay = 2 * time.Second
 )
 
 // store is a bucket under measurement.
@@ -30,7 +28,8 @@ type store struct {
 	cluster *cluster.Cluster
 	bucket  string
 	class   string // storage class of the writes; empty means the default
-	isPeer  bool   // the cluster is not granary, and its traffic is not measured
+	// peer names the system if it is not granary. Its traffic is then not measured.
+	peer    report.System
 	clients []*minio.Core
 	turns   []turnCosts
 }
@@ -93,7 +92,7 @@ func (s *store) measureRequests(ctx context.Context, firstID uint64, count int,
 	took := time.Since(began)
 	err = harness.Sleep(ctx, settleTime)
 	after, usageErr := s.cluster.Usage()
-	if err = errors.Join(err, usageErr, harness.Sleep(ctx, metricsDelay)); err != nil {
+	if err = errors.Join(err, usageErr, harness.Sleep(ctx, cluster.TrafficDelay)); err != nil {
 		return costs{}, err
 	}
 	disk, sent, err := s.readByteCounts(ctx)
@@ -105,17 +104,15 @@ func (s *store) measureRequests(ctx context.Context, firstID uint64, count int,
 // readByteCounts returns the space that the file system has allocated to the nodes' object data, and the bytes
 // that they have sent to each other.
 func (s *store) readByteCounts(ctx context.Context) (disk, sent int64, err error) {
-	for _, n := range s.cluster.Nodes {
-		dir := filepath.Join(n.DataDir, s.bucket)
-		if !s.isPeer {
-			dir = filepath.Join(n.DataDir, "blocks")
-			bytes, err := n.SumCounters(ctx, "granary_rpc_sent_bytes_total")
-			if err != nil {
-				return 0, 0, err
-			}
-			sent += bytes
+	dir := s.bucket
+	if s.peer == "" {
+		dir = "blocks"
+		if sent, err = s.cluster.BytesSent(ctx); err != nil {
+			return 0, 0, err
 		}
-		err = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+	}
+	for _, n := range s.cluster.Nodes {
+		err = filepath.Walk(filepath.Join(n.DataDir, dir), func(_ string, info fs.FileInfo, err error) error {
 			if err == nil && !info.IsDir() {
 				disk += info.Sys().(*syscall.Stat_t).Blocks * 512
 			}

@@ -3,6 +3,7 @@
 // It also measures the speed of the simulator. The results are written as Markdown and CSV.
 //
 // With -before, -garage or -minio it alternates between several binaries and prints the ratios of their results.
+// MinIO runs both with and without TLS. The comparison with -before includes the traffic between the nodes.
 package load
 
 import (
@@ -81,6 +82,10 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	others := slices.DeleteFunc(slices.Clone(report.AllSystems[1:]), func(s report.System) bool {
 		return *b.binaries[s] == ""
 	})
+	if slices.Contains(others, report.MinIO) {
+		others = append(others, report.MinIOWithTLS)
+		b.binaries[report.MinIOWithTLS] = b.binaries[report.MinIO]
+	}
 	if len(others) > 0 {
 		return b.compareSystems(ctx, others, *rounds)
 	}
@@ -110,7 +115,9 @@ func (b *benchmark) measureCluster(ctx context.Context, name string, nodes int) 
 	}
 	o := cluster.Options{Binary: *b.binaries[b.system], Folder: filepath.Join(b.harness.Dir, name)}
 	s := &clusterBenchmark{benchmark: b, name: name}
-	if nodes == 1 && (b.system == report.Current || b.system == report.Before) {
+	isGranary := b.system == report.Current || b.system == report.Before
+	s.measuresTraffic = isGranary && nodes > 1 && *b.binaries[report.Before] != ""
+	if nodes == 1 && isGranary {
 		var took time.Duration
 		s.cluster, took, err = cluster.StartDev(ctx, o)
 		b.notef("start-up of one node, new folder", "%.0f ms", report.Millis(took))

@@ -17,7 +17,8 @@ var comparedSystems = map[report.System]struct{ title, versionArg, settings stri
 		"Both compress, and sync what they acknowledge, which is not Garage's default."},
 	report.MinIO: {"MinIO", "--version",
 		"MinIO has its defaults: it does not compress, and syncs its files but not their directories.\n" +
-			"On three nodes it stores the erasure code 2+1 instead of three copies, without TLS."},
+			"On three nodes it stores the erasure code 2+1 instead of three copies.\n" +
+			"granary uses TLS between its nodes, but not with the clients. MinIO uses it for both or for neither."},
 }
 
 // compareSystems measures this build and others in alternating rounds, and reports the medians and their ratios as
@@ -34,10 +35,20 @@ func (b *benchmark) compareSystems(ctx context.Context, others []report.System, 
 		}
 	}
 	for _, other := range others {
+		overview := report.Overview{Title: workloadTitle, Others: []report.System{other},
+			Columns: []string{cpuPerOperation, p50}}
+		switch other {
+		case report.Before:
+			overview.Columns = append(overview.Columns, trafficPerOperation)
+		case report.MinIO:
+			overview.Others = append(overview.Others, report.MinIOWithTLS)
+		case report.MinIOWithTLS:
+			continue // it shares the page of MinIO
+		}
+
 		s, name := comparedSystems[other], strings.ToLower(string(other))
 		version, versionErr := exec.CommandContext(ctx, *b.binaries[other], s.versionArg).Output()
-		table := b.results.FormatOverview(report.Overview{Title: workloadTitle, Others: []report.System{other},
-			Columns: []string{cpuPerOperation, p50}})
+		table := b.results.FormatOverview(overview)
 		text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench load -%s FILE %s`. %s.\n\n"+
 			"The other binary is %s.\n%s\nThey had turns in %d rounds; the numbers are medians of the rounds.\n"+
 			"Below a ratio of 1 this build is better.\n\n%s", s.title, name, b.workloadFlags(), b.harness.MachineInfo,

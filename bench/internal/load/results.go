@@ -12,6 +12,7 @@ const (
 	cpuPerOperation         = "CPU ms/op"
 	operationRate, dataRate = "op/s", "MB/s"
 	p50, p99                = "p50 ms", "p99 ms"
+	trafficPerOperation     = "kB between nodes/op"
 )
 
 // workloadTitle explains the names of the scenarios, each of which is one workload.

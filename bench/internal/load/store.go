@@ -32,6 +32,8 @@ type clusterBenchmark struct {
 	cluster       *cluster.Cluster
 	clients       []*minio.Core // one for each node
 	lastContentID atomic.Uint64
+	// measuresTraffic adds the bytes between the nodes to the results, which lengthens the pauses between workloads.
+	measuresTraffic bool
 }
 
 // objectKind is a size and a kind of content.
@@ -47,8 +49,8 @@ var (
 )
 
 // objectKinds lists the objects with which PUT, GET and DELETE are measured.
-var objectKinds = []objectKind{smallObject, {name: "1 MiB", bytes: 1 << 20}, bigObject,
-	{name: "source code of 1 MiB", bytes: 1 << 20, sources: true}}
+var objectKinds = []objectKind{smallObject, {name: "16 KiB", bytes: 16 << 10}, {name: "1 MiB", bytes: 1 << 20},
+	bigObject, {name: "source code of 1 MiB", bytes: 1 << 20, sources: true}}
 
 const bigSize, sourcesSize = 64 << 20, 96 << 20
 
@@ -244,6 +246,10 @@ func (b *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	if !b.isSelected(b.name + " " + c.op + " " + c.size) {
 		return nil
 	}
+	sentBefore, err := b.settledTraffic(ctx)
+	if err != nil {
+		return err
+	}
 	before, err := b.settledUsage(ctx)
 	if err != nil {
 		return err
@@ -275,6 +281,10 @@ func (b *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	if err != nil {
 		return err
 	}
+	sentAfter, err := b.settledTraffic(ctx)
+	if err != nil {
+		return err
+	}
 	all, errs := slices.Sorted(slices.Values(slices.Concat(took...))), slices.Concat(failed...)
 	name := fmt.Sprintf("%s, %s, %s, %d", b.name, c.op, c.size, c.clients)
 	if len(all) == 0 {
@@ -290,8 +300,22 @@ func (b *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	if c.bytes > 0 {
 		values[dataRate] = values[operationRate] * float64(c.bytes) / 1e6
 	}
+	if b.measuresTraffic {
+		values[trafficPerOperation] = float64(sentAfter-sentBefore) / 1e3 / count
+	}
 	report.Trial{Results: b.results, Scenario: name, System: b.system}.RecordAll(values)
 	return nil
+}
+
+// settledTraffic returns the bytes that the nodes have sent to each other so far, or 0 if those are not measured.
+func (b *clusterBenchmark) settledTraffic(ctx context.Context) (int64, error) {
+	if !b.measuresTraffic {
+		return 0, nil
+	}
+	if err := harness.Sleep(ctx, cluster.TrafficDelay); err != nil {
+		return 0, err
+	}
+	return b.cluster.BytesSent(ctx)
 }
 
 // settledUsage pauses for the servers' background work to finish, and returns their resource usage.
