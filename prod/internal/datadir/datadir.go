@@ -65,7 +65,8 @@ type dataDir struct {
 	lock   *dirLock        // nil unless this process has locked the directory
 	key    *encryption.Key // the data key; nil if the directory is not encrypted
 
-	wrappedKey []byte // key, encrypted with a master key
+	wrappedKey []byte            // key, encrypted with a master key
+	masterKeys []*encryption.Key // see Options.MasterKeys
 }
 
 // requireDataDir returns an error unless the directory has been initialized. It may be damaged.
@@ -227,7 +228,7 @@ func checkOwner(path string) error {
 	}
 	name := lookUpUserName(int(owner.Uid))
 	return fmt.Errorf("%w: its owner is %s, but this process runs as root: start the node as a service "+
-		"(systemctl start granary), or run this command as that user (sudo -u %s); %s", ErrWrongOwner, name, name,
+		"(sudo systemctl start granary), or run this command as that user (sudo -u %s)%s", ErrWrongOwner, name, name,
 		adviseContainerUser(owner))
 }
 

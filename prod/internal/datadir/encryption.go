@@ -97,6 +97,9 @@ func (dd *dataDir) readMasterKeys(c config.Encryption) ([]*encryption.Key, error
 		return nil, fmt.Errorf("%w: encryption.key_file %s is inside the data directory that it encrypts: move "+
 			"it elsewhere", ErrWrongEncryptionKey, c.KeyFile)
 	}
+	if dd.masterKeys != nil {
+		return dd.masterKeys, nil
+	}
 	masters, err := encryption.ReadKeyFile(c.KeyFile)
 	if err != nil && !errors.Is(err, encryption.ErrKeyFile) {
 		err = fmt.Errorf("%w: %w", encryption.ErrKeyFile, err)

@@ -152,6 +152,7 @@ func (r remains) exist() bool { return r.inDir != "" || r.onDisk != "" }
 // readRecords returns the inspection of depth RecordsOnly.
 func readRecords(opts Options) *Inspection {
 	in := &Inspection{dataDir: &dataDir{path: opts.Config.Data.Dir, tuning: opts.Tuning.WithDefaults()}, opts: opts}
+	in.masterKeys = opts.MasterKeys
 	in.format, in.formatErr = formatfile.Read(in.path)
 	in.lastRun = readLastRun(in.path)
 	in.isHeld = hasAnyEntry(in.path, holdName)

@@ -324,6 +324,9 @@ func TestPermissionAdvice(t *testing.T) {
 
 // A first start on a volume that belongs to another user names that user, and advises no change to the volume itself.
 func TestPermissionAdviceForContainers(t *testing.T) {
+	if isSystemdRunning() {
+		t.Skip("a machine with systemd gets no advice for containers")
+	}
 	const volume = "/sys" // it belongs to root, and not even root can create a directory in it
 	if err := os.Mkdir(volume+"/granary", 0o700); !errors.Is(err, fs.ErrPermission) {
 		t.Skipf("%s is missing or mounted read-only: %v", volume, err)

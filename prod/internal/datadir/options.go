@@ -8,12 +8,15 @@ import (
 	"granary/core/store/block/local"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
+	"granary/prod/internal/encryption"
 )
 
 // Options configures Inspect, and everything that is then done with the directory.
 type Options struct {
 	// Config must be valid. It names the directory, the block disks and the file of the master keys.
 	Config config.Config
+	// MasterKeys, if not nil, is the content of that file, which this process may no longer be able to read.
+	MasterKeys []*encryption.Key
 	// Version is the version of this program. The first start of another version takes a snapshot.
 	Version string
 	Depth   Depth

@@ -210,7 +210,7 @@ func explainPermissionError(c config.Config, err error) error {
 	}
 	name, container := lookUpUserName(os.Geteuid()), ""
 	if owner := findOwner(path); owner != nil && int(owner.Uid) != os.Geteuid() {
-		container = "; " + adviseContainerUser(owner)
+		container = adviseContainerUser(owner)
 	}
 	runAsOwner := fmt.Sprintf("This process runs as %s. If that is not the node's user, run it as that user%s.", name,
 		container)
@@ -235,9 +235,16 @@ func findOwner(path string) *syscall.Stat_t {
 	return nil
 }
 
-// adviseContainerUser names the settings that run a container as the owner of its volume.
+// isSystemdRunning reports whether this is a machine with systemd, as opposed to a container. See sd_booted(3).
+func isSystemdRunning() bool { return hasAnyEntry("/run/systemd", "system") }
+
+// adviseContainerUser returns a clause with the settings that run a container as the owner of its volume, or "" where
+// that advice would only distract.
 func adviseContainerUser(owner *syscall.Stat_t) string {
-	return fmt.Sprintf(`in a container, set user: "%d:%d" (docker run --user, or runAsUser in Kubernetes)`, owner.Uid,
+	if isSystemdRunning() {
+		return ""
+	}
+	return fmt.Sprintf(`; in a container, set user: "%d:%d" (docker run --user, or runAsUser in Kubernetes)`, owner.Uid,
 		owner.Gid)
 }
 
@@ -432,8 +439,8 @@ func (a *advisor) adviseReset(opening string) []string {
 		"granary node reset --yes",
 		"granary join TOKEN" + a.formatZoneFlag(),
 		"If the node is a service, start it before you join. Run granary node invite on another node for the token. " +
-			"If " + keyName + " is lost, this machine joins as a new node and must replace the old one: see " +
-			"docs/how-to/change-layout.md.",
+			"If " + keyName + " is lost, this machine joins as a new node, and join says how it replaces " +
+			"the old one.",
 	}
 }
 

@@ -39,7 +39,13 @@ func ReadKeyFile(path string) (keys []*Key, err error) {
 	if err != nil {
 		return nil, err
 	}
+	return ParseKeyFile(path, raw)
+}
 
+// ParseKeyFile is like ReadKeyFile for the content of a key file. path is used only in errors.
+//
+// Errors: ErrKeyFile.
+func ParseKeyFile(path string, raw []byte) (keys []*Key, err error) {
 	for _, line := range strings.Fields(string(raw)) {
 		secret, err := hex.DecodeString(line)
 		if err != nil || len(secret) != SecretSize || len(keys) == keysMax {

@@ -5,6 +5,7 @@ import (
 
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir"
 )
@@ -33,12 +34,15 @@ type checkReport struct {
 
 // Run checks a stopped node's data directory, and fails if it finds corruption.
 func (c Check) Run(a *app.App) error {
-	loaded, err := a.LoadConfig(app.ConfigFlags{})
+	node, err := localnode.Load(a, app.ConfigFlags{})
 	if err != nil {
 		return err
 	}
 
-	opts := a.DataDirOptions(loaded.Config)
+	if err := node.BecomeUser(); err != nil {
+		return err
+	}
+	opts := node.DataDirOptions()
 	opts.BypassCache = true
 	dir, err := datadir.Inspect(a.Ctx, opts)
 	if err != nil {
@@ -65,7 +69,7 @@ func (c Check) Run(a *app.App) error {
 	}
 	if err == nil && r.Faulty > 0 {
 		err = fmt.Errorf("%s in %s: see docs/how-to/verify.md", display.Count(int(r.Faulty), "error"),
-			loaded.Config.Data.Dir)
+			node.Data.Dir)
 	}
 	return err
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/datadir"
+	"granary/prod/internal/cli/internal/localnode"
 )
 
 type diskAdoptCmd struct {
@@ -17,7 +17,7 @@ type diskAdoptCmd struct {
 
 // Run makes a configured directory a block disk of the stopped node.
 func (c diskAdoptCmd) Run(a *app.App) error {
-	loaded, err := loadLocalConfig(a)
+	node, err := localnode.LoadForChange(a)
 	if err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (c diskAdoptCmd) Run(a *app.App) error {
 		return fmt.Errorf("%s; nothing was changed: confirm with --yes", warning)
 	}
 
-	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	dir, err := node.Inspect()
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ type diskForgetCmd struct {
 
 // Run removes a disk that is no longer configured from the records of the stopped node.
 func (c diskForgetCmd) Run(a *app.App) error {
-	loaded, err := loadLocalConfig(a)
+	node, err := localnode.LoadForChange(a)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (c diskForgetCmd) Run(a *app.App) error {
 		return fmt.Errorf("%s; nothing was changed: confirm with --yes", warning)
 	}
 
-	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	dir, err := node.Inspect()
 	if err != nil {
 		return err
 	}

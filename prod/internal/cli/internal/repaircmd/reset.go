@@ -1,10 +1,8 @@
 package repaircmd
 
 import (
-	"errors"
-
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/config"
+	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/datadir"
 )
 
@@ -15,11 +13,11 @@ type NodeReset struct {
 
 // Run gives a stopped node an empty metadata store.
 func (r NodeReset) Run(a *app.App) error {
-	loaded, err := loadLocalConfig(a)
+	node, err := localnode.LoadForChange(a)
 	if err != nil {
 		return err
 	}
-	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	dir, err := node.Inspect()
 	if err != nil {
 		return err
 	}
@@ -31,7 +29,7 @@ func (r NodeReset) Run(a *app.App) error {
 	}
 	return a.PrintResult(map[string]any{"replaced": done.Replaced, "new_identity": done.NewIdentity}, func() {
 		a.Printf("The node in %s has an empty metadata store. Its blocks and snapshots are kept.\n",
-			loaded.Config.Data.Dir)
+			node.Data.Dir)
 		printReplacedStore(a, done.Replaced)
 		if done.NewIdentity {
 			a.Printf("Its key is lost, so it will be a new node.\n")
@@ -46,11 +44,14 @@ type snapshotReleaseCmd struct {
 
 // Run ends the recovery hold. The node may be running or stopped.
 func (c snapshotReleaseCmd) Run(a *app.App) error {
-	loaded, err := loadLocalConfig(a)
+	node, err := localnode.LoadForChange(a)
 	if err != nil {
 		return err
 	}
-	opts := a.DataDirOptions(loaded.Config)
+	if err := node.BecomeUser(); err != nil {
+		return err
+	}
+	opts := node.DataDirOptions()
 	opts.Depth = datadir.RecordsOnly
 	dir, err := datadir.Inspect(a.Ctx, opts)
 	if err != nil {
@@ -69,15 +70,4 @@ func (c snapshotReleaseCmd) Run(a *app.App) error {
 			a.Printf("This node holds no snapshots or blocks for recovery.\n")
 		}
 	})
-}
-
-// loadLocalConfig loads the configuration for a command that changes the files of a node on this machine. Such a
-// command must not act on that node if the operator has named another one.
-func loadLocalConfig(a *app.App) (*config.Loaded, error) {
-	if a.Admin != "" {
-		return nil, app.UsageError(
-			errors.New("this command changes local files, so it does not accept --admin: run it " +
-				"on the node's machine"))
-	}
-	return a.LoadConfig(app.ConfigFlags{})
 }

@@ -7,6 +7,7 @@ import (
 	"granary/core/api/admin/repairapi"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/cli/internal/statuscmd"
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir"
@@ -40,12 +41,12 @@ type snapshotJSON struct {
 
 // Run restores a metadata snapshot.
 func (c snapshotRestoreCmd) Run(a *app.App) error {
-	loaded, err := loadLocalConfig(a)
+	node, err := localnode.LoadForChange(a)
 	if err != nil {
 		return err
 	}
-	folder := loaded.Config.Data.Dir
-	dir, err := datadir.Inspect(a.Ctx, a.DataDirOptions(loaded.Config))
+	folder := node.Data.Dir
+	dir, err := node.Inspect()
 	if err != nil {
 		return err
 	}

@@ -3,8 +3,10 @@ package servercmd
 import (
 	"errors"
 	"fmt"
+	"os"
 
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
 	"granary/prod/internal/encryption"
@@ -22,22 +24,17 @@ type configCheckCmd struct{ app.ConfigFlags }
 
 // Run loads and validates the node's configuration, and the files that it names, without starting the node.
 func (c configCheckCmd) Run(a *app.App) error {
-	loaded, err := a.LoadConfig(c.ConfigFlags)
+	loaded, err := localnode.Load(a, c.ConfigFlags)
 	if err != nil {
 		return err
 	}
-
-	var unit serviceUnit
-	if loaded.File == config.SystemFile {
-		unit = readServiceUnit(a.Ctx)
-	}
-	sandboxErr := unit.checkSandbox(loaded.Config)
+	sandboxErr := loaded.Service.CheckSandbox(loaded.Config)
 
 	// Root passes every check of permissions, which would say nothing about the next start.
-	if err := becomeNodeUser(loaded.Config.Data.Dir, unit); err != nil {
-		fmt.Fprintf(a.Err, "warning: permissions are not checked for the node's user: %v\n", err)
+	if err := loaded.BecomeUser(); err != nil {
+		return err
 	}
-	filesErr := daemon.CheckConfigFiles(a.Ctx, a.DataDirOptions(loaded.Config))
+	filesErr := daemon.CheckConfigFiles(a.Ctx, loaded.DataDirOptions())
 	if err := errors.Join(sandboxErr, checkReadable(loaded.File), filesErr); err != nil {
 		return app.ConfigError(err)
 	}
@@ -48,6 +45,14 @@ func (c configCheckCmd) Run(a *app.App) error {
 		}
 		a.Printf("%s is valid\n", loaded.File)
 	})
+}
+
+// checkReadable checks that this process can still read the configuration file, if there is one.
+func checkReadable(file string) error {
+	if _, err := os.ReadFile(file); errors.Is(err, os.ErrPermission) {
+		return fmt.Errorf("the node's user cannot read the configuration: %w", err)
+	}
+	return nil
 }
 
 type configShowCmd struct{ app.ConfigFlags }

@@ -1,4 +1,4 @@
-package servercmd
+package localnode
 
 import (
 	"fmt"
@@ -29,11 +29,25 @@ func TestSandboxOfService(t *testing.T) {
 		"/home/anna/disk":         "hides /home/anna/disk",
 	} {
 		c := config.Config{Data: config.Data{Dir: "/var/lib/granary", Disks: []string{disk}}}
-		if got := fmt.Sprint(unit.checkSandbox(c)); !strings.Contains(got, want) {
+		if got := fmt.Sprint(unit.CheckSandbox(c)); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", disk, got, want)
 		}
-		if err := serviceUnit(nil).checkSandbox(c); err != nil {
+		if err := Service(nil).CheckSandbox(c); err != nil {
 			t.Errorf("%s without a service: %v", disk, err)
+		}
+	}
+}
+
+func TestFindCredential(t *testing.T) {
+	const unit = "[Service]\nLoadCredential=key:/etc/old\n#LoadCredential=tls:/etc/comment\n" +
+		"LoadCredential=tls.key:/etc/tls\n# override.conf\n LoadCredentialEncrypted = key:/etc/new\n"
+	for id, want := range map[string]credential{
+		"key":     {path: "/etc/new", isEncrypted: true},
+		"tls.key": {path: "/etc/tls"},
+		"tls":     {},
+	} {
+		if got := findCredential(unit, id); got != want {
+			t.Errorf("%s: got %+v, want %+v", id, got, want)
 		}
 	}
 }

@@ -1,16 +1,13 @@
-package servercmd
+package localnode
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -18,25 +15,74 @@ import (
 	"granary/prod/internal/config"
 )
 
-// serviceUnit holds the properties of granary.service, each split into words. It is empty if there is no such service.
-type serviceUnit map[string][]string
+const serviceName = "granary.service"
 
-// readServiceUnit asks systemd for the settings of the service's next start, including those of drop-in files.
+// Service holds the properties of granary.service, each split into words. It is nil if there is no such service.
+type Service map[string][]string
+
+// findService asks systemd for the settings of the service's next start, including those of drop-in files. It returns
+// nil if the service does not run the node in dataDir.
 //
 // The running node cannot answer that question. Its sandbox was built at its start, so it lacks later changes to the
 // unit, and does not protect disks that were mounted since.
-func readServiceUnit(ctx context.Context) serviceUnit {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+func findService(ctx context.Context, dataDir string) Service {
+	ctx, cancel := context.WithTimeout(ctx, 25*time.Second)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, "systemctl", "show", "granary.service").Output()
+	text, err := runSystemctl(ctx, "show")
 	if err != nil {
 		return nil // this system does not run systemd
 	}
-	return parseServiceUnit(string(out))
+	s := parseServiceUnit(text)
+	if !slices.Contains(s["LoadState"], "loaded") {
+		return nil
+	}
+
+	// Root may run a node by hand, with the configuration file of a service that is not in use.
+	var dir syscall.Stat_t
+	belongsToRoot := syscall.Stat(dataDir, &dir) == nil && dir.Uid == 0
+	if belongsToRoot && !slices.Contains(s["UnitFileState"], "enabled") && !s.IsActive() {
+		return nil
+	}
+	return s
 }
 
-func parseServiceUnit(text string) serviceUnit {
-	unit := serviceUnit{}
+// IsActive reports whether the service was running or starting when it was looked up.
+func (s Service) IsActive() bool {
+	return slices.Contains(s["ActiveState"], "active") || slices.Contains(s["ActiveState"], "activating")
+}
+
+// Control runs systemctl with a verb such as stop or restart. A start returns when the node answers commands.
+func (s Service) Control(ctx context.Context, verb string) error {
+	if _, err := runSystemctl(ctx, verb); err != nil {
+		return fmt.Errorf("%w\nFor the node's own message, run: sudo journalctl -u granary -n 30", err)
+	}
+	return nil
+}
+
+func runSystemctl(ctx context.Context, verb string) (string, error) {
+	out, err := exec.CommandContext(ctx, "systemctl", verb, serviceName).Output()
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
+		message, _, _ := strings.Cut(string(failed.Stderr), "\n")
+		err = errors.New(message)
+	}
+	if err != nil {
+		return "", fmt.Errorf("systemctl %s granary: %w", verb, err)
+	}
+	return string(out), nil
+}
+
+// lookUpVariable returns the value that the unit gives to an environment variable, or "".
+func (s Service) lookUpVariable(name string) (value string) {
+	for _, entry := range s["Environment"] {
+		if v, ok := strings.CutPrefix(entry, name+"="); ok {
+			value = v
+		}
+	}
+	return value
+}
+
+func parseServiceUnit(text string) Service {
+	unit := Service{}
 	for line := range strings.Lines(text) {
 		name, value, _ := strings.Cut(line, "=")
 		for _, word := range unitWord.FindAllString(value, -1) {
@@ -49,22 +95,22 @@ func parseServiceUnit(text string) serviceUnit {
 // unitWord matches an element of a list. systemctl quotes those that contain spaces.
 var unitWord = regexp.MustCompile(`"[^"]*"|\S+`)
 
-// checkSandbox reports the configured paths to which the service could not write, whatever their permissions. See
+// CheckSandbox reports the configured paths to which the service could not write, whatever their permissions. See
 // systemd.exec(5) for the settings.
-func (u serviceUnit) checkSandbox(c config.Config) error {
+func (s Service) CheckSandbox(c config.Config) error {
 	// Bind mounts give the service other paths than this process sees, so nothing can be concluded then.
-	if !slices.Contains(u["ProtectSystem"], "strict") || len(u["BindPaths"]) > 0 {
+	if !slices.Contains(s["ProtectSystem"], "strict") || len(s["BindPaths"]) > 0 {
 		return nil
 	}
 
 	var writable, hidden []string
 	for property, parent := range map[string]string{"ReadWritePaths": "/", "StateDirectory": "/var/lib",
 		"LogsDirectory": "/var/log", "CacheDirectory": "/var/cache", "RuntimeDirectory": "/run"} {
-		for _, path := range u[property] {
+		for _, path := range s[property] {
 			writable = append(writable, filepath.Join(parent, strings.TrimLeft(path, "-+")))
 		}
 	}
-	if slices.Contains(u["ProtectHome"], "yes") {
+	if slices.Contains(s["ProtectHome"], "yes") {
 		hidden = []string{"/home", "/root", "/run/user"}
 	}
 
@@ -111,45 +157,4 @@ func resolveLinks(path string) string {
 		return filepath.Join(resolveLinks(parent), filepath.Base(path))
 	}
 	return path
-}
-
-// becomeNodeUser makes a process of root continue, for good, as the owner of the data directory, with the groups that
-// the service would have. It does nothing for other users, or if the directory is missing or belongs to root.
-func becomeNodeUser(dataDir string, unit serviceUnit) error {
-	var dir syscall.Stat_t
-	if os.Geteuid() != 0 || syscall.Stat(dataDir, &dir) != nil || dir.Uid == 0 {
-		return nil
-	}
-
-	// The user of a container often has no account, and then only the group of the directory.
-	ids := []string{fmt.Sprint(dir.Gid)}
-	if account, err := user.LookupId(fmt.Sprint(dir.Uid)); err == nil {
-		others, _ := account.GroupIds()
-		ids = append([]string{account.Gid}, others...)
-	}
-	for _, name := range slices.Concat(unit["Group"], unit["SupplementaryGroups"]) {
-		if group, err := user.LookupGroup(name); err == nil {
-			name = group.Gid
-		}
-		ids = append(ids, name)
-	}
-
-	var groups []int
-	for _, id := range ids {
-		group, err := strconv.Atoi(id)
-		if err != nil {
-			return fmt.Errorf("unknown group %s", id)
-		}
-		groups = append(groups, group)
-	}
-	// The user comes last, because only root may change its groups.
-	return errors.Join(syscall.Setgroups(groups), syscall.Setgid(groups[0]), syscall.Setuid(int(dir.Uid)))
-}
-
-// checkReadable checks that this process can still read the configuration file, if there is one.
-func checkReadable(file string) error {
-	if _, err := os.ReadFile(file); errors.Is(err, os.ErrPermission) {
-		return fmt.Errorf("the node's user cannot read the configuration: %w", err)
-	}
-	return nil
 }
