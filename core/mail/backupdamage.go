@@ -187,7 +187,7 @@ func (b *bucketClient) reportMissingSummaries(ctx context.Context, archive Archi
 	slices.Sort(reported)
 	for _, blob := range blobs {
 		problem := fmt.Errorf("the message %s has no summary, and the snapshot has an earlier copy: run granary mail "+
-			"check. If no mail is missing, a deletion was interrupted", blob)
+			"check ADDRESS. If no mail is missing, a deletion was interrupted", blob)
 		if _, ok := slices.BinarySearch(reported, blob); ok {
 			r.Notes = append(r.Notes, problem.Error())
 			continue

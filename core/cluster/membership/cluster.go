@@ -40,7 +40,7 @@ var (
 	ErrLost = errors.New("the node was marked as lost")
 	// ErrReachable indicates that a node cannot be marked as lost because it still responds.
 	ErrReachable = errors.New(
-		"the node is reachable, so it is not lost; if it was stolen, run granary node remove --now")
+		"the node is reachable, so it is not lost; if it was stolen, run granary node remove NODE --now")
 	// ErrMigrating indicates that the layout cannot change because the previous migration is still running.
 	ErrMigrating = errors.New("the previous layout migration is not finished")
 	// ErrChanged indicates that the live layout or the staged changes were modified after a version was

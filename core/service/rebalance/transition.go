@@ -319,7 +319,8 @@ func (m *Migrator) markOnlyReplicaSynced(ctx context.Context, pending migration.
 
 	if unheard := m.Cluster.UnheardMembers(); len(unheard) > 0 {
 		return fmt.Errorf("this store was restored, and %s may know a newer layout: bring the node online or, if it "+
-			"is permanently lost, run granary node accept-loss", m.Cluster.Describe(unheard[0]))
+			"is permanently lost, run granary node accept-loss %s --yes", m.Cluster.Describe(unheard[0]),
+			unheard[0].Short())
 	}
 	if len(sourceNodesOf(m.partitionsToCopy(), m.Env.Self())) > 0 { // an answer has arrived since the caller looked
 		return fmt.Errorf("the data has moved to other nodes: %w", membership.ErrChanged)
@@ -688,7 +689,8 @@ func (m *Migrator) checkBlocksArrived() error {
 		return fmt.Errorf("%d blocks have not been copied yet", missing)
 	case len(offline) > 0:
 		return fmt.Errorf("%d blocks have not been copied yet, and %d may be only on %s: bring the node back online "+
-			"or, if it is permanently lost, run granary node accept-loss", missing, n, strings.Join(offline, " or "))
+			"or, if it is permanently lost, run granary node accept-loss NODE --yes", missing, n,
+			strings.Join(offline, " or "))
 	default:
 		return fmt.Errorf("%d blocks have not been copied yet, and no node can supply %d of them: if granary status "+
 			"reports a failed disk, mount or replace it", missing, n)

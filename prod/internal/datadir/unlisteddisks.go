@@ -161,7 +161,7 @@ func (st *Storage) logUnlistedDisks() {
 	for _, d := range st.dir.disks.unlisted {
 		if !d.isPresent {
 			st.log.Warn("a former disk is absent and not in data.disks; list it again if it has blocks, or else run "+
-				"granary disk forget", "disk", d.name())
+				"granary disk forget PATH", "disk", d.name())
 		}
 	}
 }

@@ -248,7 +248,8 @@ func (em *existingMessages) consumeMatch(ctx context.Context, o dateAndSize, bod
 		}
 		for _, s := range summaries {
 			if s == nil {
-				return false, errors.New("a message in the destination mailbox is damaged; run granary mail check")
+				return false, errors.New("a message in the destination mailbox is damaged; run granary mail " +
+					"check ADDRESS")
 			}
 			sum := sha256.New()
 			if err := em.account.ReadMessage(ctx, s, 0, s.Size, sum); err != nil {

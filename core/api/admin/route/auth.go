@@ -136,7 +136,8 @@ func subjectOf(path string) string {
 func errUnauthorized() *Error {
 	return &Error{Status: http.StatusUnauthorized, Code: "unauthorized",
 		Message: "a valid bearer token is required",
-		Hint:    "run granary token create on a cluster node, and set GRANARY_ADMIN_TOKEN to the printed token"}
+		Hint: "run granary token create NAME --scope SCOPE on a cluster node, and set GRANARY_ADMIN_TOKEN to the " +
+			"printed token"}
 }
 
 // forwardingHeaders lists the headers that mark a request as sent by a web page or proxy on behalf of another

@@ -147,9 +147,10 @@ func (c restoreCmd) restoreIntoCluster(a *app.App, repo *repository.Repository, 
 	}
 	var status statusapi.Status
 	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &status); err != nil {
-		return fmt.Errorf("%w\nWithout a cluster, add --to DIR, or create one with granary init --from", err)
+		return fmt.Errorf("%w\nWithout a cluster, add --to DIR, or create one with granary init --from DEST",
+			err)
 	} else if status.Restore != nil || status.Cluster == nil {
-		return errors.New("this node has no cluster yet, or its restore is unfinished: run granary init --from")
+		return errors.New("this node has no cluster yet, or its restore is unfinished: run granary init --from DEST")
 	}
 	cluster := newAdminCluster(a, server)
 	targets, risks, err := c.inspectTargets(a, cluster, r)
