@@ -72,6 +72,10 @@ var (
 var (
 	// ListNodes lists the members of the cluster.
 	ListNodes = route.JSON(route.ScopeRead, "GET /v1/nodes", (*statusapi.Handler).ListNodes)
+	// GetNode returns the member with a name, an ID or a prefix of one.
+	GetNode = route.Resource(route.ScopeRead, "GET /v1/nodes/{node}", (*statusapi.Handler).GetNode)
+	// ListDisks lists the disks of the responding node, with their free space and state.
+	ListDisks = route.JSON(route.ScopeRead, "GET /v1/disks", (*statusapi.Handler).ListDisks)
 	// InviteNode issues a single-use join token.
 	InviteNode = route.JSON(route.ScopeAdmin, "POST /v1/nodes", (*clusterapi.Handler).InviteNode)
 	// RemoveNode removes a node that stores no data.

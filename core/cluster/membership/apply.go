@@ -95,7 +95,8 @@ func (d document) firstLayoutBlocker() string {
 		return fmt.Sprintf("%s needed: %d of %d storage nodes have joined",
 			pluralize(params.Replicas-storing, "more node"), storing, params.Replicas)
 	case len(zones) < params.MinZones:
-		return fmt.Sprintf("%s needed: the storage nodes are in %d of %d zones",
+		return fmt.Sprintf("%s needed: the storage nodes are in %d of %d zones; if one was given the wrong zone, "+
+			"run granary layout assign NODE --zone ZONE",
 			pluralize(params.MinZones-len(zones), "more zone"), len(zones), params.MinZones)
 	}
 	return ""

@@ -73,7 +73,8 @@ func TestMissingZones(t *testing.T) {
 	role.Zone = w.machines[0].role().Zone
 	w.join(w.machines[1], role)
 	w.run(5 * time.Second)
-	want := "1 more zone needed: the storage nodes are in 1 of 2 zones"
+	want := "1 more zone needed: the storage nodes are in 1 of 2 zones; if one was given the wrong zone, run " +
+		"granary layout assign NODE --zone ZONE"
 	if got := w.machines[0].c.NotReadyReason(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -148,8 +148,14 @@ func (rb *reportBuilder) warnUnusedCapacity() {
 	for _, n := range rb.Nodes {
 		switch {
 		case n.Added && n.Capacity > 0 && n.After == 0 && rb.in.Previous != nil:
-			rb.requireConfirmation(IdleNode, "add the capacity where it is the limit: "+formatNames(rb.Limit.Limiting),
-				"%s adds %s to %s but gets no partition", n.Name, formatBytes(n.Capacity), n.Zone)
+			remedy := "add the capacity where it is the limit: " + formatNames(rb.Limit.Limiting)
+			for _, old := range rb.Nodes {
+				if old.Down && old.After > 0 && old.Zone == n.Zone {
+					remedy = "if it replaces the offline node in that zone, first run granary layout remove " + old.Name
+				}
+			}
+			rb.requireConfirmation(IdleNode, remedy, "%s adds %s to %s but gets no partition", n.Name,
+				formatBytes(n.Capacity), n.Zone)
 		case !n.Added && n.Capacity > n.CapacityBefore && !n.Limits && rb.Usable.After <= rb.Usable.Before:
 			rb.addWarning(IdleCapacity, "add the capacity where it is the limit: "+formatNames(rb.Limit.Limiting),
 				"%s grows by %s, but usable capacity does not increase", n.Name,

@@ -188,6 +188,12 @@ func TestGolden(t *testing.T) {
 		"status-json": {args: "status --json", answers: map[string]string{"GET /v1/status": aloneJSON}},
 		"bucket-list": {args: "bucket list", answers: map[string]string{"GET /v1/buckets": "[" + bucketJSON +
 			"]"}},
+		"disk-list": {args: "disk list", answers: map[string]string{"GET /v1/disks": `{"data_dir":"/var/lib/granary",
+"metadata_bytes":16800000,"disks":[{"path":"/mnt/a","total_bytes":4000000000000,"free_bytes":900000000000,"state":"ok"},
+{"path":"/mnt/b c","state":"offline","cause":"its DISK file is missing"}]}`}},
+		"env-rclone": {args: "env --key me --rclone", answers: map[string]string{
+			"GET /v1/status?brief=true": aloneJSON,
+			"GET /v1/keys/me/secret":    `{"id":"GKA","secret":"s3cr3t"}`}},
 		"bucket-empty": {args: "bucket list", answers: map[string]string{"GET /v1/buckets": "[]"}},
 		"clock-confirm": {args: "clock confirm 2027-03-14",
 			answers: map[string]string{"POST /v1/clock/confirm": `{"time":"2027-03-14T09:30:00Z"}`}},

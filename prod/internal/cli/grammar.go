@@ -8,6 +8,7 @@ import (
 	"granary/prod/internal/cli/internal/bucketcmd"
 	"granary/prod/internal/cli/internal/clustercmd"
 	"granary/prod/internal/cli/internal/datacmd"
+	"granary/prod/internal/cli/internal/diskcmd"
 	"granary/prod/internal/cli/internal/layoutcmd"
 	"granary/prod/internal/cli/internal/mailcmd"
 	"granary/prod/internal/cli/internal/monitorcmd"
@@ -74,7 +75,7 @@ type commandGrammar struct {
 	Scrub repaircmd.Scrub `cmd:"" help:"Reread one running node's disks, and repair corrupt data."`
 	Check repaircmd.Check `cmd:"" help:"Inspect one stopped node's files, without changing them."`
 
-	Disk     repaircmd.Disk     `cmd:"" topic:"Recovery" help:"Replace a block disk, or repair its identity."`
+	Disk     diskcmd.Disk       `cmd:"" topic:"Recovery" help:"List, add and replace the disks of this node."`
 	Lost     repaircmd.Lost     `cmd:"" help:"List data that is lost for good, and clean up after it."`
 	GC       repaircmd.GC       `cmd:"" help:"Free the space of overwritten and deleted data early."`
 	Snapshot repaircmd.Snapshot `cmd:"" help:"Take, list and restore snapshots of a node's metadata."`

@@ -131,6 +131,9 @@ var guides = map[string]guide{
 	"backup":    backupGuide,
 	"failback":  failbackGuide,
 	"snapshots": snapshotsGuide,
+	"home-network": {before: hooks{"env --key": func(s *sandbox) {
+		s.define("KEY", s.find(`(GK\w+) +laptop`, "granary key list"))
+	}}},
 	"household": {skip: map[string]string{"rclone ": "make e2e runs it, with a person's key"}},
 	"places": {before: hooks{"user delete": func(s *sandbox) {
 		s.find(`quota +20.0 GB.*\nplace +bucket anna, with a quota of 200`, "granary user info anna")
@@ -160,13 +163,20 @@ var guides = map[string]guide{
 	}},
 	"backup-security": {skip: map[string]string{"rescued-backup": "make check-package runs it"}},
 	"change-layout": {start: (*sandbox).startCluster, before: hooks{
-		"granary status": func(s *sandbox) {
+		"--replace lille": func(s *sandbox) {
 			loseNode(s, "gamma")
-			defines("pn2zysnw", "gamma", "remove lyon", "remove beta")(s)
+			defines("--replace lille", "--replace gamma --yes", "remove lyon", "remove beta")(s)
 		},
-		"node remove pn2zysnw": (*sandbox).awaitSettled,
-		"layout remove lyon":   (*sandbox).awaitSettled,
-		"node remove lyon":     (*sandbox).awaitSettled,
+		"join TOKEN": func(s *sandbox) {
+			s.define("join TOKEN", "join "+s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes"))
+		},
+		"join TOKEN --zone lyon": func(s *sandbox) {
+			s.nodes["node3"].awaitOutput("This node has replaced gamma")
+			s.find(`node3 +lille`, "granary node list")
+			s.define("join TOKEN", "join TOKEN")
+		},
+		"layout remove lyon": (*sandbox).awaitSettled,
+		"node remove lyon":   (*sandbox).awaitSettled,
 	}},
 	"replace-open-node": replaceOpenNodeGuide,
 	"disk-space": {setup: withBuckets("videos") + "mv files/2026 files/2019; granary import files videos",

@@ -198,8 +198,8 @@ func (c *Config) keySpecs() []keySpec {
 			"Allow plain HTTP on a non-loopback address, such as a container's port that is\npublished on loopback " +
 				"only. Anyone on the network path can read tokens and secrets."},
 		{"admin.allow_http_passwords", &c.Admin.AllowHTTPPasswords,
-			"Accept passwords and invitations that a proxy has received over plain HTTP.\nUse it only on an " +
-				"encrypted network, such as a VPN."},
+			"Accept passwords and invitations from other machines over plain HTTP.\nUse it only on a network " +
+				"that you trust, such as a VPN."},
 		{"admin.object_lock_delay", &c.Admin.ObjectLockDelay,
 			"While any bucket has object lock, a token must wait this long before it can add a\nnode or reduce " +
 				"the replica count. Requests through the Unix socket are not\ndelayed. Use the same value " +

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -101,6 +102,37 @@ func Load(src Sources) (*Loaded, error) {
 		return nil, l.errs
 	}
 	return l.out, nil
+}
+
+// FindDataDir returns the data directory that the sources name, whatever else is wrong with them. It returns "" if they
+// name none, because the mistake may then be in that very setting.
+func FindDataDir(src Sources) string {
+	l := &loader{out: &Loaded{Config: Default(), File: src.File, origin: map[string]string{}}}
+	l.keys = l.out.keySpecs()
+	if raw, err := readFile(src.File); err == nil {
+		l.loadFile(src.File, dropMalformedLines(raw))
+	}
+	l.loadEnv(src.Env)
+	for _, s := range src.Flags {
+		l.setFromText(s.Flag, s.Key, s.Value)
+	}
+	if l.out.Origin("data.dir") == "default" || l.out.Data.Dir == "" {
+		return ""
+	}
+	return l.resolvePath("data.dir", l.out.Data.Dir)
+}
+
+// dropMalformedLines returns a valid TOML document with those lines of raw that are valid where they stand. That
+// excludes values of several lines.
+func dropMalformedLines(raw []byte) (kept []byte) {
+	const linesMax = 2000 // each line is checked with all earlier ones
+	lines := slices.Collect(bytes.Lines(raw))
+	for _, line := range lines[:min(len(lines), linesMax)] {
+		if longer := append(kept, line...); toml.Unmarshal(longer, new(map[string]any)) == nil {
+			kept = longer
+		}
+	}
+	return kept
 }
 
 // pathKeys maps each key whose value is a path to the keyword that it accepts instead of a path, if any.

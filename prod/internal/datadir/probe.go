@@ -137,7 +137,11 @@ func (st *Storage) describeDisks(ctx context.Context, f *nodeinfo.Process) {
 	if err != nil {
 		f.DiskError = err.Error()
 	}
+	f.DataDir = absolutePath(st.dir.path)
 	f.Disks = st.disk.diskStatuses(ctx)
+	if len(f.Disks) == 0 {
+		f.BlockDir = absolutePath(st.disk.MemberDisks()[0].Name)
+	}
 	for i, m := range st.disk.MemberDisks() {
 		faults := st.disk.slots[i].findFaults(ctx, m)
 		f.AddDiskFault(m.Name, nodeinfo.DiskOutOfInodes, faults.inodes)

@@ -133,7 +133,7 @@ func uniqueNodeNames(c membership.Status) map[rt.NodeID]string {
 		switch name := n.Member.Name; {
 		case name == "":
 		case count[name] > 1 || n.Removed:
-			names[n.ID] = name + "-" + n.ID.Short()
+			names[n.ID] = members.QualifiedName(n)
 		default:
 			names[n.ID] = name
 		}

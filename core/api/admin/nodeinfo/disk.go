@@ -77,9 +77,12 @@ func (p Process) DiskState() (s membership.DiskState) {
 	return s
 }
 
+// FullDiskBytes is the free space below which a disk counts as full.
+const FullDiskBytes = 1 << 20
+
 // DataDiskFull reports whether the disks have no free space for blocks.
 func (p Process) DataDiskFull() bool {
-	return p.DiskError == "" && p.DiskTotal > 0 && p.DiskFree < 1<<20
+	return p.DiskError == "" && p.DiskTotal > 0 && p.DiskFree < FullDiskBytes
 }
 
 // HasDiskFault reports whether any disk has a fault of one of the kinds.

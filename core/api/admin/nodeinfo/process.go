@@ -66,6 +66,11 @@ type Process struct {
 	// MetadataFaults is the number of faults that the node's last check of its metadata store found.
 	MetadataFaults int64
 
+	// DataDir is the absolute path of the data directory, and BlockDir that of the data disk if there is only one.
+	DataDir  string
+	BlockDir string
+	// DiskCapacity is the size of the writable data disks without the reserve, in bytes.
+	DiskCapacity uint64
 	// Disks lists the data disks if there are several, and is empty for a single disk.
 	Disks []Disk
 	// DiskFaults lists the faults of the data directory and of the data disks.

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/api/admin/route"
@@ -34,6 +35,9 @@ type UserInvitation struct {
 	Reset   bool      `json:"reset,omitempty"` // the user had a password
 	// Kept is the number of the user's access keys, share links and admin tokens that were not revoked.
 	Kept int `json:"kept,omitempty"`
+	// NeedsHTTPS is set if the link has an http address on another machine, at which the node accepts no password,
+	// because admin.allow_http_passwords is not set.
+	NeedsHTTPS bool `json:"needs_https,omitempty"`
 }
 
 // CheckInvitationRequest names an invitation.
@@ -86,6 +90,8 @@ func (h *Handler) InviteUser(r route.Request, in InviteUserRequest) (out UserInv
 		return out, err
 	}
 	out.URL = h.invitationOrigin() + "/#invitation?token=" + token // browsers do not send the fragment
+	host, isPlain := strings.CutPrefix(h.invitationOrigin(), "http://")
+	out.NeedsHTTPS = isPlain && !h.AllowHTTPPasswords && !route.IsLoopbackHost(host)
 
 	if !in.Revoke {
 		out.Kept, err = h.countIssued(user.ID)

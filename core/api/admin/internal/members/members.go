@@ -48,14 +48,17 @@ func Name(c membership.Status, id rt.NodeID) string {
 // nodeIDPrefixMin is the minimum length of a node ID prefix that is accepted in place of the full ID.
 const nodeIDPrefixMin = 4
 
-// Find returns the node with the given ID, ID prefix or name. If several nodes match, removed nodes are
+// QualifiedName returns the name of a node with its short ID, which tells it from others of that name.
+func QualifiedName(n membership.NodeStatus) string { return n.Member.Name + "-" + n.ID.Short() }
+
+// Find returns the node with the given ID, ID prefix, name or qualified name. If several nodes match, removed nodes are
 // ignored, so that their names can be reused.
 func Find(c membership.Status, nameOrID string) (membership.NodeStatus, error) {
 	var found []membership.NodeStatus
 	for _, n := range c.Nodes {
 		id := n.ID.String()
 		isPrefix := len(nameOrID) >= nodeIDPrefixMin && strings.HasPrefix(id, strings.ToLower(nameOrID))
-		if nameOrID == id || n.Member.Name == nameOrID || isPrefix {
+		if n.Member.Name == nameOrID || QualifiedName(n) == nameOrID || nameOrID == id || isPrefix {
 			found = append(found, n)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 // Env is the command granary env.
 type Env struct {
 	Key        string `placeholder:"KEY" help:"Access key name or ID (default: the key of a --dev store)."`
+	Rclone     bool   `help:"Print a section for rclone.conf instead."`
 	ShowSecret bool   `help:"Include the secret in --json output."`
 }
 
@@ -45,7 +46,10 @@ func (e Env) Run(a *app.App) error {
 			"is reachable, or set admin.s3_url to it\n", endpoint)
 	}
 
-	type variable struct{ name, value string }
+	if e.Rclone {
+		return e.printRcloneSection(a, endpoint, s.S3.Region, key)
+	}
+
 	vars := []variable{
 		{"AWS_ENDPOINT_URL", endpoint}, {"AWS_ACCESS_KEY_ID", key.ID}, {"AWS_SECRET_ACCESS_KEY", key.Secret},
 		{"AWS_REGION", s.S3.Region}, {"AWS_DEFAULT_REGION", s.S3.Region},
@@ -67,6 +71,42 @@ func (e Env) Run(a *app.App) error {
 	})
 }
 
+// variable is a setting of a client.
+type variable struct{ name, value string }
+
+// printRcloneSection prints the settings of an rclone remote named granary.
+func (e Env) printRcloneSection(a *app.App, endpoint, region string, key accessapi.Key) error {
+	const secretName = "secret_access_key"
+	settings := []variable{
+		{"type", "s3"},
+		{"provider", "Other"},
+		{"endpoint", endpoint},
+		{"region", region},
+		{"access_key_id", key.ID},
+		{secretName, key.Secret},
+		{"directory_markers", "true"}, // stores empty folders as the console does
+	}
+	if !key.CreateBuckets {
+		// rclone would otherwise try to create the bucket before each upload. With the setting, rclone mkdir does
+		// nothing.
+		settings = append(settings, variable{"no_check_bucket", "true"})
+	}
+
+	shown := map[string]string{}
+	for _, v := range settings {
+		if e.ShowSecret || v.name != secretName {
+			shown[v.name] = v.value
+		}
+	}
+	return a.PrintResult(shown, func() {
+		a.Printf("# Add this to the file that \"rclone config file\" names, and try it with: rclone lsd granary:\n" +
+			"[granary]\n")
+		for _, v := range settings {
+			a.Printf("%s = %s\n", v.name, v.value)
+		}
+	})
+}
+
 // findKey returns the selected access key with its secret.
 func (e Env) findKey(a *app.App, server *app.Client) (k accessapi.Key, err error) {
 	if e.Key != "" {
@@ -81,5 +121,5 @@ func (e Env) findKey(a *app.App, server *app.Client) (k accessapi.Key, err error
 		err = fmt.Errorf("no --dev store in %s: choose an access key of a cluster with --key, start a store with "+
 			"granary server --dev, or select its directory with --data", server.DataDir)
 	}
-	return accessapi.Key{ID: dev.KeyID, Secret: dev.Secret}, err
+	return accessapi.Key{ID: dev.KeyID, Secret: dev.Secret, CreateBuckets: true}, err
 }

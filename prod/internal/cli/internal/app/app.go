@@ -54,7 +54,8 @@ type App struct {
 	// ConfigSaved is set once saveConfig has written this process's flags to the file that the next one reads.
 	ConfigSaved atomic.Bool
 
-	firstSignal chan os.Signal // like Signals, but never read; see UntrapSignals
+	firstSignal       chan os.Signal // like Signals, but never read; see UntrapSignals
+	hasWarnedOfConfig atomic.Bool    // see findSocketDir
 }
 
 // usageError marks an error in the command line or the configuration. It has its own exit code.
@@ -88,7 +89,7 @@ func IsUsageError(err error) bool {
 // PrintError writes a command's error to standard error, as JSON if --json is set.
 func (a *App) PrintError(err error) {
 	if !a.JSON {
-		fmt.Fprintf(a.Err, "granary: %s\n", EscapeTerminalText(err.Error()))
+		fmt.Fprintf(a.Err, "granary: %s\n", EscapeTerminalText(a.PrefixSudo(err.Error())))
 		return
 	}
 	var apiErr *route.Error
@@ -199,9 +200,10 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// Printf writes formatted text to standard output, escaping control characters.
+// Printf writes formatted text to standard output, escaping control characters. It applies PrefixSudo to the format,
+// but not to the arguments, which may be data.
 func (a *App) Printf(format string, args ...any) {
-	io.WriteString(a.Out, EscapeTerminalText(fmt.Sprintf(format, args...)))
+	io.WriteString(a.Out, EscapeTerminalText(fmt.Sprintf(a.PrefixSudo(format), args...)))
 }
 
 // PrintResult writes v as JSON if --json is set, and calls printText otherwise.

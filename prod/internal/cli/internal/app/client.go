@@ -69,17 +69,38 @@ func (a *App) NewAdminClient() (*Client, error) {
 			Token: token, location: "at " + url}, nil
 	}
 
-	folder := a.DataDir()
-	if a.Data == "" {
-		loaded, err := a.LoadConfig(ConfigFlags{})
-		if err != nil {
-			return nil, err
-		}
-		folder = loaded.Config.Data.Dir
+	folder, err := a.findSocketDir()
+	if err != nil {
+		return nil, err
 	}
 	client := NewSocketClient(folder)
 	client.hidesService = folder == config.DefaultDir && pathExists(config.SystemFile)
 	return client, nil
+}
+
+// findSocketDir returns the data directory of the node on this machine. A running node is not affected by a mistake in
+// its configuration file, so that yields only a warning, provided that the directory is still known.
+func (a *App) findSocketDir() (string, error) {
+	if a.Data != "" {
+		return a.Data, nil
+	}
+	loaded, err := a.LoadConfig(ConfigFlags{})
+	if err == nil {
+		return loaded.Config.Data.Dir, nil
+	}
+	if _, isInvalid := errors.AsType[config.ValidationErrors](err); !isInvalid {
+		return "", err
+	}
+
+	dir := config.FindDataDir(a.ConfigSources(nil))
+	if dir == "" {
+		return "", err
+	}
+	if !a.hasWarnedOfConfig.Swap(true) {
+		fmt.Fprintf(a.Err, "warning: the node would not start with its present configuration:\n%s\n",
+			EscapeTerminalText(err.Error()))
+	}
+	return dir, nil
 }
 
 // handlerTransport passes requests to a handler without a connection, and buffers each response.

@@ -75,14 +75,16 @@ func (c ConfigFlags) CheckNoServerFlags() error {
 	if err != nil {
 		return UsageError(err)
 	}
-	var names []string
+	var names, settings []string
 	for _, f := range flags {
 		f.Flag = cmp.Or(f.Flag, "--set "+f.Key)
 		names = append(names, f.Flag)
+		settings = append(settings, f.Key)
 	}
 	if len(names) == 0 {
 		return nil
 	}
 	return UsageError(fmt.Errorf("a server is already running in this data directory, and %s cannot change its "+
-		"settings: stop it first, or omit the flags", strings.Join(names, ", ")))
+		"settings.\nSet %s in its configuration (granary.toml in /etc/granary, or in the data directory), restart it, "+
+		"and repeat this command without those flags", strings.Join(names, ", "), strings.Join(settings, " and ")))
 }

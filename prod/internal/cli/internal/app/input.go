@@ -1,7 +1,6 @@
 package app
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -36,16 +35,6 @@ func (a *App) readNewSecret(prompt string) (string, error) {
 		return "", errors.Join(err, UsageError(fmt.Errorf("the %ss do not match", prompt)))
 	}
 	return word, nil
-}
-
-// AskToContinue shows a warning and asks for confirmation. It returns false if there is no terminal.
-func (a *App) AskToContinue(warning string) bool {
-	if !IsTerminal(a.In) || !IsTerminal(a.Err) {
-		return false
-	}
-	fmt.Fprintf(a.Err, "Warning: %s.\nType yes to continue: ", EscapeTerminalText(warning))
-	answer, _ := bufio.NewReader(a.In).ReadString('\n')
-	return strings.EqualFold(strings.TrimSpace(answer), "yes")
 }
 
 // ReadPassword reads a password from the first line of file, or from standard input if file is empty. On a

@@ -137,7 +137,8 @@ func (r *Recovery) CheckNode(s statusapi.Status) error {
 		}
 	}
 	return errors.New("this node already belongs to a cluster, and --from only creates new ones: get files back with " +
-		"granary backup restore, or choose an empty data directory with --data")
+		"granary backup restore. If that cluster was created by mistake, stop the node, run `granary node reset`, " +
+		"start it, and repeat this command")
 }
 
 // Restore fills the new cluster, whose node has the status s, and opens it to clients.

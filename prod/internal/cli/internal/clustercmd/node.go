@@ -1,40 +1,13 @@
 package clustercmd
 
 import (
-	"fmt"
 	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/cli/internal/servercmd"
 	"granary/prod/internal/cli/internal/statuscmd"
-	"granary/prod/internal/config"
 )
-
-type nodeInviteCmd struct {
-	At string `placeholder:"HOST[:PORT]" help:"Connect to the new node at this address, if it can reach no member."`
-}
-
-// Run issues a single-use token with which a new node can join the cluster, and prints the join command.
-func (c nodeInviteCmd) Run(a *app.App) (err error) {
-	var request clusterapi.InviteNodeRequest
-	if c.At != "" {
-		if request.At, err = config.ParsePeerAddr(c.At); err != nil {
-			return app.UsageError(fmt.Errorf("--at: %w", err))
-		}
-	}
-
-	return app.CallAndPrint(a, admin.InviteNode, request, func(t clusterapi.JoinToken) {
-		route := "This node will connect to the new machine at " + request.At
-		if request.At == "" {
-			servercmd.WarnIfLoopback(a, t.Address)
-			route = "The new machine must be able to reach " + t.Address
-		}
-		a.Printf("The token can be used once, until %s. %s. On it, run:\n\n  granary join %s --zone ZONE\n",
-			t.Expires.Format("15:04 MST"), route, t.Token)
-	})
-}
 
 type nodeListCmd struct{}
 

@@ -44,7 +44,7 @@ func (c nodeRestartCmd) Run(a *app.App) error {
 
 	for i, n := range todo {
 		name := cmp.Or(n.Name, display.ShortID(n.ID))
-		if err := restartNode(a, n.ID, time.Now().Add(c.Wait)); err != nil {
+		if err := RestartNode(a, n.ID, time.Now().Add(c.Wait)); err != nil {
 			return fmt.Errorf("%d of %d nodes were restarted; %s: %w", i, len(todo), name, err)
 		}
 		if !a.JSON {
@@ -73,20 +73,26 @@ func checkRestarts(a *app.App, nodes []statusapi.Node, deadline time.Time) error
 	return errors.Join(errs...)
 }
 
-// restartNode restarts a node once it is safe to stop, and waits until it is back online.
-func restartNode(a *app.App, id string, deadline time.Time) error {
+// RestartNode restarts a node once it is safe to stop, and waits until it is back online.
+func RestartNode(a *app.App, id string, deadline time.Time) error {
 	starts, err := awaitNodeStart(a, id, 0, deadline)
 	if err != nil {
 		return err
 	}
-	s, err := awaitSafeToStop(a, admin.RestartNode.For(id), nil, deadline)
+	s, err := AwaitSafeToStop(a, admin.RestartNode.For(id), nil, deadline)
 	if err != nil {
 		return err
 	}
 	if !s.OKToStop {
-		return errors.New(unsafeStopReason(s))
+		return errors.New(UnsafeStopReason(s))
 	}
 	_, err = awaitNodeStart(a, id, starts, deadline)
+	return err
+}
+
+// AwaitReady waits until the node with an ID is online, and the queried node serves requests.
+func AwaitReady(a *app.App, id string, deadline time.Time) error {
+	_, err := awaitNodeStart(a, id, 0, deadline)
 	return err
 }
 

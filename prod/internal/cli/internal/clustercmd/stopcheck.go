@@ -28,12 +28,12 @@ func (c nodeOKToStopCmd) Run(a *app.App) error {
 		op = admin.CheckStop
 	}
 
-	s, err := awaitSafeToStop(a, op, clusterapi.StopCheckQuery{Node: c.Node, Zone: c.Zone}, time.Now().Add(c.Wait))
+	s, err := AwaitSafeToStop(a, op, clusterapi.StopCheckQuery{Node: c.Node, Zone: c.Zone}, time.Now().Add(c.Wait))
 	if err != nil {
 		return err
 	}
 	if !s.OKToStop {
-		return errors.Join(a.PrintResult(s, func() {}), errors.New(unsafeStopReason(s)))
+		return errors.Join(a.PrintResult(s, func() {}), errors.New(UnsafeStopReason(s)))
 	}
 
 	return a.PrintResult(s, func() {
@@ -45,9 +45,9 @@ func (c nodeOKToStopCmd) Run(a *app.App) error {
 	})
 }
 
-// awaitSafeToStop repeats a stop check until stopping is safe, can never become safe, or the deadline passes.
+// AwaitSafeToStop repeats a stop check until stopping is safe, can never become safe, or the deadline passes.
 // It reports each new reason for waiting on standard error.
-func awaitSafeToStop[In any](a *app.App, op route.Operation[In, statusapi.StopCheck], in In,
+func AwaitSafeToStop[In any](a *app.App, op route.Operation[In, statusapi.StopCheck], in In,
 	deadline time.Time) (statusapi.StopCheck, error) {
 	for lastReason := ""; ; a.SleepPollInterval() {
 		var s statusapi.StopCheck
@@ -55,15 +55,15 @@ func awaitSafeToStop[In any](a *app.App, op route.Operation[In, statusapi.StopCh
 		if err != nil || s.OKToStop || s.Until == "" || !time.Now().Before(deadline) {
 			return s, err
 		}
-		if reason := unsafeStopReason(s); reason != lastReason {
+		if reason := UnsafeStopReason(s); reason != lastReason {
 			fmt.Fprintf(a.Err, "%s\n", reason)
 			lastReason = reason
 		}
 	}
 }
 
-// unsafeStopReason explains why stopping the nodes is unsafe, and under which condition it becomes safe.
-func unsafeStopReason(s statusapi.StopCheck) string {
+// UnsafeStopReason explains why stopping the nodes is unsafe, and under which condition it becomes safe.
+func UnsafeStopReason(s statusapi.StopCheck) string {
 	reason := fmt.Sprintf("not safe: %s would stop without %s", s.Impact, strings.Join(s.Nodes, ", "))
 	if s.Remedy != "" {
 		return reason + ", because " + s.Remedy

@@ -14,12 +14,6 @@ type Snapshot struct {
 	Release snapshotReleaseCmd `cmd:"" help:"Stop keeping old snapshots and unreferenced blocks for recovery."`
 }
 
-// Disk holds the subcommands of granary disk.
-type Disk struct {
-	Adopt  diskAdoptCmd  `cmd:"" help:"Make a configured directory a block disk of this stopped node."`
-	Forget diskForgetCmd `cmd:"" help:"Let this stopped node go on without a disk that data.disks leaves out."`
-}
-
 // Lost holds the subcommands of granary lost.
 type Lost struct {
 	List    lostListCmd    `cmd:"" help:"List all objects, K2V items and records that cannot be read."`

@@ -26,6 +26,7 @@ import (
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/backupcmd"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/cli/internal/statuscmd"
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir"
@@ -40,10 +41,19 @@ func (i Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 			"directory with --data"))
 	}
 
+	node, err := localnode.Load(a, i.ConfigFlags)
+	if err != nil {
+		return err
+	}
+
 	a.FromDev = true
 	return initOrJoinCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
 		s statusapi.Status, err error) {
 		if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
+			return s, err
+		}
+		// The store may be running as another user, and this process writes to its directory.
+		if err := node.BecomeUser(); err != nil {
 			return s, err
 		}
 		role := layoutapi.AssignRoleRequest{Node: s.Node.ID, Zone: o.Zone, Capacity: o.Capacity}
@@ -179,72 +189,21 @@ func WarnIfLoopback(a *app.App, address string) {
 	}
 }
 
-// Join is the command granary join.
-type Join struct {
-	Token   string   `arg:"" optional:"" help:"Join token. If omitted or -: GRANARY_JOIN_TOKEN or standard input."`
-	Gateway bool     `help:"Make this node a gateway, which stores no data."`
-	Confirm []string `placeholder:"CODE" help:"Confirm the warnings with these codes."`
-	app.ConfigFlags
-}
-
-// Run adds this machine to the cluster that issued the join token. If no server is running in the data
-// directory, the command starts the node and runs until it is stopped.
-func (j Join) Run(a *app.App) error {
-	word := j.Token
-	if word == "" || word == "-" {
-		word = a.Getenv("GRANARY_JOIN_TOKEN")
-		if word == "" {
-			line, err := a.ReadTrimmedSecret("join token")
-			if err != nil {
-				return err
-			}
-			word = line
-		}
-	}
-
-	token, err := membership.ParseToken(word)
-	if err != nil {
-		return app.UsageError(err)
-	}
-
-	return initOrJoinCluster(a, j.ConfigFlags, &token, func(server *app.Client, o clusterapi.InitialRole) (
-		s statusapi.Status, err error) {
-		if err = admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
-			return s, err
-		}
-		own, local := s.Node.PeersAddress, config.IsLoopback(cmp.Or(token.JoinerAddr, token.Addr))
-		if s.Cluster == nil && config.IsLoopback(own) && !local {
-			return s, fmt.Errorf("other nodes cannot reach this node at its address %s:\n%s.\n"+
-				"Then join again; the token was not used", own, advertiseHint)
-		}
-
-		o.Gateway, o.Confirm = j.Gateway, j.Confirm
-		err = admin.JoinCluster.Call(a.Ctx, server, clusterapi.JoinRequest{Token: word, InitialRole: o}, &s)
-		if err != nil && local && s.Cluster == nil && token.JoinerAddr == "" {
-			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
-				"on that machine\n%s", err, token.Addr, advertiseHint)
-		}
-		if err != nil {
-			return s, err
-		}
-
-		check := s.PortCheck
-		s = awaitLayoutAndPrintMembership(a, server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
-			display.Count(len(s.Nodes), "node"))
-		s.PortCheck = check
-		printPortCheck(a, check)
-		if token.JoinerAddr != "" {
-			printConnectCommand(a, s, token.JoinerAddr)
-		}
-		return s, nil
-	})
-}
-
 // initOrJoinCluster runs action, which creates or joins a cluster, against the server in the data directory. If no
 // server is running, it starts one and runs it until it is stopped. token is the join token, or nil when
 // creating a cluster.
-func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken,
-	action func(*app.Client, clusterapi.InitialRole) (statusapi.Status, error)) error {
+func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken, action entryAction) error {
+	return enterCluster(a, s, token, action, nil)
+}
+
+// entryAction makes the node behind a client a member of a cluster, and returns its status.
+type entryAction func(*app.Client, clusterapi.InitialRole) (statusapi.Status, error)
+
+// enterCluster is initOrJoinCluster with a followUp, which may be nil. That takes the place of the advice on the next
+// step, and may last for hours. If this process is the node, it therefore runs beside it, and its failure stops
+// nothing.
+func enterCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken, action entryAction,
+	followUp func(*app.Client, statusapi.Status) error) error {
 	loaded, err := a.LoadConfig(s)
 	if err != nil {
 		return err
@@ -267,6 +226,9 @@ func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToke
 		status, err = action(server, roleOfferFromConfig(loaded.Config))
 		if err != nil {
 			return err
+		}
+		if followUp != nil {
+			return followUp(server, status)
 		}
 		if err := printNextStep(a, status); err != nil || a.JSON || status.Console.URL == "" {
 			return err
@@ -301,7 +263,7 @@ func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToke
 	}
 	status, err = action(server, roleOfferFromConfig(loaded.Config))
 	isMember := err == nil
-	if isMember {
+	if isMember && followUp == nil {
 		err = printNextStep(a, status)
 	}
 	if err == nil && !a.JSON && status.Console.URL != "" {
@@ -318,6 +280,13 @@ func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToke
 	if !a.JSON {
 		a.Printf("This process is the node and runs until it is stopped. To start it again: %s server%s\n",
 			a.ProgramName(), a.FormatDataDirFlag())
+	}
+	if followUp != nil {
+		go func() {
+			if err := followUp(server, status); err != nil {
+				a.PrintError(err)
+			}
+		}()
 	}
 	return next.runDaemon(d)
 }
@@ -467,6 +436,13 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 		})
 		endpoint := app.PublicS3URL(s)
 		inUse := s.Stored != nil && s.Stored.Buckets > 0
+		if old, found := findPredecessor(s.Nodes); found && unassigned {
+			id := display.ShortID(old.ID)
+			a.Printf("\nThis node stores no data yet, and node %s (%s) in the zone %s is offline. If this machine "+
+				"replaces it, run:\n  granary join --replace %s%s\nOtherwise granary layout plan previews this node's "+
+				"share, and granary layout apply assigns it.\n", old.Name, id, old.Zone, id, a.FormatDataDirFlag())
+			return
+		}
 		statuscmd.PrintWarnings(a, statusapi.DuplicateNameWarnings(s.Nodes))
 		a.Printf("\n")
 		switch {

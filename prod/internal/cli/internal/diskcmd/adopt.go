@@ -1,4 +1,4 @@
-package repaircmd
+package diskcmd
 
 import (
 	"fmt"

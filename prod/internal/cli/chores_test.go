@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"granary/core/api/admin/statusapi"
+)
+
+// TestChores adds a disk, replaces it, and replaces a node whose successor has joined with an ordinary token. The guide
+// to changing the layout covers node invite --replace, and make check-package the chores under systemd.
+func TestChores(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.startCluster()
+	s.run(withBuckets("photos") + "head -c 9000000 /dev/urandom >files/film\n" + withObjects)
+
+	const add = "granary disk add second --allow-unmounted --capacity 3G"
+	s.find("no disk of its own is mounted", "! granary disk add second --yes")
+	s.find(`(?s)disks = \[.*Restart the node.*confirm with --yes`, "! "+add+"; test ! -e second")
+	s.find("is not empty", "! granary disk add files --allow-unmounted --yes")
+	s.find("capacity is now 3.0 GB", add+" --yes")
+	s.run("cp alpha/granary.toml before; " + add + " --yes; cmp alpha/granary.toml before")
+	s.find(`alpha/blocks .* ok\n.*/second .* ok\n`, "granary disk list")
+	s.awaitSettled()
+
+	const replace = "granary disk replace second --allow-unmounted --yes"
+	s.run("mv second dead")
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Storage.Disks[1].Error != "" })
+	s.find(`(?s)/second .* offline\n.*granary disk replace \S+/second`, "granary disk list")
+	s.find("stop it, and repeat this command", "! "+replace)
+	s.stopNode("alpha")
+	s.run("cp -a beta/blocks second")
+	s.find("has blocks, so it is not a new one", "! "+replace)
+	s.run("rm -r second; " + replace + "; " + replace)
+	s.startNode("alpha", "granary server")
+	s.awaitSettled()
+	s.find("second is in use", replace)
+
+	s.stopNode("gamma")
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.startNode("new", "granary join TOKEN --zone lille --name gamma")
+	s.at = "new"
+	old := s.find(`layout remove gamma-(\w+)`, "granary layout plan")
+	s.nodes["new"].awaitOutput("granary join --replace " + old)
+
+	s.find("confirm with --yes", "! granary join --replace "+old)
+
+	// The command applies nothing that somebody else has staged.
+	s.run("granary layout assign beta --capacity 2G")
+	s.find("other changes that were staged earlier", "! granary join --yes --replace gamma-"+old)
+	s.run("granary layout assign beta --capacity 1G")
+	for range 2 {
+		s.find("has replaced gamma", "granary join --yes --replace "+old)
+	}
+	s.awaitStatus(func(status statusapi.Status) bool {
+		return slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Removed })
+	})
+	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
+}
+
+// Root's commands leave no file that the node could not use, and cannot be led to files that it could not reach itself.
+func TestRootBecomesUserOfNode(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("this needs root")
+	}
+	t.Parallel()
+	s := newSandbox(t)
+	s.startSingleNode("oak")
+	s.run("granary backup create saved --new")
+	s.stopNode("oak")
+	const nodeUser = 54321
+	s.run("chmod 755 . ..; chown -R 54321:54321 oak; mkdir -m 700 private; echo secret >private/file")
+
+	// A passphrase that was merely inherited does not stop a command.
+	s.find("clean", "rm oak/LOCK; GRANARY_PASSPHRASE=secret granary check")
+	s.run("cp oak/granary.toml private; granary --config private/granary.toml snapshot release --yes")
+	s.run("granary disk add second --allow-unmounted --yes")
+	s.run("granary disk replace second --allow-unmounted --yes; granary node reset --yes")
+	for _, dir := range []string{"oak", "second"} {
+		err := filepath.Walk(filepath.Join(s.dir, dir), func(path string, info fs.FileInfo, err error) error {
+			if err != nil {
+				return err
+			}
+			if owner := info.Sys().(*syscall.Stat_t); owner.Uid != nodeUser || owner.Gid != nodeUser {
+				t.Errorf("%s belongs to %d:%d", path, owner.Uid, owner.Gid)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	s.find("this process runs as root", "! granary init --from saved --zone paris --yes")
+	s.find("this process runs as root", "! granary server")
+
+	s.run("ln -s ../private oak/link; chown -h 54321 oak/link")
+	s.find("does not follow the symbolic link", "! granary disk add oak/link/new --allow-unmounted --yes")
+	s.find("does not follow the symbolic link", "! granary --data oak/link node reset --yes")
+	s.find("permission denied", "ln -sf ../private/created oak/LOCK; ! granary check")
+	if names := s.run("ls private"); strings.Join(strings.Fields(names), " ") != "file granary.toml" {
+		t.Errorf("root's directory now has %s", names)
+	}
+}
+
+// A node on a VPN has plain HTTP. Its operator learns what invitations need, and can still ask for the status after a
+// mistake in making that change.
+func TestHomeNetworkSettings(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.at = "oak"
+	s.startNode("oak", "granary init --replicas 1 --zone paris --set admin.members_listen="+freePort(t)+
+		" --set admin.members_url=http://home.invalid:3905 --set admin.s3_url=http://home.invalid:3900")
+	s.awaitSettled()
+	s.find("set admin.allow_http_passwords", "granary user create ben; granary user invite ben")
+
+	writeTestFile(t, filepath.Join(s.dir, "etc.toml"), "[data]\ndir = 'oak'\n[admin]\nallow_http_pasword = true\n")
+	s.find(`(?s)etc.toml:4: unknown key.*healthy`, "unset GRANARY_DATA_DIR; granary --config etc.toml status")
+}

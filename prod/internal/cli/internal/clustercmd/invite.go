@@ -1,0 +1,101 @@
+package clustercmd
+
+import (
+	"errors"
+	"fmt"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/servercmd"
+	"granary/prod/internal/config"
+)
+
+type nodeInviteCmd struct {
+	At      string `placeholder:"HOST[:PORT]" help:"Connect to the new node at this address, if it reaches no member."`
+	Replace string `placeholder:"NODE" help:"Let the new node take over the zone and the data of this node."`
+	Yes     bool   `help:"Confirm the plan of --replace."`
+}
+
+// Run issues a single-use token with which a new node can join the cluster, and prints the join command.
+func (c nodeInviteCmd) Run(a *app.App) (err error) {
+	var request clusterapi.InviteNodeRequest
+	if c.At != "" {
+		if request.At, err = config.ParsePeerAddr(c.At); err != nil {
+			return app.UsageError(fmt.Errorf("--at: %w", err))
+		}
+	}
+	server, err := a.NewAdminClient()
+	if err != nil {
+		return err
+	}
+	var replacement servercmd.Replacement
+	if c.Replace != "" {
+		if replacement, err = c.planReplacement(a, server); err != nil {
+			return err
+		}
+	}
+
+	var t clusterapi.JoinToken
+	if err := admin.InviteNode.Call(a.Ctx, server, request, &t); err != nil {
+		return err
+	}
+	flags := " --zone ZONE"
+	if c.Replace != "" {
+		t.Token = replacement.AppendTo(t.Token)
+		flags = ""
+	}
+
+	return a.PrintResult(t, func() {
+		route := "This node will connect to the new machine at " + request.At
+		if request.At == "" {
+			servercmd.WarnIfLoopback(a, t.Address)
+			route = "The new machine must be able to reach " + t.Address
+		}
+		a.Printf("The token can be used once, until %s. %s. On it, run:\n\n  granary join %s%s\n",
+			t.Expires.Format("15:04 MST"), route, t.Token, flags)
+		if c.Replace != "" {
+			a.Printf("\nIf granary is not running there yet, first install the package with the machine's name or " +
+				"address as HOST:\n\n  sudo GRANARY_PEERS_ADVERTISE=HOST apt install ./granary_*.deb\n" +
+				"  sudo systemctl enable --now granary\n")
+		}
+	})
+}
+
+// planReplacement checks that a node can be replaced, and has the operator confirm that.
+func (c nodeInviteCmd) planReplacement(a *app.App, server *app.Client) (r servercmd.Replacement, err error) {
+	old, err := servercmd.FindNode(a, server, c.Replace)
+	if err != nil {
+		return r, err
+	}
+	var s statusapi.Status
+	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
+		return r, err
+	}
+
+	id := display.ShortID(old.ID)
+	switch {
+	case s.Cluster == nil || s.Cluster.Layout == 0:
+		return r, errors.New("the cluster has no layout yet, so there is no data to take over: omit --replace")
+	case old.Removed:
+		return r, fmt.Errorf("node %s has already been removed: omit --replace", id)
+	case old.Partitions == 0 && !old.Draining:
+		return r, fmt.Errorf("node %s stores no data: omit --replace, and remove it with granary node remove %s", id,
+			id)
+	case !old.Connected && !old.Lost && s.Cluster.Replicas == 1:
+		return r, fmt.Errorf("node %s is offline, and has the only replica of its data: bring it back, or see "+
+			"docs/how-to/last-resorts.md", id)
+	}
+
+	state := "which is offline"
+	if old.Connected {
+		state = "which must keep running until the last step"
+	}
+	heading := fmt.Sprintf("The machine that uses this token will replace node %s (%s), %s. It will:", old.Name, id,
+		state)
+	join := fmt.Sprintf("Join the cluster in the zone %s. If it stands elsewhere, add --zone to its command.", old.Zone)
+	err = a.ConfirmPlan(c.Yes, heading, append([]string{join}, servercmd.ListReplacementSteps(old)...))
+	return servercmd.Replacement{Node: id, Zone: old.Zone}, err
+}

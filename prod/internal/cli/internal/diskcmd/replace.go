@@ -1,0 +1,204 @@
+package diskcmd
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/diskfs"
+)
+
+type replaceCmd struct {
+	Path string `arg:"" help:"Directory of the failed disk, as granary disk list shows it, or its mount point."`
+	choreFlags
+}
+
+// Run makes the node use an empty disk at the path of a failed one.
+func (cmd replaceCmd) Run(a *app.App) error {
+	c, err := newChore(a, cmd.choreFlags)
+	if err != nil {
+		return err
+	}
+	path, err := c.findConfiguredDir(cmd.Path)
+	if err != nil {
+		return err
+	}
+
+	// A disk that works is the result of an earlier run, unless the operator has misunderstood the command.
+	heading := path + " works, so only the last step of a replacement can be left. To retire a working disk instead, " +
+		"see \"Drain a disk\" in docs/how-to/disks.md. This command will:"
+	disk := findDisk(c.running, path)
+	needsReplacement := disk == nil || disk.State.HasFailed()
+	if needsReplacement {
+		heading = "To replace the disk " + path + ", this command will:"
+		if err := c.planAdoption(path, disk); err != nil {
+			return err
+		}
+	}
+	willRun := c.running != nil || c.node.Service != nil
+	if willRun {
+		c.planFittingCapacity()
+	}
+	if err := c.confirmAndRun(heading); err != nil {
+		return err
+	}
+
+	return a.PrintResult(map[string]any{"path": path, "in_use": willRun}, func() {
+		c.remindOfFstab(path)
+		if !willRun {
+			a.Printf("%s is a block disk of this node. Next: start the node, which then checks which blocks it "+
+				"lacks.\n", path)
+		} else if needsReplacement {
+			c.printRefillAdvice(path)
+		} else {
+			a.Printf("%s is in use.\n", path)
+		}
+	})
+}
+
+// findConfiguredDir returns the block directory that the argument of disk replace names.
+func (c *chore) findConfiguredDir(argument string) (string, error) {
+	path, err := filepath.Abs(argument)
+	if err != nil {
+		return "", err
+	}
+	if dataDir, _ := filepath.Abs(c.node.Data.Dir); path == dataDir {
+		return "", fmt.Errorf("%s is the data directory, without which the node cannot run. If its disk has failed, "+
+			"run granary status on another node, and replace this node as that advises. For a single node, see "+
+			"\"Lost data directory\" in docs/how-to/recover.md", path)
+	}
+
+	// Root creates this directory, so it is never taken from a configuration that the node might have written.
+	for _, candidate := range []string{path, filepath.Join(path, blockDirName)} {
+		if c.isConfigured(candidate) {
+			return candidate, nil
+		}
+	}
+	var paths []string
+	for _, d := range c.configured {
+		paths = append(paths, d.Path)
+	}
+	return "", fmt.Errorf("%s is not a disk of this node, which has %s. Mount the new disk in the place of the failed "+
+		"one, and name that directory", path, strings.Join(paths, ", "))
+}
+
+// planAdoption plans the steps that end with the node using the empty disk at path. disk is nil if the node is stopped.
+func (c *chore) planAdoption(path string, disk *statusapi.BlockDisk) error {
+	if err := c.checkEmptyDisk(path, disk); err != nil {
+		return err
+	}
+	service := c.node.Service
+	if c.running != nil && service == nil {
+		return errors.New("the node is running, and no service can stop it: check with granary node ok-to-stop that " +
+			"the cluster can do without it, stop it, and repeat this command")
+	}
+
+	c.addStep(func() error { return c.node.CreateDir(path) }, "Create that directory for the node's user.")
+	if c.running != nil {
+		isSafe, err := c.checkInterruption()
+		if err != nil {
+			return err
+		}
+		stop := func() error {
+			if err := c.reserveStop(); err != nil {
+				return err
+			}
+			return service.Control(c.a.Ctx, "stop")
+		}
+		c.addStep(stop, "Stop the node. %s", describeInterruption(isSafe))
+	}
+
+	c.addStep(func() error { return c.adopt(path) }, "Give up the blocks of the old disk, and use the empty one. Keep "+
+		"the old disk\nuntil the status is healthy, in case no other node has some of them.")
+	if service != nil {
+		c.addStep(func() error { return c.startService(path) }, "Start the node.")
+	}
+	return nil
+}
+
+// checkEmptyDisk returns an error unless a new disk is mounted at path.
+func (c *chore) checkEmptyDisk(path string, disk *statusapi.BlockDisk) error {
+	mountAdvice := fmt.Sprintf("Unmount it, mount the new disk at %s, update /etc/fstab, and repeat this command. If "+
+		"the old disk is busy, stop the node first", guessMountPoint(path))
+	if disk != nil && disk.State == statusapi.DiskHung {
+		// Looking at the directory could block this process too.
+		return fmt.Errorf("the node is still waiting for the old disk at %s, so stop the node.\n%s", path, mountAdvice)
+	}
+	if err := c.checkOwnDisk(path); err != nil {
+		return err
+	}
+
+	hasBlocks, err := diskfs.HasBlocks(path)
+	if err != nil {
+		return fmt.Errorf("the disk at %s is unreadable, so it is probably the old one: %w\n%s", path, err, mountAdvice)
+	}
+	if hasBlocks {
+		return fmt.Errorf("the disk at %s has blocks, so it is not a new one; nothing was changed.\n%s.\nIf it is "+
+			"this node's own disk or a copy of it, and only its DISK file is damaged, stop the node, and run:\n"+
+			"  granary disk adopt %s", path, mountAdvice, display.ShellQuoteIfNeeded(path))
+	}
+	return nil
+}
+
+// adopt has the node's user make the directory a block disk. If that fails, a node that was stopped for it is started
+// again.
+func (c *chore) adopt(path string) error {
+	service := c.node.Service
+	if c.running == nil && service != nil {
+		// A service that fails to start keeps trying, and would lock the data directory.
+		if err := service.Control(c.a.Ctx, "stop"); err != nil {
+			return err
+		}
+	}
+
+	args := []string{"disk", "adopt", path, "--yes"}
+	if c.AllowUnmounted {
+		args = append(args, "--allow-unmounted")
+	}
+	err := c.node.RunCommand(args...)
+	if err != nil && c.running != nil {
+		return errors.Join(err, service.Control(c.a.Ctx, "start"))
+	}
+	return err
+}
+
+// planFittingCapacity plans the step that keeps the node from being promised more than a smaller disk can hold. The
+// size of the old disk is unknown, so a capacity below that of the disks may be deliberate, and is not raised.
+func (c *chore) planFittingCapacity() {
+	choose := func(present, suitable uint64) uint64 {
+		tolerance := suitable / 20 // disks of one nominal size differ, and the reserve may have been counted
+		if present > suitable+tolerance {
+			return suitable
+		}
+		if present < suitable-tolerance {
+			c.a.PrintfUnlessJSON("The node's capacity is %s, but its disks hold %s. To use all of that, "+
+				"repeat this command with --capacity %d\n", display.Size(present), display.Size(suitable), suitable)
+		}
+		return present
+	}
+	adjust := func() error { return c.adjustCapacity(choose) }
+
+	if c.capacity > 0 {
+		c.addStep(adjust, "Set the node's capacity to %s.", display.Size(c.capacity))
+	} else {
+		c.addStep(adjust, "Lower the node's capacity if its disks are now too small for it.")
+	}
+}
+
+// printRefillAdvice says how the new disk gets the blocks of the old one.
+func (c *chore) printRefillAdvice(path string) {
+	var s statusapi.Status
+	err := admin.GetStatus.Call(c.a.Ctx, c.server, statusapi.StatusQuery{Brief: true}, &s)
+	if err == nil && s.Cluster != nil && s.Cluster.Replicas == 1 {
+		c.a.PrintfUnlessJSON("%s is in use, but no other node has the blocks of the old disk. Get them back "+
+			"from the backup, and then list what is still lost:\n  granary backup restore\n  granary lost list\n", path)
+		return
+	}
+	c.a.PrintfUnlessJSON("%s is in use, and the node is copying its blocks back from the other nodes. That is "+
+		"finished when `granary status` says healthy.\nThen erase the old disk, which may hold secrets.\n", path)
+}

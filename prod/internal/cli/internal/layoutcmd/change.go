@@ -1,0 +1,110 @@
+package layoutcmd
+
+import (
+	"fmt"
+	"slices"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/statusapi"
+	"granary/core/layout/plan"
+	"granary/prod/internal/cli/internal/app"
+)
+
+// Change is a change of the layout that another command makes as one of its steps.
+type Change struct {
+	// Stage stages the change. It must be repeatable.
+	Stage func() error
+	// Nodes has the IDs of the nodes whose roles it changes.
+	Nodes []string
+	// Confirm has the codes of the plan's warnings that the operator has accepted.
+	Confirm []string
+}
+
+// Apply waits for a running migration to end, and then stages and applies the change. The operator must confirm the
+// plan if it has serious warnings, or includes changes that somebody else has staged. Otherwise the change stays
+// staged.
+func (c Change) Apply(a *app.App, server *app.Client) error {
+	if err := AwaitMigration(a, server, "Waiting for the previous change of the layout to finish."); err != nil {
+		return err
+	}
+	if err := c.Stage(); err != nil {
+		return err
+	}
+
+	var staged layoutapi.Layout
+	if err := admin.GetLayout.Call(a.Ctx, server, nil, &staged); err != nil {
+		return err
+	}
+	var p layoutapi.Plan
+	if err := admin.PlanLayout.Call(a.Ctx, server, layoutapi.PlanQuery{}, &p); err != nil {
+		return err
+	}
+	if p.Unchanged {
+		return nil
+	}
+	if err := layoutapi.CheckFeasible(&p.Report); err != nil {
+		return err
+	}
+	if concern := c.findConcern(staged, p); concern != "" {
+		if !a.JSON {
+			printRoleChanges(a, staged.Staged)
+			a.Printf("\n%s\n", p.BriefText())
+		}
+		if !a.AskToContinue(concern) {
+			return fmt.Errorf("the new layout is staged, but was not applied, because %s. To accept it, run this, "+
+				"and then repeat the command:\n  granary layout apply --version %d%s", concern, p.Number,
+				formatConfirmFlag(&p.Report))
+		}
+	}
+
+	request := layoutapi.ApplyRequest{Version: p.Number}
+	for _, warning := range p.Warnings {
+		request.Confirm = append(request.Confirm, string(warning.Code))
+	}
+	if err := admin.ApplyLayout.Call(a.Ctx, server, request, nil); err != nil {
+		return err
+	}
+	a.PrintfUnlessJSON("Layout version %d is live, and %s.\n", p.Number, p.Headline())
+	return nil
+}
+
+// findConcern returns the reason why a plan needs the operator's confirmation, or "".
+func (c Change) findConcern(staged layoutapi.Layout, p layoutapi.Plan) string {
+	isForeign := func(change layoutapi.RoleChange) bool { return !slices.Contains(c.Nodes, change.Node) }
+	if staged.StagedParams != nil || slices.ContainsFunc(staged.Staged, isForeign) {
+		return "it includes other changes that were staged earlier"
+	}
+	isUnconfirmed := func(n plan.Notice) bool { return n.Confirm && !slices.Contains(c.Confirm, string(n.Code)) }
+	if i := slices.IndexFunc(p.Warnings, isUnconfirmed); i >= 0 {
+		return p.Warnings[i].Text
+	}
+	return ""
+}
+
+// AwaitMigration returns once no migration is running. If it has to wait, it prints the notice and the progress.
+func AwaitMigration(a *app.App, server *app.Client, notice string) error {
+	for reported, polls := -1, 0; ; polls++ {
+		var s statusapi.Status
+		if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
+			return err
+		}
+		if s.Cluster == nil || s.Cluster.Migration == nil {
+			return nil
+		}
+
+		if reported < 0 {
+			a.PrintfUnlessJSON("%s\n", a.PrefixSudo(notice))
+			reported = 0
+		}
+		if tenths := 10 * s.Cluster.Migration.Readable / s.Cluster.Migration.Parts; tenths > reported {
+			a.PrintfUnlessJSON("  %d %% copied\n", 10*tenths)
+			reported = tenths
+		}
+
+		// Each status asks all nodes, and a migration that is not over within a minute may last for days.
+		for range min(1+polls/60, 10) {
+			a.SleepPollInterval()
+		}
+	}
+}

@@ -1,0 +1,188 @@
+package servercmd
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/layoutcmd"
+)
+
+// Replacement is the part of a token from granary node invite --replace that only granary join reads. It grants
+// nothing, since every member can change the layout. No node stores it, so it works at every feature level, which a
+// cluster with a dead node could not raise.
+type Replacement struct {
+	Node string // the ID of the node that is replaced, or a prefix of it
+	Zone string // of that node
+}
+
+// AppendTo returns a join token with the replacement, in the form TOKEN.NODE.ZONE.end with the zone in base64. The last
+// part reveals a token that was not copied completely.
+func (r Replacement) AppendTo(token string) string {
+	return strings.Join([]string{token, r.Node, base64.RawURLEncoding.EncodeToString([]byte(r.Zone)), "end"}, ".")
+}
+
+// splitReplacement reverses AppendTo. It returns the zero Replacement for an ordinary token.
+func splitReplacement(word string) (token string, r Replacement, err error) {
+	parts := strings.Split(strings.TrimSpace(word), ".")
+	if len(parts) == 1 {
+		return parts[0], r, nil
+	}
+	if len(parts) == 4 && parts[3] == "end" {
+		if zone, err := base64.RawURLEncoding.DecodeString(parts[2]); err == nil {
+			return parts[0], Replacement{Node: parts[1], Zone: string(zone)}, nil
+		}
+	}
+	return "", r, fmt.Errorf("%w: incomplete; copy the whole token", membership.ErrBadToken)
+}
+
+// FindNode returns the member with a name, an ID or a prefix of one.
+func FindNode(a *app.App, server *app.Client, nameOrID string) (n statusapi.Node, err error) {
+	err = admin.GetNode.For(nameOrID).Call(a.Ctx, server, nil, &n)
+	return n, err
+}
+
+// replaceNode hands the data of j.Replace to the node behind server, and then removes it from the cluster. Each step is
+// derived from the state of the cluster, so a repetition continues where an interrupted call has stopped.
+func (j Join) replaceNode(a *app.App, server *app.Client, self string) error {
+	old, err := FindNode(a, server, j.Replace)
+	if err != nil {
+		return err
+	}
+	name := fmt.Sprintf("%s (%s)", old.Name, display.ShortID(old.ID))
+	if old.Self {
+		a.PrintfUnlessJSON("This is node %s itself, so nothing has to be replaced. It copies any data that it "+
+			"lacks from the other nodes: see granary status\n", name)
+		return nil
+	}
+
+	if !old.Removed {
+		repeat := "granary join --replace " + display.ShortID(old.ID) + a.FormatDataDirFlag()
+		if err := j.handOverData(a, server, self, old, repeat); err != nil {
+			return fmt.Errorf("%w\nThis node has joined, but has not replaced %s yet. To continue, run:\n  %s", err,
+				name, repeat)
+		}
+	}
+	a.PrintfUnlessJSON("This node has replaced %s, which is no longer a member. If that machine made the nightly "+
+		"backup, or clients used its address, move those to another node.\n", name)
+	return nil
+}
+
+func (j Join) handOverData(a *app.App, server *app.Client, self string, old statusapi.Node, repeat string) error {
+	if err := awaitConnections(a, server, old.ID); err != nil {
+		return err
+	}
+	var live layoutapi.Layout
+	if err := admin.GetLayout.Call(a.Ctx, server, nil, &live); err != nil {
+		return err
+	}
+	hasRole := func(id string) bool {
+		return slices.ContainsFunc(live.Roles, func(r layoutapi.Role) bool { return r.Node == id })
+	}
+	isRemovalStaged := slices.ContainsFunc(live.Staged,
+		func(c layoutapi.RoleChange) bool { return c.Node == old.ID && c.To == nil })
+
+	if hasRole(old.ID) || !hasRole(self) {
+		heading := fmt.Sprintf("To replace node %s (%s), this node will:", old.Name, display.ShortID(old.ID))
+		if !j.isPlanConfirmed {
+			if err := a.ConfirmPlan(j.Yes, heading, ListReplacementSteps(old)); err != nil {
+				return err
+			}
+		}
+
+		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm}
+		change.Stage = func() error {
+			if isRemovalStaged || !hasRole(old.ID) {
+				return nil
+			}
+			return admin.StageRoleRemoval.Call(a.Ctx, server, layoutapi.RetireRequest{Node: old.ID}, nil)
+		}
+		if err := change.Apply(a, server); err != nil {
+			return err
+		}
+	}
+
+	notice := "This node is copying its data from the others, while clients go on working. If you interrupt this " +
+		"command, the copying continues. To complete the replacement then, run:\n  " + repeat
+	if live.Replicas == 2 && !old.Connected && !old.Lost {
+		notice += "\nWith two replicas, the copying cannot end while the old node might return. If it is gone for " +
+			"good, run this in another terminal:\n  granary node accept-loss " + display.ShortID(old.ID) + " --yes"
+	}
+	if err := layoutcmd.AwaitMigration(a, server, notice); err != nil {
+		return err
+	}
+	return removeWhenUnneeded(a, server, old.ID)
+}
+
+// ListReplacementSteps returns the plan of a member that replaces a node.
+func ListReplacementSteps(old statusapi.Node) []string {
+	return []string{
+		fmt.Sprintf("Take the old node's place in the layout. It asks first if it is too small to replace %s.",
+			display.Size(old.Capacity)),
+		"Copy its data from the other nodes, while clients go on working.",
+		"Remove the old node from the cluster, for good.",
+	}
+}
+
+// awaitConnections gives a new member some seconds to reach the storage nodes other than the old one. Its plan would
+// otherwise warn that they are offline.
+func awaitConnections(a *app.App, server *app.Client, old string) error {
+	isMissing := func(n statusapi.Node) bool { return n.Partitions > 0 && !n.Connected && !n.Lost && n.ID != old }
+	for range 15 {
+		var nodes []statusapi.Node
+		if err := admin.ListNodes.Call(a.Ctx, server, nil, &nodes); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(nodes, isMissing) {
+			break
+		}
+		a.SleepPollInterval()
+	}
+	return nil
+}
+
+// removeWhenUnneeded removes a node from the cluster, as soon as the others have confirmed that they have all its
+// blocks.
+func removeWhenUnneeded(a *app.App, server *app.Client, id string) error {
+	const quietAttempts = 30 // the reports of the nodes lag behind the end of a migration
+	for attempt := 1; ; attempt++ {
+		err := admin.RemoveNode.For(id).Call(a.Ctx, server, nil, nil)
+		if refused, ok := errors.AsType[*route.Error](err); !ok || refused.Code != "node_has_data" {
+			return err
+		}
+		if attempt == quietAttempts {
+			a.PrintfUnlessJSON("Waiting until the old node can be removed: %v\n", err)
+		}
+		a.SleepPollInterval()
+	}
+}
+
+// findPredecessor returns an offline storage node that this node may have been meant to replace: one with its name, or
+// else one in its zone.
+func findPredecessor(nodes []statusapi.Node) (old statusapi.Node, found bool) {
+	i := slices.IndexFunc(nodes, func(n statusapi.Node) bool { return n.Self })
+	if i < 0 {
+		return old, false
+	}
+	for _, n := range nodes {
+		if n.Connected || n.Removed || n.Partitions == 0 {
+			continue
+		}
+		if n.Name == nodes[i].Name {
+			return n, true
+		}
+		if n.Zone == nodes[i].Zone {
+			old, found = n, true
+		}
+	}
+	return old, found
+}
