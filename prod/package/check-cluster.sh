@@ -1,4 +1,5 @@
-# The part of check.sh that follows the cluster tutorial, changes the disks of that cluster, and resets one of its nodes.
+# The part of check.sh that follows the cluster tutorial, changes the disks of that cluster, and resets and replaces
+# nodes. For a dead disk, a dead node and a full disk, it runs the commands that the program prints.
 
 # follow NAME NUMBERS [SED_SCRIPT] runs steps of $section in $page on a machine. The script fills in placeholders.
 follow() { on "$1" "$(steps "$page" "$section" "$2" | sed "${3:-}")"; }
@@ -24,7 +25,25 @@ await_health() { await_output "$1" 'granary status' 'health   healthy'; }
 # plug_in NAME PATH mounts an empty disk, which belongs to root as a new file system does.
 plug_in() { on "$1" "mkdir -p $2; mount -t tmpfs -o mode=755,size=4T none $2"; }
 
-invite() { on "$1" 'granary node invite' | grep -o 'granary-join-[^ ]*'; }
+# await_advice NAME COMMANDS START repeats commands until they suggest one with the given start, and prints that.
+await_advice() {
+	for _ in {1..180}; do
+		on "$1" "$2" &>"$work/output" || true
+		if grep -om1 "$3[^\`]*" "$work/output" >"$work/advice"; then
+			cat "$work/output" >&2
+			head -1 "$work/advice"
+			return
+		fi
+		sleep 1
+	done
+	cat "$work/output" >&2
+	echo "echo 'this did not suggest $3: $2' >&2; exit 1"
+}
+
+# paste NAME COMMAND runs a command on a terminal, and answers its questions with yes.
+paste() { on "$1" "answer_yes $(printf %q "$2")"; }
+
+invite() { on "$1" "granary node invite ${*:2}" | grep -o 'granary-join-[^ ]*'; }
 
 tutorial() {
 	local page=tutorial/cluster section='2. Create the cluster' tokens
@@ -56,16 +75,15 @@ change_disks() {
 	local expect_blocks='[ "$(du -sm --exclude snapshot /mnt/disk1 | cut -f1)" -ge 20 ]'
 	on paris 'head -c 20M /dev/urandom >files/large; granary import files photos'
 
-	echo "-- a disk that only root can write to"
-	plug_in paris /mnt/disk1
-	follow paris 2
-	on paris 'refuse granary config check 2>&1 | grep "install -d -o granary /mnt/disk1/granary"'
-
 	echo "-- $section"
-	follow paris '[1-3]'
+	on paris 'mkdir /mnt/disk1; refuse granary disk add /mnt/disk1 --yes 2>&1 | grep "no disk of its own is mounted"'
+	plug_in paris /mnt/disk1
+	paste paris "$(steps $page "$section" 2)"
+	on paris '
+		granary disk list | grep "^/mnt/disk1/granary .* ok$"
+		granary layout show | grep -E "paris +4\.[0-9] TB"
+		[ "$(stat -c %U:%a /etc/granary/granary.toml /mnt/disk1/granary | xargs)" = "root:644 granary:700" ]'
 	await_health paris
-	follow paris 4
-	await_step paris 5 /mnt/disk1/granary
 
 	section='Drain a disk'
 	echo "-- $section"
@@ -78,25 +96,27 @@ change_disks() {
 	section='Replace a failed disk'
 	echo "-- $section"
 	on paris 'umount --lazy /mnt/disk1'
-	await_step paris 1 'the disk at /mnt/disk1/granary is offline'
-	follow paris 2
-	on paris 'refuse sudo -u granary granary disk adopt /mnt/disk1/granary --yes 2>&1 | grep "is mounted at /mnt/disk1"'
+	local advice
+	advice=$(await_advice paris 'sudo granary status' 'sudo granary disk replace')
+	await_advice lyon 'sudo granary status' "$advice"
+	on paris "refuse $advice --yes 2>&1 | grep 'mount it at /mnt/disk1,'"
 	plug_in paris /mnt/disk1
-	follow paris '[34]'
-	await_step paris 5 'health   healthy'
-	follow paris 6 | grep 'intact: every verified object has 3 replicas'
+	paste paris "$advice"
+	await_step paris 4 'health   healthy'
+	on paris 'granary verify --full --wait' | grep 'intact: every verified object has 3 replicas'
 	on paris "$expect_blocks"
 
 	section='Replace the disk of the data directory'
 	echo "-- $section"
 	on paris 'granary snapshot create; systemctl stop granary'
 	plug_in paris /var/lib/granary
-	follow paris '[1-3]' "s/TOKEN/$(invite lyon)/"
+	follow paris '[1-3]' "s/TOKEN/$(invite lyon --replace paris --yes)/"
 	await_health paris
 
 	echo "-- a disk outside the sandbox: the check agrees with the start, before and after the remedy"
 	plug_in lyon /media/disk2
 	on lyon '
+		refuse granary disk add /media/disk2 --yes 2>&1 | grep ReadWritePaths=-/media/disk2/granary
 		install -d -o granary /media/disk2/granary
 		set_data_key "disks = [\"/var/lib/granary/blocks\", \"/media/disk2/granary\"]"
 		refuse granary config check 2>&1 | grep ReadWritePaths=-/media/disk2/granary
@@ -117,6 +137,44 @@ reset_node() {
 	follow lille '[34]' "s/TOKEN/$(invite paris)/"
 	await_step lille 5 'health   healthy'
 	on lille 'granary verify --full --wait'
+}
+
+# replace_node loses a machine, and installs another with the same name and address.
+replace_node() {
+	local page=how-to/change-layout advice
+	shut_down lille
+	advice=$(await_advice paris 'sudo granary status' 'sudo granary node invite --replace')
+	paste paris "$advice" | tee "$work/told"
+
+	boot successor 10.9.0.3
+	on successor "hostname lille; $(grep -E 'sudo .*(apt|systemctl) ' "$work/told" | sed s/HOST/lille.example.org/)"
+	paste successor "$(grep -o 'sudo granary join .*' "$work/told")" | tee /dev/stderr | grep 'has replaced lille'
+	await_health paris
+	on paris 'granary verify --full --wait' | grep 'intact: every verified object has 3 replicas'
+}
+
+# fill_disk fills the only disk of a single node, whose encryption key only root and the service can read.
+fill_disk() {
+	local page=how-to/disks advice
+	boot cellar 10.9.0.12
+	on cellar '
+		mkdir /var/lib/granary; mount -t tmpfs -o size=420M none /var/lib/granary
+		apt install ./granary_*.deb
+		(umask 077; granary config keygen >/etc/granary/encryption.key)
+		mkdir /etc/systemd/system/granary.service.d
+		cat >/etc/systemd/system/granary.service.d/override.conf
+		systemctl daemon-reload; systemctl enable --now granary
+		granary init --replicas 1 --zone home
+		granary bucket create photos
+		mkdir files; for i in {1..200}; do head -c 900K /dev/urandom >files/$i; done
+		refuse granary import files photos' < <(grep -A2 -Fx '[Service]' docs/how-to/encryption-at-rest.md)
+
+	advice=$(await_advice cellar 'sudo granary status' 'sudo granary disk add')
+	plug_in cellar /mnt/disk1
+	paste cellar "${advice% *} /mnt/disk1"
+	on cellar 'granary import files photos'
+	await_health cellar
+	on cellar 'systemctl stop granary; granary check --blocks'
 }
 
 move_into_service() {
@@ -140,6 +198,10 @@ cluster() {
 	change_disks
 	echo "== Reset of a node"
 	reset_node
+	echo "== A dead node"
+	replace_node
+	echo "== A full disk"
+	fill_disk
 	echo "== A node that was started by hand"
 	move_into_service
 }

@@ -93,7 +93,9 @@ on() {
 	nsenter -t "${pid[$1]}" --all --root --wd env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 		bash -euo pipefail -c 'trap "[ \$? = 0 ] || journalctl --no-pager -n 30 >&2" EXIT
 			cd
-			sudo() { if [ "$1" = -u ]; then runuser -u "$2" -- "${@:3}"; else env "$@"; fi; }
+			sudo() { if [ "$1" = -u ]; then runuser -u "$2" -- "${@:3}"; else env SUDO_USER=anna "$@"; fi; }
+			export -f sudo
+			answer_yes() { printf "yes\nyes\n" | SHELL=/bin/bash script -qec "$1" /dev/null | tr -d "\r"; }
 			refuse() { if "$@"; then echo "this should have failed: $*" >&2; exit 1; fi; }
 			set_data_key() {
 				local file=/etc/granary/granary.toml
