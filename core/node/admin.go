@@ -1,6 +1,9 @@
 package node
 
 import (
+	"context"
+	"slices"
+
 	"granary/core/api/admin"
 	"granary/core/api/admin/peer"
 	"granary/core/api/s3"
@@ -13,20 +16,28 @@ import (
 	"granary/core/service/verify"
 	"granary/core/store/block/repair"
 	"granary/core/store/object"
-	"slices"
 )
 
 // createAdminComponents creates the components behind the admin API: the alert worker, the health monitor, the
 // verifier, the loss tracker and the restart permits.
 func (n *Node) createAdminComponents(c Config) {
 	env := n.Env()
-	n.createAlertWorker(c)
+	status := n.lazyStatus(c)
+	n.createAlertWorker(c, status)
+	listOwnWarnings := func(ctx context.Context) (health.Warnings, error) {
+		if c.ProcessInfo == nil { // the node runs without a host that could describe it
+			return nil, nil
+		}
+		return status().OwnWarnings(ctx)
+	}
 	isServing := func() bool {
 		isStopping := c.IsStopping != nil && c.IsStopping()
 		return !isStopping && n.checkOwnReadiness() == nil
 	}
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks, Repair: n.repair,
 		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured, Jobs: n.jobs,
+		Group:               n.group,
+		ListOwnWarnings:     listOwnWarnings,
 		MeasureMetadataDisk: c.MeasureMetadataDisk,
 		MerkleView:          n.tables.Store.MerkleView,
 		IsServing:           isServing,

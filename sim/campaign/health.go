@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/sim/check"
 	"granary/sim/world"
 )
@@ -31,7 +32,7 @@ func (sim *simulation) awaitNoLossReported() error {
 	return sim.pollUntilClean(func() (left []check.Violation, err error) {
 		err = sim.w.Do(phaseTimeout, func(ctx context.Context) error {
 			warnings, err := sim.fetchLossWarnings(ctx, sim.w.Machines[sim.runningNodes()[0]],
-				health.KindBlocksUnconfirmed, health.KindCatchingUp)
+				warning.BlocksUnconfirmed, warning.NodeCatchingUp)
 			for _, w := range warnings {
 				left = append(left, check.Violation{Kind: check.WrongHealth, Op: -1, By: -1, Text: w.Text})
 			}

@@ -20,6 +20,9 @@ func (w *World) processInfoOf(m *Machine) func(context.Context) nodeinfo.Process
 		if m.watchesDisks && !m.Down() {
 			m.Node.DescribeDiskFaults(&info, DataDir)
 		}
+		if w.EditProcessInfo != nil {
+			w.EditProcessInfo(ctx, m, &info)
+		}
 		return info
 	}
 }

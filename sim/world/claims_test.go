@@ -16,6 +16,7 @@ import (
 	"granary/core/layout"
 	"granary/core/node"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
@@ -94,7 +95,7 @@ func TestHandoverWaitsForFailedDisk(t *testing.T) {
 					return
 				}
 				c.expectWarningKind("node-still-needed", true)
-				s := c.expectWarningKind(health.KindBlocksUnconfirmed, true)
+				s := c.expectWarningKind(warning.BlocksUnconfirmed, true)
 				if s.Stop.OKToStop || s.Integrity.Degraded == 0 {
 					t.Errorf("%+v; %s", s.Stop, s.Integrity.Text)
 				}
@@ -169,7 +170,7 @@ func TestHungDiskPreventsStopOfLastCompleteReplica(t *testing.T) {
 		hung.Hung = isHung
 		w.StartScrubs() // an idle node would not access the disk
 		w.mustRun(t, time.Minute)
-		if s := c.expectWarningKind(health.KindBlocksUnconfirmed, isHung); s.Stop.OKToStop == isHung {
+		if s := c.expectWarningKind(warning.BlocksUnconfirmed, isHung); s.Stop.OKToStop == isHung {
 			t.Errorf("hung: %v; %+v", isHung, s.Stop)
 		}
 	}
@@ -186,7 +187,7 @@ func TestRestartedReplicaCountsAfterSearch(t *testing.T) {
 	m.Disk.Timing.Seek = func(*rand.Rand) time.Duration { return 3 * time.Second } // for each directory
 	c.bootAndWait(m)
 	w.mustRun(t, 15*time.Second)
-	if s := c.expectWarningKind(health.KindBlocksUnconfirmed, true); !s.Stop.OKToStop || s.Integrity.Degraded != 16 {
+	if s := c.expectWarningKind(warning.BlocksUnconfirmed, true); !s.Stop.OKToStop || s.Integrity.Degraded != 16 {
 		t.Errorf("%+v; %s", s.Stop, s.Integrity.Text)
 	}
 
@@ -362,7 +363,7 @@ func TestReturnedNodeIsIncompleteUntilCaughtUp(t *testing.T) {
 		if losesHints {
 			c.ok(w.pollUntil(time.Minute, func() bool { return countRows() > objects/2 }))
 		}
-		if s := c.expectWarningKind(health.KindCatchingUp, true); s.Health.State != statusapi.Degraded {
+		if s := c.expectWarningKind(warning.NodeCatchingUp, true); s.Health.State != statusapi.Degraded {
 			t.Errorf("%+v with %d of %d objects", s.Health, countRows(), objects)
 		}
 

@@ -101,7 +101,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 
 // The status warns of rows that fail their checksum until they are repaired.
 func TestStatusWarnsOfUnreadableRows(t *testing.T) {
-	const warning = "are unreadable"
+	const warning = "1 metadata row of this node is unreadable"
 	w, c := newBucket(t, 1)
 	a := w.Machines[0]
 	c.expect(200, "PUT", "/photos/k", []byte("meow"))

@@ -12,6 +12,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/block/local"
 	"granary/core/store/block/transfer"
 	"granary/sim/disk"
@@ -81,7 +82,7 @@ func (w *World) CheckHangReported(m *Machine, name string) error {
 			return fmt.Errorf("status of %s: %d %s: %v", at.Name, resp.Code, resp.Body, err)
 		}
 
-		hangs := slices.DeleteFunc(s.Warnings, func(w health.Warning) bool { return w.Kind != health.KindDiskHung })
+		hangs := slices.DeleteFunc(s.Warnings, func(w health.Warning) bool { return w.Kind != warning.DiskHung })
 		isNamed := len(hangs) == 1 && hangs[0].Node == m.ID.String() && strings.Contains(hangs[0].Text, name)
 		if (name == "" && len(hangs) > 0) || (name != "" && (!isNamed || s.Health.State == statusapi.Healthy)) {
 			return fmt.Errorf("%s is %s and reports the hangs %q, want %q of %s", at.Name, s.Health.State, hangs, name,

@@ -181,9 +181,11 @@ type World struct {
 	ReceiveAlert func(ctx context.Context, from *Machine, url string, m alert.Message) error
 	// LostDisks holds the disks that each machine reports as lost, by machine name. They keep working.
 	LostDisks map[string][]nodeinfo.DiskFault
-	opts      Options
-	spares    []*Machine
-	watcher   *BlockWatcher // nil until WatchBlocks is called
+	// EditProcessInfo, if not nil, can change what a machine reports about its process, such as its settings.
+	EditProcessInfo func(context.Context, *Machine, *nodeinfo.Process)
+	opts            Options
+	spares          []*Machine
+	watcher         *BlockWatcher // nil until WatchBlocks is called
 
 	destruction *DestructionWatcher // nil until WatchDestruction is called
 }

@@ -221,8 +221,8 @@ func TestWrongDateInTheTimestampsOfOneNode(t *testing.T) {
 	c.expect(503, "PUT", "/photos/cat", []byte("from the future"))
 	c.from(1).expect(200, "PUT", "/photos/cat", []byte("purr"))
 	warned := []bool{c.hasWarningKind("future-timestamps"), c.from(1).hasWarningKind("future-timestamps")}
-	if !slices.Equal(warned, []bool{true, false}) {
-		t.Errorf("warnings on the first two nodes: %v, want one on the first", warned)
+	if !slices.Equal(warned, []bool{true, true}) {
+		t.Errorf("warnings on the first two nodes: %v, want one on each", warned)
 	}
 
 	w.Crash(m)

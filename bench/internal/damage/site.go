@@ -23,6 +23,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
 	"granary/core/service/verify"
+	"granary/core/service/warning"
 	"granary/sim/paniclog"
 )
 
@@ -195,7 +196,7 @@ func (m *machine) isReady() bool { return m.status != nil && m.status.Ready }
 // failed disk keeps them, so it is not waited for.
 func (m *machine) hasSettled() bool {
 	return m.isReady() && !slices.ContainsFunc(m.status.Warnings, func(w health.Warning) bool {
-		followsStart := w.Kind == health.KindBlocksUnconfirmed || w.Kind == health.KindCatchingUp
+		followsStart := w.Kind == warning.BlocksUnconfirmed || w.Kind == warning.NodeCatchingUp
 		isIntactSubject := func(n statusapi.Node) bool { return n.ID == w.Subject && n.Disks == "" }
 		return followsStart && slices.ContainsFunc(m.status.Nodes, isIntactSubject)
 	})

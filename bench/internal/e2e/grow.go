@@ -30,7 +30,7 @@ func runGrowthScenario(ctx context.Context, s *testEnv) {
 	_ = s.runStep("it stores objects", func() error { return c.writeAndVerify(ctx) }) &&
 		s.runStep("granary init makes it the first node, and status asks for two more", func() error {
 			first.Zone = "zone1"
-			return errors.Join(first.Stop(ctx), first.Init(ctx, 3), awaitStatusText(ctx, first, "two more nodes"))
+			return errors.Join(first.Stop(ctx), first.Init(ctx, 3), awaitStatusDetails(ctx, first, "two more nodes"))
 		}) &&
 		s.runStep("one joins, serves the objects, and status asks for one more", func() error {
 			return errors.Join(c.AddNode(ctx, opts), c.WaitReady(ctx), awaitStatusText(ctx, first, "one more node"),
@@ -42,6 +42,11 @@ func runGrowthScenario(ctx context.Context, s *testEnv) {
 		s.runStep("the first node is killed, and all objects remain readable", func() error {
 			return errors.Join(c.WaitReady(ctx), first.Kill(ctx), c.writeAndVerify(ctx))
 		})
+}
+
+// awaitStatusDetails is like awaitStatusText for granary status --details, which releases up to 0.5 lack.
+func awaitStatusDetails(ctx context.Context, n *cluster.Node, text string) error {
+	return awaitOutput(ctx, n, text, "status", "--details")
 }
 
 // awaitStatusText waits until the output of granary status on a node contains text.

@@ -49,7 +49,7 @@ func runLimitScenario(ctx context.Context, s *testEnv) {
 		return err
 	})
 	s.runStep("status shows the limits", func() error {
-		out, err := c.Nodes[0].RunCommand(ctx, "status")
+		out, err := c.Nodes[0].RunCommand(ctx, "status", "--details")
 		for _, want := range []string{"upload 16.0 Mbit/s", "by the timetable 08:00,50Mbit/s 23:00,off"} {
 			if err == nil && !strings.Contains(out, want) {
 				err = fmt.Errorf("%q is missing from:\n%s", want, out)

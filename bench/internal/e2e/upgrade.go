@@ -97,7 +97,7 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		{"the upgrade is finished", finish},
 		{"buckets can be changed and deleted at the new level", exerciseBuckets},
 		{"status shows the saving of new compressed blocks", func() error {
-			return errors.Join(c.writeAndVerify(ctx), awaitStatusText(ctx, first, "compression saves"))
+			return errors.Join(c.writeAndVerify(ctx), awaitStatusDetails(ctx, first, "compression saves"))
 		}},
 		{"new blocks are in packs without a restart, and the old ones in files",
 			fromBlockFiles(func() error { return c.checkBlockFormats(true) })},

@@ -19,7 +19,7 @@ import (
 
 	"granary/bench/internal/harness"
 	"granary/bench/internal/lights3"
-	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 const (
@@ -230,7 +230,7 @@ func (o *observations) watchStatus(ctx context.Context) {
 		status, err := o.cluster.Nodes[0].RunCommand(ctx, "status", "--json")
 		took := time.Since(began)
 		calls.list = append(calls.list, outcome{latency: took})
-		hangs += strings.Count(status, health.KindDiskHung)
+		hangs += strings.Count(status, warning.DiskHung)
 		if took > 2*time.Second {
 			o.Logf("the status took %v", took)
 		}

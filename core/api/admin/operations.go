@@ -27,6 +27,13 @@ import (
 var (
 	// GetStatus returns the state of the responding node and its cluster, with warnings.
 	GetStatus = route.JSON(route.ScopeRead, "GET /v1/status", (*statusapi.Handler).GetStatus)
+	// AcknowledgeWarning accepts the present warnings of a kind that is about a deliberate choice. They become notes
+	// on every node, until their cause changes.
+	AcknowledgeWarning = route.Resource(route.ScopeAdmin, "PUT /v1/warnings/{kind}/acknowledgement",
+		(*statusapi.Handler).AcknowledgeWarning)
+	// UnacknowledgeWarning withdraws the acknowledgements of a kind of warning.
+	UnacknowledgeWarning = route.Resource(route.ScopeAdmin, "DELETE /v1/warnings/{kind}/acknowledgement",
+		(*statusapi.Handler).UnacknowledgeWarning)
 	// GetUsage reports the space used by nodes, zones, buckets and access keys.
 	GetUsage = route.JSON(route.ScopeRead, "GET /v1/usage", (*statusapi.Handler).GetUsage)
 	// InitCluster creates a cluster with the responding node as its first member.

@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 const (
@@ -23,8 +24,6 @@ const (
 	sendTimeout = 20 * time.Second
 	// overdueAge is the age at which an undelivered change causes a warning on every node.
 	overdueAge = 2 * time.Minute
-	// kindUndelivered is the kind of that warning. Its subject is the destination's name.
-	kindUndelivered = "alerts-undelivered"
 )
 
 var retryBackoff = rt.Backoff{Min: 10 * time.Second, Max: 5 * time.Minute}
@@ -165,7 +164,7 @@ func (w *Worker) Warnings() (list health.Warnings) {
 	destinations, err := w.Destinations()
 	if err != nil {
 		list.Add(health.Warning{
-			Kind:   kindUndelivered,
+			Kind:   warning.AlertsUndelivered,
 			Title:  "the alert destinations cannot be read",
 			Cause:  health.Sentence(err.Error()),
 			Remedy: health.UnreadableRemedy,
@@ -178,7 +177,7 @@ func (w *Worker) Warnings() (list health.Warnings) {
 		}
 		if s.LastErr != nil || s.Age >= overdueAge {
 			list.Add(health.Warning{
-				Kind:    kindUndelivered,
+				Kind:    warning.AlertsUndelivered,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("alerts are not reaching %s", d.Name),
 				Cause: fmt.Sprintf("They have been waiting for %v to be delivered%s.",

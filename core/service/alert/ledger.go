@@ -15,6 +15,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 const (
@@ -63,7 +64,7 @@ func (r record) Join(o record) record {
 // isPendingFor reports whether a recipient has yet to receive the record's latest change. The end of a warning
 // is pending even if its start is not known to have been delivered, since the sender may have crashed in between.
 func (r record) isPendingFor(d recipient) bool {
-	if w := r.Change.Value.Warning; w.Kind == kindUndelivered && w.Subject == d.Name {
+	if w := r.Change.Value.Warning; w.Kind == warning.AlertsUndelivered && w.Subject == d.Name {
 		return false
 	}
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 func TestShortenedTextKeepsCommandsWithCaveats(t *testing.T) {
@@ -31,10 +32,10 @@ func TestSymptomsThatNeedAlerts(t *testing.T) {
 		severity            string
 		isMainInScope, want bool
 	}{
-		{severity: health.SeverityWarning, isMainInScope: true, want: false},
-		{severity: health.SeverityWarning, isMainInScope: false, want: true},
-		{severity: health.SeverityCritical, isMainInScope: true, want: true},
-		{severity: health.SeverityNote, isMainInScope: false, want: false},
+		{severity: warning.Normal, isMainInScope: true, want: false},
+		{severity: warning.Normal, isMainInScope: false, want: true},
+		{severity: warning.Critical, isMainInScope: true, want: true},
+		{severity: warning.Note, isMainInScope: false, want: false},
 	} {
 		symptom := health.Warning{Kind: "symptom", Severity: test.severity, PartOf: main.Key()}
 		inScope := func(health.Warning) bool { return test.isMainInScope }
@@ -52,7 +53,7 @@ func TestStandingWarningDoesNotSilenceNewProblem(t *testing.T) {
 		"metadata-corruption": "rows-unreadable",
 	} {
 		main := health.Warning{Kind: standing}
-		symptom := health.Warning{Kind: later, Severity: health.SeverityWarning, PartOf: main.Key()}
+		symptom := health.Warning{Kind: later, Severity: warning.Normal, PartOf: main.Key()}
 		if isCovered(symptom, health.Warnings{main, symptom}, func(health.Warning) bool { return true }) {
 			t.Errorf("%s gets no alert while %s is active", later, standing)
 		}

@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 const (
@@ -94,6 +95,9 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 	}
 
 	for _, w := range list {
+		if w.Acknowledged { // its alert ends, so that there is a new one if the warning returns
+			continue
+		}
 		key := crdt.StringKey(strings.ToValidUTF8(w.Key(), "?")) // the encoding accepts only UTF-8
 		if r, _ := known.Get(key); r.Change.Value.Active {
 			delete(differing, key)
@@ -111,11 +115,8 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 		d, ok := before[key]
 		if !ok || d.from != r.Change.Stamp {
 			d = difference{from: r.Change.Stamp, since: now}
-			if differing[key].Kind == health.KindDiskHung && !r.Change.Value.Active {
-				d.since -= holdDown - tickInterval/2 // the hang has outlasted a hold-down, so one more tick suffices
-			}
-			if followsRestart(differing[key]) && !r.Change.Value.Active {
-				d.since += restartHoldDown - holdDown
+			if !r.Change.Value.Active {
+				d.since += raiseHoldDown(differing[key]) - holdDown
 			}
 		}
 		if mayRecord && now-d.since >= r.Change.Value.holdDown() {
@@ -126,27 +127,28 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 	}
 }
 
-// independentKinds lists the symptoms that can also be a new problem, while the warning that includes them has been
-// active for weeks. For example, the job of one backup can fail while the disk of another is unplugged.
-var independentKinds = []string{"backup-job-failed", "disk-nearly-full", "node-syncing", "partitions-at-risk",
-	"rows-unreadable"}
-
 // isCovered reports whether a warning is a symptom that needs no alert besides the one about its cause. A critical
 // symptom of another kind does, because it may appear long after its cause. So does one whose cause another node would
 // have to report, because that node may be unable to.
 func isCovered(w health.Warning, list health.Warnings, inScope func(health.Warning) bool) bool {
-	if w.PartOf == "" || slices.Contains(independentKinds, w.Kind) {
+	if w.PartOf == "" || w.Spec().AlertsAsSymptom {
 		return false
 	}
-	return w.Severity == health.SeverityNote || slices.ContainsFunc(list, func(main health.Warning) bool {
-		isEscalation := w.Severity == health.SeverityCritical && w.Kind != main.Kind
+	return w.Severity == warning.Note || slices.ContainsFunc(list, func(main health.Warning) bool {
+		isEscalation := w.Severity == warning.Critical && w.Kind != main.Kind
 		return main.Key() == w.PartOf && inScope(main) && !isEscalation
 	})
 }
 
-// followsRestart reports whether a warning is expected for a while after a node has started.
-func followsRestart(w health.Warning) bool {
-	return w.Kind == health.KindBlocksUnconfirmed || w.Kind == health.KindCatchingUp
+// raiseHoldDown returns how long a new warning must last before it is recorded.
+func raiseHoldDown(w health.Warning) time.Duration {
+	switch w.Spec().AlertTiming {
+	case warning.AlertAtOnce:
+		return tickInterval / 2 // one more tick suffices
+	case warning.AlertAfterRestart:
+		return restartHoldDown
+	}
+	return holdDown
 }
 
 // holdDown returns how long the opposite state must last before it is recorded.

@@ -40,8 +40,8 @@ type Config struct {
 	// IsPaused reports whether the worker must not start yet.
 	IsPaused func() bool
 	// LocalWarnings returns the warnings that rest on this node's own observation. It must be cheap.
-	// StatusWarnings returns all warnings of the status, and may contact other nodes. After an error, either
-	// list is incomplete.
+	// StatusWarnings also returns the warnings about the cluster, and may contact other nodes. After an error,
+	// either list is incomplete.
 	LocalWarnings, StatusWarnings func(context.Context) (health.Warnings, error)
 }
 

@@ -169,9 +169,6 @@ func (s ClusterSurvey) HasUnconfirmedBlocks(n membership.NodeStatus) bool {
 	return s.reports[n.ID].Unconfirmed && (n.Partitions > 0 || wasReplica)
 }
 
-// KindCatchingUp is the kind of the warning about a node for which IsCatchingUp holds.
-const KindCatchingUp = "node-catching-up"
-
 // IsCatchingUp reports whether node n is a replica that is receiving the rows that it missed during an outage.
 func (s ClusterSurvey) IsCatchingUp(n membership.NodeStatus) bool {
 	return s.lacksRows[n.ID] && n.Connected && n.Partitions > 0 && n.Disks&membership.NoRoomForRows == 0

@@ -5,12 +5,6 @@ import (
 	"granary/core/rt"
 )
 
-// KindDiskHung is the kind of the warning about a disk that does not respond.
-const KindDiskHung = "disk-hung"
-
-// KindBlocksUnconfirmed is the kind of the warning about a replica that cannot tell which blocks it has.
-const KindBlocksUnconfirmed = "blocks-unconfirmed"
-
 // featureDiskReports lets a node name its failed disks to other nodes.
 const featureDiskReports membership.Feature = 4
 

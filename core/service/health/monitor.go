@@ -53,6 +53,10 @@ type Config struct {
 	Repair   *repair.Service
 	Cluster  *membership.Cluster
 	Endpoint *rpc.Endpoint
+	// Group runs the requests for the warnings of peers.
+	Group *rt.Group
+	// ListOwnWarnings returns the warnings that this node sends to its peers. After an error, the list is incomplete.
+	ListOwnWarnings func(context.Context) (Warnings, error)
 	// CheckRepairLimits fails if the capacity or the disk has no room for the rows of other replicas.
 	CheckRepairLimits func() error
 	// MeasureMetadataDisk returns the zero value if it fails, or if the context ends first.
@@ -95,6 +99,9 @@ type Monitor struct {
 	scarceMu rt.Locker
 	scarce   map[rt.NodeID]int64 // free bytes of the nodes that have less than ampleSpace
 
+	fetchesMu rt.Locker
+	fetches   map[rt.NodeID]*warningsFetch
+
 	surveyMu   *rt.Mutex // guards the fields below
 	reports    map[rt.NodeID]nodeReport
 	surveyedAt time.Duration // on the Env.Now clock
@@ -114,9 +121,12 @@ func New(c Config) *Monitor {
 		transfersMu:  c.Env.NewLock(),
 		transfers:    map[rt.NodeID]transferState{},
 		comparisonMu: c.Env.NewLock(),
+		fetchesMu:    c.Env.NewLock(),
+		fetches:      map[rt.NodeID]*warningsFetch{},
 	}
 	m.contacts.Store(&map[rt.NodeID]time.Time{})
 	rpc.Handle(c.Endpoint, methodReport, m.handleReport)
+	rpc.Handle(c.Endpoint, methodWarnings, m.handleWarnings)
 	rpc.Handle(c.Endpoint, methodRowSizes, m.handleRowSizes)
 	rpc.HandleBody(c.Endpoint, methodTestTransfer, handleTestTransfer)
 	rpc.Handle(c.Endpoint, methodQuorums, m.handleQuorums)
@@ -212,7 +222,9 @@ func (m *Monitor) capacityIn(v *layout.Version) int64 {
 // LocalSpace returns this node's used and free space. The result is Unknown if the node has no storage role.
 func (m *Monitor) LocalSpace(ctx context.Context) SpaceUsage {
 	if capacity := m.capacityIn(m.Cluster.Layouts().Layout); capacity > 0 {
-		return m.localReport(ctx).spaceUsage(capacity)
+		report := m.localReport(ctx)
+		report.Unreferenced = m.Blocks.Local.Index.Deletions.Len()
+		return report.spaceUsage(capacity)
 	}
 	return SpaceUsage{Unknown: true}
 }
@@ -267,6 +279,7 @@ func (m *Monitor) handleReport(ctx context.Context, from rt.NodeID, _ *struct{})
 	if m.Cluster.RequireFeature(featureLinkFailures) == nil {
 		r.PeerFailures = m.listPeerFailures()
 	}
+	r.FetchRate = m.measureFetchRate()
 	r.Forwarding = m.Blocks.Forwarder.Backlog()
 	r.CatchingUp = m.ListCatchingUp()
 	r.Rechecking = r.Faults.BlocksUnavailable && m.Repair.IsRechecking()

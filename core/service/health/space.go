@@ -145,6 +145,8 @@ type nodeReport struct {
 	Rechecking bool `cbor:"34,keyasint,omitempty"`
 	// Faults is the node's evidence of unreadable data.
 	Faults DataFaults `cbor:"36,keyasint,omitzero"`
+	// FetchRate is the rate at which the node fetches blocks during a migration, in bytes per second.
+	FetchRate int64 `cbor:"37,keyasint,omitempty"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }

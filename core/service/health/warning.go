@@ -2,19 +2,12 @@ package health
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
-)
 
-// The values of Warning.Severity.
-const (
-	// SeverityCritical means that requests fail, or that a disk or data is damaged or unavailable.
-	SeverityCritical = "critical"
-	// SeverityWarning means that data or its confidentiality is at risk, or that a task is unfinished.
-	SeverityWarning = "warning"
-	// SeverityNote marks information that needs no action.
-	SeverityNote = "note"
+	"granary/core/service/warning"
 )
 
 // UnreadableRemedy is the advice for a record that a node fails to read from its own metadata store.
@@ -24,7 +17,7 @@ const UnreadableRemedy = "Check the log and the metadata disk of this node."
 // for as long as it lasts, whereas the other fields may change. Alerts, and versions up to 0.4, have only those three
 // and Text.
 type Warning struct {
-	// Kind is a stable code, such as "node-offline".
+	// Kind is a stable code, such as "node-offline". docs/reference/warnings.md lists them all.
 	Kind string `json:"kind" cbor:"1,keyasint"`
 	// Subject distinguishes warnings of one kind, for example by a node ID, a path or a bucket name. It is empty
 	// if there can be only one.
@@ -48,13 +41,29 @@ type Warning struct {
 	// PartOf is set if this is a symptom that another warning of the list covers, and identifies that one as
 	// KIND/NODE/SUBJECT. Symptoms are listed for programs that watch for their kind, and are not shown to people.
 	PartOf string `json:"part_of,omitempty" cbor:"-"`
+	// Variant tells apart the situations that share a kind, where they need different handling.
+	Variant string `json:"variant,omitempty" cbor:"-"`
+	// NodeName is the name of Node, if that is not the responding node and has supplied the texts itself. "This node"
+	// then means that one, and the commands of the remedy must be run there.
+	NodeName string `json:"node_name,omitempty" cbor:"-"`
+
+	// CanAcknowledge is set if the warning is about a deliberate choice, which an operator can acknowledge.
+	CanAcknowledge bool `json:"can_acknowledge,omitempty" cbor:"-"`
+	// Basis holds the facts, besides the warning's identity, to which an acknowledgement applies. If they change, the
+	// warning returns.
+	Basis string `json:"basis,omitempty" cbor:"-"`
+	// Acknowledged is set if an operator has acknowledged the warning. It is then a note, and raises no alert.
+	Acknowledged bool `json:"acknowledged,omitempty" cbor:"-"`
 }
+
+// Spec returns the declaration of the warning's kind.
+func (w Warning) Spec() warning.Spec { return warning.Lookup(w.Kind) }
 
 var lineJoiner = strings.NewReplacer("\n- ", " ", "\n", " ")
 
 // JoinFields returns the title, the cause and the remedy in one line.
 func (w Warning) JoinFields() string {
-	return lineJoiner.Replace(w.Title + ". " + w.Cause + " " + w.Remedy)
+	return lineJoiner.Replace(w.Title + ". " + w.Cause + " " + cmp.Or(w.Remedy, w.Spec().GeneralRemedy))
 }
 
 // Sentence capitalizes a clause, and ends it with a period.
@@ -72,10 +81,16 @@ func (w Warning) Key() string { return w.Kind + "/" + w.Node + "/" + w.Subject }
 // Warnings is a list of warnings.
 type Warnings []Warning
 
-// Add appends a warning, and derives its Text. Its severity defaults to SeverityWarning.
+// Add appends a warning, and derives its Text. Its severity defaults to that of its kind.
 func (ws *Warnings) Add(w Warning) {
-	w.Text, w.Severity = w.JoinFields(), cmp.Or(w.Severity, SeverityWarning)
+	w.Text = w.JoinFields()
+	w.Severity = cmp.Or(w.Severity, w.Spec().Severity)
 	*ws = append(*ws, w)
+}
+
+// HasKind reports whether the list has a warning of one of the kinds.
+func (ws Warnings) HasKind(kinds ...string) bool {
+	return slices.ContainsFunc(ws, func(w Warning) bool { return slices.Contains(kinds, w.Kind) })
 }
 
 // ObservedBy sets Node in all warnings of the list, and returns the list.

@@ -169,6 +169,7 @@ func TestStatusAdvice(t *testing.T) {
 		"granary backup retention DEST --keep 1 --keep-monthly 0")
 	// TestBackupProblemsReachStatus runs these.
 	f.followed = append(f.followed, "granary backup check DEST", "granary backup prune DEST --release RUN")
+	f.followed = append(f.followed, "granary disk add PATH") // TestChores runs it
 	f.run("granary group create family; granary place create group/family")
 	f.follow("granary place trash empty family --yes")
 	f.followed = append(f.followed, "granary mail purge ADDRESS --yes") // TestMailOnFullDisk runs it

@@ -79,7 +79,7 @@ func TestBackupProblemsReachStatus(t *testing.T) {
 	c.s.run("mv unmounted disk")
 	c.runBackupUnit("", 0)
 	c.expectBackupWarnings()
-	c.s.find("a round of verification takes 30 runs, about 30 days", "granary status || true")
+	c.s.find("a round of verification takes 30 runs, about 30 days", "granary status --details || true")
 
 	// Damage that a run can repair ends with that run. Other damage lasts until the affected run is pruned.
 	const damagePacks = `for f in disk/p/*/*; do echo rot | dd of="$f" bs=1 seek=999 conv=notrunc; done`

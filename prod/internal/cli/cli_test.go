@@ -50,7 +50,8 @@ const (
 "cluster":{"id":"00112233445566",
 "founder":"aaaabbbbcccc",
 "replicas":3,"min_zones":0,"partitions":256,"layout_version":2,"usable_bytes":1500000000000,
-"layout_change":{"from":1,"to":2,"parts":257,"readable":30,"retired":0,"syncing":["alpha","beta"],
+"layout_change":{"from":1,"to":2,"bytes":9000000000,"bytes_left":7200000000,"seconds_left":9000,
+"parts":257,"readable":30,"retired":0,"syncing":["alpha","beta"],
 "transferring":[],"fencing":["alpha"]}},
 "nodes":[{"id":"aaaabbbbcccc",
 "name":"alpha","address":"a:3901","zone":"paris","capacity_bytes":1000000000000,"partitions":256,"self":true,
@@ -181,10 +182,11 @@ func TestGolden(t *testing.T) {
 		answers map[string]string
 		in      string
 	}{
-		"status":     {args: "status", answers: map[string]string{"GET /v1/status": statusJSON}},
-		"status-dev": {args: "status", answers: map[string]string{"GET /v1/status": aloneJSON}},
+		"status":         {args: "status", answers: map[string]string{"GET /v1/status": statusJSON}},
+		"status-details": {args: "status --details", answers: map[string]string{"GET /v1/status": statusJSON}},
+		"status-dev":     {args: "status", answers: map[string]string{"GET /v1/status": aloneJSON}},
 		"status-not-ready": {args: "status --ready",
-			answers: map[string]string{"GET /v1/status?brief=true": statusJSON}},
+			answers: map[string]string{"GET /v1/status?brief=true&probe=true": statusJSON}},
 		"status-json": {args: "status --json", answers: map[string]string{"GET /v1/status": aloneJSON}},
 		"bucket-list": {args: "bucket list", answers: map[string]string{"GET /v1/buckets": "[" + bucketJSON +
 			"]"}},

@@ -61,7 +61,7 @@ func TestMailDuringRestore(t *testing.T) {
 	}
 	expectText("/v1/backup", opts.ConfigText)
 	expectText("/metrics", "backup_completed_timestamp_seconds 0\n")
-	err = d.node.BackupLog().RecordCompletion(ctx, "/disk", "repository", "run")
+	err = d.node.BackupLog().RecordCompletion(ctx, "/disk", "repository", "run", "")
 	if err != nil || d.lastBackupTime() < 1 {
 		t.Errorf("the metric is %v after a backup: %v", d.lastBackupTime(), err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/durable"
 )
@@ -65,7 +66,7 @@ func (st *Storage) compactionWarnings() (list health.Warnings) {
 	err := st.compactionError.get()
 	if errors.Is(err, bolt.ErrNoRoom) || durable.IsOutOfSpace(err) {
 		list.Add(health.Warning{
-			Kind:  "compaction-stalled",
+			Kind:  warning.CompactionStalled,
 			Title: "the space of deleted metadata and small objects cannot be freed",
 			Cause: "Freeing it requires compaction, and compaction has no room for a temporary copy.",
 			Remedy: "To make room for compaction, move other files off the disk, enlarge it, or delete large " +
@@ -74,7 +75,7 @@ func (st *Storage) compactionWarnings() (list health.Warnings) {
 	}
 	if st.linkedGarbage.Load() > 0 {
 		list.Add(health.Warning{
-			Kind:    "compaction-stalled",
+			Kind:    warning.CompactionStalled,
 			Subject: "snapshots",
 			Title:   "the space of deleted small objects cannot be freed",
 			Cause:   "The metadata snapshots share their files.",

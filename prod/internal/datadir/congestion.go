@@ -3,6 +3,7 @@ package datadir
 import (
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/prod/internal/config"
 )
 
@@ -19,7 +20,7 @@ func (st *Storage) checkCongestion() (list health.Warnings, state membership.Dis
 			") does not fit into the page cache"
 	}
 	list.Add(health.Warning{
-		Kind:   "metadata-disk-slow",
+		Kind:   warning.MetadataDiskSlow,
 		Title:  "the metadata disk is the bottleneck",
 		Cause:  "Writes have to wait or fail with SlowDown, or this replica falls behind.",
 		Remedy: remedy + ". See docs/reference/sizing.md.",

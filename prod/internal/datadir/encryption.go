@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/prod/internal/config"
 	"granary/prod/internal/encryption"
 )
@@ -64,7 +65,7 @@ func (st *Storage) reportKeyRotation() {
 		if cause != nil {
 			st.log.Warn("key rotation is not finished; keep the older keys", "disk", member.Name, "cause", cause)
 			list.Add(health.Warning{
-				Kind:    "key-rotation",
+				Kind:    warning.KeyRotation,
 				Subject: member.Name,
 				Title:   "key rotation is not finished",
 				Cause:   fmt.Sprintf("The disk at %s cannot be updated: %v.", member.Name, cause),

@@ -1,9 +1,11 @@
 package datadir
 
 import (
+	"os"
 	"slices"
 
 	"granary/core/api/admin/nodeinfo"
+	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/diskfs"
 )
 
@@ -25,4 +27,36 @@ func (st *Storage) IdentifyFileSystems(faults []nodeinfo.DiskFault) (ids []strin
 		}
 	}
 	return ids
+}
+
+// measureFileSystems implements nodeinfo.Process.MeasureFileSystems. It returns nil unless it can measure the data
+// directory and all block disks that are online.
+func (st *Storage) measureFileSystems() (list []nodeinfo.FileSystem) {
+	paths := []string{st.dir.path}
+	for _, m := range st.disk.MemberDisks() {
+		if m.IsOnline() {
+			paths = append(paths, m.Name)
+		}
+	}
+
+	for i, path := range paths {
+		mountPoint, used, err := diskfs.MeasureFileSystem(path)
+		if err != nil {
+			return nil
+		}
+		index := slices.IndexFunc(list, func(fs nodeinfo.FileSystem) bool { return fs.MountPoint == mountPoint })
+		if index < 0 {
+			index = len(list)
+			list = append(list, nodeinfo.FileSystem{
+				MountPoint:        mountPoint,
+				Used:              used,
+				ConfiguredReserve: int64(st.opts.Config.Data.Reserve),
+			})
+		}
+		list[index].HoldsBlocks = i > 0
+	}
+	if ballast, err := os.Stat(st.dir.filePath(freespace.BallastName)); err == nil {
+		list[0].Used -= ballast.Size()
+	}
+	return list
 }

@@ -14,6 +14,7 @@ import (
 
 	"granary/core/node"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
 	"granary/prod/internal/diskfs"
@@ -286,7 +287,7 @@ func (st *Storage) updateHold(s node.StoreSummary) error {
 func (st *Storage) holdWarnings() (list health.Warnings) {
 	if st.holdNeedsOperator.Load() && hasAnyEntry(st.dir.path, holdName) {
 		list.Add(health.Warning{
-			Kind:  "recovery-hold",
+			Kind:  warning.RecoveryHold,
 			Title: "this node keeps its snapshots and frees no blocks",
 			Cause: "It does so after damage or a recovery, because they may hold data that you still need.",
 			Remedy: "Check that no data is missing (see docs/how-to/last-resorts.md). Then run `granary snapshot " +

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/prod/internal/config"
 )
 
@@ -80,7 +80,7 @@ func (st *Storage) packWarnings() (list health.Warnings) {
 		// A lack of permission has a warning of its own.
 		if err := fileDisk(m).PackScanError(); err != nil && !errors.Is(err, os.ErrPermission) {
 			list.Add(health.Warning{
-				Kind:    "pack-unreadable",
+				Kind:    warning.PackUnreadable,
 				Subject: m.Name,
 				Title:   fmt.Sprintf("a pack on the disk at %s is unreadable", m.Name),
 				Cause: fmt.Sprintf("A pack is a file that holds many blocks. They are fetched from other "+
@@ -92,7 +92,7 @@ func (st *Storage) packWarnings() (list health.Warnings) {
 		size := fileDisk(m).LinkedGarbage()
 		if size > 0 {
 			list.Add(health.Warning{
-				Kind:    "packs-hard-linked",
+				Kind:    warning.PacksHardLinked,
 				Subject: m.Name,
 				Title: fmt.Sprintf("%s of deleted blocks on the disk at %s cannot be erased",
 					config.Size(size).FormatRounded(), m.Name),
@@ -100,14 +100,14 @@ func (st *Storage) packWarnings() (list health.Warnings) {
 				Remedy: "Delete the copy that has those links, such as one made by `cp -al`.",
 			})
 		}
-		cause, remedy, _ := strings.Cut(fileDisk(m).CompactionPause(), "; ")
-		if cause != "" && !m.IsDraining() {
+		pause := fileDisk(m).CompactionPause()
+		if pause.Cause != "" && !m.IsDraining() {
 			list.Add(health.Warning{
-				Kind:    "compaction-paused",
+				Kind:    warning.CompactionPaused,
 				Subject: m.Name,
 				Title:   fmt.Sprintf("deleting objects may free no space on the disk at %s", m.Name),
-				Cause:   fmt.Sprintf("Its compaction is paused because %s.", cause),
-				Remedy:  fmt.Sprintf("To let compaction resume, %s.", remedy),
+				Cause:   fmt.Sprintf("Its compaction is paused because %s.", pause.Cause),
+				Remedy:  fmt.Sprintf("To let compaction resume, %s.", pause.Remedy),
 			})
 		}
 	}

@@ -94,6 +94,7 @@ type statusSamplers struct {
 	dataDirWatchdog            *stall.Watchdog
 	dataDir                    *stall.Sampler[dataDirFaults]
 	metadataFull               *stall.Sampler[error]
+	fileSystems                *stall.Sampler[[]nodeinfo.FileSystem]
 	snapshotBytes              *stall.Sampler[int64]
 	holdWarnings, packWarnings *stall.Sampler[health.Warnings]
 }
@@ -102,6 +103,7 @@ func (st *Storage) newStatusSamplers() statusSamplers {
 	w := stall.NewWatchdog(st.env, nil)
 	return statusSamplers{dataDirWatchdog: w, dataDir: stall.NewSampler(w, st.probeDataDir),
 		metadataFull: newSampler(st.env, st.space.Check), snapshotBytes: newSampler(st.env, st.snapshots.totalBytes),
+		fileSystems:  newSampler(st.env, st.measureFileSystems),
 		holdWarnings: newSampler(st.env, st.holdWarnings), packWarnings: newSampler(st.env, st.packWarnings)}
 }
 

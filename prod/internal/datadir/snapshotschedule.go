@@ -9,6 +9,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/block"
 )
 
@@ -119,7 +120,7 @@ func (st *Storage) snapshotWarnings() (list health.Warnings) {
 	err := st.snapshotFailure.get()
 	if err != nil && !errors.Is(err, block.ErrDiskFull) {
 		list.Add(health.Warning{
-			Kind:   "snapshot-failed",
+			Kind:   warning.SnapshotFailed,
 			Title:  "the last metadata snapshot failed",
 			Cause:  fmt.Sprintf("The error was: %v.", err),
 			Remedy: "Check the disk. If the metadata is damaged, see docs/how-to/recover.md.",
@@ -129,7 +130,7 @@ func (st *Storage) snapshotWarnings() (list health.Warnings) {
 		err := s.failure.get()
 		if err != nil {
 			list.Add(health.Warning{
-				Kind:    "snapshot-failed",
+				Kind:    warning.SnapshotFailed,
 				Subject: "disk",
 				Title:   "the metadata snapshot on a block disk needs attention",
 				Cause:   fmt.Sprintf("The node reports: %v.", err),

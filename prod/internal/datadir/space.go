@@ -6,6 +6,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/prod/internal/datadir/internal/freespace"
@@ -134,7 +135,7 @@ func (st *Storage) quotaWarnings() (list health.Warnings) {
 	add := func(quota *diskfs.Quota, path string) {
 		if quota.IsReached() {
 			list.Add(health.Warning{
-				Kind:    "disk-full",
+				Kind:    warning.DiskFull,
 				Subject: path,
 				Title:   fmt.Sprintf("the file system of %s has probably reached a quota", path),
 				Cause:   "It refuses writes although it reports free space.",

@@ -261,6 +261,7 @@ func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership
 		f.MetadataFull = err.Error()
 	}
 	f.SnapshotBytes, f.SnapshotsStarved = st.SnapshotBytes(), st.snapshots.starved.Load()
+	f.MeasureFileSystems = func() []nodeinfo.FileSystem { return sampleOf(ctx, st.samplers.fileSystems) }
 
 	congested, slowState := st.checkCongestion()
 	hold, packs := sampleOf(ctx, st.samplers.holdWarnings), sampleOf(ctx, st.samplers.packWarnings)

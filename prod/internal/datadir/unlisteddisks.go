@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/refusal"
 )
@@ -175,7 +176,7 @@ func (st *Storage) unlistedDiskWarnings() (list health.Warnings) {
 		}
 		if st.hasUnavailableBlocks() {
 			list.Add(health.Warning{
-				Kind:    "disk-unlisted",
+				Kind:    warning.DiskUnlisted,
 				Subject: d.name(),
 				Title:   fmt.Sprintf("the unavailable blocks may be on the former disk %s", d.name()),
 				Cause:   "This node has used that disk before, but data.disks no longer lists it.",

@@ -13,7 +13,7 @@ import (
 // caller limits the rate by pausing between calls. If there is no such pack, it makes no system call.
 func (d *Disk) Compact(ctx context.Context) error {
 	if !d.packs.NeedsCompaction() {
-		d.compaction.pause.Store("")
+		d.compaction.pause.Store(Pause{})
 		return nil
 	}
 	err := d.changePacksInSlot(ctx, func(dir durable.Dir) error {
@@ -38,31 +38,34 @@ func (d *Disk) hasRoomToCompact(size int64) bool {
 	switch {
 	case err != nil:
 	case size > space.Spare()+loan:
-		d.warnOfPausedCompaction("the disk is full; free 256 MiB on it by removing other files, or enlarge it")
+		d.warnOfPausedCompaction("the disk is full", "free 256 MiB on it by removing other files, or enlarge it")
 	case !d.compaction.spend(d.env.Now(), space, d.written.Load(), size):
-		d.warnOfPausedCompaction("it frees no space; delete old snapshots or reflink copies of the file system")
+		d.warnOfPausedCompaction("it frees no space", "delete old snapshots or reflink copies of the file system")
 	default:
-		d.compaction.pause.Store("")
+		d.compaction.pause.Store(Pause{})
 		return true
 	}
 	return false
 }
 
-// CompactionPause returns the cause and the remedy, separated by a semicolon, if compaction is paused on a file system
-// that needs it to free space, and otherwise "". It needs no I/O.
-func (d *Disk) CompactionPause() string {
+// Pause explains why compaction is paused, and how to let it resume, in one clause each.
+type Pause struct{ Cause, Remedy string }
+
+// CompactionPause returns the zero value unless compaction is paused on a file system that needs it to free space. It
+// needs no I/O.
+func (d *Disk) CompactionPause() Pause {
 	if d.suitsPacks {
-		return ""
+		return Pause{}
 	}
-	cause, _ := d.compaction.pause.Load().(string)
-	return cause
+	pause, _ := d.compaction.pause.Load().(Pause)
+	return pause
 }
 
-func (d *Disk) warnOfPausedCompaction(cause string) {
-	d.compaction.pause.Store(cause)
+func (d *Disk) warnOfPausedCompaction(cause, remedy string) {
+	d.compaction.pause.Store(Pause{Cause: cause, Remedy: remedy})
 	if now := d.env.Now(); now >= d.compaction.nextWarning {
 		d.compaction.nextWarning = now + compactionPeriod
-		d.env.Warn("the compaction of packs is paused", "at", d.opts.Root, "cause", cause)
+		d.env.Warn("the compaction of packs is paused", "at", d.opts.Root, "cause", cause, "remedy", remedy)
 	}
 }
 
@@ -82,7 +85,7 @@ type compactionBudget struct {
 
 	periodEnd, nextWarning time.Duration
 
-	pause atomic.Value // a string; see CompactionPause
+	pause atomic.Value // a Pause; see CompactionPause
 }
 
 // spend reports whether size bytes may be moved, and if so counts them. written is the total of all other writes.

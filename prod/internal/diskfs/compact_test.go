@@ -41,7 +41,7 @@ func TestCompactionBorrowsFromReserve(t *testing.T) {
 			t.Errorf("%+v: read %q, %v; the old pack: %v", c, got, err, statErr)
 		}
 		d.suitsPacks = false
-		if cause := d.CompactionPause(); (cause == "") != c.wantMove {
+		if cause := d.CompactionPause().Cause; (cause == "") != c.wantMove {
 			t.Errorf("%+v: the cause of the pause is %q", c, cause)
 		}
 		stop()

@@ -54,3 +54,30 @@ func FindMountPoint(path string) (string, error) {
 
 // MountPoint returns the result of FindMountPoint from the time of Open, or "" if that has failed. It needs no I/O.
 func (d *Disk) MountPoint() string { return d.mount }
+
+// MeasureFileSystem returns the mount point of the file system that contains path, and the bytes that all files take on
+// it. Where only a part of the file system is mounted, as in a container, the mount point is that of the part.
+func MeasureFileSystem(path string) (mountPoint string, used int64, err error) {
+	stats, err := statFileSystem(path)
+	if err != nil {
+		return "", 0, err
+	}
+	used = int64(stats.Blocks-stats.Bfree) * blockUnit(stats)
+
+	if mountPoint, err = filepath.Abs(path); err != nil {
+		return "", 0, err
+	}
+	if mountPoint, err = filepath.EvalSymlinks(mountPoint); err != nil {
+		return "", 0, err
+	}
+	id, err := IdentifyFileSystem(mountPoint)
+	for err == nil && mountPoint != "/" {
+		var parentID string
+		parentID, err = IdentifyFileSystem(filepath.Dir(mountPoint))
+		if parentID != id {
+			break
+		}
+		mountPoint = filepath.Dir(mountPoint)
+	}
+	return mountPoint, used, err
+}

@@ -259,7 +259,8 @@ func (d *Disk) MaintainWith(ctx context.Context, run func(round func() error) er
 
 // NeedsMaintenance reports whether Maintain or Compact may have work to do. It needs no I/O.
 func (d *Disk) NeedsMaintenance() bool {
-	return d.packs.NeedsMaintenance() || d.packs.NeedsCompaction() || d.CompactionPause() != "" || d.quota.IsReached()
+	return d.packs.NeedsMaintenance() || d.packs.NeedsCompaction() || d.CompactionPause() != Pause{} ||
+		d.quota.IsReached()
 }
 
 // changePacksInSlot is like changePacks, but makes Close wait.

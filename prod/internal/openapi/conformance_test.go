@@ -336,6 +336,7 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/backup/findings {"destination":"/disk","round_runs":30,"findings":[{"topic":"prune","text":"full"}]}
 		POST /v1/backup/jobs {"name":"nightly","failed":true}
 		PUT /v1/backup/reminder {"enabled":false}
+		DELETE /v1/warnings/plain-http/acknowledgement
 		POST /v1/layout/assign {"node":"alpha","capacity_bytes":20000000000,"tags":["ssd"]}
 		POST /v1/layout/simulate {"add":[{"name":"beta","zone":"lyon","capacity_bytes":10000000000}]}
 		POST /v1/layout/capacity-plan {"target_bytes":50000000000,"prices":{"paris":20}}

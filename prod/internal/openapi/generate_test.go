@@ -34,6 +34,7 @@ var pathParams = map[string]string{
 	"buckets/{name}":   "Bucket name.",
 	"explain/{node}":   "Node name, ID or ID prefix.",
 	"identities/{id}":  "ID of the user, group or role, such as user/anna, with the slash percent-encoded.",
+	"warnings/{kind}":  "Code of the kind of warning, such as plain-http.",
 	"jobs/{name}":      "Job name.",
 	"keys/{id}":        "Access key ID or name.",
 	"share-links/{id}": "ID of the share link.",

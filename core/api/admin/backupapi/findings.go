@@ -14,12 +14,13 @@ import (
 
 // The values of statusapi.BackupFinding.Topic.
 const (
-	TopicCheck  = backuplog.TopicCheck
-	TopicPrune  = backuplog.TopicPrune
-	TopicDamage = backuplog.TopicDamage
-	TopicShrunk = backuplog.TopicShrunk
-	TopicNested = backuplog.TopicNested
-	TopicLocal  = backuplog.TopicLocal
+	TopicCheck     = backuplog.TopicCheck
+	TopicPrune     = backuplog.TopicPrune
+	TopicRetention = backuplog.TopicRetention
+	TopicDamage    = backuplog.TopicDamage
+	TopicShrunk    = backuplog.TopicShrunk
+	TopicNested    = backuplog.TopicNested
+	TopicLocal     = backuplog.TopicLocal
 )
 
 // FindingsReport describes what a run, a check or a prune has found out about a backup. It must contain no secrets and
@@ -35,6 +36,19 @@ type FindingsReport struct {
 	RoundRuns *int `json:"round_runs,omitempty"`
 	// CheckPassed is set if the whole backup was read and found intact.
 	CheckPassed bool `json:"check_passed,omitempty"`
+}
+
+// WithoutRetentionTopic returns the report in the form that a node of version 0.5 accepts.
+func (r FindingsReport) WithoutRetentionTopic() FindingsReport {
+	all := r.Findings
+	r.Findings = nil
+	for _, f := range all {
+		f.Topic = backuplog.FallbackTopic(f.Topic, f.Text)
+		if f.Topic != "" {
+			r.Findings = append(r.Findings, f)
+		}
+	}
+	return r
 }
 
 // JobReport is the outcome of a scheduled job that makes backups, such as a systemd unit.

@@ -2,6 +2,7 @@ package backupapi
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"granary/core/api/admin/route"
@@ -68,7 +69,13 @@ func (h *Handler) RecordBackupRun(r route.Request, in RunReport) (RunReceipt, er
 	case in.Repository == "" || in.Run == "" || max(len(in.Repository), len(in.Run)) > idMax:
 		return receipt, route.BadRequest("the IDs of the repository and the run must have 1 to %d bytes", idMax)
 	}
-	return receipt, h.Log.RecordCompletion(r.Ctx, name, in.Repository, in.Run)
+
+	// A command without a token has used this node's socket, so it runs on the same machine.
+	node := ""
+	if strings.HasPrefix(name, "/") && route.TokenOf(r.HTTP).Name == "" {
+		node = h.ProcessInfo(r.Ctx).Name
+	}
+	return receipt, h.Log.RecordCompletion(r.Ctx, name, in.Repository, in.Run, node)
 }
 
 // ListBackupDestinations serves GET /v1/backup/runs.

@@ -12,6 +12,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/cluster/quorum"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )
@@ -170,7 +171,7 @@ func (h *Handler) DelayedRequestWarnings() (warnings health.Warnings) {
 	all, err := h.Buckets.Cluster().DelayedRequests()
 	if err != nil {
 		warnings.Add(health.Warning{
-			Kind:   "request-delayed",
+			Kind:   warning.RequestDelayed,
 			Title:  "the admin requests that object lock has delayed cannot be read",
 			Cause:  health.Sentence(err.Error()),
 			Remedy: health.UnreadableRemedy,
@@ -180,7 +181,7 @@ func (h *Handler) DelayedRequestWarnings() (warnings health.Warnings) {
 	for _, stored := range all {
 		d := h.describeDelayedRequest(stored)
 		warnings.Add(health.Warning{
-			Kind:    "request-delayed",
+			Kind:    warning.RequestDelayed,
 			Subject: d.ID,
 			Title:   fmt.Sprintf("token %s has asked to %s", d.Token, d.Operation),
 			Cause: fmt.Sprintf("This puts locked data at risk, so the request has to wait. The token may carry "+

@@ -102,3 +102,13 @@ type Disk struct {
 	// ReadOnly is set if the disk only serves reads.
 	ReadOnly bool `json:"read_only,omitempty"`
 }
+
+// FileSystem describes a file system on which a node stores data. Sizes are in bytes.
+type FileSystem struct {
+	MountPoint string
+	// Used is the space that the files of all programs take, without the node's ballast file.
+	Used int64
+	// ConfiguredReserve is the value of data.reserve, or 0 if the default applies.
+	ConfiguredReserve int64
+	HoldsBlocks       bool
+}

@@ -80,6 +80,9 @@ type Process struct {
 	// IdentifyFileSystems returns an ID for each file system with the node's data. It may access the disks, and is nil
 	// in a simulation.
 	IdentifyFileSystems func() []string
+	// MeasureFileSystems describes those file systems, beginning with that of the data directory. It does not wait long
+	// for a disk, and is nil in a simulation.
+	MeasureFileSystems func() []FileSystem
 
 	// LifecycleDay is the length of a day in lifecycle rules. Zero means a calendar day.
 	LifecycleDay time.Duration

@@ -2,172 +2,136 @@ package statusapi
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
+	"granary/core/api/admin/internal/phrase"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
-var (
-	diskFaultKinds = []string{"disk-failed", health.KindDiskHung, "disk-read-only", "disk-permissions"}
-	partitionKinds = []string{"partitions-unavailable", "partitions-at-risk"}
-
-	// criticalKinds lists the warnings that are always critical. Disks precede lost data, because the operator should
-	// try to bring a disk back before giving anything up.
-	criticalKinds = slices.Concat(diskFaultKinds, []string{"disk-unlisted", "disk-out-of-inodes", "disk-full",
-		"rows-read-errors",
-		"pack-unreadable", "metadata-damaged", "rows-lost", "blocks-unavailable", "objects-unreadable",
-		"replicas-deadlocked", "replicas-merging", "restore-unfinished", "partitions-unavailable", "no-quorum",
-		"node-key-shared", "future-timestamps", "rows-unsupported", "document-unsupported"})
-
-	// rankedKinds orders the warnings of one severity. Any other kind, such as a risky setting, follows these.
-	rankedKinds = slices.Concat([]string{"node-offline", "disk-read-errors"}, criticalKinds, []string{"request-delayed",
-		"date-unconfirmed", "transfers-failing", "anti-entropy-failing", "partitions-at-risk", "rows-unreadable",
-		"disk-corruption", "metadata-corruption", "gateway-offline", "node-nearly-full", "disk-nearly-full",
-		"backup-bucket-shrunk", "backup-damaged", "backup-failed", "backup-job-failed", "backup-overdue",
-		"backup-missing"})
-
-	severities = []string{health.SeverityCritical, health.SeverityWarning, health.SeverityNote}
-)
-
-// symptomRule describes warnings that follow from another one, which is called the main warning.
-type symptomRule struct {
-	mains, symptoms []string // kinds
-	// applies restricts the rule to some pairs, unless it is nil.
-	applies func(main, symptom health.Warning) bool
-	// copies selects the fields of the symptom that the main warning takes over.
-	copies fieldSet
-}
-
-type fieldSet int
-
-const (
-	copyTitle fieldSet = 1 << iota
-	copyCause
-	copyRemedy
-)
-
-// symptomRules are applied in order, and the first one that matches a symptom wins.
-var symptomRules = []symptomRule{
-	// A failed disk.
-	{diskFaultKinds, []string{health.KindBlocksUnconfirmed}, isAboutObserver, copyTitle},
-	{diskFaultKinds, []string{"node-nearly-full"}, isFullForLackOfDisk, 0},
-	{[]string{"disk-failed", health.KindDiskHung, "disk-permissions", "disk-unlisted"}, []string{"blocks-unavailable"},
-		haveSameNode, copyTitle | copyRemedy},
-
-	// A lack of space.
-	{[]string{"disk-full", "disk-out-of-inodes"}, []string{"disk-full", "node-nearly-full", "disk-nearly-full"},
-		haveSameNode, copyTitle | copyRemedy},
-	{[]string{"node-nearly-full"}, []string{"disk-nearly-full"}, haveSameNode, copyTitle},
-	{[]string{"disk-full"}, []string{"compaction-stalled", "compaction-paused"}, haveSameNode,
-		copyTitle | copyCause | copyRemedy},
-	{[]string{"disk-full", "disk-out-of-inodes", "node-nearly-full"}, []string{"space-retained"}, nil, copyRemedy},
-
-	// Missing replicas.
-	{[]string{"replicas-deadlocked", "replicas-merging"}, append([]string{"node-syncing"}, partitionKinds...), nil,
-		copyTitle},
-	{[]string{"node-offline"}, partitionKinds, nil, copyTitle},
-	{[]string{"node-offline"}, []string{"no-quorum", "gc-stalled", "store-unconfirmed"}, nil, copyTitle | copyCause},
-	{partitionKinds, []string{"partitions-at-risk", "node-syncing"}, nil, copyTitle},
-
-	// Read errors, whose advice must come before any advice to replace or delete objects.
-	{[]string{"rows-read-errors", "disk-read-errors"}, []string{"rows-unreadable"}, haveSameNode, copyTitle},
-	{[]string{"rows-read-errors"}, []string{"disk-read-errors"}, haveSameNode, copyTitle},
-	{[]string{"rows-read-errors", "disk-read-errors"}, []string{"blocks-unavailable", "objects-unreadable"}, nil,
-		copyTitle | copyRemedy},
-
-	// Damaged data.
-	{[]string{"blocks-unavailable", "objects-unreadable"}, []string{"objects-unreadable"}, nil,
-		copyTitle | copyCause | copyRemedy},
-	{[]string{"metadata-damaged", "rows-lost", "metadata-corruption"},
-		[]string{"rows-unreadable", "metadata-corruption"}, haveSameNode, copyTitle},
-
-	// Backups and settings.
-	{[]string{"backup-failed"}, []string{"backup-job-failed"}, nil, copyTitle | copyRemedy},
-	{[]string{"backup-failed", "backup-job-failed"}, []string{"backup-missing"}, nil, copyTitle},
-	{[]string{"backup-damaged"}, []string{"backup-check-failed"}, haveSameSubject, copyTitle | copyCause},
-	{[]string{"plain-http"}, []string{"plain-http"}, haveSameNode, copyTitle},
-}
-
-func haveSameNode(main, symptom health.Warning) bool    { return main.Node == symptom.Node }
-func haveSameSubject(main, symptom health.Warning) bool { return main.Subject == symptom.Subject }
-func isAboutObserver(main, symptom health.Warning) bool { return main.Node == symptom.Subject }
-
-func isFullForLackOfDisk(main, symptom health.Warning) bool {
-	return main.Node == symptom.Node && symptom.Cause == missingDiskCause
-}
+var severities = []string{warning.Critical, warning.Normal, warning.Note}
 
 // arrangeWarnings prepares a list for people: it merges the symptoms of each cause into one warning, and puts the
-// worst warnings first. The symptoms stay in the list, with PartOf set. The result is never nil.
-func arrangeWarnings(collected health.Warnings) health.Warnings {
+// worst warnings first. The symptoms stay in the list, with PartOf set. nameOf returns the name of the node with an ID.
+// The result is never nil.
+func arrangeWarnings(collected health.Warnings, nameOf func(id string) string) health.Warnings {
 	list := append(health.Warnings{}, collected...)
-	for i, w := range list {
-		if slices.Contains(criticalKinds, w.Kind) {
-			list[i].Severity = health.SeverityCritical
-		}
-	}
 
 	// The first sort lets the worst candidate become the main warning. The second is needed because a main warning
 	// takes on the severity of its symptoms.
 	slices.SortStableFunc(list, compareUrgency)
-	for _, rule := range symptomRules {
+	for i := range list {
+		if list[i].PartOf == "" && list[i].Spec().IsShared {
+			mergeDuplicates(&list[i], list[i+1:], nameOf)
+		}
+	}
+
+	// Causes rank before their symptoms, so no warning is absorbed after it has absorbed one of another kind.
+	for _, spec := range warning.All() {
 		for i := range list {
-			if list[i].PartOf == "" && slices.Contains(rule.mains, list[i].Kind) {
-				rule.mergeSymptoms(&list[i], list)
+			if list[i].Kind == spec.Code && list[i].PartOf == "" {
+				mergeIntoCause(list, i)
 			}
 		}
 	}
 	slices.SortStableFunc(list, compareUrgency)
+
+	for i, w := range list {
+		list[i].Remedy = cmp.Or(w.Remedy, w.Spec().GeneralRemedy)
+		list[i].Title = nodeLabel(w) + w.Title
+		list[i].Text = nodeLabel(w) + w.Text
+	}
 	return list
 }
 
+// nodeLabel returns the prefix that names the node of a warning in the status of another node, or "".
+func nodeLabel(w health.Warning) string {
+	if w.NodeName == "" || w.Spec().NamesNode {
+		return ""
+	}
+	return "node " + w.NodeName + ": "
+}
+
 func compareUrgency(a, b health.Warning) int {
-	return cmp.Or(rankIn(severities, a.Severity)-rankIn(severities, b.Severity),
-		rankIn(rankedKinds, a.Kind)-rankIn(rankedKinds, b.Kind))
+	return cmp.Or(slices.Index(severities, a.Severity)-slices.Index(severities, b.Severity),
+		a.Spec().Rank-b.Spec().Rank)
 }
 
-// rankIn returns the position of a name in order, or the position after the end if it is not listed.
-func rankIn(order []string, name string) int {
-	if i := slices.Index(order, name); i >= 0 {
-		return i
+// mergeDuplicates makes the same warning of other nodes part of main, and names those nodes in it.
+func mergeDuplicates(main *health.Warning, others health.Warnings, nameOf func(id string) string) {
+	var names []string
+	for i, w := range others {
+		isSameProblem := w.Kind == main.Kind && w.Subject == main.Subject && w.Acknowledged == main.Acknowledged
+		isFromOtherNode := w.Node != "" && main.Node != "" && w.Node != main.Node
+		if isSameProblem && isFromOtherNode && w.PartOf == "" {
+			others[i].PartOf = main.Key()
+			names = append(names, nameOf(w.Node))
+		}
 	}
-	return len(order)
+	if len(names) == 1 {
+		main.Cause += fmt.Sprintf(" Node %s reports the same.", names[0])
+	} else if len(names) > 1 {
+		main.Cause += fmt.Sprintf(" Nodes %s report the same.", phrase.JoinNames(names))
+	}
 }
 
-// mergeSymptoms makes the matching warnings of the list part of main, which points into the list.
-func (r symptomRule) mergeSymptoms(main *health.Warning, list health.Warnings) {
-	for i := range list {
-		symptom := &list[i]
-		if symptom == main || symptom.PartOf != "" || !slices.Contains(r.symptoms, symptom.Kind) {
-			continue
-		}
-		if r.applies != nil && !r.applies(*main, *symptom) {
-			continue
-		}
-
-		symptom.PartOf = main.Key()
-		if symptom.Severity == health.SeverityCritical {
-			main.Severity = health.SeverityCritical
-		}
-		if r.copies&copyTitle != 0 {
-			main.Cause += " " + health.Sentence(symptom.Title)
-		}
-		if r.copies&copyCause != 0 {
-			main.Cause += " " + symptom.Cause
-		}
-		if r.copies&copyRemedy != 0 {
-			main.Remedy = joinRemedies(main.Remedy, symptom)
+// mergeIntoCause makes the warning at an index part of the first one that explains it, if there is any.
+func mergeIntoCause(list health.Warnings, index int) {
+	symptom := &list[index]
+	for _, relation := range symptom.Spec().SymptomOf {
+		for i, main := range list {
+			isEarlierOfSameKind := len(relation.Causes) == 0 && main.Kind == symptom.Kind && i < index
+			isCause := isEarlierOfSameKind || slices.Contains(relation.Causes, main.Kind)
+			if isCause && main.PartOf == "" && areRelated(relation, main, *symptom) {
+				absorbSymptom(&list[i], symptom, relation.Copies)
+				return
+			}
 		}
 	}
 }
 
-// joinRemedies adds the advice of a symptom to a remedy, unless it says nothing new.
-func joinRemedies(remedy string, symptom *health.Warning) string {
-	switch {
-	case symptom.Remedy == seeUsageRemedy || strings.Contains(remedy, symptom.Remedy):
-		return remedy
-	case remedy == seeUsageRemedy && symptom.Kind == "node-nearly-full":
-		return symptom.Remedy
+// areRelated reports whether two warnings meet the conditions of a relation, apart from their kinds.
+func areRelated(relation warning.Relation, main, symptom health.Warning) bool {
+	hasOtherVariant := relation.Variant != "" && relation.Variant != symptom.Variant
+	if hasOtherVariant || main.Acknowledged != symptom.Acknowledged {
+		return false
 	}
-	return remedy + "\n" + symptom.Remedy
+	switch relation.Match {
+	case warning.SameNode:
+		return main.Node == symptom.Node
+	case warning.SameSubject:
+		return main.Subject == symptom.Subject
+	case warning.SameDisk:
+		return main.Node == symptom.Node && (symptom.Subject == "" || symptom.Subject == main.Subject)
+	case warning.AboutNode:
+		return main.Node == symptom.Subject
+	}
+	return true
+}
+
+func absorbSymptom(main, symptom *health.Warning, copies warning.Texts) {
+	symptom.PartOf = main.Key()
+	if symptom.Severity == warning.Critical {
+		main.Severity = warning.Critical
+	}
+
+	if copies&warning.Title != 0 {
+		title := symptom.Title
+		if symptom.Node != main.Node {
+			title = nodeLabel(*symptom) + title
+		}
+		main.Cause += " " + health.Sentence(title)
+	}
+	if copies&warning.Cause != 0 {
+		main.Cause += " " + symptom.Cause
+	}
+
+	if copies&warning.Remedy != 0 && !strings.Contains(main.Remedy, symptom.Remedy) {
+		if symptom.Severity == warning.Note { // it adds to the general advice, but cannot replace it
+			main.Remedy = cmp.Or(main.Remedy, main.Spec().GeneralRemedy)
+		}
+		main.Remedy = strings.TrimPrefix(main.Remedy+"\n"+symptom.Remedy, "\n")
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 func TestOneWarningForEachCause(t *testing.T) {
@@ -66,8 +67,8 @@ func TestOneWarningForEachCause(t *testing.T) {
 		f, c, space = healthyProcess, clusterOf(t, 2, "paris", "lyon"), nil
 		test.change()
 		local := processWarnings(f, c).ObservedBy(c.Nodes[0].ID.String())
-		collected := slices.Concat(local, layoutWarnings(f, c), spaceWarnings(c, space))
-		list := arrangeWarnings(collected)
+		collected := slices.Concat(local, layoutWarnings(f, c), spaceWarnings(c, space, nil))
+		list := arrangeWarnings(collected, strings.ToUpper)
 
 		var shown []string
 		for _, w := range list {
@@ -90,6 +91,26 @@ func TestOnlyReplicatedNodeIsToldToRebuild(t *testing.T) {
 		c.Date.StampLead = 2 * stampLeadWarn
 		if remedy := dateWarnings(c)[0].Remedy; strings.Contains(remedy, "rebuild") != want {
 			t.Errorf("with %d replicas: %s", replicas, remedy)
+		}
+	}
+}
+
+// Each list has one cause, whose remedy must not be mixed with that of its symptoms.
+func TestSymptomsDoNotAddConflictingAdvice(t *testing.T) {
+	for _, kinds := range [][]string{
+		{warning.DiskFailed, warning.BlocksUnavailable, warning.ObjectsUnreadable, warning.DiskReadErrors,
+			warning.PackUnreadable, warning.FreeSpaceUnknown, warning.SnapshotFailed},
+		{warning.BackupFailed, warning.BackupJobFailed, warning.BackupPruneFailed, warning.BackupLocal},
+	} {
+		var collected health.Warnings
+		for _, kind := range slices.Backward(kinds) {
+			collected.Add(health.Warning{Kind: kind, Title: kind, Remedy: "Repair " + kind})
+		}
+		shown := slices.DeleteFunc(arrangeWarnings(collected, strings.ToUpper), func(w health.Warning) bool {
+			return w.PartOf != ""
+		})
+		if len(shown) != 1 || shown[0].Remedy != "Repair "+kinds[0] {
+			t.Errorf("%v are shown as %+v", kinds, shown)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/internal/service/backuplog"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/bucket"
 )
 
@@ -27,6 +28,8 @@ type BackupSummary struct {
 	LastComplete time.Time `json:"last_complete,omitzero"`
 	// Destination is its directory or URL.
 	Destination string `json:"destination,omitempty"`
+	// Node names the node on whose machine that directory is. It is absent for a URL, and if it is unknown.
+	Node string `json:"node,omitempty"`
 	// Running lists the destinations to which a backup is being written now.
 	Running []string `json:"running,omitempty"`
 	Text    string   `json:"text"`
@@ -54,16 +57,11 @@ type BackupDestination struct {
 
 // BackupFinding is a problem that a backup command has found.
 type BackupFinding struct {
-	// Topic is check or prune for a failure of that command, or else damage, shrunk, nested or local.
+	// Topic is check or prune for a failure of that command, or else retention, damage, shrunk, nested or local.
 	Topic string `json:"topic"`
 	// Text gives the cause or, for shrunk and nested, the buckets. In a report, an empty text ends the problem.
 	Text string `json:"text"`
 }
-
-// RetentionPrefix begins the text of a finding of the topic prune if no prune has failed, but the owner has to confirm
-// or state a retention. Unlike a topic of its own, this can be recorded before an upgrade from version 0.5 is finished,
-// and that version both shows and clears it after a rollback.
-const RetentionPrefix = "unconfirmed retention: "
 
 func describeRestore(o membership.Origin) *Restore {
 	if !o.IsRestoring() {
@@ -108,8 +106,16 @@ func (h *Handler) summarizeBackups() *BackupSummary {
 
 // summarizeDestination describes a destination that has a complete run.
 func summarizeDestination(d backuplog.Destination) *BackupSummary {
-	s := &BackupSummary{LastComplete: time.Unix(d.Runs[0].Ended, 0).UTC(), Destination: d.Name,
-		Text: fmt.Sprintf("completed %s, to %s", formatRunEnd(d.Runs[0]), d.Name)}
+	last := d.Runs[0]
+	s := &BackupSummary{
+		LastComplete: time.Unix(last.Ended, 0).UTC(),
+		Destination:  d.Name,
+		Node:         last.Node,
+		Text:         fmt.Sprintf("completed %s, to %s", formatRunEnd(last), d.Name),
+	}
+	if last.Node != "" {
+		s.Text += " on " + last.Node
+	}
 	if d.RoundRuns != nil {
 		s.RoundRuns, s.RoundDays = *d.RoundRuns, *d.RoundRuns*d.IntervalDays
 	}
@@ -136,7 +142,7 @@ func (h *Handler) missingBackupWarnings(f nodeinfo.Process, c membership.Status,
 	survey, err := getSurvey()
 	if err == nil && survey.HasContent() {
 		list.Add(health.Warning{
-			Kind:  "backup-missing",
+			Kind:  warning.BackupMissing,
 			Title: "the cluster has data but no complete backup",
 			Cause: "Only a backup protects against mistakes, attacks and the loss of all nodes.",
 			Remedy: "Schedule `granary backup run DEST`, as docs/how-to/backup.md describes. If the data is " +
@@ -152,14 +158,14 @@ func (h *Handler) backupWarnings() (list health.Warnings) {
 	if err != nil {
 		return nil // damaged metadata has its own warning
 	}
+	jobs, _ := h.Backups.FailedJobs() // damaged metadata has its own warning
 	for _, d := range all {
 		quoted := phrase.QuoteForShell(d.Name)
-		remedy := fmt.Sprintf("start the backup again: with its scheduled job if it has one, or else with "+
-			"`granary backup create %s`.\nIf you no longer use that destination, run `granary backup forget %s`.",
-			quoted, quoted)
+		remedy := fmt.Sprintf("start the backup again%s.\nIf you no longer use that destination, run "+
+			"`granary backup forget %s`.", describeBackupStart(d, len(all) == 1, jobs), quoted)
 		if d.Failure != "" {
 			list.Add(health.Warning{
-				Kind:    "backup-failed",
+				Kind:    warning.BackupFailed,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("the last backup to %s failed", d.Name),
 				Cause:   fmt.Sprintf("The error was: %s.", strings.TrimSuffix(d.Failure, ".")),
@@ -167,7 +173,7 @@ func (h *Handler) backupWarnings() (list health.Warnings) {
 			})
 		} else if d.Overdue {
 			list.Add(health.Warning{
-				Kind:    "backup-overdue",
+				Kind:    warning.BackupOverdue,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("the backup to %s is overdue", d.Name),
 				Cause:   fmt.Sprintf("No backup has been completed since %s.", formatRunEnd(d.Runs[0])),
@@ -176,7 +182,7 @@ func (h *Handler) backupWarnings() (list health.Warnings) {
 		}
 		if d.IsUnverified(h.Env.Wall()) {
 			list.Add(health.Warning{
-				Kind:    "backup-unverified",
+				Kind:    warning.BackupUnverified,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("the backup at %s is not being checked for damage", d.Name),
 				Cause:   "Its runs do not read back any stored data, and there has been no recent check.",
@@ -187,18 +193,46 @@ func (h *Handler) backupWarnings() (list health.Warnings) {
 		list = append(list, findingWarnings(d)...)
 	}
 
-	jobs, _ := h.Backups.FailedJobs() // damaged metadata has its own warning
 	for _, job := range jobs {
+		steps := "Look for the error in the job's log, and start the job again."
+		if host, unit, ok := parseSystemdJob(job); ok {
+			steps = fmt.Sprintf("On %s, look for the error with `sudo journalctl -u %s`, correct it, and run "+
+				"`sudo systemctl start %[2]s`.", host, unit)
+		}
 		list.Add(health.Warning{
-			Kind:    "backup-job-failed",
+			Kind:    warning.BackupJobFailed,
 			Subject: job,
 			Title:   fmt.Sprintf("the scheduled backup job %s failed", job),
 			Cause:   "The job ended with an error, or could not start.",
-			Remedy: fmt.Sprintf("Look for the error in the job's log, and start the job again. If the job is no "+
-				"longer used, run `granary backup report %s --exit-status 0`.", phrase.QuoteForShell(job)),
+			Remedy: fmt.Sprintf("%s\nIf the job is no longer used, run `granary backup report %s --exit-status 0`.",
+				steps, phrase.QuoteForShell(job)),
 		})
 	}
 	return list
+}
+
+// parseSystemdJob splits the name HOST/UNIT.service, under which the package's timer reports. The unit is quoted for a
+// shell.
+func parseSystemdJob(job string) (host, unit string, ok bool) {
+	name, isService := strings.CutSuffix(job, ".service")
+	host, unit, hasHost := strings.Cut(name, "/")
+	return host, phrase.QuoteForShell(unit), isService && hasHost
+}
+
+// describeBackupStart completes the advice to start a backup again. Jobs do not record their destinations, so a failed
+// job is known to belong to one only if there is no other of either.
+func describeBackupStart(d backuplog.Destination, isOnlyDestination bool, failedJobs []string) string {
+	if isOnlyDestination && len(failedJobs) == 1 {
+		if host, unit, ok := parseSystemdJob(failedJobs[0]); ok {
+			return fmt.Sprintf(" with `sudo systemctl start %s` on %s", unit, host)
+		}
+	}
+	where := ""
+	if len(d.Runs) > 0 && d.Runs[0].Node != "" {
+		where = " on " + d.Runs[0].Node
+	}
+	return fmt.Sprintf("%s: with its scheduled job if it has one (for the package's timer, `sudo systemctl start "+
+		"granary-backup`), or else with `granary backup create %s`", where, phrase.QuoteForShell(d.Name))
 }
 
 // findingWarnings returns a warning for the newest finding of each topic.
@@ -217,27 +251,25 @@ func findingWarnings(d backuplog.Destination) (list health.Warnings) {
 		switch f.Topic {
 		case backuplog.TopicCheck:
 			list.Add(health.Warning{
-				Kind:    "backup-check-failed",
+				Kind:    warning.BackupCheckFailed,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("the last check of the backup at %s failed", where),
 				Cause:   health.Sentence("the error was: " + f.Text),
 				Remedy:  fmt.Sprintf("Correct that, and run `granary backup check %s`.", quoted),
 			})
-		case backuplog.TopicPrune:
-			if cause, ok := strings.CutPrefix(f.Text, RetentionPrefix); ok {
-				list.Add(health.Warning{
-					Kind:    "backup-retention",
-					Subject: d.Name,
-					Title:   fmt.Sprintf("the retention of the backup at %s needs a confirmation", where),
-					Cause:   health.Sentence(cause),
-					Remedy: fmt.Sprintf("State how many runs and months to keep with "+
-						"`granary backup retention %s --keep RUNS --keep-monthly MONTHS`, or correct the "+
-						"job's settings.", quoted),
-				})
-				continue
-			}
+		case backuplog.TopicRetention:
 			list.Add(health.Warning{
-				Kind:    "backup-prune-failed",
+				Kind:    warning.BackupRetention,
+				Subject: d.Name,
+				Title:   fmt.Sprintf("the retention of the backup at %s needs a confirmation", where),
+				Cause:   health.Sentence(f.Text),
+				Remedy: fmt.Sprintf("State how many runs and months to keep with "+
+					"`granary backup retention %s --keep RUNS --keep-monthly MONTHS`, or correct the "+
+					"job's settings.", quoted),
+			})
+		case backuplog.TopicPrune:
+			list.Add(health.Warning{
+				Kind:    warning.BackupPruneFailed,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("the last prune of the backup at %s failed", where),
 				Cause:   health.Sentence("the error was: " + f.Text),
@@ -245,7 +277,7 @@ func findingWarnings(d backuplog.Destination) (list health.Warnings) {
 			})
 		case backuplog.TopicDamage:
 			list.Add(health.Warning{
-				Kind:    "backup-damaged",
+				Kind:    warning.BackupDamaged,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("the backup at %s is damaged", where),
 				Cause:   health.Sentence(f.Text),
@@ -254,7 +286,7 @@ func findingWarnings(d backuplog.Destination) (list health.Warnings) {
 			})
 		case backuplog.TopicShrunk:
 			list.Add(health.Warning{
-				Kind:    "backup-bucket-shrunk",
+				Kind:    warning.BackupBucketShrunk,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("most of the contents have disappeared from %s", f.Text),
 				Cause:   fmt.Sprintf("A run of the backup at %s found far less data than an earlier one.", where),
@@ -263,7 +295,7 @@ func findingWarnings(d backuplog.Destination) (list health.Warnings) {
 			})
 		case backuplog.TopicNested:
 			list.Add(health.Warning{
-				Kind:    "backup-nested",
+				Kind:    warning.BackupNested,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("the backup at %s leaves out the files of another backup", where),
 				Cause:   fmt.Sprintf("Those files are in %s.", f.Text),
@@ -272,7 +304,7 @@ func findingWarnings(d backuplog.Destination) (list health.Warnings) {
 			})
 		case backuplog.TopicLocal:
 			list.Add(health.Warning{
-				Kind:    "backup-local",
+				Kind:    warning.BackupLocal,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("the backup at %s would be lost together with the data", where),
 				Cause:   health.Sentence(f.Text),
@@ -292,7 +324,7 @@ func (h *Handler) restoredReplicationWarnings() (list health.Warnings) {
 	for _, b := range all {
 		if b.Replication != nil && b.Replication.Restored && len(list) < effectsMax {
 			list.Add(health.Warning{
-				Kind:    "replication-restored",
+				Kind:    warning.ReplicationRestored,
 				Subject: b.Name,
 				Title:   fmt.Sprintf("bucket %s replicates only objects that change", b.Name),
 				Cause: "The destination may be newer than the restored backup, so existing objects, deletions " +

@@ -6,6 +6,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 // stampLeadWarn is the lead of a node's timestamps from which it is not worth waiting for the others to catch up.
@@ -29,7 +30,7 @@ func dateWarnings(c membership.Status) (list health.Warnings) {
 			remedy = "Correct the clocks, for example with NTP. No restart is needed."
 		}
 		list.Add(health.Warning{
-			Kind:   "date-unconfirmed",
+			Kind:   warning.DateUnconfirmed,
 			Title:  fmt.Sprintf("%s, because the date has jumped", effect),
 			Cause:  fmt.Sprintf("The clocks went from %s to %s. %s", from.Format(time.DateOnly), shown, cause),
 			Remedy: remedy,
@@ -37,7 +38,7 @@ func dateWarnings(c membership.Status) (list health.Warnings) {
 	}
 	if d.StampLead > stampLeadWarn {
 		list.Add(health.Warning{
-			Kind:   "future-timestamps",
+			Kind:   warning.FutureTimestamps,
 			Title:  "the other nodes reject this node's writes",
 			Cause:  fmt.Sprintf("A wrong clock has left its timestamps %v ahead.", d.StampLead.Round(time.Minute)),
 			Remedy: futureTimestampsRemedy(c),

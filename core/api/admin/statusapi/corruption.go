@@ -1,7 +1,6 @@
 package statusapi
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/table/repair"
 )
 
@@ -19,7 +19,7 @@ import (
 func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
 	if f.MetadataFaults > 0 {
 		list.Add(health.Warning{
-			Kind:  "metadata-damaged",
+			Kind:  warning.MetadataDamaged,
 			Title: "the metadata store of this node is damaged",
 			Cause: fmt.Sprintf("The node has found %s in it.", phrase.Count(int64(f.MetadataFaults), "fault")),
 			Remedy: "Check the disk. If this warning persists, stop the node and run `granary check`. Do so " +
@@ -30,8 +30,9 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 	if j := h.Jobs.Find(repair.RowRepairJob); j != nil {
 		if s := j.State(); s.Total > s.Done {
 			list.Add(health.Warning{
-				Kind:  "rows-unreadable",
-				Title: fmt.Sprintf("%d metadata rows of this node are unreadable", s.Total-s.Done),
+				Kind: warning.RowsUnreadable,
+				Title: fmt.Sprintf("%s of this node %s unreadable", phrase.Count(s.Total-s.Done, "metadata row"),
+					phrase.Agree(s.Total-s.Done, "is", "are")),
 				Cause: "The disk has returned damaged data or read errors. The rows will be repaired if an " +
 					"intact replica exists.",
 				Remedy: "Check the disk and its cable.",
@@ -42,7 +43,7 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 	lost := h.Tables.Repairer.CountLostRows()
 	if lost > 0 {
 		list.Add(health.Warning{
-			Kind:  "rows-lost",
+			Kind:  warning.RowsLost,
 			Title: "some metadata of this node is lost",
 			Cause: fmt.Sprintf("It is damaged, and no replica can repair at least %s.",
 				phrase.Count(int64(lost), "row")),
@@ -55,7 +56,7 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 	}
 	if err := h.Tables.Store.UnsupportedRowError(); err != nil {
 		list.Add(health.Warning{
-			Kind:   "rows-unsupported",
+			Kind:   warning.RowsUnsupported,
 			Title:  "this node has found rows that its version of granary cannot read",
 			Cause:  fmt.Sprintf("It has left them unchanged. The error was: %v.", err),
 			Remedy: "Install the newest version that the cluster has run.",
@@ -64,7 +65,7 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 
 	if c.GossipError != nil {
 		list.Add(health.Warning{
-			Kind:   "document-unsupported",
+			Kind:   warning.DocumentUnsupported,
 			Title:  "this node misses changes to the members and the layout",
 			Cause:  fmt.Sprintf("It %v.", c.GossipError),
 			Remedy: "Install the same version of granary on all nodes.",
@@ -76,7 +77,7 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 	unconfirmed := members.NamesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
 	if len(unconfirmed) > 0 {
 		list.Add(health.Warning{
-			Kind: "store-unconfirmed",
+			Kind: warning.StoreUnconfirmed,
 			Title: fmt.Sprintf("since it started, this node has not been confirmed by %s",
 				strings.Join(unconfirmed, ", ")),
 			Cause: "That matters only if its data directory was replaced with an older copy, because it may " +
@@ -101,7 +102,7 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 		}
 		disk := describeBlockDisk(d.Name)
 		list.Add(health.Warning{
-			Kind:    "disk-corruption",
+			Kind:    warning.DiskCorruption,
 			Subject: d.Name,
 			Title:   fmt.Sprintf("%s has returned %s", disk, phrase.Count(d.Blocks, "corrupt block")),
 			Cause:   corruptionCause,
@@ -112,7 +113,7 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 	since, isOverdue := h.Blocks.OverdueScrub()
 	if isOverdue {
 		list.Add(health.Warning{
-			Kind:  "scrub-overdue",
+			Kind:  warning.ScrubOverdue,
 			Title: "the scrub of this node is overdue",
 			Cause: fmt.Sprintf("The scrub that was due on %s has not finished, so damaged blocks may go "+
 				"unnoticed.", since.Format(time.DateOnly)),
@@ -124,7 +125,7 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 	rows, err := h.Tables.Repairer.CorruptRows()
 	if err != nil {
 		list.Add(health.Warning{
-			Kind:   "metadata-corruption",
+			Kind:   warning.MetadataCorruption,
 			Title:  "the state of the row scrub is unreadable",
 			Cause:  health.Sentence(err.Error()),
 			Remedy: health.UnreadableRemedy,
@@ -132,29 +133,12 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 	}
 	if rows > 0 {
 		list.Add(health.Warning{
-			Kind: "metadata-corruption",
+			Kind: warning.MetadataCorruption,
 			Title: fmt.Sprintf("the metadata disk of this node has returned %s",
 				phrase.Count(rows, "corrupt row")),
 			Cause:  corruptionCause,
 			Remedy: remedy,
 		})
-	}
-	return list
-}
-
-// peerCorruptionWarnings returns a warning for each other node that reports corrupt blocks.
-func peerCorruptionWarnings(nodes []Node) (list health.Warnings) {
-	for _, n := range nodes {
-		var reported health.Warnings
-		if n.CorruptBlocks > 0 && !n.Self {
-			reported.Add(health.Warning{
-				Kind:   "disk-corruption",
-				Title:  fmt.Sprintf("a disk of node %s has returned corrupt blocks", cmp.Or(n.Name, n.ID)),
-				Cause:  corruptionCause,
-				Remedy: askNodeRemedy,
-			})
-		}
-		list = append(list, reported.ObservedBy(n.ID)...)
 	}
 	return list
 }

@@ -2,13 +2,12 @@ package statusapi
 
 import (
 	"fmt"
-	"strings"
 
-	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/block/repair"
 )
 
@@ -16,46 +15,8 @@ import (
 const hangRemedy = "Check its cable, power supply or network mount, and the kernel log. The node uses the disk " +
 	"again as soon as it responds. If it does not, see docs/how-to/disks.md."
 
-// seeUsageRemedy is the general advice on a lack of space. The advice of spaceWarnings replaces it, if there is any.
-const seeUsageRemedy = "Free up space, or add disks or nodes. To see what takes the space, run `granary usage`."
-
 // surveyFunc returns the reports of all nodes, which can take a round trip.
 type surveyFunc func() (health.ClusterSurvey, error)
-
-// peerDiskWarnings returns the warnings about the failed disks of another node.
-func peerDiskWarnings(n membership.NodeStatus, getSurvey surveyFunc) (list health.Warnings) {
-	if n.Disks&membership.DisksFailed == 0 {
-		return nil
-	}
-	survey, _ := getSurvey() // without it, only the node can be named
-	var paths []string
-	for _, d := range survey.FailedDisks(n.ID) {
-		if d.IsHung {
-			list.Add(health.Warning{
-				Kind:    health.KindDiskHung,
-				Subject: d.Path,
-				Title:   fmt.Sprintf("the disk at %s on node %s does not respond", d.Path, members.DisplayName(n)),
-				Cause:   "Requests to the disk neither finish nor fail.",
-				Remedy:  hangRemedy,
-			})
-		} else {
-			paths = append(paths, d.Path)
-		}
-	}
-	cause := "The node cannot use all of its disks."
-	if len(paths) > 0 {
-		cause = "The fault affects " + strings.Join(paths, ", ") + "."
-	}
-	if len(paths) > 0 || len(list) == 0 {
-		list.Add(health.Warning{
-			Kind:   "disk-failed",
-			Title:  fmt.Sprintf("a disk of node %s failed or is read-only", members.DisplayName(n)),
-			Cause:  cause,
-			Remedy: askNodeRemedy,
-		})
-	}
-	return list
-}
 
 // diskWarnings returns warnings about the faults and the free space of this node's disks.
 func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
@@ -74,7 +35,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 		switch d.Kind {
 		case nodeinfo.DiskAbsent:
 			list.Add(health.Warning{
-				Kind:    "disk-failed",
+				Kind:    warning.DiskFailed,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s is offline", d.Path),
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks+delay),
@@ -84,7 +45,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 			})
 		case nodeinfo.DiskBroken:
 			list.Add(health.Warning{
-				Kind:    "disk-failed",
+				Kind:    warning.DiskFailed,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s is offline after errors", d.Path),
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks),
@@ -94,7 +55,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 			})
 		case nodeinfo.DiskHung:
 			list.Add(health.Warning{
-				Kind:    health.KindDiskHung,
+				Kind:    warning.DiskHung,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s does not respond", d.Path),
 				Cause:   fmt.Sprintf("%s Meanwhile, %s. %s.", cause, writes, blocks+delay),
@@ -102,7 +63,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 			})
 		case nodeinfo.DataDirHung:
 			list.Add(health.Warning{
-				Kind:    health.KindDiskHung,
+				Kind:    warning.DiskHung,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk of the data directory %s does not respond", d.Path),
 				Cause:   cause + " This node cannot store anything.",
@@ -110,7 +71,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 			})
 		case nodeinfo.DiskWritesFail:
 			list.Add(health.Warning{
-				Kind:    "disk-failed",
+				Kind:    warning.DiskFailed,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("writes to the disk at %s fail", d.Path),
 				Cause:   cause,
@@ -119,7 +80,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 			})
 		case nodeinfo.DiskReadOnly:
 			list.Add(health.Warning{
-				Kind:    "disk-read-only",
+				Kind:    warning.DiskReadOnly,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s is read-only", d.Path),
 				Cause:   fmt.Sprintf("%s Its blocks are still served, but %s.", cause, writes),
@@ -127,7 +88,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 			})
 		case nodeinfo.DiskOutOfInodes:
 			list.Add(health.Warning{
-				Kind:    "disk-out-of-inodes",
+				Kind:    warning.DiskOutOfInodes,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s is out of inodes", d.Path),
 				Cause: "Its file system cannot create more files, so it accepts no blocks despite its free " +
@@ -137,7 +98,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 			})
 		case nodeinfo.DiskFileUnreadable:
 			list.Add(health.Warning{
-				Kind:    "disk-permissions",
+				Kind:    warning.DiskPermissions,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the node may not read some blocks on the disk at %s", d.Path),
 				Cause:   cause,
@@ -146,7 +107,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 			})
 		case nodeinfo.DataDirLost:
 			list.Add(health.Warning{
-				Kind:    "disk-failed",
+				Kind:    warning.DiskFailed,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s has failed, and the node cannot work without it", d.Path),
 				Cause:   cause,
@@ -155,7 +116,7 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 			})
 		case nodeinfo.DataDirReadOnly:
 			list.Add(health.Warning{
-				Kind:    "disk-read-only",
+				Kind:    warning.DiskReadOnly,
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the data directory %s is read-only", d.Path),
 				Cause:   cause + " The node stops as soon as a write fails.",
@@ -182,7 +143,7 @@ func drainWarnings(drains []repair.Drain) (list health.Warnings) {
 	for _, d := range drains {
 		if d.State == repair.DrainIncomplete {
 			list.Add(health.Warning{
-				Kind:    "drain-incomplete",
+				Kind:    warning.DrainIncomplete,
 				Subject: d.Name,
 				Title:   fmt.Sprintf("the disk at %s has not been drained completely", d.Name),
 				Cause:   "It still has blocks that are on no other disk of this node.",
@@ -198,7 +159,7 @@ func drainWarnings(drains []repair.Drain) (list health.Warnings) {
 func freeSpaceWarnings(f nodeinfo.Process) (list health.Warnings) {
 	if f.DiskError != "" && !f.NoWritableDisk {
 		list.Add(health.Warning{
-			Kind:   "free-space-unknown",
+			Kind:   warning.FreeSpaceUnknown,
 			Title:  "the free space is unknown",
 			Cause:  health.Sentence("the error was: " + f.DiskError),
 			Remedy: "Check that the disks are mounted, and that the node may read them.",
@@ -206,37 +167,33 @@ func freeSpaceWarnings(f nodeinfo.Process) (list health.Warnings) {
 	}
 	if f.DataDiskFull() && !f.HasDiskFault(nodeinfo.DiskOutOfInodes) {
 		list.Add(health.Warning{
-			Kind:    "disk-full",
+			Kind:    warning.DiskFull,
 			Subject: "data",
 			Title:   "the disk is full",
 			Cause:   "New uploads are rejected, but reads and deletions still work.",
-			Remedy:  seeUsageRemedy,
 		})
 	}
 	if f.MetadataFull != "" && !f.HasDiskFault(nodeinfo.DataDirLost) {
 		list.Add(health.Warning{
-			Kind:    "disk-full",
+			Kind:    warning.DiskFull,
 			Subject: "metadata",
 			Title:   "the metadata disk is full",
 			Cause:   fmt.Sprintf("Writes of small objects and K2V items are rejected (%s).", f.MetadataFull),
-			Remedy:  seeUsageRemedy,
 		})
 	}
 	if f.SnapshotsStarved {
 		list.Add(health.Warning{
-			Kind:    "disk-nearly-full",
+			Kind:    warning.DiskNearlyFull,
 			Subject: "snapshots",
 			Title:   "the disk has no room for a metadata snapshot",
 			Cause:   "If the metadata of this node is damaged, there will be no recent snapshot to restore.",
-			Remedy:  seeUsageRemedy,
 		})
 	}
 	if !f.DataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20 {
 		list.Add(health.Warning{
-			Kind:   "disk-nearly-full",
-			Title:  "the disk is nearly full",
-			Cause:  "Uploads will be rejected once only the reserve is left.",
-			Remedy: seeUsageRemedy,
+			Kind:  warning.DiskNearlyFull,
+			Title: "the disk is nearly full",
+			Cause: "Uploads will be rejected once only the reserve is left.",
 		})
 	}
 	return list

@@ -7,6 +7,7 @@ import (
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 const (
@@ -28,7 +29,7 @@ func certificateWarnings(certificates []nodeinfo.Certificate, now time.Time) (li
 			remedy = "Check its DNS record, and look in the log for the reason why its renewal has not succeeded."
 		}
 		list.Add(health.Warning{
-			Kind:    "certificate-expiry",
+			Kind:    warning.CertificateExpiry,
 			Subject: c.Name,
 			Title:   fmt.Sprintf("the TLS certificate %s %s", c.Name, describeExpiry(c.NotAfter, now)),
 			Cause:   "Clients refuse to connect to a server whose certificate has expired.",
@@ -44,7 +45,7 @@ func (h *Handler) tokenWarnings() (list health.Warnings) {
 	tokens, err := h.Keys.Tokens()
 	if err != nil {
 		list.Add(health.Warning{
-			Kind:   "token-expiry",
+			Kind:   warning.TokenExpiry,
 			Title:  "the admin tokens cannot be read",
 			Cause:  health.Sentence(err.Error()),
 			Remedy: health.UnreadableRemedy,
@@ -57,7 +58,7 @@ func (h *Handler) tokenWarnings() (list health.Warnings) {
 			continue
 		}
 		list.Add(health.Warning{
-			Kind:    "token-expiry",
+			Kind:    warning.TokenExpiry,
 			Subject: t.Name,
 			Title:   fmt.Sprintf("the admin token %s %s", t.Name, describeExpiry(t.Expires, now)),
 			Cause:   "Programs that use an expired token are refused.",

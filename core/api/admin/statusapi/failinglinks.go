@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 // linksBySuspect assigns each failing link to the more likely source of the fault: the end that fails with more peers
@@ -72,7 +73,7 @@ func failingLinkWarnings(c membership.Status) (list health.Warnings) {
 
 		if !onlySync {
 			list.Add(health.Warning{
-				Kind:    "transfers-failing",
+				Kind:    warning.TransfersFailing,
 				Subject: n.ID.String(),
 				Title: fmt.Sprintf("node %s is online, but its transfers with %s keep failing",
 					members.DisplayName(n), peers),
@@ -82,7 +83,7 @@ func failingLinkWarnings(c membership.Status) (list health.Warnings) {
 			})
 		} else {
 			list.Add(health.Warning{
-				Kind:    "anti-entropy-failing",
+				Kind:    warning.AntiEntropyFailing,
 				Subject: n.ID.String(),
 				Title: fmt.Sprintf("node %s is online, but its anti-entropy with %s keeps failing",
 					members.DisplayName(n), peers),

@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/table/gc"
 )
 
@@ -46,7 +47,7 @@ func (h *Handler) garbageWarnings(f nodeinfo.Process, c membership.Status) (list
 		waiting := h.recentGarbage() + h.Blocks.TrimBacklog().Bytes
 		if waiting > 0 {
 			list.Add(health.Warning{
-				Kind: "gc-stalled",
+				Kind: warning.GCStalled,
 				Title: fmt.Sprintf("%d MB of deleted, overwritten or converted objects are waiting to be freed",
 					(waiting+999_999)/1_000_000),
 				Cause:  "No space is freed in partitions with an offline replica.",
@@ -60,7 +61,7 @@ func (h *Handler) garbageWarnings(f nodeinfo.Process, c membership.Status) (list
 		cause := j.State().Error
 		if cause != "" {
 			list.Add(health.Warning{
-				Kind:   "gc-stalled",
+				Kind:   warning.GCStalled,
 				Title:  "the space of overwritten and deleted data is not being reclaimed",
 				Cause:  health.Sentence("garbage collection reports: " + cause),
 				Remedy: "Correct that. Garbage collection then resumes by itself.",

@@ -4,6 +4,7 @@ import (
 	"granary/core/api/admin/internal/members"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 // isReplicated reports whether the live layout keeps more than one replica.
@@ -16,7 +17,7 @@ func singleReplicaWarnings(c membership.Status) (list health.Warnings) {
 		manual    = "run `granary layout params --replicas 3`, and then `granary layout apply`."
 	)
 	w := health.Warning{
-		Kind:  "single-replica",
+		Kind:  warning.SingleReplica,
 		Title: "the data has only one replica",
 		Cause: "If a node or a disk is lost, its objects can only be restored from a backup.",
 	}
@@ -45,7 +46,7 @@ func singleReplicaWarnings(c membership.Status) (list health.Warnings) {
 
 	// Running a single node is a choice, not a fault. If it lacks a recent backup, another warning reports that.
 	if len(members.NamesWhere(c, func(n membership.NodeStatus) bool { return !n.Removed })) == 1 {
-		w.Severity = health.SeverityNote
+		w.Severity = warning.Note
 	}
 	list.Add(w)
 	return list

@@ -6,6 +6,7 @@ import (
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/internal/lib/password"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/identity"
 )
 
@@ -17,7 +18,7 @@ const guessingThreshold = 100
 func guessingWarnings(f password.Failures) (list health.Warnings) {
 	if f.Count >= guessingThreshold {
 		list.Add(health.Warning{
-			Kind:  "password-guessing",
+			Kind:  warning.PasswordGuessing,
 			Title: "somebody seems to be guessing passwords",
 			Cause: fmt.Sprintf("%d attempts to enter the password of an account or share link have failed at "+
 				"this node in 24 hours, most recently from %s.", f.Count, f.LastNetwork),
@@ -33,7 +34,7 @@ func (h *Handler) shortSecretWarnings() (list health.Warnings) {
 	ids, err := h.Keys.KeysWithShortSecrets()
 	if err != nil {
 		list.Add(health.Warning{
-			Kind:   "short-secret",
+			Kind:   warning.ShortSecret,
 			Title:  "the secrets of the access keys cannot be checked",
 			Cause:  health.Sentence(err.Error()),
 			Remedy: health.UnreadableRemedy,
@@ -48,7 +49,7 @@ func (h *Handler) shortSecretWarnings() (list health.Warnings) {
 		title = fmt.Sprintf("%d access keys have short secrets, including %s and %s", len(ids), ids[0], ids[1])
 	}
 	list.Add(health.Warning{
-		Kind:  "short-secret",
+		Kind:  warning.ShortSecret,
 		Title: title,
 		Cause: fmt.Sprintf("Anybody who sees one presigned link or signed request can test guesses of its secret "+
 			"offline, and may find one of fewer than %d characters.", identity.RecommendedSecretLength),

@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 // The values of Health.State.
@@ -23,12 +24,23 @@ const (
 	Starting = "starting"
 )
 
+// The further values of Health.Verdict.
+const (
+	// Full means that only a lack of space makes requests fail.
+	Full = "full"
+	// DataUnavailable means that some data cannot be read, but that it may be on a node or disk that is out of service.
+	DataUnavailable = "data-unavailable"
+	// DataLost means that some data cannot be read, although all nodes and disks are in service.
+	DataLost = "data-lost"
+)
+
 // Health summarizes the state of the cluster in one word, as the responding node sees it. It describes faults, not
 // risks of the configuration: a single node without faults is healthy.
 type Health struct {
 	State string `json:"state"` // healthy, degraded, offline or starting
-	// Verdict is the word to show to people. It equals State, except that it is "full" instead of "offline" if only
-	// a lack of space makes requests fail. Versions up to 0.4 lack it.
+	// Verdict is the word to show to people. It equals State, with three exceptions. It is full if only a lack of
+	// space makes requests fail. Unless requests fail for another reason, it is data-lost if some data cannot be read,
+	// or data-unavailable if that data may be on a node or disk that is out of service. Versions up to 0.4 lack it.
 	Verdict string `json:"verdict,omitempty"`
 	// Reasons lists the faults, the most serious first. It is absent in a healthy cluster.
 	Reasons []string `json:"reasons,omitempty"`
@@ -71,24 +83,7 @@ func summarizeHealth(s Status, facts healthFacts) Health {
 	}
 
 	// The remaining faults degrade the cluster, but do not make it offline.
-	warns := func(kind string) bool {
-		return slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Kind == kind })
-	}
-	isRechecking := slices.ContainsFunc(s.Warnings, isAboutRecheck)
-	add(isRechecking, "the blocks of some objects are being checked")
-	fetchesFail := slices.ContainsFunc(s.Warnings, isAboutFailedFetch)
-	add(fetchesFail, "a node cannot fetch some blocks")
-	add(warns("blocks-unavailable") && !isRechecking && !fetchesFail,
-		"some objects have blocks that are on no reachable node")
-	add(warns("objects-unreadable"), "some objects are unreadable")
-	add(warns("future-timestamps"), "the timestamps of this node are in the future")
-	add(warns("node-key-shared"), "several machines use the key of one node")
-	add(warns("rows-lost"), "some metadata is lost")
-	awaitsRepairAfterReadError := warns("rows-unreadable") && warns("disk-read-errors")
-	add(warns("rows-read-errors") || awaitsRepairAfterReadError, "a disk fails to read some metadata")
-	add(warns("metadata-damaged") || (warns("rows-unreadable") && !awaitsRepairAfterReadError),
-		"the metadata of a node is damaged")
-	add(warns("rows-unsupported") || warns("document-unsupported"), "some metadata has an unsupported format")
+	reasons = append(reasons, listFaults(s.Warnings)...)
 
 	addNodes := func(one, many string, match func(Node) bool) {
 		var names []string
@@ -113,7 +108,8 @@ func summarizeHealth(s Status, facts healthFacts) Health {
 		return mayReceiveData && n.Connected && facts.isOnlyFull(n)
 	})
 	if i := s.Integrity; i != nil {
-		add(i.Degraded > 0, "%d of %d partitions lack a replica", i.Degraded, i.Partitions)
+		add(i.Degraded > 0, "%d of %d partitions %s a replica", i.Degraded, i.Partitions,
+			phrase.Agree(int64(i.Degraded), "lacks", "lack"))
 	}
 
 	if len(reasons) == 0 {
@@ -121,9 +117,61 @@ func summarizeHealth(s Status, facts healthFacts) Health {
 	}
 	verdict := state
 	if onlyWritesFail && lacksOnlySpace(s.Nodes, facts) {
-		verdict = "full"
+		verdict = Full
+	}
+	if verdict != Offline {
+		verdict = cmp.Or(judgeUnreadableData(s, facts), verdict)
 	}
 	return Health{State: state, Verdict: verdict, Reasons: reasons}
+}
+
+// listFaults returns the reasons for which the warnings degrade the cluster, each once.
+func listFaults(list health.Warnings) (reasons []string) {
+	hasVariant := func(variant string) bool {
+		return slices.ContainsFunc(list, func(w health.Warning) bool { return w.Variant == variant })
+	}
+	for _, w := range list {
+		// Where a harmless explanation exists, the health must not claim damage.
+		reason := w.Spec().Fault
+		switch {
+		case w.Kind == warning.BlocksUnavailable && hasVariant(warning.VariantTransfersFailing):
+			reason = "a node cannot fetch some blocks"
+		case w.Kind == warning.BlocksUnavailable && hasVariant(warning.VariantRechecking):
+			reason = "the blocks of some objects are being checked"
+		case w.Kind == warning.RowsUnreadable && list.HasKind(warning.DiskReadErrors):
+			reason = warning.Lookup(warning.RowsReadErrors).Fault
+		}
+		if reason != "" && !slices.Contains(reasons, reason) {
+			reasons = append(reasons, reason)
+		}
+	}
+	return reasons
+}
+
+// judgeUnreadableData returns DataLost, DataUnavailable, or "" if no data is known to be unreadable. Data counts as
+// lost only if nothing else explains it.
+func judgeUnreadableData(s Status, facts healthFacts) string {
+	var isUnreadable, isConfirmed bool
+	for _, w := range s.Warnings {
+		if w.Spec().IsDataLoss && w.Variant != warning.VariantRechecking {
+			isUnreadable = true
+			isConfirmed = isConfirmed || w.Variant == ""
+		}
+	}
+	if !isUnreadable {
+		return ""
+	}
+
+	mayHideData := func(n Node) bool {
+		isOutOfService := !n.Connected || n.TransfersFailing || facts.hasFailedDisk(n)
+		return (n.Partitions > 0 || n.Draining) && !n.Lost && isOutOfService
+	}
+	mayReturn := slices.ContainsFunc(s.Nodes, mayHideData) || s.Warnings.HasKind(warning.DiskReadErrors,
+		warning.RowsReadErrors, warning.DiskUnlisted, warning.PackUnreadable, warning.NodeStillNeeded)
+	if isConfirmed && !mayReturn {
+		return DataLost
+	}
+	return DataUnavailable
 }
 
 // lacksOnlySpace reports whether a node is full, and no node with data is offline or has a failed disk.

@@ -37,9 +37,14 @@ func TestSummarizeHealth(t *testing.T) {
 		{change: func(s *Status) { s.FaultTolerance = writesFail }, disks: full | failed,
 			want: "offline: writes are failing, but reads still work; node b has a failed disk"},
 		{change: func(s *Status) { s.Integrity.Degraded = 3 }, want: "degraded: 3 of 256 partitions lack a replica"},
-		{change: warn("blocks-unavailable"), want: "degraded: some objects have blocks that are on no reachable node"},
-		{change: warn("objects-unreadable"), want: "degraded: some objects are unreadable"},
-		{change: warn("future-timestamps"), want: "degraded: the timestamps of this node are in the future"},
+		{change: warn("blocks-unavailable"), want: "data-lost: some objects have blocks that are on no reachable node"},
+		{change: warn("objects-unreadable"), want: "data-lost: some objects are unreadable"},
+		{change: warn("rows-lost"), want: "data-lost: some metadata is lost"},
+		{change: warn("objects-unreadable"), disks: failed,
+			want: "data-unavailable: some objects are unreadable; node b has a failed disk"},
+		{change: func(s *Status) { s.Warnings.Add(unavailableBlocksWarning("1 block", 1, true, false)) },
+			want: "degraded: the blocks of some objects are being checked"},
+		{change: warn("future-timestamps"), want: "degraded: the timestamps of a node are in the future"},
 		{change: warn("metadata-damaged"), want: "degraded: the metadata of a node is damaged"},
 		{change: warn("rows-unreadable"), want: "degraded: the metadata of a node is damaged"},
 		{change: func(s *Status) { s.FaultTolerance.Stopped = true }, want: "offline: requests are failing"},
@@ -52,7 +57,8 @@ func TestSummarizeHealth(t *testing.T) {
 				{ID: "b", Name: "b", Partitions: 1, Connected: true}, {Name: "gateway", Connected: true}}}
 		c.change(&s)
 		h := summarizeHealth(s, healthFacts{disks: map[string]membership.DiskState{"b": c.disks}})
-		if h.State != strings.Replace(h.Verdict, "full", Offline, 1) {
+		stateOf := strings.NewReplacer(Full, Offline, DataLost, Degraded, DataUnavailable, Degraded)
+		if h.State != stateOf.Replace(h.Verdict) {
 			t.Errorf("the state does not match the verdict: %+v", h)
 		}
 		if h.Verdict+": "+strings.Join(h.Reasons, "; ") != c.want {

@@ -10,6 +10,7 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/service/health"
 	"granary/core/service/verify"
+	"granary/core/service/warning"
 )
 
 // Integrity reports the health of the stored replicas. It is the response of GET /v1/verify and part of
@@ -70,8 +71,9 @@ func (i *Integrity) unreadableWarnings() (list health.Warnings) {
 		}
 		if !warned[r.Bucket] {
 			list.Add(health.Warning{
-				Kind:    "objects-unreadable",
+				Kind:    warning.ObjectsUnreadable,
 				Subject: r.Bucket,
+				Variant: warning.VariantVerification,
 				Title:   "a verification has found unreadable objects",
 				Cause: fmt.Sprintf("On %s, %d of the objects%s had no intact, reachable replica.",
 					r.Ended.Format(time.DateOnly), r.ObjectsWithFewerCopies(1), where),
@@ -92,8 +94,14 @@ func replicaHealthText(s health.ClusterSurvey) string {
 	for counts[fewest] == 0 {
 		fewest++
 	}
-	text := fmt.Sprintf("%d of %d partitions have fewer than %s reachable; the worst have %s", degraded,
-		degraded+counts[wanted], FormatReplicas(wanted), FormatReplicas(fewest))
+	text := fmt.Sprintf("%d of %d partitions %s ", degraded, degraded+counts[wanted],
+		phrase.Agree(int64(degraded), "has", "have"))
+	if wanted == 1 {
+		text += "no complete replica"
+	} else {
+		text += fmt.Sprintf("fewer than %s reachable; the worst have %s", FormatReplicas(wanted),
+			FormatReplicas(fewest))
+	}
 	if names := members.NamesWhere(s.Status(), s.HasMissingBlocks); len(names) > 0 {
 		text += "; blocks are missing on " + phrase.JoinNames(names)
 	}

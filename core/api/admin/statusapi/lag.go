@@ -6,9 +6,11 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/api/admin/internal/phrase"
 	"granary/core/internal/service/assignment"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/bucket"
 )
 
@@ -36,11 +38,12 @@ func describeLags(lags []assignment.Lag, command string) (warnings health.Warnin
 	for i, l := range lags {
 		if i == lagWarningsMax {
 			warnings.Add(health.Warning{
-				Kind:    "bucket-lagging",
+				Kind:    warning.BucketLagging,
 				Subject: command,
-				Title:   fmt.Sprintf("%d more destinations are behind", len(lags)-i),
-				Cause:   fmt.Sprintf("The status lists only the first %d.", lagWarningsMax),
-				Remedy:  fmt.Sprintf("To check a bucket, run `granary bucket %s BUCKET`.", command),
+				Title: fmt.Sprintf("%s %s behind", phrase.Count(int64(len(lags)-i), "more destination"),
+					phrase.Agree(int64(len(lags)-i), "is", "are")),
+				Cause:  fmt.Sprintf("The status lists only the first %d.", lagWarningsMax),
+				Remedy: fmt.Sprintf("To check a bucket, run `granary bucket %s BUCKET`.", command),
 			})
 			break
 		}
@@ -51,7 +54,7 @@ func describeLags(lags []assignment.Lag, command string) (warnings health.Warnin
 			state = "is incomplete, because the destination drops " + strings.Join(l.Omitted, ", ")
 		}
 		warnings.Add(health.Warning{
-			Kind:    "bucket-lagging",
+			Kind:    warning.BucketLagging,
 			Subject: l.Bucket + ": " + l.Consumer,
 			Title:   fmt.Sprintf("%s of bucket %s %s", l.Consumer, l.Bucket, state),
 			Cause:   "The destination has not received all changes to the bucket.",

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/bucket"
 	"granary/core/store/table/merkle"
 )
@@ -18,7 +19,7 @@ func (h *Handler) policyWarnings() (list health.Warnings) {
 	stale, err := h.Buckets.StaleStatements()
 	if err != nil {
 		list.Add(health.Warning{
-			Kind:   "stale-policy",
+			Kind:   warning.StalePolicy,
 			Title:  "the bucket policies cannot be checked",
 			Cause:  health.Sentence(err.Error()),
 			Remedy: health.UnreadableRemedy,
@@ -30,7 +31,7 @@ func (h *Handler) policyWarnings() (list health.Warnings) {
 			state = "but was written for an earlier holder of that name"
 		}
 		list.Add(health.Warning{
-			Kind:    "stale-policy",
+			Kind:    warning.StalePolicy,
 			Subject: s.Bucket + " " + string(s.Principal),
 			Title:   fmt.Sprintf("the policy of bucket %s is out of date", s.Bucket),
 			Cause:   fmt.Sprintf("It allows access to %s, %s.", s.Principal.Describe(), state),
@@ -46,7 +47,7 @@ func (h *Handler) conditionWarnings() health.Warnings {
 	list, err := h.bucketConditionWarnings()
 	if err != nil {
 		list.Add(health.Warning{
-			Kind:    "policy-condition",
+			Kind:    warning.PolicyCondition,
 			Subject: "buckets",
 			Title:   "the bucket policies cannot be checked",
 			Cause:   health.Sentence(err.Error()),
@@ -57,7 +58,7 @@ func (h *Handler) conditionWarnings() health.Warnings {
 	problems, err := h.Keys.MisplacedConditionKeys(policyWarningsMax)
 	if err != nil {
 		list.Add(health.Warning{
-			Kind:    "policy-condition",
+			Kind:    warning.PolicyCondition,
 			Subject: "identities",
 			Title:   "the identity policies cannot be checked",
 			Cause:   health.Sentence(err.Error()),
@@ -72,7 +73,7 @@ func (h *Handler) conditionWarnings() health.Warnings {
 
 func misplacedKeyWarning(subject, problem string) health.Warning {
 	return health.Warning{
-		Kind:    "policy-condition",
+		Kind:    warning.PolicyCondition,
 		Subject: subject,
 		Title:   fmt.Sprintf("the policy of %s may not do what was intended", subject),
 		Cause:   fmt.Sprintf("The reason is that %s.", problem),

@@ -6,12 +6,14 @@ import (
 	"strings"
 
 	"granary/core/api/admin/internal/members"
+	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/outage"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 // PortCheck is the result of the inviting node's attempt to connect to a node that has just joined.
@@ -71,7 +73,7 @@ func offlineGatewayWarnings(c membership.Status) (list health.Warnings) {
 			noun = "node"
 		}
 		list.Add(health.Warning{
-			Kind:    "gateway-offline",
+			Kind:    warning.GatewayOffline,
 			Subject: n.ID.String(),
 			Title:   fmt.Sprintf("%s %s (zone %s) is offline", noun, members.DisplayName(n), n.Zone),
 			Cause: offlineReason(n) + " It has no partitions, but its clients are not served, and rolling restarts " +
@@ -103,7 +105,7 @@ func connectionWarnings(f nodeinfo.Process, c membership.Status) (list health.Wa
 		})
 		if l.Disconnects && relays && !reportedAsNode {
 			list.Add(health.Warning{
-				Kind:    "single-relay",
+				Kind:    warning.SingleRelay,
 				Subject: subject,
 				Title:   fmt.Sprintf("%s is a single point of failure", subject),
 				Cause:   "The nodes without an open port reach each other only through it.",
@@ -121,10 +123,11 @@ func connectionWarnings(f nodeinfo.Process, c membership.Status) (list health.Wa
 	if len(pairs) > 0 && f.Uptime >= ConnectGracePeriod {
 		more := ""
 		if len(pairs) > 1 {
-			more = fmt.Sprintf(", nor are %d more pairs", len(pairs)-1)
+			more = fmt.Sprintf(", nor %s %s", phrase.Agree(int64(len(pairs)-1), "is", "are"),
+				phrase.Count(int64(len(pairs)-1), "more pair"))
 		}
 		list.Add(health.Warning{
-			Kind:   "nodes-disconnected",
+			Kind:   warning.NodesDisconnected,
 			Title:  fmt.Sprintf("nodes %s are running but not connected to each other%s", pairs[0], more),
 			Cause:  "They have no direct connection, and no other node relays between them.",
 			Remedy: "Check their addresses, firewalls and networks.",

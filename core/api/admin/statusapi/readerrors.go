@@ -5,6 +5,7 @@ import (
 
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 const readErrorCause = "The drive or the file system has reported I/O errors. The data may be intact, and is " +
@@ -15,7 +16,7 @@ const readErrorCause = "The drive or the file system has reported I/O errors. Th
 func (h *Handler) readErrorWarnings() (list health.Warnings) {
 	addDisk := func(subject, disk, amount string) {
 		list.Add(health.Warning{
-			Kind:    "disk-read-errors",
+			Kind:    warning.DiskReadErrors,
 			Subject: subject,
 			Title:   fmt.Sprintf("%s has failed to read at least %s", disk, amount),
 			Cause:   readErrorCause,
@@ -34,7 +35,7 @@ func (h *Handler) readErrorWarnings() (list health.Warnings) {
 
 	if rows := h.Tables.Repairer.CountRowsAwaitingDisk(); rows > 0 {
 		list.Add(health.Warning{
-			Kind:  "rows-read-errors",
+			Kind:  warning.RowsReadErrors,
 			Title: "some metadata of this node is unavailable because of read errors",
 			Cause: fmt.Sprintf("No replica can supply at least %s. %s", phrase.Count(int64(rows), "row"),
 				readErrorCause),

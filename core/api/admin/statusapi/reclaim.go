@@ -1,20 +1,24 @@
 package statusapi
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"time"
 
+	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/bucket"
 )
 
 // reclaimWarnings explains, while a node is full, when deleted data frees its space and how to get that sooner. Every
 // command that it names works on a full disk.
-func (h *Handler) reclaimWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
+func (h *Handler) reclaimWarnings(ctx context.Context, f nodeinfo.Process, c membership.Status) (list health.Warnings) {
 	isFull := func(n membership.NodeStatus) bool { return n.Connected && n.Disks.Full() }
 	if !f.DiskState().Full() && !slices.ContainsFunc(c.Nodes, isFull) {
 		return nil
@@ -30,30 +34,27 @@ func (h *Handler) reclaimWarnings(f nodeinfo.Process, c membership.Status) (list
 
 	if hasVersions {
 		list.Add(health.Warning{
-			Kind:     "space-retained",
-			Severity: health.SeverityNote,
-			Subject:  "versions",
-			Title:    "deleted objects in versioned buckets keep their space",
-			Cause:    "Deleting an object only hides its versions.",
-			Remedy:   "In versioned buckets, delete the old versions too, by version ID or with a lifecycle rule.",
+			Kind:    warning.SpaceRetained,
+			Subject: "versions",
+			Title:   "deleted objects in versioned buckets keep their space",
+			Cause:   "Deleting an object only hides its versions.",
+			Remedy:  "In versioned buckets, delete the old versions too, by version ID or with a lifecycle rule.",
 		})
 	}
 	if hasTrash {
 		list.Add(health.Warning{
-			Kind:     "space-retained",
-			Severity: health.SeverityNote,
-			Subject:  "trash",
-			Title:    "files in the trash keep their space",
-			Cause:    fmt.Sprintf("Deleted files stay in the trash of their place for %d days.", lifecycle.TrashDays),
-			Remedy:   "To remove deleted files from the trash, run `granary place trash empty PLACE --yes`.",
+			Kind:    warning.SpaceRetained,
+			Subject: "trash",
+			Title:   "files in the trash keep their space",
+			Cause:   fmt.Sprintf("Deleted files stay in the trash of their place for %d days.", lifecycle.TrashDays),
+			Remedy:  h.trashRemedy(ctx, buckets),
 		})
 	}
 	if hasMail {
 		list.Add(health.Warning{
-			Kind:     "space-retained",
-			Severity: health.SeverityNote,
-			Subject:  "mail",
-			Title:    "deleted mail keeps its space",
+			Kind:    warning.SpaceRetained,
+			Subject: "mail",
+			Title:   "deleted mail keeps its space",
 			Cause: fmt.Sprintf("Expunged mail is kept for %s, and then until its user logs in.",
 				formatRetention(time.Duration(f.Mail.KeepDeletedSeconds)*time.Second)),
 			Remedy: "To remove deleted mail now, run `granary mail purge ADDRESS --yes` with the user's " +
@@ -62,10 +63,9 @@ func (h *Handler) reclaimWarnings(f nodeinfo.Process, c membership.Status) (list
 	}
 	gc := h.Tables.GC()
 	list.Add(health.Warning{
-		Kind:     "space-retained",
-		Severity: health.SeverityNote,
-		Subject:  "garbage",
-		Title:    "deleted data does not free its space at once",
+		Kind:    warning.SpaceRetained,
+		Subject: "garbage",
+		Title:   "deleted data does not free its space at once",
 		Cause: fmt.Sprintf("The cluster must be running for %s of the waiting period.",
 			formatRetention(gc.ReadMax)),
 		Remedy: fmt.Sprintf("Deleted data frees its space after about %s, or later if the cluster is switched "+
@@ -73,6 +73,21 @@ func (h *Handler) reclaimWarnings(f nodeinfo.Process, c membership.Status) (list
 			formatRetention(gc.WriteMax+gc.ReadMax)),
 	})
 	return list
+}
+
+// trashRemedy returns the advice about the trash, which names the largest one if any has files.
+func (h *Handler) trashRemedy(ctx context.Context, buckets []bucket.Bucket) string {
+	places := slices.DeleteFunc(slices.Clone(buckets), func(b bucket.Bucket) bool { return !b.Trash })
+	ctx, cancel := h.Env.WithTimeout(ctx, congestedUsageTimeout)
+	defer cancel()
+	usages, _ := h.bucketUsages(ctx, places[:min(len(places), usageConcurrency)]) // an unknown size counts as 0
+
+	largest := slices.MaxFunc(usages, func(a, b UsageEntry) int { return cmp.Compare(a.TrashBytes, b.TrashBytes) })
+	if largest.TrashBytes == 0 {
+		return "If you delete files in a place, also run `granary place trash empty PLACE --yes`."
+	}
+	return fmt.Sprintf("The largest trash holds %s. To delete its files for good, run `granary place trash empty %s "+
+		"--yes`.", phrase.Size(largest.TrashBytes), largest.Name)
 }
 
 // formatRetention rounds a period up to hours or days.

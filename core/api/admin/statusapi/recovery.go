@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/bucket"
 )
 
@@ -21,7 +22,7 @@ func recoveryWarnings(recoveries []bucket.Recovery) (list health.Warnings) {
 			fact = "an interrupted change of its versioning was completed, so it is now " + r.Versioning.String()
 		}
 		list.Add(health.Warning{
-			Kind:    "bucket-change-interrupted",
+			Kind:    warning.BucketChangeInterrupted,
 			Subject: r.Bucket,
 			Title:   fmt.Sprintf("a change to bucket %s was interrupted", r.Bucket),
 			Cause:   health.Sentence(fact),

@@ -6,6 +6,7 @@ import (
 	"granary/core/api/admin/internal/members"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 // incompleteReplicaWarnings returns a warning for each node that is online and in sync with the layout, but is not
@@ -24,7 +25,7 @@ func incompleteReplicaWarnings(c membership.Status, getSurvey surveyFunc) (list 
 		}
 		if survey.HasUnconfirmedBlocks(n) {
 			list.Add(health.Warning{
-				Kind:    health.KindBlocksUnconfirmed,
+				Kind:    warning.BlocksUnconfirmed,
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s does not count as a complete replica", members.DisplayName(n)),
 				Cause:   "It is unknown which blocks it has, because " + cause,
@@ -33,7 +34,7 @@ func incompleteReplicaWarnings(c membership.Status, getSurvey surveyFunc) (list 
 		}
 		if survey.IsCatchingUp(n) {
 			list.Add(health.Warning{
-				Kind:    health.KindCatchingUp,
+				Kind:    warning.NodeCatchingUp,
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s has missed writes", members.DisplayName(n)),
 				Cause:   "It does not count as a complete replica until it has caught up.",

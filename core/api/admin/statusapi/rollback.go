@@ -10,6 +10,7 @@ import (
 	"granary/core/internal/service/pause"
 	"granary/core/layout"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 // MergeLosses lists what a merge gives up.
@@ -35,7 +36,7 @@ func (h *Handler) rollbackWarnings(ctx context.Context, c membership.Status) (li
 	case c.Removed:
 	case c.Deadlocked && !h.Merger.IsApproved():
 		list.Add(health.Warning{
-			Kind:  "replicas-deadlocked",
+			Kind:  warning.ReplicasDeadlocked,
 			Title: "requests fail until the replicas are merged",
 			Cause: "Too many nodes were rolled back or emptied for any of them to catch up from the others.",
 			Remedy: fmt.Sprintf("Start all nodes, then run `granary node merge-replicas --yes`, which keeps all "+
@@ -43,14 +44,14 @@ func (h *Handler) rollbackWarnings(ctx context.Context, c membership.Status) (li
 		})
 	case c.Deadlocked:
 		list.Add(health.Warning{
-			Kind:   "replicas-merging",
+			Kind:   warning.ReplicasMerging,
 			Title:  "the replicas are being merged",
 			Cause:  "Requests fail until the merge has finished.",
 			Remedy: "Keep all nodes running. To see the progress, run `granary job list` on the syncing nodes.",
 		})
 	case h.Cluster.Origin().IsRestoring():
 		list.Add(health.Warning{
-			Kind:  "restore-unfinished",
+			Kind:  warning.RestoreUnfinished,
 			Title: "the cluster refuses clients until its backup is restored",
 			Cause: "It was created from a backup, and the restore has not finished.",
 			Remedy: "If the command that created the cluster has ended, run it again.\nTo do without the " +
@@ -75,9 +76,9 @@ func (h *Handler) pauseWarnings(ctx context.Context) (list health.Warnings) {
 		outcome = describeEffects(effects)
 	}
 
-	w := health.Warning{Kind: "recovery-unconfirmed"}
+	w := health.Warning{Kind: warning.RecoveryUnconfirmed}
 	if causes.Merged {
-		w = health.Warning{Kind: "merge-unconfirmed"}
+		w = health.Warning{Kind: warning.MergeUnconfirmed}
 	}
 	if causes.FromBackup {
 		w.Title = "lifecycle rules, bucket replication, event notifications and alerts are paused"

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/internal/service/quota"
@@ -49,14 +50,14 @@ const (
 	usageReportTimeout = 20 * time.Second
 )
 
-// addHealthToStatus adds space usage and data integrity to a status.
-func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
+// addHealthToStatus adds space usage and data integrity to a status. It returns the estimate for a running migration.
+func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) (health.MigrationEstimate, error) {
 	s, err := h.Health.Survey(ctx)
 	if errors.Is(err, membership.ErrNoLayout) {
-		return nil
+		return health.MigrationEstimate{}, nil
 	}
 	if err != nil {
-		return err
+		return health.MigrationEstimate{}, err
 	}
 
 	to.Space, to.Integrity, to.Coding = s.Space(), h.describeIntegrity(s), s.Coding()
@@ -72,7 +73,7 @@ func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
 	if to.FaultTolerance != nil && to.FaultTolerance.Survives == "" { // the node is still connecting to its peers
 		to.Integrity.Text = "not known yet"
 	}
-	return nil
+	return s.EstimateMigration(), nil
 }
 
 // GetUsage serves GET /v1/usage.
@@ -82,7 +83,14 @@ func (h *Handler) GetUsage(r route.Request, _ route.NoBody) (out UsageReport, er
 		return out, err
 	}
 	out.ClusterSpace = s.Space()
-	out.Warnings = spaceWarnings(h.Cluster.Status(), out.Nodes)
+	out.Warnings = health.Warnings{}
+	for _, n := range out.Nodes {
+		var process *nodeinfo.Process
+		if n.ID == h.Env.Self().String() {
+			process = new(h.ProcessInfo(r.Ctx))
+		}
+		out.Warnings = append(out.Warnings, spaceWarnings(h.Cluster.Status(), []health.NodeSpace{n}, process)...)
+	}
 	buckets, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return out, err

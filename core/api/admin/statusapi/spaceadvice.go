@@ -1,7 +1,6 @@
 package statusapi
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,16 +8,18 @@ import (
 
 	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/internal/phrase"
+	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/block"
 )
 
 // spaceWarnings returns a warning for each node that is full, nearly full or forecast to fill up soon. It offers only
-// the remedies that work in the cluster's current state. The simulator's topic "space" follows them.
-func spaceWarnings(c membership.Status, nodes []health.NodeSpace) health.Warnings {
-	list := health.Warnings{}
+// the remedies that work in the cluster's current state, the most fitting first. The simulator's topic "space" follows
+// them. process is nil unless nodes holds only this node.
+func spaceWarnings(c membership.Status, nodes []health.NodeSpace, process *nodeinfo.Process) (list health.Warnings) {
 	for _, usage := range nodes {
 		n := fullNode{NodeSpace: usage, cluster: c}
 		for _, member := range c.Nodes {
@@ -28,10 +29,19 @@ func spaceWarnings(c membership.Status, nodes []health.NodeSpace) health.Warning
 		}
 		fillsSoon := n.DaysLeft > 0 && n.DaysLeft <= diskFullWarningDays
 		if n.Percent >= health.WarnPercent || fillsSoon || n.hasFullMetadataDisk() {
+			n.measureFileSystems(process)
 			list.Add(n.buildWarning())
 		}
 	}
 	return list
+}
+
+// findNodeSpace returns a list with the usage of a node, which is empty if it has no storage role. space may be nil.
+func findNodeSpace(space *health.ClusterSpace, id rt.NodeID) []health.NodeSpace {
+	if space == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(space.Nodes), func(n health.NodeSpace) bool { return n.ID != id.String() })
 }
 
 // fullNode is a node that is running out of space.
@@ -41,19 +51,22 @@ type fullNode struct {
 	disks      membership.DiskState
 	partitions int
 	cluster    membership.Status
+
+	// fileSystems lists those that are filling up, and snapshotBytes is the size of the metadata snapshots. Only the
+	// node itself knows them.
+	fileSystems   []nodeinfo.FileSystem
+	snapshotBytes int64
 }
 
-// missingDiskCause is the cause of a lack of space that a failed disk explains.
-const missingDiskCause = "One of its disks is out of service."
-
 func (n fullNode) buildWarning() health.Warning {
-	w := health.Warning{Kind: "node-nearly-full", Node: n.ID, Title: n.describe()}
+	w := health.Warning{Kind: warning.NodeNearlyFull, Node: n.ID, Title: n.describe()}
 
 	// The free space omits the disks that are out of service, so it says nothing about what the node can hold.
 	hasSpareCapacity := n.Used < n.Capacity/100*health.WarnPercent
 	lacksDisk := n.disks&membership.DisksFailed != 0 && n.Used+n.Free < n.Capacity
 	if lacksDisk && hasSpareCapacity && !n.needsRoomForMetadata() {
-		w.Cause = missingDiskCause
+		w.Variant = warning.VariantDiskMissing
+		w.Cause = "One of its disks is out of service."
 		w.Remedy = "First mount, repair or replace that disk. " + askNodeRemedy + n.caveats()
 		return w
 	}
@@ -63,7 +76,8 @@ func (n fullNode) buildWarning() health.Warning {
 		w.Cause = "The disk of its data directory holds the metadata, objects of up to 32 KiB, K2V items and mail. " +
 			"Once it is full, the node rejects those, however much space it has for blocks."
 	}
-	w.Remedy = "Make room in one of these ways:\n- " + strings.Join(n.remedies(), "; or\n- ") + "." + n.caveats()
+	remedies := strings.Join(n.remedies(), "; or\n- ")
+	w.Remedy = n.explainUsage() + "Make room in one of these ways:\n- " + remedies + "." + n.caveats()
 	return w
 }
 
@@ -105,28 +119,126 @@ func (n fullNode) describe() string {
 	return text
 }
 
-// remedies returns the alternative ways to make room.
-func (n fullNode) remedies() []string {
-	list := []string{"delete data"}
-	if n.anyLacksRows() || n.needsRoomForMetadata() {
-		list[0] += ", beginning with objects of up to 32 KiB, K2V items and mail, and run `granary gc --now --yes`"
-	}
+// isLimitedByDisks reports whether the node's disks, rather than its capacity in the layout, are running out of space.
+func (n fullNode) isLimitedByDisks() bool { return n.DiskFree < n.Free+n.Capacity/10 }
 
-	if n.Unreferenced*block.SizeMax > n.Used/20 && !n.IsLimitedByMetadata {
-		list[0] = fmt.Sprintf("it is about to free up to %s, so look again in ten minutes; if it is still full, %s",
-			phrase.Count(n.Unreferenced, "block"), list[0])
+// measureFileSystems fills in what a node knows about its own disks. process may be nil.
+func (n *fullNode) measureFileSystems(process *nodeinfo.Process) {
+	if process == nil || process.MeasureFileSystems == nil {
+		return
 	}
-	hasOtherFiles := n.Other > n.Used/4 // this includes the reserve
+	for i, fs := range process.MeasureFileSystems() {
+		holdsMetadata := i == 0
+		isFillingUp := (n.IsLimitedByMetadata && holdsMetadata) || (!n.IsLimitedByMetadata && fs.HoldsBlocks)
+		if isFillingUp {
+			n.fileSystems = append(n.fileSystems, fs)
+		}
+	}
+	n.snapshotBytes = process.SnapshotBytes
+}
+
+// measureOtherFiles estimates the space that the files of other programs take on the disks that are filling up, and
+// returns the space that granary takes there for comparison. Without fileSystems, the estimate includes the reserve.
+func (n fullNode) measureOtherFiles() (other, own int64) {
+	other, own = n.Other, n.Used
 	if n.IsLimitedByMetadata {
 		disk := n.MetadataDisk
-		hasOtherFiles = disk.Total-disk.Free-disk.Used > disk.Used/4
+		other, own = disk.Total-disk.Free-disk.Used, disk.Used
 	}
-	if hasOtherFiles {
-		list = append(list, "remove the files of other programs from its disks, if there are any")
+	if len(n.fileSystems) == 0 {
+		return other, own
+	}
+	if !n.IsLimitedByMetadata && !n.isLimitedByDisks() {
+		return 0, own
 	}
 
+	// The metadata disk may also hold blocks, which are not counted by disk.
+	if n.fileSystems[0].HoldsBlocks {
+		own = n.Used
+	}
+	own += n.snapshotBytes
+	other = -own
+	for _, fs := range n.fileSystems {
+		other += fs.Used
+	}
+	return other, own
+}
+
+// isFilledByOthers reports whether the node knows that other programs take more of its space than it does.
+func (n fullNode) isFilledByOthers() bool {
+	other, own := n.measureOtherFiles()
+	return len(n.fileSystems) > 0 && other > own && !n.hasLargeReserve()
+}
+
+// hasLargeReserve reports whether data.reserve keeps more space free than all files take.
+func (n fullNode) hasLargeReserve() bool {
+	return n.isLimitedByDisks() &&
+		slices.ContainsFunc(n.fileSystems, func(fs nodeinfo.FileSystem) bool { return fs.ConfiguredReserve > fs.Used })
+}
+
+// explainUsage returns a sentence, followed by a space, if something other than the stored data explains the lack of
+// space. It begins the remedy, which a warning about a full disk takes over.
+func (n fullNode) explainUsage() string {
+	other, own := n.measureOtherFiles()
+	switch {
+	case n.isFilledByOthers():
+		return fmt.Sprintf("The files of other programs take about %s of the disk, and granary only %s. ",
+			phrase.Size(other), phrase.Size(own))
+	case !n.isLimitedByDisks() && !n.needsRoomForMetadata():
+		return fmt.Sprintf("Its capacity in the layout is %s, but its disks have another %s free. ",
+			phrase.Size(n.Capacity), phrase.Size(n.DiskFree-n.Free))
+	}
+	return ""
+}
+
+// otherFilesRemedy returns the advice to remove the files of other programs, or "" if they are insignificant.
+func (n fullNode) otherFilesRemedy() string {
+	other, own := n.measureOtherFiles()
+	if other <= own/4 {
+		return ""
+	}
+	if len(n.fileSystems) == 0 {
+		return "remove the files of other programs from its disks, if there are any"
+	}
+
+	var paths []string
+	for _, fs := range n.fileSystems {
+		paths = append(paths, phrase.QuoteForShell(fs.MountPoint))
+	}
+	return fmt.Sprintf("remove the files of other programs, but none of granary's (`sudo du -xh -d 2 %s | sort -h | "+
+		"tail` lists the largest folders; no restart is needed)", strings.Join(paths, " "))
+}
+
+// deletionRemedy returns the advice to delete stored data.
+func (n fullNode) deletionRemedy() string {
+	remedy := "delete data (`granary usage` lists the largest buckets)"
+	if n.anyLacksRows() || n.needsRoomForMetadata() {
+		remedy += ", beginning with objects of up to 32 KiB, K2V items and mail, and run `granary gc --now --yes`"
+	}
+	if n.Unreferenced*block.SizeMax > n.Used/20 && !n.IsLimitedByMetadata {
+		remedy = fmt.Sprintf("it is about to free up to %s, so look again in ten minutes; if it is still full, %s",
+			phrase.Count(n.Unreferenced, "block"), remedy)
+	}
+	return remedy
+}
+
+// remedies returns the alternative ways to make room. Those that cost no data and no hardware come first.
+func (n fullNode) remedies() (list []string) {
+	isLimitedByDisks := n.isLimitedByDisks()
+	mayChangeLayout := n.cluster.Change == nil || !n.anyLacksRows() // the migration may be unable to end
+	if mayChangeLayout && !isLimitedByDisks && !n.needsRoomForMetadata() {
+		list = append(list, n.capacityRemedy())
+	}
+	if n.hasLargeReserve() {
+		list = append(list, fmt.Sprintf("lower data.reserve, which keeps %s free, and restart it",
+			phrase.Size(n.fileSystems[0].ConfiguredReserve)))
+	}
+	if remedy := n.otherFilesRemedy(); remedy != "" {
+		list = append(list, remedy)
+	}
+	list = append(list, n.deletionRemedy())
+
 	// A further disk takes only blocks.
-	isLimitedByDisks := n.DiskFree < n.Free+n.Capacity/10
 	switch {
 	case n.needsRoomForMetadata():
 		list = append(list, "stop it and move its data directory to a larger disk")
@@ -134,17 +246,26 @@ func (n fullNode) remedies() []string {
 		list = append(list, "stop it, move its data directory and blocks to a larger disk, and assign it a higher "+
 			"capacity")
 	case isLimitedByDisks:
-		list = append(list, "add a disk to its data.disks, restart it and assign it a higher capacity")
+		list = append(list, "add a disk: mount an empty one, and run `granary disk add PATH` on that node with its "+
+			"mount point, which also gives the node a higher capacity")
 	}
 
-	if n.cluster.Change != nil && n.anyLacksRows() { // the migration may be unable to end
-		return list
+	if mayChangeLayout {
+		list = append(list, n.newNodeRemedy())
 	}
-	if !isLimitedByDisks && !n.needsRoomForMetadata() {
-		list = append(list, fmt.Sprintf("raise its capacity with `granary layout assign %.8s --capacity SIZE` and "+
-			"`granary layout apply`", n.ID))
+	return list
+}
+
+// capacityRemedy returns the advice to let the node use the free space of its disks.
+func (n fullNode) capacityRemedy() string {
+	remedy := fmt.Sprintf("raise its capacity with `granary layout assign %.8s --capacity %s`", n.ID,
+		formatCapacity(n.Used+n.DiskFree))
+
+	// A second layout would have to wait for the migration to the first one.
+	if len(n.cluster.Nodes) > 1 {
+		return remedy + ", do the same for any other node with this warning, and run `granary layout apply`"
 	}
-	return append(list, n.newNodeRemedy())
+	return remedy + " and `granary layout apply`"
 }
 
 // newNodeRemedy returns the way to make room with further machines.
@@ -217,8 +338,8 @@ func formatCapacity(bytes int64) string {
 }
 
 // handoverWarnings returns a warning for each node that has left the layout, but whose blocks are still needed.
-func (h *Handler) handoverWarnings(ctx context.Context, c membership.Status) (list health.Warnings) {
-	survey, err := h.Health.Survey(ctx)
+func handoverWarnings(c membership.Status, getSurvey surveyFunc) (list health.Warnings) {
+	survey, err := getSurvey()
 	if err != nil { // the caller has reported it
 		return nil
 	}
@@ -233,7 +354,7 @@ func (h *Handler) handoverWarnings(ctx context.Context, c membership.Status) (li
 		}
 		if !isLeaving && len(lacking) > 0 && survey.DependsOnFormerReplica(n) {
 			list.Add(health.Warning{
-				Kind:    "node-still-needed",
+				Kind:    warning.NodeStillNeeded,
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s has left the layout, but is still needed", members.DisplayName(n)),
 				Cause:   fmt.Sprintf("It may hold blocks that are missing on %s.", phrase.JoinNames(lacking)),

@@ -12,10 +12,17 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/service/health"
 )
 
 // GetStatus serves GET /v1/status.
 func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
+	// The peers collect their warnings while this node takes its survey, so that they cost no further round trip.
+	collectPeers := withoutPeerWarnings
+	if !q.Probe {
+		collectPeers = h.Health.RequestPeerWarnings()
+	}
+
 	f, c := h.ProcessInfo(r.Ctx), h.Health.Status(r.Ctx)
 	scheme := "http"
 	if f.S3TLS {
@@ -48,12 +55,19 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 	if s.FaultTolerance, err = faultTolerance(f, c, h.Buckets.LocalBuckets); err != nil {
 		return s, err
 	}
-	if err := h.addHealthToStatus(r.Ctx, &s); err != nil {
+	migration, err := h.addHealthToStatus(r.Ctx, &s)
+	if err != nil {
 		return s, err
 	}
-	if s.Warnings, err = h.collectWarnings(r.Ctx, f, c, &s); err != nil {
+	peers := collectPeers(r.Ctx)
+	for i, n := range c.Nodes {
+		sent, wasAsked := peers[n.ID]
+		s.Nodes[i].WarningsIncomplete = wasAsked && !sent.IsCurrent
+	}
+	if s.Warnings, err = h.collectWarnings(r.Ctx, f, c, &s, peers); err != nil {
 		return s, err
 	}
+	s.AlertDestinations = h.listAlertDestinations()
 
 	if f.K2VListen != "" {
 		s.K2V = scheme + "://" + f.K2VListen
@@ -79,7 +93,7 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 			s.Cluster.Replicas, s.Cluster.MinZones = live.Replicas, live.MinZones
 			s.Cluster.Partitions = live.Partitions
 			s.Cluster.Layout, s.Cluster.Usable = c.Layout.Number, c.Layout.UsableCapacity()
-			s.Cluster.Migration = migrationProgress(c)
+			s.Cluster.Migration = migrationProgress(c, migration)
 		}
 	}
 
@@ -90,6 +104,22 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 	}
 	s.Health = summarizeHealth(s, facts)
 	return s, nil
+}
+
+// withoutPeerWarnings stands in for the result of health.Monitor.RequestPeerWarnings if no peer is asked.
+func withoutPeerWarnings(context.Context) map[rt.NodeID]health.PeerWarnings { return nil }
+
+// listAlertDestinations returns the names of the alert destinations, or nil if they cannot be read.
+func (h *Handler) listAlertDestinations() []string {
+	destinations, err := h.Alerts.Destinations()
+	if err != nil {
+		return nil
+	}
+	names := []string{}
+	for _, d := range destinations {
+		names = append(names, d.Name)
+	}
+	return names
 }
 
 // currentDiskState returns the state of a node's disks. The one that this node has published is a few seconds old.
@@ -156,6 +186,7 @@ func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node 
 			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,
 			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n), TransfersFailing: len(failingLinks[n.ID]) > 0,
 			Version: versionOf(n), Link: describeLink(n),
+			Full: h.currentDiskState(f, n).Full(),
 		})
 
 		list[len(list)-1].setLiveCapacity(c, n)
@@ -192,7 +223,7 @@ func diskStateName(s membership.DiskState) string {
 }
 
 // migrationProgress describes the layout migration in progress, or returns nil if there is none.
-func migrationProgress(c membership.Status) *MigrationProgress {
+func migrationProgress(c membership.Status, estimate health.MigrationEstimate) *MigrationProgress {
 	p := c.Change
 	if p == nil {
 		return nil
@@ -206,8 +237,19 @@ func migrationProgress(c membership.Status) *MigrationProgress {
 		}
 		return list
 	}
-	return &MigrationProgress{From: p.From, To: p.To, Parts: p.Partitions, Readable: p.Readable, Retired: p.Retired,
-		Syncing: names(p.Syncing), Transferring: names(p.Transferring), Fencing: names(p.Fencing)}
+	return &MigrationProgress{
+		From:         p.From,
+		To:           p.To,
+		Bytes:        estimate.Bytes,
+		BytesLeft:    estimate.BytesLeft,
+		SecondsLeft:  int64(estimate.TimeLeft / time.Second),
+		Parts:        p.Partitions,
+		Readable:     p.Readable,
+		Retired:      p.Retired,
+		Syncing:      names(p.Syncing),
+		Transferring: names(p.Transferring),
+		Fencing:      names(p.Fencing),
+	}
 }
 
 // ListNodes serves GET /v1/nodes.

@@ -13,6 +13,9 @@ type StatusQuery struct {
 	// Brief omits the total usage, which requires a request to the replicas of every bucket, and adds the stop
 	// check.
 	Brief bool `query:"brief" json:"-"`
+	// Probe is for requests that are repeated every few seconds, such as readiness probes. The other nodes are not
+	// asked for their warnings, so only the most important of those appear. Versions up to 0.5 reject it.
+	Probe bool `query:"probe" json:"-"`
 }
 
 // Status is the response of GET /v1/status: the state of the responding node and its cluster.
@@ -57,7 +60,10 @@ type Status struct {
 	Nodes   []Node         `json:"nodes,omitempty"`
 	// PortCheck is set only in the response to a join.
 	PortCheck *PortCheck `json:"port_check,omitempty"`
-	// Warnings describes settings and states that put data or its confidentiality at risk, the worst first.
+	// AlertDestinations names the destinations of alerts. It is absent if they are unknown.
+	AlertDestinations []string `json:"alert_destinations,omitzero"`
+	// Warnings describes settings and states that put data or its confidentiality at risk, the worst first. From
+	// feature level 6, it includes the warnings of all connected nodes.
 	Warnings health.Warnings `json:"warnings"`
 }
 
@@ -168,6 +174,12 @@ type ClusterStatus struct {
 type MigrationProgress struct {
 	From uint64 `json:"from"` // layout version
 	To   uint64 `json:"to"`
+	// Bytes is the estimated size of the blocks that the migration copies, and BytesLeft the part that has not arrived
+	// yet. Objects of up to 32 KiB, K2V items and mail are not included.
+	Bytes     int64 `json:"bytes,omitempty"`
+	BytesLeft int64 `json:"bytes_left,omitempty"`
+	// SecondsLeft is the time that BytesLeft takes at the present rates. It is absent if unknown.
+	SecondsLeft int64 `json:"seconds_left,omitempty"`
 	// Parts is the number of partitions, plus one for the global tables. Readable counts the parts that the
 	// new replicas serve, and Retired the parts that no longer use their former replicas.
 	Parts    int `json:"parts"`
@@ -219,9 +231,14 @@ type Node struct {
 	Starts uint64 `json:"starts,omitempty"`
 	// Disks is the state of the node's disks: full, failed, both, or empty if they are healthy.
 	Disks string `json:"disks,omitempty"`
+	// Full is set if the node accepts no more data, because of its disks or its capacity.
+	Full bool `json:"full,omitempty"`
 	// CorruptBlocks counts the corrupt blocks on the node's disks since their last clean scrub, including repaired
 	// ones. It is set only in a status.
 	CorruptBlocks int64 `json:"corrupt_blocks,omitempty"`
+	// WarningsIncomplete is set if the node is online, but has not sent all of its warnings in time. The status may
+	// then lack some of them, or show some that have ended in the last two minutes.
+	WarningsIncomplete bool `json:"warnings_incomplete,omitempty"`
 	// Version is the granary version that the node last reported. It is absent if unknown.
 	Version string `json:"version,omitempty"`
 	// Encrypted is set if the node encrypts data at rest.

@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin/internal/members"
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
 // versionOf returns the version of granary on a node; empty if it is unknown.
@@ -39,13 +40,13 @@ func upgradeWarnings(c membership.Status) (list health.Warnings) {
 	slices.Sort(older)
 	const next = "one at a time, then run `granary upgrade finish`."
 	w := health.Warning{
-		Kind:  "upgrade-unfinished",
+		Kind:  warning.UpgradeUnfinished,
 		Title: "nodes run different versions of granary",
 		Cause: "The features of the new version stay disabled until the upgrade is finished.",
 	}
 	switch names := strings.Join(older, ", "); {
 	case names != "" && newest == c.Level:
-		w.Severity = health.SeverityCritical
+		w.Severity = warning.Critical
 		w.Title = fmt.Sprintf("granary on %s is too old for this cluster", names)
 		w.Cause = "It does not support all features that the cluster uses, and may return wrong results."
 		w.Remedy = "Upgrade it now."

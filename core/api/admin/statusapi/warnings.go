@@ -13,39 +13,74 @@ import (
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/warning"
 )
 
-// askNodeRemedy is the advice for a fault whose details only the affected node knows.
-const askNodeRemedy = "For details and advice, run `granary status` on that node."
+// collectWarnings returns the warnings of a status whose nodes, space and integrity have been filled in. peers holds
+// the warnings that other nodes have sent. After an error, the list is incomplete.
+func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c membership.Status, s *Status,
+	peers map[rt.NodeID]health.PeerWarnings) (health.Warnings, error) {
+	// The survey is taken once, because a peer that does not respond delays each new one.
+	survey, surveyErr := h.Health.Survey(ctx)
+	getSurvey := func() (health.ClusterSurvey, error) { return survey, surveyErr }
 
-// collectWarnings returns the warnings of a status whose nodes, space and integrity have been filled in. After an
-// error, the list is incomplete.
-func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c membership.Status,
-	s *Status) (health.Warnings, error) {
 	local, err := h.localWarnings(f, c)
-	getSurvey := func() (health.ClusterSurvey, error) { return h.Health.Survey(ctx) }
-	noBackup := h.missingBackupWarnings(f, c, getSurvey) // first, while the survey of the status is still cached
-	list := slices.Concat(local, h.rollbackWarnings(ctx, c), layoutWarnings(f, c), h.peerWarnings(c, getSurvey),
-		DuplicateNameWarnings(s.Nodes), h.Delays.DelayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
-		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.conditionWarnings(), h.shortSecretWarnings(),
-		h.Alerts.Warnings())
-	if s.Space != nil {
-		list = slices.Concat(list, spaceWarnings(c, s.Space.Nodes), h.handoverWarnings(ctx, c),
-			incompleteReplicaWarnings(c, getSurvey), s.Integrity.unreadableWarnings())
-		list = h.appendPeerFaults(ctx, list, c)
+	list := slices.Concat(local, h.clusterWarnings(ctx, f, c, s, getSurvey))
+	for _, n := range c.Nodes {
+		if n.ID == h.Env.Self() {
+			list = append(list, spaceWarnings(c, findNodeSpace(s.Space, n.ID), &f)...)
+		} else {
+			list = append(list, peerWarnings(c, n, peers[n.ID], s.Space, survey)...)
+		}
 	}
-	list = append(list, h.reclaimWarnings(f, c)...)
-	list = slices.Concat(list, noBackup, h.backupWarnings(), h.restoredReplicationWarnings())
-	return arrangeWarnings(list), err
+	return h.finishWarnings(list, c), err
 }
 
-// localWarnings returns the warnings that only this node can observe. It sends no messages.
+// finishWarnings applies the acknowledgements to a list, and arranges it.
+func (h *Handler) finishWarnings(list health.Warnings, c membership.Status) health.Warnings {
+	h.acknowledgements().Apply(list)
+	return arrangeWarnings(list, func(id string) string {
+		isNode := func(n membership.NodeStatus) bool { return n.ID.String() == id }
+		return strings.Join(members.NamesWhere(c, isNode), "")
+	})
+}
+
+// clusterWarnings returns the warnings that every node can derive for itself.
+func (h *Handler) clusterWarnings(ctx context.Context, f nodeinfo.Process, c membership.Status, s *Status,
+	getSurvey surveyFunc) health.Warnings {
+	list := slices.Concat(
+		h.rollbackWarnings(ctx, c),
+		layoutWarnings(f, c),
+		DuplicateNameWarnings(s.Nodes),
+		h.Delays.DelayedRequestWarnings(),
+		h.lagWarnings(ctx),
+		h.tokenWarnings(),
+		h.policyWarnings(),
+		h.conditionWarnings(),
+		h.shortSecretWarnings(),
+		h.Alerts.Warnings(),
+		handoverWarnings(c, getSurvey),
+		incompleteReplicaWarnings(c, getSurvey),
+		h.reclaimWarnings(ctx, f, c),
+		h.missingBackupWarnings(f, c, getSurvey),
+		h.backupWarnings(),
+		h.restoredReplicationWarnings(),
+	)
+	if s.Integrity != nil {
+		list = append(list, s.Integrity.unreadableWarnings()...)
+	}
+	return list
+}
+
+// localWarnings returns the warnings that only this node can observe. It sends no messages. The other nodes get them
+// from OwnWarnings.
 func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health.Warnings, error) {
 	list := append(processWarnings(f, c), h.corruptionWarnings(f, c)...)
 	if hasCurrentLayout(f, c) && max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn {
 		list.Add(health.Warning{
-			Kind: "clock-offset",
+			Kind: warning.ClockOffset,
 			Title: fmt.Sprintf("the clock of this node is off by %v from its peers",
 				c.ClockOffset.Round(time.Millisecond)),
 			Cause:  "Signatures, expiry dates and the order of writes depend on accurate clocks.",
@@ -65,7 +100,7 @@ func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health
 func processWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
 	if !f.MetadataFsync {
 		list.Add(health.Warning{
-			Kind:    "fsync-off",
+			Kind:    warning.FsyncOff,
 			Subject: "metadata",
 			Title:   "the setting metadata.fsync is off",
 			Cause:   "A power failure can destroy acknowledged writes, or all metadata of this node.",
@@ -74,7 +109,7 @@ func processWarnings(f nodeinfo.Process, c membership.Status) (list health.Warni
 	}
 	if !f.BlocksFsync {
 		list.Add(health.Warning{
-			Kind:    "fsync-off",
+			Kind:    warning.FsyncOff,
 			Subject: "data",
 			Title:   "the setting data.fsync is off",
 			Cause:   "A power failure can destroy acknowledged objects.",
@@ -92,8 +127,9 @@ func processWarnings(f nodeinfo.Process, c membership.Status) (list health.Warni
 
 func plainHTTPWarning(api, listen string) health.Warning {
 	return health.Warning{
-		Kind:    "plain-http",
+		Kind:    warning.PlainHTTP,
 		Subject: strings.ToLower(api),
+		Basis:   listen,
 		Title:   fmt.Sprintf("%s is served to other machines without TLS (port %s)", api, portOf(listen)),
 		Cause:   "Data and the identities of clients are visible in transit.",
 		Remedy: "Set s3.tls_cert and s3.tls_key. Behind a reverse proxy, replace s3.allow_http with " +
@@ -108,7 +144,7 @@ func portOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1
 func bugWarnings(node string, panics, assertions int64) (list health.Warnings) {
 	if panics > 0 {
 		list.Add(health.Warning{
-			Kind:   "panic",
+			Kind:   warning.Panic,
 			Title:  fmt.Sprintf("%s has recovered from internal errors (panics: %d)", node, panics),
 			Cause:  "These errors are bugs in granary.",
 			Remedy: "Please report the lines with \"panic\" in its log. Restarting the node clears this warning.",
@@ -116,7 +152,7 @@ func bugWarnings(node string, panics, assertions int64) (list health.Warnings) {
 	}
 	if assertions > 0 {
 		list.Add(health.Warning{
-			Kind:  "assertion",
+			Kind:  warning.Assertion,
 			Title: fmt.Sprintf("internal consistency checks have failed on %s (failures: %d)", node, assertions),
 			Cause: "This indicates a bug in granary.",
 			Remedy: "Please report the lines with \"invariant violated\" in its log. Restarting the node clears " +
@@ -146,7 +182,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 	for _, n := range c.Nodes {
 		if n.KeyShared && !n.Removed {
 			list.Add(health.Warning{
-				Kind:    "node-key-shared",
+				Kind:    warning.NodeKeyShared,
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("several machines seem to be running as node %s", members.DisplayName(n)),
 				Cause:   "The node keeps reconnecting with a different metadata store.",
@@ -160,7 +196,8 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 		zones[string(n.Zone)] = true
 		if encrypted && !n.Member.Encrypted && !n.Lost {
 			list.Add(health.Warning{
-				Kind:    "node-unencrypted",
+				Kind:    warning.NodeUnencrypted,
+				Basis:   string(n.Zone),
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s stores data without encryption", members.DisplayName(n)),
 				Cause: "Other nodes encrypt their data. Until all of them do, requests for server-side " +
@@ -170,7 +207,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 		}
 		if !starting && !n.Connected && !n.Lost {
 			list.Add(health.Warning{
-				Kind:    "node-offline",
+				Kind:    warning.NodeOffline,
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s (zone %s) is offline", members.DisplayName(n), n.Zone),
 				Cause:   offlineReason(n),
@@ -183,7 +220,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 			offlineGatewayWarnings(c))
 		if c.Undecided != "" {
 			list.Add(health.Warning{
-				Kind:   "no-quorum",
+				Kind:   warning.NoQuorum,
 				Title:  "buckets, access keys and the layout cannot be changed",
 				Cause:  fmt.Sprintf("Too few nodes are online: %s.", c.Undecided),
 				Remedy: "Bring the offline nodes back online.",
@@ -193,7 +230,7 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 
 	if c.Layout.Params.Replicas > 1 && len(zones) == 1 {
 		list.Add(health.Warning{
-			Kind:   "single-zone",
+			Kind:   warning.SingleZone,
 			Title:  "all nodes are in one zone",
 			Cause:  "Losing that zone loses all data.",
 			Remedy: "Add nodes in other zones.",
@@ -204,46 +241,11 @@ func layoutWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnin
 	joined := c.Growth != nil && c.Growth.Missing < 2
 	if !joined && (len(c.Pending) > 0 || c.PendingParams) {
 		list.Add(health.Warning{
-			Kind:   "layout-staged",
+			Kind:   warning.LayoutStaged,
 			Title:  "layout changes are staged but not applied",
 			Cause:  "Staged changes have no effect until they are applied.",
 			Remedy: "Review them with `granary layout plan`, and then apply or discard them.",
 		})
-	}
-	return list
-}
-
-// peerWarnings returns warnings about the panics and the full or failed disks that connected peers report.
-func (h *Handler) peerWarnings(c membership.Status, getSurvey surveyFunc) (list health.Warnings) {
-	for _, n := range c.Nodes {
-		if n.ID == h.Env.Self() || !n.Connected {
-			continue
-		}
-		reported := bugWarnings("node "+members.DisplayName(n), n.Panics, n.AssertionFailures)
-		remedy := seeUsageRemedy
-		if n.Partitions == 0 {
-			remedy = "It has no partitions, so wait until their data has left it, or remove other files from " +
-				"its disks."
-		}
-		if n.Disks&membership.DisksFull != 0 {
-			reported.Add(health.Warning{
-				Kind:   "disk-full",
-				Title:  fmt.Sprintf("a disk of node %s is full", members.DisplayName(n)),
-				Cause:  "The node rejects new data.",
-				Remedy: remedy,
-			})
-		}
-		reported = append(reported, peerDiskWarnings(n, getSurvey)...)
-		if n.Disks&membership.MetadataSlow != 0 {
-			reported.Add(health.Warning{
-				Kind: "metadata-disk-slow",
-				Title: fmt.Sprintf("the metadata disk of node %s cannot keep up with the writes",
-					members.DisplayName(n)),
-				Cause:  "Writes are delayed, or that replica falls behind.",
-				Remedy: askNodeRemedy,
-			})
-		}
-		list = append(list, reported.ObservedBy(n.ID.String())...)
 	}
 	return list
 }
@@ -260,13 +262,14 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 		if n == 0 || copies >= min(2, c.Layout.Params.Replicas) {
 			continue
 		}
-		kind, have := "partitions-unavailable", "no replica"
+		kind, have := warning.PartitionsUnavailable, "no replica"
 		if copies == 1 {
-			kind, have = "partitions-at-risk", "only one replica"
+			kind, have = warning.PartitionsAtRisk, "only one replica"
 		}
 		list.Add(health.Warning{
-			Kind:   kind,
-			Title:  fmt.Sprintf("%d of %d partitions have %s that is complete and reachable", n, total, have),
+			Kind: kind,
+			Title: fmt.Sprintf("%d of %d partitions %s %s that is complete and reachable", n, total,
+				phrase.Agree(int64(n), "has", "have"), have),
 			Cause:  "Their other replicas are offline, lost or still syncing.",
 			Remedy: underReplicationRemedy(c),
 		})
@@ -275,7 +278,7 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 	for _, n := range c.Nodes {
 		if n.Lost && !n.Removed {
 			list.Add(health.Warning{
-				Kind:    "node-lost",
+				Kind:    warning.NodeLost,
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s is marked lost", members.DisplayName(n)),
 				Cause:   "Its loss has been accepted, but it is still a member of the cluster.",
@@ -285,7 +288,7 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 		}
 		if c.Change == nil && n.Partitions > 0 && !n.Lost && n.Synced < c.Layout.Number {
 			list.Add(health.Warning{
-				Kind:    "node-syncing",
+				Kind:    warning.NodeSyncing,
 				Subject: n.ID.String(),
 				Title:   fmt.Sprintf("node %s is still syncing", members.DisplayName(n)),
 				Cause:   "It does not serve as a replica until it has copied its share of the data.",
@@ -366,26 +369,39 @@ func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 	return remedy
 }
 
-// LocalWarnings returns the warnings of the status that rest on this node's own observation. It sends no
-// messages. After an error, the list is incomplete.
-func (h *Handler) LocalWarnings(ctx context.Context) (health.Warnings, error) {
-	f := h.ProcessInfo(ctx)
-	list, err := h.localWarnings(f, h.Cluster.Status())
+// OwnWarnings returns the warnings that rest on this node's own observation, for the status of another node, which
+// arranges them. It sends no messages. After an error, the list is incomplete.
+func (h *Handler) OwnWarnings(ctx context.Context) (health.Warnings, error) {
+	f, c := h.ProcessInfo(ctx), h.Cluster.Status()
+	list, err := h.localWarnings(f, c)
 	self := health.NodeSpace{ID: h.Env.Self().String(), Name: f.Name, SpaceUsage: h.Health.LocalSpace(ctx)}
 	if !self.Unknown {
-		list = append(list, spaceWarnings(h.Cluster.Status(), []health.NodeSpace{self})...)
+		list = append(list, spaceWarnings(c, []health.NodeSpace{self}, &f)...)
 	}
-	return arrangeWarnings(list), err
+	return list, err
 }
 
-// StatusWarnings returns all warnings of the status. After an error, the list is incomplete.
+// LocalWarnings is like OwnWarnings, but arranges the list, for this node's alerts.
+func (h *Handler) LocalWarnings(ctx context.Context) (health.Warnings, error) {
+	list, err := h.OwnWarnings(ctx)
+	return h.finishWarnings(list, h.Cluster.Status()), err
+}
+
+// StatusWarnings returns the warnings of the status for the alerts about the cluster. It does not ask the peers for
+// their own warnings, because each of them raises the alerts about those. After an error, the list is incomplete.
 //
 // Cost: a round trip to every node.
 func (h *Handler) StatusWarnings(ctx context.Context) (health.Warnings, error) {
+	return h.listWarnings(ctx, withoutPeerWarnings)
+}
+
+// listWarnings collects the warnings without the rest of a status. collectPeers is called after the survey.
+func (h *Handler) listWarnings(ctx context.Context,
+	collectPeers func(context.Context) map[rt.NodeID]health.PeerWarnings) (health.Warnings, error) {
 	f, c := h.ProcessInfo(ctx), h.Health.Status(ctx)
 	s := Status{Nodes: h.describeNodes(f, c)}
-	surveyErr := h.addHealthToStatus(ctx, &s)
-	list, err := h.collectWarnings(ctx, f, c, &s)
+	_, surveyErr := h.addHealthToStatus(ctx, &s)
+	list, err := h.collectWarnings(ctx, f, c, &s, collectPeers(ctx))
 	return list, errors.Join(surveyErr, err)
 }
 
@@ -409,7 +425,7 @@ func DuplicateNameWarnings(nodes []Node) (warnings health.Warnings) {
 		}
 		if len(ids[name]) > 1 {
 			warnings.Add(health.Warning{
-				Kind:    "duplicate-name",
+				Kind:    warning.DuplicateName,
 				Subject: name,
 				Title:   fmt.Sprintf("nodes %s share the name %s", phrase.JoinNames(ids[name]), name),
 				Cause:   "Commands need their IDs to tell them apart.",

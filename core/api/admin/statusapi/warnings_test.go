@@ -13,19 +13,15 @@ import (
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/service/health"
-	"granary/sim/sched"
 )
 
 // TestWarnings checks the warning for each risky setting or state, in a cluster of two nodes.
 func TestWarnings(t *testing.T) {
-	s := sched.New(sched.Options{Seed: 1})
-	defer s.Stop()
-	h := &Handler{Env: s.NewEnv(rt.NodeID{1}, "paris-1")}
 	const undecided = "2 of 3 zones must be heard, missing zone lyon"
 	var f nodeinfo.Process
 	var c membership.Status
 	for want, change := range map[string]func(){
-		"1 of 8 partitions have no replica": func() { c.Copies = []int{1, 0, 7} },
+		"1 of 8 partitions has no replica": func() { c.Copies = []int{1, 0, 7} },
 		"Wait while the syncing nodes create more replicas": func() {
 			c.Copies = []int{0, 2, 6}
 		},
@@ -67,14 +63,13 @@ func TestWarnings(t *testing.T) {
 	} {
 		f, c = healthyProcess, clusterOf(t, 2, "paris", "lyon")
 		change()
-		got := slices.Concat(processWarnings(f, c), layoutWarnings(f, c), h.peerWarnings(c, noSurvey))
+		got := slices.Concat(processWarnings(f, c), layoutWarnings(f, c),
+			inferPeerWarnings(c, c.Nodes[1], health.ClusterSurvey{}))
 		if !strings.Contains(got.String(), want) || (want == "" && len(got) > 0) {
 			t.Errorf("got the warnings %q, want %q", got, want)
 		}
 	}
 }
-
-func noSurvey() (health.ClusterSurvey, error) { return health.ClusterSurvey{}, membership.ErrNoLayout }
 
 // Only a node that stores data, or is about to, makes the lack of encryption on the others a warning.
 func TestEncryptionWarningIgnoresFormerNodes(t *testing.T) {
@@ -105,7 +100,7 @@ func TestMigrationProgress(t *testing.T) {
 	c.Change = &migration.Progress{From: 1, To: 2, Partitions: 9, Readable: 3, Retired: 1, Syncing: []rt.NodeID{{2}}}
 	want := &MigrationProgress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []string{"lyon-2"},
 		Transferring: []string{}, Fencing: []string{}}
-	if d := cmp.Diff(want, migrationProgress(c)); d != "" {
+	if d := cmp.Diff(want, migrationProgress(c, health.MigrationEstimate{})); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 }
@@ -144,10 +139,47 @@ func TestSpaceAdviceWithFailedDisk(t *testing.T) {
 		c := clusterOf(t, 2, "paris", "lyon")
 		c.Nodes[1].Disks = test.disks
 		usage := health.SpaceUsage{Capacity: 8e9, Used: test.used, Percent: 100}
-		got := spaceWarnings(c, []health.NodeSpace{{ID: c.Nodes[1].ID.String(), SpaceUsage: usage}}).String()
+		got := spaceWarnings(c, []health.NodeSpace{{ID: c.Nodes[1].ID.String(), SpaceUsage: usage}}, nil).String()
 		shrinks := strings.Contains(got, "delete data") || strings.Contains(got, "--capacity")
 		if strings.Contains(got, "mount") != test.wantMount || shrinks == test.wantMount {
 			t.Errorf("%+v: %s", test, got)
+		}
+	}
+}
+
+// The first remedy is the one that fits what the node knows about its disk.
+func TestSpaceAdviceBeginsWithTheCause(t *testing.T) {
+	for want, test := range map[string]struct {
+		capacity, diskFree int64
+		fileSystem         nodeinfo.FileSystem
+	}{
+		"take about 7.0 GB of the disk, and granary only 2.0 GB. Make room in one of these ways: remove the files": {
+			capacity:   9e9,
+			fileSystem: nodeinfo.FileSystem{Used: 9e9},
+		},
+		"ways: delete data": {
+			capacity:   9e9,
+			fileSystem: nodeinfo.FileSystem{Used: 21e8},
+		},
+		"ways: lower data.reserve": {
+			capacity:   9e9,
+			fileSystem: nodeinfo.FileSystem{Used: 21e8, ConfiguredReserve: 7e9},
+		},
+		"ways: raise its capacity with `granary layout assign aeaaaaaa --capacity 7000M`": {
+			capacity:   2e9,
+			diskFree:   5e9,
+			fileSystem: nodeinfo.FileSystem{Used: 90e9},
+		},
+	} {
+		c := clusterOf(t, 1, "paris")
+		test.fileSystem.HoldsBlocks = true
+		process := nodeinfo.Process{
+			MeasureFileSystems: func() []nodeinfo.FileSystem { return []nodeinfo.FileSystem{test.fileSystem} },
+		}
+		usage := health.SpaceUsage{Capacity: test.capacity, Used: 2e9, DiskFree: test.diskFree, Percent: 100}
+		got := spaceWarnings(c, []health.NodeSpace{{ID: c.Nodes[0].ID.String(), SpaceUsage: usage}}, &process)
+		if !strings.Contains(got.String(), want) {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

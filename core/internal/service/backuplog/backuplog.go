@@ -47,7 +47,12 @@ type Run struct {
 	Repository string `cbor:"1,keyasint"`
 	ID         string `cbor:"2,keyasint"`
 	Ended      int64  `cbor:"3,keyasint"` // Unix seconds
+	// Node names the node on whose machine the command has written to a directory. It is empty if that is unknown.
+	Node string `cbor:"4,keyasint,omitempty"`
 }
+
+// featureRunNodes records Run.Node.
+const featureRunNodes membership.Feature = 6
 
 // history is the content of a file under runsPrefix. Both lists have the newest entry first.
 type history struct {
@@ -121,13 +126,18 @@ func (l *Log) RecordFailure(ctx context.Context, name, reason string) error {
 	return l.writeFile(ctx, attemptPrefix+name, raw)
 }
 
-// RecordCompletion records a run that is complete and durable.
-func (l *Log) RecordCompletion(ctx context.Context, name, repository, id string) error {
+// RecordCompletion records a run that is complete and durable. node is the value of Run.Node.
+func (l *Log) RecordCompletion(ctx context.Context, name, repository, id, node string) error {
+	run := Run{Repository: repository, ID: id, Ended: l.Env.Wall().Unix()}
+	if l.Cluster.RequireFeature(featureRunNodes) == nil {
+		run.Node = node
+	}
+
 	h, err := l.readHistory(name)
 	if err != nil {
 		return err
 	}
-	raw, err := codec.Marshal(h.withRun(Run{Repository: repository, ID: id, Ended: l.Env.Wall().Unix()}))
+	raw, err := codec.Marshal(h.withRun(run))
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,9 @@ import (
 // featureFindings records the findings of backup commands, failed jobs, and whether the reminder is switched off.
 const featureFindings membership.Feature = 5
 
+// featureRetentionFindings records findings of TopicRetention, which version 0.5 would neither show nor clear.
+const featureRetentionFindings membership.Feature = 6
+
 const (
 	findingsPrefix = "backup/findings/"
 	jobPrefix      = "backup/job/"
@@ -26,16 +29,30 @@ const (
 
 // The topics of findings.
 const (
-	TopicCheck  = "check"  // a check has failed for another reason than damage
-	TopicPrune  = "prune"  // a prune has failed
-	TopicDamage = "damage" // the backup is damaged
-	TopicShrunk = "shrunk" // most of a bucket has disappeared
-	TopicNested = "nested" // the files of another backup were left out
-	TopicLocal  = "local"  // the destination would be lost together with the data
+	TopicCheck = "check" // a check has failed for another reason than damage
+	TopicPrune = "prune" // a prune has failed
+	// TopicRetention means that the owner has to confirm or state a retention. See FallbackTopic.
+	TopicRetention = "retention"
+	TopicDamage    = "damage" // the backup is damaged
+	TopicShrunk    = "shrunk" // most of a bucket has disappeared
+	TopicNested    = "nested" // the files of another backup were left out
+	TopicLocal     = "local"  // the destination would be lost together with the data
 )
 
 // Topics lists all topics of findings.
-var Topics = []string{TopicCheck, TopicPrune, TopicDamage, TopicShrunk, TopicNested, TopicLocal}
+var Topics = []string{TopicCheck, TopicPrune, TopicRetention, TopicDamage, TopicShrunk, TopicNested, TopicLocal}
+
+// FallbackTopic returns the topic under which to report a finding to a cluster that lacks TopicRetention, or "" to omit
+// it. A problem with the retention then counts as a failed prune, which the next successful prune ends.
+func FallbackTopic(topic, text string) string {
+	switch {
+	case topic != TopicRetention:
+		return topic
+	case text == "": // it must not end the finding about a prune that has really failed
+		return ""
+	}
+	return TopicPrune
+}
 
 // Finding is a problem of a backup that a complete run does not necessarily end.
 type Finding struct {
@@ -98,6 +115,17 @@ func (l *Log) RecordFindings(ctx context.Context, name string, r Report) error {
 	}
 	if isRun := r.RoundRuns != nil; !isRun && !slices.Contains(names, name) {
 		return nil
+	}
+
+	if l.Cluster.RequireFeature(featureRetentionFindings) != nil {
+		var findings []Finding
+		for _, f := range r.Findings {
+			f.Topic = FallbackTopic(f.Topic, f.Text)
+			if f.Topic != "" {
+				findings = append(findings, f)
+			}
+		}
+		r.Findings = findings
 	}
 
 	c, err := l.readCondition(name)

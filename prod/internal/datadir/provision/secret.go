@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/identity"
 	"granary/prod/internal/config"
 )
@@ -41,7 +42,7 @@ func (s *IgnoredSecret) Warnings() (list health.Warnings) {
 	isRevoked := err == nil && (k.Secret != s.valid || k.Disabled)
 	if !isRevoked {
 		list.Add(health.Warning{
-			Kind:  "init-secret",
+			Kind:  warning.InitSecret,
 			Title: fmt.Sprintf("GRANARY_INIT_SECRET differs from the secret of the access key %s", s.key),
 			Cause: "The variable has no effect on an existing store, so the key's old secret is still valid.",
 			Remedy: fmt.Sprintf("To revoke it, run `granary key rotate %s --overlap 0s`. Then set the variable "+

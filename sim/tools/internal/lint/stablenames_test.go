@@ -170,36 +170,56 @@ func (s nameSet) addDeclared(f *File, n ast.Node) {
 			s.add("layout-notice", value)
 		case admin && strings.HasPrefix(name, "Code"):
 			s.add("error", value)
-		case (admin || isUnder(f.Path, "core/service/alert")) && strings.HasPrefix(name, "kind"),
-			isUnder(f.Path, "core/service/health") && strings.HasPrefix(name, "Kind"):
-			s.add("warning", value)
 		}
 	case *ast.CallExpr:
 		// An import is not a node's job.
 		if calledMethod(n) == "NewJob" && !isUnder(f.Path, "prod/internal/importer") {
 			s.add("job", stringValue(n.Args[0]))
 		}
-	case *ast.AssignStmt:
-		if path.Base(f.Path) == "warnings.go" && admin && types.ExprString(n.Lhs[0]) == "kind" {
-			s.add("warning", stringValue(n.Rhs[0]))
+		if isUnder(f.Path, "core/service/warning") && types.ExprString(n.Fun) == "declare" {
+			s.add("warning", stringValue(n.Args[0]))
 		}
 	case *ast.KeyValueExpr:
 		if key, ok := n.Key.(*ast.Ident); ok && admin && key.Name == "Code" {
 			s.add("error", stringValue(n.Value))
 		}
-	case *ast.CompositeLit: // a warning, or a row in the table of errors or of settings
+	case *ast.CompositeLit: // a row in the table of errors or of settings
 		switch {
-		case n.Type != nil && types.ExprString(n.Type) == "health.Warning":
-			for _, element := range n.Elts {
-				if field, ok := element.(*ast.KeyValueExpr); ok && types.ExprString(field.Key) == "Kind" {
-					s.add("warning", stringValue(field.Value))
-				}
-			}
 		case len(n.Elts) == 4 && admin && strings.HasPrefix(types.ExprString(n.Elts[1]), "http.Status"):
 			s.add("error", stringValue(n.Elts[2]))
 		case len(n.Elts) == 3 && isUnder(f.Path, "prod/internal/config") &&
 			strings.HasPrefix(types.ExprString(n.Elts[1]), "&"):
 			s.add("setting", stringValue(n.Elts[0]))
+		}
+	}
+}
+
+// TestWarningsAreDeclared checks that the kind of every warning comes from package warning, and that each is raised.
+func TestWarningsAreDeclared(t *testing.T) {
+	declared, used := []string{}, map[string]bool{}
+	inspectProduct(t, func(f *File, n ast.Node) {
+		switch n := n.(type) {
+		case *ast.ValueSpec:
+			if f.Path == "core/service/warning/kinds.go" {
+				declared = append(declared, "warning."+n.Names[0].Name)
+			}
+		case *ast.SelectorExpr:
+			used[types.ExprString(n)] = true
+		case *ast.CompositeLit:
+			if n.Type == nil || types.ExprString(n.Type) != "health.Warning" {
+				return
+			}
+			for _, element := range n.Elts {
+				field, ok := element.(*ast.KeyValueExpr)
+				if ok && types.ExprString(field.Key) == "Kind" && stringValue(field.Value) != "" {
+					t.Errorf("%s: declare the warning %s in core/service/warning", f.Path, stringValue(field.Value))
+				}
+			}
+		}
+	})
+	for _, name := range declared {
+		if !used[name] {
+			t.Errorf("%s is declared, but never raised", name)
 		}
 	}
 }

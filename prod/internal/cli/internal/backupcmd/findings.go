@@ -22,7 +22,8 @@ import (
 const needsUpgrade = "the status shows this problem only after granary upgrade finish"
 
 // unrecordedDamage is the finding of a command that could not note the damaged packs at the destination. Runs and
-// prunes take those packs for intact, so they recognize this text and leave it to a check to replace it.
+// prunes take those packs for intact, so they recognize this text and leave it to a check to replace it. Version 0.5
+// stores it too, so it is a format, and must not be reworded.
 const unrecordedDamage = "a command without write access has found damage, so run a check before the next backup"
 
 // findings collects what a command finds out about a backup, for the cluster's status.
@@ -116,7 +117,11 @@ func (f *findings) sendReport(a *app.App) error {
 		return err
 	}
 	var receipt backupapi.RunReceipt
-	err = admin.RecordBackupFindings.Call(context.WithoutCancel(a.Ctx), server, f.FindingsReport, &receipt)
+	ctx := context.WithoutCancel(a.Ctx)
+	err = admin.RecordBackupFindings.Call(ctx, server, f.FindingsReport, &receipt)
+	if app.IsBadRequest(err) { // the package has been upgraded, but the node still runs version 0.5
+		err = admin.RecordBackupFindings.Call(ctx, server, f.WithoutRetentionTopic(), &receipt)
+	}
 	if err != nil && !isOlderNode(err) {
 		return err
 	}

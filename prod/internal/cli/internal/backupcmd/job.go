@@ -15,7 +15,6 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/backupapi"
-	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -152,10 +151,9 @@ func (c runCmd) pruneAfterRun(a *app.App, server *app.Client, record backupapi.R
 		printWarning(a, "the status will not show that the job has ended: "+err.Error())
 	}
 
-	if err == nil && problem != "" {
-		f.setProblem(backupapi.TopicPrune, statusapi.RetentionPrefix+problem)
-	} else {
-		f.setOutcome(backupapi.TopicPrune, err)
+	f.setOutcome(backupapi.TopicPrune, err)
+	if err == nil {
+		f.setProblem(backupapi.TopicRetention, problem)
 	}
 	f.trySendReport(a)
 	return err

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"granary/core/api/admin/backupapi"
-	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/backup"
 	"granary/prod/internal/backup/repository"
 	"granary/prod/internal/cli/internal/app"
@@ -213,13 +212,6 @@ func (c retentionCmd) storeRetention(a *app.App, repo *repository.Repository) er
 func (c retentionCmd) endRetentionWarning(a *app.App, repositoryID string) {
 	f := newFindings(c.Location)
 	f.Repository = repositoryID
-	for _, d := range listDestinations(a) {
-		isThisBackup := d.Destination == f.Destination && (d.Repository == repositoryID || d.Repository == "")
-		for _, found := range d.Findings {
-			if isThisBackup && strings.HasPrefix(found.Text, statusapi.RetentionPrefix) {
-				f.setProblem(backupapi.TopicPrune, "")
-			}
-		}
-	}
+	f.setProblem(backupapi.TopicRetention, "")
 	f.trySendReport(a)
 }

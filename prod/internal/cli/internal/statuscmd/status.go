@@ -19,23 +19,41 @@ import (
 
 // Status is the command granary status.
 type Status struct {
-	Ready bool `help:"Exit with an error unless S3 is ready, for readiness probes."`
+	Details bool `help:"Also show partitions, versions, disks, links and all notes in full."`
+	Ready   bool `xor:"mode" help:"Exit with an error unless S3 is ready, for readiness probes."`
+
+	Acknowledge   string `xor:"mode" placeholder:"CODE" help:"Accept a warning about a deliberate choice."`
+	Unacknowledge string `xor:"mode" placeholder:"CODE" help:"Show an acknowledged warning again."`
 }
 
-// Run shows the status of the node and its cluster.
+// Run shows the status of the node and its cluster, or changes the acknowledgement of a warning.
 func (status Status) Run(a *app.App) error {
+	if status.Acknowledge != "" {
+		return app.CallAndShow(a, admin.AcknowledgeWarning.For(status.Acknowledge), nil, printAcknowledgement)
+	}
+	if kind := status.Unacknowledge; kind != "" {
+		return app.CallAndPrintSuccess(a, admin.UnacknowledgeWarning.For(kind), nil,
+			"The warning %s is no longer acknowledged.\n", kind)
+	}
+
+	// A probe runs every few seconds, so it must not ask the replicas of every bucket for their usage, or every node
+	// for its warnings.
 	var s statusapi.Status
-	// A probe runs every few seconds, so it must not ask the replicas of every bucket for their usage.
-	if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: status.Ready}, &s); err != nil {
+	err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: status.Ready, Probe: status.Ready}, &s)
+	if status.Ready && app.IsBadRequest(err) { // the node runs version 0.5 or earlier
+		err = app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: true}, &s)
+	}
+	if err != nil {
 		return err
 	}
+
 	if s.Ready && s.Restore != nil {
 		s.Ready, s.NotReadyReason = false, "a backup is being restored"
 	}
 	if status.Ready && !s.Ready {
 		return fmt.Errorf("S3 is not ready: %s", s.NotReadyReason)
 	}
-	return a.PrintResult(s, func() { printStatus(a, s) })
+	return a.PrintResult(s, func() { printStatus(a, s, status.Details) })
 }
 
 // PrintFaultTolerance prints which zone or node failures the cluster can currently survive.
@@ -72,17 +90,30 @@ func IsSingleNode(s statusapi.Status) bool {
 	return s.Cluster != nil && s.Cluster.Layout > 0 && s.Cluster.Replicas == 1 && !hasPeer
 }
 
-func printStatus(a *app.App, s statusapi.Status) {
+func printStatus(a *app.App, s statusapi.Status, withDetails bool) {
 	printWrapped(a, func() { printHealth(a, s.Health) })
 	if PrintWarnings(a, s.Warnings) {
 		a.Printf("\n")
 	}
-	printWrapped(a, func() { printDetails(a, s) })
-	if s.Cluster != nil {
+	printWrapped(a, func() {
+		if withDetails {
+			printDetails(a, s)
+		} else {
+			printSummary(a, s)
+		}
+		printIncompleteNodes(a, s.Nodes)
+	})
+
+	if s.Cluster != nil && withDetails {
 		a.Printf("\n")
-		printNodeTable(a, s.Nodes, app.TerminalWidth(a.Out))
+		printNodeTable(a, formatNodeRows(s.Nodes), app.TerminalWidth(a.Out))
+	} else if s.Cluster != nil {
+		a.Printf("\n")
+		printNodeTable(a, summarizeNodes(s.Nodes), app.TerminalWidth(a.Out))
 	}
-	printNotes(a, s.Warnings)
+	if withDetails {
+		printNotes(a, s.Warnings)
+	}
 }
 
 // describeReadiness returns the state of the S3 endpoint, which can accept requests that the cluster then fails.
@@ -98,25 +129,31 @@ func describeReadiness(s statusapi.Status) string {
 	return "listening, but requests are failing"
 }
 
+// printEndpoint prints the lines about the responding node and its S3 endpoint.
+func printEndpoint(a *app.App, s statusapi.Status) {
+	up := (time.Duration(s.Node.UptimeSeconds) * time.Second).String()
+	a.Printf("node     %s (%s), granary %s, up %s%s\n", s.Node.Name, display.ShortID(s.Node.ID), s.Version, up,
+		display.Choose(s.Dev, ", a --dev store", ""))
+	a.Printf("S3       %s, region %s: %s\n", s.S3.Endpoint, s.S3.Region, describeReadiness(s))
+}
+
+// printDetails prints the lines of granary status --details.
 func printDetails(a *app.App, s statusapi.Status) {
 	if !IsSingleNode(s) {
 		PrintFaultTolerance(a, s.FaultTolerance)
 	}
-	PrintIntegritySummary(a, s.Integrity)
+	if s.Integrity != nil {
+		a.Printf("replicas %s\n", s.Integrity.Text)
+		printVerification(a, s)
+	}
 	printCopyBacklog(a, s.Backlog)
 	printCoding(a, s.Coding)
 	printFreeSpace(a, s.Space)
 	if s.Backup != nil {
 		a.Printf("backup   %s\n", s.Backup.Text)
 	}
-
-	dev := ""
-	if s.Dev {
-		dev = ", a --dev store"
-	}
-	up := (time.Duration(s.Node.UptimeSeconds) * time.Second).String()
-	a.Printf("node     %s (%s), granary %s, up %s%s\n", s.Node.Name, display.ShortID(s.Node.ID), s.Version, up, dev)
-	a.Printf("S3       %s, region %s: %s\n", s.S3.Endpoint, s.S3.Region, describeReadiness(s))
+	printAlerts(a, s)
+	printEndpoint(a, s)
 	if s.K2V != "" {
 		a.Printf("K2V      %s\n", s.K2V)
 	}
@@ -157,6 +194,7 @@ func printDetails(a *app.App, s statusapi.Status) {
 		}
 		a.Printf("\n")
 		printMigration(a, c.Migration)
+		printMigrationSteps(a, c.Migration)
 	}
 }
 
@@ -173,13 +211,12 @@ func printDisk(a *app.App, d nodeinfo.Disk) {
 	}
 }
 
-// printMigration prints the progress of a layout migration, if one is running.
-func printMigration(a *app.App, c *statusapi.MigrationProgress) {
+// printMigrationSteps prints the state of the protocol of a layout migration, if one is running.
+func printMigrationSteps(a *app.App, c *statusapi.MigrationProgress) {
 	if c == nil {
 		return
 	}
-	a.Printf("layout   migrating from version %d to %d: %d of %d parts on new replicas, %d retired from old replicas\n",
-		c.From, c.To, c.Readable, c.Parts, c.Retired)
+	a.Printf("         %d of %d parts on new replicas, %d retired from old replicas\n", c.Readable, c.Parts, c.Retired)
 	for _, w := range []struct {
 		nodes []string
 		what  string
@@ -192,18 +229,24 @@ func printMigration(a *app.App, c *statusapi.MigrationProgress) {
 }
 
 // PrintNodes prints a table of the members of the cluster.
-func PrintNodes(a *app.App, list []statusapi.Node) { printNodeTable(a, list, 0) }
+func PrintNodes(a *app.App, list []statusapi.Node) { printNodeTable(a, formatNodeRows(list), 0) }
+
+// dropColumn removes the column with a heading from a table, if it is there.
+func dropColumn(rows [][]string, heading string) {
+	column := slices.Index(rows[0], heading)
+	if column < 0 {
+		return
+	}
+	for i := range rows {
+		rows[i] = slices.Delete(rows[i], column, column+1)
+	}
+}
 
 // printNodeTable omits the least important columns if the table is wider than width, unless that is 0.
-func printNodeTable(a *app.App, list []statusapi.Node, width int) {
-	rows := formatNodeRows(list)
+func printNodeTable(a *app.App, rows [][]string, width int) {
 	for _, heading := range []string{"PARTITIONS", "VERSION", "RTT", "ADDRESS"} {
-		if width == 0 || measureTable(rows) <= width {
-			break
-		}
-		column := slices.Index(rows[0], heading)
-		for i := range rows {
-			rows[i] = slices.Delete(rows[i], column, column+1)
+		if width > 0 && measureTable(rows) > width {
+			dropColumn(rows, heading)
 		}
 	}
 
@@ -245,6 +288,8 @@ func formatNodeRows(list []statusapi.Node) [][]string {
 			state = "connecting"
 		case n.Syncing && n.Connected:
 			state = "syncing"
+		case n.Self && n.Disks != "":
+			state = "this node, disk " + n.Disks
 		case n.Self:
 			state = "this node"
 		case n.Connected && n.Disks != "":

@@ -168,6 +168,10 @@ func (d *discovery) addPinnedValues(pkgs []*packages.Package) {
 		}
 	}
 	for _, name := range d.rules.pinned {
+		if strings.HasPrefix(name, `"`) {
+			d.add("string", name, "")
+			continue
+		}
 		switch o := byName[name].(type) {
 		case *types.Const:
 			d.add("const", name, o.Val().ExactString())
