@@ -1,8 +1,9 @@
-// The overview of a single node: with a backup, after a failed one, and with a full disk.
+// The overview of a single node: with a backup, after a failed one, with a full disk, and with an acknowledged
+// warning.
 
 import assert from "node:assert/strict";
 import { renameSync } from "node:fs";
-import { firstBucket, open } from "./browser.js";
+import { firstBucket, open, press } from "./browser.js";
 import { linkIn, startNode } from "./processes.js";
 import { checkScreen, expectText, visitPage } from "./screens.js";
 
@@ -40,7 +41,18 @@ export async function checkSingleNodeStatus() {
   await expectText(full, /^Full$/);
   await full.locator(".warnings > li:only-child").waitFor();
   assert.deepEqual(await titles(full), ["The disk is full"]);
+  assert.equal(await full.locator("#page .cards .good").count(), 0);
   await checkScreen(full, "disk-full");
   await full.close();
+
+  await node.kill();
+  await node.restart("--set=s3.allow_http=true", "--s3-listen=0.0.0.0:0");
+  const plain = await open(linkIn(granary("console", "--scope=admin")));
+  await press(plain, "This is deliberate…");
+  await press(plain, "Acknowledge");
+  await expectText(plain, /^Acknowledged: S3 is served/);
+  await plain.locator(".health.good").waitFor();
+  await checkScreen(plain, "acknowledged");
+  await plain.close();
   node.child.kill();
 }

@@ -12,6 +12,17 @@ export const hasScope = scope => scopes.indexOf(session()?.scope) >= scopes.inde
 // path is a template tag that URL-encodes each interpolated value.
 export const path = (texts, ...values) => String.raw(texts, ...values.map(v => encodeURIComponent(v ?? "")));
 
+// memberFallback is what a member is told about an error that has no sentence of its own.
+export const memberFallback = "The server could not do this. Try again later, or tell an administrator.";
+
+// describeForMember returns a plain sentence for a failure of the server, whose own words are meant for operators. It
+// returns nothing if the request was at fault, because the pages of members word those errors for them.
+function describeForMember(status) {
+  if (status === 507) return "The server is out of space. Tell an administrator.";
+  if (status === 503) return "The server is not ready. Try again later.";
+  if (status >= 500) return memberFallback;
+}
+
 export async function callAPI(method, target, body, token = secret()) {
   const response = await fetch("/v1/" + target, {
     method,
@@ -26,7 +37,10 @@ export async function callAPI(method, target, body, token = secret()) {
   if (response.ok && result) return result;
   if (response.status === 401 && token === secret()) clearSession();
   if (result?.code === "scope_expired" && token === secret()) dropScope();
-  const text = [result?.message ?? `The request failed with status ${response.status}.`, result?.hint];
+  const isMember = (session()?.user && !session().scope) || target === "login/password";
+  const plain = isMember && describeForMember(response.status);
+  const message = result?.message ?? `The request failed with status ${response.status}.`;
+  const text = plain ? [plain] : [message, result?.hint];
   const status = response.ok ? 0 : response.status; // a response that has broken off counts as none
   throw Object.assign(new Error(text.filter(Boolean).join("\n")), { status, code: result?.code });
 }

@@ -89,25 +89,52 @@ function alertsSection(destinations) {
 
 const healthTones = { healthy: "good", degraded: "warn", offline: "bad" };
 
+const isDataUnreadable = ({ verdict }) => verdict === "data-lost" || verdict === "data-unavailable";
+
 // A single node cannot survive its own loss. That is its owner's choice, so the page does not show it as a fault.
 const isSingleNode = ({ cluster, nodes }) =>
   cluster?.layout_version > 0 && cluster.replicas === 1 && nodes.every(n => n.self || n.removed);
 
 // healthCard shows the cluster's state, followed by one warning for each cause.
-function healthCard({ health: { state, verdict, reasons }, warnings: all, ready, not_ready_reason }) {
-  const warnings = all.filter(w => !w.part_of && w.severity !== "note");
+function healthCard({ health, warnings: all, nodes = [], ready, not_ready_reason }) {
+  const { state, verdict = state, reasons } = health,
+    shown = all.filter(w => !w.part_of),
+    warnings = shown.filter(w => w.severity !== "note"),
+    late = nodes.filter(n => n.warnings_incomplete).map(displayName);
   const [tone, headline] =
     state === "healthy" && warnings.length
       ? ["warn", "Healthy, with " + pluralize(warnings.length, "warning")]
-      : [healthTones[state] ?? "plain", capitalize(verdict ?? state)];
+      : [isDataUnreadable(health) ? "bad" : (healthTones[state] ?? "plain"), capitalize(verdict.replace("-", " "))];
   const sentences = reasons ?? ["all requests are served, and no replica is missing"];
   return h(
     "section.card.health." + tone,
     h("h2", badge(tone, headline)),
     h("p", sentences.map(text => capitalize(text) + ".").join(" ")),
     warnings.length && warningList(warnings),
+    shown.filter(w => w.acknowledged).map(acknowledgedItem),
+    late.length && h("small", `The warnings of ${late.join(", ")} have not arrived in time, so some may be missing.`),
     !ready && h("small", capitalize(not_ready_reason) + "."),
   );
+}
+
+const acknowledgedItem = ({ kind, title }) =>
+  h(
+    "p",
+    h("small", `Acknowledged: ${title}.`),
+    " ",
+    hasScope("admin") && button("Show again", () => changeAcknowledgement(kind, "DELETE"), "link"),
+  );
+
+function changeAcknowledgement(kind, method) {
+  const [label, flag, effect] =
+    method === "PUT"
+      ? ["Acknowledge", "--acknowledge", "It no longer appears or raises alerts on any node, until its cause changes."]
+      : ["Show again", "--unacknowledge", "It appears and raises alerts again, for all nodes that have it."];
+  formDialog(`Warning ${kind}`, h("p", effect), {
+    submitLabel: label,
+    cliCommand: () => command`granary status ${flag} ${kind}`,
+    run: () => callAPI(method, path`warnings/${kind}/acknowledgement`),
+  });
 }
 
 // warningList shows one warning of each kind, so that a large zone that is offline does not bury the others. The
@@ -122,12 +149,17 @@ function warningList(warnings) {
 }
 
 // Behind a load balancer, the status may come from a node of version 0.4, whose warnings have only a text.
-function warningItem({ title, cause, remedy, severity, text }, action) {
+function warningItem({ title, cause, remedy, severity, text, kind, node_name, can_acknowledge }, action) {
+  const acknowledgement = () =>
+    hasScope("admin")
+      ? button("This is deliberate…", () => changeAcknowledgement(kind, "PUT"), "link")
+      : formatAdvice(`If this is deliberate, run \`granary status --acknowledge ${kind}\`.`);
   return h(
     "li",
     badge(severity === "critical" ? "bad" : "warn", capitalize(title ?? text)),
     cause && h("div.cause", formatAdvice(cause)),
-    remedy && formatAdvice(remedy, h("strong", "What to do: ")),
+    remedy && formatAdvice(remedy, h("strong", node_name ? `What to do on ${node_name}: ` : "What to do: ")),
+    can_acknowledge && acknowledgement(),
     action,
   );
 }
@@ -205,14 +237,14 @@ const backupVerdicts = {
 
 function backupSummary({ backup, warnings }) {
   if (!backup) return noLayout;
-  const { last_complete, destination, running, round_runs, round_days, text } = backup;
+  const { last_complete, destination, node, running, round_runs, round_days, text } = backup;
   const worst = warnings.find(w => w.kind.startsWith("backup-"));
   let verdict = last_complete ? ["good", "Backed up"] : ["plain", "No backup recorded"];
   if (worst) verdict = ["warn", backupVerdicts[worst.kind] ?? "Needs attention"];
   if (!destination) return [...verdict, text];
   return [
     ...verdict,
-    `the last complete backup was made on ${formatTime(last_complete)}, to ${destination}`,
+    `the last complete backup was made on ${formatTime(last_complete)}, to ${destination}${node ? " on " + node : ""}`,
     running && `a backup to ${running.join(", ")} is running`,
     round_runs === 1 && "each run verifies all of it",
     round_runs > 1 && `verifying all of it takes ${round_runs} runs, or about ${pluralize(round_days, "day")}`,
@@ -231,9 +263,7 @@ function faultToleranceSummary(s) {
   const degraded = { nothing: "At risk", "any node": "Node failures only" }[loss];
   return [
     ...(stopped ? ["bad", "Requests are failing"] : degraded ? ["warn", degraded] : ["good", "Any one zone"]),
-    text.startsWith("nothing; ")
-      ? text.slice("nothing; ".length)
-      : "the cluster survives the loss of " + text,
+    loss === "nothing" ? text.slice(`${loss}; `.length) : "the cluster survives the loss of " + text,
     buckets && "affected buckets: " + buckets.slice(0, 10).join(", ") + others,
   ];
 }
@@ -253,13 +283,13 @@ function stopCheckSummary({ ok_to_stop, nodes, impact, until, remedy }) {
   ];
 }
 
-function integritySummary({ integrity: i, fault_tolerance, copy_backlog: backlog, erasure_coding: coding }) {
+function integritySummary({ health, integrity: i, fault_tolerance, copy_backlog: backlog, erasure_coding: coding }) {
   if (!i) return noLayout;
   if (!fault_tolerance.loss) return ["plain", "Unknown", "the node is still connecting"];
   const found = verdict => [i.last, i.last_complete].some(report => report?.verdict === verdict);
   const running = [i.spot_check, i.full].find(report => report && !report.ended);
-  const headline = found("unreadable")
-    ? ["bad", "Objects were unreadable"]
+  const headline = isDataUnreadable(health) || found("unreadable")
+    ? ["bad", isDataUnreadable(health) ? "Some data is unreadable" : "Objects were unreadable"]
     : i.degraded_partitions
       ? ["warn", "Degraded"]
       : found("degraded")
@@ -277,7 +307,7 @@ function integritySummary({ integrity: i, fault_tolerance, copy_backlog: backlog
     coding?.trim_blocks > 0 &&
       `${pluralize(coding.trim_blocks, "block")} (${formatSize(coding.trim_bytes)}) still stored in full` +
         (coding.trim_waiting ? "; " + coding.trim_waiting : ""),
-    (i.last ? "verified " : "verified: ") + i.verified.replace(/^never.*/, "never"),
+    i.last ? "verified " + i.verified : "verified: never",
     found("degraded") && !i.degraded_partitions && !running && "verify again to confirm the repair",
     running && `a verification is running and has read ${pluralize(running.objects, "object")}`,
   ];
@@ -315,7 +345,8 @@ function spaceSummary(s, stored) {
   const { space } = s;
   if (!space) return noLayout;
   const percent = Math.max(0, ...space.nodes.map(n => n.percent)),
-    tone = usageTone(percent);
+    isAnyFull = s.nodes.some(n => n.connected && n.partitions > 0 && n.full),
+    tone = isAnyFull ? "bad" : usageTone(percent);
   const fullest = space.nodes.find(n => n.percent === percent),
     cause = fullest?.other_bytes > fullest?.used_bytes ? ", mostly with other files" : "";
   const used = formatSize(space.nodes.reduce((total, n) => total + n.used_bytes, 0)),
@@ -338,36 +369,52 @@ function spaceSummary(s, stored) {
 
 export function migrationCard(change) {
   if (!change) return null;
-  const pending = [
-    [change.syncing, "sync data"],
-    [change.transferring, "transfer Paxos registers"],
-    [change.fencing, "fence the previous layout"],
-  ].find(([names]) => names.length);
+  const { bytes, bytes_left, seconds_left, syncing } = change;
+  const switching = [...new Set([...change.transferring, ...change.fencing])];
+  let progress = "finishing";
+  if (bytes_left) {
+    progress = `${formatSize(bytes_left)} of about ${formatSize(bytes)} left to copy`;
+    if (seconds_left) progress += `, in about ${formatDuration(seconds_left)}`;
+  } else if (syncing.length) {
+    progress = `waiting for ${syncing.join(", ")} to finish copying`;
+  } else if (switching.length) {
+    progress = `all data is copied; waiting for ${switching.join(", ")} to switch over`;
+  }
   return h(
     "section.card",
     h("h2", `Layout migration from version ${change.from} to ${change.to}`),
-    bar(["grain", change.readable / change.parts]),
-    h(
-      "p",
-      `New replicas serve ${change.readable} of ${change.parts} parts. `,
-      pending && `Waiting for ${pending[0].join(", ")} to ${pending[1]}.`,
-    ),
+    bar(["grain", bytes ? 1 - (bytes_left ?? 0) / bytes : change.readable / change.parts]),
+    asParagraph(progress),
   );
 }
 
-// healthBadge returns the tone and label of an online zone or node. needed means that losing it would make
-// more requests fail.
+// healthBadge returns the tone and label of a zone or node that is online and has no fault. needed means that losing
+// it would make more requests fail.
 function healthBadge(s, needed) {
   const { loss, stopped } = s.fault_tolerance ?? {};
   if (needed && !isSingleNode(s)) return ["warn", "must stay online"];
   return loss && !stopped ? ["good", "healthy"] : ["plain", "online"];
 }
 
+// faultBadge returns the tone and label of a node's worst fault, if it has one.
+function faultBadge(s, n) {
+  if (n.lost) return ["bad", "lost"];
+  if (n.connecting) return ["plain", "connecting"];
+  if (!n.connected) return ["bad", "offline"];
+  if (n.disks) return ["bad", "disk " + n.disks];
+  if (n.transfers_failing) return ["bad", "transfers failing"];
+  if (s.warnings.some(w => w.kind === "node-nearly-full" && w.node === n.id)) return ["warn", "nearly full"];
+}
+
 function zoneCard(s, zone, list) {
-  const down = list.every(n => !n.connected && !n.connecting);
   const { needed_zones = [], needed_nodes = [] } = s.fault_tolerance;
   const needed = needed_zones.includes(zone) || list.some(n => needed_nodes.includes(n.id));
-  const verdict = down ? ["bad", "offline"] : healthBadge(s, needed);
+  let verdict = healthBadge(s, needed);
+
+  // A zone is not healthy merely because the cluster could do without it.
+  const hasFault = list.some(n => !n.connecting && faultBadge(s, n));
+  if (hasFault && verdict[0] === "good") verdict = ["warn", "needs attention"];
+  if (list.every(n => !n.connected && !n.connecting)) verdict = ["bad", "offline"];
   return h(
     "div.card",
     h("div.spread", h("h3", zone || "No role"), zone && badge(...verdict)),
@@ -378,19 +425,13 @@ function zoneCard(s, zone, list) {
   );
 }
 
-const nodeState = (s, n) =>
-  n.lost
-    ? ["bad", "lost"]
-    : n.connecting
-      ? ["plain", "connecting"]
-      : !n.connected
-        ? ["bad", "offline"]
-        : healthBadge(s, s.fault_tolerance?.needed_nodes?.includes(n.id));
+const isNeeded = (s, n) => s.fault_tolerance?.needed_nodes?.includes(n.id);
+const nodeState = (s, n) => faultBadge(s, n) ?? healthBadge(s, isNeeded(s, n));
 
 export const nodeBadges = (s, n) => [
   badge(...nodeState(s, n)),
-  n.disks && badge("bad", "disk " + n.disks),
-  n.transfers_failing && badge("bad", "transfers failing"),
+  n.connected && !n.lost && faultBadge(s, n) && isNeeded(s, n) && !isSingleNode(s) && badge(...healthBadge(s, true)),
+  n.disks && n.transfers_failing && badge("bad", "transfers failing"),
   n.syncing && n.connected && badge("plain", "syncing"),
   n.no_open_port && badge("plain", "no open port"),
   n.relay && h("small", "via " + n.relay),

@@ -1,6 +1,6 @@
 // An S3 client that uses URLs presigned by the admin API, so the admin token never reaches the S3 endpoint.
 
-import { get, path, session } from "./api.js";
+import { get, memberFallback, path, session } from "./api.js";
 
 const batchSize = 1000; // the most keys that S3 lists or deletes in one request
 
@@ -15,15 +15,23 @@ const resultTags = {
 // S3 words these errors for operators.
 const memberMessages = {
   AccessDenied: "You do not have the permission for this, or the file is locked.",
+  BlockLost: "This file is damaged, and cannot be read. Ask an administrator to restore it.",
+  DataLost: "This file is damaged, and cannot be read. Ask an administrator to restore it.",
+  DiskReadError: "A disk of the server cannot read this file. Tell an administrator.",
+  EntityTooLarge: "This file is too large.",
+  InsufficientStorage: "The server is out of space. Tell an administrator.",
+  KeyTooLongError: "This name is too long.",
   NoSuchBucket: "This place no longer exists.",
   NoSuchKey: "This file has been moved or deleted.",
+  NoSuchUpload: "The server has discarded the unfinished upload.",
+  NoSuchVersion: "This version of the file no longer exists.",
+  OutcomeUnknown: "The server could not confirm this change. Reload the page to see whether it was made.",
+  PreconditionFailed: "This file has been changed meanwhile.",
   QuotaExceeded: "This place does not have enough free space.",
+  RequestTimeout: "The connection was too slow. Try again.",
   ServiceUnavailable: "The server is not ready. Try again later.",
   SlowDown: "The server is busy. Try again later.",
 };
-
-// A full trash has the same error code as a full place.
-const trashFull = /the trash of place /;
 
 // BucketClient accesses one bucket with the permissions of one access key.
 export class BucketClient {
@@ -83,18 +91,18 @@ export class BucketClient {
 
     // The error of a HEAD request has the type of XML but no body, and Chromium would log its attempt to parse that.
     const xml = request.responseText ? request.responseXML : null,
-      error = new Error(this.#describeError(xml) ?? `The server returned status ${request.status}.`);
+      error = new Error(this.describeError(xml) ?? `The server returned status ${request.status}.`);
     throw Object.assign(error, { status: request.status, code: elementText(xml, "Code") });
   }
 
-  #describeError(element) {
-    const code = elementText(element, "Code"),
-      message = elementText(element, "Message");
-    if (this.key) return message;
-    if (code === "QuotaExceeded" && trashFull.test(message)) {
+  // describeError returns the text to show for an element of an S3 response that has a Code and a Message.
+  describeError(element) {
+    if (this.key) return elementText(element, "Message");
+    // A full trash has the same error code as a full place.
+    if (elementText(element, "QuotaScope") === "Trash") {
       return "The trash of this place is full. Empty it, or ask an administrator.";
     }
-    return memberMessages[code] || message;
+    return memberMessages[elementText(element, "Code")] ?? memberFallback;
   }
 
   // list yields the objects and folders under a prefix that sort after a key, in key order. With versions, it
@@ -182,14 +190,14 @@ export class BucketClient {
     const sha256 = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", body))));
     const { responseXML: xml } = await this.send("delete-many", "", { body, sha256 });
     if (xml?.documentElement.tagName !== "DeleteResult") {
-      throw new Error(elementText(xml, "Message") ?? "The server did not confirm the deletion.");
+      throw new Error(this.describeError(xml) ?? "The server did not confirm the deletion.");
     }
     for (const e of xml.querySelectorAll("Deleted")) {
       onDeleted(elementText(e, "Key"), elementText(e, "DeleteMarkerVersionId"));
     }
     return [...xml.querySelectorAll("Error")].map(e => ({
       key: elementText(e, "Key"),
-      message: this.#describeError(e),
+      message: this.describeError(e),
     }));
   }
 }

@@ -7,7 +7,7 @@ import { h } from "./ui.js";
 export async function downloadZip(client, prefix, keys = []) {
   const names = keys.map(key => encodeURIComponent(key.slice(prefix.length))).join(",");
   const sign = () => client.sign(names ? "zip-selection" : "zip", prefix);
-  const summary = await checkDownload(await sign(), names);
+  const summary = await checkDownload(client, await sign(), names);
 
   // The check of a large folder may have used up the lifetime of the first URL.
   const { method, url } = await sign();
@@ -25,7 +25,7 @@ export async function downloadZip(client, prefix, keys = []) {
 }
 
 // checkDownload makes a dry run, because a page cannot read the error of a download.
-async function checkDownload({ method, url }, names) {
+async function checkDownload(client, { method, url }, names) {
   const request = new XMLHttpRequest();
   request.open(method, url);
   request.setRequestHeader("Accept", "application/json");
@@ -35,7 +35,7 @@ async function checkDownload({ method, url }, names) {
   });
   if (request.status === 0) throw new Error(`The browser cannot reach ${new URL(url).origin}. Try again later.`);
   if (request.status !== 200) {
-    const message = request.responseXML?.querySelector("Message")?.textContent;
+    const message = client.describeError(request.responseXML);
     throw new Error(message ?? `The download failed with status ${request.status}.`);
   }
   // Version 0.1 takes the request for a listing.

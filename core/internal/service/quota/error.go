@@ -31,7 +31,7 @@ type TrashFullError struct {
 	Allowance, Used int64 // in bytes
 }
 
-// Error states the usage of the trash, and the remedy. The console recognizes the words "the trash of place".
+// Error states the usage of the trash, and the remedy.
 func (e *TrashFullError) Error() string {
 	state := "is full"
 	if e.Used < e.Allowance {

@@ -140,6 +140,9 @@ func From(err error, writes bool) *Error {
 		if fast := (*limit.RateError)(nil); errors.As(err, &fast) {
 			f.RetryAfter = fast.RetryAfter()
 		}
+		if _, isTrashFull := errors.AsType[*quota.TrashFullError](err); isTrashFull {
+			f.AddDetail("QuotaScope", "Trash") // the console tells members what to do about that
+		}
 		return f
 	}
 
