@@ -141,7 +141,7 @@ func TestSpaceAdviceWithFailedDisk(t *testing.T) {
 		usage := health.SpaceUsage{Capacity: 8e9, Used: test.used, Percent: 100}
 		got := spaceWarnings(c, []health.NodeSpace{{ID: c.Nodes[1].ID.String(), SpaceUsage: usage}}, nil).String()
 		shrinks := strings.Contains(got, "delete data") || strings.Contains(got, "--capacity")
-		if strings.Contains(got, "mount") != test.wantMount || shrinks == test.wantMount {
+		if strings.Contains(got, "First mount") != test.wantMount || shrinks == test.wantMount {
 			t.Errorf("%+v: %s", test, got)
 		}
 	}
