@@ -54,15 +54,7 @@ func (ep *Endpoint) responseError(info *methodInfo, to *peer, st *stream) error 
 	if st.status == statusOK {
 		return nil
 	}
-	e := &Error{Method: info.name, Peer: to.id, Kind: st.status.errorKind()}
-	f, err := parseWireError(st.msg)
-	switch {
-	case err != nil:
-		e.Cause = err
-	case e.Kind == ErrRemote:
-		e.Code, e.Cause = f.code, f.toError()
-	}
-	return e
+	return decodeError(info, to.id, st.status.errorKind(), st.msg)
 }
 
 // roundTrip sends a request on this connection and waits for the response.

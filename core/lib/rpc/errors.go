@@ -160,3 +160,27 @@ func (s responseStatus) errorKind() error {
 	}
 	return ErrRemote
 }
+
+// EncodeError returns the wire form of a handler's error, for a response that has a separate result for each item of
+// its request. [Method.DecodeError] reverses it.
+func EncodeError(err error) []byte { return handlerWireError(err).encode() }
+
+// DecodeError returns the *Error that a call of m would have returned if the handler on peer had failed with the error
+// that EncodeError has encoded.
+func (m Method[Req, Resp]) DecodeError(peer rt.NodeID, encoded []byte) error {
+	return decodeError(m.info, peer, ErrRemote, encoded)
+}
+
+// decodeError returns the error of a call whose response has the given kind of failure and encoded wireError.
+func decodeError(info *methodInfo, peer rt.NodeID, kind error, encoded []byte) error {
+	e := &Error{Method: info.name, Peer: peer, Kind: kind}
+	f, err := parseWireError(encoded)
+	switch {
+	case err != nil:
+		e.Cause = err
+	case kind == ErrRemote:
+		e.Code = f.code
+		e.Cause = f.toError()
+	}
+	return e
+}

@@ -185,14 +185,17 @@ func (ep *Endpoint) callPeer(ctx context.Context, to rt.NodeID, out outgoingCall
 // Body is a byte stream of any length that follows a request or response message. The zero Body is empty.
 type Body struct {
 	present bool
-	bytes   []byte
+	parts   [][]byte // at least one, unless the body is absent or has a reader
 	reader  io.Reader
 }
 
 // BytesBody returns a Body that sends p. p must not be modified until the call has finished or the response has
 // been sent, and is not retained afterwards. A slice returned by a handler must never be modified, because a
 // local caller reads it directly.
-func BytesBody(p []byte) Body { return Body{present: true, bytes: p} }
+func BytesBody(p []byte) Body { return PartsBody([][]byte{p}) }
+
+// PartsBody is like BytesBody, for the concatenation of parts.
+func PartsBody(parts [][]byte) Body { return Body{present: len(parts) > 0, parts: parts} }
 
 // ReaderBody returns a Body that is read from r as it is sent. If r is an io.Closer, it is closed afterwards,
 // even on failure. Each Read produces at least one frame, so r should return 64 KiB at a time. A read error
@@ -220,7 +223,11 @@ func (b Body) localReader() io.ReadCloser {
 	case !b.present:
 		return noBody{}
 	case b.reader == nil:
-		return io.NopCloser(bytes.NewReader(b.bytes))
+		readers := make([]io.Reader, len(b.parts))
+		for i, part := range b.parts {
+			readers[i] = bytes.NewReader(part)
+		}
+		return io.NopCloser(io.MultiReader(readers...))
 	}
 	if rc, ok := b.reader.(io.ReadCloser); ok {
 		return rc

@@ -208,7 +208,12 @@ func (st *stream) sendRemainderAndBody(ctx context.Context, rest []byte, b Body)
 	case b.reader != nil:
 		return st.sendFrom(ctx, b.reader)
 	}
-	return st.sendBytes(ctx, b.bytes, true)
+	for i, part := range b.parts {
+		if err := st.sendBytes(ctx, part, i == len(b.parts)-1); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // finishRequest removes a served request from the connection and releases its memory.

@@ -119,11 +119,14 @@ func (u *uplink) awaitPacing(ctx context.Context, n int, background bool) error 
 // awaitDownlink blocks until the download limit allows n received bytes to be consumed. Flow control and the
 // callers' bounded concurrency then slow the sender.
 func (c *conn) awaitDownlink(ctx context.Context, n int) error {
-	gate := c.ep.uplink.download
-	if c.class != Bulk || gate.Rate() == 0 || !c.peer.isLimited() {
+	if !c.isDownloadLimited() {
 		return nil
 	}
-	return gate.Wait(ctx, n, PriorityOf(ctx) == Background)
+	return c.ep.uplink.download.Wait(ctx, n, PriorityOf(ctx) == Background)
+}
+
+func (c *conn) isDownloadLimited() bool {
+	return c.class == Bulk && c.ep.uplink.download.Rate() != 0 && c.peer.isLimited()
 }
 
 // awaitDownlinkForMessage is like awaitDownlink, for a whole message.

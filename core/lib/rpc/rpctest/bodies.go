@@ -3,9 +3,11 @@ package rpctest
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -207,5 +209,72 @@ func testBodyClosedEarly(e *testEnv) {
 	if n := src.at.Load(); n == int64(len(src.data)) {
 		e.Errorf("all was sent although nobody read it")
 	}
+	e.closePair(p)
+}
+
+// testReadBody sends bodies whose parts do and do not coincide with the handler's buffers.
+func testReadBody(e *testEnv) {
+	const first, second = 1<<20 + 1, 1_500_000
+	p := e.newPair(func(p *endpointPair) {
+		rpc.HandleBody(p.b, methodBulk,
+			func(_ context.Context, _ rt.NodeID, req *testMessage, r io.Reader) (*testMessage, rpc.Body, error) {
+				buf := make([]byte, first+second)
+				n, err := rpc.ReadBody(r, buf[:first], nil, buf[first:])
+				if err == nil && !bytes.Equal(buf[:n], testData(1, req.N)) {
+					err = errors.New("wrong content")
+				}
+				return req, rpc.Body{}, err
+			})
+	}, nil)
+
+	for _, parts := range [][2]int{{0, 0}, {1, 0}, {first, second}, {first - 7, 100_000}, {first, second + 1}} {
+		data := testData(1, parts[0]+parts[1])
+		body := rpc.PartsBody([][]byte{data[:parts[0]], data[parts[0]:]})
+		var want error
+		if len(data) > first+second {
+			want = rpc.ErrTooLarge
+		}
+		_, _, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: len(data)}, body)
+		if !errors.Is(err, want) {
+			e.Errorf("parts of %v bytes: %v, want %v", parts, err, want)
+		}
+	}
+	e.closePair(p)
+}
+
+// testReadBodyAwaitsFrame lets the deadline of a call pass in the middle of a frame.
+func testReadBodyAwaitsFrame(e *testEnv) {
+	const timeout = 200 * time.Millisecond
+	buf := make([]byte, 2000)
+	returned := rt.NewFuture[struct{}](e.rt())
+	p := e.newPair(func(p *endpointPair) {
+		rpc.HandleBody(p.b, methodBulk,
+			func(_ context.Context, _ rt.NodeID, req *testMessage, r io.Reader) (*testMessage, rpc.Body, error) {
+				_, err := rpc.ReadBody(r, buf)
+				clear(buf)
+				returned.Set(struct{}{}, err)
+				return req, rpc.Body{}, err
+			})
+	}, nil)
+	c, err := e.dialRaw()
+	if err != nil {
+		e.Error(err)
+		return
+	}
+
+	request := rawRequest("rpctest.bulk", 1, []byte{0xa0})
+	binary.BigEndian.PutUint64(request[1+len("rpctest.bulk"):], uint64(timeout.Microseconds()))
+	data := rawFrame(4, 0, 1, bytes.Repeat([]byte{1}, 1000))
+	opening := append(rawHello(rpc.VersionLowest, rpc.VersionHighest, 1<<20), rawFrame(2, 2, 1, request)...)
+	for _, piece := range [][]byte{opening, data[:500], data[500:]} {
+		if _, err := c.Write(piece); err != nil {
+			e.Error(err)
+		}
+		_ = e.rt().Sleep(e.ctx(), timeout*2/3)
+	}
+	if _, err := returned.Get(e.ctx()); !errors.Is(err, context.DeadlineExceeded) || bytes.Contains(buf, []byte{1}) {
+		e.Errorf("ReadBody returned %v, or its buffer was written afterwards", err)
+	}
+	c.Close()
 	e.closePair(p)
 }
