@@ -22,7 +22,8 @@ var errTooManyFields = errors.New("too many header fields")
 
 // RunHTTPServer is like s.Serve for a Listener, or a TLS listener that wraps one. It reports idle connections to the
 // ConnLimiter. It stops reading an HTTP/1 header after HeaderFieldsMax fields, although the handler may still see
-// somewhat more. TLS handshakes time out after s.ReadHeaderTimeout.
+// somewhat more. TLS handshakes time out after s.ReadHeaderTimeout. It replaces s.ConnContext, to give HTTP/1
+// requests an rt.Input.
 func RunHTTPServer(env rt.Env, s *http.Server, l net.Listener) error {
 	hook := s.ConnState
 	s.ConnState = func(c net.Conn, state http.ConnState) {
@@ -31,11 +32,22 @@ func RunHTTPServer(env rt.Env, s *http.Server, l net.Listener) error {
 			hook(c, state)
 		}
 	}
+	s.ConnContext = withInput
 	h := &httpListener{Listener: l, timeout: s.ReadHeaderTimeout, ready: make(chan acceptResult),
 		env: env}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	go h.run()
 	return s.Serve(h)
+}
+
+// withInput adds an HTTP/1 connection to its context. HTTP/2 reads ahead for all of its requests, so its stalls say
+// nothing about any one of them.
+func withInput(ctx context.Context, c net.Conn) context.Context {
+	_, isHTTP2 := c.(*tls.Conn) // see handshake
+	if accepted := unwrapConn(c); accepted != nil && !isHTTP2 {
+		return rt.WithInput(ctx, accepted)
+	}
+	return ctx
 }
 
 // AbortOnPanic must be deferred by an HTTP handler. It reports a panic with rt.ReportPanic and aborts the response.
@@ -177,7 +189,7 @@ type headerLimitedConn struct {
 // Read reads from the connection, and fails once a request header has more than HeaderFieldsMax fields.
 func (c *headerLimitedConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }
 
-// NetConn returns the wrapped connection, for slotOf.
+// NetConn returns the wrapped connection, for unwrapConn.
 func (c *headerLimitedConn) NetConn() net.Conn { return c.Conn }
 
 type headerLimitedTLSConn struct {

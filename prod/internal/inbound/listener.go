@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pires/go-proxyproto"
@@ -43,7 +44,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		}
 
 		limitUnsentBytes(raw)
-		c := &slotConn{Conn: socket.WithRawSyscalls(raw), slot: slot, unread: newUnreadLimiter(raw)}
+		c := &slotConn{Conn: socket.WithRawSyscalls(raw), raw: raw, slot: slot, unread: newUnreadLimiter(raw)}
 		if !l.Proxies.isTrusted(addrOf(raw.RemoteAddr())) {
 			return c, nil
 		}
@@ -80,17 +81,31 @@ func (l *Listener) acceptWithSlot() (net.Conn, *ConnSlot, error) {
 	return raw, l.Limiter.Acquire(raw), nil
 }
 
-// slotConn is a connection that holds a ConnSlot until it is closed.
+// slotConn is a connection that holds a ConnSlot until it is closed. It implements rt.Input.
 type slotConn struct {
 	net.Conn
+	raw    net.Conn
 	slot   *ConnSlot
 	unread unreadLimiter
+
+	bytesRead atomic.Int64
+	onStall   atomic.Pointer[func()]
 }
+
+// BytesRead implements rt.Input.
+func (c *slotConn) BytesRead() int64 { return c.bytesRead.Load() }
+
+// OnStall implements rt.Input.
+func (c *slotConn) OnStall(f func()) { c.onStall.Store(&f) }
 
 // Read reads from the connection, and adapts its receive buffer. It must not be called concurrently.
 func (c *slotConn) Read(p []byte) (int, error) {
 	c.unread.beforeRead(time.Now)
+	if f := c.onStall.Load(); f != nil && *f != nil && !hasUnreadBytes(c.raw) {
+		(*f)()
+	}
 	n, err := c.Conn.Read(p)
+	c.bytesRead.Add(int64(n))
 	c.unread.afterRead(n, time.Now)
 	return n, err
 }
@@ -127,13 +142,21 @@ func CountConnsFromSameAddress(c net.Conn) int {
 
 // slotOf returns the ConnSlot of a connection, or nil if the connection is not from a Listener.
 func slotOf(c net.Conn) *ConnSlot {
+	if accepted := unwrapConn(c); accepted != nil {
+		return accepted.slot
+	}
+	return nil
+}
+
+// unwrapConn returns the connection that a Listener has accepted below c, or nil if there is none.
+func unwrapConn(c net.Conn) *slotConn {
 	switch c := c.(type) {
 	case *slotConn:
-		return c.slot
+		return c
 	case *proxyproto.Conn:
-		return slotOf(c.Raw())
+		return unwrapConn(c.Raw())
 	case interface{ NetConn() net.Conn }:
-		return slotOf(c.NetConn())
+		return unwrapConn(c.NetConn())
 	}
 	return nil
 }

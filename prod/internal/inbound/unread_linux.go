@@ -49,3 +49,23 @@ func isNear(fd uintptr) bool {
 		uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
 	return errno == 0 && time.Duration(info.minRTTMicros)*time.Microsecond <= nearRTT
 }
+
+// hasUnreadBytes reports whether a read of the connection is known not to wait.
+func hasUnreadBytes(c net.Conn) bool {
+	socket, ok := c.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return false
+	}
+
+	// The call cannot block, so it bypasses the scheduler, like the reads of package socket. If it fails, unread
+	// stays 0.
+	var unread int32
+	_ = raw.Control(func(fd uintptr) {
+		_, _, _ = syscall.RawSyscall(syscall.SYS_IOCTL, fd, syscall.TIOCINQ, uintptr(unsafe.Pointer(&unread)))
+	})
+	return unread > 0
+}
