@@ -77,21 +77,37 @@ func (b *blockDisks) shareSpaceWith(s *snapshotSpace) {
 
 // Write implements local.Disk. If all disks are full, it deletes snapshots to make room.
 func (b *blockDisks) Write(ctx context.Context, h block.Hash, data []byte) error {
+	return b.WriteAll(ctx, []local.File{{Hash: h, Data: data}})[0]
+}
+
+// WriteAll implements local.BatchWriter. It makes room like Write.
+func (b *blockDisks) WriteAll(ctx context.Context, files []local.File) []error {
+	hadSnapshot := b.hasDiskSnapshot() // read first, because a concurrent write may evict the snapshot
+	errs := b.Array.WriteAll(ctx, files)
+	for i, f := range files {
+		errs[i] = b.retryIfFull(ctx, f, errs[i], hadSnapshot)
+	}
+	return errs
+}
+
+// retryIfFull repeats a write whose result was err, for as long as the disks are full and snapshots can be deleted.
+// hadSnapshot is the result of hasDiskSnapshot before that write.
+func (b *blockDisks) retryIfFull(ctx context.Context, f local.File, err error, hadSnapshot bool) error {
 	// Concurrent writes can take the freed space. The attempts are bounded because a disk can also be full in
 	// ways that snapshots do not help with, such as a quota.
 	const attemptsMax = 8
 	for attempt := 1; ; attempt++ {
-		hadSnapshot := b.hasDiskSnapshot() // read first, because a concurrent write may evict the snapshot
-		err := b.Array.Write(ctx, h, data)
 		switch {
 		case !errors.Is(err, block.ErrDiskFull) || errors.Is(err, diskfs.ErrNoInodes) || attempt == attemptsMax:
 			return err
-		case b.snapshots != nil && b.snapshots.makeRoom(int64(len(data))):
+		case b.snapshots != nil && b.snapshots.makeRoom(int64(len(f.Data))):
 		case b.diskSnapshotBytes(ctx) > 0 && b.snapshotter.Load().evict():
 		case hadSnapshot && !b.hasDiskSnapshot():
 		default:
 			return err
 		}
+		hadSnapshot = b.hasDiskSnapshot()
+		err = b.Array.WriteAll(ctx, []local.File{f})[0]
 	}
 }
 

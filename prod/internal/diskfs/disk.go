@@ -169,43 +169,8 @@ func (d *Disk) blockDir(h block.Hash) string {
 
 func (d *Disk) blockPath(h block.Hash) string { return filepath.Join(d.blockDir(h), h.String()) }
 
-// Write implements block.Disk. It fails if the block would use the disk's reserve, or if an earlier sync has failed.
-func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
-	if err := d.acquireSlot(ctx, d.writes); err != nil {
-		return fmt.Errorf("write block %s: %w", h, err)
-	}
-	defer func() { <-d.writes }()
-	if err := d.writeBlock(h, data); err != nil {
-		d.quota.NoteError(err)
-		return fmt.Errorf("write block %s: %w", h, d.explainIOError(err))
-	}
-	d.written.Add(int64(len(data)))
-	d.env.Count("disk_bytes_total", float64(len(data)), "operation", "write")
-	return nil
-}
-
-func (d *Disk) writeBlock(h block.Hash, data []byte) error {
-	if err := cmp.Or(d.failureErr(), d.readOnlyErr()); err != nil {
-		return err
-	}
-	if len(data) > FileMax {
-		return fmt.Errorf("%w: a block of %d bytes exceeds the maximum of %d", block.ErrDisk, len(data), FileMax)
-	}
-	dir, err := d.openRoot()
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	if d.hasRecordOf(dir, h, data) {
-		return nil
-	}
-	if err := d.checkFreeSpace(int64(len(data))); err != nil && !d.replacesLargerBlock(dir, h, len(data)) {
-		return err
-	}
-	if d.belongsInPack(h) {
-		return d.writeRecord(dir, h, data)
-	}
-
+// writeBlockFile stores a block in a file of its own.
+func (d *Disk) writeBlockFile(dir durable.Dir, h block.Hash, data []byte) error {
 	// If a temporary file cannot be removed, the next Open removes it.
 	temp := filepath.Join(d.opts.Root, "tmp", h.String()+"."+strconv.FormatUint(d.temps.Add(1), 10))
 	if err := d.writeTemp(dir, temp, d.encodeBlock(h, data), !d.opts.NoSync); err != nil {

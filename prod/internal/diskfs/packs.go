@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -104,22 +105,33 @@ func (d *Disk) hasRecordOf(dir durable.Dir, h block.Hash, data []byte) bool {
 
 func (d *Disk) writesPacks() bool { return d.suitsPacks && d.opts.UsePacks != nil && d.opts.UsePacks() }
 
-// writeRecord appends a block to a pack.
-func (d *Disk) writeRecord(dir durable.Dir, h block.Hash, data []byte) error {
+// writeRecords appends blocks to a pack, and returns an error or nil for each.
+func (d *Disk) writeRecords(dir durable.Dir, files []local.File) []error {
 	if err := d.raiseFormat(dir); err != nil {
-		return err
+		return slices.Repeat([]error{err}, len(files))
 	}
-	content, release := d.encodeRecord(h, data)
-	if err := d.packs.Write(dir, h, content, release); err != nil {
-		return cmp.Or(d.failureErr(), d.noteRefusal(wrapDiskError(err), nil))
+	hashes := make([]block.Hash, len(files))
+	for i, f := range files {
+		hashes[i] = f.Hash
 	}
+	errs := d.packs.WriteAll(dir, hashes, func(i int) ([]byte, func()) {
+		return d.encodeRecord(files[i].Hash, files[i].Data)
+	})
 
-	// Looking for a block file would cost every write a seek in a large directory. But a caller who replaces a block
-	// has just read it. A file that is missed here only takes space until its block is removed.
-	if d.recentFiles.contains(h) {
-		_ = d.removeHiddenFile(dir, h)
+	for i, h := range hashes {
+		if errs[i] != nil {
+			errs[i] = cmp.Or(d.failureErr(), d.noteRefusal(wrapDiskError(errs[i]), nil))
+			continue
+		}
+
+		// Looking for a block file would cost every write a seek in a large directory. But a caller who replaces a
+		// block has just read it. A file that is missed here only takes space until its block is removed.
+		if d.recentFiles.contains(h) {
+			_ = d.removeHiddenFile(dir, h)
+		}
+		errs[i] = d.failureErr()
 	}
-	return d.failureErr()
+	return errs
 }
 
 // removeHiddenFile durably removes the file of a block that has a record, so that it cannot outlast that record.

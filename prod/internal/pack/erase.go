@@ -58,7 +58,7 @@ type erasure struct {
 
 // Remove makes a block invisible, and erases its records if it may. Maintain erases the others later.
 func (s *Store) Remove(dir durable.Dir, h block.Hash) error {
-	defer s.lockBlock(h)()
+	defer s.lockBlocks(h)()
 	return s.removeRecords(dir, h, s.lookUp(h))
 }
 

@@ -258,7 +258,7 @@ func (s *Store) MayRecover(h block.Hash) bool { return len(s.lookUp(h)) > 0 || s
 
 // ErasableSize returns the size of a block's content if replacing the block would erase it at once, and otherwise 0.
 func (s *Store) ErasableSize(dir durable.Dir, h block.Hash) int64 {
-	defer s.lockBlock(h)()
+	defer s.lockBlocks(h)()
 	for _, r := range s.lookUp(h) {
 		if r.state != live || s.opts.IsHeld() {
 			continue

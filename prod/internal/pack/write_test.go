@@ -85,6 +85,36 @@ func TestSyncRefusedForSpace(t *testing.T) {
 	f.expect(blocks)
 }
 
+// The records of a batch share one sync, on which all of them depend.
+func TestBatchSharesSync(t *testing.T) {
+	for _, failure := range []error{nil, syscall.EDQUOT, syscall.EIO} {
+		f := newFixture(t, Options{})
+		blocks := f.fill(1)
+		hashes := []block.Hash{testHash(1), testHash(2), testHash(3)}
+		contents := [][]byte{testContent(1, 9000), testContent(2, 100), testContent(3, 9000)}
+		syncs := 0
+		stop := durable.Intercept(func(_ durable.Op, sync func() error) error {
+			syncs++
+			return cmp.Or(failure, sync())
+		})
+		errs := f.WriteAll(byPath, hashes, func(i int) ([]byte, func()) { return contents[i], func() {} })
+		stop()
+
+		for i, err := range errs {
+			if !errors.Is(err, failure) {
+				t.Errorf("record %d: %v, want %v", i, err, failure)
+			}
+			if err == nil {
+				blocks[hashes[i]] = contents[i]
+			}
+		}
+		if failure == nil && syncs != 1 {
+			t.Errorf("%d syncs, want 1", syncs)
+		}
+		f.expect(blocks)
+	}
+}
+
 // Writes share a sync, even across packs that fill up and beside Maintain and Compact.
 func TestConcurrentWrites(t *testing.T) {
 	const tasks, each = 8, 30

@@ -31,7 +31,10 @@ type Array struct {
 	onChange func()
 }
 
-var _ local.MultiDisk = (*Array)(nil)
+var (
+	_ local.MultiDisk   = (*Array)(nil)
+	_ local.BatchWriter = (*Array)(nil)
+)
 
 // New returns an array of the given disks. Each one needs a unique ID, a Name and a Weight, and either a
 // Disk or the health that local.UnopenedDisk returns.
@@ -110,11 +113,66 @@ func (a *Array) notFoundError() error {
 // Write stores a block on the first disk in its order of preference that accepts it, and removes it from the
 // others. A disk that fails with an I/O error is taken offline, unless it is the last disk.
 func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
-	var full, readOnly, unavailable error
+	return a.WriteAll(ctx, []local.File{{Hash: h, Data: data}})[0]
+}
+
+// diskBatch holds the files of a WriteAll that prefer the same disk.
+type diskBatch struct {
+	disk    local.MemberDisk
+	files   []local.File
+	indexes []int // of the files, in the argument of WriteAll
+}
+
+// WriteAll implements local.BatchWriter. The files that prefer the same disk are written together, and the disks work
+// concurrently. A file that its disk refuses continues by itself, as in Write.
+func (a *Array) WriteAll(ctx context.Context, files []local.File) []error {
+	errs := make([]error, len(files))
+	choices := make([][]local.MemberDisk, len(files))
+	var batches []diskBatch
+	for i, f := range files {
+		choices[i] = a.disksForWrite(f.Hash)
+		if len(choices[i]) == 0 {
+			errs[i] = fmt.Errorf("write block %v: %w", f.Hash, a.noDiskError())
+			continue
+		}
+		at := slices.IndexFunc(batches, func(b diskBatch) bool { return b.disk.ID == choices[i][0].ID })
+		if at < 0 {
+			at = len(batches)
+			batches = append(batches, diskBatch{disk: choices[i][0]})
+		}
+		batches[at].files = append(batches[at].files, f)
+		batches[at].indexes = append(batches[at].indexes, i)
+	}
+
+	panics := local.RunConcurrently(a.env, len(batches), func(n int) error {
+		b := batches[n]
+		for j, err := range local.WriteAll(ctx, a.env, b.disk.Disk, b.files) {
+			i := b.indexes[j]
+			errs[i] = a.finishWrite(ctx, files[i], choices[i], err)
+		}
+		return nil
+	})
+	if err := cmp.Or(panics...); err != nil {
+		return slices.Repeat([]error{err}, len(files))
+	}
+	return errs
+}
+
+// disksForWrite returns the disks in use, in the order in which a write of the block tries them.
+func (a *Array) disksForWrite(h block.Hash) []local.MemberDisk {
 	disks := a.preferredDisks(h)
 	slices.SortStableFunc(disks, func(x, y local.MemberDisk) int { return cmp.Compare(writeRank(x), writeRank(y)) })
-	for _, m := range disks {
-		err := m.Disk.Write(ctx, h, data)
+	return disks
+}
+
+// finishWrite handles err, the result of writing a file to the first of disks, and tries the others if necessary.
+func (a *Array) finishWrite(ctx context.Context, f local.File, disks []local.MemberDisk, err error) error {
+	var full, readOnly, unavailable error
+	h := f.Hash
+	for i, m := range disks {
+		if i > 0 {
+			err = local.WriteAll(ctx, a.env, m.Disk, []local.File{f})[0]
+		}
 		switch {
 		case err == nil:
 			if m.State() == local.DiskWritesFail {

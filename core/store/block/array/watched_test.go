@@ -47,6 +47,32 @@ func TestLateOperationsUseOwnBuffers(t *testing.T) {
 	})
 }
 
+// A write that outlives its call keeps the memory of its buffer from the pool.
+func TestLateWriteAbandonsBuffer(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("stall: the buffer of a hung write is reused") {
+		m := newRig(t, 1)
+		m.mutant = mutant
+		m.run(-1, func(ctx context.Context, env rt.Env, d block.Disk) {
+			pool := local.NewMemory(env).NewPool("test", 1)
+			buf := pool.TryAcquire(ctx)
+			m.images[0].Hung = true
+			file := local.File{Hash: hash(1), Data: append(buf.Data, "mine"...), Buffer: buf}
+			if err := local.WriteAll(ctx, env, d, []local.File{file})[0]; !errors.Is(err, local.ErrDiskUnavailable) {
+				t.Error(err)
+			}
+			buf.Release()
+
+			next := pool.TryAcquire(ctx)
+			next.Data = append(next.Data, "else"...)
+			m.images[0].Hung = false
+			_ = env.Sleep(ctx, time.Second)
+			if got := m.images[0].Peek(hash(1)); (string(got) == "mine") != (mutant == "") {
+				t.Errorf("mutant %q: the disk has %q", mutant, got)
+			}
+		})
+	}
+}
+
 // A removal that completes late does not undo an acknowledged write, even by a caller who still has the disk's handle.
 func TestLateRemoval(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("stall: a hung disk accepts operations") {

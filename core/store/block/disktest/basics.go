@@ -9,6 +9,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 )
 
 func testBasics(t *testing.T, m DiskHarness) {
@@ -178,6 +179,25 @@ func testFullDisk(t *testing.T, m DiskHarness) {
 			wantFile(ctx, d, c, nil), wantListing(ctx, d, []block.Hash{a, b}),
 			d.Remove(ctx, b), wantFile(ctx, d, b, nil),
 			d.Write(ctx, a, testContent(3, 4000)), wantFile(ctx, d, a, testContent(3, 4000))) // a smaller file fits
+	})
+}
+
+// testBatchOnFullDisk checks that each file of a batch has its own result.
+func testBatchOnFullDisk(t *testing.T, m DiskHarness) {
+	a, b, c := testHash(3), testHash(4), testHash(50)
+	old, smaller := testContent(1, 9000), testContent(2, 4000)
+	mustRunOnMachine(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
+		return errors.Join(local.WriteAll(ctx, env, d, []local.File{{Hash: a, Data: old}, {Hash: b, Data: old}})...)
+	})
+
+	m.Fill()
+	mustRunOnMachine(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
+		files := []local.File{{Hash: c, Data: old}, {Hash: a, Data: smaller}, {Hash: b, Data: testContent(3, 9000)}}
+		errs := local.WriteAll(ctx, env, d, files)
+		if !errors.Is(errs[0], block.ErrDiskFull) || errs[1] != nil || !errors.Is(errs[2], block.ErrDiskFull) {
+			return fmt.Errorf("batch on a full disk: %v, want only the smaller file to fit", errs)
+		}
+		return errors.Join(wantFile(ctx, d, a, smaller), wantFile(ctx, d, b, old), wantFile(ctx, d, c, nil))
 	})
 }
 

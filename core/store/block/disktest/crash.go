@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 )
 
 // versionAbsent is the version number of a file that does not exist.
@@ -52,6 +54,27 @@ func (cm *crashModel) applyOp(ctx context.Context, d block.Disk, o diskOp) error
 	return wantFile(ctx, d, testHash(o.File), testContent(v, o.Size))
 }
 
+// applyBatch writes three consecutive files in one batch. Until it returns, each may have its old or its new version.
+func (cm *crashModel) applyBatch(ctx context.Context, env rt.Env, d block.Disk, o diskOp) (err error) {
+	var files []local.File
+	first := cm.next + 1
+	for i := range 3 {
+		f := (o.File + i) % fileCount
+		cm.next++
+		cm.sizes[cm.next] = o.Size
+		cm.versions[f] = append(slices.Clip(cm.versions[f]), cm.next)
+		files = append(files, local.File{Hash: testHash(f), Data: testContent(cm.next, o.Size)})
+	}
+	for i, writeErr := range local.WriteAll(ctx, env, d, files) {
+		if writeErr == nil {
+			cm.versions[(o.File+i)%fileCount] = []int{first + i}
+			writeErr = wantFile(ctx, d, files[i].Hash, files[i].Data)
+		}
+		err = errors.Join(err, writeErr)
+	}
+	return err
+}
+
 // checkRecovered checks that every file is a complete copy of one of its legal versions. That version then
 // becomes the only legal one, because every file visible on a freshly opened disk must be durable.
 func (cm *crashModel) checkRecovered(ctx context.Context, d block.Disk) error {
@@ -90,9 +113,15 @@ func (cm *crashModel) matchVersion(ctx context.Context, d block.Disk, f int) (ve
 // whether the crash interrupted the script.
 func (cm *crashModel) runAndCrash(m DiskHarness, n int, script []diskOp) (bool, error) {
 	failure := error(nil)
-	interrupted := m.Crash(n, func(ctx context.Context, _ rt.Env, d block.Disk) {
+	interrupted := m.Crash(n, func(ctx context.Context, env rt.Env, d block.Disk) {
 		for i, o := range script {
-			if err := cm.applyOp(ctx, d, o); err != nil {
+			var err error
+			if o.Kind == "batch" {
+				err = cm.applyBatch(ctx, env, d, o)
+			} else {
+				err = cm.applyOp(ctx, d, o)
+			}
+			if err != nil {
 				failure = fmt.Errorf("call %d, %+v: %w", i, o, err)
 				return
 			}
@@ -138,7 +167,7 @@ func testCrash(t *testing.T, m DiskHarness) {
 func testCrashRandom(t *testing.T, m DiskHarness) {
 	l := newCrashModel()
 	rapid.Check(t, func(t *rapid.T) {
-		script := drawPlan(t, 6, "write", "write", "write", "remove")
+		script := drawPlan(t, 6, "write", "write", "batch", "remove")
 		if _, err := l.runAndCrash(m, rapid.IntRange(0, 300).Draw(t, "instant"), script); err != nil {
 			t.Fatal(err)
 		}

@@ -16,7 +16,7 @@ import (
 // diskOp is one Disk call in a test plan. Plans are generated before they run, so that a failing plan can be
 // shrunk.
 type diskOp struct {
-	Kind string // write, read, remove, list
+	Kind string // write, read, remove, list; in crash tests also batch, which writes three files
 	File int    // index of the hash; for a list, of a hash in the shard
 	Size int    // bytes for a write
 }
@@ -31,7 +31,7 @@ func drawPlan(t *rapid.T, n int, kinds ...string) []diskOp {
 			Kind: rapid.SampledFrom(kinds).Draw(t, "kind"),
 			File: rapid.IntRange(0, fileCount-1).Draw(t, "file"),
 		}
-		if o.Kind == "write" {
+		if o.Kind == "write" || o.Kind == "batch" {
 			o.Size = rapid.SampledFrom([]int{0, 1, 100, 4095, 4096, 4097, 9000}).Draw(t, "size")
 		}
 		return o

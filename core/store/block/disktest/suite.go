@@ -56,6 +56,7 @@ func Run(t *testing.T, open func(t *testing.T) DiskHarness) {
 		{"Model", testAgainstModel, nil},
 		{"Concurrent", testConcurrent, nil},
 		{"Full", testFullDisk, func(m DiskHarness) bool { return m.Fill != nil }},
+		{"FullBatch", testBatchOnFullDisk, func(m DiskHarness) bool { return m.Fill != nil }},
 		{"ReadOnly", testReadOnlyDisk, func(m DiskHarness) bool { return m.SetReadOnly != nil }},
 		{"FailedSync", testFailedSync, func(m DiskHarness) bool { return m.FailSync != nil }},
 		{"Crash", testCrash, func(m DiskHarness) bool { return m.Crash != nil }},

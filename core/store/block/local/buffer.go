@@ -66,6 +66,8 @@ type Buffer struct {
 	pool   *BufferPool
 	client limit.Client
 	refs   atomic.Int32
+
+	isAbandoned atomic.Bool
 }
 
 // stragglingWrite is a buffer held only by background writes to the replicas beyond a block's write quorum.
@@ -88,6 +90,10 @@ func (b *Buffer) Release() {
 		rt.Break("block buffer released %d times too often", -n)
 	}
 }
+
+// Abandon keeps the buffer's memory from being reused, because an operation that cannot be cancelled is still reading
+// it. The caller must hold a reference. After the last Release, the pool allocates new memory in its place.
+func (b *Buffer) Abandon() { b.isAbandoned.Store(true) }
 
 // MarkStraggler records that b is now held only by background writes to replicas beyond the write quorum, so
 // that these writes can be cancelled if other requests need the memory.
@@ -120,11 +126,13 @@ type BufferPool struct {
 	stragglers []*stragglingWrite
 	waiting    int  // number of requests waiting for a buffer
 	watching   bool // watchStragglers is running
+
+	severalTurn *rt.Mutex // held by AcquireSeveral
 }
 
 func newBufferPool(env rt.Env, free freeList, name string, size int64) *BufferPool {
 	return &BufferPool{env: env, name: name, timeout: BufferTimeout, lock: env.NewLock(),
-		limit: limit.NewSemaphore(env, size), free: free}
+		limit: limit.NewSemaphore(env, size), free: free, severalTurn: rt.NewMutex(env)}
 }
 
 // TryAcquire returns a buffer if one is free, else nil.
@@ -165,6 +173,28 @@ func (p *BufferPool) Acquire(ctx context.Context) (*Buffer, error) {
 	}
 	return nil, fmt.Errorf("no block buffer became available in the %s pool within %v: %w", p.name, p.timeout,
 		limit.ErrOverloaded)
+}
+
+// AcquireSeveral is like Acquire for n buffers, which must not exceed the size of the pool. It returns all or none.
+// Its callers take turns, because they could otherwise share out the pool and each wait for the rest.
+func (p *BufferPool) AcquireSeveral(ctx context.Context, n int) ([]*Buffer, error) {
+	if err := p.severalTurn.Lock(ctx); err != nil {
+		return nil, err
+	}
+	defer p.severalTurn.Unlock()
+
+	buffers := make([]*Buffer, 0, n)
+	for range n {
+		b, err := p.Acquire(ctx)
+		if err != nil {
+			for _, b := range buffers {
+				b.Release()
+			}
+			return nil, err
+		}
+		buffers = append(buffers, b)
+	}
+	return buffers, nil
 }
 
 // addWaiting adjusts the number of waiting requests by n. The first waiter starts watchStragglers.
@@ -228,7 +258,9 @@ func (p *BufferPool) newBuffer(c limit.Client) *Buffer {
 
 func (p *BufferPool) release(b *Buffer) {
 	p.lock.Lock()
-	p.free.put(b.mem[:cap(b.mem)])
+	if !b.isAbandoned.Load() {
+		p.free.put(b.mem[:cap(b.mem)])
+	}
 	b.Data, b.mem = nil, nil
 	p.stragglers = slices.DeleteFunc(p.stragglers, func(l *stragglingWrite) bool { return l.buffer == b })
 	p.lock.Unlock()

@@ -33,6 +33,24 @@ func inSim(t testing.TB, f func(ctx context.Context, env *sched.Env)) *sched.Sch
 	return s
 }
 
+// Requests for several buffers do not deadlock by each taking a part of the pool.
+func TestAcquireSeveralTakesTurns(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		p := newBufferPool(env, newBlockFreeList(env), "test", 4)
+		err := rt.Each(ctx, env, "acquire", 8, 32, func(ctx context.Context, _ int) error {
+			buffers, err := p.AcquireSeveral(ctx, 3)
+			for _, b := range buffers {
+				_ = env.Sleep(ctx, time.Millisecond)
+				b.Release()
+			}
+			return err
+		})
+		if err != nil || p.InUse() != 0 {
+			t.Errorf("%d buffers are in use: %v", p.InUse(), err)
+		}
+	})
+}
+
 // TestPoolIsBounded: a pool never exceeds its limit, waiters are served in turn or time out, and an idle pool
 // retains few buffers (invariants 1 and 2).
 func TestPoolIsBounded(t *testing.T) {
