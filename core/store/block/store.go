@@ -118,12 +118,6 @@ func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 // CodeEnabled reports whether the newest layout has an erasure code.
 func (s *Store) CodeEnabled() bool { return s.Local.Index.Placement.CodeEnabled() }
 
-// HasSingleReplica reports whether the cluster keeps only one copy of each block.
-func (s *Store) HasSingleReplica() bool {
-	view, err := s.topology.View(0)
-	return err == nil && len(view.Targets()) == 1
-}
-
 // BuffersUsed returns the number of buffers, across all pools, that are in use or reserved for read-ahead.
 func (s *Store) BuffersUsed() int64 { return s.Local.Memory.InUse() + s.Buffers.UnusedReservations() }
 

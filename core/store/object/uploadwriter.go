@@ -30,9 +30,9 @@ const (
 	// inFlightMax is the maximum number of concurrent block transfers per request.
 	inFlightMax = 16
 	// singleReplicaInFlightMax replaces it for an upload to a single replica, whose speed on a hard disk depends on how
-	// many blocks share each sync. It leaves a few of the node's 32 upload buffers to other requests. With more
+	// many blocks share each sync. It leaves a few of the node's 56 upload buffers to other requests. With more
 	// replicas, the windows of the links are the limit, and further blocks would only wait in memory.
-	singleReplicaInFlightMax = 28
+	singleReplicaInFlightMax = 52
 )
 
 // boundedTasks is a group of tasks that belong to one request, such as the block transfers of an upload, with
@@ -213,7 +213,7 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 		Deduplicate: key == nil && deduplicate})
 
 	window := int64(inFlightMax)
-	if s.blocks.HasSingleReplica() {
+	if s.blocks.Links.HasSingleReplica() {
 		window = singleReplicaInFlightMax
 	}
 

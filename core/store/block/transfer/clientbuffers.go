@@ -23,10 +23,16 @@ type ClientBuffers struct {
 	filling    *limit.Semaphore  // buffers being filled by uploads
 	delivering *limit.Semaphore  // buffers being drained by downloads
 	readAhead  *rt.Semaphore     // buffers reserved for read-ahead
+
+	// extraWriting supplements writing while hasSingleReplica returns true.
+	extraWriting     *local.BufferPool
+	hasSingleReplica func() bool
 }
 
-func newClientBuffers(env rt.Env, memory *local.Memory, spool SpoolFileFactory) *ClientBuffers {
+func newClientBuffers(env rt.Env, memory *local.Memory, spool SpoolFileFactory,
+	hasSingleReplica func() bool) *ClientBuffers {
 	return &ClientBuffers{env: env, spool: spool,
+		extraWriting: memory.NewPool("extra_writing", extraWritingMax), hasSingleReplica: hasSingleReplica,
 		writing: memory.NewPool("writing", writingMax), reading: memory.NewPool("reading", readingMax),
 		filling: limit.NewSemaphore(env, fillingMax), readAhead: rt.NewSemaphore(env, aheadMax),
 		delivering: limit.NewSemaphore(env, deliveringMax+deliveringReserve)}
@@ -66,13 +72,28 @@ func (cb *ClientBuffers) BufferUpload(ctx context.Context, r io.Reader,
 	return b, eof, err
 }
 
+// acquireUploadBuffer is BufferPool.Acquire for the block of an upload.
+func (cb *ClientBuffers) acquireUploadBuffer(ctx context.Context) (*local.Buffer, error) {
+	b := cb.writing.TryAcquire(ctx)
+	if b == nil && cb.hasSingleReplica() {
+		b = cb.extraWriting.TryAcquire(ctx)
+	}
+	if b != nil {
+		return b, nil
+	}
+	return cb.writing.Acquire(ctx)
+}
+
+// HasSpareUploadBuffers reports whether so few upload buffers are in use that an upload may keep some a little longer.
+func (cb *ClientBuffers) HasSpareUploadBuffers() bool { return cb.writing.InUse() < writingMax*3/4 }
+
 // fillDirect reads the next block of an upload directly into a buffer. It releases client c's slot in
 // cb.filling.
 func (cb *ClientBuffers) fillDirect(ctx context.Context, c limit.Client, from *uploadReader,
 	size int64) (b *local.Buffer,
 	eof bool, err error) {
 	defer cb.filling.Release(c, 1)
-	if b, err = cb.writing.Acquire(ctx); err != nil {
+	if b, err = cb.acquireUploadBuffer(ctx); err != nil {
 		return nil, false, err
 	}
 	from.buffered = b.Data
@@ -94,7 +115,7 @@ func (cb *ClientBuffers) fillViaSpool(ctx context.Context, f *spoolStream, r io.
 			return nil, false, err
 		}
 	}
-	if b, err = cb.writing.Acquire(ctx); err != nil {
+	if b, err = cb.acquireUploadBuffer(ctx); err != nil {
 		return nil, false, err
 	}
 	_, err = fillBuffer(b, f, f.size)

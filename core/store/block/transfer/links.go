@@ -31,6 +31,12 @@ func newLinks(c Config) *Links {
 		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*sendTarget{}}
 }
 
+// HasSingleReplica reports whether the cluster keeps only one copy of each block.
+func (l *Links) HasSingleReplica() bool {
+	view, err := l.topology.View(0)
+	return err == nil && len(view.Targets()) == 1
+}
+
 // LinkClass combines a node's link.Class with the state of its connection, for planning a write.
 type LinkClass uint8
 

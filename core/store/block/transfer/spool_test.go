@@ -65,7 +65,8 @@ func TestSpoolRoundTrip(t *testing.T) {
 // One client's stalled downloads do not force those of the next client into spool files.
 func TestStalledDownloadsLeaveBuffersToOthers(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s := newClientBuffers(env, local.NewMemory(env), func() (SpoolFile, error) { return &memFile{}, nil })
+		s := newClientBuffers(env, local.NewMemory(env), func() (SpoolFile, error) { return &memFile{}, nil },
+			func() bool { return false })
 		for i, want := range []int{deliveringMax, deliveringReserve, 0} {
 			inMemory := 0
 			for range readingMax {
@@ -203,7 +204,7 @@ func TestNoSpool(t *testing.T) {
 // any of them holds a buffer. A single download gets a quarter.
 func TestReadAheadIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s := newClientBuffers(env, local.NewMemory(env), nil)
+		s := newClientBuffers(env, local.NewMemory(env), nil, func() bool { return false })
 		reserve := func(downloads int) (n int) {
 			for range downloads {
 				for own := 0; s.TryReserveReadAhead(own); own++ {

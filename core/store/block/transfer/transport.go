@@ -20,6 +20,9 @@ const (
 	readingMax = 64
 	inboundMax = 24
 	servingMax = 12
+	// extraWritingMax is the number of further buffers for uploads in a cluster with a single replica. The speed of its
+	// hard disk depends on how many blocks share each sync, and no slow third replica can fill these buffers.
+	extraWritingMax = 24
 	// resyncServingMax is the total size of the buffers for blocks that other nodes fetch for resync.
 	resyncServingMax = 8 << 20
 	// assemblingMax limits the fragments that the downloads of a node fetch at a time, not counting hedged
@@ -71,7 +74,8 @@ type Transport struct {
 // New returns a node's transport, and registers its RPC handlers with the endpoint.
 func New(c Config) *Transport {
 	memory := c.Local.Memory
-	links, transit, buffers := newLinks(c), newTransitTracker(c.Env), newClientBuffers(c.Env, memory, c.Spool)
+	links, transit := newLinks(c), newTransitTracker(c.Env)
+	buffers := newClientBuffers(c.Env, memory, c.Spool, links.HasSingleReplica)
 	sender := &Sender{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,
 		group: c.Group, links: links, transit: transit}
 	fetcher := &Fetcher{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,
