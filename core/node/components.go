@@ -74,7 +74,8 @@ func (n *Node) createComponents(c Config) error {
 			return isHeld || n.reclaimer.IsRestoringReferences()
 		}})
 	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
-		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})
+		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool,
+		MaySendBatches: func() bool { return n.cluster.RequireFeature(membership.FeatureBlockBatches) == nil }})
 	isUrgent := func(key string) bool { return bucket.IsEditLock(key) || membership.IsLayoutRegister(key) }
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
 		IsUrgent: isUrgent, IsLayout: membership.IsLayoutRegister, Topology: n.cluster, Quorum: n.quorum,

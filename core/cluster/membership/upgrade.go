@@ -89,6 +89,9 @@ const FeatureUsageBreakdown Feature = 3
 // FeatureReadErrors lets nodes store their counts of read errors, and report them to each other.
 const FeatureReadErrors Feature = 6
 
+// FeatureBlockBatches lets a node send several blocks to a replica in one call.
+const FeatureBlockBatches Feature = 6
+
 // FeatureRepairState indexes the block repair queue by object, and saves the position of the review of a node's blocks
 // after a layout change.
 const FeatureRepairState Feature = 5

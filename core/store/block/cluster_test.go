@@ -45,6 +45,8 @@ type testCluster struct {
 	compress bool
 	// pastInitialLevel is set once the cluster's feature level is above the initial one.
 	pastInitialLevel bool
+	// hasOldNodes keeps the cluster below the feature level of batches.
+	hasOldNodes bool
 	// awaitsDisks makes a disk that cannot be opened count as absent rather than broken.
 	awaitsDisks bool
 	// paced enables the pacing of uplinks on the nodes that boot from now on.
@@ -157,7 +159,8 @@ func (tn *testNode) compose() {
 			return nil
 		}})
 	blocks := block.New(block.Config{Env: tn.Env, Local: files, Clock: tn.Clock, Tables: tn.rows, Topology: topology,
-		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Group: tn.Group, Spool: tn.disk.Spool})
+		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Group: tn.Group, Spool: tn.disk.Spool,
+		MaySendBatches: func() bool { return !tn.c.hasOldNodes }})
 	repairs := repair.New(repair.Config{Env: tn.Env, Blocks: blocks, KV: tn.local, Topology: topology,
 		Endpoint: tn.Endpoint, Group: tn.Group, CheckOwners: tn.c.checkOwners,
 		MayStoreInterruptedScrub: func() bool { return tn.c.pastInitialLevel }})

@@ -27,6 +27,9 @@ type Config struct {
 	Group    *rt.Group // the node's task group, which runs background work
 	// Spool creates the temporary files that hold the content of slow clients.
 	Spool transfer.SpoolFileFactory
+	// MaySendBatches reports whether the cluster's feature level lets several blocks share a call, which version 0.5
+	// would refuse. It must not block.
+	MaySendBatches func() bool
 }
 
 // Store coordinates the writes of blocks and references with their replicas. It is safe for concurrent use.
@@ -55,7 +58,7 @@ func New(c Config) *Store {
 		endpoint: c.Endpoint, cutting: c.Local.Memory.NewFragmentPool("cutting", cuttingMax),
 		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax)}
 	s.Transport = transfer.New(transfer.Config{Env: c.Env, Local: c.Local, Topology: c.Topology, Quorum: c.Quorum,
-		Endpoint: c.Endpoint, Group: c.Group, Spool: c.Spool})
+		Endpoint: c.Endpoint, Group: c.Group, Spool: c.Spool, MaySendBatches: c.MaySendBatches})
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
 	rpc.Handle(c.Endpoint, methodMarkCoded, s.handleMarkCoded)
 	rpc.Handle(c.Endpoint, methodAwaitDurable, s.handleAwaitDurable)

@@ -71,15 +71,19 @@ func (s *testStore) putLocal(ctx context.Context, h block.Hash, stored []byte, r
 			return s.tables.Store.MergeUnvoted(rows(h[:]), []replica.Row{row})
 		})
 	}
-	_, err = s.Local.Put(ctx, h, stored, func() {}, row, p)
-	return err
+	return s.putStored(ctx, h, stored, row, p)
+}
+
+func (s *testStore) putStored(ctx context.Context, h block.Hash, stored []byte, ref replica.Row,
+	p migration.Plan) error {
+	b := local.Incoming{File: local.File{Hash: h, Data: stored}, Ref: ref, Plan: p}
+	return s.Local.Put(ctx, []local.Incoming{b}, func() {})[0].Err
 }
 
 // putLocalRow stores an uncompressed copy on this node, with a reference that was encoded earlier.
 func (s *testStore) putLocalRow(ctx context.Context, h block.Hash, data []byte, ref replica.Row,
 	p migration.Plan) error {
-	_, err := s.Local.Put(ctx, h, append(data, 0), func() {}, ref, p)
-	return err
+	return s.putStored(ctx, h, append(data, 0), ref, p)
 }
 
 // withHashLock runs f while all other operations on the block wait. It scrubs the block on a disk whose Read calls f.

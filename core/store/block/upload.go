@@ -39,6 +39,7 @@ type AdmittedBlock struct {
 	ref       Ref
 	duplicate bool           // the bucket already holds the block
 	slot      *transfer.Slot // nil if the block does not count against the uplink's window
+	cork      *transfer.Cork // may be nil
 }
 
 // Admit waits until the uplink has capacity for block h, whose content is in buf. Uploads are admitted in turn,
@@ -66,6 +67,17 @@ func (b *AdmittedBlock) acquireSlot(ctx context.Context) (err error) {
 	return err
 }
 
+// HoldWith lets the block wait for further ones until cork is opened, so that they share calls, syncs and commits. It
+// must precede Put. It returns false if the block should leave at once, and the caller must then open the cork.
+func (b *AdmittedBlock) HoldWith(cork *transfer.Cork) bool {
+	// The uplink's window spaces its blocks on purpose, and without a free buffer the next block would have to wait.
+	if b.duplicate || b.slot != nil || !b.upload.s.Buffers.HasSpareUploadBuffers() {
+		return false
+	}
+	b.cork = cork
+	return true
+}
+
 // Put stores the block and its reference, with the contract of [Store.Put].
 func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) error {
 	s := b.upload.s
@@ -75,7 +87,7 @@ func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) err
 		return err
 	}
 
-	c := replicatedWrite{Payload: transfer.Payload{Hash: b.hash, Ref: row, Coded: b.ref.Coded},
+	c := replicatedWrite{Payload: transfer.Payload{Hash: b.hash, Ref: row, Coded: b.ref.Coded, Cork: b.cork},
 		owner: b.ref.Owner, pending: pending}
 
 	// Try the cheapest form first: a bare reference, then fragments, then copies. All attempts carry the same

@@ -131,7 +131,8 @@ func (n *testNode) compose() {
 	files := local.New(local.Config{Env: n.Env, KV: n.local, Clock: n.Clock, Disk: d, Tables: n.tables.Store,
 		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(job.NewRegistry(n.Env)), Compress: n.c.compress})
 	n.blocks = block.New(block.Config{Env: n.Env, Local: files, Clock: n.Clock, Tables: n.tables, Topology: topology,
-		Quorum: n.Quorum, Endpoint: n.Endpoint, Group: n.Group, Spool: n.disk.Spool})
+		Quorum: n.Quorum, Endpoint: n.Endpoint, Group: n.Group, Spool: n.disk.Spool,
+		MaySendBatches: func() bool { return true }})
 	n.reclaimer = reclaim.New(reclaim.Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
 		Topology: topology, Endpoint: n.Endpoint, Jobs: n.Jobs, Group: n.Group, PageRefs: n.c.orphanPageRefs})
 	n.store = New(Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,

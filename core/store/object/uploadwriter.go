@@ -133,6 +133,7 @@ type uploadWriter struct {
 	boundedTasks
 	s             *Store
 	upload        *block.Upload
+	cork          *uploadCork
 	ref           block.Ref
 	key           *ssec.Key // SSE-C key for the blocks; nil for no encryption
 	scopeSize     int64     // content size in the blocks' CipherScope
@@ -220,12 +221,14 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 	// After a speculative commit the transfers outlive the request, so they inherit only its timing record.
 	tasks := s.newBoundedTasks(timing.With(s.env.Background(), timing.From(ctx)), window)
 	return &uploadWriter{boundedTasks: tasks, s: s, upload: upload, ref: ref, key: key,
+		cork:          newUploadCork(ctx, s.env, size, s.blockCapacity(key)),
 		blockCapacity: s.blockCapacity(key), began: began, lock: s.env.NewLock(), writes: map[int]*pendingWrite{}}, nil
 }
 
 // storeBody reads body and starts a write for each block, returning once the last write has started. first,
 // if not nil, holds the beginning of the body, and storeBody releases it.
 func (uw *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *block.Buffer, eof bool) (err error) {
+	defer uw.cork.open()
 	for buf := first; ; buf = nil {
 		if buf == nil {
 			if buf, eof, err = uw.s.blocks.Buffers.BufferUpload(ctx, body, uw.blockCapacity); err != nil {
@@ -248,6 +251,11 @@ func (uw *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *bl
 // acquireBlockSlot is acquireSlot, with the wait charged to the request's earlier blocks.
 func (uw *uploadWriter) acquireBlockSlot(ctx context.Context) error {
 	defer timing.From(ctx).Begin(timing.Blocks).End()
+	if uw.slots.TryAcquire(1) {
+		uw.slots.Release(1)
+	} else {
+		uw.cork.open()
+	}
 	return uw.acquireSlot(ctx)
 }
 
@@ -274,6 +282,7 @@ func (uw *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error
 		return err
 	}
 
+	uw.cork.holdIfMoreFollows(admitted, uw.size)
 	uw.recordReference(uw.ref.Owner, h)
 	uw.startWrite("put block", func(ctx context.Context, pending func(block.PendingBlock)) error {
 		defer uw.slots.Release(1)

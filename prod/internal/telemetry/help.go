@@ -8,6 +8,7 @@ var helpTexts = map[string]string{
 	"anti_entropy_rows_total":   "Number of missing rows that anti-entropy received or sent.",
 	"assertion_failures_total":  "Number of violated invariants, each of which is a bug.",
 
+	"block_batched_total":                 "Number of blocks that this node sent in a call with other blocks.",
 	"block_buffer_waits_total":            "Number of waits for a block buffer, by pool.",
 	"block_coded_fallbacks_total":         "Number of blocks sent as copies after their fragments missed the quorum.",
 	"block_coded_writes_total":            "Number of blocks that this node sent as erasure-coded fragments.",

@@ -79,40 +79,62 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 }
 
 // writeFile makes a copy or a fragment of a block durable, and returns the record for the file that the node now
-// has. A fragment never replaces an intact file, since another write may have counted on that.
-//
-// A file with a read error may be the last full copy, and an upload can end before it has stored enough fragments. A
-// fragment therefore replaces such a file only if isRestored is set, which means that other nodes have supplied it.
+// has. isRestored is as for keepIntactFile.
 func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte, isRestored bool) (presence, error) {
-	if !HoldingOf(stored).IsCopy() {
-		buf, err := s.checking.Acquire(ctx)
-		if err != nil {
-			return presence{}, err
-		}
-
-		best, err := s.findBestFile(ctx, h, buf)
-		if err == nil && best.mayHideBetterFile() && !isRestored {
-			err = fmt.Errorf("block %v: a fragment must not replace a file with a read error: %w", h, ErrReadFailed)
-		}
-		if err == nil && best.disk != nil {
-			defer buf.Release()
-			s.env.Sometimes("a fragment did not replace an intact file", true)
-			// The file is written again, because one without a record may not have been synced.
-			if stored, err = best.disk.Read(ctx, h, buf.mem[:0]); err == nil {
-				err = s.Codec.VerifyStored(ctx, stored, h)
-			}
-		} else {
-			buf.Release()
-		}
-		if err != nil {
-			return presence{}, err
-		}
+	existing, isKept, err := keepIntactFile(ctx, s, h, stored, isRestored)
+	if err != nil {
+		return presence{}, err
 	}
-
+	if isKept {
+		return existing, nil
+	}
 	if err := s.writeToDisk(ctx, s.disk, h, stored); err != nil {
 		return presence{}, fmt.Errorf("store block %v: %w", h, err)
 	}
 	return s.Index.presenceOf(stored), nil
+}
+
+// keepIntactFile must precede a write of stored. A fragment never replaces an intact file, since another write may have
+// counted on that. If there is such a file, keepIntactFile makes it durable and returns its record, and stored must not
+// be written.
+//
+// A file with a read error may be the last full copy, and an upload can end before it has stored enough fragments. A
+// fragment therefore replaces such a file only if isRestored is set, which means that other nodes have supplied it.
+func keepIntactFile(ctx context.Context, s *Store, h Hash, stored []byte, isRestored bool) (_ presence, isKept bool,
+	err error) {
+	if HoldingOf(stored).IsCopy() {
+		return presence{}, false, nil
+	}
+	buf, err := s.checking.Acquire(ctx)
+	if err != nil {
+		return presence{}, false, err
+	}
+	defer buf.Release()
+
+	best, err := s.findBestFile(ctx, h, buf)
+	if err == nil && best.mayHideBetterFile() && !isRestored {
+		err = fmt.Errorf("block %v: a fragment must not replace a file with a read error: %w", h, ErrReadFailed)
+	}
+	if err != nil {
+		return presence{}, false, err
+	}
+	if best.disk == nil {
+		return presence{}, false, nil
+	}
+
+	// The file is written again, because one without a record may not have been synced.
+	s.env.Sometimes("a fragment did not replace an intact file", true)
+	existing, err := best.disk.Read(ctx, h, buf.mem[:0])
+	if err == nil {
+		err = s.Codec.VerifyStored(ctx, existing, h)
+	}
+	if err != nil {
+		return presence{}, false, err
+	}
+	if err := s.writeToDisk(ctx, s.disk, h, existing); err != nil {
+		return presence{}, false, fmt.Errorf("store block %v: %w", h, err)
+	}
+	return s.Index.presenceOf(existing), true, nil
 }
 
 // failedWritesMax limits Store.failedWrites to about a megabyte.
@@ -121,6 +143,12 @@ const failedWritesMax = 1 << 14
 // writeToDisk is Disk.Write, but remembers a failure that may have left a file which is not durable.
 func (s *Store) writeToDisk(ctx context.Context, d Disk, h Hash, stored []byte) error {
 	err := d.Write(ctx, h, stored)
+	recordWriteResult(ctx, s, h, err)
+	return err
+}
+
+// recordWriteResult updates Store.failedWrites after a write with the given context.
+func recordWriteResult(ctx context.Context, s *Store, h Hash, err error) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	switch {
@@ -131,7 +159,6 @@ func (s *Store) writeToDisk(ctx context.Context, d Disk, h Hash, stored []byte) 
 	case !errors.Is(err, ctx.Err()): // a cancelled write has no effect either
 		s.failedWrites[h] = true
 	}
-	return err
 }
 
 func (s *Store) mayBeUnsynced(h Hash) bool {

@@ -1,9 +1,11 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"granary/core/cluster/migration"
@@ -23,74 +25,190 @@ import (
 // block.
 var ErrNeedBody = errors.New("the replica does not have the block")
 
-// Put durably stores an already verified copy or fragment of a block, and its reference, on this node. It
-// returns what the node then holds: a copy replaces a fragment, but a fragment replaces no intact file. It checks
-// the plan against the layout fence before writing the file, and again in the transaction that stores the
-// reference.
+// Incoming is a verified copy or fragment of a block, with the reference that needs it.
+type Incoming struct {
+	File
+	Ref  replica.Row
+	Plan migration.Plan
+}
+
+// PutResult is the outcome of storing one Incoming block.
+type PutResult struct {
+	Held Holding // what the node holds now, unless Err is set
+	Err  error
+}
+
+// Put durably stores blocks and their references on this node, and returns a result for each. The files share a sync
+// and the references a transaction, but each block succeeds or fails by itself. A copy replaces a fragment, but a
+// fragment replaces no intact file. Each plan is checked against the layout fence before the file is written, and again
+// in the transaction. If a hash occurs twice, all blocks fail.
 //
-// It calls release exactly once, as soon as stored is no longer needed. This happens before the transaction,
-// which cannot be cancelled and would otherwise pin the caller's buffer until it commits.
-func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), ref replica.Row,
-	p migration.Plan) (held Holding, err error) {
+// Put calls release exactly once, as soon as the data is no longer needed. This happens before the transaction,
+// which cannot be cancelled and would otherwise pin the caller's buffers until it commits.
+func (s *Store) Put(ctx context.Context, blocks []Incoming, release func()) []PutResult {
 	var once sync.Once
 	defer once.Do(release)
 
-	// The lock is held until the reference is committed. A concurrent removal therefore either sees the
+	batch := putBatch{s: s}
+	hashes := make([]Hash, len(blocks))
+	for i, b := range blocks {
+		batch.puts = append(batch.puts, &blockPut{Incoming: b})
+		hashes[i] = b.Hash
+	}
+	slices.SortFunc(hashes, Hash.Compare)
+	hashes = slices.Compact(hashes)
+
+	// The locks are held until the references are committed. A concurrent removal therefore either sees the
 	// reference, or has finished before this call looks for the file (invariant 9).
-	err = s.withHashLock(ctx, h, func() error {
-		// This check only avoids a useless file. The one in commitReference is binding.
-		err := s.kv.View(func(r kv.Reader) error { _, err := migration.AdmitWrite(s.env, r, p); return err })
-		if err != nil {
-			return err
-		}
-
-		// Skip the write only for a file that is recorded and has just been verified. A file without a record may
-		// never have been synced.
-		var have bool
-		if held, have, err = s.verifyHolding(ctx, h); err != nil {
-			return err
-		}
-		if have && (held.IsCopy() || !HoldingOf(stored).IsCopy()) {
-			s.env.Sometimes("second copy of a block skipped", true)
+	err := errRepeatedBlock
+	if len(hashes) == len(blocks) {
+		err = withHashLocks(ctx, s, hashes, func() error {
+			// A file must be durable before its record (invariant 6). A crash in between leaves files without
+			// records, which the scrub adopts or removes.
+			batch.storeFiles(ctx)
 			once.Do(release)
-			s.env.Count("block_duplicates_total", 1)
-			return s.commitReference(ctx, h, nil, ref, p)
-		}
+			batch.commit(ctx)
+			return nil
+		})
+	}
 
-		// The file must be durable before its record (invariant 6). A crash in between leaves a file without a
-		// record, which the scrub adopts or removes.
-		if err := s.checkSpace(); err != nil {
-			return err
+	results := make([]PutResult, len(blocks))
+	for i, p := range batch.puts {
+		results[i] = PutResult{Held: p.held, Err: cmp.Or(err, p.err)}
+
+		// The write of an object's row may be waiting here for this block to become durable (a speculative commit).
+		// It can fail now instead of timing out.
+		if results[i].Err != nil {
+			s.notifyWaiters(p.Hash, results[i].Err)
 		}
-		written, err := s.writeFile(ctx, h, stored, false)
+	}
+	return results
+}
+
+var errRepeatedBlock = errors.New("a batch contains the same block twice")
+
+// withHashLocks runs f while holding the locks of several distinct hashes. They must be sorted, so that two callers
+// cannot deadlock.
+func withHashLocks(ctx context.Context, s *Store, sorted []Hash, f func() error) error {
+	if len(sorted) == 0 {
+		return f()
+	}
+	return s.withHashLock(ctx, sorted[0], func() error { return withHashLocks(ctx, s, sorted[1:], f) })
+}
+
+// putBatch holds the blocks of one Put. Its methods need the hash locks of all of them.
+type putBatch struct {
+	s    *Store
+	puts []*blockPut
+}
+
+// blockPut is the progress of one block within a Put.
+type blockPut struct {
+	Incoming
+	held    Holding
+	hadFile bool      // an intact file was recorded before
+	written *presence // the record for the file that has been written, or nil
+	err     error
+}
+
+// storeFiles makes the files of the blocks durable, or sets their errors.
+func (b putBatch) storeFiles(ctx context.Context) {
+	s := b.s
+	var writing []*blockPut
+	var files []File
+	for _, p := range b.puts {
+		var needsWrite bool
+		needsWrite, p.err = p.prepareWrite(ctx, s)
+		if needsWrite {
+			writing = append(writing, p)
+			files = append(files, p.File)
+		}
+	}
+	if len(files) == 0 {
+		return
+	}
+
+	for i, err := range WriteAll(ctx, s.env, s.disk, files) {
+		p := writing[i]
+		recordWriteResult(ctx, s, p.Hash, err)
 		if err != nil {
-			return err
+			p.err = fmt.Errorf("store block %v: %w", p.Hash, err)
+			continue
 		}
+		p.written = new(s.Index.presenceOf(p.Data))
+	}
+}
 
-		// A file without a record would take up space until a scrub finds it, so finish even if the caller has
-		// left.
-		ctx := s.env.Background()
-		once.Do(release)
+// prepareWrite reports whether the data of a block must be written. If not, and there is no error, the node has a
+// durable file that satisfies the reference.
+func (p *blockPut) prepareWrite(ctx context.Context, s *Store) (needsWrite bool, err error) {
+	// This check only avoids a useless file. The one in mergeReference is binding.
+	err = s.kv.View(func(r kv.Reader) error { _, err := migration.AdmitWrite(s.env, r, p.Plan); return err })
+	if err != nil {
+		return false, err
+	}
+
+	// Skip the write only for a file that is recorded and has just been verified. A file without a record may
+	// never have been synced.
+	if p.held, p.hadFile, err = s.verifyHolding(ctx, p.Hash); err != nil {
+		return false, err
+	}
+	if p.hadFile && (p.held.IsCopy() || !HoldingOf(p.Data).IsCopy()) {
+		s.env.Sometimes("second copy of a block skipped", true)
+		s.env.Count("block_duplicates_total", 1)
+		return false, nil
+	}
+
+	if err := s.checkSpace(); err != nil {
+		return false, err
+	}
+	existing, isKept, err := keepIntactFile(ctx, s, p.Hash, p.Data, false)
+	if err != nil {
+		return false, err
+	}
+	if isKept {
+		p.written = &existing
+	}
+	return !isKept, nil
+}
+
+// commit commits the records and references of the blocks that have not failed, or sets their errors.
+func (b putBatch) commit(ctx context.Context) {
+	s := b.s
+	var ready []*blockPut
+	for _, p := range b.puts {
+		if p.err != nil {
+			continue
+		}
+		ready = append(ready, p)
+		if p.written != nil {
+			// A file without a record would take up space until a scrub finds it, so finish even if the caller has
+			// left.
+			ctx = s.env.Background()
+			p.held = p.written.Holding
+		}
+	}
+
+	// A refusal of one reference rolls back the whole transaction, so each block then gets its own.
+	if len(ready) > 1 && s.commitReferences(ctx, ready...) == nil {
+		return
+	}
+	s.env.Sometimes("the blocks of a batch were committed one by one", len(ready) > 1)
+	for _, p := range ready {
+		p.err = s.commitReferences(ctx, p)
+		if p.err == nil || p.written == nil {
+			continue
+		}
 
 		// Only a refusal proves that nothing was committed. After any other error, the file has to stay.
-		held = written.Holding
-		err = s.commitReference(ctx, h, &written, ref, p)
-		if errors.Is(err, ErrReferenceDeleted) || errors.Is(err, migration.ErrOldLayout) ||
-			errors.Is(err, ErrDiskFull) {
-			err = errors.Join(err, s.settleUnrecorded(ctx, h, written))
+		if errors.Is(p.err, ErrReferenceDeleted) || errors.Is(p.err, migration.ErrOldLayout) ||
+			errors.Is(p.err, ErrDiskFull) {
+			p.err = errors.Join(p.err, s.settleUnrecorded(ctx, p.Hash, *p.written))
 		}
-		if err != nil && have {
-			s.ReportCorruption(h) // the file is now a copy, but a fragment is recorded
+		if p.hadFile {
+			s.ReportCorruption(p.Hash) // the file is now a copy, but a fragment is recorded
 		}
-		return err
-	})
-
-	// The write of an object's row may be waiting here for this block to become durable (a speculative commit).
-	// It can fail now instead of timing out.
-	if err != nil {
-		s.notifyWaiters(h, err)
 	}
-	return held, err
 }
 
 // settleUnrecorded deals with a file that has just been written for a reference that turned out not to be live. The
@@ -145,40 +263,50 @@ func (s *Store) AddReference(ctx context.Context, h Hash, ref replica.Row, coded
 		if !have || !satisfiesReference {
 			return fmt.Errorf("block %v: %w", h, ErrNeedBody)
 		}
-		return s.commitReference(ctx, h, nil, ref, p)
+		return s.commitReferences(ctx, &blockPut{Incoming: Incoming{File: File{Hash: h}, Ref: ref, Plan: p}})
 	})
 	return held, err
 }
 
-// commitReference commits the block's presence record, unless written is nil, and the reference in one
-// transaction. Presence is written first so that merging the reference does not queue a repair.
-func (s *Store) commitReference(ctx context.Context, h Hash, written *presence, ref replica.Row,
-	p migration.Plan) error {
+// commitReferences commits the references of blocks, and the presence records of the files that have been written, in
+// one transaction. An error names the first block.
+func (s *Store) commitReferences(ctx context.Context, puts ...*blockPut) error {
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-		tx := rows(h[:])
-
-		// The fence may have been raised while the file was written. The migration would then miss this reference.
-		if _, err := migration.AdmitWrite(s.env, tx.Records(), p); err != nil {
-			return err
-		}
-		if written != nil {
-			if _, err := s.Index.recordPresent(tx, h, *written); err != nil {
+		for _, p := range puts {
+			if err := p.mergeReference(s, rows(p.Hash[:])); err != nil {
 				return err
 			}
 		}
-		return s.tables.MergeUnvoted(tx, []replica.Row{ref})
+		return nil
 	})
 	if err == nil {
-		s.notifyWaiters(h, nil)
+		for _, p := range puts {
+			s.notifyWaiters(p.Hash, nil)
+		}
 	}
 
 	// A reference that is too old may have had a tombstone that has been collected, so it counts as deleted.
 	refusal := (*replica.Refusal)(nil)
 	isDeleted := errors.As(err, &refusal) && refusal.Code == RefDeleted
 	if isDeleted || replica.IsTooOld(err) {
-		return fmt.Errorf("block %v: %w: %w", h, ErrReferenceDeleted, err)
+		return fmt.Errorf("block %v: %w: %w", puts[0].Hash, ErrReferenceDeleted, err)
 	}
 	return err
+}
+
+// mergeReference is the part of commitReferences for one block. Presence is written first so that merging the reference
+// does not queue a repair.
+func (p *blockPut) mergeReference(s *Store, tx *replica.Tx) error {
+	// The fence may have been raised while the file was written. The migration would then miss this reference.
+	if _, err := migration.AdmitWrite(s.env, tx.Records(), p.Plan); err != nil {
+		return err
+	}
+	if p.written != nil {
+		if _, err := s.Index.recordPresent(tx, p.Hash, *p.written); err != nil {
+			return err
+		}
+	}
+	return s.tables.MergeUnvoted(tx, []replica.Row{p.Ref})
 }
 
 // verifyHolding returns what this node has recorded for a block. ok is false unless the block is present and its

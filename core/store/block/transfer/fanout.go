@@ -39,6 +39,8 @@ type Payload struct {
 	HasFallback bool
 	// Slot is the block's share of the uplink's window, or nil.
 	Slot *Slot
+	// Cork, if not nil, lets the block wait for the next ones of its upload.
+	Cork *Cork
 }
 
 // size returns the number of bytes sent to each replica.
@@ -135,8 +137,8 @@ func (f *Fanout) callReplica(ctx context.Context, to rt.NodeID) (PutResponse, er
 		stored = p.Fragments[assigned.Position]
 	}
 	if to == s.env.Self() {
-		held, err := s.local.Put(ctx, p.Hash, stored, func() { f.releaseBuffer(i) }, p.Ref, req.Plan)
-		return PutResponse{Held: held}, err
+		return s.storeOwnCopy(ctx, &outgoingBlock{req: req, stored: stored, mayShareCall: true, cork: p.Cork,
+			buffer: p.Buffer, releaseBuffer: func() { f.releaseBuffer(i) }})
 	}
 
 	defer f.releaseBuffer(i)
@@ -148,7 +150,7 @@ func (f *Fanout) callReplica(ctx context.Context, to rt.NodeID) (PutResponse, er
 			return PutResponse{}, err
 		}
 	}
-	return s.sendBlock(ctx, to, req, stored)
+	return s.sendBlock(ctx, to, req, stored, p.Cork)
 }
 
 func (f *Fanout) releaseBuffer(target int) {

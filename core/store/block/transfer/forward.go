@@ -176,7 +176,7 @@ func (f *Forwarder) send(ctx context.Context, c forwardedCopy) error {
 		return local.ErrFragment // the copy was trimmed, so the receiver has had the block
 	}
 	if err == nil {
-		_, err = s.sendBlock(ctx, c.to, &c.req, stored)
+		_, err = s.sendBlock(ctx, c.to, &c.req, stored, nil)
 	}
 	s.local.ReportUnreadable(h, err)
 	return err

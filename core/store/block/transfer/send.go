@@ -6,6 +6,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
+	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block/local"
@@ -28,6 +29,8 @@ type Sender struct {
 	group    *rt.Group
 	links    *Links
 	transit  *transitTracker
+
+	maySendBatches func() bool
 }
 
 // IsSendingTo reports whether this node is sending a block to a replica, which may be the node itself.
@@ -36,20 +39,50 @@ func (s *Sender) IsSendingTo(h local.Hash, to rt.NodeID) bool {
 }
 
 // sendBlock sends a block's stored form to another node. It uses a striped transfer if the node is distant,
-// enough parallel connections are free and little other data is in flight to it, and otherwise a single call.
-func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte) (resp PutResponse,
-	err error) {
-	target, estimate, size := s.links.sendTargetFor(to), s.endpoint.Estimate(to), int64(len(raw))
+// enough parallel connections are free and little other data is in flight to it. Otherwise it uses a single call,
+// which it may share with other blocks for the same nearby node. cork may be nil.
+func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte,
+	cork *Cork) (resp PutResponse, err error) {
+	window := s.links.sendTargetFor(to).window
+	estimate := s.endpoint.Estimate(to)
+
+	// The uplink's window, its rate samples and hedging all need the reply to each block as soon as it has arrived.
+	isFar := estimate.IsFar()
+	isRemote := estimate.Class == link.Remote
+	if forced := newForcedCork(s.env); forced != nil {
+		cork = forced
+		isFar = false
+		isRemote = false
+	}
+	isBehindUplink := isRemote || len(req.Forward) > 0
+	b := &outgoingBlock{req: req, stored: raw, mayShareCall: !isBehindUplink && s.maySendBatches()}
+	if b.mayShareCall {
+		b.cork = cork
+	}
 
 	// A distant node needs more bytes in flight than the window allows, so they are only counted.
-	if estimate.IsFar() {
-		target.window.Overdraw(size)
-	} else if err := target.window.Acquire(ctx, size); err != nil {
+	var shared *batch
+	if isFar {
+		window.overdraw(b)
+	} else if shared, err = window.acquire(ctx, b); err != nil {
 		return resp, err
 	}
-	defer target.window.Release(size)
+	defer window.release(b)
 
-	if target.window.InUse() <= outboundMax &&
+	if shared != nil {
+		resp, err := shared.join(ctx, s.env, b, func(ctx context.Context) ([]local.PutResult, error) {
+			return s.sendBatch(ctx, to, shared.blocks)
+		})
+		if !errors.Is(err, errBatchInterrupted) {
+			return resp, err
+		}
+		if err := ctx.Err(); err != nil {
+			return resp, &rpc.Error{Method: methodPutBatch.Name(), Peer: to, Kind: rpc.ErrUnknown, Cause: err}
+		}
+		s.env.Sometimes("a block of an interrupted batch was sent by itself", true)
+	}
+
+	if window.bytesInFlight() <= outboundMax &&
 		s.links.useStripes(to, stripeCount(len(raw)), estimate, estimate.SendLimit) {
 		resp, err := s.sendStripes(ctx, to, req, raw)
 
@@ -72,11 +105,15 @@ func (s *Sender) sendWhole(ctx context.Context, to rt.NodeID, req *putRequest, r
 			body.Close()
 			return *reply, nil
 		}
-		reset := errors.Is(err, rpc.ErrConnLost) && !errors.Is(err, rpc.ErrSilent) && !errors.Is(err, rpc.ErrBackoff)
-		if !reset || resent == resendMax || ctx.Err() != nil {
+		if !isConnReset(err) || resent == resendMax || ctx.Err() != nil {
 			return PutResponse{}, err
 		}
 	}
+}
+
+// isConnReset reports whether a call has lost its connection without any sign that the node is down.
+func isConnReset(err error) bool {
+	return errors.Is(err, rpc.ErrConnLost) && !errors.Is(err, rpc.ErrSilent) && !errors.Is(err, rpc.ErrBackoff)
 }
 
 // addReferenceOnReplica stores only the reference on one replica, which must already have the block.
@@ -100,6 +137,11 @@ type putRequest struct {
 	Forward []rt.NodeID `cbor:"4,keyasint,omitempty"`
 	// Coded is set if a fragment satisfies the reference. Only methodAddRef uses it.
 	Coded bool `cbor:"5,keyasint,omitempty"`
+}
+
+// withData returns the block of a request whose stored form is data, in the memory of buf.
+func (r *putRequest) withData(data []byte, buf *local.Buffer) local.Incoming {
+	return local.Incoming{File: local.File{Hash: r.Hash, Data: data, Buffer: buf}, Ref: r.Ref, Plan: r.Plan}
 }
 
 // PutResponse is a replica's confirmation that a reference and the file that it needs are durable.

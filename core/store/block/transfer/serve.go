@@ -67,34 +67,43 @@ func (s *server) handlePut(ctx context.Context, from rt.NodeID, req *putRequest,
 		return nil, rpc.Body{}, err
 	}
 	defer buf.Release()
-	stored, err := readAllBounded(buf.Data[:0], body)
+	size, err := rpc.ReadBody(body, buf.Data[:cap(buf.Data)])
 	if err != nil {
 		return nil, rpc.Body{}, err
 	}
-	resp, err := s.receiveBlock(ctx, from, req, stored)
+	resp, err := s.receiveBlock(ctx, from, req, buf, size)
 	return resp, rpc.Body{}, err
 }
 
-// receiveBlock verifies and stores a block that has arrived from another node, and queues the copies that this
-// node is asked to forward.
-func (s *server) receiveBlock(ctx context.Context, from rt.NodeID, req *putRequest, stored []byte) (*PutResponse,
-	error) {
-	if err := s.local.Codec.VerifyStored(ctx, stored, req.Hash); err != nil {
+// receiveBlock verifies and stores a block that has arrived from another node in the first size bytes of buf, and
+// queues the copies that this node is asked to forward.
+func (s *server) receiveBlock(ctx context.Context, from rt.NodeID, req *putRequest, buf *local.Buffer,
+	size int) (*PutResponse, error) {
+	b := req.withData(buf.Data[:size], buf)
+	if err := s.admitBlock(ctx, from, b); err != nil {
 		return nil, err
 	}
-
-	// Under an outdated layout, this node might acknowledge the reference and then drop it (rule E4).
-	if err := s.learnLayout(ctx, from, req.Plan); err != nil {
-		return nil, err
-	}
-	s.recordCoordinator(req.Hash, from)
-	held, err := s.local.Put(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan)
-	if err != nil {
-		return nil, err
+	result := s.local.Put(ctx, []local.Incoming{b}, func() {})[0]
+	if result.Err != nil {
+		return nil, result.Err
 	}
 
 	// The forwarder reads the block from the disk, so it can accept the request only now.
-	return &PutResponse{Forwarding: s.forwarder.accept(from, req, len(stored)), Held: held}, nil
+	return &PutResponse{Forwarding: s.forwarder.accept(from, req, size), Held: result.Held}, nil
+}
+
+// admitBlock performs the checks that must precede the storing of a block from another node.
+func (s *server) admitBlock(ctx context.Context, from rt.NodeID, b local.Incoming) error {
+	if err := s.local.Codec.VerifyStored(ctx, b.Data, b.Hash); err != nil {
+		return err
+	}
+
+	// Under an outdated layout, this node might acknowledge the reference and then drop it (rule E4).
+	if err := s.learnLayout(ctx, from, b.Plan); err != nil {
+		return err
+	}
+	s.recordCoordinator(b.Hash, from)
+	return nil
 }
 
 func (s *server) handleRefer(ctx context.Context, from rt.NodeID, req *putRequest) (*PutResponse, error) {

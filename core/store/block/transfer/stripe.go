@@ -112,8 +112,8 @@ func (s *server) handleWriteStripe(ctx context.Context, from rt.NodeID, req *wri
 		return nil, err
 	}
 
-	resp, err := s.receiveBlock(ctx, from, &putRequest{Hash: t.hash, Ref: t.ref, Plan: req.Plan, Forward: t.forward},
-		buf.Data[:t.size])
+	put := &putRequest{Hash: t.hash, Ref: t.ref, Plan: req.Plan, Forward: t.forward}
+	resp, err := s.receiveBlock(ctx, from, put, buf, t.size)
 	t.result.Set(struct{}{}, err)
 	return resp, err
 }

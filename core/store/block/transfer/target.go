@@ -1,11 +1,11 @@
 package transfer
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
 	"granary/core/rt"
-	"granary/core/store/block/local"
 )
 
 // AcceptsFragments reports whether a node is connected and has not made a write of fragments fail recently.
@@ -43,19 +43,14 @@ func (l *Links) allUnresponsive(targets []rt.NodeID, ended []atomic.Bool) bool {
 	return open > 0 && silent == open
 }
 
-const (
-	// nearWindow is the maximum number of block bytes in flight to a nearby node. Any more would only queue
-	// in that node's memory, waiting for its disk.
-	nearWindow = 6 * (local.SizeMax + local.TrailerLen)
-	// forwarderAvoidTime is how long uploads avoid a forwarder that has failed or lost against a hedge.
-	forwarderAvoidTime = 5 * time.Minute
-)
+// forwarderAvoidTime is how long uploads avoid a forwarder that has failed or lost against a hedge.
+const forwarderAvoidTime = 5 * time.Minute
 
 // sendTarget holds the flow control and recent failures of a node to which this node sends blocks. It is
 // guarded by Links.lock.
 type sendTarget struct {
 	// window counts the block bytes in flight to the node. Only sends to a nearby node block on it.
-	window *rt.Semaphore
+	window *sendWindow
 	// bypassUntil is the time until which uploads prefer other forwarders.
 	bypassUntil time.Duration
 	// avoidUntil is the time until which no write of fragments relies on the node.
@@ -63,10 +58,17 @@ type sendTarget struct {
 }
 
 func (l *Links) sendTargetFor(id rt.NodeID) *sendTarget {
+	limit := int64(nearWindow)
+	if id == l.env.Self() {
+		limit = math.MaxInt64 // this node's own copies need no further memory
+	} else if l.env.Buggify("block: tiny window", 0.5) {
+		limit = 1
+	}
+
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	if l.targets[id] == nil {
-		l.targets[id] = &sendTarget{window: rt.NewSemaphore(l.env, nearWindow)}
+		l.targets[id] = &sendTarget{window: newSendWindow(l.env, limit)}
 	}
 	return l.targets[id]
 }

@@ -60,6 +60,9 @@ type Config struct {
 	Group    *rt.Group // the node's task group, which runs background work
 	// Spool creates the temporary files that hold the content of slow clients.
 	Spool SpoolFileFactory
+	// MaySendBatches reports whether the cluster's feature level lets several blocks share a call, which version 0.5
+	// would refuse. It must not block.
+	MaySendBatches func() bool
 }
 
 // Transport holds the components that move the blocks of one node. All of them are safe for concurrent use.
@@ -77,7 +80,7 @@ func New(c Config) *Transport {
 	links, transit := newLinks(c), newTransitTracker(c.Env)
 	buffers := newClientBuffers(c.Env, memory, c.Spool, links.HasSingleReplica)
 	sender := &Sender{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,
-		group: c.Group, links: links, transit: transit}
+		group: c.Group, links: links, transit: transit, maySendBatches: c.MaySendBatches}
 	fetcher := &Fetcher{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,
 		group: c.Group, links: links, reading: buffers.reading, gathering: memory.NewPool("gathering", gatheringMax),
 		assembling: rt.NewSemaphore(c.Env, assemblingMax), lock: c.Env.NewLock()}
@@ -85,6 +88,7 @@ func New(c Config) *Transport {
 
 	srv := newServer(c, transit, fwd)
 	rpc.HandleBody(c.Endpoint, methodPut, srv.handlePut)
+	rpc.HandleBody(c.Endpoint, methodPutBatch, srv.handlePutBatch)
 	rpc.HandleBody(c.Endpoint, methodGet, srv.handleGet)
 	rpc.Handle(c.Endpoint, methodWriteStripe, srv.handleWriteStripe)
 	rpc.Handle(c.Endpoint, methodReadStripe, srv.handleReadStripe)
