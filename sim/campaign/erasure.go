@@ -75,6 +75,7 @@ var erasureRareStates = []string{
 	"a survey asked all members for fragments",
 	"a trim was overtaken",
 	"a write of fragments fell back to copies",
+	"blocks shared a call",
 	"coded blocks were read without a failure domain",
 	"no object needed a block that cannot be restored",
 }

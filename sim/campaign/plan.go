@@ -183,6 +183,9 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	w.Sched.Shuffle, w.Sched.YieldPerMille, w.Sched.Buggify = c.Shuffle, c.Yield, c.Buggify
 	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
 	w.Sched.Sites = []string{"mail early checkpoint", "session use recorded early"}
+	if c.Erasure.isEnabled() || c.Topic == modelTopic { // their small blocks give most objects several
+		w.Sched.Sites = append(w.Sched.Sites, "block: every block waits for a batch")
+	}
 	w.Sched.TinyLimits = c.TinyLimits
 	w.Net.Observe = o.Observe
 	w.Replicas = cmp.Or(c.Replicas, w.Replicas)
