@@ -1,6 +1,8 @@
 package repaircmd
 
 import (
+	"errors"
+
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/localnode"
 	"granary/prod/internal/datadir"
@@ -24,6 +26,11 @@ func (r NodeReset) Run(a *app.App) error {
 	defer dir.Close()
 
 	done, err := dir.ResetNode(a.Ctx, r.Yes)
+	if errors.Is(err, datadir.ErrNotConfirmed) && a.AskToContinue("this node will forget its cluster and all of its "+
+		"objects, and can get them back only from other nodes or from a backup. If it is damaged, follow the advice "+
+		"of granary check instead") {
+		done, err = dir.ResetNode(a.Ctx, true)
+	}
 	if err != nil {
 		return err
 	}
