@@ -133,7 +133,7 @@ change_disks() {
 reset_node() {
 	local page=how-to/recover section='Reset a node'
 	on lille 'systemctl stop granary; rm /var/lib/granary/metadata.db; refuse systemctl start granary'
-	await_step paris 1 'the worst have 2 replicas'
+	await_step paris 1 'degraded: node lille is offline'
 	follow lille '[34]' "s/TOKEN/$(invite paris)/"
 	await_step lille 5 'health   healthy'
 	on lille 'granary verify --full --wait'
@@ -141,14 +141,15 @@ reset_node() {
 
 # replace_node loses a machine, and installs another with the same name and address.
 replace_node() {
-	local page=how-to/change-layout advice
+	local page=tutorial/cluster advice
 	shut_down lille
 	advice=$(await_advice paris 'sudo granary status' 'sudo granary node invite --replace')
 	paste paris "$advice" | tee "$work/told"
 
 	boot successor 10.9.0.3
 	on successor "hostname lille; $(grep -E 'sudo .*(apt|systemctl) ' "$work/told" | sed s/HOST/lille.example.org/)"
-	paste successor "$(grep -o 'sudo granary join .*' "$work/told")" | tee /dev/stderr | grep 'has replaced lille'
+	paste successor "$(grep -o 'sudo granary join .*' "$work/told")" | tee "$work/joined"
+	grep -q 'has replaced lille' "$work/joined"
 	await_health paris
 	on paris 'granary verify --full --wait' | grep 'intact: every verified object has 3 replicas'
 }
@@ -165,7 +166,7 @@ fill_disk() {
 		cat >/etc/systemd/system/granary.service.d/override.conf
 		systemctl daemon-reload; systemctl enable --now granary
 		granary init --replicas 1 --zone home
-		granary bucket create photos
+		granary key create me >/dev/null; granary bucket create photos
 		mkdir files; for i in {1..200}; do head -c 900K /dev/urandom >files/$i; done
 		refuse granary import files photos' < <(grep -A2 -Fx '[Service]' docs/how-to/encryption-at-rest.md)
 
