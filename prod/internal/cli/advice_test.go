@@ -150,6 +150,7 @@ func TestStatusAdvice(t *testing.T) {
 	f.stopNode("gamma")
 	advice := f.awaitAdvice("node-offline")
 	f.startNode("new", "granary join TOKEN --zone lille --name gamma")
+	f.define("invite --replace", "invite --yes --replace") // there is no terminal
 	f.follow(advice...)
 	f.awaitSettled()
 	f.follow(f.awaitAdvice("duplicate-name")...)
@@ -164,6 +165,7 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow(f.awaitAdvice("backup-failed")...)
 	f.run("granary backup report nightly --exit-status 1")
 	f.follow(f.awaitAdvice("backup-job-failed")...)
+	f.followed = append(f.followed, "granary disk replace PATH") // TestChores runs it
 	// TestBackupJobKeepsHistory runs these.
 	f.followed = append(f.followed, "granary backup run DEST",
 		"granary backup retention DEST --keep 1 --keep-monthly 0")

@@ -40,8 +40,9 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Title:   fmt.Sprintf("the disk at %s is offline", d.Path),
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks+delay),
 				Remedy: fmt.Sprintf("Check its cable, path and permissions, and mount it. The node then uses it "+
-					"without a restart.\nIf its DISK file is damaged, or to replace it with an empty disk, %s",
-					adoptionRemedy(c, d.Path)),
+					"without a restart.\n%s\nIf only its DISK file is damaged, stop the node, run `granary disk "+
+					"adopt %s --yes`, and start it again.", diskReplacementRemedy(c, d.Path),
+					phrase.QuoteForShell(d.Path)),
 			})
 		case nodeinfo.DiskBroken:
 			list.Add(health.Warning{
@@ -49,9 +50,9 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Subject: d.Path,
 				Title:   fmt.Sprintf("the disk at %s is offline after errors", d.Path),
 				Cause:   fmt.Sprintf("%s %s.", cause, blocks),
-				Remedy: fmt.Sprintf("Check the disk and its cable. The node uses it again once it passes a test, "+
-					"but waits longer after each failure; to try it at once, restart the node.\nTo replace it "+
-					"with an empty disk, %s", adoptionRemedy(c, d.Path)),
+				Remedy: "Check the disk and its cable. The node uses it again once it passes a test, but waits " +
+					"longer after each failure; to try it at once, restart the node.\n" +
+					diskReplacementRemedy(c, d.Path),
 			})
 		case nodeinfo.DiskHung:
 			list.Add(health.Warning{
@@ -75,8 +76,8 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 				Subject: d.Path,
 				Title:   fmt.Sprintf("writes to the disk at %s fail", d.Path),
 				Cause:   cause,
-				Remedy: "Check the disk and its file system, or replace it as docs/how-to/disks.md describes. " +
-					"The next successful write clears this warning.",
+				Remedy: "Check the disk and its file system. The next successful write clears this warning.\n" +
+					diskReplacementRemedy(c, d.Path),
 			})
 		case nodeinfo.DiskReadOnly:
 			list.Add(health.Warning{
@@ -127,9 +128,9 @@ func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings
 	return append(list, freeSpaceWarnings(f)...)
 }
 
-// adoptionRemedy completes a sentence with the steps that make a node accept the disk at path.
-func adoptionRemedy(c membership.Status, path string) string {
-	remedy := fmt.Sprintf("stop the node, mount the disk, run `granary disk adopt %s --yes`, and start it again",
+// diskReplacementRemedy returns a sentence with the steps that replace the block disk at path.
+func diskReplacementRemedy(c membership.Status, path string) string {
+	remedy := fmt.Sprintf("If the disk is dead, mount an empty one in its place, and run `granary disk replace %s`",
 		phrase.QuoteForShell(path))
 	if !isReplicated(c) {
 		// The caveat ends the same sentence, so that a shortened alert cannot have the command without it.

@@ -360,8 +360,9 @@ func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 		return fmt.Sprintf("If it is permanently lost, `granary node accept-loss %s --yes` lets the cluster "+
 			"continue without it and the data that only it held", n.ID.Short()) + lossCaveat
 	}
-	remedy := fmt.Sprintf("If it is permanently lost, add a new node with `granary node invite`, then run "+
-		"`granary layout remove %s` and `granary layout apply`.", n.ID.Short())
+	remedy := fmt.Sprintf("If it is permanently lost, or has lost its data directory, replace it with `granary node "+
+		"invite --replace %s`. If enough other nodes have joined to take over its data, run `granary layout remove "+
+		"%[1]s` and `granary layout apply` instead.", n.ID.Short())
 	if c.Change != nil { // the migration waits for the node if it may have the last copy of a block
 		remedy += fmt.Sprintf("\nIf the current migration makes no progress, `granary node accept-loss %s "+
 			"--yes` lets it finish without the data that only this node held", n.ID.Short()) + lossCaveat

@@ -35,8 +35,8 @@ func TestWarnings(t *testing.T) {
 			c.Copies, c.Nodes[1].Connected, c.Nodes[1].Partitions = []int{0, 8}, false, 0 // it is being drained
 		},
 		"Add replacements for the nodes that are marked lost": func() { c.Copies, c.Nodes[1].Lost = []int{0, 8}, true },
-		"Bring it back online. If it is permanently lost, add a new node with `granary node invite`, then run " +
-			"`granary layout remove aiaaaaaa` and `granary layout apply`": func() {
+		"Bring it back online. If it is permanently lost, or has lost its data directory, replace it with `granary " +
+			"node invite --replace aiaaaaaa`": func() {
 			c.Nodes[1].Connected = false
 		},
 		"If it is permanently lost, `granary node accept-loss aiaaaaaa --yes": func() {
