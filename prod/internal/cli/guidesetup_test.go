@@ -254,7 +254,10 @@ var guides = map[string]guide{
 		skip: map[string]string{"mbsync -c": "it needs mbsync", "mail import": "it needs another IMAP server",
 			"mail serve": "it needs a relay and fixed ports"},
 	},
-	"monitoring": {before: hooks{"curl": func(s *sandbox) { s.define("http://127.0.0.1:3903", adminURL(s)) }}},
+	"monitoring": {
+		before: hooks{"curl": func(s *sandbox) { s.define("http://127.0.0.1:3903", adminURL(s)) }},
+		skip:   map[string]string{"--acknowledge": "a node that listens only on loopback lacks that warning"},
+	},
 	"object-lock": {
 		setup: withBuckets("vault"),
 		before: hooks{
