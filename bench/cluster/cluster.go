@@ -263,18 +263,18 @@ func (c *Cluster) AddNode(ctx context.Context, o Options) error {
 	return n.awaitCondition(ctx, "join", func() error { return n.checkMember(ctx) })
 }
 
-// WipeAndRejoin wipes a node's data directory except for its node key, and joins the node again with a token from
-// the first node.
+// WipeAndRejoin wipes a node's data directory except for its node key, and any data key that encrypts it. It then joins
+// the node again with a token from the first node.
 func (c *Cluster) WipeAndRejoin(ctx context.Context, n *Node) error {
 	if err := n.Kill(ctx); err != nil {
 		return err
 	}
-	file := filepath.Join(n.DataDir, "node.key")
-	key, err := os.ReadFile(file)
-	if err != nil {
-		return err
+	entries, err := os.ReadDir(n.DataDir)
+	for _, e := range entries {
+		if e.Name() != "node.key" && e.Name() != "ENCRYPTION" {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(n.DataDir, e.Name())))
+		}
 	}
-	err = errors.Join(os.RemoveAll(n.DataDir), os.Mkdir(n.DataDir, 0o700), os.WriteFile(file, key, 0o600))
 	if err != nil {
 		return err
 	}

@@ -75,6 +75,7 @@ func (n *Node) createComponents(c Config) error {
 		}})
 	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool,
+		SpoolCipher:    c.SpoolCipher,
 		MaySendBatches: func() bool { return n.cluster.RequireFeature(membership.FeatureBlockBatches) == nil }})
 	isUrgent := func(key string) bool { return bucket.IsEditLock(key) || membership.IsLayoutRegister(key) }
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,

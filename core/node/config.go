@@ -9,6 +9,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/internal/lib/password"
 	"granary/core/internal/lib/timing"
+	"granary/core/lib/aead"
 	"granary/core/lib/kv"
 	"granary/core/lib/limit"
 	"granary/core/lib/pace"
@@ -32,6 +33,7 @@ type Config struct {
 	KV             kv.Store
 	Disk           block.Disk
 	Spool          transfer.SpoolFileFactory
+	SpoolCipher    aead.Cipher    // encrypts the spool files
 	Identity       rpc.Identity   // the node's key seed; its public key is Env.Self
 	Name           string         // human-readable name
 	Addr           string         // address advertised to peers; defaults to Transport.Addr

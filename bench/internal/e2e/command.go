@@ -102,7 +102,8 @@ var scenarios = []struct {
 	{"mail", runMailScenario},
 	{"mailbackup", runMailBackupScenario},
 	{"mailown", runOwnMailScenario},
-	{"rollback", runRollbackScenario}, // last, so that the build cache has the release from "upgrade"
+	{"rollback", runRollbackScenario}, // late, so that the build cache has the release from "upgrade"
+	{"cipher", runCipherScenario},
 }
 
 func scenarioNames() string {

@@ -41,12 +41,14 @@ var (
 // benchmark holds the options and results of one run.
 type benchmark struct {
 	config
-	harness  *harness.Harness
-	binaries map[report.System]*string
-	unsigned bool // bodies are not covered by the signature
-	only     string
-	results  *report.Results
-	failed   error // the first failure of each workload
+	harness   *harness.Harness
+	binaries  map[report.System]*string
+	unsigned  bool // bodies are not covered by the signature
+	encrypted bool // granary encrypts at rest
+	cheapCPU  bool // the servers run with cluster.CheapProcessor
+	only      string
+	results   *report.Results
+	failed    error // the first failure of each workload
 
 	concurrency []int // the numbers of concurrent clients
 
@@ -66,6 +68,8 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	clients := h.Flags.Int("clients", 0, "number of concurrent clients; 0: 1, then 16")
 	perCell := h.Flags.Duration("time", 0, "duration of one measurement (5s)")
 	h.Flags.BoolVar(&b.unsigned, "unsigned", false, "do not sign bodies")
+	h.Flags.BoolVar(&b.encrypted, "encrypted", false, "enable granary's encryption at rest")
+	h.Flags.BoolVar(&b.cheapCPU, "cheap-cpu", false, "switch off the AES and AVX instructions in servers written in Go")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
@@ -114,6 +118,14 @@ func (b *benchmark) measureCluster(ctx context.Context, name string, nodes int) 
 		return nil
 	}
 	o := cluster.Options{Binary: *b.binaries[b.system], Folder: filepath.Join(b.harness.Dir, name)}
+	if b.cheapCPU {
+		o.Env = append(o.Env, cluster.CheapProcessor)
+	}
+	if b.encrypted {
+		if o, err = o.WithEncryption(o.Folder + ".key"); err != nil {
+			return err
+		}
+	}
 	s := &clusterBenchmark{benchmark: b, name: name}
 	isGranary := b.system == report.Current || b.system == report.Before
 	s.measuresTraffic = isGranary && nodes > 1 && *b.binaries[report.Before] != ""

@@ -64,6 +64,15 @@ func (b *benchmark) workloadFlags() string {
 	if len(b.concurrency) == 1 {
 		flags += fmt.Sprintf(" -clients %d", b.concurrency[0])
 	}
+	if b.unsigned {
+		flags += " -unsigned"
+	}
+	if b.encrypted {
+		flags += " -encrypted"
+	}
+	if b.cheapCPU {
+		flags += " -cheap-cpu"
+	}
 	if b.only != "" {
 		flags += fmt.Sprintf(" -only '%s'", b.only)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
+	"granary/core/lib/aead"
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -27,6 +28,8 @@ type Config struct {
 	Group    *rt.Group // the node's task group, which runs background work
 	// Spool creates the temporary files that hold the content of slow clients.
 	Spool transfer.SpoolFileFactory
+	// SpoolCipher encrypts those files.
+	SpoolCipher aead.Cipher
 	// MaySendBatches reports whether the cluster's feature level lets several blocks share a call, which version 0.5
 	// would refuse. It must not block.
 	MaySendBatches func() bool
@@ -58,7 +61,8 @@ func New(c Config) *Store {
 		endpoint: c.Endpoint, cutting: c.Local.Memory.NewFragmentPool("cutting", cuttingMax),
 		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax)}
 	s.Transport = transfer.New(transfer.Config{Env: c.Env, Local: c.Local, Topology: c.Topology, Quorum: c.Quorum,
-		Endpoint: c.Endpoint, Group: c.Group, Spool: c.Spool, MaySendBatches: c.MaySendBatches})
+		Endpoint: c.Endpoint, Group: c.Group, Spool: c.Spool, SpoolCipher: c.SpoolCipher,
+		MaySendBatches: c.MaySendBatches})
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
 	rpc.Handle(c.Endpoint, methodMarkCoded, s.handleMarkCoded)
 	rpc.Handle(c.Endpoint, methodAwaitDurable, s.handleAwaitDurable)

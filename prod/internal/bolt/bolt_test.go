@@ -3,6 +3,8 @@ package bolt
 import (
 	"bytes"
 	"context"
+	"crypto/hkdf"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.etcd.io/bbolt"
 
+	"granary/core/lib/aead"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/kvtest"
 	"granary/core/lib/kv/overlay"
@@ -90,6 +93,50 @@ func TestEncryptedLogAndValueFiles(t *testing.T) {
 			if shown := bytes.Contains(raw, []byte("plain")); err != nil || shown != (key == nil) {
 				t.Errorf("encrypted: %v; %s shows the values: %v, %v", key != nil, path, shown, err)
 			}
+		}
+	}
+}
+
+// TestChosenCipher checks that a commit uses the cipher that is chosen at its time, by decrypting the stored value as
+// docs/reference/disk-format.md describes, and that a store without that option reads both.
+func TestChosenCipher(t *testing.T) {
+	secret, path := make([]byte, encryption.SecretSize), filepath.Join(t.TempDir(), "kv")
+	purposes := map[aead.Cipher]string{
+		aead.AESGCM:           "granary data",
+		aead.ChaCha20Poly1305: "granary data chacha20-poly1305",
+	}
+	var chosen aead.Cipher
+	opts := fast()
+	opts.Encryption = encryption.NewKey(secret)
+	opts.ChooseCipher = func() aead.Cipher { return chosen }
+	s, _ := open(t, path, opts)
+	for chosen = range purposes {
+		write := func(w kv.Writer) error { w.Put([]byte(chosen.String()), []byte("value")); return nil }
+		if err := s.Update(t.Context(), write); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	read := func(key *encryption.Key, c aead.Cipher) (value []byte) {
+		opts := fast()
+		opts.Encryption = key
+		s, _ := open(t, path, opts)
+		err := s.View(func(r kv.Reader) error { value = bytes.Clone(r.Get([]byte(c.String()))); return nil })
+		if err != nil || s.Close() != nil {
+			t.Fatal(err)
+		}
+		return value
+	}
+	metadataSecret, _ := hkdf.Key(sha256.New, secret, nil, "metadata", aead.KeySize)
+	for c, purpose := range purposes {
+		stored := read(nil, c)
+		key, _ := hkdf.Key(sha256.New, metadataSecret, stored[:8], purpose, aead.KeySize)
+		text, err := c.New(key).Open(nil, stored[8:20], stored[20:], []byte(c.String()))
+		if got := read(opts.Encryption, c); string(text) != "value" || string(got) != "value" {
+			t.Errorf("%v: decrypted %q, %v; read %q", c, text, err, got)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 
+	"granary/core/lib/aead"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
@@ -17,7 +18,7 @@ import (
 //
 // A record's key is not encrypted, but is authenticated with its value, so values cannot be swapped between
 // records. An empty value stays empty.
-func encodeWrites(writes *overlay.Overlay, key *encryption.Key) []overlay.Write {
+func encodeWrites(writes *overlay.Overlay, key *encryption.Key, cipher aead.Cipher) []overlay.Write {
 	list := make([]overlay.Write, 0, writes.Len())
 	overhead := 1
 	if key != nil {
@@ -32,7 +33,7 @@ func encodeWrites(writes *overlay.Overlay, key *encryption.Key) []overlay.Write 
 			if key == nil || len(w.Value) == 0 {
 				b = append(b, w.Value...)
 			} else {
-				b = key.Encrypt(b, w.Value, w.Key)
+				b = key.EncryptWith(cipher, b, w.Value, w.Key)
 			}
 			w = overlay.Write{Key: b[:n:n], Value: b[n:len(b):len(b)]}
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/lib/aead"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/sched"
 )
@@ -146,6 +147,8 @@ func (in *Inspection) adoptConfiguredDisk(i int) error {
 		}
 	}
 
+	// The format of a lost DISK file is unknown. The new one gets that which this machine would have needed.
+	opts.ChooseCipher = func() aead.Cipher { return chooseCipherAt(in.format.Level) }
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	id, err := diskfs.Adopt(env, opts)

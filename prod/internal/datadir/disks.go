@@ -195,6 +195,7 @@ func (in *Inspection) openDisks(env *sched.Env, failed func(error), user *Storag
 		s.opts.Evict = in.diskEviction
 		if !readOnly {
 			s.opts.UsePacks, s.opts.IsHeld = user.mayWritePacks, user.hold.isActive
+			s.opts.ChooseCipher = user.chooseCipher
 			s.opts.MetadataQuota, s.opts.IsMemoryScarce = user.ballast.Quota, user.isMemoryScarce
 			s.opts.OnDamage = func(h block.Hash) { user.node.Blocks().Local.ReportCorruption(h) }
 		}

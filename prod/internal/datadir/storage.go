@@ -22,6 +22,7 @@ import (
 	"granary/prod/internal/datadir/internal/freespace"
 	"granary/prod/internal/datadir/provision"
 	"granary/prod/internal/diskfs"
+	"granary/prod/internal/encryption"
 	"granary/prod/internal/sched"
 	"granary/prod/internal/tcp"
 	"granary/prod/internal/telemetry"
@@ -153,6 +154,7 @@ func (st *Storage) openMetadataStore() error {
 	opts.LogAdvanced, opts.MakeRoom = st.NoteChange, st.ballast.Quota.NoteError
 	opts.FreeSpace, opts.IsBookkeeping = st.space.MeasureFreeSpace, node.IsBookkeepingKey
 	opts.CloseTimeout, opts.StartupGrace = lastCheckpointTimeout, startupGrace
+	opts.ChooseCipher = st.chooseCipher
 	store, err := bolt.Open(st.env, path, opts)
 	if err != nil {
 		return err
@@ -170,6 +172,7 @@ func (st *Storage) FillNodeConfig(c *node.Config) {
 	c.Identity, c.Encrypted = st.identity, st.IsEncrypted()
 	c.KV, c.IsCongested, c.LastKVProgress = st.kv, st.kv.IsCongested, st.kv.LastProgress
 	c.Disk, c.Spool = st.disk, st.disk.Spool
+	c.SpoolCipher = encryption.FastestCipher() // no other process reads a spool file, so it needs no feature level
 	c.CheckFreeSpace, c.CheckRepairSpace = st.space.Check, st.space.CheckRepair
 	metadataDisk := newSampler(st.env, st.measureMetadataDisk)
 	c.MeasureMetadataDisk = func(ctx context.Context) health.MetadataDisk { return sampleOf(ctx, metadataDisk) }
@@ -256,6 +259,9 @@ func (st *Storage) SaveDevCredentials(text string) error {
 // other nodes should know. It does not wait for a disk that is slow to respond.
 func (st *Storage) Describe(ctx context.Context, f *nodeinfo.Process) membership.DiskState {
 	f.Encrypted, f.MetadataExceedsMemory = st.IsEncrypted(), st.kv.ExceedsMemory()
+	if f.Encrypted {
+		f.Cipher = st.chooseCipher().String()
+	}
 	f.MetadataBytes, f.MetadataFaults = st.kv.Stats().SizeBytes, st.countMetadataFaults()
 	if err := sampleOf(ctx, st.samplers.metadataFull); err != nil {
 		f.MetadataFull = err.Error()

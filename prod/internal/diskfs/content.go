@@ -7,6 +7,7 @@ import (
 	"io"
 	"sync"
 
+	"granary/core/lib/aead"
 	"granary/core/store/block"
 	"granary/prod/internal/encryption"
 )
@@ -24,7 +25,16 @@ func (d *Disk) encodeBlock(h block.Hash, data []byte) io.WriterTo {
 	if d.key == nil {
 		return bytes.NewReader(data)
 	}
-	return encryptedBlock{d.key, h, data}
+	cipher := aead.AESGCM
+	if d.wantsChaCha() && d.hasFormat(formatChaCha) { // the choice may have changed since this write began
+		cipher = aead.ChaCha20Poly1305
+	}
+	return encryptedBlock{d.key, cipher, h, data}
+}
+
+// wantsChaCha reports whether new blocks should be encrypted with ChaCha20-Poly1305, which needs formatChaCha.
+func (d *Disk) wantsChaCha() bool {
+	return d.key != nil && d.opts.ChooseCipher != nil && d.opts.ChooseCipher() == aead.ChaCha20Poly1305
 }
 
 // storedSize returns the length of the encoding of size bytes.
@@ -58,9 +68,10 @@ func (d *Disk) encodeRecord(h block.Hash, data []byte) (content []byte, release 
 }
 
 type encryptedBlock struct {
-	key  *encryption.Key
-	hash block.Hash
-	data []byte
+	key    *encryption.Key
+	cipher aead.Cipher
+	hash   block.Hash
+	data   []byte
 }
 
 // WriteTo encrypts the block in pieces of pieceSize bytes and writes them to w.
@@ -70,7 +81,7 @@ func (e encryptedBlock) WriteTo(w io.Writer) (total int64, err error) {
 	for i := 0; i*pieceSize < len(e.data) && err == nil; i++ {
 		piece := e.data[i*pieceSize : min(len(e.data), (i+1)*pieceSize)]
 		n := 0
-		n, err = w.Write(e.key.Encrypt(mem[:0], piece, pieceAssociatedData(e.hash, i)))
+		n, err = w.Write(e.key.EncryptWith(e.cipher, mem[:0], piece, pieceAssociatedData(e.hash, i)))
 		total += int64(n)
 	}
 	return total, err

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/lib/aead"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
@@ -57,6 +58,9 @@ type Options struct {
 	// Encryption, if not nil, encrypts the content of blocks, but not their hashes. A disk must always be
 	// opened with the key that it was created with.
 	Encryption *encryption.Key
+	// ChooseCipher, if not nil, returns the cipher for the next block of an encrypted disk. The default is AES-GCM, the
+	// only one that version 0.5 can read. A disk may have blocks of both ciphers, and reading needs no setting.
+	ChooseCipher func() aead.Cipher
 	// WrappedKey, if not nil, is Encryption wrapped with the current master key. Open stores it in the DISK file,
 	// so that the master key alone suffices to read the disk. See Disk.WrappedKeyError.
 	WrappedKey []byte
@@ -113,15 +117,15 @@ type Disk struct {
 
 	wrappedKeyErr error
 
-	packs         *pack.Store
-	cache         pack.CacheLimiter
-	written       atomic.Int64 // bytes of blocks
-	compaction    compactionBudget
-	suitsPacks    bool
-	recordSlots   chan struct{} // see recordBuffersMax
-	recentFiles   recentHashes  // the blocks that were last read from block files
-	markerMu      sync.Mutex    // guards hasPackFormat
-	hasPackFormat bool          // the DISK file durably has the format for packs
+	packs       *pack.Store
+	cache       pack.CacheLimiter
+	written     atomic.Int64 // bytes of blocks
+	compaction  compactionBudget
+	suitsPacks  bool
+	recordSlots chan struct{} // see recordBuffersMax
+	recentFiles recentHashes  // the blocks that were last read from block files
+	markerMu    sync.Mutex    // serializes changes of the format
+	format      atomic.Int32  // the diskFormat that the DISK file durably has
 }
 
 var _ block.Disk = (*Disk)(nil)
@@ -171,6 +175,10 @@ func (d *Disk) blockPath(h block.Hash) string { return filepath.Join(d.blockDir(
 
 // writeBlockFile stores a block in a file of its own.
 func (d *Disk) writeBlockFile(dir durable.Dir, h block.Hash, data []byte) error {
+	if err := d.raiseFormat(dir, formatBlockFiles); err != nil {
+		return err
+	}
+
 	// If a temporary file cannot be removed, the next Open removes it.
 	temp := filepath.Join(d.opts.Root, "tmp", h.String()+"."+strconv.FormatUint(d.temps.Add(1), 10))
 	if err := d.writeTemp(dir, temp, d.encodeBlock(h, data), !d.opts.NoSync); err != nil {

@@ -39,6 +39,8 @@
 //  9. A record hides the block's file. So a block that has a record is replaced only by another record, and its file is
 //     removed durably before the record is.
 //  10. The DISK file has format 3, which version 0.2 refuses, before the first pack exists, and no earlier.
+//     Likewise, it has format 4, which version 0.5 refuses, before the first block is encrypted with
+//     ChaCha20-Poly1305.
 //  11. No file is opened through a symbolic link, because a disk may have been in other hands. Links to directories
 //     are followed.
 //

@@ -20,14 +20,31 @@ const (
 	markerName   = "DISK"
 	markerMagic  = "granary disk "
 	markerHeader = markerMagic + "2\n"
-	// packsHeader replaces markerHeader before the disk gets its first pack.
-	packsHeader = markerMagic + "3\n"
+	packsHeader  = markerMagic + "3\n"
+	chachaHeader = markerMagic + "4\n"
 )
+
+// diskFormat is the number in the header of the DISK file. Each format includes the earlier ones, and a disk keeps the
+// lowest that its content allows, so that older versions can use it for as long as possible.
+type diskFormat int32
+
+const (
+	formatBlockFiles diskFormat = 2
+	formatPacks      diskFormat = 3 // the disk may have packs
+	formatChaCha     diskFormat = 4 // its blocks may be encrypted with ChaCha20-Poly1305
+)
+
+// markerHeaders holds the first line of the DISK file for each supported format.
+var markerHeaders = [...]string{
+	formatBlockFiles: markerHeader,
+	formatPacks:      packsHeader,
+	formatChaCha:     chachaHeader,
+}
 
 // diskMarker is the content of the DISK file.
 type diskMarker struct {
-	id       ID
-	hasPacks bool // the header is packsHeader
+	id     ID
+	format diskFormat
 	// keyCheck is the ID, encrypted like a block, or nil if the disk is not encrypted. It lets a node recognize its
 	// disk even if the master key of wrappedKey was discarded while the disk was absent.
 	keyCheck   []byte
@@ -37,8 +54,8 @@ type diskMarker struct {
 
 func (m diskMarker) encode() string {
 	text := markerHeader + "id " + m.id.String() + "\n"
-	if m.hasPacks {
-		text = packsHeader + strings.TrimPrefix(text, markerHeader)
+	if m.format > formatBlockFiles {
+		text = markerHeaders[m.format] + strings.TrimPrefix(text, markerHeader)
 	}
 	if m.keyCheck != nil {
 		text += "key-check " + hex.EncodeToString(m.keyCheck) + "\n"
@@ -49,20 +66,31 @@ func (m diskMarker) encode() string {
 	return text + m.unknown
 }
 
-// withoutPacksHeader returns the text that a DISK file had before the disk got packs.
-func withoutPacksHeader(text string) string {
-	if rest, ok := strings.CutPrefix(text, packsHeader); ok {
-		return markerHeader + rest
+// cutHeader splits the text of a DISK file into its format and the remaining lines. If it does not begin with the
+// header of a supported format, the format is zero and rest is the whole text.
+func cutHeader(text string) (format diskFormat, rest string) {
+	for format = formatBlockFiles; int(format) < len(markerHeaders); format++ {
+		if rest, ok := strings.CutPrefix(text, markerHeaders[format]); ok {
+			return format, rest
+		}
 	}
-	return text
+	return 0, text
+}
+
+// isEqualButForFormat reports whether two files have the same text, apart from the format in the header of a DISK file.
+func isEqualButForFormat(a, b string) bool {
+	formatA, restA := cutHeader(a)
+	formatB, restB := cutHeader(b)
+	return restA == restB && (formatA == 0) == (formatB == 0)
 }
 
 func parseMarker(text string) (m diskMarker, err error) {
-	m.hasPacks = strings.HasPrefix(text, packsHeader)
-	rest, valid := strings.CutPrefix(withoutPacksHeader(text), markerHeader)
+	var rest string
+	m.format, rest = cutHeader(text)
+	valid := m.format != 0
 	if header, _, _ := strings.Cut(text, "\n"); !valid && strings.HasPrefix(header, markerMagic) {
 		return m, fmt.Errorf("%w: its format is %.40q, but this version supports %q: use the version of granary "+
-			"that wrote it", ErrWrongDisk, header, strings.TrimSpace(packsHeader))
+			"that wrote it", ErrWrongDisk, header, strings.TrimSpace(markerHeaders[len(markerHeaders)-1]))
 	}
 
 	var id []byte

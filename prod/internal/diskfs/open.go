@@ -134,7 +134,8 @@ func (d *Disk) open() error {
 func (d *Disk) lockAndPrepare(dir durable.Dir) error {
 	lockErr := d.acquireLockFile(dir)
 	m, err := readMarker(dir, d.opts.Root) // read again while holding the lock
-	d.id, d.hasPackFormat = m.id, m.hasPacks
+	d.id = m.id
+	d.format.Store(int32(m.format))
 	if err = cmp.Or(d.fallBackToReadOnly(lockErr), err); err != nil {
 		return err
 	}
@@ -345,8 +346,13 @@ func (d *Disk) writeMarker(dir durable.Dir) error {
 	if err := d.syncParent(); err != nil {
 		return wrapDiskError(err)
 	}
-	_, statErr := dir.Stat(packDir(d.opts.Root))
-	m := diskMarker{id: d.id, hasPacks: statErr == nil || dir.IsSymlink(packDir(d.opts.Root))}
+	m := diskMarker{id: d.id, format: formatBlockFiles}
+	if _, err := dir.Stat(packDir(d.opts.Root)); err == nil || dir.IsSymlink(packDir(d.opts.Root)) {
+		m.format = formatPacks
+	}
+	if d.wantsChaCha() {
+		m.format = formatChaCha
+	}
 	if m.id == (ID{}) {
 		m.id = ID(d.env.Secret(len(ID{})))
 	}
@@ -366,6 +372,7 @@ func (d *Disk) writeMarker(dir durable.Dir) error {
 	}
 
 	d.id = m.id
+	d.format.Store(int32(m.format))
 	d.env.Info("initialized a new disk", "root", d.opts.Root, "disk", m.id.String())
 	return nil
 }

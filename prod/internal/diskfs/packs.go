@@ -107,7 +107,7 @@ func (d *Disk) writesPacks() bool { return d.suitsPacks && d.opts.UsePacks != ni
 
 // writeRecords appends blocks to a pack, and returns an error or nil for each.
 func (d *Disk) writeRecords(dir durable.Dir, files []local.File) []error {
-	if err := d.raiseFormat(dir); err != nil {
+	if err := d.raiseFormat(dir, formatPacks); err != nil {
 		return slices.Repeat([]error{err}, len(files))
 	}
 	hashes := make([]block.Hash, len(files))
@@ -165,11 +165,18 @@ func (r *recentHashes) contains(h block.Hash) bool {
 	return slot.Load() == value
 }
 
-// raiseFormat locks the versions that cannot read packs out of the disk (rule 10). It ignores Options.NoSync.
-func (d *Disk) raiseFormat(dir durable.Dir) error {
+// hasFormat reports whether the DISK file durably has the given format, or a later one.
+func (d *Disk) hasFormat(format diskFormat) bool { return diskFormat(d.format.Load()) >= format }
+
+// raiseFormat locks the versions that cannot read the next block out of the disk (rule 10). format is that which the
+// block needs apart from its cipher. raiseFormat ignores Options.NoSync.
+func (d *Disk) raiseFormat(dir durable.Dir, format diskFormat) error {
+	if d.wantsChaCha() {
+		format = formatChaCha
+	}
 	d.markerMu.Lock()
 	defer d.markerMu.Unlock()
-	if d.hasPackFormat {
+	if d.hasFormat(format) {
 		return nil
 	}
 	path, temp := filepath.Join(d.opts.Root, markerName), filepath.Join(d.opts.Root, "tmp", markerName)
@@ -182,7 +189,7 @@ func (d *Disk) raiseFormat(dir durable.Dir) error {
 		return wrapDiskError(err)
 	}
 
-	m.hasPacks = true
+	m.format = max(m.format, format)
 	if err := d.writeTemp(dir, temp, strings.NewReader(m.encode()), true); err != nil {
 		return d.noteRefusal(err, dir.Remove(temp))
 	}
@@ -192,7 +199,7 @@ func (d *Disk) raiseFormat(dir durable.Dir) error {
 	if err := d.runSync(func() error { return syncDir(dir, d.opts.Root) }); err != nil {
 		return err
 	}
-	d.hasPackFormat = true
+	d.format.Store(int32(m.format))
 	return nil
 }
 

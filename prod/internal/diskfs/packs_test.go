@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/aead"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
@@ -114,6 +115,60 @@ func TestPacksWithoutOtherFiles(t *testing.T) {
 	})
 	if found, err := HasBlocks(root); found || err != nil {
 		t.Errorf("an empty pack counts as blocks: %v", err)
+	}
+}
+
+// TestCipherChange checks rule 10 on a disk whose cipher changes while it is open, and that a machine which prefers
+// the other cipher reads all of its blocks.
+func TestCipherChange(t *testing.T) {
+	for _, usePacks := range []bool{false, true} {
+		m := newMachine(t)
+		m.usePacks(usePacks)
+		cipher := aead.AESGCM
+		m.opts.NoSync = true
+		m.opts.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))
+		m.opts.ChooseCipher = func() aead.Cipher { return cipher }
+		data := bytes.Repeat([]byte("secret text"), pieceSize/4)
+		expectFormat := func(when string, wantsChaCha bool) {
+			t.Helper()
+			marker, err := readMarker(byPath, m.opts.Root)
+			if (marker.format == formatChaCha) != wantsChaCha || err != nil {
+				t.Errorf("packs %t, %s: format %d, %v", usePacks, when, marker.format, err)
+			}
+		}
+
+		_, d, stop := m.open()
+		probe := d.Probe()
+		mustSucceed(t, d.Write(t.Context(), block.Hash{1}, data))
+		expectFormat("with AES", false)
+		cipher = aead.ChaCha20Poly1305
+		if d.encodeBlock(block.Hash{2}, data).(encryptedBlock).cipher != aead.AESGCM {
+			t.Error("the cipher has changed before the format")
+		}
+		mustSucceed(t, d.Write(t.Context(), block.Hash{2}, data), probe.Check())
+		expectFormat("with ChaCha20", true)
+		if d.encodeBlock(block.Hash{2}, data).(encryptedBlock).cipher != cipher {
+			t.Error("the cipher has not changed with the format")
+		}
+		stop()
+
+		mustSucceed(t, os.Remove(filepath.Join(m.opts.Root, markerName)))
+		_, err := Adopt(sched.New(rt.NodeID{1}, sched.Options{}), m.opts)
+		mustSucceed(t, err)
+		expectFormat("after the adoption", true)
+
+		cipher = aead.AESGCM
+		m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
+			mustSucceed(t, d.Write(ctx, block.Hash{3}, data))
+			for _, h := range []block.Hash{{1}, {2}, {3}} {
+				got, err := d.Read(ctx, h, nil)
+				salvaged, salvageErr := NewBlockReader(m.opts.Root, m.opts.Encryption).Read(h)
+				if !bytes.Equal(got, data) || !bytes.Equal(salvaged, data) {
+					t.Errorf("packs %t: block %d differs: %v, %v", usePacks, h[0], err, salvageErr)
+				}
+			}
+		})
+		expectFormat("with AES again", true)
 	}
 }
 

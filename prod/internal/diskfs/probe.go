@@ -54,7 +54,7 @@ func (p *Probe) Check() error {
 		return fmt.Errorf("%s has disappeared, so the disk was unmounted or erased", p.file)
 	case err != nil:
 		return err
-	case p.err == nil && withoutPacksHeader(string(content)) != withoutPacksHeader(p.content):
+	case p.err == nil && !isEqualButForFormat(string(content), p.content):
 		return fmt.Errorf("%s has changed, so it is damaged or another disk was mounted in its place", p.file)
 	}
 	if p.root != (dirIdentity{}) {

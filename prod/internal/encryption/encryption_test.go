@@ -2,22 +2,32 @@ package encryption
 
 import (
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"granary/core/lib/aead"
 	"granary/sim/testtier"
 )
 
 // TestKey checks that a ciphertext decrypts only with its key and context and only if unmodified, including
 // after a restart.
-func TestKey(t *testing.T) {
+func TestKey(t *testing.T) { forEachCipher(t, testKey) }
+
+func forEachCipher(t *testing.T, test func(*testing.T, aead.Cipher)) {
+	for c := range aead.Cipher(len(subkeyPurposes)) {
+		t.Run(c.String(), func(t *testing.T) { test(t, c) })
+	}
+}
+
+func testKey(t *testing.T, chosen aead.Cipher) {
 	secret, context := bytes.Repeat([]byte{7}, SecretSize), []byte("here")
 	k := NewKey(secret)
 	for _, text := range [][]byte{{}, []byte("text"), make([]byte, 100_000)} {
-		encrypted := k.Encrypt([]byte("before"), text, context)[len("before"):]
+		encrypted := k.EncryptWith(chosen, []byte("before"), text, context)[len("before"):]
 		if len(encrypted) != len(text)+Overhead {
 			t.Errorf("%d bytes became %d", len(text), len(encrypted))
 		}
@@ -49,14 +59,41 @@ func TestKey(t *testing.T) {
 	}
 }
 
+// TestStoredMessages checks that one key reads messages of both ciphers. They were written with Python's cryptography
+// package, following docs/reference/disk-format.md.
+func TestStoredMessages(t *testing.T) {
+	k := NewKey(bytes.Repeat([]byte{7}, SecretSize))
+	for c, stored := range map[aead.Cipher]string{
+		aead.AESGCM:           "0101010101010101000102030405060708090a0bfe4c528a40a3cc6b941c34e15bd5862d42595bc8",
+		aead.ChaCha20Poly1305: "0202020202020202000102030405060708090a0b3a84898e76fef2215eb0dc2ac1b432c40c6c11e7",
+	} {
+		message, _ := hex.DecodeString(stored)
+		if got, err := k.Decrypt(nil, message, []byte("here")); string(got) != "text" || err != nil {
+			t.Errorf("%v: %q, %v", c, got, err)
+		}
+
+		// A new message has the cipher that was asked for, and a nonce of its own.
+		first := k.EncryptWith(c, nil, nil, nil)
+		nonce, tag := first[saltSize:saltSize+aead.NonceSize], first[saltSize+aead.NonceSize:]
+		if _, err := k.newCipher(c, salt(first)).Open(nil, nonce, tag, nil); err != nil {
+			t.Errorf("%v: a new message: %v", c, err)
+		}
+		if bytes.Equal(first, k.EncryptWith(c, nil, nil, nil)) {
+			t.Errorf("%v: a nonce was repeated", c)
+		}
+	}
+}
+
 // TestSalts checks that the salt changes at each start and after 2^32 messages, and that the cipher cache is
 // bounded.
-func TestSalts(t *testing.T) {
+func TestSalts(t *testing.T) { forEachCipher(t, testSalts) }
+
+func testSalts(t *testing.T, chosen aead.Cipher) {
 	secret, seen := make([]byte, SecretSize), map[salt]bool{}
 	reader := NewKey(secret)
 	check := func(k *Key, fresh bool) {
 		t.Helper()
-		encrypted := k.Encrypt(nil, []byte("text"), nil)
+		encrypted := k.EncryptWith(chosen, nil, []byte("text"), nil)
 		if s := salt(encrypted); seen[s] == fresh {
 			t.Errorf("salt %x: new %v, want %v", s, !seen[s], fresh)
 		}
@@ -68,7 +105,7 @@ func TestSalts(t *testing.T) {
 	k := NewKey(secret)
 	check(k, true)
 	check(k, false)
-	k.current.Load().messages.Store(messagesMax - 1)
+	k.current[chosen].Load().messages.Store(messagesMax - 1)
 	check(k, false)
 	check(k, true)
 	for range 2 * cachedSaltsMax {
@@ -113,11 +150,11 @@ func BenchmarkKey(b *testing.B) {
 	k := NewKey(make([]byte, SecretSize))
 	for name, size := range map[string]int{"200B": 200, "64KiB": 64 << 10} {
 		text, dst := make([]byte, size), make([]byte, 0, size+Overhead)
-		encrypted := k.Encrypt(nil, text, nil)
+		encrypted := k.EncryptWith(FastestCipher(), nil, text, nil)
 		b.Run("Encrypt/"+name, func(b *testing.B) {
 			b.SetBytes(int64(size))
 			for b.Loop() {
-				k.Encrypt(dst, text, nil)
+				k.EncryptWith(FastestCipher(), dst, text, nil)
 			}
 		})
 		b.Run("Decrypt/"+name, func(b *testing.B) {

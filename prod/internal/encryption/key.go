@@ -7,29 +7,35 @@
 //
 // A ciphertext is Overhead bytes longer than its plaintext:
 //
-//	salt 8 | nonce 12 | AES-256-GCM of the plaintext | tag 16
+//	salt 8 | nonce 12 | encrypted plaintext | tag 16
 //
-// Each start chooses a random salt, from which HKDF derives a subkey. A subkey encrypts at most 2^32
-// messages, so that random nonces do not collide (NIST SP 800-38D); then a new salt is chosen.
+// Each start chooses a random salt for each cipher, from which HKDF derives a subkey. A subkey encrypts at most 2^32
+// messages, so that random nonces of 96 bits do not collide (NIST SP 800-38D); then a new salt is chosen.
+//
+// The writer chooses the cipher of each message: AES-256-GCM, or ChaCha20-Poly1305. A message does not name it, because
+// the format had no spare bit when the second one was added. The reader tries both on the first message with a salt,
+// and the tag shows which is right. The ciphers never share a subkey.
 package encryption
 
 import (
-	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
+
+	"granary/core/lib/aead"
 )
 
 const (
 	// SecretSize is the length of a key in bytes.
-	SecretSize = 32
+	SecretSize = aead.KeySize
 	// Overhead is the difference in length between a ciphertext and its plaintext, in bytes.
-	Overhead = saltSize + 12 + 16
+	Overhead = saltSize + aead.NonceSize + aead.TagSize
 
 	saltSize    = 8
 	messagesMax = 1 << 32 // messages encrypted per salt
@@ -42,11 +48,19 @@ var ErrDecrypt = errors.New("wrong key, or damaged data")
 
 type salt [saltSize]byte
 
+// The HKDF contexts of the ciphers' subkeys.
+const (
+	aesPurpose    = "granary data"
+	chachaPurpose = "granary data chacha20-poly1305"
+)
+
+var subkeyPurposes = [...]string{aead.AESGCM: aesPurpose, aead.ChaCha20Poly1305: chachaPurpose}
+
 // Key is a symmetric key for authenticated encryption. It is safe for concurrent use.
 type Key struct {
 	secret  []byte
-	current atomic.Pointer[activeCipher]
-	lock    sync.Mutex // serializes updates of ciphers
+	current [len(subkeyPurposes)]atomic.Pointer[activeCipher] // by cipher; nil until its first message
+	lock    sync.Mutex                                        // serializes updates of ciphers
 	ciphers atomic.Pointer[map[salt]cipher.AEAD]
 }
 
@@ -61,7 +75,6 @@ type activeCipher struct {
 func NewKey(secret []byte) *Key {
 	k := &Key{secret: secret}
 	k.ciphers.Store(&map[salt]cipher.AEAD{})
-	k.rotateSalt()
 	return k
 }
 
@@ -82,39 +95,41 @@ func deriveSecret(secret, salt []byte, purpose string) []byte {
 	return derived
 }
 
-// newCipher returns the AES-GCM cipher for a salt.
-func (k *Key) newCipher(s salt) cipher.AEAD {
-	block, err := aes.NewCipher(deriveSecret(k.secret, s[:], "granary data"))
-	if err != nil {
-		panic(err) // unreachable: the key size is constant
-	}
-	aead, err := cipher.NewGCMWithRandomNonce(block)
-	if err != nil {
-		panic(err)
-	}
-	return aead
+// newCipher returns a cipher with the subkey for a salt.
+func (k *Key) newCipher(c aead.Cipher, s salt) cipher.AEAD {
+	return c.New(deriveSecret(k.secret, s[:], subkeyPurposes[c]))
 }
 
-// rotateSalt chooses a new salt for subsequent messages.
-func (k *Key) rotateSalt() *activeCipher {
+// rotateSalt chooses a new salt for the subsequent messages of a cipher. The caller may use it for one message.
+func (k *Key) rotateSalt(c aead.Cipher) *activeCipher {
 	w := &activeCipher{}
 	rand.Read(w.salt[:])
-	w.aead = k.newCipher(w.salt)
-	k.current.Store(w)
+	w.aead = k.newCipher(c, w.salt)
+	w.messages.Store(1)
+	k.current[c].Store(w)
 	return w
 }
 
-// Encrypt appends the encryption of plaintext to dst. context is authenticated but not stored, and Decrypt
-// needs the same value; it binds the ciphertext to its location. dst and plaintext must not overlap.
+// Encrypt is EncryptWith for AES-GCM, which every version of granary can read. It suits keys and other small messages.
 func (k *Key) Encrypt(dst, plaintext, context []byte) []byte {
-	w := k.current.Load()
-	if w.messages.Add(1) > messagesMax {
-		w = k.rotateSalt()
-	}
-	return w.aead.Seal(append(dst, w.salt[:]...), nil, plaintext, context)
+	return k.EncryptWith(aead.AESGCM, dst, plaintext, context)
 }
 
-// Decrypt appends the decryption of ciphertext to dst. The two must not overlap.
+// EncryptWith appends the encryption of plaintext to dst. context is authenticated but not stored, and Decrypt
+// needs the same value; it binds the ciphertext to its location. dst and plaintext must not overlap.
+func (k *Key) EncryptWith(c aead.Cipher, dst, plaintext, context []byte) []byte {
+	w := k.current[c].Load()
+	if w == nil || w.messages.Add(1) > messagesMax {
+		w = k.rotateSalt(c)
+	}
+
+	dst = append(slices.Grow(dst, len(plaintext)+Overhead), w.salt[:]...)
+	nonce := dst[len(dst) : len(dst)+aead.NonceSize]
+	rand.Read(nonce)
+	return w.aead.Seal(dst[:len(dst)+len(nonce)], nonce, plaintext, context)
+}
+
+// Decrypt appends the decryption of ciphertext to dst, whichever cipher has encrypted it. The two must not overlap.
 //
 // Errors: ErrDecrypt, in which case dst is returned unchanged.
 func (k *Key) Decrypt(dst, ciphertext, context []byte) ([]byte, error) {
@@ -122,29 +137,33 @@ func (k *Key) Decrypt(dst, ciphertext, context []byte) ([]byte, error) {
 		return dst, ErrDecrypt
 	}
 	s := salt(ciphertext)
-	aead, known := (*k.ciphers.Load())[s]
-	if !known {
-		aead = k.newCipher(s)
+	nonce := ciphertext[saltSize : saltSize+aead.NonceSize]
+	sealed := ciphertext[saltSize+aead.NonceSize:]
+
+	if cached, isKnown := (*k.ciphers.Load())[s]; isKnown {
+		if text, err := cached.Open(dst, nonce, sealed, context); err == nil {
+			return text, nil
+		}
 	}
-	text, err := aead.Open(dst, nil, ciphertext[saltSize:], context)
-	if err != nil {
-		return dst, ErrDecrypt
+	for c := range aead.Cipher(len(subkeyPurposes)) {
+		candidate := k.newCipher(c, s)
+		if text, err := candidate.Open(dst, nonce, sealed, context); err == nil {
+			k.cacheCipher(s, candidate)
+			return text, nil
+		}
 	}
-	if !known {
-		k.cacheCipher(s, aead)
-	}
-	return text, nil
+	return dst, ErrDecrypt
 }
 
 // cacheCipher caches the cipher of a salt for later decryptions.
-func (k *Key) cacheCipher(s salt, aead cipher.AEAD) {
+func (k *Key) cacheCipher(s salt, keyed cipher.AEAD) {
 	k.lock.Lock()
 	defer k.lock.Unlock()
 	next := maps.Clone(*k.ciphers.Load())
 	if len(next) == cachedSaltsMax {
 		clear(next)
 	}
-	next[s] = aead
+	next[s] = keyed
 	k.ciphers.Store(&next)
 }
 

@@ -49,9 +49,10 @@ type Process struct {
 
 	MetadataFsync bool
 	BlocksFsync   bool
-	Encrypted     bool  // whether the node encrypts data at rest
-	MetadataBytes int64 // size of the metadata store
-	SnapshotBytes int64 // size of the metadata snapshots
+	Encrypted     bool   // whether the node encrypts data at rest
+	Cipher        string // the cipher of the data that it writes; empty without encryption
+	MetadataBytes int64  // size of the metadata store
+	SnapshotBytes int64  // size of the metadata snapshots
 	DiskTotal     int64
 	DiskFree      int64
 	DiskError     string // why the free space is unknown

@@ -35,7 +35,7 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 		Web: f.Web, S3: S3Endpoint{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
 		Storage: DiskUsage{MetadataBytes: f.MetadataBytes, SnapshotBytes: f.SnapshotBytes,
 			DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
-			Error: f.DiskError, Disks: f.Disks, Encrypted: f.Encrypted,
+			Error: f.DiskError, Disks: f.Disks, Encrypted: f.Encrypted, Cipher: f.Cipher,
 			MetadataExceedsMemory: f.MetadataExceedsMemory},
 		Nodes: h.describeNodes(f, c),
 	}

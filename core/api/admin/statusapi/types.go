@@ -140,6 +140,9 @@ type DiskUsage struct {
 	Error        string          `json:"error,omitempty"`
 	Disks        []nodeinfo.Disk `json:"disks,omitempty"` // set only if there are several disks
 	Encrypted    bool            `json:"encrypted"`       // whether data is encrypted at rest
+	// Cipher is the cipher with which the node encrypts new data: "AES-256-GCM" or "ChaCha20-Poly1305". It is absent
+	// without encryption at rest.
+	Cipher string `json:"cipher,omitempty"`
 }
 
 // TotalUsage is the combined usage of all buckets.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"granary/core/lib/aead"
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -18,6 +19,7 @@ import (
 type ClientBuffers struct {
 	env        rt.Env
 	spool      SpoolFileFactory
+	cipher     aead.Cipher       // for spool files
 	writing    *local.BufferPool // uploads
 	reading    *local.BufferPool // downloads
 	filling    *limit.Semaphore  // buffers being filled by uploads
@@ -29,9 +31,9 @@ type ClientBuffers struct {
 	hasSingleReplica func() bool
 }
 
-func newClientBuffers(env rt.Env, memory *local.Memory, spool SpoolFileFactory,
+func newClientBuffers(env rt.Env, memory *local.Memory, spool SpoolFileFactory, cipher aead.Cipher,
 	hasSingleReplica func() bool) *ClientBuffers {
-	return &ClientBuffers{env: env, spool: spool,
+	return &ClientBuffers{env: env, spool: spool, cipher: cipher,
 		extraWriting: memory.NewPool("extra_writing", extraWritingMax), hasSingleReplica: hasSingleReplica,
 		writing: memory.NewPool("writing", writingMax), reading: memory.NewPool("reading", readingMax),
 		filling: limit.NewSemaphore(env, fillingMax), readAhead: rt.NewSemaphore(env, aheadMax),

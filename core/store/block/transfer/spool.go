@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"bytes"
-	"crypto/aes"
 	"crypto/cipher"
 	"encoding/binary"
 	"errors"
@@ -11,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/lib/aead"
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -43,7 +43,7 @@ const (
 	deliveringReserve = readingMax / 8
 	// spoolChunk is the number of bytes buffered between a spool file and its client. With its authentication
 	// tag, a chunk fills two pages.
-	spoolChunk = 8<<10 - 16
+	spoolChunk = 8<<10 - aead.TagSize
 	// spoolBatch is the number of chunks in one write or read, if the content has a buffer anyway.
 	spoolBatch = 8
 	// holdTimeMin is how long a client may always hold a block buffer when no spool file is available.
@@ -53,8 +53,8 @@ const (
 	uploadRateMin = 256 << 10
 )
 
-// spoolStream is content stored in a spool file, in chunks of spoolChunk bytes. Each chunk is encrypted with
-// AES-GCM under a key held only in memory, so the plaintext of encrypted objects never reaches a disk and
+// spoolStream is content stored in a spool file, in chunks of spoolChunk bytes. Each chunk is encrypted
+// under a key held only in memory, so the plaintext of encrypted objects never reaches a disk and
 // corruption is detected.
 type spoolStream struct {
 	file  SpoolFile
@@ -72,15 +72,8 @@ func (cb *ClientBuffers) newSpoolStream(op string) (*spoolStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := aes.NewCipher(cb.env.Secret(32))
-	if err != nil {
-		rt.Break("cipher of a spool file: %v", err)
-	}
-	aead, err := cipher.NewGCM(b)
-	if err != nil {
-		rt.Break("cipher of a spool file: %v", err)
-	}
-	return &spoolStream{file: file, aead: aead, chunk: make([]byte, spoolChunk+aead.Overhead())}, nil
+	keyed := cb.cipher.New(cb.env.Secret(aead.KeySize))
+	return &spoolStream{file: file, aead: keyed, chunk: make([]byte, spoolChunk+aead.TagSize)}, nil
 }
 
 // chunkLocation returns the nonce and file offset of the chunk at a content offset.

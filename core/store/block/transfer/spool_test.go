@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"granary/core/lib/aead"
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -35,6 +36,7 @@ func TestSpoolRoundTrip(t *testing.T) {
 		var file *memFile
 		s := newCrowdedBuffers(env, func() (SpoolFile, error) { file = &memFile{}; return file, nil })
 		rapid.Check(t, func(t *rapid.T) {
+			s.cipher = rapid.SampledFrom([]aead.Cipher{aead.AESGCM, aead.ChaCha20Poly1305}).Draw(t, "cipher")
 			size := rapid.SampledFrom([]int{0, 1, spoolChunk - 1, spoolChunk, spoolChunk + 1,
 				local.SizeMax}).Draw(t, "bytes")
 			data := bytes.Repeat([]byte("content "), local.SizeMax/8)[:size]
@@ -66,7 +68,7 @@ func TestSpoolRoundTrip(t *testing.T) {
 func TestStalledDownloadsLeaveBuffersToOthers(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := newClientBuffers(env, local.NewMemory(env), func() (SpoolFile, error) { return &memFile{}, nil },
-			func() bool { return false })
+			aead.AESGCM, func() bool { return false })
 		for i, want := range []int{deliveringMax, deliveringReserve, 0} {
 			inMemory := 0
 			for range readingMax {
@@ -204,7 +206,7 @@ func TestNoSpool(t *testing.T) {
 // any of them holds a buffer. A single download gets a quarter.
 func TestReadAheadIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s := newClientBuffers(env, local.NewMemory(env), nil, func() bool { return false })
+		s := newClientBuffers(env, local.NewMemory(env), nil, aead.AESGCM, func() bool { return false })
 		reserve := func(downloads int) (n int) {
 			for range downloads {
 				for own := 0; s.TryReserveReadAhead(own); own++ {

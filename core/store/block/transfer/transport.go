@@ -7,6 +7,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
+	"granary/core/lib/aead"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block/local"
@@ -60,6 +61,8 @@ type Config struct {
 	Group    *rt.Group // the node's task group, which runs background work
 	// Spool creates the temporary files that hold the content of slow clients.
 	Spool SpoolFileFactory
+	// SpoolCipher encrypts those files.
+	SpoolCipher aead.Cipher
 	// MaySendBatches reports whether the cluster's feature level lets several blocks share a call, which version 0.5
 	// would refuse. It must not block.
 	MaySendBatches func() bool
@@ -78,7 +81,7 @@ type Transport struct {
 func New(c Config) *Transport {
 	memory := c.Local.Memory
 	links, transit := newLinks(c), newTransitTracker(c.Env)
-	buffers := newClientBuffers(c.Env, memory, c.Spool, links.HasSingleReplica)
+	buffers := newClientBuffers(c.Env, memory, c.Spool, c.SpoolCipher, links.HasSingleReplica)
 	sender := &Sender{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,
 		group: c.Group, links: links, transit: transit, maySendBatches: c.MaySendBatches}
 	fetcher := &Fetcher{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,

@@ -168,6 +168,9 @@ func printDetails(a *app.App, s statusapi.Status) {
 	if s.Storage.Encrypted {
 		encrypted = ", encrypted"
 	}
+	if s.Storage.Cipher != "" { // a server of version 0.5 does not report it
+		encrypted += " with " + s.Storage.Cipher
+	}
 	a.Printf("storage  metadata %s, disk %s free of %s%s\n", display.Size(s.Storage.MetadataBytes),
 		display.Size(s.Storage.DiskFree), display.Size(s.Storage.DiskTotal), encrypted)
 	if s.Storage.MetadataExceedsMemory {
