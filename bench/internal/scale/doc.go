@@ -14,6 +14,8 @@
 //	idle       three zones: wake-ups, CPU time, syncs and traffic without clients
 //	idle-one   one node: the same
 //
+// The scenario idle-upload repeats idle after larger uploads, which leave parallel connections open for ten minutes.
+//
 // The background jobs run without speed limits and without clients. The scenarios catch-up-put, free-put and
 // lifecycle-put repeat them with the default limits, and measure how much they delay small PUTs.
 //

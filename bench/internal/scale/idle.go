@@ -10,6 +10,9 @@ import (
 	"granary/bench/internal/harness"
 )
 
+// smallIdleObject is the size of the objects that idle nodes hold, in bytes.
+const smallIdleObject = 64 << 10
+
 // measureIdle measures the cost of three nodes without clients.
 func (t *trial) measureIdle(ctx context.Context) error {
 	if err := t.useDevice(ctx); err != nil {
@@ -18,7 +21,18 @@ func (t *trial) measureIdle(ctx context.Context) error {
 	if err := t.startThreeZones(ctx); err != nil {
 		return err
 	}
-	return t.observeIdleNodes(ctx)
+	return t.observeIdleNodes(ctx, smallIdleObject)
+}
+
+// measureIdleAfterUpload is measureIdle after an upload of whole blocks, which opens all parallel connections.
+func (t *trial) measureIdleAfterUpload(ctx context.Context) error {
+	if err := t.useDevice(ctx); err != nil {
+		return err
+	}
+	if err := t.startThreeZones(ctx); err != nil {
+		return err
+	}
+	return t.observeIdleNodes(ctx, 1<<20)
 }
 
 // measureIdleSingle measures the cost of a single node without clients.
@@ -26,12 +40,12 @@ func (t *trial) measureIdleSingle(ctx context.Context) error {
 	if err := t.startOneNode(ctx); err != nil {
 		return err
 	}
-	return t.observeIdleNodes(ctx)
+	return t.observeIdleNodes(ctx, smallIdleObject)
 }
 
 // observeIdleNodes stores a few objects, and then records the resources that the nodes use while they are left alone.
-func (t *trial) observeIdleNodes(ctx context.Context) error {
-	if err := t.fillBucket(ctx, 4, 16, 64<<10); err != nil {
+func (t *trial) observeIdleNodes(ctx context.Context, objectBytes int) error {
+	if err := t.fillBucket(ctx, 4, 16, objectBytes); err != nil {
 		return err
 	}
 	return t.yieldMachine(func() error {

@@ -64,6 +64,12 @@ var scenarios = []scenario{{
 		report.AtMost(idleCPU, 0.6).Times(report.Before),
 		report.AtMost(idleSyncs, 120), report.AtMost(idleTraffic, 75)},
 }, {
+	Name: "idle-upload", Systems: bothBuilds, Measure: (*trial).measureIdleAfterUpload,
+	Flags: []string{"idle", "idle-after"},
+	Description: "Three zones in the minutes after uploads of 1 MiB, while the parallel connections are still open.\n" +
+		"The earlier build is version 0.5.0.",
+	Targets: []report.Target{report.AtMost(idleTraffic, 0.8).Times(report.Before)},
+}, {
 	Name: "idle-one", Systems: allSystems, Measure: (*trial).measureIdleSingle, Flags: []string{"idle", "idle-after"},
 	Description: "A single node without clients. The earlier build is version 0.3.0.",
 	Targets: []report.Target{report.AtMost(idleWakeUps, 0.25).Times(report.Before),

@@ -15,6 +15,12 @@ const (
 	// The accepting end closes the connection after idleSilenceMax without a ping.
 	idlePingInterval = 30 * time.Second
 	idleSilenceMax   = 4 * idlePingInterval
+	// parallelPingInterval replaces idlePingInterval on a parallel connection, of which a peer can have eighty. It is
+	// as long as idleSilenceMax safely allows, which released versions enforce too.
+	parallelPingInterval = 100 * time.Second
+	// parallelLossMemory is how long the parallel connections to a peer return to idlePingInterval after one of them
+	// has turned out to be dead, as happens behind a NAT with a short timeout.
+	parallelLossMemory = 24 * time.Hour
 	// idleCheckRounds is the time between checks of idle connections, in keepalive rounds of a busy endpoint.
 	idleCheckRounds = 4
 	// quietBytesMax is the most traffic between two keepalive rounds that counts as quiet. It covers pings and gossip.
@@ -65,8 +71,26 @@ func (c *conn) checkIdleLiveness(now time.Duration) error {
 		return fmt.Errorf("%w for %v", ErrSilent, silent)
 	case c.dialled && c.parallel.Load() && used >= c.ep.cfg.ParallelIdleTimeout:
 		c.closeWithError(errIdleTimeout)
-	case c.dialled && !unanswered && pinged >= idlePingInterval:
+	case c.dialled && !unanswered && pinged >= c.chooseIdlePingInterval(now):
 		c.sendPing(uint64(now))
 	}
 	return nil
+}
+
+// chooseIdlePingInterval returns the time between the pings of an idle connection.
+func (c *conn) chooseIdlePingInterval(now time.Duration) time.Duration {
+	if c.parallel.Load() && now >= time.Duration(c.peer.pingOftenUntil.Load()) {
+		return parallelPingInterval
+	}
+	return idlePingInterval
+}
+
+// noteParallelLoss shortens the ping interval of a peer's parallel connections if c is one of them, and has failed
+// while a ping or a call was waiting for an answer. The others are then pinged in the next round, so that further
+// dead ones are found before a transfer needs them. The caller must hold c.lock, and be closing c because of err.
+func (c *conn) noteParallelLoss(err error) {
+	isAwaited := c.pingToken != 0 || len(c.streams) > 0
+	if c.dialled && c.parallel.Load() && isAwaited && err != errIdleTimeout {
+		c.peer.pingOftenUntil.Store(int64(c.env.Now() + parallelLossMemory))
+	}
 }

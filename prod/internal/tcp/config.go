@@ -44,7 +44,7 @@ const (
 	acceptRetryDelay = 50 * time.Millisecond
 	// keepIdle is the silence after which TCP sends keepalive probes. It exceeds the longest ping interval of
 	// package rpc, so that a working connection never pays for both.
-	keepIdle     = 45 * time.Second
+	keepIdle     = 110 * time.Second
 	keepInterval = 5 * time.Second
 	keepCount    = 3
 )

@@ -50,12 +50,26 @@ type town struct {
 type lines struct {
 	rpc.Transport
 	parallel []rpc.Conn
+	// parallelWrites counts the writes to those connections.
+	parallelWrites int
+}
+
+// countingConn counts its writes.
+type countingConn struct {
+	rpc.Conn
+	writes *int
+}
+
+func (c countingConn) Write(p []byte) (int, error) {
+	*c.writes++
+	return c.Conn.Write(p)
 }
 
 func (l *lines) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 	c, err := l.Transport.Dial(ctx, to)
 	if err == nil && to.Parallel {
 		l.parallel = append(l.parallel, c)
+		return countingConn{c, &l.parallelWrites}, nil
 	}
 	return c, err
 }
@@ -67,7 +81,15 @@ func newTown(t *testing.T, tune func(*rpc.Config)) *town {
 
 func newTownWithTick(t *testing.T, tick time.Duration, tune func(*rpc.Config)) *town {
 	t.Helper()
-	topology := netsim.UniformTopology("two", 2, 1, netsim.Path{Delay: 50 * time.Millisecond}, netsim.Path{})
+	return newTownIn(t, townTopology(), tick, tune)
+}
+
+func townTopology() netsim.Topology {
+	return netsim.UniformTopology("two", 2, 1, netsim.Path{Delay: 50 * time.Millisecond}, netsim.Path{})
+}
+
+func newTownIn(t *testing.T, topology netsim.Topology, tick time.Duration, tune func(*rpc.Config)) *town {
+	t.Helper()
 	model, err := netsim.NewModel(topology)
 	if err != nil {
 		t.Fatal(err)
@@ -283,6 +305,36 @@ func TestParallelConnsIdleTimeout(t *testing.T) {
 	if n := count(); n != bare {
 		t.Errorf("%d connections long after, want %d", n, bare)
 	}
+}
+
+// Idle parallel connections are pinged rarely, unless a NAT has made that fail. They then survive it.
+func TestParallelConnsAdaptPingsToNAT(t *testing.T) {
+	const conns = 4
+	topology := townTopology()
+	topology.Zones[0].NAT = true
+	w := newTownIn(t, topology, 0, nil)
+	expectPings := func(when string, want int) {
+		t.Helper()
+		w.parallel(conns)
+		if _, err := w.double(even(conns), 10); err != nil {
+			t.Fatalf("%s: %v", when, err)
+		}
+		before := w.lines[0].parallelWrites
+		w.pass(220 * time.Second)
+		if got := (w.lines[0].parallelWrites - before) / conns; got < want || got > want+1 {
+			t.Errorf("%s: %d pings on each connection, want about %d", when, got, want)
+		}
+		if _, err := w.double(even(conns), 10); err != nil {
+			t.Errorf("%s: after the pause: %v", when, err)
+		}
+	}
+
+	expectPings("behind an ordinary NAT", 2)
+	if err := w.net.SetNATTimeout(topology.Zones[0].Name, time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	w.pass(4 * time.Minute)
+	expectPings("after a NAT has forgotten them", 6)
 }
 
 // When a peer becomes silent, its idle parallel connections are closed with its Meta connection.
