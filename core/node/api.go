@@ -31,6 +31,7 @@ func (n *Node) createAPIHandlers(c Config) {
 		Quotas: n.quotas, Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets,
 		Tracer: n.tracer, OnClientTime: n.clock.ObserveClient,
 		AnyRegion:      c.AnyRegion,
+		Cores:          c.Cores,
 		DefaultCORS:    defaultCORS,
 		CheckServing:   c.CheckReady,
 		RequireFeature: n.cluster.RequireFeature,

@@ -45,6 +45,7 @@ type Config struct {
 	ReservedHosts  []string       // see web.Config.Reserved
 	WebsiteURL     string         // see s3.Config.WebsiteURL
 	Compress       bool           // compress blocks
+	Cores          int            // see s3.Config.Cores
 	ValueMax       int            // maximum size of a K2V value in bytes; 0 means k2v.ValueMax
 	RPC            *rpc.Config    // nil means rpc.DefaultConfig
 	CheckFreeSpace func() error   // fails if the metadata disk is full; may be nil

@@ -37,7 +37,7 @@ type exchange struct {
 func (h *Handler) newExchange(out http.ResponseWriter, in *http.Request) *exchange {
 	c := &h.config
 	r := &request.Request{Env: c.Env, Domains: c.Domain, Documents: c.Documents, Context: limit.ContextForRequest(in),
-		ID: h.NewRequestID(), Start: c.Env.Now(), Timing: c.Tracer.StartRequest(), OpName: "Unknown"}
+		ID: h.NewRequestID(), Start: c.Env.Now(), Timing: c.Tracer.StartRequest(), OpName: "Unknown", Hashes: h.hashes}
 	r.Context = timing.With(r.Context, r.Timing)
 	r.Path, r.Query = intake.RawPathAndQuery(in)
 

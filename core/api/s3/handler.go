@@ -20,6 +20,7 @@ import (
 	"granary/core/api/s3/internal/multipart"
 	"granary/core/api/s3/internal/objects"
 	"granary/core/api/s3/internal/readthrough"
+	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/zipdownload"
 	"granary/core/api/sts"
@@ -71,6 +72,9 @@ type Config struct {
 	// Documents is the memory budget for XML documents, which may be shared with other endpoints. If nil, the
 	// handler creates its own.
 	Documents *intake.MemoryBudget
+	// Cores is the number of cores that the node can use. With at least four, the hashes of a large upload run on
+	// several.
+	Cores int
 	// Rates limits each client's request rate and bandwidth, and may be shared with other endpoints. If nil,
 	// there are no limits.
 	Rates *limit.ClientRateLimiter
@@ -102,6 +106,7 @@ type Handler struct {
 	sts       *sts.Service
 	responses response.Config
 	imports   *readthrough.Sources
+	hashes    *request.HashPool
 	unsigned  *limit.Semaphore // counts anonymous requests
 	creating  *limit.Semaphore // see buckets.Handlers.Creating
 	zipMemory *zipdownload.Memory
@@ -132,6 +137,7 @@ func New(c Config) *Handler {
 		sts:       &sts.Service{Env: c.Env, Store: c.Keys, WebIdentity: c.WebIdentity},
 		responses: response.Config{Buffers: response.NewBufferPool(c.Env), LifecycleDay: c.LifecycleDay},
 		imports:   &readthrough.Sources{HTTP: c.Outbound},
+		hashes:    request.NewHashPool(c.Env, c.Cores),
 		unsigned:  limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
 		creating:  limit.NewSemaphore(c.Env, math.MaxInt64),
 		zipMemory: zipdownload.NewMemory(c.Env),

@@ -120,6 +120,7 @@ type BodyVerifier struct {
 	spec    BodySpec
 	parser  *ChunkParser // nil unless the body is aws-chunked
 	hasher  *Hasher
+	feeder  DigestFeeder // nil unless UseFeeder was called
 	sums    Sums
 	err     error
 }
@@ -141,10 +142,16 @@ func NewBodyVerifier(src io.Reader, p Payload, s BodySpec) *BodyVerifier {
 	return b
 }
 
+// UseFeeder leaves the MD5 and the SHA-256 of the whole content to f. It must precede the first Read.
+func (b *BodyVerifier) UseFeeder(f DigestFeeder) {
+	b.feeder = f
+	f.Begin(b.hasher.md5, b.hasher.sha256)
+}
+
 // Read reads decoded content. It returns io.EOF only if the content was complete and correct. Chunked bodies
 // are decoded in place in p, so a large p is most efficient.
 //
-// Errors: an *Error for an invalid body or digest; errors of src are returned unwrapped.
+// Errors: an *Error for an invalid body or digest; errors of src and of a DigestFeeder are returned unwrapped.
 func (b *BodyVerifier) Read(p []byte) (int, error) {
 	if b.err != nil || len(p) == 0 {
 		return 0, b.err
@@ -188,7 +195,14 @@ func (b *BodyVerifier) decodeAndHash(p []byte) (int, error) {
 		}
 	}
 
-	b.hasher.Write(p[:kept])
+	if b.feeder == nil {
+		b.hasher.Write(p[:kept])
+	} else {
+		b.hasher.writeSizeAndChecksum(p[:kept])
+		if err := b.feeder.Feed(p[:kept]); err != nil {
+			return 0, err
+		}
+	}
 	if b.spec.Length >= 0 && b.hasher.size > b.spec.Length {
 		return 0, bodyError(ErrBodyTooLong, strconv.FormatInt(b.hasher.size, 10)+" bytes",
 			"the declared length is "+strconv.FormatInt(b.spec.Length, 10))
@@ -217,6 +231,11 @@ func (b *BodyVerifier) verifyAtEOF(err error) error {
 			"the declared length is "+strconv.FormatInt(b.spec.Length, 10))
 	}
 
+	if b.feeder != nil {
+		if err := b.feeder.Flush(); err != nil {
+			return err
+		}
+	}
 	sums := b.hasher.Sums()
 	if err := b.verifyDigests(&sums); err != nil {
 		return err

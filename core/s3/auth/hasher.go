@@ -31,6 +31,17 @@ type Hasher struct {
 	checksum  hash.Hash // nil if not requested, or shared with md5 or sha256
 }
 
+// DigestFeeder writes a stream to its two slowest digests in place of a Hasher, possibly later and in other tasks.
+// After an error, the digests are unusable.
+type DigestFeeder interface {
+	// Begin passes the digests, before any other call. Either is nil if it is not needed.
+	Begin(md5, sha256 hash.Hash)
+	// Feed adds bytes to the stream. It must not retain p.
+	Feed(p []byte) error
+	// Flush ends the stream, and returns once the digests have all of it.
+	Flush() error
+}
+
 // NewHasher returns a Hasher for the digests selected by o.
 func NewHasher(o HasherOptions) *Hasher {
 	h := &Hasher{algorithm: o.Algorithm}
@@ -48,13 +59,22 @@ func NewHasher(o HasherOptions) *Hasher {
 
 // Write adds bytes to the stream. It never fails.
 func (h *Hasher) Write(p []byte) (int, error) {
-	h.size += int64(len(p))
-	for _, d := range [...]hash.Hash{h.md5, h.sha256, h.checksum} {
-		if d != nil {
-			d.Write(p)
-		}
+	if h.md5 != nil {
+		h.md5.Write(p)
 	}
+	if h.sha256 != nil {
+		h.sha256.Write(p)
+	}
+	h.writeSizeAndChecksum(p)
 	return len(p), nil
+}
+
+// writeSizeAndChecksum is the part of Write that a DigestFeeder does not take over.
+func (h *Hasher) writeSizeAndChecksum(p []byte) {
+	h.size += int64(len(p))
+	if h.checksum != nil {
+		h.checksum.Write(p)
+	}
 }
 
 // Sums returns the digests of the bytes written so far. Writing may continue afterwards.

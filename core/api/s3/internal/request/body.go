@@ -31,6 +31,8 @@ type Body struct {
 	err      error // error from Read, other than io.EOF
 	// spare computes checksums that the client did not send, but that its multipart upload may need.
 	spare []*auth.Hasher
+	// pipeline computes the slowest digests of a large upload, and charges them. It is nil for other bodies.
+	pipeline *hashPipeline
 }
 
 // Read reads object data, verifies it (see auth.BodyVerifier) and feeds it to the extra checksums. It records
@@ -121,7 +123,21 @@ func (r *Request) OpenBody(typ string) (*Body, error) {
 	if typ == "" {
 		r.body.spare = extraPartHashers(sent)
 	}
+	r.body.usePipeline(r.Hashes, r.Signature.Payload.Mode)
 	return r.body, nil
+}
+
+// usePipeline lets a large body use several cores for its digests. The signatures of chunks stay in the request's task.
+func (b *Body) usePipeline(pool *HashPool, mode auth.PayloadMode) {
+	b.pipeline = pool.newPipeline(b.Size)
+	if b.pipeline == nil {
+		return
+	}
+	b.verifier.UseFeeder(b.pipeline)
+	b.work = nil
+	if mode == auth.SignedChunks || mode == auth.SignedChunksTrailer {
+		b.work = []rt.Work{rt.SHA256}
+	}
 }
 
 // storedChecksumAlgorithm returns the checksum algorithm to store with an object: the algorithm of the

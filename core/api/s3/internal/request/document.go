@@ -69,8 +69,11 @@ func (r *Request) readIntoMemory(body io.Reader, maxBytes int64) ([]byte, error)
 	return io.ReadAll(io.LimitReader(r.buffered, maxBytes))
 }
 
-// Release frees the memory that is reserved for the request's body.
+// Release frees the memory and the cores that are reserved for the request's body.
 func (r *Request) Release() {
+	if r.body != nil && r.body.pipeline != nil {
+		_ = r.body.pipeline.release() // a body that was read to its end has already reported any error
+	}
 	if r.buffered != nil {
 		r.buffered.Release()
 	}

@@ -26,6 +26,7 @@ type Request struct {
 	Env       rt.Env
 	Domains   []string             // the base domains of virtual-hosted-style requests
 	Documents *intake.MemoryBudget // for request and response documents
+	Hashes    *HashPool            // for large uploads; may be nil
 
 	HTTP *http.Request
 	// Context identifies the client for rate limits. While a handler runs, it is canceled if the request's access is
