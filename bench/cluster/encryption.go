@@ -13,7 +13,7 @@ const (
 	// WithoutAESInstructions works on amd64 and arm64.
 	WithoutAESInstructions = "GODEBUG=cpu.aes=off"
 	// CheapProcessor makes an amd64 processor resemble a Celeron J1900, which has neither AES nor AVX.
-	CheapProcessor = WithoutAESInstructions + ",cpu.avx=off,cpu.avx2=off,cpu.avx512f=off,cpu.sha=off"
+	CheapProcessor = WithoutAESInstructions + ",cpu.avx=off,cpu.avx2=off,cpu.avx512f=off"
 )
 
 // WithEncryption writes a new master key to keyFile, and returns options whose nodes use it for encryption at rest.
