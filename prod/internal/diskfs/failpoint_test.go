@@ -217,6 +217,11 @@ func TestSharedSyncFails(t *testing.T) {
 	}
 }
 
+// inlineTasks runs each task in its caller's goroutine, so that the caller dies with it instead of waiting forever.
+type inlineTasks struct{ rt.Env }
+
+func (inlineTasks) Spawn(_ string, f func()) { f() }
+
 // runUntilCrash runs f on a node that dies at its nth failpoint. From then on every task that reaches a failpoint
 // ends. Only every 64th of the folder syncs in Open counts.
 func (m *machine) runUntilCrash(n int, f disktest.DiskTask) (cut bool) {
@@ -239,7 +244,7 @@ func (m *machine) runUntilCrash(n int, f disktest.DiskTask) (cut bool) {
 	go func() {
 		finished := false
 		defer func() { done <- finished }()
-		d, err := Open(env, m.opts)
+		d, err := Open(inlineTasks{env}, m.opts)
 		if err != nil {
 			m.t.Errorf("open: %v", err)
 			return
