@@ -44,6 +44,12 @@ func TestChores(t *testing.T) {
 
 	s.stopNode("gamma")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+
+	// A token that is pasted on a member, instead of the new machine, changes nothing.
+	token := s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes")
+	s.find("meant for the new machine", "! granary join "+token)
+	s.find(`"staged": \[\]`, "granary layout show --json")
+
 	s.startNode("new", "granary join TOKEN --zone lille --name gamma")
 	s.at = "new"
 	old := s.find(`layout remove gamma-(\w+)`, "granary layout plan")
@@ -54,7 +60,11 @@ func TestChores(t *testing.T) {
 	// The command applies nothing that somebody else has staged.
 	s.run("granary layout assign beta --capacity 2G")
 	s.find("other changes that were staged earlier", "! granary join --yes --replace gamma-"+old)
-	s.run("granary layout assign beta --capacity 1G")
+
+	// Without a role, this node would take over nothing.
+	s.run("granary layout revert")
+	self := s.find(`layout assign (\w+) --capacity SIZE`, "! granary join --yes --replace "+old)
+	s.run("granary layout assign " + self + " --zone lille --capacity 2G")
 	for range 2 {
 		s.find("has replaced gamma", "granary join --yes --replace "+old)
 	}
@@ -62,6 +72,20 @@ func TestChores(t *testing.T) {
 		return slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Removed })
 	})
 	s.find("intact: every verified object has 3 replicas", "granary verify --full --wait")
+}
+
+// The new node takes over the data even if the old one has been removed since the invitation.
+func TestReplacementOfRemovedNode(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.startCluster()
+	s.stopNode("gamma")
+	token := s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes")
+	s.run("granary node remove gamma --now")
+	s.startNode("new", "granary join "+token)
+	s.nodes["new"].awaitOutput("has replaced gamma")
+	s.at = "new"
+	s.find(`(?s)"name": "new",[^}]*"partitions": [1-9]`, "granary node list --json")
 }
 
 // Root's commands leave no file that the node could not use, and cannot be led to files that it could not reach itself.

@@ -65,15 +65,43 @@ func (j Join) replaceNode(a *app.App, server *app.Client, self string) error {
 		return nil
 	}
 
-	if !old.Removed {
-		repeat := "granary join --replace " + display.ShortID(old.ID) + a.FormatDataDirFlag()
-		if err := j.handOverData(a, server, self, old, repeat); err != nil {
-			return fmt.Errorf("%w\nThis node has joined, but has not replaced %s yet. To continue, run:\n  %s", err,
-				name, repeat)
-		}
+	repeat := "granary join --replace " + display.ShortID(old.ID) + a.FormatDataDirFlag()
+	if err := j.checkSuccessor(a, server, self, old, repeat); err != nil {
+		return err
+	}
+	if err := j.handOverData(a, server, self, old, repeat); err != nil {
+		return fmt.Errorf("%w\nThis node has joined, but has not replaced %s yet. To continue, run:\n  %s", err,
+			name, repeat)
 	}
 	a.PrintfUnlessJSON("This node has replaced %s, which is no longer a member. If that machine made the nightly "+
 		"backup, or clients used its address, move those to another node.\n", name)
+	return nil
+}
+
+// checkSuccessor returns an error unless the node behind server can take the place of old. The replacement would
+// otherwise remove a node, and add none.
+func (j Join) checkSuccessor(a *app.App, server *app.Client, self string, old statusapi.Node, repeat string) error {
+	n, err := FindNode(a, server, self)
+	if err != nil {
+		return err
+	}
+
+	// The plan that came with the token is about a new machine. A member accepts the token without using it, so that
+	// an interrupted command can be repeated, but the first layout that gives it data also takes the old node's away.
+	if j.isPlanConfirmed && n.Capacity > 0 && old.Capacity > 0 {
+		return fmt.Errorf("this node already stores data, and the token is meant for the new machine; nothing was "+
+			"changed.\nIf this is the new machine, run:\n  %s", repeat)
+	}
+
+	capacity := n.Capacity
+	if n.StagedCapacity != nil {
+		capacity = *n.StagedCapacity
+	}
+	if capacity == 0 {
+		return fmt.Errorf("this node has no capacity, so it cannot take over any data; nothing was changed.\nTo give "+
+			"it one, and to continue, run:\n  granary layout assign %s --capacity SIZE --zone ZONE%s\n  %s",
+			display.ShortID(self), a.FormatDataDirFlag(), repeat)
+	}
 	return nil
 }
 
@@ -101,7 +129,7 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 
 		change := layoutcmd.Change{Nodes: []string{self, old.ID}, Confirm: j.Confirm}
 		change.Stage = func() error {
-			if isRemovalStaged || !hasRole(old.ID) {
+			if isRemovalStaged || old.Removed || !hasRole(old.ID) {
 				return nil
 			}
 			return admin.StageRoleRemoval.Call(a.Ctx, server, layoutapi.RetireRequest{Node: old.ID}, nil)
@@ -113,12 +141,15 @@ func (j Join) handOverData(a *app.App, server *app.Client, self string, old stat
 
 	notice := "This node is copying its data from the others, while clients go on working. If you interrupt this " +
 		"command, the copying continues. To complete the replacement then, run:\n  " + repeat
-	if live.Replicas == 2 && !old.Connected && !old.Lost {
+	if live.Replicas == 2 && !old.Connected && !old.Lost && !old.Removed {
 		notice += "\nWith two replicas, the copying cannot end while the old node might return. If it is gone for " +
 			"good, run this in another terminal:\n  granary node accept-loss " + display.ShortID(old.ID) + " --yes"
 	}
 	if err := layoutcmd.AwaitMigration(a, server, notice); err != nil {
 		return err
+	}
+	if old.Removed {
+		return nil
 	}
 	return removeWhenUnneeded(a, server, old.ID)
 }
