@@ -175,6 +175,21 @@ func (c *chore) configureDisks(file string, disks []string) error {
 		return err
 	}
 
+	// Another command, or an editor, may have changed the disks while this one was waiting for its confirmation.
+	// Overwriting that would leave out a disk that already has blocks.
+	unlock, err := lockDirOf(file)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	present, err := c.a.LoadConfig(app.ConfigFlags{})
+	if err != nil {
+		return err
+	}
+	if !slices.Equal(present.Data.Disks, c.node.Data.Disks) || present.Data.BlockDir != c.node.Data.BlockDir {
+		return fmt.Errorf("the disks in %s have been changed since the plan was made", file)
+	}
+
 	// Root must not write to a directory of the node, which is where a node without a service has its configuration.
 	if !localnode.IsControlledByRoot(file) {
 		if err := c.node.BecomeUser(); err != nil {
@@ -196,6 +211,21 @@ func (c *chore) configureDisks(file string, disks []string) error {
 		return fmt.Errorf("change %s: %w\nSet data.disks to %s yourself", file, err, list)
 	}
 	return nil
+}
+
+// lockDirOf keeps other runs of disk add from editing a file. It locks the directory, because the file is replaced.
+func lockDirOf(file string) (unlock func() error, err error) {
+	dir, err := os.OpenFile(filepath.Dir(file), os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return nil, err
+	}
+
+	// Some file systems cannot lock a directory, which is no reason to fail.
+	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+		dir.Close()
+		return nil, fmt.Errorf("another command is changing %s", file)
+	}
+	return dir.Close, nil
 }
 
 // replaceFile changes the content of a file in one step, and keeps its owner and permissions.
