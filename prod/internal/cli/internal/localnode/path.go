@@ -212,7 +212,10 @@ func IsControlledByRoot(path string) bool {
 		if unix.Lstat(dir, &stat) != nil || stat.Uid != 0 {
 			return false
 		}
-		if isShared := stat.Mode&0o022 != 0 && stat.Mode&unix.S_ISVTX == 0; isShared {
+
+		// The sticky bit protects only root's own entries. The file and its temporary copy may be anybody's.
+		isProtected := stat.Mode&unix.S_ISVTX != 0 && dir != p.parent.Name()
+		if isShared := stat.Mode&0o022 != 0; isShared && !isProtected {
 			return false
 		}
 		if dir == "/" {
