@@ -63,7 +63,8 @@ func compareUrgency(a, b health.Warning) int {
 func mergeDuplicates(main *health.Warning, others health.Warnings, nameOf func(id string) string) {
 	var names []string
 	for i, w := range others {
-		isSameProblem := w.Kind == main.Kind && w.Subject == main.Subject && w.Acknowledged == main.Acknowledged
+		isSameProblem := w.Kind == main.Kind && w.Subject == main.Subject && w.Variant == main.Variant &&
+			w.Acknowledged == main.Acknowledged
 		isFromOtherNode := w.Node != "" && main.Node != "" && w.Node != main.Node
 		if isSameProblem && isFromOtherNode && w.PartOf == "" {
 			others[i].PartOf = main.Key()

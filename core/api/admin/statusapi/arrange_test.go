@@ -114,3 +114,18 @@ func TestSymptomsDoNotAddConflictingAdvice(t *testing.T) {
 		}
 	}
 }
+
+// A node that checks its blocks again, as after a restart, does not hide the loss that another node has confirmed.
+func TestRecheckDoesNotHideLossOfAnotherNode(t *testing.T) {
+	var rechecking, confirmed health.Warnings
+	rechecking.Add(unavailableBlocksWarning("1 block", 1, true, false))
+	confirmed.Add(unavailableBlocksWarning("1 block", 1, false, false))
+	list := arrangeWarnings(slices.Concat(rechecking.ObservedBy("a"), confirmed.ObservedBy("b")), strings.ToUpper)
+
+	if !slices.ContainsFunc(list, func(w health.Warning) bool { return w.Node == "b" && w.PartOf == "" }) {
+		t.Errorf("the loss is not shown: %+v", list)
+	}
+	if reasons := listFaults(list); !slices.Contains(reasons, warning.Lookup(warning.BlocksUnavailable).Fault) {
+		t.Errorf("the health gives only the reasons %q", reasons)
+	}
+}

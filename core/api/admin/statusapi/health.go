@@ -136,7 +136,7 @@ func listFaults(list health.Warnings) (reasons []string) {
 		switch {
 		case w.Kind == warning.BlocksUnavailable && hasVariant(warning.VariantTransfersFailing):
 			reason = "a node cannot fetch some blocks"
-		case w.Kind == warning.BlocksUnavailable && hasVariant(warning.VariantRechecking):
+		case w.Variant == warning.VariantRechecking: // it explains nothing about the findings of other nodes
 			reason = "the blocks of some objects are being checked"
 		case w.Kind == warning.RowsUnreadable && list.HasKind(warning.DiskReadErrors):
 			reason = warning.Lookup(warning.RowsReadErrors).Fault
