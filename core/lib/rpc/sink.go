@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -41,7 +40,7 @@ func ReadBody(body io.Reader, buffers ...[]byte) (int, error) {
 	switch _, err := io.ReadFull(body, make([]byte, 1)); {
 	case err == nil:
 		return 0, fmt.Errorf("%w: a body of more than %d bytes", ErrTooLarge, capacity)
-	case errors.Is(err, io.EOF):
+	case err == io.EOF: // the error of a lost connection may wrap it
 		return capacity, nil
 	default:
 		return 0, err
