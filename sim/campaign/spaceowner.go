@@ -282,7 +282,8 @@ func (sr *spaceRun) handleOfflineNode(m *world.Machine, text string, mayChangeLa
 	case m != sr.dead:
 		sr.w.BootIfDown(m)
 		return sr.w.Sched.Run(reconnectTime)
-	case mayChangeLayout && strings.Contains(text, "add a new node"):
+	case mayChangeLayout && strings.Contains(text, "granary node invite --replace"):
+		// These are the steps that the new machine takes with such a token.
 		sr.w.Env.Sometimes("the owner replaced a dead node", true)
 		err := sr.extendZone(m.Zone)
 		sr.stageRemoval(m)
