@@ -312,8 +312,8 @@ func underReplicationRemedy(c membership.Status) string {
 		return "Bring the offline nodes back online. If that is impossible, `granary node accept-loss NODE " +
 			"--yes` lets the cluster continue without a node and the data that only it held" + lossCaveat
 	case slices.ContainsFunc(c.Nodes, down):
-		return "Bring the offline nodes back online. To replace a permanently lost node, add a new one, then " +
-			"run `granary layout remove NODE` and `granary layout apply`."
+		return "Bring the offline nodes back online. To replace a permanently lost node, run " +
+			"`granary node invite --replace NODE`."
 	case c.Change == nil && slices.ContainsFunc(c.Nodes, markedLost):
 		return "Add replacements for the nodes that are marked lost, then run `granary layout apply`."
 	}

@@ -25,7 +25,7 @@ func TestWarnings(t *testing.T) {
 		"Wait while the syncing nodes create more replicas": func() {
 			c.Copies = []int{0, 2, 6}
 		},
-		"To replace a permanently lost node, add a new one, then run `granary layout remove": func() {
+		"To replace a permanently lost node, run `granary node invite --replace": func() {
 			c.Copies, c.Nodes[1].Connected = []int{0, 8}, false
 		},
 		"If that is impossible, `granary node accept-loss": func() {
