@@ -24,6 +24,11 @@ func TestChores(t *testing.T) {
 	s.find("no disk of its own is mounted", "! granary disk add second --yes")
 	s.find(`(?s)disks = \[.*Restart the node.*confirm with --yes`, "! "+add+"; test ! -e second")
 	s.find("is not empty", "! granary disk add files --allow-unmounted --yes")
+
+	// The new capacity neither applies nor cancels another change of the node.
+	s.run("granary layout assign alpha --zone nantes")
+	s.find("another change of this node is staged", "! "+add+" --yes")
+	s.run("granary layout revert")
 	s.find("capacity is now 3.0 GB", add+" --yes")
 	s.run("cp alpha/granary.toml before; " + add + " --yes; cmp alpha/granary.toml before")
 	s.find(`alpha/blocks .* ok\n.*/second .* ok\n`, "granary disk list")

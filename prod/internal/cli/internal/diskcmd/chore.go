@@ -293,6 +293,9 @@ func (c *chore) adjustCapacity(choose func(present, suitable uint64) uint64) err
 		return nil
 	}
 
+	if err := c.checkStagedRole(role); err != nil {
+		return err
+	}
 	if err := clustercmd.AwaitReady(c.a, role.Node, time.Now().Add(startWait)); err != nil {
 		return err
 	}
@@ -311,6 +314,23 @@ func (c *chore) adjustCapacity(choose func(present, suitable uint64) uint64) err
 	}
 	c.a.PrintfUnlessJSON("The node's capacity is now %s, and the cluster can store %s. To see what limits that, run: "+
 		"granary usage\n", display.Size(capacity), display.Size(live.Usable))
+	return nil
+}
+
+// checkStagedRole returns an error if somebody has staged the removal of the node, or another zone for it. A node has
+// only one staged role, so a new capacity would either cancel that change or apply it unasked.
+func (c *chore) checkStagedRole(live layoutapi.Role) error {
+	var current layoutapi.Layout
+	if err := admin.GetLayout.Call(c.a.Ctx, c.server, nil, &current); err != nil {
+		return err
+	}
+	for _, change := range current.Staged {
+		staysInPlace := change.To != nil && change.To.Capacity > 0 && change.To.Zone == live.Zone
+		if change.Node == live.Node && !staysInPlace {
+			return errors.New("the capacity was not changed, because another change of this node is staged. Review it " +
+				"with granary layout plan, and then run granary layout apply or granary layout revert")
+		}
+	}
 	return nil
 }
 
