@@ -27,7 +27,7 @@ func TestNodeTableFitsTerminal(t *testing.T) {
 		var out strings.Builder
 		a := new(app.App)
 		a.Out = &out
-		printNodeTable(a, nodes, width)
+		printNodeTable(a, formatNodeRows(nodes), width)
 		heading, row, _ := strings.Cut(strings.TrimSpace(out.String()), "\n")
 		if max(len(heading), len(row)) > width || !strings.Contains(row, "offline") {
 			t.Fatalf("in %d columns:\n%s", width, &out)
