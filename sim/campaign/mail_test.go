@@ -16,7 +16,8 @@ import (
 func TestMailSeeds(t *testing.T) {
 	testtier.SkipSlow(t)
 	t.Parallel()
-	for seed := uint64(1); seed <= uint64(testtier.Repetitions(1, 4)); seed++ {
+	const firstSeed = 11
+	for seed := uint64(firstSeed); seed < firstSeed+uint64(testtier.Repetitions(1, 4)); seed++ {
 		p := DrawPlan(seed, Options{Mail: true})
 		q, err := ReadPlan([]byte(p.String()))
 		if err != nil {
@@ -36,7 +37,7 @@ func TestMailSeeds(t *testing.T) {
 		}) {
 			t.Errorf("seed %d: no client has messages at the end", seed)
 		}
-		if seed == 1 {
+		if seed == firstSeed {
 			checkReplay(t, r)
 		}
 	}
