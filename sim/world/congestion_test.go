@@ -6,15 +6,17 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/core/api/admin/nodeinfo"
 	k2vclient "granary/core/api/k2v/client"
 	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/service/health"
+	"granary/core/service/warning"
 	"granary/core/store/table/rowkey"
 	"granary/netsim"
 	"granary/sim/sched"
@@ -238,10 +240,18 @@ func TestOneCongestedReplicaDelaysNothing(t *testing.T) {
 		t.Errorf("the congested replica has %d of %d objects", got, with)
 	}
 
+	// A real node reports its congestion in its own warnings, and in its pings. A probe has only the latter to go by.
+	w.EditProcessInfo = func(_ context.Context, m *Machine, p *nodeinfo.Process) {
+		if m == slow {
+			p.Warnings.Add(health.Warning{Kind: warning.MetadataDiskSlow, Title: "the metadata disk is the bottleneck"})
+		}
+	}
 	slow.Node.Cluster().SetDiskState(slow.Node.Env().Self(), membership.MetadataSlow)
 	w.mustRun(t, 3*time.Second)
-	if kinds := c.warningKinds(); !slices.Contains(kinds, "metadata-disk-slow") {
-		t.Errorf("another node's status has the warnings %v", kinds)
+	for _, query := range []string{"", "&probe"} {
+		if s, _ := c.timeStatus(query); !s.Warnings.HasKind(warning.MetadataDiskSlow) {
+			t.Errorf("with the query %q, another node's status has the warnings %v", query, s.Warnings)
+		}
 	}
 }
 
