@@ -21,7 +21,8 @@ var (
 	incomplete = regexp.MustCompile(`^expected |^missing flags|must be one of|got "EOL"`)
 	// formatConstants are the strings of the on-disk format, of the output and of fstab that resemble commands.
 	formatConstants = regexp.MustCompile(`/granary ext4|` +
-		`granary (data folder|disk [23]|is ready:)|"granary (values|data|data key 1|public test constant/SSE-C)"`)
+		`granary (data folder|disk [234]|is ready:)|` +
+		`"granary (values|data|data chacha20-poly1305|data key 1|public test constant/SSE-C)"`)
 )
 
 // TestPages checks that every granary command in the documentation parses, and is listed in the help.
