@@ -171,7 +171,7 @@ func freeSpaceWarnings(f nodeinfo.Process) (list health.Warnings) {
 			Kind:    warning.DiskFull,
 			Subject: "data",
 			Title:   "the disk is full",
-			Cause:   "New uploads are rejected, but reads and deletions still work.",
+			Cause:   "The node rejects new data, but reads and deletions still work.",
 		})
 	}
 	if f.MetadataFull != "" && !f.HasDiskFault(nodeinfo.DataDirLost) {

@@ -56,6 +56,8 @@ type fullNode struct {
 	// node itself knows them.
 	fileSystems   []nodeinfo.FileSystem
 	snapshotBytes int64
+	// isMetadataAffected is set if one of fileSystems holds the data directory.
+	isMetadataAffected bool
 }
 
 func (n fullNode) buildWarning() health.Warning {
@@ -132,6 +134,7 @@ func (n *fullNode) measureFileSystems(process *nodeinfo.Process) {
 		isFillingUp := (n.IsLimitedByMetadata && holdsMetadata) || (!n.IsLimitedByMetadata && fs.HoldsBlocks)
 		if isFillingUp {
 			n.fileSystems = append(n.fileSystems, fs)
+			n.isMetadataAffected = n.isMetadataAffected || holdsMetadata
 		}
 	}
 	n.snapshotBytes = process.SnapshotBytes
@@ -238,11 +241,14 @@ func (n fullNode) remedies() (list []string) {
 	}
 	list = append(list, n.deletionRemedy())
 
-	// A further disk takes only blocks.
+	// A further disk takes only blocks. It does not help if the metadata is what fills the disk, or if other programs
+	// leave no room for the metadata.
+	isMostlyMetadata := n.Metadata > n.Used-n.Used/10
+	isMetadataCrowdedOut := n.isMetadataAffected && n.isFilledByOthers()
 	switch {
 	case n.needsRoomForMetadata():
 		list = append(list, "stop it and move its data directory to a larger disk")
-	case isLimitedByDisks && n.Metadata > n.Used-n.Used/10:
+	case isLimitedByDisks && (isMostlyMetadata || isMetadataCrowdedOut):
 		list = append(list, "stop it, move its data directory and blocks to a larger disk, and assign it a higher "+
 			"capacity")
 	case isLimitedByDisks:

@@ -157,6 +157,10 @@ func TestSpaceAdviceBeginsWithTheCause(t *testing.T) {
 			capacity:   9e9,
 			fileSystem: nodeinfo.FileSystem{Used: 9e9},
 		},
+		"largest buckets); or stop it, move its data directory and blocks to a larger disk": {
+			capacity:   9e9,
+			fileSystem: nodeinfo.FileSystem{Used: 9e9},
+		},
 		"ways: delete data": {
 			capacity:   9e9,
 			fileSystem: nodeinfo.FileSystem{Used: 21e8},
