@@ -53,6 +53,7 @@ func TestChores(t *testing.T) {
 	// A token that is pasted on a member, instead of the new machine, changes nothing.
 	token := s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes")
 	s.find("meant for the new machine", "! granary join "+token)
+	s.find("too few nodes for its 3 replicas; nothing was changed", "! granary join --replace beta --yes")
 	s.find(`"staged": \[\]`, "granary layout show --json")
 
 	s.startNode("new", "granary join TOKEN --zone lille --name gamma")
@@ -64,7 +65,7 @@ func TestChores(t *testing.T) {
 
 	// The command applies nothing that somebody else has staged.
 	s.run("granary layout assign beta --capacity 2G")
-	s.find("other changes that were staged earlier", "! granary join --yes --replace gamma-"+old)
+	s.find("(?s)other changes that were staged earlier.*layout revert", "! granary join --yes --replace gamma-"+old)
 
 	// Without a role, this node would take over nothing.
 	s.run("granary layout revert")

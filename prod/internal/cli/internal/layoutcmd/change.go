@@ -43,8 +43,10 @@ func (c Change) Apply(a *app.App, server *app.Client) error {
 	if p.Unchanged {
 		return nil
 	}
+
+	revert := "granary layout revert" + a.FormatDataDirFlag()
 	if err := layoutapi.CheckFeasible(&p.Report); err != nil {
-		return err
+		return fmt.Errorf("%w\nThe change is still staged. To discard all staged changes, run:\n  %s", err, revert)
 	}
 	if concern := c.findConcern(staged, p); concern != "" {
 		if !a.JSON {
@@ -53,8 +55,9 @@ func (c Change) Apply(a *app.App, server *app.Client) error {
 		}
 		if !a.AskToContinue(concern) {
 			return fmt.Errorf("the new layout is staged, but was not applied, because %s. To accept it, run this, "+
-				"and then repeat the command:\n  granary layout apply --version %d%s", concern, p.Number,
-				formatConfirmFlag(&p.Report))
+				"and then repeat the command:\n  granary layout apply --version %d%s%s\nTo discard all staged "+
+				"changes instead, run:\n  %s", concern, p.Number, formatConfirmFlag(&p.Report), a.FormatDataDirFlag(),
+				revert)
 		}
 	}
 

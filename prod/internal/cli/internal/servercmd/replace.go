@@ -93,16 +93,45 @@ func (j Join) checkSuccessor(a *app.App, server *app.Client, self string, old st
 			"changed.\nIf this is the new machine, run:\n  %s", repeat)
 	}
 
-	capacity := n.Capacity
-	if n.StagedCapacity != nil {
-		capacity = *n.StagedCapacity
-	}
-	if capacity == 0 {
+	if capacityAfterStaging(n) == 0 {
 		return fmt.Errorf("this node has no capacity, so it cannot take over any data; nothing was changed.\nTo give "+
 			"it one, and to continue, run:\n  granary layout assign %s --capacity SIZE --zone ZONE%s\n  %s",
 			display.ShortID(self), a.FormatDataDirFlag(), repeat)
 	}
+	if n.Capacity > 0 && old.Capacity > 0 {
+		return checkEnoughNodesRemain(a, server, old)
+	}
 	return nil
+}
+
+// checkEnoughNodesRemain returns an error if the storage nodes other than old are too few for the replicas. The command
+// has then been run on one of the former nodes instead of a new machine.
+func checkEnoughNodesRemain(a *app.App, server *app.Client, old statusapi.Node) error {
+	var s statusapi.Status
+	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
+		return err
+	}
+
+	remaining := 0
+	for _, n := range s.Nodes {
+		if n.ID != old.ID && !n.Removed && capacityAfterStaging(n) > 0 {
+			remaining++
+		}
+	}
+	if s.Cluster == nil || remaining >= s.Cluster.Replicas {
+		return nil
+	}
+	return fmt.Errorf("this node already stores data, and without %s the cluster would have too few nodes for its %d "+
+		"replicas; nothing was changed.\nTo replace that node with a new machine, run:\n  granary node invite "+
+		"--replace %s%s", old.Name, s.Cluster.Replicas, display.ShortID(old.ID), a.FormatDataDirFlag())
+}
+
+// capacityAfterStaging returns the capacity that a node has once the staged changes are applied.
+func capacityAfterStaging(n statusapi.Node) uint64 {
+	if n.StagedCapacity != nil {
+		return *n.StagedCapacity
+	}
+	return n.Capacity
 }
 
 func (j Join) handOverData(a *app.App, server *app.Client, self string, old statusapi.Node, repeat string) error {
