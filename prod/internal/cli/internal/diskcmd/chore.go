@@ -53,6 +53,7 @@ type chore struct {
 	status     statusapi.Status    // from before the first step; zero if the node is stopped
 	capacity   uint64              // from the flag, or 0
 	steps      []step
+	stepsDone  int
 }
 
 // step is a line of the plan, and the function that carries it out.
@@ -151,6 +152,7 @@ func (c *chore) confirmAndRun(heading string) error {
 		if err := s.run(); err != nil {
 			return fmt.Errorf("step %d failed: %w\nOnce that is corrected, repeat this command to continue", i+1, err)
 		}
+		c.stepsDone++
 	}
 	return nil
 }

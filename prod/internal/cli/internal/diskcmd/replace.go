@@ -41,10 +41,15 @@ func (cmd replaceCmd) Run(a *app.App) error {
 		}
 	}
 	willRun := c.running != nil || c.node.Service != nil
+	adoptionSteps := len(c.steps)
 	if willRun {
 		c.planFittingCapacity()
 	}
 	if err := c.confirmAndRun(heading); err != nil {
+		// A repetition finds a working disk, so this is the only chance to say what has become of the old blocks.
+		if needsReplacement && c.stepsDone == adoptionSteps {
+			c.printRefillAdvice(path)
+		}
 		return err
 	}
 
@@ -113,12 +118,27 @@ func (c *chore) planAdoption(path string, disk *statusapi.BlockDisk) error {
 		c.addStep(stop, "Stop the node. %s", describeInterruption(isSafe))
 	}
 
-	c.addStep(func() error { return c.adopt(path) }, "Give up the blocks of the old disk, and use the empty one. Keep "+
-		"the old disk\nuntil the status is healthy, in case no other node has some of them.")
+	c.addStep(func() error { return c.adopt(path) }, "Give up the blocks of the old disk, and use the empty one.\n%s",
+		describeLoss(c.status.Cluster))
 	if service != nil {
 		c.addStep(func() error { return c.startService(path) }, "Start the node.")
 	}
 	return nil
+}
+
+// describeLoss returns the sentences of a plan about giving up the blocks of a disk. cluster is nil if the node is
+// stopped, in which case the number of replicas is unknown.
+func describeLoss(cluster *statusapi.ClusterStatus) string {
+	const keep = "Keep the old disk until the status is healthy, in case no other node has some of them."
+	const loss = "every object with a block on the old disk becomes UNREADABLE\nuntil you restore it from a backup. " +
+		"If the old disk still works, do not continue:\nmount it again instead, and restart the node."
+	switch {
+	case cluster == nil:
+		return keep + "\nIf the cluster has only one replica, " + loss
+	case cluster.Replicas == 1:
+		return "The cluster has only one replica, so " + loss
+	}
+	return keep
 }
 
 // checkEmptyDisk returns an error unless a new disk is mounted at path.
@@ -193,8 +213,14 @@ func (c *chore) planFittingCapacity() {
 // printRefillAdvice says how the new disk gets the blocks of the old one.
 func (c *chore) printRefillAdvice(path string) {
 	var s statusapi.Status
-	err := admin.GetStatus.Call(c.a.Ctx, c.server, statusapi.StatusQuery{Brief: true}, &s)
-	if err == nil && s.Cluster != nil && s.Cluster.Replicas == 1 {
+	if err := admin.GetStatus.Call(c.a.Ctx, c.server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
+		s = c.status
+	}
+	if s.Cluster == nil {
+		c.a.PrintfUnlessJSON("%s is in use. To learn whether any data is lost, run: granary status\n", path)
+		return
+	}
+	if s.Cluster.Replicas == 1 {
 		c.a.PrintfUnlessJSON("%s is in use, but no other node has the blocks of the old disk. Get them back "+
 			"from the backup, and then list what is still lost:\n  granary backup restore\n  granary lost list\n", path)
 		return

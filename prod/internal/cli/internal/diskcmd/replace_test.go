@@ -1,0 +1,21 @@
+package diskcmd
+
+import (
+	"strings"
+	"testing"
+
+	"granary/core/api/admin/statusapi"
+)
+
+// The plan warns of unreadable objects unless the cluster is known to have further replicas.
+func TestPlanWarnsOfLoss(t *testing.T) {
+	for cluster, wantsWarning := range map[*statusapi.ClusterStatus]bool{
+		nil:           true,
+		{Replicas: 1}: true,
+		{Replicas: 2}: false,
+	} {
+		if text := describeLoss(cluster); strings.Contains(text, "UNREADABLE") != wantsWarning {
+			t.Errorf("%+v: %s", cluster, text)
+		}
+	}
+}
