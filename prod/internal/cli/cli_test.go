@@ -497,8 +497,11 @@ func TestGolden(t *testing.T) {
 		"node-remove-now-waits": {args: "node remove old --now", answers: map[string]string{
 			"POST /v1/nodes/old/remove-now": `{"not_notified":["a","b"],"layout_version":7,
 "delay_reason":"too few"}`}},
-		"node-remove":     {args: "node remove old", answers: map[string]string{"DELETE /v1/nodes/old": "{}"}},
-		"node-invite":     {args: "node invite", answers: map[string]string{"POST /v1/nodes": tokenJSON}},
+		"node-remove": {args: "node remove old", answers: map[string]string{"DELETE /v1/nodes/old": "{}"}},
+		"node-invite": {args: "node invite",
+			answers: map[string]string{"POST /v1/nodes": tokenJSON, "GET /v1/nodes": `[{"id":"a"}]`}},
+		"node-invite-encrypted": {args: "node invite",
+			answers: map[string]string{"POST /v1/nodes": tokenJSON, "GET /v1/nodes": `[{"id":"a","encrypted":true}]`}},
 		"refused":         {args: "bucket info photos"},
 		"refused-json":    {args: "bucket info photos --json"},
 		"another-program": {args: "status", answers: map[string]string{"GET /v1/status": "<html>"}},

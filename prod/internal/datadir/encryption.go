@@ -167,7 +167,9 @@ func (dd *dataDir) checkEncryptionCanBegin() error {
 	if _, err := os.Lstat(dd.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: the data directory %s has data but no %s file: if it is encrypted, that file "+
 			"is lost; if it is not encrypted, unset encryption.key_file; to encrypt existing data, "+
-			"see docs/how-to/encryption-at-rest.md", ErrWrongEncryptionKey, dd.path, dataKeyName)
+			"see docs/how-to/encryption-at-rest.md. If this is a new node that stores no objects yet, and was only "+
+			"started before it had its key: stop it, move everything except node.key out of that directory and its "+
+			"block directories, start it, and join with a new token", ErrWrongEncryptionKey, dd.path, dataKeyName)
 	}
 	return nil
 }

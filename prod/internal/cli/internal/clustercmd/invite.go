@@ -3,6 +3,7 @@ package clustercmd
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
@@ -56,12 +57,37 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 		}
 		a.Printf("The token can be used once, until %s. %s. On it, run:\n\n  granary join %s%s\n",
 			t.Expires.Format("15:04 MST"), route, t.Token, flags)
-		if c.Replace != "" {
-			a.Printf("\nIf granary is not running there yet, first install the package with the machine's name or " +
-				"address as HOST:\n\n  sudo GRANARY_PEERS_ADVERTISE=HOST apt install ./granary_*.deb\n" +
-				"  sudo systemctl enable --now granary\n")
+
+		// The token is valid even if this call fails, which only costs the further advice.
+		var nodes []statusapi.Node
+		_ = admin.ListNodes.Call(a.Ctx, server, nil, &nodes)
+		isEncrypted := slices.ContainsFunc(nodes, func(n statusapi.Node) bool { return n.Encrypted && !n.Removed })
+		if c.Replace != "" || isEncrypted {
+			printInstallation(a, isEncrypted)
 		}
 	})
+}
+
+// keySetup has the commands of docs/how-to/encryption-at-rest.md in a form that can be pasted. They never overwrite a
+// key.
+const keySetup = `  sudo sh -c 'umask 077; set -C; granary config keygen > /etc/granary/encryption.key'
+  sudo mkdir -p /etc/systemd/system/granary.service.d
+  printf '%s\n' '[Service]' LoadCredential=encryption.key:/etc/granary/encryption.key \
+    Environment=GRANARY_ENCRYPTION_KEY_FILE=%d/encryption.key |
+    sudo tee /etc/systemd/system/granary.service.d/encryption.conf
+  sudo systemctl daemon-reload
+`
+
+// printInstallation prints the commands that prepare a new machine for its join.
+func printInstallation(a *app.App, needsKey bool) {
+	a.Printf("\nIf granary is not running there yet, first install the package with the machine's name or " +
+		"address as HOST:\n\n  sudo GRANARY_PEERS_ADVERTISE=HOST apt install ./granary_*.deb\n")
+	if needsKey {
+		a.Printf("\nThis cluster uses encryption at rest, so the machine needs a key BEFORE granary first starts "+
+			"there.\nUnless it has one, create it as follows, and keep a copy (see docs/how-to/encryption-at-rest.md):"+
+			"\n\n%s\nThen start the service:\n\n", keySetup)
+	}
+	a.Printf("  sudo systemctl enable --now granary\n")
 }
 
 // planReplacement checks that a node can be replaced, and has the operator confirm that.
