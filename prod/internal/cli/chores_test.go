@@ -94,6 +94,24 @@ func TestReplacementOfRemovedNode(t *testing.T) {
 	s.find(`(?s)"name": "new",[^}]*"partitions": [1-9]`, "granary node list --json")
 }
 
+// The survivor of two nodes cannot admit a machine until the loss of the other is accepted, and its invitation says so.
+func TestReplacementWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	s := newSandbox(t)
+	s.startNode("alpha", "granary init --replicas 2 --zone paris")
+	s.startNode("beta", "granary join TOKEN --zone lyon")
+	s.awaitSettled()
+	const invite = "granary node invite --replace beta --yes"
+	s.run(invite + " >told; ! grep FIRST told")
+
+	s.stopNode("beta")
+	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
+	s.run(invite + " >told")
+	s.find("node invite --replace", s.find(`granary node accept-loss \w+ --yes`, "cat told"))
+	s.startNode("new", "granary join "+s.find(`granary-join-\S+`, "cat told"))
+	s.nodes["new"].awaitOutput("has replaced beta")
+}
+
 // Root's commands leave no file that the node could not use, and cannot be led to files that it could not reach itself.
 func TestRootBecomesUserOfNode(t *testing.T) {
 	if os.Geteuid() != 0 {

@@ -8,6 +8,8 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/core/api/admin/statusapi"
+	"granary/core/layout"
+	"granary/core/rt"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/servercmd"
@@ -50,6 +52,13 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 	}
 
 	return a.PrintResult(t, func() {
+		// The token is valid even if this call fails, which only costs the further advice.
+		var nodes []statusapi.Node
+		_ = admin.ListNodes.Call(a.Ctx, server, nil, &nodes)
+		if c.Replace != "" && request.At == "" { // a join with --at needs no quorum
+			warnIfNoQuorum(a, nodes, replacement.Node)
+		}
+
 		route := "This node will connect to the new machine at " + request.At
 		if request.At == "" {
 			servercmd.WarnIfLoopback(a, t.Address)
@@ -58,14 +67,43 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 		a.Printf("The token can be used once, until %s. %s. On it, run:\n\n  granary join %s%s\n",
 			t.Expires.Format("15:04 MST"), route, t.Token, flags)
 
-		// The token is valid even if this call fails, which only costs the further advice.
-		var nodes []statusapi.Node
-		_ = admin.ListNodes.Call(a.Ctx, server, nil, &nodes)
 		isEncrypted := slices.ContainsFunc(nodes, func(n statusapi.Node) bool { return n.Encrypted && !n.Removed })
 		if c.Replace != "" || isEncrypted {
 			printInstallation(a, isEncrypted)
 		}
 	})
+}
+
+// warnIfNoQuorum says what must happen before the join if too few nodes are online to admit a new one. old is the short
+// ID of the node that is replaced. This is no reason to refuse the token, with which that node itself could rejoin.
+func warnIfNoQuorum(a *app.App, nodes []statusapi.Node, old string) {
+	if len(nodes) == 0 || hasQuorum(nodes) {
+		return
+	}
+
+	a.Printf("Too few nodes are online to admit a new machine, so its join would fail at present.\n")
+	isGone := func(n statusapi.Node) bool { return display.ShortID(n.ID) == old && !n.Connected }
+	if !hasQuorum(slices.DeleteFunc(slices.Clone(nodes), isGone)) {
+		a.Printf("FIRST bring the offline nodes back: see granary status\n\n")
+		return
+	}
+	a.Printf("If the old node is gone for good, FIRST run this here. Recent writes, deletions and revocations may be "+
+		"undone.\n\n  granary node accept-loss %s --yes%s\n\n", old, a.FormatDataDirFlag())
+}
+
+// hasQuorum reports whether enough of the storage nodes in a list are online to make a decision for the cluster.
+func hasQuorum(nodes []statusapi.Node) bool {
+	var voters []layout.Role
+	isOnline := map[rt.NodeID]bool{}
+	for _, n := range nodes {
+		id, ok := rt.ParseNodeID(n.ID)
+		if !ok || n.Capacity == 0 || n.Lost || n.Removed {
+			continue
+		}
+		voters = append(voters, layout.Role{Node: id, Zone: layout.ZoneName(n.Zone)})
+		isOnline[id] = n.Self || n.Connected
+	}
+	return layout.Voters(0, voters).HasWriteQuorum(func(id rt.NodeID) bool { return isOnline[id] })
 }
 
 // keySetup has the commands of docs/how-to/encryption-at-rest.md in a form that can be pasted. They never overwrite a

@@ -6,6 +6,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/admin/clusterapi"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
 	"granary/prod/internal/cli/internal/statuscmd"
 )
 
@@ -60,5 +61,7 @@ func (c nodeAcceptLossCmd) Run(a *app.App) error {
 			"Recent writes, deletions and revocations may be undone: check your access keys and users\n"+
 			"Lifecycle rules and bucket replication are paused until you run granary node confirm-recovery\n"+
 			"The other nodes accept this within two minutes. Never start the lost node again\n"+
-			"Replace its replicas with granary layout plan and granary layout apply\n", c.Node)
+			"If enough nodes remain, replace its replicas with granary layout plan and granary layout apply\n"+
+			"To replace it with a new machine, unless you already have a token, run: "+
+			"granary node invite --replace %s\n", c.Node, display.ShellQuoteIfNeeded(c.Node))
 }
