@@ -51,3 +51,22 @@ func TestFindCredential(t *testing.T) {
 		}
 	}
 }
+
+func TestStartResetsStartLimit(t *testing.T) {
+	dir := t.TempDir()
+	script := "#!/bin/sh\necho $1 >>$0.log\n[ $1 != reset-failed ]\n"
+	if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+
+	for _, verb := range []string{"stop", "start", "restart"} {
+		if err := (Service{}).Control(t.Context(), verb); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile(filepath.Join(dir, "systemctl.log"))
+	if want := "stop\nreset-failed\nstart\nreset-failed\nrestart\n"; string(got) != want || err != nil {
+		t.Errorf("got %q and %v, want %q", got, err, want)
+	}
+}
