@@ -145,8 +145,10 @@ func (h *Handler) missingBackupWarnings(f nodeinfo.Process, c membership.Status,
 			Kind:  warning.BackupMissing,
 			Title: "the cluster has data but no complete backup",
 			Cause: "Only a backup protects against mistakes, attacks and the loss of all nodes.",
-			Remedy: "Schedule `granary backup run DEST`, as docs/how-to/backup.md describes. If the data is " +
-				"protected in another way, run `granary backup reminder --disable`.",
+			Remedy: "With the Debian package, set a destination and a passphrase in /etc/granary/backup.env on one " +
+				"node, and run `sudo granary-backup-setup --new` and `sudo systemctl enable --now " +
+				"granary-backup.timer` there. Otherwise schedule `granary backup run DEST`, as docs/how-to/backup.md " +
+				"describes. If the data is protected in another way, run `granary backup reminder --disable`.",
 		})
 	}
 	return list

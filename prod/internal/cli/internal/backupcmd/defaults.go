@@ -91,7 +91,7 @@ func findDefaultLocation(a *app.App) (string, error) {
 	case errors.Is(err, fs.ErrPermission):
 		err = fmt.Errorf("%s, or use sudo for the one in %s", missing, jobEnvFile)
 	case err == nil, errors.Is(err, fs.ErrNotExist):
-		err = fmt.Errorf("%s, or set %s", missing, destinationVariable)
+		err = fmt.Errorf("%s, or set %s (with the Debian package, in %s)", missing, destinationVariable, jobEnvFile)
 	default:
 		err = fmt.Errorf("%s (%w)", missing, err)
 	}
@@ -121,7 +121,9 @@ func (d *Destination) resolveLocationAndPath(a *app.App, path *backup.Selector) 
 	mayBePath := hasOneArgument && !looksLikeDestination(d.Location)
 	if _, statErr := os.Stat(d.Location); err != nil && mayBePath && errors.Is(statErr, fs.ErrNotExist) {
 		// The user has probably named a file, and forgotten the destination or sudo.
-		return fmt.Errorf("%s is not a backup, and if it is a path in one, %w", d.Location, err)
+		return fmt.Errorf("%s is not a backup, and if it is a path in one, %w.\nThe destination, which `granary "+
+			"status` shows, comes before the path, as in:\n  granary backup list DESTINATION %s", d.Location, err,
+			display.ShellQuoteIfNeeded(d.Location))
 	}
 	if err == nil && mayBePath {
 		if err := path.UnmarshalText([]byte(d.Location)); err != nil {

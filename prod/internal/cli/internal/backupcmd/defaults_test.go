@@ -89,7 +89,7 @@ func TestSingleArgumentIsDestinationOrPath(t *testing.T) {
 func TestPathWithoutAnyDestination(t *testing.T) {
 	d := Destination{Location: "photos/2026/cat.jpg"}
 	err := d.resolveLocationAndPath(useJobEnv(t, ""), new(backup.Selector))
-	if !app.IsUsageError(err) || !strings.Contains(err.Error(), "the destination is missing") {
+	if !app.IsUsageError(err) || !strings.Contains(err.Error(), "list DESTINATION photos/2026/cat.jpg") {
 		t.Errorf("got %v, want advice to name the destination", err)
 	}
 }
