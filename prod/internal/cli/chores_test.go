@@ -50,6 +50,10 @@ func TestChores(t *testing.T) {
 	s.stopNode("gamma")
 	s.awaitStatus(func(status statusapi.Status) bool { return status.Health.State != statusapi.Healthy })
 
+	for _, command := range []string{"node invite --replace ''", "join --replace=", "status --acknowledge ''"} {
+		s.find("the value is empty", "! granary "+command)
+	}
+
 	// A token that is pasted on a member, instead of the new machine, changes nothing.
 	token := s.find(`granary-join-\S+`, "granary node invite --replace gamma --yes")
 	s.find("meant for the new machine", "! granary join "+token)

@@ -24,6 +24,9 @@ type nodeInviteCmd struct {
 
 // Run issues a single-use token with which a new node can join the cluster, and prints the join command.
 func (c nodeInviteCmd) Run(a *app.App) (err error) {
+	if err := a.RefuseEmptyFlags("--at", "--replace"); err != nil {
+		return err
+	}
 	var request clusterapi.InviteNodeRequest
 	if c.At != "" {
 		if request.At, err = config.ParsePeerAddr(c.At); err != nil {

@@ -30,6 +30,9 @@ type Join struct {
 // Run adds this machine to the cluster that issued the join token. If no server is running in the data
 // directory, the command starts the node and runs until it is stopped.
 func (j Join) Run(a *app.App) error {
+	if err := a.RefuseEmptyFlags("--replace"); err != nil {
+		return err
+	}
 	loaded, err := a.LoadConfig(j.ConfigFlags)
 	if err != nil {
 		return err

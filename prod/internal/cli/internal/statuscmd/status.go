@@ -28,6 +28,9 @@ type Status struct {
 
 // Run shows the status of the node and its cluster, or changes the acknowledgement of a warning.
 func (status Status) Run(a *app.App) error {
+	if err := a.RefuseEmptyFlags("--acknowledge", "--unacknowledge"); err != nil {
+		return err
+	}
 	if status.Acknowledge != "" {
 		return app.CallAndShow(a, admin.AcknowledgeWarning.For(status.Acknowledge), nil, printAcknowledgement)
 	}
