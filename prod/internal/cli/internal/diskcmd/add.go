@@ -314,7 +314,13 @@ func (c *chore) planLargerCapacity(path string) {
 		if findDisk(c.running, path) != nil {
 			size = 0
 		}
-		amount = ", about " + display.Size(c.running.DefaultCapacity+uint64(size))
+		suitable := c.running.DefaultCapacity + uint64(size)
+		if role, err := c.findRole(); err == nil && role.Capacity >= suitable {
+			c.addStep(raise, "Keep the node's capacity of %s, unless its disks hold more. To change it, give "+
+				"--capacity.", display.Size(role.Capacity))
+			return
+		}
+		amount = ", about " + display.Size(suitable)
 	}
 	c.addStep(raise, "Raise the node's capacity to the size of its disks%s. To use less, give --capacity.", amount)
 }
