@@ -329,8 +329,8 @@ func (c *chore) checkStagedRole(live layoutapi.Role) error {
 	for _, change := range current.Staged {
 		staysInPlace := change.To != nil && change.To.Capacity > 0 && change.To.Zone == live.Zone
 		if change.Node == live.Node && !staysInPlace {
-			return errors.New("the capacity was not changed, because another change of this node is staged. Review it " +
-				"with granary layout plan, and then run granary layout apply or granary layout revert")
+			return errors.New("the capacity was not changed, because another change of this node is staged. Review " +
+				"it with granary layout plan, and then run granary layout apply or granary layout revert")
 		}
 	}
 	return nil
