@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // runGit runs git in the working directory, which must be the root of the source tree.
@@ -82,6 +83,10 @@ func checkInHistory(ctx context.Context, commit string) error {
 	return nil
 }
 
+// buildTurn makes the builds of releases take turns. Several scenarios need the same release at the same time, and
+// all but the first then find its packages in the build cache.
+var buildTurn sync.Mutex
+
 // buildCommit builds the granary binary of a commit in a directory. It overlays the commit's files on the
 // source tree (go build -overlay), so that unchanged packages come from the build cache.
 func buildCommit(ctx context.Context, commit, folder string) (binary string, err error) {
@@ -103,6 +108,9 @@ func buildCommit(ctx context.Context, commit, folder string) (binary string, err
 	if err = errors.Join(err, os.WriteFile(overlay, raw, 0o600)); err != nil {
 		return "", err
 	}
+
+	buildTurn.Lock()
+	defer buildTurn.Unlock()
 
 	// Release 0.1.0 has the variable in another package. The linker ignores the name that does not exist.
 	stamp := fmt.Sprintf("-s -X %[1]s/prod/internal/cli.version=%[2]s -X %[1]s/prod/cli.version=%[2]s", module, commit)
