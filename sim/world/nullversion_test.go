@@ -70,12 +70,16 @@ func TestUpgradeRepairsOrReportsNullVersions(t *testing.T) {
 	c.expectAtRest(nil, "")
 }
 
-// TestMonotonicReadStoresNoNullVersion: with two replicas, every monotonic read writes its result back. That must not
-// create a version row for an unversioned object, which would outlive the object.
+// TestMonotonicReadStoresNoNullVersion: with two replicas, a monotonic read often writes its result back. That must
+// not create a version row for an unversioned object, which would outlive the object.
 func TestMonotonicReadStoresNoNullVersion(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("versions: a monotonic read stores a null version") {
-		_, c := withBucket(t, replicaOptions(2), mutant)
+		w, c := withBucket(t, replicaOptions(2), mutant)
 		c.expect(200, "PUT", "/photos/k", []byte("deleted"))
+
+		// The marker is read without its content, so it is written back only if the other replica's reply is late.
+		w.Machines[1].SetPaused(true)
+		w.Sched.After(time.Second, func() { w.Machines[1].SetPaused(false) })
 		c.do("GET", "/photos?versions&key-marker=k&version-id-marker=null", nil, "X-Granary-Consistency", "monotonic")
 		c.expect(204, "DELETE", "/photos/k", nil)
 
