@@ -206,6 +206,7 @@ check-arm64: ## Run an emulated arm64 build in a mixed cluster, on old data and 
 # - TestK2VStory sends requests of the largest sizes, which can miss their deadlines. bench/internal/race has K2V in
 #   its load instead.
 # - TestGuides and TestStatusAdvice check documentation, and would start hundreds of instrumented processes.
+# - TestChores and the replacements of nodes run sequential commands, but each starts three or four such nodes.
 # - TestPages and TestGolden only parse commands and format their output.
 # - The tests named *KeepTheirMeaning only convert policies.
 # - The others repeat one start or one checkpoint for each possible crash or damage, or for thousands of pages. The
@@ -215,6 +216,7 @@ NO_RACE := $(NO_RACE)|DamageFailsTheStore|MassDeletionFromTree|CheckpointBatches
 NO_RACE := $(NO_RACE)|EveryBlobDamaged|Interrupted(Run|Prune)|ManyNights|NamesNeverCollide|KopiaProgram
 NO_RACE := $(NO_RACE)|YearsOf.*|PruneAfterWrongClock|InterruptedRewriteOfIndex
 NO_RACE := $(NO_RACE)|BackupOfWholeCluster|RoundTripOfGeneratedStates|RandomHistories|.*KeepTheirMeaning
+NO_RACE := $(NO_RACE)|Chores|ReplacementOfRemovedNode|ReplacementWithoutQuorum
 
 race: ## Run the race detector on the tests of prod and on three nodes under load
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
