@@ -86,7 +86,7 @@ type Relation struct {
 	Copies Texts
 }
 
-// Match says what a main warning and its symptom must have in common.
+// Match names the property that a main warning and its symptom must share.
 type Match int
 
 // The values of Match.

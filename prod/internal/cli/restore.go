@@ -6,7 +6,7 @@ import (
 	"granary/prod/internal/cli/internal/app"
 )
 
-// restoreCmd is what a user tries first after losing a file. The right command depends on where an earlier copy is
+// restoreCmd is the first guess of a user who has lost a file. The right command depends on where an earlier copy is
 // kept, so this one only prints restoreGuide, both as its help and as its usage.
 type restoreCmd struct {
 	Ignored []string `arg:"" optional:"" passthrough:"all" name:"path" help:"Ignored."`

@@ -241,7 +241,7 @@ func (n fullNode) remedies() (list []string) {
 	}
 	list = append(list, n.deletionRemedy())
 
-	// A further disk takes only blocks. It does not help if the metadata is what fills the disk, or if other programs
+	// A further disk takes only blocks. It does not help if the metadata fills the disk, or if other programs
 	// leave no room for the metadata.
 	isMostlyMetadata := n.Metadata > n.Used-n.Used/10
 	isMetadataCrowdedOut := n.isMetadataAffected && n.isFilledByOthers()

@@ -77,7 +77,7 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 	})
 }
 
-// warnIfNoQuorum says what must happen before the join if too few nodes are online to admit a new one. old is the short
+// warnIfNoQuorum prints the prerequisite of the join if too few nodes are online to admit a new one. old is the short
 // ID of the node that is replaced. This is no reason to refuse the token, with which that node itself could rejoin.
 func warnIfNoQuorum(a *app.App, nodes []statusapi.Node, old string) {
 	if len(nodes) == 0 || hasQuorum(nodes) {

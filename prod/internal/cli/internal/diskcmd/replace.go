@@ -210,7 +210,7 @@ func (c *chore) planFittingCapacity() {
 	}
 }
 
-// printRefillAdvice says how the new disk gets the blocks of the old one.
+// printRefillAdvice prints the steps that restore the blocks of the old disk.
 func (c *chore) printRefillAdvice(path string) {
 	var s statusapi.Status
 	if err := admin.GetStatus.Call(c.a.Ctx, c.server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
