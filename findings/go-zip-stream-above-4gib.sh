@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Go's archive/zip writes neither the size nor a ZIP64 field into the local header of a file above 4 GiB, even if
 # the FileHeader has the size. It still writes 64-bit sizes after the content, which a sequential reader takes for
-# 32-bit ones. core/internal/lib/zipstream therefore writes its own headers.
+# 32-bit ones. core/lib/zipstream therefore writes its own headers.
 #
 # Seen with Go 1.26.8 and bsdtar 3.6.2: ZIP compressed data is wrong size (read 4296015872, expected 1048576)
 # That is the version in Debian 12. bsdtar 3.7.7 reads the same stream without an error.

@@ -12,7 +12,7 @@ import (
 //
 // If Zones is nil, a quorum is Write (or Read) nodes. Otherwise quorums are hierarchical: a quorum is Write
 // (or Read) zones, each represented by a quorum of its own nodes. Every write quorum intersects every other
-// write quorum and every read quorum; core/internal/cluster/paxos/DESIGN.md has the proof.
+// write quorum and every read quorum; core/cluster/paxos/DESIGN.md has the proof.
 type QuorumSet struct {
 	Version uint64
 	Nodes   []rt.NodeID  // sorted

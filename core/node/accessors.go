@@ -8,8 +8,6 @@ import (
 	"granary/core/api/s3"
 	"granary/core/api/web"
 	"granary/core/cluster/membership"
-	"granary/core/internal/store/object/changefeed"
-	"granary/core/internal/store/object/inspect"
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
 	"granary/core/service/replication"
@@ -19,6 +17,8 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/inspect"
 	"granary/core/store/table"
 )
 

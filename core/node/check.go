@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/store/object/reclaim"
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -14,6 +13,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/object/model"
+	"granary/core/store/object/reclaim"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"

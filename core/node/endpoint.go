@@ -1,7 +1,7 @@
 package node
 
 import (
-	"granary/core/internal/cluster/nat"
+	"granary/core/cluster/nat"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/internal/cluster/vmpause"
+	"granary/core/cluster/vmpause"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )

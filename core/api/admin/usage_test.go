@@ -9,7 +9,7 @@ import (
 
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
-	"granary/core/internal/service/quota"
+	"granary/core/service/quota"
 	"granary/core/store/object"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"

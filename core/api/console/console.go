@@ -23,7 +23,7 @@ import (
 	"path"
 	"strings"
 
-	"granary/core/internal/lib/mtime"
+	"granary/core/lib/mtime"
 	"granary/core/rt"
 	"granary/core/s3/cors"
 )

@@ -9,12 +9,12 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/cluster/quorum"
-	"granary/core/internal/service/quota"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/s3/auth"
+	"granary/core/service/quota"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"

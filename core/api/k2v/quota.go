@@ -1,7 +1,7 @@
 package k2v
 
 import (
-	"granary/core/internal/service/quota"
+	"granary/core/service/quota"
 	"granary/core/store/k2v"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"granary/core/api/intake"
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/s3/auth"
 	"granary/core/store/k2v"
 )

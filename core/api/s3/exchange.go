@@ -12,8 +12,8 @@ import (
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/sts"
-	"granary/core/internal/lib/timing"
 	"granary/core/lib/limit"
+	"granary/core/lib/timing"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )

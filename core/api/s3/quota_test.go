@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/internal/service/quota"
+	"granary/core/service/quota"
 	"granary/core/store/object"
 )
 

@@ -8,7 +8,7 @@ import (
 	"math"
 	"net/http"
 
-	"granary/core/internal/lib/password"
+	"granary/core/lib/password"
 	"granary/core/store/identity"
 )
 

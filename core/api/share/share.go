@@ -25,8 +25,8 @@ import (
 	"strings"
 
 	"granary/core/api/audit"
-	"granary/core/internal/lib/password"
 	"granary/core/lib/limit"
+	"granary/core/lib/password"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"

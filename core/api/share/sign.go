@@ -13,7 +13,7 @@ import (
 	"time"
 	"unicode"
 
-	"granary/core/internal/lib/mtime"
+	"granary/core/lib/mtime"
 	"granary/core/s3/auth"
 	"granary/core/store/identity"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"granary/core/internal/lib/oidc"
+	"granary/core/lib/oidc"
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"

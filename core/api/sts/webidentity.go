@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"granary/core/internal/lib/oidc"
+	"granary/core/lib/oidc"
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"

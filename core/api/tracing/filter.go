@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 )
 
 // Filter selects requests. A request must match all fields that are set; the zero Filter matches every request.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"granary/core/api/audit"
-	"granary/core/internal/lib/timing"
 	"granary/core/lib/rpc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 

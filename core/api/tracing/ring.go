@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"granary/core/api/audit"
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 

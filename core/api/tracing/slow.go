@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"granary/core/api/audit"
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 )
 
 // transferRateMin is the rate, in bytes per second, at or above which the time to transfer a body does not

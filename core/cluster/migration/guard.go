@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/internal/lib/errcode"
 	"granary/core/layout"
+	"granary/core/lib/errcode"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"

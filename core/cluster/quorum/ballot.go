@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"granary/core/cluster/migration"
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/sim/sched"
 )

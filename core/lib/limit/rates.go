@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 )
 
 // Throttle wraps a response writer and its request so that both bodies are limited to the byte rate of the

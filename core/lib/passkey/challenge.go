@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/internal/lib/errcode"
+	"granary/core/lib/errcode"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )

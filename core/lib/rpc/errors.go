@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/internal/lib/errcode"
+	"granary/core/lib/errcode"
 	"granary/core/lib/limit"
 	"granary/core/rt"
 )

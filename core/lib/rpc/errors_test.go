@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"granary/core/internal/lib/errcode"
+	"granary/core/lib/errcode"
 )
 
 var (

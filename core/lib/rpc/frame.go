@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/internal/lib/errcode"
+	"granary/core/lib/errcode"
 	"granary/core/lib/hlc"
 )
 

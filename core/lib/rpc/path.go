@@ -10,7 +10,7 @@ import (
 // PathKind is the way in which a connection was established.
 type PathKind uint8
 
-// The kinds of path, from most to least preferred. Package core/internal/cluster/nat provides the indirect ones.
+// The kinds of path, from most to least preferred. Package core/cluster/nat provides the indirect ones.
 const (
 	Direct   PathKind = iota // the calling node dialled the peer
 	Reversed                 // the peer dialled the calling node, at its request

@@ -15,7 +15,7 @@ type Class uint8
 const (
 	Meta Class = iota // rows, pings and other small messages
 	Bulk              // block bodies
-	// Tunnel connections never reach an Endpoint as such. Package core/internal/cluster/nat uses them to carry
+	// Tunnel connections never reach an Endpoint as such. Package core/cluster/nat uses them to carry
 	// reversed and relayed connections.
 	Tunnel
 )

@@ -14,12 +14,12 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"granary/core/internal/store/object/inspect"
 	"granary/core/rt"
 	"granary/core/service/verify"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
+	"granary/core/store/object/inspect"
 	"granary/core/store/table"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"

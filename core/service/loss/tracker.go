@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/store/object/inspect"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/service/verify"
 	"granary/core/store/object"
+	"granary/core/store/object/inspect"
 	"granary/core/store/table"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
-	"granary/core/internal/cluster/paxos"
+	"granary/core/cluster/paxos"
 	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/lib/rpc"

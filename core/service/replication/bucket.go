@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/internal/service/assignment"
-	"granary/core/internal/store/object/changefeed"
 	"granary/core/rt"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 )
 

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/internal/store/object/changefeed"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 )
 

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/internal/store/object/changefeed"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
+	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 )
 

@@ -10,12 +10,12 @@ import (
 	"net/http"
 	"slices"
 
-	"granary/core/internal/store/object/changefeed"
 	"granary/core/lib/rpc"
 	s3client "granary/core/s3/client"
 	"granary/core/s3/transfer"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
 )

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/internal/store/object/changefeed"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 )

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/internal/store/object/changefeed"
 	s3client "granary/core/s3/client"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 )
 
 // A version that was imported from the destination has a new ID, while the destination still records the ID of the lost

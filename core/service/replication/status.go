@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/internal/service/assignment"
-	"granary/core/internal/store/object/changefeed"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 )
 

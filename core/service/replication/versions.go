@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/internal/store/object/changefeed"
 	s3client "granary/core/s3/client"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 )
 

@@ -29,16 +29,16 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/internal/service/assignment"
-	"granary/core/internal/store/object/changefeed"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 )
 
 // JobName is the name of the bucket replication job.

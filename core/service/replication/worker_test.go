@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/internal/store/object/changefeed"
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 	"granary/sim/sched"
 )

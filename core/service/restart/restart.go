@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/cluster/paxos"
+	"granary/core/cluster/paxos"
 	"granary/core/layout/outage"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"

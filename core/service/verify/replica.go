@@ -7,13 +7,13 @@ import (
 	"slices"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/store/object/inspect"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/inspect"
 )
 
 // roundObjectsMax and roundBlocksMax limit the objects and blocks that are verified in one batch, and thus

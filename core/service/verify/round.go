@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/store/object/inspect"
 	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/object"
+	"granary/core/store/object/inspect"
 	"granary/core/store/object/model"
 )
 

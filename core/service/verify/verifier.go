@@ -11,16 +11,16 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/service/quota"
-	"granary/core/internal/store/object/inspect"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/service/quota"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/core/store/object/inspect"
 )
 
 // Names of the jobs for full verifications and spot checks.

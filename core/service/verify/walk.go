@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/internal/service/assignment"
-	"granary/core/internal/store/object/inspect"
+	"granary/core/service/assignment"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/inspect"
 	"granary/core/store/table/replica"
 )
 

@@ -2,7 +2,7 @@ package bucket
 
 import (
 	"granary/core/cluster/membership"
-	"granary/core/internal/cluster/paxos"
+	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/internal/global"

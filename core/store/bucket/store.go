@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"granary/core/cluster/membership"
+	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
-	"granary/core/internal/cluster/paxos"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/s3/cors"

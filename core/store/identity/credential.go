@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/lib/password"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
+	"granary/core/lib/password"
 	"granary/core/lib/weakpassword"
 	"granary/core/store/internal/global"
 )

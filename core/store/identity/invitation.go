@@ -12,9 +12,9 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
-	"granary/core/internal/lib/password"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
+	"granary/core/lib/password"
 	"granary/core/store/internal/global"
 	"granary/core/store/table"
 )

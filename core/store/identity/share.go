@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/lib/password"
+	"granary/core/lib/password"
 	"granary/core/lib/weakpassword"
 	"granary/core/s3/policy"
 )

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/cluster/paxos"
-	"granary/core/internal/lib/password"
+	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
 	"granary/core/lib/passkey"
+	"granary/core/lib/password"
 	"granary/core/rt"
 	"granary/core/store/internal/global"
 	"granary/core/store/table"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/transfer"

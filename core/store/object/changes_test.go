@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/internal/store/object/changefeed"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"

@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/internal/store/object/reclaim"
 	"granary/core/rt"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
+	"granary/core/store/object/reclaim"
 	"granary/core/store/table/replica"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/internal/store/object/reclaim"
 	"granary/core/store/block"
 	"granary/core/store/object/model"
+	"granary/core/store/object/reclaim"
 	"granary/core/store/table/gc"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/internal/store/object/expiry"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
+	"granary/core/store/object/expiry"
 )
 
 // expiryFixture is the test bucket with a rule, and the days that have passed.

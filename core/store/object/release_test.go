@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/internal/store/object/reclaim"
 	"granary/core/layout"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
+	"granary/core/store/object/reclaim"
 	"granary/core/store/table/replica"
 )
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"granary/core/cluster/quorum"
-	"granary/core/internal/lib/timing"
 	"granary/core/lib/hlc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"

@@ -7,8 +7,8 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
-	"granary/core/internal/lib/timing"
 	"granary/core/lib/rpc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )

@@ -11,10 +11,10 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
-	"granary/core/internal/lib/timing"
 	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/table/merkle"
 )

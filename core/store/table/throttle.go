@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"granary/core/cluster/migration"
-	"granary/core/internal/lib/timing"
 	"granary/core/layout"
 	"granary/core/lib/rpc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )

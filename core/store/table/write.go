@@ -9,9 +9,9 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
-	"granary/core/internal/lib/timing"
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )

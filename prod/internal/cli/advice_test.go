@@ -78,9 +78,8 @@ func textOf(n ast.Node) string {
 func adviceInSource(t *testing.T) (commands []string) {
 	givesAdvice := regexp.MustCompile(`Warning|Remedy|remedies|Integrity|Verification`)
 	paths, _ := filepath.Glob("../../../core/*/*/*.go")
-	private, _ := filepath.Glob("../../../core/internal/*/*/*.go")
 	subjects, _ := filepath.Glob("../../../core/api/admin/*/*.go")
-	for _, path := range slices.Concat(paths, private, subjects) {
+	for _, path := range slices.Concat(paths, subjects) {
 		source, err := os.ReadFile(path)
 		if err == nil && (strings.HasSuffix(path, "_test.go") || !strings.Contains(string(source), "granary ")) {
 			continue

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"granary/core/api/admin/route"
-	"granary/core/internal/lib/mtime"
+	"granary/core/lib/mtime"
 )
 
 // uploadRequest returns the method and the parameters of an upload, or of a step of a multipart upload.

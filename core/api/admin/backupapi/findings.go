@@ -9,7 +9,7 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
-	"granary/core/internal/service/backuplog"
+	"granary/core/service/backuplog"
 )
 
 // The values of statusapi.BackupFinding.Topic.

@@ -7,9 +7,9 @@ import (
 	"granary/core/api/admin/monitorapi"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
-	"granary/core/internal/service/backuplog"
 	"granary/core/rt"
 	"granary/core/service/alert"
+	"granary/core/service/backuplog"
 	"granary/core/store/bucket"
 )
 

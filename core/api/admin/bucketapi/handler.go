@@ -3,14 +3,14 @@ package bucketapi
 import (
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/peer"
-	"granary/core/internal/service/expiration"
-	"granary/core/internal/service/notification"
-	"granary/core/internal/service/quota"
-	"granary/core/internal/store/object/expiry"
 	"granary/core/rt"
+	"granary/core/service/expiration"
+	"granary/core/service/notification"
+	"granary/core/service/quota"
 	"granary/core/service/replication"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
+	"granary/core/store/object/expiry"
 )
 
 // Handler serves the operations on buckets. Its fields must not change once it is in use. It is safe for

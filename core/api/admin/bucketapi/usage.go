@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
-	"granary/core/internal/service/quota"
+	"granary/core/service/quota"
 	"granary/core/store/bucket"
 )
 

@@ -7,11 +7,11 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
-	"granary/core/internal/cluster/nat"
-	"granary/core/internal/service/merge"
-	"granary/core/internal/service/pause"
+	"granary/core/cluster/nat"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/merge"
+	"granary/core/service/pause"
 	"granary/core/service/restart"
 )
 

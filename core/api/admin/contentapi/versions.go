@@ -13,7 +13,7 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/api/intake"
-	"granary/core/internal/service/quota"
+	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/core/store/object/model"

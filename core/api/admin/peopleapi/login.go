@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
-	"granary/core/internal/lib/oidc"
 	"granary/core/lib/limit"
+	"granary/core/lib/oidc"
 	"granary/core/rt"
 	"granary/core/store/identity"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"granary/core/api/admin/route"
-	"granary/core/internal/lib/password"
 	"granary/core/lib/limit"
+	"granary/core/lib/password"
 	"granary/core/store/identity"
 )
 

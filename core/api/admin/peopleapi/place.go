@@ -5,8 +5,8 @@ import (
 
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/route"
-	"granary/core/internal/service/quota"
 	"granary/core/rt"
+	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"granary/core/api/admin/route"
-	"granary/core/internal/lib/oidc"
+	"granary/core/lib/oidc"
 	"granary/core/store/identity"
 )
 

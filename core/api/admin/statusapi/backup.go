@@ -9,7 +9,7 @@ import (
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
-	"granary/core/internal/service/backuplog"
+	"granary/core/service/backuplog"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/bucket"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"granary/core/api/admin/internal/phrase"
-	"granary/core/internal/lib/password"
+	"granary/core/lib/password"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/identity"

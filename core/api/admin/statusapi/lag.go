@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"granary/core/api/admin/internal/phrase"
-	"granary/core/internal/service/assignment"
 	"granary/core/rt"
+	"granary/core/service/assignment"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/bucket"

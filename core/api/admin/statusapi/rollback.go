@@ -7,9 +7,9 @@ import (
 
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/cluster/membership"
-	"granary/core/internal/service/pause"
 	"granary/core/layout"
 	"granary/core/service/health"
+	"granary/core/service/pause"
 	"granary/core/service/warning"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/service/pause"
 	"granary/core/layout"
+	"granary/core/service/pause"
 )
 
 func TestDescribeEffects(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
-	"granary/core/internal/service/quota"
 	"granary/core/rt"
 	"granary/core/service/health"
+	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )

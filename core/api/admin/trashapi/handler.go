@@ -13,10 +13,10 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
-	"granary/core/internal/service/trash"
 	"granary/core/rt"
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
+	"granary/core/service/trash"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"

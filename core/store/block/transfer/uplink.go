@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"granary/core/internal/lib/timing"
 	"granary/core/lib/link"
 	"granary/core/lib/rpc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )

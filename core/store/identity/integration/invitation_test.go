@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
-	"granary/core/internal/lib/password"
+	"granary/core/lib/password"
 	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/netsim"

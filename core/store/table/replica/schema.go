@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"granary/core/cluster/quorum"
-	"granary/core/internal/lib/errcode"
 	"granary/core/lib/codec"
+	"granary/core/lib/errcode"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/store/table/merkle"

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/internal/lib/errcode"
 	"granary/core/lib/codec"
+	"granary/core/lib/errcode"
 	"granary/core/lib/kv"
 	"granary/core/store/table/merkle"
 )

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"hash/crc32"
 
-	"granary/core/internal/lib/errcode"
 	"granary/core/lib/codec"
+	"granary/core/lib/errcode"
 )
 
 // ErrUnsupportedRow means that a row is intact, but that this program cannot decode it, typically because a newer

@@ -30,8 +30,7 @@ func (ir *ImportRules) PackageTable(files []*File) string {
 	for dir := range docs {
 		_, inside := docs[path.Dir(dir)]
 		_, private := docs[strings.TrimSuffix(path.Dir(dir), "/internal")]
-		_, privateToCore := docs[path.Dir(withoutInternal(dir))]
-		if !inside && !private && !privateToCore {
+		if !inside && !private {
 			packages = append(packages, dir)
 		}
 	}

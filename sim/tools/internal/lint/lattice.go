@@ -239,7 +239,7 @@ func (ir *ImportRules) rankedAncestor(p string) string {
 }
 
 // withoutInternal returns the path by which a package of core is layered and ranked, which does not depend on its
-// visibility: core/lib/kv for core/internal/lib/kv.
+// visibility: core/store/global for core/store/internal/global.
 func withoutInternal(p string) string { return strings.ReplaceAll(p, "/internal/", "/") }
 
 // isTestSupport reports whether p is test support in core: a conformance suite, whose name ends in "test", or the

@@ -11,19 +11,27 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestPublicSignatures checks that another module can name every type that a public package asks for or returns.
+// TestPublicSignatures checks that every type that a public package asks for or returns is public API too.
 func TestPublicSignatures(t *testing.T) {
-	public := 0
+	var public []*types.Package
+	notAPI := map[string]bool{} // by import path
 	for _, p := range typedPackages(t) {
-		if !slices.ContainsFunc(p.Syntax, func(f *ast.File) bool { return strings.Contains(f.Doc.Text(), isAPI) }) {
-			continue
-		}
-		public++
-		for _, problem := range findHiddenTypes(p.Types) {
-			t.Errorf("%s: %s, which other modules cannot name", relativePath(p.PkgPath), problem)
+		for _, f := range p.Syntax {
+			switch doc := f.Doc.Text(); {
+			case strings.Contains(doc, isAPI):
+				public = append(public, p.Types)
+			case strings.Contains(doc, isNotAPI):
+				notAPI[p.PkgPath] = true
+			}
 		}
 	}
-	if public == 0 {
+
+	for _, p := range public {
+		for _, problem := range findHiddenTypes(p, notAPI) {
+			t.Errorf("%s: %s, which is not public API", relativePath(p.Path()), problem)
+		}
+	}
+	if len(public) == 0 {
 		t.Error("found no public package")
 	}
 }
@@ -59,19 +67,27 @@ func TestPublicSignaturesReportsHiddenTypes(t *testing.T) {
 
 	want := []string{"Field uses m/internal/x.T", "Interface uses m/p.hidden", "Method uses m/internal/x.T",
 		"Result uses m/internal/x.T", "Variable uses m/p.hidden"}
-	if diff := cmp.Diff(want, findHiddenTypes(public)); diff != "" {
+	if diff := cmp.Diff(want, findHiddenTypes(public, nil)); diff != "" {
 		t.Errorf("problems (-want +got):\n%s", diff)
+	}
+
+	unstable := check("m/y", "package y; type T int", nil)
+	public = check("m/q", `package q; import "m/y"; var Variable y.T`, unstable)
+	got := findHiddenTypes(public, map[string]bool{"m/y": true})
+	if diff := cmp.Diff([]string{"Variable uses m/y.T"}, got); diff != "" {
+		t.Errorf("problems with a package that is not public API (-want +got):\n%s", diff)
 	}
 }
 
-// findHiddenTypes reports the internal and unexported types in the exported declarations of a package.
-func findHiddenTypes(p *types.Package) (problems []string) {
+// findHiddenTypes reports the types in the exported declarations of a package that are unexported, internal, or from
+// a package whose import path is in notAPI.
+func findHiddenTypes(p *types.Package, notAPI map[string]bool) (problems []string) {
 	for _, name := range p.Scope().Names() {
 		if !ast.IsExported(name) {
 			continue
 		}
 		visit := func(o *types.TypeName) {
-			if o.Pkg() != nil && (!o.Exported() || isInternal(o.Pkg().Path())) {
+			if o.Pkg() != nil && (!o.Exported() || isInternal(o.Pkg().Path()) || notAPI[o.Pkg().Path()]) {
 				problems = append(problems, fmt.Sprintf("%s uses %s.%s", name, o.Pkg().Path(), o.Name()))
 			}
 		}

@@ -4,9 +4,9 @@ import (
 	"context"
 	"io"
 
-	"granary/core/internal/service/quota"
 	"granary/core/s3/ssec"
 	"granary/core/s3/tagging"
+	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/core/store/table"

@@ -2,7 +2,7 @@ package guestupload
 
 import (
 	"granary/core/api/s3/internal/ingest"
-	"granary/core/internal/service/quota"
+	"granary/core/service/quota"
 	"granary/core/store/object"
 )
 

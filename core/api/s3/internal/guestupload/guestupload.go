@@ -13,7 +13,7 @@ import (
 	"granary/core/api/s3/internal/readthrough"
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
-	"granary/core/internal/service/quota"
+	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"

@@ -6,7 +6,7 @@ import (
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/backend"
 	"granary/core/api/s3/internal/request"
-	"granary/core/internal/service/quota"
+	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )

@@ -13,8 +13,8 @@ import (
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
-	"granary/core/internal/service/quota"
 	"granary/core/s3/tagging"
+	"granary/core/service/quota"
 	"granary/core/store/object"
 )
 

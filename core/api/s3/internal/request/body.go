@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"granary/core/api/s3/internal/s3err"
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/s3/ssec"

@@ -9,7 +9,7 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/api/s3/internal/operation"
-	"granary/core/internal/lib/timing"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	s3client "granary/core/s3/client"

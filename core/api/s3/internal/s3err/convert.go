@@ -8,7 +8,6 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/cluster/quorum"
-	"granary/core/internal/service/quota"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
@@ -18,6 +17,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
+	"granary/core/service/quota"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/internal/lib/zipstream"
+	"granary/core/lib/zipstream"
 	"granary/core/rt"
 )
 

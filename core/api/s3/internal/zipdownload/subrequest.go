@@ -14,8 +14,8 @@ import (
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
-	"granary/core/internal/lib/mtime"
-	"granary/core/internal/lib/zipstream"
+	"granary/core/lib/mtime"
+	"granary/core/lib/zipstream"
 	"granary/core/store/object"
 )
 

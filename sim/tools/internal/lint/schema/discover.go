@@ -179,7 +179,7 @@ func (d *discovery) addRegistration(f *sourceFile, call *ast.CallExpr, callee st
 				d.add("method", name+" "+role, message)
 			}
 		}
-	case "internal/lib/errcode.Register":
+	case "lib/errcode.Register":
 		d.visitOrigins("error", expression{f, call.Args[0]}, func(code expression) {
 			d.add("error", d.requireConstant(code.file, code.Expr), "")
 		})

@@ -24,7 +24,7 @@ func AppendVarint(b []byte, n int64) {}
 package codec
 func Register(code, newest int, name string) int { return code }
 func Marshal(v any) {}
-== m/core/internal/lib/errcode
+== m/core/lib/errcode
 package errcode
 func Register(code string) {}
 == m/core/lib/rpc
@@ -35,7 +35,7 @@ package keyspace
 const Presence = "\x15"
 == m/core/app
 package app
-import ("encoding/binary"; "encoding/json"; "m/core/lib/codec"; "m/core/internal/lib/errcode"; "m/core/lib/rpc")
+import ("encoding/binary"; "encoding/json"; "m/core/lib/codec"; "m/core/lib/errcode"; "m/core/lib/rpc")
 type state uint8
 const (open state = iota; closed)
 const formZstd = 1

@@ -1,4 +1,0 @@
-// Package changefeed lets event notifications and bucket replication read and acknowledge the changes to a bucket's
-// objects. Replicas append to the feeds as they merge writes (package model), so this package is not on the path of
-// a write. See "Change feed" in ../../../../store/object/DESIGN.md.
-package changefeed
