@@ -15,7 +15,7 @@ import (
 	"granary/core/lib/password"
 	"granary/core/mail"
 	"granary/core/rt"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/service/expiration"
 	"granary/core/service/health"
 	"granary/core/service/merge"
@@ -184,7 +184,7 @@ func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
 // createFeedConsumers creates the workers for event notifications and bucket replication.
 func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
 	env := n.Env()
-	signals := assignment.NewSignals(assignment.SignalsConfig{Env: c.Env, Cluster: n.cluster, Buckets: n.buckets,
+	signals := bucketworker.NewSignals(bucketworker.SignalsConfig{Env: c.Env, Cluster: n.cluster, Buckets: n.buckets,
 		Endpoint: n.endpoint, Group: n.group})
 	rows.objects.OnChange, rows.items.OnIndexChange = signals.Signal, signals.Signal
 	n.notifier = notification.New(notification.Config{Env: env, Changes: n.changes, Buckets: n.buckets,

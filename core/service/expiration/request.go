@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"granary/core/rt"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 )
 
@@ -20,9 +20,9 @@ type scanRequest struct {
 
 // NodeFor returns the node that applies the lifecycle rules of a bucket.
 //
-// Errors: assignment.ErrUnassigned.
+// Errors: bucketworker.ErrUnassigned.
 func (w *Worker) NodeFor(b bucket.BucketID) (rt.NodeID, error) {
-	return assignment.NodeForBucket(w.Topology, b)
+	return bucketworker.NodeForBucket(w.Topology, b)
 }
 
 // RequestScan makes the job scan the named bucket from its start, ahead of the daily pass. This node must be a

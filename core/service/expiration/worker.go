@@ -24,7 +24,7 @@ import (
 	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/s3/lifecycle"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 	"granary/core/store/object/expiry"
 )
@@ -76,7 +76,7 @@ type Config struct {
 	KV       kv.Store
 	Objects  Objects
 	Buckets  Buckets
-	Topology assignment.Topology
+	Topology bucketworker.Topology
 	Jobs     *job.Registry
 	Day      lifecycle.DayLength // length of a lifecycle day; zero means a calendar day
 	// CheckResumed returns the reason why nothing may expire at present, or nil.
@@ -224,7 +224,7 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 	// continue with the current bucket unless it was deleted or reassigned
 	if w.cursor.Next != nil && w.bucketName != "" {
 		b, err := w.Buckets.ByName(ctx, w.bucketName)
-		if err == nil && b.ID == w.cursor.Bucket && assignment.IsAssignedHere(w.Env, w.Topology, b.ID) {
+		if err == nil && b.ID == w.cursor.Bucket && bucketworker.IsAssignedHere(w.Env, w.Topology, b.ID) {
 			return &b, nil
 		}
 	}
@@ -234,7 +234,7 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 			return nil, err
 		}
 		finished := w.done[id] || (id == w.cursor.Bucket && w.cursor.Next == nil)
-		if finished || !assignment.IsAssignedHere(w.Env, w.Topology, id) {
+		if finished || !bucketworker.IsAssignedHere(w.Env, w.Topology, id) {
 			continue
 		}
 		found, err := w.Buckets.Search(bucket.SearchQuery{In: bucket.WithID(id)})

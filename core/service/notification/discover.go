@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"granary/core/rt"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 )
 
@@ -32,7 +32,7 @@ func (w *Worker) discoverWebhooks() error {
 		return nil
 	}
 
-	w.epoch = assignment.Epoch{} // repeat the scan if it fails
+	w.epoch = bucketworker.Epoch{} // repeat the scan if it fails
 	all, err := w.Buckets.BucketsWithFeeds()
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func (w *Worker) discoverWebhooks() error {
 
 	var assigned []*bucket.Bucket
 	for i := range all {
-		if assignment.IsAssignedHere(w.Env, w.Topology, all[i].ID) {
+		if bucketworker.IsAssignedHere(w.Env, w.Topology, all[i].ID) {
 			assigned = append(assigned, &all[i])
 		}
 	}

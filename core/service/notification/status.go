@@ -6,7 +6,7 @@ import (
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 )
 
@@ -62,7 +62,7 @@ func (w *Worker) Status(ctx context.Context, b bucket.BucketID, feed bucket.Chan
 	if s.Backlog, err = w.Changes.ChangeBacklog(ctx, b, feed); err != nil {
 		return s, err
 	}
-	node, err := assignment.NodeForBucket(w.Topology, b)
+	node, err := bucketworker.NodeForBucket(w.Topology, b)
 	if err != nil {
 		return s, err
 	}
@@ -78,15 +78,15 @@ func (w *Worker) Status(ctx context.Context, b bucket.BucketID, feed bucket.Chan
 }
 
 // methodLags asks a node for the webhooks to which its deliveries are behind.
-var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("notification.lags", rpc.Meta)
+var methodLags = rpc.NewMethod[bucketworker.LagRequest, bucketworker.LagReport]("notification.lags", rpc.Meta)
 
-func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) (*assignment.LagReport, error) {
+func (w *Worker) handleLags(context.Context, rt.NodeID, *bucketworker.LagRequest) (*bucketworker.LagReport, error) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	report := &assignment.LagReport{}
+	report := &bucketworker.LagReport{}
 	for _, h := range w.active {
-		if age := w.Env.Wall().Sub(h.first.oldest); !h.first.oldest.IsZero() && age >= assignment.LagThreshold {
-			report.Lags = append(report.Lags, assignment.Lag{Bucket: h.name, Consumer: h.label, Age: age})
+		if age := w.Env.Wall().Sub(h.first.oldest); !h.first.oldest.IsZero() && age >= bucketworker.LagThreshold {
+			report.Lags = append(report.Lags, bucketworker.Lag{Bucket: h.name, Consumer: h.label, Age: age})
 		}
 	}
 	return report, nil
@@ -95,9 +95,9 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) 
 // Lags returns the webhooks to which the deliveries of the given nodes are behind.
 //
 // Cost: one call to each node.
-func (w *Worker) Lags(ctx context.Context, nodes []rt.NodeID) []assignment.Lag {
-	return assignment.CollectLags(ctx, w.Env, nodes,
-		func(ctx context.Context, node rt.NodeID) (*assignment.LagReport, error) {
-			return methodLags.Call(ctx, w.Endpoint, node, &assignment.LagRequest{})
+func (w *Worker) Lags(ctx context.Context, nodes []rt.NodeID) []bucketworker.Lag {
+	return bucketworker.CollectLags(ctx, w.Env, nodes,
+		func(ctx context.Context, node rt.NodeID) (*bucketworker.LagReport, error) {
+			return methodLags.Call(ctx, w.Endpoint, node, &bucketworker.LagRequest{})
 		})
 }

@@ -11,7 +11,7 @@
 // holds back only the later changes of its key, until a second scan of the feed has retried it. The held keys are not
 // stored: a successor starts at the beginning of the feed, and finds them again.
 //
-// An empty feed is not polled again until assignment.Watcher reports a reason.
+// An empty feed is not polled again until bucketworker.Watcher reports a reason.
 //
 // Webhooks share no feed, task or concurrency limit, so one that fails or hangs does not delay another.
 //
@@ -34,7 +34,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 	"granary/core/store/object/changefeed"
 )
@@ -121,8 +121,8 @@ type Config struct {
 	Env      rt.Env // its wall clock determines the age of changes
 	Changes  Changes
 	Buckets  Buckets
-	Topology assignment.Topology
-	Watcher  assignment.Watcher
+	Topology bucketworker.Topology
+	Watcher  bucketworker.Watcher
 	Endpoint *rpc.Endpoint
 	Outbound outbound.Client
 	Jobs     *job.Registry
@@ -139,8 +139,8 @@ type Worker struct {
 	Config
 	job        *job.Job
 	group      *rt.Group
-	discoverAt time.Duration    // when to scan for webhooks again
-	epoch      assignment.Epoch // as of the last scan
+	discoverAt time.Duration      // when to scan for webhooks again
+	epoch      bucketworker.Epoch // as of the last scan
 	// unsynced holds the buckets whose enabled feeds have differed from their rules since the given time.
 	unsynced map[bucket.BucketID]time.Duration
 

@@ -18,7 +18,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/core/store/object/changefeed"
@@ -159,8 +159,8 @@ func (tc *testCluster) signal(b bucket.BucketID) {
 
 func (tc *testCluster) OnSignal(func(bucket.BucketID)) {}
 
-func (tc *testCluster) Epoch() (assignment.Epoch, error) {
-	return assignment.Epoch{Topology: uint64(1 + slices.Index(tc.down, false))}, nil
+func (tc *testCluster) Epoch() (bucketworker.Epoch, error) {
+	return bucketworker.Epoch{Topology: uint64(1 + slices.Index(tc.down, false))}, nil
 }
 
 func (tc *testCluster) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
@@ -454,7 +454,7 @@ func TestRefusedEventsDelayNoOtherKey(t *testing.T) {
 			good := w.createObjects("good", 5)
 			w.run(10 * time.Second)
 			w.expect("photos", good...)
-			w.run(assignment.LagThreshold)
+			w.run(bucketworker.LagThreshold)
 		}
 		request := &statusRequest{Bucket: photos, Feed: bucket.Notifier}
 		if s, _ := w.workers[0].handleStatus(t.Context(), rt.NodeID{}, request); !strings.Contains(s.Error, "bad0.") {

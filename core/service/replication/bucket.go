@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"granary/core/rt"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/core/store/object/changefeed"
@@ -184,7 +184,7 @@ func (br *bucketReplicator) cleanUp(ctx context.Context) {
 func (br *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket, error) {
 	b, err := br.w.Buckets.ByName(ctx, br.name)
 	if errors.Is(err, bucket.ErrNoSuchBucket) ||
-		(err == nil && (b.ID != br.id || !assignment.IsAssignedHere(br.w.Env, br.w.Topology, b.ID))) {
+		(err == nil && (b.ID != br.id || !bucketworker.IsAssignedHere(br.w.Env, br.w.Topology, b.ID))) {
 		return nil, nil
 	}
 

@@ -8,7 +8,7 @@ import (
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/core/store/object/changefeed"
@@ -54,7 +54,7 @@ var methodStatus = rpc.NewMethod[statusRequest, Status]("replication.status", rp
 //
 // Errors: no in-sync replica is reachable, or the call to the replicating node failed.
 func (w *Worker) Status(ctx context.Context, b bucket.BucketID) (Status, error) {
-	node, err := assignment.NodeForBucket(w.Topology, b)
+	node, err := bucketworker.NodeForBucket(w.Topology, b)
 	if err != nil {
 		return Status{}, err
 	}
@@ -183,13 +183,13 @@ func (br *bucketReplicator) refreshLag(ctx context.Context) {
 }
 
 // methodLags asks a node for the buckets whose replication is behind or has stopped.
-var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("replication.lags", rpc.Meta)
+var methodLags = rpc.NewMethod[bucketworker.LagRequest, bucketworker.LagReport]("replication.lags", rpc.Meta)
 
-func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) (*assignment.LagReport, error) {
-	report := &assignment.LagReport{}
+func (w *Worker) handleLags(context.Context, rt.NodeID, *bucketworker.LagRequest) (*bucketworker.LagReport, error) {
+	report := &bucketworker.LagReport{}
 	for _, c := range w.listActive() {
 		c.lock.Lock()
-		lag := assignment.Lag{Bucket: c.name, Consumer: "replication", Stopped: c.err != nil}
+		lag := bucketworker.Lag{Bucket: c.name, Consumer: "replication", Stopped: c.err != nil}
 		if !c.oldest.IsZero() {
 			lag.Age = w.Env.Wall().Sub(c.oldest)
 		}
@@ -200,7 +200,7 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) 
 			lag.Omitted = c.dest.listUnexpectedOmissions()
 		}
 		c.lock.Unlock()
-		if lag.Stopped || len(lag.Omitted) > 0 || lag.Age >= assignment.LagThreshold {
+		if lag.Stopped || len(lag.Omitted) > 0 || lag.Age >= bucketworker.LagThreshold {
 			report.Lags = append(report.Lags, lag)
 		}
 	}
@@ -210,10 +210,10 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) 
 // Lags returns the buckets whose replication on the given nodes is behind, has stopped or omits data.
 //
 // Cost: one call to each node.
-func (w *Worker) Lags(ctx context.Context, nodes []rt.NodeID) []assignment.Lag {
-	return assignment.CollectLags(ctx, w.Env, nodes,
-		func(ctx context.Context, node rt.NodeID) (*assignment.LagReport, error) {
-			return methodLags.Call(ctx, w.Endpoint, node, &assignment.LagRequest{})
+func (w *Worker) Lags(ctx context.Context, nodes []rt.NodeID) []bucketworker.Lag {
+	return bucketworker.CollectLags(ctx, w.Env, nodes,
+		func(ctx context.Context, node rt.NodeID) (*bucketworker.LagReport, error) {
+			return methodLags.Call(ctx, w.Endpoint, node, &bucketworker.LagRequest{})
 		})
 }
 

@@ -34,7 +34,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
@@ -49,7 +49,7 @@ const (
 	// feed that yields no work.
 	pollInterval = 5 * time.Second
 	// idleCheckInterval is how often the destination of a bucket without changes is checked. Until then the bucket
-	// is left alone, unless assignment.Watcher reports a reason.
+	// is left alone, unless bucketworker.Watcher reports a reason.
 	idleCheckInterval = 24 * time.Hour
 	// keysPerBucketMax is the number of keys replicated concurrently per bucket, and keysPerNodeMax the
 	// number across all buckets.
@@ -64,8 +64,8 @@ type Config struct {
 	Objects  *object.Store
 	Changes  *changefeed.Feed
 	Buckets  *bucket.Store
-	Topology assignment.Topology
-	Watcher  assignment.Watcher
+	Topology bucketworker.Topology
+	Watcher  bucketworker.Watcher
 	Endpoint *rpc.Endpoint
 	HTTP     outbound.Client
 	Jobs     *job.Registry
@@ -89,7 +89,7 @@ type Worker struct {
 	replicators map[bucket.BucketID]*bucketReplicator
 	active      map[bucket.BucketID]*bucketReplicator // includes all replicators that have a backlog or an error
 	// epoch is that of the last scan for buckets. It is zero if the scan must be repeated.
-	epoch assignment.Epoch
+	epoch bucketworker.Epoch
 }
 
 // New returns a node's Worker and registers its job and RPC handler.
@@ -157,7 +157,7 @@ func (w *Worker) superviseReplicators(ctx context.Context) (time.Duration, error
 	epoch, err := w.Watcher.Epoch()
 	if err == nil && w.swapEpoch(epoch) != epoch {
 		if err = rt.Guard(w.Env, "start replicators", w.startReplicators); err != nil {
-			w.swapEpoch(assignment.Epoch{})
+			w.swapEpoch(bucketworker.Epoch{})
 		}
 	}
 	failed := []error{err}
@@ -170,7 +170,7 @@ func (w *Worker) superviseReplicators(ctx context.Context) (time.Duration, error
 	return rt.UntilTick(w.Env, pollInterval), errors.Join(failed...)
 }
 
-func (w *Worker) swapEpoch(epoch assignment.Epoch) (old assignment.Epoch) {
+func (w *Worker) swapEpoch(epoch bucketworker.Epoch) (old bucketworker.Epoch) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	old, w.epoch = w.epoch, epoch
@@ -224,7 +224,7 @@ func (w *Worker) startReplicators() error {
 		}
 		hasFeed, err := w.isChangeFeedEnabled(all[i].ID)
 		failed = append(failed, err)
-		if (hasFeed || all[i].Replication != nil) && assignment.IsAssignedHere(w.Env, w.Topology, all[i].ID) {
+		if (hasFeed || all[i].Replication != nil) && bucketworker.IsAssignedHere(w.Env, w.Topology, all[i].ID) {
 			w.startReplicator(all[i])
 		}
 	}
@@ -259,7 +259,7 @@ func (w *Worker) startReplicator(b bucket.Bucket) {
 			w.lock.Lock()
 			delete(w.replicators, b.ID)
 			delete(w.active, b.ID)
-			w.epoch = assignment.Epoch{} // the last scan may have counted on this replicator
+			w.epoch = bucketworker.Epoch{} // the last scan may have counted on this replicator
 			w.lock.Unlock()
 		}()
 		c.run(ctx)

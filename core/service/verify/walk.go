@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -127,7 +127,7 @@ func (vf *verification) startNextBucket(ctx context.Context) {
 
 // randomKey returns the key of a random object in the current bucket, or "" if no replica provides one.
 func (vf *verification) randomKey(ctx context.Context) string {
-	node, err := assignment.NodeForBucket(vf.Cluster, vf.At.ID)
+	node, err := bucketworker.NodeForBucket(vf.Cluster, vf.At.ID)
 	if err != nil {
 		return ""
 	}

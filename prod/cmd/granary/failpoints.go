@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pingcap/failpoint"
+	pingcap "github.com/pingcap/failpoint"
 
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // In a build with failpoints, a control file can make the program kill itself. The file's path is
@@ -58,7 +58,7 @@ func armKillPoint() {
 	}
 
 	var passed atomic.Int64
-	err = failpoint.EnableCall(point.Every, func(at string) {
+	err = pingcap.EnableCall(failpoint.Every, func(at string) {
 		if at == name && passed.Add(1) == pass {
 			syscall.Kill(os.Getpid(), syscall.SIGKILL)
 			select {} // block until the signal arrives
@@ -82,7 +82,7 @@ func slowDownSyncs() {
 
 	delay, err := time.ParseDuration(string(raw))
 	if err == nil {
-		err = failpoint.EnableCall(point.Every, func(at string) {
+		err = pingcap.EnableCall(failpoint.Every, func(at string) {
 			if slices.Contains(syncPoints, at) {
 				time.Sleep(delay)
 			}

@@ -11,7 +11,7 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // Large values are stored as entries of immutable value files, and the tree (the bbolt file) has references to
@@ -51,7 +51,7 @@ type compaction struct {
 // change of its current bbolt file cannot be made durable.
 func (s *Store) Compact(ctx context.Context, pace func(ctx context.Context, bytes int64) error) error {
 	spare, _ := s.opts.freeSpace()
-	return compaction{s, ctx, pace, spare < lowSpaceBytes, point.Pass("bolt/force-compaction") != nil}.run()
+	return compaction{s, ctx, pace, spare < lowSpaceBytes, failpoint.Pass("bolt/force-compaction") != nil}.run()
 }
 
 // LinkedGarbage returns the value files that the last call of Compact has skipped on a nearly full disk because they
@@ -283,7 +283,7 @@ func (c compaction) mergeValueFiles(sources []fileID) error {
 		}
 	}
 
-	if err := point.Pass("bolt/merge-copied"); err != nil {
+	if err := failpoint.Pass("bolt/merge-copied"); err != nil {
 		return err
 	}
 	return c.changeTree(func() error {
@@ -337,5 +337,5 @@ func (c compaction) redirectReferences(entries []liveEntry, refs []valueRef) err
 		return err
 	}
 	c.revision.Add(1)
-	return cmp.Or(point.Pass("bolt/merge-committed"), c.views.publishSnapshot(c.db, nil))
+	return cmp.Or(failpoint.Pass("bolt/merge-committed"), c.views.publishSnapshot(c.db, nil))
 }

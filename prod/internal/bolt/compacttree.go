@@ -14,7 +14,7 @@ import (
 	"granary/core/lib/kv/keysum"
 	"granary/core/lib/kv/overlay"
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // The tree is the store's bbolt file. Checkpoints move committed writes from the write-ahead log into it, and
@@ -186,7 +186,7 @@ func (c compaction) copyNextRecords(target *treeCopy) (size int64, done bool, er
 		target.putRecords(records)
 		return nil
 	})
-	target.err = cmp.Or(target.err, point.Pass("bolt/tree-copied"))
+	target.err = cmp.Or(target.err, failpoint.Pass("bolt/tree-copied"))
 	return size, done, err
 }
 
@@ -204,7 +204,7 @@ func (c compaction) installCopy(target *treeCopy) error {
 	target.update(finish)
 	target.db.NoSync = !c.opts.Fsync
 	target.update(finish)
-	target.err = cmp.Or(target.err, point.Pass("bolt/tree-synced"))
+	target.err = cmp.Or(target.err, failpoint.Pass("bolt/tree-synced"))
 	if target.err == nil {
 		target.err = c.dir.Rename(c.path+compactSuffix, c.path)
 	}
@@ -215,7 +215,7 @@ func (c compaction) installCopy(target *treeCopy) error {
 	c.views.deferCleanup(c.db.Close)
 	c.db, c.copy = target.db, nil
 	c.revision.Add(1)
-	err := point.Pass("bolt/tree-renamed")
+	err := failpoint.Pass("bolt/tree-renamed")
 	if err == nil && c.opts.Fsync {
 		err = c.dir.SyncDir(filepath.Dir(c.path))
 	}

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pingcap/failpoint"
+	pingcap "github.com/pingcap/failpoint"
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
 	"granary/core/rt"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 	"granary/prod/internal/sched"
 )
 
@@ -22,7 +22,7 @@ import (
 func at(t *testing.T, name string, f func()) {
 	t.Helper()
 	passed := false
-	err := failpoint.EnableCall(point.Every, func(at string) {
+	err := pingcap.EnableCall(failpoint.Every, func(at string) {
 		if at == name && !passed {
 			passed = true
 			f()
@@ -32,7 +32,7 @@ func at(t *testing.T, name string, f func()) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		failpoint.Disable(point.Every)
+		pingcap.Disable(failpoint.Every)
 		if !passed {
 			t.Errorf("%s was never passed", name)
 		}
@@ -123,10 +123,10 @@ func TestFailpointCloseAfterFailedCheckpoint(t *testing.T) {
 	}
 	reached, stopped := make(chan struct{}), make(chan struct{})
 	at(t, "bolt/commit-before", func() { close(reached); <-stopped })
-	if err := failpoint.Enable("bolt/commit-before", `1*return("EIO")`); err != nil {
+	if err := pingcap.Enable("bolt/commit-before", `1*return("EIO")`); err != nil {
 		t.Fatal(err)
 	}
-	defer failpoint.Disable("bolt/commit-before")
+	defer pingcap.Disable("bolt/commit-before")
 	s.commitMu.Lock()
 	err = (*commitEngine)(s).startCheckpoint()
 	s.commitMu.Unlock()
@@ -155,10 +155,10 @@ func syncFails(t *testing.T, name string) {
 	opts := DefaultOptions()
 	opts.Failed = func(error) { told++ }
 	path, s := openWithOld(t, opts)
-	if err := failpoint.Enable(name, `1*return("I/O error")`); err != nil {
+	if err := pingcap.Enable(name, `1*return("I/O error")`); err != nil {
 		t.Fatal(err)
 	}
-	defer failpoint.Disable(name)
+	defer pingcap.Disable(name)
 	err := errors.Join(put(s, "new", ""), (*commitEngine)(s).checkpointAndWait())
 	if err == nil {
 		t.Error("nothing failed")
@@ -190,7 +190,7 @@ func visibleTooEarly(t *testing.T, read func(s *Store) string) (early string) {
 	if err := put(s, "new", ""); err != nil || keys(s) != "new old" {
 		t.Errorf("put: %v; keys %q", err, keys(s))
 	}
-	failpoint.Disable(point.Every)
+	pingcap.Disable(failpoint.Every)
 	return early
 }
 
@@ -230,10 +230,10 @@ func TestFailpointCrashInCompaction(t *testing.T) {
 	m.checkpoint()
 	m.write(20)
 	m.store.batchSize = 4
-	m.must(failpoint.EnableCall(point.Every, func(name string) {
+	m.must(pingcap.EnableCall(failpoint.Every, func(name string) {
 		images, passed[name] = append(images, copyStore(t, m.store.path)), true
 	}))
-	m.must(errors.Join(compactAll(m.store, nil), failpoint.Disable(point.Every)))
+	m.must(errors.Join(compactAll(m.store, nil), pingcap.Disable(failpoint.Every)))
 	for name := range compactionPoints {
 		if !passed[name] {
 			t.Errorf("%s was never passed", name)
@@ -254,9 +254,9 @@ func TestFailpointErrorInCompaction(t *testing.T) {
 			m.write(60)
 			m.checkpoint()
 			m.write(20)
-			m.must(failpoint.Enable(name, `return("ENOSPC")`))
+			m.must(pingcap.Enable(name, `return("ENOSPC")`))
 			err := compactAll(m.store, nil)
-			m.must(failpoint.Disable(name))
+			m.must(pingcap.Disable(name))
 			if failed := m.store.commits.Err() != nil; failed != fatal {
 				t.Fatalf("store failed: %v; %v", failed, err)
 			}

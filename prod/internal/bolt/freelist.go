@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 	"granary/prod/internal/warmup"
 )
 
@@ -236,7 +236,7 @@ func (p *pageFile) commitFreelist(free []uint64) error {
 	if err := p.writePage(list[:cap(list)]); err != nil {
 		return err
 	}
-	if err := errors.Join(durable.SyncFile(p.File), point.Pass("bolt/freelist-written")); err != nil {
+	if err := errors.Join(durable.SyncFile(p.File), failpoint.Pass("bolt/freelist-written")); err != nil {
 		return err
 	}
 

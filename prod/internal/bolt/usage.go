@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv/keysum"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 	"granary/prod/internal/wal"
 )
 
@@ -107,7 +107,7 @@ func (s *Store) updateUsage(tx *bbolt.Tx, changes liveBytes) error {
 // retireValueFile schedules the removal of a file that the next published state of the tree does not reference.
 func (s *Store) retireValueFile(id fileID) {
 	s.views.deferCleanup(func() error {
-		if err := point.Pass("bolt/values-remove"); err != nil {
+		if err := failpoint.Pass("bolt/values-remove"); err != nil {
 			return err
 		}
 		defer s.removedFiles.Add(1)

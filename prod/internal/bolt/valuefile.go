@@ -15,7 +15,7 @@ import (
 
 	"granary/core/lib/kv/overlay"
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // This file defines the formats of value files and of the references to them. DESIGN.md has diagrams.
@@ -193,7 +193,7 @@ func (s *Store) writeValueFile(entries []overlay.Write) (refs []valueRef, err er
 			offset += len(part)
 		}
 	}
-	if err := errors.Join(w.Flush(), point.Pass("bolt/values-written")); err != nil {
+	if err := errors.Join(w.Flush(), failpoint.Pass("bolt/values-written")); err != nil {
 		return nil, err
 	}
 
@@ -206,7 +206,7 @@ func (s *Store) writeValueFile(entries []overlay.Write) (refs []valueRef, err er
 			return nil, err
 		}
 	}
-	return refs, point.Pass("bolt/values-synced")
+	return refs, failpoint.Pass("bolt/values-synced")
 }
 
 // separateLargeValues moves the large values among a checkpoint's writes to a new value file, and replaces them

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"granary/core/s3/auth"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // Valid ranges of the settings.
@@ -202,7 +202,7 @@ func (l *loader) validateWeb(w Web) {
 }
 
 func (l *loader) validateGC(r GC) {
-	if point.Pass("config/short-requests") != nil { // lets the crash tests collect garbage within a minute
+	if failpoint.Pass("config/short-requests") != nil { // lets the crash tests collect garbage within a minute
 		return
 	}
 	if d := r.MaxRequestDuration; d < requestTimeMin || d > requestTimeMax {

@@ -17,8 +17,8 @@ import (
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
+	"granary/prod/internal/failpoint"
 	"granary/prod/internal/otherstore"
-	"granary/prod/internal/point"
 )
 
 // Errors from opening a data directory, for use with errors.Is.
@@ -239,7 +239,7 @@ func writeDurable(path, content string) error { return writeDurableIn(durable.Di
 
 func writeDurableIn(dir durable.Dir, path, content string) error {
 	return dir.WriteFile(path, []byte(content),
-		func(step string) error { return point.Pass("datadir/file-" + step) })
+		func(step string) error { return failpoint.Pass("datadir/file-" + step) })
 }
 
 // DataFormat is the format of the data directories that this build creates.

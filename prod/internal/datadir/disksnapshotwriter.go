@@ -19,7 +19,7 @@ import (
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // diskSnapshotWriter is the state of one attempt to replace a disk snapshot.
@@ -57,7 +57,7 @@ func (w *diskSnapshotWriter) writeSnapshot() error {
 		// After the copy, so that FORMAT has at least the feature level of the snapshot.
 		w.refreshNodeFiles()
 		err = w.target.saveNodeFiles(w.watchdog(), w.nodeFiles)
-		err = errors.Join(err, point.Pass("datadir/disk-snapshot-verified"))
+		err = errors.Join(err, failpoint.Pass("datadir/disk-snapshot-verified"))
 	}
 	if err == nil {
 		err = w.watchdog().Run(func() error { return os.Rename(w.target.tempPath(), w.target.storePath()) })
@@ -72,7 +72,7 @@ func (w *diskSnapshotWriter) writeSnapshot() error {
 		return errors.Join(err, removeOwnEntries(w.watchdog(), append(w.added, w.target.tempPath())...))
 	}
 
-	err = errors.Join(point.Pass("datadir/disk-snapshot-renamed"),
+	err = errors.Join(failpoint.Pass("datadir/disk-snapshot-renamed"),
 		w.watchdog().Run(func() error { return durable.SyncDir(w.target.dir()) }))
 	if err != nil {
 		return err

@@ -23,7 +23,7 @@ import (
 	"granary/prod/internal/config"
 	"granary/prod/internal/datadir/internal/formatfile"
 	"granary/prod/internal/diskfs"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // This file decides what a data directory is. Every command that uses one asks here first, and nothing here writes.
@@ -91,7 +91,7 @@ func inspect(ctx context.Context, opts Options) (*Inspection, error) {
 		err = in.lockAndInspect(ctx)
 	}
 	if err == nil {
-		err = point.Pass("datadir/inspected")
+		err = failpoint.Pass("datadir/inspected")
 	}
 	if err != nil {
 		return nil, errors.Join(err, in.Close())

@@ -19,7 +19,7 @@ import (
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/config"
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 	"granary/prod/internal/sched"
 	"granary/prod/internal/wal"
 )
@@ -311,7 +311,7 @@ func (dd *dataDir) checkStoreCopy(ctx context.Context, env *sched.Env, path stri
 // replaceMetadataStore installs the file fresh as the metadata store, and preserves the previous store at the path
 // kept, which is empty if nothing was left of it.
 func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
-	if err := point.Pass("datadir/restore-ready"); err != nil {
+	if err := failpoint.Pass("datadir/restore-ready"); err != nil {
 		return "", err
 	}
 
@@ -322,7 +322,7 @@ func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 		err = dd.preserveCurrentStore(kept)
 	}
 	if err == nil {
-		err = point.Pass("datadir/restore-kept")
+		err = failpoint.Pass("datadir/restore-kept")
 	}
 
 	// Value files with the same name have the same content, so the directory can serve both stores until the
@@ -335,7 +335,7 @@ func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 		})
 	}
 	if err == nil {
-		err = point.Pass("datadir/restore-values")
+		err = failpoint.Pass("datadir/restore-values")
 	}
 
 	// This rename is the atomic switch. The previous store's log is harmless, because a bbolt file replays only
@@ -344,7 +344,7 @@ func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 		err = os.Rename(fresh, dd.filePath(metadataName))
 	}
 	if err == nil {
-		err = point.Pass("datadir/restore-renamed")
+		err = failpoint.Pass("datadir/restore-renamed")
 	}
 	if err != nil {
 		return kept, err

@@ -23,7 +23,7 @@ import (
 	"granary/core/store/block"
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 	"granary/prod/internal/warmup"
 )
 
@@ -303,13 +303,13 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		}
 		s.job.BeginPass(bytes + treeBytes) // the check reads the tree again
 		err := placeValueFiles(path, valueFiles, func(to, from string) error { return s.addValueFile(ctx, to, from) })
-		return errors.Join(err, point.Pass("datadir/snapshot-linked"))
+		return errors.Join(err, failpoint.Pass("datadir/snapshot-linked"))
 	})
 
 	// The snapshot gets its name only after it has been synced and verified, so every file with such a name
 	// is complete.
 	if err == nil {
-		err = point.Pass("datadir/snapshot-written")
+		err = failpoint.Pass("datadir/snapshot-written")
 	}
 	if err == nil && !s.noSync {
 		err = durable.SyncFile(f)
@@ -324,7 +324,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 
 	err = cmp.Or(s.space.closeSnapshot(f), err) // an abandoned snapshot is truncated, which is no sign of damage
 	if err == nil {
-		err = point.Pass("datadir/snapshot-synced")
+		err = failpoint.Pass("datadir/snapshot-synced")
 	}
 	if err == nil {
 		err = os.Rename(temp, path)
@@ -333,7 +333,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		return errors.Join(err, os.Remove(temp), bolt.RemoveFiles(path))
 	}
 
-	if err := point.Pass("datadir/snapshot-renamed"); err != nil {
+	if err := failpoint.Pass("datadir/snapshot-renamed"); err != nil {
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(path))

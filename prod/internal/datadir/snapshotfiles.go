@@ -13,7 +13,7 @@ import (
 
 	"granary/prod/internal/bolt"
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // A snapshot has the layout of a closed metadata store: a bbolt file, and next to it a directory of value files,
@@ -37,7 +37,7 @@ func removeSnapshot(data, name string) error {
 	path := snapshotPath(data, name)
 	err := os.RemoveAll(path)
 	if err == nil {
-		err = errors.Join(durable.SyncDir(filepath.Dir(path)), point.Pass("datadir/snapshot-unlisted"))
+		err = errors.Join(durable.SyncDir(filepath.Dir(path)), failpoint.Pass("datadir/snapshot-unlisted"))
 	}
 	if err != nil {
 		return err

@@ -44,5 +44,5 @@
 //  11. No file is opened through a symbolic link, because a disk may have been in other hands. Links to directories
 //     are followed.
 //
-// Each durable step has a failpoint before and after it (see package point).
+// Each durable step has a failpoint before and after it (see package failpoint).
 package diskfs

@@ -16,12 +16,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pingcap/failpoint"
+	pingcap "github.com/pingcap/failpoint"
 
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/disktest"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 	"granary/prod/internal/powercut"
 	"granary/prod/internal/sched"
 )
@@ -42,7 +42,7 @@ func atEveryPoint(f func(name string)) {
 // onStep calls f at every failpoint, without this package's prefix, until the returned function is called.
 func onStep(t testing.TB, f func(name string)) (off func()) {
 	t.Helper()
-	err := failpoint.EnableCall(point.Every, func(name string) {
+	err := pingcap.EnableCall(failpoint.Every, func(name string) {
 		if strings.HasPrefix(name, prefix) || strings.HasPrefix(name, "pack/") {
 			f(strings.TrimPrefix(name, prefix))
 		}
@@ -51,7 +51,7 @@ func onStep(t testing.TB, f func(name string)) (off func()) {
 		t.Fatal(err)
 	}
 	return func() {
-		if err := failpoint.Disable(point.Every); err != nil {
+		if err := pingcap.Disable(failpoint.Every); err != nil {
 			t.Error(err)
 		}
 	}
@@ -91,10 +91,10 @@ func findOrderViolations(t *testing.T, noSync bool) error {
 	if err != nil || strings.Join(steps, " ") != strings.Join(writeSteps, " ") {
 		return fmt.Errorf("a write did %v: %w", steps, err)
 	}
-	if err := failpoint.Enable(prefix+"folder-before", `1*return("EIO")`); err != nil {
+	if err := pingcap.Enable(prefix+"folder-before", `1*return("EIO")`); err != nil {
 		t.Fatal(err)
 	}
-	defer failpoint.Disable(prefix + "folder-before")
+	defer pingcap.Disable(prefix + "folder-before")
 	for range 2 {
 		if err := d.Write(ctx, block.Hash{2}, []byte("x")); !errors.Is(err, block.ErrDisk) {
 			return fmt.Errorf("a write after a failed sync: %w", err)
@@ -135,11 +135,11 @@ func errorAt(t *testing.T, name, errno string) {
 		t.Fatal(err)
 	}
 
-	if err := failpoint.Enable(prefix+name, fmt.Sprintf("1*return(%q)", errno)); err != nil {
+	if err := pingcap.Enable(prefix+name, fmt.Sprintf("1*return(%q)", errno)); err != nil {
 		t.Fatal(err)
 	}
 	err := d.Write(ctx, h, []byte("new"))
-	if err := failpoint.Disable(prefix + name); err != nil {
+	if err := pingcap.Disable(prefix + name); err != nil {
 		t.Fatal(err)
 	}
 
@@ -188,10 +188,10 @@ func TestSharedSyncFails(t *testing.T) {
 	m := newMachine(t)
 	env, d, stop := m.open()
 	defer stop()
-	if err := failpoint.Enable(prefix+"folder-before", `1*return("EIO")`); err != nil {
+	if err := pingcap.Enable(prefix+"folder-before", `1*return("EIO")`); err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = failpoint.Disable(prefix + "folder-before") }()
+	defer func() { _ = pingcap.Disable(prefix + "folder-before") }()
 	var renamed, acked atomic.Int32
 	allRenamed := make(chan struct{})
 	off := onStep(t, func(name string) {
@@ -303,9 +303,9 @@ func packErrorAt(t *testing.T, step, suffix, errno string) {
 	defer stop()
 	old := strings.Repeat("o", int(m.opts.packSizeMax))
 	mustSucceed(t, d.Write(ctx, h, []byte(old)))
-	mustSucceed(t, failpoint.Enable("pack/"+step+suffix, fmt.Sprintf("1*return(%q)", errno)))
+	mustSucceed(t, pingcap.Enable("pack/"+step+suffix, fmt.Sprintf("1*return(%q)", errno)))
 	err := d.Write(ctx, h, []byte("new"))
-	mustSucceed(t, failpoint.Disable("pack/"+step+suffix))
+	mustSucceed(t, pingcap.Disable("pack/"+step+suffix))
 
 	sticky, want := step == "folder" || (step == "sync" && errno == "EIO"), old
 	if step == "punch" {
@@ -336,14 +336,14 @@ func (m *machine) failSync(n int) (off func()) {
 	}
 	step := onStep(m.t, func(name string) {
 		if name == "create-before" { // the disk is open
-			if err := failpoint.Enable(prefix+names[n], `1*return("EIO")`); err != nil {
+			if err := pingcap.Enable(prefix+names[n], `1*return("EIO")`); err != nil {
 				m.t.Error(err)
 			}
 		}
 	})
 	return func() {
 		step()
-		_ = failpoint.Disable(prefix + names[n])
+		_ = pingcap.Disable(prefix + names[n])
 	}
 }
 

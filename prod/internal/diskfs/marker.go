@@ -11,7 +11,7 @@ import (
 
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // The DISK file consists of a header and of lines of the form "NAME VALUE", in any order. A later version may add
@@ -156,7 +156,7 @@ func (d *Disk) updateWrappedKey(dir durable.Dir, m diskMarker) error {
 	}
 	m.wrappedKey = d.opts.WrappedKey
 	err := dir.WriteFile(filepath.Join(d.opts.Root, markerName), []byte(m.encode()),
-		func(step string) error { return point.Pass("diskfs/marker-" + step) })
+		func(step string) error { return failpoint.Pass("diskfs/marker-" + step) })
 	if err != nil && !durable.IsOutOfSpace(err) && !isRefusal(err) {
 		return wrapDiskError(err)
 	}

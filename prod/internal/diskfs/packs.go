@@ -17,8 +17,8 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
+	"granary/prod/internal/failpoint"
 	"granary/prod/internal/pack"
-	"granary/prod/internal/point"
 )
 
 const packsName = "packs"
@@ -47,7 +47,7 @@ func (d *Disk) checkPacksWritable() error {
 // openPacks loads the packs of a disk whose DISK file has been verified.
 func (d *Disk) openPacks(dir durable.Dir) (err error) {
 	d.suitsPacks = d.opts.packSizeMax > 0 || pack.IsSupported(d.opts.Root)
-	if point.Pass("diskfs/no-packs") != nil { // lets the crash tests cover block files on ext4 and XFS
+	if failpoint.Pass("diskfs/no-packs") != nil { // lets the crash tests cover block files on ext4 and XFS
 		d.suitsPacks = false
 	}
 	d.recordSlots = make(chan struct{}, recordBuffersMax)

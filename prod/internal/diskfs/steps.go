@@ -9,15 +9,15 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/prod/internal/durable"
+	"granary/prod/internal/failpoint"
 	"granary/prod/internal/fdlimit"
-	"granary/prod/internal/point"
 )
 
 // This file defines the durable steps. Each is one file system operation between two failpoints, named after
 // the step (create, write, sync, rename, folder or remove) with the suffixes -before and -after.
 
 // withFailpoints runs one file system operation between its two failpoints.
-func withFailpoints(name string, f func() error) error { return point.Around("diskfs/"+name, f) }
+func withFailpoints(name string, f func() error) error { return failpoint.Around("diskfs/"+name, f) }
 
 func createFile(dir durable.Dir, path string) (f *os.File, err error) {
 	err = withFailpoints("create", func() error {

@@ -14,7 +14,7 @@ import (
 
 	"granary/core/store/block"
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // A pack is a file to which blocks are appended as records, each with an authenticated header. The table in
@@ -47,7 +47,7 @@ func (s *Store) NeedsCompaction() bool { return s.pickSparsestPack() != nil && !
 
 // pickSparsestPack returns the pack with the smallest share of live records among those that are worth compacting.
 func (s *Store) pickSparsestPack() (best *pack) {
-	isForced := point.Pass("pack/force-compaction") != nil // the stores of the crash tests are small and young
+	isForced := failpoint.Pass("pack/force-compaction") != nil // the stores of the crash tests are small and young
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.packs {
@@ -97,11 +97,11 @@ func (s *Store) Compact(ctx context.Context, dir durable.Dir, hasRoom func(size 
 	// at risk, but not old ones.
 	copies, err := s.appendCopies(ctx, dir, hasRoom)
 	for _, w := range copies {
-		_ = point.Pass("pack/move-appended")
+		_ = failpoint.Pass("pack/move-appended")
 		w.err = s.awaitDurable(w)
-		_ = point.Pass("pack/move-synced")
+		_ = failpoint.Pass("pack/move-synced")
 		err = cmp.Or(err, s.finishWrite(dir, w))
-		_ = point.Pass("pack/move-finished")
+		_ = failpoint.Pass("pack/move-finished")
 		s.keyLocks.unlock(w.key)
 	}
 	return err

@@ -8,5 +8,5 @@
 // No file stays open between calls. Methods that take a [durable.Dir] reach all files through it.
 //
 // The steps create, folder, append, sync, punch, remove and index each have a failpoint before and after them, such as
-// pack/sync-before (see package point). Compaction also passes move-appended, move-synced and move-finished.
+// pack/sync-before (see package failpoint). Compaction also passes move-appended, move-synced and move-finished.
 package pack

@@ -9,7 +9,7 @@ import (
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // peerConn is an authenticated TLS connection to another node. It implements rpc.Conn.
@@ -32,7 +32,7 @@ func (c *peerConn) Class() rpc.Class { return c.class }
 // Read implements rpc.Conn.
 func (c *peerConn) Read(p []byte) (int, error) {
 	n, err := c.tls.Read(p)
-	if err := point.Pass("tcp/read"); err != nil {
+	if err := failpoint.Pass("tcp/read"); err != nil {
 		return 0, err
 	}
 	return n, err
@@ -40,7 +40,7 @@ func (c *peerConn) Read(p []byte) (int, error) {
 
 // Write implements rpc.Conn. It coalesces several TLS records into one system call.
 func (c *peerConn) Write(p []byte) (int, error) {
-	if err := point.Pass("tcp/write"); err != nil {
+	if err := failpoint.Pass("tcp/write"); err != nil {
 		return 0, err
 	}
 	if c.closed.Load() {
@@ -48,7 +48,7 @@ func (c *peerConn) Write(p []byte) (int, error) {
 	}
 	n, err := c.writeCorked(p)
 	if err == nil {
-		err = point.Pass("tcp/write-after")
+		err = failpoint.Pass("tcp/write-after")
 	}
 	return n, err
 }

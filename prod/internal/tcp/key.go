@@ -14,7 +14,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // PEM block types of the key file, which holds a PKCS #8 key, optionally encrypted with package encryption.
@@ -118,5 +118,5 @@ func storeKey(path string, id rpc.Identity, dataKey *encryption.Key) error {
 		block = &pem.Block{Type: encryptedKeyType, Bytes: dataKey.DeriveSubkey(keyPurpose).Encrypt(nil, der, nil)}
 	}
 	return durable.WriteFile(path, pem.EncodeToMemory(block),
-		func(step string) error { return point.Pass("tcp/key-" + step) })
+		func(step string) error { return failpoint.Pass("tcp/key-" + step) })
 }

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // The log is a sequence of numbered segments, which alternate between two files. The caller seals a segment
@@ -140,7 +140,7 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := point.Pass("wal/written"); err != nil {
+	if err := failpoint.Pass("wal/written"); err != nil {
 		return err
 	}
 
@@ -152,12 +152,12 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 		}
 	}
 	l.used += int64(len(b))
-	return point.Pass("wal/synced")
+	return failpoint.Pass("wal/synced")
 }
 
 // writeRecords writes b at the end of the current segment. It is idempotent.
 func (l *Log) writeRecords(f *os.File, b []byte) error {
-	if err := point.Pass("wal/append-before"); err != nil {
+	if err := failpoint.Pass("wal/append-before"); err != nil {
 		return err
 	}
 	if err := l.preallocate(f, l.used+int64(len(b))); err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/rt"
-	"granary/core/service/assignment"
+	"granary/core/service/bucketworker"
 	"granary/core/service/health"
 	"granary/core/service/warning"
 	"granary/core/store/bucket"
@@ -34,7 +34,7 @@ func (h *Handler) lagWarnings(ctx context.Context) (warnings health.Warnings) {
 }
 
 // describeLags turns lags into warnings that refer to a subcommand of granary bucket.
-func describeLags(lags []assignment.Lag, command string) (warnings health.Warnings) {
+func describeLags(lags []bucketworker.Lag, command string) (warnings health.Warnings) {
 	for i, l := range lags {
 		if i == lagWarningsMax {
 			warnings.Add(health.Warning{
@@ -50,7 +50,7 @@ func describeLags(lags []assignment.Lag, command string) (warnings health.Warnin
 		state := fmt.Sprintf("is %v behind", l.Age.Truncate(time.Second))
 		if l.Stopped {
 			state = "has stopped"
-		} else if len(l.Omitted) > 0 && l.Age < assignment.LagThreshold {
+		} else if len(l.Omitted) > 0 && l.Age < bucketworker.LagThreshold {
 			state = "is incomplete, because the destination drops " + strings.Join(l.Omitted, ", ")
 		}
 		warnings.Add(health.Warning{

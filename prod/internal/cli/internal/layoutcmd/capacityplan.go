@@ -10,8 +10,8 @@ import (
 	"granary/core/api/admin/layoutapi"
 	"granary/core/layout/plan"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/clusterfile"
 	"granary/prod/internal/config"
-	"granary/prod/internal/roles"
 )
 
 type layoutCapacityCmd struct {
@@ -81,7 +81,7 @@ func planCapacityOffline(path string, in layoutapi.CapacityPlanRequest) (order p
 	if err != nil {
 		return order, app.UsageError(err)
 	}
-	f, err := roles.Parse(path, raw)
+	f, err := clusterfile.Parse(path, raw)
 	if err != nil {
 		return order, app.UsageError(err)
 	}

@@ -10,8 +10,8 @@ import (
 	"granary/core/api/admin/route"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/clusterfile"
 	"granary/prod/internal/config"
-	"granary/prod/internal/roles"
 )
 
 type layoutShowCmd struct{}
@@ -74,7 +74,7 @@ func formatLayoutParams(p layoutapi.Params) string {
 		text += ", erasure code " + p.Code
 	}
 	if p.Tolerance > 0 {
-		text += ", tolerance " + roles.Tolerance(p.Tolerance).String()
+		text += ", tolerance " + clusterfile.Tolerance(p.Tolerance).String()
 	}
 	return text
 }
@@ -151,7 +151,7 @@ func (f layoutParamFlags) toParamsRequest() (layoutapi.StageParamsRequest, error
 	in := layoutapi.StageParamsRequest{Replicas: f.Replicas, MinZones: f.MinZones, MinRegions: f.MinRegions,
 		Partitions: f.Partitions, Code: f.Code}
 	if f.Tolerance != nil {
-		t, err := roles.ParseTolerance(*f.Tolerance)
+		t, err := clusterfile.ParseTolerance(*f.Tolerance)
 		if err != nil {
 			return in, app.UsageError(fmt.Errorf("--tolerance: %w", err))
 		}

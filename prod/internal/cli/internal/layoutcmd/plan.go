@@ -13,8 +13,8 @@ import (
 	"granary/core/layout/plan"
 	"granary/core/rt"
 	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/clusterfile"
 	"granary/prod/internal/config"
-	"granary/prod/internal/roles"
 )
 
 // bandwidthFlag holds the network bandwidth to assume for nodes that have no measurement.
@@ -216,7 +216,7 @@ func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s lay
 		return s, app.ConfigError(err)
 	}
 
-	f, err := roles.Parse(path, raw)
+	f, err := clusterfile.Parse(path, raw)
 	if err != nil {
 		return s, app.ConfigError(err)
 	}
@@ -226,7 +226,7 @@ func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s lay
 		if raw, err = os.ReadFile(previous); err != nil {
 			return s, app.ConfigError(err)
 		}
-		if input.Previous, input.Names, err = roles.ParsePreviousLayout(previous, raw, f); err != nil {
+		if input.Previous, input.Names, err = clusterfile.ParsePreviousLayout(previous, raw, f); err != nil {
 			return s, app.ConfigError(err)
 		}
 	}
@@ -251,9 +251,9 @@ func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s lay
 }
 
 // editRolesFile applies the --remove, --resize and --add flags to the nodes of a roles file.
-func editRolesFile(path string, f *roles.ClusterDescription, in layoutapi.SimulateRequest) error {
+func editRolesFile(path string, f *clusterfile.ClusterDescription, in layoutapi.SimulateRequest) error {
 	find := func(name string) int {
-		return slices.IndexFunc(f.Nodes, func(n roles.Node) bool { return n.Name == name })
+		return slices.IndexFunc(f.Nodes, func(n clusterfile.Node) bool { return n.Name == name })
 	}
 	absent := func(flag, name string) error {
 		var names []string
@@ -282,7 +282,7 @@ func editRolesFile(path string, f *roles.ClusterDescription, in layoutapi.Simula
 			return fmt.Errorf("--add %s: %s already has a node with this name: use --resize or another name",
 				added.Name, path)
 		}
-		n := roles.Node{Name: added.Name, Zone: added.Zone, Capacity: added.Capacity}
+		n := clusterfile.Node{Name: added.Name, Zone: added.Zone, Capacity: added.Capacity}
 		if n.Name == "" || n.Zone == "" {
 			return fmt.Errorf("--add %s:%s: the name and zone must not be empty", n.Name, n.Zone)
 		}

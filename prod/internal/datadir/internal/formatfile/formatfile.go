@@ -12,7 +12,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/node"
 	"granary/prod/internal/durable"
-	"granary/prod/internal/point"
+	"granary/prod/internal/failpoint"
 )
 
 // Name is the name of the file in a data directory.
@@ -91,7 +91,7 @@ func (f File) Encode() string {
 // Write durably replaces the file in a data directory.
 func (f File) Write(dir string) error {
 	return durable.WriteFile(filepath.Join(dir, Name), []byte(f.Encode()),
-		func(step string) error { return point.Pass("datadir/file-" + step) })
+		func(step string) error { return failpoint.Pass("datadir/file-" + step) })
 }
 
 // Read reads the file in a data directory. It returns node.ErrFormat unless this version can use the directory.

@@ -1,11 +1,11 @@
-// Package assignment selects the node that runs the background work for a bucket.
+// Package bucketworker selects the node that runs the background work for a bucket.
 //
 // A bucket is assigned to the first of its replicas that is reachable and holds all acknowledged data. Every
 // node evaluates this from its own view of the cluster, without an election or a lease. While views differ,
 // two nodes may work on the same bucket, so the work must be safe to repeat.
 //
 // This package is not public API, and may change at any time.
-package assignment
+package bucketworker
 
 import (
 	"errors"

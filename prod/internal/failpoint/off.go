@@ -1,6 +1,6 @@
 //go:build !failpoints
 
-package point
+package failpoint
 
 // Pass is a no-op in builds without the failpoints tag.
 func Pass(string) error { return nil }

@@ -1,4 +1,4 @@
-// Package roles parses cluster description files, which list nodes with their zones and capacities. The CLI
+// Package clusterfile parses cluster description files, which list nodes with their zones and capacities. The CLI
 // uses them to plan layouts, including for clusters that do not exist yet.
 //
 // The format is TOML, with defaults in parentheses:
@@ -18,4 +18,4 @@
 //
 // A previous layout can be read from the JSON output of granary layout simulate. Only its "table" field is
 // required, which lists the node names for each partition.
-package roles
+package clusterfile

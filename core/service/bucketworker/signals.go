@@ -1,4 +1,4 @@
-package assignment
+package bucketworker
 
 import (
 	"bytes"

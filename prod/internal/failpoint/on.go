@@ -1,6 +1,6 @@
 //go:build failpoints
 
-package point
+package failpoint
 
 import (
 	"errors"
