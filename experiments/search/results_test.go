@@ -15,15 +15,13 @@ import (
 // A misspelled name would enable nothing, and look like a bug that is hard to find.
 func TestMutantsExist(t *testing.T) {
 	var patches strings.Builder
-	for _, pattern := range []string{"../../sim/mutants/*.patch", "../../sim/mutants/reverts/*.patch"} {
-		files, _ := filepath.Glob(pattern)
-		for _, file := range files {
-			text, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			patches.Write(text)
+	files, _ := filepath.Glob("../../sim/mutants/*/*.patch")
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
 		}
+		patches.Write(text)
 	}
 	names := slices.Clone(mutants[:])
 	for _, m := range methods {

@@ -1,10 +1,10 @@
 // Command mutants runs mutation tests: it injects deliberate bugs into protocol steps and runs the tests that
 // must detect them.
 //
-// Each mutant is a patch in sim/mutants that starts with the mutant's name and the invariant it violates. The
-// patched code is active only where env.Mutant(name) is true, so all patches are applied together, as one
-// overlay for the go command. Every test that mentions a mutant's name runs in that build, and uses
-// [sched.MutantsToTest] to choose the mutants to enable.
+// Each mutant is a patch in the directory of its subject below sim/mutants, and starts with the mutant's name and
+// the invariant it violates. The patched code is active only where env.Mutant(name) is true, so all patches are
+// applied together, as one overlay for the go command. Every test that mentions a mutant's name runs in that
+// build, and uses [sched.MutantsToTest] to choose the mutants to enable.
 //
 // The patches in sim/mutants/reverts undo the fixes of past defects, for experiments/search. They are applied too,
 // but need no test, because each fix has a regression test in the normal build.
@@ -29,9 +29,10 @@ import (
 )
 
 const (
-	patchDir   = "sim/mutants"
-	revertDir  = "sim/mutants/reverts"
-	overlayDir = "bin/_mutants" // the underscore excludes it from ./...
+	patchDir    = "sim/mutants"
+	switchPatch = "sim/mutants/switch.patch" // adds env.Mutant
+	revertDir   = "sim/mutants/reverts"
+	overlayDir  = "bin/_mutants" // the underscore excludes it from ./...
 )
 
 func main() {
@@ -62,16 +63,10 @@ func run(buildOnly bool) error {
 // buildOverlay writes the patched sources and the overlay file. It returns the names of all mutants and the
 // overlay's path.
 func buildOverlay() (names []string, overlay string, err error) {
-	files, err := filepath.Glob(patchDir + "/*.patch")
-	if err != nil || len(files) == 0 {
-		return nil, "", fmt.Errorf("run this from the root of the repository: %w",
-			errors.Join(err, fs.ErrNotExist))
-	}
-	reverts, err := filepath.Glob(revertDir + "/*.patch")
+	files, err := listPatches()
 	if err != nil {
 		return nil, "", err
 	}
-	files = append(files, reverts...)
 	if err := os.RemoveAll(overlayDir); err != nil {
 		return nil, "", err
 	}
@@ -81,7 +76,7 @@ func buildOverlay() (names []string, overlay string, err error) {
 		if err != nil {
 			return nil, "", err
 		}
-		if !slices.Contains(reverts, file) {
+		if !isRevert(file) {
 			names = append(names, mutantNames(string(text))...)
 		}
 		for _, m := range regexp.MustCompile(`(?m)^--- a/(.+)$`).FindAllSubmatch(text, -1) {
@@ -109,6 +104,32 @@ func buildOverlay() (names []string, overlay string, err error) {
 	slices.Sort(names)
 	return slices.Compact(names), overlay, os.WriteFile(overlay, text, 0o644)
 }
+
+// listPatches returns the paths of all patches, in the order in which they are applied.
+func listPatches() ([]string, error) {
+	files, err := filepath.Glob(patchDir + "/*.patch")
+	if err != nil || len(files) == 0 {
+		return nil, fmt.Errorf("run this from the root of the repository: %w", errors.Join(err, fs.ErrNotExist))
+	}
+	for _, file := range files {
+		if file != switchPatch {
+			return nil, fmt.Errorf("%s belongs in the directory of its subject; see %s/README.md", file, patchDir)
+		}
+	}
+
+	patches, err := filepath.Glob(patchDir + "/*/*.patch")
+	var reverts []string
+	for _, file := range patches {
+		if isRevert(file) {
+			reverts = append(reverts, file)
+		} else {
+			files = append(files, file)
+		}
+	}
+	return append(files, reverts...), err
+}
+
+func isRevert(file string) bool { return filepath.Dir(file) == revertDir }
 
 // mutantNames returns the names that a patch passes to env.Mutant. A patch for a package without an Env tests for
 // the name in its first line in some other way.

@@ -91,11 +91,10 @@ func readFunctionNames(t *testing.T, dir string) (names []string) {
 
 // readMutantNames returns the titles of all patches in sim/mutants, and the further mutants that they test for.
 func readMutantNames(t *testing.T) map[string]bool {
-	patches, _ := filepath.Glob(root + "/sim/mutants/*.patch")
-	reverts, _ := filepath.Glob(root + "/sim/mutants/reverts/*.patch")
+	patches, _ := filepath.Glob(root + "/sim/mutants/*/*.patch")
 	call := regexp.MustCompile(`\.Mutant\("([^"]+)"\)`)
 	names := map[string]bool{}
-	for _, file := range append(patches, reverts...) {
+	for _, file := range patches {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
