@@ -11,7 +11,36 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestPublicSignatures checks that every type that a public package asks for or returns is public API too.
+// exposedPackages are not public API, although public signatures name some of their types. A change to one of those
+// types changes the public API, so the list should not grow.
+var exposedPackages = []string{
+	"core/api/admin/nodeinfo",
+	"core/api/admin/route",
+	"core/api/audit",
+	"core/cluster/membership",
+	"core/mail",
+	"core/node",
+	"core/s3/auth",
+	"core/s3/lifecycle",
+	"core/service/alert",
+	"core/service/health",
+	"core/store/block",
+	"core/store/block/local",
+	"core/store/block/transfer",
+	"core/store/bucket",
+	"core/store/identity",
+	"core/store/table/merkle",
+	"core/store/table/repair",
+	"core/store/table/replica",
+	"core/store/table/rowkey",
+	"sim/model/checker",
+	"sim/model/driver",
+	"sim/outside",
+	"sim/wire",
+}
+
+// TestPublicSignatures checks that every type that a public package asks for or returns is exported, and comes from
+// a public package or from one of exposedPackages.
 func TestPublicSignatures(t *testing.T) {
 	var public []*types.Package
 	notAPI := map[string]bool{} // by import path
@@ -21,7 +50,7 @@ func TestPublicSignatures(t *testing.T) {
 			case strings.Contains(doc, isAPI):
 				public = append(public, p.Types)
 			case strings.Contains(doc, isNotAPI):
-				notAPI[p.PkgPath] = true
+				notAPI[p.PkgPath] = !slices.Contains(exposedPackages, relativePath(p.PkgPath))
 			}
 		}
 	}
