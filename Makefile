@@ -65,7 +65,7 @@ build latency test test-long mutants next-level race sim sim-fixed sim-cover: ex
 # Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
 # first, or they would end up running alone. "make check" runs vet.
 GO_TEST := $(GO) test -vet=off -timeout 40m -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
-TEST_PACKAGES := ./sim/world ./prod/internal/cli ./prod/internal/datadir ./sim/campaign ./...
+TEST_PACKAGES := ./sim/world/integration ./prod/internal/cli ./prod/internal/datadir ./sim/campaign ./...
 QUICK_PACKAGES := ./sim/consistency ./core/... ./prod/...
 
 # A slow test runs only if -run selects it; see sim/testtier.
@@ -165,7 +165,7 @@ next-level: ## Build bin/granary-next, which has a feature level that exists onl
 	$(GO) build $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/granary-next ./prod/cmd/granary
 
 e2e: next-level ## Test real processes with real clients while nodes are killed
-	$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world
+	$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world/integration
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next
 

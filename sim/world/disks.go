@@ -68,21 +68,21 @@ const (
 // diskID returns the ID and name of the disk with index i in Disks.
 func (m *Machine) diskID(i int) string { return fmt.Sprintf("%s-%d", m.Name, i) }
 
-// lastDisk returns the disk that disconnectLastDisk affects.
-func (m *Machine) lastDisk() *disk.Image { return m.Disks()[len(m.extraDisks)] }
+// LastDisk returns the disk that DisconnectLastDisk affects.
+func (m *Machine) LastDisk() *disk.Image { return m.Disks()[len(m.extraDisks)] }
 
 // usesLastDisk reports whether the machine's node is up and has its last disk online.
 func (m *Machine) usesLastDisk() bool {
 	return !m.Down() && m.diskArray.MemberDisks()[len(m.extraDisks)].IsOnline()
 }
 
-// disconnectLastDisk makes all I/O on the last of the machine's disks fail, until its Dead field is cleared. It does
+// DisconnectLastDisk makes all I/O on the last of the machine's disks fail, until its Dead field is cleared. It does
 // nothing if the machine has only one disk, or during a restore, which refuses to run without all disks.
-func (m *Machine) disconnectLastDisk() {
+func (m *Machine) DisconnectLastDisk() {
 	if len(m.extraDisks) == 0 || m.restoredSnapshot == m.KV {
 		return
 	}
-	m.lastDisk().Dead = true
+	m.LastDisk().Dead = true
 	if !m.probesDisk && !m.Down() {
 		m.startDiskProbe()
 	}
@@ -92,7 +92,7 @@ func (m *Machine) disconnectLastDisk() {
 // startDiskProbe starts a task of the running node that takes the last disk offline when it is disconnected, and
 // reopens it when it returns, as the daemon does.
 func (m *Machine) startDiskProbe() {
-	env, disks, image, id := m.Env, m.diskArray, m.lastDisk(), m.diskID(len(m.extraDisks))
+	env, disks, image, id := m.Env, m.diskArray, m.LastDisk(), m.diskID(len(m.extraDisks))
 	env.Go("probe disk", func() {
 		for env.Sleep(env.Background(), diskProbeInterval) == nil {
 			if image.Dead {

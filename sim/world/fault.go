@@ -84,7 +84,7 @@ func (w *World) Rejoin(ctx context.Context, m *Machine) error {
 		if m.Down() || via == nil {
 			continue
 		}
-		err := w.joinVia(ctx, m, via, w.initialRole(m))
+		err := w.JoinVia(ctx, m, via, w.InitialRole(m))
 		if err == nil || errors.Is(err, membership.ErrInCluster) {
 			return nil
 		}
@@ -108,7 +108,7 @@ func (w *World) ResetAndJoin(ctx context.Context, m, via *Machine) error {
 			return err
 		}
 	}
-	return w.joinVia(ctx, m, via, w.initialRole(m))
+	return w.JoinVia(ctx, m, via, w.InitialRole(m))
 }
 
 // AllKnownInSync is like LayoutSettled, but also requires that every node has learned that all others are in sync.

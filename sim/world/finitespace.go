@@ -192,7 +192,7 @@ func (w *World) MoveDataDirectory(m *Machine, size int64, withBlocks bool) {
 
 // DrainDisk restarts a running machine that has several disks, with a weight of 0 for the last.
 func (w *World) DrainDisk(m *Machine) {
-	m.draining = m.lastDisk()
+	m.draining = m.LastDisk()
 	w.Restart(m, m.Env)
 }
 

@@ -49,7 +49,7 @@ func (m *Machine) createWatchedSpoolFile() (transfer.SpoolFile, error) {
 		if member.ID == m.DiskName() {
 			return m.Disk.Spool()
 		}
-		return m.lastDisk().Spool()
+		return m.LastDisk().Spool()
 	})
 }
 

@@ -37,7 +37,7 @@ func (f *Faults) beginOperatorStep(e fault.Event, m *Machine, r *rand.Rand) {
 	case fault.RestoreSnapshot:
 		f.snapshots[e] = snapshotOf(m)
 	case fault.OfflineDisk:
-		m.disconnectLastDisk()
+		m.DisconnectLastDisk()
 	case fault.PauseRepair, fault.PauseRebalance:
 		job := map[fault.Kind]string{fault.PauseRepair: repair.AntiEntropyJob, fault.PauseRebalance: rebalance.JobName}
 		f.startOperatorTask(func(ctx context.Context) {
@@ -57,9 +57,9 @@ func (f *Faults) endOperatorStep(e fault.Event, m *Machine) {
 		if f.IsActive(e.Kind, e.On) || !m.probesDisk {
 			return
 		}
-		m.lastDisk().Dead = false
+		m.LastDisk().Dead = false
 		f.startOperatorTask(func(ctx context.Context) {
-			f.waitUntil(ctx, func() bool { return m.lastDisk().Dead || m.usesLastDisk() })
+			f.waitUntil(ctx, func() bool { return m.LastDisk().Dead || m.usesLastDisk() })
 		})
 	}
 }

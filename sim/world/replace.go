@@ -152,7 +152,7 @@ func (w *World) addSpare(ctx context.Context, c *membership.Cluster, spare *Mach
 // applyCapacity applies a layout in which each of the machines has the given capacity in bytes.
 func (w *World) applyCapacity(ctx context.Context, c *membership.Cluster, capacity uint64, machines ...*Machine) error {
 	for _, m := range machines {
-		role := w.initialRole(m)
+		role := w.InitialRole(m)
 		role.Capacity = capacity
 		if err := c.StageRole(ctx, role); err != nil {
 			return err

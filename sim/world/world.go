@@ -1,6 +1,6 @@
 // Package world builds simulated clusters: production nodes from core, running on a simulated network with
 // simulated metadata stores and disks. Nodes can be crashed, restarted and partitioned, and the whole run is
-// determined by one seed.
+// determined by one seed. The scenario tests that use such clusters are in the subdirectory integration.
 //
 // This package is part of granary's public API.
 package world
@@ -110,8 +110,8 @@ type Options struct {
 	SigV2   auth.SigV2Mode
 	// CheckFreeSpace, if not nil, is the node.Config.CheckFreeSpace of the machines that are not in DiskSizes.
 	CheckFreeSpace func(*Machine) error
-
-	wrapStore func(*sched.Env, kv.Store) kv.Store // lets a test intercept a node's metadata store
+	// WrapStore, if not nil, lets a test intercept a node's metadata store.
+	WrapStore func(*sched.Env, kv.Store) kv.Store
 }
 
 // DefaultOptions returns the options of a world with the topology's nodes, three replicas and fast disks.
@@ -127,8 +127,8 @@ type Machine struct {
 	Node *node.Node // nil while the machine is down
 	// Program is the software version that the machine runs from its next boot.
 	Program membership.BuildInfo
-	// recordLevel stands for the FORMAT file in tests; see node.Config.RecordLevel.
-	recordLevel func(membership.FeatureLevel) error
+	// RecordLevel stands for the FORMAT file in tests; see node.Config.RecordLevel.
+	RecordLevel func(membership.FeatureLevel) error
 	// Encrypted is whether the machine advertises encrypted disks from its next boot.
 	Encrypted bool
 	// SyncDelay is extra latency added to every commit of the machine's metadata store.
@@ -141,8 +141,8 @@ type Machine struct {
 	MetadataPadding int64
 	// Congested is whether the machine's metadata store reports that its disk cannot keep up.
 	Congested bool
-	// storeProgressAt is the result of node.Config.LastKVProgress.
-	storeProgressAt time.Duration
+	// StoreProgressAt is the result of node.Config.LastKVProgress.
+	StoreProgressAt time.Duration
 	// RecoveryHold stands for the daemon's recovery hold; see node.Config.KeepUnreferenced.
 	RecoveryHold bool
 
@@ -153,7 +153,7 @@ type Machine struct {
 	draining     *disk.Image  // see World.DrainDisk
 	extraDisks   []*disk.Image
 	diskArray    *array.Array // of the latest incarnation, if the machine has several disks or watches them
-	probesDisk   bool         // set by disconnectLastDisk
+	probesDisk   bool         // set by DisconnectLastDisk
 	watchesDisks bool         // Options.WatchDisks
 	destroyed    bool
 	// restoredSnapshot is the store that RollBackToSnapshot installed, until it has been given a new identity. A fault
@@ -300,8 +300,8 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		OnFailure: func(err error) { w.onStoreFailure(m, env, err) },
 	})
 	store = paddedStore{store, m}
-	if w.opts.wrapStore != nil {
-		store = w.opts.wrapStore(env, store)
+	if w.opts.WrapStore != nil {
+		store = w.opts.WrapStore(env, store)
 	}
 	if m.restoredSnapshot == m.KV {
 		if _, err := node.RenewStoreIdentity(env.Background(), env, store, d, m.replacedStore); err != nil {
@@ -321,8 +321,8 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	}
 	config := node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool: spool, BucketsMax: w.opts.BucketsMax, IsCongested: func() bool { return m.Congested },
-		LastKVProgress: func() time.Duration { return m.storeProgressAt },
-		Identity:       m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.recordLevel,
+		LastKVProgress: func() time.Duration { return m.StoreProgressAt },
+		Identity:       m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.RecordLevel,
 		Name: m.Name, Region: w.opts.Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
 		Domains:      w.opts.Domains,
 		SigV2:        w.opts.SigV2,
@@ -346,8 +346,8 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	return node.Open(env.Background(), config)
 }
 
-// joinVia joins m to the cluster with a join token issued by via, which dials m if m cannot dial it.
-func (w *World) joinVia(ctx context.Context, m, via *Machine, role layout.Role) error {
+// JoinVia joins m to the cluster with a join token issued by via, which dials m if m cannot dial it.
+func (w *World) JoinVia(ctx context.Context, m, via *Machine, role layout.Role) error {
 	var token membership.JoinToken
 	err := w.RunOn(ctx, via, func(ctx context.Context, n *node.Node) (err error) {
 		if w.opts.Topology.CanDial(m.Name, via.Name) {
@@ -514,9 +514,9 @@ func (w *World) FormCluster() error {
 // requests more replicas than there are machines. This defers the first layout until all machines have
 // joined, so that no migration follows it.
 func (w *World) addMember(ctx context.Context, i int, m *Machine) error {
-	role := w.initialRole(m)
+	role := w.InitialRole(m)
 	if i > 0 {
-		return w.joinVia(ctx, m, w.Machines[0], role)
+		return w.JoinVia(ctx, m, w.Machines[0], role)
 	}
 	params := layout.DefaultParams()
 	params.Partitions = cmp.Or(w.opts.Partitions, params.Partitions)
@@ -541,8 +541,8 @@ func (w *World) addMember(ctx context.Context, i int, m *Machine) error {
 	return err
 }
 
-// initialRole returns a machine's role in the first layout.
-func (w *World) initialRole(m *Machine) layout.Role {
+// InitialRole returns a machine's role in the first layout.
+func (w *World) InitialRole(m *Machine) layout.Role {
 	role := layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone), Capacity: w.opts.Capacity}
 	if capacity, ok := w.opts.Capacities[m.Name]; ok {
 		role.Capacity = capacity

@@ -14,7 +14,7 @@ func (b *benchmark) measureSimulator(ctx context.Context) error {
 		return nil
 	}
 	cmd := exec.CommandContext(ctx, "go", "test", "-run", "^$", "-bench", ".", "-benchtime",
-		b.duration.String(), "./sim/world")
+		b.duration.String(), "./sim/world/integration")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -290,7 +290,7 @@ var sampleValues = map[string]string{
 // effectsTestedElsewhere lists the implemented names that make no difference to a single request in a model world.
 var effectsTestedElsewhere = map[string]string{
 	"Content-Length":                    "package net/http consumes it",
-	"x-amz-bypass-governance-retention": "no object is locked; see the lock tests in sim/world",
+	"x-amz-bypass-governance-retention": "no object is locked; see the lock tests in sim/world/integration",
 	"id":                                "no configuration exists, so all IDs are alike; see TestBadInput",
 }
 

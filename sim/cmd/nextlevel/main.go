@@ -23,8 +23,8 @@ const overlayDir = "bin/_nextlevel" // the underscore excludes it from ./...
 
 // addedFiles maps the files that the overlay adds to their sources.
 var addedFiles = map[string]string{
-	"core/store/bucket/nextlevel.go": "sim/cmd/nextlevel/testdata/bucket.go",
-	"sim/world/nextlevel_test.go":    "sim/cmd/nextlevel/testdata/world_test.go",
+	"core/store/bucket/nextlevel.go":          "sim/cmd/nextlevel/testdata/bucket.go",
+	"sim/world/integration/nextlevel_test.go": "sim/cmd/nextlevel/testdata/world_test.go",
 }
 
 // edits are the changes to existing files. Each pattern must match in at least one of its files.

@@ -94,8 +94,8 @@ func Run(t *testing.T, w Fixture) string {
 		got := s.runBlock(block)
 		transcript = append(transcript, got)
 		if got != block {
-			t.Errorf("%s\n\ndiffers from the script, which has\n\n%s\n\nRun the test in sim/world with -update "+
-				"to rewrite it.", got, block)
+			t.Errorf("%s\n\ndiffers from the script, which has\n\n%s\n\nRun the test in sim/world/integration "+
+				"with -update to rewrite it.", got, block)
 		}
 	}
 	for _, scene := range []func(*suiteRunner){checkKeyLimits, checkValueLimits, checkBatchLimits, checkPagination,

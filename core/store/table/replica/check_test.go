@@ -12,7 +12,7 @@ import (
 )
 
 // TestCheckFindsInvalidVotes verifies that Check reports impossible votes and a global row under the wrong
-// partition key. Package sim/world tests the other faults on whole nodes.
+// partition key. Package sim/world/integration tests the other faults on whole nodes.
 func TestCheckFindsInvalidVotes(t *testing.T) {
 	def := markDef()
 	def.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }

@@ -1,4 +1,4 @@
-package world
+package integration
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/node"
 	"granary/core/store/bucket"
+	"granary/sim/world"
 )
 
 // nextLevelUpgrade is a cluster that is upgraded to the next level, and the buckets that it must have.
@@ -51,7 +52,7 @@ func (u *nextLevelUpgrade) changeBuckets() {
 
 	want := slices.Sorted(slices.Values(u.buckets))
 	u.ok(w.pollUntil(time.Minute, func() bool {
-		return !slices.ContainsFunc(w.Machines, func(m *Machine) bool {
+		return !slices.ContainsFunc(w.Machines, func(m *world.Machine) bool {
 			found, err := m.Node.Buckets().LocalBuckets()
 			return err != nil || !slices.EqualFunc(found, want,
 				func(b bucket.Bucket, n string) bool { return b.Name == n })
@@ -82,7 +83,7 @@ func (u *nextLevelUpgrade) expectNextFormats(want bool) {
 // crashDuringMigration cuts the power of random nodes until all have migrated, and checks the stores each time.
 func (u *nextLevelUpgrade) crashDuringMigration() {
 	t, w, random := u.t, u.w, u.w.Sched.Rand("upgrade")
-	unfinished := func(m *Machine) bool {
+	unfinished := func(m *world.Machine) bool {
 		_, finished := bucket.IndexMigrationState(m.KV.Reader())
 		return !finished
 	}
@@ -108,7 +109,7 @@ func (u *nextLevelUpgrade) crashDuringMigration() {
 			w.BootIfDown(m)
 		}
 		u.ok(w.pollUntil(time.Minute, func() bool {
-			return !slices.ContainsFunc(w.Machines, func(m *Machine) bool {
+			return !slices.ContainsFunc(w.Machines, func(m *world.Machine) bool {
 				return m.Node == nil || m.Node.CheckServing() != nil
 			})
 		}))

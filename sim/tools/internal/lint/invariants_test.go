@@ -47,7 +47,7 @@ var (
 // every such name anywhere on the page must exist:
 //
 //   - A test, such as `TestFirstLayout`, or a case of a shared suite, such as `testEnvelope`. A test outside the page's
-//     directory needs its package's name, as in `world.TestStories`, unless its own name is unique.
+//     directory needs its package's name, as in `table.TestStories`, unless its own name is unique.
 //   - A checker or a kind of violation of the simulator, such as `check.Durable`.
 //   - A list of mutants, such as "Mutants: `a`, `gc: b`". The prefix defaults to the name of the page's directory.
 //
