@@ -43,7 +43,7 @@ func (n *Node) createAPIHandlers(c Config) {
 	n.s3 = s3Router{s3: s3Handler, links: links}
 
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, S3: s3Handler, CheckRestored: n.cluster.CheckRestored,
-		Objects:     func(o table.ReadOptions) web.Objects { return n.objects.WithOptions(o) },
+		Objects:     func(o table.ReadOptions) web.Objects { return n.objects.WithOptions(o).Lister() },
 		DefaultCORS: defaultCORS,
 		Domains:     c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
 

@@ -143,8 +143,9 @@ func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
 		}})
 
 	n.changes = changefeed.New(changefeed.Config{Env: c.Env, Tables: n.tables, Rows: rows, Clock: n.clock,
-		ListKeys: n.objects.ListVersionedKeys})
-	n.lifecycle = expiry.New(expiry.Config{Env: c.Env, Store: n.tables.Store, Rows: rows, Objects: n.objects,
+		ListKeys: n.objects.Lister().ListVersionedKeys})
+	n.lifecycle = expiry.New(expiry.Config{Env: c.Env, Store: n.tables.Store, Rows: rows,
+		Objects: n.objects.Lifecycle(),
 		Uploads: n.objects.Uploads(), Topology: n.cluster, Endpoint: n.endpoint, Day: c.LifecycleDay,
 		CheckRules: func(ctx context.Context, b *bucket.Bucket) error { return n.expirer.CheckRules(ctx, b) }})
 	n.inspector = inspect.New(n.tables.Store, rows)

@@ -83,7 +83,7 @@ func (lr *ledgerRun) readSource() (s sourceState, err error) {
 	err = lr.onSource(func(ctx context.Context, m *world.Machine, b bucket.Bucket) (err error) {
 		s.bucket = b
 		for page := (object.VersionsPage{Truncated: true}); page.Truncated && err == nil; {
-			page, err = m.Node.Objects().ListVersions(ctx, b.ID,
+			page, err = m.Node.Objects().Lister().ListVersions(ctx, b.ID,
 				object.VersionsQuery{KeyMarker: page.NextKey, VersionMarker: page.NextVersion, Max: object.PageMax})
 			for _, v := range page.Versions {
 				s.versions = append(s.versions, sourceVersion{key: string(v.Key), id: v.Version, current: v.Latest,

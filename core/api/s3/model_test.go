@@ -216,7 +216,7 @@ func (w *world) stored() (all []any) {
 	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
 		objects := w.host.Node.Objects()
 		buckets, bucketsErr := w.buckets.LocalBuckets()
-		versions, versionsErr := objects.ListVersions(ctx, b.ID, object.VersionsQuery{Max: 100})
+		versions, versionsErr := objects.Lister().ListVersions(ctx, b.ID, object.VersionsQuery{Max: 100})
 		uploads, uploadsErr := objects.Uploads().ListUploads(ctx, b.ID, "", "", "", "", 100)
 		all = []any{buckets, versions, uploads}
 		for _, v := range versions.Versions {

@@ -251,7 +251,7 @@ func (c *placeCluster) expectContent(key, content string) {
 func (c *placeCluster) listVersions() (all []object.VersionEntry) {
 	c.onPlace(func(ctx context.Context, m *simworld.Machine, b bucket.Bucket) error {
 		for q := (object.VersionsQuery{Max: object.PageMax}); ; {
-			page, err := m.Node.Objects().ListVersions(ctx, b.ID, q)
+			page, err := m.Node.Objects().Lister().ListVersions(ctx, b.ID, q)
 			if all = append(all, page.Versions...); err != nil || !page.Truncated {
 				return err
 			}

@@ -56,12 +56,19 @@ func (p *objectProbe) Get(ctx context.Context, b bucket.BucketID, k object.Key, 
 	return probedObject{found, p}, nil
 }
 
-func (p *objectProbe) Copy(ctx context.Context, b *bucket.Bucket, k object.Key, src object.CopySource,
+func (p *objectProbe) Copier() backend.Copier { return probedCopier{p.Objects.Copier(), p} }
+
+type probedCopier struct {
+	backend.Copier
+	probe *objectProbe
+}
+
+func (c probedCopier) Copy(ctx context.Context, b *bucket.Bucket, k object.Key, src object.CopySource,
 	h *[]object.Header, opts object.WriteOptions) (object.Info, error) {
-	if p.beforeCopy != nil {
-		p.beforeCopy()
+	if c.probe.beforeCopy != nil {
+		c.probe.beforeCopy()
 	}
-	return p.Objects.Copy(ctx, b, k, p.probeSource(src), h, opts)
+	return c.Copier.Copy(ctx, b, k, c.probe.probeSource(src), h, opts)
 }
 
 func (p *objectProbe) Uploads() backend.Uploads { return probedUploads{p.Objects.Uploads(), p} }

@@ -520,7 +520,7 @@ func TestRenameOfUnversionedFile(t *testing.T) {
 		c.onNode(func(ctx context.Context, m *simworld.Machine) error {
 			b, err := m.Node.Buckets().ByName(ctx, "old")
 			if b.Trash = true; err == nil { // no new place is unversioned
-				_, err = m.Node.Objects().Move(ctx, &b, object.MoveRequest{FromBucket: &b, From: "a", To: "b",
+				_, err = m.Node.Objects().Copier().Move(ctx, &b, object.MoveRequest{FromBucket: &b, From: "a", To: "b",
 					Prepare: func(source object.Info) ([]object.Header, error) { return source.Headers, nil }})
 			}
 			return err

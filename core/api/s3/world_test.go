@@ -370,7 +370,7 @@ func (w *world) content(key object.Key) string {
 func (w *world) keys() (keys []string) {
 	w.t.Helper()
 	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
-		page, err := w.host.Node.Objects().List(ctx, b.ID, object.ListQuery{Max: 1000})
+		page, err := w.host.Node.Objects().Lister().List(ctx, b.ID, object.ListQuery{Max: 1000})
 		for _, e := range page.Entries {
 			keys = append(keys, string(e.Key))
 		}

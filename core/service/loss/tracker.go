@@ -204,7 +204,7 @@ func (t *Tracker) reviewRow() error {
 // warning.
 func (t *Tracker) dropResolved(ctx context.Context) error {
 	for _, l := range t.copyEvidence().Objects {
-		lost, err := t.Objects.ConfirmLoss(ctx, l)
+		lost, err := t.Objects.LostContent().ConfirmLoss(ctx, l)
 		if err != nil {
 			return err
 		}
@@ -222,7 +222,7 @@ func (t *Tracker) dropResolved(ctx context.Context) error {
 // and moves it behind the others.
 func (t *Tracker) confirmSuspects(ctx context.Context) error {
 	for _, l := range t.copyEvidence().Suspects {
-		lost, err := t.Objects.ConfirmLoss(ctx, l)
+		lost, err := t.Objects.LostContent().ConfirmLoss(ctx, l)
 		t.lock.Lock()
 		t.evidence.Suspects = slices.Delete(t.evidence.Suspects, 0, 1)
 		if err != nil {

@@ -46,7 +46,7 @@ func (br *bucketReplicator) newSourceVersionList(key object.Key) *sourceVersionL
 func (l *sourceVersionList) readPage(ctx context.Context) error {
 	l.next.Prefix, l.next.ExactKey = string(l.key), true
 	l.next.Max = l.c.w.Env.BatchLimit("replication: versions per page", object.PageMax)
-	page, err := l.c.w.Objects.ListVersions(ctx, l.c.id, l.next)
+	page, err := l.c.w.Objects.Lister().ListVersions(ctx, l.c.id, l.next)
 	if err != nil {
 		return err
 	}

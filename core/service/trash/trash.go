@@ -40,14 +40,8 @@ var (
 	ErrOtherDeletion = errors.New("another deletion also hides the file")
 )
 
-// Objects holds the methods of *object.Store that this package uses.
-type Objects interface {
-	// ListVersions returns one page of a bucket's versions and delete markers.
-	ListVersions(context.Context, bucket.BucketID, object.VersionsQuery) (object.VersionsPage, error)
-	// Head returns the metadata of an object or a version.
-	Head(ctx context.Context, b bucket.BucketID, k object.Key, version string) (object.Info, error)
-	// Remove deletes objects and versions.
-	Remove(context.Context, *bucket.Bucket, []object.RemoveRequest) []object.RemoveResult
+// Mover restores versions that were replaced. object.Copier implements it.
+type Mover interface {
 	// MoveToFront makes a noncurrent version current.
 	MoveToFront(ctx context.Context, b *bucket.Bucket, k object.Key, version string, replace bool) error
 }
@@ -55,7 +49,8 @@ type Objects interface {
 // Trash is the trash of one place. It is safe for concurrent use.
 type Trash struct {
 	Env     rt.Env
-	Objects Objects
+	Objects *object.Store
+	Mover   Mover
 	Bucket  *bucket.Bucket
 }
 
@@ -86,7 +81,7 @@ func (t Trash) scanPage(ctx context.Context, prefix, from string, size int) (all
 	if from != "" && (err != nil || json.Unmarshal(raw, &c) != nil) {
 		return nil, "", ErrBadCursor
 	}
-	page, err := t.Objects.ListVersions(ctx, t.Bucket.ID, object.VersionsQuery{Prefix: prefix, Max: size,
+	page, err := t.Objects.Lister().ListVersions(ctx, t.Bucket.ID, object.VersionsQuery{Prefix: prefix, Max: size,
 		KeyMarker: string(c.KeyMarker), VersionMarker: string(c.VersionMarker)})
 	if errors.Is(err, object.ErrBadVersion) {
 		return nil, "", ErrBadCursor
@@ -132,7 +127,7 @@ func (t Trash) List(ctx context.Context, prefix, from string) (files []File, nex
 // replace is set, that file goes to the trash. Restoring the current version does nothing.
 //
 // Errors: object.ErrPrecondition if replace would be needed; object.ErrNoSuchVersion; those of
-// object.Store.MoveToFront for a version that was replaced.
+// object.Copier.MoveToFront for a version that was replaced.
 func (t Trash) Restore(ctx context.Context, k object.Key, version string, replace bool) error {
 	if err := object.CheckKey(k); err != nil {
 		return err
@@ -140,14 +135,14 @@ func (t Trash) Restore(ctx context.Context, k object.Key, version string, replac
 	if version == "" {
 		return object.ErrBadVersion
 	}
-	page, err := t.Objects.ListVersions(ctx, t.Bucket.ID,
+	page, err := t.Objects.Lister().ListVersions(ctx, t.Bucket.ID,
 		object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: t.Env.BatchLimit("trash: markers", markersMax)})
 	if err != nil {
 		return err
 	}
 	i := slices.IndexFunc(page.Versions, func(v object.VersionEntry) bool { return !v.Marker })
 	if i < 0 || page.Versions[i].Version != version {
-		return t.Objects.MoveToFront(ctx, t.Bucket, k, version, replace)
+		return t.Mover.MoveToFront(ctx, t.Bucket, k, version, replace)
 	}
 	return t.uncoverVersion(ctx, page.Versions[i], page.Versions[:i])
 }
@@ -184,7 +179,7 @@ func (t Trash) UndoDeletion(ctx context.Context, k object.Key, marker string) er
 	var newest []object.VersionEntry
 	q := object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: 2}
 	for more := true; more && len(newest) < 2; {
-		page, err := t.Objects.ListVersions(ctx, t.Bucket.ID, q)
+		page, err := t.Objects.Lister().ListVersions(ctx, t.Bucket.ID, q)
 		if err != nil {
 			return err
 		}
@@ -311,7 +306,7 @@ func countFile(f File) int64 {
 
 // removeLoneMarker removes a key's delete marker if the key has no other version.
 func (t Trash) removeLoneMarker(ctx context.Context, k object.Key) error {
-	page, err := t.Objects.ListVersions(ctx, t.Bucket.ID,
+	page, err := t.Objects.Lister().ListVersions(ctx, t.Bucket.ID,
 		object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: 2})
 	if err != nil {
 		return err

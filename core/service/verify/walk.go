@@ -159,7 +159,7 @@ func (vf *verification) stopBucketAfterDeadline(deadline time.Duration) {
 
 // listNextPage lists the next page of the current bucket's versions, and waits until they are settleTime old.
 func (vf *verification) listNextPage(ctx context.Context) error {
-	page, err := vf.Objects.ListVersions(ctx, vf.At.ID, object.VersionsQuery{KeyMarker: vf.next.Key,
+	page, err := vf.Objects.Lister().ListVersions(ctx, vf.At.ID, object.VersionsQuery{KeyMarker: vf.next.Key,
 		VersionMarker: vf.next.Version, Max: vf.Env.BatchLimit("verify: objects per batch", roundObjectsMax)})
 	if err != nil {
 		return vf.handleListError(ctx, err)

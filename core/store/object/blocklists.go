@@ -120,3 +120,26 @@ func (uw *uploadWriter) storeBlockLists(ctx context.Context) (commitContent, err
 		model.PartitionKeyOf(uw.ref.Bucket), uw.began, rows)
 	return c, mapUploadRefusal(asDefiniteFailure(err))
 }
+
+// forEachBlock visits the blocks of v in the order of its content, and stops at the first error. size is the number of
+// the version's bytes in the block. It reads only the block lists.
+func (s *Store) forEachBlock(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
+	visit func(owner block.Owner, h block.Hash, size int64) error) error {
+	if !v.HasBlocks() {
+		return nil
+	}
+	lists := &Object{s: s, ctx: ctx, bucket: b, key: k, version: v, nearestLists: true}
+	for _, p := range v.PartList() {
+		blockSize := v.BlockSizeOf(p)
+		for i := range model.BlockCount(p.Size, blockSize) {
+			h, err := lists.hashResolver(model.BlockPosition{Owner: p.Owner, Block: i})(ctx)
+			if err != nil {
+				return err
+			}
+			if err := visit(p.Owner, h, min(blockSize, p.Size-int64(i)*blockSize)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -140,8 +140,8 @@ func (n *testNode) compose() {
 		LookUpBucket: func(context.Context, string) (bucket.Bucket, error) { return n.c.settings, nil },
 		HasFeature:   func(f membership.Feature) bool { return membership.FeatureLevel(f) <= n.c.level }})
 	n.changeFeed = changefeed.New(changefeed.Config{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock,
-		ListKeys: n.store.ListVersionedKeys})
-	n.expirer = expiry.New(expiry.Config{Env: n.Env, Store: n.tables.Store, Rows: rows, Objects: n.store,
+		ListKeys: n.store.Lister().ListVersionedKeys})
+	n.expirer = expiry.New(expiry.Config{Env: n.Env, Store: n.tables.Store, Rows: rows, Objects: n.store.Lifecycle(),
 		Uploads: n.store.Uploads(), Topology: topology, Endpoint: n.Endpoint,
 		CheckRules: func(context.Context, *bucket.Bucket) error { return nil }})
 	n.deleter = BucketDeleter{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock}

@@ -107,7 +107,7 @@ func TestCopyOfConditional(t *testing.T) {
 		})
 		b.must(func(ctx context.Context, s *Store) error { return write(ctx, s, to, content(3, 10), Condition{}) })
 		b.must(func(ctx context.Context, s *Store) error {
-			_, err := s.Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: from,
+			_, err := s.Copier().Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: from,
 				Check: func(Info) error { return nil }}, nil, WriteOptions{})
 			return err
 		})

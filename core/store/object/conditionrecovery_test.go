@@ -150,10 +150,10 @@ func playRecoveryWithoutBlockLists(c *versionCluster) error {
 
 	c.recoverAndLoseCoordinator(func(ctx context.Context, s *Store) error {
 		source := CopySource{Bucket: testBucket, Key: "source", Check: func(Info) error { return nil }}
-		_, err := s.Copy(ctx, plainBucket, "k", source, nil, WriteOptions{Condition: Condition{Absent: true}})
+		_, err := s.Copier().Copy(ctx, plainBucket, "k", source, nil, WriteOptions{Condition: Condition{Absent: true}})
 		return err
 	}, func(ctx context.Context, s *Store) error {
-		_, err := s.ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: PageMax})
+		_, err := s.Lister().ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: PageMax})
 		return err
 	})
 	return c.b.reads("k", slices.Concat(first, second))

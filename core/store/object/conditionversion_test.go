@@ -249,7 +249,7 @@ func revealByRefusal(ctx context.Context, s *Store) error {
 }
 
 func revealByListing(ctx context.Context, s *Store) error {
-	page, err := s.ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: PageMax})
+	page, err := s.Lister().ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: PageMax})
 	if err == nil && len(page.Versions) != 1 {
 		err = fmt.Errorf("the listing has %d versions", len(page.Versions))
 	}

@@ -278,7 +278,7 @@ func TestPendingDeletionIsNotPurged(t *testing.T) {
 		a := c.nodes[0]
 		name := a.writes("k", "deleted")
 		a.must(func(ctx context.Context, s *Store) error {
-			_, result := s.removeVersion(ctx, s.startVersionEdit(ctx, testBucket, "k", name), RemoveRequest{})
+			_, result := s.removeVersion(ctx, s.editor().startVersionEdit(ctx, testBucket, "k", name), RemoveRequest{})
 			return result.Err
 		})
 		c.purge()

@@ -15,27 +15,34 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Copier copies and moves objects, within a bucket or between buckets. Where it can, it adds references to the blocks
+// of the source instead of transferring them. It is safe for concurrent use.
+type Copier struct{ s *Store }
+
+// Copier returns a Copier that works at the consistency level of s.
+func (s *Store) Copier() Copier { return Copier{s} }
+
 // Copy stores the source object under key k. A non-nil headers replaces the source's headers. Unless src.Body
 // is set, blocks are not copied: the new object adds references to them.
 //
 // Errors: as Get for the source and as Put for the destination, and any error from src.Check.
 // Cost: 2 round trips for up to copyInFlightMax blocks, and one more for each further copyInFlightMax.
-func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySource, headers *[]Header,
+func (c Copier) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySource, headers *[]Header,
 	opts WriteOptions) (Info, error) {
 	opts.Cause = model.CauseCopy
 	w := newObjectWrite(b, k, opts)
-	if err := cmp.Or(CheckKey(k), s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
+	if err := cmp.Or(CheckKey(k), c.s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
 		return Info{}, err
 	}
 
 	if src.Body != nil {
-		if err := s.copies.Acquire(ctx, limit.ClientFrom(ctx)); err != nil {
+		if err := c.s.copies.Acquire(ctx, limit.ClientFrom(ctx)); err != nil {
 			return Info{}, err
 		}
-		defer s.copies.Release(limit.ClientFrom(ctx), 1)
+		defer c.s.copies.Release(limit.ClientFrom(ctx), 1)
 	}
 
-	o, err := s.get(ctx, src.Bucket, src.Key, GetOptions{SSEC: src.SSEC, Version: src.Version},
+	o, err := c.s.get(ctx, src.Bucket, src.Key, GetOptions{SSEC: src.SSEC, Version: src.Version},
 		src.Body != nil)
 	if err != nil {
 		return Info{}, err
@@ -61,7 +68,7 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 			return Info{}, err
 		}
 		defer r.Close()
-		return s.Put(ctx, b, k, stored, o.version.Size, src.Body(r), w.WriteOptions)
+		return c.s.Put(ctx, b, k, stored, o.version.Size, src.Body(r), w.WriteOptions)
 	}
 
 	v := o.version
@@ -71,26 +78,26 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 			return Info{}, err
 		}
 	}
-	return s.copyByReference(ctx, w, o, v)
+	return c.copyByReference(ctx, w, o, v)
 }
 
 // copyByReference commits a new object that shares the blocks of o. v is the version of o, with the headers and
 // checksums of the copy.
-func (s *Store) copyByReference(ctx context.Context, w objectWrite, o *Object, v model.Version) (Info, error) {
+func (c Copier) copyByReference(ctx context.Context, w objectWrite, o *Object, v model.Version) (Info, error) {
 	if v.EncryptedSums != nil {
 		return Info{}, fmt.Errorf("copy of %s by reference: %w", model.QuoteKey(o.key), ErrEncrypted)
 	}
-	v.ID, v.Upload, v.Began, v.RequestID = model.NewID(s.env), nil, 0, nil
+	v.ID, v.Upload, v.Began, v.RequestID = model.NewID(c.s.env), nil, 0, nil
 	v.Lock = LockState{}
 	if v.Inline {
-		payload, err := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(w.key), block.Owner(v.ID), 0),
+		payload, err := c.s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(w.key), block.Owner(v.ID), 0),
 			model.ContentRow{Data: o.payload})
 		if err != nil {
 			return Info{}, err
 		}
-		return s.commitVersion(ctx, w, v, commitContent{rows: []replica.Row{payload}}, nil)
+		return c.s.commitVersion(ctx, w, v, commitContent{rows: []replica.Row{payload}}, nil)
 	}
-	return s.copyBlocks(ctx, w, o, v)
+	return c.copyBlocks(ctx, w, o, v)
 }
 
 // copyInFlightMax is the maximum number of references that one copy adds concurrently. It is the number of
@@ -103,16 +110,16 @@ func (s *Store) copyWindow() int {
 }
 
 // copyBlocks adds references to the source's blocks under new owners, one per part, and commits the copy.
-func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v model.Version) (Info, error) {
-	g, err := s.newUploadWriter(ctx, w.bucket, block.Ref{Key: string(w.key)}, nil, -1, false)
+func (c Copier) copyBlocks(ctx context.Context, w objectWrite, o *Object, v model.Version) (Info, error) {
+	g, err := c.s.newUploadWriter(ctx, w.bucket, block.Ref{Key: string(w.key)}, nil, -1, false)
 	if err != nil {
 		return Info{}, err
 	}
 	defer g.cancelUnlessCommitted()
 
-	g.slots, o.nearestLists = rt.NewSemaphore(s.env, int64(s.copyWindow())), true
+	g.slots, o.nearestLists = rt.NewSemaphore(c.s.env, int64(c.s.copyWindow())), true
 	v.Parts, v.Began, v.StampHistory = nil, g.began, &model.AttemptStamps{}
-	v.Coded = s.shouldCode(v.Headers)
+	v.Coded = c.s.shouldCode(v.Headers)
 	for i, p := range o.version.PartList() {
 		owner := block.Owner(v.ID)
 		if len(o.version.Parts) > 0 {
@@ -129,7 +136,7 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v mode
 
 	var info Info
 	err = g.commitUpload(ctx, -1, func(with commitContent, ahead *table.SpeculativeCommit) (err error) {
-		info, err = s.commitVersion(ctx, w, v, with, ahead)
+		info, err = c.s.commitVersion(ctx, w, v, with, ahead)
 		return err
 	})
 	return info, err

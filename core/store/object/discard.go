@@ -21,13 +21,13 @@ var ErrLossUnproven = errors.New("its content has returned, or a node or disk th
 //
 // Errors: ErrLossUnproven, model.ErrStateChanged; as Remove.
 // Source: DESIGN.md, "Repairing and discarding lost content".
-func (s *Store) DiscardLostVersion(ctx context.Context, b *bucket.Bucket, l SuspectedLoss) error {
-	s = s.atLevel(table.ReadAfterWrite)
+func (c LostContent) DiscardLostVersion(ctx context.Context, b *bucket.Bucket, l SuspectedLoss) error {
+	c = c.s.atLevel(table.ReadAfterWrite).LostContent()
 	name := cmp.Or(l.Version, NullVersion)
 	if name == NullVersion && b.Versioning == bucket.Unversioned {
 		name = ""
 	}
-	v, err := s.readMetadata(ctx, b.ID, l.Key, name)
+	v, err := c.s.readMetadata(ctx, b.ID, l.Key, name)
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (s *Store) DiscardLostVersion(ctx context.Context, b *bucket.Bucket, l Susp
 		return nil
 	}
 
-	isLost, err := s.proveLoss(ctx, l, v)
+	isLost, err := c.proveLoss(ctx, l, v)
 	if err != nil {
 		return err
 	}
@@ -48,23 +48,23 @@ func (s *Store) DiscardLostVersion(ctx context.Context, b *bucket.Bucket, l Susp
 	if name == "" {
 		removal.Condition = Condition{ETag: "*", expectedHead: v.Head()}
 	}
-	return s.Remove(ctx, b, []RemoveRequest{removal})[0].Err
+	return c.s.Remove(ctx, b, []RemoveRequest{removal})[0].Err
 }
 
 // proveLoss reports whether v needs the content that l names, and all nodes have just searched for it in vain. The lost
 // mark of a block is no such proof, because a disk with a copy may have been attached since.
-func (s *Store) proveLoss(ctx context.Context, l SuspectedLoss, v model.Version) (bool, error) {
+func (c LostContent) proveLoss(ctx context.Context, l SuspectedLoss, v model.Version) (bool, error) {
 	if l.Block == (block.Hash{}) {
-		return s.isAnyContentRowLost(ctx, l, v)
+		return c.isAnyContentRowLost(ctx, l, v)
 	}
 
 	needsBlock := false
-	err := s.forEachBlock(ctx, l.Bucket, l.Key, v, func(_ block.Owner, h block.Hash, _ int64) error {
+	err := c.s.forEachBlock(ctx, l.Bucket, l.Key, v, func(_ block.Owner, h block.Hash, _ int64) error {
 		needsBlock = needsBlock || h == l.Block
 		return nil
 	})
 	if !needsBlock {
 		return false, err
 	}
-	return s.fetcher.isBlockLost != nil && s.fetcher.isBlockLost(ctx, l.Block), nil
+	return c.s.fetcher.isBlockLost != nil && c.s.fetcher.isBlockLost(ctx, l.Block), nil
 }

@@ -3,8 +3,17 @@
 //
 // Store is the entry point. A node calls model.RegisterTables, creates the Store with New, and calls Store.Start to
 // run its background job. Any node can coordinate a request for any bucket. [Store.WithOptions] selects the
-// consistency level of a request. [Store.Uploads] provides multipart uploads, and [Store.Restorer] writes the
-// versions of a backup.
+// consistency level of a request.
+//
+// Store itself reads, writes, amends and deletes the object at a key. The other subjects build on that, and each has
+// a type, which the Store's method of the same name returns:
+//
+//   - [Lister] lists objects and versions.
+//   - [Copier] copies and moves objects.
+//   - [Uploads] provides multipart uploads.
+//   - [Lifecycle] carries out the actions of lifecycle rules.
+//   - [Restorer] writes the versions of a backup, and repairs content from one.
+//   - [LostContent] confirms and discards versions whose content no node has.
 //
 // Package model defines the rows. The change feed, lifecycle rules and the release of blocks have the packages
 // changefeed, expiry and reclaim, which a request never calls.

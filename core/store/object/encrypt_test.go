@@ -174,7 +174,7 @@ func TestEncryptedKeys(t *testing.T) {
 				return err
 			},
 			"copy": func(ctx context.Context, s *Store) error {
-				_, err := s.Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: x.k,
+				_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: x.k,
 					SSEC: x.key, Check: func(Info) error { return nil },
 					Body: func(r io.Reader) Body { return secretBody{etagBody{r, "copy"}, bobKey} }},
 					nil, WriteOptions{})

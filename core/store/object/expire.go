@@ -11,13 +11,21 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Lifecycle carries out the actions of lifecycle rules: it expires objects and versions, and moves them to other
+// storage classes. Package expiry decides what is due, from the rows of one replica. Each action therefore checks at a
+// quorum that its subject is unchanged. It is safe for concurrent use.
+type Lifecycle struct{ s *Store }
+
+// Lifecycle returns the lifecycle actions for the objects of s.
+func (s *Store) Lifecycle() Lifecycle { return Lifecycle{s} }
+
 // ExpireObject deletes the current object of a key for a lifecycle rule, provided that its row still has the head that
 // the rule was evaluated on.
 //
 // Errors: model.ErrStateChanged, ErrNoSuchKey, ErrConflict, bucket.ErrWriteLocked, *quorum.Error.
-func (s *Store) ExpireObject(ctx context.Context, b *bucket.Bucket, k Key, head replica.Head) error {
+func (l Lifecycle) ExpireObject(ctx context.Context, b *bucket.Bucket, k Key, head replica.Head) error {
 	unchanged := Condition{ETag: "*", expectedHead: head}
-	return s.removeIf(ctx, b, RemoveRequest{Key: k, Condition: unchanged, cause: model.CauseExpiration}).Err
+	return l.s.removeIf(ctx, b, RemoveRequest{Key: k, Condition: unchanged, cause: model.CauseExpiration}).Err
 }
 
 // ExpireVersions permanently deletes noncurrent versions of one key for a lifecycle rule, and returns an error or nil
@@ -28,10 +36,10 @@ func (s *Store) ExpireObject(ctx context.Context, b *bucket.Bucket, k Key, head 
 // checks both in quorum reads before it is proposed.
 //
 // Errors: model.ErrStateChanged; those of Remove.
-func (s *Store) ExpireVersions(ctx context.Context, b *bucket.Bucket, k Key, versions []model.VersionRef,
+func (l Lifecycle) ExpireVersions(ctx context.Context, b *bucket.Bucket, k Key, versions []model.VersionRef,
 	loneMarker bool) (errs []error) {
 	if loneMarker {
-		if err := s.checkMarkerIsAlone(ctx, b.ID, k, versions[0].Name); err != nil {
+		if err := l.checkMarkerIsAlone(ctx, b.ID, k, versions[0].Name); err != nil {
 			return []error{err}
 		}
 	}
@@ -41,7 +49,7 @@ func (s *Store) ExpireVersions(ctx context.Context, b *bucket.Bucket, k Key, ver
 		removals[i] = RemoveRequest{Key: k, Version: v.Name, cause: model.CauseExpiration, expectedHead: v.Head,
 			onlyNoncurrent: !loneMarker}
 	}
-	for _, result := range s.Remove(ctx, b, removals) {
+	for _, result := range l.s.Remove(ctx, b, removals) {
 		errs = append(errs, result.Err)
 	}
 	return errs
@@ -53,12 +61,12 @@ func (s *Store) ExpireVersions(ctx context.Context, b *bucket.Bucket, k Key, ver
 //
 // Errors: *quorum.Error.
 // Cost: 1 round trip for every 1,000 versions, and one more unless newest is zero.
-func (s *Store) ListVersionRange(ctx context.Context, b bucket.BucketID, k Key,
+func (l Lifecycle) ListVersionRange(ctx context.Context, b bucket.BucketID, k Key,
 	newest, oldest model.VersionOrder) (all []model.Version, err error) {
 	q := table.ListRequest{Subject: "versions of " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
 		Prefix: model.EscapeKey(k), End: append(oldest.SortKey(k), 0)}
 	if newest != (model.VersionOrder{}) { // the listing then begins after the row of the null version
-		null, f, err := s.readRowState(ctx, b, k, NullVersion, model.FetchObjectArgs{})
+		null, f, err := l.s.readRowState(ctx, b, k, NullVersion, model.FetchObjectArgs{})
 		if err != nil {
 			return nil, err
 		}
@@ -71,7 +79,7 @@ func (s *Store) ListVersionRange(ctx context.Context, b bucket.BucketID, k Key,
 	}
 
 	for more := true; more; {
-		page, err := table.ListRows(ctx, s.tables, s.rows.Versions, q, s.options)
+		page, err := table.ListRows(ctx, l.s.tables, l.s.rows.Versions, q, l.s.options)
 		if err != nil {
 			return nil, err
 		}
@@ -89,9 +97,9 @@ func (s *Store) ListVersionRange(ctx context.Context, b bucket.BucketID, k Key,
 
 // checkMarkerIsAlone lists a key's versions at a quorum, because one replica may have missed some, and returns
 // model.ErrStateChanged unless the named delete marker is the only one.
-func (s *Store) checkMarkerIsAlone(ctx context.Context, b bucket.BucketID, k Key, name string) error {
+func (l Lifecycle) checkMarkerIsAlone(ctx context.Context, b bucket.BucketID, k Key, name string) error {
 	q := VersionsQuery{Prefix: string(k), ExactKey: true, Max: 2}
-	versions, _, err := s.listVersionsAtLeast(ctx, b, q, q.Max)
+	versions, _, err := l.s.Lister().listVersionsAtLeast(ctx, b, q, q.Max)
 	if err == nil && (len(versions) != 1 || versions[0].Version != name) {
 		return model.ErrStateChanged
 	}

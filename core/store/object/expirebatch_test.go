@@ -125,7 +125,7 @@ func expiryAfterDeletion(c *testCluster) error {
 	due := []model.VersionRef{{Name: a.writes("k", "1")}, {Name: a.writes("k", "22")}}
 	a.removes("k", a.writes("k", "333"))
 	a.must(func(ctx context.Context, s *Store) error {
-		return s.ExpireVersions(ctx, versionedBucket, "k", due, false)[0]
+		return s.Lifecycle().ExpireVersions(ctx, versionedBucket, "k", due, false)[0]
 	})
 	return a.checkVersions("k:2*")
 }
@@ -240,10 +240,11 @@ func expiryDuringUndelete(c *testCluster) error {
 	a.must(func(ctx context.Context, s *Store) error {
 		b := &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned}
 		marker.Version = s.Remove(ctx, b, []RemoveRequest{marker})[0].Version
-		if _, r := s.removeVersion(ctx, s.startVersionEdit(ctx, b.ID, "k", marker.Version), marker); r.Err != nil {
+		edit := s.editor().startVersionEdit(ctx, b.ID, "k", marker.Version)
+		if _, r := s.removeVersion(ctx, edit, marker); r.Err != nil {
 			return r.Err
 		}
-		if err := s.ExpireVersions(ctx, b, "k", due, false)[0]; !errors.Is(err, model.ErrStateChanged) {
+		if err := s.Lifecycle().ExpireVersions(ctx, b, "k", due, false)[0]; !errors.Is(err, model.ErrStateChanged) {
 			return err
 		}
 		return nil

@@ -95,7 +95,7 @@ func TestExpirationAtStaleReplica(t *testing.T) {
 
 			got := map[Key][]int64{}
 			a.must(func(ctx context.Context, s *Store) error {
-				page, err := s.ListVersions(ctx, testBucket, VersionsQuery{Max: PageMax})
+				page, err := s.Lister().ListVersions(ctx, testBucket, VersionsQuery{Max: PageMax})
 				for _, v := range page.Versions {
 					got[v.Key] = append(got[v.Key], v.Size)
 				}

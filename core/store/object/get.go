@@ -376,3 +376,19 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 }
 
 func (b *prefetchedBlock) release() { b.future.release() }
+
+// VersionDeletedAt returns the time at which a version was permanently deleted. It returns the zero time if the
+// version exists or is unknown, as it is once its tombstone has been collected.
+//
+// Errors: ErrBadVersion; *quorum.Error. Cost: 1 round trip.
+func (s *Store) VersionDeletedAt(ctx context.Context, b bucket.BucketID, k Key, id string) (at time.Time, err error) {
+	v, f, err := s.readRowState(ctx, b, k, id, model.FetchObjectArgs{})
+	if err != nil {
+		return at, err
+	}
+	f.Close()
+	if v.State == model.StateRemoved {
+		at = v.Head().Stamp.Time()
+	}
+	return at, nil
+}

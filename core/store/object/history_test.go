@@ -279,7 +279,7 @@ func (h *history) copyVersion(k Key) error {
 	to := historyKeys[h.rand.IntN(len(historyKeys))]
 	source := CopySource{Bucket: testBucket, Key: k, Version: v.name, Check: func(Info) error { return nil }}
 	return h.send(fmt.Sprint("copy ", k, " ", v.name, " to ", to), func(ctx context.Context, s *Store) error {
-		info, err := s.Copy(ctx, &h.bucket, to, source, nil, WriteOptions{})
+		info, err := s.Copier().Copy(ctx, &h.bucket, to, source, nil, WriteOptions{})
 		h.add(to, expectedVersion{name: info.VersionName, data: v.data, tags: v.tags})
 		return err
 	})
@@ -298,7 +298,7 @@ func (h *history) move(k Key) error {
 		m.Condition.ETag = "*"
 	}
 	return h.send(fmt.Sprint("move ", k), func(ctx context.Context, s *Store) error {
-		info, err := s.Move(ctx, &b, m)
+		info, err := s.Copier().Move(ctx, &b, m)
 		h.add(to, expectedVersion{name: info.VersionName, data: v.data, tags: v.tags})
 		h.drop(k, v.name)
 		return errors.Join(err, h.addCurrent(ctx, s, k, expectedVersion{}))
@@ -321,7 +321,7 @@ func (h *history) restore(k Key) error {
 	name, copied := v.name, expectedVersion{data: v.data, tags: v.tags}
 	return h.send(fmt.Sprint("restore ", k, " ", name), func(ctx context.Context, s *Store) error {
 		h.drop(k, name)
-		return errors.Join(s.MoveToFront(ctx, &h.bucket, k, name, true), h.addCurrent(ctx, s, k, copied))
+		return errors.Join(s.Copier().MoveToFront(ctx, &h.bucket, k, name, true), h.addCurrent(ctx, s, k, copied))
 	})
 }
 
@@ -426,7 +426,7 @@ func readExpectedVersion(ctx context.Context, s *Store, k Key, name string) (v e
 func (h *history) checkListing(agree bool) error {
 	return h.send("list", func(ctx context.Context, s *Store) error {
 		var got, want []string
-		page, err := s.ListVersions(ctx, testBucket, VersionsQuery{Max: PageMax})
+		page, err := s.Lister().ListVersions(ctx, testBucket, VersionsQuery{Max: PageMax})
 		for _, v := range page.Versions {
 			got = append(got, v.Version)
 		}

@@ -36,7 +36,7 @@ func TestLastingProposalKeepsItsVersion(t *testing.T) {
 			check: func(b *testNode, _ string) error {
 				return b.do(func(ctx context.Context, s *Store) error {
 					all := table.ListRequest{PK: model.PartitionKeyOf(testBucket)}
-					page, err := s.listVersionRows(ctx, testBucket, all)
+					page, err := s.Lister().listVersionRows(ctx, testBucket, all)
 					return expect(fmt.Sprint(len(page.Items), err), "2 <nil>")
 				})
 			}},

@@ -18,22 +18,29 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Lister lists the objects and the versions of a bucket, one page at a time. It keeps no state between pages, so each
+// may be requested from another node. It is safe for concurrent use.
+type Lister struct{ s *Store }
+
+// Lister returns a Lister that reads at the consistency level of s.
+func (s *Store) Lister() Lister { return Lister{s} }
+
 // List returns one page of a bucket's objects in key order. A monotonic listing writes back any rows on which
 // replicas disagree to a write quorum, and repeats until they agree. Behind very many deleted keys, the page is
 // truncated early and may be empty.
 //
 // Errors: ErrBadToken, *quorum.Error.
 // Cost: 1 round trip if the replicas have converged.
-func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListPage, error) {
+func (l Lister) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListPage, error) {
 	from, err := q.resumePoint()
 	if err != nil || q.Max == 0 {
 		return ListPage{}, err
 	}
 
 	encoded := func(row []byte) ([]byte, error) { return row, nil }
-	res, err := listObjects(ctx, s, encoded, table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b),
+	res, err := listObjects(ctx, l, encoded, table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b),
 		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max,
-		Budget: s.tables.NewScanBudget()})
+		Budget: l.s.tables.NewScanBudget()})
 	if err != nil {
 		return ListPage{}, err
 	}
@@ -67,14 +74,14 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 
 // listObjects reads a page of object rows. Concurrent writes can keep replicas diverging during a monotonic
 // listing, so from the second attempt on, the page may be cut short before the first diverged key.
-func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, error), q table.ListRequest) (
+func listObjects[V any](ctx context.Context, l Lister, decode func([]byte) (V, error), q table.ListRequest) (
 	table.ListResult[V], error) {
-	ctx, cancel := s.env.WithTimeout(ctx, 2*replica.ReadTimeout) // for the listing and its repetition
+	ctx, cancel := l.s.env.WithTimeout(ctx, 2*replica.ReadTimeout) // for the listing and its repetition
 	defer cancel()
 	var repaired [][]byte // by the previous attempt, in ascending order
 	for {
-		res, err := table.ListRowsAs(ctx, s.tables, s.rows.Objects, q, s.options, decode)
-		if err != nil || len(res.Diverged) == 0 || s.options.Consistency != table.Monotonic {
+		res, err := table.ListRowsAs(ctx, l.s.tables, l.s.rows.Objects, q, l.s.options, decode)
+		if err != nil || len(res.Diverged) == 0 || l.s.options.Consistency != table.Monotonic {
 			return res, err
 		}
 		if repaired != nil && res.TruncateAtDiverged() {
@@ -86,7 +93,7 @@ func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, e
 		if n, _ := slices.BinarySearchFunc(repaired, res.Diverged[0], bytes.Compare); n > 0 && q.Budget.Exhausted() {
 			return table.ListResult[V]{More: true, Next: table.AfterKey(repaired[n-1])}, nil
 		}
-		if repaired, err = s.writeBackWithinBudget(ctx, model.BucketOf(q.PK), res.Diverged, q.Budget); err != nil {
+		if repaired, err = l.writeBackWithinBudget(ctx, model.BucketOf(q.PK), res.Diverged, q.Budget); err != nil {
 			return res, err
 		}
 	}
@@ -96,11 +103,11 @@ func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, e
 const writeBackBatch = 64
 
 // writeBackWithinBudget writes back the leading keys, at least one batch of them, and returns these keys.
-func (s *Store) writeBackWithinBudget(ctx context.Context, b bucket.BucketID, keys [][]byte,
+func (l Lister) writeBackWithinBudget(ctx context.Context, b bucket.BucketID, keys [][]byte,
 	budget *table.ScanBudget) (written [][]byte, err error) {
-	for batch := range slices.Chunk(keys, s.env.BatchLimit("listing: rows per write-back", writeBackBatch)) {
+	for batch := range slices.Chunk(keys, l.s.env.BatchLimit("listing: rows per write-back", writeBackBatch)) {
 		completed, err := budget.RunRound(ctx, written != nil, func(ctx context.Context) error {
-			return s.writeBackKeys(ctx, b, batch)
+			return l.writeBackKeys(ctx, b, batch)
 		})
 		if !completed {
 			return written, err
@@ -111,10 +118,10 @@ func (s *Store) writeBackWithinBudget(ctx context.Context, b bucket.BucketID, ke
 }
 
 // writeBackKeys reads the keys concurrently and monotonically, which brings their rows to a write quorum.
-func (s *Store) writeBackKeys(ctx context.Context, b bucket.BucketID, keys [][]byte) error {
-	return rt.Each(ctx, s.env, "hold listed object", len(keys), len(keys),
+func (l Lister) writeBackKeys(ctx context.Context, b bucket.BucketID, keys [][]byte) error {
+	return rt.Each(ctx, l.s.env, "hold listed object", len(keys), len(keys),
 		func(ctx context.Context, i int) error {
-			_, err := s.Head(ctx, b, Key(keys[i]), "")
+			_, err := l.s.Head(ctx, b, Key(keys[i]), "")
 			if errors.Is(err, ErrNoSuchKey) {
 				return nil
 			}

@@ -140,7 +140,7 @@ func (e *versionsEnd) markers(q VersionsQuery) (key, version string) {
 // Errors: ErrBadVersion for an invalid version marker; *quorum.Error.
 // Cost: 2 round trips if the replicas have converged, and one more if the page begins between two versions of
 // a key.
-func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery) (VersionsPage, error) {
+func (l Lister) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery) (VersionsPage, error) {
 	if q.Max == 0 {
 		return VersionsPage{}, nil
 	}
@@ -151,12 +151,12 @@ func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	// A delete marker is a dead object row but a live version row. Scanning the objects up to the next live one
 	// would therefore repeat the same long scan for every page of markers. The scan starts with one round instead,
 	// and grows only while the versions that it covers are dead too.
-	budget := s.tables.NewScanBudget()
+	budget := l.s.tables.NewScanBudget()
 	var page VersionsPage
 	for rounds := 1; ; rounds *= 2 {
 		var next VersionsPage
 		completed, err := budget.RunRound(ctx, rounds > 1, func(ctx context.Context) (err error) {
-			next, err = s.scanVersions(ctx, b, q, budget, rounds)
+			next, err = l.scanVersions(ctx, b, q, budget, rounds)
 			return err
 		})
 		if !completed {
@@ -172,10 +172,10 @@ func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 
 // listVersionsAtLeast follows short and empty pages until it has n versions or the listing ends. q must not have
 // a delimiter.
-func (s *Store) listVersionsAtLeast(ctx context.Context, b bucket.BucketID, q VersionsQuery, n int) (
+func (l Lister) listVersionsAtLeast(ctx context.Context, b bucket.BucketID, q VersionsQuery, n int) (
 	all []VersionEntry, truncated bool, err error) {
 	for {
-		page, err := s.ListVersions(ctx, b, q)
+		page, err := l.ListVersions(ctx, b, q)
 		all = append(all, page.Versions...)
 		if err != nil || !page.Truncated || len(all) >= n {
 			return all, page.Truncated, err
@@ -186,16 +186,16 @@ func (s *Store) listVersionsAtLeast(ctx context.Context, b bucket.BucketID, q Ve
 
 // scanVersions returns the versions of the keys that a scan of the object rows covers in the given number of
 // rounds.
-func (s *Store) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery, budget *table.ScanBudget,
+func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery, budget *table.ScanBudget,
 	rounds int) (VersionsPage, error) {
-	start, err := s.findVersionsStart(ctx, b, q)
+	start, err := l.findVersionsStart(ctx, b, q)
 	if err != nil {
 		return VersionsPage{}, err
 	}
 
 	// List unversioned objects first: if one is overwritten meanwhile, it becomes a version and appears in
 	// the second listing.
-	unversioned, end, err := s.listUnversioned(ctx, b, q, budget, rounds)
+	unversioned, end, err := l.listUnversioned(ctx, b, q, budget, rounds)
 	if err != nil {
 		return VersionsPage{}, err
 	}
@@ -208,14 +208,14 @@ func (s *Store) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	if end != nil {
 		req.End = end.sortKeyLimit()
 	}
-	stored, storedEnd, err := s.listStoredVersions(ctx, b, req, q.ReportLost)
+	stored, storedEnd, err := l.listStoredVersions(ctx, b, req, q.ReportLost)
 	if err != nil {
 		return VersionsPage{}, err
 	}
 
 	all := slices.Concat(start.null, stored, unversioned)
 	if q.ExactKey && q.KeyMarker == "" && len(all) == 1 && all[0].State == model.StateMarker {
-		if all, err = s.addHiddenNullVersion(ctx, b, all[0]); err != nil {
+		if all, err = l.addHiddenNullVersion(ctx, b, all[0]); err != nil {
 			return VersionsPage{}, err
 		}
 	}
@@ -231,9 +231,9 @@ func (s *Store) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 // addHiddenNullVersion returns a delete marker that seems to be its key's only version, and the null version if there
 // is one. Both listings miss an object that predates versioning if no replica of their quorum has converted it yet, and
 // a caller that removed the marker would then bring that object back.
-func (s *Store) addHiddenNullVersion(ctx context.Context, b bucket.BucketID, marker listedVersion) ([]listedVersion,
+func (l Lister) addHiddenNullVersion(ctx context.Context, b bucket.BucketID, marker listedVersion) ([]listedVersion,
 	error) {
-	null, f, err := s.readRowState(ctx, b, Key(marker.key), NullVersion, model.FetchObjectArgs{})
+	null, f, err := l.s.readRowState(ctx, b, Key(marker.key), NullVersion, model.FetchObjectArgs{})
 	if err != nil {
 		return nil, err
 	}
@@ -292,7 +292,7 @@ type versionsStart struct {
 
 // findVersionsStart returns the beginning of the page that follows the query's markers, whether or not the
 // version that they name still exists.
-func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q VersionsQuery) (start versionsStart,
+func (l Lister) findVersionsStart(ctx context.Context, b bucket.BucketID, q VersionsQuery) (start versionsStart,
 	err error) {
 	after, inFolder := parseMarker(q.KeyMarker, q.Prefix, q.Delimiter)
 	k := Key(after)
@@ -313,20 +313,20 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 	var null, current model.Version
 	read := func(name string, into *model.Version) func(context.Context) error {
 		return func(ctx context.Context) error {
-			v, f, err := s.readRowState(ctx, b, k, name, model.FetchObjectArgs{})
+			v, f, err := l.s.readRowState(ctx, b, k, name, model.FetchObjectArgs{})
 			if err != nil {
 				return err
 			}
 			f.Close()
 			*into = v
 			if v.Pending {
-				return s.reconcileForRead(ctx, b, k, v)
+				return l.s.reconcileForRead(ctx, b, k, v)
 			}
 			return nil
 		}
 	}
 
-	if err := s.inParallel(ctx, read(NullVersion, &null), read("", &current)); err != nil {
+	if err := l.s.inParallel(ctx, read(NullVersion, &null), read("", &current)); err != nil {
 		return start, err
 	}
 	if null.Pending { // reconciling it may have changed the object row
@@ -348,10 +348,10 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 
 // listStoredVersions lists the versions that have their own version rows. The result is complete up to end,
 // or entirely if end is nil.
-func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req table.ListRequest, reportLost bool) (
+func (l Lister) listStoredVersions(ctx context.Context, b bucket.BucketID, req table.ListRequest, reportLost bool) (
 	all []listedVersion, end *versionsEnd, err error) {
-	res, err := s.listDespiteLoss(ctx, s.rows.Versions, req, reportLost,
-		func(req table.ListRequest) (rowPage, error) { return s.listVersionRows(ctx, b, req) })
+	res, err := l.listDespiteLoss(ctx, l.s.rows.Versions, req, reportLost,
+		func(req table.ListRequest) (rowPage, error) { return l.listVersionRows(ctx, b, req) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -392,15 +392,15 @@ func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req t
 		return all, &versionsEnd{key: all[n-2].key, prefix: all[n-2].prefix}, nil
 	}
 	req.From, req.End = res.Next, end.sortKeyLimit()
-	rest, restEnd, err := s.listStoredVersions(ctx, b, req, reportLost)
+	rest, restEnd, err := l.listStoredVersions(ctx, b, req, reportLost)
 	return append(all, rest...), cmp.Or(restEnd, end), err
 }
 
 // listVersionRows lists version rows. It finishes any pending deletions in the scanned range, since the page
 // reveals them.
-func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.ListRequest) (
+func (l Lister) listVersionRows(ctx context.Context, b bucket.BucketID, q table.ListRequest) (
 	table.ListResult[model.ObjectRow], error) {
-	res, err := table.ListRows(ctx, s.tables, s.rows.Versions, q, s.options)
+	res, err := table.ListRows(ctx, l.s.tables, l.s.rows.Versions, q, l.s.options)
 	var keys []Key
 	deleted := map[Key][]model.VersionOrder{}
 	for _, sort := range res.Unfinished {
@@ -412,15 +412,15 @@ func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.
 	if err != nil || len(keys) == 0 {
 		return res, err
 	}
-	return res, rt.Each(ctx, s.env, "finish deletion", versionDeletesMax, len(keys),
+	return res, rt.Each(ctx, l.s.env, "finish deletion", versionDeletesMax, len(keys),
 		func(ctx context.Context, i int) error {
-			return s.reconcileChangesForRead(ctx, b, keys[i], model.Version{}, deleted[keys[i]]...)
+			return l.s.reconcileChangesForRead(ctx, b, keys[i], model.Version{}, deleted[keys[i]]...)
 		})
 }
 
 // listUnversioned is like listStoredVersions for objects that predate versioning and have not been
 // overwritten since.
-func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q VersionsQuery, budget *table.ScanBudget,
+func (l Lister) listUnversioned(ctx context.Context, b bucket.BucketID, q VersionsQuery, budget *table.ScanBudget,
 	rounds int) (all []listedVersion, end *versionsEnd, err error) {
 	from, err := ListQuery{Prefix: q.Prefix, Delimiter: q.Delimiter, After: q.KeyMarker}.resumePoint()
 	if err != nil {
@@ -433,8 +433,8 @@ func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 		req.End = append([]byte(q.Prefix), 0)
 	}
 
-	res, err := s.listDespiteLoss(ctx, s.rows.Objects, req, q.ReportLost,
-		func(req table.ListRequest) (rowPage, error) { return listObjects(ctx, s, s.rows.Objects.Decode, req) })
+	res, err := l.listDespiteLoss(ctx, l.s.rows.Objects, req, q.ReportLost,
+		func(req table.ListRequest) (rowPage, error) { return listObjects(ctx, l, l.s.rows.Objects.Decode, req) })
 	for _, item := range res.Items {
 		v := item.Value.Winner
 		if item.Prefix {
@@ -463,32 +463,33 @@ func VersionRank(id string) string {
 	return string(raw)
 }
 
-// VersionDeletedAt returns the time at which a version was permanently deleted. It returns the zero time if the
-// version exists or is unknown, as it is once its tombstone has been collected.
-//
-// Errors: ErrBadVersion; *quorum.Error. Cost: 1 round trip.
-func (s *Store) VersionDeletedAt(ctx context.Context, b bucket.BucketID, k Key, id string) (at time.Time, err error) {
-	v, f, err := s.readRowState(ctx, b, k, id, model.FetchObjectArgs{})
-	if err != nil {
-		return at, err
-	}
-	f.Close()
-	if v.State == model.StateRemoved {
-		at = v.Head().Stamp.Time()
-	}
-	return at, nil
-}
-
 // ListVersionedKeys returns the key of each version and delete marker in one page of the keys that follow after, in
 // order. A key with several versions is repeated. The page is empty only if more is false.
 //
 // Errors: *quorum.Error.
-func (s *Store) ListVersionedKeys(ctx context.Context, b bucket.BucketID, after Key) (keys []Key, more bool,
+func (l Lister) ListVersionedKeys(ctx context.Context, b bucket.BucketID, after Key) (keys []Key, more bool,
 	err error) {
-	q := VersionsQuery{KeyMarker: string(after), Max: s.env.BatchLimit("object: versioned keys per page", PageMax)}
-	versions, more, err := s.listVersionsAtLeast(ctx, b, q, 1)
+	q := VersionsQuery{KeyMarker: string(after), Max: l.s.env.BatchLimit("object: versioned keys per page", PageMax)}
+	versions, more, err := l.listVersionsAtLeast(ctx, b, q, 1)
 	for _, v := range versions {
 		keys = append(keys, v.Key)
 	}
 	return keys, more, err
+}
+
+type rowPage = table.ListResult[model.ObjectRow]
+
+// listDespiteLoss returns list(q), with an item for a lost row if reportLost is set.
+func (l Lister) listDespiteLoss(ctx context.Context, tab replica.Table[model.ObjectRow], q table.ListRequest,
+	reportLost bool, list func(table.ListRequest) (rowPage, error)) (rowPage, error) {
+	if !reportLost {
+		return list(q)
+	}
+	return table.ListUpToLostRow(ctx, l.s.tables, tab, q, list)
+}
+
+// lostVersionOf returns the entry for a lost row of unknown age, which precedes all versions of its key.
+func lostVersionOf(k Key) listedVersion {
+	newest := model.VersionOrder(bytes.Repeat([]byte{0xff}, len(model.VersionOrder{})))
+	return listedVersion{key: string(k), lost: true, order: newest}
 }

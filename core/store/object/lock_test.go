@@ -156,7 +156,7 @@ func TestLockOfCopies(t *testing.T) {
 	a.putLocked("k", "locked", LockState{LegalHold: true})
 	src := CopySource{Bucket: testBucket, Key: "k", Check: func(Info) error { return nil }}
 	a.must(func(ctx context.Context, s *Store) error {
-		i, err := s.Copy(ctx, plainBucket, "free", src, nil, WriteOptions{})
+		i, err := s.Copier().Copy(ctx, plainBucket, "free", src, nil, WriteOptions{})
 		if err == nil && i.Lock != (LockState{}) {
 			err = fmt.Errorf("a copy is locked: %+v", i.Lock)
 		}

@@ -1,7 +1,6 @@
 package object
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -63,21 +62,4 @@ func (s *Store) discardLostRows(ctx context.Context, b *bucket.Bucket, r RemoveR
 		return nil
 	}
 	return s.tables.DiscardLostRow(ctx, replica.RowQuery{Table: replica.Object, PK: row.PK, Sort: []byte(r.Key)})
-}
-
-type rowPage = table.ListResult[model.ObjectRow]
-
-// listDespiteLoss returns list(q), with an item for a lost row if reportLost is set.
-func (s *Store) listDespiteLoss(ctx context.Context, tab replica.Table[model.ObjectRow], q table.ListRequest,
-	reportLost bool, list func(table.ListRequest) (rowPage, error)) (rowPage, error) {
-	if !reportLost {
-		return list(q)
-	}
-	return table.ListUpToLostRow(ctx, s.tables, tab, q, list)
-}
-
-// lostVersionOf returns the entry for a lost row of unknown age, which precedes all versions of its key.
-func lostVersionOf(k Key) listedVersion {
-	newest := model.VersionOrder(bytes.Repeat([]byte{0xff}, len(model.VersionOrder{})))
-	return listedVersion{key: string(k), lost: true, order: newest}
 }

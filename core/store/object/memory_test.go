@@ -72,6 +72,6 @@ func request(ctx context.Context, s *Store, i int, name string, data []byte) err
 		return err
 	}
 	src.Body = func(r io.Reader) Body { return &hashingBody{Reader: r} }
-	_, err := s.Copy(ctx, plainBucket, Key(name), src, nil, WriteOptions{})
+	_, err := s.Copier().Copy(ctx, plainBucket, Key(name), src, nil, WriteOptions{})
 	return err
 }

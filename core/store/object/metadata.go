@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"granary/core/cluster/quorum"
-	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
@@ -27,7 +26,7 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 		return err
 	}
 	if name != "" {
-		return s.editVersion(ctx, s.startVersionEdit(ctx, b, k, name), change)
+		return s.editor().editVersion(ctx, s.editor().startVersionEdit(ctx, b, k, name), change)
 	}
 
 	// Guess the current version from the nearest replica, so that the first round trip need not wait for a
@@ -38,15 +37,15 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 	}
 
 	for {
-		e := s.startVersionEdit(ctx, b, k, guess.RowVersionID())
+		e := s.editor().startVersionEdit(ctx, b, k, guess.RowVersionID())
 		e.onlyCurrent = true
 		switch {
 		case !guess.Exists():
 			err = model.ErrStateChanged
 		case asVersion || guess.Versioning != bucket.Unversioned:
-			err = s.editVersion(ctx, e, change)
+			err = s.editor().editVersion(ctx, e, change)
 		default:
-			err = s.amendUnversioned(ctx, e, change)
+			err = s.editor().amendUnversioned(ctx, e, change)
 		}
 
 		// After a quorum error the change may still take effect, so it must not be applied to a second
@@ -69,85 +68,6 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 		}
 		guess = current
 	}
-}
-
-// amendUnversioned changes the metadata of an unversioned object. It returns ErrStateChanged if the object
-// has been deleted or replaced by a version.
-func (s *Store) amendUnversioned(ctx context.Context, e *versionEdit, change func(*model.Version)) error {
-	if _, err := e.currentRead.Get(ctx); err != nil {
-		return err
-	}
-	_, stored, err := s.updateRowConditionally(ctx, e.bucket, e.key, "", func(v *model.Version) error {
-		if v.Versioning != bucket.Unversioned || !v.Exists() || !e.appliesTo(v) {
-			return model.ErrStateChanged
-		}
-		change(v)
-		return nil
-	}, func(versionWithContent) error { return nil })
-	if err != nil {
-		return err
-	}
-	_, err = stored.Get(ctx)
-	return quorum.WrapPartialFailure("object "+model.QuoteKey(e.key), err)
-}
-
-// updateRowConditionally applies change to the object row, or to the version row if name is not empty, as a conditional
-// write. An error from change aborts the write. prepare runs before each proposal with the state being
-// replaced. updateRowConditionally returns the new state, or the state that change rejected. For stored, see
-// table.Tables.DecideIf.
-//
-// Errors: ErrBadVersion, ErrConflict, *quorum.Error, and any error from change or prepare.
-// Cost: as table.Tables.DecideIf.
-func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k Key, name string,
-	change func(*model.Version) error, prepare func(versionWithContent) error) (_ versionWithContent,
-	stored *rt.Future[struct{}], _ error) {
-	row, err := model.RowQuery(b, k, name, model.FetchObjectArgs{WithContent: true})
-	if err != nil {
-		return versionWithContent{}, nil, err
-	}
-
-	rowTable, subject := s.rows.Objects, "object "+model.QuoteKey(k)
-	if name != "" {
-		rowTable, subject = s.rows.Versions, "version of object "+model.QuoteKey(k)
-	}
-
-	var found, next, proposed versionWithContent
-	var changeErr error
-	stored, err = s.tables.DecideIf(ctx, table.ConditionalWrite{Subject: subject, Row: row, ID: model.NewID(s.env),
-		Check: func(f *table.FetchResult) error {
-			now, _, err := table.DecodeRow(f, rowTable, row.Sort)
-			found = (versionWithContent{Version: now.Winner})
-			if err == nil {
-				found.content, err = s.fetchedContent(f, found.Version)
-			}
-			if err != nil {
-				return err
-			}
-			next = found
-			next.Cause = 0
-			changeErr = change(&next.Version)
-			if !next.Exists() {
-				next.content = nil
-			}
-			return changeErr
-		},
-		Build: func(h replica.Head) ([]replica.Row, error) {
-			if err := prepare(found); err != nil {
-				return nil, err
-			}
-			proposed = next
-			proposed.Amended = h
-			row, err := rowTable.EncodeRow(row.Sort, model.ObjectRow{Winner: proposed.Version})
-			return append(slices.Clone(proposed.content), row), err
-		}})
-	switch {
-	case err == nil:
-		return proposed, stored, nil
-	// after ErrUnavailable the write may still be running
-	case !errors.Is(err, quorum.ErrUnavailable) && errors.Is(err, changeErr):
-		return found, nil, err
-	}
-	return versionWithContent{}, nil, err
 }
 
 // fetchedContent returns the content rows of version v that were fetched along with its row.

@@ -67,21 +67,21 @@ func (m MoveRequest) IsRename(b *bucket.Bucket, size int64) bool {
 // Errors: as Copy; ErrLocked, ErrOldNullVersion, ErrSourceChanged. ErrNoSuchKey always refers to the source, and
 // ErrPrecondition to the target.
 // Source: DESIGN.md, "Moves".
-func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info, error) {
-	if err := cmp.Or(CheckKey(m.To), s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
+func (c Copier) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info, error) {
+	if err := cmp.Or(CheckKey(m.To), c.s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
 		return Info{}, err
 	}
 
 	// Whatever the bucket's consistency level is, a stale read must not bring back a deleted object.
-	s = s.atLevel(table.Monotonic)
-	source, err := s.get(ctx, m.FromBucket.ID, m.From, GetOptions{}, false)
+	c = c.s.atLevel(table.Monotonic).Copier()
+	source, err := c.s.get(ctx, m.FromBucket.ID, m.From, GetOptions{}, false)
 	if err != nil {
 		return Info{}, err
 	}
 	defer source.Close()
 
 	// The source's lock is checked before anything is written, so that a move that cannot finish leaves no copy.
-	if err := source.version.Lock.CheckDelete(s.retention.readClocks(), false); err != nil {
+	if err := source.version.Lock.CheckDelete(c.s.retention.readClocks(), false); err != nil {
 		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.From), err)
 	}
 	copied := source.version
@@ -91,13 +91,13 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 
 	// The copy and the deletion could each destroy an old version that the client has not asked to remove, so
 	// both keys are checked before either is written.
-	if err := cmp.Or(s.checkNullVersion(ctx, m.FromBucket, m.From), s.checkNullVersion(ctx, b, m.To)); err != nil {
+	if err := cmp.Or(c.checkNullVersion(ctx, m.FromBucket, m.From), c.checkNullVersion(ctx, b, m.To)); err != nil {
 		return Info{}, err
 	}
 
 	// The copy is always conditional, so that it cannot replace an object that appears after the target was
 	// found free.
-	condition, err := s.chooseTargetCondition(ctx, b.ID, m, copied)
+	condition, err := c.chooseTargetCondition(ctx, b.ID, m, copied)
 	if err != nil {
 		return Info{}, err
 	}
@@ -106,9 +106,9 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	if renames {
 		// The source version will be removed, so the copy keeps the record from which a restore finds its old
 		// key.
-		w.former = s.formerVersionsOfCopy(m.From, source.version)
+		w.former = c.formerVersionsOfCopy(m.From, source.version)
 	}
-	info, err := s.copyByReference(ctx, w, source, copied)
+	info, err := c.copyByReference(ctx, w, source, copied)
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
 		// The target has changed since it was read. ErrNoSuchKey would wrongly blame the source.
 		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.To), ErrConflict)
@@ -123,10 +123,10 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	unchanged := Condition{ETag: "*", expectedHead: source.version.Head()}
 	removal := RemoveRequest{Key: m.From, Condition: unchanged, renamed: renames}
 	ctx = table.WithoutThrottle(ctx) // a move that is half done should not be held back
-	switch err := s.removeIf(ctx, m.FromBucket, removal).Err; {
+	switch err := c.s.removeIf(ctx, m.FromBucket, removal).Err; {
 	case err == nil && renames:
 		// The delete marker has put the source in the trash, where a renamed file does not belong.
-		dropCopiedVersion(ctx, s, b, m.From, source.version)
+		c.dropCopiedVersion(ctx, b, m.From, source.version)
 		return info, nil
 	case err == nil, errors.Is(err, ErrNoSuchKey):
 		// If another request has deleted the source, the result is the same.
@@ -141,8 +141,8 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 
 // formerVersionsOfCopy returns the record that a copy keeps of version v of key k, which is about to be dropped. It
 // returns nil until the feature level allows such records.
-func (s *Store) formerVersionsOfCopy(k Key, v model.Version) []model.FormerVersion {
-	if !s.hasFeature(membership.FeatureFormerVersions) {
+func (c Copier) formerVersionsOfCopy(k Key, v model.Version) []model.FormerVersion {
+	if !c.s.hasFeature(membership.FeatureFormerVersions) {
 		return nil
 	}
 	return v.FormerVersionsOfCopy(k)
@@ -150,11 +150,11 @@ func (s *Store) formerVersionsOfCopy(k Key, v model.Version) []model.FormerVersi
 
 // dropCopiedVersion removes a noncurrent version of which the caller has just stored a copy in the same place. A
 // failure is harmless, because the version then stays in the trash until it expires.
-func dropCopiedVersion(ctx context.Context, s *Store, b *bucket.Bucket, k Key, v model.Version) {
+func (c Copier) dropCopiedVersion(ctx context.Context, b *bucket.Bucket, k Key, v model.Version) {
 	r := NoncurrentRemoval(k, v.RowVersionID())
 	r.onlyDuplicateOf = &v
-	if err := s.Remove(ctx, b, []RemoveRequest{r})[0].Err; err != nil {
-		s.env.Debug("failed to remove a version that was moved; it stays in the trash", "err", err)
+	if err := c.s.Remove(ctx, b, []RemoveRequest{r})[0].Err; err != nil {
+		c.s.env.Debug("failed to remove a version that was moved; it stays in the trash", "err", err)
 	}
 }
 
@@ -163,13 +163,13 @@ func dropCopiedVersion(ctx context.Context, s *Store, b *bucket.Bucket, k Key, v
 // current object equals the version.
 //
 // Errors: as Copy; ErrPrecondition; ErrLocked if the original could not be removed.
-func (s *Store) MoveToFront(ctx context.Context, b *bucket.Bucket, k Key, version string, replace bool) error {
-	s = s.atLevel(table.Monotonic)
-	current, err := s.readCurrentVersion(ctx, b.ID, k)
+func (c Copier) MoveToFront(ctx context.Context, b *bucket.Bucket, k Key, version string, replace bool) error {
+	c = c.s.atLevel(table.Monotonic).Copier()
+	current, err := c.s.readCurrentVersion(ctx, b.ID, k)
 	if err != nil {
 		return err
 	}
-	source, err := s.get(ctx, b.ID, k, GetOptions{Version: version}, false)
+	source, err := c.s.get(ctx, b.ID, k, GetOptions{Version: version}, false)
 	if err != nil {
 		return err
 	}
@@ -181,17 +181,17 @@ func (s *Store) MoveToFront(ctx context.Context, b *bucket.Bucket, k Key, versio
 	} else if current.Exists() && replace {
 		condition = Condition{ETag: "*", expectedHead: current.Head()}
 	}
-	if err := source.version.Lock.CheckDelete(s.retention.readClocks(), false); err != nil {
+	if err := source.version.Lock.CheckDelete(c.s.retention.readClocks(), false); err != nil {
 		return fmt.Errorf("object %s: %w", model.QuoteKey(k), err)
 	}
 
 	w := newObjectWrite(b, k, WriteOptions{Condition: condition, Cause: model.CauseCopy})
-	w.former = s.formerVersionsOfCopy(k, source.version)
-	_, err = s.copyByReference(ctx, w, source, source.version)
+	w.former = c.formerVersionsOfCopy(k, source.version)
+	_, err = c.copyByReference(ctx, w, source, source.version)
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
 		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrConflict)
 	} else if err == nil {
-		dropCopiedVersion(table.WithoutThrottle(ctx), s, b, k, source.version)
+		c.dropCopiedVersion(table.WithoutThrottle(ctx), b, k, source.version)
 	}
 	return err
 }
@@ -201,9 +201,9 @@ func (s *Store) MoveToFront(ctx context.Context, b *bucket.Bucket, k Key, versio
 // A target that equals the copy, as after an interrupted move, is written again. If the move relied on it instead,
 // a concurrent move in the opposite direction could rely on the source, and together they would delete both.
 // Condition.Absent forbids that write, since policies rely on it for write-once objects, so such a move fails.
-func (s *Store) chooseTargetCondition(ctx context.Context, b bucket.BucketID, m MoveRequest,
+func (c Copier) chooseTargetCondition(ctx context.Context, b bucket.BucketID, m MoveRequest,
 	copied model.Version) (Condition, error) {
-	target, f, err := s.readExistingVersion(ctx, b, m.To, "", model.FetchObjectArgs{})
+	target, f, err := c.s.readExistingVersion(ctx, b, m.To, "", model.FetchObjectArgs{})
 	if err == nil {
 		f.Close()
 		if !m.Condition.Absent && target.IsDuplicateOf(copied) {
@@ -221,11 +221,11 @@ func (s *Store) chooseTargetCondition(ctx context.Context, b bucket.BucketID, m 
 
 // checkNullVersion returns ErrOldNullVersion if writing or deleting key k would destroy a noncurrent version. While
 // versioning is suspended, both replace the null version, wherever it lies in the key's history.
-func (s *Store) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) error {
+func (c Copier) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) error {
 	if b.Versioning != bucket.Suspended {
 		return nil
 	}
-	null, err := s.identifyVersion(ctx, b, k, NullVersion)
+	null, err := c.identifyVersion(ctx, b, k, NullVersion)
 	if err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (s *Store) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) e
 	}
 
 	// A concurrent write may have replaced the null version since, so the current version is judged by its name.
-	current, err := s.readCurrentVersion(ctx, b.ID, k)
+	current, err := c.s.readCurrentVersion(ctx, b.ID, k)
 	if err != nil {
 		return err
 	}
@@ -243,7 +243,7 @@ func (s *Store) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) e
 	}
 
 	// An older version also becomes current when a concurrent request deletes the null version.
-	again, err := s.identifyVersion(ctx, b, k, NullVersion)
+	again, err := c.identifyVersion(ctx, b, k, NullVersion)
 	if err != nil {
 		return err
 	}
@@ -254,8 +254,8 @@ func (s *Store) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) e
 }
 
 // identifyVersion returns the internal ID of the version that Head finds, or the zero ID if there is no such object.
-func (s *Store) identifyVersion(ctx context.Context, b *bucket.Bucket, k Key, version string) (VersionID, error) {
-	info, err := s.Head(ctx, b.ID, k, version)
+func (c Copier) identifyVersion(ctx context.Context, b *bucket.Bucket, k Key, version string) (VersionID, error) {
+	info, err := c.s.Head(ctx, b.ID, k, version)
 	if errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrNoSuchVersion) || errors.Is(err, ErrDeleteMarker) {
 		return VersionID{}, nil
 	}

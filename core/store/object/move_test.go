@@ -31,11 +31,11 @@ func TestMoveMultipartObject(t *testing.T) {
 			_, err := s.SetTags(ctx, b, o.k, "", "k=v")
 			return nil, err
 		}}
-		if _, err := s.Move(ctx, b, move); !errors.Is(err, ErrSourceChanged) {
+		if _, err := s.Copier().Move(ctx, b, move); !errors.Is(err, ErrSourceChanged) {
 			return fmt.Errorf("move of a source that changes: %v", err)
 		}
 		move.Prepare = func(Info) ([]Header, error) { return nil, nil }
-		moved, err := s.Move(ctx, b, move)
+		moved, err := s.Copier().Move(ctx, b, move)
 		if err != nil || moved.Size != source.Size || moved.ETag != source.ETag {
 			return fmt.Errorf("second move: %+v, %v", moved, err)
 		}
@@ -63,21 +63,21 @@ func TestFormerVersions(t *testing.T) {
 		var renamed Info
 		n.must(func(ctx context.Context, s *Store) (err error) {
 			keepHeaders := func(source Info) ([]Header, error) { return source.Headers, nil }
-			renamed, err = s.Move(ctx, b, MoveRequest{FromBucket: b, From: "a", To: "b", Prepare: keepHeaders})
+			renamed, err = s.Copier().Move(ctx, b, MoveRequest{FromBucket: b, From: "a", To: "b", Prepare: keepHeaders})
 			return err
 		})
 		n.writes("b", "junk")
 
 		var got []string
 		n.must(func(ctx context.Context, s *Store) error {
-			if err := s.MoveToFront(ctx, b, "b", renamed.VersionName, true); err != nil {
+			if err := s.Copier().MoveToFront(ctx, b, "b", renamed.VersionName, true); err != nil {
 				return err
 			}
 			source := CopySource{Bucket: b.ID, Key: "b", Check: func(Info) error { return nil }}
-			if _, err := s.Copy(ctx, b, "c", source, nil, WriteOptions{}); err != nil {
+			if _, err := s.Copier().Copy(ctx, b, "c", source, nil, WriteOptions{}); err != nil {
 				return err
 			}
-			page, err := s.ListVersions(ctx, b.ID, VersionsQuery{Max: PageMax})
+			page, err := s.Lister().ListVersions(ctx, b.ID, VersionsQuery{Max: PageMax})
 			for _, v := range page.Versions {
 				for _, former := range v.Former {
 					got = append(got, fmt.Sprint(v.Key, " was ", former.Key, " ", former.Name))

@@ -123,7 +123,7 @@ func TestMultipart(t *testing.T) {
 		return err
 	})
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
-		_, err := s.Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "multi",
+		_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "multi",
 			Check: func(Info) error { return nil }}, nil, WriteOptions{})
 		if err == nil {
 			err = knows(ctx, s, "copy")

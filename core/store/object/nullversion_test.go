@@ -395,14 +395,16 @@ func TestLateClearPendingDoesNotResurrectVersion(t *testing.T) {
 		name := a.writes("k", "deleted")
 		var edit *versionEdit
 		a.must(func(ctx context.Context, s *Store) error {
-			edit = s.startVersionEdit(ctx, testBucket, "k", name)
-			return s.editVersion(ctx, edit, func(v *model.Version) { v.Headers = WithTagging(v.Headers, "a=b") })
+			edit = s.editor().startVersionEdit(ctx, testBucket, "k", name)
+			return s.editor().editVersion(ctx, edit, func(v *model.Version) {
+				v.Headers = WithTagging(v.Headers, "a=b")
+			})
 		})
 		a.removes("k", name)
 		c.awaitCollection("k")
 
 		_ = a.do(func(ctx context.Context, s *Store) error {
-			return s.clearPending(ctx, testBucket, []*versionEdit{edit})
+			return s.editor().clearPending(ctx, testBucket, []*versionEdit{edit})
 		})
 		var problems []string
 		if got := a.version("k", name); got != "-" {

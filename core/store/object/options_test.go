@@ -49,14 +49,14 @@ func TestEveryWriteKeepsItsLevel(t *testing.T) {
 
 func copyWhole(ctx context.Context, s *Store, to, from Key) (Info, error) {
 	source := CopySource{Bucket: testBucket, Key: from, Check: func(Info) error { return nil }}
-	return s.Copy(ctx, plainBucket, to, source, nil, WriteOptions{})
+	return s.Copier().Copy(ctx, plainBucket, to, source, nil, WriteOptions{})
 }
 
 func TestOfflineReadsAreOnlyEventual(t *testing.T) {
 	newTestCluster(t, 2, 0).nodes[0].must(func(ctx context.Context, s *Store) error {
 		s = s.WithOptions(table.ReadOptions{Consistency: table.ReadAfterWrite, Offline: true})
 		_, headErr := s.Head(ctx, testBucket, "k", "")
-		_, listErr := s.List(ctx, testBucket, ListQuery{Max: 1})
+		_, listErr := s.Lister().List(ctx, testBucket, ListQuery{Max: 1})
 		if !errors.Is(headErr, table.ErrOffline) || !errors.Is(listErr, table.ErrOffline) {
 			t.Errorf("got %v and %v, want %v", headErr, listErr, table.ErrOffline)
 		}

@@ -309,7 +309,7 @@ func TestJobFinishesDeletionOfLastVersion(t *testing.T) {
 func (n *testNode) decideDeletion(version string) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
-		_, r := s.removeVersion(ctx, s.startVersionEdit(ctx, testBucket, "k", version), RemoveRequest{})
+		_, r := s.removeVersion(ctx, s.editor().startVersionEdit(ctx, testBucket, "k", version), RemoveRequest{})
 		return r.Err
 	})
 }
@@ -367,7 +367,7 @@ func TestCopyNamesItsVersion(t *testing.T) {
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
 		absent := WriteOptions{Condition: Condition{Absent: true}}
 		if _, err = putWith(ctx, s, plainBucket, "source", []byte("x"), absent); err == nil {
-			copied, err = s.Copy(ctx, plainBucket, "k", CopySource{Bucket: testBucket, Key: "source",
+			copied, err = s.Copier().Copy(ctx, plainBucket, "k", CopySource{Bucket: testBucket, Key: "source",
 				Check: func(Info) error { return nil }}, nil, WriteOptions{})
 		}
 		return err

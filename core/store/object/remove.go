@@ -165,7 +165,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		lock.Lock()
 		defer lock.Unlock()
 		if currentReads[r.Key] == nil {
-			currentReads[r.Key] = s.startCurrentRead(ctx, b, r.Key)
+			currentReads[r.Key] = s.editor().startCurrentRead(ctx, b, r.Key)
 		}
 		return &versionEdit{bucket: b, key: r.Key, name: r.Version, onlyNoncurrent: r.onlyNoncurrent,
 			currentRead: currentReads[r.Key]}
@@ -200,7 +200,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		for _, i := range pending[keys[n]] {
 			decided = append(decided, edits[i])
 		}
-		failures[n] = s.completeEdits(ctx, decided...)
+		failures[n] = s.editor().completeEdits(ctx, decided...)
 		return nil
 	})
 
@@ -220,7 +220,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 
 	// The client need not wait for this step, since a leftover mark only causes another reconciliation.
 	if len(applied) > 0 {
-		s.clearPendingLater(b, applied)
+		s.editor().clearPendingLater(b, applied)
 	}
 }
 
@@ -325,7 +325,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 // no version was deleted.
 func (s *Store) removeVersion(ctx context.Context, e *versionEdit, r RemoveRequest) (*versionEdit, RemoveResult) {
 	isMarker := false
-	err := s.decideVersionEdit(ctx, e, func(v *model.Version) error {
+	err := s.editor().decideVersionEdit(ctx, e, func(v *model.Version) error {
 		if r.expectedHead != (replica.Head{}) && v.Head() != r.expectedHead {
 			return model.ErrStateChanged
 		}

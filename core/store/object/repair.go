@@ -38,8 +38,8 @@ func (r Restorer) IsReadable(ctx context.Context, b bucket.BucketID, k Key, name
 // Errors: ErrNotRepairable, ErrEncrypted, block.ErrDiskFull; errors of content; as Store.Head.
 // Source: DESIGN.md, "Repairing and discarding lost content".
 func (r Restorer) RepairContent(ctx context.Context, b bucket.BucketID, k Key, name string, content io.Reader) error {
-	s := r.s.atLevel(table.ReadAfterWrite)
-	v, err := s.readMetadata(ctx, b, k, name)
+	r = r.s.atLevel(table.ReadAfterWrite).Restorer()
+	v, err := r.s.readMetadata(ctx, b, k, name)
 	switch {
 	case err != nil:
 		return err
@@ -48,10 +48,10 @@ func (r Restorer) RepairContent(ctx context.Context, b bucket.BucketID, k Key, n
 	case v.EncryptedSums != nil:
 		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrEncrypted)
 	case v.Inline:
-		return s.repairPayload(ctx, b, k, v, content)
+		return r.repairPayload(ctx, b, k, v, content)
 	}
 
-	err = s.repairBlocks(ctx, b, k, v, content)
+	err = r.repairBlocks(ctx, b, k, v, content)
 	if isContentRowLost(err) || errors.Is(err, block.ErrReferenceDeleted) {
 		return fmt.Errorf("%w: %v", ErrNotRepairable, err)
 	}
@@ -60,7 +60,8 @@ func (r Restorer) RepairContent(ctx context.Context, b bucket.BucketID, k Key, n
 
 // repairPayload writes the content row of an inline version, if no replica has it. The only hash that every such
 // version has is its ETag. MD5 has collisions, so a payload that may still exist is never replaced.
-func (s *Store) repairPayload(ctx context.Context, b bucket.BucketID, k Key, v model.Version, content io.Reader) error {
+func (r Restorer) repairPayload(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
+	content io.Reader) error {
 	data, err := readInlineBody(content, int(v.Size))
 	if err != nil {
 		return err
@@ -69,7 +70,7 @@ func (s *Store) repairPayload(ctx context.Context, b bucket.BucketID, k Key, v m
 		return fmt.Errorf("object %s: %w: the ETag differs", model.QuoteKey(k), ErrNotRepairable)
 	}
 
-	isLost, err := s.isAnyContentRowLost(ctx, SuspectedLoss{Bucket: b, Key: k}, v)
+	isLost, err := r.s.LostContent().isAnyContentRowLost(ctx, SuspectedLoss{Bucket: b, Key: k}, v)
 	if err != nil {
 		return err
 	}
@@ -78,24 +79,25 @@ func (s *Store) repairPayload(ctx context.Context, b bucket.BucketID, k Key, v m
 	}
 
 	sort := model.ContentSortKey([]byte(k), block.Owner(v.ID), 0)
-	row, err := s.rows.Contents.EncodeRow(sort, model.ContentRow{Data: data})
+	row, err := r.s.rows.Contents.EncodeRow(sort, model.ContentRow{Data: data})
 	if err != nil {
 		return err
 	}
 	subject := "content of object " + model.QuoteKey(k)
-	return s.tables.WriteDependents(ctx, subject, model.PartitionKeyOf(b), 0, []replica.Row{row})
+	return r.s.tables.WriteDependents(ctx, subject, model.PartitionKeyOf(b), 0, []replica.Row{row})
 }
 
 // repairBlocks cuts content at the block boundaries of v, and stores the blocks that cannot be read.
-func (s *Store) repairBlocks(ctx context.Context, b bucket.BucketID, k Key, v model.Version, content io.Reader) error {
-	tasks := s.newBoundedTasks(ctx, inFlightMax)
+func (r Restorer) repairBlocks(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
+	content io.Reader) error {
+	tasks := r.s.newBoundedTasks(ctx, inFlightMax)
 	defer tasks.cancelAndWait()
 
-	err := s.forEachBlock(ctx, b, k, v, func(owner block.Owner, h block.Hash, size int64) error {
+	err := r.s.forEachBlock(ctx, b, k, v, func(owner block.Owner, h block.Hash, size int64) error {
 		if err := tasks.acquireSlot(ctx); err != nil {
 			return err
 		}
-		buf, _, err := s.blocks.Buffers.BufferUpload(ctx, content, size)
+		buf, _, err := r.s.blocks.Buffers.BufferUpload(ctx, content, size)
 		if err != nil {
 			return err
 		}
@@ -109,11 +111,11 @@ func (s *Store) repairBlocks(ctx context.Context, b bucket.BucketID, k Key, v mo
 		tasks.spawn("repair block", func(ctx context.Context) error {
 			defer tasks.slots.Release(1)
 			defer buf.Release()
-			if stored, err := s.blocks.Get(ctx, h, size); err == nil {
+			if stored, err := r.s.blocks.Get(ctx, h, size); err == nil {
 				stored.Release()
 				return nil // a write would replace the fragments of a coded block with larger copies
 			}
-			return s.blocks.Put(ctx, h, buf, ref, nil)
+			return r.s.blocks.Put(ctx, h, buf, ref, nil)
 		})
 		return nil
 	})
@@ -121,27 +123,4 @@ func (s *Store) repairBlocks(ctx context.Context, b bucket.BucketID, k Key, v mo
 		return err
 	}
 	return tasks.wait()
-}
-
-// forEachBlock visits the blocks of v in the order of its content, and stops at the first error. size is the number of
-// the version's bytes in the block. It reads only the block lists.
-func (s *Store) forEachBlock(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
-	visit func(owner block.Owner, h block.Hash, size int64) error) error {
-	if !v.HasBlocks() {
-		return nil
-	}
-	lists := &Object{s: s, ctx: ctx, bucket: b, key: k, version: v, nearestLists: true}
-	for _, p := range v.PartList() {
-		blockSize := v.BlockSizeOf(p)
-		for i := range model.BlockCount(p.Size, blockSize) {
-			h, err := lists.hashResolver(model.BlockPosition{Owner: p.Owner, Block: i})(ctx)
-			if err != nil {
-				return err
-			}
-			if err := visit(p.Owner, h, min(blockSize, p.Size-int64(i)*blockSize)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }

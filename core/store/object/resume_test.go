@@ -15,7 +15,7 @@ func (n *testNode) pageAfter(q VersionsQuery) (all []string) {
 	n.c.T.Helper()
 	q.Max = PageMax
 	n.must(func(ctx context.Context, s *Store) error {
-		page, err := s.ListVersions(ctx, testBucket, q)
+		page, err := s.Lister().ListVersions(ctx, testBucket, q)
 		all = page.Prefixes
 		for _, v := range page.Versions {
 			all = append(all, fmt.Sprint(v.Key, " ", v.Size, " ", v.Latest))
@@ -71,7 +71,8 @@ func TestListingsAfterMarkerInFolder(t *testing.T) {
 		}
 		versions := n.pageAfter(q)
 		n.must(func(ctx context.Context, s *Store) error {
-			objects, err := s.List(ctx, testBucket, ListQuery{Prefix: "p/", Delimiter: "/", After: "p/a/1", Max: 9})
+			objects, err := s.Lister().List(ctx, testBucket,
+				ListQuery{Prefix: "p/", Delimiter: "/", After: "p/a/1", Max: 9})
 			uploads, failed := s.Uploads().ListUploads(ctx, testBucket, "p/", "/", "p/a/1", uploadMarker, 9)
 			for _, got := range [][]string{objects.Prefixes, versions, uploads.Prefixes} {
 				if !slices.Equal(got, want) {

@@ -180,7 +180,7 @@ func TestCompletionWithLostConfirmation(t *testing.T) {
 		t.Error("the confirmation was not lost")
 	}
 	c.nodes[2].must(func(ctx context.Context, s *Store) error {
-		page, err := s.ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: 10})
+		page, err := s.Lister().ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: 10})
 		if err == nil && (len(page.Versions) != 1 || page.Versions[0].Version != info.VersionName) {
 			t.Errorf("versions %+v, want only %s", page.Versions, info.VersionName)
 		}
@@ -273,7 +273,7 @@ func TestCopyTakesTwoRoundTrips(t *testing.T) {
 	n := c.nodes[0]
 	n.must(func(ctx context.Context, s *Store) error {
 		start := n.Env.Now()
-		_, err := s.Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "source",
+		_, err := s.Copier().Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "source",
 			Check: func(Info) error { return nil }}, nil, WriteOptions{})
 		if took := n.Env.Now() - start; took > roundTrip*5/2 {
 			t.Errorf("the copy took %v", took)

@@ -214,14 +214,14 @@ func TestListedClass(t *testing.T) {
 		_, err := s.Put(ctx, plainBucket, "a", glacier, 1, newBody([]byte("x")), WriteOptions{})
 		for to, headers := range map[Key]*[]Header{"b": nil, "c": {}} {
 			if err == nil {
-				_, err = s.Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: "a",
+				_, err = s.Copier().Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: "a",
 					Check: func(Info) error { return nil }}, headers, WriteOptions{})
 			}
 		}
 		if err != nil {
 			return err
 		}
-		page, err := s.List(ctx, testBucket, ListQuery{Max: 10})
+		page, err := s.Lister().List(ctx, testBucket, ListQuery{Max: 10})
 		got := ""
 		for _, e := range page.Entries {
 			got += string(e.Key) + " " + e.Class + " "
@@ -249,7 +249,7 @@ func TestCopies(t *testing.T) {
 	})
 	copyTo := func(from, to Key, headers *[]Header) error {
 		return n.do(func(ctx context.Context, s *Store) error {
-			info, err := s.Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: from,
+			info, err := s.Copier().Copy(ctx, plainBucket, to, CopySource{Bucket: testBucket, Key: from,
 				Check: func(Info) error { return nil }}, headers, WriteOptions{})
 			if err == nil && headers != nil && fmt.Sprint(info.Headers) != fmt.Sprint(*headers) {
 				err = fmt.Errorf("headers %v", info.Headers)
@@ -272,7 +272,7 @@ func TestCopies(t *testing.T) {
 	c.nodes[2].expectContent("copy of large", large)
 	refused := errors.New("refused")
 	err := n.do(func(ctx context.Context, s *Store) error {
-		_, err := s.Copy(ctx, plainBucket, "no", CopySource{Bucket: testBucket, Key: "large",
+		_, err := s.Copier().Copy(ctx, plainBucket, "no", CopySource{Bucket: testBucket, Key: "large",
 			Check: func(Info) error { return refused }}, nil, WriteOptions{})
 		return err
 	})

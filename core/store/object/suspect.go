@@ -14,8 +14,15 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// LostContent confirms that no node has the content of a version, and discards such versions for an operator.
+// Restorer.RepairContent puts the content back instead. It is safe for concurrent use.
+type LostContent struct{ s *Store }
+
+// LostContent returns the operations on the versions of s whose content may be lost.
+func (s *Store) LostContent() LostContent { return LostContent{s} }
+
 // SuspectedLoss identifies a version whose content was found on no replica. That may also be the result of a concurrent
-// deletion, so only Store.ConfirmLoss can tell.
+// deletion, so only LostContent.ConfirmLoss can tell.
 type SuspectedLoss struct {
 	Bucket  bucket.BucketID `cbor:"1,keyasint"`
 	Key     Key             `cbor:"2,keyasint"`
@@ -57,16 +64,16 @@ func (o *Object) reportIfLost(err error) {
 // or that this node is trying to repair. An error means that the answer is unknown, as it is while a node is absent.
 //
 // Cost: a few round trips, and without l.Block one for each block list that is not stored on this node.
-func (s *Store) ConfirmLoss(ctx context.Context, l SuspectedLoss) (lost bool, err error) {
-	s = s.atLevel(table.ReadAfterWrite)
-	v, exists, err := s.findSuspectedVersion(ctx, l)
+func (c LostContent) ConfirmLoss(ctx context.Context, l SuspectedLoss) (lost bool, err error) {
+	c = c.s.atLevel(table.ReadAfterWrite).LostContent()
+	v, exists, err := c.findSuspectedVersion(ctx, l)
 	if !exists {
 		return false, err
 	}
 	if l.Block == (block.Hash{}) {
-		lost, err = s.isAnyContentRowLost(ctx, l, v)
+		lost, err = c.isAnyContentRowLost(ctx, l, v)
 	} else {
-		lost, err = s.isBlockLostUnnoticed(ctx, l.Block, v)
+		lost, err = c.isBlockLostUnnoticed(ctx, l.Block, v)
 	}
 	if !lost {
 		return false, err
@@ -74,12 +81,13 @@ func (s *Store) ConfirmLoss(ctx context.Context, l SuspectedLoss) (lost bool, er
 
 	// A deletion between the two reads has removed the content too.
 	l.ID = v.ID
-	_, exists, err = s.findSuspectedVersion(ctx, l)
+	_, exists, err = c.findSuspectedVersion(ctx, l)
 	return exists, err
 }
 
-func (s *Store) findSuspectedVersion(ctx context.Context, l SuspectedLoss) (v model.Version, exists bool, err error) {
-	v, f, err := s.readRowState(ctx, l.Bucket, l.Key, l.Version, model.FetchObjectArgs{})
+func (c LostContent) findSuspectedVersion(ctx context.Context,
+	l SuspectedLoss) (v model.Version, exists bool, err error) {
+	v, f, err := c.s.readRowState(ctx, l.Bucket, l.Key, l.Version, model.FetchObjectArgs{})
 	if errors.Is(err, replica.ErrLost) || errors.Is(err, ErrNoSuchVersion) {
 		return v, false, nil
 	} else if err != nil {
@@ -89,10 +97,10 @@ func (s *Store) findSuspectedVersion(ctx context.Context, l SuspectedLoss) (v mo
 	return v, v.Exists() && (l.ID == VersionID{} || l.ID == v.ID), nil
 }
 
-func (s *Store) isAnyContentRowLost(ctx context.Context, l SuspectedLoss, v model.Version) (bool, error) {
-	for _, segment := range s.listContentRows(v) {
+func (c LostContent) isAnyContentRowLost(ctx context.Context, l SuspectedLoss, v model.Version) (bool, error) {
+	for _, segment := range c.listContentRows(v) {
 		sort := model.ContentSortKey([]byte(l.Key), segment.Owner, segment.Number)
-		if _, err := s.readContentRow(ctx, l.Bucket, l.Key, sort, true); isContentRowLost(err) {
+		if _, err := c.s.readContentRow(ctx, l.Bucket, l.Key, sort, true); isContentRowLost(err) {
 			return true, nil
 		} else if err != nil {
 			return false, err
@@ -102,12 +110,12 @@ func (s *Store) isAnyContentRowLost(ctx context.Context, l SuspectedLoss, v mode
 }
 
 // listContentRows returns the rows that hold a version's inline payload or its block lists.
-func (s *Store) listContentRows(v model.Version) (segments []model.SegmentID) {
+func (c LostContent) listContentRows(v model.Version) (segments []model.SegmentID) {
 	if v.Inline && v.Size > 0 {
 		return []model.SegmentID{{Owner: block.Owner(v.ID)}}
 	}
 	for _, p := range v.PartList() {
-		for n := 0; p.Size > 0 && n*s.rows.SegmentBlocks < model.BlockCount(p.Size, v.BlockSizeOf(p)); n++ {
+		for n := 0; p.Size > 0 && n*c.s.rows.SegmentBlocks < model.BlockCount(p.Size, v.BlockSizeOf(p)); n++ {
 			segments = append(segments, model.SegmentID{Owner: p.Owner, Number: n})
 		}
 	}
@@ -115,8 +123,8 @@ func (s *Store) listContentRows(v model.Version) (segments []model.SegmentID) {
 }
 
 // isBlockLostUnnoticed reports whether a block of v is lost, unless it can be left to this node's repair queue.
-func (s *Store) isBlockLostUnnoticed(ctx context.Context, h block.Hash, v model.Version) (bool, error) {
-	refs, err := s.blocks.Local.Index.LiveRefs(h)
+func (c LostContent) isBlockLostUnnoticed(ctx context.Context, h block.Hash, v model.Version) (bool, error) {
+	refs, err := c.s.blocks.Local.Index.LiveRefs(h)
 	owners := v.BlockOwners()
 	if err != nil {
 		return false, err
@@ -124,22 +132,22 @@ func (s *Store) isBlockLostUnnoticed(ctx context.Context, h block.Hash, v model.
 	if slices.ContainsFunc(refs, func(r block.Ref) bool { return slices.Contains(owners, r.Owner) }) {
 		// The scrub would queue it too, but may be delayed. A node with an intact fragment has nothing to queue,
 		// even if too few of the others are left.
-		if err := s.blocks.Local.Reconcile(ctx, h); err != nil {
+		if err := c.s.blocks.Local.Reconcile(ctx, h); err != nil {
 			return false, err
 		}
-		if !s.blocks.Local.HasIntactFile(ctx, h) {
+		if !c.s.blocks.Local.HasIntactFile(ctx, h) {
 			return false, nil
 		}
 	}
 
-	buf, err := s.blocks.Get(ctx, h, block.SizeMax)
+	buf, err := c.s.blocks.Get(ctx, h, block.SizeMax)
 	switch {
 	case err == nil:
 		buf.Release()
 		return false, nil
 	case errors.Is(err, block.ErrLost): // an operator has given it up
 		return false, nil
-	case s.fetcher.isBlockLost != nil && s.fetcher.isBlockLost(ctx, h):
+	case c.s.fetcher.isBlockLost != nil && c.s.fetcher.isBlockLost(ctx, h):
 		return true, nil
 	}
 	return false, err

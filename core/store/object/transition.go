@@ -14,14 +14,14 @@ import (
 
 // NeedsTransition reports whether a transition to class would change version v. A version that was written
 // before the layout had an erasure code needs one even if it has that class already.
-func (s *Store) NeedsTransition(v model.Version, class string) bool {
+func (l Lifecycle) NeedsTransition(v model.Version, class string) bool {
 	now := StorageClassOf(v.Headers)
-	return lifecycle.ColderClass(now, class) != now || s.awaitsCoding(v)
+	return lifecycle.ColderClass(now, class) != now || l.awaitsCoding(v)
 }
 
 // awaitsCoding reports whether v has blocks that could be erasure-coded, but are not.
-func (s *Store) awaitsCoding(v model.Version) bool {
-	return !v.Coded && v.HasBlocks() && s.blocks.CodeEnabled()
+func (l Lifecycle) awaitsCoding(v model.Version) bool {
+	return !v.Coded && v.HasBlocks() && l.s.blocks.CodeEnabled()
 }
 
 // TransitionVersion moves a version to a storage class, unless it has changed since the rules were
@@ -29,13 +29,13 @@ func (s *Store) awaitsCoding(v model.Version) bool {
 // interrupted in between, the version is still due, and the next scan repeats both steps.
 //
 // Source: DESIGN.md, "Storage classes".
-func (s *Store) TransitionVersion(ctx context.Context, b *bucket.Bucket, k Key, due model.VersionRef,
+func (l Lifecycle) TransitionVersion(ctx context.Context, b *bucket.Bucket, k Key, due model.VersionRef,
 	class string) error {
 	name := due.Name
 	if name == "" && b.Versioning != bucket.Unversioned {
 		name = NullVersion
 	}
-	v, f, err := s.readRowState(ctx, b.ID, k, name, model.FetchObjectArgs{})
+	v, f, err := l.s.readRowState(ctx, b.ID, k, name, model.FetchObjectArgs{})
 	if err != nil {
 		return err
 	}
@@ -44,9 +44,9 @@ func (s *Store) TransitionVersion(ctx context.Context, b *bucket.Bucket, k Key, 
 		return model.ErrStateChanged
 	}
 
-	coded := s.awaitsCoding(v)
+	coded := l.awaitsCoding(v)
 	if coded {
-		switch err := s.markBlocksCoded(ctx, b.ID, k, v); {
+		switch err := l.markBlocksCoded(ctx, b.ID, k, v); {
 		case errors.Is(err, migration.ErrSyncing):
 			// Replicas can lack references for as long as a migration takes, which is no failure of the lifecycle
 			// job. The version stays due for the next scan.
@@ -56,37 +56,37 @@ func (s *Store) TransitionVersion(ctx context.Context, b *bucket.Bucket, k Key, 
 		}
 	}
 
-	edit := s.startVersionEdit(ctx, b.ID, k, name)
+	edit := l.s.editor().startVersionEdit(ctx, b.ID, k, name)
 	edit.onlyID = v.ID
 	change := func(v *model.Version) {
 		v.Class = lifecycle.ColderClass(StorageClassOf(v.Headers), class)
 		v.Headers, v.Coded, v.Cause = WithStorageClass(v.Headers, v.Class), v.Coded || coded, model.CauseTransition
 	}
 	if name == "" {
-		return s.amendUnversioned(ctx, edit, change)
+		return l.s.editor().amendUnversioned(ctx, edit, change)
 	}
-	return s.editVersion(ctx, edit, change)
+	return l.s.editor().editVersion(ctx, edit, change)
 }
 
 // markBlocksCoded marks all block references of a version as coded, one block list segment at a time.
-func (s *Store) markBlocksCoded(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
-	lists := &Object{s: s, bucket: b, key: k, version: v, nearestLists: true}
+func (l Lifecycle) markBlocksCoded(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
+	lists := &Object{s: l.s, bucket: b, key: k, version: v, nearestLists: true}
 	for _, p := range v.PartList() {
 		blocks := model.BlockCount(p.Size, v.BlockSizeOf(p))
-		for first := 0; first < blocks; first += s.rows.SegmentBlocks {
-			segment, err := s.readBlockListSegment(ctx, lists,
-				model.SegmentID{Owner: p.Owner, Number: first / s.rows.SegmentBlocks})
+		for first := 0; first < blocks; first += l.s.rows.SegmentBlocks {
+			segment, err := l.s.readBlockListSegment(ctx, lists,
+				model.SegmentID{Owner: p.Owner, Number: first / l.s.rows.SegmentBlocks})
 			if err != nil {
 				return err
 			}
-			hashes := make([]block.Hash, min(s.rows.SegmentBlocks, blocks-first))
+			hashes := make([]block.Hash, min(l.s.rows.SegmentBlocks, blocks-first))
 			for i := range hashes {
 				var ok bool
-				if hashes[i], ok = s.rows.HashInSegment(segment, model.BlockPosition{Block: i}); !ok {
+				if hashes[i], ok = l.s.rows.HashInSegment(segment, model.BlockPosition{Block: i}); !ok {
 					return fmt.Errorf("block list of object %s is too short: %w", model.QuoteKey(k), block.ErrCorrupt)
 				}
 			}
-			if err := s.blocks.MarkCoded(ctx, p.Owner, hashes); err != nil {
+			if err := l.s.blocks.MarkCoded(ctx, p.Owner, hashes); err != nil {
 				return err
 			}
 		}

@@ -97,7 +97,7 @@ func (n *testNode) versions(q VersionsQuery) string {
 	var all []string
 	n.must(func(ctx context.Context, s *Store) error {
 		for range 1000 {
-			page, err := s.ListVersions(ctx, testBucket, q)
+			page, err := s.Lister().ListVersions(ctx, testBucket, q)
 			if err != nil {
 				return err
 			}
@@ -257,7 +257,7 @@ func TestListedVersions(t *testing.T) {
 		}
 	}
 	err := a.do(func(ctx context.Context, s *Store) error {
-		_, err := s.ListVersions(ctx, testBucket, VersionsQuery{KeyMarker: "a", VersionMarker: "?", Max: 1})
+		_, err := s.Lister().ListVersions(ctx, testBucket, VersionsQuery{KeyMarker: "a", VersionMarker: "?", Max: 1})
 		return err
 	})
 	if !errors.Is(err, ErrBadVersion) {
@@ -424,7 +424,7 @@ func TestDeletedVersionFreesSpace(t *testing.T) {
 		return err
 	})
 	a.must(func(ctx context.Context, s *Store) error {
-		i, err := s.Copy(ctx, plainBucket, "k", CopySource{Bucket: testBucket, Key: "k", Version: "null",
+		i, err := s.Copier().Copy(ctx, plainBucket, "k", CopySource{Bucket: testBucket, Key: "k", Version: "null",
 			Check: func(Info) error { return nil }}, nil, WriteOptions{})
 		names = append(names, i.VersionName)
 		return err
@@ -540,7 +540,7 @@ func TestListVersionsWhileReplaced(t *testing.T) {
 		return nil
 	}, func(ctx context.Context, s *Store) (err error) {
 		for err == nil && len(last.Versions) < 2*objects {
-			if last, err = s.ListVersions(ctx, testBucket, VersionsQuery{Max: PageMax}); err != nil {
+			if last, err = s.Lister().ListVersions(ctx, testBucket, VersionsQuery{Max: PageMax}); err != nil {
 				return err
 			}
 			old := 0

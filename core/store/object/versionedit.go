@@ -56,18 +56,25 @@ func (e *versionEdit) appliesTo(v *model.Version) bool {
 	return e.onlyID == VersionID{} || v.ID == e.onlyID
 }
 
+// versionEditor runs the protocol that amends or deletes an existing version; see versionEdit. Changes of tags, locks
+// and storage classes use it, and so do deletions by version ID.
+type versionEditor struct{ s *Store }
+
+// editor returns a versionEditor for the objects of s.
+func (s *Store) editor() versionEditor { return versionEditor{s} }
+
 // startVersionEdit creates a version edit and starts its read of the object row.
-func (s *Store) startVersionEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
-	return &versionEdit{bucket: b, key: k, name: name, currentRead: s.startCurrentRead(ctx, b, k)}
+func (ed versionEditor) startVersionEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
+	return &versionEdit{bucket: b, key: k, name: name, currentRead: ed.startCurrentRead(ctx, b, k)}
 }
 
 // startCurrentRead runs readCurrentVersion in the background.
-func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key) *rt.Future[model.Version] {
-	read := rt.NewFuture[model.Version](s.env)
-	s.group.Go("read current version", func(context.Context) error {
+func (ed versionEditor) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key) *rt.Future[model.Version] {
+	read := rt.NewFuture[model.Version](ed.s.env)
+	ed.s.group.Go("read current version", func(context.Context) error {
 		var v model.Version
-		err := rt.Guard(s.env, "read current version", func() (err error) {
-			v, err = s.readCurrentVersion(ctx, b, k)
+		err := rt.Guard(ed.s.env, "read current version", func() (err error) {
+			v, err = ed.s.readCurrentVersion(ctx, b, k)
 			return err
 		})
 		read.Set(v, err)
@@ -78,7 +85,7 @@ func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key) 
 
 // checkNoncurrent returns ErrStateChanged if e.onlyNoncurrent is set, unless a newer version still hides v. It must run
 // between the Prepare and Accept phases of each attempt, so that a later restoration of v preempts the attempt.
-func (s *Store) checkNoncurrent(ctx context.Context, e *versionEdit, v model.Version) error {
+func (ed versionEditor) checkNoncurrent(ctx context.Context, e *versionEdit, v model.Version) error {
 	if !e.onlyNoncurrent {
 		return nil
 	}
@@ -91,7 +98,7 @@ func (s *Store) checkNoncurrent(ctx context.Context, e *versionEdit, v model.Ver
 	}
 
 	// The object row was read earlier, and also lags behind an interrupted deletion of the version that it names.
-	row, f, err := s.readRowState(ctx, e.bucket, e.key, current.RowVersionID(), model.FetchObjectArgs{})
+	row, f, err := ed.s.readRowState(ctx, e.bucket, e.key, current.RowVersionID(), model.FetchObjectArgs{})
 	if err != nil {
 		return err
 	}
@@ -107,8 +114,9 @@ func (s *Store) checkNoncurrent(ctx context.Context, e *versionEdit, v model.Ver
 //
 // Errors: as updateRowConditionally; ErrLocked; ErrStateChanged; ErrNoSuchVersion if the version was already deleted.
 // Cost: 2 round trips, or 3 with e.onlyNoncurrent.
-func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change func(*model.Version) error) error {
-	s = s.atLevel(table.ReadAfterWrite) // the outcome must not depend on the level that the client chose
+func (ed versionEditor) decideVersionEdit(ctx context.Context, e *versionEdit,
+	change func(*model.Version) error) error {
+	ed = ed.s.atLevel(table.ReadAfterWrite).editor() // the outcome must not depend on the level that the client chose
 	decide := func() (err error) {
 		proposed := false
 
@@ -121,25 +129,25 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 			if err := change(v); err != nil {
 				return err
 			}
-			if err := s.rows.CheckLockAllowsChange(e.key, now, *v); err != nil {
+			if err := ed.s.rows.CheckLockAllowsChange(e.key, now, *v); err != nil {
 				return err
 			}
 			if !proposed {
 				return nil // prepare is about to make the check below
 			}
-			return s.checkNoncurrent(ctx, e, now) // a restoration may have preempted the proposal
+			return ed.checkNoncurrent(ctx, e, now) // a restoration may have preempted the proposal
 		}
 
 		// prepare checks the conditions that involve the object row, before a new proposal is built.
 		prepare := func(found versionWithContent) error {
 			proposed = true
-			if err := s.checkNoncurrent(ctx, e, found.Version); err != nil {
+			if err := ed.checkNoncurrent(ctx, e, found.Version); err != nil {
 				return err
 			}
-			return s.prepareObjectRowForEdit(ctx, e, found)
+			return ed.prepareObjectRowForEdit(ctx, e, found)
 		}
 
-		e.result, e.stored, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, apply, prepare)
+		e.result, e.stored, err = ed.updateRowConditionally(ctx, e.bucket, e.key, e.name, apply, prepare)
 		return err
 	}
 
@@ -148,7 +156,7 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 	// a second try.
 	err := decide()
 	if errors.Is(err, ErrNoSuchVersion) && mayBeInLastingProposal(e.name, e.result.Version) {
-		if err = s.resolvePendingWrites(ctx, e.bucket, e.key); err == nil {
+		if err = ed.s.resolvePendingWrites(ctx, e.bucket, e.key); err == nil {
 			err = decide()
 		}
 	}
@@ -159,7 +167,7 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 	isCurrentRemoved := e.onlyCurrent && e.result.State == model.StateRemoved
 	mayRevealUnfinishedEdit := e.result.Pending || isCurrentRemoved
 	if err != nil && mayRevealUnfinishedEdit {
-		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.Version), err)
+		return cmp.Or(ed.s.reconcileForRead(ctx, e.bucket, e.key, e.result.Version), err)
 	}
 	return translateVersionRefusal(err)
 }
@@ -182,23 +190,23 @@ func translateVersionRefusal(err error) error {
 // prepareObjectRowForEdit waits for the read of the object row before a version edit is proposed. If the version's
 // original write reached too few replicas, prepareObjectRowForEdit first writes it to a quorum; otherwise its object
 // row could propagate after the edit and undo it.
-func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, found versionWithContent) error {
+func (ed versionEditor) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, found versionWithContent) error {
 	now, err := e.currentRead.Get(ctx)
 	switch {
 	case err != nil:
 		return err
 	case e.onlyCurrent && (!now.Exists() || now.RowVersionID() != e.name):
 		return model.ErrStateChanged
-	case !now.MissedWriteOf(found.Version), found.Versioning != bucket.Versioned && !s.rows.OrdersByWrite():
+	case !now.MissedWriteOf(found.Version), found.Versioning != bucket.Versioned && !ed.s.rows.OrdersByWrite():
 		return nil
 	}
 
-	rows, err := s.rows.BuildRows(e.key, found.Version)
+	rows, err := ed.s.rows.BuildRows(e.key, found.Version)
 	if err != nil {
 		return err
 	}
 
-	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + model.QuoteKey(e.key),
+	_, err = ed.s.tables.WriteOne(ctx, table.Write{Subject: "object " + model.QuoteKey(e.key),
 		PK:     model.PartitionKeyOf(e.bucket),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: slices.Concat(found.content, rows)}}})
 
@@ -211,8 +219,8 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 
 // completeEdits makes the decided edits of one key ready to be acknowledged. It updates the object row, which reads by
 // key use, while a write quorum stores the version rows, whose proposals a late write could erase.
-func (s *Store) completeEdits(ctx context.Context, edits ...*versionEdit) error {
-	err := s.applyEditToObjectRow(ctx, edits...)
+func (ed versionEditor) completeEdits(ctx context.Context, edits ...*versionEdit) error {
+	err := ed.applyEditToObjectRow(ctx, edits...)
 	for _, e := range edits {
 		if err == nil {
 			_, err = e.stored.Get(ctx)
@@ -224,7 +232,7 @@ func (s *Store) completeEdits(ctx context.Context, edits ...*versionEdit) error 
 // applyEditToObjectRow brings the object row up to date after edits of one key have been decided.
 //
 // Errors: as reconcileObjectRow. Cost: 1 round trip, 2 if the version is current, and up to 5 if that was deleted.
-func (s *Store) applyEditToObjectRow(ctx context.Context, edits ...*versionEdit) error {
+func (ed versionEditor) applyEditToObjectRow(ctx context.Context, edits ...*versionEdit) error {
 	e := edits[0]
 	var changed []model.VersionOrder
 	for _, edit := range edits {
@@ -232,8 +240,8 @@ func (s *Store) applyEditToObjectRow(ctx context.Context, edits ...*versionEdit)
 	}
 
 	now, err := e.currentRead.Get(ctx)
-	for ; err == nil && now.OutdatedBy(e.result.Version); now, err = s.readCurrentVersion(ctx, e.bucket, e.key) {
-		if err := s.updateOutdatedObjectRow(ctx, e.bucket, e.key, now, e.result); !errors.Is(err,
+	for ; err == nil && now.OutdatedBy(e.result.Version); now, err = ed.s.readCurrentVersion(ctx, e.bucket, e.key) {
+		if err := ed.s.updateOutdatedObjectRow(ctx, e.bucket, e.key, now, e.result); !errors.Is(err,
 			model.ErrStateChanged) {
 			return err
 		}
@@ -241,17 +249,17 @@ func (s *Store) applyEditToObjectRow(ctx context.Context, edits ...*versionEdit)
 	if err != nil {
 		return err
 	}
-	return s.reconcileObjectRow(ctx, e.bucket, e.key, now, changed...)
+	return ed.s.reconcileObjectRow(ctx, e.bucket, e.key, now, changed...)
 }
 
 // editVersion amends an existing version, and also the object row if the version is current.
 //
 // Errors: as decideVersionEdit; *DeleteMarkerError. Cost: 4 round trips.
-func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*model.Version)) error {
+func (ed versionEditor) editVersion(ctx context.Context, e *versionEdit, change func(*model.Version)) error {
 	// The version row decides the edit, and the object row follows. Every version has a row of its own, whereas
 	// the object row may pass to another version at any time. The decision also marks the row as pending, so a
 	// crash after it leaves a record from which readers and the background job finish the edit.
-	err := s.decideVersionEdit(ctx, e, func(v *model.Version) error {
+	err := ed.decideVersionEdit(ctx, e, func(v *model.Version) error {
 		if !v.Exists() {
 			return notFoundError(*v, e.key, e.name)
 		}
@@ -265,28 +273,28 @@ func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*mo
 		return err
 	}
 
-	if err := s.completeEdits(ctx, e); err != nil {
+	if err := ed.completeEdits(ctx, e); err != nil {
 		return quorum.WrapPartialFailure("version of object "+model.QuoteKey(e.key), err)
 	}
 
 	// The mark is cleared last, because nothing finishes an edit that has lost it.
-	s.clearPendingLater(e.bucket, []*versionEdit{e})
+	ed.clearPendingLater(e.bucket, []*versionEdit{e})
 	return nil
 }
 
 // clearPending clears the Pending mark in the version rows of edits that have been applied.
-func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*versionEdit) error {
+func (ed versionEditor) clearPending(ctx context.Context, b bucket.BucketID, edits []*versionEdit) error {
 	w := table.Write{Subject: "versions", PK: model.PartitionKeyOf(b), Decided: true}
 	for _, e := range edits {
 		v := e.result.Version
 		v.Pending = false
 		w.Items = append(w.Items, table.WriteItem{With: e.result.content, Unvoted: true,
 			Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-				row, err := s.rows.Versions.EncodeRow(v.SortKey(e.key), model.ObjectRow{Winner: v, Applied: stamp})
+				row, err := ed.s.rows.Versions.EncodeRow(v.SortKey(e.key), model.ObjectRow{Winner: v, Applied: stamp})
 				return []replica.Row{row}, err
 			}})
 	}
-	for _, result := range s.tables.Write(ctx, w) {
+	for _, result := range ed.s.tables.Write(ctx, w) {
 		if result.Err != nil {
 			return result.Err
 		}
@@ -296,14 +304,95 @@ func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*ve
 
 // clearPendingLater runs clearPending in the background. If it fails, the replicas' versionRepairJob clears the
 // marks instead.
-func (s *Store) clearPendingLater(b bucket.BucketID, edits []*versionEdit) {
-	s.group.Go("clear pending versions", func(ctx context.Context) error {
-		for batch := range slices.Chunk(edits, s.env.BatchLimit("object: pending marks per write", versionDeletesMax)) {
-			if err := s.clearPending(rpc.WithPriority(ctx, rpc.Background), b, batch); err != nil {
-				s.env.Debug("failed to clear pending version changes", "err", err)
+func (ed versionEditor) clearPendingLater(b bucket.BucketID, edits []*versionEdit) {
+	ed.s.group.Go("clear pending versions", func(ctx context.Context) error {
+		batchSize := ed.s.env.BatchLimit("object: pending marks per write", versionDeletesMax)
+		for batch := range slices.Chunk(edits, batchSize) {
+			if err := ed.clearPending(rpc.WithPriority(ctx, rpc.Background), b, batch); err != nil {
+				ed.s.env.Debug("failed to clear pending version changes", "err", err)
 				break
 			}
 		}
 		return nil
 	})
+}
+
+// amendUnversioned changes the metadata of an unversioned object. It returns ErrStateChanged if the object
+// has been deleted or replaced by a version.
+func (ed versionEditor) amendUnversioned(ctx context.Context, e *versionEdit, change func(*model.Version)) error {
+	if _, err := e.currentRead.Get(ctx); err != nil {
+		return err
+	}
+	_, stored, err := ed.updateRowConditionally(ctx, e.bucket, e.key, "", func(v *model.Version) error {
+		if v.Versioning != bucket.Unversioned || !v.Exists() || !e.appliesTo(v) {
+			return model.ErrStateChanged
+		}
+		change(v)
+		return nil
+	}, func(versionWithContent) error { return nil })
+	if err != nil {
+		return err
+	}
+	_, err = stored.Get(ctx)
+	return quorum.WrapPartialFailure("object "+model.QuoteKey(e.key), err)
+}
+
+// updateRowConditionally applies change to the object row, or to the version row if name is not empty, as a conditional
+// write. An error from change aborts the write. prepare runs before each proposal with the state being
+// replaced. updateRowConditionally returns the new state, or the state that change rejected. For stored, see
+// table.Tables.DecideIf.
+//
+// Errors: ErrBadVersion, ErrConflict, *quorum.Error, and any error from change or prepare.
+// Cost: as table.Tables.DecideIf.
+func (ed versionEditor) updateRowConditionally(ctx context.Context, b bucket.BucketID, k Key, name string,
+	change func(*model.Version) error, prepare func(versionWithContent) error) (_ versionWithContent,
+	stored *rt.Future[struct{}], _ error) {
+	row, err := model.RowQuery(b, k, name, model.FetchObjectArgs{WithContent: true})
+	if err != nil {
+		return versionWithContent{}, nil, err
+	}
+
+	rowTable, subject := ed.s.rows.Objects, "object "+model.QuoteKey(k)
+	if name != "" {
+		rowTable, subject = ed.s.rows.Versions, "version of object "+model.QuoteKey(k)
+	}
+
+	var found, next, proposed versionWithContent
+	var changeErr error
+	stored, err = ed.s.tables.DecideIf(ctx, table.ConditionalWrite{Subject: subject, Row: row,
+		ID: model.NewID(ed.s.env),
+		Check: func(f *table.FetchResult) error {
+			now, _, err := table.DecodeRow(f, rowTable, row.Sort)
+			found = (versionWithContent{Version: now.Winner})
+			if err == nil {
+				found.content, err = ed.s.fetchedContent(f, found.Version)
+			}
+			if err != nil {
+				return err
+			}
+			next = found
+			next.Cause = 0
+			changeErr = change(&next.Version)
+			if !next.Exists() {
+				next.content = nil
+			}
+			return changeErr
+		},
+		Build: func(h replica.Head) ([]replica.Row, error) {
+			if err := prepare(found); err != nil {
+				return nil, err
+			}
+			proposed = next
+			proposed.Amended = h
+			row, err := rowTable.EncodeRow(row.Sort, model.ObjectRow{Winner: proposed.Version})
+			return append(slices.Clone(proposed.content), row), err
+		}})
+	switch {
+	case err == nil:
+		return proposed, stored, nil
+	// after ErrUnavailable the write may still be running
+	case !errors.Is(err, quorum.ErrUnavailable) && errors.Is(err, changeErr):
+		return found, nil, err
+	}
+	return versionWithContent{}, nil, err
 }

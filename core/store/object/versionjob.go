@@ -167,7 +167,7 @@ func (j *versionRepairJob) finishPendingVersionEdit(ctx context.Context, at repl
 	if err := j.s.reconcileObjectRow(ctx, e.bucket, e.key, e.result.Version, e.result.OrderKey()); err != nil {
 		return err
 	}
-	return j.s.clearPending(ctx, e.bucket, []*versionEdit{e})
+	return j.s.editor().clearPending(ctx, e.bucket, []*versionEdit{e})
 }
 
 // repairObjectRow makes an object row and its key's newest version row agree, by copying the newer of the two. The row

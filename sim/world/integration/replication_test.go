@@ -101,7 +101,7 @@ func (w *testWorld) versions(t *testing.T, name string) (all []object.VersionEnt
 				return err
 			}
 			for page := (object.VersionsPage{Truncated: true}); page.Truncated && err == nil; {
-				page, err = n.Objects().ListVersions(ctx, b.ID,
+				page, err = n.Objects().Lister().ListVersions(ctx, b.ID,
 					object.VersionsQuery{KeyMarker: page.NextKey, VersionMarker: page.NextVersion, Max: 1000})
 				all = append(all, page.Versions...)
 			}

@@ -49,7 +49,7 @@ func (h *Handler) ExportVersions(r route.Request, q VersionsQuery) (out Versions
 	if query.KeyMarker, query.VersionMarker, err = decodeCursor(q.Cursor); err != nil {
 		return out, err
 	}
-	page, err := h.Objects.ListVersions(r.Ctx, b.ID, query)
+	page, err := h.Objects.Lister().ListVersions(r.Ctx, b.ID, query)
 	for _, v := range page.Versions {
 		out.Versions = append(out.Versions, describeEntry(v))
 	}

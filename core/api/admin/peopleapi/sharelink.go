@@ -148,7 +148,7 @@ func (h *Handler) checkTargetExists(r route.Request, owner *identity.Caller, b *
 // findFirstKey returns the first object key with a prefix, or "" if there is none.
 func (h *Handler) findFirstKey(r route.Request, b *bucket.Bucket, prefix string) (string, error) {
 	for query := (object.ListQuery{Prefix: prefix, Max: object.PageMax}); ; {
-		page, err := h.Objects.List(r.Ctx, b.ID, query)
+		page, err := h.Objects.Lister().List(r.Ctx, b.ID, query)
 		if len(page.Entries) > 0 {
 			return string(page.Entries[0].Key), err
 		}

@@ -94,7 +94,7 @@ func (h *Handler) DiscardLostVersion(r route.Request, in DiscardVersionRequest) 
 		l.Block = hashes[0]
 	}
 
-	err = h.Objects.DiscardLostVersion(r.Ctx, &b, l)
+	err = h.Objects.LostContent().DiscardLostVersion(r.Ctx, &b, l)
 	hasChanged := errors.Is(err, model.ErrStateChanged) || errors.Is(err, object.ErrConflict)
 	switch {
 	case errors.Is(err, object.ErrLocked), errors.Is(err, object.ErrLossUnproven), hasChanged:

@@ -60,11 +60,11 @@ func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, e
 
 	b.BypassTrash = true // canEmpty takes its place, and the policies still apply
 	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
-	var objects trash.Objects = h.Objects
+	var mover trash.Mover = h.Objects.Copier()
 	if person != nil {
-		objects = memberObjects{h.Objects}
+		mover = memberMover{h.Objects}
 	}
-	return access{Trash: trash.Trash{Env: h.Env, Objects: objects, Bucket: &b}, person: person,
+	return access{Trash: trash.Trash{Env: h.Env, Objects: h.Objects, Mover: mover, Bucket: &b}, person: person,
 		connection: policy.Request{Peer: from.Addr().Unmap().WithZone(""), TLS: r.HTTP.TLS != nil,
 			Time: h.Env.Wall(), Header: r.HTTP.Header}}, nil
 }
@@ -237,16 +237,16 @@ func (a access) restoreFile(f FileVersion, in RestoreFilesRequest) error {
 // metadataQuotasMax is the multiple of its quota that the metadata of a place may reach through restorations.
 const metadataQuotasMax = 3
 
-// memberObjects limits the restorations of members. Neither deleting nor restoring needs quota, and a restoration that
+// memberMover limits the restorations of members. Neither deleting nor restoring needs quota, and a restoration that
 // copies a version leaves the delete markers behind, so alternating the two would add markers without end.
-type memberObjects struct{ *object.Store }
+type memberMover struct{ objects *object.Store }
 
-// MoveToFront is object.Store.MoveToFront, unless the place has too much metadata. Contents do not count, so that
+// MoveToFront is object.Copier.MoveToFront, unless the place has too much metadata. Contents do not count, so that
 // members can still restore files after an operator has lowered the quota.
-func (o memberObjects) MoveToFront(ctx context.Context, b *bucket.Bucket, k object.Key, version string,
+func (m memberMover) MoveToFront(ctx context.Context, b *bucket.Bucket, k object.Key, version string,
 	replace bool) error {
 	if b.Quota.Bytes > 0 {
-		usage, err := o.Usage(ctx, b.ID)
+		usage, err := m.objects.Usage(ctx, b.ID)
 		if err != nil {
 			return err
 		}
@@ -254,7 +254,7 @@ func (o memberObjects) MoveToFront(ctx context.Context, b *bucket.Bucket, k obje
 			return errors.New("the trash records too many deletions: ask an administrator to restore it")
 		}
 	}
-	return o.Store.MoveToFront(ctx, b, k, version, replace)
+	return m.objects.Copier().MoveToFront(ctx, b, k, version, replace)
 }
 
 // describeFailure explains why a file was not restored, for people who do not know the terms of S3.

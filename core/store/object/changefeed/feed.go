@@ -20,7 +20,7 @@ type Config struct {
 	Tables *table.Tables
 	Rows   *model.Tables
 	Clock  *hlc.Clock
-	// ListKeys is object.Store.ListVersionedKeys.
+	// ListKeys is object.Lister.ListVersionedKeys.
 	ListKeys func(ctx context.Context, b bucket.BucketID, after model.Key) (keys []model.Key, more bool, err error)
 }
 

@@ -24,8 +24,8 @@ type Topology interface {
 	Nearest([]rt.NodeID) []rt.NodeID
 }
 
-// Objects carries out what a scan has found due. *object.Store implements it. The scan reads one replica, which may be
-// stale, so each method checks at a quorum that its subject is unchanged.
+// Objects carries out what a scan has found due. object.Lifecycle implements it. The scan reads one replica, which may
+// be stale, so each method checks at a quorum that its subject is unchanged.
 type Objects interface {
 	// ListVersionRange returns the versions of a key that a quorum has between two positions, newest first.
 	ListVersionRange(ctx context.Context, b bucket.BucketID, k model.Key,

@@ -37,25 +37,37 @@ type Objects interface {
 	SetRetention(ctx context.Context, b bucket.BucketID, k object.Key, version string, l object.LockState,
 		bypass bool) error
 	SetLegalHold(ctx context.Context, b bucket.BucketID, k object.Key, version string, on bool) error
-	// List returns one page of an object listing.
-	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.ListPage, error)
 	// SetTags replaces the tags of an object, or of the given version if version is not empty. tags is
 	// encoded like object.HeaderTagging; an empty string removes all tags. It returns the ID of the version.
 	SetTags(ctx context.Context, b *bucket.Bucket, k object.Key, version, tags string) (string, error)
 	// SetPublicRead sets the canned ACL of an object, or of the given version if version is not empty, to
 	// public-read or private.
 	SetPublicRead(ctx context.Context, b *bucket.Bucket, k object.Key, version string, public bool) error
+
+	// Lister returns the listings, at the same consistency level.
+	Lister() Lister
+	// Copier returns the copies and moves, at the same consistency level.
+	Copier() Copier
+	// Uploads returns the multipart uploads, at the same consistency level.
+	Uploads() Uploads
+}
+
+// Lister lists objects and versions. object.Lister implements it. Errors are as for Objects.
+type Lister interface {
+	// List returns one page of an object listing.
+	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.ListPage, error)
 	// ListVersions returns one page of a version listing.
 	ListVersions(ctx context.Context, b bucket.BucketID, q object.VersionsQuery) (object.VersionsPage, error)
+}
+
+// Copier copies and moves objects. object.Copier implements it. Errors are as for Objects.
+type Copier interface {
 	// Copy copies the source object to the given key. If headers is not nil, it replaces the source's
 	// headers.
 	Copy(ctx context.Context, b *bucket.Bucket, k object.Key, src object.CopySource,
 		headers *[]object.Header, opts object.WriteOptions) (object.Info, error)
 	// Move copies an object to bucket b, and deletes the source unless it has changed meanwhile.
 	Move(ctx context.Context, b *bucket.Bucket, m object.MoveRequest) (object.Info, error)
-
-	// Uploads returns the multipart uploads, at the same consistency level.
-	Uploads() Uploads
 }
 
 // Uploads provides the operations on multipart uploads. object.Uploads implements it. Errors are as for Objects.

@@ -89,7 +89,7 @@ func insertSuffix(name, suffix string) string {
 // the body is complete.
 func (h *Handlers) mayBeFolder(r *request.Request, a *access.Authorization, k object.Key) bool {
 	q := object.ListQuery{Prefix: string(k) + "/", Max: 1}
-	page, err := a.Objects.List(r.Context, a.Bucket.ID, q)
+	page, err := a.Objects.Lister().List(r.Context, a.Bucket.ID, q)
 	if err == nil {
 		page, err = h.Imports.MergeListing(r, a, page, q)
 	}

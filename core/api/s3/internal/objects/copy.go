@@ -63,10 +63,10 @@ func (h *Handlers) copyObject(w *response.Writer, r *request.Request, a *access.
 	var info object.Info
 	options := object.WriteOptions{Condition: r.Condition, Lock: lock}
 	err = ingest.RunCopy(w, a, use, func(ctx context.Context) (err error) {
-		info, err = a.Objects.Copy(ctx, &a.Bucket, r.Key, src, headers, options)
+		info, err = a.Objects.Copier().Copy(ctx, &a.Bucket, r.Key, src, headers, options)
 		if errors.Is(err, auth.ErrUnknownAlgorithm) { // the checksum can be computed only by reading the data
 			forceStreamingCopy(r, algo, &src)
-			info, err = a.Objects.Copy(ctx, &a.Bucket, r.Key, src, headers, options)
+			info, err = a.Objects.Copier().Copy(ctx, &a.Bucket, r.Key, src, headers, options)
 		}
 		return err
 	})

@@ -40,7 +40,7 @@ func (h *Handlers) serveListing(w *response.Writer, r *request.Request, a *acces
 	var page object.ListPage
 	if l.maxKeys > 0 {
 		var err error
-		if page, err = a.Objects.List(r.Context, a.Bucket.ID, l.query); err != nil {
+		if page, err = a.Objects.Lister().List(r.Context, a.Bucket.ID, l.query); err != nil {
 			return err
 		}
 		if page, err = h.Imports.MergeListing(r, a, page, l.query); err != nil {
@@ -158,7 +158,7 @@ func listVersions(w *response.Writer, r *request.Request, a *access.Authorizatio
 			"A version-id-marker requires a key-marker.")
 	}
 
-	page, err := a.Objects.ListVersions(r.Context, a.Bucket.ID, q)
+	page, err := a.Objects.Lister().ListVersions(r.Context, a.Bucket.ID, q)
 	if err != nil {
 		return err
 	}

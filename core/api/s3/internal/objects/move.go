@@ -70,7 +70,7 @@ func (h *Handlers) moveObject(w *response.Writer, r *request.Request, a *access.
 
 	var info object.Info
 	err := ingest.RunCopy(w, a, use, func(ctx context.Context) (err error) {
-		info, err = a.Objects.Move(ctx, &a.Bucket, move)
+		info, err = a.Objects.Copier().Move(ctx, &a.Bucket, move)
 		return err
 	})
 	if errors.Is(err, object.ErrSourceChanged) {

@@ -69,7 +69,7 @@ func (d *download) indexFolder(ctx context.Context, prefix string) error {
 			Value: strconv.Itoa(object.PageMax)}}
 		err := d.serveSubrequest(w, r, func(_ *response.Writer, r *request.Request,
 			a *access.Authorization) (err error) {
-			if page, err = a.Objects.List(r.Context, a.Bucket.ID, query); err == nil {
+			if page, err = a.Objects.Lister().List(r.Context, a.Bucket.ID, query); err == nil {
 				page, err = d.Imports.MergeListing(r, a, page, query)
 			}
 			return err
