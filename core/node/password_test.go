@@ -36,7 +36,7 @@ func scopesAfterPasswordChange(ctx context.Context, n *node.Node) (fromMembers, 
 	_, errGroup := users.CreateIdentity(ctx, identity.Key{ID: "group/ops", Scope: "admin"})
 	_, errUser := users.CreateIdentity(ctx, identity.Key{ID: "user/olga", Groups: []identity.KeyID{"group/ops"}})
 	invitation := identity.InviteOptions{Expires: n.Env().Wall().Add(time.Hour), ByAdmin: true}
-	token, errInvite := users.Invite(ctx, "user/olga", invitation)
+	token, errInvite := users.Invitations.Create(ctx, "user/olga", invitation)
 	err = errors.Join(errGroup, errUser, errInvite)
 
 	post := func(listener http.Handler, path, bearer, body string) (session peopleapi.LoginSession) {

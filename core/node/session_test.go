@@ -58,7 +58,7 @@ func (tc *adminCluster) inviteOperator() string {
 		users := n.Identities()
 		_, errGroup := users.CreateIdentity(ctx, identity.Key{ID: "group/ops", Scope: "admin"})
 		_, errUser := users.CreateIdentity(ctx, identity.Key{ID: "user/olga", Groups: []identity.KeyID{"group/ops"}})
-		token, err = users.Invite(ctx, "user/olga",
+		token, err = users.Invitations.Create(ctx, "user/olga",
 			identity.InviteOptions{Expires: n.Env().Wall().Add(time.Hour), ByAdmin: true})
 		return errors.Join(errGroup, errUser, err)
 	})

@@ -102,7 +102,7 @@ func (a *account) addPassword(from *invitation) (password *secret) {
 	password = a.addSecret(from, "password", func(ctx context.Context, s *bucket.Store) error {
 		// From a single address, the limit on guesses would soon refuse passwords without checking them.
 		ctx = limit.WithClient(ctx, limit.Client{Address: fmt.Sprint("address ", a.rand.Uint64())})
-		_, err := s.Identities().SignInWithPassword(ctx, a.name, password.Name, "")
+		_, err := s.Identities().Passwords.SignIn(ctx, a.name, password.Name, "")
 		return err
 	})
 	return password
@@ -116,7 +116,7 @@ func (a *account) addSession(from *invitation, s *bucket.Store, login identity.L
 		return "", err
 	}
 	a.addSecret(from, "session", func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.Identities().ConsoleCaller(ctx, session.Bearer())
+		_, err := s.Identities().ConsoleSessions.Authenticate(ctx, session.Bearer())
 		a.w.Env.Sometimes("a session still worked after a reset", err == nil && from.resetAt != 0)
 		return err
 	}).delay = table.LeaseDuration
@@ -160,7 +160,8 @@ func (a *account) tryEverywhere(ctx context.Context, s *secret) {
 func (a *account) reset(ctx context.Context) error {
 	next, expires := &invitation{}, a.w.Env.Wall().Add(24*time.Hour).Truncate(time.Millisecond)
 	err := a.call(ctx, a.anyNode(), func(ctx context.Context, s *bucket.Store) (err error) {
-		next.token, err = s.Identities().Invite(ctx, identity.UserID(a.name), identity.InviteOptions{Expires: expires})
+		next.token, err = s.Identities().Invitations.Create(ctx, identity.UserID(a.name),
+			identity.InviteOptions{Expires: expires})
 		return err
 	})
 	if err != nil {
@@ -173,7 +174,7 @@ func (a *account) reset(ctx context.Context) error {
 	}
 	a.latest = next
 	a.addSecret(next, "invitation", func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.Identities().CheckInvitation(ctx, next.token)
+		_, err := s.Identities().Invitations.Check(ctx, next.token)
 		return err
 	})
 	return nil
@@ -187,7 +188,7 @@ func (a *account) accept(ctx context.Context, node int, timeout time.Duration) e
 		ctx, cancel := a.w.Machines[node].Env.WithTimeout(ctx, timeout)
 		defer cancel()
 		wasOpen := from.bearer == ""
-		login, err := s.Identities().AcceptInvitation(ctx, from.token, password.Name)
+		login, err := s.Identities().Invitations.Accept(ctx, from.token, password.Name)
 		a.w.Env.Sometimes("an acceptance lost the race for an invitation", wasOpen && from.bearer != "")
 		if err == nil {
 			password.worked = true
@@ -201,7 +202,7 @@ func (a *account) accept(ctx context.Context, node int, timeout time.Duration) e
 func (a *account) callSignedIn(ctx context.Context, from *invitation,
 	f func(context.Context, *bucket.Store, *identity.Caller) error) error {
 	return a.call(ctx, a.anyNode(), func(ctx context.Context, s *bucket.Store) error {
-		c, err := s.Identities().ConsoleCaller(ctx, from.bearer)
+		c, err := s.Identities().ConsoleSessions.Authenticate(ctx, from.bearer)
 		if err != nil {
 			return err
 		}
@@ -213,7 +214,7 @@ func (a *account) callSignedIn(ctx context.Context, from *invitation,
 func (a *account) changePassword(ctx context.Context, from *invitation) {
 	a.pause(ctx, 2*a.roundTrip())
 	err := a.callSignedIn(ctx, from, func(ctx context.Context, s *bucket.Store, c *identity.Caller) error {
-		login, err := s.Identities().ChangePassword(ctx, c, a.addPassword(from).Name)
+		login, err := s.Identities().Passwords.Change(ctx, c, a.addPassword(from).Name)
 		if err == nil {
 			_, err = a.addSession(from, s, login)
 		}
@@ -227,23 +228,23 @@ func (a *account) changePassword(ctx context.Context, from *invitation) {
 func (a *account) usePasskey(ctx context.Context) {
 	device := securitykey.New(householdParty, a.name, a.latest.token)
 	key := a.addSecret(a.latest, "passkey", func(ctx context.Context, s *bucket.Store) error {
-		challenge, err := s.Identities().StartPasskeySignIn()
+		challenge, err := s.Identities().Passkeys.StartSignIn()
 		if err == nil {
-			_, err = s.Identities().SignInWithPasskey(ctx, householdParty, device.Assert(challenge))
+			_, err = s.Identities().Passkeys.SignIn(ctx, householdParty, device.Assert(challenge))
 		}
 		return err
 	})
 	var added identity.Passkey
 	var challenge []byte
 	if a.callSignedIn(ctx, a.latest, func(ctx context.Context, s *bucket.Store, c *identity.Caller) (err error) {
-		if challenge, err = s.Identities().StartPasskeyRegistration(c, "phone"); err != nil {
+		if challenge, err = s.Identities().Passkeys.StartRegistration(c, "phone"); err != nil {
 			return err
 		}
-		if added, err = s.Identities().AddPasskey(ctx, c, householdParty, "phone",
+		if added, err = s.Identities().Passkeys.Add(ctx, c, householdParty, "phone",
 			device.Register(challenge)); err != nil {
 			return err
 		}
-		challenge, err = s.Identities().StartPasskeySignIn()
+		challenge, err = s.Identities().Passkeys.StartSignIn()
 		return err
 	}) != nil {
 		return
@@ -251,7 +252,7 @@ func (a *account) usePasskey(ctx context.Context) {
 
 	signIns := a.race(ctx, 2, func(_, node int) error {
 		return a.call(ctx, node, func(ctx context.Context, s *bucket.Store) error {
-			_, err := s.Identities().SignInWithPasskey(ctx, householdParty, device.Assert(challenge))
+			_, err := s.Identities().Passkeys.SignIn(ctx, householdParty, device.Assert(challenge))
 			return err
 		})
 	})
@@ -260,7 +261,7 @@ func (a *account) usePasskey(ctx context.Context) {
 	}
 
 	remove := func(ctx context.Context, s *bucket.Store, c *identity.Caller) error {
-		return s.Identities().RemovePasskey(ctx, c, added.ID)
+		return s.Identities().Passkeys.Remove(ctx, c, added.ID)
 	}
 	if a.rand.IntN(3) > 0 && a.callSignedIn(ctx, a.latest, remove) == nil {
 		key.RevocationAcked = a.w.Sched.Now()

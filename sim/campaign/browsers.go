@@ -48,10 +48,10 @@ func (b *browsers) prepare(ctx context.Context) error {
 			if err := ensureIdentity(ctx, s, identity.Key{ID: b.user()}); err != nil {
 				return err
 			}
-			token, err := s.Identities().Invite(ctx, b.user(),
+			token, err := s.Identities().Invitations.Create(ctx, b.user(),
 				identity.InviteOptions{Expires: b.w.Env.Wall().Add(24 * time.Hour)})
 			if err == nil {
-				_, err = s.Identities().AcceptInvitation(ctx, token, browserPassword)
+				_, err = s.Identities().Invitations.Accept(ctx, token, browserPassword)
 			}
 			return err
 		})
@@ -87,16 +87,16 @@ func (b *browsers) signIn(ctx context.Context) (*browserSession, error) {
 	session := &browserSession{}
 	err := b.call(ctx, b.anyNode(), func(ctx context.Context, s *bucket.Store) error {
 		ids := s.Identities()
-		login, err := ids.SignInWithPassword(ctx, b.name, browserPassword, "")
+		login, err := ids.Passwords.SignIn(ctx, b.name, browserPassword, "")
 		if err != nil {
 			return err
 		}
-		if session.console, err = ids.OpenConsoleSession(login, ""); err != nil {
+		if session.console, err = ids.ConsoleSessions.Open(login, ""); err != nil {
 			return err
 		}
-		c, err := ids.ConsoleCaller(ctx, session.console.Bearer())
+		c, err := ids.ConsoleSessions.Authenticate(ctx, session.console.Bearer())
 		if err == nil {
-			session.s3, err = ids.DeriveS3Session(c, c.Session.Expires)
+			session.s3, err = ids.ConsoleSessions.DeriveS3Session(c, c.Session.Expires)
 		}
 		return err
 	})
@@ -110,7 +110,7 @@ func (b *browsers) signIn(ctx context.Context) (*browserSession, error) {
 // try presents both credentials of a session to a node, and records the outcomes.
 func (b *browsers) try(ctx context.Context, node int, session *browserSession, mustAnswer bool) {
 	console := func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.Identities().ConsoleCaller(ctx, session.console.Bearer())
+		_, err := s.Identities().ConsoleSessions.Authenticate(ctx, session.console.Bearer())
 		return err
 	}
 	s3 := func(ctx context.Context, s *bucket.Store) error {
@@ -164,7 +164,7 @@ func (b *browsers) revoke(ctx context.Context, node int, sessions []*browserSess
 // signedIn returns a request that runs in a session.
 func (session *browserSession) signedIn(f func(context.Context, *identity.Store, *identity.Caller) error) storeCall {
 	return func(ctx context.Context, s *bucket.Store) error {
-		c, err := s.Identities().ConsoleCaller(ctx, session.console.Bearer())
+		c, err := s.Identities().ConsoleSessions.Authenticate(ctx, session.console.Bearer())
 		if err != nil {
 			return err
 		}
@@ -175,7 +175,7 @@ func (session *browserSession) signedIn(f func(context.Context, *identity.Store,
 // signOut ends one session while the thief uses it at two other nodes, and tries it as soon as it must have ended.
 func (b *browsers) signOut(ctx context.Context, session *browserSession) error {
 	end := session.signedIn(func(ctx context.Context, s *identity.Store, c *identity.Caller) error {
-		return s.EndConsoleSession(ctx, c)
+		return s.ConsoleSessions.End(ctx, c)
 	})
 	b.race(ctx, min(3, len(b.w.Machines)), func(i, node int) error {
 		if i == 0 {
@@ -221,7 +221,7 @@ func (b *browsers) endAll(ctx context.Context) error {
 	default:
 		b.revoke(ctx, b.anyNode(), b.sessions,
 			session.signedIn(func(ctx context.Context, s *identity.Store, c *identity.Caller) error {
-				_, err := s.ChangePassword(ctx, c, "four red bicycles")
+				_, err := s.Passwords.Change(ctx, c, "four red bicycles")
 				return err
 			}))
 	}

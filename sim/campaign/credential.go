@@ -105,9 +105,9 @@ func (sim *simulation) issueAll(ctx context.Context, holders []*credentialHolder
 	}
 	err := sim.retrySetup(ctx, func() error {
 		return sim.onStore(ctx, 0, func(ctx context.Context, s *bucket.Store) error {
-			return errors.Join(s.Identities().PutProvider(ctx, identity.Provider{Issuer: issuers[0], Name: "stays",
+			return errors.Join(s.Identities().Providers.Put(ctx, identity.Provider{Issuer: issuers[0], Name: "stays",
 				Audience: "sim"}),
-				s.Identities().PutProvider(ctx,
+				s.Identities().Providers.Put(ctx,
 					identity.Provider{Issuer: issuers[1], Name: "removed", Audience: "sim"}),
 				ensureIdentity(ctx, s, identity.Key{ID: identity.GroupID("extra"),
 					Trust: []identity.TrustRule{{Issuer: issuers[0], Claims: map[string]string{"extra": "true"}}}}))
@@ -158,7 +158,7 @@ func (h *credentialHolder) createPrincipal(ctx context.Context, s *bucket.Store)
 		return identity.Key{}, "", err
 	}
 	if h.SignsIn {
-		return s.Identities().SignIn(ctx, h.issuer(), h.claims(false), h.name)
+		return s.Identities().SingleSignOn.SignIn(ctx, h.issuer(), h.claims(false), h.name)
 	}
 	k := identity.Key{ID: identity.UserID(h.name), Groups: []identity.KeyID{group.ID}}
 	if h.Kind == "role session" {
@@ -170,7 +170,7 @@ func (h *credentialHolder) createPrincipal(ctx context.Context, s *bucket.Store)
 	if err := ensureIdentity(ctx, s, k); err != nil || h.Kind != "role session" {
 		return k, "", err
 	}
-	return s.Identities().MatchRole(ctx, k.ID, h.issuer(), h.claims(false))
+	return s.Identities().SingleSignOn.MatchRole(ctx, k.ID, h.issuer(), h.claims(false))
 }
 
 func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
@@ -254,7 +254,7 @@ func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err err
 	case "delete group":
 		return s.Identities().DeleteKey(ctx, group)
 	case "remove provider":
-		return s.Identities().DeleteProvider(ctx, h.issuer())
+		return s.Identities().Providers.Delete(ctx, h.issuer())
 	case "sign out":
 		return s.Identities().EndSessions(ctx, h.principal)
 	case "disable user":

@@ -141,8 +141,8 @@ func (sim *simulation) raceForNames(ctx context.Context, racer int, signIns *[]c
 		subject := fmt.Sprintf("racer-%d-%d", racer, round)
 		// A sign-in whose response is lost proves nothing, so its error is ignored.
 		_ = sim.onStore(ctx, (racer+round)%len(sim.w.Machines), func(ctx context.Context, s *bucket.Store) error {
-			user, _, err := s.Identities().SignIn(ctx, issuers[0], map[string]any{"sub": subject, "extra": true},
-				fmt.Sprint("name", round))
+			user, _, err := s.Identities().SingleSignOn.SignIn(ctx, issuers[0],
+				map[string]any{"sub": subject, "extra": true}, fmt.Sprint("name", round))
 			if err == nil {
 				*signIns = append(*signIns, check.SignIn{Subject: subject, User: string(user.ID)})
 			}
@@ -205,7 +205,7 @@ func (h *credentialHolder) changeConcurrently(ctx context.Context) error {
 		// These changes may fail, by a fault or by the revocation.
 		_ = h.onStore(ctx, h.anyNode(), func(ctx context.Context, s *bucket.Store) (err error) {
 			if h.SignsIn && h.rand.IntN(3) > 0 {
-				_, _, err = s.Identities().SignIn(ctx, h.issuer(), h.claims(i%2 == 0), h.name)
+				_, _, err = s.Identities().SingleSignOn.SignIn(ctx, h.issuer(), h.claims(i%2 == 0), h.name)
 				return err
 			}
 			_, err = s.Identities().UpdateIdentity(ctx, h.principal, func(k *identity.Key) error {

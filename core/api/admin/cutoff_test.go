@@ -29,7 +29,7 @@ func TestRemovalsAtNodeThatIsCutOff(t *testing.T) {
 		create func(context.Context) error
 	}{
 		{"/v1/providers/home", func(ctx context.Context) error {
-			return buckets.Identities().PutProvider(ctx,
+			return buckets.Identities().Providers.Put(ctx,
 				identity.Provider{Name: "home", Issuer: "https://id.example", Audience: "granary"})
 		}},
 		{"/v1/object-lock/requests/abc", func(ctx context.Context) error {

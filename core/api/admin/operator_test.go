@@ -72,7 +72,7 @@ func TestDeletedTokenRevokesOperator(t *testing.T) {
 		m, client := w.Machines[0], &stalledClient{ResponseRecorder: httptest.NewRecorder()}
 		w.run(func(ctx context.Context) {
 			client.stall = func() {
-				err = errors.Join(m.Node.Identities().DeleteToken(ctx, deleted), m.Env.Sleep(ctx, 5*time.Second))
+				err = errors.Join(m.Node.Identities().AdminTokens.Delete(ctx, deleted), m.Env.Sleep(ctx, 5*time.Second))
 			}
 			r := httptest.NewRequestWithContext(ctx, "GET", s3Path("/photos/a"), nil)
 			r.Header.Set("Authorization", "Bearer "+w.tokens["keys"])

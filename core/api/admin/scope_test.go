@@ -101,7 +101,7 @@ type deleting struct {
 
 func (d deleting) Read(p []byte) (int, error) {
 	m := d.w.Machines[0]
-	m.Node.Identities().DeleteToken(m.Env.Background(), "admin")
+	m.Node.Identities().AdminTokens.Delete(m.Env.Background(), "admin")
 	return d.Reader.Read(p)
 }
 

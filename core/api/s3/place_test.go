@@ -119,12 +119,12 @@ func (c *placeCluster) onPlace(f func(context.Context, *simworld.Machine, bucket
 // signIn returns the bearer token of a new console session.
 func (c *placeCluster) signIn(user identity.KeyID) (bearer string) {
 	c.onNode(func(ctx context.Context, m *simworld.Machine) error {
-		token, err := m.Node.Identities().Invite(ctx, user,
+		token, err := m.Node.Identities().Invitations.Create(ctx, user,
 			identity.InviteOptions{Expires: c.Env.Wall().Add(time.Hour)})
 		if err != nil {
 			return err
 		}
-		login, err := m.Node.Identities().AcceptInvitation(ctx, token, "twelve quiet harbours")
+		login, err := m.Node.Identities().Invitations.Accept(ctx, token, "twelve quiet harbours")
 		if err != nil {
 			return err
 		}

@@ -127,7 +127,7 @@ func (c *placeCluster) attackers() []auth.Signer {
 		if err != nil {
 			return err
 		}
-		person, err := ids.ConsoleCaller(ctx, c.session)
+		person, err := ids.ConsoleSessions.Authenticate(ctx, c.session)
 		if err != nil {
 			return err
 		}

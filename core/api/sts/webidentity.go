@@ -34,7 +34,7 @@ func (c *call) assumeRoleWithWebIdentity() (any, error) {
 	}
 	c.response.Subject = claims.Text("sub")
 
-	role, rule, err := c.WebIdentity.Roles.MatchRole(c.ctx, identity.RoleID(name), p.Issuer, claims)
+	role, rule, err := c.WebIdentity.Roles.SingleSignOn.MatchRole(c.ctx, identity.RoleID(name), p.Issuer, claims)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (c *call) verifyWebIdentity() (p identity.Provider, claims oidc.Claims, err
 	}
 
 	if c.WebIdentity != nil {
-		p, err = c.WebIdentity.Roles.Provider(c.ctx, token.Issuer())
+		p, err = c.WebIdentity.Roles.Providers.Get(c.ctx, token.Issuer())
 	}
 	if err != nil && !errors.Is(err, identity.ErrNoSuchProvider) {
 		return p, nil, err

@@ -40,7 +40,7 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 		return nil, err
 	}
 
-	identities, err := s.identities.BackupIdentities()
+	identities, err := s.identities.Backup.ListEntries()
 	if err != nil {
 		return nil, err
 	}
@@ -106,10 +106,10 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, s.cluster.restoreClusterSetting(ctx, entry)
 	}
 	if entry.Provider != "" {
-		return nil, s.identities.RestoreProvider(ctx, entry.Row)
+		return nil, s.identities.Backup.RestoreProvider(ctx, entry.Row)
 	}
 	if entry.Token != "" {
-		return nil, s.identities.RestoreToken(ctx, entry.Token, entry.Row)
+		return nil, s.identities.Backup.RestoreToken(ctx, entry.Token, entry.Row)
 	}
 	if entry.Webhook != "" {
 		row, err := codec.Load[webhookRow](entry.Row, kindWebhook)
@@ -119,7 +119,7 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, err
 	}
 	if entry.Bucket == "" {
-		return nil, s.identities.RestoreKey(ctx, entry.Key, entry.Row)
+		return nil, s.identities.Backup.RestoreKey(ctx, entry.Key, entry.Row)
 	}
 
 	row, err := s.loadSavedRow(entry)

@@ -14,7 +14,7 @@ import (
 
 // CopyKeyFromForTest applies another node's copy of one row, as if only that write had arrived.
 func CopyKeyFromForTest(ctx context.Context, s, other *Store, id identity.KeyID) error {
-	entries, err := other.Identities().BackupIdentities()
+	entries, err := other.Identities().Backup.ListEntries()
 	if err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ func (s *Store) AssumeRole(ctx context.Context, c *Caller, id KeyID, r policy.Re
 		return Credentials{}, err
 	}
 
-	row, err := s.findKeyRow(ctx, id)
+	row, err := s.keys.findKeyRow(ctx, id)
 	if err != nil && !errors.Is(err, ErrNoSuchKey) {
 		return Credentials{}, err
 	}
@@ -142,7 +142,7 @@ func (s *Store) bindKeyRule(ctx context.Context, id KeyID) (*TrustRule, error) {
 	if err := s.requireFeature(membership.FeatureKeyTrust); err != nil {
 		return nil, fmt.Errorf("trust rule for a key or user: %w", err)
 	}
-	row, err := s.readQuorumKey(ctx, id)
+	row, err := s.keys.readQuorumKey(ctx, id)
 	switch {
 	case err != nil:
 		return nil, err
@@ -152,9 +152,4 @@ func (s *Store) bindKeyRule(ctx context.Context, id KeyID) (*TrustRule, error) {
 		return nil, invalidError("a share link cannot assume a role")
 	}
 	return &TrustRule{Key: id, Reference: row.reference()}, nil
-}
-
-// isOrphaned reports whether a rule names an access key or user that this node knows to be deleted.
-func (s *Store) isOrphaned(rule TrustRule) bool {
-	return rule.Key != "" && s.isDeleted(rule.Key, rule.Reference)
 }

@@ -6,12 +6,18 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
+
+// Backup saves and restores everything that a Store holds. It is safe for concurrent use.
+type Backup struct {
+	store *Store
+}
 
 // BackupEntry is an identity provider, a row of the table of access keys or an admin token, with its secrets.
 type BackupEntry struct {
@@ -23,18 +29,18 @@ type BackupEntry struct {
 	Deleted bool
 }
 
-// BackupIdentities returns the entries in this node's copy, in an order in which they can be restored. The caller must
+// ListEntries returns the entries in this node's copy, in an order in which they can be restored. The caller must
 // have waited for the lease.
-func (s *Store) BackupIdentities() (all []BackupEntry, err error) {
-	keys, err := s.keysInRestoreOrder()
+func (b *Backup) ListEntries() (all []BackupEntry, err error) {
+	keys, err := b.keysInRestoreOrder()
 	if err != nil {
 		return nil, err
 	}
-	tokens, err := s.backupTokens(keys)
+	tokens, err := b.backupTokens(keys)
 	if err != nil {
 		return nil, err
 	}
-	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = b.store.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		var failed error
 		add := func(one BackupEntry, kind codec.Kind, row any) bool {
 			one.Row, failed = codec.Seal(kind, 1, row)
@@ -43,12 +49,12 @@ func (s *Store) BackupIdentities() (all []BackupEntry, err error) {
 		}
 
 		// Deleted names come first, because people can sign in as soon as the provider and a group are restored.
-		err := s.rows.keys.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
+		err := b.store.keys.table.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
 			return !row.isTombstone() || !KeyID(id).reservesUserName() ||
 				add(BackupEntry{Key: KeyID(id), Deleted: true}, kindKey, row)
 		})
 		if err == nil && failed == nil {
-			err = s.rows.providers.Scan(r, nil, nil, func(issuer []byte, row providerRow) bool {
+			err = b.store.Providers.table.Scan(r, nil, nil, func(issuer []byte, row providerRow) bool {
 				return row.State.Value == nil || add(BackupEntry{Provider: string(issuer)}, kindProvider, row)
 			})
 		}
@@ -62,8 +68,8 @@ func (s *Store) BackupIdentities() (all []BackupEntry, err error) {
 
 // backupTokens returns the admin tokens, except those that were revoked through their owner. A restore binds a token to
 // its owner by name.
-func (s *Store) backupTokens(keys []namedRow) (all []BackupEntry, failed error) {
-	err := s.scanTokens(func(hash string, row tokenRow) {
+func (b *Backup) backupTokens(keys []namedRow) (all []BackupEntry, failed error) {
+	err := b.store.AdminTokens.scanTokens(func(hash string, row tokenRow) {
 		owner := row.State.Value.Owner
 		isOwner := func(k namedRow) bool {
 			return k.id == owner.User && k.Generation == owner.Generation && k.TokenEpoch <= owner.Epoch
@@ -104,7 +110,7 @@ func (e BackupEntry) DescribeCredential() (kind, name string) {
 // must have caught up. It is idempotent.
 //
 // Errors: ErrInvalidToken; ErrNoSuchIdentity if its owner is missing; those of codec.Load; *quorum.Error.
-func (s *Store) RestoreToken(ctx context.Context, hash string, saved []byte) error {
+func (b *Backup) RestoreToken(ctx context.Context, hash string, saved []byte) error {
 	row, err := codec.Load[tokenRow](saved, kindToken)
 	if err != nil {
 		return err
@@ -112,16 +118,16 @@ func (s *Store) RestoreToken(ctx context.Context, hash string, saved []byte) err
 	if len(hash) != len(hashSecret("")) {
 		return ErrInvalidToken
 	}
-	existing, err := global.ReadLocal(s.global, s.rows.tokens, hash)
+	existing, err := global.ReadLocal(b.store.global, b.store.AdminTokens.table, hash)
 	if err != nil {
 		return err
 	}
 	if existing.State.Stamp != 0 { // an earlier attempt may not have reached a quorum
-		return global.Write(ctx, s.global, s.rows.tokens, hash, existing)
+		return global.Write(ctx, b.store.global, b.store.AdminTokens.table, hash, existing)
 	}
 
 	if owner := &row.State.Value.Owner; owner.User != "" {
-		user, err := s.readQuorumKey(ctx, owner.User)
+		user, err := b.store.keys.readQuorumKey(ctx, owner.User)
 		if err != nil {
 			return err
 		}
@@ -130,39 +136,39 @@ func (s *Store) RestoreToken(ctx context.Context, hash string, saved []byte) err
 		}
 		owner.Generation, owner.Epoch = user.Generation, user.TokenEpoch
 	}
-	if row.State.Stamp, err = s.clock.Now(ctx); err != nil {
+	if row.State.Stamp, err = b.store.clock.Now(ctx); err != nil {
 		return err
 	}
-	return s.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) error {
+	return b.store.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) error {
 		row.Born = born
-		return global.Write(ctx, s.global, s.rows.tokens, hash, row)
+		return global.Write(ctx, b.store.global, b.store.AdminTokens.table, hash, row)
 	})
 }
 
 // keysInRestoreOrder returns the live rows of the table of access keys, each after the rows that it refers to. A
 // restore resolves references by name, so those to deleted rows and removed providers are left out.
-func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
-	providers, err := s.Providers()
+func (b *Backup) keysInRestoreOrder() ([]namedRow, error) {
+	providers, err := b.store.Providers.List()
 	if err != nil {
 		return nil, err
 	}
 
 	var all, children, trusting []namedRow
 	for _, kind := range [...]Kind{KindGroup, KindRole, KindUser, KindAccessKey} {
-		rows, err := s.scanKeys(kind, "")
+		rows, err := b.store.keys.scanKeys(kind, "")
 		if err != nil {
 			return nil, err
 		}
 
 		for _, row := range rows {
 			row.Groups = row.Groups.FilterMap(func(id KeyID, m crdt.LWW[*reference]) (crdt.LWW[*reference], bool) {
-				return m, m.Value != nil && !s.isDeleted(id, *m.Value)
+				return m, m.Value != nil && !b.store.keys.isDeleted(id, *m.Value)
 			})
 			trustsKeys := false
 			row.Trust = row.Trust.FilterMap(func(_ RuleID, r crdt.LWW[*TrustRule]) (crdt.LWW[*TrustRule], bool) {
 				if r.Value != nil && r.Value.Key != "" {
 					trustsKeys = true
-					return r, s.isRestorable(r.Value.Key, r.Value.Reference)
+					return r, b.isRestorable(r.Value.Key, r.Value.Reference)
 				}
 				return r, r.Value != nil &&
 					slices.ContainsFunc(providers, func(p Provider) bool { return p.Issuer == r.Value.Issuer })
@@ -170,13 +176,13 @@ func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
 
 			claimed := &row.Claimed.Value.Groups
 			*claimed = slices.DeleteFunc(*claimed,
-				func(c claimedGroup) bool { return s.isDeleted(c.Group, c.Reference) })
+				func(c claimedGroup) bool { return b.store.keys.isDeleted(c.Group, c.Reference) })
 			state := row.State.Value
 			if trustsKeys {
 				trusting = append(trusting, row)
 			} else if state.Parent == "" {
 				all = append(all, row)
-			} else if !s.isDeleted(state.Parent, state.ParentReference) {
+			} else if !b.store.keys.isDeleted(state.Parent, state.ParentReference) {
 				children = append(children, row)
 			}
 		}
@@ -185,17 +191,17 @@ func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
 }
 
 // isRestorable reports whether the target of a reference is part of a backup.
-func (s *Store) isRestorable(id KeyID, ref reference) bool {
-	row, err := s.readLocalKey(id, ref.Born)
+func (b *Backup) isRestorable(id KeyID, ref reference) bool {
+	row, err := b.store.keys.readLocalKey(id, ref.Born)
 	state := row.State.Value
 	return err == nil && state.Live && row.Generation == ref.Generation &&
-		(state.Parent == "" || !s.isDeleted(state.Parent, state.ParentReference))
+		(state.Parent == "" || !b.store.keys.isDeleted(state.Parent, state.ParentReference))
 }
 
 // RestoreProvider recreates a provider from the Row of its BackupEntry. It is idempotent.
 //
-// Errors: those of codec.Load and PutProvider.
-func (s *Store) RestoreProvider(ctx context.Context, saved []byte) error {
+// Errors: those of codec.Load and Providers.Put.
+func (b *Backup) RestoreProvider(ctx context.Context, saved []byte) error {
 	row, err := codec.Load[providerRow](saved, kindProvider)
 	if err != nil {
 		return err
@@ -203,13 +209,13 @@ func (s *Store) RestoreProvider(ctx context.Context, saved []byte) error {
 	if row.State.Value == nil {
 		return ErrInvalidProvider
 	}
-	return s.PutProvider(ctx, *row.State.Value)
+	return b.store.Providers.Put(ctx, *row.State.Value)
 }
 
 // RestoreKey recreates a row of any kind from the Row of its BackupEntry. It is idempotent.
 //
 // Errors: ErrKeyExists; those of codec.Load and CreateIdentity.
-func (s *Store) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
+func (b *Backup) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
 	row, err := codec.Load[keyRow](saved, kindKey)
 	if err != nil {
 		return err
@@ -217,10 +223,10 @@ func (s *Store) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
 
 	k, ok := row.toKey(id)
 	if !ok {
-		return s.restoreDeletedName(ctx, id)
+		return b.restoreDeletedName(ctx, id)
 	}
 
-	now, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
+	now, err := b.store.keys.readQuorumRow(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -228,30 +234,30 @@ func (s *Store) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
 		return fmt.Errorf("access key %.40q: %w", id, ErrKeyExists)
 	}
 	if k.Kind() < KindUser {
-		_, err = s.PutKey(ctx, k)
+		_, err = b.store.PutKey(ctx, k)
 		return err
 	}
 	if !now.State.Value.Live {
-		if _, err := s.CreateIdentity(ctx, k); err != nil {
+		if _, err := b.store.CreateIdentity(ctx, k); err != nil {
 			return err
 		}
 	}
 
-	if err := s.restoreSignIn(ctx, k.ID, row.Claimed.Value); err != nil {
+	if err := b.restoreSignIn(ctx, k.ID, row.Claimed.Value); err != nil {
 		return err
 	}
-	if err := s.restoreSessionLog(ctx, k.ID, row.Sessions); err != nil {
+	if err := b.restoreSessionLog(ctx, k.ID, row.Sessions); err != nil {
 		return err
 	}
-	return s.restoreCredential(ctx, k.ID, row.Credential)
+	return b.restoreCredential(ctx, k.ID, row.Credential)
 }
 
 // restoreSessionLog keeps signed-out sessions ended, because the restored user has the secret that signed them.
-func (s *Store) restoreSessionLog(ctx context.Context, id KeyID, saved sessionLog) error {
+func (b *Backup) restoreSessionLog(ctx context.Context, id KeyID, saved sessionLog) error {
 	if saved.Floor == 0 && saved.Entries.Len() == 0 {
 		return nil
 	}
-	row, _, err := s.readKeyForChange(ctx, id)
+	row, _, err := b.store.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -259,7 +265,7 @@ func (s *Store) restoreSessionLog(ctx context.Context, id KeyID, saved sessionLo
 		return nil
 	}
 	row.Sessions = row.Sessions.Join(saved)
-	return global.Write(ctx, s.global, s.rows.keys, string(id), row)
+	return b.store.keys.writeRow(ctx, id, row)
 }
 
 // reservesUserName reports whether a row with the ID, even a deleted one, keeps sign-ins from taking a name. The
@@ -269,27 +275,27 @@ func (k KeyID) reservesUserName() bool {
 }
 
 // restoreDeletedName records that a user or access key once existed, unless the cluster has a row with its ID.
-func (s *Store) restoreDeletedName(ctx context.Context, id KeyID) error {
+func (b *Backup) restoreDeletedName(ctx context.Context, id KeyID) error {
 	if !id.reservesUserName() {
 		return errMissing(id)
 	}
-	row, stamp, err := s.readKeyForChange(ctx, id)
+	row, stamp, err := b.store.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return err
 	}
 	if row.State.Stamp == 0 {
 		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: 1}
 	}
-	return global.Write(ctx, s.global, s.rows.keys, string(id), row) // an earlier attempt may not have reached a quorum
+	return b.store.keys.writeRow(ctx, id, row) // an earlier attempt may not have reached a quorum
 }
 
 // restoreSignIn restores the groups of a user's last sign-in, whose policies may restrict the user's keys. It
 // keeps the record of a later sign-in.
-func (s *Store) restoreSignIn(ctx context.Context, id KeyID, record signInRecord) error {
+func (b *Backup) restoreSignIn(ctx context.Context, id KeyID, record signInRecord) error {
 	if record.At == 0 {
 		return nil
 	}
-	row, stamp, err := s.readKeyForChange(ctx, id)
+	row, stamp, err := b.store.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -297,7 +303,7 @@ func (s *Store) restoreSignIn(ctx context.Context, id KeyID, record signInRecord
 		return nil
 	}
 	for i, claimed := range record.Groups {
-		group, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(claimed.Group))
+		group, err := b.store.keys.readQuorumRow(ctx, claimed.Group)
 		if err != nil {
 			return err
 		}
@@ -307,5 +313,30 @@ func (s *Store) restoreSignIn(ctx context.Context, id KeyID, record signInRecord
 		record.Groups[i].Reference = group.reference()
 	}
 	row.Claimed = row.Claimed.Set(stamp, record)
-	return global.Write(ctx, s.global, s.rows.keys, string(id), row)
+	return b.store.keys.writeRow(ctx, id, row)
+}
+
+// restoreCredential restores a credential from a backup, unless the user has been invited since. An open invitation
+// is not restored, because it may have been used after the backup was made.
+func (b *Backup) restoreCredential(ctx context.Context, id KeyID, saved credential) error {
+	if !saved.hasPassword() {
+		return nil
+	}
+	if err := b.store.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
+		return fmt.Errorf("the password of %s: %w", id, err)
+	}
+	row, stamp, err := b.store.keys.readKeyForChange(ctx, id)
+	if err != nil {
+		return err
+	}
+	if !row.State.Value.Live {
+		return nil
+	}
+	if row.Credential.Generation.Stamp == 0 {
+		// The lowest generation loses against a concurrent invitation.
+		saved.Generation = credentialGeneration{Stamp: 1}
+		saved.Invitation.Stamp, saved.Password.Stamp = stamp, stamp
+		row.Credential = saved
+	}
+	return b.store.keys.writeRow(ctx, id, row) // an earlier attempt may not have reached a quorum
 }

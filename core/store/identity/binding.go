@@ -58,8 +58,8 @@ func (s *Store) IsKeptByUser(b Binding) bool {
 
 // readHolders reads the rows for a Binding's End and UserEnd from this node's copy.
 func (s *Store) readHolders(name string) ([2]namedRow, error) {
-	own, errOwn := s.readLocalKey(KeyID(name), 0)
-	user, errUser := s.readLocalKey(UserID(name), 0)
+	own, errOwn := s.keys.readLocalKey(KeyID(name), 0)
+	user, errUser := s.keys.readLocalKey(UserID(name), 0)
 	return [2]namedRow{{KeyID(name), own}, {UserID(name), user}}, errors.Join(errOwn, errUser)
 }
 
@@ -90,9 +90,9 @@ func (s *Store) BindOwner(ctx context.Context, id KeyID) (uint64, error) {
 	if s.requireFeature(FeaturePrincipalBinding) != nil {
 		return 0, nil
 	}
-	row, err := s.readLocalKey(id, 0)
+	row, err := s.keys.readLocalKey(id, 0)
 	if err == nil && !row.State.Value.Live {
-		row, err = s.readQuorumKey(ctx, id)
+		row, err = s.keys.readQuorumKey(ctx, id)
 	}
 	return row.end(), err
 }

@@ -29,7 +29,7 @@ type Caller struct {
 	rows     []namedRow    // the rows that the caller was resolved from
 
 	possibleGroups []string // the IDs of the groups with an undecided membership; see claimedGroup
-	scopeExpired   bool     // set by ConsoleCaller
+	scopeExpired   bool     // set by ConsoleSessions.Authenticate
 }
 
 // namedPolicy is a policy with its description for messages, such as "the policy of group/staff".
@@ -97,7 +97,7 @@ func (s *Store) ResolveCaller(ctx context.Context, signer Signer, secret string)
 //
 // Errors: those of Store.Key, of ResolveCaller, and of IssueSession for the policy.
 func (s *Store) CallerFor(ctx context.Context, id KeyID, sessionPolicy string) (*Caller, error) {
-	row, err := s.findKeyRow(ctx, id)
+	row, err := s.keys.findKeyRow(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -275,13 +275,13 @@ func (r *resolver) addGroups(c *Caller, principal keyRow) error {
 	return nil
 }
 
-// readLocal joins the result of Store.readLocalKey with the row as it was read earlier.
+// readLocal joins the result of keyTable.readLocalKey with the row as it was read earlier.
 func (r *resolver) readLocal(id KeyID, born hlc.Stamp) (keyRow, error) {
 	at := slices.IndexFunc(r.known, func(k namedRow) bool { return k.id == id })
 	if at < 0 {
-		return r.s.readLocalKey(id, born)
+		return r.s.keys.readLocalKey(id, born)
 	}
-	row, err := r.s.readLocalKey(id, r.known[at].Born)
+	row, err := r.s.keys.readLocalKey(id, r.known[at].Born)
 	return row.Join(r.known[at].keyRow), err
 }
 
@@ -290,7 +290,7 @@ func (r *resolver) readLocal(id KeyID, born hlc.Stamp) (keyRow, error) {
 func (r *resolver) follow(id KeyID, ref reference) (namedRow, error) {
 	row, err := r.readLocal(id, ref.Born)
 	if err == nil && row.precedes(ref) && r.ctx != nil {
-		row, err = readMissingRow(r, r.s.rows.keys, "key", string(id))
+		row, err = readMissingRow(r, r.s.keys.table, "key", string(id))
 		if err == nil && row.precedes(ref) {
 			err = fmt.Errorf("%s has not reached a quorum yet: %w", id.Describe(), quorum.ErrUnavailable)
 		}
@@ -307,12 +307,12 @@ func (r *resolver) isRuleActive(row keyRow, id RuleID) (bool, error) {
 	if rule == nil || rule.Key != "" { // see checkSource
 		return rule != nil, nil
 	}
-	provider, err := r.s.providers.ReadLocal(r.s.global, r.s.rows.providers, rule.Issuer)
+	provider, err := r.s.Providers.cache.ReadLocal(r.s.global, r.s.Providers.table, rule.Issuer)
 	if err == nil && provider.State.Stamp == 0 { // it has not reached this node yet
 		if r.ctx == nil {
 			return true, nil
 		}
-		provider, err = readMissingRow(r, r.s.rows.providers, "provider", rule.Issuer)
+		provider, err = readMissingRow(r, r.s.Providers.table, "provider", rule.Issuer)
 	}
 	return provider.State.Value != nil, err
 }

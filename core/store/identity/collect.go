@@ -6,7 +6,6 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/hlc"
-	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 
@@ -29,40 +28,6 @@ func (t tokenRow) births() []replica.Birth { return replica.OwnBirth(t.Born, t.S
 // reference returns a reference to the current incarnation of the row.
 func (k keyRow) reference() reference { return reference{k.Generation, k.Born} }
 
-// readLocalKey reads a row from this node's copy, for a caller who knows of an incarnation with the given birth.
-// If that was collected, it returns a tombstone. A missing row would look like one that has not arrived yet.
-func (s *Store) readLocalKey(id KeyID, born hlc.Stamp) (keyRow, error) {
-	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
-	if err != nil {
-		return row, err
-	}
-	if row.State.Stamp != 0 {
-		return row, nil
-	}
-	collected, err := s.tables.Store.IsCollected(born)
-	if collected {
-		row = keyRow{Generation: generationDeleted, Born: born}
-	}
-	return row, err
-}
-
-// readQuorumKey reads a row from a quorum. A voter that has collected the row returns no tombstone that would override
-// the copy of a rolled-back voter, so this node's own record of the deletion does that.
-func (s *Store) readQuorumKey(ctx context.Context, id KeyID) (keyRow, error) {
-	row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
-	if err != nil {
-		return row, err
-	}
-	if row.Born == 0 {
-		return row, nil
-	}
-	local, err := s.readLocalKey(id, row.Born)
-	if local.Generation == generationDeleted {
-		return local, nil
-	}
-	return row, err
-}
-
 // Lifetime binds a grant to one incarnation of a row.
 type Lifetime struct {
 	// Born is the birth timestamp with which the grant can be collected together with the row. It is zero if the row
@@ -77,7 +42,7 @@ type Lifetime struct {
 //
 // Errors: *quorum.Error.
 func (s *Store) LifetimeOf(ctx context.Context, id KeyID) (Lifetime, error) {
-	row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
+	row, err := s.keys.readQuorumRow(ctx, id)
 	l := Lifetime{Born: row.Born}
 	if s.requireFeature(membership.FeatureGrantBinding) == nil {
 		l.End = row.end()
@@ -98,7 +63,7 @@ func (k keyRow) hasReached(end uint64) bool { return end != 0 && k.Generation >=
 
 // HasEnded reports whether this node's copy shows that the incarnation with the given Lifetime.End has been deleted.
 func (s *Store) HasEnded(id KeyID, end uint64) bool {
-	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
+	row, err := s.keys.readCachedRow(id)
 	return err == nil && row.hasReached(end)
 }
 
@@ -110,7 +75,7 @@ func (s *Store) DeleteExpiredLinks(ctx context.Context) error {
 		k, _ := row.toKey("")
 		return k.Share != nil && hasExpired(k.Expires, s.clock.Confirmed().Add(-ExpiredLinkRetention))
 	}
-	rows, err := s.scanKeys(KindAccessKey, "")
+	rows, err := s.keys.scanKeys(KindAccessKey, "")
 	for i := 0; i < len(rows) && err == nil; i++ {
 		if isDue(rows[i].keyRow) {
 			err = s.deleteKeyIf(ctx, rows[i].id, isDue) // this node's copy may be out of date

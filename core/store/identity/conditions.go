@@ -14,7 +14,7 @@ type PolicyProblem struct {
 // Cost: a scan of the access keys, which decodes only the rows with conditions.
 func (s *Store) MisplacedConditionKeys(limit int) (found []PolicyProblem, err error) {
 	for _, kind := range []Kind{KindGroup, KindRole, KindUser, KindAccessKey} {
-		rows, err := s.scanKeys(kind, `"Condition"`)
+		rows, err := s.keys.scanKeys(kind, `"Condition"`)
 		if err != nil {
 			return nil, err
 		}

@@ -12,7 +12,8 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/internal/global"
+	"granary/core/lib/limit"
+	"granary/core/rt"
 )
 
 // The lifetimes of console sessions. See DESIGN.md.
@@ -69,46 +70,58 @@ func (s *Session) Began() time.Time {
 // HasScopeExpired reports whether the caller's console session is too old to have the scope of the user's groups.
 func (c *Caller) HasScopeExpired() bool { return c.scopeExpired }
 
-// OpenConsoleSession returns a console session for a person who has just signed in through this node. name becomes
-// Session.Name. It writes nothing and sends no message.
+// ConsoleSessions opens, verifies and ends the sessions of people who have signed in by any method. DESIGN.md
+// describes their lifetimes. It is safe for concurrent use.
+type ConsoleSessions struct {
+	env   rt.Env
+	clock *hlc.Clock
+	keys  *keyTable
+	store *Store // issues and verifies the tokens
+	// useRecords limits the attempts to record the use of each session. Its unit is a second.
+	useRecords     *limit.Limiter
+	requireFeature func(membership.Feature) error
+}
+
+// Open returns a console session for a person who has just signed in through this node. name becomes Session.Name.
+// It writes nothing and sends no message.
 //
 // Errors: those of IssueSession and of the kv store.
-func (s *Store) OpenConsoleSession(login Login, name string) (Credentials, error) {
-	now := s.env.Wall()
+func (cs *ConsoleSessions) Open(login Login, name string) (Credentials, error) {
+	now := cs.env.Wall()
 	session := Session{Use: UseConsole, Expires: now.Add(SessionLifetime), Rule: login.Rule, Name: name}
-	if s.requireFeature(membership.FeatureLongSessions) != nil {
-		return s.IssueSession(login.User, session)
+	if cs.requireFeature(membership.FeatureLongSessions) != nil {
+		return cs.store.IssueSession(login.User, session)
 	}
 
-	row, err := s.readLocalKey(login.User.ID, 0)
+	row, err := cs.keys.readLocalKey(login.User.ID, 0)
 	if err != nil {
 		return Credentials{}, err
 	}
-	session.signIn = &sessionSignIn{ID: row.Sessions.newID(now, s.env.Secret(4)), At: now.Unix(),
+	session.signIn = &sessionSignIn{ID: row.Sessions.newID(now, cs.env.Secret(4)), At: now.Unix(),
 		SecretStamp: row.State.Stamp, Passkey: login.passkey}
 	if login.Rule.isPasswordRule() {
 		session.Expires = now.Add(SessionAgeMax)
 	}
-	return s.IssueSession(login.User, session)
+	return cs.store.IssueSession(login.User, session)
 }
 
-// DeriveS3Session returns temporary S3 credentials for a caller from ConsoleCaller. They end when the console session
+// DeriveS3Session returns temporary S3 credentials for a caller from Authenticate. They end when the console session
 // is signed out. expires must not be later than its expiry.
 //
 // Errors: those of IssueSession.
-func (s *Store) DeriveS3Session(c *Caller, expires time.Time) (Credentials, error) {
+func (cs *ConsoleSessions) DeriveS3Session(c *Caller, expires time.Time) (Credentials, error) {
 	session := Session{Use: UseS3, Expires: expires, Name: "console", Rule: c.Session.Rule}
 	session.signIn = c.Session.signIn
-	return s.IssueSession(c.Principal, session)
+	return cs.store.IssueSession(c.Principal, session)
 }
 
-// ConsoleCaller verifies the bearer token of a console session, and resolves its user. That counts as a use of the
+// Authenticate verifies the bearer token of a console session, and resolves its user. That counts as a use of the
 // session.
 //
 // Errors: ErrInvalidSession, also if the user was deleted or signed out everywhere; ErrSessionExpired; ErrDenied;
 // *quorum.Error.
 // Cost: that of FindSigner, and one write to all nodes per session and hour.
-func (s *Store) ConsoleCaller(ctx context.Context, bearer string) (*Caller, error) {
+func (cs *ConsoleSessions) Authenticate(ctx context.Context, bearer string) (*Caller, error) {
 	token, secret, _ := strings.Cut(bearer, ".")
 	session, err := parseSession(token)
 	if err != nil {
@@ -117,14 +130,14 @@ func (s *Store) ConsoleCaller(ctx context.Context, bearer string) (*Caller, erro
 	if session.Use != UseConsole {
 		return nil, ErrInvalidSession
 	}
-	signer, err := s.findSigner(ctx, session.Key, session, token, false)
+	signer, err := cs.store.findSigner(ctx, session.Key, session, token, false)
 	if err != nil && !errors.Is(err, ErrNoSuchKey) && !errors.Is(err, ErrKeyExpired) {
 		return nil, err
 	}
 	if !slices.ContainsFunc(signer.Secrets, func(v string) bool { return hmac.Equal([]byte(v), []byte(secret)) }) {
 		return nil, ErrInvalidSession
 	}
-	c, err := s.ResolveCaller(ctx, signer, secret)
+	c, err := cs.store.ResolveCaller(ctx, signer, secret)
 	if err != nil {
 		return c, err
 	}
@@ -132,49 +145,49 @@ func (s *Store) ConsoleCaller(ctx context.Context, bearer string) (*Caller, erro
 		return c, nil
 	}
 
-	now := s.env.Wall()
+	now := cs.env.Wall()
 	entry, _ := signer.row.Sessions.Entries.Get(session.signIn.ID)
 	idle := now.Sub(time.Unix(max(session.signIn.At, entry.LastUsed), 0).UTC())
 	if idle >= SessionIdleMax {
 		return nil, ErrSessionExpired
 	}
 	c.scopeExpired = now.Sub(session.Began()) >= SessionLifetime
-	if idle >= useRecordInterval || s.env.Buggify("session use recorded early", 1) {
-		s.recordUse(ctx, c, now)
+	if idle >= useRecordInterval || cs.env.Buggify("session use recorded early", 1) {
+		cs.recordUse(ctx, c, now)
 	}
 	return c, nil
 }
 
 // recordUse extends the life of a session. A failure is only logged, so that a full disk locks nobody out.
-func (s *Store) recordUse(ctx context.Context, c *Caller, now time.Time) {
-	if s.requireFeature(membership.FeatureLongSessions) != nil {
+func (cs *ConsoleSessions) recordUse(ctx context.Context, c *Caller, now time.Time) {
+	if cs.requireFeature(membership.FeatureLongSessions) != nil {
 		return
 	}
 	// A page sends many requests at once, and each would repeat the write.
-	if _, ok := s.useRecords.Reserve(string(c.Session.ID()), int(useRetryInterval/time.Second), 0); !ok {
+	if _, ok := cs.useRecords.Reserve(string(c.Session.ID()), int(useRetryInterval/time.Second), 0); !ok {
 		return
 	}
 
-	ctx, cancel := s.env.WithTimeout(ctx, useRecordTimeout)
+	ctx, cancel := cs.env.WithTimeout(ctx, useRecordTimeout)
 	defer cancel()
-	err := s.writeSessionEntry(ctx, c, sessionEntry{LastUsed: now.Unix()})
-	s.env.Sometimes("the use of a session was recorded", err == nil)
+	err := cs.writeSessionEntry(ctx, c, sessionEntry{LastUsed: now.Unix()})
+	cs.env.Sometimes("the use of a session was recorded", err == nil)
 	if err != nil {
-		s.env.Warn("failed to record the use of a session", "user", c.ID(), "err", err)
+		cs.env.Warn("failed to record the use of a session", "user", c.ID(), "err", err)
 	}
 }
 
-// EndConsoleSession signs out the session of a caller from ConsoleCaller. Every node refuses it and its S3 credentials
-// within table.LeaseDuration. Without membership.FeatureLongSessions, and for a session that began without it, all
-// sessions of the user end, because they cannot be told apart.
+// End signs out the session of a caller from Authenticate. Every node refuses it and its S3 credentials within
+// table.LeaseDuration. Without membership.FeatureLongSessions, and for a session that began without it, all sessions
+// of the user end, because they cannot be told apart.
 //
 // Errors: those of RotateKey.
-func (s *Store) EndConsoleSession(ctx context.Context, c *Caller) error {
-	if c.Session.signIn == nil || s.requireFeature(membership.FeatureLongSessions) != nil {
-		_, err := s.RotateKey(ctx, c.ID(), 0)
+func (cs *ConsoleSessions) End(ctx context.Context, c *Caller) error {
+	if c.Session.signIn == nil || cs.requireFeature(membership.FeatureLongSessions) != nil {
+		_, err := cs.store.RotateKey(ctx, c.ID(), 0)
 		return err
 	}
-	if err := s.writeSessionEntry(ctx, c, sessionEntry{Ended: true}); err != nil {
+	if err := cs.writeSessionEntry(ctx, c, sessionEntry{Ended: true}); err != nil {
 		return fmt.Errorf("end a session of %s: %w", c.ID(), err)
 	}
 	return nil
@@ -182,8 +195,8 @@ func (s *Store) EndConsoleSession(ctx context.Context, c *Caller) error {
 
 // writeSessionEntry merges an entry for the caller's session into the row of its user. It needs no quorum read,
 // because it sets no timestamp, and so cannot override any other change.
-func (s *Store) writeSessionEntry(ctx context.Context, c *Caller, e sessionEntry) error {
+func (cs *ConsoleSessions) writeSessionEntry(ctx context.Context, c *Caller, e sessionEntry) error {
 	row := c.rows[0].keyRow
-	row.Sessions = row.Sessions.record(c.Session.signIn.ID, e, s.clock.Confirmed().Add(-SessionAgeMax))
-	return global.Write(ctx, s.global, s.rows.keys, string(c.ID()), row)
+	row.Sessions = row.Sessions.record(c.Session.signIn.ID, e, cs.clock.Confirmed().Add(-SessionAgeMax))
+	return cs.keys.writeRow(ctx, c.ID(), row)
 }

@@ -13,7 +13,8 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/password"
 	"granary/core/lib/weakpassword"
-	"granary/core/store/internal/global"
+	"granary/core/rt"
+	"granary/core/store/table"
 )
 
 // PasswordLengthMin is the minimum number of characters in the password of a user.
@@ -84,7 +85,7 @@ func (c *Caller) MayHaveAdminScope() bool {
 	return !c.HasPassword() || c.rows[0].Credential.Invitation.Value.ByAdmin
 }
 
-// Login is the result of a sign-in, from which OpenConsoleSession makes a session.
+// Login is the result of a sign-in, from which ConsoleSessions.Open makes a session.
 type Login struct {
 	User   Key
 	Rule   RuleID
@@ -93,33 +94,43 @@ type Login struct {
 	passkey crdt.StringKey // the passkeyID, after a sign-in with a passkey
 }
 
-// SignInWithPassword verifies the password of the named user. An unknown user, one without a password and a
-// wrong password cause the same work and the same error.
+// Passwords signs users in with their passwords, and changes them. A user gets the first one through Invitations. It
+// is safe for concurrent use.
+type Passwords struct {
+	env            rt.Env
+	tables         *table.Tables
+	keys           *keyTable
+	hasher         *password.Hasher
+	requireFeature func(membership.Feature) error
+}
+
+// SignIn verifies the password of the named user. An unknown user, one without a password and a wrong password cause
+// the same work and the same error.
 //
 // Errors: those of password.Hasher.Verify; ErrDenied for the right password of a disabled user; *quorum.Error.
-func (s *Store) SignInWithPassword(ctx context.Context, name, secret, device string) (Login, error) {
-	if err := s.tables.AwaitLease(ctx); err != nil {
+func (p *Passwords) SignIn(ctx context.Context, name, secret, device string) (Login, error) {
+	if err := p.tables.AwaitLease(ctx); err != nil {
 		return Login{}, err
 	}
 	if CheckIdentityName(name) != nil {
 		return Login{}, password.ErrWrong
 	}
 	id := UserID(name)
-	row, err := s.readLocalKey(id, 0)
+	row, err := p.keys.readLocalKey(id, 0)
 	if err != nil {
 		return Login{}, err
 	}
 	attempt := password.Attempt{Subject: string(id), Hash: row.Credential.Password.Value, Password: secret,
 		Device: device}
-	if err := s.passwords.Verify(ctx, attempt); err != nil {
+	if err := p.hasher.Verify(ctx, attempt); err != nil {
 		return Login{}, err
 	}
-	return s.startSession(ctx, id, row)
+	return p.startSession(ctx, id, row)
 }
 
 // startSession completes the sign-in of a person who has authenticated against the given copy of their row.
-func (s *Store) startSession(ctx context.Context, id KeyID, verified keyRow) (Login, error) {
-	row, stamp, err := s.readKeyForChange(ctx, id)
+func (p *Passwords) startSession(ctx context.Context, id KeyID, verified keyRow) (Login, error) {
+	row, stamp, err := p.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return Login{}, err
 	}
@@ -134,19 +145,19 @@ func (s *Store) startSession(ctx context.Context, id KeyID, verified keyRow) (Lo
 		return Login{}, errUsesProvider(id)
 	}
 
-	now, last := s.env.Wall(), time.UnixMilli(row.Claimed.Value.At).UTC()
+	now, last := p.env.Wall(), time.UnixMilli(row.Claimed.Value.At).UTC()
 	isDue := now.Sub(last).Abs() >= claimedRefreshInterval
 	if isDue {
 		row.Claimed = row.Claimed.Set(stamp, signInRecord{At: now.UnixMilli()})
 	}
 	// The write also brings this node the current secret, without which it would refuse the new session.
 	if isDue || row.State.Stamp != verified.State.Stamp {
-		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
-			s.env.Warn("failed to record a sign-in", "user", id, "err", err) // a full disk must not lock people out
+		if err := p.keys.writeRow(ctx, id, row); err != nil {
+			p.env.Warn("failed to record a sign-in", "user", id, "err", err) // a full disk must not lock people out
 		}
 	}
-	k, _ := s.currentKey(id, row)
-	return Login{User: k, Rule: passwordRule(hash), Device: s.passwords.NewDeviceToken(hash)}, nil
+	k, _ := p.keys.currentKey(id, row)
+	return Login{User: k, Rule: passwordRule(hash), Device: p.hasher.NewDeviceToken(hash)}, nil
 }
 
 // errUsesProvider refuses the built-in sign-in of a user who has since been given single sign-on. A password would
@@ -155,54 +166,54 @@ func errUsesProvider(id KeyID) error {
 	return refusal("%s has single sign-on, so passwords and passkeys are not accepted", id)
 }
 
-// ConfirmPassword verifies the password of a person who is signed in, before a change to their credential.
+// Confirm verifies the password of a person who is signed in, before a change to their credential.
 //
 // Errors: ErrDenied; those of password.Hasher.Verify.
-func (s *Store) ConfirmPassword(ctx context.Context, c *Caller, secret string) error {
+func (p *Passwords) Confirm(ctx context.Context, c *Caller, secret string) error {
 	if !c.HasPassword() {
 		return refusal("%s has signed in through an OpenID provider", c.ID())
 	}
 	// The subject differs from that of sign-ins, so that only the holder of a session can exhaust its limit.
-	return s.passwords.Verify(ctx, password.Attempt{Subject: "session of " + string(c.ID()),
+	return p.hasher.Verify(ctx, password.Attempt{Subject: "session of " + string(c.ID()),
 		Hash: c.rows[0].Credential.Password.Value, Password: secret})
 }
 
-// ChangePassword replaces the password of a person who has passed ConfirmPassword. That ends all their built-in
-// sessions, so it returns a new Login.
+// Change replaces the password of a person who has passed Confirm. That ends all their built-in sessions, so it
+// returns a new Login.
 //
 // Errors: ErrDenied; those of password.Hasher.Hash; *quorum.Error.
-func (s *Store) ChangePassword(ctx context.Context, c *Caller, secret string) (Login, error) {
-	hash, err := s.hashNewPassword(ctx, c.ID(), secret)
+func (p *Passwords) Change(ctx context.Context, c *Caller, secret string) (Login, error) {
+	hash, err := p.hashNewPassword(ctx, c.ID(), secret)
 	if err != nil {
 		return Login{}, err
 	}
-	row, err := s.changeCredential(ctx, c, func(cred *credential, stamp hlc.Stamp) error {
+	row, err := p.changeCredential(ctx, c, func(cred *credential, stamp hlc.Stamp) error {
 		cred.Password = cred.Password.Set(stamp, hash)
 		return nil
 	})
 	if err != nil {
 		return Login{}, err
 	}
-	return s.startSession(ctx, c.ID(), row)
+	return p.startSession(ctx, c.ID(), row)
 }
 
-func (s *Store) hashNewPassword(ctx context.Context, id KeyID, secret string) (password.Hash, error) {
+func (p *Passwords) hashNewPassword(ctx context.Context, id KeyID, secret string) (password.Hash, error) {
 	if utf8.RuneCountInString(secret) < PasswordLengthMin {
 		return "", fmt.Errorf("%w: it must have at least %d characters", password.ErrInvalid, PasswordLengthMin)
 	}
 	if err := weakpassword.Check(secret, id.Name()); err != nil {
 		return "", fmt.Errorf("%w: %w", password.ErrInvalid, err)
 	}
-	return s.passwords.Hash(ctx, secret)
+	return p.hasher.Hash(ctx, secret)
 }
 
 // changeCredential applies change to the caller's credential, and returns the row that it has written.
-func (s *Store) changeCredential(ctx context.Context, c *Caller,
+func (p *Passwords) changeCredential(ctx context.Context, c *Caller,
 	change func(*credential, hlc.Stamp) error) (keyRow, error) {
-	if err := s.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
+	if err := p.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
 		return keyRow{}, err
 	}
-	row, stamp, err := s.readKeyForChange(ctx, c.ID())
+	row, stamp, err := p.keys.readKeyForChange(ctx, c.ID())
 	if err != nil {
 		return keyRow{}, err
 	}
@@ -216,33 +227,8 @@ func (s *Store) changeCredential(ctx context.Context, c *Caller,
 	if err := change(&row.Credential, stamp); err != nil {
 		return keyRow{}, err
 	}
-	if err := s.reserveStamp(ctx, c.ID(), previous, stamp); err != nil {
+	if err := p.keys.reserveStamp(ctx, c.ID(), previous, stamp); err != nil {
 		return keyRow{}, err
 	}
-	return row, global.Write(ctx, s.global, s.rows.keys, string(c.ID()), row)
-}
-
-// restoreCredential restores a credential from a backup, unless the user has been invited since. An open invitation
-// is not restored, because it may have been used after the backup was made.
-func (s *Store) restoreCredential(ctx context.Context, id KeyID, saved credential) error {
-	if !saved.hasPassword() {
-		return nil
-	}
-	if err := s.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
-		return fmt.Errorf("the password of %s: %w", id, err)
-	}
-	row, stamp, err := s.readKeyForChange(ctx, id)
-	if err != nil {
-		return err
-	}
-	if !row.State.Value.Live {
-		return nil
-	}
-	if row.Credential.Generation.Stamp == 0 {
-		// The lowest generation loses against a concurrent invitation.
-		saved.Generation = credentialGeneration{Stamp: 1}
-		saved.Invitation.Stamp, saved.Password.Stamp = stamp, stamp
-		row.Credential = saved
-	}
-	return global.Write(ctx, s.global, s.rows.keys, string(id), row) // an earlier attempt may not have reached a quorum
+	return row, p.keys.writeRow(ctx, c.ID(), row)
 }

@@ -34,7 +34,7 @@ func (s *Store) readNamesake(ctx context.Context, id KeyID) (keyRow, error) {
 	if !ok {
 		return keyRow{}, nil
 	}
-	return global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(other))
+	return s.keys.readQuorumRow(ctx, other)
 }
 
 // removeAccess removes the grants and policy statements of a deleted row.
@@ -70,7 +70,7 @@ func (k keyRow) isTombstone() bool { return k.Generation > 0 && !k.State.Value.L
 //
 // Errors: store errors.
 func (s *Store) IsDeletedName(id KeyID) (bool, error) {
-	row, err := global.ReadLocal(s.global, s.rows.keys, string(id))
+	row, err := global.ReadLocal(s.global, s.keys.table, string(id))
 	if err != nil {
 		return false, err
 	}
@@ -79,7 +79,7 @@ func (s *Store) IsDeletedName(id KeyID) (bool, error) {
 	}
 	var namesake keyRow
 	if other, ok := id.namesake(); ok {
-		namesake, err = global.ReadLocal(s.global, s.rows.keys, string(other))
+		namesake, err = global.ReadLocal(s.global, s.keys.table, string(other))
 	}
 	return row.isTombstone() || namesake.isTombstone(), err
 }
@@ -97,7 +97,7 @@ type DeletedName struct {
 // again, because their rows do not show that.
 func (s *Store) DeletedNames() (deleted []DeletedName, err error) {
 	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		err := s.rows.keys.Scan(r, nil, nil, func(sort []byte, row keyRow) bool {
+		err := s.keys.table.Scan(r, nil, nil, func(sort []byte, row keyRow) bool {
 			id := KeyID(sort)
 			isReusedName := row.Generation > 0 && id.Kind() != KindAccessKey
 			if row.isTombstone() || isReusedName {
@@ -109,7 +109,7 @@ func (s *Store) DeletedNames() (deleted []DeletedName, err error) {
 		for i := 0; i < len(deleted) && err == nil; i++ {
 			var namesake keyRow
 			if other, ok := deleted[i].ID.namesake(); ok {
-				namesake, _, err = s.rows.keys.Get(r, []byte(other))
+				namesake, _, err = s.keys.table.Get(r, []byte(other))
 			}
 			deleted[i].Principals = policyPrincipals(deleted[i].ID, namesake)
 		}

@@ -1,6 +1,15 @@
 // Package identity stores access keys, users, groups, roles, share links, OpenID providers and admin tokens. It
 // resolves the credentials of a request to a [Caller], and knows buckets only by name.
 //
+// [Store] manages access keys, share links, users, groups and roles, and authenticates S3 requests. Each other subject
+// has a type, in the Store's field of the same name:
+//
+//   - [Passwords], [Passkeys] and [Invitations] are the built-in sign-in.
+//   - [Providers] stores OpenID providers, and [SingleSignOn] finds the user or role for their tokens.
+//   - [ConsoleSessions] keeps a person signed in after either kind of sign-in.
+//   - [AdminTokens] stores the tokens of the admin API.
+//   - [Backup] saves and restores all of these.
+//
 // Users, groups, roles and share links are rows of the table of access keys, so grants, ownership and backups treat
 // them alike. Temporary credentials are not stored; see [Session]. The package keeps these invariants:
 //

@@ -1,7 +1,6 @@
 package identity
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
-	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 
@@ -143,7 +141,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 		return k, err
 	}
 
-	row, stamp, err := s.readKeyForChange(ctx, k.ID)
+	row, stamp, err := s.keys.readKeyForChange(ctx, k.ID)
 	if err != nil {
 		return k, err
 	}
@@ -174,8 +172,8 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if k.Created.IsZero() {
 		k.Created = stamp.Time()
 	}
-	if err = s.reserveStamp(ctx, k.ID, previous, stamp); err == nil {
-		k, err = s.writeKey(ctx, k, row, stamp)
+	if err = s.keys.reserveStamp(ctx, k.ID, previous, stamp); err == nil {
+		k, err = s.keys.writeKey(ctx, k, row, stamp)
 	}
 	return k, quorum.WrapPartialFailure(string(k.ID), err) // the name has been claimed
 }
@@ -188,17 +186,17 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 //
 // Errors: the error from change; otherwise those of CreateIdentity, and ErrNoSuchKey.
 func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) error, named ...Field) (Key, error) {
-	row, stamp, err := s.readKeyForChange(ctx, id)
+	row, stamp, err := s.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
 	}
 
-	old, ok := s.currentKey(id, row)
+	old, ok := s.keys.currentKey(id, row)
 	if !ok {
 		return Key{}, errMissing(id)
 	}
 
-	want, _ := s.currentKey(id, row)
+	want, _ := s.keys.currentKey(id, row)
 	if err := change(&want); err != nil {
 		return Key{}, err
 	}
@@ -218,20 +216,20 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	if k.Disabled { // this takes effect at the reachable nodes even if there is no write quorum
 		previous.Disabled = row.Disabled
 	}
-	if err := s.reserveStamp(ctx, id, previous, stamp); err != nil {
+	if err := s.keys.reserveStamp(ctx, id, previous, stamp); err != nil {
 		return Key{}, err
 	}
 
 	// The sessions of a password were refused during single sign-on, and must not return with the password.
 	if previous.usesProvider() && !row.usesProvider() && row.Credential.hasPassword() {
-		s.endSessionsIn(&k, &row, stamp)
+		s.keys.endSessionsIn(&k, &row, stamp)
 	}
 
 	// Enabling ends the sessions too, because the user may have been disabled before the feature was available.
 	if k.Kind() == KindUser && k.Disabled != old.Disabled && s.requireFeature(membership.FeatureLongSessions) == nil {
-		s.endSessionsIn(&k, &row, stamp)
+		s.keys.endSessionsIn(&k, &row, stamp)
 	}
-	updated, err := s.writeKey(ctx, k, row, stamp)
+	updated, err := s.keys.writeKey(ctx, k, row, stamp)
 	if k.Disabled {
 		err = quorum.WrapPartialFailure(string(id), err)
 	}
@@ -303,10 +301,10 @@ func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hl
 	}
 
 	for _, id := range k.Groups {
-		if m, _ := row.Groups.Get(id); m.Value != nil && !s.isDeleted(id, *m.Value) {
+		if m, _ := row.Groups.Get(id); m.Value != nil && !s.keys.isDeleted(id, *m.Value) {
 			continue
 		}
-		group, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
+		group, err := s.keys.readQuorumRow(ctx, id)
 		if err != nil {
 			return row, err
 		}
@@ -317,28 +315,6 @@ func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hl
 		row.Groups = row.Groups.JoinKey(id, crdt.LWW[*reference]{Stamp: stamp, Value: &ref})
 	}
 	return s.applyTrust(ctx, row, k, stamp)
-}
-
-// isDeleted reports whether this node knows that the target of a reference was deleted.
-func (s *Store) isDeleted(id KeyID, ref reference) bool {
-	row, err := s.readLocalKey(id, ref.Born)
-	return err == nil && row.Generation > ref.Generation
-}
-
-// currentKey is like keyRow.toKey, but omits the memberships in deleted groups and the trust in deleted keys.
-func (s *Store) currentKey(id KeyID, row keyRow) (Key, bool) {
-	k, ok := row.toKey(id)
-	k.Trust = slices.DeleteFunc(k.Trust, s.isOrphaned)
-	k.Groups = slices.DeleteFunc(k.Groups, func(group KeyID) bool {
-		m, _ := row.Groups.Get(group)
-		return s.isDeleted(group, *m.Value)
-	})
-	k.Claimed = slices.DeleteFunc(k.Claimed, func(group KeyID) bool {
-		return slices.ContainsFunc(row.Claimed.Value.Groups, func(c claimedGroup) bool {
-			return c.Group == group && s.isDeleted(group, c.Reference)
-		})
-	})
-	return k, ok
 }
 
 // namedRow is a row of the table of access keys with its ID.
@@ -367,42 +343,15 @@ func (k Kind) keyRanges() (ranges [][2][]byte) {
 	return append(ranges, [2][]byte{from, nil})
 }
 
-// scanKeys returns the live rows in this node's copy whose ID is of the given kind, sorted by ID. It decodes
-// only rows whose encoding contains text, which makes a search among thousands of rows cheap.
-func (s *Store) scanKeys(kind Kind, text string) (rows []namedRow, err error) {
-	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) (failed error) {
-		needle := []byte(text)
-		visit := func(raw replica.Row) bool {
-			if !bytes.Contains(raw.Value, needle) {
-				return true
-			}
-			row := namedRow{id: KeyID(raw.Sort)}
-			row.keyRow, failed = s.rows.keys.Decode(raw.Value)
-			if row.State.Value.Live {
-				rows = append(rows, row)
-			}
-			return failed == nil
-		}
-
-		for _, at := range kind.keyRanges() {
-			if err := s.rows.keys.ScanRows(r, at[0], at[1], visit); err != nil || failed != nil {
-				return errors.Join(err, failed)
-			}
-		}
-		return nil
-	})
-	return rows, err
-}
-
 // Identities returns the rows of one kind in this node's copy, sorted by ID.
 func (s *Store) Identities(kind Kind) (keys []Key, err error) {
 	idKind := kind
 	if kind == KindShareLink {
 		idKind = KindAccessKey
 	}
-	rows, err := s.scanKeys(idKind, "")
+	rows, err := s.keys.scanKeys(idKind, "")
 	for _, row := range rows {
-		if k, _ := s.currentKey(row.id, row.keyRow); k.Kind() == kind {
+		if k, _ := s.keys.currentKey(row.id, row.keyRow); k.Kind() == kind {
 			keys = append(keys, k)
 		}
 	}
@@ -411,9 +360,9 @@ func (s *Store) Identities(kind Kind) (keys []Key, err error) {
 
 // Children returns the access keys and share links of a parent in this node's copy, sorted by ID.
 func (s *Store) Children(parent KeyID) (keys []Key, err error) {
-	rows, err := s.scanKeys(KindAccessKey, string(parent))
+	rows, err := s.keys.scanKeys(KindAccessKey, string(parent))
 	for _, row := range rows {
-		if k, _ := row.toKey(row.id); k.Parent == parent && !s.isDeleted(parent, row.State.Value.ParentReference) {
+		if k, _ := row.toKey(row.id); k.Parent == parent && !s.keys.isDeleted(parent, row.State.Value.ParentReference) {
 			keys = append(keys, k)
 		}
 	}
@@ -428,7 +377,7 @@ func (s *Store) checkIdentityCount(kind Kind) error {
 	}
 	start, end := kind.keyRange()
 	err := s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		count = len(s.rows.keys.SortKeys(r, start, end))
+		count = len(s.keys.table.SortKeys(r, start, end))
 		return nil
 	})
 	if err != nil {
@@ -437,7 +386,7 @@ func (s *Store) checkIdentityCount(kind Kind) error {
 	if count < most {
 		return nil
 	}
-	live, err := s.scanKeys(kind, "") // the count included deleted rows
+	live, err := s.keys.scanKeys(kind, "") // the count included deleted rows
 	if err == nil && len(live) >= most {
 		err = fmt.Errorf("%w: a cluster can have at most %d %ss", ErrTooMany, most, kind)
 	}
@@ -446,7 +395,7 @@ func (s *Store) checkIdentityCount(kind Kind) error {
 
 // attachToParent checks that k.Parent exists and can have another key or link, and returns a reference to it.
 func (s *Store) attachToParent(ctx context.Context, k Key) (reference, error) {
-	row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(k.Parent))
+	row, err := s.keys.readQuorumRow(ctx, k.Parent)
 	if err != nil {
 		return reference{}, err
 	}

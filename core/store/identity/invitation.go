@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
+	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/password"
+	"granary/core/rt"
 	"granary/core/store/internal/global"
-	"granary/core/store/table"
 )
 
 // Errors related to invitations.
@@ -46,7 +47,19 @@ func (k keyRow) usesProvider() bool {
 	return len(user.Trust)+len(k.Claimed.Value.Groups) > 0
 }
 
-// InviteOptions are the arguments of Invite.
+// Invitations issues and redeems the tokens with which people set the password of their user, for the first time or
+// after a reset. It is safe for concurrent use.
+type Invitations struct {
+	env            rt.Env
+	global         *global.Client
+	registers      *paxos.Registers
+	keys           *keyTable
+	passwords      *Passwords
+	store          *Store // changes trust rules, and refuses invitations after a rollback
+	requireFeature func(membership.Feature) error
+}
+
+// InviteOptions are the arguments of Invitations.Create.
 type InviteOptions struct {
 	Expires time.Time
 	// ByAdmin states that the inviter has AdminScope. Otherwise the user must not be in a group that has a scope,
@@ -56,18 +69,18 @@ type InviteOptions struct {
 	ReplaceProvider bool
 }
 
-// Invite returns a token with which a person can set the password of a user, once. The same write removes the
-// user's credential and previous invitation, and ends the user's sessions as EndSessions does.
+// Create returns a token with which a person can set the password of a user, once. The same write removes the user's
+// credential and previous invitation, and ends the user's sessions as EndSessions does.
 //
 // Errors: ErrNoSuchKey, ErrInvalidKey, ErrDenied, ErrHasProvider, membership.ErrUpgradeUnfinished; *quorum.Error.
-func (s *Store) Invite(ctx context.Context, id KeyID, o InviteOptions) (token string, err error) {
-	if err := s.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
+func (inv *Invitations) Create(ctx context.Context, id KeyID, o InviteOptions) (token string, err error) {
+	if err := inv.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
 		return "", fmt.Errorf("invite %.80s: %w", id, err)
 	}
 	if id.Kind() != KindUser {
 		return "", invalidError("only a user can be invited")
 	}
-	row, stamp, err := s.readKeyForChange(ctx, id)
+	row, stamp, err := inv.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return "", err
 	}
@@ -75,10 +88,10 @@ func (s *Store) Invite(ctx context.Context, id KeyID, o InviteOptions) (token st
 	if !ok {
 		return "", errMissing(id)
 	}
-	if err := s.checkInvitee(ctx, id, row, o.ByAdmin); err != nil {
+	if err := inv.checkInvitee(ctx, id, row, o.ByAdmin); err != nil {
 		return "", err
 	}
-	if err := s.reserveStamp(ctx, id, row, stamp); err != nil {
+	if err := inv.keys.reserveStamp(ctx, id, row, stamp); err != nil {
 		return "", err
 	}
 
@@ -88,21 +101,21 @@ func (s *Store) Invite(ctx context.Context, id KeyID, o InviteOptions) (token st
 		}
 		// The groups must not stay, because no later sign-in would update them.
 		k.Trust, row.Claimed = nil, row.Claimed.Set(stamp, signInRecord{At: row.Claimed.Value.At})
-		if row, err = s.applyTrust(ctx, row, k, stamp); err != nil {
+		if row, err = inv.store.applyTrust(ctx, row, k, stamp); err != nil {
 			return "", err
 		}
 	}
 
 	// Messengers cut off punctuation at the end of a link, and the newline makes the token end in a letter.
-	token = base64.RawURLEncoding.EncodeToString(append(s.env.Secret(invitationSecretBytes), id.Name()+"\n"...))
+	token = base64.RawURLEncoding.EncodeToString(append(inv.env.Secret(invitationSecretBytes), id.Name()+"\n"...))
 	previous := row
 	row.Credential = credential{Generation: credentialGeneration{stamp, hashSecret(token)},
 		Invitation: crdt.LWW[invitation]{Stamp: stamp, Value: invitation{o.Expires.UnixMilli(), o.ByAdmin}}}
-	s.endSessionsIn(&k, &row, stamp)
-	if _, err := s.writeKey(ctx, k, row, stamp); err != nil {
+	inv.keys.endSessionsIn(&k, &row, stamp)
+	if _, err := inv.keys.writeKey(ctx, k, row, stamp); err != nil {
 		return "", err
 	}
-	s.eraseClaimedHash(ctx, id, previous)
+	inv.eraseClaimedHash(ctx, id, previous)
 	return token, nil
 }
 
@@ -111,8 +124,8 @@ const invitationSecretBytes = 32
 
 // checkInvitee refuses a disabled user, and one whose account would raise the scope of the inviter. It reads the
 // groups from a quorum, because a scope may have been granted a moment ago.
-func (s *Store) checkInvitee(ctx context.Context, id KeyID, row keyRow, byAdmin bool) error {
-	k, _ := s.currentKey(id, row)
+func (inv *Invitations) checkInvitee(ctx context.Context, id KeyID, row keyRow, byAdmin bool) error {
+	k, _ := inv.keys.currentKey(id, row)
 	if k.Disabled {
 		return refusal("%s is disabled", id)
 	}
@@ -121,7 +134,7 @@ func (s *Store) checkInvitee(ctx context.Context, id KeyID, row keyRow, byAdmin 
 	}
 
 	for _, groupID := range slices.Concat(k.Groups, k.Claimed) {
-		group, err := s.readQuorumKey(ctx, groupID)
+		group, err := inv.keys.readQuorumKey(ctx, groupID)
 		if err != nil {
 			return err
 		}
@@ -133,84 +146,16 @@ func (s *Store) checkInvitee(ctx context.Context, id KeyID, row keyRow, byAdmin 
 	return nil
 }
 
-// RevokeIssued deletes the access keys, share links and admin tokens of a user whose sessions have just ended.
-// Other nodes may honor those sessions for table.LeaseDuration, so it waits that long, and then also deletes
-// whatever they have created.
-//
-// Errors: membership.ErrUpgradeUnfinished; *quorum.Error and context errors, after which the call should be repeated.
-func (s *Store) RevokeIssued(ctx context.Context, id KeyID) error {
-	if err := s.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
-		return err
-	}
-	row, err := s.readQuorumKey(ctx, id)
-	if err != nil {
-		return err
-	}
-
-	// Deleting tokens is not enough, because a token can create its successor between the scan and the deletion.
-	if row.State.Value.Live {
-		row.TokenEpoch++
-		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
-			return err
-		}
-	}
-	revoke := func() error {
-		// The scans are local, and the lease does not cover what another node has created a moment ago.
-		if err := s.tables.CatchUp(ctx); err != nil {
-			return err
-		}
-		return errors.Join(s.deleteTokensOf(ctx, id, row.Generation+1), s.deleteChildren(ctx, id, row.Generation+1))
-	}
-
-	if err := revoke(); err != nil {
-		return err
-	}
-	if err := s.env.Sleep(ctx, table.LeaseDuration); err != nil {
-		return err
-	}
-	return revoke()
-}
-
-// IssueKey is PutKey for a new access key or share link of a caller. The request may have been authorized before the
-// caller's session ended, and RevokeIssued may have finished since. The session is therefore checked against a quorum
-// after the write: either this check finds that it has ended, or RevokeIssued finds the key.
-//
-// Errors: those of PutKey; ErrDenied. The secret is withheld after any error.
-func (s *Store) IssueKey(ctx context.Context, c *Caller, k Key) (Key, error) {
-	k, err := s.PutKey(ctx, k)
-	if err == nil && c.Session != nil {
-		err = s.confirmCaller(ctx, c)
-		if errors.Is(err, ErrDenied) {
-			_ = s.DeleteKey(ctx, k.ID) // a key that is left is of no use without its secret
-		}
-	}
-	if err != nil {
-		return Key{}, err
-	}
-	return k, nil
-}
-
-// confirmCaller resolves a caller again, with its row as read from a quorum.
-func (s *Store) confirmCaller(ctx context.Context, c *Caller) error {
-	row, err := s.readQuorumKey(ctx, c.Key.ID)
-	if err != nil {
-		return err
-	}
-	r := resolver{s: s, ctx: ctx}
-	_, err = r.resolve(namedRow{c.Key.ID, row.Join(c.rows[0].keyRow)}, c.Session, c.secret)
-	return err
-}
-
-// CheckInvitation returns the user of an invitation that can be accepted.
+// Check returns the user of an invitation that can be accepted.
 //
 // Errors: ErrInvalidInvitation, which does not reveal whether the user exists; ErrInvitationUsed, ErrDenied;
 // *quorum.Error.
-func (s *Store) CheckInvitation(ctx context.Context, token string) (Key, error) {
-	row, err := s.findOpenInvitation(ctx, token)
+func (inv *Invitations) Check(ctx context.Context, token string) (Key, error) {
+	row, err := inv.findOpenInvitation(ctx, token)
 	if err != nil {
 		return Key{}, err
 	}
-	k, _ := s.currentKey(row.id, row.keyRow)
+	k, _ := inv.keys.currentKey(row.id, row.keyRow)
 	return k, nil
 }
 
@@ -222,19 +167,19 @@ func parseInvitation(token string) (name string, ok bool) {
 }
 
 // findInvitedUser returns the row, as read from a quorum, whose latest invitation has the given token.
-func (s *Store) findInvitedUser(ctx context.Context, token string) (namedRow, error) {
+func (inv *Invitations) findInvitedUser(ctx context.Context, token string) (namedRow, error) {
 	name, ok := parseInvitation(token)
 	if !ok {
 		return namedRow{}, ErrInvalidInvitation
 	}
 	id, hash := UserID(name), hashSecret(token)
 
-	row, err := s.readLocalKey(id, 0)
+	row, err := inv.keys.readLocalKey(id, 0)
 	if err == nil && row.Credential.Generation.TokenHash != hash {
-		err = s.global.AdmitLookupMiss(ctx, "invitation of", name)
+		err = inv.global.AdmitLookupMiss(ctx, "invitation of", name)
 	}
 	if err == nil {
-		row, err = s.readQuorumKey(ctx, id)
+		row, err = inv.keys.readQuorumKey(ctx, id)
 	}
 	if err == nil && row.Credential.Generation.TokenHash != hash {
 		err = ErrInvalidInvitation
@@ -242,16 +187,16 @@ func (s *Store) findInvitedUser(ctx context.Context, token string) (namedRow, er
 	return namedRow{id, row}, err
 }
 
-// findOpenInvitation implements CheckInvitation. It also completes an acceptance that was interrupted.
-func (s *Store) findOpenInvitation(ctx context.Context, token string) (namedRow, error) {
-	if err := s.checkSignedOut(ctx); err != nil {
+// findOpenInvitation implements Check. It also completes an acceptance that was interrupted.
+func (inv *Invitations) findOpenInvitation(ctx context.Context, token string) (namedRow, error) {
+	if err := inv.store.checkSignedOut(ctx); err != nil {
 		return namedRow{}, err
 	}
-	row, err := s.findInvitedUser(ctx, token)
+	row, err := inv.findInvitedUser(ctx, token)
 	if err != nil {
 		return row, err
 	}
-	raw, err := s.registers.Read(ctx, claimPrefix+string(row.id))
+	raw, err := inv.registers.Read(ctx, claimPrefix+string(row.id))
 	if err != nil {
 		return row, err
 	}
@@ -261,26 +206,26 @@ func (s *Store) findOpenInvitation(ctx context.Context, token string) (namedRow,
 	case err != nil:
 		return row, err
 	case claim.compareTo(row.keyRow) == 0:
-		return row, cmp.Or(s.completeClaim(ctx, &row, claim.Hash), ErrInvitationUsed)
+		return row, cmp.Or(inv.completeClaim(ctx, &row, claim.Hash), ErrInvitationUsed)
 	case row.Credential.hasPassword():
 		return row, ErrInvitationUsed
-	case !s.env.Wall().Before(row.Credential.invitedUntil()), row.usesProvider():
+	case !inv.env.Wall().Before(row.Credential.invitedUntil()), row.usesProvider():
 		return row, ErrInvalidInvitation
 	}
-	return row, s.checkInvitee(ctx, row.id, row.keyRow, row.Credential.Invitation.Value.ByAdmin)
+	return row, inv.checkInvitee(ctx, row.id, row.keyRow, row.Credential.Invitation.Value.ByAdmin)
 }
 
-// AcceptInvitation sets the password of an invited user, and signs the person in. Of all calls with one token, at
-// all nodes, at most one sets its password, and only that one can succeed.
+// Accept sets the password of an invited user, and signs the person in. Of all calls with one token, at all nodes,
+// at most one sets its password, and only that one can succeed.
 //
-// Errors: those of CheckInvitation and password.Hasher.Hash. After a *quorum.Error the call should be repeated. If
-// the result is then ErrInvitationUsed, the password of the first call works, unless another person was faster.
-func (s *Store) AcceptInvitation(ctx context.Context, token, secret string) (Login, error) {
-	row, err := s.findOpenInvitation(ctx, token)
+// Errors: those of Check and password.Hasher.Hash. After a *quorum.Error the call should be repeated. If the result
+// is then ErrInvitationUsed, the password of the first call works, unless another person was faster.
+func (inv *Invitations) Accept(ctx context.Context, token, secret string) (Login, error) {
+	row, err := inv.findOpenInvitation(ctx, token)
 	if err != nil {
 		return Login{}, err
 	}
-	hash, err := s.hashNewPassword(ctx, row.id, secret)
+	hash, err := inv.passwords.hashNewPassword(ctx, row.id, secret)
 	if err != nil {
 		return Login{}, err
 	}
@@ -288,9 +233,9 @@ func (s *Store) AcceptInvitation(ctx context.Context, token, secret string) (Log
 	// The register decides among the callers before any of them writes the user's row. That row is merged by
 	// timestamp, so two callers that wrote it directly would both succeed. The claim contains the hash, which lets
 	// any later caller finish the work of a winner that crashed here.
-	winner, err := s.claimInvitation(ctx, row, hash)
+	winner, err := inv.claimInvitation(ctx, row, hash)
 	if errors.Is(err, quorum.ErrUnknown) { // typically, a rival has completed this node's proposal
-		winner, err = s.claimInvitation(ctx, row, hash)
+		winner, err = inv.claimInvitation(ctx, row, hash)
 	}
 	switch {
 	case err != nil:
@@ -298,15 +243,15 @@ func (s *Store) AcceptInvitation(ctx context.Context, token, secret string) (Log
 	case winner.compareTo(row.keyRow) != 0:
 		return Login{}, ErrInvalidInvitation
 	case winner.Rule != passwordRule(hash):
-		return Login{}, cmp.Or(s.completeClaim(ctx, &row, winner.Hash), ErrInvitationUsed)
+		return Login{}, cmp.Or(inv.completeClaim(ctx, &row, winner.Hash), ErrInvitationUsed)
 	}
 
 	// The password is stored before the session starts. Otherwise a crash could leave a person signed in with a
 	// password that does not work yet.
-	if err := s.completeClaim(ctx, &row, hash); err != nil {
+	if err := inv.completeClaim(ctx, &row, hash); err != nil {
 		return Login{}, err
 	}
-	return s.startSession(ctx, row.id, row.keyRow)
+	return inv.passwords.startSession(ctx, row.id, row.keyRow)
 }
 
 // claimPrefix and a user's ID name the Paxos register that holds the user's latest invitationClaim.
@@ -337,8 +282,9 @@ func decodeClaim(raw []byte) (invitationClaim, error) {
 }
 
 // claimInvitation proposes a password for the invitation of a row, and returns the decided claim.
-func (s *Store) claimInvitation(ctx context.Context, row namedRow, hash password.Hash) (invitationClaim, error) {
-	decided, err := s.registers.Change(ctx, claimPrefix+string(row.id), func(raw []byte) ([]byte, error) {
+func (inv *Invitations) claimInvitation(ctx context.Context, row namedRow,
+	hash password.Hash) (invitationClaim, error) {
+	decided, err := inv.registers.Change(ctx, claimPrefix+string(row.id), func(raw []byte) ([]byte, error) {
 		claim, err := decodeClaim(raw)
 		if err != nil {
 			return raw, err
@@ -356,27 +302,27 @@ func (s *Store) claimInvitation(ctx context.Context, row namedRow, hash password
 }
 
 // completeClaim writes the hash of a decided claim to the row. An erased hash has been written already.
-func (s *Store) completeClaim(ctx context.Context, row *namedRow, hash password.Hash) error {
+func (inv *Invitations) completeClaim(ctx context.Context, row *namedRow, hash password.Hash) error {
 	if hash == "" {
 		return nil
 	}
 	// The timestamp is the lowest of the generation, so that a delayed write cannot undo a change of the password.
 	first := crdt.LWW[password.Hash]{Stamp: row.Credential.Generation.Stamp, Value: hash}
 	row.Credential.Password = row.Credential.Password.Join(first)
-	if err := global.Write(ctx, s.global, s.rows.keys, string(row.id), row.keyRow); err != nil {
+	if err := inv.keys.writeRow(ctx, row.id, row.keyRow); err != nil {
 		return err
 	}
-	s.eraseClaimedHash(ctx, row.id, row.keyRow)
+	inv.eraseClaimedHash(ctx, row.id, row.keyRow)
 	return nil
 }
 
 // eraseClaimedHash removes the hash from a claim for the row's invitation or an earlier one. A hash that is left
 // grants no access, so a failure is only logged. The next reset or the deletion of the user tries again.
-func (s *Store) eraseClaimedHash(ctx context.Context, id KeyID, row keyRow) {
+func (inv *Invitations) eraseClaimedHash(ctx context.Context, id KeyID, row keyRow) {
 	if row.Credential.Generation.TokenHash == "" {
 		return
 	}
-	_, err := s.registers.Change(ctx, claimPrefix+string(id), func(raw []byte) ([]byte, error) {
+	_, err := inv.registers.Change(ctx, claimPrefix+string(id), func(raw []byte) ([]byte, error) {
 		claim, err := decodeClaim(raw)
 		if err != nil {
 			return raw, err
@@ -388,6 +334,6 @@ func (s *Store) eraseClaimedHash(ctx context.Context, id KeyID, row keyRow) {
 		return codec.Seal(kindInvitationClaim, 1, claim)
 	})
 	if err != nil {
-		s.env.Debug("failed to erase the password hash of an invitation claim", "user", id, "err", err)
+		inv.env.Debug("failed to erase the password hash of an invitation claim", "user", id, "err", err)
 	}
 }

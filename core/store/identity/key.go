@@ -13,8 +13,6 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
-	"granary/core/store/internal/global"
-	"granary/core/store/table"
 )
 
 // KeyID is an access key ID, the public part of a key that appears in the Authorization header.
@@ -256,50 +254,15 @@ func toMillis(t time.Time) int64 {
 //
 // Errors: ErrKeyExpired, returned together with the key; ErrNoSuchKey; *quorum.Error.
 func (s *Store) Key(ctx context.Context, id KeyID) (Key, error) {
-	row, err := s.findKeyRow(ctx, id)
+	row, err := s.keys.findKeyRow(ctx, id)
 	if err != nil {
 		return Key{}, err
 	}
-	k, _ := s.currentKey(id, row)
+	k, _ := s.keys.currentKey(id, row)
 	if hasExpired(k.Expires, s.env.Wall()) {
 		return k, fmt.Errorf("access key %.40q: %w", id, ErrKeyExpired)
 	}
 	return k, nil
-}
-
-// findKeyRow returns a live row. The quorum confirmation of an unknown ID is rate limited, because the request
-// may not be authenticated yet; see limit.WithTrust.
-func (s *Store) findKeyRow(ctx context.Context, id KeyID) (keyRow, error) {
-	return s.lookUpKeyRow(ctx, id, false)
-}
-
-// lookUpKeyRow implements findKeyRow. An offline lookup needs no lease, and cannot confirm that an ID is unknown.
-func (s *Store) lookUpKeyRow(ctx context.Context, id KeyID, offline bool) (keyRow, error) {
-	if !offline {
-		if err := s.tables.AwaitLease(ctx); err != nil {
-			return keyRow{}, fmt.Errorf("access key %.40q: %w", id, err)
-		}
-	}
-
-	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
-	if err != nil {
-		return row, err
-	}
-	if row.State.Value.Live {
-		return row, nil
-	}
-	if err := s.global.AdmitLookupMiss(ctx, "access key", string(id)); err != nil {
-		return keyRow{}, err
-	}
-	if offline {
-		return keyRow{}, fmt.Errorf("key %q: %w", id, table.ErrOffline)
-	}
-
-	row, err = s.readQuorumKey(ctx, id)
-	if err == nil && !row.State.Value.Live {
-		return keyRow{}, errMissing(id)
-	}
-	return row, err
 }
 
 // CreateKey creates an access key with a random id and secret.
@@ -343,7 +306,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		return k, err
 	}
 
-	row, stamp, err := s.readKeyForChange(ctx, k.ID)
+	row, stamp, err := s.keys.readKeyForChange(ctx, k.ID)
 	if err != nil {
 		return k, err
 	}
@@ -366,7 +329,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		err = fmt.Errorf("access key %.40q: %w", k.ID, ErrKeyExists)
 	}
 	if err == nil && !generated && k.Secret != old.Secret {
-		err = s.reserveStamp(ctx, k.ID, previous, stamp)
+		err = s.keys.reserveStamp(ctx, k.ID, previous, stamp)
 	}
 	if err != nil {
 		return k, err
@@ -376,49 +339,15 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		k.Created = fromMillis(max(stamp.Time().UnixMilli(), createdMin))
 	}
 	if !generated {
-		return s.writeKey(ctx, k, row, stamp)
+		return s.keys.writeKey(ctx, k, row, stamp)
 	}
 
 	err = s.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) (err error) {
 		row.Born = born
-		k, err = s.writeKey(ctx, k, row, stamp)
+		k, err = s.keys.writeKey(ctx, k, row, stamp)
 		return err
 	})
 	return k, err
-}
-
-// readKeyForChange is readForChange for the table of access keys.
-func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (keyRow, hlc.Stamp, error) {
-	return global.ReadForChange(ctx, s.global, s.rows.keys, "key", string(id))
-}
-
-// writeKey writes row with the secrets and settings of k. Only those that differ from row get the new timestamp, so
-// the write undoes no concurrent change of another. It still sends all fields, so that no node sees a row without the
-// policy or the status that it had at the time.
-func (s *Store) writeKey(ctx context.Context, k Key, row keyRow, stamp hlc.Stamp) (Key, error) {
-	state := row.State.Value
-	if old, exists := row.toKey(k.ID); exists {
-		row.Settings.recordChanges(old, k, stamp)
-	} else {
-		state = keyState{Live: true, Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created.UnixMilli(),
-			Expires: toMillis(k.Expires), QuotaBytes: k.QuotaBytes, ObjectLock: k.EnableObjectLock,
-			SetDates: k.SetDates, Parent: k.Parent, ParentReference: state.ParentReference, Limit: k.Limit,
-			Share: k.Share}
-	}
-
-	if k.Secret != state.Secret {
-		state.PreviousStamp = 0
-		if k.PreviousSecret != "" && k.PreviousSecret == state.Secret {
-			state.PreviousStamp = row.State.Stamp
-		}
-		state.Secret, state.PreviousSecret = k.Secret, k.PreviousSecret
-		state.PreviousSecretUntil = toMillis(k.PreviousSecretUntil)
-	}
-	setIfChanged(&row.State, stamp, state)
-
-	row.SignedOut = max(row.SignedOut, k.SignedOut)
-	k, _ = s.currentKey(k.ID, row)
-	return k, global.Write(ctx, s.global, s.rows.keys, string(k.ID), row)
 }
 
 // ErrRotating rejects a rotation with an overlap while the overlap of a previous rotation is still in effect.
@@ -444,14 +373,8 @@ func (s *Store) EndSessions(ctx context.Context, id KeyID) error {
 	return err
 }
 
-// endSessionsIn makes a write of k and row end the user's sessions, as EndSessions does.
-func (s *Store) endSessionsIn(k *Key, row *keyRow, stamp hlc.Stamp) {
-	k.Secret, k.PreviousSecret, k.PreviousSecretUntil = NewSecret(s.env), "", time.Time{}
-	k.SignedOut, row.SecretRevoked = max(stamp.Time().UnixMilli(), k.SignedOut+1), row.State.Stamp
-}
-
 func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Duration, signOut bool) (Key, error) {
-	row, stamp, err := s.readKeyForChange(ctx, id)
+	row, stamp, err := s.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
 	}
@@ -468,7 +391,7 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 		return Key{}, fmt.Errorf("access key %.40q: %w, until %s", id, ErrRotating,
 			k.PreviousSecretUntil.Format(time.RFC3339))
 	}
-	if err := s.reserveStamp(ctx, id, row, stamp); err != nil {
+	if err := s.keys.reserveStamp(ctx, id, row, stamp); err != nil {
 		return Key{}, err
 	}
 
@@ -481,7 +404,7 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 	if signOut {
 		k.SignedOut = max(stamp.Time().UnixMilli(), k.SignedOut+1)
 	}
-	return s.writeKey(ctx, k, row, stamp)
+	return s.keys.writeKey(ctx, k, row, stamp)
 }
 
 // DeleteKey revokes a row of any kind. It also deletes the row's access keys, share links, admin tokens and grants,
@@ -496,7 +419,7 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 
 // deleteKeyIf is DeleteKey, but does nothing unless the row, as read from a quorum, meets a condition.
 func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow) bool) error {
-	row, stamp, err := s.readKeyForChange(ctx, id)
+	row, stamp, err := s.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -521,7 +444,7 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1, Born: row.Born}
 	}
 	if row.Generation > 0 { // an interrupted deletion may not have reached a quorum
-		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
+		if err := s.keys.writeRow(ctx, id, row); err != nil {
 			return err
 		}
 	}
@@ -529,11 +452,11 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 		return errClaim
 	}
 
-	s.eraseClaimedHash(ctx, id, previous)
+	s.Invitations.eraseClaimedHash(ctx, id, previous)
 	if err := s.deleteChildren(ctx, id, row.Generation); err != nil {
 		return err
 	}
-	if err := s.deleteTokensOf(ctx, id, row.Generation); err != nil {
+	if err := s.AdminTokens.deleteOwnedBy(ctx, id, row.Generation); err != nil {
 		return err
 	}
 	if err = s.removeAccess(ctx, id); err == nil && !found {
@@ -544,10 +467,10 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 
 // deleteChildren deletes the keys and links of the incarnations of a parent before the given generation.
 func (s *Store) deleteChildren(ctx context.Context, parent KeyID, generation uint64) error {
-	rows, err := s.scanKeys(KindAccessKey, string(parent))
+	rows, err := s.keys.scanKeys(KindAccessKey, string(parent))
 	for i := 0; i < len(rows) && err == nil; i++ {
 		if state := rows[i].State.Value; state.Parent == parent &&
-			(state.ParentReference.Generation < generation || s.isDeleted(parent, state.ParentReference)) {
+			(state.ParentReference.Generation < generation || s.keys.isDeleted(parent, state.ParentReference)) {
 			if err = s.DeleteKey(ctx, rows[i].id); errors.Is(err, ErrNoSuchKey) {
 				err = nil
 			}
@@ -561,7 +484,7 @@ func (s *Store) Keys() ([]Key, error) { return s.Identities(KindAccessKey) }
 
 // LocalKey returns a row from this node's copy, without waiting for the lease. A missing row is the zero Key.
 func (s *Store) LocalKey(id KeyID) (Key, error) {
-	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
+	row, err := s.keys.readCachedRow(id)
 	k, _ := row.toKey(id)
 	return k, err
 }
@@ -577,7 +500,7 @@ func (s *Store) KeyName(id KeyID) string {
 //
 // Errors: ErrInvalidKey, ErrNoSuchKey; *quorum.Error.
 func (s *Store) SetQuotaBytes(ctx context.Context, id KeyID, bytes int64) (Key, error) {
-	row, stamp, err := s.readKeyForChange(ctx, id)
+	row, stamp, err := s.keys.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
 	}
@@ -589,5 +512,5 @@ func (s *Store) SetQuotaBytes(ctx context.Context, id KeyID, bytes int64) (Key, 
 	if err := k.validateIdentity(); err != nil {
 		return Key{}, err
 	}
-	return s.writeKey(ctx, k, row, stamp)
+	return s.keys.writeKey(ctx, k, row, stamp)
 }

@@ -15,6 +15,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/passkey"
+	"granary/core/store/table"
 )
 
 // Limits on the passkeys of one user. Concurrent registrations can exceed the counts, by at most
@@ -98,48 +99,57 @@ func (c credential) checkNewPasskey(name string) error {
 	return nil
 }
 
-// Passkeys returns the passkeys of a person who is signed in, oldest first.
+// Passkeys registers the passkeys of users, and signs users in with them. A passkey is part of the same credential as
+// its user's password, so a reset removes both. It is safe for concurrent use.
+type Passkeys struct {
+	tables         *table.Tables
+	keys           *keyTable
+	passwords      *Passwords
+	challenges     *passkey.Challenges
+	requireFeature func(membership.Feature) error
+}
+
+// List returns the passkeys of a person who is signed in, oldest first.
 //
 // Errors: *quorum.Error.
-func (s *Store) Passkeys(ctx context.Context, c *Caller) ([]Passkey, error) {
-	row, err := s.readQuorumKey(ctx, c.ID())
+func (ps *Passkeys) List(ctx context.Context, c *Caller) ([]Passkey, error) {
+	row, err := ps.keys.readQuorumKey(ctx, c.ID())
 	return row.Credential.listPasskeys(), err
 }
 
-// CheckPasskeysEnabled returns membership.ErrUpgradeUnfinished while the cluster's feature level excludes passkeys.
-func (s *Store) CheckPasskeysEnabled() error { return s.requireFeature(membership.FeaturePasskeys) }
+// CheckEnabled returns membership.ErrUpgradeUnfinished while the cluster's feature level excludes passkeys.
+func (ps *Passkeys) CheckEnabled() error { return ps.requireFeature(membership.FeaturePasskeys) }
 
-// StartPasskeyRegistration returns the challenge with which a person who has just passed ConfirmPassword can add
-// one passkey, in the same session. Its user handle must be the user's name. The limits are checked here as well
-// as in AddPasskey, so that the device does not keep a passkey that the cluster then refuses.
+// StartRegistration returns the challenge with which a person who has just passed Passwords.Confirm can add one
+// passkey, in the same session. Its user handle must be the user's name. The limits are checked here as well as in
+// Add, so that the device does not keep a passkey that the cluster then refuses.
 //
 // Errors: ErrInvalidKey for the name, ErrTooMany, membership.ErrUpgradeUnfinished.
-func (s *Store) StartPasskeyRegistration(c *Caller, name string) ([]byte, error) {
-	if err := cmp.Or(s.CheckPasskeysEnabled(), c.rows[0].Credential.checkNewPasskey(name)); err != nil {
+func (ps *Passkeys) StartRegistration(c *Caller, name string) ([]byte, error) {
+	if err := cmp.Or(ps.CheckEnabled(), c.rows[0].Credential.checkNewPasskey(name)); err != nil {
 		return nil, err
 	}
-	return s.challenges.Issue(registrationPurpose(c)), nil
+	return ps.challenges.Issue(registrationPurpose(c)), nil
 }
 
-// AddPasskey completes a registration that was started at any node. A concurrent reset removes the passkey.
+// Add completes a registration that was started at any node. A concurrent reset removes the passkey.
 //
-// Errors: those of StartPasskeyRegistration and passkey.Challenges.Redeem; passkey.ErrInvalid, ErrDenied;
-// *quorum.Error.
-func (s *Store) AddPasskey(ctx context.Context, c *Caller, p passkey.RelyingParty, name string,
+// Errors: those of StartRegistration and passkey.Challenges.Redeem; passkey.ErrInvalid, ErrDenied; *quorum.Error.
+func (ps *Passkeys) Add(ctx context.Context, c *Caller, p passkey.RelyingParty, name string,
 	r passkey.Registration) (added Passkey, err error) {
-	if err := s.CheckPasskeysEnabled(); err != nil {
+	if err := ps.CheckEnabled(); err != nil {
 		return added, err
 	}
 	created, err := p.VerifyRegistration(r)
 	if err != nil {
 		return added, err
 	}
-	if err := s.challenges.Redeem(ctx, r.Challenge, registrationPurpose(c), string(c.ID())); err != nil {
+	if err := ps.challenges.Redeem(ctx, r.Challenge, registrationPurpose(c), string(c.ID())); err != nil {
 		return added, err
 	}
 
 	id := passkeyID(created.ID)
-	_, err = s.changeCredential(ctx, c, func(cred *credential, stamp hlc.Stamp) error {
+	_, err = ps.passwords.changeCredential(ctx, c, func(cred *credential, stamp hlc.Stamp) error {
 		if _, ok := cred.Passkeys.Get(id); ok {
 			return fmt.Errorf("%w: it has been added before", passkey.ErrInvalid)
 		}
@@ -153,13 +163,13 @@ func (s *Store) AddPasskey(ctx context.Context, c *Caller, p passkey.RelyingPart
 	return added, err
 }
 
-// RemovePasskey removes one of the caller's passkeys. Once it has succeeded, no node accepts the passkey. The
-// sessions that began with it end within table.LeaseDuration, unless they predate membership.FeatureLongSessions. It is
+// Remove removes one of the caller's passkeys. Once it has succeeded, no node accepts the passkey. The sessions that
+// began with it end within table.LeaseDuration, unless they predate membership.FeatureLongSessions. It is
 // idempotent.
 //
 // Errors: ErrNoSuchPasskey, ErrDenied, membership.ErrUpgradeUnfinished; *quorum.Error.
-func (s *Store) RemovePasskey(ctx context.Context, c *Caller, id string) error {
-	_, err := s.changeCredential(ctx, c, func(cred *credential, _ hlc.Stamp) error {
+func (ps *Passkeys) Remove(ctx context.Context, c *Caller, id string) error {
+	_, err := ps.passwords.changeCredential(ctx, c, func(cred *credential, _ hlc.Stamp) error {
 		if _, ok := cred.Passkeys.Get(crdt.StringKey(id)); !ok {
 			return ErrNoSuchPasskey
 		}
@@ -169,33 +179,33 @@ func (s *Store) RemovePasskey(ctx context.Context, c *Caller, id string) error {
 	return err
 }
 
-// StartPasskeySignIn returns a challenge for SignInWithPasskey. It stores nothing and sends no message.
+// StartSignIn returns a challenge for SignIn. It stores nothing and sends no message.
 //
 // Errors: membership.ErrUpgradeUnfinished.
-func (s *Store) StartPasskeySignIn() ([]byte, error) {
-	if err := s.CheckPasskeysEnabled(); err != nil {
+func (ps *Passkeys) StartSignIn() ([]byte, error) {
+	if err := ps.CheckEnabled(); err != nil {
 		return nil, err
 	}
-	return s.challenges.Issue(signInPurpose), nil
+	return ps.challenges.Issue(signInPurpose), nil
 }
 
-// SignInWithPasskey completes a sign-in that was started at any node. Of all calls with one challenge, at all
-// nodes, at most one succeeds. An assertion without a valid signature is refused from this node's copy.
+// SignIn completes a sign-in that was started at any node. Of all calls with one challenge, at all nodes, at most
+// one succeeds. An assertion without a valid signature is refused from this node's copy.
 //
 // Errors: ErrNoSuchPasskey, passkey.ErrInvalid, ErrDenied, membership.ErrUpgradeUnfinished; those of
 // passkey.Challenges.Redeem; *quorum.Error.
-func (s *Store) SignInWithPasskey(ctx context.Context, p passkey.RelyingParty, a passkey.Assertion) (Login, error) {
-	if err := s.CheckPasskeysEnabled(); err != nil {
+func (ps *Passkeys) SignIn(ctx context.Context, p passkey.RelyingParty, a passkey.Assertion) (Login, error) {
+	if err := ps.CheckEnabled(); err != nil {
 		return Login{}, err
 	}
-	row, err := s.verifyAssertion(ctx, p, a)
+	row, err := ps.verifyAssertion(ctx, p, a)
 	if err != nil {
 		return Login{}, err
 	}
-	if err := s.challenges.Redeem(ctx, a.Challenge, signInPurpose, string(row.id)); err != nil {
+	if err := ps.challenges.Redeem(ctx, a.Challenge, signInPurpose, string(row.id)); err != nil {
 		return Login{}, err
 	}
-	login, err := s.startSession(ctx, row.id, row.keyRow)
+	login, err := ps.passwords.startSession(ctx, row.id, row.keyRow)
 	if err != nil {
 		return Login{}, err
 	}
@@ -203,7 +213,7 @@ func (s *Store) SignInWithPasskey(ctx context.Context, p passkey.RelyingParty, a
 	// This node's copy may lack a removal. A person who has lost a device removes its passkey and then signs out
 	// everywhere, so this read must follow the one in startSession: if the session postdates the sign-out, the removal
 	// is visible.
-	current, err := s.readQuorumKey(ctx, row.id)
+	current, err := ps.keys.readQuorumKey(ctx, row.id)
 	if err != nil {
 		return Login{}, err
 	}
@@ -215,15 +225,16 @@ func (s *Store) SignInWithPasskey(ctx context.Context, p passkey.RelyingParty, a
 }
 
 // verifyAssertion returns this node's copy of the user whose passkey has signed an assertion.
-func (s *Store) verifyAssertion(ctx context.Context, p passkey.RelyingParty, a passkey.Assertion) (namedRow, error) {
+func (ps *Passkeys) verifyAssertion(ctx context.Context, p passkey.RelyingParty,
+	a passkey.Assertion) (namedRow, error) {
 	if CheckIdentityName(string(a.UserHandle)) != nil {
 		return namedRow{}, ErrNoSuchPasskey
 	}
-	if err := s.tables.AwaitLease(ctx); err != nil {
+	if err := ps.tables.AwaitLease(ctx); err != nil {
 		return namedRow{}, err
 	}
 	id := UserID(string(a.UserHandle))
-	row, err := s.readLocalKey(id, 0)
+	row, err := ps.keys.readLocalKey(id, 0)
 	if err != nil {
 		return namedRow{}, err
 	}

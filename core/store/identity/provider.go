@@ -7,10 +7,12 @@ import (
 	"net/netip"
 	"net/url"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/store/internal/global"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -106,46 +108,55 @@ func isIssuerURL(issuer string) bool {
 	return u.Scheme == "https"
 }
 
-// PutProvider adds a provider, or replaces the one with the same issuer. It does not check the JWKS.
+// Providers stores the OpenID Connect providers that the cluster trusts. It is safe for concurrent use.
+type Providers struct {
+	tables         *table.Tables
+	global         *global.Client
+	table          replica.Table[providerRow]
+	cache          *global.RowCache[providerRow]
+	requireFeature func(membership.Feature) error
+}
+
+// Put adds a provider, or replaces the one with the same issuer. It does not check the JWKS.
 //
 // Errors: ErrInvalidProvider; *quorum.Error.
-func (s *Store) PutProvider(ctx context.Context, p Provider) error {
-	if err := s.tables.AwaitLease(ctx); err != nil {
+func (ps *Providers) Put(ctx context.Context, p Provider) error {
+	if err := ps.tables.AwaitLease(ctx); err != nil {
 		return err
 	}
-	all, err := s.Providers()
+	all, err := ps.List()
 	if err != nil {
 		return err
 	}
 	if err := p.validate(all); err != nil {
 		return err
 	}
-	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.providers, "provider", p.Issuer)
+	row, stamp, err := global.ReadForChange(ctx, ps.global, ps.table, "provider", p.Issuer)
 	if err != nil {
 		return err
 	}
 
-	if s.requireFeature(FeatureReservedStamps) == nil { // see reserveStamp
+	if ps.requireFeature(FeatureReservedStamps) == nil { // see reserveStamp
 		row.Reserved = stamp
-		if err := global.Write(ctx, s.global, s.rows.providers, p.Issuer, row); err != nil {
+		if err := global.Write(ctx, ps.global, ps.table, p.Issuer, row); err != nil {
 			return err
 		}
 	}
-	return global.Write(ctx, s.global, s.rows.providers, p.Issuer,
+	return global.Write(ctx, ps.global, ps.table, p.Issuer,
 		providerRow{State: crdt.LWW[*Provider]{Stamp: stamp, Value: &p}})
 }
 
-// DeleteProvider removes a provider. Within table.LeaseDuration, the sessions and group memberships that its
-// tokens established stop counting. The trust rules that name it are kept.
+// Delete removes a provider. Within table.LeaseDuration, the sessions and group memberships that its tokens
+// established stop counting. The trust rules that name it are kept.
 //
 // Errors: ErrNoSuchProvider; *quorum.Error.
-func (s *Store) DeleteProvider(ctx context.Context, issuer string) error {
-	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.providers, "provider", issuer)
+func (ps *Providers) Delete(ctx context.Context, issuer string) error {
+	row, stamp, err := global.ReadForChange(ctx, ps.global, ps.table, "provider", issuer)
 	if err != nil {
 		return err
 	}
 	if row.MaxStamp() != 0 { // also completes an interrupted deletion
-		err = global.Write(ctx, s.global, s.rows.providers, issuer,
+		err = global.Write(ctx, ps.global, ps.table, issuer,
 			providerRow{State: crdt.LWW[*Provider]{Stamp: stamp}})
 	}
 	if err == nil && row.State.Value == nil {
@@ -154,15 +165,15 @@ func (s *Store) DeleteProvider(ctx context.Context, issuer string) error {
 	return err
 }
 
-// Provider looks up a provider in this node's copy, under the lease.
+// Get looks up a provider in this node's copy, under the lease.
 //
 // Errors: ErrNoSuchProvider; quorum.ErrUnavailable.
-func (s *Store) Provider(ctx context.Context, issuer string) (Provider, error) {
-	if err := s.tables.AwaitLease(ctx); err != nil {
+func (ps *Providers) Get(ctx context.Context, issuer string) (Provider, error) {
+	if err := ps.tables.AwaitLease(ctx); err != nil {
 		return Provider{}, err
 	}
 	if len(issuer) <= issuerBytesMax {
-		row, err := global.ReadLocal(s.global, s.rows.providers, issuer)
+		row, err := global.ReadLocal(ps.global, ps.table, issuer)
 		if err != nil {
 			return Provider{}, err
 		}
@@ -173,10 +184,10 @@ func (s *Store) Provider(ctx context.Context, issuer string) (Provider, error) {
 	return Provider{}, fmt.Errorf("provider %.100q: %w", issuer, ErrNoSuchProvider)
 }
 
-// Providers returns the providers in this node's copy, sorted by issuer.
-func (s *Store) Providers() (all []Provider, err error) {
-	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return s.rows.providers.Scan(r, nil, nil, func(_ []byte, row providerRow) bool {
+// List returns the providers in this node's copy, sorted by issuer.
+func (ps *Providers) List() (all []Provider, err error) {
+	err = ps.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		return ps.table.Scan(r, nil, nil, func(_ []byte, row providerRow) bool {
 			if row.State.Value != nil {
 				all = append(all, *row.State.Value)
 			}

@@ -6,7 +6,6 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/hlc"
-	"granary/core/store/internal/global"
 )
 
 // FeatureReservedStamps stores the timestamp of a change of an identity at a quorum before the change itself.
@@ -17,12 +16,12 @@ const FeatureReservedStamps membership.Feature = 4
 //
 // row must be as it was read, without the change. Before the first creation of an ID, it is the zero row, and is then
 // stored as neither a live row nor a tombstone. Cost: one round trip.
-func (s *Store) reserveStamp(ctx context.Context, id KeyID, row keyRow, stamp hlc.Stamp) error {
-	if s.requireFeature(FeatureReservedStamps) != nil {
+func (t *keyTable) reserveStamp(ctx context.Context, id KeyID, row keyRow, stamp hlc.Stamp) error {
+	if t.requireFeature(FeatureReservedStamps) != nil {
 		return nil
 	}
 	row.Reserved = stamp.Add(time.Millisecond) // SignedOut has only the milliseconds of a timestamp
-	return global.Write(ctx, s.global, s.rows.keys, string(id), row)
+	return t.writeRow(ctx, id, row)
 }
 
 // hasReservationAfter reports whether a change has begun since the one with the given timestamp.

@@ -33,12 +33,12 @@ func (s *Store) EndSessionsAfterRollback(ctx context.Context) error {
 	start, end := KindUser.keyRange()
 	err := s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		// After a read error, however, the row may return with all its sessions.
-		for _, id := range s.rows.keys.SortKeys(r, start, end) {
-			if _, _, err := s.rows.keys.GetRow(r, id); errors.Is(err, replica.ErrReadFailed) {
+		for _, id := range s.keys.table.SortKeys(r, start, end) {
+			if _, _, err := s.keys.table.GetRow(r, id); errors.Is(err, replica.ErrReadFailed) {
 				return err
 			}
 		}
-		return s.rows.keys.ScanReadable(r, start, end, func(id []byte, row keyRow) bool {
+		return s.keys.table.ScanReadable(r, start, end, func(id []byte, row keyRow) bool {
 			if row.State.Value.Live {
 				users = append(users, namedRow{KeyID(id), row})
 			}
@@ -65,7 +65,7 @@ func (s *Store) signOutLocally(ctx context.Context, users []namedRow) error {
 		if err != nil {
 			return err
 		}
-		if rows[i], err = s.rows.keys.EncodeRow([]byte(user.id), user.signedOut(stamp, NewSecret(s.env))); err != nil {
+		if rows[i], err = s.keys.table.EncodeRow([]byte(user.id), user.signedOut(stamp, NewSecret(s.env))); err != nil {
 			return err
 		}
 	}

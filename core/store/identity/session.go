@@ -268,7 +268,7 @@ func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, toke
 		}
 	}
 
-	row, err := s.lookUpKeyRow(ctx, id, offline)
+	row, err := s.keys.lookUpKeyRow(ctx, id, offline)
 	if err != nil {
 		return Signer{}, err
 	}

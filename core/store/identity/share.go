@@ -66,10 +66,10 @@ func (s *Store) shareToStore(share Share) (*Share, error) {
 // LinksTo returns the share links in this node's copy that name a bucket, sorted by ID. Some may be for an earlier
 // bucket of that name; see OpensBucket.
 func (s *Store) LinksTo(bucket string) (links []Key, err error) {
-	rows, err := s.scanKeys(KindAccessKey, bucket)
+	rows, err := s.keys.scanKeys(KindAccessKey, bucket)
 	for _, row := range rows {
 		k, _ := row.toKey(row.id)
-		if k.Share != nil && k.Share.Bucket == bucket && !s.isDeleted(k.Parent, row.State.Value.ParentReference) {
+		if k.Share != nil && k.Share.Bucket == bucket && !s.keys.isDeleted(k.Parent, row.State.Value.ParentReference) {
 			links = append(links, k)
 		}
 	}
@@ -86,7 +86,7 @@ func (s *Store) HashSharePassword(ctx context.Context, text string) (password.Ha
 	if err := weakpassword.Check(text); err != nil {
 		return "", fmt.Errorf("%w: %w", password.ErrInvalid, err)
 	}
-	return s.passwords.Hash(ctx, text)
+	return s.Passwords.hasher.Hash(ctx, text)
 }
 
 // limit returns the policy that confines the link to its folder or file, or "" for a nil Share.

@@ -9,7 +9,7 @@ import (
 
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/internal/global"
+	"granary/core/rt"
 )
 
 // claimedRefreshInterval is the age at which a sign-in rewrites an unchanged record of the previous sign-in.
@@ -34,10 +34,14 @@ type claimedGroup struct {
 	Undecided bool `cbor:"4,keyasint,omitempty"`
 }
 
-// findUsers returns the users in this node's copy that have a trust rule.
-func (s *Store) findUsers(rule RuleID) ([]namedRow, error) {
-	rows, err := s.scanKeys(KindUser, string(rule))
-	return slices.DeleteFunc(rows, func(r namedRow) bool { return r.findRule(rule) == nil }), err
+// SingleSignOn finds the user, the groups or the role for the token of an OpenID provider, by their trust rules. The
+// caller verifies the token. It is safe for concurrent use.
+type SingleSignOn struct {
+	env          rt.Env
+	keys         *keyTable
+	providers    *Providers
+	store        *Store // reserves the name of a new user
+	defaultQuota func() (int64, error)
 }
 
 // SignIn returns the user who signs in with the verified claims of a token, and the user's trust rule for them.
@@ -45,23 +49,24 @@ func (s *Store) findUsers(rule RuleID) ([]namedRow, error) {
 // creates a user with the given name. It records the groups that the claims match.
 //
 // Errors: ErrDenied, with the reason; ErrTooMany; *quorum.Error.
-func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any, name string) (Key, RuleID, error) {
+func (sso *SingleSignOn) SignIn(ctx context.Context, issuer string, claims map[string]any,
+	name string) (Key, RuleID, error) {
 	sub, _ := claims["sub"].(string)
 	rule := TrustRule{Issuer: issuer, Claims: map[string]string{"sub": sub}}
 	if rule.findProblem(KindUser) != "" {
 		return Key{}, "", refusal("the token has no usable claim sub")
 	}
-	if _, err := s.Provider(ctx, issuer); err != nil {
+	if _, err := sso.providers.Get(ctx, issuer); err != nil {
 		return Key{}, "", err
 	}
 
-	groups, err := s.matchGroups(issuer, claims)
+	groups, err := sso.matchGroups(issuer, claims)
 	if err != nil {
 		return Key{}, "", err
 	}
 
 	id := UserID(name)
-	switch users, err := s.findUsers(rule.ID()); {
+	switch users, err := sso.keys.findUsers(rule.ID()); {
 	case err != nil:
 		return Key{}, "", err
 	case len(users) > 1:
@@ -77,10 +82,10 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 		return Key{}, "", refusal("%v", CheckIdentityName(name))
 	}
 
-	row, stamp, err := s.readKeyForChange(ctx, id)
+	row, stamp, err := sso.keys.readKeyForChange(ctx, id)
 	previous := row
 	if err == nil && row.findRule(rule.ID()) == nil {
-		row, err = s.newUserRow(ctx, id, row, rule, stamp)
+		row, err = sso.newUserRow(ctx, id, row, rule, stamp)
 	}
 	if err != nil {
 		return Key{}, "", err
@@ -89,31 +94,31 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 		return Key{}, "", refusal("%s is disabled", id)
 	}
 
-	now, last := s.env.Wall(), row.Claimed.Value
+	now, last := sso.env.Wall(), row.Claimed.Value
 	isDue := !slices.Equal(groups, last.Groups) ||
 		now.Sub(time.UnixMilli(last.At).UTC()).Abs() >= claimedRefreshInterval
 	// A later reservation may belong to a failed sign-in with other groups, whose record can still arrive.
 	if isDue || row.hasReservationAfter(row.Claimed.Stamp) {
 		row.Claimed = row.Claimed.Set(stamp, signInRecord{Groups: groups, At: now.UnixMilli()})
-		if err = s.reserveStamp(ctx, id, previous, stamp); err == nil {
-			err = global.Write(ctx, s.global, s.rows.keys, string(id), row)
+		if err = sso.keys.reserveStamp(ctx, id, previous, stamp); err == nil {
+			err = sso.keys.writeRow(ctx, id, row)
 		}
 		if err != nil && isDue {
 			return Key{}, "", err
 		}
 		if err != nil { // a sign-in that changes nothing needs no write quorum
-			s.env.Warn("failed to record a sign-in", "user", id, "err", err)
+			sso.env.Warn("failed to record a sign-in", "user", id, "err", err)
 		}
 	}
-	k, _ := s.currentKey(id, row)
+	k, _ := sso.keys.currentKey(id, row)
 	return k, rule.ID(), nil
 }
 
 // matchGroups returns the groups in this node's copy that have a trust rule which the claims satisfy or leave
 // undecided. An undecided group is recorded even if it restricts nobody yet, because a Deny may be added later.
-func (s *Store) matchGroups(issuer string, claims map[string]any) ([]claimedGroup, error) {
+func (sso *SingleSignOn) matchGroups(issuer string, claims map[string]any) ([]claimedGroup, error) {
 	var matched, undecided []claimedGroup
-	rows, err := s.scanKeys(KindGroup, issuer)
+	rows, err := sso.keys.scanKeys(KindGroup, issuer)
 	for _, row := range rows {
 		g := claimedGroup{Group: row.id, Reference: row.reference()}
 		g.Rule = row.matchRule(issuer, claims, ruleSatisfied)
@@ -140,11 +145,11 @@ func (s *Store) matchGroups(issuer string, claims map[string]any) ([]claimedGrou
 
 // newUserRow wins a name for a person who signs in for the first time, and returns the row to write. A name
 // that a user or an access key has ever had is not available, because policies and home folders may refer to it.
-func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule TrustRule, stamp hlc.Stamp) (keyRow,
+func (sso *SingleSignOn) newUserRow(ctx context.Context, id KeyID, row keyRow, rule TrustRule, stamp hlc.Stamp) (keyRow,
 	error) {
 	taken := refusal("the name %s is or was in use: ask an operator to create a user for the subject %.100q",
 		id.Name(), rule.Claims["sub"])
-	key, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", id.Name())
+	key, err := sso.keys.readQuorumRow(ctx, KeyID(id.Name()))
 	if err != nil {
 		return row, err
 	}
@@ -152,14 +157,14 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 		return row, taken
 	}
 
-	quota, err := s.defaultQuota()
+	quota, err := sso.defaultQuota()
 	if err != nil {
 		return row, err
 	}
-	if err := s.checkIdentityCount(KindUser); err != nil {
+	if err := sso.store.checkIdentityCount(KindUser); err != nil {
 		return row, err
 	}
-	if won, err := s.claimName(ctx, id, 0, string(rule.ID())); err != nil {
+	if won, err := sso.store.claimName(ctx, id, 0, string(rule.ID())); err != nil {
 		return row, err
 	} else if !won {
 		return row, taken
@@ -168,7 +173,7 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 	// The lowest timestamp loses against every later change, should this write be delayed while another sign-in
 	// of the same person creates the user.
 	const first hlc.Stamp = 1
-	row.State = row.State.Set(first, keyState{Live: true, Secret: NewSecret(s.env), Created: stamp.Time().UnixMilli(),
+	row.State = row.State.Set(first, keyState{Live: true, Secret: NewSecret(sso.env), Created: stamp.Time().UnixMilli(),
 		QuotaBytes: quota})
 	row.Trust = row.Trust.JoinKey(rule.ID(), crdt.LWW[*TrustRule]{Stamp: first, Value: &rule})
 	return row, nil
@@ -177,8 +182,9 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 // MatchRole returns a role, and its trust rule that the verified claims of a token satisfy.
 //
 // Errors: ErrDenied, which does not reveal whether the role exists; *quorum.Error.
-func (s *Store) MatchRole(ctx context.Context, id KeyID, issuer string, claims map[string]any) (Key, RuleID, error) {
-	row, err := s.findKeyRow(ctx, id)
+func (sso *SingleSignOn) MatchRole(ctx context.Context, id KeyID, issuer string,
+	claims map[string]any) (Key, RuleID, error) {
+	row, err := sso.keys.findKeyRow(ctx, id)
 	if err != nil && !errors.Is(err, ErrNoSuchKey) {
 		return Key{}, "", err
 	}

@@ -78,25 +78,29 @@ type Config struct {
 	IsUncorrectable func() bool
 }
 
-// Store is a node's interface to identities and their credentials. It is safe for concurrent use.
+// Store is a node's interface to identities. Its methods manage access keys, share links, users, groups and roles, and
+// resolve the credentials of S3 requests. Its exported fields provide the other subjects. It is safe for concurrent
+// use.
 type Store struct {
+	Passwords       *Passwords
+	Passkeys        *Passkeys
+	Invitations     *Invitations
+	Providers       *Providers
+	SingleSignOn    *SingleSignOn
+	ConsoleSessions *ConsoleSessions
+	AdminTokens     *AdminTokens
+	Backup          *Backup
+
 	env       rt.Env
 	tables    *table.Tables
 	global    *global.Client
-	rows      *Tables
 	registers *paxos.Registers
 	clock     *hlc.Clock
-	passwords *password.Hasher
-	keys      *global.RowCache[keyRow]
-	providers *global.RowCache[providerRow]
+	keys      *keyTable
 	policies  *global.PolicyCache
 	limits    *global.PolicyCache // separate, because any client can fill it with session policies
-	// useRecords limits the attempts to record the use of each console session. Its unit is a second.
-	useRecords *limit.Limiter
 
 	requireFeature    func(membership.Feature) error
-	challenges        *passkey.Challenges
-	defaultQuota      func() (int64, error)
 	linkLifetime      func() (time.Duration, error)
 	checkBucketName   func(string) error
 	removeFromBuckets func(context.Context, KeyID, []string) error
@@ -109,14 +113,92 @@ type Store struct {
 
 // New returns the node's identity store.
 func New(c Config) *Store {
-	s := &Store{env: c.Env, tables: c.Tables, global: global.NewClient(c.Env, c.Tables, c.Clock), rows: c.Rows,
-		registers: c.Registers, clock: c.Clock, passwords: c.Passwords, requireFeature: c.RequireFeature,
-		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
-		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env), defaultQuota: c.DefaultQuota,
-		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets, challenges: c.Challenges,
-		linkLifetime: c.LinkLifetime, isUncorrectable: c.IsUncorrectable,
-		useRecords: limit.NewLimiter(c.Env, 1, useRetryInterval)}
-	global.RegisterFetch(s.global, c.Rows.keys, "key")
-	global.RegisterFetch(s.global, c.Rows.providers, "provider")
+	client := global.NewClient(c.Env, c.Tables, c.Clock)
+	keys := &keyTable{
+		env:            c.Env,
+		tables:         c.Tables,
+		global:         client,
+		table:          c.Rows.keys,
+		cache:          global.NewRowCache[keyRow](c.Env),
+		requireFeature: c.RequireFeature,
+	}
+	providers := &Providers{
+		tables:         c.Tables,
+		global:         client,
+		table:          c.Rows.providers,
+		cache:          global.NewRowCache[providerRow](c.Env),
+		requireFeature: c.RequireFeature,
+	}
+	s := &Store{
+		Providers:         providers,
+		env:               c.Env,
+		tables:            c.Tables,
+		global:            client,
+		registers:         c.Registers,
+		clock:             c.Clock,
+		keys:              keys,
+		policies:          global.NewPolicyCache(c.Env),
+		limits:            global.NewPolicyCache(c.Env),
+		requireFeature:    c.RequireFeature,
+		linkLifetime:      c.LinkLifetime,
+		checkBucketName:   c.CheckBucketName,
+		removeFromBuckets: c.RemoveFromBuckets,
+		isUncorrectable:   c.IsUncorrectable,
+	}
+	s.createSignInMethods(c)
+	s.AdminTokens = &AdminTokens{
+		env:    c.Env,
+		clock:  c.Clock,
+		tables: c.Tables,
+		global: client,
+		table:  c.Rows.tokens,
+		store:  s,
+	}
+	s.Backup = &Backup{store: s}
+
+	global.RegisterFetch(client, c.Rows.keys, "key")
+	global.RegisterFetch(client, c.Rows.providers, "provider")
 	return s
+}
+
+// createSignInMethods creates the parts of s through which people sign in.
+func (s *Store) createSignInMethods(c Config) {
+	s.Passwords = &Passwords{
+		env:            c.Env,
+		tables:         c.Tables,
+		keys:           s.keys,
+		hasher:         c.Passwords,
+		requireFeature: c.RequireFeature,
+	}
+	s.Passkeys = &Passkeys{
+		tables:         c.Tables,
+		keys:           s.keys,
+		passwords:      s.Passwords,
+		challenges:     c.Challenges,
+		requireFeature: c.RequireFeature,
+	}
+	s.Invitations = &Invitations{
+		env:            c.Env,
+		global:         s.global,
+		registers:      c.Registers,
+		keys:           s.keys,
+		passwords:      s.Passwords,
+		store:          s,
+		requireFeature: c.RequireFeature,
+	}
+	s.SingleSignOn = &SingleSignOn{
+		env:          c.Env,
+		keys:         s.keys,
+		providers:    s.Providers,
+		store:        s,
+		defaultQuota: c.DefaultQuota,
+	}
+	s.ConsoleSessions = &ConsoleSessions{
+		env:            c.Env,
+		clock:          c.Clock,
+		keys:           s.keys,
+		store:          s,
+		useRecords:     limit.NewLimiter(c.Env, 1, useRetryInterval),
+		requireFeature: c.RequireFeature,
+	}
 }

@@ -13,21 +13,21 @@ import (
 
 // StampKeyForTest writes an access key as a member whose clock is ahead would.
 func StampKeyForTest(ctx context.Context, s *Store, k Key, ahead time.Duration) error {
-	_, err := s.writeKey(ctx, k, keyRow{}, s.clock.Wall().Add(ahead))
+	_, err := s.keys.writeKey(ctx, k, keyRow{}, s.clock.Wall().Add(ahead))
 	return err
 }
 
 // DelayRotationForTest reads a key now, and returns a function that writes it with a new secret and a current
 // timestamp. The write must be refused. The function then delivers the old row as anti-entropy would.
 func DelayRotationForTest(s *Store, id KeyID) func(context.Context) error {
-	row, errRead := global.ReadLocal(s.global, s.rows.keys, string(id))
+	row, errRead := global.ReadLocal(s.global, s.keys.table, string(id))
 	return func(ctx context.Context) error {
 		k, _ := row.toKey(id)
 		k.Secret = NewSecret(s.env)
-		if _, err := s.writeKey(ctx, k, row, s.clock.Wall()); err == nil {
+		if _, err := s.keys.writeKey(ctx, k, row, s.clock.Wall()); err == nil {
 			return errors.New("the write of a collected key was acknowledged")
 		}
-		encoded, err := s.rows.keys.EncodeRow([]byte(id), row)
+		encoded, err := s.keys.table.EncodeRow([]byte(id), row)
 		return errors.Join(errRead, err, s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 			return rows(replica.GlobalPK()).ApplyRows([]replica.Row{encoded})
 		}))
@@ -37,9 +37,9 @@ func DelayRotationForTest(s *Store, id KeyID) func(context.Context) error {
 // ChangePasswordAroundForTest is a change of the password by a node whose clock is ahead. It calls between
 // after it has read the row, and before it writes.
 func ChangePasswordAroundForTest(ctx context.Context, s *Store, c *Caller, secret string, between func()) error {
-	_, err := s.changeCredential(ctx, c, func(cred *credential, stamp hlc.Stamp) error {
+	_, err := s.Passwords.changeCredential(ctx, c, func(cred *credential, stamp hlc.Stamp) error {
 		between()
-		hash, err := s.passwords.Hash(ctx, secret)
+		hash, err := s.Passwords.hasher.Hash(ctx, secret)
 		cred.Password = cred.Password.Set(stamp.Add(5*time.Second), hash)
 		return err
 	})
@@ -48,10 +48,10 @@ func ChangePasswordAroundForTest(ctx context.Context, s *Store, c *Caller, secre
 
 // DeleteLocallyForTest is a DeleteKey that is interrupted once this node has the tombstone.
 func DeleteLocallyForTest(ctx context.Context, s *Store, id KeyID) error {
-	row, errRead := global.ReadLocal(s.global, s.rows.keys, string(id))
+	row, errRead := global.ReadLocal(s.global, s.keys.table, string(id))
 	row = keyRow{Generation: row.Generation + 1, Born: row.Born}
 	row.State.Stamp = s.clock.Wall()
-	encoded, err := s.rows.keys.EncodeRow([]byte(id), row)
+	encoded, err := s.keys.table.EncodeRow([]byte(id), row)
 	return errors.Join(errRead, err, s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{encoded}))
 }
 
@@ -64,12 +64,12 @@ func ConfirmBirthForTest(ctx context.Context, s *Store, born hlc.Stamp) error {
 
 // DelayEnablingForTest prepares the write that enables a row, and returns a function that sends it.
 func DelayEnablingForTest(ctx context.Context, s *Store, id KeyID) func() error {
-	row, stamp, err := s.readKeyForChange(ctx, id)
+	row, stamp, err := s.keys.readKeyForChange(ctx, id)
 	row.Disabled = row.Disabled.Set(stamp, false)
 	return func() error {
 		if err != nil {
 			return err
 		}
-		return global.Write(ctx, s.global, s.rows.keys, string(id), row)
+		return s.keys.writeRow(ctx, id, row)
 	}
 }

@@ -13,7 +13,9 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 	"granary/core/store/internal/global"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -57,7 +59,7 @@ type TokenOwner struct {
 	Epoch uint64 `cbor:"3,keyasint,omitempty"`
 }
 
-// TokenOwner returns the owner of the admin tokens that a caller from ConsoleCaller creates.
+// TokenOwner returns the owner of the admin tokens that a caller from ConsoleSessions.Authenticate creates.
 func (c *Caller) TokenOwner() TokenOwner {
 	return TokenOwner{c.Key.ID, c.rows[0].Generation, c.rows[0].TokenEpoch}
 }
@@ -99,20 +101,30 @@ func hashSecret(secret string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// CreateToken creates an admin token and returns it with its random secret, which cannot be retrieved later.
-// Two concurrent calls with the same name may both succeed; DeleteToken then deletes both tokens.
+// AdminTokens stores the bearer tokens of the admin API. It is safe for concurrent use.
+type AdminTokens struct {
+	env    rt.Env
+	clock  *hlc.Clock
+	tables *table.Tables
+	global *global.Client
+	table  replica.Table[tokenRow]
+	store  *Store // resolves the owner of a token
+}
+
+// Create creates an admin token and returns it with its random secret, which cannot be retrieved later.
+// Two concurrent calls with the same name may both succeed; Delete then deletes both tokens.
 //
 // Errors: ErrTokenExists, ErrInvalidToken; *quorum.Error.
-func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminToken, secret string, err error) {
+func (ts *AdminTokens) Create(ctx context.Context, t AdminToken) (created AdminToken, secret string, err error) {
 	if !isPrintable(t.Name) || len(t.Name) > tokenNameMax {
 		return t, "", fmt.Errorf("token %.70q: %w: the name must have 1 to %d printable characters", t.Name,
 			ErrInvalidToken, tokenNameMax)
 	}
-	if err := s.tables.AwaitLease(ctx); err != nil {
+	if err := ts.tables.AwaitLease(ctx); err != nil {
 		return t, "", err
 	}
 
-	all, err := s.Tokens()
+	all, err := ts.List()
 	if err != nil {
 		return t, "", err
 	}
@@ -126,45 +138,45 @@ func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminTok
 	if len(all) >= TokensMax {
 		return t, "", fmt.Errorf("token %q: %w: the limit of %d tokens is reached", t.Name, ErrInvalidToken, len(all))
 	}
-	secret = tokenPrefix + base64.RawURLEncoding.EncodeToString(s.env.Secret(32))
-	stamp, err := s.clock.Now(ctx)
+	secret = tokenPrefix + base64.RawURLEncoding.EncodeToString(ts.env.Secret(32))
+	stamp, err := ts.clock.Now(ctx)
 	if err != nil {
 		return t, "", err
 	}
 
 	row := tokenRow{State: crdt.LWW[tokenState]{Stamp: stamp, Value: tokenState{Live: true, Name: t.Name,
 		Scope: t.Scope, Created: stamp.Time().UnixMilli(), Expires: toMillis(t.Expires), Owner: t.Owner}}}
-	return row.toToken(), secret, s.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) error {
+	return row.toToken(), secret, ts.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) error {
 		row.Born = born
-		return global.Write(ctx, s.global, s.rows.tokens, hashSecret(secret), row)
+		return global.Write(ctx, ts.global, ts.table, hashSecret(secret), row)
 	})
 }
 
-// Token looks up an admin token by its secret in this node's copy. Call AwaitLease first, unless accepting a
+// Authenticate looks up an admin token by its secret in this node's copy. Call AwaitLease first, unless accepting a
 // token that was revoked on another node is tolerable.
 //
 // Errors: ErrNoSuchToken, including when the token has expired or its owner is no administrator; kv store errors.
-func (s *Store) Token(secret string) (AdminToken, error) {
-	row, err := global.ReadLocal(s.global, s.rows.tokens, hashSecret(secret))
+func (ts *AdminTokens) Authenticate(secret string) (AdminToken, error) {
+	row, err := global.ReadLocal(ts.global, ts.table, hashSecret(secret))
 	if err != nil {
 		return AdminToken{}, err
 	}
 	t := row.toToken()
-	if !row.State.Value.Live || hasExpired(t.Expires, s.env.Wall()) {
+	if !row.State.Value.Live || hasExpired(t.Expires, ts.env.Wall()) {
 		return AdminToken{}, ErrNoSuchToken
 	}
-	if err := s.checkTokenOwner(t.Owner); err != nil {
+	if err := ts.checkOwner(t.Owner); err != nil {
 		return AdminToken{}, err
 	}
 	return t, nil
 }
 
-// checkTokenOwner returns ErrNoSuchToken unless this node's copy shows that the owner could create the token now.
-func (s *Store) checkTokenOwner(owner TokenOwner) error {
+// checkOwner returns ErrNoSuchToken unless this node's copy shows that the owner could create the token now.
+func (ts *AdminTokens) checkOwner(owner TokenOwner) error {
 	if owner.User == "" {
 		return nil
 	}
-	r := resolver{s: s}
+	r := resolver{s: ts.store}
 	row, err := r.follow(owner.User, reference{Generation: owner.Generation})
 	if err != nil {
 		return err
@@ -183,31 +195,31 @@ func (s *Store) checkTokenOwner(owner TokenOwner) error {
 	return nil
 }
 
-// DeleteToken revokes an admin token. Every node stops accepting it within table.LeaseDuration, except in
-// lookups that skip AwaitLease. It searches this node's copy, so the caller must have caught up.
+// Delete revokes an admin token. Every node stops accepting it within table.LeaseDuration, except in lookups that
+// skip AwaitLease. It searches this node's copy, so the caller must have caught up.
 //
 // Errors: ErrNoSuchToken; *quorum.Error.
-func (s *Store) DeleteToken(ctx context.Context, name string) error {
-	count, err := s.deleteTokens(ctx, func(t tokenState) bool { return t.Name == name })
+func (ts *AdminTokens) Delete(ctx context.Context, name string) error {
+	count, err := ts.deleteMatching(ctx, func(t tokenState) bool { return t.Name == name })
 	if err == nil && count == 0 {
 		err = fmt.Errorf("token %.70q: %w", name, ErrNoSuchToken)
 	}
 	return err
 }
 
-// deleteTokensOf deletes the tokens of the incarnations of a user before the given generation. They have already
+// deleteOwnedBy deletes the tokens of the incarnations of a user before the given generation. They have already
 // stopped working, but still hold their names and count against TokensMax.
-func (s *Store) deleteTokensOf(ctx context.Context, user KeyID, generation uint64) error {
-	_, err := s.deleteTokens(ctx,
+func (ts *AdminTokens) deleteOwnedBy(ctx context.Context, user KeyID, generation uint64) error {
+	_, err := ts.deleteMatching(ctx,
 		func(t tokenState) bool { return t.Owner.User == user && t.Owner.Generation < generation })
 	return err
 }
 
-// deleteTokens deletes the matching tokens in this node's copy, and returns their number.
-func (s *Store) deleteTokens(ctx context.Context, matches func(tokenState) bool) (int, error) {
+// deleteMatching deletes the matching tokens in this node's copy, and returns their number.
+func (ts *AdminTokens) deleteMatching(ctx context.Context, matches func(tokenState) bool) (int, error) {
 	found := map[string]tokenRow{}
 	var hashes []string
-	err := s.scanTokens(func(hash string, row tokenRow) {
+	err := ts.scanTokens(func(hash string, row tokenRow) {
 		if matches(row.State.Value) {
 			hashes, found[hash] = append(hashes, hash), row
 		}
@@ -217,28 +229,28 @@ func (s *Store) deleteTokens(ctx context.Context, matches func(tokenState) bool)
 	}
 
 	for _, hash := range hashes {
-		stamp, err := s.clock.NowAfter(ctx, found[hash].State.Stamp)
+		stamp, err := ts.clock.NowAfter(ctx, found[hash].State.Stamp)
 		if err != nil {
 			return 0, err
 		}
 		revoked := tokenRow{State: crdt.LWW[tokenState]{Stamp: stamp}, Born: found[hash].Born}
-		if err := global.Write(ctx, s.global, s.rows.tokens, hash, revoked); err != nil {
+		if err := global.Write(ctx, ts.global, ts.table, hash, revoked); err != nil {
 			return 0, err
 		}
 	}
 	return len(hashes), nil
 }
 
-// Tokens returns the admin tokens in this node's copy, including expired tokens.
-func (s *Store) Tokens() (all []AdminToken, err error) {
-	err = s.scanTokens(func(_ string, row tokenRow) { all = append(all, row.toToken()) })
+// List returns the admin tokens in this node's copy, including expired tokens.
+func (ts *AdminTokens) List() (all []AdminToken, err error) {
+	err = ts.scanTokens(func(_ string, row tokenRow) { all = append(all, row.toToken()) })
 	return all, err
 }
 
 // scanTokens calls f with the hash and row of each token that has not been revoked.
-func (s *Store) scanTokens(f func(hash string, row tokenRow)) error {
-	return s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return s.rows.tokens.Scan(r, nil, nil, func(hash []byte, row tokenRow) bool {
+func (ts *AdminTokens) scanTokens(f func(hash string, row tokenRow)) error {
+	return ts.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		return ts.table.Scan(r, nil, nil, func(hash []byte, row tokenRow) bool {
 			if row.State.Value.Live {
 				f(string(hash), row)
 			}

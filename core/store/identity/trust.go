@@ -168,7 +168,7 @@ func (s *Store) applyTrust(ctx context.Context, row keyRow, k Key, stamp hlc.Sta
 	}
 
 	for _, rule := range k.Trust {
-		if old := row.findRule(rule.ID()); old != nil && !s.isOrphaned(*old) {
+		if old := row.findRule(rule.ID()); old != nil && !s.keys.isOrphaned(*old) {
 			continue
 		}
 		if rule.Key != "" {
@@ -180,7 +180,7 @@ func (s *Store) applyTrust(ctx context.Context, row keyRow, k Key, stamp hlc.Sta
 			continue
 		}
 
-		provider, err := global.ReadQuorum(ctx, s.global, s.rows.providers, "provider", rule.Issuer)
+		provider, err := global.ReadQuorum(ctx, s.global, s.Providers.table, "provider", rule.Issuer)
 		if err != nil {
 			return row, err
 		}
@@ -189,7 +189,7 @@ func (s *Store) applyTrust(ctx context.Context, row keyRow, k Key, stamp hlc.Sta
 		}
 
 		if k.Kind() == KindUser {
-			others, err := s.findUsers(rule.ID())
+			others, err := s.keys.findUsers(rule.ID())
 			if err != nil {
 				return row, err
 			}

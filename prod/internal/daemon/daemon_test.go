@@ -204,7 +204,8 @@ func TestAdminOverTCP(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.Admin = config.Admin{Listen: "127.0.0.1:0"}
 	d := start(t, opts)
-	_, token, err := d.node.Identities().CreateToken(t.Context(), identity.AdminToken{Name: "test", Scope: "read"})
+	_, token, err := d.node.Identities().AdminTokens.Create(t.Context(),
+		identity.AdminToken{Name: "test", Scope: "read"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ func TestScopeKeysCannotRaiseItself(t *testing.T) {
 	opts.Config.Admin.Listen = "127.0.0.1:0"
 	d := start(t, opts)
 	s := d.node.Buckets()
-	_, secret, err := s.Identities().CreateToken(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
+	_, secret, err := s.Identities().AdminTokens.Create(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
 	if err == nil {
 		_, err = s.Identities().CreateIdentity(t.Context(), identity.Key{ID: "group/admins", Scope: "admin"})
 	}

@@ -23,7 +23,8 @@ func TestObjectLockDelaysTokens(t *testing.T) {
 	if err := bootstrapDevStore(t.Context(), d.node, key, 0); err != nil {
 		t.Fatal(err)
 	}
-	_, token, err := d.node.Identities().CreateToken(t.Context(), identity.AdminToken{Name: "stolen", Scope: "admin"})
+	_, token, err := d.node.Identities().AdminTokens.Create(t.Context(),
+		identity.AdminToken{Name: "stolen", Scope: "admin"})
 	if err != nil {
 		t.Fatal(err)
 	}

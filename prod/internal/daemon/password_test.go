@@ -20,7 +20,7 @@ func TestPasswordSignIn(t *testing.T) {
 	opts.Config.Audit.File = filepath.Join(t.TempDir(), "audit")
 	d := start(t, opts)
 	s, api := d.node.Buckets(), "http://"+d.AdminAddr()+"/v1/"
-	_, secret, err := s.Identities().CreateToken(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
+	_, secret, err := s.Identities().AdminTokens.Create(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
 	for _, k := range []identity.Key{{ID: "user/anna"}, {ID: "group/admins", Scope: "admin"},
 		{ID: "user/root", Groups: []identity.KeyID{"group/admins"}}} {
 		if err == nil {
@@ -69,7 +69,7 @@ func TestPasswordSignIn(t *testing.T) {
 	listing := sendExpecting(t, 200, "GET", api+"identities", operator, "")
 
 	// The inviter may hold this password, so a promotion gives it no more than the inviter's scope.
-	_, secret, err = s.Identities().CreateToken(t.Context(), identity.AdminToken{Name: "owner", Scope: "admin"})
+	_, secret, err = s.Identities().AdminTokens.Create(t.Context(), identity.AdminToken{Name: "owner", Scope: "admin"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func TestPasswordSignIn(t *testing.T) {
 	}
 	for range 100 { // all but the first ten are refused without a hash
 		r := httptest.NewRequest("POST", "/", nil)
-		s.Identities().SignInWithPassword(limit.ContextForRequest(r), "ben", "a guess", "")
+		s.Identities().Passwords.SignIn(limit.ContextForRequest(r), "ben", "a guess", "")
 	}
 	if !isWarned() {
 		t.Error("sustained guessing causes no warning")

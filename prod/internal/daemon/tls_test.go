@@ -104,7 +104,8 @@ func TestTLS(t *testing.T) {
 	if got, err := io.ReadAll(o); err != nil || string(got) != "secret" {
 		t.Errorf("got %q over TLS: %v", got, err)
 	}
-	_, token, err := d.node.Identities().CreateToken(t.Context(), identity.AdminToken{Name: "test", Scope: "read"})
+	_, token, err := d.node.Identities().AdminTokens.Create(t.Context(),
+		identity.AdminToken{Name: "test", Scope: "read"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -218,7 +218,7 @@ func (s *simulation) rotateCredentials(_ context.Context, _ int) error {
 			}
 		}
 		if err == nil {
-			err = store.Identities().DeleteToken(ctx, name)
+			err = store.Identities().AdminTokens.Delete(ctx, name)
 		}
 		if err != nil && !errors.Is(err, identity.ErrNoSuchToken) {
 			return err
@@ -229,7 +229,8 @@ func (s *simulation) rotateCredentials(_ context.Context, _ int) error {
 			_, err = store.ChangeGrant(ctx, "plain", k.ID, func(g *bucket.Grant) { g.Read = true })
 		}
 		if err == nil {
-			_, _, err = store.Identities().CreateToken(ctx, identity.AdminToken{Name: name, Scope: identity.AdminScope})
+			_, _, err = store.Identities().AdminTokens.Create(ctx,
+				identity.AdminToken{Name: name, Scope: identity.AdminScope})
 		}
 		if err == nil {
 			_, err = store.Identities().PutKey(ctx, identity.Key{Parent: s.owner.ID, Expires: s.w.Env.Wall().Add(day),

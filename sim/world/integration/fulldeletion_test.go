@@ -156,9 +156,9 @@ func (c *client) prepareTrashDeletion() func() {
 // signInAnna signs in with an invitation, which also stores a password.
 func signInAnna(ctx context.Context, n *node.Node) error {
 	options := identity.InviteOptions{Expires: n.Env().Wall().Add(time.Hour)}
-	token, err := n.Identities().Invite(ctx, identity.UserID("anna"), options)
+	token, err := n.Identities().Invitations.Create(ctx, identity.UserID("anna"), options)
 	if err == nil {
-		_, err = n.Identities().AcceptInvitation(ctx, token, "seven crates of quinces")
+		_, err = n.Identities().Invitations.Accept(ctx, token, "seven crates of quinces")
 	}
 	return err
 }

@@ -344,7 +344,8 @@ func TestLocksOutlastLoss(t *testing.T) {
 		m := w.Machines[0]
 		c.ok(w.Do(time.Minute, func(ctx context.Context) error {
 			return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
-				_, secret, err := n.Identities().CreateToken(ctx, identity.AdminToken{Name: "admin", Scope: "admin"})
+				_, secret, err := n.Identities().AdminTokens.Create(ctx,
+					identity.AdminToken{Name: "admin", Scope: "admin"})
 				api := n.Admin(admin.Config{ProcessInfo: w.ProcessInfoForTest(m), Ready: n.Ready})
 				for _, request := range []string{`/v1/lost/discard {"yes":true}`, "/v1/lost/discard-version {}"} {
 					path, body, _ := strings.Cut(request, " ")

@@ -29,7 +29,7 @@ func describeToken(t identity.AdminToken) Token {
 
 // ListTokens serves GET /v1/tokens.
 func (h *Handler) ListTokens(route.Request, route.NoBody) ([]Token, error) {
-	all, err := h.Keys.Tokens()
+	all, err := h.Keys.AdminTokens.List()
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (h *Handler) CreateToken(r route.Request, in CreateTokenRequest) (Token, er
 	if err != nil {
 		return Token{}, err
 	}
-	t, secret, err := h.Keys.CreateToken(r.Ctx, identity.AdminToken{Name: in.Name, Scope: in.Scope,
+	t, secret, err := h.Keys.AdminTokens.Create(r.Ctx, identity.AdminToken{Name: in.Name, Scope: in.Scope,
 		Expires: expires, Owner: route.TokenOf(r.HTTP).Owner})
 	if err != nil {
 		return Token{}, err
@@ -61,7 +61,7 @@ func (h *Handler) CreateToken(r route.Request, in CreateTokenRequest) (Token, er
 
 // DeleteToken serves DELETE /v1/tokens/{name}.
 func (h *Handler) DeleteToken(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.Keys.DeleteToken(r.Ctx, r.HTTP.PathValue("name"))
+	return route.EmptyResponse{}, h.Keys.AdminTokens.Delete(r.Ctx, r.HTTP.PathValue("name"))
 }
 
 // Token is a bearer token for the admin API.

@@ -148,7 +148,7 @@ func (h *Handler) ListIdentities(_ route.Request, in IdentityQuery) ([]Identity,
 	if !ok {
 		return nil, route.BadRequest("invalid kind %.40q: want user, group, role or link", in.Kind)
 	}
-	providers, err := h.Accounts.Providers()
+	providers, err := h.Accounts.Providers.List()
 	list := []Identity{}
 	for i := 0; i < len(kinds) && err == nil; i++ {
 		var all []identity.Key
@@ -162,7 +162,7 @@ func (h *Handler) ListIdentities(_ route.Request, in IdentityQuery) ([]Identity,
 
 // findIdentity returns the row of any kind that the request path names, and the providers.
 func (h *Handler) findIdentity(r route.Request) (k identity.Key, providers []identity.Provider, err error) {
-	if providers, err = h.Accounts.Providers(); err != nil {
+	if providers, err = h.Accounts.Providers.List(); err != nil {
 		return k, nil, err
 	}
 	id, err := h.Access.ResolveKeyID(r.HTTP.PathValue("id"))
@@ -229,7 +229,7 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 
 // CreateIdentity serves POST /v1/identities.
 func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Identity, error) {
-	providers, err := h.Accounts.Providers()
+	providers, err := h.Accounts.Providers.List()
 	k := identity.Key{ID: identity.KeyID(in.ID)}
 	if err == nil && k.Kind() == identity.KindUser {
 		k.QuotaBytes, err = h.Buckets.Cluster().DefaultQuota()

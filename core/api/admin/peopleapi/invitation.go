@@ -84,7 +84,7 @@ func (h *Handler) InviteUser(r route.Request, in InviteUserRequest) (out UserInv
 
 	valid := time.Duration(cmp.Or(in.ValidSeconds, invitationSeconds)) * time.Second
 	out = UserInvitation{Expires: h.Env.Wall().Add(valid), Reset: user.HasPassword}
-	token, err := h.Accounts.Invite(r.Ctx, user.ID, identity.InviteOptions{Expires: out.Expires,
+	token, err := h.Accounts.Invitations.Create(r.Ctx, user.ID, identity.InviteOptions{Expires: out.Expires,
 		ByAdmin: route.HasScope(r.HTTP, route.ScopeAdmin), ReplaceProvider: in.ReplaceOpenID})
 	if err != nil {
 		return out, err
@@ -113,7 +113,7 @@ func (h *Handler) countIssued(user identity.KeyID) (int, error) {
 
 // tokensOf returns the sorted names of the admin tokens that a user has created, directly or through other tokens.
 func (h *Handler) tokensOf(user identity.KeyID) (names []string, err error) {
-	tokens, err := h.Accounts.Tokens()
+	tokens, err := h.Accounts.AdminTokens.List()
 	for _, t := range tokens {
 		if t.Owner.User == user {
 			names = append(names, t.Name)
@@ -141,7 +141,7 @@ func (h *Handler) CheckInvitation(r route.Request, in CheckInvitationRequest) (I
 	if err != nil {
 		return InvitedUser{}, err
 	}
-	user, err := h.Accounts.CheckInvitation(r.Ctx, in.Token)
+	user, err := h.Accounts.Invitations.Check(r.Ctx, in.Token)
 	return InvitedUser{string(user.ID), user.InvitedUntil}, err
 }
 
@@ -151,7 +151,7 @@ func (h *Handler) AcceptInvitation(r route.Request, in AcceptInvitationRequest) 
 	if err != nil {
 		return LoginSession{}, err
 	}
-	login, err := h.Accounts.AcceptInvitation(r.Ctx, in.Token, in.Password)
+	login, err := h.Accounts.Invitations.Accept(r.Ctx, in.Token, in.Password)
 	if err != nil {
 		return LoginSession{}, err
 	}

@@ -98,7 +98,7 @@ func findLoginProvider(all []identity.Provider) (p identity.Provider, ok bool) {
 func (h *Handler) GetLoginOptions(r route.Request, _ route.NoBody) (LoginOptions, error) {
 	out := LoginOptions{HTTPPasswords: h.AllowHTTPPasswords, PasskeyURL: h.passkeyURL(r),
 		MembersOnly: route.IsMembersListener(r.Ctx)}
-	all, err := h.Accounts.Providers()
+	all, err := h.Accounts.Providers.List()
 	if p, ok := findLoginProvider(all); ok {
 		out.Provider, out.ConsoleURL = p.Name, h.listenerURL(r)
 	}
@@ -169,7 +169,7 @@ func (h *Handler) FinishLogin(r route.Request, in FinishLoginRequest) (out Login
 	if identity.IsUnverifiedClaim(claims, usernameClaim) { // a name comes with the folders that policies give to it
 		name = ""
 	}
-	user, rule, err := h.Accounts.SignIn(r.Ctx, app.Issuer, claims, name)
+	user, rule, err := h.Accounts.SingleSignOn.SignIn(r.Ctx, app.Issuer, claims, name)
 	if err != nil {
 		h.Env.Info("sign-in refused", "issuer", app.Issuer, "subject", claims.Text("sub"), "err", err)
 		return out, err
@@ -199,11 +199,11 @@ func (h *Handler) openSession(r route.Request, login identity.Login, previous *i
 	if err := h.admitSession(login); err != nil {
 		return out, err
 	}
-	credentials, err := h.Accounts.OpenConsoleSession(login, route.SessionName(r.Ctx, previous))
+	credentials, err := h.Accounts.ConsoleSessions.Open(login, route.SessionName(r.Ctx, previous))
 	if err != nil {
 		return out, err
 	}
-	caller, err := h.Accounts.ConsoleCaller(r.Ctx, credentials.Bearer())
+	caller, err := h.Accounts.ConsoleSessions.Authenticate(r.Ctx, credentials.Bearer())
 	if err != nil {
 		return out, err
 	}

@@ -76,7 +76,7 @@ func (h *Handler) relyingParty(r route.Request) (passkey.RelyingParty, error) {
 
 // passkeyURL returns the origin at which this node accepts passkeys, or "" if there is none.
 func (h *Handler) passkeyURL(r route.Request) string {
-	if p, err := h.relyingParty(r); err == nil && h.Accounts.CheckPasskeysEnabled() == nil {
+	if p, err := h.relyingParty(r); err == nil && h.Accounts.Passkeys.CheckEnabled() == nil {
 		return p.Origin
 	}
 	return ""
@@ -88,7 +88,7 @@ func (h *Handler) StartPasskeyLogin(r route.Request, _ route.NoBody) (PasskeyCha
 	if err != nil {
 		return PasskeyChallenge{}, err
 	}
-	challenge, err := h.Accounts.StartPasskeySignIn()
+	challenge, err := h.Accounts.Passkeys.StartSignIn()
 	return passkeyChallengeOf(p, challenge), err
 }
 
@@ -101,7 +101,7 @@ func (h *Handler) FinishPasskeyLogin(r route.Request, in PasskeyLoginRequest) (L
 	if err := h.admitLogin(r, "passkey"); err != nil {
 		return LoginSession{}, err
 	}
-	login, err := h.Accounts.SignInWithPasskey(r.Ctx, p, passkey.Assertion(in))
+	login, err := h.Accounts.Passkeys.SignIn(r.Ctx, p, passkey.Assertion(in))
 	if err != nil {
 		return LoginSession{}, err
 	}
@@ -110,7 +110,7 @@ func (h *Handler) FinishPasskeyLogin(r route.Request, in PasskeyLoginRequest) (L
 
 // ListMyPasskeys serves GET /v1/my/passkeys.
 func (h *Handler) ListMyPasskeys(r route.Request, c *identity.Caller, _ route.NoBody) (out []Passkey, err error) {
-	all, err := h.Accounts.Passkeys(r.Ctx, c)
+	all, err := h.Accounts.Passkeys.List(r.Ctx, c)
 	for _, p := range all {
 		out = append(out, passkeyOf(p))
 	}
@@ -126,14 +126,14 @@ func (h *Handler) StartMyPasskey(r route.Request, c *identity.Caller, in StartPa
 	if err := h.confirmPassword(r, c, in.Password); err != nil {
 		return PasskeyOptions{}, err
 	}
-	challenge, err := h.Accounts.StartPasskeyRegistration(c, in.Name)
+	challenge, err := h.Accounts.Passkeys.StartRegistration(c, in.Name)
 	if err != nil {
 		return PasskeyOptions{}, err
 	}
 
 	out := PasskeyOptions{PasskeyChallenge: passkeyChallengeOf(p, challenge), UserName: c.ID().Name(),
 		UserHandle: []byte(c.ID().Name()), Algorithms: passkey.Algorithms()}
-	existing, err := h.Accounts.Passkeys(r.Ctx, c)
+	existing, err := h.Accounts.Passkeys.List(r.Ctx, c)
 	for _, one := range existing {
 		out.Exclude = append(out.Exclude, one.CredentialID)
 	}
@@ -146,12 +146,12 @@ func (h *Handler) AddMyPasskey(r route.Request, c *identity.Caller, in AddPasske
 	if err != nil {
 		return Passkey{}, err
 	}
-	added, err := h.Accounts.AddPasskey(r.Ctx, c, p, in.Name, passkey.Registration{Challenge: in.Challenge,
+	added, err := h.Accounts.Passkeys.Add(r.Ctx, c, p, in.Name, passkey.Registration{Challenge: in.Challenge,
 		ClientData: in.ClientData, AttestationObject: in.AttestationObject})
 	return passkeyOf(added), err
 }
 
 // RemoveMyPasskey serves DELETE /v1/my/passkeys/{id}.
 func (h *Handler) RemoveMyPasskey(r route.Request, c *identity.Caller, _ route.NoBody) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.Accounts.RemovePasskey(r.Ctx, c, r.HTTP.PathValue("id"))
+	return route.EmptyResponse{}, h.Accounts.Passkeys.Remove(r.Ctx, c, r.HTTP.PathValue("id"))
 }

@@ -66,7 +66,7 @@ func (h *Handler) LoginWithPassword(r route.Request, in PasswordLoginRequest) (L
 	if err != nil {
 		return LoginSession{}, err
 	}
-	login, err := h.Accounts.SignInWithPassword(ctx, in.userName(), in.Password, in.Device)
+	login, err := h.Accounts.Passwords.SignIn(ctx, in.userName(), in.Password, in.Device)
 	if errors.Is(err, password.ErrWrong) {
 		refusal := route.ToError(err)
 		refusal.Message = "the user name or the password is wrong"
@@ -93,7 +93,7 @@ func (h *Handler) confirmPassword(r route.Request, c *identity.Caller, secret st
 	if err != nil {
 		return err
 	}
-	return h.Accounts.ConfirmPassword(ctx, c, secret)
+	return h.Accounts.Passwords.Confirm(ctx, c, secret)
 }
 
 // ChangeMyPassword serves POST /v1/my/password.
@@ -107,7 +107,7 @@ func (h *Handler) ChangeMyPassword(r route.Request, c *identity.Caller, in Chang
 		return LoginSession{}, &route.Error{Status: http.StatusTooManyRequests, Code: "slow_down",
 			Message: "too many changes of the password", Hint: "try again in five minutes"}
 	}
-	login, err := h.Accounts.ChangePassword(r.Ctx, c, in.New)
+	login, err := h.Accounts.Passwords.Change(r.Ctx, c, in.New)
 	if err != nil {
 		return LoginSession{}, err
 	}

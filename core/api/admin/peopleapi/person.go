@@ -84,7 +84,7 @@ func (h *Handler) GetMyAccount(r route.Request, c *identity.Caller, _ route.NoBo
 
 // EndMySession serves DELETE /v1/my/session.
 func (h *Handler) EndMySession(r route.Request, c *identity.Caller, _ route.NoBody) (route.EmptyResponse, error) {
-	return route.EmptyResponse{}, h.Accounts.EndConsoleSession(r.Ctx, c)
+	return route.EmptyResponse{}, h.Accounts.ConsoleSessions.End(r.Ctx, c)
 }
 
 // EndMySessions keeps the temporary credentials of the person's access keys, so that leaving the console does not
@@ -124,7 +124,7 @@ func (h *Handler) PresignMyURL(r route.Request, c *identity.Caller, q accessapi.
 		if q.Op == "zip" || q.Op == "zip-selection" { // such a download ends when its credentials expire
 			expires = now.Add(validMax)
 		}
-		s, err := h.Accounts.DeriveS3Session(c, expires)
+		s, err := h.Accounts.ConsoleSessions.DeriveS3Session(c, expires)
 		return auth.Signer{Key: auth.KeyID(s.ID), Secret: auth.Secret(s.Secret), Token: s.Token}, err
 	})
 }

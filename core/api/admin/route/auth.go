@@ -88,11 +88,11 @@ func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.Adm
 
 	t, isSession := a.Sessions.Find(secret, false)
 	if !isSession {
-		t, err = a.Identities.Token(secret)
+		t, err = a.Identities.AdminTokens.Authenticate(secret)
 	}
 	if !isSession && err == nil && needsLease(r, needed) { // the token may have been revoked on another node
 		if err = a.AwaitLease(r.Context()); err == nil {
-			t, err = a.Identities.Token(secret)
+			t, err = a.Identities.AdminTokens.Authenticate(secret)
 		}
 	}
 	if errors.Is(err, identity.ErrNoSuchToken) {
@@ -173,7 +173,7 @@ func (a *Authenticator) IsTokenValid(secret string) bool {
 	if _, isSession := a.Sessions.Find(secret, false); isSession {
 		return true
 	}
-	_, err := a.Identities.Token(secret)
+	_, err := a.Identities.AdminTokens.Authenticate(secret)
 	return err == nil
 }
 
@@ -183,7 +183,7 @@ func (a *Authenticator) FindPerson(ctx context.Context, r *http.Request) (*ident
 	if !identity.IsConsoleBearer(secret) {
 		return nil, errNotPerson()
 	}
-	caller, err := a.Identities.ConsoleCaller(ctx, secret)
+	caller, err := a.Identities.ConsoleSessions.Authenticate(ctx, secret)
 	if errors.Is(err, identity.ErrInvalidSession) || errors.Is(err, identity.ErrSessionExpired) ||
 		errors.Is(err, identity.ErrDenied) || errors.Is(err, identity.ErrNoSuchKey) {
 		return nil, &Error{Status: http.StatusUnauthorized, Code: "unauthorized", Message: err.Error(),

@@ -42,7 +42,7 @@ func certificateWarnings(certificates []nodeinfo.Certificate, now time.Time) (li
 // tokenWarnings returns a warning for each admin token that is about to expire. The warning stays until the token
 // is deleted, because it must not be reported as resolved at the moment when the token stops working.
 func (h *Handler) tokenWarnings() (list health.Warnings) {
-	tokens, err := h.Keys.Tokens()
+	tokens, err := h.Keys.AdminTokens.List()
 	if err != nil {
 		list.Add(health.Warning{
 			Kind:   warning.TokenExpiry,

@@ -133,7 +133,7 @@ func TestBackupOfTokens(t *testing.T) {
 		admins, group := ids.CreateIdentity(ctx, identity.Key{ID: "group/admins", Scope: identity.AdminScope})
 		_, user := ids.CreateIdentity(ctx, identity.Key{ID: anna, Groups: []identity.KeyID{admins.ID}})
 		for i, owner := range owners {
-			_, secrets[i], err = ids.CreateToken(ctx, identity.AdminToken{Name: strconv.Itoa(i), Owner: owner})
+			_, secrets[i], err = ids.AdminTokens.Create(ctx, identity.AdminToken{Name: strconv.Itoa(i), Owner: owner})
 			if err != nil {
 				return err
 			}
@@ -148,7 +148,7 @@ func TestBackupOfTokens(t *testing.T) {
 			}
 		}
 		for i, want := range []error{nil, nil, identity.ErrNoSuchToken} {
-			if _, err := s.Identities().Token(secrets[i]); !errors.Is(err, want) {
+			if _, err := s.Identities().AdminTokens.Authenticate(secrets[i]); !errors.Is(err, want) {
 				t.Errorf("the token of %+v: %v, want %v", owners[i], err, want)
 			}
 		}

@@ -39,12 +39,12 @@ type identityFixture struct {
 func newIdentityFixture(t *testing.T, mutant string) *identityFixture {
 	o := &identityFixture{testCluster: newTestCluster(t, 0, mutant)}
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		errProvider := s.Identities().PutProvider(ctx,
+		errProvider := s.Identities().Providers.Put(ctx,
 			identity.Provider{Issuer: issuer, Name: "id", Audience: "granary"})
 		_, errGroup := s.Identities().CreateIdentity(ctx, identity.Key{ID: staff,
 			Policy: statement("Allow", "*", "home/${aws:username}/*"),
 			Trust:  []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "staff"}}}})
-		if o.user, o.rule, err = s.Identities().SignIn(ctx, issuer, annaClaims, "anna"); err == nil {
+		if o.user, o.rule, err = s.Identities().SingleSignOn.SignIn(ctx, issuer, annaClaims, "anna"); err == nil {
 			o.key, err = s.Identities().PutKey(ctx, identity.Key{Parent: anna})
 		}
 		if err == nil {
@@ -159,7 +159,7 @@ var identityScenarios = []struct {
 				return update(ctx, s, anna, func(k *identity.Key) { k.Disabled = true })
 			}
 			_ = o.Machines[1].Env.Sleep(ctx, 5*time.Millisecond) // its read precedes the other write
-			_, _, err := s.Identities().SignIn(ctx, issuer, map[string]any{"sub": "1"}, "anna")
+			_, _, err := s.Identities().SingleSignOn.SignIn(ctx, issuer, map[string]any{"sub": "1"}, "anna")
 			return err
 		})
 		o.run(time.Second)
@@ -183,7 +183,7 @@ var identityScenarios = []struct {
 		subjects := 1
 		errs := o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
 			subjects++
-			_, _, err := s.Identities().SignIn(ctx, issuer,
+			_, _, err := s.Identities().SingleSignOn.SignIn(ctx, issuer,
 				map[string]any{"sub": fmt.Sprint(subjects), "groups": "staff"}, "ben")
 			return err
 		})
@@ -193,7 +193,8 @@ var identityScenarios = []struct {
 		})
 		var late error
 		o.must(1, func(ctx context.Context, s *bucket.Store) error {
-			_, _, late = s.Identities().SignIn(ctx, issuer, map[string]any{"sub": "late", "groups": "staff"}, "carl")
+			_, _, late = s.Identities().SingleSignOn.SignIn(ctx, issuer,
+				map[string]any{"sub": "late", "groups": "staff"}, "carl")
 			return nil
 		})
 		return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, identity.ErrDenied)
@@ -301,7 +302,8 @@ func TestIdentityThreats(t *testing.T) {
 			}
 		}
 		signIn := func(sub, name string) (any, error) {
-			k, _, err := s.Identities().SignIn(ctx, issuer, map[string]any{"sub": sub, "groups": "staff"}, name)
+			k, _, err := s.Identities().SingleSignOn.SignIn(ctx, issuer, map[string]any{"sub": sub, "groups": "staff"},
+				name)
 			return k, err
 		}
 		role := func(sub string) (any, error) {
@@ -315,11 +317,12 @@ func TestIdentityThreats(t *testing.T) {
 			}
 			return s.Identities().ResolveCaller(ctx, signer, c.Secret)
 		}
-		expect("console token at the console", nil)(s.Identities().ConsoleCaller(ctx, console.Bearer()))
+		expect("console token at the console", nil)(s.Identities().ConsoleSessions.Authenticate(ctx, console.Bearer()))
 		expect("console token at S3", identity.ErrInvalidSession)(authenticate(ctx, s, console))
-		expect("S3 token at the console", identity.ErrInvalidSession)(s.Identities().ConsoleCaller(ctx, s3.Bearer()))
+		expect("S3 token at the console", identity.ErrInvalidSession)(
+			s.Identities().ConsoleSessions.Authenticate(ctx, s3.Bearer()))
 		expect("console token made with a key", identity.ErrInvalidSession)(
-			s.Identities().ConsoleCaller(ctx, forged.Bearer()))
+			s.Identities().ConsoleSessions.Authenticate(ctx, forged.Bearer()))
 		expect("token without its policy", identity.ErrDenied)(authenticate(ctx, s, widened))
 		expect("user without a token", identity.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.user)))
 		expect("offline key", nil)(offline(permanent(o.key)))
@@ -327,10 +330,11 @@ func TestIdentityThreats(t *testing.T) {
 		expect("offline session", table.ErrOffline)(offline(s3))
 		expect("rule for every repository", identity.ErrInvalidKey)(role("repo:*"))
 		expect("rule for one owner", nil)(role("repo:acme/*"))
-		_, _, err := s.Identities().MatchRole(ctx, "role/ci", issuer, map[string]any{"sub": "repo:other/site"})
+		_, _, err := s.Identities().SingleSignOn.MatchRole(ctx, "role/ci", issuer,
+			map[string]any{"sub": "repo:other/site"})
 		expect("another repository", identity.ErrDenied)(nil, err)
 		provider := func(url, audience string) (any, error) {
-			return nil, s.Identities().PutProvider(ctx, identity.Provider{Issuer: url, Name: "b", ClientID: "app",
+			return nil, s.Identities().Providers.Put(ctx, identity.Provider{Issuer: url, Name: "b", ClientID: "app",
 				Audience: audience})
 		}
 		expect("audience equal to the client ID", identity.ErrInvalidProvider)(provider("https://b.example", "app"))

@@ -140,7 +140,7 @@ func withheldClaimsGainNothing(o *identityFixture) bool {
 		name := fmt.Sprint("person", i)
 		c.claims["sub"], c.claims["groups"] = name, "staff"
 		o.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
-			o.user, o.rule, err = s.Identities().SignIn(ctx, issuer, c.claims, name)
+			o.user, o.rule, err = s.Identities().SingleSignOn.SignIn(ctx, issuer, c.claims, name)
 			return err
 		})
 
@@ -198,7 +198,8 @@ func TestBackupKeepsDeletedNames(t *testing.T) {
 	o.must(0, restore)
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		for _, name := range []string{"anna", "scanner", "unused"} {
-			_, _, err := s.Identities().SignIn(ctx, issuer, map[string]any{"sub": name, "groups": "staff"}, name)
+			_, _, err := s.Identities().SingleSignOn.SignIn(ctx, issuer, map[string]any{"sub": name, "groups": "staff"},
+				name)
 			if (err == nil) != (name == "unused") {
 				t.Errorf("first sign-in as %s: %v", name, err)
 			}

@@ -16,7 +16,7 @@ import (
 func (a accountTest) openConsole(login identity.Login, err error) string {
 	a.t.Helper()
 	a.expect(nil)(nil, err)
-	session, err := a.OpenConsoleSession(login, "")
+	session, err := a.ConsoleSessions.Open(login, "")
 	a.expect(nil)(nil, err)
 	return session.Bearer()
 }
@@ -24,15 +24,15 @@ func (a accountTest) openConsole(login identity.Login, err error) string {
 func (a accountTest) expectSession(want error, bearers ...string) {
 	a.t.Helper()
 	for _, bearer := range bearers {
-		a.expect(want)(a.ConsoleCaller(a.ctx, bearer))
+		a.expect(want)(a.ConsoleSessions.Authenticate(a.ctx, bearer))
 	}
 }
 
 func (a accountTest) signOut(bearer string) {
 	a.t.Helper()
-	c, err := a.ConsoleCaller(a.ctx, bearer)
+	c, err := a.ConsoleSessions.Authenticate(a.ctx, bearer)
 	if err == nil {
-		err = a.EndConsoleSession(a.ctx, c)
+		err = a.ConsoleSessions.End(a.ctx, c)
 	}
 	a.expect(nil)(nil, err)
 }
@@ -61,7 +61,7 @@ func TestSessionsAcrossUpgrade(t *testing.T) {
 		var old string
 		tc.withAccount(0, func(a accountTest) {
 			a.create(identity.Key{ID: invitee})
-			first := a.openConsole(a.AcceptInvitation(a.ctx, a.invite(identity.InviteOptions{}), goodPassword))
+			first := a.openConsole(a.Invitations.Accept(a.ctx, a.invite(identity.InviteOptions{}), goodPassword))
 			a.signOut(a.openConsole(a.signIn(goodPassword)))
 			a.expectSession(identity.ErrInvalidSession, first)
 
@@ -91,14 +91,14 @@ func TestBackupRestoresNoSession(t *testing.T) {
 	var backup []identity.BackupEntry
 	newTestCluster(t, 1).withAccount(0, func(a accountTest) {
 		a.create(identity.Key{ID: invitee})
-		bearer = a.openConsole(a.AcceptInvitation(a.ctx, a.invite(identity.InviteOptions{}), goodPassword))
+		bearer = a.openConsole(a.Invitations.Accept(a.ctx, a.invite(identity.InviteOptions{}), goodPassword))
 		var err error
-		backup, err = a.BackupIdentities()
+		backup, err = a.Backup.ListEntries()
 		a.expect(nil)(nil, err)
 	})
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
 		for _, entry := range backup {
-			a.expect(nil)(nil, a.RestoreKey(a.ctx, entry.Key, entry.Row))
+			a.expect(nil)(nil, a.Backup.RestoreKey(a.ctx, entry.Key, entry.Row))
 		}
 		a.expectSession(identity.ErrDenied, bearer)
 		a.expectSession(nil, a.openConsole(a.signIn(goodPassword)))
@@ -111,18 +111,18 @@ func TestBackupKeepsSignOuts(t *testing.T) {
 	var bearer string
 	var backup []identity.BackupEntry
 	newTestCluster(t, 1).withAccount(0, func(a accountTest) {
-		a.expect(nil)(nil, a.PutProvider(a.ctx, identity.Provider{Issuer: rule.Issuer, Name: "id", ClientID: "c",
+		a.expect(nil)(nil, a.Providers.Put(a.ctx, identity.Provider{Issuer: rule.Issuer, Name: "id", ClientID: "c",
 			UsernameClaim: "name"}))
 		a.create(identity.Key{ID: invitee, Trust: []identity.TrustRule{rule}})
-		user, id, err := a.SignIn(a.ctx, rule.Issuer, map[string]any{"sub": "1"}, invitee.Name())
+		user, id, err := a.SingleSignOn.SignIn(a.ctx, rule.Issuer, map[string]any{"sub": "1"}, invitee.Name())
 		bearer = a.openConsole(identity.Login{User: user, Rule: id}, err)
 		a.signOut(bearer)
-		backup, err = a.BackupIdentities()
+		backup, err = a.Backup.ListEntries()
 		a.expect(nil)(nil, err)
 	})
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
-		a.expect(nil)(nil, a.RestoreProvider(a.ctx, backup[0].Row))
-		a.expect(nil)(nil, a.RestoreKey(a.ctx, invitee, backup[1].Row))
+		a.expect(nil)(nil, a.Backup.RestoreProvider(a.ctx, backup[0].Row))
+		a.expect(nil)(nil, a.Backup.RestoreKey(a.ctx, invitee, backup[1].Row))
 		a.expectSession(identity.ErrDenied, bearer)
 	})
 }
@@ -131,17 +131,17 @@ func TestRemovedPasskeyEndsItsSessions(t *testing.T) {
 	f := newPasskeyFixture(t)
 	f.must(0, func(ctx context.Context, s *identity.Store) error {
 		a := accountTest{s, t, ctx, f.Machines[0].Env}
-		challenge, err := s.StartPasskeySignIn()
+		challenge, err := s.Passkeys.StartSignIn()
 		a.expect(nil)(nil, err)
-		phone := a.openConsole(s.SignInWithPasskey(ctx, homeParty, f.phone.Assert(challenge)))
+		phone := a.openConsole(s.Passkeys.SignIn(ctx, homeParty, f.phone.Assert(challenge)))
 		laptop := a.openConsole(a.signIn("a long password"))
 		a.expectSession(nil, phone, laptop)
 
-		passkeys, err := s.Passkeys(ctx, f.caller)
+		passkeys, err := s.Passkeys.List(ctx, f.caller)
 		if err != nil {
 			return err
 		}
-		a.expect(nil)(nil, s.RemovePasskey(ctx, f.caller, passkeys[0].ID))
+		a.expect(nil)(nil, s.Passkeys.Remove(ctx, f.caller, passkeys[0].ID))
 		a.expectSession(identity.ErrDenied, phone)
 		a.expectSession(nil, laptop)
 		return nil

@@ -54,7 +54,7 @@ func (a accountTest) create(k identity.Key) {
 func (a accountTest) invite(o identity.InviteOptions) string {
 	a.t.Helper()
 	o.Expires = a.env.Wall().Add(time.Minute)
-	token, err := a.Invite(a.ctx, invitee, o)
+	token, err := a.Invitations.Create(a.ctx, invitee, o)
 	a.expect(nil)(nil, err)
 	return token
 }
@@ -62,20 +62,20 @@ func (a accountTest) invite(o identity.InviteOptions) string {
 // enroll invites the user, sets goodPassword, and returns the caller of the resulting session.
 func (a accountTest) enroll(o identity.InviteOptions) *identity.Caller {
 	a.t.Helper()
-	return a.openSession(a.AcceptInvitation(a.ctx, a.invite(o), goodPassword))
+	return a.openSession(a.Invitations.Accept(a.ctx, a.invite(o), goodPassword))
 }
 
 func (a accountTest) openSession(login identity.Login, errLogin error) *identity.Caller {
 	a.t.Helper()
 	session, errIssue := a.IssueSession(login.User,
 		identity.Session{Use: identity.UseConsole, Rule: login.Rule, Expires: a.env.Wall().Add(time.Hour)})
-	c, err := a.ConsoleCaller(a.ctx, session.Bearer())
+	c, err := a.ConsoleSessions.Authenticate(a.ctx, session.Bearer())
 	a.expect(nil)(nil, errors.Join(errLogin, errIssue, err))
 	return c
 }
 
 func (a accountTest) signIn(secret string) (identity.Login, error) {
-	return a.SignInWithPassword(a.ctx, invitee.Name(), secret, "")
+	return a.Passwords.SignIn(a.ctx, invitee.Name(), secret, "")
 }
 
 // raceForInvitation accepts an invitation at the first nodes at once, each with its own password, and cuts the power of
@@ -88,7 +88,7 @@ func (tc *testCluster) raceForInvitation(rivals int, crashAfter time.Duration) e
 	accept := func(node, n int) {
 		m := tc.Machines[node]
 		m.Env.Go("accept", func() {
-			_, err := m.Node.Identities().AcceptInvitation(m.Env.Background(), token, fmt.Sprint(goodPassword, n))
+			_, err := m.Node.Identities().Invitations.Accept(m.Env.Background(), token, fmt.Sprint(goodPassword, n))
 			if err == nil {
 				acknowledged = append(acknowledged, n)
 			}
@@ -149,7 +149,7 @@ func TestResetBeatsPasswordChange(t *testing.T) {
 		a.expect(nil)(nil, identity.ChangePasswordAroundForTest(a.ctx, a.Store, thief, stolen,
 			func() { a.enroll(identity.InviteOptions{}) }))
 
-		a.expect(identity.ErrDenied)(a.ChangePassword(a.ctx, thief, stolen))
+		a.expect(identity.ErrDenied)(a.Passwords.Change(a.ctx, thief, stolen))
 		a.expect(identity.ErrDenied)(a.RefreshCaller(a.ctx, thief))
 		a.expect(password.ErrWrong)(a.signIn(stolen))
 		a.expect(nil)(a.signIn(goodPassword))
@@ -166,10 +166,10 @@ func TestInvitationEnds(t *testing.T) {
 		check := func(want error, event func()) {
 			t.Helper()
 			token := a.invite(identity.InviteOptions{})
-			a.expect(password.ErrInvalid)(a.AcceptInvitation(a.ctx, token, "too short"))
-			a.expect(password.ErrInvalid)(a.AcceptInvitation(a.ctx, token, "Password123"))
+			a.expect(password.ErrInvalid)(a.Invitations.Accept(a.ctx, token, "too short"))
+			a.expect(password.ErrInvalid)(a.Invitations.Accept(a.ctx, token, "Password123"))
 			event()
-			a.expect(want)(a.AcceptInvitation(a.ctx, token, goodPassword))
+			a.expect(want)(a.Invitations.Accept(a.ctx, token, goodPassword))
 		}
 		check(nil, func() { update(func(k *identity.Key) { k.CreateBuckets = true }) })
 		check(identity.ErrInvalidInvitation, func() { a.env.Sleep(a.ctx, time.Minute) })
@@ -182,7 +182,7 @@ func TestInvitationEnds(t *testing.T) {
 			update(func(k *identity.Key) { k.Groups = []identity.KeyID{"group/admins"} })
 		})
 
-		a.expect(identity.ErrDenied)(a.Invite(a.ctx, invitee, identity.InviteOptions{}))
+		a.expect(identity.ErrDenied)(a.Invitations.Create(a.ctx, invitee, identity.InviteOptions{}))
 		a.enroll(identity.InviteOptions{ByAdmin: true})
 		update(func(k *identity.Key) { k.Disabled = true })
 		a.expect(identity.ErrDenied)(a.signIn(goodPassword))
@@ -193,17 +193,17 @@ func TestInvitationReplacesProviderOnRequest(t *testing.T) {
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
 		const issuer = "https://id.example.org"
 		claims := map[string]any{"sub": "1", "groups": "family"}
-		a.expect(nil)(nil, a.PutProvider(a.ctx, identity.Provider{Name: "home", Issuer: issuer, ClientID: "console"}))
+		a.expect(nil)(nil, a.Providers.Put(a.ctx, identity.Provider{Name: "home", Issuer: issuer, ClientID: "console"}))
 		a.create(identity.Key{ID: "group/family",
 			Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "family"}}}})
-		_, _, err := a.SignIn(a.ctx, issuer, claims, "anna")
+		_, _, err := a.SingleSignOn.SignIn(a.ctx, issuer, claims, "anna")
 		a.expect(nil)(nil, err)
 
-		a.expect(identity.ErrHasProvider)(a.Invite(a.ctx, invitee, identity.InviteOptions{ByAdmin: true}))
+		a.expect(identity.ErrHasProvider)(a.Invitations.Create(a.ctx, invitee, identity.InviteOptions{ByAdmin: true}))
 		if c := a.enroll(identity.InviteOptions{ReplaceProvider: true}); len(c.Groups) > 0 {
 			t.Errorf("the provider's groups remain: %v", c.Groups)
 		}
-		_, _, err = a.SignIn(a.ctx, issuer, claims, "anna")
+		_, _, err = a.SingleSignOn.SignIn(a.ctx, issuer, claims, "anna")
 		a.expect(identity.ErrDenied)(nil, err)
 	})
 }
@@ -211,7 +211,7 @@ func TestInvitationReplacesProviderOnRequest(t *testing.T) {
 func TestProviderSuspendsPassword(t *testing.T) {
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
 		const issuer = "https://id.example.org"
-		a.expect(nil)(nil, a.PutProvider(a.ctx, identity.Provider{Name: "home", Issuer: issuer, ClientID: "console"}))
+		a.expect(nil)(nil, a.Providers.Put(a.ctx, identity.Provider{Name: "home", Issuer: issuer, ClientID: "console"}))
 		a.create(identity.Key{ID: invitee})
 		session := a.enroll(identity.InviteOptions{})
 		setTrust := func(rules ...identity.TrustRule) {
@@ -233,7 +233,7 @@ func TestRevokeIssued(t *testing.T) {
 	w.withAccount(0, func(a accountTest) {
 		a.create(identity.Key{ID: invitee})
 		owner := a.enroll(identity.InviteOptions{}).TokenOwner()
-		_, _, err := a.CreateToken(a.ctx, identity.AdminToken{Name: "script", Owner: owner})
+		_, _, err := a.AdminTokens.Create(a.ctx, identity.AdminToken{Name: "script", Owner: owner})
 		a.expect(nil)(nil, err)
 	})
 	lagging := w.Machines[1]
@@ -248,7 +248,7 @@ func TestRevokeIssued(t *testing.T) {
 		a.expect(nil)(nil, a.RevokeIssued(a.ctx, invitee))
 		a.env.Sleep(a.ctx, table.LeaseDuration)
 		keys, _ := a.Children(invitee)
-		if tokens, _ := a.Tokens(); len(keys)+len(tokens) > 0 {
+		if tokens, _ := a.AdminTokens.List(); len(keys)+len(tokens) > 0 {
 			t.Errorf("keys %v and tokens %v remain", keys, tokens)
 		}
 	})
@@ -260,9 +260,9 @@ func TestRevokeIssuedEndsChainsOfTokens(t *testing.T) {
 		a.create(identity.Key{ID: "group/admins", Scope: identity.AdminScope})
 		a.create(identity.Key{ID: invitee, Groups: []identity.KeyID{"group/admins"}})
 		createAndUse := func(name string, c *identity.Caller) (identity.AdminToken, error) {
-			_, secret, err := a.CreateToken(a.ctx, identity.AdminToken{Name: name, Owner: c.TokenOwner()})
+			_, secret, err := a.AdminTokens.Create(a.ctx, identity.AdminToken{Name: name, Owner: c.TokenOwner()})
 			a.expect(nil)(nil, err)
-			return a.Token(secret)
+			return a.AdminTokens.Authenticate(secret)
 		}
 		thief := a.enroll(identity.InviteOptions{ByAdmin: true})
 		a.expect(nil)(createAndUse("first", thief))
@@ -279,10 +279,10 @@ func TestPasswordBackupAndFeatureLevel(t *testing.T) {
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
 		a.create(identity.Key{ID: invitee})
 		a.enroll(identity.InviteOptions{ByAdmin: true})
-		saved, _ = a.BackupIdentities()
+		saved, _ = a.Backup.ListEntries()
 	})
 	newTestCluster(t, 4).withAccount(0, func(a accountTest) {
-		a.expect(nil)(nil, a.RestoreKey(a.ctx, invitee, saved[0].Row))
+		a.expect(nil)(nil, a.Backup.RestoreKey(a.ctx, invitee, saved[0].Row))
 		if !a.openSession(a.signIn(goodPassword)).MayHaveAdminScope() {
 			t.Error("the restored account has lost the scope of its inviter")
 		}
@@ -301,8 +301,8 @@ func TestPasswordBackupAndFeatureLevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	(&testCluster{t, old}).withAccount(0, func(a accountTest) {
-		a.expect(membership.ErrUpgradeUnfinished)(nil, a.RestoreKey(a.ctx, invitee, saved[0].Row))
-		a.expect(membership.ErrUpgradeUnfinished)(a.Invite(a.ctx, invitee, identity.InviteOptions{}))
+		a.expect(membership.ErrUpgradeUnfinished)(nil, a.Backup.RestoreKey(a.ctx, invitee, saved[0].Row))
+		a.expect(membership.ErrUpgradeUnfinished)(a.Invitations.Create(a.ctx, invitee, identity.InviteOptions{}))
 		a.expect(membership.ErrUpgradeUnfinished)(nil, a.RevokeIssued(a.ctx, invitee))
 		a.expect(password.ErrWrong)(a.signIn(goodPassword))
 	})

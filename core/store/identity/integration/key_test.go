@@ -157,7 +157,7 @@ func TestTokens(t *testing.T) {
 	create := func(name string, valid time.Duration) (secret string) {
 		t.Helper()
 		w.must(0, func(ctx context.Context, s *identity.Store) (err error) {
-			_, secret, err = s.CreateToken(ctx, identity.AdminToken{Name: name, Scope: "read",
+			_, secret, err = s.AdminTokens.Create(ctx, identity.AdminToken{Name: name, Scope: "read",
 				Expires: w.Machines[0].Env.Wall().Add(valid)})
 			return err
 		})
@@ -165,7 +165,7 @@ func TestTokens(t *testing.T) {
 	}
 	monitor, short := create("monitor", time.Hour), create("short", 5*time.Second)
 	err := w.on(1, func(ctx context.Context, s *identity.Store) error {
-		_, _, err := s.CreateToken(ctx, identity.AdminToken{Name: "monitor"})
+		_, _, err := s.AdminTokens.Create(ctx, identity.AdminToken{Name: "monitor"})
 		return err
 	})
 	if !errors.Is(err, identity.ErrTokenExists) {
@@ -173,7 +173,7 @@ func TestTokens(t *testing.T) {
 	}
 	valid := func(i int, secret string) (err error) {
 		return w.on(i, func(ctx context.Context, s *identity.Store) error {
-			found, err := s.Token(secret)
+			found, err := s.AdminTokens.Authenticate(secret)
 			if err == nil && found.Scope != "read" {
 				t.Errorf("found %+v", found)
 			}
@@ -186,7 +186,7 @@ func TestTokens(t *testing.T) {
 		}
 	}
 	w.run(5 * time.Second)
-	revoke := func(ctx context.Context, s *identity.Store) error { return s.DeleteToken(ctx, "monitor") }
+	revoke := func(ctx context.Context, s *identity.Store) error { return s.AdminTokens.Delete(ctx, "monitor") }
 	w.must(2, revoke)
 	w.run(time.Second)
 	for i := range 3 {
@@ -206,7 +206,7 @@ func TestTokensMax(t *testing.T) {
 	w := newTestCluster(t, 15)
 	create := func(name string) error {
 		return w.on(0, func(ctx context.Context, s *identity.Store) error {
-			_, _, err := s.CreateToken(ctx, identity.AdminToken{Name: name, Scope: "read"})
+			_, _, err := s.AdminTokens.Create(ctx, identity.AdminToken{Name: name, Scope: "read"})
 			return err
 		})
 	}
@@ -218,7 +218,7 @@ func TestTokensMax(t *testing.T) {
 	if err := create("another"); !errors.Is(err, identity.ErrInvalidToken) {
 		t.Errorf("one more than %d: %v", identity.TokensMax, err)
 	}
-	w.must(0, func(ctx context.Context, s *identity.Store) error { return s.DeleteToken(ctx, "token 7") })
+	w.must(0, func(ctx context.Context, s *identity.Store) error { return s.AdminTokens.Delete(ctx, "token 7") })
 	if err := create("another"); err != nil {
 		t.Errorf("in place of a deleted one: %v", err)
 	}

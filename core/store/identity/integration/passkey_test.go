@@ -54,11 +54,12 @@ func (f *passkeyFixture) expectError(subject string, got, want error) {
 
 // resetAccount invites the person, and signs her in with a new password.
 func (f *passkeyFixture) resetAccount(ctx context.Context, s *identity.Store) error {
-	token, err := s.Invite(ctx, passkeyOwner, identity.InviteOptions{Expires: f.Machines[0].Env.Wall().Add(time.Hour)})
+	token, err := s.Invitations.Create(ctx, passkeyOwner,
+		identity.InviteOptions{Expires: f.Machines[0].Env.Wall().Add(time.Hour)})
 	if err != nil {
 		return err
 	}
-	login, err := s.AcceptInvitation(ctx, token, "a long password")
+	login, err := s.Invitations.Accept(ctx, token, "a long password")
 	if err != nil {
 		return err
 	}
@@ -69,7 +70,7 @@ func (f *passkeyFixture) openSession(ctx context.Context, s *identity.Store, log
 	session, err := s.IssueSession(login.User, identity.Session{Use: identity.UseConsole, Rule: login.Rule,
 		Expires: f.Machines[0].Env.Wall().Add(time.Hour)})
 	if err == nil {
-		f.caller, err = s.ConsoleCaller(ctx, session.Bearer())
+		f.caller, err = s.ConsoleSessions.Authenticate(ctx, session.Bearer())
 	}
 	return err
 }
@@ -77,7 +78,7 @@ func (f *passkeyFixture) openSession(ctx context.Context, s *identity.Store, log
 // startRegistration returns a challenge of node 0.
 func (f *passkeyFixture) startRegistration() (challenge []byte) {
 	f.must(0, func(_ context.Context, s *identity.Store) (err error) {
-		challenge, err = s.StartPasskeyRegistration(f.caller, "a device")
+		challenge, err = s.Passkeys.StartRegistration(f.caller, "a device")
 		return err
 	})
 	return challenge
@@ -86,14 +87,14 @@ func (f *passkeyFixture) startRegistration() (challenge []byte) {
 // addPasskey completes a registration at node 1.
 func (f *passkeyFixture) addPasskey(r passkey.Registration) error {
 	return f.on(1, func(ctx context.Context, s *identity.Store) error {
-		_, err := s.AddPasskey(ctx, f.caller, homeParty, "a device", r)
+		_, err := s.Passkeys.Add(ctx, f.caller, homeParty, "a device", r)
 		return err
 	})
 }
 
 func (f *passkeyFixture) listPasskeys() (all []identity.Passkey) {
 	f.must(0, func(ctx context.Context, s *identity.Store) (err error) {
-		all, err = s.Passkeys(ctx, f.caller)
+		all, err = s.Passkeys.List(ctx, f.caller)
 		return err
 	})
 	return all
@@ -101,12 +102,12 @@ func (f *passkeyFixture) listPasskeys() (all []identity.Passkey) {
 
 func (f *passkeyFixture) removeOldest() {
 	id := f.listPasskeys()[0].ID
-	f.must(0, func(ctx context.Context, s *identity.Store) error { return s.RemovePasskey(ctx, f.caller, id) })
+	f.must(0, func(ctx context.Context, s *identity.Store) error { return s.Passkeys.Remove(ctx, f.caller, id) })
 }
 
 func (f *passkeyFixture) startSignIn(node int) (challenge []byte) {
 	f.must(node, func(_ context.Context, s *identity.Store) (err error) {
-		challenge, err = s.StartPasskeySignIn()
+		challenge, err = s.Passkeys.StartSignIn()
 		return err
 	})
 	return challenge
@@ -115,7 +116,7 @@ func (f *passkeyFixture) startSignIn(node int) (challenge []byte) {
 // sendAssertion sends an assertion to several nodes at once.
 func (f *passkeyFixture) sendAssertion(a passkey.Assertion, nodes ...int) []error {
 	return f.runOnNodes(nodes, func(ctx context.Context, s *identity.Store) error {
-		login, err := s.SignInWithPasskey(ctx, homeParty, a)
+		login, err := s.Passkeys.SignIn(ctx, homeParty, a)
 		if err != nil {
 			return err
 		}
@@ -191,7 +192,7 @@ func TestResetRemovesConcurrentPasskey(t *testing.T) {
 				return errors.Join(m.Env.Sleep(ctx, time.Second+lead), f.resetAccount(ctx, s))
 			}
 			slept := f.Machines[1].Env.Sleep(ctx, time.Second)
-			_, err := s.AddPasskey(ctx, caller, homeParty, "a device", r)
+			_, err := s.Passkeys.Add(ctx, caller, homeParty, "a device", r)
 			return errors.Join(slept, err)
 		})
 		f.expectError("the reset", errs[1], nil)
@@ -222,7 +223,7 @@ func TestRemovedPasskeyIsRefusedAtOnce(t *testing.T) {
 func TestPasskeyLimits(t *testing.T) {
 	f := newPasskeyFixture(t)
 	for _, name := range []string{" ", "a\nb", strings.Repeat("a", 65)} {
-		_, err := f.Machines[0].Node.Identities().StartPasskeyRegistration(f.caller, name)
+		_, err := f.Machines[0].Node.Identities().Passkeys.StartRegistration(f.caller, name)
 		f.expectError(name, err, identity.ErrInvalidKey)
 	}
 
@@ -234,7 +235,7 @@ func TestPasskeyLimits(t *testing.T) {
 	errs := f.runOnNodes(slices.Repeat([]int{0, 1, 2}, 3), func(ctx context.Context, s *identity.Store) error {
 		r := pending[0]
 		pending = pending[1:]
-		_, err := s.AddPasskey(ctx, f.caller, homeParty, "a device", r)
+		_, err := s.Passkeys.Add(ctx, f.caller, homeParty, "a device", r)
 		return err
 	})
 	f.expectError("concurrent registrations", errors.Join(errs...), nil)
@@ -254,8 +255,8 @@ func TestPasskeysFollowTheirUser(t *testing.T) {
 	}
 	var backup []identity.BackupEntry
 	step("a new password", nil, func(ctx context.Context, s *identity.Store) (err error) {
-		if _, err = s.ChangePassword(ctx, f.caller, "another password"); err == nil {
-			backup, err = s.BackupIdentities()
+		if _, err = s.Passwords.Change(ctx, f.caller, "another password"); err == nil {
+			backup, err = s.Backup.ListEntries()
 		}
 		return err
 	})
@@ -269,7 +270,7 @@ func TestPasskeysFollowTheirUser(t *testing.T) {
 	f.run(time.Second)
 	f.expectError("the stored passkey", f.expectCopies(identity.KeyID(f.phone.CredentialID), 0), nil)
 	step("a restored user", nil, func(ctx context.Context, s *identity.Store) error {
-		return s.RestoreKey(ctx, passkeyOwner, backup[0].Row)
+		return s.Backup.RestoreKey(ctx, passkeyOwner, backup[0].Row)
 	})
 }
 
@@ -284,7 +285,7 @@ func TestPasskeysNeedTheFeatureLevel(t *testing.T) {
 	}
 	f := passkeyFixture{testCluster: &testCluster{t, w}}
 	f.expectError("the cluster", w.FormCluster(), nil)
-	_, err = w.Machines[0].Node.Identities().StartPasskeySignIn()
+	_, err = w.Machines[0].Node.Identities().Passkeys.StartSignIn()
 	for _, err := range []error{err, f.addPasskey(passkey.Registration{}), f.sendAssertion(passkey.Assertion{}, 0)[0]} {
 		f.expectError("before the upgrade", err, membership.ErrUpgradeUnfinished)
 	}

@@ -59,7 +59,7 @@ func (tc *testCluster) sessionSurvives(change, revoke func(accountTest) error, c
 	tc.run(2 * table.LeaseDuration)
 
 	tc.withAccount(1, func(a accountTest) {
-		_, err := a.ConsoleCaller(a.ctx, bearer)
+		_, err := a.ConsoleSessions.Authenticate(a.ctx, bearer)
 		survives = err == nil
 	})
 	return survives
@@ -127,12 +127,12 @@ func TestNamedFieldsOverrideFailedGrant(t *testing.T) {
 // A node whose clock is ahead is cut off before each write of a provider. A later deletion must be final.
 func TestFailedChangeRevivesNoProvider(t *testing.T) {
 	p := identity.Provider{Name: "home", Issuer: "https://id.example.org", ClientID: "console"}
-	put := func(a accountTest) error { return a.PutProvider(a.ctx, p) }
+	put := func(a accountTest) error { return a.Providers.Put(a.ctx, p) }
 	for _, cut := range []time.Duration{15 * time.Millisecond, 35 * time.Millisecond} {
 		w := newTestCluster(t, 0)
 		w.withAccount(0, func(a accountTest) { a.expect(nil)(nil, put(a)) })
-		w.revokeAfterFailure(put, func(a accountTest) error { return a.DeleteProvider(a.ctx, p.Issuer) }, cut)
-		w.withAccount(1, func(a accountTest) { a.expect(identity.ErrNoSuchProvider)(a.Provider(a.ctx, p.Issuer)) })
+		w.revokeAfterFailure(put, func(a accountTest) error { return a.Providers.Delete(a.ctx, p.Issuer) }, cut)
+		w.withAccount(1, func(a accountTest) { a.expect(identity.ErrNoSuchProvider)(a.Providers.Get(a.ctx, p.Issuer)) })
 	}
 }
 
@@ -150,7 +150,7 @@ func TestFailedCreationOrSignInUndoesNoRevocation(t *testing.T) {
 	}
 	signIn := func(name, group string) func(accountTest) error {
 		return func(a accountTest) error {
-			_, _, err := a.SignIn(a.ctx, issuer, map[string]any{"sub": name, "groups": group}, name)
+			_, _, err := a.SingleSignOn.SignIn(a.ctx, issuer, map[string]any{"sub": name, "groups": group}, name)
 			return err
 		}
 	}
@@ -173,7 +173,8 @@ func TestFailedCreationOrSignInUndoesNoRevocation(t *testing.T) {
 		for cut := 15 * time.Millisecond; cut < 120*time.Millisecond; cut += 20 * time.Millisecond {
 			w := newTestCluster(t, 0)
 			w.withAccount(0, func(a accountTest) {
-				a.expect(nil)(nil, a.PutProvider(a.ctx, identity.Provider{Name: "home", Issuer: issuer, ClientID: "c"}))
+				a.expect(nil)(nil, a.Providers.Put(a.ctx,
+					identity.Provider{Name: "home", Issuer: issuer, ClientID: "c"}))
 				for _, group := range []string{"admins", "family"} {
 					a.create(identity.Key{ID: identity.GroupID(group),
 						Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": group}}}})

@@ -47,7 +47,7 @@ var revocations = []revocation{
 			if err := c.Machines[0].Node.Buckets().CatchUp(ctx); err != nil { // as the admin API does
 				return err
 			}
-			return s.DeleteToken(ctx, c.user.Name())
+			return s.AdminTokens.Delete(ctx, c.user.Name())
 		}},
 	{name: "leave the group", endsToken: true, ofUser: true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
@@ -93,7 +93,7 @@ func (c *revocationCase) issue() {
 		if err != nil && !errors.Is(err, identity.ErrNoSuchKey) { // the user may have been deleted
 			return err
 		}
-		_, c.secret, err = s.CreateToken(ctx,
+		_, c.secret, err = s.AdminTokens.Create(ctx,
 			identity.AdminToken{Name: c.user.Name(), Owner: identity.TokenOwner{User: c.user}})
 		return err
 	})
@@ -172,7 +172,7 @@ func (c *revocationCase) checkCredentials(ctx context.Context, s *identity.Store
 	if errKey == nil {
 		_, errKey = s.ResolveCaller(ctx, signer, c.key.Secret)
 	}
-	_, errToken := s.Token(c.secret)
+	_, errToken := s.AdminTokens.Authenticate(c.secret)
 	if (errKey != nil) != c.endsKey || (errToken != nil) != c.endsToken {
 		return fmt.Errorf("the key gets %v, and the token %v", errKey, errToken)
 	}

@@ -22,7 +22,7 @@ type credentials struct {
 
 func (a accountTest) issueCredentials() (c credentials) {
 	a.create(identity.Key{ID: invitee})
-	login, err := a.AcceptInvitation(a.ctx, a.invite(identity.InviteOptions{}), goodPassword)
+	login, err := a.Invitations.Accept(a.ctx, a.invite(identity.InviteOptions{}), goodPassword)
 	session, errIssue := a.IssueSession(login.User,
 		identity.Session{Use: identity.UseConsole, Rule: login.Rule, Expires: a.env.Wall().Add(time.Hour)})
 	c.session = session.Bearer()
@@ -30,7 +30,8 @@ func (a accountTest) issueCredentials() (c credentials) {
 	var errKey, errInvite error
 	c.key, errKey = a.PutKey(a.ctx, identity.Key{Name: "backup", Parent: invitee})
 	a.create(identity.Key{ID: "user/ben"})
-	c.invitation, errInvite = a.Invite(a.ctx, "user/ben", identity.InviteOptions{Expires: a.env.Wall().Add(time.Hour)})
+	c.invitation, errInvite = a.Invitations.Create(a.ctx, "user/ben",
+		identity.InviteOptions{Expires: a.env.Wall().Add(time.Hour)})
 	a.expect(nil)(nil, errors.Join(err, errIssue, errKey, errInvite))
 	return c
 }
@@ -102,9 +103,12 @@ func (tc *testCluster) checkRestore(othersAreLost, wantEnded bool) (failure erro
 		if wantEnded {
 			wantSession, wantInvitation = identity.ErrInvalidSession, identity.ErrInvalidInvitation
 		}
-		check("session", wantSession, func() error { _, err := a.ConsoleCaller(a.ctx, c.session); return err })
+		check("session", wantSession, func() error {
+			_, err := a.ConsoleSessions.Authenticate(a.ctx, c.session)
+			return err
+		})
 		check("invitation", wantInvitation,
-			func() error { _, err := a.CheckInvitation(a.ctx, c.invitation); return err })
+			func() error { _, err := a.Invitations.Check(a.ctx, c.invitation); return err })
 		check("access key", nil, func() error {
 			signer, err := a.FindSigner(a.ctx, c.key.ID, "")
 			if err == nil {
