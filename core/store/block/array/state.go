@@ -9,6 +9,13 @@ import (
 	"granary/core/store/block/local"
 )
 
+// This file holds every change of a disk's state. local.DiskHealth.After decides the new health, and the functions
+// here store and announce it. Each of them follows two rules:
+//
+//   - It reads, changes and stores the disk under a.lock, with storeMember. That replaces a.members and never modifies
+//     it, so readers keep using their slice without the lock.
+//   - It calls announceChange only after it has released the lock, because the listener may call back into the array.
+
 // MemberDisks returns the current state of each disk, in the order given to New.
 func (a *Array) MemberDisks() []local.MemberDisk { return slices.Clone(a.currentMembers()) }
 
@@ -26,68 +33,114 @@ func (a *Array) OnDiskChange(f func()) {
 	a.onChange = f
 }
 
-// updateMember calls change under the lock with a copy of a disk, and stores the copy if change returns true. It
-// announces any difference that affects the use of the disk, and returns the disk before and after the update.
-func (a *Array) updateMember(id string, change func(*local.MemberDisk) bool) (before, after local.MemberDisk) {
+// indexOf returns the position of a disk in a.members, which never changes. The disk must exist.
+func (a *Array) indexOf(id string) int {
 	i := slices.Index(a.ids, id)
 	if i < 0 {
 		rt.Break("array: no disk %q", id)
 	}
-	a.lock.Lock()
-	before, announce := a.members[i], a.onChange
-	if m := before; change(&m) {
-		a.members = slices.Clone(a.members)
-		a.members[i] = m
-	}
-	after = a.members[i]
-	a.lock.Unlock()
-
-	if before.State() != after.State() || before.Failures() != after.Failures() ||
-		before.AwaitedUntil() != after.AwaitedUntil() || before.Pressure != after.Pressure {
-		announce()
-	}
-	if before.State() != after.State() {
-		a.logTransition(before, after)
-	}
-	return before, after
+	return i
 }
 
-func (a *Array) logTransition(before, m local.MemberDisk) {
-	fields := []any{"disk", m.ID, "at", m.Name}
-	if m.Cause() != nil {
-		fields = append(fields, "cause", m.Cause())
+// diskChange is a change of one disk that has been stored, but not yet announced.
+type diskChange struct {
+	before   local.MemberDisk
+	after    local.MemberDisk
+	listener func() // the function of OnDiskChange at the time of the change
+}
+
+// affectsUse reports whether the change can alter where blocks are stored, or which of them must be rebuilt.
+func (c diskChange) affectsUse() bool {
+	return c.before.State() != c.after.State() ||
+		c.before.Failures() != c.after.Failures() ||
+		c.before.AwaitedUntil() != c.after.AwaitedUntil() ||
+		c.before.Pressure != c.after.Pressure
+}
+
+// storeMember replaces the disk at position i. The caller must hold a.lock, and pass the result to announceChange.
+func (a *Array) storeMember(i int, m local.MemberDisk) diskChange {
+	change := diskChange{
+		before:   a.members[i],
+		after:    m,
+		listener: a.onChange,
 	}
+	a.members = slices.Clone(a.members)
+	a.members[i] = m
+	return change
+}
+
+// announceChange tells the listener about a change, and logs a new state. The caller must not hold a.lock.
+func (a *Array) announceChange(c diskChange) {
+	if c.affectsUse() {
+		c.listener()
+	}
+	if c.before.State() != c.after.State() {
+		a.logTransition(c.before, c.after)
+	}
+}
+
+// logTransition logs that a disk has entered another state, and counts it if that is a failure.
+func (a *Array) logTransition(before, after local.MemberDisk) {
+	fields := []any{"disk", after.ID, "at", after.Name}
+	if after.Cause() != nil {
+		fields = append(fields, "cause", after.Cause())
+	}
+
+	// A hung disk is offline too, but may still respond, so its failure is news.
+	hadFailed := !before.IsOnline() && !before.IsHung()
 	switch {
-	case m.IsHung():
+	// The disk is out of use.
+	case after.IsHung():
 		a.env.Error("a disk does not respond, and is offline until it does", fields...)
 		a.env.Count("disk_failures_total", 1)
-	case !m.IsOnline() && (before.IsOnline() || before.IsHung()):
+	case !after.IsOnline() && hadFailed:
+		// Only the kind of the failure has changed, and the failure itself has been logged.
+	case !after.IsOnline():
 		a.env.Error("a disk failed and is offline", fields...)
 		a.env.Count("disk_failures_total", 1)
 		a.env.Sometimes("disk of several failed", true)
-	case !m.IsOnline(): // the failure has been logged
+
+	// The disk has returned.
 	case before.IsHung():
 		a.env.Info("a disk responds again and is in use", fields...)
 		a.env.Sometimes("a hung disk returned", true)
-	case !before.IsOnline():
+	case hadFailed:
 		a.env.Info("a disk has appeared and is in use", fields...)
-	case m.IsReadOnly():
+
+	// The disk has been online throughout.
+	case after.IsReadOnly():
 		a.env.Error("a disk is read-only and only serves reads", fields...)
-	case before.IsReadOnly() && m.State() == local.DiskInUse:
+	case before.IsReadOnly() && after.State() == local.DiskInUse:
 		a.env.Info("a disk is writable again", fields...)
 	}
 }
 
-// applyEvent passes an event to a disk's health, and reports whether another disk is online. handle is the one on
-// which the event was observed, or nil. An event of a handle that has since been replaced is ignored.
-func (a *Array) applyEvent(id string, handle block.Disk, e local.DiskEvent) (_ local.MemberDisk, hasOthers bool) {
-	_, after := a.updateMember(id, func(m *local.MemberDisk) bool {
-		hasOthers = slices.ContainsFunc(a.members, func(o local.MemberDisk) bool { return o.ID != id && o.IsOnline() })
-		e.IsLastDisk = !hasOthers
-		m.DiskHealth = m.After(e, a.env.Now())
-		return handle == nil || handle == m.Disk
-	})
-	return after, hasOthers
+// applyEvent passes an event to a disk's health. It returns the disk after the event, and whether another disk is
+// online. handle is the one on which the event was observed, or nil if the event concerns the disk as such.
+func (a *Array) applyEvent(id string, handle block.Disk, e local.DiskEvent) (m local.MemberDisk, hasOthers bool) {
+	i := a.indexOf(id)
+	isOtherOnline := func(other local.MemberDisk) bool { return other.ID != id && other.IsOnline() }
+
+	// The other disks are examined under the same lock as the change. Otherwise two disks that fail together could
+	// each count on the other, and neither would be treated as the last one.
+	a.lock.Lock()
+	m = a.members[i]
+	hasOthers = slices.ContainsFunc(a.members, isOtherOnline)
+
+	// An operation can outlive its handle. Its result says nothing about the disk that has been opened since.
+	isHandleReplaced := handle != nil && handle != m.Disk
+	if isHandleReplaced {
+		a.lock.Unlock()
+		return m, hasOthers
+	}
+
+	e.IsLastDisk = !hasOthers
+	m.DiskHealth = m.After(e, a.env.Now())
+	change := a.storeMember(i, m)
+	a.lock.Unlock()
+
+	a.announceChange(change)
+	return m, hasOthers
 }
 
 // recordResult applies the result of an operation on a disk, and reports whether another disk is online.
@@ -117,28 +170,47 @@ func (a *Array) KeepOffline(id string, cause error, grace time.Duration) {
 // BringOnline puts an offline disk back in use, with a newly opened handle and the given weight. It does nothing if
 // the disk is online.
 func (a *Array) BringOnline(id string, d block.Disk, weight int64) {
-	d = a.watchDisk(id, d)
-	a.updateMember(id, func(m *local.MemberDisk) bool {
-		if m.IsOnline() {
-			return false
-		}
-		m.Disk, m.Weight = d, weight
-		m.DiskHealth = m.After(local.DiskEvent{Kind: local.EventReopened}, a.env.Now())
-		if a.watchdogs != nil { // operations on the former handle may still hang
-			m.DiskHealth = m.After(a.watchdogEvent(id), a.env.Now())
-		}
-		return true
-	})
+	handle := a.watchDisk(id, d)
+	i := a.indexOf(id)
+
+	a.lock.Lock()
+	m := a.members[i]
+	if m.IsOnline() {
+		a.lock.Unlock()
+		return
+	}
+
+	m.Disk = handle
+	m.Weight = weight
+	m.DiskHealth = m.After(local.DiskEvent{Kind: local.EventReopened}, a.env.Now())
+
+	// Operations on the former handle may still hang. That is part of the same change, so that the disk does not
+	// appear to be usable in between.
+	if a.watchdogs != nil {
+		m.DiskHealth = m.After(a.watchdogEvent(id), a.env.Now())
+	}
+	change := a.storeMember(i, m)
+	a.lock.Unlock()
+
+	a.announceChange(change)
 }
 
 // SetPressure sets MemberDisk.Pressure of a disk.
 func (a *Array) SetPressure(id string, pressure local.SpacePressure) {
-	before, _ := a.updateMember(id, func(m *local.MemberDisk) bool {
-		change := m.Pressure != pressure
-		m.Pressure = pressure
-		return change
-	})
-	if before.Pressure != pressure && pressure == local.Evacuate {
+	i := a.indexOf(id)
+
+	a.lock.Lock()
+	m := a.members[i]
+	if m.Pressure == pressure {
+		a.lock.Unlock()
+		return
+	}
+	m.Pressure = pressure
+	change := a.storeMember(i, m)
+	a.lock.Unlock()
+
+	a.announceChange(change)
+	if pressure == local.Evacuate {
 		a.env.Info("moving blocks to other disks to make room for metadata", "disk", id)
 	}
 }
