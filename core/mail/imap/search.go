@@ -142,35 +142,53 @@ func (c *searchCommand) returnedIndexes(found []int) (result []int) {
 // requested, it stops once that range is filled.
 func (c *searchCommand) findMatches(s *session) (found []int, err error) {
 	limit := int64(math.MaxInt64)
-	if c.partial.first > 0 && !c.min && !c.max && !c.count {
+	needsAllMatches := c.min || c.max || c.count
+	if c.partial.first > 0 && !needsAllMatches {
 		limit = c.partial.last
 	}
+	isFilled := func() bool { return int64(len(found)) >= limit }
 
-	var pending []int // messages that the view alone cannot decide
-	n, m := s.box.messages.Len(), &searchCandidate{box: s.box}
-	indexAt := func(k int) int {
+	// A range that counts from the end is filled from the end, so the steps of the search may run backwards.
+	total := s.box.messages.Len()
+	indexAt := func(step int) int {
 		if c.partial.backwards {
-			return n - 1 - k
+			return total - 1 - step
 		}
-		return k
+		return step
+	}
+	spanAt := func(step int) mail.UID { return s.box.messages.At(indexAt(step)).UID / mail.IndexSpan }
+
+	// The messages that the view alone cannot decide are read in batches. With the index, a batch is one span of it.
+	var pending []int
+	endsBatch := func(step int) bool {
+		switch {
+		case step == total-1 || isFilled():
+			return true
+		case c.usesIndex:
+			return spanAt(step) != spanAt(step+1)
+		}
+		return len(pending) == summaryBatchSize
 	}
 
-	spanOf := func(k int) mail.UID { return s.box.messages.At(indexAt(k)).UID / mail.IndexSpan }
-	for k := 0; k < n && int64(len(found)) < limit; k++ {
-		switch m.index = indexAt(k); c.key(m) {
+	candidate := &searchCandidate{box: s.box}
+	for step := 0; step < total && !isFilled(); step++ {
+		candidate.index = indexAt(step)
+		switch c.key(candidate) {
 		case definiteMatch:
-			found = append(found, m.index)
+			found = append(found, candidate.index)
 		case undecided:
-			pending = append(pending, m.index)
+			pending = append(pending, candidate.index)
 		}
-		if len(pending) > 0 && (k == n-1 || int64(len(found)) >= limit ||
-			(c.usesIndex && spanOf(k) != spanOf(k+1)) || (!c.usesIndex && len(pending) == summaryBatchSize)) {
-			more, err := c.matchWithIndex(s, pending, limit)
-			if err != nil {
-				return nil, err
-			}
-			found, pending = append(found, more...), pending[:0]
+		if len(pending) == 0 || !endsBatch(step) {
+			continue
 		}
+
+		matches, err := c.matchWithIndex(s, pending, limit)
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, matches...)
+		pending = pending[:0]
 	}
 	slices.Sort(found)
 	return found, nil
