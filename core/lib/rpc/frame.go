@@ -94,41 +94,66 @@ func parseHeader(b []byte) (frameHeader, error) {
 	return h, h.validate()
 }
 
-func (h frameHeader) validate() error {
-	low, high, flags := 0, payloadMax, uint8(0)
-	onStream := true
+// frameRule describes the valid headers of one type of frame.
+type frameRule struct {
+	lengthMin int   // of the payload, in bytes
+	lengthMax int   // likewise
+	flags     uint8 // those that may be set
+	onStream  bool  // whether the frame belongs to a stream, and not to the connection
+}
+
+// rule returns the rule for the header's type. ok is false if the type is unknown.
+func (h frameHeader) rule() (rule frameRule, ok bool) {
 	switch h.kind {
 	case kindCallback:
-		high, onStream = 0, false
+		return frameRule{lengthMin: 0, lengthMax: 0}, true
 	case kindHello:
-		low, onStream = helloSize, false
+		return frameRule{lengthMin: helloSize, lengthMax: payloadMax}, true
 	case kindPing, kindPong:
-		low, high, flags, onStream = pingSize, pingSize+PiggybackMax, flagRepeat, false
+		return frameRule{lengthMin: pingSize, lengthMax: pingSize + PiggybackMax, flags: flagRepeat}, true
 	case kindProbe:
-		low, high, onStream = probeSize, probeSize, false
+		return frameRule{lengthMin: probeSize, lengthMax: probeSize}, true
 	case kindReport:
-		low, high, onStream = reportSize, reportSize, false
+		return frameRule{lengthMin: reportSize, lengthMax: reportSize}, true
+
 	case kindRequest:
-		low, flags = 1+1+requestFixedSize, flagEnd|flagBody|flagBackground
+		return frameRule{
+			lengthMin: 1 + 1 + requestFixedSize,
+			lengthMax: payloadMax,
+			flags:     flagEnd | flagBody | flagBackground,
+			onStream:  true,
+		}, true
 	case kindResponse:
-		low, flags = responseFixedSize, flagEnd|flagBody
+		return frameRule{
+			lengthMin: responseFixedSize,
+			lengthMax: payloadMax,
+			flags:     flagEnd | flagBody,
+			onStream:  true,
+		}, true
 	case kindData:
-		flags = flagEnd
+		return frameRule{lengthMin: 0, lengthMax: payloadMax, flags: flagEnd, onStream: true}, true
 	case kindCredit:
-		low, high = creditSize, creditSize
+		return frameRule{lengthMin: creditSize, lengthMax: creditSize, onStream: true}, true
 	case kindReset:
-		low, high = 1, 1+codeMax+textMax
-	default:
+		return frameRule{lengthMin: 1, lengthMax: 1 + codeMax + textMax, onStream: true}, true
+	}
+	return frameRule{}, false
+}
+
+// validate returns errFrame unless the header's length, flags and stream suit its type.
+func (h frameHeader) validate() error {
+	rule, ok := h.rule()
+	if !ok {
 		return fmt.Errorf("%w: type %d", errFrame, h.kind)
 	}
-
-	if n := int(h.length); n < low || n > high {
-		return fmt.Errorf("%w: type %d has %d bytes, want %d to %d", errFrame, h.kind, n, low, high)
+	if n := int(h.length); n < rule.lengthMin || n > rule.lengthMax {
+		return fmt.Errorf("%w: type %d has %d bytes, want %d to %d", errFrame, h.kind, n, rule.lengthMin,
+			rule.lengthMax)
 	}
-	if h.flags&^flags != 0 {
+	if h.flags&^rule.flags != 0 {
 		return fmt.Errorf("%w: type %d with flags %#x", errFrame, h.kind, h.flags)
 	}
-	if onStream != (h.stream != 0) {
+	if rule.onStream != (h.stream != 0) {
 		return fmt.Errorf("%w: type %d on stream %d", errFrame, h.kind, h.stream)
 	}
 	return nil
