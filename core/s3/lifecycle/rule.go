@@ -131,15 +131,23 @@ func (r *Rule) validate() error {
 		}
 	}
 
+	expiresObjects := r.Days != 0 || r.Date != 0
+	mentionsMarkers := r.Markers || r.MarkersOff
+	hasAction := expiresObjects || mentionsMarkers || r.NoncurrentDays != 0 || r.UploadDays != 0 || r.hasTransitions()
+	hasTwoExpirations := (r.Days != 0 && r.Date != 0) || (r.Markers && expiresObjects)
+	isKeptOutOfRange := r.NoncurrentKept < 0 || r.NoncurrentKept > NoncurrentKeptMax
+	keepsWithoutDays := r.NoncurrentKept > 0 && r.NoncurrentDays == 0
+	hasNegativeSize := r.SizeMin < 0 || r.SizeMax < 0
+	isSizeRangeEmpty := r.SizeMax != 0 && r.SizeMin > r.SizeMax
+
 	switch {
 	case len(r.ID) > IDMax:
 		return fmt.Errorf("the ID has %d bytes, at most %d", len(r.ID), IDMax)
-	case r.Days == 0 && r.Date == 0 && !r.Markers && !r.MarkersOff && r.NoncurrentDays == 0 && r.UploadDays == 0 &&
-		!r.hasTransitions():
+	case !hasAction:
 		return errors.New("the rule has no action")
 	case r.Date%CalendarDay.seconds() != 0:
 		return errors.New("the Date must be at midnight UTC")
-	case (r.Days != 0 && r.Date != 0) || (r.Markers && (r.Days != 0 || r.Date != 0)):
+	case hasTwoExpirations:
 		return errors.New("an Expiration must have only one of Days, Date and ExpiredObjectDeleteMarker")
 	case r.Markers && !r.isPrefixOnly():
 		return errors.New("ExpiredObjectDeleteMarker cannot be combined with a tag or size filter: filter by " +
@@ -147,11 +155,10 @@ func (r *Rule) validate() error {
 	case r.UploadDays != 0 && !r.isPrefixOnly():
 		return errors.New("AbortIncompleteMultipartUpload cannot be combined with a tag or size filter: filter " +
 			"by prefix only")
-	case r.NoncurrentKept < 0 || r.NoncurrentKept > NoncurrentKeptMax ||
-		(r.NoncurrentKept > 0 && r.NoncurrentDays == 0):
+	case isKeptOutOfRange || keepsWithoutDays:
 		return fmt.Errorf("NewerNoncurrentVersions %d: want 1 to %d, with NoncurrentDays", r.NoncurrentKept,
 			NoncurrentKeptMax)
-	case r.SizeMin < 0 || r.SizeMax < 0 || (r.SizeMax != 0 && r.SizeMin > r.SizeMax):
+	case hasNegativeSize || isSizeRangeEmpty:
 		return fmt.Errorf("the size range of %d to %d bytes is invalid", r.SizeMin, r.SizeMax)
 	}
 	return errors.Join(validateTransitions(r.Transitions, false), validateTransitions(r.NoncurrentTransitions, true),
