@@ -97,31 +97,59 @@ func parseRequest(h *http.Request) (r parsedRequest, err error) {
 
 // selectOperation determines the K2V operation from the method, path and parameters.
 func selectOperation(method string, r *parsedRequest) (*operation, error) {
-	p, item := r.params, r.pk != ""
+	var op *operation
 	switch {
 	case method == http.MethodOptions:
-		return opPreflight, nil
-	case item && (method == http.MethodGet || method == http.MethodHead) && p.Has("causality_token"):
-		return opPollItem, nil
-	case item && (method == http.MethodGet || method == http.MethodHead):
-		return opReadItem, nil
-	case item && method == http.MethodPut:
-		return opInsertItem, nil
-	case item && method == http.MethodDelete:
-		return opDeleteItem, nil
-	case item && (method == http.MethodPost || method == "SEARCH") && p.Has("poll_range"):
-		return opPollRange, nil
-	case !item && (method == http.MethodGet || method == http.MethodHead):
-		return opReadIndex, nil
-	case !item && (method == "SEARCH" || (method == http.MethodPost && p.Has("search"))):
-		return opReadBatch, nil
-	case !item && method == http.MethodPost && p.Has("delete"):
-		return opDeleteBatch, nil
-	case !item && method == http.MethodPost:
-		return opInsertBatch, nil
+		op = opPreflight
+	case r.pk != "":
+		op = selectPartitionOperation(method, r)
+	default:
+		op = selectBucketOperation(method, r)
 	}
-	return nil, newError("MethodNotAllowed",
-		"K2V does not support %.20s for this path and query; see docs/reference/k2v.md", method)
+	if op == nil {
+		return nil, newError("MethodNotAllowed",
+			"K2V does not support %.20s for this path and query; see docs/reference/k2v.md", method)
+	}
+	return op, nil
+}
+
+// selectPartitionOperation returns the operation of a request whose path has a partition key, or nil if there is none.
+func selectPartitionOperation(method string, r *parsedRequest) *operation {
+	switch method {
+	case http.MethodGet, http.MethodHead:
+		if r.params.Has("causality_token") {
+			return opPollItem
+		}
+		return opReadItem
+	case http.MethodPut:
+		return opInsertItem
+	case http.MethodDelete:
+		return opDeleteItem
+	case http.MethodPost, "SEARCH":
+		if r.params.Has("poll_range") {
+			return opPollRange
+		}
+	}
+	return nil
+}
+
+// selectBucketOperation returns the operation of a request whose path names only a bucket, or nil if there is none.
+func selectBucketOperation(method string, r *parsedRequest) *operation {
+	switch method {
+	case http.MethodGet, http.MethodHead:
+		return opReadIndex
+	case "SEARCH":
+		return opReadBatch
+	case http.MethodPost:
+		if r.params.Has("search") {
+			return opReadBatch
+		}
+		if r.params.Has("delete") {
+			return opDeleteBatch
+		}
+		return opInsertBatch
+	}
+	return nil
 }
 
 // limitedBody reads a request body and fails if it exceeds a size limit.
