@@ -52,32 +52,56 @@ func TestStagedParams(t *testing.T) {
 // TestApply checks that no version is created without staged changes, that a new version derives from them and
 // appears in the history, and that the roles of an earlier version can be staged again.
 func TestApply(t *testing.T) {
+	const oldCapacity, newCapacity = 99e9, 198e9
 	w := newCluster(t)
-	var applied layoutapi.ApplyResult
-	w.must("POST", "/v1/layout/apply", "", &applied)
-	if applied != (layoutapi.ApplyResult{Version: 1, Unchanged: true}) || w.layout().Number != 1 {
-		t.Errorf("with nothing staged: %+v", applied)
+
+	// Nothing is staged.
+	var unchanged layoutapi.ApplyResult
+	w.must("POST", "/v1/layout/apply", "", &unchanged)
+	if want := (layoutapi.ApplyResult{Version: 1, Unchanged: true}); unchanged != want {
+		t.Errorf("with nothing staged: got %+v, want %+v", unchanged, want)
 	}
-	applied = layoutapi.ApplyResult{}
-	w.stageCapacity(198e9).must("POST", "/v1/layout/apply", `{"version":2}`, &applied)
-	v := w.layout()
-	if applied != (layoutapi.ApplyResult{Version: 2}) || v.Number != 2 || v.Roles[0].Capacity != 198e9 {
-		t.Errorf("%+v, adopted %+v", applied, v)
+	if number := w.layout().Number; number != 1 {
+		t.Errorf("with nothing staged, the cluster adopted version %d", number)
+	}
+
+	// Both nodes get a new capacity.
+	var applied layoutapi.ApplyResult
+	w.stageCapacity(newCapacity).must("POST", "/v1/layout/apply", `{"version":2}`, &applied)
+	if want := (layoutapi.ApplyResult{Version: 2}); applied != want {
+		t.Errorf("with a staged change: got %+v, want %+v", applied, want)
+	}
+	adopted := w.layout()
+	if adopted.Number != 2 || adopted.Roles[0].Capacity != newCapacity {
+		t.Errorf("adopted %+v, want version 2 with the new capacity", adopted)
 	}
 
 	var history []layoutapi.LayoutHistoryEntry
 	text := w.must("GET", "/v1/layout/history", "", &history)
-	first, last := history[0], history[1]
-	if first.Live || first.Moves != 16 || !last.Live || last.Version != 2 || last.Hash != v.Hash().String() ||
-		!w.endsIn(last.Created, 0) || last.Params != (layoutapi.Params{Replicas: 2, Partitions: 8}) ||
-		last.Usable != 198e9 || len(last.Changes) != 2 || last.Changes[0].Name == "" ||
-		last.Changes[0].To.Capacity != 198e9 {
-		t.Errorf("history %s", text)
+	expect := func(property string, holds bool) {
+		t.Helper()
+		if !holds {
+			t.Errorf("the history does not show that %s: %s", property, text)
+		}
 	}
+	first := history[0]
+	expect("the first version is retired", !first.Live)
+	expect("the first version placed every replica", first.Moves == 16)
+	second := history[1]
+	expect("the second version is live", second.Live)
+	expect("it is the adopted one", second.Version == 2 && second.Hash == adopted.Hash().String())
+	expect("it was created just now", w.endsIn(second.Created, 0))
+	expect("it kept the parameters", second.Params == layoutapi.Params{Replicas: 2, Partitions: 8})
+	expect("its usable capacity grew", second.Usable == newCapacity)
+	if len(second.Changes) != 2 {
+		t.Fatalf("the second version has %d changes, want one for each node: %s", len(second.Changes), text)
+	}
+	expect("a change names its node", second.Changes[0].Name != "")
+	expect("a change has the new capacity", second.Changes[0].To.Capacity == newCapacity)
 
-	var l layoutapi.Layout
-	w.must("POST", "/v1/layout/revert", `{"to":1}`, &l)
-	if len(l.Staged) != 2 || l.Staged[0].To.Capacity != 99e9 {
-		t.Errorf("staged after reverting to version 1: %+v", l.Staged)
+	var reverted layoutapi.Layout
+	w.must("POST", "/v1/layout/revert", `{"to":1}`, &reverted)
+	if len(reverted.Staged) != 2 || reverted.Staged[0].To.Capacity != oldCapacity {
+		t.Errorf("staged after reverting to version 1: %+v", reverted.Staged)
 	}
 }
