@@ -6,9 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
-	"math"
-	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,69 +16,50 @@ import (
 // knownNetworksMax is the number of pairs of a subject and a network for which a node remembers a success.
 const knownNetworksMax = 4096
 
-// LimitError means that a password was not checked, because too many attempts have failed.
-type LimitError struct {
-	Wait time.Duration // until the exhausted limit allows another attempt
-}
-
-// Error states the time to wait, rounded up to minutes.
-func (e *LimitError) Error() string {
-	return fmt.Sprintf("too many wrong passwords: try again in %d min", int((e.Wait+time.Minute-1)/time.Minute))
-}
-
 // attemptLimiter limits failed attempts.
 //
-// A limit per subject is needed against a guesser with many addresses, but would let that guesser lock the
-// owner out. It therefore applies only to strangers. A client is known if it has a device token, or if the
-// right password has come from its network before, and then only its own failures count against it.
+// The limit per subject applies only to strangers; see KnownNetworks. A client is known if it has a device token, or if
+// the right password has come from its network before, and then only its own failures count against it.
 //
 // Only a computed hash leaves a charge, and charges expire, so the speed of hashing bounds the memory of the
-// limiters. No charge is ever evicted, which would let a guesser flush it.
+// limiters.
 //
 // Source: OWASP, "Slow Down Online Guessing Attacks with Device Cookies".
 type attemptLimiter struct {
-	perClient  attemptRate // one device or network, for one subject
-	perNetwork attemptRate // one network, for all subjects
-	perSubject attemptRate // all strangers, for one subject
+	perClient  *GuessLimiter // one device or network, for one subject
+	perNetwork *GuessLimiter // one network, for all subjects
+	perSubject *GuessLimiter // all strangers, for one subject
 	// successes limits the right passwords of one network for one subject, which cost as much CPU time as wrong ones.
-	successes attemptRate
-
-	lock          rt.Locker
-	knownNetworks []string // results of budgetName, least recently used first
+	successes *GuessLimiter
+	// known holds results of budgetName. Subjects include links and sessions, whose number has no bound, so all are
+	// in the one group allSubjects.
+	known *KnownNetworks
 }
+
+const allSubjects = ""
 
 func newAttemptLimiter(env rt.Env) *attemptLimiter {
 	return &attemptLimiter{
-		perClient:  newAttemptRate(env, 10, 5*time.Minute),
-		perNetwork: newAttemptRate(env, 30, time.Minute),
-		perSubject: newAttemptRate(env, 60, time.Minute),
-		successes:  newAttemptRate(env, 60, time.Second),
-		lock:       env.NewLock(),
+		perClient:  NewGuessLimiter(env, 10, 5*time.Minute),
+		perNetwork: NewGuessLimiter(env, 30, time.Minute),
+		perSubject: NewGuessLimiter(env, 60, time.Minute),
+		successes:  NewGuessLimiter(env, 60, time.Second),
+		known:      NewKnownNetworks(env, knownNetworksMax),
 	}
-}
-
-// attemptRate allows each name a burst of attempts, and then one per interval.
-type attemptRate struct {
-	limiter         *limit.Limiter // its unit is a second
-	intervalSeconds int
-}
-
-func newAttemptRate(env rt.Env, burst int, interval time.Duration) attemptRate {
-	return attemptRate{limit.NewLimiter(env, 1, time.Duration(burst)*interval), int(interval / time.Second)}
 }
 
 // budgetList holds the token buckets against which an attempt counts.
 type budgetList []struct {
-	attemptRate
-	name string
+	limiter *GuessLimiter
+	name    string
 }
 
 // charge counts an attempt against all budgets, or against none if one is exhausted.
 func (l budgetList) charge() error {
 	for i, b := range l {
-		if wait, ok := b.limiter.Reserve(b.name, b.intervalSeconds, 0); !ok {
+		if err := b.limiter.chargeInAdvance(b.name); err != nil {
 			l[:i].refund()
-			return &LimitError{wait}
+			return err
 		}
 	}
 	return nil
@@ -89,7 +67,7 @@ func (l budgetList) charge() error {
 
 func (l budgetList) refund() {
 	for _, b := range l {
-		b.limiter.Reserve(b.name, -b.intervalSeconds, math.MaxInt64)
+		b.limiter.refund(b.name)
 	}
 }
 
@@ -101,20 +79,14 @@ func (l *attemptLimiter) selectBudgets(a Attempt, network string) (_ budgetList,
 	}
 
 	client := a.budgetName(network)
-	l.lock.Lock()
-	defer l.lock.Unlock()
-	if slices.Contains(l.knownNetworks, client) {
+	if l.known.Contains(allSubjects, client) {
 		return budgetList{{l.perClient, client}}, true
 	}
 	return budgetList{{l.perClient, client}, {l.perNetwork, network}, {l.perSubject, a.budgetName("")}}, false
 }
 
 func (l *attemptLimiter) rememberNetwork(a Attempt, network string) {
-	client := a.budgetName(network)
-	l.lock.Lock()
-	defer l.lock.Unlock()
-	others := slices.DeleteFunc(l.knownNetworks, func(name string) bool { return name == client })
-	l.knownNetworks = append(others[max(0, len(others)+1-knownNetworksMax):], client)
+	l.known.Add(allSubjects, a.budgetName(network))
 }
 
 // budgetName returns a name of fixed length for a client of the subject. It covers the hash, so a new
@@ -124,15 +96,8 @@ func (a Attempt) budgetName(client string) string {
 	return string(sum[:16])
 }
 
-// clientNetwork returns the client's IPv4 address, or the /48 of its IPv6 address, which is the most that one
-// subscriber usually gets.
-func clientNetwork(ctx context.Context) string {
-	address := limit.ClientFrom(ctx).Address
-	if p, err := netip.ParsePrefix(address); err == nil && p.Addr().Is6() {
-		return netip.PrefixFrom(p.Addr(), 48).Masked().String()
-	}
-	return address
-}
+// clientNetwork returns the GuesserNetwork of the client in ctx.
+func clientNetwork(ctx context.Context) string { return GuesserNetwork(limit.ClientFrom(ctx).Address) }
 
 // NewDeviceToken returns a token for a client that has authenticated; see Attempt.Device. It grants no access,
 // and is valid at every node until the password changes.

@@ -1,5 +1,6 @@
 // Package password hashes and verifies the passwords of people and share links. It bounds the memory that a node spends
-// on hashing, and the rate at which passwords can be guessed.
+// on hashing, and the rate at which passwords can be guessed. The mail server, which has no password hashes, builds
+// its own limits from the same parts.
 //
 // This package is not public API, and may change at any time.
 package password

@@ -9,7 +9,8 @@
 //
 //  1. Passwords are accepted only over TLS or from the same machine.
 //  2. A client IP address may send ten wrong passwords, and then one per minute. An account tolerates fifty,
-//     and then one per minute, from IP addresses that have not logged in to it before.
+//     and then one per minute, from IP addresses that have not logged in to it before. An IPv6 /48 counts as one
+//     address.
 //  3. LMTP accepts only clients on the same machine or in the networks that the operator configures.
 //  4. A message is rejected permanently only if a retry cannot succeed. A truncated message is not delivered,
 //     unless its own sender closes TLS cleanly in the middle of the last BDAT chunk.

@@ -3,16 +3,15 @@ package mail
 import (
 	"context"
 	"errors"
-	"math"
 	"net"
 	"net/http"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"granary/core/api/audit"
 	"granary/core/lib/limit"
+	"granary/core/lib/password"
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/internal/inbound"
@@ -38,10 +37,10 @@ var errTooManyFailures = errors.New("too many failed logins: try again in a minu
 // login, the connection cannot be evicted to make room for new connections.
 //
 // Errors: mail.ErrPassword. Any other error is temporary.
-func (s *Server) logIn(ctx context.Context, protocol string, c remoteEnd, address, password string) (
+func (s *Server) logIn(ctx context.Context, protocol string, c remoteEnd, address, secret string) (
 	*mail.Account, error) {
 	claimed := address[:min(len(address), addressMax)]
-	account, err := s.checkPassword(ctx, c, address, password)
+	account, err := s.checkPassword(ctx, c, address, secret)
 	e := audit.Entry{API: protocol, From: c.RemoteAddr().String(), Key: claimed, Operation: "Login"}
 	switch {
 	case err == nil:
@@ -64,11 +63,11 @@ func (s *Server) logIn(ctx context.Context, protocol string, c remoteEnd, addres
 }
 
 // checkPassword authenticates a user, subject to the per-client and per-account limits on failed logins.
-func (s *Server) checkPassword(ctx context.Context, c remoteEnd, address, password string) (
+func (s *Server) checkPassword(ctx context.Context, c remoteEnd, address, secret string) (
 	account *mail.Account, err error) {
-	network := inbound.ClientNetwork(c.RemoteAddr()).String()
+	network := password.GuesserNetwork(inbound.ClientNetwork(c.RemoteAddr()).String())
 	verify := func(client string) (err error) {
-		account, err = s.Store.Login(limit.WithClient(ctx, limit.Client{Address: client}), address, password)
+		account, err = s.Store.Login(limit.WithClient(ctx, limit.Client{Address: client}), address, secret)
 		return err
 	}
 
@@ -82,13 +81,13 @@ func (s *Server) checkPassword(ctx context.Context, c remoteEnd, address, passwo
 		switch {
 		case err != nil:
 			return err
-		case s.knownNetworks.isKnown(user, network):
+		case s.knownNetworks.Contains(user, network):
 			err = verify(network)
 		default:
 			err = s.accountLimiter.attemptLogin(ctx, user, func() error { return verify(network) })
 		}
 		if err == nil {
-			s.knownNetworks.recordLogin(user, network)
+			s.knownNetworks.Add(user, network)
 		}
 		return err
 	})
@@ -126,33 +125,9 @@ func (s *Server) loginFailureKey(ctx context.Context, address string) (user stri
 	return user, true, err
 }
 
-// knownNetworks records the networks from which each user most recently logged in. They are exempt from the
-// per-account limit, so that password guessing cannot lock out the user's own devices. It is safe for
-// concurrent use.
-type knownNetworks struct {
-	mu     sync.Mutex
-	byUser map[string][]string // most recent last
-}
-
-func (kn *knownNetworks) isKnown(user, network string) bool {
-	kn.mu.Lock()
-	defer kn.mu.Unlock()
-	return slices.Contains(kn.byUser[user], network)
-}
-
-func (kn *knownNetworks) recordLogin(user, network string) {
-	kn.mu.Lock()
-	defer kn.mu.Unlock()
-	if kn.byUser == nil {
-		kn.byUser = map[string][]string{}
-	}
-	list := append(slices.DeleteFunc(kn.byUser[user], func(n string) bool { return n == network }), network)
-	kn.byUser[user] = list[max(0, len(list)-knownNetworksMax):]
-}
-
 // failedLoginLimiter limits the rate of failed logins per client. It is safe for concurrent use.
 type failedLoginLimiter struct {
-	failures *limit.Limiter
+	failures *password.GuessLimiter
 	mu       sync.Mutex
 	clients  map[string]*concurrentLoginSlots // clients with a login in progress
 }
@@ -165,12 +140,15 @@ type concurrentLoginSlots struct {
 
 // newFailedLoginLimiter returns a limiter that allows a burst of failed logins, and then one per failureInterval.
 func newFailedLoginLimiter(env rt.Env, burst int) *failedLoginLimiter {
-	return &failedLoginLimiter{failures: limit.NewLimiter(env, 1, time.Duration(burst-1)*failureInterval),
-		clients: map[string]*concurrentLoginSlots{}}
+	return &failedLoginLimiter{
+		failures: password.NewGuessLimiter(env, burst, failureInterval),
+		clients:  map[string]*concurrentLoginSlots{},
+	}
 }
 
 // attemptLogin runs a password check unless the client has exceeded its limit of failures. Concurrent checks
-// are all counted, so they lengthen the client's subsequent wait.
+// are all counted, so they lengthen the client's subsequent wait. They are not charged in advance, because a mail
+// program opens many connections at once with the right password.
 func (l *failedLoginLimiter) attemptLogin(ctx context.Context, client string, check func() error) error {
 	t := l.adjustLoginCount(client, 1)
 	defer l.adjustLoginCount(client, -1)
@@ -181,14 +159,14 @@ func (l *failedLoginLimiter) attemptLogin(ctx context.Context, client string, ch
 		return ctx.Err()
 	}
 
-	if _, ok := l.failures.Reserve(client, 0, 0); !ok {
+	if l.failures.IsExhausted(client) {
 		return errTooManyFailures
 	}
 	err := check()
 	// A correct, cached password bypasses the hashing queue, so a full queue also reveals a wrong guess and
 	// counts as a failure.
 	if errors.Is(err, mail.ErrPassword) || errors.Is(err, errLoginQueueFull) {
-		l.failures.Reserve(client, int(failureInterval.Seconds()), math.MaxInt64)
+		l.failures.Charge(client)
 	}
 	return err
 }

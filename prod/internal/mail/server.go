@@ -13,6 +13,7 @@ import (
 
 	"granary/core/api/audit"
 	"granary/core/lib/limit"
+	"granary/core/lib/password"
 	"granary/core/mail"
 	"granary/core/mail/imap"
 	"granary/core/rt"
@@ -58,8 +59,8 @@ type Server struct {
 	stopping   context.Context
 	stop       context.CancelFunc
 
-	accountLimiter *failedLoginLimiter // failed remote logins per account
-	knownNetworks  knownNetworks
+	accountLimiter *failedLoginLimiter     // failed remote logins per account
+	knownNetworks  *password.KnownNetworks // grouped by account
 }
 
 // New returns a Server and starts its store's background maintenance. The caller must eventually call Stop.
@@ -70,11 +71,15 @@ func New(c Config) *Server {
 	if c.Audit == nil {
 		c.Audit = func(audit.Entry) {}
 	}
-	s := &Server{Config: c, clientLimiter: newFailedLoginLimiter(c.Env, failuresMax),
-		accountLimiter: newFailedLoginLimiter(c.Env, accountFailuresMax), relaySlots: limit.NewSemaphore(c.Env,
-			relayTransactionsMax),
-		memory:     limit.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
-		background: rt.NewGroup(c.Env, c.Env.Background())}
+	s := &Server{
+		Config:         c,
+		clientLimiter:  newFailedLoginLimiter(c.Env, failuresMax),
+		accountLimiter: newFailedLoginLimiter(c.Env, accountFailuresMax),
+		knownNetworks:  password.NewKnownNetworks(c.Env, knownNetworksMax),
+		relaySlots:     limit.NewSemaphore(c.Env, relayTransactionsMax),
+		memory:         limit.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
+		background:     rt.NewGroup(c.Env, c.Env.Background()),
+	}
 	s.stopping, s.stop = c.Env.WithCancel(c.Env.Background())
 	s.sessions = rt.NewGroup(c.Env, s.stopping)
 	s.imap = imap.New(c.Env, c.Store, imap.Options{Login: s.loginIMAP, Version: c.Version})

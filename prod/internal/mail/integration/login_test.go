@@ -47,3 +47,13 @@ func TestFailedLoginsLimitedPerAccount(t *testing.T) {
 	r.tryLogin(far, alice, password, 235)
 	r.tryLogin(near, alice, password, 235)
 }
+
+// A guesser gains nothing from the 65,536 networks of an IPv6 /48.
+func TestFailedLoginsLimitedPerIPv6Subscriber(t *testing.T) {
+	r := newRig(t, nil)
+	for i := range 10 {
+		r.tryLogin(fmt.Sprintf("2001:db8:1:%x::1", i), alice, "wrong", 535)
+	}
+	r.tryLogin("2001:db8:1:ffff::1", bob, password, 454)
+	r.tryLogin("2001:db8:2::1", bob, password, 235)
+}
