@@ -49,7 +49,7 @@ func (n *Node) createAdminComponents(c Config) {
 		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
 		Inspector: n.inspector, Jobs: n.jobs, OnSuspectedLoss: n.reportSuspectedLoss})
 	n.losses = loss.NewTracker(loss.TrackerConfig{Env: env, KV: c.KV, Tables: n.tables, Objects: n.objects,
-		Inspector: n.inspector, Verifier: n.verifier, RequireFeature: n.cluster.RequireFeature})
+		Inspector: n.inspector, Verifier: n.verifier, Features: n.features})
 	n.adminPeers = peer.NewEndpoint(n.endpoint)
 	n.permits = restart.New(restart.Config{Env: env, Cluster: n.cluster, Registers: n.registers,
 		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart,

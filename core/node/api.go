@@ -30,12 +30,12 @@ func (n *Node) createAPIHandlers(c Config) {
 		Documents: documents, Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax,
 		Quotas: n.quotas, Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets,
 		Tracer: n.tracer, OnClientTime: n.clock.ObserveClient,
-		AnyRegion:      c.AnyRegion,
-		Cores:          c.Cores,
-		DefaultCORS:    defaultCORS,
-		CheckServing:   c.CheckReady,
-		RequireFeature: n.cluster.RequireFeature,
-		WebIdentity:    &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc}}
+		AnyRegion:    c.AnyRegion,
+		Cores:        c.Cores,
+		DefaultCORS:  defaultCORS,
+		CheckServing: c.CheckReady,
+		Features:     n.features,
+		WebIdentity:  &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc}}
 	s3Handler := s3.New(n.s3Config)
 
 	links := share.New(share.Config{Env: env, Buckets: n.buckets, Keys: n.identities, Region: c.Region,

@@ -56,27 +56,24 @@ func (n *Node) createComponents(c Config) error {
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
 		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
 		CheckRepairSpace: func() error { return n.health.CheckRepairSpace() },
-		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
+		Features:         n.features,
 		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime,
 		IsConfirmedBy: n.cluster.IsConfirmedBy, IsCongested: c.IsCongested})
 
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
-		Compress:        c.Compress,
-		CheckSpace:      n.blockAdmissionCheck(n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace)),
-		MayRecordSaving: func() bool { return n.cluster.RequireFeature(membership.FeatureCompressionSaving) == nil },
-		CodedSizeMin:    c.CodedSizeMin, TrimDelay: c.TrimDelay,
-		HandsOverBlocks:      func() bool { return n.cluster.RequireFeature(membership.FeatureFullNodes) == nil },
-		MayRecordReadErrors:  func() bool { return n.cluster.RequireFeature(membership.FeatureReadErrors) == nil },
-		MayRecordRepairState: func() bool { return n.cluster.RequireFeature(membership.FeatureRepairState) == nil },
+		Compress:     c.Compress,
+		CheckSpace:   n.blockAdmissionCheck(n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace)),
+		Features:     n.features,
+		CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay,
 		KeepUnreferenced: func() bool {
 			isHeld := c.KeepUnreferenced != nil && c.KeepUnreferenced()
 			return isHeld || n.reclaimer.IsRestoringReferences()
 		}})
 	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool,
-		SpoolCipher:    c.SpoolCipher,
-		MaySendBatches: func() bool { return n.cluster.RequireFeature(membership.FeatureBlockBatches) == nil }})
+		SpoolCipher: c.SpoolCipher,
+		Features:    n.features})
 	isUrgent := func(key string) bool { return bucket.IsEditLock(key) || membership.IsLayoutRegister(key) }
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
 		IsUrgent: isUrgent, IsLayout: membership.IsLayoutRegister, Topology: n.cluster, Quorum: n.quorum,
@@ -85,15 +82,13 @@ func (n *Node) createComponents(c Config) error {
 	n.createObjectComponents(c, rows.objects)
 	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,
 		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.reclaimer.FindUnusedOwners,
-		HasFailedDisk: func(id rt.NodeID) bool { return n.cluster.DiskStateOf(id)&membership.DisksFailed != 0 },
-		MayStoreInterruptedScrub: func() bool {
-			return n.cluster.RequireFeature(membership.FeatureJobSchedule) == nil
-		},
+		HasFailedDisk:      func(id rt.NodeID) bool { return n.cluster.DiskStateOf(id)&membership.DisksFailed != 0 },
+		Features:           n.features,
 		CheckMetadataSpace: c.CheckRepairSpace})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
 		ValueMax: c.ValueMax, ThrottleScrub: n.jobs.Find(rowrepair.ScrubJob).Throttle,
-		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
+		Features:         n.features,
 		CheckContentFits: func(pk []byte) error { return n.health.CheckContentFits(pk) }})
 	n.tables.Repairer.OnReadsRecovered(n.items.StartCountComparison)
 
@@ -133,7 +128,7 @@ func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
 		LookUpBucket: func(ctx context.Context, name string) (bucket.Bucket, error) {
 			return n.buckets.ByNameLocal(ctx, name)
 		},
-		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
+		Features:         n.features,
 		CheckRowFits:     func(pk []byte) error { return n.health.CheckRowFits(pk) },
 		IsBlockLost:      func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
 		OnSuspectedLoss:  n.reportSuspectedLoss,
@@ -161,7 +156,7 @@ var mailReservation = bucket.Reservation{Application: "the mail server", Owner: 
 func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
 	env := n.Env()
 	n.identities = identity.New(identity.Config{Env: env, Tables: n.tables, Rows: rows.buckets.Identities,
-		Registers: n.registers, Clock: n.clock, Passwords: n.passwords, RequireFeature: n.cluster.RequireFeature,
+		Registers: n.registers, Clock: n.clock, Passwords: n.passwords, Features: n.features,
 		Challenges:      passkey.NewChallenges(env, n.endpoint, n.cluster.MemberIDs),
 		IsUncorrectable: n.isUncorrectable, CheckBucketName: bucket.CheckName,
 		DefaultQuota: func() (int64, error) { return n.buckets.Cluster().DefaultQuota() },
@@ -175,7 +170,7 @@ func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
 		return object.FinishConditionalWrites(ctx, n.tables, rows.objects, b, after)
 	}
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets, Registers: n.registers,
-		Clock: n.clock, Group: n.group, Identities: n.identities, RequireFeature: n.cluster.RequireFeature,
+		Clock: n.clock, Group: n.group, Identities: n.identities, Features: n.features,
 		Reservations: []bucket.Reservation{mailReservation}, FinishConditionalWrites: finishWrites,
 		// Uploads are aborted last, so that a bucket that is not empty keeps them.
 		DeletionSteps: []bucket.DeletionStep{objects.CheckNoObjects, objects.CheckNoVersions,

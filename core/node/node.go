@@ -18,6 +18,7 @@ import (
 	"granary/core/api/s3"
 	"granary/core/api/tracing"
 	"granary/core/api/web"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/nat"
 	"granary/core/cluster/paxos"
@@ -69,6 +70,7 @@ type Node struct {
 	endpoint   *rpc.Endpoint
 	pings      pingCache
 	cluster    *membership.Cluster
+	features   feature.Gates
 	quorum     *quorum.RoundRunner
 	tables     *table.Tables
 	registers  *paxos.Registers
@@ -172,6 +174,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.features = n.cluster.RequireFeature
 
 	if err := n.createComponents(c); err != nil {
 		return n, err

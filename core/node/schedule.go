@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
@@ -32,7 +32,7 @@ func (n *Node) loadJobSchedule() {
 // anyway, so that they cost an idle node no further sync.
 func (n *Node) putClocksAndSchedule(w kv.Writer) {
 	n.cluster.PutClocks(w)
-	if n.cluster.RequireFeature(membership.FeatureJobSchedule) != nil {
+	if !n.features.Has(feature.JobSchedule) {
 		return
 	}
 

@@ -25,7 +25,7 @@ import (
 	"granary/core/api/s3/internal/zipdownload"
 	"granary/core/api/sts"
 	"granary/core/api/tracing"
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
@@ -64,8 +64,8 @@ type Config struct {
 	OnClientTime func(time.Time)
 	// Encrypted reports whether all storage nodes encrypt data at rest. If nil, they are assumed not to.
 	Encrypted func() bool
-	// RequireFeature is membership.Cluster.RequireFeature. If nil, all features are enabled.
-	RequireFeature func(membership.Feature) error
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 	// UnsignedMax limits concurrent anonymous requests; 0 means 1024. Further anonymous requests get
 	// SlowDown, which reserves capacity for signed requests.
 	UnsignedMax int64
@@ -123,9 +123,6 @@ func New(c Config) *Handler {
 	if c.Ready == nil {
 		c.Ready = func() error { return nil }
 	}
-	if c.RequireFeature == nil {
-		c.RequireFeature = func(membership.Feature) error { return nil }
-	}
 	if c.Encrypted == nil {
 		c.Encrypted = func() bool { return false }
 	}
@@ -169,14 +166,14 @@ func (h *Handler) collectRoutes() []access.Route {
 	ingester := &ingest.Ingester{Buckets: c.Buckets, Quotas: c.Quotas, Imports: h.imports}
 	return slices.Concat(
 		(&buckets.Handlers{
-			Buckets:        c.Buckets,
-			Region:         c.Region,
-			AnyRegion:      c.AnyRegion,
-			WebsiteURL:     c.WebsiteURL,
-			Encrypted:      c.Encrypted,
-			BucketsMax:     c.BucketsMax,
-			Creating:       h.creating,
-			RequireFeature: c.RequireFeature,
+			Buckets:    c.Buckets,
+			Region:     c.Region,
+			AnyRegion:  c.AnyRegion,
+			WebsiteURL: c.WebsiteURL,
+			Encrypted:  c.Encrypted,
+			BucketsMax: c.BucketsMax,
+			Creating:   h.creating,
+			Features:   c.Features,
 		}).Routes(),
 		(&objects.Handlers{Region: c.Region, Ingester: ingester, Imports: h.imports, Audit: c.Audit}).Routes(),
 		(&multipart.Handlers{Ingester: ingester}).Routes(),

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"granary/core/api/s3/internal/s3xml"
-	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 )
 
@@ -92,7 +91,7 @@ func TestNotificationConfiguration(t *testing.T) {
 
 func TestMinIOARNWaitsForUpgrade(t *testing.T) {
 	w := newWorld(t)
-	w.config.RequireFeature = func(membership.Feature) error { return membership.ErrUpgradeUnfinished }
+	w.config.Features = nil
 	w.restart()
 	document := "<NotificationConfiguration>" + queueRule(minioARN, "") + "</NotificationConfiguration>"
 	_, body := w.must(400, ask{method: "PUT", target: "/bucket?notification", body: document})

@@ -15,6 +15,7 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/api/s3"
+	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/s3/auth"
@@ -91,7 +92,8 @@ func startWorld(t testing.TB) *world {
 
 	w.objects = &objectProbe{Objects: s3.AdaptObjectStore(w.host.Node.Objects())}
 	w.buckets = &bucketProbe{Store: w.host.Node.Buckets()}
-	w.config = s3.Config{Env: w.env, Objects: w.objects, Buckets: w.buckets, Keys: w.host.Node.Identities(),
+	w.config = s3.Config{Features: feature.All,
+		Env: w.env, Objects: w.objects, Buckets: w.buckets, Keys: w.host.Node.Identities(),
 		Region: region, SigV2: auth.SigV2Links, Domain: []string{"s3.example.org"},
 		Documents: intake.NewMemoryBudget(w.env), Ready: func() error { return w.ready }}
 	w.restart()

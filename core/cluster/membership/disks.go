@@ -20,13 +20,9 @@ const (
 	// FeatureCongestion.
 	MetadataSlow
 	// NoRoomForRows means that the node has also used up its allowance for the rows of other replicas, and so cannot
-	// catch up with them. Sending it needs FeatureFullNodes.
+	// catch up with them. Sending it needs feature.FullNodes.
 	NoRoomForRows
 )
-
-// FeatureFullNodes lets migrations end without waiting for the nodes that have run out of space. In return, a former
-// replica keeps each block until the current replicas have it.
-const FeatureFullNodes Feature = 4
 
 // Full reports whether the node rejects requests that need more space.
 func (s DiskState) Full() bool { return s&(DisksFull|AtCapacity) != 0 }

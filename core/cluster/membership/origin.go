@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 
+	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 )
 
 // FeatureBackups records which backup a cluster was created from, and the backups that are made of it.
-const FeatureBackups Feature = 4
+const FeatureBackups feature.Feature = 4
 
 // Errors about the restore of a backup, for use with errors.Is.
 var (

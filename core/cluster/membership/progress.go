@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
@@ -14,7 +15,7 @@ import (
 
 // FeatureLossBound records migration.NodeProgress.LostUpTo. An older node would drop that field, and then reject the
 // signature of the progress.
-const FeatureLossBound Feature = 6
+const FeatureLossBound feature.Feature = 6
 
 // updateMigrationProgress records in the cluster document that this node has a new store, and that it rejects
 // requests based on the previous layout version once no node needs that version.

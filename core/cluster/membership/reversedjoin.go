@@ -10,6 +10,7 @@ import (
 
 	"github.com/zeebo/blake3"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -18,7 +19,7 @@ import (
 // the same handshake and the same call as in any other join. See "Reversed joins" in DESIGN.md.
 
 // FeatureReversedJoin lets a member dial the node that it has invited, and store that node's address with the token.
-const FeatureReversedJoin Feature = 6
+const FeatureReversedJoin feature.Feature = 6
 
 const (
 	// carrierInterval is the pause between an inviter's attempts to connect to the new node.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -41,94 +42,67 @@ const (
 // LevelMax is the highest level that this build supports.
 const LevelMax = Level6
 
-// Feature names one behavior that must wait until no member runs an older program. Its value is the feature level
-// that enables it.
-type Feature FeatureLevel
-
 // FeaturePauseReports lets nodes track each other's monotonic clocks, and report to a paused virtual machine that it
 // has lost time.
-const FeaturePauseReports Feature = 5
+const FeaturePauseReports feature.Feature = 5
 
 // Features of replicated tables.
 const (
 	// FeatureUnsyncedRecovery lets the recovery of a conditional write count replicas that are not in sync. That could
 	// decide a write that version 0.1 has reported as failed.
-	FeatureUnsyncedRecovery Feature = 2
+	FeatureUnsyncedRecovery feature.Feature = 2
 	// FeaturePurgeMarks lets a ballot carry the row that stands for a purged one, which version 0.1 would miscount.
-	FeaturePurgeMarks Feature = 2
+	FeaturePurgeMarks feature.Feature = 2
 	// FeatureDiscardLostRows lets a node ask other replicas to discard a row that is beyond repair.
-	FeatureDiscardLostRows Feature = 2
+	FeatureDiscardLostRows feature.Feature = 2
 	// FeatureCongestion lets a node report in its pings that its metadata disk cannot keep up.
-	FeatureCongestion Feature = 2
+	FeatureCongestion feature.Feature = 2
 )
 
 // FeatureAlertRecipients records the delivery of an alert for each recipient of a destination. An older node would
 // overlook these records, and send the alert again.
-const FeatureAlertRecipients Feature = 5
-
-// FeatureNullVersionOrder orders the row of a null version like its key's object row, and reconciles the two.
-const FeatureNullVersionOrder Feature = 3
+const FeatureAlertRecipients feature.Feature = 5
 
 // FeatureUnmarkedProposals stops marking the proposals of versions as lasting. Versions 0.1 and 0.2 mark theirs, and
 // could let a marked proposal succeed beside an unmarked one.
-const FeatureUnmarkedProposals Feature = 3
+const FeatureUnmarkedProposals feature.Feature = 3
 
 // FeatureFormerVersions records in a renamed or restored file of a place which versions it has replaced.
-const FeatureFormerVersions Feature = 3
-
-// FeatureDatedDeletions describes a deleted version that had an explicit date in the change feed of bucket replication.
-const FeatureDatedDeletions Feature = 3
-
-// FeatureJobSchedule saves the times of periodic passes, the state of countdowns, and the progress of an interrupted
-// scrub across restarts.
-const FeatureJobSchedule Feature = 5
+const FeatureFormerVersions feature.Feature = 3
 
 // FeatureUsageBreakdown counts old versions apart from current objects, which gives a trash its own allowance.
-const FeatureUsageBreakdown Feature = 3
-
-// FeatureReadErrors lets nodes store their counts of read errors, and report them to each other.
-const FeatureReadErrors Feature = 6
-
-// FeatureBlockBatches lets a node send several blocks to a replica in one call.
-const FeatureBlockBatches Feature = 6
-
-// FeatureRepairState indexes the block repair queue by object, and saves the position of the review of a node's blocks
-// after a layout change.
-const FeatureRepairState Feature = 5
-
-// FeatureCompressionSaving adds the saving to the presence record of a compressed block.
-const FeatureCompressionSaving Feature = 2
+const FeatureUsageBreakdown feature.Feature = 3
 
 // Features of identities and buckets.
 const (
 	// FeatureBuiltInSignIn stores the invitations and passwords of users.
-	FeatureBuiltInSignIn Feature = 2
+	FeatureBuiltInSignIn feature.Feature = 2
 	// FeaturePasskeys stores passkeys, and redeems their challenges at other nodes.
-	FeaturePasskeys Feature = 2
+	FeaturePasskeys feature.Feature = 2
 	// FeatureKeyTrust lets roles trust access keys and users.
-	FeatureKeyTrust Feature = 2
+	FeatureKeyTrust feature.Feature = 2
 	// FeatureLinkPasswords protects share links with passwords.
-	FeatureLinkPasswords Feature = 2
+	FeatureLinkPasswords feature.Feature = 2
 	// FeatureLinkBinding records in a share link which bucket of its name it was created for.
-	FeatureLinkBinding Feature = 2
+	FeatureLinkBinding feature.Feature = 2
 	// FeatureFileLinks lets a share link open a single file.
-	FeatureFileLinks Feature = 2
+	FeatureFileLinks feature.Feature = 2
 	// FeatureLinkPolicies lets identity policies name the action that creates share links.
-	FeatureLinkPolicies Feature = 2
+	FeatureLinkPolicies feature.Feature = 2
 	// FeatureLinkBlocking lets the public access block of a bucket disable share links.
-	FeatureLinkBlocking Feature = 2
+	FeatureLinkBlocking feature.Feature = 2
 	// FeaturePlaces creates a bucket and its quota in one step.
-	FeaturePlaces Feature = 2
+	FeaturePlaces feature.Feature = 2
 	// FeatureTrash gives places a trash, and marks the delete markers that renames leave in them.
-	FeatureTrash Feature = 2
+	FeatureTrash feature.Feature = 2
 	// FeatureClusterSettings applies the default quota and the maximum lifetime of share links.
-	FeatureClusterSettings Feature = 2
+	FeatureClusterSettings feature.Feature = 2
 	// FeatureLongSessions keeps people signed in for weeks, and records the use and the end of single sessions.
-	FeatureLongSessions Feature = 3
+	FeatureLongSessions feature.Feature = 3
 	// FeatureGrantBinding records in a grant which holder of a name it was made for.
-	FeatureGrantBinding Feature = 3
+	FeatureGrantBinding feature.Feature = 3
 	// FeatureCreationClaims lets a Paxos register decide among the creations of a user, group or role.
-	FeatureCreationClaims Feature = 3
+	FeatureCreationClaims feature.Feature = 3
 )
 
 // BuildInfo is the build of granary that a node runs.
@@ -169,8 +143,10 @@ func (c *Cluster) RequireFeatureLevel(level FeatureLevel) error {
 	return nil
 }
 
-// RequireFeature is RequireFeatureLevel for the level of f.
-func (c *Cluster) RequireFeature(f Feature) error { return c.RequireFeatureLevel(FeatureLevel(f)) }
+// RequireFeature is RequireFeatureLevel for the level of f. It is the feature.Gates of a node.
+func (c *Cluster) RequireFeature(f feature.Feature) error {
+	return c.RequireFeatureLevel(FeatureLevel(f))
+}
 
 // adoptPeerLevel durably raises this node's feature level to the one in a peer's message. The message may contain
 // data of that level, so it is processed only if adoptPeerLevel succeeds (invariant 10).

@@ -6,13 +6,14 @@ import (
 	"math"
 	"sync/atomic"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/kv"
 )
 
 // FeatureWriteFenceRecovery stores migration.Guard.LacksWriteFence.
-const FeatureWriteFenceRecovery Feature = 4
+const FeatureWriteFenceRecovery feature.Feature = 4
 
 // writeFenceRecovery is the state of a replacement store's search for the layouts that the lost store knew.
 type writeFenceRecovery struct {

@@ -19,7 +19,7 @@ type recipient struct {
 // listRecipients returns the recipients whose deliveries the ledger records separately.
 func (w *Worker) listRecipients(d Destination) (all []recipient) {
 	count := len(w.Sender.SplitRecipients(d.URL))
-	if count == 1 || w.Members.RequireFeature(membership.FeatureAlertRecipients) != nil {
+	if count == 1 || !w.Features.Has(membership.FeatureAlertRecipients) {
 		return []recipient{{Destination: d}}
 	}
 	for i := range count {

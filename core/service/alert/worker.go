@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -23,8 +23,6 @@ type Members interface {
 	MemberIDs() []rt.NodeID
 	// Reaches reports whether a node is this node or is connected to it.
 	Reaches(rt.NodeID) bool
-	// RequireFeature returns an error unless the cluster's feature level enables a feature.
-	RequireFeature(membership.Feature) error
 }
 
 // Config holds the dependencies of a Worker. All fields are required.
@@ -33,6 +31,7 @@ type Config struct {
 	KV       kv.Store
 	Files    *bucket.ClusterStore // its replicated files store the destinations
 	Members  Members
+	Features feature.Gates
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group
 	Sender   Sender

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/rt"
@@ -54,7 +55,7 @@ type Run struct {
 }
 
 // featureRunNodes records Run.Node.
-const featureRunNodes membership.Feature = 6
+const featureRunNodes feature.Feature = 6
 
 // history is the content of a file under runsPrefix. Both lists have the newest entry first.
 type history struct {

@@ -6,15 +6,15 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 )
 
 // featureFindings records the findings of backup commands, failed jobs, and whether the reminder is switched off.
-const featureFindings membership.Feature = 5
+const featureFindings feature.Feature = 5
 
 // featureRetentionFindings records findings of TopicRetention, which version 0.5 would neither show nor clear.
-const featureRetentionFindings membership.Feature = 6
+const featureRetentionFindings feature.Feature = 6
 
 const (
 	findingsPrefix = "backup/findings/"

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/service/warning"
@@ -12,7 +13,7 @@ import (
 )
 
 // featureAcknowledgements stores the acknowledgements of warnings. An older node would keep alerting about them.
-const featureAcknowledgements membership.Feature = 6
+const featureAcknowledgements feature.Feature = 6
 
 // acknowledgementPrefix is followed by a kind of warning. That replicated file lists the acknowledged warnings of the
 // kind, so that one write acknowledges them for all nodes.

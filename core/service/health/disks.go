@@ -1,12 +1,12 @@
 package health
 
 import (
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/rt"
 )
 
 // featureDiskReports lets a node name its failed disks to other nodes.
-const featureDiskReports membership.Feature = 4
+const featureDiskReports feature.Feature = 4
 
 // FailedDisk is a block disk or a data directory that its node cannot fully use.
 type FailedDisk struct {

@@ -1,12 +1,12 @@
 package health
 
 import (
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/rt"
 )
 
 // featureDataFaults lets a node report its DataFaults to other nodes.
-const featureDataFaults membership.Feature = 4
+const featureDataFaults feature.Feature = 4
 
 // ReadErrorRemedy is the beginning of all advice about read errors.
 const ReadErrorRemedy = "Check the disk's cable and power supply. If the errors continue, stop the node, copy the " +

@@ -3,12 +3,12 @@ package health
 import (
 	"context"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/rt"
 )
 
 // featureMetadataReports lets a node report its metadata disk, and the size of its rows, to other nodes.
-const featureMetadataReports membership.Feature = 6
+const featureMetadataReports feature.Feature = 6
 
 // projectionPercentMin is the percentage of its room that the metadata must use before its growth is projected. An
 // almost empty node has little but metadata, whatever it is going to store.

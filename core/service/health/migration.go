@@ -4,13 +4,14 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/store/block/repair"
 )
 
 // featureFetchRates lets a node report how fast it receives the blocks of a migration.
-const featureFetchRates membership.Feature = 6
+const featureFetchRates feature.Feature = 6
 
 // measureFetchRate returns nodeReport.FetchRate.
 func (m *Monitor) measureFetchRate() int64 {

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -246,7 +247,7 @@ func (m *Monitor) localReport(ctx context.Context) nodeReport {
 }
 
 // featureAssertionReports lets a node report its failed assertions to other nodes.
-const featureAssertionReports membership.Feature = 4
+const featureAssertionReports feature.Feature = 4
 
 func (m *Monitor) handleReport(ctx context.Context, from rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
 	r := m.localReport(ctx)
@@ -258,7 +259,7 @@ func (m *Monitor) handleReport(ctx context.Context, from rt.NodeID, _ *struct{})
 	if m.Cluster.RequireFeature(featureAssertionReports) == nil {
 		r.AssertionFailures = m.Env.AssertionFailures()
 	}
-	handsOver := m.Cluster.RequireFeature(membership.FeatureFullNodes) == nil
+	handsOver := m.Cluster.RequireFeature(feature.FullNodes) == nil
 	if handsOver {
 		r.Unreferenced = m.Blocks.Local.Index.Deletions.Len()
 	}
@@ -270,7 +271,7 @@ func (m *Monitor) handleReport(ctx context.Context, from rt.NodeID, _ *struct{})
 			return nil, err
 		}
 	}
-	if m.Cluster.RequireFeature(membership.FeatureReadErrors) != nil {
+	if m.Cluster.RequireFeature(feature.ReadErrors) != nil {
 		r.Faults.DiskReadErrors = false
 		r.Faults.RowsAwaitDisk = false
 	}

@@ -5,13 +5,14 @@ import (
 	"encoding/json"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 
 // featurePeerWarnings lets a node ask the others for their warnings.
-const featurePeerWarnings membership.Feature = 6
+const featurePeerWarnings feature.Feature = 6
 
 const (
 	// peerWarningsWait, plus two round trips, is how long after its request a status may still wait for a peer's

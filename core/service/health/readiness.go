@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/layout/outage"
 	"granary/core/lib/rpc"
@@ -14,7 +14,7 @@ import (
 )
 
 // featureQuorumComparison lets a node that lacks quorums ask its peers how many they lack.
-const featureQuorumComparison membership.Feature = 6
+const featureQuorumComparison feature.Feature = 6
 
 // ComparisonWindow is how long a peer's answer about its quorums stays valid, and also how long a node's own deficit
 // must have been unchanged before the two are compared. DESIGN.md, "Readiness", explains why these must be equal.

@@ -3,12 +3,13 @@ package health
 import (
 	"slices"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 )
 
 // featureSharedKeyReports lets a node report the members whose key seems to be used by several machines.
-const featureSharedKeyReports membership.Feature = 5
+const featureSharedKeyReports feature.Feature = 5
 
 // listSharedKeys returns that part of this node's report.
 func (m *Monitor) listSharedKeys() []rt.NodeID {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -19,7 +20,7 @@ import (
 // work sends no tests.
 
 // featureLinkFailures lets a node test its transfers, and report the peers with which its work keeps failing.
-const featureLinkFailures membership.Feature = 5
+const featureLinkFailures feature.Feature = 5
 
 const (
 	// transferTestBytes is the size of a test in each direction. It exceeds a jumbo frame.

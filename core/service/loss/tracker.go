@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
@@ -28,7 +28,7 @@ const (
 )
 
 // featureStoredEvidence lets a node keep the evidence of a loss across restarts.
-const featureStoredEvidence membership.Feature = 4
+const featureStoredEvidence feature.Feature = 4
 
 var (
 	keyEvidence  = []byte(keyspace.LossEvidence)
@@ -58,13 +58,14 @@ func (e evidence) isEmpty() bool {
 
 // TrackerConfig holds the dependencies of a Tracker. All fields are required.
 type TrackerConfig struct {
-	Env            rt.Env
-	KV             kv.Store
-	Tables         *table.Tables
-	Objects        *object.Store
-	Inspector      *inspect.Inspector
-	Verifier       *verify.Verifier
-	RequireFeature func(membership.Feature) error
+	Env       rt.Env
+	KV        kv.Store
+	Tables    *table.Tables
+	Objects   *object.Store
+	Inspector *inspect.Inspector
+	Verifier  *verify.Verifier
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 }
 
 // Tracker keeps the evidence of the losses that no durable repair queue records, until the data is readable again or
@@ -274,7 +275,7 @@ func (t *Tracker) verifyIfNeeded(ctx context.Context) error {
 // saveEvidence stores the evidence if it has changed.
 func (t *Tracker) saveEvidence(ctx context.Context) (err error) {
 	var raw []byte
-	if e := t.copyEvidence(); !e.isEmpty() && t.RequireFeature(featureStoredEvidence) == nil {
+	if e := t.copyEvidence(); !e.isEmpty() && t.Features.Has(featureStoredEvidence) {
 		raw, err = codec.Seal(kindEvidence, 1, e)
 	}
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -114,7 +114,7 @@ func (v *Verifier) handleInspect(ctx context.Context, from rt.NodeID, req *inspe
 
 // mayReportReadErrors reports whether a node understands the ReadFailed fields of a response.
 func (v *Verifier) mayReportReadErrors(to rt.NodeID) bool {
-	return to == v.Env.Self() || v.Cluster.RequireFeature(membership.FeatureReadErrors) == nil
+	return to == v.Env.Self() || v.Cluster.RequireFeature(feature.ReadErrors) == nil
 }
 
 // inspectBlock reads this node's copy or fragment of a block.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -200,7 +200,7 @@ func (vf *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 		case copyMissing, copyReplaced:
 			faults.Missing++
 		default:
-			if c.ReadFailed && vf.Cluster.RequireFeature(membership.FeatureReadErrors) == nil {
+			if c.ReadFailed && vf.Cluster.RequireFeature(feature.ReadErrors) == nil {
 				faults.ReadErrors++
 			} else {
 				faults.Unanswered++

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -146,12 +147,14 @@ func (tn *testNode) compose() {
 	refs := local.RegisterTables(reg)
 	tn.rows = table.New(table.Config{Env: tn.Env, Store: tn.local, Clock: tn.Clock, Topology: topology,
 		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Registry: reg, Group: tn.Group, Jobs: tn.Jobs, GC: tn.c.gc})
+	features := feature.Select(func(f feature.Feature) bool {
+		return tn.c.pastInitialLevel && f != feature.FullNodes && f != feature.ReadErrors
+	})
 	files := local.New(local.Config{Env: tn.Env, KV: tn.local, Clock: tn.Clock, Disk: d, Tables: tn.rows.Store,
 		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(tn.Jobs),
 		Compress: tn.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
-		MayRecordSaving:      func() bool { return tn.c.pastInitialLevel },
-		MayRecordRepairState: func() bool { return tn.c.pastInitialLevel },
-		KeepUnreferenced:     func() bool { return tn.keepUnreferenced },
+		Features:         features,
+		KeepUnreferenced: func() bool { return tn.keepUnreferenced },
 		CheckSpace: func() error {
 			if tn.full {
 				return block.ErrDiskFull
@@ -160,10 +163,10 @@ func (tn *testNode) compose() {
 		}})
 	blocks := block.New(block.Config{Env: tn.Env, Local: files, Clock: tn.Clock, Tables: tn.rows, Topology: topology,
 		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Group: tn.Group, Spool: tn.disk.Spool,
-		MaySendBatches: func() bool { return !tn.c.hasOldNodes }})
+		Features: feature.Select(func(feature.Feature) bool { return !tn.c.hasOldNodes })})
 	repairs := repair.New(repair.Config{Env: tn.Env, Blocks: blocks, KV: tn.local, Topology: topology,
 		Endpoint: tn.Endpoint, Group: tn.Group, CheckOwners: tn.c.checkOwners,
-		MayStoreInterruptedScrub: func() bool { return tn.c.pastInitialLevel }})
+		Features: features})
 	tn.store = &testStore{Store: blocks, Service: repairs, disk: d, kv: tn.local, tables: tn.rows}
 	if err := tn.store.LoadJobState(); err != nil {
 		panic(err)

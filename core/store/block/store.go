@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/aead"
@@ -30,9 +31,8 @@ type Config struct {
 	Spool transfer.SpoolFileFactory
 	// SpoolCipher encrypts those files.
 	SpoolCipher aead.Cipher
-	// MaySendBatches reports whether the cluster's feature level lets several blocks share a call, which version 0.5
-	// would refuse. It must not block.
-	MaySendBatches func() bool
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 }
 
 // Store coordinates the writes of blocks and references with their replicas. It is safe for concurrent use.
@@ -62,7 +62,7 @@ func New(c Config) *Store {
 		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax)}
 	s.Transport = transfer.New(transfer.Config{Env: c.Env, Local: c.Local, Topology: c.Topology, Quorum: c.Quorum,
 		Endpoint: c.Endpoint, Group: c.Group, Spool: c.Spool, SpoolCipher: c.SpoolCipher,
-		MaySendBatches: c.MaySendBatches})
+		Features: c.Features})
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
 	rpc.Handle(c.Endpoint, methodMarkCoded, s.handleMarkCoded)
 	rpc.Handle(c.Endpoint, methodAwaitDurable, s.handleAwaitDurable)

@@ -152,7 +152,7 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	incarnation := row.Incarnation.Value
 	grant, _ := row.Grants.Get(incarnation.Owner)
 	isRevoked := incarnation.NoOwnerGrant || incarnation.ownerPermissions()&^grant.Value != 0
-	incarnation.NoOwnerGrant = isRevoked && s.requireFeature(membership.FeatureBackups) == nil
+	incarnation.NoOwnerGrant = isRevoked && s.features.Has(membership.FeatureBackups)
 
 	// The bucket keeps its creation time, by which the restored share links recognize it. ErrBucketOwned
 	// means that it exists with this owner, as after an earlier call, so the settings are still applied.
@@ -192,10 +192,10 @@ func (e BackupEntry) DecodeBucket() (Bucket, error) {
 func (s *Store) loadSavedRow(entry BackupEntry) (bucketRow, error) {
 	row, err := codec.Load[bucketRow](entry.Row, kindBucket)
 	if err == nil && row.Incarnation.Value.PlaceBytes != 0 {
-		err = s.requireFeature(membership.FeaturePlaces)
+		err = s.features.Require(membership.FeaturePlaces)
 	}
 	if block := row.PublicAccessBlock.Value; err == nil && block != nil && block.BlockShareLinks {
-		err = s.requireFeature(membership.FeatureLinkBlocking)
+		err = s.features.Require(membership.FeatureLinkBlocking)
 	}
 	if err == nil {
 		err = s.identities.CheckPolicyLevel(policy.ParseOrDenyAll(entry.Bucket, row.Policy.Value))
@@ -241,7 +241,7 @@ func (s *Store) applySavedRow(ctx context.Context, b Bucket, row bucketRow) (err
 // Errors: ErrRetentionTooLong; membership.ErrUpgradeUnfinished; those of Create and codec.Load. After a
 // *quorum.Error, an empty bucket may exist that lacks settings.
 func (s *Store) Recreate(ctx context.Context, entry BackupEntry) error {
-	if err := s.requireFeature(membership.FeatureBackups); err != nil {
+	if err := s.features.Require(membership.FeatureBackups); err != nil {
 		return err
 	}
 	saved, err := s.loadSavedRow(entry)

@@ -27,7 +27,7 @@ func (s *ClusterStore) readClusterSetting(name string, fallback int64) (value in
 
 // writeClusterSetting replaces a setting. It requires feature level 2, because older nodes would ignore it.
 func (s *ClusterStore) writeClusterSetting(ctx context.Context, name string, value int64) error {
-	if err := s.requireFeature(membership.FeatureClusterSettings); err != nil {
+	if err := s.features.Require(membership.FeatureClusterSettings); err != nil {
 		return err
 	}
 	raw, err := codec.Marshal(value)

@@ -1,7 +1,7 @@
 package bucket
 
 import (
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
@@ -15,15 +15,15 @@ import (
 // change that must be validated against them, such as [Store.SetClusterMaxRetention], is a method of Store.
 // It is safe for concurrent use.
 type ClusterStore struct {
-	env            rt.Env
-	global         *global.Client
-	tables         *table.Tables
-	files          replica.Table[fileRow]
-	webhooks       replica.Table[webhookRow]
-	registers      *paxos.Registers
-	clock          *hlc.Clock
-	group          *rt.Group
-	requireFeature func(membership.Feature) error
+	env       rt.Env
+	global    *global.Client
+	tables    *table.Tables
+	files     replica.Table[fileRow]
+	webhooks  replica.Table[webhookRow]
+	registers *paxos.Registers
+	clock     *hlc.Clock
+	group     *rt.Group
+	features  feature.Gates
 
 	editQueues editQueues
 }
@@ -32,6 +32,6 @@ func newClusterStore(c Config, client *global.Client) *ClusterStore {
 	global.RegisterFetch(client, c.Rows.webhooks, "webhook")
 	global.RegisterFetch(client, c.Rows.files, "file")
 	return &ClusterStore{env: c.Env, global: client, tables: c.Tables, files: c.Rows.files, webhooks: c.Rows.webhooks,
-		registers: c.Registers, clock: c.Clock, group: c.Group, requireFeature: c.RequireFeature,
+		registers: c.Registers, clock: c.Clock, group: c.Group, features: c.Features,
 		editQueues: editQueues{lock: c.Env.NewLock(), byName: map[string]*editQueue{}}}
 }

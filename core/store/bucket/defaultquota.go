@@ -17,7 +17,7 @@ const (
 // DefaultQuota returns the quota of new users and places in bytes, according to this node's copy. Zero means none.
 // There is none before feature level 2, so that a user's quota does not depend on which node created the user.
 func (s *ClusterStore) DefaultQuota() (int64, error) {
-	if errors.Is(s.requireFeature(membership.FeatureClusterSettings), membership.ErrUpgradeUnfinished) {
+	if errors.Is(s.features.Require(membership.FeatureClusterSettings), membership.ErrUpgradeUnfinished) {
 		return 0, nil
 	}
 	return s.readClusterSetting(defaultQuotaFile, initialDefaultQuota)

@@ -53,7 +53,7 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	if owner.Kind() != identity.KindUser && owner.Kind() != identity.KindGroup {
 		return Bucket{}, fmt.Errorf("%w: the owner is %.80q; want user/NAME or group/NAME", ErrInvalidPlace, owner)
 	}
-	if err := s.requireFeature(max(membership.FeaturePlaces, membership.FeatureTrash)); err != nil {
+	if err := s.features.Require(max(membership.FeaturePlaces, membership.FeatureTrash)); err != nil {
 		return Bucket{}, err
 	}
 	k, err := s.identities.Key(ctx, owner)
@@ -114,7 +114,7 @@ func (s *Store) Places(owner identity.KeyID) ([]Bucket, error) {
 // Errors: ErrInvalidPlace; lifecycle.ErrInvalid if a rule expires noncurrent versions; membership.ErrUpgradeUnfinished;
 // those of SetVersioning, after which the call can be repeated.
 func (s *Store) SetTrash(ctx context.Context, b Bucket, enabled bool) (Bucket, error) {
-	if err := s.requireFeature(membership.FeatureTrash); err != nil {
+	if err := s.features.Require(membership.FeatureTrash); err != nil {
 		return b, err
 	}
 	if !b.Place {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
@@ -31,8 +32,8 @@ type Config struct {
 	Group     *rt.Group // the node's task group
 	// Identities holds the access keys, users and groups that grants and policies refer to.
 	Identities *identity.Store
-	// RequireFeature is membership.Cluster.RequireFeature.
-	RequireFeature func(membership.Feature) error
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 	// Reservations protect the buckets of applications. All nodes must have the same reservations.
 	Reservations []Reservation
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
@@ -44,19 +45,19 @@ type Config struct {
 
 // Store is a node's interface to buckets and grants. It is safe for concurrent use.
 type Store struct {
-	env            rt.Env
-	global         *global.Client
-	tables         *table.Tables
-	rows           *Tables
-	registers      *paxos.Registers
-	clock          *hlc.Clock
-	group          *rt.Group
-	identities     *identity.Store
-	cluster        *ClusterStore
-	requireFeature func(membership.Feature) error
-	reservations   []Reservation
-	deletion       []DeletionStep
-	finishWrites   func(context.Context, BucketID, *table.Barrier) error
+	env          rt.Env
+	global       *global.Client
+	tables       *table.Tables
+	rows         *Tables
+	registers    *paxos.Registers
+	clock        *hlc.Clock
+	group        *rt.Group
+	identities   *identity.Store
+	cluster      *ClusterStore
+	features     feature.Gates
+	reservations []Reservation
+	deletion     []DeletionStep
+	finishWrites func(context.Context, BucketID, *table.Barrier) error
 
 	buckets    *global.RowCache[bucketRow]
 	policies   *global.PolicyCache
@@ -69,7 +70,7 @@ type Store struct {
 // New returns the node's bucket store.
 func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, registers: c.Registers, clock: c.Clock, group: c.Group,
-		identities: c.Identities, requireFeature: c.RequireFeature, reservations: c.Reservations,
+		identities: c.Identities, features: c.Features, reservations: c.Reservations,
 		deletion: c.DeletionSteps, finishWrites: c.FinishConditionalWrites,
 		global:  global.NewClient(c.Env, c.Tables, c.Clock),
 		buckets: global.NewRowCache[bucketRow](c.Env), policies: global.NewPolicyCache(c.Env),
@@ -388,7 +389,7 @@ func (s *Store) SetConsistency(ctx context.Context, b Bucket, level table.Consis
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetPublicAccessBlock(ctx context.Context, b Bucket, block *policy.PublicAccessBlock) error {
 	if block != nil {
-		block.BlockShareLinks = block.RestrictPublicBuckets && s.requireFeature(membership.FeatureLinkBlocking) == nil
+		block.BlockShareLinks = block.RestrictPublicBuckets && s.features.Has(membership.FeatureLinkBlocking)
 	}
 	return blockSetting.set(ctx, s, b, block)
 }

@@ -52,7 +52,7 @@ func (s *Store) AssumeRole(ctx context.Context, c *Caller, id KeyID, r policy.Re
 	if !c.IsPermanentKey() {
 		return Credentials{}, refusal("only a permanent access key can assume a role")
 	}
-	if err := s.requireFeature(membership.FeatureKeyTrust); err != nil {
+	if err := s.features.Require(membership.FeatureKeyTrust); err != nil {
 		return Credentials{}, refusal("access keys cannot assume roles yet: %v", err)
 	}
 	if err := c.checkAssuming(r, id, false); err != nil {
@@ -139,7 +139,7 @@ func (r *resolver) checkSource(c *Caller) error {
 
 // bindKeyRule returns a new trust rule for the current incarnation of an access key or user.
 func (s *Store) bindKeyRule(ctx context.Context, id KeyID) (*TrustRule, error) {
-	if err := s.requireFeature(membership.FeatureKeyTrust); err != nil {
+	if err := s.features.Require(membership.FeatureKeyTrust); err != nil {
 		return nil, fmt.Errorf("trust rule for a key or user: %w", err)
 	}
 	row, err := s.keys.readQuorumKey(ctx, id)

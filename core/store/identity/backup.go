@@ -322,7 +322,7 @@ func (b *Backup) restoreCredential(ctx context.Context, id KeyID, saved credenti
 	if !saved.hasPassword() {
 		return nil
 	}
-	if err := b.store.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
+	if err := b.store.features.Require(membership.FeatureBuiltInSignIn); err != nil {
 		return fmt.Errorf("the password of %s: %w", id, err)
 	}
 	row, stamp, err := b.store.keys.readKeyForChange(ctx, id)

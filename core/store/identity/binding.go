@@ -5,11 +5,11 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 )
 
 // FeaturePrincipalBinding binds bucket policies and the grant of a bucket's owner to incarnations of their principals.
-const FeaturePrincipalBinding membership.Feature = 4
+const FeaturePrincipalBinding feature.Feature = 4
 
 // Binding ties a principal of a bucket policy to the rows that had its name when the policy was written.
 type Binding struct {
@@ -67,7 +67,7 @@ func (s *Store) readHolders(name string) ([2]namedRow, error) {
 //
 // Errors and cost: those of table.Tables.CatchUp.
 func (s *Store) BindPrincipals(ctx context.Context, names []string) (bindings []Binding, err error) {
-	if len(names) == 0 || s.requireFeature(FeaturePrincipalBinding) != nil {
+	if len(names) == 0 || !s.features.Has(FeaturePrincipalBinding) {
 		return nil, nil
 	}
 	if err := s.tables.CatchUp(ctx); err != nil { // this replaces two quorum reads for each name
@@ -87,7 +87,7 @@ func (s *Store) BindPrincipals(ctx context.Context, names []string) (bindings []
 //
 // Errors: *quorum.Error. Cost: no round trip if the row is live in this node's copy, which has authorized the request.
 func (s *Store) BindOwner(ctx context.Context, id KeyID) (uint64, error) {
-	if s.requireFeature(FeaturePrincipalBinding) != nil {
+	if !s.features.Has(FeaturePrincipalBinding) {
 		return 0, nil
 	}
 	row, err := s.keys.readLocalKey(id, 0)

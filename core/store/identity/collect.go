@@ -44,7 +44,7 @@ type Lifetime struct {
 func (s *Store) LifetimeOf(ctx context.Context, id KeyID) (Lifetime, error) {
 	row, err := s.keys.readQuorumRow(ctx, id)
 	l := Lifetime{Born: row.Born}
-	if s.requireFeature(membership.FeatureGrantBinding) == nil {
+	if s.features.Has(membership.FeatureGrantBinding) {
 		l.End = row.end()
 	}
 	return l, err

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
@@ -78,8 +79,8 @@ type ConsoleSessions struct {
 	keys  *keyTable
 	store *Store // issues and verifies the tokens
 	// useRecords limits the attempts to record the use of each session. Its unit is a second.
-	useRecords     *limit.Limiter
-	requireFeature func(membership.Feature) error
+	useRecords *limit.Limiter
+	features   feature.Gates
 }
 
 // Open returns a console session for a person who has just signed in through this node. name becomes Session.Name.
@@ -89,7 +90,7 @@ type ConsoleSessions struct {
 func (cs *ConsoleSessions) Open(login Login, name string) (Credentials, error) {
 	now := cs.env.Wall()
 	session := Session{Use: UseConsole, Expires: now.Add(SessionLifetime), Rule: login.Rule, Name: name}
-	if cs.requireFeature(membership.FeatureLongSessions) != nil {
+	if !cs.features.Has(membership.FeatureLongSessions) {
 		return cs.store.IssueSession(login.User, session)
 	}
 
@@ -160,7 +161,7 @@ func (cs *ConsoleSessions) Authenticate(ctx context.Context, bearer string) (*Ca
 
 // recordUse extends the life of a session. A failure is only logged, so that a full disk locks nobody out.
 func (cs *ConsoleSessions) recordUse(ctx context.Context, c *Caller, now time.Time) {
-	if cs.requireFeature(membership.FeatureLongSessions) != nil {
+	if !cs.features.Has(membership.FeatureLongSessions) {
 		return
 	}
 	// A page sends many requests at once, and each would repeat the write.
@@ -183,7 +184,7 @@ func (cs *ConsoleSessions) recordUse(ctx context.Context, c *Caller, now time.Ti
 //
 // Errors: those of RotateKey.
 func (cs *ConsoleSessions) End(ctx context.Context, c *Caller) error {
-	if c.Session.signIn == nil || cs.requireFeature(membership.FeatureLongSessions) != nil {
+	if c.Session.signIn == nil || !cs.features.Has(membership.FeatureLongSessions) {
 		_, err := cs.store.RotateKey(ctx, c.ID(), 0)
 		return err
 	}

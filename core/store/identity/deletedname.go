@@ -55,7 +55,7 @@ func (s *Store) removeInheritedAccess(ctx context.Context, id KeyID, row *keyRow
 	if err != nil {
 		return err
 	}
-	if s.requireFeature(FeaturePrincipalBinding) == nil {
+	if s.features.Has(FeaturePrincipalBinding) {
 		row.NamesakeGeneration = namesake.Generation
 	}
 	if !row.isTombstone() && !namesake.isTombstone() {

@@ -226,7 +226,7 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	}
 
 	// Enabling ends the sessions too, because the user may have been disabled before the feature was available.
-	if k.Kind() == KindUser && k.Disabled != old.Disabled && s.requireFeature(membership.FeatureLongSessions) == nil {
+	if k.Kind() == KindUser && k.Disabled != old.Disabled && s.features.Has(membership.FeatureLongSessions) {
 		s.keys.endSessionsIn(&k, &row, stamp)
 	}
 	updated, err := s.keys.writeKey(ctx, k, row, stamp)

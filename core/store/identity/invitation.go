@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
@@ -50,13 +51,13 @@ func (k keyRow) usesProvider() bool {
 // Invitations issues and redeems the tokens with which people set the password of their user, for the first time or
 // after a reset. It is safe for concurrent use.
 type Invitations struct {
-	env            rt.Env
-	global         *global.Client
-	registers      *paxos.Registers
-	keys           *keyTable
-	passwords      *Passwords
-	store          *Store // changes trust rules, and refuses invitations after a rollback
-	requireFeature func(membership.Feature) error
+	env       rt.Env
+	global    *global.Client
+	registers *paxos.Registers
+	keys      *keyTable
+	passwords *Passwords
+	store     *Store // changes trust rules, and refuses invitations after a rollback
+	features  feature.Gates
 }
 
 // InviteOptions are the arguments of Invitations.Create.
@@ -74,7 +75,7 @@ type InviteOptions struct {
 //
 // Errors: ErrNoSuchKey, ErrInvalidKey, ErrDenied, ErrHasProvider, membership.ErrUpgradeUnfinished; *quorum.Error.
 func (inv *Invitations) Create(ctx context.Context, id KeyID, o InviteOptions) (token string, err error) {
-	if err := inv.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
+	if err := inv.features.Require(membership.FeatureBuiltInSignIn); err != nil {
 		return "", fmt.Errorf("invite %.80s: %w", id, err)
 	}
 	if id.Kind() != KindUser {

@@ -44,7 +44,7 @@ func (s *Store) confirmCaller(ctx context.Context, c *Caller) error {
 //
 // Errors: membership.ErrUpgradeUnfinished; *quorum.Error and context errors, after which the call should be repeated.
 func (s *Store) RevokeIssued(ctx context.Context, id KeyID) error {
-	if err := s.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
+	if err := s.features.Require(membership.FeatureBuiltInSignIn); err != nil {
 		return err
 	}
 	row, err := s.keys.readQuorumKey(ctx, id)

@@ -23,7 +23,7 @@ func nameRegister(id KeyID, generation uint64) string {
 
 // needsClaim reports whether the creation of a generation of a row must win its register.
 func (s *Store) needsClaim(id KeyID, generation uint64) bool {
-	if s.requireFeature(membership.FeatureCreationClaims) != nil {
+	if !s.features.Has(membership.FeatureCreationClaims) {
 		return id.Kind() == KindUser && generation == 0
 	}
 	return id.Kind() != KindAccessKey
@@ -43,7 +43,7 @@ func (s *Store) claimForOperator(ctx context.Context, k Key, generation uint64) 
 		return nil
 	}
 	claimant := operatorClaim
-	if s.requireFeature(membership.FeatureCreationClaims) == nil {
+	if s.features.Has(membership.FeatureCreationClaims) {
 		claimant += k.hashSettings()
 	}
 

@@ -11,6 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
@@ -102,11 +103,11 @@ func (c credential) checkNewPasskey(name string) error {
 // Passkeys registers the passkeys of users, and signs users in with them. A passkey is part of the same credential as
 // its user's password, so a reset removes both. It is safe for concurrent use.
 type Passkeys struct {
-	tables         *table.Tables
-	keys           *keyTable
-	passwords      *Passwords
-	challenges     *passkey.Challenges
-	requireFeature func(membership.Feature) error
+	tables     *table.Tables
+	keys       *keyTable
+	passwords  *Passwords
+	challenges *passkey.Challenges
+	features   feature.Gates
 }
 
 // List returns the passkeys of a person who is signed in, oldest first.
@@ -118,7 +119,7 @@ func (ps *Passkeys) List(ctx context.Context, c *Caller) ([]Passkey, error) {
 }
 
 // CheckEnabled returns membership.ErrUpgradeUnfinished while the cluster's feature level excludes passkeys.
-func (ps *Passkeys) CheckEnabled() error { return ps.requireFeature(membership.FeaturePasskeys) }
+func (ps *Passkeys) CheckEnabled() error { return ps.features.Require(membership.FeaturePasskeys) }
 
 // StartRegistration returns the challenge with which a person who has just passed Passwords.Confirm can add one
 // passkey, in the same session. Its user handle must be the user's name. The limits are checked here as well as in

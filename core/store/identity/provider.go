@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
@@ -110,11 +110,11 @@ func isIssuerURL(issuer string) bool {
 
 // Providers stores the OpenID Connect providers that the cluster trusts. It is safe for concurrent use.
 type Providers struct {
-	tables         *table.Tables
-	global         *global.Client
-	table          replica.Table[providerRow]
-	cache          *global.RowCache[providerRow]
-	requireFeature func(membership.Feature) error
+	tables   *table.Tables
+	global   *global.Client
+	table    replica.Table[providerRow]
+	cache    *global.RowCache[providerRow]
+	features feature.Gates
 }
 
 // Put adds a provider, or replaces the one with the same issuer. It does not check the JWKS.
@@ -136,7 +136,7 @@ func (ps *Providers) Put(ctx context.Context, p Provider) error {
 		return err
 	}
 
-	if ps.requireFeature(FeatureReservedStamps) == nil { // see reserveStamp
+	if ps.features.Has(FeatureReservedStamps) { // see reserveStamp
 		row.Reserved = stamp
 		if err := global.Write(ctx, ps.global, ps.table, p.Issuer, row); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/s3/policy"
 )
@@ -28,7 +29,7 @@ func (s *Store) checkNewPolicy(document string) error {
 	if !p.NamesOwnAction() {
 		return nil
 	}
-	if err := s.requireFeature(membership.FeatureLinkPolicies); err != nil {
+	if err := s.features.Require(membership.FeatureLinkPolicies); err != nil {
 		return fmt.Errorf("policy with the action %s: %w", policy.CreateShareLink, err)
 	}
 	return nil
@@ -36,7 +37,7 @@ func (s *Store) checkNewPolicy(document string) error {
 
 // featureNumericTime allows numeric conditions on aws:EpochTime. Earlier versions cannot parse such a policy, and
 // would deny all requests.
-const featureNumericTime membership.Feature = 4
+const featureNumericTime feature.Feature = 4
 
 // CheckPolicyLevel checks that all nodes can parse a policy, which may be nil.
 //
@@ -45,7 +46,7 @@ func (s *Store) CheckPolicyLevel(p *policy.Policy) error {
 	if !p.HasNumericTime() {
 		return nil
 	}
-	if err := s.requireFeature(featureNumericTime); err != nil {
+	if err := s.features.Require(featureNumericTime); err != nil {
 		return fmt.Errorf("%w: numeric condition on aws:EpochTime: %w", policy.ErrMalformed, err)
 	}
 	return nil

@@ -51,13 +51,13 @@ func (k Key) OpensBucket(created time.Time) bool {
 //
 // Errors: membership.ErrUpgradeUnfinished.
 func (s *Store) shareToStore(share Share) (*Share, error) {
-	if err := s.requireFeature(membership.FeatureLinkPasswords); err != nil && share.Password != "" {
+	if err := s.features.Require(membership.FeatureLinkPasswords); err != nil && share.Password != "" {
 		return nil, fmt.Errorf("share link with a password: %w", err)
 	}
-	if err := s.requireFeature(membership.FeatureFileLinks); err != nil && share.File {
+	if err := s.features.Require(membership.FeatureFileLinks); err != nil && share.File {
 		return nil, fmt.Errorf("share link to a single file: %w", err)
 	}
-	if s.requireFeature(membership.FeatureLinkBinding) != nil {
+	if !s.features.Has(membership.FeatureLinkBinding) {
 		share.BucketCreated = 0
 	}
 	return &share, nil

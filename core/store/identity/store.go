@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
@@ -61,9 +61,9 @@ type Config struct {
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Passwords *password.Hasher
-	// RequireFeature is membership.Cluster.RequireFeature.
-	RequireFeature func(membership.Feature) error
-	Challenges     *passkey.Challenges
+	// Features decides which behaviors the cluster's feature level enables.
+	Features   feature.Gates
+	Challenges *passkey.Challenges
 	// DefaultQuota returns the quota in bytes of a user whom a sign-in creates, or 0 for none.
 	DefaultQuota func() (int64, error)
 	// LinkLifetime returns the time after its creation at which every share link ends, or 0 for none.
@@ -100,7 +100,7 @@ type Store struct {
 	policies  *global.PolicyCache
 	limits    *global.PolicyCache // separate, because any client can fill it with session policies
 
-	requireFeature    func(membership.Feature) error
+	features          feature.Gates
 	linkLifetime      func() (time.Duration, error)
 	checkBucketName   func(string) error
 	removeFromBuckets func(context.Context, KeyID, []string) error
@@ -115,19 +115,19 @@ type Store struct {
 func New(c Config) *Store {
 	client := global.NewClient(c.Env, c.Tables, c.Clock)
 	keys := &keyTable{
-		env:            c.Env,
-		tables:         c.Tables,
-		global:         client,
-		table:          c.Rows.keys,
-		cache:          global.NewRowCache[keyRow](c.Env),
-		requireFeature: c.RequireFeature,
+		env:      c.Env,
+		tables:   c.Tables,
+		global:   client,
+		table:    c.Rows.keys,
+		cache:    global.NewRowCache[keyRow](c.Env),
+		features: c.Features,
 	}
 	providers := &Providers{
-		tables:         c.Tables,
-		global:         client,
-		table:          c.Rows.providers,
-		cache:          global.NewRowCache[providerRow](c.Env),
-		requireFeature: c.RequireFeature,
+		tables:   c.Tables,
+		global:   client,
+		table:    c.Rows.providers,
+		cache:    global.NewRowCache[providerRow](c.Env),
+		features: c.Features,
 	}
 	s := &Store{
 		Providers:         providers,
@@ -139,7 +139,7 @@ func New(c Config) *Store {
 		keys:              keys,
 		policies:          global.NewPolicyCache(c.Env),
 		limits:            global.NewPolicyCache(c.Env),
-		requireFeature:    c.RequireFeature,
+		features:          c.Features,
 		linkLifetime:      c.LinkLifetime,
 		checkBucketName:   c.CheckBucketName,
 		removeFromBuckets: c.RemoveFromBuckets,
@@ -164,27 +164,27 @@ func New(c Config) *Store {
 // createSignInMethods creates the parts of s through which people sign in.
 func (s *Store) createSignInMethods(c Config) {
 	s.Passwords = &Passwords{
-		env:            c.Env,
-		tables:         c.Tables,
-		keys:           s.keys,
-		hasher:         c.Passwords,
-		requireFeature: c.RequireFeature,
+		env:      c.Env,
+		tables:   c.Tables,
+		keys:     s.keys,
+		hasher:   c.Passwords,
+		features: c.Features,
 	}
 	s.Passkeys = &Passkeys{
-		tables:         c.Tables,
-		keys:           s.keys,
-		passwords:      s.Passwords,
-		challenges:     c.Challenges,
-		requireFeature: c.RequireFeature,
+		tables:     c.Tables,
+		keys:       s.keys,
+		passwords:  s.Passwords,
+		challenges: c.Challenges,
+		features:   c.Features,
 	}
 	s.Invitations = &Invitations{
-		env:            c.Env,
-		global:         s.global,
-		registers:      c.Registers,
-		keys:           s.keys,
-		passwords:      s.Passwords,
-		store:          s,
-		requireFeature: c.RequireFeature,
+		env:       c.Env,
+		global:    s.global,
+		registers: c.Registers,
+		keys:      s.keys,
+		passwords: s.Passwords,
+		store:     s,
+		features:  c.Features,
 	}
 	s.SingleSignOn = &SingleSignOn{
 		env:          c.Env,
@@ -194,11 +194,11 @@ func (s *Store) createSignInMethods(c Config) {
 		defaultQuota: c.DefaultQuota,
 	}
 	s.ConsoleSessions = &ConsoleSessions{
-		env:            c.Env,
-		clock:          c.Clock,
-		keys:           s.keys,
-		store:          s,
-		useRecords:     limit.NewLimiter(c.Env, 1, useRetryInterval),
-		requireFeature: c.RequireFeature,
+		env:        c.Env,
+		clock:      c.Clock,
+		keys:       s.keys,
+		store:      s,
+		useRecords: limit.NewLimiter(c.Env, 1, useRetryInterval),
+		features:   c.Features,
 	}
 }

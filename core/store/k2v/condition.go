@@ -84,7 +84,7 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 	}
 	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: w.Key.String(), Row: row, ID: c.Request,
 		Check: t.checkCondition, Build: t.buildRows, Probe: []replica.Row{probe},
-		UseReserve: w.UseReserve && s.hasFeature(featureUseReserve)})
+		UseReserve: w.UseReserve && s.features.Has(featureUseReserve)})
 	if err != nil && !errors.Is(err, errAlreadyApplied) {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/zeebo/blake3"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -31,8 +31,8 @@ type Config struct {
 	StoreID  []byte    // identifies the local kv store; a new or restored store has a different ID
 	// ThrottleScrub blocks for as long as the pause and the speed limit of the row scrub require for a read.
 	ThrottleScrub func(ctx context.Context, bytes int64) error
-	// HasFeature reports whether the cluster's feature level enables a behavior.
-	HasFeature func(membership.Feature) bool
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 	// CheckContentFits returns an error that wraps replica.ErrFull if a value should not be sent to the replicas of a
 	// partition key, because too many of them are full.
 	CheckContentFits func(pk []byte) error
@@ -57,7 +57,7 @@ type Store struct {
 	subscriptions *subscriptions
 	journal       *changeJournal
 
-	hasFeature       func(membership.Feature) bool
+	features         feature.Gates
 	checkContentFits func(pk []byte) error
 	throttleScrub    func(ctx context.Context, bytes int64) error
 	cancelComparison atomic.Pointer[context.CancelFunc] // ends the latest run of compareCounts
@@ -67,7 +67,7 @@ type Store struct {
 func New(c Config) *Store {
 	s := &Store{env: c.Env, store: c.KV, tables: c.Tables, rows: c.Rows, clock: c.Clock, topology: c.Topology,
 		quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, valueMax: c.ValueMax,
-		actor: actorOf(c.Env.Self(), c.StoreID), throttleScrub: c.ThrottleScrub, hasFeature: c.HasFeature,
+		actor: actorOf(c.Env.Self(), c.StoreID), throttleScrub: c.ThrottleScrub, features: c.Features,
 		checkContentFits: c.CheckContentFits}
 	s.valueMax = cmp.Or(s.valueMax, ValueMax)
 	s.watchers, s.subscriptions, s.journal = newPollRegistry(c.Env), newSubscriptions(c.Env), newChangeJournal(c.Env)

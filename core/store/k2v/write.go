@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -33,13 +33,13 @@ type Write struct {
 }
 
 // featureFromBackup lets a coordinator pass Write.FromBackup on to the replicas.
-const featureFromBackup membership.Feature = 4
+const featureFromBackup feature.Feature = 4
 
 // featureUseReserve lets a coordinator pass Write.UseReserve on to the replicas.
-const featureUseReserve membership.Feature = 4
+const featureUseReserve feature.Feature = 4
 
 // featureRetried lets a coordinator mark the writes that it repeats. The replicas store that mark in the items.
-const featureRetried membership.Feature = 6
+const featureRetried feature.Feature = 6
 
 // writeItemsRequest asks a replica to write a set of values that all have the same replicas.
 type writeItemsRequest struct {
@@ -131,8 +131,8 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 	for i, w := range writes {
 		b.writes[i] = wireWrite{Bucket: w.Bucket, PK: w.PK, SK: w.SK, Seen: w.Seen,
 			ID: crdt.WriteID(s.env.Secret(len(crdt.WriteID{}))), Deleted: w.Value.Deleted,
-			Bytes: w.Value.Bytes, UseReserve: w.UseReserve && s.hasFeature(featureUseReserve),
-			FromBackup: w.FromBackup && s.hasFeature(featureFromBackup)}
+			Bytes: w.Value.Bytes, UseReserve: w.UseReserve && s.features.Has(featureUseReserve),
+			FromBackup: w.FromBackup && s.features.Has(featureFromBackup)}
 	}
 
 	written := 0
@@ -253,7 +253,7 @@ func (s *Store) admitValue(w Write) error {
 		return nil
 	}
 	full := s.checkContentFits(itemPK(w.Bucket, w.PK))
-	if full == nil || !w.UseReserve || !s.hasFeature(featureUseReserve) {
+	if full == nil || !w.UseReserve || !s.features.Has(featureUseReserve) {
 		return full
 	}
 	return s.tables.Store.ChargeCoordinatedValue(replica.RowCharge(len(w.SK), len(w.PK)+len(w.Value.Bytes)), full)
@@ -312,7 +312,7 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 	for i, node := range nodes {
 		// An earlier replica may return with its copy long after the value was superseded. The mark makes the
 		// item keep the write's ID for that case.
-		if missed.Unknown && s.hasFeature(featureRetried) {
+		if missed.Unknown && s.features.Has(featureRetried) {
 			req = g.buildRequest(true)
 		}
 

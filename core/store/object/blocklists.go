@@ -54,7 +54,7 @@ func (s *Store) confirmBlockLists(ctx context.Context, b bucket.BucketID, k Key,
 	if hasOnlyFirstSegment {
 		return nil // that segment travels with the row
 	}
-	if !s.hasFeature(table.FeatureRequiredDependents) {
+	if !s.features.Has(replica.FeatureRequiredDependents) {
 		return nil // replicas would not check the lists
 	}
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -123,22 +124,22 @@ func (n *testNode) compose() {
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: n.Host}, n}
 	rows, refs := model.RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
 	n.tables = table.New(table.Config{Env: n.Env, Store: n.local, Clock: n.Clock, Topology: topology,
-		HasFeature: func(f membership.Feature) bool {
+		Features: feature.Select(func(f feature.Feature) bool {
 			return f >= membership.FeatureUsageBreakdown && membership.FeatureLevel(f) <= n.c.level
-		},
+		}),
 		Quorum: n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group, Jobs: n.Jobs, GC: n.c.gc,
 		IsCongested: func() bool { return n.c.seekTime > 0 }})
 	files := local.New(local.Config{Env: n.Env, KV: n.local, Clock: n.Clock, Disk: d, Tables: n.tables.Store,
 		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(job.NewRegistry(n.Env)), Compress: n.c.compress})
 	n.blocks = block.New(block.Config{Env: n.Env, Local: files, Clock: n.Clock, Tables: n.tables, Topology: topology,
 		Quorum: n.Quorum, Endpoint: n.Endpoint, Group: n.Group, Spool: n.disk.Spool,
-		MaySendBatches: func() bool { return true }})
+		Features: feature.All})
 	n.reclaimer = reclaim.New(reclaim.Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
 		Topology: topology, Endpoint: n.Endpoint, Jobs: n.Jobs, Group: n.Group, PageRefs: n.c.orphanPageRefs})
 	n.store = New(Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
 		Topology: topology, Group: n.Group, Jobs: n.Jobs, BlockSize: n.c.blockSize,
 		LookUpBucket: func(context.Context, string) (bucket.Bucket, error) { return n.c.settings, nil },
-		HasFeature:   func(f membership.Feature) bool { return membership.FeatureLevel(f) <= n.c.level }})
+		Features:     feature.Select(func(f feature.Feature) bool { return membership.FeatureLevel(f) <= n.c.level })})
 	n.changeFeed = changefeed.New(changefeed.Config{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock,
 		ListKeys: n.store.Lister().ListVersionedKeys})
 	n.expirer = expiry.New(expiry.Config{Env: n.Env, Store: n.tables.Store, Rows: rows, Objects: n.store.Lifecycle(),

@@ -18,7 +18,7 @@ import (
 
 // markLasting makes the proposals of a write that creates a version lasting, for as long as other nodes may do so.
 func (s *Store) markLasting(write *table.ConditionalWrite) {
-	if s.hasFeature(membership.FeatureUnmarkedProposals) {
+	if s.features.Has(membership.FeatureUnmarkedProposals) {
 		return
 	}
 

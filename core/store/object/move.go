@@ -142,7 +142,7 @@ func (c Copier) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 // formerVersionsOfCopy returns the record that a copy keeps of version v of key k, which is about to be dropped. It
 // returns nil until the feature level allows such records.
 func (c Copier) formerVersionsOfCopy(k Key, v model.Version) []model.FormerVersion {
-	if !c.s.hasFeature(membership.FeatureFormerVersions) {
+	if !c.s.features.Has(membership.FeatureFormerVersions) {
 		return nil
 	}
 	return v.FormerVersionsOfCopy(k)

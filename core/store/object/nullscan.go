@@ -29,7 +29,7 @@ type nullScanCursor struct {
 }
 
 // nullVersionScan reads a store's object and version rows once, after the cluster has reached
-// membership.FeatureNullVersionOrder. It flags the keys whose object row and null version have come to disagree before
+// feature level 3. It flags the keys whose object row and null version have come to disagree before
 // that, and the version job repairs them. Rows that arrive later are checked when they are merged.
 //
 // Source: DESIGN.md, "The null version".

@@ -3,7 +3,7 @@ package object
 import (
 	"context"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -71,7 +71,7 @@ type PartOptions struct {
 }
 
 // featureCopiedParts marks the parts that were copied, so that bucket replication recognizes a multipart copy.
-const featureCopiedParts membership.Feature = 4
+const featureCopiedParts feature.Feature = 4
 
 // objectWrite holds the destination and the resolved options of a write that creates an object.
 type objectWrite struct {

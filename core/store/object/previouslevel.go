@@ -14,7 +14,7 @@ import (
 // not, and a migration may have passed between the lists and their row. The result then writes the lists once more
 // before the request is acknowledged, now that a row makes later migrations copy them.
 func (uw *uploadWriter) guardBlockLists(ctx context.Context, commit commitFunc) commitFunc {
-	if uw.s.hasFeature(table.FeatureRequiredDependents) {
+	if uw.s.features.Has(replica.FeatureRequiredDependents) {
 		return commit
 	}
 	return func(c commitContent, speculative *table.SpeculativeCommit) error {

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
 	"granary/core/store/bucket"
@@ -154,7 +154,7 @@ func (s *Store) updateOutdatedObjectRow(ctx context.Context, b bucket.BucketID, 
 }
 
 // featureSourceBallots allows model.Version.SourceHasBallot.
-const featureSourceBallots membership.Feature = 4
+const featureSourceBallots feature.Feature = 4
 
 // chooseSuccessor is newestVersion for a caller that is about to make the result current. It preempts any deletion that
 // has found that version noncurrent, and would otherwise take effect after the restoration.
@@ -179,7 +179,7 @@ func (s *Store) chooseSuccessor(ctx context.Context, b bucket.BucketID, k Key, a
 		if hasChanged {
 			continue // the version has been amended or deleted since it was read
 		}
-		next.SourceHasBallot = s.hasFeature(featureSourceBallots)
+		next.SourceHasBallot = s.features.Has(featureSourceBallots)
 		return next, err
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
@@ -25,7 +26,7 @@ import (
 //     records the position (Order) that it had in the saved history. Later versions have higher positions.
 
 // featureOriginalWrites allows model.Version.Original.
-const featureOriginalWrites membership.Feature = 4
+const featureOriginalWrites feature.Feature = 4
 
 // ErrNotRestorable means that a version cannot be restored into a bucket in the requested mode.
 var ErrNotRestorable = errors.New("the version cannot be restored")
@@ -110,7 +111,7 @@ func (r Restorer) planHistoryEntry(ctx context.Context, b *bucket.Bucket, p *Res
 	// now.
 	isNull := v.Version == NullVersion
 	switch {
-	case !r.s.hasFeature(featureOriginalWrites):
+	case !r.s.features.Has(featureOriginalWrites):
 		return "", fmt.Errorf("restore a history: %w", membership.ErrUpgradeUnfinished)
 	case b.Versioning == bucket.Unversioned && (!isNull || v.Marker):
 		return "", fmt.Errorf("%w: bucket %s has no versioning", ErrNotRestorable, b.Name)

@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -55,8 +55,8 @@ type Config struct {
 	Jobs     *job.Registry
 	// LookUpBucket returns a bucket's current settings without a round trip, or bucket.ErrNoSuchBucket.
 	LookUpBucket func(ctx context.Context, name string) (bucket.Bucket, error)
-	// HasFeature reports whether the cluster's feature level enables a behavior. It is called inside transactions.
-	HasFeature func(membership.Feature) bool
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 	// BlockSize is the block size for new objects, in bytes, at most block.SizeMax. Zero means block.SizeMax.
 	BlockSize int64
 	// PartSizeMin is the minimum size in bytes of every part but the last. Zero means that of S3, PartSizeMin.
@@ -102,7 +102,7 @@ type sharedState struct {
 	versions      *versionRepairJob
 
 	lookUpBucket     func(ctx context.Context, name string) (bucket.Bucket, error)
-	hasFeature       func(membership.Feature) bool
+	features         feature.Gates
 	checkUploadFits  func(ctx context.Context, size int64, coded bool) error
 	checkRowFits     func(pk []byte) error
 	checkContentFits func(pk []byte) error // may be nil
@@ -122,7 +122,7 @@ const copiesMax = 8
 // New returns a node's object store and registers its fetch handlers.
 func New(c Config) *Store {
 	s := &Store{sharedState: &sharedState{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock,
-		group: c.Group, topology: c.Topology, lookUpBucket: c.LookUpBucket, hasFeature: c.HasFeature,
+		group: c.Group, topology: c.Topology, lookUpBucket: c.LookUpBucket, features: c.Features,
 		copies:    limit.NewSemaphore(c.Env, copiesMax).WithReserve(1),
 		retention: retentionClock{clock: c.Clock, topology: c.Topology},
 		fetcher:   &blockFetcher{env: c.Env, group: c.Group, blocks: c.Blocks, isBlockLost: c.IsBlockLost},
@@ -141,8 +141,7 @@ func New(c Config) *Store {
 		s.checkRowFits = func([]byte) error { return nil }
 	}
 	s.rows.ReadClocks = s.retention.readClocks
-	s.rows.OrdersByWrite = func() bool { return c.HasFeature(membership.FeatureNullVersionOrder) }
-	s.rows.DescribesDeletions = func() bool { return c.HasFeature(membership.FeatureDatedDeletions) }
+	s.rows.Features = c.Features
 
 	server := model.NewQueryServer(c.Rows, c.Tables.Store)
 	c.Tables.RegisterFetch(model.QueryObject, server.FetchObject)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
@@ -131,7 +131,7 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 			Topology: topologyOf{testcluster.Topology{Host: h}, c},
 			Quorum:   n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group,
 			Jobs: n.Jobs, CheckSpace: func() error { return n.full },
-			GC: collect, HasFeature: func(membership.Feature) bool { return c.upgraded },
+			GC: collect, Features: feature.Select(func(feature.Feature) bool { return c.upgraded }),
 			ComplianceClock: func() time.Duration { return n.Env.Now() + n.waited }})
 		n.tables.RegisterFetch("row", fetchOneRow(n.marks))
 		n.tables.RegisterFetch("cell", fetchOneRow(n.cells))

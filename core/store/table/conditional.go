@@ -216,7 +216,7 @@ func (t *Tables) HasPendingWrite(id replica.TableID, prefix []byte) (found bool,
 // newCoordinator returns a coordinator of conditional writes that reaches the replicas through r.
 func (t *Tables) newCoordinator(r conditional.Replicas) *conditional.Coordinator {
 	return conditional.New(conditional.Config{Env: t.env, Clock: t.clock, Registry: t.Store.Registry(), Replicas: r,
-		Topology: t.topology, Quorum: t.quorum, ExpectedDelay: t.expectedDelay, HasFeature: t.hasFeature})
+		Topology: t.topology, Quorum: t.quorum, ExpectedDelay: t.expectedDelay, Features: t.features})
 }
 
 // rowReplicas implements conditional.Replicas.

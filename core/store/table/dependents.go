@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -14,10 +13,6 @@ import (
 	"granary/core/store/table/internal/conditional"
 	"granary/core/store/table/replica"
 )
-
-// FeatureRequiredDependents lets a write name dependents that a replica must have, and makes the digest of an
-// incomplete row depend on which of its dependents are present.
-const FeatureRequiredDependents membership.Feature = 4
 
 const (
 	// dependentBatchBytes limits the size of one message of dependents, so that a slow uplink can send it to all
@@ -77,7 +72,7 @@ func (t *Tables) batchesOfDependents(dependents []replica.Row) iter.Seq[[]replic
 // requirementOf returns the form of dependents that is sent to replicas, or nil if there is none or they may not
 // support it.
 func (t *Tables) requirementOf(dependents *StoredDependents) *replica.RequiredDependents {
-	if dependents == nil || !t.hasFeature(FeatureRequiredDependents) {
+	if dependents == nil || !t.features.Has(replica.FeatureRequiredDependents) {
 		return nil
 	}
 	return &dependents.RequiredDependents

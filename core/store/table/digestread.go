@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/rpc"
 	"granary/core/lib/timing"
@@ -18,7 +18,7 @@ import (
 // Source: DESIGN.md, "Digest reads".
 
 // FeatureDigestReads lets a read carry the digest of the coordinator's own rows. Older replicas would reject it.
-const FeatureDigestReads membership.Feature = 6
+const FeatureDigestReads feature.Feature = 6
 
 // ownReplyWait is how long a digest read waits for the coordinator's replica before it asks the others without a
 // digest. It is ample for the page cache or an SSD, and bounds the delay that a slow or stalled disk can add.

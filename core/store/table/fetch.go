@@ -267,7 +267,7 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 		f.hedgeDelay = t.topology.HedgeDelay(nodes)
 	}
 	asksSelfAndPeers := first == 0 && len(nodes) > 1 && nodes[0] == t.env.Self()
-	isDigestRead := opts.withDependents && asksSelfAndPeers && t.hasFeature(FeatureDigestReads)
+	isDigestRead := opts.withDependents && asksSelfAndPeers && t.features.Has(FeatureDigestReads)
 	if isDigestRead {
 		first = 1
 	}

@@ -61,7 +61,7 @@ func (t *Tables) DiscardLostRow(ctx context.Context, row replica.RowQuery) error
 		return err
 	}
 	nodes := view.Targets()
-	if !t.hasFeature(membership.FeatureDiscardLostRows) && !slices.Equal(nodes, []rt.NodeID{t.env.Self()}) {
+	if !t.features.Has(membership.FeatureDiscardLostRows) && !slices.Equal(nodes, []rt.NodeID{t.env.Self()}) {
 		return nil
 	}
 	ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)

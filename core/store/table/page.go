@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -51,7 +51,7 @@ type pageRequest struct {
 }
 
 // featureListedPromises lets a listing behind a Barrier ask for the promises of conditional writes.
-const featureListedPromises membership.Feature = 4
+const featureListedPromises feature.Feature = 4
 
 // pageQuery requests the rows in the sort key range [Start, End). A nil End means no bound. If Delimiter is
 // set, rows whose sort keys are equal up to the first delimiter after PrefixLen bytes form a group, and the

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -60,8 +60,8 @@ type Config struct {
 	ComplianceClock func() time.Duration
 	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
 	IsConfirmedBy func(rt.NodeID) bool
-	// HasFeature reports whether the cluster's feature level enables a behavior. If nil, it enables none.
-	HasFeature func(membership.Feature) bool
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 	// Scan sizes the work of listings. Only tests set it.
 	Scan ScanLimits
 }
@@ -95,7 +95,7 @@ type Tables struct {
 	tombstoneBudget *limit.Limiter
 	throttle        *Throttle
 
-	hasFeature func(membership.Feature) bool
+	features feature.Gates
 
 	collector *gc.Collector
 	gc        GCConfig
@@ -131,20 +131,17 @@ func (g GCConfig) purgeDelay() time.Duration { return max(g.ReadMax, 2*replica.R
 
 // New returns a node's Tables and registers its RPC handlers with the endpoint.
 func New(c Config) *Tables {
-	if c.HasFeature == nil {
-		c.HasFeature = func(membership.Feature) bool { return false }
-	}
 	unreadable := repair.NewUnreadableQueue(c.Env, c.Jobs)
 	throttle := newThrottle(c)
 	rows := replica.NewStore(replica.StoreConfig{Env: c.Env, KV: c.Store, Clock: c.Clock,
 		Registry: c.Registry, CheckSpace: c.CheckSpace, MinAge: c.GC.WriteMax, PurgeDelay: c.GC.purgeDelay(),
 		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add, CheckRepairSpace: c.CheckRepairSpace,
-		DigestsDependents: func() bool { return c.HasFeature(FeatureRequiredDependents) },
-		IsAnyCongested:    throttle.isAnyCongested})
+		Features:       c.Features,
+		IsAnyCongested: throttle.isAnyCongested})
 	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
 		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group,
-		IsConfirmedBy:       c.IsConfirmedBy,
-		MayRecordReadErrors: func() bool { return c.HasFeature(membership.FeatureReadErrors) }})
+		IsConfirmedBy: c.IsConfirmedBy,
+		Features:      c.Features})
 	t := &Tables{Store: rows, Repairer: repairer, env: c.Env, store: rows.KV(), clock: c.Clock,
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, jobs: c.Jobs,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
@@ -152,7 +149,7 @@ func New(c Config) *Tables {
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
 	t.throttle = throttle
-	t.putClocks, t.hasFeature = c.PutClocks, c.HasFeature
+	t.putClocks, t.features = c.PutClocks, c.Features
 
 	t.uncountedStore = c.UncountedStore
 	if t.uncountedStore == nil {

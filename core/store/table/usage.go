@@ -69,7 +69,7 @@ func (t *Tables) handleUsage(ctx context.Context, _ rt.NodeID, req *usageRequest
 
 // ExtendBreakdown calls replica.Store.ExtendBreakdown if the feature level allows it.
 func (t *Tables) ExtendBreakdown(ctx context.Context, batches int) error {
-	if !t.hasFeature(membership.FeatureUsageBreakdown) {
+	if !t.features.Has(membership.FeatureUsageBreakdown) {
 		return nil
 	}
 	return t.Store.ExtendBreakdown(ctx, batches)

@@ -1,13 +1,14 @@
 package datadir
 
 import (
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/aead"
 	"granary/prod/internal/encryption"
 )
 
 // featureCipherChoice lets encryption at rest use ChaCha20-Poly1305, which version 0.5 cannot read.
-const featureCipherChoice = membership.Feature(membership.Level6)
+const featureCipherChoice = feature.Feature(membership.Level6)
 
 // chooseCipherAt returns the cipher for the blocks and records that this machine writes at a feature level.
 func chooseCipherAt(level membership.FeatureLevel) aead.Cipher {

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/node"
@@ -53,7 +54,7 @@ const onlySourceLine = "only-source\n"
 const mountLineFormat = "mount %q %q\n"
 
 // featureMountPoints records lastRun.mounts.
-const featureMountPoints = membership.Feature(membership.Level6)
+const featureMountPoints = feature.Feature(membership.Level6)
 
 func (r lastRun) isInCluster() bool { return len(r.cluster) > 0 }
 

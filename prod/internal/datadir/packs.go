@@ -7,6 +7,7 @@ import (
 	"os"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/service/health"
@@ -15,7 +16,7 @@ import (
 )
 
 // featurePacks stores blocks in packs, which version 0.2 cannot read.
-const featurePacks = membership.Feature(membership.Level3)
+const featurePacks = feature.Feature(membership.Level3)
 
 // packMaintenanceInterval bounds the writes that a start has to scan after a crash, and the rate of compaction.
 const packMaintenanceInterval = 2 * time.Second

@@ -12,7 +12,7 @@ import (
 
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/rt"
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
@@ -22,7 +22,7 @@ import (
 )
 
 // featureFlushIndex allows peer.ActionFlushIndex.
-const featureFlushIndex membership.Feature = 4
+const featureFlushIndex feature.Feature = 4
 
 const (
 	// ItemsMax is the maximum number of items that one request restores.

@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin/internal/members"
 	"granary/core/api/admin/internal/phrase"
 	"granary/core/api/admin/nodeinfo"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/service/health"
@@ -324,7 +325,7 @@ func (n fullNode) zonesToExtend() (zones []string) {
 
 // caveats returns the sentences that follow the remedies.
 func (n fullNode) caveats() (text string) {
-	if n.cluster.Level < membership.FeatureLevel(membership.FeatureFullNodes) {
+	if n.cluster.Level < membership.FeatureLevel(feature.FullNodes) {
 		text += "\nRun `granary upgrade finish` first. Until then, a full node holds up every layout change."
 	}
 	if n.cluster.Change != nil {

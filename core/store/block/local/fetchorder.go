@@ -43,7 +43,7 @@ func parseFetchOrderKey(r kv.Reader, key []byte) (h Hash, isCurrent bool) {
 
 // putFetchOrder adds a block that has just got a fetchable rank to the order index, if the feature level allows it.
 func (ix *Index) putFetchOrder(tx *replica.Tx, h Hash, rank Rank) {
-	if !ix.mayRecordRepairState() {
+	if !ix.features.Has(featureRepairState) {
 		return
 	}
 

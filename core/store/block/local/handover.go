@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/store/table/replica"
@@ -25,8 +26,9 @@ const (
 // Known implements codec.Enum.
 func (s HandoverState) Known() bool { return s <= HandoverUnreferenced }
 
-// HandsOverBlocks returns the result of Config.HandsOverBlocks.
-func (s *Store) HandsOverBlocks() bool { return s.handsOverBlocks() }
+// HandsOverBlocks reports whether the cluster's feature level lets a migration end before the new replicas have their
+// blocks. A former replica must then ask them before it removes one.
+func (s *Store) HandsOverBlocks() bool { return s.features.Has(feature.FullNodes) }
 
 // HandoverStates returns this node's state of each block, as a member of the replica set that the plan with the same
 // index reads. The caller may delete the only other copy, so HandoverDone requires evidence that the disks work.

@@ -5,12 +5,20 @@ import (
 	"errors"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
+
+// featureRepairState indexes the block repair queue by object, and saves the position of the review of a node's blocks
+// after a layout change.
+const featureRepairState feature.Feature = 5
+
+// featureCompressionSaving adds the saving to the presence record of a compressed block.
+const featureCompressionSaving feature.Feature = 2
 
 // Index is a node's record of its blocks in the metadata store: the presence records, the references, and the three
 // queues of work that follow from them. It never accesses a file, and is safe for concurrent use.
@@ -26,18 +34,16 @@ type Index struct {
 	tables *replica.Store
 	rows   *RefTable
 
-	used, saved     byteTotal // the sums of presence.size and presence.saved
-	mayRecordSaving func() bool
-
-	mayRecordRepairState func() bool
+	used, saved byteTotal // the sums of presence.size and presence.saved
+	features    feature.Gates
 }
 
 func newIndex(c Config) *Index {
 	placement := &Placement{env: c.Env, topology: c.Layout}
 	ix := &Index{env: c.Env, kv: c.KV, clock: c.Clock, tables: c.Tables, rows: c.Rows, Placement: placement,
-		mayRecordSaving: c.MayRecordSaving, mayRecordRepairState: c.MayRecordRepairState,
+		features: c.Features,
 		Repairs: &RepairQueue{QueueBacklog: newBacklog(c, c.Jobs.Resync, keyRepair), tables: c.Tables,
-			placement: placement, checkSpace: c.CheckSpace, handsOverBlocks: c.HandsOverBlocks},
+			placement: placement, checkSpace: c.CheckSpace, features: c.Features},
 		Deletions: &DeleteQueue{QueueBacklog: newBacklog(c, c.Jobs.Removal, keyDelete),
 			tables: c.Tables, removeDelay: c.RemoveDelay, isSuspended: c.KeepUnreferenced},
 		Trims: &TrimQueue{QueueBacklog: newBacklog(c, c.Jobs.Trim, keyTrim), tables: c.Tables,

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/kv"
 )
@@ -29,7 +30,7 @@ func (q *RepairQueue) countsAsMissing(key, record []byte) bool {
 // full cluster refuses many uploads halfway, and each would otherwise hold up the replacement of a dead node.
 func (q *RepairQueue) CountRecoverable(first, last layout.Prefix) (n int64, err error) {
 	lo, hi := repairRange(first, last)
-	skipsUnused := q.handsOverBlocks()
+	skipsUnused := q.features.Has(feature.FullNodes)
 	return countKeys(q.kv, lo, hi, func(_, record []byte) bool {
 		if skipsUnused && repairCause(record[1]) == reasonUnused {
 			return false
@@ -42,7 +43,7 @@ func (q *RepairQueue) CountRecoverable(first, last layout.Prefix) (n int64, err 
 // missing, but 0 proves nothing, because the counts in memory follow the commits with a short delay.
 func (q *RepairQueue) EstimateRecoverable(first, last layout.Prefix) (int64, error) {
 	found, err := q.hasEntry(classPending, first, last, nil)
-	if !found && err == nil && !q.handsOverBlocks() {
+	if !found && err == nil && !q.features.Has(feature.FullNodes) {
 		mayArrive := func(_, record []byte) bool { return Rank(record[0]) != RankConfirmedMissing }
 		found, err = q.hasEntry(classUnused, first, last, mayArrive)
 	}

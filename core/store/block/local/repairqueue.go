@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
@@ -16,10 +17,10 @@ import (
 // concurrent use.
 type RepairQueue struct {
 	*QueueBacklog
-	tables          *replica.Store
-	placement       *Placement
-	checkSpace      func() error
-	handsOverBlocks func() bool
+	tables     *replica.Store
+	placement  *Placement
+	checkSpace func() error
+	features   feature.Gates
 	// incoming holds the time until which an absent block is expected to arrive. It is guarded by the backlog's
 	// lock, and is kept in memory only, so that a restart suppresses no repair.
 	incoming RecentBlocks[time.Duration]

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -33,24 +34,14 @@ type Config struct {
 	CodedSizeMin int
 	// Compress enables zstd compression. Blocks that do not compress well are stored uncompressed.
 	Compress bool
-	// MayRecordSaving reports whether the cluster's feature level lets the index record the saving of compressed
-	// blocks, which version 0.1 would reject. It must not block. Nil means false.
-	MayRecordSaving func() bool
-	// MayRecordRepairState reports whether the cluster's feature level allows the order index of the repair queue and
-	// the saved position of a review, which version 0.4 would not maintain. It must not block. Nil means false.
-	MayRecordRepairState func() bool
-	// MayRecordReadErrors reports whether the cluster's feature level lets the scrub store its counts of read errors,
-	// which version 0.5 would reject. It must not block. Nil means false.
-	MayRecordReadErrors func() bool
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
 	// block. If nil, only the disk's capacity applies.
 	CheckSpace func() error
 	// KeepUnreferenced suspends the removal of unreferenced blocks while it returns true. After a loss of metadata,
 	// such blocks may be all that is left of some objects. It must not block.
 	KeepUnreferenced func() bool
-	// HandsOverBlocks reports whether the cluster's feature level lets a migration end before the new replicas have
-	// their blocks. A former replica must then ask them before it removes one. It must not block. Nil means false.
-	HandsOverBlocks func() bool
 }
 
 // Jobs holds the background jobs that drain the queues of a Store. The store wakes them and reports their
@@ -70,7 +61,7 @@ type Store struct {
 	rows             *RefTable
 	disk             Disk
 	checkSpace       func() error
-	handsOverBlocks  func() bool
+	features         feature.Gates
 	checking         *BufferPool   // stored blocks being verified
 	backgroundWrites *rt.Semaphore // see backgroundWritesMax
 	scrubbing        *BufferPool   // ScrubChecksMax buffers for each disk, so that a scrub takes none from writes
@@ -78,8 +69,7 @@ type Store struct {
 	onCorruptFile  func(context.Context, MemberDisk) error
 	abandonedDisks []string // see SetAbandonedDisks
 
-	onReadError         func(context.Context, MemberDisk) error
-	mayRecordReadErrors func() bool // may be nil
+	onReadError func(context.Context, MemberDisk) error
 
 	suspectedLosses atomic.Int64 // the number of calls of SuspectMissingFiles
 	searchedEpoch   atomic.Int64 // the argument of the latest ConfirmPresence, or 0
@@ -98,20 +88,11 @@ type Store struct {
 // New returns a node's local block store, and attaches it to the hooks of the reference table. The caller must
 // call Index.LoadBacklogs before it uses a metadata store that is not empty.
 func New(c Config) *Store {
-	if c.HandsOverBlocks == nil {
-		c.HandsOverBlocks = func() bool { return false }
-	}
 	if c.CheckSpace == nil {
 		c.CheckSpace = func() error { return nil }
 	}
 	if c.KeepUnreferenced == nil {
 		c.KeepUnreferenced = func() bool { return false }
-	}
-	if c.MayRecordSaving == nil {
-		c.MayRecordSaving = func() bool { return false }
-	}
-	if c.MayRecordRepairState == nil {
-		c.MayRecordRepairState = func() bool { return false }
 	}
 	c.RemoveDelay = cmp.Or(c.RemoveDelay, defaultRemoveDelay)
 	c.TrimDelay = cmp.Or(c.TrimDelay, c.RemoveDelay)
@@ -126,14 +107,13 @@ func New(c Config) *Store {
 	c.Rows.index = newIndex(c)
 	s := &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,
 		env: c.Env, kv: c.KV, tables: c.Tables, rows: c.Rows, disk: c.Disk, checkSpace: c.CheckSpace,
-		handsOverBlocks:  c.HandsOverBlocks,
+		features:         c.Features,
 		checking:         memory.NewPool("checking", checkingMax),
 		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
 		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
 		failedWrites:  map[Hash]bool{},
 		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
 	s.onReadError = func(context.Context, MemberDisk) error { return nil }
-	s.mayRecordReadErrors = c.MayRecordReadErrors
 	scrubBuffers := 0
 	for _, m := range s.MemberDisks() {
 		scrubBuffers += m.ScrubChecksMax()

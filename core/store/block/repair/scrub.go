@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -86,8 +87,8 @@ type scrubJob struct {
 	files *local.FileScrubber
 	job   *job.Job
 
-	startedAt           time.Duration // on the Env.Now clock
-	mayStoreInterrupted func() bool
+	startedAt time.Duration // on the Env.Now clock
+	features  feature.Gates
 
 	lock      rt.Locker
 	state     scrubState
@@ -191,7 +192,7 @@ func (j *scrubJob) loadState() error {
 
 // saveState persists the scrub state.
 func (j *scrubJob) saveState(ctx context.Context) error {
-	mayStoreInterrupted := j.mayStoreInterrupted()
+	mayStoreInterrupted := j.features.Has(feature.JobSchedule)
 	mayStoreReadErrors := j.files.MayRecordReadErrors()
 	j.lock.Lock()
 	state := j.state

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"granary/core/cluster/feature"
 	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -30,9 +31,8 @@ type Config struct {
 	CheckMetadataSpace func() error
 	// HasFailedDisk reports whether a member is known to have a failed or hung disk. It must not block.
 	HasFailedDisk func(rt.NodeID) bool
-	// MayStoreInterruptedScrub reports whether the feature level allows an interrupted scrub to be stored, which
-	// version 0.4 could not read. If nil, it does not.
-	MayStoreInterruptedScrub func() bool
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 }
 
 // Service runs the background jobs of a node's block store, and lists and marks lost blocks. It is safe for
@@ -75,9 +75,6 @@ func New(c Config) *Service {
 	if c.HasFailedDisk == nil {
 		c.HasFailedDisk = func(rt.NodeID) bool { return false }
 	}
-	if c.MayStoreInterruptedScrub == nil {
-		c.MayStoreInterruptedScrub = func() bool { return false }
-	}
 	store := c.Blocks.Local
 	r := &Service{env: c.Env, local: store, index: store.Index, fetcher: c.Blocks.Fetcher, blocks: c.Blocks,
 		topology: c.Topology, endpoint: c.Endpoint, group: c.Group, checkOwners: c.CheckOwners,
@@ -89,7 +86,7 @@ func New(c Config) *Service {
 	store.Index.Deletions.WakeOnExpedite()
 	r.trim = &trimJob{s: r, job: store.Jobs.Trim, queue: store.Index.Trims}
 	r.scrub = &scrubJob{env: c.Env, kv: c.KV, local: store, job: store.Jobs.Scrub, lock: c.Env.NewLock(),
-		drains: map[string]drainCheck{}, startedAt: c.Env.Now(), mayStoreInterrupted: c.MayStoreInterruptedScrub}
+		drains: map[string]drainCheck{}, startedAt: c.Env.Now(), features: c.Features}
 	r.scrub.files = store.NewFileScrubber(r.scrub)
 	store.OnCorruptFile(r.scrub.recordCorruption)
 	r.scrub.files.OnReadError(r.scrub.recordReadError)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/link"
@@ -30,7 +31,7 @@ type Sender struct {
 	links    *Links
 	transit  *transitTracker
 
-	maySendBatches func() bool
+	features feature.Gates
 }
 
 // IsSendingTo reports whether this node is sending a block to a replica, which may be the node itself.
@@ -55,7 +56,7 @@ func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, r
 		isRemote = false
 	}
 	isBehindUplink := isRemote || len(req.Forward) > 0
-	b := &outgoingBlock{req: req, stored: raw, mayShareCall: !isBehindUplink && s.maySendBatches()}
+	b := &outgoingBlock{req: req, stored: raw, mayShareCall: !isBehindUplink && s.features.Has(featureBlockBatches)}
 	if b.mayShareCall {
 		b.cork = cork
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -12,6 +13,9 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
+
+// featureBlockBatches lets a node send several blocks to a replica in one call.
+const featureBlockBatches feature.Feature = 6
 
 const (
 	// writingMax and readingMax are the numbers of buffers for the uploads and downloads that a node
@@ -63,9 +67,8 @@ type Config struct {
 	Spool SpoolFileFactory
 	// SpoolCipher encrypts those files.
 	SpoolCipher aead.Cipher
-	// MaySendBatches reports whether the cluster's feature level lets several blocks share a call, which version 0.5
-	// would refuse. It must not block.
-	MaySendBatches func() bool
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 }
 
 // Transport holds the components that move the blocks of one node. All of them are safe for concurrent use.
@@ -83,7 +86,7 @@ func New(c Config) *Transport {
 	links, transit := newLinks(c), newTransitTracker(c.Env)
 	buffers := newClientBuffers(c.Env, memory, c.Spool, c.SpoolCipher, links.HasSingleReplica)
 	sender := &Sender{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,
-		group: c.Group, links: links, transit: transit, maySendBatches: c.MaySendBatches}
+		group: c.Group, links: links, transit: transit, features: c.Features}
 	fetcher := &Fetcher{env: c.Env, local: c.Local, topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint,
 		group: c.Group, links: links, reading: buffers.reading, gathering: memory.NewPool("gathering", gatheringMax),
 		assembling: rt.NewSemaphore(c.Env, assemblingMax), lock: c.Env.NewLock()}

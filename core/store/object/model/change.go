@@ -225,7 +225,8 @@ func (t *Tables) appendChange(tx *replica.Tx, at replica.Address, key []byte, ol
 
 	for _, consumer := range consumers.Split() {
 		row := c
-		if consumer == bucket.Replicator && c.Kind == VersionDeleted && now.Modified != 0 && t.DescribesDeletions() {
+		isDatedDeletion := c.Kind == VersionDeleted && now.Modified != 0
+		if consumer == bucket.Replicator && isDatedDeletion && t.Features.Has(featureDatedDeletions) {
 			row.Size, row.ETag, row.Modified = now.Size, now.ETag, now.Modified
 		}
 		if err := t.Changes.Merge(tx, ChangeSortKey(consumer, c.Stamp, head.ID), row); err != nil {

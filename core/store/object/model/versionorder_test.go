@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
@@ -33,7 +34,7 @@ func genNullRow(t *rapid.T) ObjectRow {
 func TestJoinVersions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		upgraded := rapid.Bool().Draw(t, "upgraded")
-		join := (&Tables{OrdersByWrite: func() bool { return upgraded }}).JoinVersions
+		join := (&Tables{Features: feature.Select(func(feature.Feature) bool { return upgraded })}).JoinVersions
 		a, b, c := genNullRow(t), genNullRow(t), genNullRow(t)
 		if !reflect.DeepEqual(join(a, a), a) || !reflect.DeepEqual(join(a, b), join(b, a)) ||
 			!reflect.DeepEqual(join(join(a, b), c), join(a, join(b, c))) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/rt"
@@ -90,9 +91,7 @@ func (h *readErrorHistory) endPass() (hasRecovered bool) {
 // what was derived from the rows meanwhile, and must not block. Call OnReadsRecovered before the node starts.
 func (r *Repairer) OnReadsRecovered(f func()) { r.onReadsRecovered = f }
 
-func (rs *rowScrubber) mayStoreCount() bool {
-	return rs.mayRecordReadErrors != nil && rs.mayRecordReadErrors()
-}
+func (rs *rowScrubber) mayStoreCount() bool { return rs.features.Has(feature.ReadErrors) }
 
 // mustResumeAtFirstRow reports whether there have been read errors whose count cannot be stored yet. The stored state
 // then asks for a scan of all rows after a restart, which version 0.5 understands too.

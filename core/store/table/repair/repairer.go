@@ -3,6 +3,7 @@ package repair
 import (
 	"sync/atomic"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -43,9 +44,8 @@ type Config struct {
 	Group      *rt.Group // the node's task group
 	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
 	IsConfirmedBy func(rt.NodeID) bool
-	// MayRecordReadErrors reports whether the feature level lets the scrub store the count of read errors, which
-	// version 0.5 would reject. It must not block. Nil means false.
-	MayRecordReadErrors func() bool
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 }
 
 // Repairer runs anti-entropy, row repair and the row scrub for one node.
@@ -75,7 +75,7 @@ func New(c Config) *Repairer {
 		hints:      rt.NewSemaphore(c.Env, int64(c.Env.BatchLimit("sync: hints in flight", hintsMax))),
 		unreadable: c.Unreadable, isConfirmedBy: c.IsConfirmedBy, limits: newSyncLimits(c.Env)}
 	r.antiEntropy, r.scrub = newAntiEntropy(r, c.Jobs), newRowScrubber(r, c.Jobs)
-	r.scrub.mayRecordReadErrors = c.MayRecordReadErrors
+	r.scrub.features = c.Features
 	c.Unreadable.onFound = r.scrub.job.Wake
 	rpc.Handle(c.Endpoint, methodCompare, r.handleCompare)
 	rpc.Handle(c.Endpoint, methodPull, r.handlePull)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -67,7 +68,7 @@ type rowScrubber struct {
 	lock      rt.Locker
 	requested bool // a pass was requested outside the schedule
 
-	mayRecordReadErrors func() bool // may be nil
+	features feature.Gates
 
 	// The remaining fields are used only by the scrub's worker task.
 	started       bool // the stored state has been loaded since the process started

@@ -6,12 +6,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/merkle"
 )
+
+// FeatureRequiredDependents lets a write name dependents that a replica must have, and makes the digest of an
+// incomplete row depend on which of its dependents are present.
+const FeatureRequiredDependents feature.Feature = 4
 
 // StoreConfig holds the dependencies and settings of a Store.
 type StoreConfig struct {
@@ -36,9 +41,8 @@ type StoreConfig struct {
 	// what is known about the row's other replicas, and must not block.
 	// cause matches codec.ErrCorrupt or codec.ErrReadFailed.
 	OnUnreadable func(key []byte, cause error) Loss
-	// DigestsDependents reports whether the cluster's feature level lets the digest of an incomplete row cover the
-	// dependents that it has. It must not block. Nil means no.
-	DigestsDependents func() bool
+	// Features decides which behaviors the cluster's feature level enables.
+	Features feature.Gates
 	// IsAnyCongested reports whether the metadata disk of this node or of a connected one cannot keep up. It must not
 	// block. Nil means never.
 	IsAnyCongested func() bool
@@ -63,10 +67,10 @@ type Store struct {
 	isAnyCongested func() bool
 	sliceTurn      *rt.Mutex // see updateInTurn
 
-	onUnreadable      func(key []byte, cause error) Loss
-	digestsDependents func() bool
-	firstUnsupported  atomic.Pointer[error]
-	hasBreakdown      atomic.Bool // ExtendBreakdown has reached the end of the store
+	onUnreadable     func(key []byte, cause error) Loss
+	features         feature.Gates
+	firstUnsupported atomic.Pointer[error]
+	hasBreakdown     atomic.Bool // ExtendBreakdown has reached the end of the store
 }
 
 // ExpeditedRequestMax is the maximum duration of a request while garbage collection is expedited.
@@ -103,7 +107,7 @@ func NewStore(c StoreConfig) *Store {
 	}
 	s := &Store{env: c.Env, onUnreadable: c.OnUnreadable, clock: c.Clock, registry: c.Registry,
 		space: newSpaceAdmission(c), minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
-		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay, digestsDependents: c.DigestsDependents,
+		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay, features: c.Features,
 		isAnyCongested: c.IsAnyCongested, sliceTurn: rt.NewMutex(c.Env)}
 	s.kv = reportingStore{c.KV, s}
 	return s

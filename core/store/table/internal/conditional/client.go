@@ -204,7 +204,7 @@ func (c *client) closeBallotAtQuorum(ctx context.Context, view migration.View, b
 // Only a quorum can tell that a row was purged, and not lost by one replica. Version 0.1 would miscount the new row.
 func (c *client) absentRows(read Read) []replica.Row {
 	schema, err := c.Registry.Schema(c.row.Table)
-	if err != nil || read.Row() != nil || !c.HasFeature(membership.FeaturePurgeMarks) {
+	if err != nil || read.Row() != nil || !c.Features.Has(membership.FeaturePurgeMarks) {
 		return nil
 	}
 

@@ -3,7 +3,7 @@ package conditional
 import (
 	"context"
 
-	"granary/core/cluster/membership"
+	"granary/core/cluster/feature"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -79,8 +79,8 @@ type Config struct {
 	Topology      Topology
 	Quorum        *quorum.RoundRunner
 	ExpectedDelay quorum.ExpectedDelay
-	// HasFeature reports whether the cluster's feature level enables a rule; see DESIGN.md, "Version 0.1".
-	HasFeature func(membership.Feature) bool
+	// Features decides which rules the cluster's feature level enables; see DESIGN.md, "Version 0.1".
+	Features feature.Gates
 }
 
 // Coordinator runs the conditional writes of one node. It keeps no state between calls, and is safe for concurrent use.

@@ -61,7 +61,7 @@ func (c *Coordinator) resolveRows(ctx context.Context, rows []replica.RowQuery, 
 			client.closesAtQuorum = closes
 
 			// Counting replicas that are not in sync could decide a write that version 0.1 has reported as failed.
-			client.countsUnsynced = c.config.HasFeature(membership.FeatureUnsyncedRecovery)
+			client.countsUnsynced = c.config.Features.Has(membership.FeatureUnsyncedRecovery)
 			return client.retryPreempted(ctx, func() error {
 				read, err := client.resolvePending(ctx)
 				if err == nil {
