@@ -2,19 +2,15 @@ package node
 
 import (
 	"context"
-	"fmt"
-	"time"
 
 	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
-	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/lib/oidc"
 	"granary/core/lib/passkey"
 	"granary/core/lib/password"
 	"granary/core/mail"
-	"granary/core/rt"
 	"granary/core/service/bucketworker"
 	"granary/core/service/expiration"
 	"granary/core/service/health"
@@ -41,6 +37,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// createComponents creates the node's components. Where one of them needs another that is created later, it gets a
+// method of the node; see callbacks.go.
 func (n *Node) createComponents(c Config) error {
 	if err := n.createEndpoint(c); err != nil {
 		return err
@@ -51,190 +49,374 @@ func (n *Node) createComponents(c Config) error {
 
 	rows := registerTables()
 	rows.objects.SegmentBlocks = model.SegmentBlocksIn(c.Env)
-	n.tables = table.New(table.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Topology: n.cluster,
-		Quorum: n.quorum, UncountedStore: c.KV, PutClocks: n.putClocksAndSchedule, Scan: c.Scan,
-		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
-		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
-		CheckRepairSpace: func() error { return n.health.CheckRepairSpace() },
-		Features:         n.features,
-		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime,
-		IsConfirmedBy: n.cluster.IsConfirmedBy, IsCongested: c.IsCongested})
+	n.createTables(c, &rows.registry)
+	n.createBlockStore(c, rows.blocks)
+	n.createRegisters(c)
 
-	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
-		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
-		Compress:     c.Compress,
-		CheckSpace:   n.blockAdmissionCheck(n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace)),
-		Features:     n.features,
-		CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay,
-		KeepUnreferenced: func() bool {
-			isHeld := c.KeepUnreferenced != nil && c.KeepUnreferenced()
-			return isHeld || n.reclaimer.IsRestoringReferences()
-		}})
-	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
-		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool,
-		SpoolCipher: c.SpoolCipher,
-		Features:    n.features})
-	isUrgent := func(key string) bool { return bucket.IsEditLock(key) || membership.IsLayoutRegister(key) }
-	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
-		IsUrgent: isUrgent, IsLayout: membership.IsLayoutRegister, Topology: n.cluster, Quorum: n.quorum,
-		Endpoint: n.endpoint})
+	n.createObjectStore(c, rows.objects)
+	n.createObjectScanners(c, rows.objects)
+	n.createBlockRepair(c)
+	n.createItemStore(c, rows.items)
 
-	n.createObjectComponents(c, rows.objects)
-	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,
-		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.reclaimer.FindUnusedOwners,
-		HasFailedDisk:      func(id rt.NodeID) bool { return n.cluster.DiskStateOf(id)&membership.DisksFailed != 0 },
-		Features:           n.features,
-		CheckMetadataSpace: c.CheckRepairSpace})
-	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
-		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
-		ValueMax: c.ValueMax, ThrottleScrub: n.jobs.Find(rowrepair.ScrubJob).Throttle,
-		Features:         n.features,
-		CheckContentFits: func(pk []byte) error { return n.health.CheckContentFits(pk) }})
-	n.tables.Repairer.OnReadsRecovered(n.items.StartCountComparison)
+	n.passwords = password.NewHasher(n.Env(), c.PasswordKDF)
+	n.createIdentityStore(rows.buckets)
+	n.createBucketStore(rows)
 
-	env := n.Env()
-	n.passwords = password.NewHasher(env, c.PasswordKDF)
-	n.createIdentitiesAndBuckets(rows)
-
-	n.pause = pause.New(pause.Config{Env: env, Cluster: n.cluster, Tables: n.tables, Buckets: n.buckets,
-		Changes: n.changes, Lifecycle: n.lifecycle})
-	n.merger = merge.New(merge.Config{Env: c.Env, Cluster: n.cluster, Pause: n.pause,
-		EndSessions: n.identities.EndSessionsAfterRollback, Endpoint: n.endpoint, Group: n.group})
-	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Merger: n.merger,
-		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
-		EndSessions: n.identities.EndSessionsAfterRollback, RestoreReferences: n.RestoreReferences,
-		PauseJobs: n.pause.BeginAfterRestore})
-	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets,
-		Group: n.group})
-	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: c.KV,
-		Objects: n.lifecycle, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay,
-		CheckResumed: n.pause.Check})
+	n.createRecoveryServices(c)
+	n.createBucketServices(c)
 	n.createFeedConsumers(c, rows)
 
-	n.oidc = oidc.NewClient(env, c.Outbound)
+	n.oidc = oidc.NewClient(n.Env(), c.Outbound)
 	n.createAdminComponents(c)
 	n.createAPIHandlers(c)
 	return nil
 }
 
-// createObjectComponents creates the object store, and the other components that work on its rows.
-func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
-	n.reclaimer = reclaim.New(reclaim.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
-		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Jobs: n.jobs, ListBuckets: n.listBucketIDs,
-		Group: n.group})
-	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
-		Clock: n.clock, Topology: n.cluster, Group: n.group, Jobs: n.jobs, BlockSize: int64(c.BlockSize),
-		PartSizeMin: int64(c.PartSizeMin),
-		LookUpBucket: func(ctx context.Context, name string) (bucket.Bucket, error) {
-			return n.buckets.ByNameLocal(ctx, name)
-		},
+// createTables creates the replicated tables, which hold all metadata.
+func (n *Node) createTables(c Config, registry *replica.Registry) {
+	n.tables = table.New(table.Config{
+		Env:              c.Env,
+		Store:            n.kv,
+		UncountedStore:   c.KV,
+		Registry:         registry,
+		Clock:            n.clock,
+		ComplianceClock:  n.cluster.ComplianceTime,
+		PutClocks:        n.putClocksAndSchedule,
+		Topology:         n.cluster,
 		Features:         n.features,
-		CheckRowFits:     func(pk []byte) error { return n.health.CheckRowFits(pk) },
-		IsBlockLost:      func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
-		OnSuspectedLoss:  n.reportSuspectedLoss,
-		CheckContentFits: func(pk []byte) error { return n.health.CheckContentFits(pk) },
-		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {
-			return n.health.CheckUploadFits(ctx, size, coded)
-		}})
+		Quorum:           n.quorum,
+		Endpoint:         n.endpoint,
+		Group:            n.group,
+		Jobs:             n.jobs,
+		Scan:             c.Scan,
+		GC:               c.GC,
+		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
+		CheckRepairSpace: n.checkRepairSpace,
+		IsConfirmedBy:    n.cluster.IsConfirmedBy,
+		IsCongested:      c.IsCongested,
+	})
+}
 
-	n.changes = changefeed.New(changefeed.Config{Env: c.Env, Tables: n.tables, Rows: rows, Clock: n.clock,
-		ListKeys: n.objects.Lister().ListVersionedKeys})
-	n.lifecycle = expiry.New(expiry.Config{Env: c.Env, Store: n.tables.Store, Rows: rows,
-		Objects: n.objects.Lifecycle(),
-		Uploads: n.objects.Uploads(), Topology: n.cluster, Endpoint: n.endpoint, Day: c.LifecycleDay,
-		CheckRules: func(ctx context.Context, b *bucket.Bucket) error { return n.expirer.CheckRules(ctx, b) }})
+// createBlockStore creates the store of this node's own blocks, and the replicated block store above it.
+func (n *Node) createBlockStore(c Config, refs *local.RefTable) {
+	checkSpace := n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckRepairSpace)
+	keepUnreferenced := func() bool {
+		isHeld := c.KeepUnreferenced != nil && c.KeepUnreferenced()
+		return isHeld || n.reclaimer.IsRestoringReferences()
+	}
+	localBlocks := local.New(local.Config{
+		Env:              c.Env,
+		KV:               n.kv,
+		Disk:             c.Disk,
+		Tables:           n.tables.Store,
+		Rows:             refs,
+		Clock:            n.clock,
+		Layout:           n.cluster,
+		Features:         n.features,
+		Jobs:             repair.RegisterJobs(n.jobs),
+		Compress:         c.Compress,
+		CodedSizeMin:     c.CodedSizeMin,
+		RemoveDelay:      c.RemoveDelay,
+		TrimDelay:        c.TrimDelay,
+		CheckSpace:       n.blockAdmissionCheck(checkSpace),
+		KeepUnreferenced: keepUnreferenced,
+	})
+
+	n.blocks = block.New(block.Config{
+		Env:         c.Env,
+		Local:       localBlocks,
+		Tables:      n.tables,
+		Clock:       n.clock,
+		Topology:    n.cluster,
+		Features:    n.features,
+		Quorum:      n.quorum,
+		Endpoint:    n.endpoint,
+		Group:       n.group,
+		Spool:       c.Spool,
+		SpoolCipher: c.SpoolCipher,
+	})
+}
+
+// createRegisters creates the Paxos registers, which decide the changes of layouts, buckets and identities.
+func (n *Node) createRegisters(c Config) {
+	n.registers = paxos.New(paxos.Config{
+		Env:      c.Env,
+		Store:    n.kv,
+		Clock:    n.clock,
+		Topology: n.cluster,
+		Quorum:   n.quorum,
+		Endpoint: n.endpoint,
+		Stamp:    bucket.RegisterStamp,
+		IsUrgent: isUrgentRegister,
+		IsLayout: membership.IsLayoutRegister,
+	})
+}
+
+func isUrgentRegister(key string) bool {
+	return bucket.IsEditLock(key) || membership.IsLayoutRegister(key)
+}
+
+// createObjectStore creates the object store, and the reclaimer that frees the blocks of its deleted objects.
+func (n *Node) createObjectStore(c Config, rows *model.Tables) {
+	n.reclaimer = reclaim.New(reclaim.Config{
+		Env:         c.Env,
+		Tables:      n.tables,
+		Rows:        rows,
+		Blocks:      n.blocks,
+		Clock:       n.clock,
+		Topology:    n.cluster,
+		Endpoint:    n.endpoint,
+		Group:       n.group,
+		Jobs:        n.jobs,
+		ListBuckets: n.listBucketIDs,
+	})
+
+	n.objects = object.New(object.Config{
+		Env:              c.Env,
+		Tables:           n.tables,
+		Rows:             rows,
+		Blocks:           n.blocks,
+		Clock:            n.clock,
+		Topology:         n.cluster,
+		Features:         n.features,
+		Group:            n.group,
+		Jobs:             n.jobs,
+		BlockSize:        int64(c.BlockSize),
+		PartSizeMin:      int64(c.PartSizeMin),
+		LookUpBucket:     n.lookUpBucket,
+		CheckRowFits:     n.checkRowFits,
+		CheckContentFits: n.checkContentFits,
+		CheckUploadFits:  n.checkUploadFits,
+		IsBlockLost:      n.isBlockLost,
+		OnSuspectedLoss:  n.reportSuspectedLoss,
+	})
+}
+
+// createObjectScanners creates the components through which background work reads the rows of objects.
+func (n *Node) createObjectScanners(c Config, rows *model.Tables) {
+	n.changes = changefeed.New(changefeed.Config{
+		Env:      c.Env,
+		Tables:   n.tables,
+		Rows:     rows,
+		Clock:    n.clock,
+		ListKeys: n.objects.Lister().ListVersionedKeys,
+	})
+
+	n.lifecycle = expiry.New(expiry.Config{
+		Env:        c.Env,
+		Store:      n.tables.Store,
+		Rows:       rows,
+		Objects:    n.objects.Lifecycle(),
+		Uploads:    n.objects.Uploads(),
+		Topology:   n.cluster,
+		Endpoint:   n.endpoint,
+		Day:        c.LifecycleDay,
+		CheckRules: n.checkLifecycleRules,
+	})
+
 	n.inspector = inspect.New(n.tables.Store, rows)
+}
+
+// createBlockRepair creates the jobs that fetch, scrub, trim and remove blocks.
+func (n *Node) createBlockRepair(c Config) {
+	n.repair = repair.New(repair.Config{
+		Env:                c.Env,
+		KV:                 n.kv,
+		Blocks:             n.blocks,
+		Topology:           n.cluster,
+		Features:           n.features,
+		Endpoint:           n.endpoint,
+		Group:              n.group,
+		CheckOwners:        n.reclaimer.FindUnusedOwners,
+		CheckMetadataSpace: c.CheckRepairSpace,
+		HasFailedDisk:      n.hasFailedDisk,
+	})
+}
+
+// createItemStore creates the store of K2V items.
+func (n *Node) createItemStore(c Config, rows *k2v.Tables) {
+	n.items = k2v.New(k2v.Config{
+		Env:              c.Env,
+		KV:               n.kv,
+		StoreID:          n.storeID.ID,
+		Tables:           n.tables,
+		Rows:             rows,
+		Clock:            n.clock,
+		Topology:         n.cluster,
+		Features:         n.features,
+		Quorum:           n.quorum,
+		Endpoint:         n.endpoint,
+		Group:            n.group,
+		ValueMax:         c.ValueMax,
+		ThrottleScrub:    n.jobs.Find(rowrepair.ScrubJob).Throttle,
+		CheckContentFits: n.checkContentFits,
+	})
+	n.tables.Repairer.OnReadsRecovered(n.items.StartCountComparison)
+}
+
+// createIdentityStore creates the lower of the two stores that authorize requests. It reaches buckets only through
+// callbacks.
+func (n *Node) createIdentityStore(rows *bucket.Tables) {
+	n.identities = identity.New(identity.Config{
+		Env:               n.Env(),
+		Tables:            n.tables,
+		Rows:              rows.Identities,
+		Registers:         n.registers,
+		Clock:             n.clock,
+		Features:          n.features,
+		Passwords:         n.passwords,
+		Challenges:        passkey.NewChallenges(n.Env(), n.endpoint, n.cluster.MemberIDs),
+		IsUncorrectable:   n.isUncorrectable,
+		CheckBucketName:   bucket.CheckName,
+		DefaultQuota:      n.readDefaultQuota,
+		LinkLifetime:      n.readMaxLinkLifetime,
+		RemoveFromBuckets: n.removeFromBuckets,
+	})
 }
 
 // mailReservation protects the mail server's buckets. Another owner of its address directory could block the setup of
 // mail, or route mail to their own buckets.
-var mailReservation = bucket.Reservation{Application: "the mail server", Owner: mail.AccessKeyID,
-	Names: []string{mail.DirectoryBucket}}
+var mailReservation = bucket.Reservation{
+	Application: "the mail server",
+	Owner:       mail.AccessKeyID,
+	Names:       []string{mail.DirectoryBucket},
+}
 
-// createIdentitiesAndBuckets creates the two stores that authorize requests. The identity store is the lower one, and
-// reaches buckets only through callbacks.
-func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
-	env := n.Env()
-	n.identities = identity.New(identity.Config{Env: env, Tables: n.tables, Rows: rows.buckets.Identities,
-		Registers: n.registers, Clock: n.clock, Passwords: n.passwords, Features: n.features,
-		Challenges:      passkey.NewChallenges(env, n.endpoint, n.cluster.MemberIDs),
-		IsUncorrectable: n.isUncorrectable, CheckBucketName: bucket.CheckName,
-		DefaultQuota: func() (int64, error) { return n.buckets.Cluster().DefaultQuota() },
-		LinkLifetime: func() (time.Duration, error) { return n.buckets.Cluster().MaxLinkLifetime() },
-		RemoveFromBuckets: func(ctx context.Context, id identity.KeyID, principals []string) error {
-			return n.buckets.RemovePrincipal(ctx, id, principals)
-		}})
-
-	objects := object.BucketDeleter{Env: env, Tables: n.tables, Rows: rows.objects, Clock: n.clock}
+// createBucketStore creates the store of buckets. It knows neither objects nor items, so it is given the steps that
+// concern them.
+func (n *Node) createBucketStore(rows *tableSet) {
+	objects := object.BucketDeleter{
+		Env:    n.Env(),
+		Tables: n.tables,
+		Rows:   rows.objects,
+		Clock:  n.clock,
+	}
+	deletionSteps := []bucket.DeletionStep{
+		objects.CheckNoObjects,
+		objects.CheckNoVersions,
+		n.items.CheckNoItems,
+		objects.AbortUploads, // last, so that a bucket that is not empty keeps its uploads
+	}
 	finishWrites := func(ctx context.Context, b bucket.BucketID, after *table.Barrier) error {
 		return object.FinishConditionalWrites(ctx, n.tables, rows.objects, b, after)
 	}
-	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets, Registers: n.registers,
-		Clock: n.clock, Group: n.group, Identities: n.identities, Features: n.features,
-		Reservations: []bucket.Reservation{mailReservation}, FinishConditionalWrites: finishWrites,
-		// Uploads are aborted last, so that a bucket that is not empty keeps them.
-		DeletionSteps: []bucket.DeletionStep{objects.CheckNoObjects, objects.CheckNoVersions,
-			n.items.CheckNoItems, objects.AbortUploads}})
+
+	n.buckets = bucket.New(bucket.Config{
+		Env:                     n.Env(),
+		Tables:                  n.tables,
+		Rows:                    rows.buckets,
+		Registers:               n.registers,
+		Identities:              n.identities,
+		Clock:                   n.clock,
+		Features:                n.features,
+		Group:                   n.group,
+		Reservations:            []bucket.Reservation{mailReservation},
+		DeletionSteps:           deletionSteps,
+		FinishConditionalWrites: finishWrites,
+	})
+}
+
+// createRecoveryServices creates the services that bring replicas up to date after a layout change or a restore, and
+// the gate that pauses destructive jobs after a recovery.
+func (n *Node) createRecoveryServices(c Config) {
+	n.pause = pause.New(pause.Config{
+		Env:       n.Env(),
+		Cluster:   n.cluster,
+		Tables:    n.tables,
+		Buckets:   n.buckets,
+		Changes:   n.changes,
+		Lifecycle: n.lifecycle,
+	})
+
+	n.merger = merge.New(merge.Config{
+		Env:         c.Env,
+		Cluster:     n.cluster,
+		Pause:       n.pause,
+		Endpoint:    n.endpoint,
+		Group:       n.group,
+		EndSessions: n.identities.EndSessionsAfterRollback,
+	})
+
+	n.rebalancer = rebalance.New(rebalance.Config{
+		Env:               c.Env,
+		Cluster:           n.cluster,
+		Tables:            n.tables,
+		Registers:         n.registers,
+		Blocks:            n.repair,
+		Merger:            n.merger,
+		Endpoint:          n.endpoint,
+		Group:             n.group,
+		Jobs:              n.jobs,
+		EndSessions:       n.identities.EndSessionsAfterRollback,
+		RestoreReferences: n.RestoreReferences,
+		PauseJobs:         n.pause.BeginAfterRestore,
+	})
+}
+
+// createBucketServices creates the services that apply the quotas and the lifecycle rules of buckets.
+func (n *Node) createBucketServices(c Config) {
+	n.quotas = quota.New(quota.Config{
+		Env:     c.Env,
+		Objects: n.objects,
+		Items:   n.items,
+		Buckets: n.buckets,
+		Group:   n.group,
+	})
+
+	n.expirer = expiration.New(expiration.Config{
+		Env:          wallClockEnv{c.Env, n.clock.Confirmed},
+		KV:           c.KV,
+		Objects:      n.lifecycle,
+		Buckets:      n.buckets,
+		Topology:     n.cluster,
+		Jobs:         n.jobs,
+		Day:          c.LifecycleDay,
+		CheckResumed: n.pause.Check,
+	})
 }
 
 // createFeedConsumers creates the workers for event notifications and bucket replication.
 func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
-	env := n.Env()
-	signals := bucketworker.NewSignals(bucketworker.SignalsConfig{Env: c.Env, Cluster: n.cluster, Buckets: n.buckets,
-		Endpoint: n.endpoint, Group: n.group})
-	rows.objects.OnChange, rows.items.OnIndexChange = signals.Signal, signals.Signal
-	n.notifier = notification.New(notification.Config{Env: env, Changes: n.changes, Buckets: n.buckets,
-		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region,
-		ConfirmedDate: n.clock.Confirmed, Watcher: signals, IsPaused: n.pause.MayBeRehearsal})
-	n.replicator = replication.New(replication.Config{Env: wallClockEnv{c.Env, n.clock.Estimate}, KV: n.kv,
-		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
-		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env), DepartedNodes: n.cluster.DepartedNodes,
-		Changes: n.changes, Watcher: signals, CheckResumed: n.pause.CheckReplication})
-}
+	signals := bucketworker.NewSignals(bucketworker.SignalsConfig{
+		Env:      c.Env,
+		Cluster:  n.cluster,
+		Buckets:  n.buckets,
+		Endpoint: n.endpoint,
+		Group:    n.group,
+	})
+	rows.objects.OnChange = signals.Signal
+	rows.items.OnIndexChange = signals.Signal
 
-// RestoreReferences starts a search for block references that this node has lost although other nodes still have their
-// objects. No block is removed until the search has finished or the node restarts. A single node needs no search: a
-// restore loses both together, and AcceptRemainingRows makes up for damage.
-func (n *Node) RestoreReferences() {
-	if len(n.cluster.DataHolders()) > 1 {
-		n.reclaimer.RestoreReferences()
-	}
-}
+	n.notifier = notification.New(notification.Config{
+		Env:           n.Env(),
+		Changes:       n.changes,
+		Buckets:       n.buckets,
+		Topology:      n.cluster,
+		Watcher:       signals,
+		Endpoint:      n.endpoint,
+		Outbound:      c.Outbound,
+		Jobs:          n.jobs,
+		Region:        c.Region,
+		ConfirmedDate: n.clock.Confirmed,
+		IsPaused:      n.pause.MayBeRehearsal,
+	})
 
-// listBucketIDs returns the IDs of all buckets, once this node's copy of them is current.
-func (n *Node) listBucketIDs(ctx context.Context) (ids []bucket.BucketID, err error) {
-	if err := n.buckets.AwaitLease(ctx); err != nil {
-		return nil, err
-	}
-	all, err := n.buckets.LocalBuckets()
-	for _, b := range all {
-		ids = append(ids, b.ID)
-	}
-	return ids, err
-}
-
-// checkDataFits implements membership.Config.CheckDataFits.
-func (n *Node) checkDataFits(ctx context.Context, next *layout.Version) error {
-	stored, err := n.storedBytes()
-	if err != nil {
-		return err
-	}
-	if stored > next.UsableCapacity() {
-		return fmt.Errorf("%d bytes are stored, but the usable capacity with three replicas is %d",
-			stored, next.UsableCapacity())
-	}
-	return n.health.CheckRowsFit(ctx, next)
-}
-
-// storedBytes returns the total size of the objects and multipart uploads that this node holds.
-func (n *Node) storedBytes() (sum uint64, err error) {
-	all, err := n.buckets.LocalBuckets()
-	for i := 0; i < len(all) && err == nil; i++ {
-		var u object.Usage
-		u, _, err = n.objects.LocalUsage(all[i].ID)
-		sum += uint64(u.Bytes + u.UploadBytes)
-	}
-	return sum, err
+	n.replicator = replication.New(replication.Config{
+		Env:           wallClockEnv{c.Env, n.clock.Estimate},
+		KV:            n.kv,
+		Objects:       n.objects,
+		Items:         n.items,
+		Changes:       n.changes,
+		Buckets:       n.buckets,
+		Topology:      n.cluster,
+		Watcher:       signals,
+		Endpoint:      n.endpoint,
+		HTTP:          c.Outbound,
+		Jobs:          n.jobs,
+		DialItems:     remoteItemsDialer(n.Env()),
+		DepartedNodes: n.cluster.DepartedNodes,
+		CheckResumed:  n.pause.CheckReplication,
+	})
 }
 
 // tableSet holds the table definitions that every node registers.
