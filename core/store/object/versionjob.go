@@ -37,6 +37,8 @@ type versionRepairJob struct {
 	job    *job.Job
 	queues []*flaggedRowQueue
 	scan   nullVersionScan
+	// hasFailed is set while the job's progress shows rows that the latest pass could not repair.
+	hasFailed bool
 }
 
 func newVersionRepairJob(s *Store, jobs *job.Registry) *versionRepairJob {
@@ -113,10 +115,14 @@ func (j *versionRepairJob) repairFlaggedRows(ctx context.Context) error {
 	}
 
 	if len(due) == 0 {
+		if j.hasFailed { // another replica or a reader has repaired those rows
+			j.job.EndPass()
+			j.hasFailed = false
+		}
 		return nil
 	}
 	j.job.BeginPass(int64(len(due)))
-	return rt.Each(ctx, j.s.env, "finish change of version", versionJobTasks, len(due),
+	err := rt.Each(ctx, j.s.env, "finish change of version", versionJobTasks, len(due),
 		func(ctx context.Context, i int) error {
 			ctx, cancel := j.s.env.WithTimeout(ctx, replica.WriteTimeout)
 			defer cancel()
@@ -126,6 +132,8 @@ func (j *versionRepairJob) repairFlaggedRows(ctx context.Context) error {
 			}
 			return err
 		})
+	j.hasFailed = err != nil
+	return err
 }
 
 // finishPendingVersionEdit completes an amendment or deletion of a version that its coordinator abandoned: it
