@@ -26,6 +26,9 @@ const (
 	takeoverDelay = time.Minute
 	// failedKeysMax is the number of failed keys at which no new keys are attempted until some succeed.
 	failedKeysMax = 10_000
+	// waitingChangesPerPoll is the number of changes that may be read in vain in each pollInterval. A feed with more
+	// of them is polled less often. It is a rate rather than a batch size, so simulations do not lower it.
+	waitingChangesPerPoll = 256
 )
 
 // retryBackoff is the delay after consecutive failures of a key or of a whole bucket.
@@ -41,6 +44,9 @@ type bucketReplicator struct {
 	copies *copyIndex
 	// mustProbe makes the next probeDestination ignore its cached result. Only the bucket's own task uses it.
 	mustProbe bool
+	// changesReadInVain counts the changes that have been read since a key was last started or the replicator last
+	// waited. Only the bucket's own task uses it.
+	changesReadInVain int
 	// wakeObjects and wakeItems end the waits of run and replicateItems for changes.
 	wakeObjects, wakeItems rt.Waiter
 
@@ -158,12 +164,25 @@ func (br *bucketReplicator) run(ctx context.Context) {
 }
 
 // awaitChanges waits for the next poll of the change feed. An empty feed is not polled until the replicator is woken.
+//
+// A destination may refuse thousands of keys for weeks. The wait therefore grows with the changes that are waiting for
+// a retry, up to the longest backoff. A new change ends it, because it wakes the replicator.
 func (br *bucketReplicator) awaitChanges(ctx context.Context) {
 	br.lock.Lock()
-	drained := br.oldest.IsZero() && len(br.busy) == 0
+	isIdle, isEmpty := len(br.busy) == 0, br.oldest.IsZero()
 	br.lock.Unlock()
-	if br.w.Env.Sleep(ctx, pollInterval) == nil && drained {
-		_ = br.wakeObjects.ParkFor(ctx, idleCheckInterval)
+
+	// Keys that are in progress need a poll for their acknowledgement.
+	interval := pollInterval
+	if isIdle && isEmpty {
+		interval += idleCheckInterval
+	} else if isIdle {
+		interval = min(pollInterval*time.Duration(br.changesReadInVain)/waitingChangesPerPoll, retryBackoff.Max)
+	}
+	br.changesReadInVain = 0
+
+	if br.w.Env.Sleep(ctx, pollInterval) == nil && interval > pollInterval {
+		_ = br.wakeObjects.ParkFor(ctx, interval-pollInterval)
 	}
 }
 
@@ -268,6 +287,10 @@ func (br *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Gro
 	}
 
 	items, began := br.groupByKey(page), br.w.Env.Now()
+	br.changesReadInVain += len(page)
+	if len(items) > 0 {
+		br.changesReadInVain = 0
+	}
 	for _, it := range items {
 		switch {
 		// Return regularly, so that the caller rereads the settings and the start of the feed.
