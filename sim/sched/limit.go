@@ -14,6 +14,9 @@ type batchLimit struct {
 // BatchLimit implements rt.Env. With Options.TinyLimits, the value depends only on the seed and the arguments. The
 // first node that uses a lowered limit logs it.
 func (e *Env) BatchLimit(name string, production int) int {
+	if value, isSet := e.s.opts.Limits[name]; isSet {
+		return value
+	}
 	if !e.s.opts.TinyLimits {
 		return production
 	}

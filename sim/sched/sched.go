@@ -28,6 +28,9 @@ type Options struct {
 	Sites []string
 	// TinyLimits makes env.BatchLimit lower about three quarters of the limits, depending on the seed.
 	TinyLimits bool
+	// Limits sets the results of env.BatchLimit by name, so that a test can fill a certain page with little data. It
+	// takes precedence over TinyLimits.
+	Limits map[string]int
 	// Tick is the result of env.Tick. With a second, a node's periodic tasks run together, as they do in production.
 	// With zero, they run at unrelated times.
 	Tick time.Duration
