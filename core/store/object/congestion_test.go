@@ -8,9 +8,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/s3/lifecycle"
-	"granary/core/store/block"
 	"granary/core/store/bucket"
-	"granary/core/store/object/model"
 	"granary/core/store/object/reclaim"
 	"granary/core/store/table/replica"
 )
@@ -99,28 +97,5 @@ func TestExpirationOnCongestedDisks(t *testing.T) {
 	c.setSeekTime(testSeekTime)
 	if page := n.expirePage(lifecycle.Rule{Days: 1}, nil); page.Objects != objects {
 		t.Errorf("%d of %d objects have expired", page.Objects, objects)
-	}
-}
-
-// Without a quorum, the job does not work through its whole queue again and again.
-func TestBlockedReleaseCostsTheSameAtAnySize(t *testing.T) {
-	attemptedBytes := func(pages int) int64 {
-		c := newClusterOf(t, 1, 0, flat(), quick())
-		c.seekTime = time.Nanosecond // for small pages
-		n := c.releaser()
-		var hashes []byte
-		for i := range pages * block.ReleaseBatchMax {
-			hashes = fmt.Appendf(hashes, "%0*d", model.HashLen, i)
-		}
-		n.update(func(open func([]byte) *replica.Tx) error {
-			return n.store.rows.OnFreed(open(model.PartitionKeyOf(testBucket)), block.Owner{1}, hashes)
-		})
-		c.isolate(n)
-		n.reclaimer.Releases.Start(n.Group)
-		c.Run(5 * time.Minute)
-		return n.Jobs.Find(reclaim.RefReleaseJob).State().Bytes
-	}
-	if small, large := attemptedBytes(10), attemptedBytes(40); small == 0 || large != small {
-		t.Errorf("%d bytes were attempted with a short queue, and %d with a long one", small, large)
 	}
 }

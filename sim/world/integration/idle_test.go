@@ -22,6 +22,7 @@ import (
 type storeActivity struct {
 	reads, updates int
 	digestReads    int // the part of reads that scans the Merkle tree
+	tombstoneReads int // the part of reads that walks the tombstone index
 	written        map[string]bool
 }
 
@@ -69,7 +70,13 @@ func (m meteredTx) Ascend(start, end []byte, f func(key, value []byte) bool) {
 }
 
 func (m meteredTx) AscendKeys(start, end []byte, f func(key []byte) bool) {
-	m.r.AscendKeys(start, end, func(k []byte) bool { m.a.reads++; return f(k) })
+	m.r.AscendKeys(start, end, func(k []byte) bool {
+		m.a.reads++
+		if k[0] == keyspace.TombstoneIndex[0] {
+			m.a.tombstoneReads++
+		}
+		return f(k)
+	})
 }
 
 func (m meteredTx) Descend(start, end []byte, f func(key, value []byte) bool) {

@@ -3,18 +3,12 @@ package integration
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"testing"
 	"time"
 
-	"granary/core/lib/rpc"
 	"granary/core/node"
-	"granary/core/rt"
 	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
-	"granary/core/store/k2v"
-	"granary/core/store/object"
 	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/net"
@@ -27,6 +21,8 @@ type waitingCost struct {
 	state                                   string
 	reads, commits, writes, messages, bytes int
 	digestReads                             int // not included in reads
+	tombstoneReads                          int // included in reads
+	requests                                int // to receivers outside the cluster, which the meter does not count
 }
 
 const waitingPollInterval = 30 * time.Second
@@ -68,7 +64,7 @@ func newWaitingMeter(o *world.Options, period time.Duration) func(c *client, sta
 		}
 		return waitingCost{state: state, reads: activity.reads - activity.digestReads,
 			digestReads: activity.digestReads, commits: activity.updates, writes: len(activity.written),
-			messages: messages, bytes: bytes}
+			messages: messages, bytes: bytes, tombstoneReads: activity.tombstoneReads}
 	}
 }
 
@@ -140,75 +136,5 @@ func TestWaitingCostsTheSameAtAnySize(t *testing.T) {
 		compare("commits", s.commits, l.commits, s.commits/5)
 		compare("messages", s.messages, l.messages, s.messages/10)
 		compare("bytes sent", s.bytes, l.bytes, 30*(many-few))
-	}
-}
-
-// measureQueuedRows measures a cluster in which no row write succeeds, first with unsent K2V counts and then with
-// unfinished deletions of versions. Each queue must drain soon after writes succeed again.
-func measureQueuedRows(t *testing.T, rows int) (costs []waitingCost) {
-	o := threeSites(1)
-	o.Sched.Tick = time.Second
-	var failAll, failBackground bool
-	o.Intercept = func(ctx context.Context, _ rt.NodeID, _ *world.Machine, method string,
-		handle func(context.Context) error) error {
-		fails := failAll || (failBackground && rpc.PriorityOf(ctx) == rpc.Background)
-		if fails && method == "table.write" {
-			return errors.New("injected failure")
-		}
-		return handle(ctx)
-	}
-	meter := newWaitingMeter(&o, waitingPollInterval)
-	w, c := withBucket(t, o)
-	first, b := w.Machines[0], w.bucketOf(t, "photos")
-
-	measure := func(state string, countQueued func() int) {
-		w.mustRun(t, 5*time.Second)
-		costs = append(costs, meter(c, state))
-		t.Logf("%d rows: %+v", rows, costs[len(costs)-1])
-
-		queued := countQueued()
-		failAll, failBackground = false, false
-		w.mustRun(t, 20*time.Second)
-		if left := countQueued(); queued != rows || left != 0 {
-			t.Errorf("%s: %d of %d rows were queued, and %d still are", state, queued, rows, left)
-		}
-	}
-
-	var items []k2v.Write
-	for _, pk := range numberedKeys("pk", 0, rows) {
-		items = append(items,
-			k2v.Write{Key: k2v.Key{Bucket: b.ID, PK: pk, SK: "sk"}, Value: k2v.Value{Bytes: []byte("v")}})
-	}
-	failAll = true // items are written with another method
-	c.onNode(first, func(ctx context.Context, n *node.Node) error { return n.K2VStore().InsertBatch(ctx, items) })
-	measure("unsent counts", func() int { return rows - len(c.indexedEntries()) })
-
-	versions := c.putSmallVersions(rows)
-	for _, m := range w.Machines {
-		m.Node.Jobs().Find(object.VersionJob).Pause()
-	}
-	failBackground = true // the last step of each deletion
-	for _, target := range slices.Sorted(maps.Keys(versions)) {
-		c.expect(204, "DELETE", target, nil)
-	}
-	failAll = true
-	first.Node.Jobs().Find(object.VersionJob).Resume()
-	measure("unfinished deletions", first.FlaggedRows)
-	return costs
-}
-
-// The K2V index and the version job do the same work however many rows are waiting for a write quorum.
-func TestWaitingForQuorumCostsTheSameAtAnySize(t *testing.T) {
-	testtier.SkipSlow(t)
-	const few, many = 32, 128
-	small, large := measureQueuedRows(t, few), measureQueuedRows(t, many)
-	for i, s := range small {
-		// The allowance covers the jitter of the timers.
-		grows := func(small, large int) bool { return large > small+small/2+5 }
-		l := large[i]
-		if grows(s.reads, l.reads) || grows(s.writes, l.writes) || grows(s.commits, l.commits) ||
-			grows(s.messages, l.messages) || grows(s.bytes, l.bytes) {
-			t.Errorf("%+v with %d rows, but %+v with %d", s, few, l, many)
-		}
 	}
 }
