@@ -3,7 +3,11 @@ package table
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/zeebo/blake3"
 
 	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
@@ -69,10 +73,8 @@ func (c *fetchCaller) callPeersWithDigest(ctx context.Context, f *FetchResult, t
 
 	// A replica that is slow, damaged or not in sync provides no digest, so the others send their rows.
 	if err == nil && own.Err == nil && len(own.Value.Rows) > 0 {
-		if digest, err := digestRows(own.Value.Rows); err == nil {
-			c.ownRows = own.Value.Rows
-			c.ownDigest = digest
-		}
+		c.ownRows = own.Value.Rows
+		c.ownDigest = digestReply(c.req.Table, c.ownRows)
 	}
 	for f.round.CallNext() {
 	}
@@ -83,14 +85,32 @@ func (c *fetchCaller) callPeersWithDigest(ctx context.Context, f *FetchResult, t
 }
 
 // omitKnownRows removes the rows from a response if they have the digest that the coordinator has sent.
-func omitKnownRows(resp *replica.FetchResponse, knownDigest []byte) error {
-	digest, err := digestRows(resp.Rows)
-	if err != nil {
-		return err
-	}
-	if bytes.Equal(digest, knownDigest) {
+func omitKnownRows(req *fetchRequest, resp *replica.FetchResponse) {
+	if bytes.Equal(digestReply(req.Table, resp.Rows), req.KnownDigest) {
 		resp.Rows = nil
 		resp.MatchesDigest = true
 	}
-	return nil
+}
+
+// digestReply returns the digest of a row of the given table and of its dependents.
+//
+// The row decides what a read returns, so all of it goes into a cryptographic hash. The value of a dependent, such as
+// the content of a version, enters only by a checksum. That suffices to find a replica which lacks it or has another
+// state of it, because no client can give two contents to one version. Hashing the content on every replica would cost
+// more CPU time than sending it.
+func digestReply(table replica.TableID, rows []replica.Row) []byte {
+	summary := make([]byte, 0, 512)
+	for _, row := range rows {
+		summary = binary.AppendUvarint(summary, uint64(row.Table))
+		summary = binary.AppendUvarint(summary, uint64(len(row.Sort)))
+		summary = append(summary, row.Sort...)
+		summary = binary.AppendUvarint(summary, uint64(len(row.Value)))
+		if row.Table == table {
+			summary = append(summary, row.Value...)
+		} else {
+			summary = binary.BigEndian.AppendUint64(summary, xxhash.Sum64(row.Value))
+		}
+	}
+	sum := blake3.Sum256(summary)
+	return sum[:]
 }

@@ -42,7 +42,7 @@ type fetchRequest struct {
 	// no proposal is needed.
 	Table replica.TableID `cbor:"5,keyasint,omitempty"`
 	Sort  []byte          `cbor:"6,keyasint,omitempty"`
-	// KnownDigest, if not nil, is the digest of rows that the coordinator has already; see digestRows. It is
+	// KnownDigest, if not nil, is the digest of rows that the coordinator has already; see digestReply. It is
 	// set only with FeatureDigestReads.
 	KnownDigest []byte `cbor:"7,keyasint,omitempty"`
 }
@@ -81,7 +81,7 @@ func (t *Tables) handleFetch(ctx context.Context, _ rt.NodeID, req *fetchRequest
 	t.noteRequest(ctx)
 	resp, err := answerDespiteLoss(ctx, t, func() (*replica.FetchResponse, error) { return t.fetchLocal(req, false) })
 	if err == nil && req.KnownDigest != nil {
-		err = omitKnownRows(resp, req.KnownDigest)
+		omitKnownRows(req, resp)
 	}
 	return resp, err
 }
