@@ -8,13 +8,16 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 
 	"golang.org/x/sys/unix"
-
-	"granary/bench/report"
 )
+
+// levelBeforePacks matches the FORMAT file of a node that keeps each block in a file of its own.
+var levelBeforePacks = regexp.MustCompile(`(?m)^level [12]$`)
 
 // mountAgedDisk mounts a store with an empty bucket, whose disk has the directory or index entries of the given number
 // of other blocks. MinIO has no such entries, because it keeps each object under its name.
@@ -30,7 +33,11 @@ func (t *trial) mountAgedDisk(ctx context.Context, blocks int) error {
 
 		// The blocks have no records. A node ignores such blocks until its first scrub, two weeks later.
 		t.Logf("adding %d blocks", blocks)
-		if t.System == report.Before {
+		format, err := os.ReadFile(filepath.Join(t.cluster.Nodes[0].DataDir, "FORMAT"))
+		if err != nil {
+			return err
+		}
+		if levelBeforePacks.Match(format) {
 			return createEmptyBlockFiles(root, blocks)
 		}
 		if out, err := exec.CommandContext(ctx, t.fillDisk, root, fmt.Sprint(blocks)).CombinedOutput(); err != nil {

@@ -66,10 +66,13 @@ var scenarios = []harness.Scenario[*trial]{{
 		report.AtLeast(churnedGet, 0.667)},
 }, {
 	Name: "large", Systems: report.AllSystems, Measure: (*trial).measureLargeObjects, Flags: agedFlags,
-	Description: "On an aged disk, one client writes and reads one large object.",
-	Targets: []report.Target{report.AtLeast(largePut, 3).Times(report.Before),
-		report.AtLeast(largePut, 0.9).Times(report.MinIO), report.AtLeast(largeGet, 2).Times(report.Before),
-		report.AtLeast(largeGetFraction, 0.85)},
+	Description: "On an aged disk, one client writes and reads one large object. The earlier build is 0.5.0.",
+	Targets: []report.Target{
+		report.AtLeast(largePut, 1.05).Times(report.Before),
+		report.AtLeast(largePut, 1).Times(report.MinIO),
+		report.AtLeast(largeGet, 0.95).Times(report.Before),
+		report.AtLeast(largeGetFraction, 0.85),
+	},
 }, {
 	Name: "small", Systems: report.AllSystems, Measure: (*trial).measureSmallObjects, Flags: agedFlags,
 	Description: "On an aged disk, 16 clients write and read objects of 100 KiB.",

@@ -17,9 +17,10 @@
 //	start    the time and the memory that the blocks of an aged disk add to a start
 //
 // The last five use an aged disk, which has the directory or index entries of a million blocks, as a terabyte of data
-// would. The program prod/internal/diskfs/filldisk writes them for the current build. An earlier build gets empty block
-// files, and the other stores get nothing. The metadata store has no records of these blocks, so the scenario cold is
-// the one that shows the cost of large metadata. The other scenarios run while churn waits for its garbage collection.
+// would. The program prod/internal/diskfs/filldisk writes them for a build that has packs. Version 0.2 gets empty
+// block files, and the other stores get nothing. The metadata store has no records of these blocks, so the
+// scenario cold is the one that shows the cost of large metadata. The other scenarios run while churn waits for its
+// garbage collection.
 //
 // Further scenarios compare builds of granary by the disk's busy time and counts:
 //
