@@ -147,7 +147,9 @@ replace_node() {
 	paste paris "$advice" | tee "$work/told"
 
 	boot successor 10.9.0.3
-	on successor "hostname lille; $(grep -E 'sudo .*(apt|systemctl) ' "$work/told" | sed s/HOST/lille.example.org/)"
+	# Its owner has installed and started granary before reading the advice, so the node has no address yet.
+	on successor 'hostname lille; apt install ./granary_*.deb; systemctl start granary'
+	on successor "$(grep -E 'sudo .*(apt|sed|systemctl) ' "$work/told" | sed s/HOST/lille.example.org/)"
 	paste successor "$(grep -o 'sudo granary join .*' "$work/told")" | tee "$work/joined"
 	grep -q 'has replaced lille' "$work/joined"
 	await_health paris

@@ -62,6 +62,11 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 			warnIfNoQuorum(a, nodes, replacement.Node)
 		}
 
+		isEncrypted := slices.ContainsFunc(nodes, func(n statusapi.Node) bool { return n.Encrypted && !n.Removed })
+		if c.Replace != "" || isEncrypted {
+			printInstallation(a, isEncrypted)
+		}
+
 		route := "This node will connect to the new machine at " + request.At
 		if request.At == "" {
 			servercmd.WarnIfLoopback(a, t.Address)
@@ -69,11 +74,6 @@ func (c nodeInviteCmd) Run(a *app.App) (err error) {
 		}
 		a.Printf("The token can be used once, until %s. %s. On it, run:\n\n  granary join %s%s\n",
 			t.Expires.Format("15:04 MST"), route, t.Token, flags)
-
-		isEncrypted := slices.ContainsFunc(nodes, func(n statusapi.Node) bool { return n.Encrypted && !n.Removed })
-		if c.Replace != "" || isEncrypted {
-			printInstallation(a, isEncrypted)
-		}
 	})
 }
 
@@ -119,16 +119,21 @@ const keySetup = `  sudo sh -c 'umask 077; set -C; granary config keygen > /etc/
   sudo systemctl daemon-reload
 `
 
-// printInstallation prints the commands that prepare a new machine for its join.
+// setAddress gives an installed node its address. It changes nothing if the configuration already has one.
+const setAddress = `sudo sed -i 's/^#advertise = "[^"]*"/advertise = "HOST"/' /etc/granary/granary.toml`
+
+// printInstallation prints the commands that prepare a new machine for its join. All of them can be pasted, whether or
+// not the package is installed there and its service is running.
 func printInstallation(a *app.App, needsKey bool) {
-	a.Printf("\nIf granary is not running there yet, first install the package with the machine's name or " +
-		"address as HOST:\n\n  sudo GRANARY_PEERS_ADVERTISE=HOST apt install ./granary_*.deb\n")
+	a.Printf("First install the package on the new machine, with that machine's name or address as HOST:\n\n" +
+		"  sudo GRANARY_PEERS_ADVERTISE=HOST apt install ./granary_*.deb\n")
+	a.Printf("\nIf it is already installed there, set the address instead:\n\n  %s\n", setAddress)
 	if needsKey {
 		a.Printf("\nThis cluster uses encryption at rest, so the machine needs a key BEFORE granary first starts "+
 			"there.\nUnless it has one, create it as follows, and keep a copy (see docs/how-to/encryption-at-rest.md):"+
-			"\n\n%s\nThen start the service:\n\n", keySetup)
+			"\n\n%s", keySetup)
 	}
-	a.Printf("  sudo systemctl enable --now granary\n")
+	a.Printf("\nThen start the service:\n\n  sudo systemctl enable granary\n  sudo systemctl restart granary\n\n")
 }
 
 // planReplacement checks that a node can be replaced, and has the operator confirm that.
