@@ -209,8 +209,10 @@ func (n fullNode) otherFilesRemedy() string {
 	for _, fs := range n.fileSystems {
 		paths = append(paths, phrase.QuoteForShell(fs.MountPoint))
 	}
-	return fmt.Sprintf("remove the files of other programs, but none of granary's (`sudo du -xh -d 2 %s | sort -h | "+
-		"tail` lists the largest folders; no restart is needed)", strings.Join(paths, " "))
+	// The ballast file is left out of the list, where it would look like junk.
+	return fmt.Sprintf("remove the files of other programs, but none of granary's (`sudo du -axh -d 2 --exclude "+
+		"BALLAST %s | sort -h | tail` lists the largest files and folders; no restart is needed)",
+		strings.Join(paths, " "))
 }
 
 // deletionRemedy returns the advice to delete stored data.
