@@ -122,7 +122,8 @@ func (d *Destination) resolveLocationAndPath(a *app.App, path *backup.Selector) 
 	if _, statErr := os.Stat(d.Location); err != nil && mayBePath && errors.Is(statErr, fs.ErrNotExist) {
 		// The user has probably named a file, and forgotten the destination or sudo.
 		return fmt.Errorf("%s is not a backup, and if it is a path in one, %w.\nThe destination, which `granary "+
-			"status` shows, comes before the path, as in:\n  granary backup list DESTINATION %s", d.Location, err,
+			"status` shows, comes before the path, as in:\n  granary backup list DESTINATION %s\n"+
+			"If the status shows none, this store has not been backed up", d.Location, err,
 			display.ShellQuoteIfNeeded(d.Location))
 	}
 	if err == nil && mayBePath {

@@ -83,13 +83,27 @@ func (c restoreCmd) Run(a *app.App) error {
 		if err != nil {
 			return err
 		}
-		err = a.PrintResult(&r.Result, func() { printRestoreResult(a, noun, &r.Result) })
+		err = a.PrintResult(&r.Result, func() {
+			printRestoreResult(a, noun, &r.Result)
+			c.printLocation(a)
+		})
 		if n := r.Result.Failures.Count; n > 0 {
 			return fmt.Errorf("the restore had %s: repeat it, or choose another run with --at",
 				display.Count(n, "failure"))
 		}
 		return err
 	})
+}
+
+// printLocation tells the user where a restore to a directory has put the files, and who can read them.
+func (c restoreCmd) printLocation(a *app.App) {
+	if c.To == "" {
+		return
+	}
+	a.Printf("The files are in %s, in a folder for each bucket.\n", c.To)
+	if a.Getenv("SUDO_USER") != "" && os.Geteuid() == 0 {
+		a.Printf("They belong to root, so use sudo to read or copy them.\n")
+	}
 }
 
 // printRunNotes prints the notes of a run that is to be restored, which may name files that it lacks.

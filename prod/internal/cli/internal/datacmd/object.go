@@ -133,7 +133,9 @@ func openVersionedBucket(a *app.App, bucket string) (*s3client.Bucket, error) {
 	case err != nil, status == s3client.VersioningEnabled:
 	case status == "":
 		err = fmt.Errorf("bucket %s has never had versioning, so it keeps no deleted or older versions. If you have a "+
-			"backup, find the files with granary backup list, and get them back with granary backup restore", bucket)
+			"backup, find the files with granary backup list, and get them back with granary backup restore.\n"+
+			"Without one, they cannot be recovered. To keep versions in future, run granary bucket versioning %[1]s "+
+			"--enable", bucket)
 	default:
 		err = fmt.Errorf("versioning is suspended on bucket %s, so this command could destroy objects: enable it "+
 			"first with granary bucket versioning %[1]s --enable. Files that were written during the suspension have "+
