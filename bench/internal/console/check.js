@@ -32,7 +32,7 @@ async function checkOverview(page, name) {
     (await page.locator("#page").innerText())
       .replace(/\n+/g, "\n")
       .replace(/(?<![-\w.])\d[\d.]*(?= (of|%|.B))/g, "N")
-      .replace(/(?<=(remove|assign|accept-loss|connect) )[a-z2-7]{8}\b/g, "ID")
+      .replace(/(?<=(remove|assign|accept-loss|connect|replace) )[a-z2-7]{8}\b/g, "ID")
       .replace(/The last connection error was ".*?"\.|This node has no connection to it\./g, "CAUSE.")
       .replace(/\S+(?= will be full)/, "X") + "\n";
   if (process.env.UPDATE) writeFileSync(file, text);
