@@ -248,7 +248,7 @@ func (n *Node) createItemStore(c Config, rows *k2v.Tables) {
 		Endpoint:         n.endpoint,
 		Group:            n.group,
 		ValueMax:         c.ValueMax,
-		ThrottleScrub:    n.jobs.Find(rowrepair.ScrubJob).Throttle,
+		ThrottleScrub:    n.jobs.Find(rowrepair.ScrubJob).Rest,
 		CheckContentFits: n.checkContentFits,
 	})
 	n.tables.Repairer.OnReadsRecovered(n.items.StartCountComparison)

@@ -125,7 +125,7 @@ func (c *simCluster) throttleJobs() {
 	for _, m := range c.Machines {
 		c.runOnMachine(m, func(context.Context) {
 			for _, j := range m.Node.Jobs().States() {
-				m.Node.Jobs().Find(j.Name).SetSpeedLimit(50e3)
+				_ = m.Node.Jobs().Find(j.Name).SetSpeedLimit(50e3) // some jobs cannot be throttled
 			}
 		})
 	}

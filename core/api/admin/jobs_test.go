@@ -3,15 +3,17 @@ package admin_test
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"granary/core/api/admin/monitorapi"
 	"granary/core/api/admin/route"
+	"granary/core/lib/job"
 )
 
 func TestJobs(t *testing.T) {
 	w := newCluster(t)
-	sample := w.Machines[0].Node.Jobs().NewJob("sample", "blocks")
+	sample := w.Machines[0].Node.Jobs().NewJob(job.Spec{Name: "sample", Unit: "blocks", CanThrottle: true})
 	sample.BeginPass(10)
 	sample.AddDone(3)
 	var list []monitorapi.Job
@@ -41,6 +43,24 @@ func TestJobs(t *testing.T) {
 	if code != http.StatusNotFound || refused.Code != "no_such_job" || refused.Hint == "" {
 		t.Errorf("%d %+v", code, refused)
 	}
+}
+
+// A job that would ignore a speed limit refuses it, instead of showing it.
+func TestThrottleRefusesIgnoredLimit(t *testing.T) {
+	w := newCluster(t)
+	const path = "/v1/jobs/row-repair/throttle"
+	var refused route.Error
+	code, _ := w.do("POST", path, `{"bytes_per_second": 1000}`, &refused)
+	if code != http.StatusBadRequest || refused.Code != "invalid_speed_limit" {
+		t.Errorf("%d %+v", code, refused)
+	}
+	if !strings.Contains(refused.Hint, "resync") || strings.Contains(refused.Hint, "row-repair") {
+		t.Errorf("the hint is %q", refused.Hint)
+	}
+	if speed := w.Machines[0].Node.Jobs().Find("row-repair").State().Speed; speed != 0 {
+		t.Errorf("the job shows a limit of %d", speed)
+	}
+	w.must("POST", path, `{"bytes_per_second": 0}`, nil)
 }
 
 // TestReclaimNow checks that expedited garbage collection requires confirmation.

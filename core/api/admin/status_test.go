@@ -11,6 +11,7 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
+	"granary/core/lib/job"
 	"granary/core/service/health"
 	"granary/core/store/table/gc"
 )
@@ -37,7 +38,8 @@ func TestStatusWarnings(t *testing.T) {
 	w.process.DiskFaults = []nodeinfo.DiskFault{{Path: "/mnt/b", Kind: nodeinfo.DiskAbsent, Cause: "is it mounted?"}}
 	w.Machines[1].Node.Cluster().SetDiskState(w.Machines[1].ID, membership.DisksFull)
 	w.wait(10 * time.Second)
-	w.Machines[0].Node.Jobs().NewJob(gc.JobName, "prefixes").SetError(errors.New("node-c does not answer"))
+	collector := w.Machines[0].Node.Jobs().NewJob(job.Spec{Name: gc.JobName, Unit: "prefixes"})
+	collector.SetError(errors.New("node-c does not answer"))
 	s := w.status()
 	for _, want := range []string{"third (zone lille) is offline", "metadata.fsync is off",
 		"/mnt/b is offline", "a disk of node there is full", "collection reports: node-c does not answer"} {

@@ -1,11 +1,11 @@
 // Package job runs background work and tracks its progress: units done out of a total, rate, and last error.
 // Operators can pause a job and limit its throughput.
 //
+// A package describes each of its jobs once, with [Declare], and creates it for a node with [Registry.NewJob].
 // [Job.Start] runs the worker loop that all jobs share. Work is divided into passes: each starts with
-// [Job.BeginPass] and counts up to its total, and a continuous job then starts another. During long steps, a
-// job calls [Job.WaitWhilePaused], or [Job.Throttle], which also enforces the speed limit. Pauses and speed
-// limits are not persisted. A job that consists of many small operations also makes way for clients, with
-// [Job.ThrottleItem] or [Job.Yield].
+// [Job.BeginPass] and counts up to its total, and a continuous job then starts another. After each piece of work, a
+// job calls [Job.Rest], which makes way for clients, enforces the speed limit and obeys a pause. Pauses and speed
+// limits are not persisted.
 //
 // Many machines run for only part of the day, so a long timer that starts with the process may never fire. Use
 // [Job.StartEvery] or [Registry.RunEvery] for periodic work, and [Registry.StartCountdown] for a delay. They
@@ -42,11 +42,23 @@ func NewRegistry(env rt.Env) *Registry {
 		countdownEnds: map[string]time.Duration{}}
 }
 
-// NewJob registers a job. name must be unique; operators use it in commands. unit is a plural noun for the items
-// that the job counts.
-func (r *Registry) NewJob(name, unit string) *Job {
-	j := &Job{env: r.env, registry: r, lock: r.env.NewLock(), wakeup: r.env.NewWaiter(), retry: r.env.NewWaiter(),
-		name: name, unit: unit}
+// NewJob registers a job with its default speed limit. Its name must be unique in the registry. The spec of a node's
+// job must come from [Declare].
+func (r *Registry) NewJob(spec Spec) *Job {
+	j := &Job{
+		env:      r.env,
+		registry: r,
+		spec:     spec,
+		lock:     r.env.NewLock(),
+		wakeup:   r.env.NewWaiter(),
+		retry:    r.env.NewWaiter(),
+	}
+	if spec.Speed > 0 {
+		if err := j.SetSpeedLimit(spec.Speed); err != nil {
+			rt.Break("the job %q has a default speed of %d: %v", spec.Name, spec.Speed, err)
+		}
+	}
+
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	r.jobs = append(r.jobs, j)
@@ -71,7 +83,7 @@ func (r *Registry) Find(name string) *Job {
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	for _, j := range r.jobs {
-		if j.name == name {
+		if j.spec.Name == name {
 			return j
 		}
 	}
@@ -82,8 +94,7 @@ func (r *Registry) Find(name string) *Job {
 type Job struct {
 	env      rt.Env
 	registry *Registry
-	name     string
-	unit     string
+	spec     Spec
 	wakeup   rt.Waiter // wakes the idle worker
 	retry    rt.Waiter // ends the backoff after a failed step
 
@@ -94,7 +105,7 @@ type Job struct {
 	bytes          int64 // transferred in this pass
 	lastError      string
 	bytesPerSecond int64                // speed limit; 0 means unlimited
-	throttledUntil []time.Duration      // for each lane, when the speed limit allows more bytes
+	throttledUntil []time.Duration      // for each disk, when the speed limit allows more bytes
 	passStart      time.Duration        // start of the pass, shifted by time paused
 	passEnd        time.Duration        // when done reached total
 	paused         *rt.Future[struct{}] // set by Resume; nil unless paused
@@ -164,11 +175,11 @@ func (j *Job) publishMetrics() {
 		}
 		return 0
 	}
-	j.env.Gauge("job_completed_units", float64(j.done), "name", j.name)
-	j.env.Gauge("job_units", float64(j.total), "name", j.name)
-	j.env.Gauge("job_paused", boolGauge(j.paused != nil), "name", j.name)
-	j.env.Gauge("job_blocked", boolGauge(j.lastError != ""), "name", j.name)
-	j.env.Gauge("job_speed_limit_bytes_per_second", float64(j.bytesPerSecond), "name", j.name)
+	j.env.Gauge("job_completed_units", float64(j.done), "name", j.spec.Name)
+	j.env.Gauge("job_units", float64(j.total), "name", j.spec.Name)
+	j.env.Gauge("job_paused", boolGauge(j.paused != nil), "name", j.spec.Name)
+	j.env.Gauge("job_blocked", boolGauge(j.lastError != ""), "name", j.spec.Name)
+	j.env.Gauge("job_speed_limit_bytes_per_second", float64(j.bytesPerSecond), "name", j.spec.Name)
 }
 
 // AddDone counts units as done, raising the total if necessary.
@@ -236,7 +247,7 @@ func (j *Job) SetError(cause error) {
 // isPassComplete reports whether all units of the current pass are done. The caller must hold j.lock.
 func (j *Job) isPassComplete() bool { return j.done > 0 && j.done == j.total }
 
-// Pause makes the job block in its next call of WaitWhilePaused or Throttle, until Resume is called.
+// Pause makes the job block in its next call of WaitWhilePaused or Rest, until Resume is called.
 func (j *Job) Pause() {
 	j.lock.Lock()
 	defer j.lock.Unlock()
@@ -292,8 +303,8 @@ func (j *Job) WaitWhilePaused(ctx context.Context) error {
 func (j *Job) State() State {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	s := State{Name: j.name, Unit: j.unit, Passes: j.passes, Done: j.done, Total: j.total, Error: j.lastError,
-		Bytes: j.bytes, Speed: j.bytesPerSecond, Paused: j.paused != nil}
+	s := State{Name: j.spec.Name, Unit: j.spec.Unit, Passes: j.passes, Done: j.done, Total: j.total,
+		Error: j.lastError, Bytes: j.bytes, Speed: j.bytesPerSecond, Paused: j.paused != nil}
 	now := j.env.Now()
 	switch {
 	case j.isPassComplete():

@@ -27,8 +27,8 @@ func run(t *testing.T, f func(env rt.Env)) {
 func TestProgress(t *testing.T) {
 	run(t, func(env rt.Env) {
 		book := job.NewRegistry(env)
-		j := book.NewJob("scrub", "blocks")
-		book.NewJob("audit", "rows")
+		j := book.NewJob(job.Spec{Name: "scrub", Unit: "blocks"})
+		book.NewJob(job.Spec{Name: "audit", Unit: "rows"})
 		sleep := func(d time.Duration) { env.Sleep(env.Background(), d) }
 		want := func(w job.State) {
 			t.Helper()
@@ -72,7 +72,7 @@ func TestProgress(t *testing.T) {
 func TestETAOutOfRange(t *testing.T) {
 	run(t, func(env rt.Env) {
 		registry := job.NewRegistry(env)
-		j := registry.NewJob("scrub", "blocks")
+		j := registry.NewJob(job.Spec{Name: "scrub", Unit: "blocks"})
 		j.BeginPass(10_000_000)
 		j.AddDone(1)
 		env.Sleep(env.Background(), time.Hour)
@@ -85,7 +85,7 @@ func TestETAOutOfRange(t *testing.T) {
 // Wait on a paused job blocks until the job is resumed or the context is done.
 func TestWaitBlocksWhilePaused(t *testing.T) {
 	run(t, func(env rt.Env) {
-		j := job.NewRegistry(env).NewJob("scrub", "blocks")
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "scrub", Unit: "blocks"})
 		if err := j.WaitWhilePaused(env.Background()); err != nil {
 			t.Error(err)
 		}
@@ -115,14 +115,13 @@ func TestWaitBlocksWhilePaused(t *testing.T) {
 // Concurrent tasks share the job's speed limit. A new limit applies from the next call.
 func TestPace(t *testing.T) {
 	run(t, func(env rt.Env) {
-		j := job.NewRegistry(env).NewJob("scrub", "blocks")
-		j.SetSpeedLimit(1000)
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "scrub", Unit: "blocks", CanThrottle: true, Speed: 1000})
 		j.BeginPass(8)
 		took := func(tasks int, bytes int64) time.Duration {
 			began := env.Now()
 			g := rt.NewGroup(env, env.Background())
 			for range tasks {
-				g.Go("mover", func(ctx context.Context) error { return j.Throttle(ctx, bytes) })
+				g.Go("mover", func(ctx context.Context) error { return j.Rest(ctx, job.Work{Bytes: bytes}) })
 			}
 			if err := g.Wait(); err != nil {
 				t.Error(err)
@@ -155,7 +154,7 @@ func TestPace(t *testing.T) {
 
 func TestETAOfResumedPass(t *testing.T) {
 	run(t, func(env rt.Env) {
-		j := job.NewRegistry(env).NewJob("scrub", "blocks")
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "scrub", Unit: "blocks"})
 		j.ResumePass(900, 1000)
 		env.Sleep(env.Background(), 10*time.Second)
 		j.AddDone(10)
@@ -168,7 +167,7 @@ func TestETAOfResumedPass(t *testing.T) {
 // The estimate from the remaining work excludes pauses, and begins anew with new work.
 func TestETAFromRemainingWork(t *testing.T) {
 	run(t, func(env rt.Env) {
-		j := job.NewRegistry(env).NewJob("verify", "objects")
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "verify", Unit: "objects"})
 		for _, step := range []struct{ remaining, seconds int64 }{{100, 0}, {90, 9}, {0, 0}, {50, 0}, {25, 1}} {
 			j.Pause()
 			env.Sleep(env.Background(), time.Minute)

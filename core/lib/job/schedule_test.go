@@ -36,7 +36,8 @@ func TestPeriodContinuesAcrossRestarts(t *testing.T) {
 			jobs := job.NewRegistry(env)
 			for range 6 {
 				process := rt.NewGroup(env, env.Background())
-				jobs.NewJob("gc", "rows").StartEvery(process, func() time.Duration { return 20 * time.Minute },
+				j := jobs.NewJob(job.Spec{Name: "gc", Unit: "rows"})
+				j.StartEvery(process, func() time.Duration { return 20 * time.Minute },
 					func(context.Context) error {
 						passes = append(passes, env.Now().Round(time.Second))
 						return result

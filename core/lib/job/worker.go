@@ -21,10 +21,10 @@ var errorBackoff = rt.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute}
 // A step's error or panic is reported as the job's error until the next step ends. If a failed step returns
 // 0, the worker backs off exponentially, and only EndBackoff shortens that delay.
 func (j *Job) Start(g *rt.Group, step func(context.Context) (idle time.Duration, err error)) {
-	g.Go(j.name, func(ctx context.Context) error {
+	g.Go(j.spec.Name, func(ctx context.Context) error {
 		for backoff := errorBackoff.Min; ctx.Err() == nil && j.WaitWhilePaused(ctx) == nil; {
 			var idle time.Duration
-			err := rt.Guard(j.env, j.name, func() (err error) { idle, err = step(ctx); return err })
+			err := rt.Guard(j.env, j.spec.Name, func() (err error) { idle, err = step(ctx); return err })
 			if ctx.Err() != nil {
 				break
 			}
@@ -50,7 +50,7 @@ func (j *Job) Start(g *rt.Group, step func(context.Context) (idle time.Duration,
 // If the first interval exceeds [OverdueDelay], it counts from the last successful pass before the restart, by the
 // wall clock, and lasts at least OverdueDelay. A pass must therefore be safe to run early.
 func (j *Job) StartEvery(g *rt.Group, interval func() time.Duration, pass func(context.Context) error) {
-	j.Start(g, j.registry.periodicStep(j.name, interval, pass))
+	j.Start(g, j.registry.periodicStep(j.spec.Name, interval, pass))
 }
 
 // Wake signals an idle worker that there may be new work.

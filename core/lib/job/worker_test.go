@@ -31,7 +31,7 @@ func TestWorkerIdlesAndBacksOff(t *testing.T) {
 	boom := func() (time.Duration, error) { panic(rt.InjectedPanic("boom")) }
 	soon := func() (time.Duration, error) { return time.Second, full }
 	run(t, func(env rt.Env) {
-		j := job.NewRegistry(env).NewJob("scrub", "blocks")
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "scrub", Unit: "blocks"})
 		at := steps(env, j, rest(0), rest(5*time.Second), fail, fail, boom, fail, fail, fail, rest(0),
 			fail, soon, rest(job.Idle))
 		env.Sleep(env.Background(), 6*time.Second)
@@ -49,7 +49,7 @@ func TestWorkerIdlesAndBacksOff(t *testing.T) {
 // Wake ends the idle time, but neither an error backoff nor an operator's pause.
 func TestWake(t *testing.T) {
 	run(t, func(env rt.Env) {
-		j := job.NewRegistry(env).NewJob("scrub", "blocks")
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "scrub", Unit: "blocks"})
 		at := steps(env, j, func() (time.Duration, error) { return job.Idle, nil },
 			func() (time.Duration, error) { return time.Hour, nil },
 			func() (time.Duration, error) { return 0, errors.New("disk full") },
@@ -76,7 +76,7 @@ func TestWake(t *testing.T) {
 // A periodic worker waits one interval before each pass, including the first.
 func TestStartEvery(t *testing.T) {
 	run(t, func(env rt.Env) {
-		j := job.NewRegistry(env).NewJob("scrub", "blocks")
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "scrub", Unit: "blocks"})
 		var at []time.Duration
 		j.StartEvery(rt.NewGroup(env, env.Background()), func() time.Duration { return time.Minute },
 			func(context.Context) error { at = append(at, env.Now()); return errors.New("disk full") })

@@ -86,7 +86,7 @@ type throttledReader struct {
 // paused or over its speed limit.
 func (t throttledReader) Read(b []byte) (int, error) {
 	n, err := t.r.Read(b)
-	if waitErr := t.job.Throttle(t.ctx, int64(n)); waitErr != nil {
+	if waitErr := t.job.Rest(t.ctx, job.Work{Bytes: int64(n)}); waitErr != nil {
 		return n, waitErr
 	}
 	return n, err

@@ -32,6 +32,13 @@ import (
 // JobName is the name of the lifecycle expiration job.
 const JobName = "lifecycle"
 
+var jobSpec = job.Declare(job.Spec{
+	Name:        JobName,
+	Unit:        "buckets scanned",
+	CanThrottle: true,
+	Speed:       1 << 20, // of expiry.Stats.Traffic
+})
+
 const (
 	// pollsPerDay is how often per lifecycle day the job checks for buckets to scan: hourly, unless the day
 	// is shortened.
@@ -44,9 +51,6 @@ const (
 	saveInterval = time.Minute
 	// pagePause is the pause between two pages of a scan.
 	pagePause = 100 * time.Millisecond
-	// defaultSpeed is the default speed limit, in bytes per second of expiry.Stats.Traffic. The job waits
-	// only between pages, so that it never acts on rules that it read before a long pause.
-	defaultSpeed = 1 << 20
 )
 
 // Objects deletes expired objects. *expiry.Expirer implements it.
@@ -116,12 +120,11 @@ type scanCursor struct {
 
 // New returns a node's Worker and registers its job.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "buckets scanned"), done: map[bucket.BucketID]bool{},
+	w := &Worker{Config: c, job: c.Jobs.NewJob(jobSpec), done: map[bucket.BucketID]bool{},
 		lock: c.Env.NewLock()}
 	if w.CheckResumed == nil {
 		w.CheckResumed = func() error { return nil }
 	}
-	w.job.SetSpeedLimit(defaultSpeed)
 	return w
 }
 
@@ -215,8 +218,9 @@ func (w *Worker) endPass() time.Duration {
 }
 
 // restAfterPage yields to clients and enforces the speed limit, after a page whose processing began at the given time.
+// The job waits only between pages, so that it never acts on rules that it read before a long pause.
 func (w *Worker) restAfterPage(ctx context.Context, page expiry.Stats, began time.Duration) error {
-	return cmp.Or(w.job.Yield(ctx, w.Env.Now()-began), w.job.Throttle(ctx, page.Traffic))
+	return w.job.Rest(ctx, job.Work{Bytes: page.Traffic, Took: w.Env.Now() - began, Yield: job.YieldToClients})
 }
 
 // nextBucket returns the bucket of the next page with its current rules, or nil if the pass is finished.

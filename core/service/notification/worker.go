@@ -42,6 +42,11 @@ import (
 // JobName is the name of the event notification job.
 const JobName = "notifications"
 
+var jobSpec = job.Declare(job.Spec{
+	Name: JobName,
+	Unit: "changes",
+})
+
 const (
 	// pollInterval is the interval between polls of the change feeds that may have a backlog. discoverInterval is
 	// the minimum interval between scans for buckets that have a webhook.
@@ -176,7 +181,7 @@ func New(c Config) *Worker {
 	if c.ConfirmedDate == nil {
 		c.ConfirmedDate = c.Env.Wall
 	}
-	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "changes"), lock: c.Env.NewLock()}
+	w := &Worker{Config: c, job: c.Jobs.NewJob(jobSpec), lock: c.Env.NewLock()}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	rpc.Handle(c.Endpoint, methodLags, w.handleLags)
 	c.Watcher.OnSignal(w.activateBucket)

@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/store/table/rowkey"
 )
@@ -120,7 +121,7 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 
 	// The lease is renewed as bytes arrive, so a long transfer keeps its slot at the source.
 	done, err := takeOver(ctx, peer, ranges, source, func(ctx context.Context, bytes int) error {
-		if err := m.job.Throttle(ctx, int64(bytes)); err != nil {
+		if err := m.job.Rest(ctx, job.Work{Bytes: int64(bytes)}); err != nil {
 			return err
 		}
 		return lease.acquireOrRenew(ctx)

@@ -22,12 +22,17 @@ const (
 	retryInterval = 2 * time.Second
 	// fullRetryInterval replaces it after rows were transferred in vain, because this node had no room for them.
 	fullRetryInterval = 30 * time.Second
-	// defaultSpeed is the migration job's default rate limit, in bytes per second.
-	defaultSpeed = 64 << 20
 )
 
 // JobName is the name of the layout migration job.
 const JobName = "rebalance"
+
+var jobSpec = job.Declare(job.Spec{
+	Name:        JobName,
+	Unit:        "partitions reviewed or copied for the newest layout",
+	CanThrottle: true,
+	Speed:       64 << 20,
+})
 
 // Merger is the part of a *merge.Merger that a Migrator needs.
 type Merger interface {
@@ -87,8 +92,7 @@ type Migrator struct {
 func New(c Config) *Migrator {
 	m := &Migrator{Config: c, lock: c.Env.NewLock(), copied: map[partitionSource]bool{},
 		slots: newTransferSlots(layout.TransfersPerNode),
-		job:   c.Jobs.NewJob(JobName, "partitions reviewed or copied for the newest layout")}
-	m.job.SetSpeedLimit(defaultSpeed)
+		job:   c.Jobs.NewJob(jobSpec)}
 	rpc.Handle(c.Endpoint, methodSlot, m.handleSlot)
 	c.Cluster.OnChange(m.job.Wake)
 	return m

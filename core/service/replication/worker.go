@@ -44,6 +44,12 @@ import (
 // JobName is the name of the bucket replication job.
 const JobName = "replication"
 
+var jobSpec = job.Declare(job.Spec{
+	Name:        JobName,
+	Unit:        "objects copied",
+	CanThrottle: true,
+})
+
 const (
 	// pollInterval is the minimum interval between scans for buckets to replicate, and between polls of a change
 	// feed that yields no work.
@@ -94,7 +100,7 @@ type Worker struct {
 
 // New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "objects copied"), nodeSlots: rt.NewSemaphore(c.Env,
+	w := &Worker{Config: c, job: c.Jobs.NewJob(jobSpec), nodeSlots: rt.NewSemaphore(c.Env,
 		keysPerNodeMax),
 		lock: c.Env.NewLock(), replicators: map[bucket.BucketID]*bucketReplicator{},
 		active: map[bucket.BucketID]*bucketReplicator{}}

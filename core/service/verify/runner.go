@@ -44,10 +44,8 @@ type verificationRunner struct {
 	mustStartOver atomic.Bool
 }
 
-func newRunner(v *Verifier, name string) *verificationRunner {
-	r := &verificationRunner{Verifier: v, job: v.Jobs.NewJob(name, "objects"), mu: rt.NewMutex(v.Env)}
-	r.job.SetSpeedLimit(defaultSpeed)
-	return r
+func newRunner(v *Verifier, spec job.Spec) *verificationRunner {
+	return &verificationRunner{Verifier: v, job: v.Jobs.NewJob(spec), mu: rt.NewMutex(v.Env)}
 }
 
 // runIfCurrent runs f under the mutex if w is still the current verification, and reports whether it did.
@@ -142,7 +140,7 @@ func (r *verificationRunner) runStep(ctx context.Context) (rest time.Duration, e
 	if err != nil {
 		return 0, err
 	}
-	return 0, r.job.Throttle(ctx, w.Report.Bytes-w.resumedBytes-bytes)
+	return 0, r.job.Rest(ctx, job.Work{Bytes: w.Report.Bytes - w.resumedBytes - bytes})
 }
 
 // publishAndEnd signs and publishes the report. Without a quorum, the report is visible only on this node and

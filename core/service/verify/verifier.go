@@ -29,6 +29,11 @@ const (
 	SpotJob = "spot-check"
 )
 
+var (
+	fullSpec = job.Declare(job.Spec{Name: FullJob, Unit: "objects", CanThrottle: true, Speed: defaultSpeed})
+	spotSpec = job.Declare(job.Spec{Name: SpotJob, Unit: "objects", CanThrottle: true, Speed: defaultSpeed})
+)
+
 const (
 	// defaultSpeed is the default rate limit of a verification, in object bytes per second.
 	defaultSpeed = 128 << 20
@@ -72,7 +77,8 @@ type Verifier struct {
 // New returns a node's Verifier and registers its jobs and RPC handlers.
 func New(c Config) *Verifier {
 	v := &Verifier{Config: c}
-	v.spotRunner, v.fullRunner = newRunner(v, SpotJob), newRunner(v, FullJob)
+	v.spotRunner = newRunner(v, spotSpec)
+	v.fullRunner = newRunner(v, fullSpec)
 	rpc.Handle(c.Endpoint, methodInspect, v.handleInspect)
 	rpc.Handle(c.Endpoint, methodInspectItems, v.handleInspectItems)
 	rpc.Handle(c.Endpoint, methodRandomKey, v.handleRandomKey)

@@ -3,6 +3,7 @@ package k2v
 import (
 	"context"
 
+	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -128,7 +129,8 @@ func (s *Store) throttleComparison(ctx context.Context, pk []byte) error {
 		return err
 	}
 	c := local.Count
-	return s.throttleScrub(ctx, valueCharge+max(0, c.Counts.Bytes+c.SortKeyBytes+c.Counts.Values*valueCharge))
+	size := valueCharge + max(0, c.Counts.Bytes+c.SortKeyBytes+c.Counts.Values*valueCharge)
+	return s.throttleScrub(ctx, job.Work{Bytes: size})
 }
 
 // isMiscounted reports whether the local count of a partition key is known to be wrong.

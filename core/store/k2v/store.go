@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/feature"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -30,7 +31,7 @@ type Config struct {
 	Group    *rt.Group // the node's task group
 	StoreID  []byte    // identifies the local kv store; a new or restored store has a different ID
 	// ThrottleScrub blocks for as long as the pause and the speed limit of the row scrub require for a read.
-	ThrottleScrub func(ctx context.Context, bytes int64) error
+	ThrottleScrub func(context.Context, job.Work) error
 	// Features decides which behaviors the cluster's feature level enables.
 	Features feature.Gates
 	// CheckContentFits returns an error that wraps replica.ErrFull if a value should not be sent to the replicas of a
@@ -59,7 +60,7 @@ type Store struct {
 
 	features         feature.Gates
 	checkContentFits func(pk []byte) error
-	throttleScrub    func(ctx context.Context, bytes int64) error
+	throttleScrub    func(context.Context, job.Work) error
 	cancelComparison atomic.Pointer[context.CancelFunc] // ends the latest run of compareCounts
 }
 

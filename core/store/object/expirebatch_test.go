@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/job"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
@@ -263,7 +264,8 @@ func TestExpirationIsNotClientActivity(t *testing.T) {
 		for _, n := range c.nodes {
 			n.must(func(ctx context.Context, s *Store) error {
 				began := n.Env.Now()
-				err := n.Jobs.Find(reclaim.RefReleaseJob).Yield(ctx, time.Millisecond)
+				work := job.Work{Took: time.Millisecond, Yield: job.YieldToClients, Charge: job.ChargeNothing}
+				err := n.Jobs.Find(reclaim.RefReleaseJob).Rest(ctx, work)
 				if n.Env.Now()-began > time.Millisecond {
 					count++
 				}

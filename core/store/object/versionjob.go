@@ -16,6 +16,11 @@ import (
 // failure. It also runs the scans that follow an upgrade to feature level 3.
 const VersionJob = "version-changes"
 
+var versionJobSpec = job.Declare(job.Spec{
+	Name: VersionJob,
+	Unit: "version changes finished",
+})
+
 const (
 	// versionJobInterval is the mean interval between passes of the version job. A row is repaired if it is
 	// flagged in two consecutive passes.
@@ -42,7 +47,7 @@ type versionRepairJob struct {
 }
 
 func newVersionRepairJob(s *Store, jobs *job.Registry) *versionRepairJob {
-	j := &versionRepairJob{s: s, job: jobs.NewJob(VersionJob, "version changes finished"), scan: nullVersionScan{s: s}}
+	j := &versionRepairJob{s: s, job: jobs.NewJob(versionJobSpec), scan: nullVersionScan{s: s}}
 	j.queues = []*flaggedRowQueue{
 		{store: s.tables.Store, table: s.rows.Versions, repair: j.finishPendingVersionEdit},
 		{store: s.tables.Store, table: s.rows.Objects, repair: j.repairObjectRow},

@@ -77,9 +77,9 @@ func TestValidationErrors(t *testing.T) {
 		{name: "object lock delay", file: "[admin]\nobject_lock_delay = \"0s\"\n", want: []string{
 			"FILE:2: admin.object_lock_delay: 0s: must be between 1s and 8760h0m0s",
 		}},
-		{name: "jobs", file: "[jobs]\nspeed_limits = ['scrap=1M','scrub=50','trim','gc=1M','gc=2M']\n", want: []string{
-			`FILE:2: jobs.speed_limits: "scrap=1M": expected NAME=RATE for one of the jobs ` +
-				strings.Join(ThrottledJobs, ", "),
+		{name: "jobs", file: "[jobs]\nspeed_limits = ['alarm=1M','scrub=50','trim','gc=1M','gc=2M']\n", want: []string{
+			`FILE:2: jobs.speed_limits: "alarm=1M": expected NAME=RATE for one of the jobs ` +
+				`gc, replication, resync, scrub, trim`,
 			`FILE:2: jobs.speed_limits: "scrub=50": expected a rate of at least 1K, ` +
 				`such as 50M or 20Mbit/s, or unlimited`,
 			`FILE:2: jobs.speed_limits: "trim": expected a rate of at least 1K, ` +

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"granary/core/lib/job"
 )
 
 // Jobs configures the background jobs.
@@ -13,11 +15,6 @@ type Jobs struct {
 	// PauseLifecycle makes the node start with its lifecycle job paused.
 	PauseLifecycle bool
 }
-
-// ThrottledJobs names the jobs that observe a speed limit. A limit for any other job would have no effect, and is
-// rejected.
-var ThrottledJobs = []string{"anti-entropy", "block-gc", "gc", "lifecycle", "metadata-compaction", "rebalance",
-	"ref-gc", "ref-release", "replication", "resync", "row-scrub", "scrub", "spot-check", "trim", "verify"}
 
 // jobSpeedMin is the lowest speed limit, in bytes per second. A lower one has most likely lost its unit.
 const jobSpeedMin = 1000
@@ -37,12 +34,13 @@ func (l *loader) validateJobs(j Jobs) {
 
 func (j Jobs) parseSpeeds() (limits map[string]int64, errs []error) {
 	limits = map[string]int64{}
+	names := job.ListThrottleable()
 	for _, entry := range j.Speeds {
 		name, text, _ := strings.Cut(entry, "=")
 		name = strings.TrimSpace(name)
 		speed, err := parseJobSpeed(strings.TrimSpace(text))
-		if !slices.Contains(ThrottledJobs, name) {
-			err = fmt.Errorf("expected NAME=RATE for one of the jobs %s", strings.Join(ThrottledJobs, ", "))
+		if !slices.Contains(names, name) {
+			err = fmt.Errorf("expected NAME=RATE for one of the jobs %s", strings.Join(names, ", "))
 		} else if _, repeated := limits[name]; repeated {
 			err = errors.New("the job is listed twice")
 		}

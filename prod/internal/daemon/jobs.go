@@ -18,7 +18,9 @@ func applyJobSpeeds(jobs *job.Registry, c config.Jobs) error {
 		if j == nil {
 			return fmt.Errorf("jobs.speed_limits: this node has no job named %q", name)
 		}
-		j.SetSpeedLimit(speed)
+		if err := j.SetSpeedLimit(speed); err != nil {
+			return fmt.Errorf("jobs.speed_limits: %s: %w", name, err)
+		}
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"
@@ -13,12 +14,15 @@ import (
 	"granary/prod/internal/durable"
 )
 
-const (
-	// compactionInterval is how often a node looks for unused space in its metadata store.
-	compactionInterval = time.Minute
-	// compactionSpeed is the default speed limit of compaction, in bytes copied per second.
-	compactionSpeed = 32 << 20
-)
+var compactionSpec = job.Declare(job.Spec{
+	Name:        "metadata-compaction",
+	Unit:        "bytes",
+	CanThrottle: true,
+	Speed:       32 << 20, // of metadata copied
+})
+
+// compactionInterval is how often a node looks for unused space in its metadata store.
+const compactionInterval = time.Minute
 
 // startCompaction starts the job that returns unused space of the metadata store to the file system.
 func (st *Storage) startCompaction() {
@@ -27,8 +31,7 @@ func (st *Storage) startCompaction() {
 		interval = min(interval, every) // so that unused space is not copied again and again
 	}
 
-	j := st.node.Jobs().NewJob("metadata-compaction", "bytes")
-	j.SetSpeedLimit(compactionSpeed)
+	j := st.node.Jobs().NewJob(compactionSpec)
 	compact := func(ctx context.Context) error {
 		if st.kv.TakeDamageReport() {
 			st.node.Tables().Repairer.StartScrub() // anti-entropy compares stored digests, which still match
@@ -45,7 +48,7 @@ func (st *Storage) startCompaction() {
 			}
 			began = true
 			j.AddDone(bytes)
-			return j.Throttle(ctx, bytes)
+			return j.Rest(ctx, job.Work{Bytes: bytes})
 		})
 	}
 	pause := func() time.Duration { return rt.UntilTick(st.env, interval) }

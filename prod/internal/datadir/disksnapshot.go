@@ -21,6 +21,8 @@ import (
 	"granary/prod/internal/diskfs"
 )
 
+var diskSnapshotSpec = job.Declare(job.Spec{Name: "disk-snapshot", Unit: "bytes"})
+
 // A place is the location for a snapshot on one block disk. A snapshot is foreign if another node or cluster
 // has written it. The node's files are the small files of the data directory, such as its key, without which a
 // snapshot could not be restored into an empty directory. A recovery hold follows damage, a restore or a reset,
@@ -52,7 +54,7 @@ type diskSnapshotter struct {
 
 // startDiskSnapshots starts to maintain the disk snapshot, and deletes it from disks that should not have it.
 func (st *Storage) startDiskSnapshots() {
-	s := &diskSnapshotter{Storage: st, job: st.node.Jobs().NewJob("disk-snapshot", "bytes"),
+	s := &diskSnapshotter{Storage: st, job: st.node.Jobs().NewJob(diskSnapshotSpec),
 		due: map[diskSnapshot]time.Duration{}, watchdogs: map[diskSnapshot]*stall.Watchdog{}}
 	for _, slot := range st.disk.slots {
 		s.watchdogs[diskSnapshot(slot.opts.Root)] = slot.watchdog

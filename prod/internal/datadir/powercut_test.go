@@ -184,7 +184,7 @@ func TestPowerCutsInRestore(t *testing.T) {
 
 func TestPowerCutsInDiskSnapshot(t *testing.T) {
 	d := start(t, options(filepath.Join(powercut.TempDir(t), "data")))
-	s := &diskSnapshotter{Storage: d.Storage, job: job.NewRegistry(d.env).NewJob("test", "bytes"), owner: "owner\n"}
+	s := &diskSnapshotter{Storage: d.Storage, job: job.NewRegistry(d.env).NewJob(diskSnapshotSpec), owner: "owner\n"}
 	place := diskSnapshot(powercut.TempDir(t))
 	s.watchdogs = map[diskSnapshot]*stall.Watchdog{place: stall.NewWatchdog(d.env, nil)}
 	r := powercut.Record(t, string(place))

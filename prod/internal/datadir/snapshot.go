@@ -27,6 +27,8 @@ import (
 	"granary/prod/internal/warmup"
 )
 
+var snapshotSpec = job.Declare(job.Spec{Name: "metadata-snapshot", Unit: "bytes"})
+
 // MetadataSnapshot describes a consistent copy of the metadata store.
 type MetadataSnapshot struct {
 	Name string
@@ -157,7 +159,7 @@ const (
 // newSnapshotter returns a snapshotter with the configured interval and retention.
 func (st *Storage) newSnapshotter(jobs *job.Registry) *snapshotter {
 	c := st.opts.Config
-	return &snapshotter{env: st.env, job: jobs.NewJob("metadata-snapshot", "bytes"), kv: st.kv,
+	return &snapshotter{env: st.env, job: jobs.NewJob(snapshotSpec), kv: st.kv,
 		dataDir: st.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
 		pause: snapshotPause, space: st.snapshots, noSync: !c.Metadata.Fsync, tuning: st.dir.tuning,
 		canLink: canLinkSnapshots(st.dir.path), failure: &st.snapshotFailure,

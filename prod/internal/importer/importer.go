@@ -125,8 +125,8 @@ type Importer struct {
 
 // New returns an Importer limited to rate bytes per second. Zero means unlimited.
 func New(env rt.Env, rate int64) *Importer {
-	i := &Importer{env: env, job: job.NewRegistry(env).NewJob("import", "objects"), errorsByKey: map[string]string{}}
-	i.job.SetSpeedLimit(rate)
+	spec := job.Spec{Name: "import", Unit: "objects", CanThrottle: true, Speed: rate}
+	i := &Importer{env: env, job: job.NewRegistry(env).NewJob(spec), errorsByKey: map[string]string{}}
 	return i
 }
 

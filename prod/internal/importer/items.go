@@ -14,6 +14,7 @@ import (
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
 	k2v "granary/core/api/k2v/client"
+	"granary/core/lib/job"
 	"granary/core/rt/outbound"
 	"granary/core/s3/auth"
 	k2vstore "granary/core/store/k2v"
@@ -213,7 +214,7 @@ func (i *Importer) syncItems(ctx context.Context, m *BucketTask, pk string, item
 	case err != nil && !isItemRefused(err):
 		return 0, err
 	}
-	return i.tallyItems(m, pk, items, copies, err), i.job.Throttle(ctx, int64(size))
+	return i.tallyItems(m, pk, items, copies, err), i.job.Rest(ctx, job.Work{Bytes: int64(size)})
 }
 
 // copyItems writes the items that are missing or outdated, and returns the state of each in the destination afterwards.

@@ -3,6 +3,7 @@ package monitorapi
 import (
 	"fmt"
 	"net/http"
+	"strings"
 
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
@@ -76,15 +77,37 @@ func (h *Handler) ThrottleJob(r route.Request, in ThrottleJobRequest) (Job, erro
 		return Job{}, &route.Error{Status: http.StatusBadRequest, Code: "invalid_speed_limit",
 			Message: fmt.Sprintf("bytes_per_second: %d, want 0 (no limit) or more", in.BytesPerSecond)}
 	}
-	return h.UpdateJob(r.HTTP.PathValue("name"), func(j *job.Job) { j.SetSpeedLimit(in.BytesPerSecond) })
+
+	name := r.HTTP.PathValue("name")
+	j, err := h.findJob(name)
+	if err != nil {
+		return Job{}, err
+	}
+	if err := j.SetSpeedLimit(in.BytesPerSecond); err != nil {
+		return Job{}, &route.Error{
+			Status:  http.StatusBadRequest,
+			Code:    "invalid_speed_limit",
+			Message: fmt.Sprintf("%s: %v", name, err),
+			Hint:    "these jobs accept a limit: " + strings.Join(job.ListThrottleable(), ", "),
+		}
+	}
+	return jobOf(j.State()), nil
 }
 
 // UpdateJob calls f with the named job of this node, and returns the new state of the job.
 func (h *Handler) UpdateJob(name string, f func(*job.Job)) (Job, error) {
-	if j := h.Jobs.Find(name); j != nil {
-		f(j)
-		return jobOf(j.State()), nil
+	j, err := h.findJob(name)
+	if err != nil {
+		return Job{}, err
 	}
-	return Job{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_job",
+	f(j)
+	return jobOf(j.State()), nil
+}
+
+func (h *Handler) findJob(name string) (*job.Job, error) {
+	if j := h.Jobs.Find(name); j != nil {
+		return j, nil
+	}
+	return nil, &route.Error{Status: http.StatusNotFound, Code: "no_such_job",
 		Message: fmt.Sprintf("no job named %q on this node", name), Hint: "see granary job list"}
 }

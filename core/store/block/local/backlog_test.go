@@ -11,7 +11,8 @@ import (
 // The callbacks of two transactions can run in either order. An empty queue must not leave its job unfinished.
 func TestRemovalIsCountedBeforeItsAddition(t *testing.T) {
 	inSim(t, func(_ context.Context, env *sched.Env) {
-		b := newBacklog(Config{Env: env}, job.NewRegistry(env).NewJob("test", "blocks"), keyDelete)
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "test", Unit: "blocks"})
+		b := newBacklog(Config{Env: env}, j, keyDelete)
 		key, entry := deleteQueueKey(1, Hash{}), []byte{}
 		b.applyChange(key, entry, nil)
 		b.applyChange(key, nil, entry)

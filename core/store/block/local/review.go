@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/lib/codec"
+	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table/replica"
@@ -31,7 +32,7 @@ type Review struct {
 	// ReducesReplicas is set if the layout has fewer replicas than the previous one.
 	ReducesReplicas bool
 	// Throttle is called with the size of each file that has been read.
-	Throttle func(context.Context, int64) error
+	Throttle func(context.Context, job.Work) error
 	// OnProgress is called with the fraction of the blocks that has been reviewed.
 	OnProgress func(fraction float64)
 }
@@ -180,7 +181,7 @@ func (s *Store) verifyRemainingCopy(ctx context.Context, h Hash, review Review) 
 	if err != nil {
 		return err
 	}
-	return cmp.Or(s.Reconcile(ctx, h), review.Throttle(ctx, int64(size)))
+	return cmp.Or(s.Reconcile(ctx, h), review.Throttle(ctx, job.Work{Bytes: int64(size)}))
 }
 
 // HasIntactFile reports whether a block is present, and its file can be read and matches its record. A damaged file is

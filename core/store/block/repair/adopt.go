@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
@@ -56,7 +57,7 @@ func (j *resyncJob) continueSweep(ctx context.Context) error {
 			j.sweep.pause = 0
 		}
 		if err == nil {
-			err = j.job.ThrottleItem(ctx, size) // a miss costs a seek too
+			err = j.job.Rest(ctx, job.Work{Bytes: size, Charge: job.ChargeItem}) // a miss costs a seek too
 		}
 		if err != nil {
 			j.sweep.additions = -1 // the next sweep must try this block again

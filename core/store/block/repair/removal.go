@@ -17,6 +17,12 @@ import (
 // BlockGCJob is the name of the background job that removes unreferenced blocks.
 const BlockGCJob = "block-gc"
 
+var blockGCSpec = job.Declare(job.Spec{
+	Name:        BlockGCJob,
+	Unit:        "blocks",
+	CanThrottle: true,
+})
+
 const (
 	// removalBatch is the number of blocks removed before their queue entries are deleted. They are removed
 	// concurrently, so that their transactions share a few syncs.
@@ -131,5 +137,5 @@ func (j *removalJob) removeBatch(ctx context.Context, page []local.DeleteQueueEn
 	if err := j.queue.Dequeue(ctx, page); err != nil {
 		return err
 	}
-	return cmp.Or(j.job.Yield(ctx, j.env.Now()-began), j.job.Throttle(ctx, freed.Load()))
+	return j.job.Rest(ctx, job.Work{Bytes: freed.Load(), Took: j.env.Now() - began, Yield: job.YieldToClients})
 }

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
 
-// resurveyPauseFactor is the pause after a page of stalled blocks while other blocks are being fetched, as a multiple
-// of the time that the page took.
-const resurveyPauseFactor = 9
+// resurveyRest determines the pause after a page of stalled blocks while other blocks are being fetched.
+var resurveyRest = job.RestRatio{Factor: 9, Max: resyncBackoff.Max}
 
 // resyncBackoff is the interval between rounds of surveys of the stalled blocks. It is reset whenever a block
 // is fetched.
@@ -161,6 +161,6 @@ func (j *resyncJob) resurveyBesideFetches(ctx context.Context) error {
 	}
 	_, err := j.resurveyPage(ctx)
 	now := j.s.env.Now()
-	j.resurvey.pageAt = now + min(resurveyPauseFactor*(now-began), resyncBackoff.Max)
+	j.resurvey.pageAt = now + resurveyRest.RestAfter(now-began)
 	return err
 }

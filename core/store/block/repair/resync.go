@@ -27,9 +27,14 @@ import (
 // ResyncJob is the name of the background job that fetches missing blocks from other replicas.
 const ResyncJob = "resync"
 
+var resyncSpec = job.Declare(job.Spec{
+	Name:        ResyncJob,
+	Unit:        "blocks",
+	CanThrottle: true,
+	Speed:       64 << 20,
+})
+
 const (
-	// resyncSpeed is the default rate limit of resync, in bytes per second.
-	resyncSpeed = 64 << 20
 	// urgentMax is the number of fetches that may compete with clients for the links.
 	urgentMax = 8
 	// resyncPage is the number of blocks started before the repair queue is read again, and surveyPages the number
@@ -416,9 +421,9 @@ func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 // throttle applies the speed limit after the repair of a block. Only a last copy does not yield to clients.
 func (j *resyncJob) throttle(ctx context.Context, size int64, lastCopy bool) error {
 	if lastCopy {
-		return j.job.Throttle(ctx, size)
+		return j.job.Rest(ctx, job.Work{Bytes: size})
 	}
-	return j.job.ThrottleItem(ctx, size)
+	return j.job.Rest(ctx, job.Work{Bytes: size, Charge: job.ChargeItem})
 }
 
 // recheckTransit surveys the blocks in transit again if that is due, so that resync fetches those whose sender

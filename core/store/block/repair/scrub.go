@@ -21,9 +21,14 @@ import (
 // ScrubJob is the name of the background job that verifies the blocks on a node's disks.
 const ScrubJob = "scrub"
 
+var scrubSpec = job.Declare(job.Spec{
+	Name:        ScrubJob,
+	Unit:        "blocks",
+	CanThrottle: true,
+	Speed:       16 << 20, // for each disk
+})
+
 const (
-	// scrubSpeed is the default rate limit of a scrub, in bytes per second and disk.
-	scrubSpeed = 16 << 20
 	// scrubInterval is the interval between the starts of consecutive scrubs.
 	scrubInterval = 14 * 24 * time.Hour
 	// scrubPollInterval is how often the wall clock is checked to see whether a scrub is due.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
@@ -156,9 +157,9 @@ func (j *scrubJob) checkPage(ctx context.Context, disk int, member local.MemberD
 
 	// A disk is often drained because it is failing. The default limit is only meant to protect clients, whereas one
 	// that the operator has chosen always applies.
-	throttle := j.job.ThrottleLane
-	if isDrained(member) && j.job.State().Speed == scrubSpeed {
-		throttle = j.job.ThrottleLaneIfBusy
+	charge := job.ChargeBytes
+	if isDrained(member) && j.job.State().Speed == scrubSpec.Speed {
+		charge = job.ChargeIfBusy
 	}
 
 	page := &j.pages[disk]
@@ -177,7 +178,7 @@ func (j *scrubJob) checkPage(ctx context.Context, disk int, member local.MemberD
 		}
 		j.advanceCursor(disk, 1, page.files[0])
 		running, page.files = running[1:], page.files[1:]
-		if err := cmp.Or(ctx.Err(), throttle(ctx, disk, read)); err != nil {
+		if err := cmp.Or(ctx.Err(), j.job.Rest(ctx, job.Work{Bytes: read, Charge: charge, Disk: disk})); err != nil {
 			return err
 		}
 	}

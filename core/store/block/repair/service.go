@@ -62,12 +62,12 @@ type Service struct {
 // RegisterJobs adds the four jobs to a node's registry, with their default rate limits. The result belongs in the
 // configuration of the local store.
 func RegisterJobs(r *job.Registry) local.Jobs {
-	jobs := local.Jobs{Resync: r.NewJob(ResyncJob, "blocks"), Removal: r.NewJob(BlockGCJob, "blocks"),
-		Scrub: r.NewJob(ScrubJob, "blocks"), Trim: r.NewJob(TrimJob, "blocks")}
-	jobs.Resync.SetSpeedLimit(resyncSpeed)
-	jobs.Scrub.SetSpeedLimit(scrubSpeed)
-	jobs.Trim.SetSpeedLimit(trimSpeed)
-	return jobs
+	return local.Jobs{
+		Resync:  r.NewJob(resyncSpec),
+		Removal: r.NewJob(blockGCSpec),
+		Scrub:   r.NewJob(scrubSpec),
+		Trim:    r.NewJob(trimSpec),
+	}
 }
 
 // New returns a node's repair service and registers its RPC handlers with the endpoint.

@@ -5,15 +5,13 @@ import (
 	"context"
 	"time"
 
+	"granary/core/lib/job"
 	"granary/core/store/block/local"
 )
 
-// Until the startup search finds a loss, it leaves the disks to clients for startupPauseFactor times as long as a shard
-// took. With startupPauseMax, the pauses add up to less than 45 seconds.
-const (
-	startupPauseFactor = 20
-	startupPauseMax    = 170 * time.Millisecond
-)
+// startupRest leaves the disks to clients after each shard, until the startup search finds a loss. The pauses add up to
+// less than 45 seconds.
+var startupRest = job.RestRatio{Factor: 20, Max: 170 * time.Millisecond}
 
 // startupSearch compares the presence records with the names of the files after every start, because files may have
 // vanished while the node was stopped. It stores nothing: a record without a file is its own evidence, and remains
@@ -61,5 +59,5 @@ func (j *scrubJob) continueStartupSearch(ctx context.Context, isPassWaiting bool
 	if isPassWaiting || j.foundMissing.Load() {
 		return 0, nil
 	}
-	return min(startupPauseFactor*(j.env.Now()-began), startupPauseMax), nil
+	return startupRest.RestAfter(j.env.Now() - began), nil
 }

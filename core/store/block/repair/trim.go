@@ -24,9 +24,14 @@ import (
 // TrimJob is the name of the background job that replaces the copies of erasure-coded blocks with fragments.
 const TrimJob = "trim"
 
+var trimSpec = job.Declare(job.Spec{
+	Name:        TrimJob,
+	Unit:        "blocks",
+	CanThrottle: true,
+	Speed:       64 << 20, // of blocks read
+})
+
 const (
-	// trimSpeed is the default rate limit of the trim job, in bytes read per second.
-	trimSpeed = 64 << 20
 	// trimPage is the number of blocks about which the replicas are asked at once, and trimTasks the number that
 	// are trimmed concurrently.
 	trimPage  = 64
@@ -134,7 +139,7 @@ func (j *trimJob) trimBlocks(ctx context.Context, due []local.Hash) (err error) 
 			j.postpone("waiting for the layout migration or for concurrent writes")
 			err = nil
 		}
-		return cmp.Or(err, j.job.Throttle(ctx, int64(read)))
+		return cmp.Or(err, j.job.Rest(ctx, job.Work{Bytes: int64(read)}))
 	}), err)
 }
 

@@ -24,17 +24,20 @@ import (
 // RefGCJob is the name of the background job that releases orphaned block references, and restores lost ones.
 const RefGCJob = "ref-gc"
 
+var refGCSpec = job.Declare(job.Spec{
+	Name:        RefGCJob,
+	Unit:        "block references checked",
+	CanThrottle: true,
+	Speed:       256 << 10, // of requests to each replica
+})
+
 const (
-	// orphanScanSpeed is the default speed limit, in bytes of requests per second and replica.
-	orphanScanSpeed = 256 << 10
 	// orphanPageRefs is the number of references in a page of the scan. It is large so that a page fills the
 	// requests of several buckets.
 	orphanPageRefs = 16 << 10
 	// While a metadata disk is congested, each owner may cost it a seek. The scan then takes pages of
-	// congestedPageRefs, and rests congestedRestFactor times as long as a page took, up to congestedRestMax.
-	congestedPageRefs   = 1024
-	congestedRestFactor = 9
-	congestedRestMax    = 3 * time.Minute
+	// congestedPageRefs, and rests for most of the time.
+	congestedPageRefs = 1024
 	// orphanLookupsMax and orphanLookupBytesMax bound the requests in flight.
 	orphanLookupsMax     = 64
 	orphanLookupBytesMax = 128 << 10
@@ -74,11 +77,10 @@ type OrphanScanner struct {
 }
 
 func newOrphanScanner(c Config) *OrphanScanner {
-	s := &OrphanScanner{config: c, gc: c.Tables.GC(), job: c.Jobs.NewJob(RefGCJob, "block references checked"),
+	s := &OrphanScanner{config: c, gc: c.Tables.GC(), job: c.Jobs.NewJob(refGCSpec),
 		restorer: &referenceRestorer{config: c},
 		pageRefs: cmp.Or(c.PageRefs, c.Env.BatchLimit("orphan scan: references per page", orphanPageRefs))}
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
-	s.job.SetSpeedLimit(orphanScanSpeed)
 	return s
 }
 
@@ -203,9 +205,7 @@ func countPrefixesFrom(position []byte) int64 {
 // restAfterPage leaves a congested disk to other work, unless an operator is waiting for free space.
 func (s *OrphanScanner) restAfterPage(ctx context.Context, worked time.Duration) error {
 	if s.config.Blocks.Pacer().Congested && !s.config.Tables.Store.GCExpedited() {
-		if err := s.config.Env.Sleep(ctx, min(congestedRestFactor*worked, congestedRestMax)); err != nil {
-			return err
-		}
+		return s.job.Rest(ctx, job.Work{Took: worked, Yield: job.YieldToAll, Charge: job.ChargeNothing})
 	}
 	return s.job.WaitWhilePaused(ctx)
 }
@@ -293,7 +293,7 @@ func (s *OrphanScanner) releaseOrphans(ctx context.Context, batches []*ownerBatc
 	failed := rt.Each(ctx, s.config.Env, "find orphans", concurrency, len(batches),
 		func(ctx context.Context, i int) (err error) {
 			b := batches[i]
-			if err := s.job.Throttle(ctx, b.bytes); err != nil {
+			if err := s.job.Rest(ctx, job.Work{Bytes: b.bytes}); err != nil {
 				return err
 			}
 			if err := window.Acquire(ctx, b.bytes); err != nil {
@@ -308,7 +308,8 @@ func (s *OrphanScanner) releaseOrphans(ctx context.Context, batches []*ownerBatc
 				}
 				found[i] = append(found[i], refs...)
 			}
-			return s.job.Yield(ctx, s.config.Env.Now()-began)
+			took := s.config.Env.Now() - began
+			return s.job.Rest(ctx, job.Work{Took: took, Yield: job.YieldToClients, Charge: job.ChargeNothing})
 		})
 
 	orphans := slices.Concat(found...)

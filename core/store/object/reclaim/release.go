@@ -23,6 +23,13 @@ import (
 // RefReleaseJob is the name of the background job that releases the block references of freed owners.
 const RefReleaseJob = "ref-release"
 
+var refReleaseSpec = job.Declare(job.Spec{
+	Name:        RefReleaseJob,
+	Unit:        "block lists released",
+	CanThrottle: true,
+	Speed:       ReleaseSpeed,
+})
+
 const (
 	// ReleaseRefBytes is the size of one reference in a release request.
 	ReleaseRefBytes = model.HashLen + model.OwnerLen
@@ -75,8 +82,7 @@ type ReleaseQueue struct {
 }
 
 func newReleaseQueue(c Config) *ReleaseQueue {
-	q := &ReleaseQueue{config: c, job: c.Jobs.NewJob(RefReleaseJob, "block lists released")}
-	q.job.SetSpeedLimit(ReleaseSpeed)
+	q := &ReleaseQueue{config: c, job: c.Jobs.NewJob(refReleaseSpec)}
 	return q
 }
 
@@ -223,13 +229,13 @@ func releaseReferences(ctx context.Context, env rt.Env, blocks *block.Store, j *
 	}
 	return rt.Each(ctx, env, "release blocks", concurrency, len(batches),
 		func(ctx context.Context, i int) error {
-			if err := j.Throttle(ctx, int64(len(batches[i])*ReleaseRefBytes)); err != nil {
+			if err := j.Rest(ctx, job.Work{Bytes: int64(len(batches[i]) * ReleaseRefBytes)}); err != nil {
 				return err
 			}
 			began := env.Now()
 			if err := blocks.DeleteReferences(ctx, batches[i]); err != nil {
 				return err
 			}
-			return j.Yield(ctx, env.Now()-began)
+			return j.Rest(ctx, job.Work{Took: env.Now() - began, Yield: job.YieldToClients, Charge: job.ChargeNothing})
 		})
 }

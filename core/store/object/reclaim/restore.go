@@ -117,7 +117,8 @@ func (rr *referenceRestorer) restoreBucket(ctx context.Context, j *job.Job, b bu
 		}
 
 		req.From = page.Next
-		if err := j.Yield(ctx, rr.config.Env.Now()-began); err != nil {
+		work := job.Work{Took: rr.config.Env.Now() - began, Yield: job.YieldToClients, Charge: job.ChargeNothing}
+		if err := j.Rest(ctx, work); err != nil {
 			return err
 		}
 	}

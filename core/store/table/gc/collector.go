@@ -18,6 +18,13 @@ import (
 // JobName is the name of the garbage collection job.
 const JobName = "gc"
 
+var jobSpec = job.Declare(job.Spec{
+	Name:        JobName,
+	Unit:        "hash prefixes with garbage",
+	CanThrottle: true,
+	Speed:       repair.SyncSpeed,
+})
+
 // Config holds the dependencies and settings of a Collector.
 type Config struct {
 	Env      rt.Env
@@ -63,8 +70,7 @@ func New(cfg Config) *Collector {
 	c := &Collector{Config: cfg, lock: cfg.Env.NewLock(), offline: map[rt.NodeID]bool{},
 		retriesLeft: returnRetries}
 	if cfg.MinAge > 0 {
-		c.job = cfg.Jobs.NewJob(JobName, "hash prefixes with garbage")
-		c.job.SetSpeedLimit(repair.SyncSpeed)
+		c.job = cfg.Jobs.NewJob(jobSpec)
 	}
 	rpc.Handle(cfg.Endpoint, methodCloseTimestamp, c.handleCloseTimestamp)
 	rpc.Handle(cfg.Endpoint, methodRaiseWatermark, c.handleRaiseWatermark)
@@ -194,7 +200,8 @@ func (c *Collector) PurgeTombstones(ctx context.Context, prefixes ...layout.Pref
 		var written int64
 		began := c.Env.Now()
 		if next, written, err = c.Rows.PurgeTombstones(ctx, next); err == nil {
-			err = errors.Join(c.job.Yield(ctx, c.Env.Now()-began), c.throttle(ctx, written))
+			work := job.Work{Took: c.Env.Now() - began, Yield: job.YieldToClients, Charge: job.ChargeNothing}
+			err = errors.Join(c.job.Rest(ctx, work), c.throttle(ctx, written))
 		}
 	}
 	return err
@@ -204,7 +211,7 @@ func (c *Collector) throttle(ctx context.Context, bytes int64) error {
 	if err := c.Env.Sleep(ctx, purgePause); err != nil {
 		return err
 	}
-	return c.job.Throttle(ctx, bytes)
+	return c.job.Rest(ctx, job.Work{Bytes: bytes})
 }
 
 // roundIsDue reports whether this node should start a GC round for a hash prefix. The first replica starts

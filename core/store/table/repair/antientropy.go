@@ -34,6 +34,13 @@ var sessionBackoff = rt.Backoff{Min: 2 * time.Second, Max: 30 * time.Second}
 // AntiEntropyJob is the name of the job that syncs this node's rows with each peer in turn.
 const AntiEntropyJob = "anti-entropy"
 
+var antiEntropySpec = job.Declare(job.Spec{
+	Name:        AntiEntropyJob,
+	Unit:        "partitions compared with their other replicas",
+	CanThrottle: true,
+	Speed:       SyncSpeed,
+})
+
 // errSessionTimeLimit interrupts an anti-entropy session that has run for sessionTimeMax.
 var errSessionTimeLimit = errors.New("session time limit reached")
 
@@ -76,8 +83,7 @@ type peerBackoff struct {
 }
 
 func newAntiEntropy(r *Repairer, jobs *job.Registry) *antiEntropy {
-	j := jobs.NewJob(AntiEntropyJob, "partitions compared with their other replicas")
-	j.SetSpeedLimit(SyncSpeed)
+	j := jobs.NewJob(antiEntropySpec)
 	return &antiEntropy{r: r, job: j, lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{},
 		caughtUp: map[rt.NodeID]bool{}, behind: map[rt.NodeID]rt.NodeID{},
 		failed: map[rt.NodeID]peerBackoff{}, matched: map[rt.NodeID]matchedSession{},

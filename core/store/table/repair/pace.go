@@ -17,5 +17,5 @@ const SyncSpeed = 16 << 20
 // Throttle returns a ThrottleFunc that subjects sync sessions to a job's speed limit, and blocks while the job is
 // paused.
 func (r *Repairer) Throttle(j *job.Job) ThrottleFunc {
-	return func(ctx context.Context, bytes int) error { return j.Throttle(ctx, int64(bytes)) }
+	return func(ctx context.Context, bytes int) error { return j.Rest(ctx, job.Work{Bytes: int64(bytes)}) }
 }

@@ -18,6 +18,11 @@ import (
 // RowRepairJob is the name of the job that repairs unreadable rows.
 const RowRepairJob = "row-repair"
 
+var rowRepairSpec = job.Declare(job.Spec{
+	Name: RowRepairJob,
+	Unit: "unreadable rows",
+})
+
 const (
 	// repairDelay is the time between finding an unreadable row and repairing it: 1.5 times the maximum write
 	// timeout. By then, every write that counted a vote stored in the lost record has finished.
@@ -60,7 +65,7 @@ type queuedRow struct {
 func NewUnreadableQueue(env rt.Env, jobs *job.Registry) *UnreadableQueue {
 	return &UnreadableQueue{
 		env:        env,
-		job:        jobs.NewJob(RowRepairJob, "unreadable rows"),
+		job:        jobs.NewJob(rowRepairSpec),
 		lock:       env.NewLock(),
 		lost:       lostRows{states: map[string]replica.Loss{}},
 		onFound:    func() {},

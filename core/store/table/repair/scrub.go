@@ -21,9 +21,14 @@ import (
 // that no request reads. It also checks that rows have their dependents, and that dependents have a row.
 const ScrubJob = "row-scrub"
 
+var scrubSpec = job.Declare(job.Spec{
+	Name:        ScrubJob,
+	Unit:        "hash prefixes scanned",
+	CanThrottle: true,
+	Speed:       16 << 20, // of rows read
+})
+
 const (
-	// scrubSpeed is the default read rate limit of the row scrub, in bytes per second.
-	scrubSpeed = 16 << 20
 	// scrubInterval is the time between the starts of consecutive scrub passes.
 	scrubInterval = 14 * 24 * time.Hour
 	// scrubPollInterval is how often the idle scrub checks the wall clock to see whether a pass is due.
@@ -76,9 +81,7 @@ type rowScrubber struct {
 }
 
 func newRowScrubber(r *Repairer, jobs *job.Registry) *rowScrubber {
-	j := jobs.NewJob(ScrubJob, "hash prefixes scanned")
-	j.SetSpeedLimit(scrubSpeed)
-	return &rowScrubber{r: r, job: j, lock: r.env.NewLock()}
+	return &rowScrubber{r: r, job: jobs.NewJob(scrubSpec), lock: r.env.NewLock()}
 }
 
 // StartScrub immediately starts a scrub pass over all local rows.
@@ -225,7 +228,7 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 		state.Resume = state.Next
 	}
 
-	if err := rs.job.Throttle(ctx, size); err != nil {
+	if err := rs.job.Rest(ctx, job.Work{Bytes: size}); err != nil {
 		return 0, err
 	}
 	before := prefixesBefore(state.Next)

@@ -172,9 +172,8 @@ func (s nameSet) addDeclared(f *File, n ast.Node) {
 			s.add("error", value)
 		}
 	case *ast.CallExpr:
-		// An import is not a node's job.
-		if calledMethod(n) == "NewJob" && !isUnder(f.Path, "prod/internal/importer") {
-			s.add("job", stringValue(n.Args[0]))
+		if types.ExprString(n.Fun) == "job.Declare" {
+			s.addJobName(n.Args[0])
 		}
 		if isUnder(f.Path, "core/service/warning") && types.ExprString(n.Fun) == "declare" {
 			s.add("warning", stringValue(n.Args[0]))
@@ -192,6 +191,16 @@ func (s nameSet) addDeclared(f *File, n ast.Node) {
 			s.add("setting", stringValue(n.Elts[0]))
 		}
 	}
+}
+
+// addJobName adds the name in a job.Spec, unless that is a constant, which addDeclared finds by itself.
+func (s nameSet) addJobName(spec ast.Expr) {
+	ast.Inspect(spec, func(n ast.Node) bool {
+		if field, ok := n.(*ast.KeyValueExpr); ok && types.ExprString(field.Key) == "Name" {
+			s.add("job", stringValue(field.Value))
+		}
+		return true
+	})
 }
 
 // TestWarningsAreDeclared checks that the kind of every warning comes from package warning, and that each is raised.

@@ -19,6 +19,11 @@ import (
 // JobName is the name of the RecoveryJob.
 const JobName = "conditional-writes"
 
+var jobSpec = job.Declare(job.Spec{
+	Name: JobName,
+	Unit: "conditional writes recovered",
+})
+
 // PendingLimit returns the number of pending writes that one scan or request handles.
 func PendingLimit(env rt.Env) int { return env.BatchLimit("conditional writes: rows per scan", 1024) }
 
@@ -137,7 +142,7 @@ type RecoveryJob struct {
 
 // NewRecoveryJob registers a RecoveryJob for the acceptors in store.
 func NewRecoveryJob(c *Coordinator, store kv.Store, jobs *job.Registry) *RecoveryJob {
-	return &RecoveryJob{coordinator: c, store: store, job: jobs.NewJob(JobName, "conditional writes recovered")}
+	return &RecoveryJob{coordinator: c, store: store, job: jobs.NewJob(jobSpec)}
 }
 
 // Start runs the job in group.
