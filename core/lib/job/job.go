@@ -155,6 +155,10 @@ func (j *Job) BeginPass(total int64) { j.ResumePass(0, total) }
 func (j *Job) ResumePass(done, total int64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
+	j.resumePassLocked(done, total)
+}
+
+func (j *Job) resumePassLocked(done, total int64) {
 	if j.total > 0 {
 		j.passes++
 	}
@@ -228,6 +232,19 @@ func (j *Job) AddToTotal(units int64) {
 	defer j.lock.Unlock()
 	if j.isPassComplete() {
 		j.passStart += j.env.Now() - j.passEnd
+	}
+	j.total += units
+	j.publishMetrics()
+}
+
+// AddBacklog is like AddToTotal, but begins a new pass if no work was left. It suits a job with several independent
+// tasks, each of which adds its own work and counts it as done.
+func (j *Job) AddBacklog(units int64) {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	if j.done == j.total {
+		j.resumePassLocked(0, units)
+		return
 	}
 	j.total += units
 	j.publishMetrics()

@@ -112,6 +112,24 @@ func TestWaitBlocksWhilePaused(t *testing.T) {
 	})
 }
 
+// Overlapping tasks share a pass, and the next one begins once all of them have finished.
+func TestAddBacklog(t *testing.T) {
+	run(t, func(env rt.Env) {
+		j := job.NewRegistry(env).NewJob(job.Spec{Name: "compaction", Unit: "bytes"})
+		j.AddBacklog(5)
+		j.AddDone(2)
+		j.AddBacklog(4)
+		if s := j.State(); s.Passes != 0 || s.Done != 2 || s.Total != 9 {
+			t.Errorf("with two tasks: %+v", s)
+		}
+		j.AddDone(7)
+		j.AddBacklog(3)
+		if s := j.State(); s.Passes != 1 || s.Done != 0 || s.Total != 3 {
+			t.Errorf("after both: %+v", s)
+		}
+	})
+}
+
 // Concurrent tasks share the job's speed limit. A new limit applies from the next call.
 func TestPace(t *testing.T) {
 	run(t, func(env rt.Env) {

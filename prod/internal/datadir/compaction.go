@@ -41,13 +41,13 @@ func (st *Storage) startCompaction() {
 				return err
 			}
 		}
-		began := false
+
+		// The amount to copy is not known in advance, so the total stays just ahead of the progress.
+		backlog := taskBacklog{job: j}
+		defer backlog.set(0)
 		return st.compactMetadata(ctx, func(ctx context.Context, bytes int64) error {
-			if !began {
-				j.BeginPass(0)
-			}
-			began = true
-			j.AddDone(bytes)
+			backlog.set(bytes + 1)
+			backlog.subtract(bytes)
 			return j.Rest(ctx, job.Work{Bytes: bytes})
 		})
 	}

@@ -1,14 +1,17 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"time"
 
 	"granary/core/cluster/feature"
 	"granary/core/cluster/membership"
+	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/service/warning"
@@ -30,45 +33,115 @@ func (st *Storage) mayWritePacks() bool {
 	return cluster != nil && cluster.RequireFeature(featurePacks) == nil
 }
 
+// packCompactionSpec has no speed limit, because each disk already compacts only one small batch per
+// packMaintenanceInterval.
+var packCompactionSpec = job.Declare(job.Spec{Name: "pack-compaction", Unit: "bytes"})
+
+// packCompactionJob is the job to which the packMaintainers of all disks report.
+type packCompactionJob struct {
+	*job.Job
+	mu        sync.Mutex
+	obstacles []error // by disk
+}
+
+// setObstacle records why a disk cannot be compacted; nil clears it.
+func (j *packCompactionJob) setObstacle(disk int, err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if err != nil || j.obstacles[disk] != nil {
+		j.obstacles[disk] = err
+		j.SetError(cmp.Or(j.obstacles...))
+	}
+}
+
+// packMaintainer erases the removed blocks in the packs of one disk, and compacts those packs.
+type packMaintainer struct {
+	st      *Storage
+	disk    int // index in blockDisks.slots
+	job     *packCompactionJob
+	backlog taskBacklog
+
+	maintenanceErr error         // of the last step
+	compactFrom    time.Duration // the end of the delay after a failed compaction
+}
+
+// newPackMaintainers returns a maintainer for each disk, and registers their common job.
+func (st *Storage) newPackMaintainers(jobs *job.Registry) (all []*packMaintainer) {
+	j := &packCompactionJob{Job: jobs.NewJob(packCompactionSpec), obstacles: make([]error, len(st.disk.slots))}
+	for i := range st.disk.slots {
+		all = append(all, &packMaintainer{st: st, disk: i, job: j, backlog: taskBacklog{job: j.Job}})
+	}
+	return all
+}
+
 // startPackMaintenance starts a task for each disk, so that a slow one does not delay the others.
 func (st *Storage) startPackMaintenance() {
-	for i := range st.disk.slots {
+	for _, m := range st.newPackMaintainers(st.node.Jobs()) {
 		rt.NewGroup(st.env, st.env.Background()).Keep("pack maintenance", func(ctx context.Context) error {
-			var last error
-			var compactFrom time.Duration
 			for st.env.Sleep(ctx, rt.UntilTick(st.env, packMaintenanceInterval)) == nil {
-				member := st.disk.MemberDisks()[i]
-				if !member.IsOnline() {
-					continue
-				}
-				disk, watchdog := fileDisk(member), st.disk.Watchdog(member.ID)
-				if disk.TakeLoss() {
-					st.log.Warn("a pack has been deleted or truncated; searching for missing blocks", "at", member.Name)
-					st.node.BlockRepair().SearchForMissing()
-				}
-				if last == nil && !disk.NeedsMaintenance() {
-					continue
-				}
-
-				err := disk.MaintainWith(ctx, watchdog.Run)
-				if err != nil && last == nil && ctx.Err() == nil {
-					st.log.Warn("the space of removed blocks may not be freed", "err", err)
-				}
-				last = err
-
-				// A drain is one walk of the disk, which would miss the blocks that are moved to a new pack.
-				if member.IsDraining() || st.env.Now() < compactFrom {
-					continue
-				}
-				err = watchdog.Run(func() error { return disk.Compact(ctx) })
-				if err != nil && ctx.Err() == nil {
-					st.log.Warn("the compaction of packs has failed, and will be retried", "err", err)
-					compactFrom = st.env.Now() + packCompactionRetryDelay
-				}
+				m.runStep(ctx)
 			}
 			return nil
 		})
 	}
+}
+
+// runStep does one round of maintenance. A pause of the job stops only compaction, because the rest erases deleted
+// data, and keeps the next start short.
+func (m *packMaintainer) runStep(ctx context.Context) {
+	member := m.st.disk.MemberDisks()[m.disk]
+	if !member.IsOnline() {
+		m.reportIdle()
+		return
+	}
+	disk := fileDisk(member)
+	watchdog := m.st.disk.Watchdog(member.ID)
+	if disk.TakeLoss() {
+		m.st.log.Warn("a pack has been deleted or truncated; searching for missing blocks", "at", member.Name)
+		m.st.node.BlockRepair().SearchForMissing()
+	}
+	if m.maintenanceErr == nil && !disk.NeedsMaintenance() {
+		m.reportIdle()
+		return
+	}
+
+	err := disk.MaintainWith(ctx, watchdog.Run)
+	if err != nil && m.maintenanceErr == nil && ctx.Err() == nil {
+		m.st.log.Warn("the space of removed blocks may not be freed", "err", err)
+	}
+	m.maintenanceErr = err
+
+	// A drain is one walk of the disk, which would miss the blocks that are moved to a new pack.
+	if member.IsDraining() {
+		m.reportIdle()
+		return
+	}
+	m.backlog.set(disk.CompactionBacklog())
+	if m.job.State().Paused || m.st.env.Now() < m.compactFrom {
+		return
+	}
+
+	err = watchdog.Run(func() error { return disk.Compact(ctx) })
+	if ctx.Err() != nil {
+		return
+	}
+	if err != nil {
+		m.st.log.Warn("the compaction of packs has failed, and will be retried", "err", err)
+		m.compactFrom = m.st.env.Now() + packCompactionRetryDelay
+		m.job.setObstacle(m.disk, err)
+		return
+	}
+	m.backlog.set(disk.CompactionBacklog())
+	if cause := disk.CompactionPause().Cause; cause != "" {
+		err = fmt.Errorf("the disk at %s is not compacted because %s", member.Name, cause)
+	}
+	m.job.setObstacle(m.disk, err)
+}
+
+// reportIdle withdraws the disk's backlog and error from the job.
+func (m *packMaintainer) reportIdle() {
+	m.backlog.set(0)
+	m.job.setObstacle(m.disk, nil)
 }
 
 // packWarnings reports the disks that have an unreadable pack, or cannot free the space of removed blocks.

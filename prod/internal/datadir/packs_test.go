@@ -13,6 +13,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"granary/core/lib/job"
 	"granary/core/store/block"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/pack"
@@ -55,6 +56,39 @@ func TestPacksInRunningNode(t *testing.T) {
 	expect("with a link", state{isReadable: true, warnings: 1})
 	mustSucceed(t, os.Remove(link))
 	expect("afterwards", state{isReadable: false, warnings: 0})
+}
+
+// The job shows what compaction has left to move, and its pause stops compaction.
+func TestPackCompactionJob(t *testing.T) {
+	testtier.SkipSlow(t)
+	base := t.TempDir()
+	if !pack.IsSupported(base) {
+		t.Skip("the file system does not suit packs")
+	}
+	d := start(t, options(filepath.Join(base, "data")))
+	d.node.Jobs().Find("pack-compaction").Pause() // the test runs the steps of its own maintainer instead
+	m := d.newPackMaintainers(job.NewRegistry(d.env))[0]
+
+	// The active pack is compacted once it has 64 MiB of garbage.
+	ctx := t.Context()
+	disk := fileDisk(d.disk.MemberDisks()[0])
+	content := make([]byte, 1<<20)
+	mustSucceed(t, disk.Write(ctx, block.Hash{0xff}, content))
+	for i := range byte(65) {
+		mustSucceed(t, disk.Write(ctx, block.Hash{i}, content), disk.Remove(ctx, block.Hash{i}))
+	}
+
+	m.job.Pause()
+	m.runStep(ctx)
+	paused := m.job.State()
+	if paused.Done != 0 || paused.Total>>20 != 1 || disk.CompactionBacklog() != paused.Total {
+		t.Fatalf("during the pause, %d bytes are left, and the job has %+v", disk.CompactionBacklog(), paused)
+	}
+	m.job.Resume()
+	m.runStep(ctx)
+	if s := m.job.State(); s.Done != paused.Total || s.Total != paused.Total || s.Error != "" {
+		t.Errorf("after the pause, %d bytes are left, and the job has %+v", disk.CompactionBacklog(), s)
+	}
 }
 
 // A write that finds its pack deleted makes the node notice the loss of blocks that nobody reads.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/rt"
@@ -23,7 +24,7 @@ import (
 func (st *Storage) checkMetadataAtStart(ctx context.Context) error {
 	tasks := rt.NewGroup(st.env, st.env.Background())
 	if st.kv.Stats().SizeBytes > st.dir.tuning.VerifyBytes {
-		tasks.Go("metadata verification", st.verifyStoreAfterStart)
+		st.verification.Start(tasks, st.verifyStoreAfterStart)
 
 		// After damage or a restore, intact rows may lack their content. Only the row scrub finds those, and only it
 		// can tell that the damage is over.
@@ -93,30 +94,45 @@ func (st *Storage) countMetadataFaults() int64 {
 	return st.metadataFaults.Load()
 }
 
-// valueFileSpeed limits the verification of the value files, in bytes per second. They can be far larger than the tree.
-const valueFileSpeed = 16 << 20
+// verificationSpec limits only the reading of value files, which can be far larger than the tree. The scan of the tree
+// neither rests nor pauses, because the store cannot reuse its pages meanwhile.
+var verificationSpec = job.Declare(job.Spec{
+	Name:        "metadata-verification",
+	Unit:        "bytes",
+	CanThrottle: true,
+	Speed:       16 << 20,
+})
 
 // verifyRetryInterval is the pause after a verification that has given way to writes on a full disk.
 const verifyRetryInterval = time.Hour
 
-func (st *Storage) verifyStoreAfterStart(ctx context.Context) error {
-	for {
-		err := st.verifyStore(ctx, true)
-		if !errors.Is(err, bolt.ErrAbandoned) {
-			return err
-		}
+// verifyStoreAfterStart is the step of the verification job.
+func (st *Storage) verifyStoreAfterStart(ctx context.Context) (rest time.Duration, err error) {
+	err = st.verifyStore(ctx, true)
+	if errors.Is(err, bolt.ErrAbandoned) {
 		st.log.Warn("the verification of the metadata store will be repeated", "in", verifyRetryInterval, "err", err)
-		if err := st.env.Sleep(ctx, verifyRetryInterval); err != nil {
-			return err
-		}
+		return verifyRetryInterval, err
 	}
+	if err != nil && ctx.Err() == nil {
+		st.log.Error("the verification of the metadata store has failed", "err", err)
+	}
+	return job.Idle, err
 }
 
 // verifyStore checks the store of a running node as a snapshot would be checked, which also renews its filter for
 // absent keys. Damaged pages or keys fail the store, and missing rows stop the node. Any other fault starts the row
 // scrub, which reports and repairs the rows.
 func (st *Storage) verifyStore(ctx context.Context, withValueFiles bool) error {
+	treeBytes, valueBytes := st.kv.FileBytes()
+	if !withValueFiles {
+		valueBytes = 0
+	}
+	backlog := taskBacklog{job: st.verification}
+	backlog.set(treeBytes + valueBytes)
+	defer backlog.set(0)
+
 	opts := bolt.VerifyOptions{CheckRecords: func(r kv.Reader) error {
+		defer backlog.subtract(treeBytes)
 		report, err := node.OfflineChecker{KV: r}.CheckQuickly(ctx)
 		switch {
 		case err != nil || report.Faulty == 0:
@@ -129,7 +145,8 @@ func (st *Storage) verifyStore(ctx context.Context, withValueFiles bool) error {
 	if withValueFiles {
 		opts.CheckValue = node.NewRowChecker()
 		opts.Pace = func(ctx context.Context, bytes int64) error {
-			return st.env.Sleep(ctx, time.Duration(bytes)*time.Second/valueFileSpeed)
+			backlog.subtract(bytes)
+			return st.verification.Rest(ctx, job.Work{Bytes: bytes})
 		}
 	}
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 
@@ -91,6 +92,30 @@ func TestVerificationScrubsOnlyAfterDamage(t *testing.T) {
 		if !startsScrub() {
 			t.Errorf("a damaged row of %d bytes is not found", size)
 		}
+	}
+}
+
+// A paused verification stops after a value file, and shows that it has not finished.
+func TestVerificationJob(t *testing.T) {
+	d := start(t, options(t.TempDir()))
+	putInline(t, d, "a")
+	mustSucceed(t, d.kv.WriteSnapshot(io.Discard, func(int64, []string) error { return nil })) // forces a checkpoint
+	j := d.node.Jobs().Find("metadata-verification")
+	j.Pause()
+
+	verified := make(chan error, 1)
+	go func() { verified <- d.verifyStore(t.Context(), true) }()
+	for j.State().Bytes == 0 && len(verified) == 0 {
+		mustSucceed(t, d.env.Sleep(t.Context(), time.Millisecond))
+	}
+	if s := j.State(); s.Done == 0 || s.Done >= s.Total {
+		t.Errorf("during the pause: %+v", s)
+	}
+
+	j.Resume()
+	mustSucceed(t, <-verified)
+	if s := j.State(); s.Done != s.Total {
+		t.Errorf("afterwards: %+v", s)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/node"
@@ -52,6 +53,7 @@ type Storage struct {
 	samplers    statusSamplers
 	keyWarnings health.Warnings // about an unfinished key rotation
 
+	verification *job.Job                                       // set by Attach
 	node         *node.Node                                     // set by Attach
 	takeSnapshot func(context.Context) (name string, err error) // set by StartJobs, unless snapshots are disabled
 
@@ -186,6 +188,7 @@ func (st *Storage) FillNodeConfig(c *node.Config) {
 // start of the node, because a hold must precede the removal of blocks.
 func (st *Storage) Attach(ctx context.Context, n *node.Node) error {
 	st.node = n
+	st.verification = n.Jobs().NewJob(verificationSpec)
 	st.cluster.Store(n.Cluster())
 	st.ignoredSecret.Store(provision.FindIgnoredSecret(st.start.Init, n.Identities()))
 	for _, w := range st.ignoredSecret.Load().Warnings() {

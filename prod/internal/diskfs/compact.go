@@ -26,6 +26,9 @@ func (d *Disk) Compact(ctx context.Context) error {
 	return nil
 }
 
+// CompactionBacklog returns the number of bytes that Compact has yet to move. It needs no I/O.
+func (d *Disk) CompactionBacklog() int64 { return d.packs.CompactionBacklog() }
+
 // hasRoomToCompact reports whether compaction may write size bytes. On some file systems nothing else frees space, so
 // it may borrow half of the reserve. The metadata needs the other half for deletions. If it is known to share the file
 // system, it gets another quarter, for the repairs on which garbage collection depends.

@@ -45,25 +45,50 @@ var (
 // NeedsCompaction reports whether Compact may have work to do. It needs no I/O.
 func (s *Store) NeedsCompaction() bool { return s.pickSparsestPack() != nil && !s.opts.IsHeld() }
 
+// CompactionBacklog returns the number of bytes that Compact has yet to move, which is 0 during a hold. It needs no
+// I/O.
+func (s *Store) CompactionBacklog() (bytes int64) {
+	if s.opts.IsHeld() {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.listCompactableLocked(false) {
+		bytes += max(0, p.liveBytes-p.unmovableBytes)
+	}
+	return bytes
+}
+
 // pickSparsestPack returns the pack with the smallest share of live records among those that are worth compacting.
 func (s *Store) pickSparsestPack() (best *pack) {
 	isForced := failpoint.Pass("pack/force-compaction") != nil // the stores of the crash tests are small and young
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, p := range s.listCompactableLocked(isForced) {
+		isBusy := p.appends > 0
+		if !isBusy && (best == nil || p.liveShare() < best.liveShare()) {
+			best = p
+		}
+	}
+	return best
+}
+
+// listCompactableLocked returns the packs that are worth compacting. With isForced, they need not be sparse.
+func (s *Store) listCompactableLocked(isForced bool) (found []*pack) {
 	for _, p := range s.packs {
 		hasMovableRecords := p.liveBytes > 0 && p.liveBytes != p.unmovableBytes
 		hasWork := p.isActive || hasMovableRecords
 		switch {
 		case p.scanErr != nil && !p.isGone: // it may supersede any record of the older packs
-			best = nil
-		case !hasWork || p.appends > 0:
+			found = nil
+		case !hasWork:
 		case p.isLinked && p.garbage > 0: // other hard links prevent erasures, so moving records would free nothing
 		case !isForced && !s.isSparseLocked(p):
-		case best == nil || p.liveShare() < best.liveShare():
-			best = p
+		default:
+			found = append(found, p)
 		}
 	}
-	return best
+	return found
 }
 
 func (p *pack) liveShare() float64 { return float64(p.liveBytes) / float64(max(1, p.size)) }
