@@ -2,6 +2,7 @@ package monitorcmd
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,14 +19,29 @@ func (jobListCmd) Run(a *app.App) error {
 	return app.CallAndShow(a, admin.ListJobs, nil, printJobs)
 }
 
+// isIdle reports whether a job has no work, and needs no attention.
+func isIdle(j monitorapi.Job) bool {
+	return j.Done == j.Total && j.ETASeconds == 0 && j.Error == "" && !j.Paused
+}
+
+// printJobs prints the busy jobs before the idle ones, and otherwise keeps their order.
 func printJobs(a *app.App, list []monitorapi.Job) {
-	t := a.NewTable("JOB", "PASS", "PROGRESS", "RATE", "ETA", "LIMIT", "STATE")
+	var busy, idle []monitorapi.Job
 	for _, j := range list {
+		if isIdle(j) {
+			idle = append(idle, j)
+		} else {
+			busy = append(busy, j)
+		}
+	}
+
+	t := a.NewTable("JOB", "PASS", "PROGRESS", "RATE", "ETA", "LIMIT", "STATE")
+	for _, j := range slices.Concat(busy, idle) {
 		state := "running"
 		switch {
 		case j.Paused:
 			state = "paused"
-		case j.Done == j.Total && j.ETASeconds == 0 && j.Error == "":
+		case isIdle(j):
 			state = "idle"
 		}
 
