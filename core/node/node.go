@@ -92,6 +92,7 @@ type Node struct {
 	expirer    *expiration.Worker
 	notifier   *notification.Worker
 	replicator *replication.Worker
+	workers    []worker
 	health     *health.Monitor
 	alerts     *alert.Worker
 	oidc       *oidc.Client
@@ -115,6 +116,11 @@ type Node struct {
 
 	format      StoreFormat // after Open, only raiseStoreLevel uses it
 	recordLevel func(membership.FeatureLevel) error
+}
+
+// worker is a component with a background job that may start as soon as the stores have started.
+type worker interface {
+	Start(*rt.Group)
 }
 
 // Open loads a node's state and assembles its components. It opens no connections and starts no task that
@@ -203,9 +209,9 @@ func (n *Node) Start() {
 	n.objects.Start()
 	n.reclaimer.Orphans.Start(n.group)
 	n.items.Start()
-	n.expirer.Start(n.group)
-	n.notifier.Start(n.group)
-	n.replicator.Start(n.group)
+	for _, w := range n.workers {
+		w.Start(n.group)
+	}
 	n.health.Start(n.group)
 	n.verifier.Start(n.group)
 	n.group.Keep("renew clock", n.renewClockCeilingLoop)
