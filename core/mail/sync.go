@@ -40,7 +40,10 @@ func (m *Mailbox) fetchRows(ctx context.Context, wait time.Duration) (client.Ran
 		if !hasErrorCode(err, "InvalidRequest") {
 			return news, err
 		}
-		m.marker, m.rows, m.published, m.listUntil = listingMarker, map[string]*logRow{}, false, m.env.Now()+viewMaxAge
+		m.listUntil = m.env.Now() + viewMaxAge
+		m.marker = listingMarker
+		m.rows = map[string]*logRow{}
+		m.published = false
 	} else if m.env.Now() > m.listUntil {
 		return client.RangeChanges{}, client.ErrMarkerExpired
 	}

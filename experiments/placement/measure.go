@@ -75,7 +75,10 @@ func (t placementTable) zoneViolations(c cluster) float64 {
 	zones := c.zonesByID()
 	bad := 0
 	for _, row := range t {
-		if a, b, c := zones[row[0]], zones[row[1]], zones[row[2]]; a == b || b == c || a == c {
+		a := zones[row[0]]
+		b := zones[row[1]]
+		c := zones[row[2]]
+		if a == b || b == c || a == c {
 			bad++
 		}
 	}

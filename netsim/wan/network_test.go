@@ -378,7 +378,11 @@ func TestPacketParsing(t *testing.T) {
 		}
 		return b
 	}
-	train := func(b []byte) { b[1], b[2], b[4], b[5] = unix.VIRTIO_NET_HDR_GSO_TCPV4, 52, 0xa8, 0x05 } // 1448
+	train := func(b []byte) {
+		b[1] = unix.VIRTIO_NET_HDR_GSO_TCPV4
+		b[2] = 52
+		b[4], b[5] = 0xa8, 0x05 // 1448
+	}
 	for name, tt := range map[string]struct {
 		data     []byte
 		to, size int

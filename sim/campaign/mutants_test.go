@@ -265,7 +265,9 @@ func TestShrink(t *testing.T) {
 	noise := DrawPlan(0, quickOptions())
 	p.Items = noise.Items
 	for _, op := range noise.Ops {
-		op.ID, op.Client, op.Node = op.ID+100, op.Client+3, op.Node%len(p.Config.Nodes)
+		op.ID += 100
+		op.Client += 3
+		op.Node %= len(p.Config.Nodes)
 		p.Ops = append(p.Ops, op)
 	}
 	const runs = 16

@@ -111,7 +111,10 @@ func (fp *faultProxy) countWrite(ctx context.Context) {
 // step's writes.
 func (fp *faultProxy) runWithFault(ctx context.Context, p faultPlan, use func() error) error {
 	fp.mu.Lock()
-	fp.plan, fp.next, fp.writes, fp.err = p, p.node+len(fp.Nodes)-1, 0, nil
+	fp.next = p.node + len(fp.Nodes) - 1
+	fp.plan = p
+	fp.writes = 0
+	fp.err = nil
 	fp.mu.Unlock()
 	err := use()
 	fp.mu.Lock()

@@ -62,7 +62,10 @@ func (s *clientSession) createLockedBucket(ctx context.Context, retains bool) (*
 	if err == nil {
 		err = owner.MakeBucket(ctx, lockedBucket, minio.MakeBucketOptions{ObjectLocking: true})
 	}
-	if mode, days, unit := minio.Compliance, uint(1), minio.Days; err == nil && !retains {
+	if err == nil && !retains {
+		mode := minio.Compliance
+		days := uint(1)
+		unit := minio.Days
 		err = owner.SetObjectLockConfig(ctx, lockedBucket, &mode, &days, &unit)
 	}
 	if err != nil {

@@ -23,7 +23,9 @@ func (f *MinFilter) Add(now, delay time.Duration) time.Duration {
 	case f.windowEnd == 0:
 		f.current, f.previous, f.windowEnd = delay, delay, now+baseWindow
 	case now >= f.windowEnd:
-		f.current, f.previous, f.windowEnd = delay, f.current, now+baseWindow
+		f.previous = f.current
+		f.current = delay
+		f.windowEnd = now + baseWindow
 	}
 	f.current = min(f.current, delay)
 	return delay - f.Min()

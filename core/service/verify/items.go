@@ -137,7 +137,9 @@ func (vf *verification) readNextItems(ctx context.Context) (items []*inspectedIt
 		}
 		sorts, rest, more := r.commonSortKeys()
 		if room := roundObjectsMax - len(items); len(sorts) > room {
-			sorts, rest, more = sorts[:room], sorts[room], true
+			rest = sorts[room]
+			sorts = sorts[:room]
+			more = true
 		}
 		for _, sk := range sorts {
 			items = append(items, r.collectItem(sk))

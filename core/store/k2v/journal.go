@@ -61,7 +61,9 @@ func (j *changeJournal) recordChange(at replica.Address, before, after uint64) {
 	defer j.lock.Unlock()
 	j.size += 2*itemPKLen + len(at.Sort)
 	if j.size > j.sizeMax {
-		j.new, j.old, j.size = map[journalKey]journalEntry{}, j.new, 0
+		j.old = j.new
+		j.new = map[journalKey]journalEntry{}
+		j.size = 0
 	}
 	j.new[journalKey{[itemPKLen]byte(at.PK), after}] = journalEntry{string(at.Sort), before}
 }

@@ -261,7 +261,8 @@ func TestPendingDeletionInDeletedBucket(t *testing.T) {
 	a.removes("k", newer)
 	c.Run(time.Second)
 
-	const count, state, locked = 1, 2, 1 // the fields of a write lock, and one of its states
+	const count, state = 1, 2 // the fields of a write lock
+	const locked = 1          // one of its states
 	lock, _ := codec.Marshal(map[int]uint64{count: uint64(c.Sched.Now()), state: locked})
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, s *Store) error {

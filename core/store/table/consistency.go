@@ -190,7 +190,11 @@ func (f *FetchResult) propagateDecidedRow() error {
 		return nil // no replica has merged the decided row yet
 	}
 
-	t, pk, replies := f.tables, f.pk, f.replies // the tasks must not read f, which continues to receive replies
+	// The tasks must not read f, which continues to receive replies.
+	t := f.tables
+	pk := f.pk
+	replies := f.replies
+
 	for _, reply := range replies {
 		if !slices.Contains(rest, reply.Node) || !t.backgroundReads.TryAcquire(1) {
 			continue

@@ -99,7 +99,11 @@ func allAcked(tallies []*quorum.Tally) bool {
 // gate may be nil.
 func (t *Tables) newReplicaWriter(a *writeAttempt, replicas int, gate *admissionGate,
 	priority rpc.Priority) func(context.Context, rt.NodeID) (*writeResponse, error) {
-	view, req, dependents := a.view, a.req, a.Dependents // replanAttempt may change a while calls are in flight
+	// replanAttempt may change a while calls are in flight.
+	view := a.view
+	req := a.req
+	dependents := a.Dependents
+
 	if gate != nil {
 		replicas-- // this node's replica takes no part in a speculation
 	}

@@ -285,7 +285,12 @@ func damage(t *testing.T, f func(r *rand.Rand, page []byte)) (path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const flagsAt, countAt, leaf, root = 8, 10, 2, 3 // the root names three buckets
+	const (
+		flagsAt = 8
+		countAt = 10
+		leaf    = 2
+		root    = 3 // the root names three buckets
+	)
 	size, r := treePageSize, rand.New(rand.NewPCG(1, 2))
 	for at := 2 * size; at < len(raw); at += size {
 		page := raw[at : at+size]

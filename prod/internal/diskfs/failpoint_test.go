@@ -296,7 +296,9 @@ func TestErrorAtEveryPackPoint(t *testing.T) {
 }
 
 func packErrorAt(t *testing.T, step, suffix, errno string) {
-	m, h, ctx := newMachine(t), block.Hash{1}, t.Context()
+	m := newMachine(t)
+	h := block.Hash{1}
+	ctx := t.Context()
 	m.opts.Root = filepath.Join(powercut.TempDir(t), "disk")
 	m.usePacks(true)
 	_, d, stop := m.open()

@@ -98,7 +98,12 @@ func (i *inflater) beginBlock() {
 
 	i.final = i.readBits(1) == 1
 
-	const blockStored, blockFixed, blockDynamic = 0, 1, 2 // BTYPE in RFC 1951, section 3.2.3
+	// The values of BTYPE in RFC 1951, section 3.2.3.
+	const (
+		blockStored  = 0
+		blockFixed   = 1
+		blockDynamic = 2
+	)
 	switch i.readBits(2) {
 	case blockStored:
 		i.readBits(i.numBits) // skip to the next byte boundary

@@ -65,7 +65,9 @@ func TestWritesAreLostWithoutWriteLock(t *testing.T) {
 func TestSkippedLayoutVersionIsNotServed(t *testing.T) {
 	for _, mutant := range []string{"", "migration: in sync with earlier versions"} {
 		w, _ := spareWorld(t, 1, "migration: the newest version first", mutant)
-		knows, lost, late := w.Machines[0], w.Machines[1], w.Machines[2]
+		knows := w.Machines[0]
+		lost := w.Machines[1]
+		late := w.Machines[2]
 		w.Crash(late)
 		w.mustRun(t, time.Second)
 		item := func(i int) k2v.Key { return k2v.Key{PK: fmt.Sprint("pk", i), SK: "known to two"} }

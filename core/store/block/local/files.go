@@ -67,7 +67,9 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 		p, loser := s.Index.presenceOf(stored), member.Disk
 		beatsFragment := !best.IsCopy() && p.Covers(recorded)
 		if intact && (best.disk == nil || beatsFragment) {
-			best.presence, best.disk, loser = p, member.Disk, best.disk
+			loser = best.disk
+			best.presence = p
+			best.disk = member.Disk
 		}
 		if loser != nil {
 			best.others = append(best.others, loser)

@@ -82,7 +82,8 @@ func (u *nextLevelUpgrade) expectNextFormats(want bool) {
 
 // crashDuringMigration cuts the power of random nodes until all have migrated, and checks the stores each time.
 func (u *nextLevelUpgrade) crashDuringMigration() {
-	t, w, random := u.t, u.w, u.w.Sched.Rand("upgrade")
+	t, w := u.t, u.w
+	random := w.Sched.Rand("upgrade")
 	unfinished := func(m *world.Machine) bool {
 		_, finished := bucket.IndexMigrationState(m.KV.Reader())
 		return !finished

@@ -21,7 +21,12 @@ func TestEncodedEnumsAreChecked(t *testing.T) {
 	method := regexp.MustCompile(`^func \(\w+ (\w+)\) Known\(`)
 	field := regexp.MustCompile("([\\w.]+)\\]* +`.*cbor:")
 	constant := regexp.MustCompile(`^(?:\t|const )\w+ +(\w+) += `)
-	declared, used, constants := map[string]string{}, map[string]string{}, map[string][]string{} // files by type
+
+	// These map types to files.
+	declared := map[string]string{}
+	used := map[string]string{}
+	constants := map[string][]string{}
+
 	tree := os.DirFS(rootOf(t))
 	err := fs.WalkDir(tree, "core", func(name string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {

@@ -105,7 +105,12 @@ func firstLevel(t *testing.T) File {
 
 // TestChangesAfterRelease edits a program whose level 1 is released, with and without declaring a level 2.
 func TestChangesAfterRelease(t *testing.T) {
-	const free, needsLevel, forbidden = 1, 2, 3 // the lowest LevelMax that permits the edit
+	// The lowest LevelMax that permits an edit.
+	const (
+		free       = 1
+		needsLevel = 2
+		forbidden  = 3
+	)
 	released := firstLevel(t)
 	for _, tt := range []struct {
 		name, old, new, rules string
