@@ -58,7 +58,10 @@ func TestFlags(t *testing.T) {
 //fuzz:others
 func FuzzCheckpoint(f *testing.F) {
 	v := &View{UIDNext: 10, HighestModSeq: 99, expungeHorizon: 3, lastConditional: 7,
-		Messages: NewMessageList([]Message{{2, 100, 99, BlobID{1}, Seen, 5 << 12}, {9, 0, 4, BlobID{2}, "", -8}}),
+		Messages: NewMessageList([]Message{
+			{2, 100, 99, BlobID{1}, Seen, 5 << 12},
+			{9, 0, 4, BlobID{2}, "", -8},
+		}),
 		expunged: NewMessageList([]Message{{1, 7, 50, BlobID{3}, Seen + " old", 0}})}
 	v.computeTotals()
 	seed, err := newCheckpoint(1, v, []checkpointedRow{{Key: "m9", Token: "t", Stamp: 4}}).marshal()

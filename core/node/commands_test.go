@@ -209,7 +209,8 @@ func TestEditsOfOutdatedValues(t *testing.T) {
 				})
 				w.mustSend(command{"POST", "keys/import", fmt.Sprintf(key, name)})
 				w.run(time.Second)
-				if k, _ := w.Machines[0].Node.Identities().LocalKey("GKAPP"); k.Name != name || k.QuotaBytes != quota {
+				k, _ := w.Machines[0].Node.Identities().LocalKey("GKAPP")
+				if k.Name != name || k.QuotaBytes != quota {
 					return false
 				}
 			}

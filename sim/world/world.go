@@ -326,7 +326,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		Name: m.Name, Region: w.opts.Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
 		Domains:      w.opts.Domains,
 		SigV2:        w.opts.SigV2,
-		Cores:        cmp.Or(w.opts.Sched.CPU.Cores, 4), // without a model of the processor, hashing takes no time
+		Cores:        cmp.Or(w.opts.Sched.CPU.Cores, 4), // without a CPU model, hashing takes no time
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: min(10*time.Minute, w.opts.GC.Interval),
 		Outbound: w.Outside.Client(env), KeepUnreferenced: func() bool { return m.RecoveryHold },

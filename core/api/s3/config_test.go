@@ -45,7 +45,8 @@ var configurations = []struct{ param, missing, document string }{
 		document: "<VersioningConfiguration><Status>Suspended</Status><MfaDelete>Disabled</MfaDelete>" +
 			"</VersioningConfiguration>"},
 	{param: "object-lock", document: "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
-		"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>"},
+		"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention>" +
+		"</Rule></ObjectLockConfiguration>"},
 	{param: "encryption", document: encryptionXML("<BucketKeyEnabled>true</BucketKeyEnabled>")},
 	{param: "encryption", document: encryptionXML("<BucketKeyEnabled>false</BucketKeyEnabled>" + blockedSSECXML)},
 }

@@ -201,7 +201,8 @@ func (l Lister) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	}
 	req := table.ListRequest{Subject: "versions", PK: model.PartitionKeyOf(b), Prefix: model.EscapePrefix(q.Prefix),
 		Delimiter: model.EscapePrefix(q.Delimiter), From: start.from, Budget: budget,
-		Max: q.Max + 1} // one extra, since a null version is stored first but may belong on another page
+		// One extra, since a null version is stored first but may belong on another page.
+		Max: q.Max + 1}
 	if q.ExactKey {
 		req.Prefix = model.EscapeKey(Key(q.Prefix))
 	}

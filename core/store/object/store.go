@@ -281,7 +281,8 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 		Began: cmp.Or(v.Began, w.uploadRead), Speculative: speculative, Dependents: lists,
 		Replaceable: v.Versioning == bucket.Unversioned,
 		Items: []table.WriteItem{{With: with.rows, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-			return rows(v.WithHead(replica.Head{Stamp: stamp}), func(k Key, v model.Version) ([]replica.Row, error) {
+			stamped := v.WithHead(replica.Head{Stamp: stamp})
+			return rows(stamped, func(k Key, v model.Version) ([]replica.Row, error) {
 				return v.StampHistory.BuildAttemptRows(s.rows, k, v)
 			})
 		}}}})

@@ -122,7 +122,8 @@ var commands = []struct {
 		n, from := s.node(a[0]), s.node(a[1])
 		n.Env.Go("copy", func() {
 			_, err := n.tables.TakeOver(n.Env.Background(), from.Env.Self(),
-				[]rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)}, migration.SourceRequirement{Fenced: 1, Synced: 1},
+				[]rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
+				migration.SourceRequirement{Fenced: 1, Synced: 1},
 				func(context.Context, int) error { return nil })
 			s.failed(err)
 		})

@@ -190,7 +190,8 @@ func TestBadSpec(t *testing.T) {
 		{name: "unknown", spec: swap(`title =`, `titel =`), want: []string{"figures.toml:5:", "titel"}},
 		{name: "type", spec: swap(`km = "0"`, `km = 0`), want: []string{"figures.toml:39:", "integer"}},
 		{name: "several", spec: func(s string) string {
-			return strings.NewReplacer(`kind = "lines"`, `kind = "pie"`, `"band"`, `"cloud"`, "420", "42").Replace(s)
+			edits := strings.NewReplacer(`kind = "lines"`, `kind = "pie"`, `"band"`, `"cloud"`, "420", "42")
+			return edits.Replace(s)
 		}, want: []string{"figures.toml", `kind is "pie"`, `spread "cloud"`, "side of 42 points", `"bars.svg"`}},
 		{name: "folders", spec: swap("lines.svg", "../lines.svg"), want: []string{"want NAME.svg"}},
 		{name: "same file", spec: swap("bars.svg", "lines.svg"), want: []string{"two figures"}},

@@ -218,7 +218,11 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{fakeCluster: newFakeCluster("A"), t: t,
-		options: CreateOptions{Now: func() time.Time { return testTime }, Progress: new(Progress), Started: func() {}}}
+		options: CreateOptions{
+			Now:      func() time.Time { return testTime },
+			Progress: new(Progress),
+			Started:  func() {},
+		}}
 	f.destination.Location, f.destination.Passphrase = t.TempDir(), "correct horse battery"
 	f.options.AllowShrink = []string{"b"} // most tests have so few objects that any deletion would keep a run
 	var err error

@@ -18,6 +18,8 @@ func init() {
 		}
 		return &datadir.RunningDaemon{Storage: d.Storage(), S3URL: d.S3URL(), KeyID: d.DevCredentials().KeyID,
 			Secret: d.DevCredentials().Secret, Run: d.Run, StopWithShortTimeout: d.StopWithShortTimeout,
-			DialAdmin: func(ctx context.Context) (net.Conn, error) { return daemon.DialAdmin(ctx, d.DataDir()) }}, nil
+			DialAdmin: func(ctx context.Context) (net.Conn, error) {
+				return daemon.DialAdmin(ctx, d.DataDir())
+			}}, nil
 	}
 }

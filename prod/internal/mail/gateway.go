@@ -35,7 +35,8 @@ type Gateway struct {
 // NewStoreConfig returns the configuration of a mail store that sends its requests through gateway, which must
 // be a Gateway or forward to one.
 func NewStoreConfig(env rt.Env, gateway outbound.Client) mail.Config {
-	return mail.Config{Vault: NewVault(env), // no credentials, because the Gateway signs the requests
+	// The clients have no credentials, because the Gateway signs the requests.
+	return mail.Config{Vault: NewVault(env),
 		K2V: client.Client{HTTP: gateway, Endpoint: "http://" + k2v.SigningService, Now: env.Wall},
 		S3:  s3client.Bucket{Env: env, HTTP: gateway, Endpoint: "http://s3"}}
 }

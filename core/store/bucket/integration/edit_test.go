@@ -102,13 +102,14 @@ func TestEditScenarios(t *testing.T) {
 			return errors.Is(err, quorum.ErrUnavailable) && w.photos().Policy == nil
 		}},
 		{mutant: "edit lock: success without the lock", holds: func(w *testCluster) bool {
-			err := w.raceWithSlowEdit(beyondTimeout, func(ctx context.Context, s *bucket.Store, stall func()) error {
+			slowEdit := func(ctx context.Context, s *bucket.Store, stall func()) error {
 				_, err := s.ChangeGrant(ctx, "photos", anna, func(g *bucket.Grant) {
 					stall()
 					g.Write = false
 				})
 				return err
-			}, func(ctx context.Context, s *bucket.Store) error {
+			}
+			err := w.raceWithSlowEdit(beyondTimeout, slowEdit, func(ctx context.Context, s *bucket.Store) error {
 				_, err := s.ChangeGrant(ctx, "photos", anna, func(g *bucket.Grant) { g.Read = false })
 				return err
 			})

@@ -122,11 +122,13 @@ var identityScenarios = []struct {
 	{mutant: "identity: a withheld claim lifts a restriction", holds: withheldClaimsGainNothing},
 	{mutant: "identity: source key not checked", holds: assumedRoleEndsWithItsKey},
 	{mutant: "identity: limit skipped", holds: func(o *identityFixture) bool {
-		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
+		limit := statement("Allow", "s3:PutObject", "*")
+		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: limit})
 		return o.decide(c, o.home, readHome).Rule == "the session policy does not allow it"
 	}},
 	{mutant: "identity: limit after the owner's exception", holds: func(o *identityFixture) bool {
-		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:GetObject", "*")})
+		limit := statement("Allow", "s3:GetObject", "*")
+		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: limit})
 		o.home.Grants = []bucket.Grant{{Key: anna, Owner: true}}
 		r := policy.Request{Action: policy.PutBucketPolicy}
 		return o.decide(permanent(o.key), o.home, r).Allowed && !o.decide(c, o.home, r).Allowed
@@ -145,9 +147,12 @@ var identityScenarios = []struct {
 		for range 2 { // the second session begins after a sign-out
 			c := o.assumeRole()
 			before := o.decide(c, o.home, readHome).Allowed
-			o.must(0, func(ctx context.Context, s *bucket.Store) error { return s.Identities().EndSessions(ctx, anna) })
+			o.must(0, func(ctx context.Context, s *bucket.Store) error {
+				return s.Identities().EndSessions(ctx, anna)
+			})
 			o.run(time.Second)
-			if !before || o.decide(c, o.home, readHome).Rule != "user/anna was signed out after this session began" {
+			const signedOut = "user/anna was signed out after this session began"
+			if !before || o.decide(c, o.home, readHome).Rule != signedOut {
 				return false
 			}
 		}
@@ -193,8 +198,8 @@ var identityScenarios = []struct {
 		})
 		var late error
 		o.must(1, func(ctx context.Context, s *bucket.Store) error {
-			_, _, late = s.Identities().SingleSignOn.SignIn(ctx, issuer,
-				map[string]any{"sub": "late", "groups": "staff"}, "carl")
+			claims := map[string]any{"sub": "late", "groups": "staff"}
+			_, _, late = s.Identities().SingleSignOn.SignIn(ctx, issuer, claims, "carl")
 			return nil
 		})
 		return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, identity.ErrDenied)
@@ -205,7 +210,8 @@ var identityScenarios = []struct {
 			s, ctx := m.Node.Buckets(), m.Env.Background()
 			who, _ := authenticate(ctx, s, permanent(o.key))
 			allowed := func(who *identity.Caller, b *bucket.Bucket) bool { return b.Decide(who, readHome).Allowed }
-			outcome = s.RunRevocable(ctx, bucket.RequestAuthorization{Caller: who, Bucket: o.home, Allowed: allowed},
+			authorization := bucket.RequestAuthorization{Caller: who, Bucket: o.home, Allowed: allowed}
+			outcome = s.RunRevocable(ctx, authorization,
 				func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })
 		})
 		o.run(2 * time.Second)

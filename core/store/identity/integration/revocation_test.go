@@ -55,7 +55,9 @@ var revocations = []revocation{
 			return err
 		}},
 	{name: "delete the user", endsKey: true, endsToken: true, ofUser: true,
-		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error { return s.DeleteKey(ctx, c.user) }},
+		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
+			return s.DeleteKey(ctx, c.user)
+		}},
 	{name: "disable the user", endsKey: true, endsToken: true, ofUser: true,
 		run: func(ctx context.Context, s *identity.Store, c *revocationCase) error {
 			return disableIdentity(ctx, s, c.user)

@@ -30,7 +30,7 @@ func TestFieldNumbersMatchTags(t *testing.T) {
 	}
 
 	constant := regexp.MustCompile(`\b(field[A-Z]\w+) += (\S+)`)
-	bareNumber := regexp.MustCompile(`replica\.Pick\w+\([^()]*,\s+\d+|\{Key: \d+`)
+	bareNumber := regexp.MustCompile(`replica\.Pick\w+\([^()]*,\s+\d+|\{\s*Key: +\d+`)
 	files, _ := filepath.Glob("*.go") // the pattern is valid
 	checked := 0
 	for _, file := range files {

@@ -151,8 +151,9 @@ func TestImportMissesNothing(t *testing.T) {
 		w.Close()
 		must(w.Wait())
 	}
+	source := must(mail.ParseImportURL("imap://" + addr))
 	im := mail.Importer{To: account, MessageMax: messageMax,
-		From: must(mail.OpenImportSource(t.Context(), must(mail.ParseImportURL("imap://"+addr)), "old", "secret"))}
+		From: must(mail.OpenImportSource(t.Context(), source, "old", "secret"))}
 	defer im.From.Close()
 	var got []string
 	for _, one := range must(im.Run(t.Context())) {
@@ -181,8 +182,9 @@ func TestImportDropsExcessKeywords(t *testing.T) {
 		w.Close()
 		must(w.Wait())
 	}
+	source := must(mail.ParseImportURL("imap://" + addr))
 	im := mail.Importer{To: must(r.store.Login(t.Context(), alice, password)), MessageMax: messageMax,
-		From: must(mail.OpenImportSource(t.Context(), must(mail.ParseImportURL("imap://"+addr)), "old", "secret"))}
+		From: must(mail.OpenImportSource(t.Context(), source, "old", "secret"))}
 	defer im.From.Close()
 	want := []mail.ImportResult{{Source: "INBOX", Mailbox: "INBOX", Messages: 4, Copied: 4, Bytes: int64(4 * len(note)),
 		DroppedKeywords: []string{"more", long}}}
